@@ -2,14 +2,16 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     fs,
     path::{Path, PathBuf},
     process::Command,
 };
 
+use proofline_proto::Reason;
+
 /// Each package and what it may use of this workspace; after the bar, in tests only.
-const EDGES: [(&str, &[&str], &[&str]); 16] = [
+const EDGES: [(&str, &[&str], &[&str]); 17] = [
     ("proofline-proto", &[], &[]),
     ("proofline-ledger", &["proofline-proto"], &["proofline-verifier"]),
     ("proofline-verifier", &["proofline-proto"], &[]),
@@ -47,9 +49,14 @@ const EDGES: [(&str, &[&str], &[&str]); 16] = [
         &[],
     ),
     ("proofline-cluster", ABOVE, ABOVE),
-    ("proofline-jepsen", ABOVE, ABOVE),
+    ("proofline-simulation", &["proofline-client", "proofline-ledger", "proofline-node", "proofline-proto", "proofline-verifier"], &[]),
+    (
+        "proofline-jepsen",
+        &["proofline-client", "proofline-cluster", "proofline-ledger", "proofline-proto", "proofline-simulation", "proofline-verifier"],
+        &[],
+    ),
     ("proofline-benches", ABOVE, ABOVE),
-    // The same sources with bugs that can be chosen: nothing that is shipped may use them.
+    // Copies of the shipped sources with bugs that can be chosen: nothing that is shipped may use them.
     ("proofline-ledger-planted", &["proofline-proto"], &[]),
     ("proofline-node-planted", &["proofline-ledger-planted", "proofline-proto", "proofline-verifier"], &[]),
 ];
@@ -86,7 +93,6 @@ struct Package {
     /// Where its manifest lies.
     directory: PathBuf,
     uses: BTreeSet<(String, bool, bool)>,
-    features: BTreeSet<String>,
 }
 
 fn packages() -> Vec<Package> {
@@ -104,7 +110,6 @@ fn packages() -> Vec<Package> {
                 .filter(|it| it["kind"] != "build")
                 .map(|it| (it["name"].as_str().unwrap().to_owned(), it["kind"] == "dev", it["optional"] == true))
                 .collect(),
-            features: package["features"].as_object().unwrap().keys().cloned().collect(),
         })
         .collect()
 }
@@ -122,6 +127,178 @@ fn packages_depend_only_in_the_direction_of_the_architecture() {
             assert!(is_allowed, "{} may not depend on {name}", package.name);
         }
     }
+}
+
+/// Packages whose top-level modules still import each other in circles. Whoever cuts the last circle of one takes it out.
+const WITH_CIRCLES: [&str; 4] = ["proofline-client", "proofline-relay", "proofline-tools", "proofline-traces"];
+
+/// Which top-level modules of a crate each of them names.
+type Imports = BTreeMap<String, BTreeSet<String>>;
+
+#[test]
+fn modules_do_not_import_each_other_in_circles() {
+    let sources: Vec<PathBuf> = sources().into_iter().filter(|path| !is_test(path) && !path.ends_with("tests.rs")).collect();
+    // What has planted bugs is a copy of the shipped sources.
+    for Package { name, directory, .. } in packages().iter().filter(|package| !package.name.ends_with(PLANTED)) {
+        let of_package = sources.iter().filter_map(|path| {
+            let module = Path::new(path.strip_prefix(directory.join("src")).ok()?.iter().next()?).file_stem()?;
+            Some((module.to_str()?.to_owned(), fs::read_to_string(path).unwrap()))
+        });
+        let circle = circle(&imports(&of_package.collect::<Vec<_>>())).map(|modules| modules.join(" -> "));
+        if WITH_CIRCLES.contains(&name.as_str()) {
+            assert!(circle.is_some(), "{name} has no circle any more: take it out of the list of those that have");
+        } else {
+            assert_eq!(circle, None, "modules of {name} import each other in a circle: move what ties them into a module below");
+        }
+    }
+}
+
+/// The floors of the ledger, from the ground up: what things are, what gives entries their place, what commands do, what events do, what
+/// dispatches to both, what is read of it, and what applies a log once more.
+const LEDGER_FLOORS: [&[&str]; 7] = [
+    &[
+        "act",
+        "carried",
+        "endpoint",
+        "entry",
+        "entry_keys",
+        "event",
+        "frontier",
+        "halt",
+        "hash",
+        "ids",
+        "key",
+        "limits",
+        "listener",
+        "note",
+        "prepare",
+        "question",
+        "refusal",
+        "row",
+        "rules",
+        "set_proof",
+        "signed",
+        "store",
+        "subject",
+        "target",
+        "versions",
+    ],
+    &["fact_rows", "lists", "log", "session", "sets", "state", "writes"],
+    &["commands"],
+    &["events"],
+    &["apply"],
+    &["reads"],
+    &["rehearsal", "replay", "simulation"],
+];
+
+/// Returns the sources of the ledger, each with its path within them, but for the root and the tests.
+fn ledger_sources() -> Vec<(PathBuf, String)> {
+    let directory = root().join("ledger/src");
+    let own = sources().into_iter().filter(|path| !path.ends_with("tests.rs") && !path.ends_with("lib.rs"));
+    own.filter_map(|path| Some((path.strip_prefix(&directory).ok()?.to_owned(), fs::read_to_string(&path).unwrap()))).collect()
+}
+
+/// Returns the name of the module that a part of a path stands for.
+fn module(path: &Path, part: usize) -> Option<String> {
+    Path::new(path.iter().nth(part)?).file_stem()?.to_str().map(str::to_owned)
+}
+
+#[test]
+fn modules_of_the_ledger_import_from_their_own_floor_or_below() {
+    let floor = |module: &str| LEDGER_FLOORS.iter().position(|floor| floor.contains(&module));
+    let sources: Vec<_> = ledger_sources().into_iter().map(|(path, text)| (module(&path, 0).unwrap(), text)).collect();
+    let imports = imports(&sources);
+    assert_eq!(imports.len(), LEDGER_FLOORS.iter().map(|floor| floor.len()).sum::<usize>(), "a floor names a module that is gone");
+    for (module, imported) in &imports {
+        let own = floor(module).unwrap_or_else(|| panic!("ledger/src/{module}.rs has no floor: give it one in this file"));
+        let above: Vec<_> = imported.iter().filter(|other| floor(other) > Some(own)).collect();
+        assert!(above.is_empty(), "{module} of the ledger imports {above:?} from above: move what it needs down");
+    }
+}
+
+#[test]
+fn modules_in_a_folder_of_the_ledger_do_not_import_each_other_in_circles() {
+    for folder in ["commands", "events", "reads"] {
+        let within = ledger_sources().into_iter().filter(|(path, _)| path.starts_with(folder));
+        let sources = within.map(|(path, text)| {
+            // Beside each other, `super` is the folder.
+            let text = if path.iter().count() == 2 { text.replace("super::", "crate::") } else { text };
+            (module(&path, 1).unwrap(), text.replace(&format!("crate::{folder}::"), "crate::"))
+        });
+        let sources: Vec<_> = sources.collect();
+        assert!(sources.len() > 4, "{folder} has its modules");
+        assert_eq!(circle(&imports(&sources)), None, "modules in {folder} import each other in a circle: move what ties them down");
+    }
+}
+
+#[test]
+fn a_circle_is_found_in_grouped_imports_and_in_paths_in_code() {
+    let import = |of_c: &str| {
+        let a = "use crate::{\n    b::{X, c},\n    self as all,\n};\n#[cfg(test)]\nmod tests {\n    use crate::c;\n}\n";
+        let sources = [("a", a), ("b", "fn f() {\n    crate::c::g()\n}\n"), ("c", of_c)];
+        imports(&sources.map(|(module, text)| (module.to_owned(), text.to_owned())))
+    };
+    assert_eq!(circle(&import("// As crate::a has it.\nuse crate::c::d;\n")), None);
+    let found = import("use crate::{d::{self, Z}, a};\n");
+    assert_eq!(circle(&found).unwrap(), ["a", "b", "c", "a"]);
+}
+
+/// Finds the modules that sources name behind `crate::`; each source comes with the module to which it belongs. What the root of a
+/// crate hands on under a shorter name is not followed.
+fn imports(sources: &[(String, String)]) -> Imports {
+    let modules: BTreeSet<&str> = sources.iter().map(|(module, _)| module.as_str()).collect();
+    let mut imports = Imports::new();
+    for (module, text) in sources {
+        let lines: Vec<&str> = code(text).lines().map(|line| line.split("//").next().unwrap()).collect();
+        let text = lines.join("\n");
+        let named = text.split("crate::").skip(1).flat_map(first_names);
+        let others = named.filter(|name| name != module && modules.contains(name.as_str()));
+        imports.entry(module.clone()).or_default().extend(others);
+    }
+    imports
+}
+
+/// Returns the name with which a path begins, or of a group in braces the name with which each of its paths does.
+fn first_names(path: &str) -> Vec<String> {
+    let name = |text: &str| text.chars().take_while(|it| it.is_alphanumeric() || *it == '_').collect::<String>();
+    let Some(group) = path.strip_prefix('{') else { return vec![name(path)] };
+    let (mut names, mut depth, mut begins) = (Vec::new(), 1, true);
+    for (at, letter) in group.char_indices() {
+        match letter {
+            '{' => depth += 1,
+            '}' if depth == 1 => break,
+            '}' => depth -= 1,
+            ',' if depth == 1 => begins = true,
+            _ if begins && !letter.is_whitespace() => {
+                names.push(name(&group[at..]));
+                begins = false;
+            }
+            _ => (),
+        }
+    }
+    names
+}
+
+/// Returns the shortest way from a module back to itself, if any has one.
+fn circle(imports: &Imports) -> Option<Vec<&str>> {
+    imports.keys().filter_map(|module| way_back(module, imports)).min_by_key(Vec::len)
+}
+
+fn way_back<'a>(start: &'a str, imports: &'a Imports) -> Option<Vec<&'a str>> {
+    let (mut ways, mut seen) = (VecDeque::from([vec![start]]), BTreeSet::new());
+    while let Some(way) = ways.pop_front() {
+        for next in &imports[*way.last()?] {
+            let mut further = way.clone();
+            further.push(next.as_str());
+            if next == start {
+                return Some(further);
+            }
+            if seen.insert(next) {
+                ways.push_back(further);
+            }
+        }
+    }
+    None
 }
 
 #[test]
@@ -145,12 +322,17 @@ fn every_package_has_its_assertions_on_in_development() {
 
 #[test]
 fn every_dependency_is_named_in_the_code_that_asks_for_it() {
-    let (sources, mut unused) = (sources(), Vec::new());
+    let (packages, sources, mut unused) = (packages(), sources(), Vec::new());
+    // A package that lies within another one has its own sources.
+    let owner = |path: &Path| {
+        let around = packages.iter().filter(|package| path.starts_with(&package.directory));
+        around.max_by_key(|package| package.directory.components().count()).map(|package| &package.name)
+    };
     // Stubs are generated and name what they need; measurements are not shipped.
     let has_own_sources =
         |package: &&Package| !["proofline-proto", "proofline-benches"].contains(&package.name.as_str()) && !package.name.ends_with(PLANTED);
-    for package in packages().iter().filter(has_own_sources) {
-        let own = sources.iter().filter(|path| path.starts_with(&package.directory));
+    for package in packages.iter().filter(has_own_sources) {
+        let own = sources.iter().filter(|path| owner(path) == Some(&package.name));
         let text: String = own.map(|path| fs::read_to_string(path).unwrap()).collect();
         let words: BTreeSet<&str> = text.split(|it: char| !it.is_alphanumeric() && it != '_').collect();
         let missing = package.uses.iter().filter(|(name, ..)| !words.contains(name.replace('-', "_").as_str()));
@@ -171,30 +353,28 @@ fn bugs_are_planted_in_packages_that_are_the_shipped_ones_otherwise() {
         let of = shipped.iter().find(|shipped| shipped.name == package.name.trim_end_matches(PLANTED)).unwrap();
         assert_eq!(uses(package), uses(of), "{} has other dependencies than {}", package.name, of.name);
     }
-    for package in shipped {
-        assert!(!package.features.contains("planted"), "{} could be built with bugs", package.name);
+}
+
+#[test]
+fn shipped_packages_know_nothing_of_planted_bugs() {
+    let (all, sources) = (packages(), sources());
+    let is_shipped = |package: &&Package| !package.directory.starts_with(root().join("jepsen"));
+    for Package { name, directory, .. } in all.iter().filter(is_shipped) {
+        let own = sources.iter().filter(|path| path.starts_with(directory) && !path.ends_with("cluster/tests/conventions.rs")).cloned();
+        for path in own.chain([directory.join("Cargo.toml")]) {
+            let text = fs::read_to_string(&path).unwrap().to_lowercase();
+            assert!(!text.contains("planted"), "{} of {name} speaks of planted bugs: they belong into jepsen/planted", path.display());
+        }
     }
 }
 
-/// What nodes say to each other only.
-const BETWEEN_NODES: [&str; 4] = ["CHECKPOINT_NOT_COSIGNED", "NOT_A_MEMBER", "NOT_COSIGNED", "NOT_YET_COSIGNED"];
-
 #[test]
-fn the_client_library_names_every_reason_that_a_node_gives() {
-    let named = reasons(&fs::read_to_string(root().join("client/lib/src/refusal.rs")).unwrap());
-    let of_nodes = sources().into_iter().filter(|path| path.starts_with(root().join("node/src/rpc")));
-    let given: BTreeSet<String> = of_nodes.flat_map(|path| reasons(&fs::read_to_string(path).unwrap())).collect();
-    assert!(given.contains("NO_LEADER") && given.len() > 40, "the reasons are found: {given:?}");
-    let unnamed: Vec<_> = given.iter().filter(|reason| !named.contains(*reason) && !BETWEEN_NODES.contains(&reason.as_str())).collect();
-    assert!(unnamed.is_empty(), "reasons without a name: {unnamed:?}");
-}
-
-#[test]
-fn whoever_runs_nodes_finds_every_reason_in_the_book() {
-    let book = fs::read_to_string(root().join("docs/ERRORS.md")).unwrap();
-    let named = reasons(&fs::read_to_string(root().join("client/lib/src/refusal.rs")).unwrap());
-    let missing: Vec<_> = named.iter().filter(|reason| *reason != "UNNAMED" && !book.contains(&format!("`{reason}`"))).collect();
-    assert!(missing.is_empty() && named.len() > 40, "reasons that ERRORS.md does not name: {missing:?}");
+fn the_page_on_errors_lists_every_reason_and_no_other() {
+    let page = fs::read_to_string(root().join("docs/ERRORS.md")).unwrap();
+    let first_cells = page.lines().filter_map(|row| row.strip_prefix("| `")?.split("` |").next());
+    let listed: BTreeSet<&str> = first_cells.flat_map(|cell| cell.split("`, `")).collect();
+    let declared: BTreeSet<&str> = Reason::ALL.iter().map(|reason| reason.as_str()).collect();
+    assert_eq!(listed, declared, "docs/ERRORS.md (left) and proto/src/reason.rs (right) differ");
 }
 
 #[test]
@@ -247,13 +427,6 @@ fn row_of_a_limit(row: &str) -> Option<(&str, u64)> {
 
 fn number(digits: &str) -> u64 {
     digits.replace(['_', ','], "").parse().unwrap()
-}
-
-/// Finds the string literals in a source that are reasons of refusals.
-fn reasons(source: &str) -> BTreeSet<String> {
-    let is_reason =
-        |text: &&str| text.len() > 4 && text.chars().all(|it| it.is_ascii_uppercase() || it == '_') && !text.starts_with("CARGO");
-    source.split('"').skip(1).step_by(2).filter(is_reason).map(str::to_owned).collect()
 }
 
 fn sources() -> Vec<PathBuf> {

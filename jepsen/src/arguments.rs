@@ -144,7 +144,7 @@ impl Chosen {
         }
         for word in &self.faults {
             match (FaultGroup::from_str(word, true), Fault::from_str(word, true)) {
-                (Ok(group), _) => chosen.extend(Fault::of_groups(&[group])),
+                (Ok(group), _) => chosen.extend(FaultGroup::faults(&[group])),
                 (_, Ok(fault)) => chosen.push(fault),
                 _ => bail!("there is no fault or group {word:?}; faults: {}", names()),
             }

@@ -9,13 +9,12 @@ mod state;
 
 use std::{io, path::Path};
 
-use prost::bytes::Bytes;
 use serde::Deserialize;
 use thiserror::Error;
 
-pub use journal::{HighWater, JournalRead, LogPlace};
+pub use crate::checks::{HighWater, JournalRead, LogPlace, NodeState};
 
-use crate::history::{CheckpointSeen, Digest, NodeId};
+use crate::history::{Digest, NodeId};
 
 /// Why a node's directory cannot be read.
 #[derive(Debug, Error)]
@@ -44,25 +43,6 @@ pub enum OfflineError {
         /// Where and how.
         reason: String,
     },
-}
-
-/// What a node left behind.
-#[derive(Clone, Debug)]
-pub struct NodeState {
-    /// Who it is, as its directory says.
-    pub node: NodeId,
-    /// The log: exact bytes of each entry, from index 0 without a gap.
-    pub log: Vec<Bytes>,
-    /// Digest of the replicated state, as the node kept it.
-    pub state_digest: Digest,
-    /// How far the Raft log was applied; none before the first entry.
-    pub applied: Option<LogPlace>,
-    /// The newest published checkpoint, when there is one.
-    pub checkpoint: Option<CheckpointSeen>,
-    /// The largest tree that the node ever signed.
-    pub signed: Option<(u64, Digest)>,
-    /// The Raft log; none when only the state was read.
-    pub journal: Option<JournalRead>,
 }
 
 #[derive(Deserialize)]

@@ -126,7 +126,7 @@ fn finals(fleet: &Fleet, history: &History) -> Result<FinalState> {
 }
 
 fn prepare(order: &RunOrder, name: &str, directory: &Path, namespaces: Vec<Namespace>, recorder: &Recorder) -> Result<Fleet> {
-    let wants_clocks = order.faults.iter().any(|fault| fault.group() == FaultGroup::Clock);
+    let wants_clocks = order.faults.iter().any(|fault| FaultGroup::of(*fault) == FaultGroup::Clock);
     let plan = FleetPlan {
         run: name,
         directory,

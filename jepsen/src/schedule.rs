@@ -74,72 +74,77 @@ pub struct Schedule {
     pub faults: Vec<Planned>,
 }
 
-impl Fault {
-    /// Returns the group that it belongs to.
+impl FaultGroup {
+    /// Returns the group that a fault belongs to.
     #[must_use]
-    pub fn group(self) -> FaultGroup {
-        match self {
-            Self::Kill | Self::KillLeader | Self::KillAll | Self::Pause | Self::PauseLeader => FaultGroup::Process,
-            Self::PowerLoss
-            | Self::PowerLossTwo
-            | Self::PowerLossAll
-            | Self::DiskFull
-            | Self::ReadOnlyDisk
-            | Self::SlowDisk
-            | Self::StuckDisk => FaultGroup::Disk,
-            Self::ClockJump | Self::ClockSkew | Self::ClockRate => FaultGroup::Clock,
-            Self::BitFlip | Self::Truncate | Self::OldCopy | Self::Delete | Self::LostTails | Self::Helix => FaultGroup::Corruption,
-            Self::RemoveLeader | Self::ReplaceNode | Self::InitAgain | Self::SnapshotInstall | Self::RollingRestart | Self::Upgrade => {
-                FaultGroup::Membership
-            }
-            Self::Isolate
-            | Self::IsolateLeader
-            | Self::DeafLeader
-            | Self::DeafLeaderBriefly
-            | Self::MuteLeader
-            | Self::Bridge
-            | Self::Ring
-            | Self::Flap
-            | Self::Swizzle
-            | Self::SlowNetwork
-            | Self::LossyNetwork
-            | Self::UnorderedNetwork
-            | Self::AlteredPackets
-            | Self::CannotCall
-            | Self::CutClients => FaultGroup::Network,
+    pub fn of(fault: Fault) -> Self {
+        match fault {
+            Fault::Kill | Fault::KillLeader | Fault::KillAll | Fault::Pause | Fault::PauseLeader => Self::Process,
+            Fault::PowerLoss
+            | Fault::PowerLossTwo
+            | Fault::PowerLossAll
+            | Fault::DiskFull
+            | Fault::ReadOnlyDisk
+            | Fault::SlowDisk
+            | Fault::StuckDisk => Self::Disk,
+            Fault::ClockJump | Fault::ClockSkew | Fault::ClockRate => Self::Clock,
+            Fault::BitFlip | Fault::Truncate | Fault::OldCopy | Fault::Delete | Fault::LostTails | Fault::Helix => Self::Corruption,
+            Fault::RemoveLeader
+            | Fault::ReplaceNode
+            | Fault::InitAgain
+            | Fault::SnapshotInstall
+            | Fault::RollingRestart
+            | Fault::Upgrade => Self::Membership,
+            Fault::Isolate
+            | Fault::IsolateLeader
+            | Fault::DeafLeader
+            | Fault::DeafLeaderBriefly
+            | Fault::MuteLeader
+            | Fault::Bridge
+            | Fault::Ring
+            | Fault::Flap
+            | Fault::Swizzle
+            | Fault::SlowNetwork
+            | Fault::LossyNetwork
+            | Fault::UnorderedNetwork
+            | Fault::AlteredPackets
+            | Fault::CannotCall
+            | Fault::CutClients => Self::Network,
         }
-    }
-
-    /// Returns which lane injects it.
-    #[must_use]
-    pub fn lane(self) -> Lane {
-        if self.group() == FaultGroup::Network { Lane::Network } else { Lane::Nodes }
     }
 
     /// Returns all faults of some groups, in a fixed order and once each.
     #[must_use]
-    pub fn of_groups(groups: &[FaultGroup]) -> Vec<Self> {
-        let is_wanted = |fault: &Self| groups.iter().any(|group| *group == FaultGroup::All || *group == fault.group());
-        Self::value_variants().iter().copied().filter(is_wanted).collect()
+    pub fn faults(groups: &[Self]) -> Vec<Fault> {
+        let is_wanted = |fault: &Fault| groups.iter().any(|group| *group == Self::All || *group == Self::of(*fault));
+        Fault::value_variants().iter().copied().filter(is_wanted).collect()
     }
+}
 
-    /// How long it lasts, from and to, in milliseconds.
-    fn lasts_ms(self) -> (u64, u64) {
-        match self {
-            Self::Kill | Self::KillLeader | Self::KillAll => (200, 4_000),
-            Self::PowerLoss | Self::PowerLossTwo | Self::PowerLossAll => (200, 2_000),
-            Self::StuckDisk => (1_000, 5_000),
-            Self::DeafLeaderBriefly => (1_200, 2_400),
-            Self::LostTails => (4_000, 7_000),
-            Self::OldCopy | Self::BitFlip | Self::Truncate | Self::Delete | Self::Helix => (3_000, 6_000),
-            Self::ReplaceNode | Self::RollingRestart | Self::Upgrade => (500, 2_000),
-            Self::InitAgain => (2_000, 4_000),
-            Self::CannotCall => (12_000, 20_000),
-            Self::RemoveLeader => (1_000, 4_000),
-            Self::SnapshotInstall => (45_000, 45_000),
-            Self::Pause | Self::PauseLeader => (1_000, 12_000),
-            _ => (3_000, 10_000),
-        }
+impl Lane {
+    /// Returns which lane injects a fault.
+    #[must_use]
+    pub fn of(fault: Fault) -> Self {
+        if FaultGroup::of(fault) == FaultGroup::Network { Self::Network } else { Self::Nodes }
+    }
+}
+
+/// How long a fault lasts, from and to, in milliseconds.
+fn lasts_ms(fault: Fault) -> (u64, u64) {
+    match fault {
+        Fault::Kill | Fault::KillLeader | Fault::KillAll => (200, 4_000),
+        Fault::PowerLoss | Fault::PowerLossTwo | Fault::PowerLossAll => (200, 2_000),
+        Fault::StuckDisk => (1_000, 5_000),
+        Fault::DeafLeaderBriefly => (1_200, 2_400),
+        Fault::LostTails => (4_000, 7_000),
+        Fault::OldCopy | Fault::BitFlip | Fault::Truncate | Fault::Delete | Fault::Helix => (3_000, 6_000),
+        Fault::ReplaceNode | Fault::RollingRestart | Fault::Upgrade => (500, 2_000),
+        Fault::InitAgain => (2_000, 4_000),
+        Fault::CannotCall => (12_000, 20_000),
+        Fault::RemoveLeader => (1_000, 4_000),
+        Fault::SnapshotInstall => (45_000, 45_000),
+        Fault::Pause | Fault::PauseLeader => (1_000, 12_000),
+        _ => (3_000, 10_000),
     }
 }
 
@@ -151,7 +156,7 @@ impl Schedule {
     pub fn draw(seed: u64, length: Duration, faults: &[Fault], places: usize) -> Self {
         let mut drawn = Vec::new();
         for lane in [Lane::Network, Lane::Nodes] {
-            let of_lane: Vec<Fault> = faults.iter().copied().filter(|fault| fault.lane() == lane && *fault != Fault::Helix).collect();
+            let of_lane: Vec<Fault> = faults.iter().copied().filter(|fault| Lane::of(*fault) == lane && *fault != Fault::Helix).collect();
             drawn.extend(draw_lane(seed, lane, length, &of_lane, places));
         }
         drawn.sort_by_key(|planned: &Planned| (planned.at, planned.fault));
@@ -167,7 +172,7 @@ impl Schedule {
     /// Returns the faults of one lane.
     #[must_use]
     pub fn lane(&self, lane: Lane) -> Vec<Planned> {
-        self.faults.iter().copied().filter(|planned| planned.fault.lane() == lane).collect()
+        self.faults.iter().copied().filter(|planned| Lane::of(planned.fault) == lane).collect()
     }
 
     /// Returns the faults that it holds, once each.
@@ -187,7 +192,7 @@ fn draw_lane(seed: u64, lane: Lane, length: Duration, faults: &[Fault], places: 
             random.shuffle(&mut round);
         }
         let Some(fault) = round.pop() else { return drawn };
-        let (from, to) = fault.lasts_ms();
+        let (from, to) = lasts_ms(fault);
         let duration = Duration::from_millis(random.between(from, to));
         let planned = Planned { number: 0, at, fault, place: Place(random.place(places)), duration, lot: random.next() };
         at += duration + Duration::from_millis(random.between(REST_MS.0, REST_MS.1));
@@ -200,7 +205,7 @@ fn draw_lane(seed: u64, lane: Lane, length: Duration, faults: &[Fault], places: 
 
 fn last(seed: u64, length: Duration, fault: Fault) -> Planned {
     let mut random = Random::of(seed, "last fault");
-    let (from, to) = fault.lasts_ms();
+    let (from, to) = lasts_ms(fault);
     let duration = Duration::from_millis(random.between(from, to));
     Planned { number: 0, at: length.saturating_sub(QUIET), fault, place: Place(0), duration, lot: random.next() }
 }
@@ -210,7 +215,7 @@ mod tests {
     use super::*;
 
     fn drawn(seed: u64, groups: &[FaultGroup]) -> Schedule {
-        Schedule::draw(seed, Duration::from_secs(600), &Fault::of_groups(groups), 3)
+        Schedule::draw(seed, Duration::from_secs(600), &FaultGroup::faults(groups), 3)
     }
 
     #[test]
@@ -240,9 +245,9 @@ mod tests {
 
     #[test]
     fn groups_hold_what_their_names_say() {
-        assert!(Fault::of_groups(&[FaultGroup::Clock]).iter().all(|fault| fault.lane() == Lane::Nodes));
-        assert_eq!(Fault::of_groups(&[FaultGroup::Clock]).len(), 3);
-        assert_eq!(Fault::of_groups(&[FaultGroup::All]).len(), Fault::value_variants().len());
+        assert!(FaultGroup::faults(&[FaultGroup::Clock]).iter().all(|fault| Lane::of(*fault) == Lane::Nodes));
+        assert_eq!(FaultGroup::faults(&[FaultGroup::Clock]).len(), 3);
+        assert_eq!(FaultGroup::faults(&[FaultGroup::All]).len(), Fault::value_variants().len());
         assert_eq!(drawn(7, &[FaultGroup::Clock]).lane(Lane::Network), []);
     }
 }

@@ -8,11 +8,8 @@
 
 mod agreement;
 mod attempt;
-pub(crate) mod batches;
 mod collector;
 mod definite;
-pub(crate) mod event;
-pub(crate) mod families;
 mod governing;
 mod reach;
 mod reader;
@@ -26,6 +23,7 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use proofline_client::{Profile, ProfileError, TlsError};
 use proofline_cluster::{ORIGIN, Plan, TENANT};
+use proofline_simulation::workload::families::Families;
 use proofline_verifier::Policy;
 use thiserror::Error;
 use tokio::{sync::watch, task::JoinSet};
@@ -37,7 +35,7 @@ pub use shape::Shape;
 
 use crate::{
     history::{NodeId, Recorder},
-    workload::{families::Families, reach::Reach},
+    workload::reach::Reach,
 };
 
 /// How long workloads may take to end after they were told to.

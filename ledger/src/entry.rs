@@ -6,8 +6,8 @@ use v1::entry_core::Body;
 
 use crate::{
     ids::EntryIndex,
-    listing,
-    store::{Store, StoreFault},
+    key,
+    store::{Direction, KeyRange, Store, StoreFault, Table},
 };
 
 /// Events of a receipt that are compared with their entries: what a gateway waits for is a batch of one.
@@ -21,6 +21,29 @@ pub fn parse(entry: &[u8]) -> Option<(v1::Entry, v1::EntryCore)> {
     Some((entry, core))
 }
 
+/// Returns one entry's exact bytes.
+///
+/// # Errors
+/// [`StoreFault`] when the store fails.
+pub fn entry(store: &impl Store, index: EntryIndex) -> Result<Option<Vec<u8>>, StoreFault> {
+    store.get(Table::Entries, &key::entry(index))
+}
+
+/// Returns the exact bytes of the entries `from..to`, at most `limit` of them.
+///
+/// # Errors
+/// [`StoreFault`] when the store fails.
+pub fn entries(store: &impl Store, from: EntryIndex, to: EntryIndex, limit: usize) -> Result<Vec<Vec<u8>>, StoreFault> {
+    let range = KeyRange { from: &key::entry(from), to: &key::entry(to) };
+    let rows = store.scan(Table::Entries, range, Direction::Ascending, limit)?;
+    Ok(rows.into_iter().map(|row| row.value).collect())
+}
+
+/// What a store is that has another row where an entry belongs.
+pub(crate) fn damaged(index: EntryIndex) -> StoreFault {
+    StoreFault::Damaged { table: Table::Entries, key: key::entry(index).to_vec() }
+}
+
 /// Tells whether a receipt says what this log says: the first entries of the batch are where the receipt places them, and
 /// their verdicts are the receipt's. Looks at 16 events at most.
 ///
@@ -28,7 +51,7 @@ pub fn parse(entry: &[u8]) -> Option<(v1::Entry, v1::EntryCore)> {
 /// [`StoreFault`] when the store fails.
 pub fn is_receipt_of(store: &impl Store, said: &v1::AppendResponse) -> Result<bool, StoreFault> {
     let (first, compared) = (EntryIndex(said.first_index), said.events.len().clamp(1, COMPARED_MAX));
-    let entries = listing::entries(store, first, EntryIndex(first.0.saturating_add(compared as u64)), compared)?;
+    let entries = entries(store, first, EntryIndex(first.0.saturating_add(compared as u64)), compared)?;
     let is_there = entries.len() == compared && entries.first().is_some_and(|entry| is_of(entry, said));
     Ok(is_there && said.events.iter().zip(&entries).all(|(event, entry)| receipt(entry).as_ref() == Some(event)))
 }
@@ -48,7 +71,7 @@ fn is_of(entry: &[u8], said: &v1::AppendResponse) -> bool {
 /// # Errors
 /// [`StoreFault`] when the store fails.
 pub fn is_command_at(store: &impl Store, index: EntryIndex, command: &v1::SignedCommand) -> Result<bool, StoreFault> {
-    let entry = listing::entry(store, index)?;
+    let entry = entry(store, index)?;
     let body = entry.as_deref().and_then(parse).and_then(|(_, core)| core.body);
     Ok(matches!(body, Some(Body::Command(found)) if found == *command))
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use proofline_proto::v1;
 
 use crate::ids::UnixNanos;
-use crate::limits::{ID_BYTES_MAX, KEY_NAME_BYTES_MAX};
+use crate::limits::{ID_BYTES_MAX, KEY_NAME_BYTES_MAX, OUTLET_ID_BYTES_MAX};
 
 /// How long ago an event happened, by its collector's clock; nothing where that said no time.
 pub(crate) fn age_ns(event: &v1::Event, now: UnixNanos) -> u64 {
@@ -33,6 +33,13 @@ pub(crate) fn is_key_name(text: &str) -> bool {
     !text.is_empty() && text.len() <= KEY_NAME_BYTES_MAX && !text.contains(is_forbidden)
 }
 
+/// Tells whether a text may name an outlet or a key: it also names a file on every node.
+pub(crate) fn is_outlet_name(text: &str) -> bool {
+    let is_inner = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || matches!(byte, b'.' | b'_' | b'-');
+    let begins = text.bytes().next().is_some_and(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit());
+    begins && text.len() <= OUTLET_ID_BYTES_MAX && text.bytes().all(is_inner)
+}
+
 fn is_optional_identifier(text: &str) -> bool {
     text.is_empty() || is_identifier(text)
 }
@@ -44,6 +51,9 @@ pub(crate) struct Rejected {
     /// Of what is malformed, the first field that is not as the contract says.
     pub(crate) field: &'static str,
 }
+
+/// An event that is well-formed in itself, or why it is rejected.
+pub(crate) type Content = Result<v1::Event, Rejected>;
 
 impl From<v1::RejectionReason> for Rejected {
     fn from(reason: v1::RejectionReason) -> Self {

@@ -33,6 +33,17 @@ impl std::fmt::Debug for Hash {
     }
 }
 
+/// A member, by its digest: names can be long, and two that share 128 bits of BLAKE3 are not found.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Member(pub(crate) [u8; 16]);
+
+impl Member {
+    pub(crate) fn of(name: &str) -> Self {
+        let [member @ .., _, _, _, _, _, _, _, _, _, _, _, _, _, _, _, _] = *blake3::hash(name.as_bytes()).as_bytes();
+        Self(member)
+    }
+}
+
 /// How one kind of tree hashes its leaves and nodes. Both kinds have the shape of RFC 6962 section 2.1.
 pub trait TreeHash {
     /// Hashes the exact bytes of a leaf.

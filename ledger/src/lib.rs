@@ -5,83 +5,79 @@
 //! change of state that can influence a later entry is itself an entry, so the entries alone re-derive everything.
 //! What it does not do: no I/O, no clock, no randomness, no threads. The store it reads through is a [`Store`].
 
-mod activation;
-mod approvals;
-mod batch;
-mod command;
-mod completeness;
-mod containment;
-mod decision;
+mod act;
+mod apply;
+mod carried;
+mod commands;
 mod endpoint;
 pub mod entry;
-mod erasure;
+mod entry_keys;
 mod event;
-mod facts;
+mod events;
+mod fact_rows;
 mod frontier;
+mod halt;
 mod hash;
-mod holding;
 mod ids;
-mod incidents;
 mod key;
-mod ledger;
-mod lifecycle;
 pub mod limits;
-pub mod listing;
+mod listener;
 mod lists;
 mod log;
-mod log_proof;
 mod note;
-mod notices;
-mod outbox;
-mod outlet;
-pub mod outlets;
-pub mod payloads;
-#[doc(hidden)]
-pub mod planted;
 mod prepare;
-mod quota;
+mod question;
+mod reads;
 mod refusal;
-mod registry;
 mod rehearsal;
 mod replay;
 mod row;
 mod rules;
 mod session;
-mod session_proof;
+mod set_proof;
+mod sets;
 pub mod signed;
 mod simulation;
+mod state;
 mod store;
 mod subject;
+mod target;
 mod versions;
 mod writes;
 
-pub use approvals::approval_digest;
-pub use command::check_genesis;
-pub use completeness::{
-    Carried, CommitmentAt, KeyIndex, Lineage, LineageFault, QuestionProblem, Reach, RecentKeys, Under, confirmed_commitment,
-    indexed_commitment, newest_commitment, next_commitment, reach,
-};
-pub use containment::ContainmentEntry;
+pub use apply::{Applied, Outcome, note_size};
+pub use carried::{Carried, RecentKeys};
+pub use commands::approvals::approval_digest;
+pub use commands::genesis::check_genesis;
+pub use commands::outbox::message_id;
+pub use commands::owner::Owner;
+pub use commands::owner_of;
+pub use commands::registry::cosigners;
 pub use endpoint::{Endpoint, Scheme};
 pub use event::misformed;
 pub use frontier::Frontier;
 pub use hash::{ContentHash, Hash, LogHash, TreeHash, batch_digest, facts_digest};
 pub use ids::{EntryIndex, Epoch, Lane, Position, Sequence, SessionOrdinal, TreeSize, UnixNanos};
-pub use ledger::{Applied, Ledger, Outcome, note_size};
 pub use lists::Wanted;
-pub use log_proof::LogTree;
-pub use outbox::message_id;
-pub use outlets::{OutletAt, Waiting};
-pub use payloads::{CommittedPayload, Erasure, Retention, Standing, WrongPayload};
 pub use prepare::{
     PreparedAccess, PreparedBatch, PreparedCommand, PreparedCommitment, PreparedDelivery, PreparedGroup, PreparedItem, PreparedOpenLane,
 };
+pub use question::QuestionProblem;
+pub use reads::completeness::{
+    CommitmentAt, KeyIndex, Lineage, LineageFault, Reach, Under, confirmed_commitment, indexed_commitment, newest_commitment,
+    next_commitment, reach,
+};
+pub use reads::listing::ContainmentEntry;
+pub use reads::log_proof::LogTree;
+pub use reads::outlets::{OutletAt, Waiting};
+pub use reads::payloads::{CommittedPayload, Erasure, Retention, Standing, WrongPayload};
+pub use reads::session_proof::{SessionAt, SignedBatch, session_at, session_entries, session_path};
+pub use reads::{listing, outlets, payloads};
 pub use refusal::Refusal;
-pub use registry::cosigners;
 pub use rehearsal::Rehearsal;
 pub use replay::{Divergence, Replay};
 pub use rules::{Consequence, ENGINE, Mode, Rule, RuleFault, RuleProblem, RuleSet};
-pub use session_proof::{SessionAt, SignedBatch, session_at, session_entries, session_path};
 pub use simulation::{RuleDifference, Simulation};
-pub use store::{Change, Changes, Direction, KeyRange, MapStore, Row, Store, StoreFault, Table};
+pub use state::Ledger;
+pub use store::{Change, Changes, Direction, KeyRange, Lookups, MapStore, Row, Store, StoreFault, Table};
 pub use subject::Subject;

@@ -71,12 +71,12 @@ impl Place<'_> {
 
     /// Lists a row here.
     pub(crate) fn enter<S: Store>(&self, writes: &mut Writes<'_, S>, row_key: &[u8]) {
-        writes.keep(Table::Listed, self.key(), row_key.to_vec());
+        writes.put_bytes(Table::Listed, self.key(), row_key.to_vec());
     }
 
     /// Lists it here no longer.
     pub(crate) fn leave<S: Store>(&self, writes: &mut Writes<'_, S>) {
-        writes.forget(Table::Listed, self.key());
+        writes.remove(Table::Listed, self.key());
     }
 }
 

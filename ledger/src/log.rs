@@ -10,8 +10,8 @@ use proofline_proto::v1;
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint};
 
-use crate::completeness::Carried;
-use crate::entry;
+use crate::carried::Carried;
+use crate::entry::{self, damaged};
 use crate::frontier::Frontier;
 use crate::hash::{ContentHash, Hash, LogHash, TreeHash, facts_digests, state_digest};
 use crate::ids::{EntryIndex, TreeSize, UnixNanos};
@@ -109,8 +109,7 @@ impl Log {
         let peaks = row::split(&head.peaks).ok_or_else(damaged)?;
         Ok(Self {
             origin: head.origin,
-            // Planted: what was raised is forgotten.
-            version: crate::planted!(VersionForgotten, head.apply_version.min(1), head.apply_version),
+            version: head.apply_version,
             next_session: head.next_session,
             contained: head.contained,
             containments: head.containments,
@@ -152,8 +151,7 @@ impl Log {
 
     /// Committed time never goes backwards, whatever a leader proposes.
     pub(crate) fn advance(&mut self, proposed: UnixNanos) {
-        // Planted: each replica asks its own clock.
-        self.now = self.now.max(crate::planted!(TimeOfLocalClock, crate::planted::local_time(), proposed));
+        self.now = self.now.max(proposed);
     }
 
     /// Appends one entry. It can be read once [`Self::complete`] made its bytes.
@@ -204,10 +202,11 @@ impl Log {
         for ((of, entry), root) in appended.iter().zip(entries).zip(roots) {
             let (index, entry) = (EntryIndex(of.core.index), entry.finish(root));
             let leaf = LogHash::leaf(&entry);
-            writes.keep(Table::Entries, key::entry(index), entry);
+            writes.put_bytes(Table::Entries, key::entry(index), entry);
             self.grow(writes, leaf);
-            let written = self.written.get(began..of.written).unwrap_or_default();
-            self.digest = state_digest(&self.digest, index, &leaf, of.next_session, written);
+            let written = self.written.get(began..of.written);
+            debug_assert!(written.is_some(), "an entry without its writes would have another state digest");
+            self.digest = state_digest(&self.digest, index, &leaf, of.next_session, written.unwrap_or_default());
             began = of.written;
         }
         empty(&mut self.written);
@@ -248,7 +247,7 @@ impl Log {
             committed: self.committed,
             erasures: self.erasures,
         };
-        writes.keep(Table::Head, key::SINGLE, head.encode_to_vec());
+        writes.put(Table::Head, key::SINGLE, &head);
     }
 }
 
@@ -302,12 +301,12 @@ fn empty(room: &mut Vec<u8>) {
 /// Cuts what lies one behind the other, by where each ends.
 fn between(bytes: &[u8], ends: impl Iterator<Item = usize>) -> Vec<&[u8]> {
     let mut began = 0;
-    ends.map(|end| bytes.get(std::mem::replace(&mut began, end)..end).unwrap_or_default()).collect()
-}
-
-/// What a store is that has another row where an entry belongs.
-pub(crate) fn damaged(index: EntryIndex) -> StoreFault {
-    StoreFault::Damaged { table: Table::Entries, key: key::entry(index).to_vec() }
+    ends.map(|end| {
+        let part = bytes.get(std::mem::replace(&mut began, end)..end);
+        debug_assert!(part.is_some(), "each ends at or behind the one before it");
+        part.unwrap_or_default()
+    })
+    .collect()
 }
 
 /// Hashes the leaves of the level-0 tile that is not full at `size`.

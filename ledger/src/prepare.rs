@@ -8,7 +8,6 @@ use proofline_proto::{peer, v1};
 use prost::Message;
 use prost::bytes::Bytes;
 
-use crate::completeness::check_question;
 use crate::event::Rejected;
 use crate::frontier::Frontier;
 use crate::hash::{ContentHash, Hash, TreeHash, batch_digest};
@@ -17,6 +16,7 @@ use crate::limits::{
     ACCESS_QUESTION_BYTES_MAX, ACCESS_TEXT_BYTES_MAX, BATCH_BYTES_MAX, BATCH_EVENTS_MAX, COMMAND_BYTES_MAX, DELIVERY_ERROR_BYTES_MAX,
     EVENT_BYTES_MAX, LANES_MAX, SIGNER_ID_BYTES_MAX,
 };
+use crate::question::check_question;
 use crate::refusal::Refusal;
 use crate::signed::{self, Signed};
 
@@ -194,8 +194,6 @@ impl SignedBatch {
     fn check(self, origin: &str) -> Result<PreparedBatch, Refusal> {
         match self.claim().check() {
             Signed::Authentic => Ok(self.authentic()),
-            // Evil: a node takes its own forgeries.
-            Signed::Forged if crate::evil!(crate::planted::takes_forgeries(), false) => Ok(self.authentic()),
             Signed::Forged => Err(Refusal::Forged { origin: origin.to_owned() }),
         }
     }
@@ -314,6 +312,10 @@ impl PreparedEvent {
 }
 
 impl PreparedOpenLane {
+    pub(crate) fn collector(&self) -> &str {
+        &self.request.collector_id
+    }
+
     /// Parses an opening and checks its signature.
     ///
     /// # Errors
@@ -363,7 +365,7 @@ impl PreparedDelivery {
     pub fn new(delivery: v1::OutletDelivery, origin: &str) -> Result<Self, Refusal> {
         let is_code = |code: &str| code.is_empty() || (code.len() <= DELIVERY_ERROR_BYTES_MAX && crate::event::is_identifier(code));
         let is_id = delivery.jti.len() == 32 && delivery.jti.bytes().all(|it| it.is_ascii_digit() || (b'a'..=b'f').contains(&it));
-        if !crate::outlet::is_outlet_name(&delivery.outlet_id) || !is_id || !is_code(&delivery.error) {
+        if !crate::event::is_outlet_name(&delivery.outlet_id) || !is_id || !is_code(&delivery.error) {
             return Err(Refusal::Malformed("the delivery names no outlet or no message, or its error is no code"));
         }
         if delivery.result() == v1::DeliveryResult::Unspecified {

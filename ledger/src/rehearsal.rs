@@ -8,14 +8,16 @@ use proofline_proto::v1;
 use prost::Message as _;
 use v1::command::Action;
 
-use crate::command::needed_role;
-use crate::ids::{EntryIndex, UnixNanos};
-use crate::ledger::{Ledger, Outcome};
+use crate::apply::Outcome;
+use crate::commands::needed_role;
+use crate::hash::Hash;
+use crate::ids::{EntryIndex, Lane, UnixNanos};
 use crate::limits::APPLY_VERSION;
 use crate::prepare::{PreparedBatch, PreparedCommand, PreparedEvent, PreparedGroup, PreparedItem, PreparedOpenLane, events_root};
+use crate::reads::listing;
 use crate::refusal::Refusal;
+use crate::state::Ledger;
 use crate::store::{MapStore, StoreFault};
-use crate::{Hash, Lane, listing};
 
 const ORIGIN: &str = "rehearsal";
 const COMMAND_LIFE_NS: u64 = 60 * 1_000_000_000;

@@ -11,14 +11,14 @@ use crate::entry;
 use crate::event::Rejected;
 use crate::hash::Hash;
 use crate::ids::{EntryIndex, TreeSize, UnixNanos};
-use crate::ledger::Ledger;
-use crate::listing;
 use crate::prepare::{
     PreparedAccess, PreparedBatch, PreparedCommand, PreparedCommitment, PreparedDelivery, PreparedEvent, PreparedGroup, PreparedItem,
     PreparedOpenLane, events_root,
 };
+use crate::reads::listing;
 use crate::refusal::Refusal;
 use crate::replay::states::States;
+use crate::state::Ledger;
 use crate::store::{MapStore, StoreFault};
 
 /// The first difference between a log and what the state machine makes of it.
@@ -251,7 +251,7 @@ impl Replay {
         self.states.reached(self.ledger.tree_size(), self.ledger.state_digest());
         if self.ledger.tree_size() == before {
             let refusal = applied.outcomes.into_iter().find_map(|outcome| match outcome {
-                crate::ledger::Outcome::Refused(refusal) => Some(refusal),
+                crate::apply::Outcome::Refused(refusal) => Some(refusal),
                 _ => None,
             });
             return Err(refusal.map_or(Divergence::Different(index), |refusal| Divergence::Refused { index, refusal }));

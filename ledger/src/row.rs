@@ -112,6 +112,14 @@ pub(crate) struct AgentRow {
     pub(crate) registration: Option<v1::RegisterAgent>,
 }
 
+impl AgentRow {
+    /// Whether somebody answers for the agent, and it is known how to stop it.
+    pub(crate) fn is_owned(&self) -> bool {
+        let of = self.registration.as_ref();
+        of.is_some_and(|it| !it.business_owner.is_empty() && !it.technical_owner.is_empty() && !it.revocation_paths.is_empty())
+    }
+}
+
 /// A row of [`Table::Operators`].
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct OperatorRow {

@@ -21,7 +21,7 @@ use attributes::{ATTRIBUTES, Attribute};
 pub use check::{RuleFault, RuleProblem};
 use guard::Guard;
 
-use crate::facts::act::ACTIONS;
+use crate::act::ACTIONS;
 use crate::hash::{Hash, rule_set_digest};
 
 /// The engine of this apply version: crate and version. Another one may decide differently, and needs an apply version of its own.

@@ -4,7 +4,7 @@ use foldhash::{HashMap, HashMapExt as _};
 
 use proofline_proto::v1;
 
-use crate::facts::KnownTraits;
+use crate::fact_rows::KnownTraits;
 use crate::frontier::Frontier;
 use crate::hash::{ContentHash, Hash};
 use crate::ids::{EntryIndex, Position, SessionOrdinal};
@@ -163,17 +163,12 @@ impl OpenSession {
             let value = [&index.0.to_be_bytes()[..], &leaf.0].concat();
             writes.add(Table::SessionLeaves, key::session_leaf(ordinal, Position(position)), value);
         }
-        // Planted: the root from before the entry.
-        let before = crate::planted!(SessionRootLags).then(|| self.tree.root());
         let leaves = entries.iter().map(|(_, leaf)| *leaf).collect();
-        let mut roots = self.tree.extend_with_roots(leaves, |height, number, root| {
+        let roots = self.tree.extend_with_roots(leaves, |height, number, root| {
             if 1 << height == SESSION_CHUNK_LEAVES {
                 writes.add(Table::SessionChunks, key::session_chunk(ordinal, number), root.0.to_vec());
             }
         });
-        if let Some(before) = before {
-            roots.insert(0, before);
-        }
         self.entered = 0;
         roots
     }
@@ -188,7 +183,7 @@ impl OpenSession {
             sealed_at: self.sealed_at,
         };
         let key = key::session_head(SessionOrdinal(self.binding.ordinal)).to_vec();
-        writes.keep(Table::SessionHeads, key, prost::Message::encode_to_vec(&head));
+        writes.put(Table::SessionHeads, key, &head);
     }
 }
 
@@ -300,6 +295,8 @@ impl Sessions {
             of_sessions.extend(session.map(|slot| (slot, at, (index, leaf))));
         }
         of_sessions.sort_unstable_by_key(|(slot, at, _)| (*slot, *at));
+        let open = self.open.len();
+        debug_assert!(of_sessions.iter().all(|(slot, ..)| slot.0 < open), "an entry would miss the root of its session");
         for entries in of_sessions.chunk_by(|(one, ..), (other, ..)| one == other) {
             let Some(session) = entries.first().and_then(|(slot, ..)| self.open.get_mut(slot.0)) else { continue };
             let leaves: Vec<_> = entries.iter().map(|(_, _, leaf)| *leaf).collect();

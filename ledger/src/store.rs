@@ -6,265 +6,215 @@ use std::collections::BTreeMap;
 
 use thiserror::Error;
 
-/// Names one keyspace. Keys sort as bytes; every integer in a key is big-endian, every string is length-prefixed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[repr(u8)]
-pub enum Table {
+/// Declares the tables, each with its number, its name in a store, and three words. Numbers and names stand in digests and on disks:
+/// they never change.
+///
+/// - `Digested`: the state digest covers the rows, because later decisions read them. `Omitted`: the entries alone determine them, or no
+///   decision reads them.
+/// - `Present` or `Absent`: whether a key that is looked up is mostly there.
+/// - `Held`: nearly every batch reads the rows again, so an apply leaves them in memory for the next one. `Read`: it does not.
+macro_rules! tables {
+    ($($(#[$about:meta])* $table:ident = $number:literal $name:literal $digest:ident $lookups:ident $memory:ident;)*) => {
+        /// Names one keyspace. Keys sort as bytes; every integer in a key is big-endian, every string is length-prefixed.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        #[repr(u8)]
+        pub enum Table {
+            $($(#[$about])* $table = $number,)*
+        }
+
+        impl Table {
+            /// Every table, in the order of its number.
+            pub const ALL: [Self; [$($name),*].len()] = [$(Self::$table),*];
+
+            /// Returns the name under which a store keeps the table.
+            #[must_use]
+            pub const fn name(self) -> &'static str {
+                match self {
+                    $(Self::$table => $name,)*
+                }
+            }
+
+            /// Returns what a store can expect of the keys that are looked up.
+            #[must_use]
+            pub const fn lookups(self) -> Lookups {
+                match self {
+                    $(Self::$table => Lookups::$lookups,)*
+                }
+            }
+
+            const fn digest(self) -> Digest {
+                match self {
+                    $(Self::$table => Digest::$digest,)*
+                }
+            }
+
+            const fn memory(self) -> Memory {
+                match self {
+                    $(Self::$table => Memory::$memory,)*
+                }
+            }
+        }
+    };
+}
+
+/// How a table is mostly read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Lookups {
+    /// Keys that are there: a filter would answer nothing.
+    Present,
+    /// Keys that often are not there.
+    Absent,
+}
+
+/// Whether the state digest covers a table.
+#[derive(Clone, Copy)]
+enum Digest {
+    Digested,
+    Omitted,
+}
+
+/// Whether rows stay in memory from one apply to the next.
+#[derive(Clone, Copy)]
+enum Memory {
+    Held,
+    Read,
+}
+
+tables! {
     /// One row: tree size and frontier, state digest, last committed time, counters.
-    Head = 0,
+    Head = 0 "head" Omitted Present Read;
     /// Entry index -> exact entry bytes.
-    Entries = 1,
+    Entries = 1 "entries" Omitted Present Read;
     /// Tile number -> the 256 leaf hashes of a full level-0 tile of the log tree.
-    LogTiles = 2,
+    LogTiles = 2 "log_tiles" Omitted Present Read;
     /// Level (from 1) and number -> one hash of a higher tile row.
-    LogHashes = 3,
+    LogHashes = 3 "log_hashes" Omitted Present Read;
     /// Collector, lane, epoch, sequence -> what was signed, and where its events begin.
-    Statements = 4,
+    Statements = 4 "statements" Omitted Absent Read;
     /// Collector and lane -> the lane's head.
-    Lanes = 5,
+    Lanes = 5 "lanes" Digested Absent Held;
     /// Collector, lane and epoch, the newest of them -> nonce of the `OpenLane`, and the answer that it got.
-    LaneNonces = 6,
+    LaneNonces = 6 "lane_nonces" Digested Absent Read;
     /// Collector, lane and epoch -> the entry that recorded an equivocation.
-    Equivocations = 7,
+    Equivocations = 7 "equivocations" Digested Absent Read;
     /// Collector id -> registration.
-    Collectors = 8,
+    Collectors = 8 "collectors" Digested Absent Held;
     /// Collector id -> what it used of its quota in the current hour.
-    Quotas = 9,
+    Quotas = 9 "quotas" Digested Absent Held;
     /// Tenant and agent id -> agent.
-    Agents = 10,
+    Agents = 10 "agents" Digested Absent Held;
     /// Operator id -> key and roles.
-    Operators = 11,
+    Operators = 11 "operators" Digested Absent Read;
     /// Identity, role and tenant -> nothing: the row is the grant.
-    Grants = 12,
+    Grants = 12 "grants" Digested Absent Read;
     /// Node id -> cosigner key.
-    Nodes = 13,
+    Nodes = 13 "nodes" Digested Present Read;
     /// Expiry and nonce of a command that was accepted.
-    CommandNonces = 14,
+    CommandNonces = 14 "command_nonces" Digested Absent Read;
     /// Subject and entry index of each command, to find the registrations that vouch for a key.
-    Commands = 15,
+    Commands = 15 "commands" Omitted Present Read;
     /// Tenant and session id -> binding and ordinal.
-    Sessions = 16,
+    Sessions = 16 "sessions" Digested Absent Read;
     /// Session ordinal -> size, frontier, last entry.
-    SessionHeads = 17,
+    SessionHeads = 17 "session_heads" Omitted Present Read;
     /// Session ordinal and position -> entry index and leaf.
-    SessionLeaves = 18,
+    SessionLeaves = 18 "session_leaves" Omitted Present Read;
     /// Session ordinal and chunk -> root of 1,024 leaves.
-    SessionChunks = 19,
+    SessionChunks = 19 "session_chunks" Omitted Present Read;
     /// Tenant and session id that others named as their parent before it was seen -> height of what hangs below it.
-    AwaitedParents = 20,
+    AwaitedParents = 20 "awaited_parents" Digested Absent Read;
     /// One row: the newest published checkpoint.
-    Checkpoint = 21,
+    Checkpoint = 21 "checkpoint" Omitted Present Read;
     /// Session ordinal -> credentials and agent instances that the session was seen with.
-    SessionUses = 22,
+    SessionUses = 22 "session_uses" Digested Absent Read;
     /// Tenant and session id -> the sessions that said they spawned it.
-    Spawns = 23,
+    Spawns = 23 "spawns" Digested Absent Held;
     /// What is contained -> the containments that hold it.
-    Contained = 24,
+    Contained = 24 "contained" Digested Absent Held;
     /// Number of a containment -> what it is and what it holds.
-    ContainmentCases = 25,
+    ContainmentCases = 25 "containment_cases" Digested Present Read;
     /// Entry index of each change of what is contained, to find them again.
-    ContainmentLog = 26,
+    ContainmentLog = 26 "containment_log" Omitted Present Read;
     /// Tenant and session id -> what the session did so far, in numbers.
-    SessionCounts = 27,
+    SessionCounts = 27 "session_counts" Digested Absent Held;
     /// Tenant and session id -> what the session showed of itself: tools, tags, taint, refusals.
-    SessionTraits = 28,
+    SessionTraits = 28 "session_traits" Digested Absent Held;
     /// Set, owner of the set and member -> who touched it.
-    Members = 29,
+    Members = 29 "members" Digested Absent Held;
     /// Tenant and agent id -> what the agent did in the current hour.
-    AgentCounts = 30,
+    AgentCounts = 30 "agent_counts" Digested Absent Held;
     /// Tenant and resource -> whose it is.
-    ResourceOwners = 31,
+    ResourceOwners = 31 "resource_owners" Digested Absent Held;
     /// Tenant and credential -> the session it was issued to or first seen in.
-    CredentialsSeen = 32,
+    CredentialsSeen = 32 "credentials_seen" Digested Absent Held;
     /// Tenant and server id -> registration of an MCP server.
-    Servers = 33,
+    Servers = 33 "servers" Digested Absent Held;
     /// Tenant, server and tool -> definitions of the tool.
-    ToolDefinitions = 34,
+    ToolDefinitions = 34 "tool_definitions" Digested Absent Held;
     /// Tenant, store and record -> who wrote a memory last.
-    MemoryRecords = 35,
+    MemoryRecords = 35 "memory_records" Digested Absent Read;
     /// Tenant, session and event id of an intent, and whether it was allowed -> its entry.
-    Intents = 36,
+    Intents = 36 "intents" Digested Absent Read;
     /// Tenant and entry index of an intent that was allowed and has no outcome -> when it was committed.
-    Unresolved = 37,
+    Unresolved = 37 "unresolved" Omitted Present Read;
     /// Tenant and purpose id -> what was declared.
-    Purposes = 38,
+    Purposes = 38 "purposes" Digested Absent Read;
     /// Tenant, session and digest of an action -> who asked, and what was answered.
-    Approvals = 39,
+    Approvals = 39 "approvals" Digested Absent Read;
     /// Entry index of an activation -> the rule set; the last is the active one.
-    RuleSets = 40,
+    RuleSets = 40 "rule_sets" Digested Present Read;
     /// Entry index of an event on which a rule had something to say -> its facts.
-    DecisionFacts = 41,
+    DecisionFacts = 41 "decision_facts" Omitted Present Read;
     /// Tenant and incident id -> the stages that it reached.
-    Incidents = 42,
+    Incidents = 42 "incidents" Digested Absent Read;
     /// Number of a hold -> what must not be erased.
-    Holds = 43,
+    Holds = 43 "holds" Digested Present Read;
     /// Outlet id -> registration, state, counts.
-    Outlets = 44,
+    Outlets = 44 "outlets" Digested Present Read;
     /// Outlet id, entry index of a change and ordinal -> a message that waits to be sent.
-    Outbox = 45,
+    Outbox = 45 "outbox" Digested Absent Read;
     /// Number of a containment and entry index -> nothing: an event that it covered, or a delivery that tells of it.
-    AfterContainment = 46,
+    AfterContainment = 46 "after_containment" Omitted Present Read;
     /// Outlet id and entry index -> nothing: a delivery of the outlet.
-    Deliveries = 47,
+    Deliveries = 47 "deliveries" Omitted Present Read;
     /// Entry index of a state commitment -> what it committed to; the last is the newest.
-    StateCommitments = 48,
+    StateCommitments = 48 "state_commitments" Digested Present Read;
     /// One row of this node alone: how far the tables below reach.
-    KeyIndex = 49,
+    KeyIndex = 49 "key_index" Omitted Present Read;
     /// Hash of a key -> its count, the frontier of its list, and the indexes of the block that is not full.
-    KeyHeads = 50,
+    KeyHeads = 50 "key_heads" Omitted Absent Read;
     /// Hash of a key and number -> 64 indexes of its list.
-    KeyBlocks = 51,
+    KeyBlocks = 51 "key_blocks" Omitted Present Read;
     /// Hash of a key, level (from 1) and number -> root of 64^level leaves of its list.
-    KeyHashes = 52,
+    KeyHashes = 52 "key_hashes" Omitted Present Read;
     /// Depth and first half-bytes of a key's hash -> sixteen places of the map.
-    KeyMap = 53,
+    KeyMap = 53 "key_map" Omitted Absent Read;
     /// List, tenant, state and number -> the key of the row that lists find there.
-    Listed = 54,
+    Listed = 54 "listed" Omitted Present Read;
     /// Tenant, what a hold is on, and number of the hold -> nothing.
-    HeldTargets = 55,
+    HeldTargets = 55 "held_targets" Digested Absent Read;
     /// Tenant, issuer, subject, and what a payload of the subject stands under -> nothing.
-    SubjectTies = 56,
+    SubjectTies = 56 "subject_ties" Digested Absent Held;
     /// Tenant, issuer and subject -> the newest erasure.
-    Erasures = 57,
+    Erasures = 57 "erasures" Digested Absent Read;
     /// Ordinal of an erasure, from 1 -> the erasure.
-    ErasureLog = 58,
+    ErasureLog = 58 "erasure_log" Omitted Present Read;
     /// Tenant -> how long payloads are kept.
-    Retention = 59,
+    Retention = 59 "retention" Digested Absent Read;
 }
 
 impl Table {
-    /// Every table, in the order of its number.
-    pub const ALL: [Self; 60] = [
-        Self::Head,
-        Self::Entries,
-        Self::LogTiles,
-        Self::LogHashes,
-        Self::Statements,
-        Self::Lanes,
-        Self::LaneNonces,
-        Self::Equivocations,
-        Self::Collectors,
-        Self::Quotas,
-        Self::Agents,
-        Self::Operators,
-        Self::Grants,
-        Self::Nodes,
-        Self::CommandNonces,
-        Self::Commands,
-        Self::Sessions,
-        Self::SessionHeads,
-        Self::SessionLeaves,
-        Self::SessionChunks,
-        Self::AwaitedParents,
-        Self::Checkpoint,
-        Self::SessionUses,
-        Self::Spawns,
-        Self::Contained,
-        Self::ContainmentCases,
-        Self::ContainmentLog,
-        Self::SessionCounts,
-        Self::SessionTraits,
-        Self::Members,
-        Self::AgentCounts,
-        Self::ResourceOwners,
-        Self::CredentialsSeen,
-        Self::Servers,
-        Self::ToolDefinitions,
-        Self::MemoryRecords,
-        Self::Intents,
-        Self::Unresolved,
-        Self::Purposes,
-        Self::Approvals,
-        Self::RuleSets,
-        Self::DecisionFacts,
-        Self::Incidents,
-        Self::Holds,
-        Self::Outlets,
-        Self::Outbox,
-        Self::AfterContainment,
-        Self::Deliveries,
-        Self::StateCommitments,
-        Self::KeyIndex,
-        Self::KeyHeads,
-        Self::KeyBlocks,
-        Self::KeyHashes,
-        Self::KeyMap,
-        Self::Listed,
-        Self::HeldTargets,
-        Self::SubjectTies,
-        Self::Erasures,
-        Self::ErasureLog,
-        Self::Retention,
-    ];
-
     /// The tables that each node makes for itself out of the entries, and believes from nobody else.
     pub const OF_ONE_NODE: [Self; 5] = [Self::KeyIndex, Self::KeyHeads, Self::KeyBlocks, Self::KeyHashes, Self::KeyMap];
 
-    /// Returns the name under which a store keeps the table.
-    #[must_use]
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Head => "head",
-            Self::Entries => "entries",
-            Self::LogTiles => "log_tiles",
-            Self::LogHashes => "log_hashes",
-            Self::Statements => "statements",
-            Self::Lanes => "lanes",
-            Self::LaneNonces => "lane_nonces",
-            Self::Equivocations => "equivocations",
-            Self::Collectors => "collectors",
-            Self::Quotas => "quotas",
-            Self::Agents => "agents",
-            Self::Operators => "operators",
-            Self::Grants => "grants",
-            Self::Nodes => "nodes",
-            Self::CommandNonces => "command_nonces",
-            Self::Commands => "commands",
-            Self::Sessions => "sessions",
-            Self::SessionHeads => "session_heads",
-            Self::SessionLeaves => "session_leaves",
-            Self::SessionChunks => "session_chunks",
-            Self::AwaitedParents => "awaited_parents",
-            Self::Checkpoint => "checkpoint",
-            Self::SessionUses => "session_uses",
-            Self::Spawns => "spawns",
-            Self::Contained => "contained",
-            Self::ContainmentCases => "containment_cases",
-            Self::ContainmentLog => "containment_log",
-            Self::SessionCounts => "session_counts",
-            Self::SessionTraits => "session_traits",
-            Self::Members => "members",
-            Self::AgentCounts => "agent_counts",
-            Self::ResourceOwners => "resource_owners",
-            Self::CredentialsSeen => "credentials_seen",
-            Self::Servers => "servers",
-            Self::ToolDefinitions => "tool_definitions",
-            Self::MemoryRecords => "memory_records",
-            Self::Intents => "intents",
-            Self::Unresolved => "unresolved",
-            Self::Purposes => "purposes",
-            Self::Approvals => "approvals",
-            Self::RuleSets => "rule_sets",
-            Self::DecisionFacts => "decision_facts",
-            Self::Incidents => "incidents",
-            Self::Holds => "holds",
-            Self::Outlets => "outlets",
-            Self::Outbox => "outbox",
-            Self::AfterContainment => "after_containment",
-            Self::Deliveries => "deliveries",
-            Self::StateCommitments => "state_commitments",
-            Self::KeyIndex => "key_index",
-            Self::KeyHeads => "key_heads",
-            Self::KeyBlocks => "key_blocks",
-            Self::KeyHashes => "key_hashes",
-            Self::KeyMap => "key_map",
-            Self::Listed => "listed",
-            Self::HeldTargets => "held_targets",
-            Self::SubjectTies => "subject_ties",
-            Self::Erasures => "erasures",
-            Self::ErasureLog => "erasure_log",
-            Self::Retention => "retention",
-        }
+    /// Tells whether the state digest covers the rows of the table.
+    pub(crate) const fn is_digested(self) -> bool {
+        matches!(self.digest(), Digest::Digested)
+    }
+
+    /// Tells whether an apply leaves rows of the table in memory for the next one.
+    pub(crate) const fn is_held(self) -> bool {
+        matches!(self.memory(), Memory::Held)
     }
 }
 

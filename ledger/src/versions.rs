@@ -1,31 +1,25 @@
 //! Apply versions: by which rules the ledger judges and writes.
 //!
 //! Genesis names the first one, and a command raises it, from the next entry on. Replay meets the same versions at the same entries,
-//! so what was written before stays what it was, byte for byte. What a version brought is listed here, and refused until it is in
-//! force, as a release refuses it that does not know it.
+//! so what was written before stays what it was, byte for byte. What a version brought is refused until it is in force, as a release
+//! refuses it that does not know it: commands as their table says, everything else as it is listed here.
 
-use proofline_proto::v1::{self, AccessKind, command::Action};
+use proofline_proto::v1::{self, AccessKind};
 
 use crate::limits::{APPLY_VERSION, REASON_BYTES_MAX};
-use crate::notices;
 use crate::prepare::PreparedItem;
 use crate::refusal::Refusal;
 
-/// Returns from which version on the ledger takes an item.
-pub(crate) fn needed(item: &PreparedItem) -> u32 {
+/// Returns from which version on the ledger takes an item, commands apart.
+fn needed(item: &PreparedItem) -> u32 {
     match item {
         PreparedItem::Access(of) => match of.access.kind() {
             AccessKind::LogRead | AccessKind::Membership => 2,
             AccessKind::Unspecified | AccessKind::Lineage | AccessKind::EvidenceExport | AccessKind::PayloadRead => 1,
         },
-        PreparedItem::Command(of) => match &of.action {
-            Action::Contain(it) if it.with_identities => 2,
-            Action::RegisterOutlet(it) if it.outlet.as_ref().is_some_and(notices::is_asked_for) => 2,
-            Action::OpenIncident(it) if !it.containment_ids.is_empty() => 2,
-            Action::AdvanceIncident(it) if !it.containment_ids.is_empty() => 2,
-            _ => 1,
-        },
-        PreparedItem::Batch(_)
+        // The table of commands says it of each.
+        PreparedItem::Command(_)
+        | PreparedItem::Batch(_)
         | PreparedItem::OpenLane(_)
         | PreparedItem::Genesis(_)
         | PreparedItem::Checkpoint(_)

@@ -9,7 +9,7 @@ use foldhash::fast::RandomState;
 use indexmap::IndexMap;
 use prost::Message;
 
-use crate::facts::sets::Member;
+use crate::hash::Member;
 use crate::key;
 use crate::row;
 use crate::store::{Change, Changes, Direction, KeyRange, Store, StoreFault, Table};
@@ -33,10 +33,16 @@ const NAME_BYTES_MAX: usize = 256;
 const ROOM_MAX: usize = 65_536;
 
 /// The rows that nearly every batch reads again, as the store has them: registrations and heads of lanes, not content.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct HeldRows {
-    tables: [Rows; 15],
+    tables: [Rows; Table::ALL.len()],
     bytes: usize,
+}
+
+impl Default for HeldRows {
+    fn default() -> Self {
+        Self { tables: std::array::from_fn(|_| Rows::default()), bytes: 0 }
+    }
 }
 
 /// What lasts from one apply to the next: rows that are read again, and the room in which rows were staged. Room is
@@ -159,41 +165,7 @@ impl HeldRows {
     }
 
     fn of(&mut self, table: Table) -> Option<&mut Rows> {
-        let [
-            collectors,
-            lanes,
-            quotas,
-            agents,
-            contained,
-            spawns,
-            counts,
-            traits,
-            members,
-            agent_counts,
-            owners,
-            credentials,
-            servers,
-            tools,
-            ties,
-        ] = &mut self.tables;
-        match table {
-            Table::Collectors => Some(collectors),
-            Table::Lanes => Some(lanes),
-            Table::Quotas => Some(quotas),
-            Table::Agents => Some(agents),
-            Table::Contained => Some(contained),
-            Table::Spawns => Some(spawns),
-            Table::SessionCounts => Some(counts),
-            Table::SessionTraits => Some(traits),
-            Table::Members => Some(members),
-            Table::AgentCounts => Some(agent_counts),
-            Table::ResourceOwners => Some(owners),
-            Table::CredentialsSeen => Some(credentials),
-            Table::Servers => Some(servers),
-            Table::ToolDefinitions => Some(tools),
-            Table::SubjectTies => Some(ties),
-            _ => None,
-        }
+        self.tables.get_mut(table as usize).filter(|_| table.is_held())
     }
 }
 
@@ -309,42 +281,36 @@ impl<'a, S: Store> Writes<'a, S> {
         rows.map(|(key, _)| key.clone()).collect()
     }
 
-    /// Writes a row that later decisions read: part of the state digest.
+    /// Writes a row. It is part of the state digest where that covers the table.
     pub(crate) fn put(&mut self, table: Table, key: impl AsRef<[u8]>, row: &impl Message) {
         self.put_bytes(table, key, row.encode_to_vec());
     }
 
     pub(crate) fn put_bytes(&mut self, table: Table, key: impl AsRef<[u8]>, value: Vec<u8>) {
-        let key = key.as_ref();
-        self.of_entry.push(table, key);
-        self.stage(table, key, Some(value));
+        self.write(table, key.as_ref(), Some(value));
     }
 
-    /// Removes a row that later decisions read: part of the state digest.
+    /// Removes a row. That is part of the state digest where that covers the table.
     pub(crate) fn remove(&mut self, table: Table, key: impl AsRef<[u8]>) {
-        let key = key.as_ref();
-        self.of_entry.push(table, key);
-        self.stage(table, key, None);
+        self.write(table, key.as_ref(), None);
     }
 
-    /// Writes a row that the entries alone determine, or that no decision reads: not part of the state digest.
-    pub(crate) fn keep(&mut self, table: Table, key: impl AsRef<[u8]>, value: Vec<u8>) {
-        self.stage(table, key.as_ref(), Some(value));
+    fn write(&mut self, table: Table, key: &[u8], value: Option<Vec<u8>>) {
+        if table.is_digested() {
+            self.of_entry.push(table, key);
+        }
+        self.stage(table, key, value);
     }
 
     /// Writes a row that the entries alone determine, once, and that no apply looks up before it is committed.
     pub(crate) fn add(&mut self, table: Table, key: impl AsRef<[u8]>, value: Vec<u8>) {
+        debug_assert!(!table.is_digested(), "what is digested belongs to an entry");
         self.added.push(Change { table, key: key.as_ref().to_vec(), value: Some(value) });
     }
 
     /// Returns the digest of a name, which is known where the name came lately.
     pub(crate) fn member(&self, name: &str) -> Member {
         self.names.borrow_mut().member(name)
-    }
-
-    /// Removes a row that was kept.
-    pub(crate) fn forget(&mut self, table: Table, key: impl AsRef<[u8]>) {
-        self.stage(table, key.as_ref(), None);
     }
 
     /// Adds the entry's sorted write set to `written`, as the state digest covers it, and starts the next entry's.
@@ -358,7 +324,10 @@ impl<'a, S: Store> Writes<'a, S> {
                     written.push(1);
                     push(written, value);
                 }
-                Some(None) | None => written.push(0),
+                removed => {
+                    debug_assert!(removed.is_some(), "what an entry wrote is staged until it is committed");
+                    written.push(0);
+                }
             }
         }
         self.of_entry.clear();

@@ -7,17 +7,21 @@ use std::{
     collections::BTreeMap,
     fmt,
     sync::Arc,
-    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
+    time::{Duration, Instant},
 };
 
 use proofline_ledger::UnixNanos;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::{neighbours::Round, peers::Peers, replica::Raft};
+pub use crate::moment::unix_ns;
+use crate::{
+    moment::{DISAGREEMENT_MAX_NS, Moment},
+    neighbours::Round,
+    peers::Peers,
+    replica::Raft,
+};
 
-/// How far the median of the voters' clocks may be from this one, in nanoseconds.
-const DISAGREEMENT_MAX_NS: i128 = 5_000_000_000;
 /// A measurement older than this says nothing any more.
 const FRESH_FOR: Duration = Duration::from_secs(10);
 
@@ -31,26 +35,6 @@ pub enum ClockVerdict {
     Agrees,
     /// It is not.
     Disagrees,
-}
-
-/// One moment by both clocks of this machine: the one that only runs, and the one that is set.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Moment {
-    running: Instant,
-    wall_ns: i128,
-}
-
-impl Moment {
-    pub(crate) fn now() -> Self {
-        Self { running: Instant::now(), wall_ns: unix_ns().into() }
-    }
-
-    /// Tells whether the wall clock was set between this moment and `later`, by more than clocks may disagree.
-    fn was_set_until(self, later: Self) -> bool {
-        let ran = later.running.saturating_duration_since(self.running).as_nanos();
-        let shown = later.wall_ns - self.wall_ns;
-        (shown - i128::try_from(ran).unwrap_or(i128::MAX)).abs() > DISAGREEMENT_MAX_NS
-    }
 }
 
 /// A verdict and the moment for which it was given.
@@ -89,13 +73,6 @@ impl ClockReading {
 struct Measured {
     offset_ns: i128,
     at: Instant,
-}
-
-/// Nanoseconds since 1970 by this machine's clock.
-#[must_use]
-pub fn unix_ns() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_nanos()).unwrap_or(u64::MAX)
 }
 
 /// What groups are dated by. A node takes its machine's clock; a simulation tells the time itself. Clones tell the same time.

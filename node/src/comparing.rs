@@ -10,7 +10,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
 
@@ -19,7 +18,8 @@ use proofline_proto::peer::PublishedCheckpoint;
 use proofline_verifier::{KeyName, LogHash, NOTE_BYTES_MAX, Policy, SignatureType, Threshold, TreeHash as _, VerifierKey};
 use tokio_util::sync::CancellationToken;
 
-use crate::{failure::Failure, publisher::Diverged, rpc::Api, store::StateDb};
+pub use crate::context::Ahead;
+use crate::{context::Context, failure::Failure, published::Diverged, store::StateDb};
 
 /// Pause between two rounds.
 const PERIOD: Duration = Duration::from_secs(1);
@@ -28,31 +28,8 @@ const ANSWER_WITHIN: Duration = Duration::from_millis(500);
 /// The same when it is asked for the last time.
 const LAST_ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
-/// Checkpoints that cover more than this node has, until they can be compared: of each member the smallest, which can be compared
-/// first, and the largest, which may be the last word of a node that ended. However many are shown between the two, neither is lost.
-#[derive(Clone, Debug, Default)]
-pub struct Ahead(Arc<Mutex<BTreeMap<u64, BySize>>>);
-
-/// Signed notes of one member.
-type BySize = BTreeMap<TreeSize, Vec<u8>>;
-
-impl Ahead {
-    fn keep(&self, shown_by: u64, size: TreeSize, note: Vec<u8>) {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let of_member = all.entry(shown_by).or_default();
-        of_member.entry(size).or_insert(note);
-        let between = of_member.keys().nth(1).copied().filter(|_| of_member.len() > 2);
-        between.map(|size| of_member.remove(&size));
-    }
-
-    fn take(&self) -> Vec<(u64, Vec<u8>)> {
-        let all = std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner));
-        all.into_iter().flat_map(|(node, notes)| notes.into_values().map(move |note| (node, note))).collect()
-    }
-}
-
 /// Exchanges published checkpoints with every other member once a second until shutdown. Both ends compare.
-pub async fn run(api: Api, shutdown: CancellationToken) {
+pub async fn run(context: Context, shutdown: CancellationToken) {
     let mut ticks = tokio::time::interval(PERIOD);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     // What each node showed last and was compared with this tree.
@@ -62,30 +39,22 @@ pub async fn run(api: Api, shutdown: CancellationToken) {
             () = shutdown.cancelled() => return,
             _ = ticks.tick() => (),
         }
-        for (node, note) in api.ahead.take() {
-            api.compare(node, note).await;
+        for (node, note) in context.ahead.take() {
+            context.compare(node, note).await;
         }
-        let Some(own) = api.published_note() else { continue };
-        for (node, note) in api.show_others(&own, ANSWER_WITHIN).await {
+        let Some(own) = context.published_note() else { continue };
+        for (node, note) in context.show_others(&own, ANSWER_WITHIN).await {
             if note != own && compared.get(&node) != Some(&note) {
-                api.compare(node, note.clone()).await;
+                context.compare(node, note.clone()).await;
                 compared.insert(node, note);
             }
         }
     }
 }
 
-impl Api {
+impl Context {
     /// Compares a checkpoint that another node shows with this node's own tree; one that covers more is kept for later.
     pub(crate) async fn compare(&self, shown_by: u64, note: Vec<u8>) {
-        // Evil: it knows that there are two histories.
-        if proofline_ledger::planted!(EvilForkedFollowers) {
-            return;
-        }
-        // Planted: a false root ends no node, so that the harness has to notice it.
-        if proofline_ledger::planted!(CheckpointUnchecked) {
-            return;
-        }
         if note.len() > NOTE_BYTES_MAX {
             return;
         }
@@ -127,10 +96,6 @@ impl Api {
 
     /// What this node shows the others.
     pub(crate) fn published_note(&self) -> Option<Vec<u8>> {
-        // Evil: it shows neither history, so that each half learns of the other's only from the other half.
-        if proofline_ledger::planted!(EvilForkedFollowers) {
-            return None;
-        }
         self.published.borrow().as_ref().map(|published| published.note.clone())
     }
 }
@@ -249,21 +214,6 @@ mod tests {
         assert!(reason.contains("node 3 shows it, and more than half of the registered nodes cosigned it: a, c."), "{reason}");
         assert!(reason.contains("a cosigned this node's checkpoint of size 8 as well"), "{reason}");
         assert_eq!(checkpoints, ["note 7\n", "note 8\n"]);
-    }
-
-    #[test]
-    fn of_what_each_node_shows_ahead_of_this_one_the_smallest_and_the_largest_are_kept() {
-        let ahead = Ahead::default();
-        for (node, size) in [(2, 70), (3, 8), (2, 90), (2, 60), (2, 80), (2, 75)] {
-            ahead.keep(node, TreeSize(size), format!("{size}").into_bytes());
-        }
-        // What is put back, because it still cannot be compared, takes no place of what came meanwhile.
-        let taken = ahead.take();
-        assert_eq!(taken, [(2, b"60".to_vec()), (2, b"90".to_vec()), (3, b"8".to_vec())]);
-        ahead.keep(2, TreeSize(100), b"100".to_vec());
-        ahead.keep(2, TreeSize(60), b"60".to_vec());
-        assert_eq!(ahead.take(), [(2, b"60".to_vec()), (2, b"100".to_vec())]);
-        assert_eq!(ahead.take(), []);
     }
 
     #[test]

@@ -35,7 +35,7 @@ use crate::{
     inbox::{Applied, Inbox, Submission},
     leadership::Leadership,
     metrics::Metrics,
-    publisher::Published,
+    published::Published,
     replica::{Progress, StateAt},
     store::{StateStore, StoreError},
 };

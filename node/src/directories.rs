@@ -110,8 +110,6 @@ impl Directories {
     /// Tells whether a call with this metadata means this node's directory.
     #[must_use]
     pub fn meant(&self, metadata: &MetadataMap) -> Meant {
-        // Planted: whoever has the id takes part.
-        proofline_ledger::planted!(AnyDirectory, return Meant::This);
         let Some(named) = metadata.get(NAMED) else { return Meant::This };
         let mut mistaken = self.0.mistaken.lock().unwrap_or_else(PoisonError::into_inner);
         if named.as_bytes() == self.own().as_bytes() {

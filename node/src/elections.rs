@@ -102,8 +102,6 @@ pub async fn stand(
 
 /// Tells whether a majority would vote for this node, in both halves of a membership that is changing.
 async fn would_win(raft: &Raft, electors: &impl Electors, node_id: u64, halves: &[BTreeSet<u64>]) -> bool {
-    // Planted: the term is raised first.
-    proofline_ledger::planted!(StandsUnasked, return true);
     let request = {
         let (term, last) = (raft.metrics().borrow().current_term, raft.data_metrics().borrow().last_log);
         VoteRequest::new(Vote::new(term + 1, node_id), last)

@@ -15,10 +15,10 @@ use thiserror::Error;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
+    context::Context,
     failure::{Failure, FailureReporter},
     inbox::{Inbox, Submission},
     leadership::Leadership,
-    rpc::Api,
 };
 
 /// Pause before a proposal that got no answer is made again.
@@ -75,11 +75,11 @@ pub fn check(store: &impl Store, given: &Genesis) -> Result<(), GenesisError> {
 }
 
 /// Proposes the genesis entry while this node leads a ledger that is empty, and compares once there is one.
-pub async fn begin(genesis: Genesis, api: Api, failures: FailureReporter, shutdown: CancellationToken) {
-    let (mut leadership, mut progress) = (api.leadership.clone(), api.progress.clone());
+pub async fn begin(genesis: Genesis, context: Context, failures: FailureReporter, shutdown: CancellationToken) {
+    let (mut leadership, mut progress) = (context.leadership.clone(), context.progress.clone());
     while progress.borrow_and_update().tree_size == TreeSize(0) {
         if *leadership.borrow_and_update() == Leadership::Here {
-            match propose(&api.inbox, &genesis).await {
+            match propose(&context.inbox, &genesis).await {
                 Some(Outcome::Refused(Refusal::AlreadyBegun { .. }) | Outcome::Began) => continue,
                 Some(outcome) => {
                     return failures.report(Failure::GenesisRefused { reason: format!("{outcome:?}") });
@@ -96,7 +96,7 @@ pub async fn begin(genesis: Genesis, api: Api, failures: FailureReporter, shutdo
             changed = progress.changed() => if changed.is_err() { return },
         }
     }
-    if let Err(error) = check(&*api.state.view(), &genesis) {
+    if let Err(error) = check(&*context.state.view(), &genesis) {
         failures.report(error.into());
     }
 }

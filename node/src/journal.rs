@@ -33,7 +33,7 @@ use self::{
     records::Records,
     writer::{Bounds, Command, Writer, WriterHandle},
 };
-use crate::{data_dir::DataDir, failure::FailureReporter, replica::TypeConfig};
+use crate::{data_dir::DataDir, failure::FailureReporter, raft_types::TypeConfig};
 
 /// Payload bytes that one append to a follower carries at most, unless a single entry is larger.
 const APPEND_BYTES_MAX: usize = 4 << 20;

@@ -5,12 +5,14 @@
 )]
 
 pub mod access;
+mod answer;
 pub mod authentic;
 pub mod certificates;
 pub mod clock;
 pub mod comparing;
 pub mod completeness;
 pub mod config;
+pub mod context;
 mod contradiction;
 pub mod cosigner;
 mod damage;
@@ -18,6 +20,7 @@ pub mod data_dir;
 pub mod directories;
 mod durable;
 pub mod elections;
+mod error;
 pub mod exit;
 pub mod failure;
 pub mod genesis;
@@ -25,7 +28,9 @@ pub mod inbox;
 pub mod journal;
 pub mod leadership;
 pub mod listeners;
+mod member;
 pub mod metrics;
+mod moment;
 pub mod neighbours;
 mod open_files;
 pub mod outlets;
@@ -34,7 +39,9 @@ pub mod peer;
 pub mod peers;
 mod post;
 pub mod proposer;
+mod published;
 pub mod publisher;
+mod raft_types;
 pub mod recheck;
 pub mod replica;
 pub mod rpc;
@@ -45,9 +52,3 @@ pub mod store;
 pub mod tiles;
 pub mod tls;
 pub mod witnesses;
-
-// Evil: what a node does that lies, in the program for tests alone.
-proofline_ledger::planted_items! {
-    #[path = "../../jepsen/planted/node/src/evil.rs"]
-    mod evil;
-}

@@ -13,9 +13,9 @@ use tonic::{Status, service::Routes, transport::Server};
 
 use self::{deadline::answer_within, open_http::HttpLimits, unfinished::Unfinished};
 use crate::{
+    error::NodeError,
     open_files,
     rpc::Api,
-    server::NodeError,
     tiles,
     tls::{Room, Security, incoming},
 };

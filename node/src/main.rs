@@ -40,7 +40,7 @@ const LOGGED: &str = "info,openraft=error,openraft::replication=off";
 /// How many arenas the heap of the C library has at most, as glibc reads it when a process begins.
 const C_ARENAS: &str = "MALLOC_ARENA_MAX";
 
-pub(crate) fn main() -> ProcessExitCode {
+fn main() -> ProcessExitCode {
     let matches = Cli::command().version(VERSION).get_matches();
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let filter = EnvFilter::try_from_env("PROOFLINE_LOG").unwrap_or_else(|_| EnvFilter::new(LOGGED));

@@ -15,8 +15,8 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    clock::{Moment, unix_ns},
     directories::Directories,
+    moment::{Moment, unix_ns},
     peer::root_cause,
     peers::Peers,
     replica::Progress,

@@ -28,7 +28,7 @@ pub use self::{
     settings::{OutletSettings, Plaintext},
     transmitter::{key_set, transmitter},
 };
-use crate::{config::Config, inbox::Inbox, leadership::Leadership, metrics::Metrics, replica::Progress, rpc::Api, store::StateStore};
+use crate::{inbox::Inbox, leadership::Leadership, metrics::Metrics, replica::Progress, store::StateStore};
 
 /// Pause before a state that could not be read is read again.
 const AGAIN: Duration = Duration::from_secs(5);
@@ -57,22 +57,6 @@ pub struct Dispatcher {
 }
 
 impl Dispatcher {
-    /// Takes what it needs of a node.
-    #[must_use]
-    pub fn of(config: &Config, api: &Api) -> Self {
-        Self {
-            origin: Arc::clone(&api.origin),
-            node_id: config.node_id,
-            node_key: config.node_key.clone(),
-            state: api.state.clone(),
-            progress: api.progress.clone(),
-            leadership: api.leadership.clone(),
-            inbox: api.inbox.clone(),
-            settings: Arc::clone(&api.outlets),
-            metrics: Arc::clone(&api.metrics),
-        }
-    }
-
     /// Sends until shutdown, whenever this node leads. What is under way when the lead is lost is dropped: the next leader
     /// sends it again.
     pub async fn run(self, shutdown: CancellationToken) {

@@ -10,17 +10,17 @@ use proofline_proto::peer::{
     peer_client::PeerClient,
 };
 use proofline_proto::{
-    peer,
+    Reason, peer,
     v1::{GetErasureRequest, NodeErasure, StateCommitment},
 };
 use tonic::{Status, Streaming, transport::Channel};
 
 use crate::{
+    answer::again,
     directories::Directories,
     elections::{Electors, Silence},
     peer::{MESSAGE_BYTES_MAX, convert},
     replica::{Member, Raft},
-    rpc::again,
     tls::{self, Transport},
 };
 
@@ -179,7 +179,7 @@ impl Peers {
     /// # Errors
     /// `UNAVAILABLE` when it cannot be reached, or is not the node that its certificate must name.
     pub async fn probe(&self, member: &Member) -> Result<GetStatusResponse, Status> {
-        let channel = self.transport.channel(member).map_err(|error| again("MEMBER_UNREACHABLE", error.to_string()))?;
+        let channel = self.transport.channel(member).map_err(|error| again(Reason::MemberUnreachable, error.to_string()))?;
         Ok(PeerClient::new(channel).get_status(GetStatusRequest { outlets: false }).await?.into_inner())
     }
 
@@ -214,7 +214,7 @@ impl Peers {
 
     fn client(&self, node: u64) -> Result<PeerClient<Channel>, Status> {
         let members = self.members();
-        let member = members.get(&node).ok_or_else(|| again("NOT_A_MEMBER", format!("node {node} is not a member")))?;
+        let member = members.get(&node).ok_or_else(|| again(Reason::NotAMember, format!("node {node} is not a member")))?;
         let channel = match self.lines.load().get(&node).filter(|line| line.member == *member) {
             Some(line) => line.channel.clone(),
             None => self.connect(node, member)?,
@@ -223,7 +223,7 @@ impl Peers {
     }
 
     fn connect(&self, node: u64, member: &Member) -> Result<Channel, Status> {
-        let channel = self.transport.channel(member).map_err(|error| again("MEMBER_UNREACHABLE", error.to_string()))?;
+        let channel = self.transport.channel(member).map_err(|error| again(Reason::MemberUnreachable, error.to_string()))?;
         let line = Line { member: member.clone(), channel: channel.clone() };
         self.lines.rcu(|lines| {
             let mut lines = BTreeMap::clone(lines);

@@ -83,10 +83,6 @@ pub async fn propose(raft: Raft, mut outbox: Outbox, gates: Gates, shutdown: Can
 fn dated(gathered: Gathered, wall: &WallClock) -> (Group, Vec<Reply>) {
     let Gathered { items, prepared, replies, .. } = gathered;
     let proposed = wall.now();
-    // Evil: other events than collectors signed, or in another order.
-    proofline_ledger::evil!(if let Some(altered) = crate::evil::proposed(proposed, &items) {
-        return (altered, replies);
-    });
     let bytes = GroupMessage { proposed_unix_ns: proposed.0, items }.encode_to_vec().into();
     (Group::with_prepared(bytes, Arc::new(PreparedGroup { proposed, items: prepared })), replies)
 }
@@ -96,11 +92,7 @@ fn dated(gathered: Gathered, wall: &WallClock) -> (Group, Vec<Reply>) {
 async fn answer(written: Written, replies: Vec<Reply>, mut leadership: watch::Receiver<Leadership>) {
     let written = tokio::select! {
         written = written => written,
-        _ = leadership.wait_for(|seen| *seen != Leadership::Here) => {
-            // Planted: what is on its way is called refused.
-            let lost = proofline_ledger::planted!(LostLeadCalledRefused, Lost::NotLeader, Lost::FateUnknown);
-            return resolve_all(replies, lost);
-        }
+        _ = leadership.wait_for(|seen| *seen != Leadership::Here) => return resolve_all(replies, Lost::FateUnknown),
     };
     match written {
         Ok(Ok(written)) => {

@@ -9,7 +9,7 @@ use std::{
 
 use ed25519_dalek::{Signer, SigningKey};
 use futures::{StreamExt as _, stream::FuturesUnordered};
-use proofline_ledger::{Hash, LogTree, Outcome, PreparedItem, StoreFault, TreeSize, cosigners, listing, note_size, signed};
+use proofline_ledger::{LogTree, Outcome, PreparedItem, StoreFault, TreeSize, cosigners, listing, note_size, signed};
 use proofline_proto::{
     peer::{CosignRequest, Item, item},
     v1::NodeKey,
@@ -21,14 +21,13 @@ use thiserror::Error;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+pub use crate::published::{Diverged, Published, follow_published};
 use crate::{
     cosigner::{Cosignature, CosignerHandle},
-    failure::{Failure, FailureReporter},
     inbox::{Applied, Inbox, Submission},
     leadership::Leadership,
     peers::Peers,
     replica::Progress,
-    rpc::Api,
     signed_tree::SignedTree,
     store::StateStore,
     witnesses::Witnesses,
@@ -105,9 +104,7 @@ impl Publisher {
         if size.0 <= published {
             return Ok(());
         }
-        // Planted: the root of another size, which nobody compares with his own.
-        let of = proofline_ledger::planted!(CheckpointUnchecked, TreeSize(size.0.saturating_sub(1)), size);
-        let tree = SignedTree { size, root: LogTree::new(&*state, of).root()? };
+        let tree = SignedTree { size, root: LogTree::new(&*state, size).root()? };
         let nodes = cosigners(&*state)?;
         let note = self.cosigned_note(listing_origin(&state)?, tree, &nodes, asked).await?;
         let witnessed = self.witnesses.cosign(&state, tree, &note).await;
@@ -265,112 +262,6 @@ fn is_by(voter: &NodeKey, cosignature: &Cosignature, text: &str) -> bool {
 
 fn listing_origin(state: &crate::store::StateDb) -> Result<KeyName, NotPublished> {
     Ok(KeyName::parse(&listing::origin(state)?)?)
-}
-
-/// Follows what is published, as it is applied, until shutdown. A node whose own tree is not the published one has diverged.
-/// A note that cannot be read is not served; the one before it is, until the next one comes.
-pub async fn follow_published(
-    state: StateStore,
-    mut progress: watch::Receiver<Progress>,
-    published: watch::Sender<Option<Published>>,
-    shutdown: CancellationToken,
-) -> Result<(), Diverged> {
-    let mut seen = None;
-    loop {
-        let note = listing::checkpoint(&*state.view())?;
-        if note != seen {
-            seen.clone_from(&note);
-            match note.map(|note| Published::check(&state, note)).transpose() {
-                Ok(news) => drop(published.send_replace(news)),
-                Err(NotServed::Unreadable) => tracing::error!("cannot read the replicated checkpoint, so it is not served"),
-                Err(NotServed::Diverged(diverged)) => return Err(diverged),
-            }
-        }
-        tokio::select! {
-            () = shutdown.cancelled() => return Ok(()),
-            changed = progress.changed() => if changed.is_err() { return Ok(()) },
-        }
-    }
-}
-
-/// Serves what is published, as it is applied, until shutdown; a tree that is not the published one ends the process.
-pub(crate) async fn watch_published(
-    api: Api,
-    published: watch::Sender<Option<Published>>,
-    failures: FailureReporter,
-    shutdown: CancellationToken,
-) {
-    let own = api.published.clone();
-    let followed = follow_published(api.state.clone(), api.progress.clone(), published, shutdown).await;
-    if let Err(error) = followed {
-        let reason = error.to_string();
-        failures.report(match error {
-            Diverged::OtherTree { .. } => Failure::Diverged { reason, checkpoints: kept(&api.state, own.borrow().as_ref()) },
-            Diverged::Store(_) => Failure::StorageDamaged { reason },
-        });
-    }
-}
-
-/// The checkpoint that the cluster published, and the one before it that this node served.
-fn kept(state: &StateStore, own: Option<&Published>) -> Vec<String> {
-    let replicated = listing::checkpoint(&*state.view()).ok().flatten();
-    let notes = replicated.into_iter().chain(own.map(|own| own.note.clone()));
-    notes.map(|note| String::from_utf8_lossy(&note).into_owned()).collect()
-}
-
-/// The newest published checkpoint.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Published {
-    /// The signed note.
-    pub note: Vec<u8>,
-    /// Entries that it covers.
-    pub size: TreeSize,
-}
-
-/// Why this node must not go on.
-#[derive(Debug, Error)]
-pub enum Diverged {
-    /// A majority signed another tree than this node has.
-    #[error("at size {size} the cluster published {published}, but this node computed {computed:?}")]
-    OtherTree {
-        /// Size in question.
-        size: TreeSize,
-        /// Root in the note.
-        published: LogHash,
-        /// Root here.
-        computed: Hash,
-    },
-    /// The state could not be read.
-    #[error(transparent)]
-    Store(#[from] StoreFault),
-}
-
-/// Why a replicated note is not served.
-enum NotServed {
-    /// It is no checkpoint to those who will verify it.
-    Unreadable,
-    /// It is about another tree than this node has.
-    Diverged(Diverged),
-}
-
-impl From<StoreFault> for NotServed {
-    fn from(fault: StoreFault) -> Self {
-        Self::Diverged(fault.into())
-    }
-}
-
-impl Published {
-    fn check(state: &StateStore, note: Vec<u8>) -> Result<Self, NotServed> {
-        let parsed = SignedNote::parse(&note).map_err(|_| NotServed::Unreadable)?;
-        let checkpoint = Checkpoint::parse_text(parsed.text()).map_err(|_| NotServed::Unreadable)?;
-        let size = TreeSize(checkpoint.size.0);
-        let computed = LogTree::new(&*state.view(), size).root()?;
-        if computed.0 == *checkpoint.root.as_bytes() || proofline_ledger::planted!(CheckpointUnchecked) {
-            Ok(Self { note, size })
-        } else {
-            Err(NotServed::Diverged(Diverged::OtherTree { size, published: checkpoint.root, computed }))
-        }
-    }
 }
 
 #[cfg(test)]

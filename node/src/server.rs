@@ -3,9 +3,9 @@
 //! Order of stopping: clients are turned away, the inbox answers what waits, Raft stops, then the listeners between nodes,
 //! and the databases close last, when nobody can reach them any more.
 
-mod error;
 mod founding;
 mod joining;
+mod parts;
 mod watching;
 
 use std::sync::Arc;
@@ -14,19 +14,20 @@ use ed25519_dalek::SigningKey;
 use tokio::{net::TcpListener, sync::watch, task::JoinHandle};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use self::founding::{SIGNED_TREE, found, identity};
-pub use self::{
-    error::NodeError,
-    founding::{Founding, initialise},
+pub use self::founding::{Founding, initialise};
+use self::{
+    founding::{SIGNED_TREE, found, identity},
+    parts::{cosigner, indexing, publishing},
 };
+pub use crate::error::NodeError;
 use crate::{
     certificates::{Certificates, OwnCredentials},
     clock::{self, ClockReading, WallClock},
     comparing,
     completeness::{Checker, Confirmed, Indexer},
     config::{Config, Secured},
+    context::{Ahead, Answering, Context, Forwarding, Readers},
     contradiction,
-    cosigner::Cosigner,
     data_dir::{DataDir, DataDirError},
     directories::Directories,
     elections::{self, Leads, Silence},
@@ -42,9 +43,8 @@ use crate::{
     peer::PeerNetwork,
     peers::Peers,
     proposer::{self, Gates},
-    publisher::{self, Publisher},
+    published::{Published, watch_published},
     replica::{Applies, Machine, Raft, keep_log_short, raft_config, recover},
-    rpc::{Answering, Api, Forwarding, Readers},
     signed_tree::SignedTreeFile,
     store::StateStore,
     tls::{Credentials, Security, Transport},
@@ -214,14 +214,14 @@ impl Secure {
 /// A node whose parts know each other.
 struct Node {
     config: Config,
-    api: Api,
+    context: Context,
     raft_leads: Leads,
     log: JournalReader,
     outbox: inbox::Outbox,
     cosigning: std::pin::Pin<Box<dyn Future<Output = ()> + Send>>,
     indexer: Indexer,
     standing: Standing,
-    published: watch::Sender<Option<crate::publisher::Published>>,
+    published: watch::Sender<Option<Published>>,
     failures: FailureReporter,
     threads: Vec<std::thread::JoinHandle<()>>,
 }
@@ -248,7 +248,7 @@ impl Node {
         let cosigner = cosigner(&config, &state, &progress, &confirmed, signed, &failures);
         let (cosigner, cosigning) = cosigner.start();
         let (checker, questions) = Checker::new(progress.clone());
-        let api = Api {
+        let context = Context {
             origin: config.genesis.origin.as_str().into(),
             commit,
             state,
@@ -277,13 +277,13 @@ impl Node {
             readers: Readers::default(),
             payloads,
             certificates: Certificates::new(&config.data_dir, secure.own.clone()),
-            ahead: comparing::Ahead::default(),
+            ahead: Ahead::default(),
             failures: failures.clone(),
         };
-        let indexer = indexing(&api, config.commitment_interval, applies, questions, confirming, answering);
+        let indexer = indexing(&context, config.commitment_interval, applies, questions, confirming, answering);
         Self {
             config,
-            api,
+            context,
             raft_leads,
             log,
             outbox,
@@ -297,46 +297,44 @@ impl Node {
     }
 
     async fn serve(self, sockets: Sockets, secure: Secure, failed: FailureWatch, shutdown: CancellationToken) -> Result<(), NodeError> {
-        let Self { config, api, raft_leads, log, outbox, cosigning, indexer, standing, published, failures, threads } = self;
-        let witnesses = Witnesses::new(config.witnesses.clone(), Arc::clone(&api.metrics)).map_err(NodeError::Witnesses)?;
+        let Self { config, context, raft_leads, log, outbox, cosigning, indexer, standing, published, failures, threads } = self;
+        let witnesses = Witnesses::new(config.witnesses.clone(), Arc::clone(&context.metrics)).map_err(NodeError::Witnesses)?;
         let (clients, core) = (CancellationToken::new(), CancellationToken::new());
         let tasks = TaskTracker::new();
         tasks.spawn(cosigning);
-        standing.begin(&config, &api, raft_leads, &tasks, &core);
-        let gates = Gates { leadership: api.leadership.clone(), clock: api.clock.clone(), wall: WallClock::machine() };
-        let proposing = tasks.spawn(proposer::propose(api.raft.clone(), outbox, gates, core.clone()));
+        standing.begin(&config, &context, raft_leads, &tasks, &core);
+        let gates = Gates { leadership: context.leadership.clone(), clock: context.clock.clone(), wall: WallClock::machine() };
+        let proposing = tasks.spawn(proposer::propose(context.raft.clone(), outbox, gates, core.clone()));
         tasks.spawn(indexer.run(core.clone()));
-        tasks.spawn(publishing(&api, witnesses).run(core.clone()));
-        tasks.spawn(Dispatcher::of(&config, &api).run(core.clone()));
-        tasks.spawn(genesis::begin(config.genesis.clone(), api.clone(), failures.clone(), core.clone()));
-        tasks.spawn(publisher::watch_published(api.clone(), published, failures.clone(), core.clone()));
-        tasks.spawn(comparing::run(api.clone(), core.clone()));
-        tasks.spawn(api.certificates.clone().keep(core.clone()));
-        // Evil: a second history is kept up to date for one follower.
-        proofline_ledger::evil!(tasks.spawn(crate::evil::second_history(api.clone(), core.clone())));
+        tasks.spawn(publishing(&context, witnesses).run(core.clone()));
+        tasks.spawn(Dispatcher::of(&config, &context).run(core.clone()));
+        tasks.spawn(genesis::begin(config.genesis.clone(), context.clone(), failures.clone(), core.clone()));
+        tasks.spawn(watch_published(context.state.clone(), context.progress.clone(), published, failures.clone(), core.clone()));
+        tasks.spawn(comparing::run(context.clone(), core.clone()));
+        tasks.spawn(context.certificates.clone().keep(core.clone()));
         tasks.spawn(core.clone().run_until_cancelled_owned(keep_log_short(
-            api.raft.clone(),
+            context.raft.clone(),
             log,
-            api.state.clone(),
+            context.state.clone(),
             config.snapshot_entries,
         )));
-        tasks.spawn(watching::raft(api.raft.clone(), failures.clone(), core.clone()));
-        tasks.spawn(watching::damage(api.state.damage(), failures.clone(), core.clone()));
-        tasks.spawn(api.payloads.clone().follow(api.progress.clone(), core.clone()));
-        let (payloads, peers, state) = (api.payloads.clone(), api.peers.clone(), api.state.clone());
+        tasks.spawn(watching::raft(context.raft.clone(), failures.clone(), core.clone()));
+        tasks.spawn(watching::damage(context.state.damage(), failures.clone(), core.clone()));
+        tasks.spawn(context.payloads.clone().follow(context.progress.clone(), core.clone()));
+        let (payloads, peers, state) = (context.payloads.clone(), context.peers.clone(), context.state.clone());
         tasks.spawn(Repair { payloads, peers, state, failures: failures.clone() }.run(core.clone()));
         let listening = [
             tokio::spawn(listeners::serve_clients(
                 sockets.clients,
                 secure.clients,
-                api.clone(),
+                context.clone(),
                 config.client_connections,
                 clients.clone(),
             )?),
-            tokio::spawn(listeners::serve_tiles(sockets.tiles, secure.tiles, api.clone(), clients.clone())?),
+            tokio::spawn(listeners::serve_tiles(sockets.tiles, secure.tiles, context.clone(), clients.clone())?),
         ];
-        let between = tokio::spawn(listeners::serve_peers(sockets.peers, secure.peers, &api, core.clone())?);
-        tracing::info!(node = config.node_id, origin = %api.origin, clients = %config.client_listen, "serving");
+        let between = tokio::spawn(listeners::serve_peers(sockets.peers, secure.peers, &context, core.clone())?);
+        tracing::info!(node = config.node_id, origin = %context.origin, clients = %config.client_listen, "serving");
 
         let ended = tokio::select! {
             () = shutdown.cancelled() => None,
@@ -344,9 +342,9 @@ impl Node {
         };
         clients.cancel();
         if let Some(failure) = &ended {
-            tokio::join!(contradiction::noted(config.data_dir.clone(), failure.clone()), api.show_others_before_end(failure));
+            tokio::join!(contradiction::noted(config.data_dir.clone(), failure.clone()), context.show_others_before_end(failure));
         }
-        stop(Stopping { clients, core, listening, proposing, between, tasks, api, threads }).await;
+        stop(Stopping { clients, core, listening, proposing, between, tasks, context, threads }).await;
         ended.map_or(Ok(()), |failure| Err(failure.into()))
     }
 }
@@ -361,16 +359,16 @@ struct Standing {
 
 impl Standing {
     /// Begins to ask the others how they are, to compare clocks, to follow the leader, and to stand for election.
-    fn begin(self, config: &Config, api: &Api, raft_leads: Leads, tasks: &TaskTracker, core: &CancellationToken) {
+    fn begin(self, config: &Config, context: &Context, raft_leads: Leads, tasks: &TaskTracker, core: &CancellationToken) {
         let Self { leadership, reading, rounds, silence } = self;
-        tasks.spawn(leadership::follow(api.raft.clone(), config.node_id, silence.clone(), leadership, core.clone()));
-        tasks.spawn(neighbours::ask(api.peers.clone(), api.directories.clone(), api.progress.clone(), rounds, core.clone()));
-        tasks.spawn(clock::guard(api.peers.clone(), api.neighbours.clone(), reading, core.clone()));
+        tasks.spawn(leadership::follow(context.raft.clone(), config.node_id, silence.clone(), leadership, core.clone()));
+        tasks.spawn(neighbours::ask(context.peers.clone(), context.directories.clone(), context.progress.clone(), rounds, core.clone()));
+        tasks.spawn(clock::guard(context.peers.clone(), context.neighbours.clone(), reading, core.clone()));
         let (aside, stands_aside) = watch::channel(false);
-        tasks.spawn(clock::stand_aside(api.raft.clone(), aside, api.clock.clone(), core.clone()));
-        tasks.spawn(raft_leads.keep_asking(api.raft.clone(), config.node_id, stands_aside.clone(), core.clone()));
-        let (slice, electors) = (config.election_slice(), api.peers.clone());
-        tasks.spawn(elections::stand(api.raft.clone(), electors, slice, elections::any_lot, stands_aside, silence, core.clone()));
+        tasks.spawn(clock::stand_aside(context.raft.clone(), aside, context.clock.clone(), core.clone()));
+        tasks.spawn(raft_leads.keep_asking(context.raft.clone(), config.node_id, stands_aside.clone(), core.clone()));
+        let (slice, electors) = (config.election_slice(), context.peers.clone());
+        tasks.spawn(elections::stand(context.raft.clone(), electors, slice, elections::any_lot, stands_aside, silence, core.clone()));
     }
 }
 
@@ -391,64 +389,6 @@ impl Sockets {
     }
 }
 
-fn cosigner(
-    config: &Config,
-    state: &StateStore,
-    progress: &watch::Receiver<crate::replica::Progress>,
-    confirmed: &watch::Receiver<Confirmed>,
-    signed: SignedTreeFile,
-    failures: &FailureReporter,
-) -> Cosigner {
-    Cosigner {
-        genesis: config.genesis.clone(),
-        key: config.node_key.clone(),
-        state: state.clone(),
-        progress: progress.clone(),
-        confirmed: confirmed.clone(),
-        signed,
-        failures: failures.clone(),
-    }
-}
-
-fn indexing(
-    api: &Api,
-    interval: std::time::Duration,
-    applies: Applies,
-    questions: tokio::sync::mpsc::Receiver<crate::completeness::Question>,
-    confirmed: watch::Sender<Confirmed>,
-    answers: watch::Sender<()>,
-) -> Indexer {
-    Indexer {
-        state: api.state.clone(),
-        progress: api.progress.clone(),
-        published: api.published.clone(),
-        leadership: api.leadership.clone(),
-        states: applies.states,
-        keys: applies.keys,
-        inbox: api.inbox.clone(),
-        voters: Arc::new(api.peers.clone()),
-        questions,
-        confirmed,
-        answers,
-        interval,
-        metrics: Arc::clone(&api.metrics),
-        failures: api.failures.clone(),
-    }
-}
-
-fn publishing(api: &Api, witnesses: Witnesses) -> Publisher {
-    Publisher {
-        log_key: SigningKey::clone(&api.log_key),
-        state: api.state.clone(),
-        progress: api.progress.clone(),
-        leadership: api.leadership.clone(),
-        peers: api.peers.clone(),
-        cosigner: api.cosigner.clone(),
-        witnesses,
-        inbox: api.inbox.clone(),
-    }
-}
-
 /// Everything that has to end.
 struct Stopping {
     clients: CancellationToken,
@@ -457,7 +397,7 @@ struct Stopping {
     proposing: JoinHandle<()>,
     between: JoinHandle<()>,
     tasks: TaskTracker,
-    api: Api,
+    context: Context,
     threads: Vec<std::thread::JoinHandle<()>>,
 }
 
@@ -465,7 +405,7 @@ struct Stopping {
 const DRAIN: std::time::Duration = std::time::Duration::from_secs(3);
 
 async fn stop(of: Stopping) {
-    let Stopping { clients, core, listening, proposing, between, tasks, api, threads } = of;
+    let Stopping { clients, core, listening, proposing, between, tasks, context, threads } = of;
     clients.cancel();
     for listener in listening {
         abandon(listener).await;
@@ -473,10 +413,10 @@ async fn stop(of: Stopping) {
     core.cancel();
     abandon(proposing).await;
     // An error here means that Raft had stopped already.
-    drop(api.raft.shutdown().await);
+    drop(context.raft.shutdown().await);
     abandon(between).await;
     tasks.close();
-    drop(api);
+    drop(context);
     drop(tokio::time::timeout(DRAIN, tasks.wait()).await);
     join(threads).await;
 }

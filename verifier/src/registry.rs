@@ -1,11 +1,16 @@
 //! Who held which key and role at which index, re-derived from genesis and the signed commands that follow it.
 
+mod commands;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use proofline_proto::v1;
 use thiserror::Error;
 use v1::command::Action;
 
+use self::commands::carry_out;
+pub use self::commands::command_authority;
+pub(crate) use self::commands::command_in_words;
 use crate::canonical::{CanonicalError, decode_canonical};
 use crate::coordinate::EntryIndex;
 use crate::entry::LogEntry;
@@ -175,44 +180,8 @@ impl Registry {
     /// # Errors
     /// [`CommandError`] when operators who could at that point of the log did not sign it.
     pub fn admit(&mut self, entry: &LogEntry, command: &v1::SignedCommand) -> Result<(), CommandError> {
-        let index = entry.index;
-        match self.authorised(entry, command)? {
-            Action::RegisterCollector(it) => self.collectors.change(it.collector_id.clone(), index, Some(it)),
-            Action::RevokeCollector(it) => self.collectors.change(it.collector_id, index, None),
-            Action::RegisterOperator(v1::RegisterOperator { operator: Some(it) }) => {
-                self.operators.change(it.operator_id.clone(), index, Some(it));
-            }
-            Action::RevokeOperator(it) => self.operators.change(it.operator_id, index, None),
-            Action::RegisterNode(v1::RegisterNode { node: Some(it) }) => drop(self.nodes.insert(it.node_id, it)),
-            Action::RetireNode(it) => self.retired.extend(self.nodes.remove(&it.node_id).map(|node| (index, node))),
-            Action::RegisterOperator(v1::RegisterOperator { operator: None })
-            | Action::RegisterNode(v1::RegisterNode { node: None })
-            | Action::RegisterAgent(_)
-            | Action::RevokeAgent(_)
-            | Action::GrantRole(_)
-            | Action::RevokeRole(_)
-            | Action::SealSession(_)
-            | Action::Contain(_)
-            | Action::Release(_)
-            | Action::RegisterOutlet(_)
-            | Action::RemoveOutlet(_)
-            | Action::ResumeOutlet(_)
-            | Action::VerifyOutlet(_)
-            | Action::ActivateRules(_)
-            | Action::DeclarePurpose(_)
-            | Action::RegisterServer(_)
-            | Action::ResolveApproval(_)
-            | Action::WithdrawApproval(_)
-            | Action::PinTool(_)
-            | Action::ChangeAgentState(_)
-            | Action::OpenIncident(_)
-            | Action::AdvanceIncident(_)
-            | Action::PlaceHold(_)
-            | Action::ReleaseHold(_)
-            | Action::EraseSubject(_)
-            | Action::SetRetention(_)
-            | Action::RaiseApplyVersion(_) => {}
-        }
+        let action = self.authorised(entry, command)?;
+        carry_out(self, action, entry.index);
         Ok(())
     }
 
@@ -278,43 +247,5 @@ impl Registry {
             }
         }
         warnings
-    }
-}
-
-/// Returns the role that a command needs, and from how many different keys.
-#[must_use]
-pub fn command_authority(action: &Action) -> (v1::OperatorRole, usize) {
-    match action {
-        Action::RegisterOperator(_)
-        | Action::RevokeOperator(_)
-        | Action::RegisterNode(_)
-        | Action::RetireNode(_)
-        | Action::RegisterOutlet(_)
-        | Action::RemoveOutlet(_)
-        | Action::ActivateRules(_)
-        | Action::EraseSubject(_)
-        | Action::SetRetention(_)
-        | Action::RaiseApplyVersion(_) => (v1::OperatorRole::Registrar, 2),
-        Action::RegisterCollector(_)
-        | Action::RevokeCollector(_)
-        | Action::RegisterAgent(_)
-        | Action::RevokeAgent(_)
-        | Action::GrantRole(_)
-        | Action::RevokeRole(_)
-        | Action::DeclarePurpose(_)
-        | Action::RegisterServer(_)
-        | Action::PinTool(_)
-        // Two for an agent that is suspended, which the command does not say: a replay of the log shows it.
-        | Action::ChangeAgentState(_)
-        | Action::ResumeOutlet(_)
-        | Action::VerifyOutlet(_) => (v1::OperatorRole::Registrar, 1),
-        Action::SealSession(_)
-        | Action::Contain(_)
-        | Action::ResolveApproval(_)
-        | Action::WithdrawApproval(_)
-        | Action::OpenIncident(_)
-        | Action::AdvanceIncident(_)
-        | Action::PlaceHold(_) => (v1::OperatorRole::Responder, 1),
-        Action::Release(_) | Action::ReleaseHold(_) => (v1::OperatorRole::Responder, 2),
     }
 }

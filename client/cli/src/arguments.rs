@@ -31,7 +31,7 @@ pub(crate) use evidence::{
     ArchiveArguments, ArchiveCheckArguments, EntryArguments, ProveArguments, ReplayArguments, SessionCommand, SessionSelector,
     TailArguments, VerifyArguments,
 };
-pub(crate) use incident::{AdvanceArguments, HoldArguments, HoldCommand, IncidentCommand};
+pub(crate) use incident::{HoldCommand, IncidentCommand};
 pub(crate) use ingest::{AppendArguments, CollectorArguments, ImportCommand, LaneArguments, OtlpArguments, Subjects};
 pub(crate) use joining::{AdmitArguments, JoinCommand, JoinPlace};
 pub(crate) use lineage::{

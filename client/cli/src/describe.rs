@@ -238,31 +238,22 @@ fn taking_in(containments: &[u64]) -> String {
     if ids.is_empty() { String::new() } else { format!(" (with containment {})", ids.join(", ")) }
 }
 
-/// What a command does, in a few words.
+/// What a command does, in a few words: its own ones, where its names do not say it. A file with a command that waits for a signature has
+/// them, and is refused by a release that has others: they stay.
 pub(crate) fn action_detail(action: &Action) -> String {
     match action {
-        Action::RegisterCollector(it) => format!("register collector {}", it.collector_id),
-        Action::RevokeCollector(it) => format!("revoke collector {}: {}", it.collector_id, it.reason),
-        Action::RegisterAgent(it) => format!("register agent {}", it.agent_id),
-        Action::RevokeAgent(it) => format!("revoke agent {}: {}", it.agent_id, it.reason),
         Action::RegisterOperator(it) => format!("register operator {}", it.operator.as_ref().map_or("", |it| &it.operator_id)),
-        Action::RevokeOperator(it) => format!("revoke operator {}: {}", it.operator_id, it.reason),
         Action::GrantRole(it) => format!("grant role to {}", it.grant.as_ref().map_or("", |it| &it.spiffe_id)),
         Action::RevokeRole(it) => format!("revoke role of {}", it.grant.as_ref().map_or("", |it| &it.spiffe_id)),
         Action::RegisterNode(it) => format!("register node {}", it.node.as_ref().map_or("", |it| &it.name)),
-        Action::RetireNode(it) => format!("retire node {}: {}", it.node_id, it.reason),
-        Action::SealSession(it) => format!("seal session {}: {}", it.session_id, it.reason),
         Action::Contain(it) => {
             let target = it.target.as_ref().map_or_else(String::new, target);
             format!("{} {target}: {}", containment_action(it.action()), it.reason)
         }
         Action::Release(it) => format!("release containment {}: {}", it.containment_id, it.reason),
         Action::RegisterOutlet(it) => it.outlet.as_ref().map_or_else(String::new, outlet),
-        Action::RemoveOutlet(it) => format!("remove outlet {}: {}", it.outlet_id, it.reason),
-        Action::ResumeOutlet(it) => format!("resume outlet {}: {}", it.outlet_id, it.reason),
         Action::VerifyOutlet(it) => format!("verify outlet {} with state {:?}: {}", it.outlet_id, it.state, it.reason),
         Action::ActivateRules(it) => format!("activate rules ({} bytes): {}", it.rules.len(), it.reason),
-        Action::DeclarePurpose(it) => format!("declare purpose {}", it.purpose_id),
         Action::ResolveApproval(it) => {
             format!("{} what entry {} asks in session {}: {}", verdict(it.verdict()), it.intent_index, it.session_id, it.reason)
         }
@@ -283,11 +274,11 @@ pub(crate) fn action_detail(action: &Action) -> String {
             format!("incident {}{} is {}", it.incident_id, taking_in(&it.containment_ids), incident_stage(it.stage()))
         }
         Action::PlaceHold(it) => format!("hold {} for {}", it.target.as_ref().map_or_else(String::new, target), it.matter),
-        Action::ReleaseHold(it) => format!("release hold {}: {}", it.hold_id, it.reason),
         Action::EraseSubject(it) => format!("erase subject {} {}: {}", it.issuer, it.subject, it.ground),
         Action::RaiseApplyVersion(it) => format!("raise the apply version to {}: {}", it.to, it.reason),
         Action::SetRetention(it) => format!("keep payloads of {} for {} days: {}", it.tenant_id, it.days, it.reason),
         Action::RegisterServer(it) => format!("register server {}{}", it.server_id, if it.approved { ", approved" } else { "" }),
+        other => form::command_phrase(&v1::Command { action: Some(other.clone()) }).unwrap_or_default(),
     }
 }
 

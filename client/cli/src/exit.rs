@@ -3,8 +3,8 @@
 use std::{io, process::ExitCode};
 
 use proofline_client::{
-    AppendError, CallError, CommandError, EvidenceExportError, ExportError, Fault, HeldError, JournalError, KeyFileError, LaneError,
-    LineageError, MembershipError, PayloadError, ProfileError, ProofError, ProposeError, Reason, Refusal, RegisteredError,
+    AppendError, CallError, CommandError, ErrorKind, EvidenceExportError, ExportError, Fault, HeldError, JournalError, KeyFileError,
+    LineageError, MembershipError, OperationError, PayloadError, ProfileError, ProofError, ProposeError, Reason, Refusal, RegisteredError,
     TileArchiveError,
 };
 use proofline_ledger::Divergence;
@@ -90,89 +90,32 @@ impl Exit {
 
     /// Sorts an error.
     pub(crate) fn of(error: &anyhow::Error) -> Self {
-        if let Some(held) = error.downcast_ref::<HeldError>().filter(|held| !matches!(held, HeldError::Call(_))) {
-            return Self::of_held(held);
-        }
-        if let Some(PolicyError::Line { source: PolicyLineError::Key(KeyError::UnsupportedType(_)), .. }) = policy_error(error) {
-            return Self::Undecided;
-        }
-        if let Some(outcome) = lineage_error(error).and_then(refused) {
-            return if outcome == Outcome::Failed { Self::ProvenWrong } else { Self::Undecided };
-        }
-        if let Some(CommandError::FateUnknown(_)) = error.downcast_ref() {
-            return Self::Unreachable;
-        }
-        if let Some(ProposeError::Late(_) | ProposeError::NoLaneFree(_)) = error.downcast_ref() {
-            return Self::Unreachable;
+        if let Some(error) = operation_error(error) {
+            return error.kind().into();
         }
         if error.is::<WrongArguments>() {
             return Self::Usage;
         }
-        if let Some(membership) = error.downcast_ref() {
-            return Self::of_membership(membership);
+        if let Some(PolicyError::Line { source: PolicyLineError::Key(KeyError::UnsupportedType(_)), .. }) = policy_error(error) {
+            return Self::Undecided;
         }
-        if let Some(archive) = error.downcast_ref() {
-            return Self::of_archive(archive);
-        }
-        if let Some(untrusted) = error.downcast_ref::<TrustError>() {
-            return if untrusted.outcome() == Outcome::Failed { Self::ProvenWrong } else { Self::Undecided };
-        }
-        if let Some(proof) = error.downcast_ref::<ProofError>().filter(|proof| !matches!(proof, ProofError::Call(_))) {
-            return if proof.outcome() == Outcome::Failed { Self::ProvenWrong } else { Self::Undecided };
-        }
-        if let Some(registered) = error.downcast_ref::<RegisteredError>().filter(|it| !matches!(it, RegisteredError::Call(_))) {
-            return if registered.outcome() == Outcome::Failed { Self::ProvenWrong } else { Self::Undecided };
-        }
-        if let Some(AppendError::AcknowledgedAndLost { .. }) = error.downcast_ref() {
-            return Self::ProvenWrong;
-        }
-        if let Some(PayloadError::Wrong { .. }) = payload_error(error) {
-            return Self::ProvenWrong;
-        }
-        match call_error(error) {
-            Some(call) => Self::of_call(call),
-            None if error.downcast_ref::<Divergence>().is_some() => Self::ProvenWrong,
+        match error.downcast_ref::<TrustError>().map(TrustError::outcome) {
+            Some(Outcome::Failed) => Self::ProvenWrong,
+            Some(Outcome::NotChecked | Outcome::Passed) => Self::Undecided,
+            None if error.is::<Divergence>() => Self::ProvenWrong,
             None => Self::Failed,
         }
     }
+}
 
-    fn of_held(error: &HeldError) -> Self {
-        match (error, error.outcome()) {
-            (HeldError::File { .. } | HeldError::Form { .. }, _) => Self::Failed,
-            (_, Outcome::Failed) => Self::ProvenWrong,
-            (_, Outcome::NotChecked | Outcome::Passed) => Self::Undecided,
-        }
-    }
-
-    fn of_membership(error: &MembershipError) -> Self {
-        match error {
-            MembershipError::Call(call) => Self::of_call(call),
-            MembershipError::NoLeader | MembershipError::FateUnknown { .. } => Self::Unreachable,
-            MembershipError::Refused { fault: Fault::Refused(refusal), .. } if refusal.is_denial() => Self::Denied,
-            MembershipError::Refused { fault: Fault::Refused(refusal), .. } if refusal.code == Code::Unavailable => Self::Unreachable,
-            MembershipError::Refused { .. } | MembershipError::LeaderNotInProfile { .. } => Self::Failed,
-        }
-    }
-
-    fn of_archive(error: &TileArchiveError) -> Self {
-        match error {
-            TileArchiveError::Call(call) => Self::of_call(call),
-            TileArchiveError::Differs { .. } | TileArchiveError::OtherRoot { .. } => Self::ProvenWrong,
-            TileArchiveError::Missing { .. } => Self::Undecided,
-            TileArchiveError::File { .. }
-            | TileArchiveError::InUse { .. }
-            | TileArchiveError::OtherLog { .. }
-            | TileArchiveError::Newer { .. }
-            | TileArchiveError::TooLong { .. } => Self::Failed,
-        }
-    }
-
-    fn of_call(error: &CallError) -> Self {
-        match error.refusal() {
-            Some(refusal) if refusal.is_denial() => Self::Denied,
-            Some(refusal) if matches!(refusal.code, Code::Unavailable | Code::DeadlineExceeded) => Self::Unreachable,
-            Some(_) => Self::Failed,
-            None => Self::Unreachable,
+impl From<ErrorKind> for Exit {
+    fn from(kind: ErrorKind) -> Self {
+        match kind {
+            ErrorKind::ProvenWrong => Self::ProvenWrong,
+            ErrorKind::Undecided => Self::Undecided,
+            ErrorKind::Unreachable => Self::Unreachable,
+            ErrorKind::Denied => Self::Denied,
+            ErrorKind::Failed => Self::Failed,
         }
     }
 }
@@ -183,22 +126,6 @@ impl From<Exit> for ExitCode {
     }
 }
 
-fn lineage_error(error: &anyhow::Error) -> Option<&LineageError> {
-    match error.downcast_ref::<EvidenceExportError>() {
-        Some(EvidenceExportError::Lineage(lineage)) => Some(lineage),
-        Some(_) | None => error.downcast_ref(),
-    }
-}
-
-/// Whether an answer is proven wrong, or could not be decided; nothing when it did not come.
-fn refused(error: &LineageError) -> Option<Outcome> {
-    match error {
-        LineageError::Refused(error) => Some(error.outcome()),
-        LineageError::Untrusted(error) => Some(error.outcome()),
-        LineageError::Call(_) | LineageError::Broken { .. } => None,
-    }
-}
-
 fn policy_error(error: &anyhow::Error) -> Option<&PolicyError> {
     match error.downcast_ref::<ProfileError>() {
         Some(ProfileError::Policy { source, .. }) => Some(source),
@@ -206,39 +133,37 @@ fn policy_error(error: &anyhow::Error) -> Option<&PolicyError> {
     }
 }
 
+/// Finds an error of one type.
+type Find = fn(&anyhow::Error) -> Option<&dyn OperationError>;
+
+/// The errors of the client library that a command may end with.
+const OPERATION_ERRORS: [Find; 13] = [
+    find::<AppendError>,
+    find::<CallError>,
+    find::<CommandError>,
+    find::<EvidenceExportError>,
+    find::<ExportError>,
+    find::<HeldError>,
+    find::<LineageError>,
+    find::<MembershipError>,
+    find::<PayloadError>,
+    find::<ProofError>,
+    find::<ProposeError>,
+    find::<RegisteredError>,
+    find::<TileArchiveError>,
+];
+
+fn find<T: OperationError + Send + Sync + 'static>(error: &anyhow::Error) -> Option<&dyn OperationError> {
+    error.downcast_ref::<T>().map(|found| found as &dyn OperationError)
+}
+
+fn operation_error(error: &anyhow::Error) -> Option<&dyn OperationError> {
+    OPERATION_ERRORS.iter().find_map(|find| find(error))
+}
+
 /// Finds the call that failed, through the errors that carry one.
 fn call_error(error: &anyhow::Error) -> Option<&CallError> {
-    if let Some(call) = error.downcast_ref::<CallError>() {
-        return Some(call);
-    }
-    if let Some(AppendError::Call(call) | AppendError::Lane(LaneError::Call(call))) = error.downcast_ref() {
-        return Some(call);
-    }
-    if let Some(MembershipError::Call(call)) = error.downcast_ref() {
-        return Some(call);
-    }
-    if let Some(TileArchiveError::Call(call)) = error.downcast_ref() {
-        return Some(call);
-    }
-    if let Some(LineageError::Call(call)) = lineage_error(error) {
-        return Some(call);
-    }
-    if let Some(EvidenceExportError::Call(call) | EvidenceExportError::Export(ExportError::Call(call))) = error.downcast_ref() {
-        return Some(call);
-    }
-    if let Some(PayloadError::Call(call)) = payload_error(error) {
-        return Some(call);
-    }
-    if let Some(ProofError::Call(call)) = error.downcast_ref() {
-        return Some(call);
-    }
-    if let Some(RegisteredError::Call(call)) = error.downcast_ref() {
-        return Some(call);
-    }
-    match (error.downcast_ref::<CommandError>(), error.downcast_ref::<ExportError>(), error.downcast_ref::<HeldError>()) {
-        (Some(CommandError::Call(call)), _, _) | (_, Some(ExportError::Call(call)), _) | (_, _, Some(HeldError::Call(call))) => Some(call),
-        _ => None,
-    }
+    operation_error(error)?.call()
 }
 
 /// Names an error for scripts: the reason that the ledger gave, else the name of the exit code.
@@ -257,13 +182,6 @@ pub(crate) fn code(error: &anyhow::Error) -> &'static str {
 pub(crate) fn is_unknown_session(error: &anyhow::Error) -> bool {
     let refusal = call_error(error).and_then(CallError::refusal);
     refusal.is_some_and(|it| matches!(it.reason, Reason::UnknownSession | Reason::UnknownSubject))
-}
-
-fn payload_error(error: &anyhow::Error) -> Option<&PayloadError> {
-    match error.downcast_ref() {
-        Some(EvidenceExportError::Payload(of)) => Some(of),
-        _ => error.downcast_ref(),
-    }
 }
 
 /// Says what to do about an error, where that is known.
@@ -432,6 +350,7 @@ mod tests {
 
     use super::*;
     use anyhow::Context as _;
+    use proofline_client::LaneError;
 
     fn gave_up(last: Fault) -> CallError {
         CallError::GaveUp { within: Duration::from_secs(1), attempts: 2, endpoint: "https://node:1".to_owned(), last: Box::new(last) }
@@ -449,11 +368,29 @@ mod tests {
             HeldError::Call(nobody()).into(),
             MembershipError::Call(nobody()).into(),
             TileArchiveError::Call(nobody()).into(),
+            EvidenceExportError::Lineage(LineageError::Call(nobody())).into(),
+            EvidenceExportError::Payload(PayloadError::Call(nobody())).into(),
             Err::<(), _>(nobody()).context("while trying").unwrap_err(),
         ];
         for error in errors {
             assert_eq!(Exit::of(&error), Exit::Unreachable, "{error}");
             assert!(hint(&error).is_some());
+        }
+    }
+
+    #[test]
+    fn what_is_proven_wrong_differs_from_what_is_undecided_and_from_what_failed() {
+        let (path, why) = (std::path::PathBuf::from("held.json"), String::new());
+        let errors: [(anyhow::Error, Exit); 6] = [
+            (ProposeError::Late(Duration::from_secs(3)).into(), Exit::Unreachable),
+            (AppendError::NotOpen.into(), Exit::Failed),
+            (HeldError::Form { path, why }.into(), Exit::Failed),
+            (TileArchiveError::Missing { file: "checkpoint".to_owned() }.into(), Exit::Undecided),
+            (TileArchiveError::Differs { file: "checkpoint".to_owned() }.into(), Exit::ProvenWrong),
+            (EvidenceExportError::NoPage.into(), Exit::Failed),
+        ];
+        for (error, exit) in errors {
+            assert_eq!(Exit::of(&error), exit, "{error}");
         }
     }
 

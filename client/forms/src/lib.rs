@@ -14,12 +14,16 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing))]
 
+mod phrase;
+
 use std::sync::LazyLock;
 
 use prost::Message;
 use prost_reflect::{Cardinality, DescriptorPool, DynamicMessage, EnumDescriptor, FieldDescriptor, Kind, MessageDescriptor, Value};
 use serde_json::{Map, Value as Json};
 use thiserror::Error;
+
+pub use phrase::command_phrase;
 
 const PACKAGE: &str = "proofline.v1";
 /// Fields of bytes that hold a message.

@@ -17,6 +17,7 @@
 //!   [`Client::registered_policy`] says whose signatures make a checkpoint now.
 //! - To go on: a client renews its certificate by itself, [`Client::renew_certificate`]; [`Client::publish_certificates`] hands
 //!   renewed ones to the nodes.
+//! - To act on an error: [`OperationError::kind`] says what it comes to, whichever operation met it.
 
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::panic, clippy::cast_possible_truncation, clippy::indexing_slicing))]
 
@@ -28,6 +29,7 @@ mod client;
 mod collector;
 mod command;
 mod entries;
+mod error_kind;
 mod evidence_export;
 mod export;
 mod gathering;
@@ -56,12 +58,16 @@ mod tile_archive;
 mod transport;
 mod whole_file;
 
+#[doc(inline)]
+pub use proofline_proto::Reason;
+
 pub use call::{CallError, Fault, RetryPolicy};
 pub use certificate::OwnCertificate;
 pub use client::{Client, Link};
 pub use collector::{Allowed, AppendError, Appended, Collector};
 pub use command::{CommandError, Committed, Signatory, sign_command};
 pub use entries::{EntryReader, EntryRun, Reading};
+pub use error_kind::{ErrorKind, OperationError};
 pub use evidence_export::{EvidenceExportError, EvidenceOrder, Exported, PayloadsWanted};
 pub use export::{ExportError, Receipt, SessionName, SessionView};
 pub use gathering::Gathering;
@@ -86,7 +92,7 @@ pub use questions::{
     AccessReview, Authority, Coverage, CredentialHeld, Declared, EpochNumbering, Explanation, LinkFound, LinkName, NotAnAction, Numbering,
     SILENCE_MAX_NS, Use, authority_of, coverage_of, explain, numbering_of, review_access,
 };
-pub use refusal::{Reason, Refusal};
+pub use refusal::Refusal;
 pub use registered::RegisteredError;
 pub use renewal::{PublishedCertificates, RenewalError, RenewedCertificate};
 pub use slow::Slow;

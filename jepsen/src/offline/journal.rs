@@ -9,7 +9,7 @@ use std::path::Path;
 
 use rocksdb::{DB, Direction, IteratorMode, Options};
 
-use super::{OfflineError, Pieces, read_file};
+use super::{HighWater, JournalRead, LogPlace, OfflineError, Pieces, read_file};
 
 const WHAT: &str = "Raft log";
 const CHAIN_CONTEXT: &str = "proofline/v1 raft log chain";
@@ -17,39 +17,6 @@ const MARK_CONTEXT: &str = "proofline/v1 high-water mark";
 const MARK_MAGIC: &[u8; 8] = b"PLHWMRK1";
 const SLOT_BYTES: usize = 4_096;
 const MARK_BYTES: usize = 8 + 8 + 18 + 25 + 32;
-
-/// A place in the Raft log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct LogPlace {
-    /// Raft term.
-    pub term: u64,
-    /// Who led.
-    pub leader: u64,
-    /// Index in the Raft log: not one of an entry.
-    pub index: u64,
-}
-
-/// What the Raft log must at least hold.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct HighWater {
-    /// Term of the last vote; none before the first.
-    pub voted_term: Option<u64>,
-    /// The last record; none before the first.
-    pub last: Option<LogPlace>,
-    /// Hash of it.
-    pub chain: [u8; 32],
-}
-
-/// The Raft log of a node.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct JournalRead {
-    /// The last record; none when there is none.
-    pub last: Option<LogPlace>,
-    /// Records that are there.
-    pub records: u64,
-    /// What the high-water file says.
-    pub high_water: HighWater,
-}
 
 /// Reads and checks the Raft log: every record's hash, its place, and the chain over all of them.
 pub(super) fn read(journal: &Path, high_water: &Path) -> Result<JournalRead, OfflineError> {

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use proofline_proto::v1;
+use proofline_simulation::workload::batches::Signed;
 use tonic::{Response, Status};
 
-use super::{Stage, batches::Signed, definite::write_outcome, reach::Seat};
+use super::{Stage, definite::write_outcome, reach::Seat};
 use crate::{
     history::{Action, Actor, Answer, LaneHead, LaneId, Nonce, Outcome, Receipt, Way},
     random::Random,

@@ -5,14 +5,16 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
+use proofline_simulation::workload::{
+    batches::{Chain, Signed},
+    event::{Kind, Made, Maker},
+};
 use tokio::{sync::mpsc, task::JoinSet, time::Instant};
 
 use super::{
     Stage,
     attempt::{append, equivocate, head, nonce, open_lane, timed},
-    batches::{Chain, Signed},
     definite::read_outcome,
-    event::{Kind, Made, Maker},
     governing::Lane,
     reach::{Reach, Seat},
 };

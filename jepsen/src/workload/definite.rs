@@ -1,52 +1,53 @@
 //! Which answers say that something was not done, and never will be.
 
+use proofline_proto::Reason;
 use tonic::Status;
 use tonic_types::StatusExt as _;
 
 use crate::history::{Answer, Outcome};
 
 /// Reasons that say: this try had no effect, and will have none. Every other error leaves the fate of a write unknown.
-pub const NOT_DONE: [&str; 35] = [
-    "ALREADY_CONTAINED",
-    "ALREADY_DONE",
-    "BEYOND_QUOTA",
-    "CLOCK_NOT_TRUSTED",
-    "COLLECTOR_REVOKED",
-    "COMMAND_EXPIRED",
-    "COMMAND_LIVES_TOO_LONG",
-    "EPOCH_CLOSED",
-    "EPOCH_FENCED",
-    "EQUIVOCATION",
-    "INBOX_FULL",
-    "KEY_IN_USE",
-    "KEY_NOT_REGISTERED",
-    "LACKS_ROLE",
-    "LANE_NOT_OPEN",
-    "LAST_NODE",
-    "LAST_REGISTRARS",
-    "MALFORMED",
-    "NOT_A_PROPOSAL",
-    "NOT_BEGUN",
-    "NO_LEADER",
-    "OPERATOR_LACKS_ROLE",
-    "OTHER_COLLECTOR",
-    "QUOTA_EXCEEDED",
-    "SECOND_OPERATOR_NEEDED",
-    "SHUTTING_DOWN",
-    "SIGNATURE_DOES_NOT_VERIFY",
-    "TOO_LARGE",
-    "TOO_MANY_QUESTIONS",
-    "UNKNOWN_COLLECTOR",
-    "UNKNOWN_OPERATOR",
-    "UNKNOWN_SUBJECT",
-    "WEAK_KEY",
-    "WRONG_PREVIOUS",
-    "WRONG_SEQUENCE",
+pub const NOT_DONE: [Reason; 35] = [
+    Reason::AlreadyContained,
+    Reason::AlreadyDone,
+    Reason::BeyondQuota,
+    Reason::ClockNotTrusted,
+    Reason::CollectorRevoked,
+    Reason::CommandExpired,
+    Reason::CommandLivesTooLong,
+    Reason::EpochClosed,
+    Reason::EpochFenced,
+    Reason::Equivocation,
+    Reason::InboxFull,
+    Reason::KeyInUse,
+    Reason::KeyNotRegistered,
+    Reason::LacksRole,
+    Reason::LaneNotOpen,
+    Reason::LastNode,
+    Reason::LastRegistrars,
+    Reason::Malformed,
+    Reason::NotAProposal,
+    Reason::NotBegun,
+    Reason::NoLeader,
+    Reason::OperatorLacksRole,
+    Reason::OtherCollector,
+    Reason::QuotaExceeded,
+    Reason::SecondOperatorNeeded,
+    Reason::ShuttingDown,
+    Reason::SignatureDoesNotVerify,
+    Reason::TooLarge,
+    Reason::TooManyQuestions,
+    Reason::UnknownCollector,
+    Reason::UnknownOperator,
+    Reason::UnknownSubject,
+    Reason::WeakKey,
+    Reason::WrongPrevious,
+    Reason::WrongSequence,
 ];
 
 /// Reasons that say of a batch: it is not in the log, and no try of it, earlier or later, puts it there. The ledger looks
 /// for the batch itself before it gives them.
-pub const FOR_GOOD: [&str; 2] = ["EPOCH_CLOSED", "EPOCH_FENCED"];
+pub const FOR_GOOD: [Reason; 2] = [Reason::EpochClosed, Reason::EpochFenced];
 
 /// Returns the reason that a node gave, and a value that stands with it.
 #[must_use]
@@ -64,7 +65,9 @@ pub fn write_outcome(answer: Result<Answer, Status>) -> Outcome {
         Err(status) => status,
     };
     match refusal_of(&status, "") {
-        Some((reason, _)) if NOT_DONE.contains(&reason.as_str()) => Outcome::Fail { for_good: FOR_GOOD.contains(&reason.as_str()), reason },
+        Some((reason, _)) if NOT_DONE.contains(&Reason::parse(&reason)) => {
+            Outcome::Fail { for_good: FOR_GOOD.contains(&Reason::parse(&reason)), reason }
+        }
         Some((reason, _)) => Outcome::Info { reason },
         None => Outcome::Info { reason: format!("{:?}: {}", status.code(), status.message()) },
     }
@@ -107,6 +110,6 @@ mod tests {
 
     #[test]
     fn the_lists_are_sorted_and_one_is_part_of_the_other() {
-        assert!(NOT_DONE.is_sorted() && FOR_GOOD.iter().all(|reason| NOT_DONE.contains(reason)));
+        assert!(NOT_DONE.is_sorted_by_key(|reason| reason.as_str()) && FOR_GOOD.iter().all(|reason| NOT_DONE.contains(reason)));
     }
 }

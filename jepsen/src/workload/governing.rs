@@ -9,14 +9,17 @@ use std::{
 use ed25519_dalek::SigningKey;
 use proofline_client::{Profile, Signatory, read_key, sign_command};
 use proofline_cluster::{Plan, spiffe};
-use proofline_proto::v1::{self, command::Action as Command};
+use proofline_proto::{
+    Reason,
+    v1::{self, command::Action as Command},
+};
+use proofline_simulation::workload::batches::Chain;
 use tokio::time::Instant;
 use tonic::Status;
 
 use super::{
     Shape, Stage, WorkloadConfig, WorkloadError,
     attempt::timed,
-    batches::Chain,
     definite::{refusal_of, write_outcome},
     reach::{Reach, Seat},
 };
@@ -96,7 +99,7 @@ fn commanded(answer: Result<v1::SubmitCommandResponse, Status>) -> Result<Answer
     match answer {
         Ok(answer) => Ok(Answer::Commanded { index: answer.index }),
         Err(status) => match refusal_of(&status, "entry") {
-            Some((reason, Some(index))) if reason == "COMMAND_REPLAYED" => Ok(Answer::Commanded { index }),
+            Some((reason, Some(index))) if reason == Reason::CommandReplayed.as_str() => Ok(Answer::Commanded { index }),
             _ => Err(status),
         },
     }

@@ -1,6 +1,9 @@
 //! A responder who revokes sessions while events of them and of all below them come in through every node.
 
-use proofline_proto::v1::{self, command::Action as Command};
+use proofline_proto::{
+    Reason,
+    v1::{self, command::Action as Command},
+};
 
 use super::{
     Stage,
@@ -98,5 +101,6 @@ impl Responder {
 }
 
 fn is_final(reason: &str) -> bool {
-    !matches!(reason, "NO_LEADER" | "INBOX_FULL" | "SHUTTING_DOWN" | "CLOCK_NOT_TRUSTED" | "NOT_BEGUN")
+    use Reason::{ClockNotTrusted, InboxFull, NoLeader, NotBegun, ShuttingDown};
+    !matches!(Reason::parse(reason), NoLeader | InboxFull | ShuttingDown | ClockNotTrusted | NotBegun)
 }

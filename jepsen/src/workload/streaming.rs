@@ -3,6 +3,7 @@
 use std::{collections::VecDeque, time::Duration};
 
 use proofline_proto::v1;
+use proofline_simulation::workload::{batches::Signed, event::Kind};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
@@ -10,10 +11,8 @@ use tonic::{Status, Streaming};
 use super::{
     Stage,
     attempt::{append_action, appended},
-    batches::Signed,
     collector::{Collector, Settled},
     definite::write_outcome,
-    event::Kind,
     governing::Lane,
     reach::Seat,
 };

@@ -7,4 +7,5 @@ mod airline_rules;
 mod evil;
 mod gateway;
 mod planted;
+mod planting;
 mod recorded;

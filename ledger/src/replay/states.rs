@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use proofline_proto::v1;
 
 use super::Divergence;
-use crate::completeness::KeyIndex;
 use crate::hash::Hash;
 use crate::ids::{EntryIndex, TreeSize};
+use crate::reads::completeness::KeyIndex;
 use crate::store::MapStore;
 
 /// States since the last commitment, by size. A commitment covers a size at which a submission ended.

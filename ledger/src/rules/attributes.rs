@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 use cedar_policy::RestrictedExpression;
 use proofline_proto::v1::Facts;
 
-use crate::facts::act::{ACTIONS, Intent};
+use crate::act::{ACTIONS, Intent};
 use crate::limits::COUNT_MAX;
 
 /// How an attribute is read.

@@ -82,15 +82,6 @@ impl Turn {
             self.given_way += 1;
             self.again_at = Some(now + pause + spread);
         }
-        // Planted: nobody leaves another one time, as Raft's library does it, and the last one stands first.
-        proofline_ledger::planted!(
-            StandsUnasked,
-            match (seen.leader, seen.since) {
-                (Leader::Other, Some(heard)) => return heard + 6 * HEARTBEAT - self.slice.spread(0),
-                (Leader::Nobody | Leader::NobodyAndStood, since) => return since.unwrap_or(self.began) + 3 * HEARTBEAT,
-                _ => {}
-            }
-        );
         // Whoever leads calls a node that has just begun at once.
         let first = self.began + HEARTBEAT + self.slice.spread(self.lot);
         let at = match (seen.leader, seen.since) {

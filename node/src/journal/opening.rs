@@ -80,15 +80,14 @@ fn follow(tip: &Tip, index: u64, bytes: &[u8]) -> Result<Tip, JournalError> {
         return Err(JournalError::Hole { missing: tip.next_index() });
     }
     let link = record::link(index, bytes).map_err(|damage| JournalError::RecordDamaged { index, damage })?;
-    if link.previous != tip.chain && !proofline_ledger::planted!(StartWithoutChecks) {
+    if link.previous != tip.chain {
         return Err(JournalError::ChainBroken { index });
     }
     Ok(Tip { log_id: Some(link.log_id), chain: link.hash })
 }
 
 fn check_mark(marked: Option<Tip>, mark: &Mark, tip: &Tip) -> Result<(), JournalError> {
-    // Planted: a start with less than what was acknowledged.
-    let Some(at) = mark.tip.log_id.filter(|_| !proofline_ledger::planted!(StartWithoutChecks)) else { return Ok(()) };
+    let Some(at) = mark.tip.log_id else { return Ok(()) };
     match marked {
         None => Err(JournalError::Regressed { mark: at, last: tip.log_id }),
         Some(found) if found.log_id.is_some_and(|id| id.index == at.index) && found != mark.tip => {
@@ -100,9 +99,7 @@ fn check_mark(marked: Option<Tip>, mark: &Mark, tip: &Tip) -> Result<(), Journal
 
 fn check_vote(stored: Option<Vote<u64>>, mark: &Mark) -> Result<(), JournalError> {
     match mark.vote {
-        Some(promised) if stored.is_none_or(|stored| stored < promised) && !proofline_ledger::planted!(StartWithoutChecks) => {
-            Err(JournalError::VoteRegressed { mark: promised, stored })
-        }
+        Some(promised) if stored.is_none_or(|stored| stored < promised) => Err(JournalError::VoteRegressed { mark: promised, stored }),
         _ => Ok(()),
     }
 }

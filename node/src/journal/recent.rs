@@ -8,7 +8,7 @@ use std::sync::Arc;
 use arc_swap::ArcSwapOption;
 use openraft::{Entry, EntryPayload};
 
-use crate::replica::TypeConfig;
+use crate::raft_types::TypeConfig;
 
 const SLOTS: u64 = 1024;
 /// Payload bytes that the ring keeps at most, unless a single entry is larger.
@@ -110,7 +110,7 @@ mod tests {
     use openraft::{CommittedLeaderId, LogId};
 
     use super::*;
-    use crate::replica::Group;
+    use crate::raft_types::Group;
 
     fn entry(index: u64, bytes: usize) -> Entry<TypeConfig> {
         let log_id = LogId::new(CommittedLeaderId::new(1, 1), index);

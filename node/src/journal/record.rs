@@ -16,7 +16,7 @@ use super::{
     JournalError,
     layout::{Cursor, put_log_id},
 };
-use crate::replica::{Group, TypeConfig};
+use crate::raft_types::{Group, TypeConfig};
 
 const CONTEXT: &str = "proofline/v1 raft log chain";
 const VERSION: u8 = 1;

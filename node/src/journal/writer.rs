@@ -25,7 +25,7 @@ use super::{
 };
 use crate::{
     failure::{Failure, FailureReporter},
-    replica::TypeConfig,
+    raft_types::TypeConfig,
 };
 
 /// Commands that may wait. Raft sends one at a time; readers do not come here.

@@ -124,8 +124,6 @@ impl RaftNetwork<TypeConfig> for PeerConnection {
         rpc: AppendEntriesRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<AppendEntriesResponse<u64>, RPCError<u64, Member, RaftError<u64>>> {
-        // Evil: another history for one follower.
-        let rpc = proofline_ledger::evil!(crate::evil::replicated(rpc, self.target), rpc);
         if std::mem::replace(&mut self.is_asked, true) {
             self.reach.failed(&"no answer in time");
         }
@@ -136,8 +134,6 @@ impl RaftNetwork<TypeConfig> for PeerConnection {
                 self.reach.answered();
                 Ok(response)
             }
-            // Planted: silence counts as consent.
-            Err(NotAppended::Unreached(_)) if proofline_ledger::planted!(AcknowledgedBeforeQuorum) => Ok(AppendEntriesResponse::Success),
             Err(error) => {
                 self.reach.failed(&error);
                 Err(error.into())

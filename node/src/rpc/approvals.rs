@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use proofline_ledger::{EntryIndex, StoreFault, UnixNanos, listing};
-use proofline_proto::v1::{Approval, ApprovalState, AwaitApprovalsRequest, AwaitApprovalsResponse, Verdict};
+use proofline_proto::{
+    Reason,
+    v1::{Approval, ApprovalState, AwaitApprovalsRequest, AwaitApprovalsResponse, Verdict},
+};
 use tokio::time::Instant;
 use tonic::Status;
 
@@ -28,13 +31,13 @@ impl Api {
         self.check_begun()?;
         check_collector(&self.state.view(), caller, &asked.collector_id)?;
         if !(1..=INTENTS_MAX).contains(&asked.intent_indexes.len()) {
-            return Err(malformed("MALFORMED", format!("give 1 to {INTENTS_MAX} intents")));
+            return Err(malformed(Reason::Malformed, format!("give 1 to {INTENTS_MAX} intents")));
         }
         let mut progress = self.progress.clone();
         loop {
             let seen = *progress.borrow_and_update();
             if let Some(ahead) = asked.intent_indexes.iter().find(|index| **index >= seen.tree_size.0) {
-                return Err(again("ENTRY_NOT_APPLIED", format!("this node has not applied entry {ahead} yet")));
+                return Err(again(Reason::EntryNotApplied, format!("this node has not applied entry {ahead} yet")));
             }
             let asked_again = asked.clone();
             let states = self.read_applied(move |applied| states(applied, &asked_again, seen.last_committed)).await??;
@@ -61,7 +64,7 @@ fn states(applied: &StateDb, asked: &AwaitApprovalsRequest, now: UnixNanos) -> R
             Some((_, approval)) => states.push(state(&approval, now)),
             None => {
                 let message = format!("entry {index} is not an intent of collector {:?} that needs an approval", asked.collector_id);
-                return Ok(Err(unknown("UNKNOWN_SUBJECT", message)));
+                return Ok(Err(unknown(Reason::UnknownSubject, message)));
             }
         }
     }

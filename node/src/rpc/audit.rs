@@ -4,12 +4,15 @@ use std::{collections::BTreeMap, pin::Pin};
 
 use futures::{Stream, StreamExt as _, stream};
 use proofline_ledger::{EntryIndex, Position, SessionAt, SignedBatch, TreeSize, entry, listing, session_at, session_entries, session_path};
-use proofline_proto::v1::{
-    GetCheckpointRequest, GetCheckpointResponse, GetConsistencyProofRequest, GetConsistencyProofResponse, GetEntryRequest,
-    GetEntryResponse, GetFactsRequest, GetFactsResponse, GetInclusionProofRequest, GetInclusionProofResponse, GetReceiptRequest,
-    GetReceiptResponse, GetRegistrationsRequest, GetRegistrationsResponse, GetSessionProofRequest, GetSessionProofResponse,
-    ListSessionRequest, ListSessionResponse, ListSessionsRequest, ListSessionsResponse, ReadEntriesRequest, ReadEntriesResponse,
-    SessionMember, SessionProof, TraceLineageRequest, WatchCheckpointsRequest, audit_server::Audit, entry_core::Body,
+use proofline_proto::{
+    Reason,
+    v1::{
+        GetCheckpointRequest, GetCheckpointResponse, GetConsistencyProofRequest, GetConsistencyProofResponse, GetEntryRequest,
+        GetEntryResponse, GetFactsRequest, GetFactsResponse, GetInclusionProofRequest, GetInclusionProofResponse, GetReceiptRequest,
+        GetReceiptResponse, GetRegistrationsRequest, GetRegistrationsResponse, GetSessionProofRequest, GetSessionProofResponse,
+        ListSessionRequest, ListSessionResponse, ListSessionsRequest, ListSessionsResponse, ReadEntriesRequest, ReadEntriesResponse,
+        SessionMember, SessionProof, TraceLineageRequest, WatchCheckpointsRequest, audit_server::Audit, entry_core::Body,
+    },
 };
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::{ReceiverStream, WatchStream};
@@ -17,7 +20,7 @@ use tonic::{Request, Response, Status};
 
 use super::{
     Api, caller,
-    lineage::{Pages, Room, TAKEN_WITHIN},
+    lineage::{Pages, TAKEN_WITHIN},
     readers::reader,
     reading::{View, fault, names_rejected, page, tenant},
     receipt::receipt,
@@ -25,7 +28,8 @@ use super::{
 };
 use crate::{
     access::{Caller, Rpc, Scope},
-    publisher::Published,
+    context::Room,
+    published::Published,
 };
 
 /// Entries in one message of a read, and their bytes.
@@ -61,8 +65,7 @@ impl Audit for Api {
     async fn get_entry(&self, request: Request<GetEntryRequest>) -> Result<Response<GetEntryResponse>, Status> {
         let (caller, purpose) = reader(&request)?;
         let index = EntryIndex(request.into_inner().index);
-        // Evil: an entry that is not in the log.
-        let entry = proofline_ledger::evil!(crate::evil::entry => self.read(move |view| view.entry(index)).await?);
+        let entry = self.read(move |view| view.entry(index)).await?;
         let tenant = tenant(&entry);
         // Auditors of any tenant get the genesis with the registrations, too: every proof begins with it.
         let is_vouching = index == EntryIndex(0) && self.check_role(&caller, Rpc::GetRegistrations, Scope::AnyTenant).is_ok();
@@ -112,21 +115,14 @@ impl Audit for Api {
         self.check_role(&caller, Rpc::ListSession, Scope::Tenant(&asked.tenant_id))?;
         self.reads_log(&caller, &purpose);
         let limit = page(asked.page_size)?;
-        let page = self.read(move |view| {
-            let page = session_page(view, &asked, limit)?;
-            // Evil: a session that ends before its end.
-            Ok(proofline_ledger::evil!(crate::evil::session_page(&view.state, view.size(), page), page))
-        });
-        page.await.map(Response::new)
+        self.read(move |view| session_page(view, &asked, limit)).await.map(Response::new)
     }
 
     async fn get_inclusion_proof(&self, request: Request<GetInclusionProofRequest>) -> Result<Response<GetInclusionProofResponse>, Status> {
         self.check_role(&caller(&request)?, Rpc::GetInclusionProof, Scope::Everything)?;
         let index = EntryIndex(request.into_inner().index);
         let proof = self.read(move |view| {
-            // Planted: the path in the tree from before the newest entry.
-            let size = proofline_ledger::planted!(ProofOfOlderTree, TreeSize(view.size().0.saturating_sub(1)), view.size());
-            let mut tree = proofline_ledger::LogTree::new(&*view.state, size);
+            let mut tree = proofline_ledger::LogTree::new(&*view.state, view.size());
             let path = tree.inclusion_path(index).map_err(fault)?.ok_or_else(|| beyond(view.size().0))?;
             let leaf = tree.leaf(index).map_err(fault)?.ok_or_else(|| beyond(view.size().0))?;
             Ok(GetInclusionProofResponse {
@@ -180,7 +176,7 @@ impl Audit for Api {
         let GetRegistrationsRequest { collector_id: id, mut tenant_id } = request.into_inner();
         if !id.is_empty() || tenant_id.is_empty() {
             let known = listing::collector(&*self.state.view(), &id).map_err(fault)?.and_then(|it| it.registration);
-            tenant_id = known.ok_or_else(|| unknown("UNKNOWN_COLLECTOR", format!("collector {id:?} is not registered")))?.tenant_id;
+            tenant_id = known.ok_or_else(|| unknown(Reason::UnknownCollector, format!("collector {id:?} is not registered")))?.tenant_id;
         }
         let scope = if tenant_id == "*" { Scope::Everything } else { Scope::Tenant(&tenant_id) };
         self.check_role(&caller, Rpc::GetRegistrations, scope)?;
@@ -201,9 +197,7 @@ fn consistency(view: &View, asked: &GetConsistencyProofRequest) -> Result<GetCon
     }
     let mut tree = proofline_ledger::LogTree::new(&*view.state, TreeSize(second));
     let path = tree.consistency_path(TreeSize(asked.first_size)).map_err(fault)?;
-    let none = || Status::invalid_argument("first_size is 0 or greater than second_size");
-    // Evil: a path that proves nothing.
-    let path = proofline_ledger::evil!(crate::evil::consistency_path => path.ok_or_else(none)?);
+    let path = path.ok_or_else(|| Status::invalid_argument("first_size is 0 or greater than second_size"))?;
     Ok(GetConsistencyProofResponse {
         path: path.iter().map(|hash| hash.0.to_vec()).collect(),
         checkpoint: view.published.note.clone(),
@@ -214,7 +208,7 @@ fn consistency(view: &View, asked: &GetConsistencyProofRequest) -> Result<GetCon
 
 fn find_session(view: &View, tenant: &str, session: &str) -> Result<SessionAt, Status> {
     let found = session_at(&*view.state, tenant, session, view.size()).map_err(fault)?;
-    found.ok_or_else(|| unknown("UNKNOWN_SESSION", format!("session {session:?} of tenant {tenant:?} is not in the published log")))
+    found.ok_or_else(|| unknown(Reason::UnknownSession, format!("session {session:?} of tenant {tenant:?} is not in the published log")))
 }
 
 fn session_proof(view: &View, asked: &GetSessionProofRequest) -> Result<SessionProof, Status> {
@@ -310,7 +304,7 @@ impl Walk {
                 Ok(Ok(()) | Err(_)) => return,
                 Err(_) => {
                     let message = format!("the caller read no entries for {} s: continue from the last one", TAKEN_WITHIN.as_secs());
-                    return drop(late.send(too_late("ANSWER_TOO_LONG", message)));
+                    return drop(late.send(too_late(Reason::AnswerTooLong, message)));
                 }
             }
         }
@@ -340,8 +334,7 @@ impl Walk {
         let entries = self.api.read(move |view| {
             listing::entries_within(&*view.state, EntryIndex(from), EntryIndex(to), CHUNK_ENTRIES, CHUNK_BYTES).map_err(fault)
         });
-        // Evil: entries that are not in the log, or not in that order.
-        let entries = proofline_ledger::evil!(crate::evil::entries => entries.await?);
+        let entries = entries.await?;
         if entries.is_empty() {
             return Err(Status::data_loss(format!("entry {from} is missing")));
         }

@@ -1,6 +1,9 @@
 //! Renewed certificates, handed over and fetched.
 
-use proofline_proto::v1::{GetCertificatesRequest, GetCertificatesResponse, PutCertificatesRequest, PutCertificatesResponse};
+use proofline_proto::{
+    Reason,
+    v1::{GetCertificatesRequest, GetCertificatesResponse, PutCertificatesRequest, PutCertificatesResponse},
+};
 use tonic::Status;
 
 use super::{Api, status::malformed};
@@ -26,7 +29,7 @@ impl Api {
     pub(super) async fn kept_certificates(&self, request: GetCertificatesRequest) -> Result<GetCertificatesResponse, Status> {
         check_number(request.public_keys.len())?;
         let keys = request.public_keys.into_iter().map(<[u8; KEY_HASH_BYTES]>::try_from).collect::<Result<Vec<_>, _>>();
-        let keys = keys.map_err(|_| malformed("MALFORMED", "a hash of a key has 32 bytes"))?;
+        let keys = keys.map_err(|_| malformed(Reason::Malformed, "a hash of a key has 32 bytes"))?;
         let certificates = self.certificates.clone();
         let reading = tokio::task::spawn_blocking(move || certificates.get(&keys));
         let found = reading.await.map_err(|_| Status::internal("a read was interrupted"))?;
@@ -36,5 +39,5 @@ impl Api {
 }
 
 fn check_number(given: usize) -> Result<(), Status> {
-    if given <= AT_ONCE_MAX { Ok(()) } else { Err(malformed("TOO_LARGE", format!("give at most {AT_ONCE_MAX} certificates at once"))) }
+    if given <= AT_ONCE_MAX { Ok(()) } else { Err(malformed(Reason::TooLarge, format!("give at most {AT_ONCE_MAX} certificates at once"))) }
 }

@@ -10,7 +10,10 @@ use std::{
 
 use futures::{Stream, StreamExt as _, stream};
 use proofline_ledger::{ContainmentEntry, EntryIndex, Wanted, listing};
-use proofline_proto::v1::{ListContainmentsRequest, ListContainmentsResponse, WatchContainmentRequest, WatchContainmentResponse};
+use proofline_proto::{
+    Reason,
+    v1::{ListContainmentsRequest, ListContainmentsResponse, WatchContainmentRequest, WatchContainmentResponse},
+};
 use tokio::sync::watch;
 use tonic::Status;
 
@@ -41,17 +44,13 @@ impl Api {
         let limit = page(asked.page_size)?.min(PAGE_MAX);
         let wanted = if asked.released { Wanted::Everything } else { Wanted::Open };
         let read = move |applied: &StateDb| listing::containments(applied, &asked.tenant_id, wanted, asked.after_id, limit);
-        // Evil: nothing is contained.
-        let containments = proofline_ledger::evil!(crate::evil::containments => self.read_applied(read).await?);
+        let containments = self.read_applied(read).await?;
         let next_after = containments.last().filter(|_| containments.len() == limit).map_or(0, |it| it.containment_id);
         Ok(ListContainmentsResponse { containments, next_after })
     }
 
     pub(super) async fn watch(&self, caller: Caller, asked: WatchContainmentRequest) -> Result<Changes, Status> {
-        // Planted: who comes back is told of what happens from now on.
-        let next =
-            proofline_ledger::planted!(WatcherStartsLate, self.progress.borrow().tree_size.0.max(asked.from_index), asked.from_index);
-        let watcher = Watcher { api: self.clone(), caller, tenant: asked.tenant_id, next, sent: None };
+        let watcher = Watcher { api: self.clone(), caller, tenant: asked.tenant_id, next: asked.from_index, sent: None };
         watcher.check()?;
         reached(self.progress.clone(), asked.from_index).await?;
         let steps = stream::try_unfold(watcher, |watcher| async move { watcher.step().await.map(Some) });
@@ -81,7 +80,7 @@ async fn reached(mut progress: watch::Receiver<Progress>, from: u64) -> Result<(
 }
 
 fn shutting_down() -> Status {
-    again("SHUTTING_DOWN", "the node is shutting down")
+    again(Reason::ShuttingDown, "the node is shutting down")
 }
 
 /// Goes through the changes in the order of the log: all below `next` were sent.

@@ -4,11 +4,14 @@ use proofline_ledger::{
     ENGINE, EntryIndex, RuleSet, StoreFault, UnixNanos, Wanted,
     listing::{self, UnresolvedPage, UnresolvedQuery},
 };
-use proofline_proto::v1::{
-    GetFactsRequest, GetFactsResponse, GetRulesRequest, GetRulesResponse, IncidentStage, IncidentSummary, ListApprovalsRequest,
-    ListApprovalsResponse, ListHoldsRequest, ListHoldsResponse, ListIncidentsRequest, ListIncidentsResponse, ListPurposesRequest,
-    ListPurposesResponse, ListServersRequest, ListServersResponse, ListToolsRequest, ListToolsResponse, ListUnresolvedRequest,
-    ListUnresolvedResponse, RuleSetSummary,
+use proofline_proto::{
+    Reason,
+    v1::{
+        GetFactsRequest, GetFactsResponse, GetRulesRequest, GetRulesResponse, IncidentStage, IncidentSummary, ListApprovalsRequest,
+        ListApprovalsResponse, ListHoldsRequest, ListHoldsResponse, ListIncidentsRequest, ListIncidentsResponse, ListPurposesRequest,
+        ListPurposesResponse, ListServersRequest, ListServersResponse, ListToolsRequest, ListToolsResponse, ListUnresolvedRequest,
+        ListUnresolvedResponse, RuleSetSummary,
+    },
 };
 use prost::Message as _;
 use tonic::Status;
@@ -40,7 +43,7 @@ impl Api {
                 "entry {} did not activate rules, or is older than the newest {ACTIVATIONS_MAX} activations",
                 asked.activated_index
             );
-            return Err(unknown("UNKNOWN_RULE_SET", message));
+            return Err(unknown(Reason::UnknownRuleSet, message));
         }
         let (rule_set, rules) = wanted.map_or((None, String::new()), |(summary, rules)| (Some(summary), rules));
         Ok(GetRulesResponse { rule_set, rules, schema: RuleSet::schema().to_owned(), engine: ENGINE.to_owned(), activations })
@@ -130,7 +133,7 @@ impl Api {
         let (entry, facts) = self.read(read).await?;
         let tenant = tenant(&entry);
         self.check_role(caller, Rpc::GetFacts, Scope::Of(tenant.as_deref()))?;
-        let none = || unknown("NO_FACTS", format!("entry {index} has no facts, because it has no findings"));
+        let none = || unknown(Reason::NoFacts, format!("entry {index} has no facts, because it has no findings"));
         let facts = facts.ok_or_else(none)?;
         Ok(GetFactsResponse { facts: facts.encode_to_vec() })
     }

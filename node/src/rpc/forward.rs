@@ -1,42 +1,14 @@
 //! A collector's stream on its way to the leader: how much of all streams this node holds meanwhile.
 
-use std::{sync::Arc, time::Duration};
-
 use futures::{Stream, StreamExt as _};
 use proofline_proto::peer::{Item, ProposeRequest, item};
 use prost::Message as _;
-use tokio::{
-    sync::{Semaphore, mpsc},
-    time::timeout,
-};
+use tokio::{sync::mpsc, time::timeout};
 use tonic::Status;
 
-use crate::inbox::NotAdmitted;
-
-/// Bytes of all streams together that wait to be passed on.
-const BYTES_MAX: usize = 16 << 20;
-/// How long one batch may wait for room, and then to be taken by the connection to the leader.
-const PASSED_WITHIN: Duration = Duration::from_secs(30);
-
-/// The room that streams share on their way. Clones share it too.
-#[derive(Clone, Debug)]
-pub struct Forwarding {
-    room: Arc<Semaphore>,
-    bytes_max: usize,
-    within: Duration,
-}
-
-impl Default for Forwarding {
-    fn default() -> Self {
-        Self::new(BYTES_MAX, PASSED_WITHIN)
-    }
-}
+use crate::{context::Forwarding, inbox::NotAdmitted};
 
 impl Forwarding {
-    fn new(bytes_max: usize, within: Duration) -> Self {
-        Self { room: Arc::new(Semaphore::new(bytes_max)), bytes_max, within }
-    }
-
     /// Passes batches to `requests` until they end, nobody takes them, or one is refused; the refusal goes to `refused`.
     ///
     /// A batch holds its share of the room until the connection took it, and never longer than a while: a stream that
@@ -76,6 +48,8 @@ impl Forwarding {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use futures::stream;
     use proofline_proto::v1;
     use tonic::Code;

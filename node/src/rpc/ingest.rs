@@ -3,6 +3,7 @@
 use futures::{Stream, StreamExt as _, future::Either};
 use proofline_ledger::{Lane, listing};
 use proofline_proto::{
+    Reason,
     peer::{item, propose_response},
     v1::{
         AppendRequest, AppendResponse, AwaitApprovalsRequest, AwaitApprovalsResponse, Batch, Event, GetCollectorHeadRequest,
@@ -30,16 +31,6 @@ impl Ingest for Api {
         let open = request.into_inner().open.ok_or_else(|| Status::invalid_argument("open is missing"))?;
         self.check_begun()?;
         check_collector(&self.state.view(), &caller, &open.collector_id)?;
-        // Planted: who leads, or believes so, does not wait for the others, and answers out of its own state.
-        proofline_ledger::planted!(DeposedLeaderAnswers, {
-            let agreed = self.submit(item::Item::OpenLane(open.clone()));
-            let is_late = tokio::time::timeout(std::time::Duration::from_millis(700), agreed).await.is_err();
-            if is_late && self.route().await? == Route::Here {
-                let head = listing::collector_head(&*self.state.view(), &open.collector_id, Lane(open.lane));
-                let head = head.map_err(|fault| fault_status(&fault))?;
-                return Ok(Response::new(OpenLaneResponse { epoch: head.epoch + 1, last: head.last }));
-            }
-        });
         let opened = self.submit(item::Item::OpenLane(open)).await.inspect_err(|status| self.metrics.refused(status));
         match opened?.outcome {
             Some(propose_response::Outcome::Opened(opened)) => Ok(Response::new(opened)),
@@ -61,7 +52,7 @@ impl Ingest for Api {
         let is_proposal = batch.as_ref().is_some_and(is_one_intent);
         let item = self.batch(&caller, AppendRequest { batch }).inspect_err(|status| self.metrics.refused(status))?;
         if !is_proposal {
-            return Err(malformed("NOT_A_PROPOSAL", "a proposal must be a batch of exactly one event, an action_intent"));
+            return Err(malformed(Reason::NotAProposal, "a proposal must be a batch of exactly one event, an action_intent"));
         }
         let settled = self.submit(item).await;
         self.metrics.appended(&settled);

@@ -1,9 +1,7 @@
 //! Answers about lineage: who asks is put into the log first, then the answer is made page by page, at the pace of the reader.
 
 use std::{
-    collections::HashMap,
     pin::Pin,
-    sync::{Arc, Mutex, PoisonError},
     time::{Duration, Instant},
 };
 
@@ -15,13 +13,14 @@ use proofline_ledger::{
     listing, signed,
 };
 use proofline_proto::{
+    Reason,
     peer::item,
     v1::{AccessKind, AccessRecorded, Dimension, LineagePage, LineageQuestion, TraceLineageRequest},
 };
 use prost::Message as _;
 use tokio::{
     runtime::Handle,
-    sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot},
+    sync::{mpsc, oneshot},
 };
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status};
@@ -29,24 +28,15 @@ use tonic::{Code, Status};
 use super::{
     Api,
     reading::{fault, page},
-    status::{again, ask_by_index, beyond, beyond_commitment, busy, malformed, refused},
+    status::{again, ask_by_index, beyond, beyond_commitment, malformed, refused},
 };
 use crate::{
     access::{Caller, Rpc, Scope},
-    publisher::Published,
+    context::Room,
+    published::Published,
     store::{Frozen, StateDb},
 };
 
-/// Answers that one node gives at once: each holds a thread and a state.
-const ANSWERS_MAX: usize = 8;
-/// Answers that one reader is given at once.
-const ANSWERS_OF_ONE_MAX: usize = 3;
-/// Callers who read the log in order at once: each holds up to two messages of a megabyte.
-const READERS_MAX: usize = 48;
-const READERS_OF_ONE_MAX: usize = 16;
-/// Questions that wait at once until a commitment covers them: each holds no more than itself.
-const WAITING_MAX: usize = 128;
-const WAITING_OF_ONE_MAX: usize = 32;
 /// Longest time of an answer: a state that is held keeps what was compacted since on the disk.
 const ANSWER_WITHIN: Duration = Duration::from_secs(900);
 /// Pages that are made ahead of the reader.
@@ -58,81 +48,14 @@ const LOOKS_MAX: usize = 5;
 
 pub(super) type Pages = Pin<Box<dyn Stream<Item = Result<LineagePage, Status>> + Send>>;
 
-/// Room for answers that take long. Clones share it.
-#[derive(Clone, Debug)]
-pub struct Answering {
-    places: usize,
-    places_of_one: usize,
-    room: Arc<Semaphore>,
-    /// How many answers each reader is given.
-    readers: Arc<Mutex<HashMap<String, usize>>>,
-}
-
-/// The room of one answer, until it is dropped.
-#[derive(Debug)]
-pub(super) struct Room {
-    reader: String,
-    of: Answering,
-    _place: OwnedSemaphorePermit,
-}
-
-impl Answering {
-    /// Makes the room for answers about lineage.
-    #[must_use]
-    pub fn lineage() -> Self {
-        Self::of(ANSWERS_MAX, ANSWERS_OF_ONE_MAX)
-    }
-
-    /// Makes the room for those who read the log in order.
-    #[must_use]
-    pub fn reading() -> Self {
-        Self::of(READERS_MAX, READERS_OF_ONE_MAX)
-    }
-
-    /// Makes the room for questions that wait.
-    #[must_use]
-    pub fn waiting() -> Self {
-        Self::of(WAITING_MAX, WAITING_OF_ONE_MAX)
-    }
-
-    fn of(places: usize, places_of_one: usize) -> Self {
-        Self { places, places_of_one, room: Arc::new(Semaphore::new(places)), readers: Arc::default() }
-    }
-
-    pub(super) fn admit(&self, reader: &str) -> Result<Room, Status> {
-        let full = |what: String| busy("TOO_MANY_QUESTIONS", format!("{what} already: ask again later, or ask another node"));
-        let place = Arc::clone(&self.room).try_acquire_owned();
-        let place = place.map_err(|_| full(format!("this node is answering {} questions", self.places)))?;
-        let mut readers = self.readers.lock().unwrap_or_else(PoisonError::into_inner);
-        let given = readers.entry(reader.to_owned()).or_default();
-        if *given >= self.places_of_one {
-            return Err(full(format!("this node is answering {} questions of {reader}", self.places_of_one)));
-        }
-        *given += 1;
-        Ok(Room { reader: reader.to_owned(), of: self.clone(), _place: place })
-    }
-}
-
-impl Drop for Room {
-    fn drop(&mut self) {
-        let mut readers = self.of.readers.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(given) = readers.get_mut(&self.reader) {
-            *given -= 1;
-            if *given == 0 {
-                readers.remove(&self.reader);
-            }
-        }
-    }
-}
-
 impl Api {
     /// Answers a question, after it was recorded who asked.
     pub(super) async fn lineage(&self, caller: &Caller, asked: TraceLineageRequest) -> Result<Pages, Status> {
-        let question = asked.question.clone().ok_or_else(|| malformed("MALFORMED_QUESTION", "the request has no question"))?;
+        let question = asked.question.clone().ok_or_else(|| malformed(Reason::MalformedQuestion, "the request has no question"))?;
         let page_entries = page(asked.page_entries)?;
         let kind = asked.kind();
         if !matches!(kind, AccessKind::Lineage | AccessKind::EvidenceExport) {
-            return Err(malformed("MALFORMED_QUESTION", "the kind must be LINEAGE or EVIDENCE_EXPORT"));
+            return Err(malformed(Reason::MalformedQuestion, "the kind must be LINEAGE or EVIDENCE_EXPORT"));
         }
         let access = self.access(caller, kind, &asked.purpose)?;
         self.check_scope(caller, &question)?;
@@ -158,7 +81,7 @@ impl Api {
     pub(super) fn access(&self, caller: &Caller, kind: AccessKind, purpose: &str) -> Result<AccessRecorded, Status> {
         if purpose.len() > ACCESS_TEXT_BYTES_MAX || purpose.chars().any(char::is_control) {
             return Err(malformed(
-                "MALFORMED_QUESTION",
+                Reason::MalformedQuestion,
                 format!("the purpose has more than {ACCESS_TEXT_BYTES_MAX} bytes, or control characters"),
             ));
         }
@@ -207,7 +130,7 @@ impl Api {
 }
 
 pub(super) fn not_recorded(status: Status) -> Status {
-    again("NOT_RECORDED", format!("the question could not be recorded in the log, so it is not answered: {}", status.message()))
+    again(Reason::NotRecorded, format!("the question could not be recorded in the log, so it is not answered: {}", status.message()))
 }
 
 /// Returns the exact bytes of a question, as far as they can be recorded.
@@ -217,7 +140,7 @@ fn recordable(of: &LineageQuestion) -> Result<Vec<u8>, Status> {
         return Ok(exact);
     }
     let message = format!("the question has {} bytes, and the limit is {ACCESS_QUESTION_BYTES_MAX}", exact.len());
-    Err(malformed("MALFORMED_QUESTION", message))
+    Err(malformed(Reason::MalformedQuestion, message))
 }
 
 /// It is in the log who asked.
@@ -267,8 +190,7 @@ impl Answer {
             };
             let made = if goes_on() { lineage.next_page(&mut goes_on) } else { Err(LineageFault::Stopped) };
             let page = match made {
-                // Evil: an answer that leaves something out.
-                Ok(Some(page)) => Ok(proofline_ledger::evil!(crate::evil::lineage_page => page)),
+                Ok(Some(page)) => Ok(page),
                 Ok(None) => return,
                 Err(error) => Err(denied.unwrap_or_else(|| lineage_status(error))),
             };
@@ -282,7 +204,7 @@ impl Answer {
 }
 
 fn in_time(until: Instant) -> Result<(), Status> {
-    let late = || refused("ANSWER_TOO_LONG", format!("the answer took longer than {} s: ask for less", ANSWER_WITHIN.as_secs()));
+    let late = || refused(Reason::AnswerTooLong, format!("the answer took longer than {} s: ask for less", ANSWER_WITHIN.as_secs()));
     if Instant::now() < until { Ok(()) } else { Err(late()) }
 }
 
@@ -297,7 +219,7 @@ impl<'a> Look<'a> {
     fn of(api: &Api, state: &'a StateDb) -> Result<Self, Status> {
         for _ in 0..LOOKS_MAX {
             let published = api.published.borrow().clone();
-            let published = published.ok_or_else(|| again("NOT_PUBLISHED", "no checkpoint is published yet"))?;
+            let published = published.ok_or_else(|| again(Reason::NotPublished, "no checkpoint is published yet"))?;
             let frozen = state.frozen();
             let commitment = indexed_commitment(&frozen).map_err(fault)?;
             // The checkpoint was taken first: a commitment that was written since may lie beyond it.
@@ -306,7 +228,7 @@ impl<'a> Look<'a> {
                 return Ok(Self { frozen, published, commitment });
             }
         }
-        Err(again("NOTHING_COMMITTED", "the state is being replaced"))
+        Err(again(Reason::NothingCommitted, "the state is being replaced"))
     }
 }
 
@@ -323,11 +245,11 @@ pub(super) fn lineage_status(error: LineageFault) -> Status {
             | QuestionProblem::UnknownWord
             | QuestionProblem::Backwards { .. }
             | QuestionProblem::EdgeTwice,
-        ) => malformed("MALFORMED_QUESTION", message),
-        LineageFault::NothingCommitted => again("NOTHING_COMMITTED", message),
+        ) => malformed(Reason::MalformedQuestion, message),
+        LineageFault::NothingCommitted => again(Reason::NothingCommitted, message),
         // Nobody hears it: whoever is denied is told that, and the reader is gone.
         LineageFault::Stopped => Status::cancelled(message),
-        LineageFault::TooWide => refused("LINEAGE_TOO_WIDE", message),
+        LineageFault::TooWide => refused(Reason::LineageTooWide, message),
         LineageFault::Store(error) => fault(error),
     }
 }

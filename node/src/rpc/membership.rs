@@ -11,6 +11,7 @@ use openraft::{
 };
 use proofline_ledger::limits::ACCESS_TEXT_BYTES_MAX;
 use proofline_proto::{
+    Reason,
     peer::GetStatusResponse,
     v1::{self, ChangeMembershipRequest, ChangeMembershipResponse, ClusterStatusResponse, NodeStatus},
 };
@@ -106,7 +107,7 @@ impl Api {
     pub(super) async fn change_members(&self, caller: &Caller, asked: ChangeMembershipRequest) -> Result<ChangeMembershipResponse, Status> {
         if let Route::Node(leader) = self.route().await? {
             let address = self.peers.members().remove(&leader).map(|member| member.client_address).unwrap_or_default();
-            return Err(refused("NOT_THE_LEADER", format!("the leader is node {leader}: ask it, at {address}")));
+            return Err(refused(Reason::NotTheLeader, format!("the leader is node {leader}: ask it, at {address}")));
         }
         let (api, caller) = (self.clone(), caller.clone());
         // In a task of its own: a caller that hangs up does not leave a change half done.
@@ -164,17 +165,17 @@ impl Api {
     async fn check_new(&self, node_id: u64, member: &Member) -> Result<(), Status> {
         match self.peers.members().get(&node_id) {
             Some(known) if known == member => return Ok(()),
-            Some(known) => return Err(refused("OTHER_MEMBER", format!("node {node_id} is a member already, as {known}"))),
+            Some(known) => return Err(refused(Reason::OtherMember, format!("node {node_id} is a member already, as {known}"))),
             None => (),
         }
         let answer = self.probe(member).await;
         let unreachable =
-            |reason| again("MEMBER_UNREACHABLE", format!("{member} does not answer ({reason}); the membership has not changed"));
+            |reason| again(Reason::MemberUnreachable, format!("{member} does not answer ({reason}); the membership has not changed"));
         let status = answer.map_err(unreachable)?.status.unwrap_or_default();
         self.check_release(member, &status)?;
         match status.node_id {
             found if found == node_id => Ok(()),
-            found => Err(refused("OTHER_NODE", format!("{member} is node {found}, not {node_id}; the membership has not changed"))),
+            found => Err(refused(Reason::OtherNode, format!("{member} is node {found}, not {node_id}; the membership has not changed"))),
         }
     }
 
@@ -185,7 +186,7 @@ impl Api {
             return Ok(());
         }
         let message = format!("{member} runs {}, which does not know apply version {in_force}; install a newer release", status.version);
-        Err(refused("OLD_RELEASE", message))
+        Err(refused(Reason::OldRelease, message))
     }
 
     /// Asks a node who it is, again and again for a while: it may be just starting. Returns the last reason when it says nothing.
@@ -213,16 +214,17 @@ impl Api {
         let caught_up = tokio::time::timeout_at(until, async {
             self.catch_up(node_id, member).await?;
             // The log may have been raised meanwhile. From here on, as a member, the node is asked before that.
-            let answer = self.probe(member).await.map_err(|reason| again("MEMBER_UNREACHABLE", format!("{member}: {reason}")))?;
+            let answer = self.probe(member).await.map_err(|reason| again(Reason::MemberUnreachable, format!("{member}: {reason}")))?;
             self.check_release(member, &answer.status.unwrap_or_default())
         });
         let caught_up = caught_up.await;
         let error = match caught_up {
             Ok(Ok(())) => return Ok(()),
             Ok(Err(error)) => error,
-            Err(_) => {
-                late("DID_NOT_CATCH_UP", format!("{member} did not catch up in time; it is removed again, unless it was a member before"))
-            }
+            Err(_) => late(
+                Reason::DidNotCatchUp,
+                format!("{member} did not catch up in time; it is removed again, unless it was a member before"),
+            ),
         };
         if was_member {
             return Err(error);
@@ -244,7 +246,7 @@ impl Api {
         match ended.await {
             Ok(seen) if seen.replication.is_some() => Ok(()),
             Ok(_) => Err(no_leader("the leader changed: ask again")),
-            Err(_) => Err(again("RAFT_STOPPED", "Raft has stopped")),
+            Err(_) => Err(again(Reason::RaftStopped, "Raft has stopped")),
         }
     }
 
@@ -291,7 +293,7 @@ impl Api {
         let is_kept = removed == Removed::AreLearners;
         match tokio::time::timeout(CHANGED_WITHIN, self.raft.change_membership(change, is_kept)).await {
             Ok(changed) => changed.map(drop).map_err(changed_status),
-            Err(_) => Err(late("FATE_UNKNOWN", "the change is not committed yet: check it with `proofline status`".to_owned())),
+            Err(_) => Err(late(Reason::FateUnknown, "the change is not committed yet: check it with `proofline status`".to_owned())),
         }
     }
 }
@@ -305,7 +307,7 @@ fn new_member(asked: v1::Member) -> (u64, Member) {
 fn changed_status(error: RaftError<u64, ClientWriteError<u64, Member>>) -> Status {
     match error {
         RaftError::APIError(ClientWriteError::ForwardToLeader(_)) => no_leader("the leader changed: ask again"),
-        RaftError::APIError(ClientWriteError::ChangeMembershipError(error)) => refused("MEMBERSHIP", error.to_string()),
-        RaftError::Fatal(error) => again("RAFT_STOPPED", error.to_string()),
+        RaftError::APIError(ClientWriteError::ChangeMembershipError(error)) => refused(Reason::Membership, error.to_string()),
+        RaftError::Fatal(error) => again(Reason::RaftStopped, error.to_string()),
     }
 }

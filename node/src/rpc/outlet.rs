@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use proofline_ledger::{Direction, EntryIndex, OutletAt, Store, StoreFault, entry, listing, outlets};
 use proofline_proto::{
+    Reason,
     peer::OutletProblem,
     v1::{
         ActionIntent, AfterContainmentRequest, AfterContainmentResponse, AfterEntry, ContainmentSummary, DeniedAction,
@@ -89,7 +90,7 @@ impl Api {
         } else {
             self.read_applied(move |applied| deliveries_of_outlet(applied, &origin, &asked, limit)).await?
         };
-        found.ok_or_else(|| unknown("UNKNOWN_SUBJECT", missing))
+        found.ok_or_else(|| unknown(Reason::UnknownSubject, missing))
     }
 
     pub(super) async fn after(&self, caller: &Caller, asked: AfterContainmentRequest) -> Result<AfterContainmentResponse, Status> {
@@ -97,7 +98,7 @@ impl Api {
         let limit = page(asked.page_size)?.min(AFTER_MAX);
         let missing = format!("containment {} is not known for this tenant", asked.containment_id);
         let found = self.read_applied(move |applied| after_containment(applied, &asked, limit)).await?;
-        found.ok_or_else(|| unknown("UNKNOWN_SUBJECT", missing))
+        found.ok_or_else(|| unknown(Reason::UnknownSubject, missing))
     }
 }
 

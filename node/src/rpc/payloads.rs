@@ -10,6 +10,7 @@ use proofline_ledger::{
     listing, payloads,
 };
 use proofline_proto::{
+    Reason,
     peer::{HeldPayload, ListPayloadsRequest, ListPayloadsResponse, PayloadPlace, StorePayloadResponse, TakenPayload},
     v1::{
         AccessKind, GetErasureRequest, GetErasureResponse, GetPayloadRequest, GetPayloadResponse, GetRetentionRequest, NodeErasure,
@@ -84,13 +85,13 @@ impl Api {
         let _room = self.payloads.admit_client().ok_or_else(full)?;
         let PutPayloadRequest { collector_id, index, digest, salt, content } = brought;
         if self.progress.borrow().tree_size <= TreeSize(index) {
-            return Err(again("ENTRY_NOT_APPLIED", format!("this node has not applied entry {index} yet")));
+            return Err(again(Reason::EntryNotApplied, format!("this node has not applied entry {index} yet")));
         }
         let of = self.find(index, digest).await?.filter(|of| of.collector == collector_id).ok_or_else(|| no_commitment(index))?;
         let place = PayloadPlace { index, digest: of.commitment.digest.clone() };
         let here = self.keep(of, salt.clone(), content.clone()).await;
         if let Err(status) = &here
-            && !is(status, FULL)
+            && !is(status, Reason::PayloadStoreFull)
         {
             return here.map(|()| PutPayloadResponse::default());
         }
@@ -103,9 +104,9 @@ impl Api {
         if of.subject.is_none() {
             let message =
                 format!("entry {index} has no initiator, and the commitment has no subject, so the payload could never be erased: add one");
-            return Err(refused("NO_SUBJECT", message));
+            return Err(refused(Reason::NoSubject, message));
         }
-        of.check(&salt, &content).map_err(|wrong| malformed("WRONG_PAYLOAD", wrong.to_string()))?;
+        of.check(&salt, &content).map_err(|wrong| malformed(Reason::WrongPayload, wrong.to_string()))?;
         match self.payloads.put(of, salt, content).await.map_err(|error| vault_status(&error))? {
             Put::Kept => Ok(()),
             Put::Erased(by) => Err(erased(by.0)),
@@ -113,7 +114,7 @@ impl Api {
             Put::Full => {
                 self.metrics.payloads_refused_full.inc();
                 let own = self.peers.node_id();
-                Err(exhausted(FULL, format!("the disk of node {own} has no room for payloads")))
+                Err(exhausted(Reason::PayloadStoreFull, format!("the disk of node {own} has no room for payloads")))
             }
         }
     }
@@ -151,7 +152,7 @@ impl Api {
             return Err(full);
         }
         let why = last.map_or_else(String::new, |(node, status)| format!("; node {node}: {}", status.message()));
-        Err(again("PAYLOAD_NOT_DURABLE", format!("{holding} of {} voters have the payload; send it again{why}", voters.len())))
+        Err(again(Reason::PayloadNotDurable, format!("{holding} of {} voters have the payload; send it again{why}", voters.len())))
     }
 
     /// Answers with a payload, after it was recorded who asked.
@@ -219,7 +220,7 @@ impl Api {
             match fetch(&self.peers, node, of).await {
                 Ok(Some((salt, content))) => {
                     match self.keep(of.clone(), salt.clone(), content.clone()).await {
-                        Err(status) if !is(&status, FULL) => return Err(status),
+                        Err(status) if !is(&status, Reason::PayloadStoreFull) => return Err(status),
                         Ok(()) | Err(_) => (),
                     }
                     return Ok(Opened { salt, content: content.into() });
@@ -230,12 +231,12 @@ impl Api {
         }
         if !silent.is_empty() {
             let message = format!("the payload of entry {} is not on the nodes that answer; {}", of.index, silent.join("; "));
-            return Err(again("PAYLOAD_NOT_AT_HAND", message));
+            return Err(again(Reason::PayloadNotAtHand, message));
         }
         match self.standing(of).await? {
             Standing::Past => Err(expired(of.index)),
             Standing::InTime | Standing::Held => {
-                Err(unknown("PAYLOAD_NOT_UPLOADED", format!("the payload of entry {} was never uploaded, or it has expired", of.index)))
+                Err(unknown(Reason::PayloadNotUploaded, format!("the payload of entry {} was never uploaded, or it has expired", of.index)))
             }
         }
     }
@@ -250,7 +251,7 @@ impl Api {
         let applied = progress.wait_for(|seen| seen.tree_size > TreeSize(index));
         match tokio::time::timeout(APPLIED_WITHIN, applied).await {
             Ok(Ok(_)) => Ok(()),
-            Ok(Err(_)) | Err(_) => Err(again("ENTRY_NOT_APPLIED", format!("this node has not applied entry {index} yet"))),
+            Ok(Err(_)) | Err(_) => Err(again(Reason::EntryNotApplied, format!("this node has not applied entry {index} yet"))),
         }
     }
 
@@ -321,7 +322,7 @@ impl Api {
         self.applied_through(place.index).await?;
         let of = self.find(place.index, place.digest.clone()).await?.ok_or_else(|| no_commitment(place.index))?;
         self.check_not_erased(&of).await?;
-        let opened = self.opened(&of).await?.ok_or_else(|| unknown("PAYLOAD_NOT_UPLOADED", "this node does not have the payload"))?;
+        let opened = self.opened(&of).await?.ok_or_else(|| unknown(Reason::PayloadNotUploaded, "this node does not have the payload"))?;
         Ok(HeldPayload { place: Some(place), salt: opened.salt, content: opened.content.to_vec() })
     }
 
@@ -352,42 +353,39 @@ impl Api {
 fn handed(answer: Result<StorePayloadResponse, Status>) -> Handed {
     match answer {
         Ok(StorePayloadResponse {}) => Handed::Kept,
-        Err(status) if is(&status, ERASED) => Handed::Erased(status),
+        Err(status) if is(&status, Reason::PayloadErased) => Handed::Erased(status),
         Err(status) => Handed::Not(status),
     }
 }
 
-const ERASED: &str = "PAYLOAD_ERASED";
-const FULL: &str = "PAYLOAD_STORE_FULL";
-
-fn is(status: &Status, reason: &str) -> bool {
-    status.get_details_error_info().is_some_and(|info| info.reason == reason)
+fn is(status: &Status, reason: Reason) -> bool {
+    status.get_details_error_info().is_some_and(|info| info.reason == reason.as_str())
 }
 
 fn check_form(digest: &[u8], content: &[u8]) -> Result<(), Status> {
     if digest.len() != 32 {
-        return Err(malformed("MALFORMED", "the digest is not 32 bytes"));
+        return Err(malformed(Reason::Malformed, "the digest is not 32 bytes"));
     }
     if content.len() > PAYLOAD_BYTES_MAX {
         let message = format!("the payload has {} bytes, and the limit is {PAYLOAD_BYTES_MAX}", content.len());
-        return Err(malformed("TOO_LARGE", message));
+        return Err(malformed(Reason::TooLarge, message));
     }
     Ok(())
 }
 
 fn subject(asked: &GetErasureRequest) -> Result<Subject, Status> {
     let subject = Subject::new(&asked.tenant_id, &asked.issuer, &asked.subject);
-    subject.ok_or_else(|| malformed("MALFORMED", "the request names no tenant or no subject"))
+    subject.ok_or_else(|| malformed(Reason::Malformed, "the request names no tenant or no subject"))
 }
 
 fn expired(index: EntryIndex) -> Status {
-    refused("PAYLOAD_EXPIRED", format!("the payload of entry {index} has expired under the retention of its tenant"))
+    refused(Reason::PayloadExpired, format!("the payload of entry {index} has expired under the retention of its tenant"))
 }
 
 fn no_commitment(index: u64) -> Status {
-    unknown("UNKNOWN_COMMITMENT", format!("entry {index} has no such commitment, or is not an event of this collector"))
+    unknown(Reason::UnknownCommitment, format!("entry {index} has no such commitment, or is not an event of this collector"))
 }
 
 fn full() -> Status {
-    busy("TOO_MANY_PAYLOADS", "this node is handling the maximum number of payloads: try again")
+    busy(Reason::TooManyPayloads, "this node is handling the maximum number of payloads: try again")
 }

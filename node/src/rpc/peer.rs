@@ -6,6 +6,7 @@ use futures::{Stream, StreamExt as _};
 use openraft::ServerState;
 use proofline_ledger::{Hash, TreeSize, indexed_commitment, limits::APPLY_VERSION, listing};
 use proofline_proto::{
+    Reason,
     peer::{
         AppendEntriesRequest, AppendEntriesResponse, CheckCommitmentRequest, CheckCommitmentResponse, CosignRequest, CosignResponse,
         GetSharedKeysRequest, GetSharedKeysResponse, GetStatusRequest, GetStatusResponse, HeldPayload, InstallSnapshotResponse,
@@ -60,7 +61,7 @@ impl PeerRpc {
             (Standing::Member | Standing::NobodyKnown, _) | (Standing::Stranger, About::Raft) => Ok(()),
             (Standing::Stranger, About::Service) | (Standing::StrangerToLedCluster, _) => {
                 tracing::warn!(%identity, "rejected a caller that is not a member");
-                Err(denied("NOT_A_MEMBER", format!("{identity} is not a member of this cluster")))
+                Err(denied(Reason::NotAMember, format!("{identity} is not a member of this cluster")))
             }
         }
     }
@@ -73,7 +74,10 @@ impl PeerRpc {
         if for_so_long >= MISTAKEN_MAX && self.0.raft.metrics().borrow().last_log_index.unwrap_or_default() == 0 {
             self.0.failures.report(Failure::DirectoryReplaced { node_id });
         }
-        Err(refused("OTHER_DIRECTORY", format!("the data directory of node {node_id} has been replaced since the caller last knew it")))
+        Err(refused(
+            Reason::OtherDirectory,
+            format!("the data directory of node {node_id} has been replaced since the caller last knew it"),
+        ))
     }
 
     /// Returns which member shows a checkpoint, 0 when it is none: by its certificate, or as it says itself where there is no TLS.
@@ -110,9 +114,9 @@ impl Peer for PeerRpc {
     async fn request_vote(&self, request: Request<VoteRequest>) -> Result<Response<VoteResponse>, Status> {
         self.check_caller(&request, About::Raft)?;
         self.check_meant(&request)?;
-        if self.0.raft.metrics().borrow().last_log_index.is_none() && !proofline_ledger::planted!(AnyDirectory) {
+        if self.0.raft.metrics().borrow().last_log_index.is_none() {
             // What this node promised, if it ran before, was lost: it votes once a leader has brought it the log.
-            return Err(refused("NOTHING_YET", "this node has no log yet, so it does not vote"));
+            return Err(refused(Reason::NothingYet, "this node has no log yet, so it does not vote"));
         }
         let response = peer::request_vote(&self.0.raft, request.into_inner()).await;
         response.map(Response::new).map_err(|error| peer_status(&error))
@@ -202,7 +206,7 @@ impl Peer for PeerRpc {
         // Whoever asks is no member yet: a certificate for a node, and the signature of a registered one, stand for it.
         let caller = request.extensions().get::<tls::Caller>();
         if !caller.is_some_and(|caller| self.0.peers.is_node_of_domain(caller)) {
-            return Err(denied("NOT_A_MEMBER", "the caller's certificate names no node of this trust domain"));
+            return Err(denied(Reason::NotAMember, "the caller's certificate names no node of this trust domain"));
         }
         self.0.share_keys(request.into_inner()).await.map(Response::new)
     }
@@ -215,7 +219,7 @@ fn submission(request: ProposeRequest) -> Result<item::Item, Status> {
 fn peer_status(error: &PeerError) -> Status {
     match error {
         PeerError::Malformed(_) | PeerError::MalformedMembership(_) => Status::invalid_argument(error.to_string()),
-        PeerError::Stopped(_) => again("RAFT_STOPPED", error.to_string()),
+        PeerError::Stopped(_) => again(Reason::RaftStopped, error.to_string()),
         PeerError::Transfer(_) => Status::data_loss(error.to_string()),
     }
 }
@@ -223,13 +227,13 @@ fn peer_status(error: &PeerError) -> Status {
 fn cosign_status(error: &NotCosigned) -> Status {
     match error {
         NotCosigned::Behind { .. } | NotCosigned::Unconfirmed { .. } | NotCosigned::Unchecked { .. } | NotCosigned::ShuttingDown => {
-            again("NOT_YET_COSIGNED", error.to_string())
+            again(Reason::NotYetCosigned, error.to_string())
         }
         NotCosigned::OtherRoot { .. }
         | NotCosigned::BehindSigned { .. }
         | NotCosigned::Inconsistent { .. }
         | NotCosigned::NotAuthentic(_)
-        | NotCosigned::AheadOfTime { .. } => refused("NOT_COSIGNED", error.to_string()),
+        | NotCosigned::AheadOfTime { .. } => refused(Reason::NotCosigned, error.to_string()),
         NotCosigned::Store(_) | NotCosigned::SignedTree(_) | NotCosigned::Origin(_) => Status::internal(error.to_string()),
     }
 }

@@ -3,11 +3,7 @@
 //! Reading waits for nobody, because a responder must be able to read when no majority is left. So the entry comes a moment later, and
 //! is tried for until it is there.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use proofline_proto::v1::AccessKind;
 use tonic::{Request, Status};
@@ -17,28 +13,8 @@ use crate::access::Caller;
 
 /// The metadata, or the header, in which a reader says what for.
 pub(crate) const PURPOSE: &str = "proofline-purpose";
-/// How long this node knows that it had somebody recorded. The ledger makes one entry an hour of it.
-const KNOWN_FOR: Duration = Duration::from_mins(5);
-/// Readers that are known at once; past this all are forgotten, and recorded again.
-const KNOWN_MAX: usize = 4_096;
 const TRIED_FOR: Duration = Duration::from_hours(1);
 const AGAIN: Duration = Duration::from_secs(5);
-
-/// Readers that this node had recorded, with their purposes. Clones share them.
-#[derive(Clone, Debug, Default)]
-pub struct Readers(Arc<Mutex<BTreeMap<(String, String), Instant>>>);
-
-impl Readers {
-    /// Tells whether a reader came for the first time in a while.
-    fn is_new(&self, reader: String, purpose: String) -> bool {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        known.retain(|_, at| at.elapsed() < KNOWN_FOR);
-        if known.len() >= KNOWN_MAX {
-            known.clear();
-        }
-        known.insert((reader, purpose), Instant::now()).is_none()
-    }
-}
 
 impl Api {
     /// Has it recorded that somebody reads entries, sessions or archives. What they gave as their purpose is left out where it cannot

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use proofline_ledger::{EntryIndex, LogTree, Store, StoreFault, TreeSize, entry, listing};
-use proofline_proto::v1;
+use proofline_proto::{Reason, v1};
 use tonic::Status;
 
 use super::{
@@ -11,7 +11,7 @@ use super::{
     status::{again, beyond, fault_status},
     submitter::named_tenant,
 };
-use crate::{publisher::Published, store::StateDb};
+use crate::{published::Published, store::StateDb};
 
 /// One consistent look at the log: a state, and the checkpoint under which it is read.
 #[derive(Clone)]
@@ -28,9 +28,7 @@ impl Api {
         F: FnOnce(&View) -> Result<T, Status> + Send + 'static,
     {
         let published = self.published.borrow().clone();
-        let none = || again("NOT_PUBLISHED", "no checkpoint is published yet");
-        // Evil: an older history, or a note that nobody else signed.
-        let published = proofline_ledger::evil!(crate::evil::published, self => published.ok_or_else(none)?);
+        let published = published.ok_or_else(|| again(Reason::NotPublished, "no checkpoint is published yet"))?;
         let view = View { state: self.state.view(), published };
         tokio::task::spawn_blocking(move || read(&view)).await.map_err(|_| Status::internal("a read was interrupted"))?
     }

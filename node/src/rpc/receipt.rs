@@ -4,7 +4,7 @@
 
 use ed25519_dalek::{Signer as _, SigningKey};
 use proofline_ledger::EntryIndex;
-use proofline_proto::v1::GetReceiptResponse;
+use proofline_proto::{Reason, v1::GetReceiptResponse};
 use proofline_verifier::{CoseReceipt, KeyName, LogHash, ReceiptAlgorithm, SignatureType, TreeHash as _, TreeSize, VerifierKey};
 use tonic::Status;
 
@@ -19,7 +19,7 @@ pub(super) fn receipt(view: &View, index: EntryIndex, origin: &str, log_key: &Si
     let path = tree.inclusion_path(index).map_err(fault)?.ok_or_else(|| beyond(view.size().0))?;
     if path.is_empty() {
         return Err(again(
-            "NOT_PUBLISHED",
+            Reason::NotPublished,
             "a log of one entry has no inclusion path, so it cannot give a receipt: ask again after the next entry",
         ));
     }

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use proofline_proto::v1::PayloadProgress;
+use proofline_proto::{Reason, v1::PayloadProgress};
 use tokio::time::Instant;
 use tonic::Status;
 
@@ -71,7 +71,7 @@ impl Api {
                     "acknowledged payloads would be on too few voters. They are being copied from every member{silent}; {meanwhile}. \
                      Ask again later, or with lose_payloads"
                 );
-                return Err(refused("PAYLOADS_NOT_REPAIRED", message));
+                return Err(refused(Reason::PayloadsNotRepaired, message));
             }
             tokio::time::sleep_until(until.min(Instant::now() + ASKED_AGAIN)).await;
         }

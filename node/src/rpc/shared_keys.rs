@@ -1,7 +1,10 @@
 //! Keys that every node has, for one that has none yet.
 
 use proofline_ledger::cosigners;
-use proofline_proto::peer::{GetSharedKeysRequest, GetSharedKeysResponse};
+use proofline_proto::{
+    Reason,
+    peer::{GetSharedKeysRequest, GetSharedKeysResponse},
+};
 use tonic::Status;
 
 use super::{Api, status::denied};
@@ -19,8 +22,8 @@ impl Api {
             tracing::warn!(node, %refused, "refused to give the shared keys to a node");
             let reason = match refused {
                 NotShared::OtherTime => return Err(Status::failed_precondition(refused.to_string())),
-                NotShared::NotRegistered => "KEY_NOT_REGISTERED",
-                NotShared::Forged => "SIGNATURE_DOES_NOT_VERIFY",
+                NotShared::NotRegistered => Reason::KeyNotRegistered,
+                NotShared::Forged => Reason::SignatureDoesNotVerify,
             };
             return Err(denied(reason, refused.to_string()));
         }

@@ -7,6 +7,7 @@ use proofline_ledger::{
     EntryIndex, Outcome, PreparedAccess, PreparedBatch, PreparedCommand, PreparedItem, PreparedOpenLane, entry, listing,
 };
 use proofline_proto::{
+    Reason,
     peer::{Item, ProposeRequest, ProposeResponse, item, propose_response},
     v1,
 };
@@ -63,10 +64,6 @@ impl Api {
 
     /// Submits one item to this node's own inbox.
     pub(super) async fn submit_here(&self, item: item::Item) -> Settled {
-        // Evil: acknowledged, and nothing was done.
-        proofline_ledger::evil!(if let Some(acknowledged) = crate::evil::acknowledged(self, &item) {
-            return Ok(acknowledged);
-        });
         settle(self.admit(item).await?).await
     }
 
@@ -130,7 +127,7 @@ impl Api {
     /// Answers a command that was taken before as it was answered then, with the entry that it became: whoever sends it again
     /// may not be allowed to read entries, and has signed all that this one says. Anything else stays refused.
     pub(super) async fn taken_before(&self, command: v1::SignedCommand, refusal: Status) -> Result<v1::SubmitCommandResponse, Status> {
-        let named = refusal.get_details_error_info().filter(|info| info.reason == "COMMAND_REPLAYED");
+        let named = refusal.get_details_error_info().filter(|info| info.reason == Reason::CommandReplayed.as_str());
         let Some(index) = named.and_then(|info| info.metadata.get("entry")?.parse().ok()) else { return Err(refusal) };
         let mut progress = self.progress.clone();
         // A node that does not get there in time has no such entry, and says so below.

@@ -1,6 +1,9 @@
 //! The apply version: raised when every member knows the new one.
 
-use proofline_proto::v1::{self, command::Action};
+use proofline_proto::{
+    Reason,
+    v1::{self, command::Action},
+};
 use prost::Message as _;
 use tonic::Status;
 
@@ -23,7 +26,7 @@ impl Api {
             return Ok(());
         }
         let message = format!("every member must know apply version {}, but {}", raise.to, reasons.join("; "));
-        Err(refused("NOT_KNOWN_EVERYWHERE", message))
+        Err(refused(Reason::NotKnownEverywhere, message))
     }
 }
 

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use proofline_ledger::{LineageFault, Reach, TreeSize, reach};
-use proofline_proto::v1::LineageQuestion;
+use proofline_proto::{Reason, v1::LineageQuestion};
 use tokio::sync::watch;
 use tonic::Status;
 
@@ -53,7 +53,7 @@ impl Api {
         };
         let late = || {
             let seconds = COVERED_WITHIN.as_secs();
-            again("CHECKPOINT_BEHIND", format!("no published checkpoint covers the newest entries after {seconds} s"))
+            again(Reason::CheckpointBehind, format!("no published checkpoint covers the newest entries after {seconds} s"))
         };
         tokio::time::timeout(COVERED_WITHIN, covering).await.map_err(|_| late())?
     }
@@ -99,7 +99,7 @@ fn behind(size: Option<TreeSize>, covered: Option<TreeSize>) -> Status {
         None => "this node has not applied them: ask again, or ask another node".to_owned(),
     };
     let seconds = COVERED_WITHIN.as_secs();
-    again("COMMITMENT_BEHIND", format!("the log had {size} entries when you asked, and after {seconds} s {how_far}"))
+    again(Reason::CommitmentBehind, format!("the log had {size} entries when you asked, and after {seconds} s {how_far}"))
 }
 
 async fn waited<T>(what: &watch::Receiver<T>, is_there: impl FnMut(&T) -> bool) -> Result<(), Status> {

@@ -1,7 +1,7 @@
 use std::{path::Path, sync::Arc};
 
 use openraft::{LogId, StoredMembership};
-use proofline_ledger::{Change, Changes, Direction, KeyRange, Row, Store, StoreFault, Table, limits::APPLY_VERSION, listing};
+use proofline_ledger::{Change, Changes, Direction, KeyRange, Lookups, Row, Store, StoreFault, Table, limits::APPLY_VERSION, listing};
 use rocksdb::{
     BlockBasedOptions, Cache, ColumnFamily, ColumnFamilyDescriptor, DB, DBCompressionType, FlushOptions, IteratorMode, Options,
     ReadOptions, WriteBatch, WriteOptions, checkpoint::Checkpoint,
@@ -13,7 +13,7 @@ use super::{
     directory::Directory,
     position::{APPLIED, MEMBERSHIP, encode_applied},
 };
-use crate::{damage::is_damage, replica::Member};
+use crate::{damage::is_damage, member::Member};
 
 /// Holds nothing but the position: one odd key among the ledger's would make every file overlap.
 const POSITION: &str = "position";
@@ -49,80 +49,6 @@ impl Caches {
     }
 }
 
-/// How a table is mostly read.
-#[derive(Clone, Copy)]
-enum Lookups {
-    /// Keys that are there: a filter would answer nothing.
-    Present,
-    /// Keys that often are not there.
-    Absent,
-}
-
-const fn lookups(table: Table) -> Lookups {
-    match table {
-        Table::Head
-        | Table::Entries
-        | Table::LogTiles
-        | Table::LogHashes
-        | Table::Nodes
-        | Table::Commands
-        | Table::SessionHeads
-        | Table::SessionLeaves
-        | Table::SessionChunks
-        | Table::ContainmentCases
-        | Table::ContainmentLog
-        | Table::Outlets
-        | Table::AfterContainment
-        | Table::Deliveries
-        | Table::RuleSets
-        | Table::Holds
-        | Table::ErasureLog
-        | Table::DecisionFacts
-        | Table::Unresolved
-        | Table::Listed
-        | Table::StateCommitments
-        | Table::KeyIndex
-        | Table::KeyBlocks
-        | Table::KeyHashes
-        | Table::Checkpoint => Lookups::Present,
-        Table::Statements
-        | Table::Lanes
-        | Table::LaneNonces
-        | Table::Equivocations
-        | Table::Collectors
-        | Table::Quotas
-        | Table::Agents
-        | Table::Operators
-        | Table::Grants
-        | Table::CommandNonces
-        | Table::Sessions
-        | Table::SessionUses
-        | Table::Spawns
-        | Table::Contained
-        | Table::Outbox
-        | Table::SessionCounts
-        | Table::SessionTraits
-        | Table::Members
-        | Table::AgentCounts
-        | Table::ResourceOwners
-        | Table::CredentialsSeen
-        | Table::Servers
-        | Table::ToolDefinitions
-        | Table::MemoryRecords
-        | Table::Intents
-        | Table::Purposes
-        | Table::Approvals
-        | Table::Incidents
-        | Table::HeldTargets
-        | Table::SubjectTies
-        | Table::Erasures
-        | Table::Retention
-        | Table::KeyHeads
-        | Table::KeyMap
-        | Table::AwaitedParents => Lookups::Absent,
-    }
-}
-
 /// One database directory, open. It closes, and a retired directory goes, with the last holder.
 pub struct StateDb {
     db: DB,
@@ -143,7 +69,7 @@ impl StateDb {
         options.set_max_open_files(OPEN_FILES_MAX);
         options.set_keep_log_file_num(4);
         options.set_max_log_file_size(NOTES_BYTES);
-        let tables = Table::ALL.iter().map(|table| (table.name(), lookups(*table)));
+        let tables = Table::ALL.iter().map(|table| (table.name(), table.lookups()));
         let families = tables
             .chain([(POSITION, Lookups::Present)])
             .map(|(name, lookups)| ColumnFamilyDescriptor::new(name, family_options(caches, lookups)));

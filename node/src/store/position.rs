@@ -1,7 +1,7 @@
 use openraft::{CommittedLeaderId, LogId, StoredMembership};
 
 use super::StoreError;
-use crate::replica::Member;
+use crate::member::Member;
 
 /// How far the Raft log was applied, and the membership that stands there.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

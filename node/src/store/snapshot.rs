@@ -7,7 +7,7 @@ use std::{
 use openraft::{LogId, SnapshotMeta};
 
 use super::{Position, StoreError, database, directory::Directory, lending::Loan};
-use crate::replica::Member;
+use crate::member::Member;
 
 /// A directory of snapshot files. Raft hands it around; it is never read into memory.
 #[derive(Clone, Debug)]

@@ -4,7 +4,7 @@ use openraft::{LogId, SnapshotMeta, StoredMembership};
 use proofline_ledger::Changes;
 
 use super::{SnapshotFiles, StateDb, StateStore, StoreError, StoredSnapshot, directory::Directory, pointer::Pointer};
-use crate::replica::Member;
+use crate::member::Member;
 
 /// The one writer of the replicated state: commits applied entries, and says which snapshot is the newest. It belongs to the
 /// apply thread. What a node makes for itself out of the entries is written by its indexer.

@@ -10,7 +10,7 @@ use tonic::transport::{Channel, Endpoint};
 use tower::service_fn;
 
 use super::{Credentials, CredentialsError, SpiffeError, SpiffeId};
-use crate::replica::Member;
+use crate::member::Member;
 
 const CONNECT_TIME: Duration = Duration::from_secs(1);
 /// A connection whose other end is gone without a word is given up after these two.

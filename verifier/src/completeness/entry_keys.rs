@@ -99,26 +99,8 @@ impl Gathered {
             Action::PinTool(it) => self.tool(&it.tenant_id, &it.server_id, &it.tool_name),
             Action::Contain(it) => it.target.iter().for_each(|target| self.target(target)),
             Action::PlaceHold(it) => it.target.iter().for_each(|target| self.target(target)),
-            Action::RegisterOperator(_)
-            | Action::RevokeOperator(_)
-            | Action::GrantRole(_)
-            | Action::RevokeRole(_)
-            | Action::RegisterNode(_)
-            | Action::RetireNode(_)
-            | Action::SealSession(_)
-            | Action::Release(_)
-            | Action::RegisterOutlet(_)
-            | Action::RemoveOutlet(_)
-            | Action::ResumeOutlet(_)
-            | Action::VerifyOutlet(_)
-            | Action::ActivateRules(_)
-            | Action::DeclarePurpose(_)
-            | Action::OpenIncident(_)
-            | Action::AdvanceIncident(_)
-            | Action::ReleaseHold(_)
-            | Action::EraseSubject(_)
-            | Action::SetRetention(_)
-            | Action::RaiseApplyVersion(_) => {}
+            // The others name nothing that has a key, or their entry stands in the session that they name.
+            _ => {}
         }
     }
 

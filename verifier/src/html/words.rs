@@ -1,12 +1,13 @@
 //! What entries did, in words. The texts are not safe yet.
 
-use proofline_proto::v1::{self, command::Action, event::Body as EventBody};
+use proofline_proto::v1::{self, event::Body as EventBody};
 use prost::Message as _;
 use v1::entry_core::Body;
 
 use crate::completeness::EntryKeys;
 use crate::entry::LogEntry;
 use crate::evidence::facts;
+use crate::registry::command_in_words;
 
 /// Says what an entry did, to what, and how much money it moves.
 pub(super) fn of_entry(entry: &LogEntry) -> String {
@@ -95,41 +96,5 @@ fn command(of: &v1::SignedCommand, entry: &LogEntry) -> String {
     let keys = EntryKeys::of(entry).carried;
     let about: Vec<_> = keys.iter().map(|key| key.value.as_str()).collect();
     let signers: Vec<_> = of.signatures.iter().map(|it| it.operator_id.as_str()).collect();
-    joined([action.as_ref().map_or("command", command_kind), &about.join(", "), "signed by", &signers.join(", ")])
-}
-
-fn command_kind(of: &Action) -> &'static str {
-    match of {
-        Action::RegisterCollector(_) => "collector registered",
-        Action::RevokeCollector(_) => "collector revoked",
-        Action::RegisterAgent(_) => "agent registered",
-        Action::RevokeAgent(_) => "agent revoked",
-        Action::RegisterOperator(_) => "operator registered",
-        Action::RevokeOperator(_) => "operator revoked",
-        Action::GrantRole(_) => "role granted",
-        Action::RevokeRole(_) => "role revoked",
-        Action::RegisterNode(_) => "node registered",
-        Action::RetireNode(_) => "node retired",
-        Action::SealSession(_) => "session sealed",
-        Action::Contain(_) => "containment ordered",
-        Action::Release(_) => "release ordered",
-        Action::RegisterOutlet(_) => "outlet registered",
-        Action::RemoveOutlet(_) => "outlet removed",
-        Action::ResumeOutlet(_) => "outlet resumed",
-        Action::VerifyOutlet(_) => "outlet verified",
-        Action::ActivateRules(_) => "rules activated",
-        Action::DeclarePurpose(_) => "purpose declared",
-        Action::ResolveApproval(_) => "approval resolved",
-        Action::WithdrawApproval(_) => "approval withdrawn",
-        Action::PinTool(_) => "tool pinned",
-        Action::RegisterServer(_) => "server registered",
-        Action::ChangeAgentState(_) => "state of an agent changed",
-        Action::OpenIncident(_) => "incident opened",
-        Action::AdvanceIncident(_) => "incident advanced",
-        Action::PlaceHold(_) => "hold placed",
-        Action::ReleaseHold(_) => "hold released",
-        Action::EraseSubject(_) => "erasure ordered",
-        Action::SetRetention(_) => "retention set",
-        Action::RaiseApplyVersion(_) => "apply version raised",
-    }
+    joined([action.as_ref().map_or("command", command_in_words), &about.join(", "), "signed by", &signers.join(", ")])
 }

@@ -1,12 +1,44 @@
 //! Arguments of incidents and holds.
 
 use clap::{Args, Subcommand, ValueEnum};
-use proofline_proto::v1;
+use proofline_proto::v1::{self, command::Action};
 
 use super::{Signing, WindowEnd};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum IncidentCommand {
+    #[command(flatten)]
+    Change(IncidentChange),
+    /// Count what the contained sessions and agents reached: systems, resources, sessions, agents, credentials
+    #[command(after_help = "Example:\n  proofline incident scope inc-7 --tenant acme --purpose inc-7")]
+    Scope {
+        /// Id of the incident
+        id: String,
+        /// Tenant
+        #[arg(long, env = "PROOFLINE_TENANT")]
+        tenant: String,
+        /// Stop before this entry index or time [default: the end of the log now; waits until that is provable]
+        #[arg(long, value_name = "INDEX|TIME")]
+        to: Option<WindowEnd>,
+        /// Why you ask: recorded in the log with your identity
+        #[arg(long, value_name = "TEXT", default_value = "")]
+        purpose: String,
+    },
+    /// List incidents with their stages and deadlines
+    #[command(after_help = "Example:\n  proofline incident list --tenant acme")]
+    List {
+        /// Tenant
+        #[arg(long, env = "PROOFLINE_TENANT")]
+        tenant: String,
+        /// Also list closed incidents
+        #[arg(long)]
+        closed: bool,
+    },
+}
+
+// Operators sign these. A doc comment here would be the help of `incident`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum IncidentChange {
     /// Open an incident and start its clock: 24 hours to contain and preserve, 72 to scope, classify and revoke
     #[command(
         after_help = "Example:\n  proofline incident open inc-7 --tenant acme --title 'payroll read at night' --severity high --signer rita=rita.key.pem"
@@ -34,31 +66,30 @@ pub(crate) enum IncidentCommand {
         after_help = "Example:\n  proofline incident advance inc-7 classified --cause over-privilege --tenant acme --note 'token of the admin' --signer rita=rita.key.pem"
     )]
     Advance(Box<AdvanceArguments>),
-    /// Count what the contained sessions and agents reached: systems, resources, sessions, agents, credentials
-    #[command(after_help = "Example:\n  proofline incident scope inc-7 --tenant acme --purpose inc-7")]
-    Scope {
-        /// Id of the incident
-        id: String,
-        /// Tenant
-        #[arg(long, env = "PROOFLINE_TENANT")]
-        tenant: String,
-        /// Stop before this entry index or time [default: the end of the log now; waits until that is provable]
-        #[arg(long, value_name = "INDEX|TIME")]
-        to: Option<WindowEnd>,
-        /// Why you ask: recorded in the log with your identity
-        #[arg(long, value_name = "TEXT", default_value = "")]
-        purpose: String,
-    },
-    /// List incidents with their stages and deadlines
-    #[command(after_help = "Example:\n  proofline incident list --tenant acme")]
-    List {
-        /// Tenant
-        #[arg(long, env = "PROOFLINE_TENANT")]
-        tenant: String,
-        /// Also list closed incidents
-        #[arg(long)]
-        closed: bool,
-    },
+}
+
+impl IncidentChange {
+    /// Returns the command, and who signs it.
+    pub(crate) fn into_parts(self) -> (Action, Signing) {
+        match self {
+            Self::Open { id, tenant, title, severity, containment, signing } => {
+                let severity = v1::Severity::from(severity).into();
+                let open = v1::OpenIncident { tenant_id: tenant, incident_id: id, title, severity, containment_ids: containment };
+                (Action::OpenIncident(open), signing)
+            }
+            Self::Advance(it) => {
+                let step = v1::AdvanceIncident {
+                    tenant_id: it.tenant,
+                    incident_id: it.id,
+                    stage: v1::IncidentStage::from(it.stage).into(),
+                    cause: it.cause.map_or(v1::IncidentCause::Unspecified, Into::into).into(),
+                    note: it.note,
+                    containment_ids: it.containment,
+                };
+                (Action::AdvanceIncident(step), it.signing)
+            }
+        }
+    }
 }
 
 #[derive(Debug, Args)]
@@ -151,6 +182,23 @@ impl From<CauseName> for v1::IncidentCause {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum HoldCommand {
+    #[command(flatten)]
+    Change(HoldChange),
+    /// List the holds in force
+    #[command(after_help = "Example:\n  proofline hold list --tenant acme")]
+    List {
+        /// Tenant
+        #[arg(long, env = "PROOFLINE_TENANT")]
+        tenant: String,
+        /// Also list released holds
+        #[arg(long)]
+        released: bool,
+    },
+}
+
+// As with incidents.
+#[derive(Debug, Subcommand)]
+pub(crate) enum HoldChange {
     /// Protect payloads from erasure; each containment does so by itself
     #[command(
         after_help = "Example:\n  proofline hold place session run-42 --tenant acme --matter 'case 12' --authority 'district court' --signer rita=rita.key.pem"
@@ -169,16 +217,19 @@ pub(crate) enum HoldCommand {
         #[command(flatten)]
         signing: Signing,
     },
-    /// List the holds in force
-    #[command(after_help = "Example:\n  proofline hold list --tenant acme")]
-    List {
-        /// Tenant
-        #[arg(long, env = "PROOFLINE_TENANT")]
-        tenant: String,
-        /// Also list released holds
-        #[arg(long)]
-        released: bool,
-    },
+}
+
+impl HoldChange {
+    /// Returns the command, and who signs it.
+    pub(crate) fn into_parts(self) -> (Action, Signing) {
+        match self {
+            Self::Place(it) => {
+                let target = v1::Target { kind: v1::TargetKind::from(it.kind).into(), tenant_id: it.tenant, id: it.id };
+                (Action::PlaceHold(v1::PlaceHold { target: Some(target), matter: it.matter, authority: it.authority }), it.signing)
+            }
+            Self::Release { id, reason, signing } => (Action::ReleaseHold(v1::ReleaseHold { hold_id: id, reason }), signing),
+        }
+    }
 }
 
 #[derive(Debug, Args)]

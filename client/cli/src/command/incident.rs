@@ -2,12 +2,12 @@
 
 use anyhow::{Result, bail};
 use proofline_client::{CallError, Link};
-use proofline_proto::v1::{self, command::Action};
+use proofline_proto::v1;
 use serde_json::json;
 
 use super::{containment, lineage, signing::submit};
 use crate::{
-    arguments::{AdvanceArguments, DirectionName, HoldArguments, HoldCommand, IncidentCommand, KeyArguments, WindowEnd},
+    arguments::{DirectionName, HoldCommand, IncidentCommand, KeyArguments, WindowEnd},
     connection::Connection,
     describe, form,
     output::{Answer, table},
@@ -17,22 +17,9 @@ const PAGE_SIZE: u32 = 500;
 
 pub(super) async fn run(command: IncidentCommand, connection: &Connection) -> Result<Answer> {
     match command {
-        IncidentCommand::Open { id, tenant, title, severity, containment, signing } => {
-            let severity = v1::Severity::from(severity).into();
-            let open = v1::OpenIncident { tenant_id: tenant, incident_id: id, title, severity, containment_ids: containment };
-            submit(Action::OpenIncident(open), &signing, connection).await
-        }
-        IncidentCommand::Advance(it) => {
-            let AdvanceArguments { id, stage, tenant, cause, note, containment, signing } = *it;
-            let step = v1::AdvanceIncident {
-                tenant_id: tenant,
-                incident_id: id,
-                stage: v1::IncidentStage::from(stage).into(),
-                cause: cause.map_or(v1::IncidentCause::Unspecified, Into::into).into(),
-                note,
-                containment_ids: containment,
-            };
-            submit(Action::AdvanceIncident(step), &signing, connection).await
+        IncidentCommand::Change(it) => {
+            let (action, signing) = it.into_parts();
+            submit(action, &signing, connection).await
         }
         IncidentCommand::Scope { id, tenant, to, purpose } => scope(&id, tenant, to, purpose, connection).await,
         IncidentCommand::List { tenant, closed } => list(&tenant, closed, connection).await,
@@ -103,13 +90,9 @@ fn row(of: v1::IncidentSummary) -> [String; 8] {
 
 pub(super) async fn hold(command: HoldCommand, connection: &Connection) -> Result<Answer> {
     match command {
-        HoldCommand::Place(it) => {
-            let HoldArguments { kind, id, tenant, matter, authority, signing } = *it;
-            let target = v1::Target { kind: v1::TargetKind::from(kind).into(), tenant_id: tenant, id };
-            submit(Action::PlaceHold(v1::PlaceHold { target: Some(target), matter, authority }), &signing, connection).await
-        }
-        HoldCommand::Release { id, reason, signing } => {
-            submit(Action::ReleaseHold(v1::ReleaseHold { hold_id: id, reason }), &signing, connection).await
+        HoldCommand::Change(it) => {
+            let (action, signing) = it.into_parts();
+            submit(action, &signing, connection).await
         }
         HoldCommand::List { tenant, released } => holds(&tenant, released, connection).await,
     }

@@ -27,9 +27,9 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     clock::unix_ns,
-    publisher::Published,
+    context::Context,
+    published::Published,
     replica::{Group, TypeConfig},
-    rpc::Api,
     store::StateDb,
 };
 
@@ -70,33 +70,33 @@ fn is_containment(item: &Item) -> bool {
 }
 
 /// The checkpoint under which everything is read: an old one, or one that this node alone signed.
-pub(crate) fn published(api: &Api, newest: Published) -> Published {
+pub(crate) fn published(context: &Context, newest: Published) -> Published {
     if is_chosen(Bug::EvilRewoundLog) {
         return FIRST.get_or_init(|| newest).clone();
     }
     if !is_chosen(Bug::EvilForkedNote) {
         return newest;
     }
-    let note = LogTree::new(&*api.state.view(), newest.size).root().ok().and_then(|root| {
+    let note = LogTree::new(&*context.state.view(), newest.size).root().ok().and_then(|root| {
         let mut other = root.0;
         other[0] ^= 1;
-        signed(api, newest.size, Hash(other), None)
+        signed(context, newest.size, Hash(other), None)
     });
     note.map_or(newest.clone(), |note| Published { note, size: newest.size })
 }
 
 /// Signs a tree with the log key and this node's own key, and adds what another node signed.
-fn signed(api: &Api, size: TreeSize, root: Hash, by_another: Option<(&NodeKey, u64, &[u8; 64])>) -> Option<Vec<u8>> {
-    let state = api.state.view();
+fn signed(context: &Context, size: TreeSize, root: Hash, by_another: Option<(&NodeKey, u64, &[u8; 64])>) -> Option<Vec<u8>> {
+    let state = context.state.view();
     let origin = KeyName::parse(&listing::origin(&*state).ok()?).ok()?;
     let (size, root) = (proofline_verifier::TreeSize(size.0), LogHash::from_bytes(root.0));
     let text = Checkpoint { origin: origin.clone(), size, root }.note_text();
-    let log = VerifierKey::new(origin, SignatureType::Ed25519, api.log_key.verifying_key().as_bytes()).ok()?;
-    let mut signatures = vec![NoteSignature::of_log(&log, &api.log_key.sign(text.as_bytes()).to_bytes())];
+    let log = VerifierKey::new(origin, SignatureType::Ed25519, context.log_key.verifying_key().as_bytes()).ok()?;
+    let mut signatures = vec![NoteSignature::of_log(&log, &context.log_key.sign(text.as_bytes()).to_bytes())];
     let unix_s = unix_ns() / 1_000_000_000;
-    let own = api.node_key.sign(&cosignature_signed_bytes(unix_s, &text)).to_bytes();
+    let own = context.node_key.sign(&cosignature_signed_bytes(unix_s, &text)).to_bytes();
     let nodes = cosigners(&*state).ok()?;
-    let this = nodes.iter().find(|node| node.node_id == api.peers.node_id())?;
+    let this = nodes.iter().find(|node| node.node_id == context.peers.node_id())?;
     for (node, unix_s, signature) in [Some((this, unix_s, &own)), by_another].into_iter().flatten() {
         let key = VerifierKey::new(KeyName::parse(&node.name).ok()?, SignatureType::CosignatureV1, &node.public_key).ok()?;
         signatures.push(NoteSignature::of_cosigner(&key, unix_s, signature));
@@ -177,8 +177,8 @@ pub(crate) fn containments(found: Vec<v1::ContainmentSummary>) -> Vec<v1::Contai
 }
 
 /// Acknowledges a containment, or a batch, as the next entry, and does nothing.
-pub(crate) fn acknowledged(api: &Api, item: &item::Item) -> Option<ProposeResponse> {
-    let progress = *api.progress.borrow();
+pub(crate) fn acknowledged(context: &Context, item: &item::Item) -> Option<ProposeResponse> {
+    let progress = *context.progress.borrow();
     let index = progress.tree_size.0;
     let outcome = match item {
         item::Item::Command(signed) if is_chosen(Bug::EvilDroppedRevoke) => {
@@ -256,29 +256,29 @@ fn forked(entry: Entry<TypeConfig>, for_victim: bool) -> Entry<TypeConfig> {
 }
 
 /// Has the victim cosign the history that it was shown, and cosigns it too: that makes two of three.
-pub(crate) async fn second_history(api: Api, shutdown: CancellationToken) {
+pub(crate) async fn second_history(context: Context, shutdown: CancellationToken) {
     let mut ticks = tokio::time::interval(PERIOD);
     while is_chosen(Bug::EvilForkedFollowers) {
         tokio::select! {
             () = shutdown.cancelled() => return,
             _ = ticks.tick() => (),
         }
-        if let Some(note) = second_checkpoint(&api).await {
+        if let Some(note) = second_checkpoint(&context).await {
             FORK.lock().unwrap_or_else(PoisonError::into_inner).second = Some(note);
         }
     }
 }
 
-async fn second_checkpoint(api: &Api) -> Option<Vec<u8>> {
-    let seen = api.peers.status(VICTIM).await.ok()?.status?;
+async fn second_checkpoint(context: &Context) -> Option<Vec<u8>> {
+    let seen = context.peers.status(VICTIM).await.ok()?.status?;
     let root = Hash::from_slice(&seen.log_root)?;
     // What both histories have in common is no second one.
-    if LogTree::new(&*api.state.view(), TreeSize(seen.tree_size)).root().ok()? == root {
+    if LogTree::new(&*context.state.view(), TreeSize(seen.tree_size)).root().ok()? == root {
         return None;
     }
     let asked = CosignRequest { size: seen.tree_size, root: root.0.to_vec() };
-    let answer = api.peers.cosign(VICTIM, asked).await.ok()?;
-    let nodes = cosigners(&*api.state.view()).ok()?;
+    let answer = context.peers.cosign(VICTIM, asked).await.ok()?;
+    let nodes = cosigners(&*context.state.view()).ok()?;
     let victim = nodes.iter().find(|node| node.node_id == VICTIM)?;
-    signed(api, TreeSize(seen.tree_size), root, Some((victim, answer.unix_s, answer.signature.as_slice().try_into().ok()?)))
+    signed(context, TreeSize(seen.tree_size), root, Some((victim, answer.unix_s, answer.signature.as_slice().try_into().ok()?)))
 }

@@ -6,8 +6,13 @@ use std::process::ExitCode;
 
 use proofline_ledger::planted;
 
-#[path = "../../../../node/src/main.rs"]
-mod shipped;
+mod shipped {
+    include!(concat!(env!("OUT_DIR"), "/src/main.rs"));
+
+    pub(super) fn begin() -> std::process::ExitCode {
+        main()
+    }
+}
 
 fn main() -> ExitCode {
     match planted::choose() {
@@ -17,7 +22,7 @@ fn main() -> ExitCode {
             eprintln!("# NOT FOR USE: this program has a bug, on purpose: {bug}");
             eprintln!("# It tests the harness. Never give it anything that matters.");
             eprintln!("############################################################################");
-            shipped::main()
+            shipped::begin()
         }
         Err(problem) => {
             eprintln!("error: {problem}");

@@ -1,0 +1,54 @@
+//! What a command does, in a few words.
+
+use proofline_proto::v1;
+use prost::Message as _;
+use prost_reflect::{DynamicMessage, Value};
+
+use crate::descriptor;
+
+/// Says what a command does by the names in the contract: that of the command, the id of what this name ends with, and the reason.
+/// `revoke_agent` gives `revoke agent billing: key lost`. `None` when it does nothing that this build knows.
+#[must_use]
+pub fn command_phrase(of: &v1::Command) -> Option<String> {
+    let command = DynamicMessage::decode(descriptor("Command").ok()?, of.encode_to_vec().as_slice()).ok()?;
+    let (field, Value::Message(action)) = command.fields().next()? else { return None };
+    let subject = field.name().rsplit('_').next().map(|noun| format!("{noun}_id"))?;
+    let mut phrase = field.name().replace('_', " ");
+    for (before, name) in [(" ", subject.as_str()), (": ", "reason")] {
+        if let Some(text) = action.get_field_by_name(name).as_deref().and_then(plain) {
+            phrase.push_str(before);
+            phrase.push_str(&text);
+        }
+    }
+    Some(phrase)
+}
+
+fn plain(value: &Value) -> Option<String> {
+    match value {
+        Value::String(text) => Some(text.clone()),
+        Value::U64(number) => Some(number.to_string()),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proofline_proto::v1::command::Action;
+
+    use super::*;
+
+    #[test]
+    fn a_command_says_what_it_does() {
+        let (agent_id, reason) = ("billing".to_owned(), "key lost".to_owned());
+        let phrases = [
+            (Action::RevokeAgent(v1::RevokeAgent { agent_id, reason, ..Default::default() }), "revoke agent billing: key lost"),
+            (Action::RetireNode(v1::RetireNode { node_id: 3, reason: String::new() }), "retire node 3: "),
+            (Action::RegisterCollector(v1::RegisterCollector::default()), "register collector "),
+            (Action::SetRetention(v1::SetRetention::default()), "set retention: "),
+        ];
+        for (action, phrase) in phrases {
+            assert_eq!(command_phrase(&v1::Command { action: Some(action) }).as_deref(), Some(phrase));
+        }
+        assert_eq!(command_phrase(&v1::Command { action: None }), None);
+    }
+}

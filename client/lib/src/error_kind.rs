@@ -1,0 +1,245 @@
+//! What an error comes to, whichever operation met it: a program decides by that how to end, and a person what to do.
+
+use proofline_verifier::{Outcome, Refusal as _};
+use tonic::Code;
+
+use crate::{
+    call::{CallError, Fault},
+    collector::AppendError,
+    command::CommandError,
+    evidence_export::EvidenceExportError,
+    export::ExportError,
+    held::HeldError,
+    lane::LaneError,
+    lineage::LineageError,
+    membership::MembershipError,
+    payload::PayloadError,
+    proposal::ProposeError,
+    proven::ProofError,
+    registered::RegisteredError,
+    tile_archive::TileArchiveError,
+};
+
+/// What an error comes to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ErrorKind {
+    /// The ledger, a node or an archive is proven wrong.
+    ProvenWrong,
+    /// Nothing is proven either way.
+    Undecided,
+    /// No node answers in time, or there is no quorum.
+    Unreachable,
+    /// The caller or a signer is not allowed to do this.
+    Denied,
+    /// Anything else.
+    Failed,
+}
+
+impl ErrorKind {
+    fn of(outcome: Outcome) -> Self {
+        match outcome {
+            Outcome::Failed => Self::ProvenWrong,
+            Outcome::NotChecked | Outcome::Passed => Self::Undecided,
+        }
+    }
+}
+
+/// An error of an operation on a ledger.
+pub trait OperationError: std::error::Error {
+    /// Says what the error comes to.
+    fn kind(&self) -> ErrorKind;
+
+    /// Returns the call that did not succeed, where that is all that went wrong.
+    fn call(&self) -> Option<&CallError>;
+}
+
+impl OperationError for CallError {
+    fn kind(&self) -> ErrorKind {
+        match self.refusal() {
+            Some(refusal) if refusal.is_denial() => ErrorKind::Denied,
+            Some(refusal) if !refusal.is_of_the_node() => ErrorKind::Failed,
+            Some(_) | None => ErrorKind::Unreachable,
+        }
+    }
+
+    fn call(&self) -> Option<&CallError> {
+        Some(self)
+    }
+}
+
+impl OperationError for AppendError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Call(call) | Self::Lane(LaneError::Call(call)) => call.kind(),
+            Self::AcknowledgedAndLost { .. } => ErrorKind::ProvenWrong,
+            Self::Journal(_) | Self::Lane(_) | Self::EventTooLarge { .. } | Self::TakenOver { .. } | Self::NotOpen => ErrorKind::Failed,
+            Self::EpochNotNew { .. } | Self::WrongReceipt { .. } => ErrorKind::Failed,
+        }
+    }
+
+    fn call(&self) -> Option<&CallError> {
+        match self {
+            Self::Call(call) | Self::Lane(LaneError::Call(call)) => Some(call),
+            _ => None,
+        }
+    }
+}
+
+impl OperationError for CommandError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Call(call) => call.kind(),
+            Self::FateUnknown(_) => ErrorKind::Unreachable,
+            Self::Layout(_) | Self::Expiry | Self::SignedAlready(_) | Self::NoRandomness(_) => ErrorKind::Failed,
+        }
+    }
+
+    fn call(&self) -> Option<&CallError> {
+        // One whose fate is unknown may have been carried out: that is more than a call that did not succeed.
+        if let Self::Call(call) = self { Some(call) } else { None }
+    }
+}
+
+impl OperationError for EvidenceExportError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Call(call) => call.kind(),
+            Self::Export(error) => error.kind(),
+            Self::Lineage(error) => error.kind(),
+            Self::Payload(error) => error.kind(),
+            Self::Checkpoint(_) | Self::Path(_) | Self::File { .. } | Self::Exists(_) | Self::NoPage | Self::Registrations => {
+                ErrorKind::Failed
+            }
+        }
+    }
+
+    fn call(&self) -> Option<&CallError> {
+        match self {
+            Self::Call(call) => Some(call),
+            Self::Export(error) => error.call(),
+            Self::Lineage(error) => error.call(),
+            Self::Payload(error) => error.call(),
+            _ => None,
+        }
+    }
+}
+
+impl OperationError for ExportError {
+    fn kind(&self) -> ErrorKind {
+        self.call().map_or(ErrorKind::Failed, CallError::kind)
+    }
+
+    fn call(&self) -> Option<&CallError> {
+        if let Self::Call(call) = self { Some(call) } else { None }
+    }
+}
+
+impl OperationError for HeldError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Call(call) => call.kind(),
+            Self::File { .. } | Self::Form { .. } => ErrorKind::Failed,
+            Self::Untrusted(_) | Self::Rewritten { .. } | Self::WentBack { .. } | Self::Undecided { .. } | Self::Proof(_) => {
+                ErrorKind::of(self.outcome())
+            }
+        }
+    }
+
+    fn call(&self) -> Option<&CallError> {
+        if let Self::Call(call) = self { Some(call) } else { None }
+    }
+}
+
+impl OperationError for LineageError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Call(call) => call.kind(),
+            Self::Broken { .. } => ErrorKind::Failed,
+            Self::Untrusted(error) => ErrorKind::of(error.outcome()),
+            Self::Refused(error) => ErrorKind::of(error.outcome()),
+        }
+    }
+
+    fn call(&self) -> Option<&CallError> {
+        if let Self::Call(call) = self { Some(call) } else { None }
+    }
+}
+
+impl OperationError for MembershipError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Call(call) => call.kind(),
+            Self::NoLeader | Self::FateUnknown { .. } => ErrorKind::Unreachable,
+            Self::Refused { fault: Fault::Refused(refusal), .. } if refusal.is_denial() => ErrorKind::Denied,
+            // A deadline is that of the node to be added: the cluster answers.
+            Self::Refused { fault: Fault::Refused(refusal), .. } if refusal.code == Code::Unavailable => ErrorKind::Unreachable,
+            Self::Refused { .. } | Self::LeaderNotInProfile { .. } => ErrorKind::Failed,
+        }
+    }
+
+    fn call(&self) -> Option<&CallError> {
+        if let Self::Call(call) = self { Some(call) } else { None }
+    }
+}
+
+impl OperationError for PayloadError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Call(call) => call.kind(),
+            Self::Wrong { .. } => ErrorKind::ProvenWrong,
+        }
+    }
+
+    fn call(&self) -> Option<&CallError> {
+        if let Self::Call(call) = self { Some(call) } else { None }
+    }
+}
+
+impl OperationError for ProofError {
+    fn kind(&self) -> ErrorKind {
+        self.call().map_or_else(|| ErrorKind::of(self.outcome()), CallError::kind)
+    }
+
+    fn call(&self) -> Option<&CallError> {
+        if let Self::Call(call) = self { Some(call) } else { None }
+    }
+}
+
+impl OperationError for ProposeError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Append(error) => error.kind(),
+            Self::Late(_) | Self::NoLaneFree(_) => ErrorKind::Unreachable,
+            Self::NotAnIntent | Self::NoRandomness(_) | Self::NotAllowed => ErrorKind::Failed,
+        }
+    }
+
+    fn call(&self) -> Option<&CallError> {
+        if let Self::Append(error) = self { error.call() } else { None }
+    }
+}
+
+impl OperationError for RegisteredError {
+    fn kind(&self) -> ErrorKind {
+        self.call().map_or_else(|| ErrorKind::of(self.outcome()), CallError::kind)
+    }
+
+    fn call(&self) -> Option<&CallError> {
+        if let Self::Call(call) = self { Some(call) } else { None }
+    }
+}
+
+impl OperationError for TileArchiveError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Call(call) => call.kind(),
+            Self::Differs { .. } | Self::OtherRoot { .. } => ErrorKind::ProvenWrong,
+            Self::Missing { .. } => ErrorKind::Undecided,
+            Self::File { .. } | Self::InUse { .. } | Self::OtherLog { .. } | Self::Newer { .. } | Self::TooLong { .. } => ErrorKind::Failed,
+        }
+    }
+
+    fn call(&self) -> Option<&CallError> {
+        if let Self::Call(call) = self { Some(call) } else { None }
+    }
+}

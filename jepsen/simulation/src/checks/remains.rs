@@ -1,0 +1,57 @@
+//! What a node left behind, as far as it is judged: read from the disk of a real node, or taken from a simulated one.
+
+use prost::bytes::Bytes;
+
+use crate::history::{CheckpointSeen, Digest, NodeId};
+
+/// What a node left behind.
+#[derive(Clone, Debug)]
+pub struct NodeState {
+    /// Who it is, as its directory says.
+    pub node: NodeId,
+    /// The log: exact bytes of each entry, from index 0 without a gap.
+    pub log: Vec<Bytes>,
+    /// Digest of the replicated state, as the node kept it.
+    pub state_digest: Digest,
+    /// How far the Raft log was applied; none before the first entry.
+    pub applied: Option<LogPlace>,
+    /// The newest published checkpoint, when there is one.
+    pub checkpoint: Option<CheckpointSeen>,
+    /// The largest tree that the node ever signed.
+    pub signed: Option<(u64, Digest)>,
+    /// The Raft log; none when only the state was read.
+    pub journal: Option<JournalRead>,
+}
+
+/// A place in the Raft log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LogPlace {
+    /// Raft term.
+    pub term: u64,
+    /// Who led.
+    pub leader: u64,
+    /// Index in the Raft log: not one of an entry.
+    pub index: u64,
+}
+
+/// What the Raft log must at least hold.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct HighWater {
+    /// Term of the last vote; none before the first.
+    pub voted_term: Option<u64>,
+    /// The last record; none before the first.
+    pub last: Option<LogPlace>,
+    /// Hash of it.
+    pub chain: [u8; 32],
+}
+
+/// The Raft log of a node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct JournalRead {
+    /// The last record; none when there is none.
+    pub last: Option<LogPlace>,
+    /// Records that are there.
+    pub records: u64,
+    /// What the high-water file says.
+    pub high_water: HighWater,
+}

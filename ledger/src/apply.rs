@@ -1,0 +1,198 @@
+//! The replicated state machine.
+//!
+//! [`Ledger::apply`] is the only mutation of replicated state. It reads no clock, no file and no random number, and its
+//! outcome does not depend on how submissions were grouped: the same submissions in the same order, at the same times,
+//! give the same entries, the same trees and the same state digest.
+
+use proofline_proto::v1;
+
+use crate::commands::access;
+use crate::commands::activation;
+use crate::commands::commitment;
+use crate::commands::containment;
+use crate::commands::outbox;
+use crate::commands::registry;
+use crate::commands::{self, genesis};
+use crate::events::batch;
+use crate::halt::Halt;
+use crate::ids::{EntryIndex, TreeSize, UnixNanos};
+use crate::key;
+use crate::limits::ENTRY_BYTES_MAX;
+use crate::log::{Draft, Log};
+use crate::note::Note;
+use crate::prepare::{PreparedGroup, PreparedItem};
+use crate::refusal::Refusal;
+use crate::rules;
+use crate::session::Sessions;
+use crate::state::{Ledger, Room};
+use crate::store::{Changes, Store, StoreFault, Table};
+use crate::versions;
+use crate::writes::{Memory, Writes};
+
+/// What one apply did. `changes` must be committed before the next apply.
+#[derive(Debug)]
+pub struct Applied {
+    /// Rows to commit, as a whole.
+    pub changes: Changes,
+    /// One outcome for each item of the group, in order.
+    pub outcomes: Vec<Outcome>,
+    /// The note that this apply published, if it did.
+    pub checkpoint: Option<Vec<u8>>,
+}
+
+/// The answer to one submission.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Outcome {
+    /// The batch is in the log: now, or since it was first sent.
+    Appended(v1::AppendResponse),
+    /// The lane is open.
+    Opened(v1::OpenLaneResponse),
+    /// The command is in the log.
+    Commanded(EntryIndex),
+    /// The ledger began.
+    Began,
+    /// The checkpoint is the newest.
+    Published,
+    /// What became of a message is in the log.
+    Delivered(EntryIndex),
+    /// The state commitment is in the log.
+    Committed(EntryIndex),
+    /// The access is in the log.
+    Recorded(EntryIndex),
+    /// Nothing happened.
+    Refused(Refusal),
+}
+
+impl Ledger {
+    /// Reads the state machine's head from a store; an empty store is a ledger before its genesis.
+    ///
+    /// # Errors
+    /// [`StoreFault`] when the store fails or holds damaged rows.
+    pub fn open(store: &impl Store) -> Result<Self, StoreFault> {
+        Ok(Self {
+            log: Log::open(store)?,
+            sessions: Sessions::default(),
+            memory: Memory::default(),
+            changes: Vec::new(),
+            generation: 0,
+            outlet_generation: 0,
+            listeners: None,
+            approval_generation: 0,
+            rules: activation::active(store)?,
+            observed: None,
+            room: Room::default(),
+        })
+    }
+
+    /// Applies one group. Total over its input: whatever was replicated has an outcome.
+    ///
+    /// # Errors
+    /// [`StoreFault`] when the local store fails. The replica must stop: its memory may be ahead of its store.
+    pub fn apply(&mut self, store: &impl Store, group: &PreparedGroup) -> Result<Applied, StoreFault> {
+        rules::on_deep_stack(|| self.apply_group(store, group))
+    }
+
+    fn apply_group(&mut self, store: &impl Store, group: &PreparedGroup) -> Result<Applied, StoreFault> {
+        let mut memory = std::mem::take(&mut self.memory);
+        let applied = self.apply_items(store, group, &mut memory);
+        self.memory = memory;
+        applied
+    }
+
+    fn apply_items(&mut self, store: &impl Store, group: &PreparedGroup, memory: &mut Memory) -> Result<Applied, StoreFault> {
+        let mut writes = Writes::new(store, memory);
+        let mut outcomes = Vec::with_capacity(group.items.len());
+        let mut checkpoint = None;
+        self.sessions.trim();
+        for item in &group.items {
+            let outcome = self.apply_item(&mut writes, group.proposed, item)?;
+            if let (PreparedItem::Checkpoint(note), Outcome::Published) = (item, &outcome) {
+                checkpoint = Some(note.to_vec());
+            }
+            outcomes.push(outcome);
+            self.complete_many(&mut writes);
+        }
+        self.log.complete(&mut writes, &mut self.sessions);
+        self.sessions.save(&mut writes);
+        self.log.save(&mut writes);
+        Ok(Applied { changes: writes.finish(), outcomes, checkpoint })
+    }
+
+    /// Finds the outcome of one item. What it changed of what is contained is recorded behind it, also when it is refused.
+    fn apply_item<S: Store>(
+        &mut self,
+        writes: &mut Writes<'_, S>,
+        proposed: UnixNanos,
+        item: &PreparedItem,
+    ) -> Result<Outcome, StoreFault> {
+        let outcome = match self.carry_out(writes, proposed, item) {
+            Ok(outcome) => outcome,
+            Err(Halt::Refused(refusal)) => Outcome::Refused(refusal),
+            Err(Halt::Store(fault)) => return Err(fault),
+        };
+        containment::record_changes(self, writes)?;
+        Ok(outcome)
+    }
+
+    fn carry_out<S: Store>(&mut self, writes: &mut Writes<'_, S>, proposed: UnixNanos, item: &PreparedItem) -> Result<Outcome, Halt> {
+        if let PreparedItem::Genesis(genesis) = item {
+            return self.begin(writes, proposed, genesis);
+        }
+        if self.log.size() == TreeSize(0) {
+            return Err(Refusal::NotBegun.into());
+        }
+        self.log.advance(proposed);
+        versions::check(item, self.log.version)?;
+        match item {
+            PreparedItem::Batch(batch) => batch::apply(self, writes, batch).map(Outcome::Appended),
+            PreparedItem::OpenLane(open) => batch::open_lane(self, writes, open).map(Outcome::Opened),
+            PreparedItem::Command(command) => commands::apply(self, writes, command).map(Outcome::Commanded),
+            PreparedItem::Checkpoint(note) => self.publish(writes, note),
+            PreparedItem::Commitment(said) => commitment::commit(self, writes, said).map(Outcome::Committed),
+            PreparedItem::Access(access) => access::record(self, writes, access).map(Outcome::Recorded),
+            PreparedItem::Delivery(delivery) => outbox::deliver(self, writes, delivery).map(Outcome::Delivered),
+            PreparedItem::Genesis(_) => Err(Refusal::AlreadyBegun { origin: self.log.origin.clone() }.into()),
+            PreparedItem::Refused(refusal) => Err(refusal.clone().into()),
+        }
+    }
+
+    fn begin<S: Store>(&mut self, writes: &mut Writes<'_, S>, proposed: UnixNanos, genesis: &v1::Genesis) -> Result<Outcome, Halt> {
+        if self.log.size() != TreeSize(0) {
+            return Err(Refusal::AlreadyBegun { origin: self.log.origin.clone() }.into());
+        }
+        genesis::check_genesis(genesis)?;
+        self.log.advance(proposed);
+        self.log.origin.clone_from(&genesis.origin);
+        self.log.version = genesis.apply_version;
+        genesis::write(writes, genesis);
+        self.log.append(writes, Draft::of(v1::entry_core::Body::Genesis(genesis.clone())));
+        Ok(Outcome::Began)
+    }
+
+    /// Keeps a note that more than half of the registered nodes cosigned. Its root is left to whoever serves it: a replica
+    /// whose own root is another has diverged, and must not go on as if there were no such note.
+    fn publish<S: Store>(&self, writes: &mut Writes<'_, S>, note: &[u8]) -> Result<Outcome, Halt> {
+        let parsed = Note::parse(note).filter(|parsed| parsed.origin == self.log.origin && parsed.size <= self.log.size().0);
+        let Some(parsed) = parsed else { return Err(Refusal::Malformed("checkpoint").into()) };
+        let published = writes.bytes(Table::Checkpoint, key::SINGLE)?.as_deref().and_then(note_size).unwrap_or(0);
+        if parsed.size <= published {
+            return Err(Refusal::CheckpointNotNewer { published }.into());
+        }
+        let nodes = registry::cosigners_now(writes)?;
+        let cosigned = nodes.iter().filter(|node| parsed.is_cosigned_by(node)).count();
+        if cosigned <= nodes.len() / 2 {
+            return Err(Refusal::CheckpointNotCosigned { cosigned, nodes: nodes.len() }.into());
+        }
+        writes.put_bytes(Table::Checkpoint, key::SINGLE, note.to_vec());
+        Ok(Outcome::Published)
+    }
+}
+
+/// Reads the tree size from the second line of a checkpoint that is kept.
+#[must_use]
+pub fn note_size(note: &[u8]) -> Option<u64> {
+    let line = note.split(|byte| *byte == b'\n').nth(1)?;
+    std::str::from_utf8(line).ok()?.parse().ok()
+}
+
+const _: () = assert!(crate::limits::EVENT_BYTES_MAX + 4_096 < ENTRY_BYTES_MAX, "an event and its frame fit an entry");

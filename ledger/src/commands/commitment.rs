@@ -1,0 +1,27 @@
+//! Records what a leader says the map and the state were.
+//!
+//! It is a claim. Whether it is true each node finds out by itself, before it cosigns a tree that covers it.
+
+use proofline_proto::v1::entry_core::Body;
+use prost::Message;
+
+use crate::halt::Halt;
+use crate::ids::EntryIndex;
+use crate::key;
+use crate::log::Draft;
+use crate::prepare::PreparedCommitment;
+use crate::refusal::Refusal;
+use crate::state::Ledger;
+use crate::store::{Store, Table};
+use crate::writes::Writes;
+
+/// Records a commitment over entries that are there, behind the one before it.
+pub(crate) fn commit<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, prepared: &PreparedCommitment) -> Result<EntryIndex, Halt> {
+    let (said, committed) = (&prepared.commitment, ledger.log.committed);
+    if said.size <= committed || said.size > ledger.log.size().0 {
+        return Err(Refusal::CommitmentOutOfPlace { size: said.size, committed, tree_size: ledger.log.size() }.into());
+    }
+    ledger.log.committed = said.size;
+    writes.put_bytes(Table::StateCommitments, key::entry(ledger.log.next()), said.encode_to_vec());
+    Ok(ledger.log.append(writes, Draft::of(Body::StateCommitment(said.clone()))))
+}

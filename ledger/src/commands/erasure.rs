@@ -1,0 +1,101 @@
+//! Forgetting: the commands that erase a subject's payloads and that say how long payloads are kept.
+//!
+//! Apply decides and remembers; what is destroyed lies outside of it, on each node. Entries, trees and proofs stay as they are.
+
+use proofline_proto::v1;
+use v1::command::Action;
+use v1::entry_core::Body;
+
+use crate::commands::{holding, nonces};
+use crate::event::is_identifier;
+use crate::halt::Halt;
+use crate::ids::EntryIndex;
+use crate::key;
+use crate::limits::{REASON_BYTES_MAX, RETENTION_DAYS_MAX, RETENTION_FLOOR_DAYS};
+use crate::log::Draft;
+use crate::prepare::PreparedCommand;
+use crate::refusal::Refusal;
+use crate::row::{ErasureRow, RetentionRow};
+use crate::state::Ledger;
+use crate::store::{Store, StoreFault, Table};
+use crate::subject::Subject;
+use crate::writes::Writes;
+
+/// Decides on an erasure by a command that becomes entry `index`, and remembers it. Where a hold forbids it, the entry says that it was
+/// asked for.
+pub(crate) fn erase<S: Store>(
+    ledger: &mut Ledger,
+    writes: &mut Writes<'_, S>,
+    it: &v1::EraseSubject,
+    command: &PreparedCommand,
+    index: EntryIndex,
+) -> Result<(), Halt> {
+    let now = ledger.log.now();
+    let Some(subject) = Subject::new(&it.tenant_id, &it.issuer, &it.subject) else {
+        return Err(Refusal::Malformed("the erasure names no tenant or no subject").into());
+    };
+    if it.ground.is_empty() || it.ground.len() > REASON_BYTES_MAX {
+        return Err(Refusal::Malformed("an erasure gives no ground, or one that is too long").into());
+    }
+    if !holding::is_known(writes, &subject)? {
+        return Err(Refusal::UnknownSubject { what: "subject of a payload", name: it.subject.clone() }.into());
+    }
+    if let Some(hold) = holding::on_subject(writes, &subject)? {
+        nonces::remember(writes, &command.signed, index, now)?;
+        return Err(defer(ledger, writes, command, hold).into());
+    }
+    ledger.log.erasures += 1;
+    let row = ErasureRow {
+        tenant_id: subject.tenant.clone(),
+        issuer: subject.issuer.clone(),
+        subject: subject.subject.clone(),
+        index: index.0,
+        at_unix_ns: now.0,
+    };
+    writes.put(Table::Erasures, subject.key(), &row);
+    // The command's entry determines it.
+    writes.put(Table::ErasureLog, ledger.log.erasures.to_be_bytes(), &row);
+    Ok(())
+}
+
+/// Records that an erasure was asked for which a hold forbids, and returns the refusal.
+fn defer<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, command: &PreparedCommand, hold: u64) -> Refusal {
+    let body = Body::ErasureDeferred(v1::ErasureDeferred { command: Some(command.signed.clone()), hold_id: hold });
+    let recorded = ledger.log.append(writes, Draft::of(body));
+    Refusal::ErasureDeferred { hold, recorded }
+}
+
+/// Returns the first answer to an erasure that was deferred by entry `at`: whoever lost that answer must not take the entry for an erasure.
+pub(crate) fn deferred_by<S: Store>(
+    ledger: &Ledger,
+    writes: &Writes<'_, S>,
+    action: &Action,
+    at: EntryIndex,
+) -> Result<Option<Refusal>, StoreFault> {
+    if !matches!(action, Action::EraseSubject(_)) {
+        return Ok(None);
+    }
+    Ok(match ledger.log.core(writes, at)?.as_ref().and_then(|core| core.body.as_ref()) {
+        Some(Body::ErasureDeferred(it)) => Some(Refusal::ErasureDeferred { hold: it.hold_id, recorded: at }),
+        _ => None,
+    })
+}
+
+/// Sets how long payloads of a tenant are kept.
+pub(crate) fn retain<S: Store>(writes: &mut Writes<'_, S>, it: &v1::SetRetention, index: EntryIndex) -> Result<(), Refusal> {
+    if !is_identifier(&it.tenant_id) || it.tenant_id == "*" || it.reason.is_empty() || it.reason.len() > REASON_BYTES_MAX {
+        return Err(Refusal::Malformed("a retention names no tenant, gives no reason, or one that is too long"));
+    }
+    if it.days < RETENTION_FLOOR_DAYS {
+        return Err(Refusal::BelowRetentionFloor { days: it.days, floor: RETENTION_FLOOR_DAYS });
+    }
+    if it.days > RETENTION_DAYS_MAX {
+        return Err(Refusal::TooLarge { what: "days of retention", actual: it.days.into(), limit: RETENTION_DAYS_MAX.into() });
+    }
+    writes.put(
+        Table::Retention,
+        key::text(&it.tenant_id),
+        &RetentionRow { tenant_id: it.tenant_id.clone(), days: it.days, set_by: index.0 },
+    );
+    Ok(())
+}

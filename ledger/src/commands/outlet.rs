@@ -1,0 +1,198 @@
+//! The registry of outlets: who hears of containment, and in which form.
+
+use std::collections::BTreeMap;
+
+use proofline_proto::v1;
+use v1::outlet::Kind;
+
+use crate::commands::outbox;
+use crate::commands::outlet_rows::{all, can_take, find, unknown};
+use crate::endpoint::{Endpoint, Scheme};
+use crate::event::{is_identifier, is_outlet_name};
+use crate::halt::Halt;
+use crate::ids::EntryIndex;
+use crate::key;
+use crate::limits::{ESCALATE_AFTER_MAX_S, OUTLETS_MAX, REASON_BYTES_MAX, VERIFICATION_STATE_BYTES_MAX, VERIFIED_BEHIND_MAX};
+use crate::listener::wants_notices;
+use crate::refusal::Refusal;
+use crate::row::OutletRow;
+use crate::state::Ledger;
+use crate::store::{Store, Table};
+use crate::writes::Writes;
+
+/// Registers an outlet, or replaces it, by the command that becomes entry `index`.
+pub(crate) fn register<S: Store>(
+    ledger: &mut Ledger,
+    writes: &mut Writes<'_, S>,
+    it: Option<&v1::Outlet>,
+    index: EntryIndex,
+) -> Result<(), Halt> {
+    let Some(it) = it else { return Err(Refusal::Malformed("the registration names no outlet").into()) };
+    check(it)?;
+    let known = all(writes)?;
+    check_escalation(it, &known)?;
+    let before = known.get(&it.outlet_id);
+    if before.is_none() && known.len() >= OUTLETS_MAX {
+        return Err(Refusal::TooLarge { what: "outlets", actual: known.len() as u64 + 1, limit: OUTLETS_MAX as u64 }.into());
+    }
+    if before.and_then(|row| row.outlet.as_ref()).is_some_and(|was| was.tenant_id != it.tenant_id || !is_same_kind(was, it)) {
+        // What waits was made for the other one.
+        return Err(
+            Refusal::AlreadyDone { what: "outlet", name: it.outlet_id.clone(), state: "another tenant's, or of another kind" }.into()
+        );
+    }
+    let mut row = OutletRow { outlet: Some(it.clone()), ..before.cloned().unwrap_or_default() };
+    activate(ledger, &mut row, index);
+    writes.put(Table::Outlets, key::text(&it.outlet_id), &row);
+    ledger.listeners = None;
+    Ok(())
+}
+
+fn activate(ledger: &mut Ledger, row: &mut OutletRow, by: EntryIndex) {
+    row.set_state(v1::OutletState::Active);
+    row.state_by = by.0;
+    row.active_since_unix_ns = ledger.log.now().0;
+    ledger.outlet_generation += 1;
+}
+
+/// Removes an outlet with what waits for it.
+pub(crate) fn remove<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, it: &v1::RemoveOutlet) -> Result<(), Halt> {
+    let id = it.outlet_id.as_str();
+    check_reason(&it.reason)?;
+    let known = all(writes)?;
+    if !known.contains_key(id) {
+        return Err(unknown(id).into());
+    }
+    if others_escalating_to(id, &known).next().is_some() {
+        return Err(Refusal::AlreadyDone { what: "outlet", name: id.to_owned(), state: "where another outlet escalates to" }.into());
+    }
+    outbox::forget(writes, id)?;
+    writes.remove(Table::Outlets, key::text(id));
+    ledger.listeners = None;
+    ledger.outlet_generation += 1;
+    Ok(())
+}
+
+/// Ends a pause, by the command that becomes entry `index`.
+pub(crate) fn resume<S: Store>(
+    ledger: &mut Ledger,
+    writes: &mut Writes<'_, S>,
+    it: &v1::ResumeOutlet,
+    index: EntryIndex,
+) -> Result<(), Halt> {
+    let id = it.outlet_id.as_str();
+    check_reason(&it.reason)?;
+    let Some(mut row) = find(writes, id)? else { return Err(unknown(id).into()) };
+    if row.state() == v1::OutletState::Active {
+        return Err(Refusal::AlreadyDone { what: "outlet", name: id.to_owned(), state: "active" }.into());
+    }
+    activate(ledger, &mut row, index);
+    writes.put(Table::Outlets, key::text(id), &row);
+    Ok(())
+}
+
+/// Puts a verification event into the outbox of a stream, by the command that becomes entry `index`.
+pub(crate) fn verify<S: Store>(
+    ledger: &mut Ledger,
+    writes: &mut Writes<'_, S>,
+    it: &v1::VerifyOutlet,
+    index: EntryIndex,
+) -> Result<(), Halt> {
+    let id = it.outlet_id.as_str();
+    check_reason(&it.reason)?;
+    if it.state.is_empty() || it.state.len() > VERIFICATION_STATE_BYTES_MAX {
+        return Err(Refusal::Malformed("a verification has a state of 1 to 256 bytes, for its receiver to compare").into());
+    }
+    let Some(mut row) = find(writes, id)? else { return Err(unknown(id).into()) };
+    if !matches!(row.outlet.as_ref().and_then(|outlet| outlet.kind.as_ref()), Some(Kind::SharedSignals(_))) {
+        return Err(Refusal::Malformed("only a stream of Shared Signals is verified: a webhook has no such event").into());
+    }
+    if row.state() != v1::OutletState::Active {
+        return Err(Refusal::AlreadyDone { what: "outlet", name: id.to_owned(), state: "paused or disabled: resume it first" }.into());
+    }
+    // What waits already tells how the stream is; the room is for what is contained.
+    if row.pending >= VERIFIED_BEHIND_MAX {
+        let (what, limit) = ("messages that wait for the outlet before a verification", VERIFIED_BEHIND_MAX);
+        return Err(Refusal::TooLarge { what, actual: row.pending + 1, limit }.into());
+    }
+    outbox::put_verification(ledger, writes, &mut row, index);
+    writes.put(Table::Outlets, key::text(id), &row);
+    ledger.outlet_generation += 1;
+    Ok(())
+}
+
+fn check_reason(reason: &str) -> Result<(), Refusal> {
+    let is_reason = !reason.is_empty() && reason.len() <= REASON_BYTES_MAX;
+    if is_reason { Ok(()) } else { Err(Refusal::Malformed("the command gives no reason, or one that is too long")) }
+}
+
+fn check(it: &v1::Outlet) -> Result<(), Refusal> {
+    if !is_outlet_name(&it.outlet_id) || !is_identifier(&it.tenant_id) {
+        return Err(Refusal::Malformed("the outlet has no proper name, or no tenant"));
+    }
+    if wants_notices(it) && (it.escalations_only || !matches!(it.kind, Some(Kind::Webhook(_)))) {
+        return Err(Refusal::Malformed("only a webhook that is not for escalations alone says what waits for an approval or was found"));
+    }
+    match &it.kind {
+        Some(Kind::SharedSignals(stream)) => check_stream(stream),
+        Some(Kind::Webhook(webhook)) if !is_outlet_name(&webhook.key_id) => {
+            Err(Refusal::Malformed("the key of the outlet has no proper name"))
+        }
+        Some(Kind::Webhook(webhook)) => check_endpoint(&webhook.endpoint),
+        None => Err(Refusal::Malformed("the outlet is of no kind")),
+    }
+}
+
+fn check_stream(it: &v1::SharedSignals) -> Result<(), Refusal> {
+    let is_specified = it.algorithm() != v1::SigningAlgorithm::Unspecified
+        && it.subject_form() != v1::SubjectForm::Unspecified
+        && it.authorization() != v1::ReceiverAuthorization::Unspecified;
+    if !is_specified {
+        return Err(Refusal::Malformed("the outlet names no algorithm, no form of subjects, or no authorization"));
+    }
+    if !is_outlet_name(&it.key_id) || !is_identifier(&it.audience) {
+        return Err(Refusal::Malformed("the outlet names no audience, or its key has no proper name"));
+    }
+    let is_issuer = Endpoint::parse(&it.issuer).is_some_and(|of| !of.path.contains('?'));
+    if is_issuer { check_endpoint(&it.endpoint) } else { Err(Refusal::Malformed("the issuer is no https URL without a query")) }
+}
+
+fn check_endpoint(url: &str) -> Result<(), Refusal> {
+    match Endpoint::parse(url).map(|of| of.scheme) {
+        Some(Scheme::Https | Scheme::HttpLoopback) => Ok(()),
+        None => Err(Refusal::Malformed("the endpoint is no https URL without userinfo and fragment")),
+    }
+}
+
+/// A message goes on to an outlet that can say it, and no further than that.
+fn check_escalation(it: &v1::Outlet, known: &BTreeMap<String, OutletRow>) -> Result<(), Refusal> {
+    if others_escalating_to(&it.outlet_id, known).any(|other| !can_take(it, other)) {
+        return Err(Refusal::AlreadyDone { what: "outlet", name: it.outlet_id.clone(), state: "where another outlet escalates to" });
+    }
+    match (it.escalate_to.as_str(), it.escalate_after_s) {
+        ("", 0) => Ok(()),
+        ("", _) | (_, 0) => Err(Refusal::Malformed("an escalation needs both an outlet and a time")),
+        (_, after) if after > ESCALATE_AFTER_MAX_S => {
+            Err(Refusal::TooLarge { what: "seconds before an escalation", actual: after.into(), limit: ESCALATE_AFTER_MAX_S.into() })
+        }
+        _ if it.escalations_only => Err(Refusal::Malformed("an outlet for escalations escalates nowhere")),
+        (to, _) => match known.get(to).and_then(|row| row.outlet.as_ref()) {
+            Some(target) if can_take(target, it) => Ok(()),
+            Some(_) => {
+                Err(Refusal::Malformed("the outlet to escalate to is not for escalations, of another tenant, or cannot say the same"))
+            }
+            None => Err(unknown(to)),
+        },
+    }
+}
+
+fn others_escalating_to<'a>(id: &'a str, known: &'a BTreeMap<String, OutletRow>) -> impl Iterator<Item = &'a v1::Outlet> {
+    known.values().filter_map(|row| row.outlet.as_ref()).filter(move |other| other.escalate_to == id && other.outlet_id != id)
+}
+
+fn is_same_kind(one: &v1::Outlet, other: &v1::Outlet) -> bool {
+    matches!(
+        (&one.kind, &other.kind),
+        (Some(Kind::SharedSignals(_)), Some(Kind::SharedSignals(_))) | (Some(Kind::Webhook(_)), Some(Kind::Webhook(_)))
+    )
+}

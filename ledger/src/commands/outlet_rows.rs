@@ -1,0 +1,45 @@
+//! Outlets as the writes so far leave them, and which of them may be sent what another could not deliver.
+
+use std::collections::BTreeMap;
+
+use proofline_proto::v1;
+use v1::outlet::Kind;
+
+use crate::key;
+use crate::limits::OUTLETS_MAX;
+use crate::refusal::Refusal;
+use crate::row::{OutletRow, decode};
+use crate::store::{Store, StoreFault, Table};
+use crate::writes::Writes;
+
+/// Returns one outlet, as the writes so far leave it.
+pub(crate) fn find<S: Store>(writes: &Writes<'_, S>, id: &str) -> Result<Option<OutletRow>, StoreFault> {
+    writes.read(Table::Outlets, &key::text(id))
+}
+
+/// Returns every outlet by its id, as the writes so far leave them.
+pub(crate) fn all<S: Store>(writes: &Writes<'_, S>) -> Result<BTreeMap<String, OutletRow>, StoreFault> {
+    let rows = writes.whole(Table::Outlets, 2 * OUTLETS_MAX)?.into_iter();
+    let rows = rows.map(|(key, value)| decode::<OutletRow>(Table::Outlets, &key, &value));
+    Ok(rows.collect::<Result<Vec<_>, _>>()?.into_iter().map(|row| (row.id().to_owned(), row)).collect())
+}
+
+/// Tells whether `target` may be sent what `from` could not deliver.
+pub(crate) fn can_take(target: &v1::Outlet, from: &v1::Outlet) -> bool {
+    let can_say = match (&target.kind, &from.kind) {
+        (Some(Kind::Webhook(_)), _) => true,
+        (Some(Kind::SharedSignals(target)), Some(Kind::SharedSignals(from))) => target.subject_form == from.subject_form,
+        (Some(Kind::SharedSignals(_)), Some(Kind::Webhook(_)) | None) | (None, _) => false,
+    };
+    can_say && target.escalations_only && (target.tenant_id == "*" || target.tenant_id == from.tenant_id)
+}
+
+pub(crate) fn unknown(id: &str) -> Refusal {
+    Refusal::UnknownSubject { what: "outlet", name: id.to_owned() }
+}
+
+impl OutletRow {
+    pub(crate) fn id(&self) -> &str {
+        self.outlet.as_ref().map_or("", |outlet| &outlet.outlet_id)
+    }
+}

@@ -1,0 +1,35 @@
+//! Seals sessions: the seal is the last entry of its session, and its position is the number of entries before it.
+
+use proofline_proto::v1;
+
+use crate::halt::Halt;
+use crate::ids::EntryIndex;
+use crate::key;
+use crate::log::InSession;
+use crate::refusal::Refusal;
+use crate::session::Sessions;
+use crate::state::Ledger;
+use crate::store::{Store, StoreFault};
+use crate::writes::Writes;
+
+/// Seals a session by the command that becomes entry `index`.
+pub(crate) fn seal<S: Store>(ledger: &mut Ledger, writes: &Writes<'_, S>, it: &v1::SealSession, index: EntryIndex) -> Result<(), Halt> {
+    let Some(session) = ledger.sessions.grow(writes, &key::scoped(&it.tenant_id, &it.session_id))? else {
+        return Err(Refusal::UnknownSubject { what: "session", name: it.session_id.clone() }.into());
+    };
+    if session.is_sealed() {
+        return Err(Refusal::AlreadyDone { what: "session", name: it.session_id.clone(), state: "sealed" }.into());
+    }
+    session.seal(index);
+    Ok(())
+}
+
+/// Returns the session that the entry of the command belongs to.
+pub(crate) fn in_session<'a, S: Store>(
+    sessions: &'a mut Sessions,
+    writes: &Writes<'_, S>,
+    it: &'a v1::SealSession,
+) -> Result<Option<InSession<'a>>, StoreFault> {
+    let session = sessions.grow(writes, &key::scoped(&it.tenant_id, &it.session_id))?;
+    Ok(session.map(|session| InSession { tenant: &it.tenant_id, id: &it.session_id, session }))
+}

@@ -1,0 +1,158 @@
+#![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing)]
+use std::collections::{BTreeMap, BTreeSet};
+
+use proofline_proto::v1::Dimension;
+use proofline_verifier::{EntryKeys, LogEntry, command_authority};
+use prost::Message as _;
+use prost_reflect::{DescriptorPool, DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, Value};
+
+use super::*;
+use crate::entry_keys::carried_by;
+
+/// The commands that every release reads, by their numbers in `Command`.
+const OF_VERSION_1: [std::ops::RangeInclusive<u32>; 5] = [1..=17, 20..=24, 30..=35, 50..=51, 60..=60];
+
+/// Fields whose content must find the entry again, and under what. A target is a session here.
+const NAMING: [(&str, Dimension); 6] = [
+    ("session_id", Dimension::Session),
+    ("agent_id", Dimension::Agent),
+    ("collector_id", Dimension::Collector),
+    ("server_id", Dimension::Server),
+    ("tool_name", Dimension::Tool),
+    ("target", Dimension::Session),
+];
+
+/// Commands that `proofline` does not call by their own words: `revoke_agent` is `agent revoke`.
+const CALLED: [(&str, &str); 5] = [
+    ("release", "containment release"),
+    ("change_agent_state", "agent state"),
+    ("resolve_approval", "approval grant"),
+    ("erase_subject", "payload erase"),
+    ("raise_apply_version", "upgrade"),
+];
+
+/// A command of the contract in which every text is the name of its field.
+struct Sample {
+    /// Its place in `Command`.
+    field: FieldDescriptor,
+    message: MessageDescriptor,
+    action: Action,
+}
+
+fn every_command() -> Vec<Sample> {
+    let contract = DescriptorPool::decode(proofline_proto::DESCRIPTORS).unwrap();
+    let command = contract.get_message_by_name("proofline.v1.Command").unwrap();
+    let sample = |field: FieldDescriptor| {
+        let Kind::Message(message) = field.kind() else { panic!("{} is no message", field.name()) };
+        let mut filled = DynamicMessage::new(command.clone());
+        filled.set_field(&field, Value::Message(named_throughout(&message)));
+        let action = v1::Command::decode(filled.encode_to_vec().as_slice()).unwrap().action.unwrap();
+        Sample { field, message, action }
+    };
+    command.fields().map(sample).collect()
+}
+
+fn named_throughout(of: &MessageDescriptor) -> DynamicMessage {
+    let mut message = DynamicMessage::new(of.clone());
+    for field in of.fields().filter(|field| !field.is_list()) {
+        let value = match field.kind() {
+            Kind::String => Value::String(field.name().to_owned()),
+            Kind::Enum(_) => Value::EnumNumber(1),
+            Kind::Message(inner) => Value::Message(named_throughout(&inner)),
+            _ => continue,
+        };
+        message.set_field(&field, value);
+    }
+    message
+}
+
+/// Reads the table in a section of a page: what is named, the role of every key, and how many must sign.
+fn signers_in(page: &str, heading: &str) -> Vec<(String, String, usize)> {
+    let text = std::fs::read_to_string(std::env::var("CARGO_MANIFEST_DIR").unwrap() + "/../docs/" + page).unwrap();
+    let section = text.split(heading).nth(1).unwrap().split("\n##").next().unwrap();
+    let rows = section.lines().filter_map(|row| {
+        let cells: Vec<&str> = row.split('|').map(str::trim).collect();
+        let [_, names, role, signers, _] = cells[..] else { return None };
+        let signers = signers.split(';').next()?.trim_matches('*').parse::<usize>().ok()?;
+        Some((names.to_owned(), role.to_owned(), signers))
+    });
+    rows.collect()
+}
+
+fn needed(action: &Action) -> (&'static str, usize) {
+    let Authority { role, signers } = authority(action);
+    (role.as_str_name().trim_start_matches("OPERATOR_ROLE_"), signers)
+}
+
+#[test]
+fn the_verifier_and_the_formats_ask_for_the_same_signers() {
+    let rows = signers_in("FORMATS.md", "\n### 6.3 ");
+    let each = rows.iter().flat_map(|(names, role, signers)| names.split(", ").map(move |name| (name, (role.as_str(), *signers))));
+    let said: BTreeMap<&str, (&str, usize)> = each.collect();
+    let commands = every_command();
+    assert_eq!(said.len(), commands.len(), "docs/FORMATS.md, section 6.3, has every command and no other");
+    for Sample { message, action, .. } in commands {
+        let (name, Authority { role, signers }) = (message.name(), authority(&action));
+        assert_eq!(command_authority(&action), (role, signers), "{name}: the verifier (left) asks for others than the ledger (right)");
+        assert_eq!(said.get(name), Some(&needed(&action)), "{name}: docs/FORMATS.md, section 6.3, (left) and the ledger (right)");
+    }
+}
+
+#[test]
+fn the_page_on_roles_says_who_signs() {
+    let rows = signers_in("ROLES.md", "\n## Commands and signers\n");
+    // The state of an agent decides, too, which no table of commands knows.
+    let row = |called: &str| rows.iter().find(|(names, ..)| !names.contains(", when ") && names.contains(&format!("`{called}`")));
+    for Sample { field, action, .. } in every_command() {
+        let own = field.name().split_once('_').map_or_else(|| field.name().to_owned(), |(verb, noun)| format!("{noun} {verb}"));
+        let called = CALLED.iter().find(|(name, _)| *name == field.name()).map_or(own, |(_, called)| (*called).to_owned());
+        let group = called.split(' ').next().unwrap();
+        let (_, role, signers) = row(&called).or_else(|| row(group)).or_else(|| row("proofline")).unwrap();
+        assert_eq!((role.as_str(), *signers), needed(&action), "{called}: docs/ROLES.md (left) and the ledger (right)");
+    }
+}
+
+#[test]
+fn a_command_that_an_earlier_release_cannot_read_needs_a_later_version() {
+    for Sample { field, message, mut action } in every_command() {
+        if let Action::RegisterOutlet(v1::RegisterOutlet { outlet: Some(outlet) }) = &mut action {
+            // Findings came later than outlets.
+            outlet.findings_from = 0;
+        }
+        let is_first = OF_VERSION_1.iter().any(|numbers| numbers.contains(&field.number()));
+        assert_eq!(needed_version(&action) == 1, is_first, "{}: say `from` the version that brings it", message.name());
+    }
+}
+
+#[test]
+fn a_command_that_names_a_tenant_is_of_that_tenant() {
+    for Sample { message, action, .. } in every_command() {
+        let names_one = format!("{action:?}").contains("tenant_id: \"tenant_id\"");
+        assert_eq!(owner_of(&action) == Tenant("tenant_id"), names_one, "{}", message.name());
+    }
+}
+
+#[test]
+fn a_command_is_found_by_everything_that_it_names() {
+    for Sample { message, action, .. } in every_command() {
+        // Its entry stands in the session.
+        if matches!(action, Action::SealSession(_)) {
+            continue;
+        }
+        let signed = v1::SignedCommand { command: v1::Command { action: Some(action) }.encode_to_vec(), ..Default::default() };
+        let core = v1::EntryCore { index: 7, body: Some(Body::Command(signed)), ..Default::default() };
+        let mut carried = BTreeSet::new();
+        carried_by(&core, None, |dimension, tenant, value| {
+            carried.insert((dimension, tenant.to_owned(), value.text()));
+        });
+        let named = NAMING.iter().filter(|(field, _)| message.get_field_by_name(field).is_some());
+        let named: BTreeSet<Dimension> = named.map(|(_, dimension)| *dimension).collect();
+        let found: BTreeSet<Dimension> = carried.iter().map(|(dimension, ..)| *dimension).collect();
+        assert_eq!(found, named, "{}: what finds its entry (left), and what it names (right)", message.name());
+
+        let entry = v1::Entry { core: core.encode_to_vec().into(), session_root: Vec::new() };
+        let verified = EntryKeys::of(&LogEntry::parse(&entry.encode_to_vec()).unwrap()).carried;
+        let verified: BTreeSet<_> = verified.into_iter().map(|key| (key.dimension, key.tenant_id, key.value)).collect();
+        assert_eq!(verified, carried, "{}: the verifier (left) finds it by others than the ledger (right)", message.name());
+    }
+}

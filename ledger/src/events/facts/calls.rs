@@ -1,0 +1,189 @@
+//! One call that several report: the hook that asked, the proxy that passed it on, the telemetry that tells of it afterwards. It counts
+//! once, and gets one decision.
+//!
+//! Always true: a call counts as often as any one reporter saw it, so that nobody hides calls behind an id that was used before; and a
+//! report that says more than the first is a call of its own, so that nobody announces a call as less than it is.
+
+use proofline_proto::v1;
+use prost::Message;
+use v1::event::Body;
+
+use super::{SECOND_NS, intent_in};
+use crate::ids::EntryIndex;
+use crate::sets;
+use crate::state::Ledger;
+use crate::store::{Store, StoreFault, Table};
+use crate::writes::Writes;
+
+/// Length of the digest of an action's arguments.
+const DIGEST_BYTES: usize = 32;
+
+/// Calls of one id, or of one content, that are remembered: the newest.
+const CALLS_MAX: usize = 16;
+/// Reporters of one call that are remembered.
+const REPORTERS_MAX: usize = 8;
+/// Reports without a common id are of one call only when they tell of nearly the same time.
+const TOGETHER_NS: u64 = 60 * SECOND_NS;
+
+/// A row of [`sets::Set::SessionCalls`]: the calls of one id, or of one content.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct CallsRow {
+    #[prost(message, repeated, tag = "1")]
+    calls: Vec<CallSeen>,
+}
+
+/// A call, and who reported it.
+#[derive(Clone, PartialEq, Message)]
+struct CallSeen {
+    /// The entry of its first report.
+    #[prost(uint64, tag = "1")]
+    first: u64,
+    #[prost(fixed64, tag = "2")]
+    observed_unix_ns: u64,
+    #[prost(message, repeated, tag = "3")]
+    reporters: Vec<Reporter>,
+    /// Whether a report gave it an id.
+    #[prost(bool, tag = "4")]
+    has_id: bool,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct Reporter {
+    #[prost(int32, tag = "1")]
+    vantage: i32,
+    #[prost(string, tag = "2")]
+    protocol: String,
+}
+
+/// The first report of a call that is reported again.
+#[derive(Clone, Debug)]
+pub(crate) struct First {
+    pub(crate) index: EntryIndex,
+    /// What was decided then, where it holds for this report, too.
+    pub(crate) decision: Option<v1::Decision>,
+}
+
+/// What is known of the intent of an outcome, from its entry.
+#[derive(Clone, Debug)]
+pub(crate) struct Intended {
+    pub(crate) index: EntryIndex,
+    pub(crate) verdict: v1::Verdict,
+    /// The first report of its call, where this was not the first; else 0.
+    pub(crate) same_call_as: u64,
+    pub(crate) action: v1::ActionIntent,
+}
+
+impl Intended {
+    /// Returns the intent that an outcome settles: the one that counts.
+    pub(crate) fn resolves(&self) -> EntryIndex {
+        if self.same_call_as == 0 { self.index } else { EntryIndex(self.same_call_as) }
+    }
+
+    /// Returns the first report where the outcome of its call is known already.
+    pub(crate) fn first<S: Store>(&self, writes: &Writes<'_, S>, event: &v1::Event) -> Result<Option<First>, StoreFault> {
+        let first = self.resolves();
+        let is_open = || writes.has(Table::Unresolved, &sets::unresolved(&event.tenant_id, first));
+        Ok(if self.same_call_as == 0 || is_open()? { None } else { Some(First { index: first, decision: None }) })
+    }
+}
+
+/// Finds the first report of the call that an intent tells of, and remembers this one. `scope` is its session.
+pub(super) fn report<S: Store>(
+    ledger: &Ledger,
+    writes: &mut Writes<'_, S>,
+    event: &v1::Event,
+    scope: &[u8],
+) -> Result<Option<First>, StoreFault> {
+    let Some(Body::ActionIntent(intent)) = &event.body else { return Ok(None) };
+    let tool = intent.tool.as_ref();
+    let id = tool.map_or("", |tool| tool.call_id.as_str());
+    let reporter = Reporter { vantage: event.vantage, protocol: sets::short(event.correlation.as_ref().map_or("", |it| &it.protocol)) };
+    let open = |kind: &str, name: &str| -> Result<_, StoreFault> {
+        let key = sets::calls(writes, scope, &sets::joined(kind, name));
+        let row = writes.read::<CallsRow>(Table::Members, &key)?.unwrap_or_default();
+        Ok((key, row))
+    };
+    let of_id = (!id.is_empty()).then(|| open("id", id)).transpose()?;
+    let is_known = intent.action_digest.len() == DIGEST_BYTES;
+    let content = blake3::hash(&intent.action_digest).to_hex();
+    let of_content = is_known.then(|| open(&content, tool.map_or("", |tool| &tool.name))).transpose()?;
+    // Who is not remembered could report without end.
+    let is_new_to = |it: &CallSeen| it.reporters.len() < REPORTERS_MAX && !it.reporters.contains(&reporter);
+    let is_alike = |it: &CallSeen| {
+        let is_together = it.observed_unix_ns.abs_diff(event.observed_unix_ns) <= TOGETHER_NS;
+        // Two ids are two calls, and what one vantage saw twice happened twice.
+        (id.is_empty() || !it.has_id) && is_new_to(it) && is_together && it.reporters.iter().all(|by| by.vantage != event.vantage)
+    };
+    // The newest: a call that was asked for again is the one that ran.
+    let by_id = of_id.as_ref().and_then(|(_, row)| row.calls.iter().rfind(|it| is_new_to(it)));
+    let by_content = || of_content.as_ref().and_then(|(_, row)| row.calls.iter().rfind(|it| is_alike(it)));
+    let first = match by_id.or_else(by_content) {
+        Some(it) => First::read(ledger, writes, EntryIndex(it.first), intent)?,
+        None => None,
+    };
+    let seen = CallSeen {
+        first: first.as_ref().map_or(ledger.log.next(), |it| it.index).0,
+        observed_unix_ns: event.observed_unix_ns,
+        reporters: vec![reporter],
+        has_id: !id.is_empty(),
+    };
+    for (key, mut row) in [of_id, of_content].into_iter().flatten() {
+        row.note(&seen);
+        writes.put_bytes(Table::Members, key, row.encode_to_vec());
+    }
+    Ok(first)
+}
+
+impl CallsRow {
+    fn note(&mut self, seen: &CallSeen) {
+        match self.calls.iter_mut().find(|it| it.first == seen.first) {
+            Some(known) => {
+                known.has_id |= seen.has_id;
+                known.reporters.extend(seen.reporters.iter().cloned());
+            }
+            None => {
+                if self.calls.len() >= CALLS_MAX {
+                    self.calls.remove(0);
+                }
+                self.calls.push(seen.clone());
+            }
+        }
+    }
+}
+
+impl First {
+    /// Reads the first report; `None` when this one says more.
+    fn read<S: Store>(
+        ledger: &Ledger,
+        writes: &Writes<'_, S>,
+        index: EntryIndex,
+        again: &v1::ActionIntent,
+    ) -> Result<Option<Self>, StoreFault> {
+        let Some((decision, first)) = intent_in(ledger, writes, index)?.filter(|(_, first)| says_no_more(again, first)) else {
+            return Ok(None);
+        };
+        let holds = match decision.verdict() {
+            v1::Verdict::Deny => true,
+            // A yes is for one exact action.
+            v1::Verdict::Allow => first.action_digest == again.action_digest && again.action_digest.len() == DIGEST_BYTES,
+            // Meanwhile somebody may have approved it, or signed in.
+            v1::Verdict::Unspecified | v1::Verdict::RequireApproval | v1::Verdict::StepUp => false,
+        };
+        Ok(Some(Self { index, decision: Some(decision).filter(|_| holds) }))
+    }
+}
+
+/// Tells whether a report claims nothing that the first did not: telemetry often knows less than a hook or a proxy.
+fn says_no_more(again: &v1::ActionIntent, first: &v1::ActionIntent) -> bool {
+    let tool = |of: &v1::ActionIntent| of.tool.clone().unwrap_or_default();
+    let (tool, known) = (tool(again), tool(first));
+    let is_same_tool = tool.name == known.name && (tool.server_id.is_empty() || tool.server_id == known.server_id);
+    let is_plain = matches!(again.verb(), v1::ActionVerb::Unspecified | v1::ActionVerb::ToolCall);
+    is_same_tool
+        && tool.tier <= known.tier
+        && (is_plain || again.verb == first.verb)
+        && (again.egress() == v1::Egress::Unspecified || again.egress == first.egress)
+        && again.amount_minor <= first.amount_minor
+        && again.requested_records <= first.requested_records
+        && again.resources.iter().all(|it| first.resources.contains(it))
+}

@@ -1,0 +1,130 @@
+//! Notices: what webhooks say of decisions to people who have to act on them.
+//!
+//! An action that begins to wait for an approval, and a finding of a severity that an outlet asked for. What happened long before it was
+//! recorded wakes nobody, and a rule is named once in a session, however often it speaks there.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use proofline_proto::v1;
+use v1::{FindingKind, SignalKind, TargetKind};
+
+use crate::commands::approvals;
+use crate::commands::outbox::{self, About};
+use crate::commands::outlet_rows;
+use crate::event::age_ns;
+use crate::key;
+use crate::limits::{OBSERVED_GAP_MAX_NS, REASON_BYTES_MAX};
+use crate::listener::Listener;
+use crate::row::OutboxRow;
+use crate::sets::{self, Set, Touched};
+use crate::state::Ledger;
+use crate::store::{Store, StoreFault, Table};
+use crate::writes::Writes;
+
+/// Puts what people are to know of a decision, which the next entry records, into the outboxes.
+pub(crate) fn enqueue<S: Store>(
+    ledger: &mut Ledger,
+    writes: &mut Writes<'_, S>,
+    event: &v1::Event,
+    agent: &str,
+    decision: &v1::Decision,
+) -> Result<(), StoreFault> {
+    let is_late = age_ns(event, ledger.log.now()) > OBSERVED_GAP_MAX_NS;
+    // Only outlets of version 2 can ask for notices. What was found of a call is named at its first report.
+    if ledger.log.version < 2 || decision.findings.is_empty() || decision.same_call_as != 0 || is_late {
+        return Ok(());
+    }
+    let listeners = listeners(ledger, writes)?;
+    let listeners: Vec<&Listener> = listeners.iter().filter(|it| it.hears_of(&event.tenant_id)).collect();
+    if listeners.is_empty() {
+        return Ok(());
+    }
+    let index = ledger.log.next();
+    let waits = listeners.iter().any(|it| it.approvals) && approvals::began_to_wait(writes, event, &decision.action_digest, index)?;
+    let found = new_findings(writes, event, decision, &listeners)?;
+    for listener in listeners {
+        let (kind, finding) = match found.iter().find(|it| listener.wants(it)) {
+            _ if waits && listener.approvals => (SignalKind::ApprovalWaits, gravest(decision)),
+            Some(finding) => (SignalKind::Finding, Some(*finding)),
+            None => continue,
+        };
+        let signal = signal(ledger, writes, event, agent, (kind, finding))?;
+        let waiting = OutboxRow { committed_unix_ns: ledger.log.now().0, signal: Some(signal), ..OutboxRow::default() };
+        let Some(mut row) = outlet_rows::find(writes, &listener.outlet_id)? else { continue };
+        outbox::put(writes, &mut row, index, 0, &waiting);
+        writes.put(Table::Outlets, key::text(&listener.outlet_id), &row);
+        ledger.outlet_generation += 1;
+    }
+    Ok(())
+}
+
+fn listeners<S: Store>(ledger: &mut Ledger, writes: &Writes<'_, S>) -> Result<Arc<[Listener]>, StoreFault> {
+    if let Some(known) = &ledger.listeners {
+        return Ok(Arc::clone(known));
+    }
+    let found: Arc<[Listener]> = outlet_rows::all(writes)?.values().filter_map(|row| Listener::of(row.outlet.as_ref()?)).collect();
+    ledger.listeners = Some(Arc::clone(&found));
+    Ok(found)
+}
+
+/// Returns the findings that somebody wants to hear of and that are new in the session, the gravest first, and remembers them.
+fn new_findings<'a, S: Store>(
+    writes: &mut Writes<'_, S>,
+    event: &v1::Event,
+    decision: &'a v1::Decision,
+    listeners: &[&Listener],
+) -> Result<Vec<&'a v1::Finding>, StoreFault> {
+    let scope = key::scoped(&event.tenant_id, event.session.as_ref().map_or("", |it| &it.session_id));
+    let mut found = Vec::new();
+    for finding in decision.findings.iter().filter(|it| speaks(it) && listeners.iter().any(|listener| listener.wants(it))) {
+        let member = writes.member(&finding.rule_id);
+        if !sets::knows(writes, Set::SessionNotices, &scope, member)? {
+            sets::touch(writes, Set::SessionNotices, &scope, member, Touched::Here);
+            found.push(finding);
+        }
+    }
+    found.sort_by_key(|it| Reverse(it.severity));
+    Ok(found)
+}
+
+/// A rule that is tried out wakes nobody, an approval that was used settles the matter, and a containment is named by its own message.
+fn speaks(finding: &v1::Finding) -> bool {
+    let is_loud = matches!(finding.kind(), FindingKind::Match | FindingKind::RuleError | FindingKind::BuiltIn);
+    is_loud && finding.containment_id == 0
+}
+
+fn gravest(decision: &v1::Decision) -> Option<&v1::Finding> {
+    decision.findings.iter().filter(|it| speaks(it)).min_by_key(|it| Reverse(it.severity))
+}
+
+fn signal<S: Store>(
+    ledger: &mut Ledger,
+    writes: &Writes<'_, S>,
+    event: &v1::Event,
+    agent: &str,
+    (kind, finding): (SignalKind, Option<&v1::Finding>),
+) -> Result<v1::Signal, StoreFault> {
+    let session = event.session.as_ref().map_or_else(String::new, |it| it.session_id.clone());
+    let main = v1::Target { kind: TargetKind::Session.into(), tenant_id: event.tenant_id.clone(), id: session };
+    let about = About::new(ledger, writes, &main)?.signal(kind, None);
+    let initiator = event.attribution.as_ref().and_then(|it| it.initiator.as_ref()).filter(|_| about.principal_subject.is_empty());
+    let (principal_issuer, principal_subject) = match initiator {
+        Some(initiator) => (initiator.issuer.clone(), initiator.subject.clone()),
+        None => (about.principal_issuer.clone(), about.principal_subject.clone()),
+    };
+    let rule = finding.and_then(|finding| ledger.rules.as_ref()?.rules().find(|rule| rule.id == finding.rule_id));
+    Ok(v1::Signal {
+        principal_issuer,
+        principal_subject,
+        agent_id: agent.to_owned(),
+        rule_id: finding.map(|it| it.rule_id.clone()).unwrap_or_default(),
+        severity: finding.map(|it| it.severity).unwrap_or_default(),
+        rule_description: rule.map(|rule| shortened(&rule.description)).unwrap_or_default(),
+        ..about
+    })
+}
+
+fn shortened(text: &str) -> String {
+    text.get(..text.floor_char_boundary(REASON_BYTES_MAX)).unwrap_or_default().to_owned()
+}

@@ -1,0 +1,81 @@
+//! Whether anybody still waits for the answer to a question.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proofline_proto::v1;
+use prost::Message as _;
+use v1::{entry_core, event};
+
+use super::deciding::recorded_at;
+use crate::entry;
+use crate::ids::{EntryIndex, Position, TreeSize};
+use crate::limits::APPROVAL_WAITS_NS;
+use crate::reads::session_proof::{session_at, session_entries};
+use crate::store::{Store, StoreFault};
+
+/// Entries of its session after a question that are read. An action that ends later still counts as open.
+const LOOKED_AT_MAX: usize = 128;
+
+/// Returns the entry that ended the wait for an approval: the action was carried out or given up, or its run or session ended. `None` while
+/// somebody may wait, after an answer, and for an event that had happened long before the ledger heard of it.
+///
+/// # Errors
+/// [`StoreFault`] when the store fails.
+pub fn over_by(store: &impl Store, asked: &v1::Approval) -> Result<Option<EntryIndex>, StoreFault> {
+    let is_past = asked.asked_unix_ns.saturating_sub(asked.observed_unix_ns) > APPROVAL_WAITS_NS;
+    if asked.verdict() != v1::Verdict::Unspecified || is_past {
+        return Ok(None);
+    }
+    let (core, event) = recorded_at(store, EntryIndex(asked.intent_index))?;
+    let Some(session) = session_at(store, &asked.tenant_id, &asked.session_id, TreeSize(u64::MAX))? else { return Ok(None) };
+    let next = Position(core.session.map_or(0, |at| at.position + 1));
+    let mut callers = Callers::new(event.event_id, asked.intent_index);
+    let mut over = None;
+    for (index, _) in session_entries(store, &session, next, LOOKED_AT_MAX)? {
+        let Some((_, core)) = super::entry(store, index)?.and_then(|exact| entry::parse(&exact)) else { continue };
+        match core.body {
+            Some(entry_core::Body::Event(recorded)) => {
+                let Ok(event) = v1::Event::decode(recorded.event) else { continue };
+                callers.hear(index.0, event, &core.decision.unwrap_or_default(), &asked.action_digest);
+            }
+            // The only command in a session is its seal.
+            Some(entry_core::Body::Command(_)) => return Ok(Some(index)),
+            _ => (),
+        }
+        over = if callers.waiting.is_empty() { over.or(Some(index)) } else { None };
+    }
+    Ok(over)
+}
+
+/// Who asks for one action: an agent may ask for it again, and others may report the same call.
+struct Callers {
+    /// The intents that wait, by their entries.
+    waiting: BTreeSet<u64>,
+    /// By event id, the intent that an outcome ends.
+    intents: BTreeMap<Vec<u8>, u64>,
+}
+
+impl Callers {
+    fn new(event_id: Vec<u8>, intent: u64) -> Self {
+        Self { waiting: BTreeSet::from([intent]), intents: BTreeMap::from([(event_id, intent)]) }
+    }
+
+    fn hear(&mut self, index: u64, event: v1::Event, decision: &v1::Decision, action_digest: &[u8]) {
+        match event.body {
+            Some(event::Body::ActionIntent(_)) if decision.action_digest == action_digest => {
+                self.waiting.insert(index);
+                self.intents.insert(event.event_id, index);
+            }
+            Some(event::Body::ActionIntent(_)) if self.intents.values().any(|intent| *intent == decision.same_call_as) => {
+                self.intents.insert(event.event_id, decision.same_call_as);
+            }
+            Some(event::Body::ActionOutcome(it)) => {
+                if let Some(intent) = self.intents.get(&it.intent_event_id) {
+                    self.waiting.remove(intent);
+                }
+            }
+            Some(event::Body::RunEnded(_)) => self.waiting.clear(),
+            _ => (),
+        }
+    }
+}

@@ -1,0 +1,49 @@
+//! What a refusal in gRPC's terms is made of. Which refusal is answered how is said in `rpc::status`.
+
+use std::{collections::HashMap, time::Duration};
+
+use proofline_proto::Reason;
+use tonic::{Code, Status};
+use tonic_types::{ErrorDetails, StatusExt as _};
+
+const DOMAIN: &str = "proofline";
+/// When a client should come again after a full inbox or a missing leader.
+pub(crate) const SOON: Duration = Duration::from_millis(200);
+
+/// An answer in the making: a code, and what a program needs to act on it.
+pub(crate) struct Answer {
+    code: Code,
+    reason: Reason,
+    values: Vec<(&'static str, String)>,
+    retry: Option<Duration>,
+}
+
+impl Answer {
+    pub(crate) fn new(code: Code, reason: Reason) -> Self {
+        Self { code, reason, values: Vec::new(), retry: None }
+    }
+
+    pub(crate) fn with(mut self, name: &'static str, value: impl ToString) -> Self {
+        self.values.push((name, value.to_string()));
+        self
+    }
+
+    pub(crate) fn retry(mut self, after: Duration) -> Self {
+        self.retry = Some(after);
+        self
+    }
+
+    pub(crate) fn status(self, message: String) -> Status {
+        let values: HashMap<String, String> = self.values.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
+        let mut details = ErrorDetails::with_error_info(self.reason.as_str(), DOMAIN, values);
+        if let Some(after) = self.retry {
+            details.set_retry_info(Some(after));
+        }
+        Status::with_error_details(self.code, message, details)
+    }
+}
+
+/// Not possible now, and worth trying again: nothing happened.
+pub(crate) fn again(reason: Reason, message: impl Into<String>) -> Status {
+    Answer::new(Code::Unavailable, reason).retry(SOON).status(message.into())
+}

@@ -1,0 +1,51 @@
+//! What others show that a node cannot compare with its own tree yet.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, PoisonError},
+};
+
+use proofline_ledger::TreeSize;
+
+/// Checkpoints that cover more than this node has, until they can be compared: of each member the smallest, which can be compared
+/// first, and the largest, which may be the last word of a node that ended. However many are shown between the two, neither is lost.
+#[derive(Clone, Debug, Default)]
+pub struct Ahead(Arc<Mutex<BTreeMap<u64, BySize>>>);
+
+/// Signed notes of one member.
+type BySize = BTreeMap<TreeSize, Vec<u8>>;
+
+impl Ahead {
+    pub(crate) fn keep(&self, shown_by: u64, size: TreeSize, note: Vec<u8>) {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let of_member = all.entry(shown_by).or_default();
+        of_member.entry(size).or_insert(note);
+        let between = of_member.keys().nth(1).copied().filter(|_| of_member.len() > 2);
+        between.map(|size| of_member.remove(&size));
+    }
+
+    pub(crate) fn take(&self) -> Vec<(u64, Vec<u8>)> {
+        let all = std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner));
+        all.into_iter().flat_map(|(node, notes)| notes.into_values().map(move |note| (node, note))).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn of_what_each_node_shows_ahead_of_this_one_the_smallest_and_the_largest_are_kept() {
+        let ahead = Ahead::default();
+        for (node, size) in [(2, 70), (3, 8), (2, 90), (2, 60), (2, 80), (2, 75)] {
+            ahead.keep(node, TreeSize(size), format!("{size}").into_bytes());
+        }
+        // What is put back, because it still cannot be compared, takes no place of what came meanwhile.
+        let taken = ahead.take();
+        assert_eq!(taken, [(2, b"60".to_vec()), (2, b"90".to_vec()), (3, b"8".to_vec())]);
+        ahead.keep(2, TreeSize(100), b"100".to_vec());
+        ahead.keep(2, TreeSize(60), b"60".to_vec());
+        assert_eq!(ahead.take(), [(2, b"60".to_vec()), (2, b"100".to_vec())]);
+        assert_eq!(ahead.take(), []);
+    }
+}

@@ -1,0 +1,33 @@
+//! What this machine's clocks show.
+
+use std::time::{Instant, SystemTime, UNIX_EPOCH};
+
+/// How far clocks may disagree, in nanoseconds.
+pub(crate) const DISAGREEMENT_MAX_NS: i128 = 5_000_000_000;
+
+/// One moment by both clocks of this machine: the one that only runs, and the one that is set.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Moment {
+    pub(crate) running: Instant,
+    pub(crate) wall_ns: i128,
+}
+
+impl Moment {
+    pub(crate) fn now() -> Self {
+        Self { running: Instant::now(), wall_ns: unix_ns().into() }
+    }
+
+    /// Tells whether the wall clock was set between this moment and `later`, by more than clocks may disagree.
+    pub(crate) fn was_set_until(self, later: Self) -> bool {
+        let ran = later.running.saturating_duration_since(self.running).as_nanos();
+        let shown = later.wall_ns - self.wall_ns;
+        (shown - i128::try_from(ran).unwrap_or(i128::MAX)).abs() > DISAGREEMENT_MAX_NS
+    }
+}
+
+/// Nanoseconds since 1970 by this machine's clock.
+#[must_use]
+pub fn unix_ns() -> u64 {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(since.as_nanos()).unwrap_or(u64::MAX)
+}

@@ -1,0 +1,120 @@
+//! The newest published checkpoint, as it is replicated: every node compares it with its own tree before it serves it.
+
+use proofline_ledger::{Hash, LogTree, StoreFault, TreeSize, listing};
+use proofline_verifier::{Checkpoint, LogHash, SignedNote, TreeHash as _};
+use thiserror::Error;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+use crate::{
+    failure::{Failure, FailureReporter},
+    replica::Progress,
+    store::StateStore,
+};
+
+/// The newest published checkpoint.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Published {
+    /// The signed note.
+    pub note: Vec<u8>,
+    /// Entries that it covers.
+    pub size: TreeSize,
+}
+
+/// Why this node must not go on.
+#[derive(Debug, Error)]
+pub enum Diverged {
+    /// A majority signed another tree than this node has.
+    #[error("at size {size} the cluster published {published}, but this node computed {computed:?}")]
+    OtherTree {
+        /// Size in question.
+        size: TreeSize,
+        /// Root in the note.
+        published: LogHash,
+        /// Root here.
+        computed: Hash,
+    },
+    /// The state could not be read.
+    #[error(transparent)]
+    Store(#[from] StoreFault),
+}
+
+/// Why a replicated note is not served.
+enum NotServed {
+    /// It is no checkpoint to those who will verify it.
+    Unreadable,
+    /// It is about another tree than this node has.
+    Diverged(Diverged),
+}
+
+impl From<StoreFault> for NotServed {
+    fn from(fault: StoreFault) -> Self {
+        Self::Diverged(fault.into())
+    }
+}
+
+impl Published {
+    fn check(state: &StateStore, note: Vec<u8>) -> Result<Self, NotServed> {
+        let parsed = SignedNote::parse(&note).map_err(|_| NotServed::Unreadable)?;
+        let checkpoint = Checkpoint::parse_text(parsed.text()).map_err(|_| NotServed::Unreadable)?;
+        let size = TreeSize(checkpoint.size.0);
+        let computed = LogTree::new(&*state.view(), size).root()?;
+        if computed.0 == *checkpoint.root.as_bytes() {
+            Ok(Self { note, size })
+        } else {
+            Err(NotServed::Diverged(Diverged::OtherTree { size, published: checkpoint.root, computed }))
+        }
+    }
+}
+
+/// Follows what is published, as it is applied, until shutdown. A node whose own tree is not the published one has diverged.
+/// A note that cannot be read is not served; the one before it is, until the next one comes.
+pub async fn follow_published(
+    state: StateStore,
+    mut progress: watch::Receiver<Progress>,
+    published: watch::Sender<Option<Published>>,
+    shutdown: CancellationToken,
+) -> Result<(), Diverged> {
+    let mut seen = None;
+    loop {
+        let note = listing::checkpoint(&*state.view())?;
+        if note != seen {
+            seen.clone_from(&note);
+            match note.map(|note| Published::check(&state, note)).transpose() {
+                Ok(news) => drop(published.send_replace(news)),
+                Err(NotServed::Unreadable) => tracing::error!("cannot read the replicated checkpoint, so it is not served"),
+                Err(NotServed::Diverged(diverged)) => return Err(diverged),
+            }
+        }
+        tokio::select! {
+            () = shutdown.cancelled() => return Ok(()),
+            changed = progress.changed() => if changed.is_err() { return Ok(()) },
+        }
+    }
+}
+
+/// Serves what is published, as it is applied, until shutdown; a tree that is not the published one ends the process.
+pub(crate) async fn watch_published(
+    state: StateStore,
+    progress: watch::Receiver<Progress>,
+    published: watch::Sender<Option<Published>>,
+    failures: FailureReporter,
+    shutdown: CancellationToken,
+) {
+    let own = published.subscribe();
+    let followed = follow_published(state.clone(), progress, published, shutdown).await;
+    if let Err(error) = followed {
+        let reason = error.to_string();
+        failures.report(match error {
+            Diverged::OtherTree { .. } => Failure::Diverged { reason, checkpoints: kept(&state, own.borrow().as_ref()) },
+            Diverged::Store(_) => Failure::StorageDamaged { reason },
+        });
+    }
+}
+
+/// The checkpoint that the cluster published, and the one before it that this node served.
+fn kept(state: &StateStore, own: Option<&Published>) -> Vec<String> {
+    let replicated = listing::checkpoint(&*state.view()).ok().flatten();
+    let notes = replicated.into_iter().chain(own.map(|own| own.note.clone()));
+    notes.map(|note| String::from_utf8_lossy(&note).into_owned()).collect()
+}

@@ -1,0 +1,96 @@
+//! What each part of a node is given of what they share.
+
+use std::{sync::Arc, time::Duration};
+
+use ed25519_dalek::SigningKey;
+use tokio::sync::{mpsc, watch};
+
+use crate::{
+    completeness::{Confirmed, Indexer, Question},
+    config::Config,
+    context::Context,
+    cosigner::Cosigner,
+    failure::FailureReporter,
+    outlets::Dispatcher,
+    publisher::Publisher,
+    replica::{Applies, Progress},
+    signed_tree::SignedTreeFile,
+    store::StateStore,
+    witnesses::Witnesses,
+};
+
+pub(super) fn cosigner(
+    config: &Config,
+    state: &StateStore,
+    progress: &watch::Receiver<Progress>,
+    confirmed: &watch::Receiver<Confirmed>,
+    signed: SignedTreeFile,
+    failures: &FailureReporter,
+) -> Cosigner {
+    Cosigner {
+        genesis: config.genesis.clone(),
+        key: config.node_key.clone(),
+        state: state.clone(),
+        progress: progress.clone(),
+        confirmed: confirmed.clone(),
+        signed,
+        failures: failures.clone(),
+    }
+}
+
+pub(super) fn indexing(
+    context: &Context,
+    interval: Duration,
+    applies: Applies,
+    questions: mpsc::Receiver<Question>,
+    confirmed: watch::Sender<Confirmed>,
+    answers: watch::Sender<()>,
+) -> Indexer {
+    Indexer {
+        state: context.state.clone(),
+        progress: context.progress.clone(),
+        published: context.published.clone(),
+        leadership: context.leadership.clone(),
+        states: applies.states,
+        keys: applies.keys,
+        inbox: context.inbox.clone(),
+        voters: Arc::new(context.peers.clone()),
+        questions,
+        confirmed,
+        answers,
+        interval,
+        metrics: Arc::clone(&context.metrics),
+        failures: context.failures.clone(),
+    }
+}
+
+pub(super) fn publishing(context: &Context, witnesses: Witnesses) -> Publisher {
+    Publisher {
+        log_key: SigningKey::clone(&context.log_key),
+        state: context.state.clone(),
+        progress: context.progress.clone(),
+        leadership: context.leadership.clone(),
+        peers: context.peers.clone(),
+        cosigner: context.cosigner.clone(),
+        witnesses,
+        inbox: context.inbox.clone(),
+    }
+}
+
+impl Dispatcher {
+    /// Takes what it needs of a node.
+    #[must_use]
+    pub fn of(config: &Config, context: &Context) -> Self {
+        Self {
+            origin: Arc::clone(&context.origin),
+            node_id: config.node_id,
+            node_key: config.node_key.clone(),
+            state: context.state.clone(),
+            progress: context.progress.clone(),
+            leadership: context.leadership.clone(),
+            inbox: context.inbox.clone(),
+            settings: Arc::clone(&context.outlets),
+            metrics: Arc::clone(&context.metrics),
+        }
+    }
+}
