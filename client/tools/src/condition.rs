@@ -6,7 +6,7 @@ use serde::{Deserialize, Deserializer, de};
 use serde_json::Value;
 
 use crate::{
-    form,
+    enums,
     place::{Place, PlaceError, Seen, Subjects, Template},
 };
 
@@ -28,19 +28,19 @@ pub(crate) struct Condition {
     uri: Option<Template>,
     #[serde(default)]
     system: String,
-    #[serde(default, deserialize_with = "form::kind")]
+    #[serde(default, deserialize_with = "enums::kind")]
     kind: v1::ResourceKind,
-    #[serde(default, deserialize_with = "form::classification")]
+    #[serde(default, deserialize_with = "enums::classification")]
     classification: v1::Classification,
-    #[serde(default, deserialize_with = "form::environment")]
+    #[serde(default, deserialize_with = "enums::environment")]
     environment: v1::Environment,
     #[serde(default)]
     tags: Vec<Template>,
-    #[serde(default, deserialize_with = "form::verb")]
+    #[serde(default, deserialize_with = "enums::verb")]
     verb: v1::ActionVerb,
-    #[serde(default, deserialize_with = "form::tier")]
+    #[serde(default, deserialize_with = "enums::tier")]
     tier: v1::RiskTier,
-    #[serde(default, deserialize_with = "form::egress")]
+    #[serde(default, deserialize_with = "enums::egress")]
     egress: v1::Egress,
 }
 
