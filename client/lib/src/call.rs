@@ -1,12 +1,12 @@
 //! One call over several nodes: who is asked next, how long to wait, and when to give up.
 
-use std::{error::Error as _, fmt, time::Duration};
+use std::{fmt, time::Duration};
 
 use thiserror::Error;
 use tokio::time::Instant;
-use tonic::{Code, Status};
 
 use crate::{
+    fault::Fault,
     refusal::Refusal,
     slow::{Listener, Watch},
 };
@@ -30,20 +30,6 @@ impl Default for RetryPolicy {
     fn default() -> Self {
         Self { within: Duration::from_secs(30), attempt: Duration::from_secs(10) }
     }
-}
-
-/// What one attempt met.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum Fault {
-    /// The ledger answered, and not with what was wished for.
-    #[error("{0}")]
-    Refused(Refusal),
-    /// No connection, or it broke.
-    #[error("no connection: {0}")]
-    Connection(String),
-    /// No answer in time.
-    #[error("no answer within {} ms", .0.as_millis())]
-    TimedOut(Duration),
 }
 
 /// Why a call did not succeed.
@@ -84,74 +70,6 @@ impl CallError {
             },
         }
     }
-}
-
-impl Fault {
-    pub(crate) fn of(status: &Status) -> Self {
-        if is_of_the_connection(status) { Self::Connection(root_cause(status)) } else { Self::Refused(Refusal::of(status)) }
-    }
-
-    /// Tells whether an attempt that ended so did nothing: a node said so, or none was reached.
-    pub(crate) fn is_without_effect(status: &Status) -> bool {
-        match Self::of(status) {
-            Self::Refused(refusal) => refusal.is_without_effect(),
-            Self::Connection(_) | Self::TimedOut(_) => is_unreached(status),
-        }
-    }
-
-    pub(crate) fn is_retryable(&self) -> bool {
-        match self {
-            Self::Refused(refusal) => refusal.is_retryable(),
-            Self::Connection(_) | Self::TimedOut(_) => true,
-        }
-    }
-
-    /// Tells whether another node may do better.
-    pub(crate) fn is_of_the_node(&self) -> bool {
-        match self {
-            Self::Refused(refusal) => refusal.is_of_the_node(),
-            Self::Connection(_) | Self::TimedOut(_) => true,
-        }
-    }
-
-    fn retry_after(&self) -> Option<Duration> {
-        match self {
-            Self::Refused(refusal) => refusal.retry_after,
-            Self::Connection(_) | Self::TimedOut(_) => None,
-        }
-    }
-}
-
-/// A status that no node sent: the transport made it of an error that it met.
-fn is_of_the_connection(status: &Status) -> bool {
-    match status.code() {
-        Code::Unavailable | Code::Internal => status.source().is_some(),
-        Code::Unknown | Code::Cancelled => status.details().is_empty(),
-        _ => false,
-    }
-}
-
-/// No connection was made, so nothing was sent.
-fn is_unreached(status: &Status) -> bool {
-    let mut cause: Option<&(dyn std::error::Error + 'static)> = status.source();
-    while let Some(error) = cause {
-        if error.is::<tonic::ConnectError>() {
-            return true;
-        }
-        cause = error.source();
-    }
-    false
-}
-
-/// The innermost error says what happened; those around it say that something did.
-fn root_cause(status: &Status) -> String {
-    let mut cause: Option<&dyn std::error::Error> = status.source();
-    let mut text = status.message().to_owned();
-    while let Some(error) = cause {
-        text = error.to_string();
-        cause = error.source();
-    }
-    text
 }
 
 /// The attempts of one call.
@@ -228,6 +146,8 @@ fn pause_after(waited: Duration) -> Duration {
 
 #[cfg(test)]
 mod tests {
+    use tonic::{Code, Status};
+
     use super::*;
 
     #[test]

@@ -1,21 +1,25 @@
-//! What a certificate says of itself, and whether another one may take its place.
+//! What a certificate says of itself, when to look for another one, and whether that may take its place.
 
 use std::{
-    collections::BTreeSet,
-    fs,
-    path::Path,
-    sync::Arc,
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    collections::{BTreeMap, BTreeSet},
+    fs, io,
+    path::{Path, PathBuf},
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
 use rustls::{crypto::ring, server::WebPkiClientVerifier};
 use rustls_pki_types::{CertificateDer, UnixTime, pem::PemObject as _};
 use sha2::{Digest as _, Sha256};
+use thiserror::Error;
 use x509_parser::{certificate::X509Certificate, prelude::FromDer as _};
 
 use crate::{
+    fault::Fault,
     profile::TlsFiles,
-    renewal::RenewalError,
     transport::roots,
     whole_file::{Existing, write_file},
 };
@@ -25,6 +29,51 @@ const END: &str = "-----END CERTIFICATE-----";
 /// A certificate is renewed when it ends this soon, or when this part of its life is left.
 const RENEWED_WITHIN: Duration = Duration::from_hours(30 * 24);
 const RENEWED_PART: u64 = 3;
+
+/// How often one process looks for a later certificate.
+const LOOK_EVERY: Duration = Duration::from_hours(1);
+
+/// When this process looked last for a later certificate, by the file of the present one.
+static LOOKED: Mutex<BTreeMap<PathBuf, Instant>> = Mutex::new(BTreeMap::new());
+
+/// Why a certificate was not renewed. The present one stays in use.
+#[derive(Debug, Error)]
+pub enum RenewalError {
+    /// A file cannot be read or written.
+    #[error("{path}: {source}")]
+    File {
+        /// The file.
+        path: PathBuf,
+        /// What the system said.
+        source: io::Error,
+    },
+    /// The present certificate cannot be read as one.
+    #[error("{path} has no certificate")]
+    Unusable {
+        /// The file.
+        path: PathBuf,
+    },
+    /// The file of the certificate holds a key, too, and would lose it.
+    #[error("{path} also has other content, such as a key, so the new certificate was not written: move that into another file")]
+    HoldsMore {
+        /// The file.
+        path: PathBuf,
+    },
+    /// A node gave a certificate that cannot take the place of the present one.
+    #[error("a node sent a certificate for somebody else: {reason}")]
+    NotOurs {
+        /// What is wrong with it.
+        reason: String,
+    },
+    /// No node answered.
+    #[error("{endpoint}: {fault}")]
+    Unanswered {
+        /// Who was asked last.
+        endpoint: String,
+        /// What was met.
+        fault: Fault,
+    },
+}
 
 /// The certificate that a profile names.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -119,6 +168,36 @@ pub(crate) fn certificates_alone(pem: &[u8]) -> Vec<u8> {
     let text = String::from_utf8_lossy(pem);
     let bodies = text.split(BEGIN).skip(1).filter_map(|behind| behind.split_once(END));
     bodies.map(|(body, _)| format!("{BEGIN}{body}{END}\n")).collect::<String>().into_bytes()
+}
+
+/// The files of a client, and when they are looked at again. Clones of a client share it.
+#[derive(Debug)]
+pub(crate) struct Renewal {
+    pub(crate) files: TlsFiles,
+    since: Instant,
+    /// In seconds.
+    next: AtomicU64,
+}
+
+impl Renewal {
+    pub(crate) fn of(files: &TlsFiles) -> Self {
+        Self { files: files.clone(), since: Instant::now(), next: AtomicU64::new(0) }
+    }
+
+    /// Tells one caller an hour that it is time to look, in the whole process.
+    pub(crate) fn is_time(&self) -> bool {
+        let (now, next) = (self.since.elapsed().as_secs(), self.next.load(Ordering::Relaxed));
+        let later = now.saturating_add(LOOK_EVERY.as_secs());
+        if now < next || self.next.compare_exchange(next, later, Ordering::Relaxed, Ordering::Relaxed).is_err() {
+            return false;
+        }
+        let mut looked = LOOKED.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_time = looked.get(&self.files.certificate).is_none_or(|at| at.elapsed() >= LOOK_EVERY);
+        if is_time {
+            looked.insert(self.files.certificate.clone(), Instant::now());
+        }
+        is_time
+    }
 }
 
 #[cfg(test)]

@@ -15,9 +15,10 @@ use tokio::{task::JoinSet, time::Instant};
 use tonic::{Response, Status, transport::Channel};
 
 use crate::{
-    call::{Attempts, CallError, Fault, RetryPolicy},
+    call::{Attempts, CallError, RetryPolicy},
+    certificate::Renewal,
+    fault::Fault,
     profile::Profile,
-    renewal::Renewal,
     slow::{Listener, Slow},
     transport::{TlsError, channel},
 };

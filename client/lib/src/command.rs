@@ -13,8 +13,9 @@ use thiserror::Error;
 use tonic::{Response, Status};
 
 use crate::{
-    call::{CallError, Fault},
+    call::CallError,
     client::{Client, Link},
+    fault::Fault,
     refusal::{Reason, Refusal},
 };
 

@@ -6,8 +6,9 @@ use proofline_verifier::EntryIndex;
 use tonic::Streaming;
 
 use crate::{
-    call::{CallError, Fault},
+    call::CallError,
     client::{Client, Link, timed},
+    fault::Fault,
 };
 
 /// How far a reader goes.

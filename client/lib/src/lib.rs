@@ -21,6 +21,7 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::panic, clippy::cast_possible_truncation, clippy::indexing_slicing))]
 
+mod append_error;
 mod approval;
 mod archive;
 mod call;
@@ -32,6 +33,7 @@ mod entries;
 mod error_kind;
 mod evidence_export;
 mod export;
+mod fault;
 mod gathering;
 mod genesis;
 mod held;
@@ -61,15 +63,17 @@ mod whole_file;
 #[doc(inline)]
 pub use proofline_proto::Reason;
 
-pub use call::{CallError, Fault, RetryPolicy};
-pub use certificate::OwnCertificate;
+pub use append_error::AppendError;
+pub use call::{CallError, RetryPolicy};
+pub use certificate::{OwnCertificate, RenewalError};
 pub use client::{Client, Link};
-pub use collector::{Allowed, AppendError, Appended, Collector};
+pub use collector::{Allowed, Appended, Collector};
 pub use command::{CommandError, Committed, Signatory, sign_command};
 pub use entries::{EntryReader, EntryRun, Reading};
 pub use error_kind::{ErrorKind, OperationError};
 pub use evidence_export::{EvidenceExportError, EvidenceOrder, Exported, PayloadsWanted};
 pub use export::{ExportError, Receipt, SessionName, SessionView};
+pub use fault::Fault;
 pub use gathering::Gathering;
 pub use genesis::{GenesisPolicyError, policy_of};
 pub use held::{Comparison, HeldCheckpoints, HeldError};
@@ -94,7 +98,7 @@ pub use questions::{
 };
 pub use refusal::Refusal;
 pub use registered::RegisteredError;
-pub use renewal::{PublishedCertificates, RenewalError, RenewedCertificate};
+pub use renewal::{PublishedCertificates, RenewedCertificate};
 pub use slow::Slow;
 pub use source::{SourceEvent, SourceKey};
 pub use tile_archive::{ArchiveFinding, Archived, TileArchive, TileArchiveError};

@@ -6,8 +6,9 @@ use thiserror::Error;
 use tonic::Streaming;
 
 use crate::{
-    call::{CallError, Fault},
+    call::CallError,
     client::{Client, Link, timed},
+    fault::Fault,
     refusal::Refusal,
 };
 

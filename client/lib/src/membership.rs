@@ -6,8 +6,9 @@ use proofline_proto::v1;
 use thiserror::Error;
 
 use crate::{
-    call::{CallError, Fault},
+    call::CallError,
     client::{Client, Link, timed},
+    fault::Fault,
     refusal::Reason,
 };
 

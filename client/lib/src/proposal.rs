@@ -8,7 +8,7 @@ use proofline_proto::v1::{self, event::Body};
 use sha2::{Digest as _, Sha256};
 use thiserror::Error;
 
-use crate::{collector::AppendError, payload::commit_to};
+use crate::{append_error::AppendError, payload::commit_to};
 
 /// Name under which an event commits to the arguments of a call.
 const ARGUMENTS: &str = "gen_ai.tool.call.arguments";

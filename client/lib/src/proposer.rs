@@ -20,9 +20,10 @@ use tokio::{
 };
 
 use crate::{
+    append_error::AppendError,
     call::{CallError, RetryPolicy},
     client::Client,
-    collector::{AppendError, Collector},
+    collector::Collector,
     journal::{JournalError, Submission},
     lane::{LANES, LaneSigner},
     proposal::{Decided, Proposal, ProposeError, Proposed},

@@ -1,72 +1,15 @@
 //! Renewed certificates: whoever keeps the roots hands them to the nodes, and a client fetches its own before the present one ends.
 
-use std::{
-    collections::BTreeMap,
-    io,
-    path::PathBuf,
-    sync::{
-        Mutex, PoisonError,
-        atomic::{AtomicU64, Ordering},
-    },
-    time::{Duration, Instant},
-};
-
 use proofline_proto::v1;
-use thiserror::Error;
 
 use crate::{
-    call::Fault,
-    certificate::{OwnCertificate, certificates_alone},
+    certificate::{OwnCertificate, Renewal, RenewalError, certificates_alone},
     client::{Client, Link, timed},
-    profile::TlsFiles,
+    fault::Fault,
 };
 
-/// How often one process looks for a later certificate.
-const LOOK_EVERY: Duration = Duration::from_hours(1);
 /// Certificates that a node takes at once.
 const AT_ONCE_MAX: usize = 256;
-
-/// When this process looked last for a later certificate, by the file of the present one.
-static LOOKED: Mutex<BTreeMap<PathBuf, Instant>> = Mutex::new(BTreeMap::new());
-
-/// Why a certificate was not renewed. The present one stays in use.
-#[derive(Debug, Error)]
-pub enum RenewalError {
-    /// A file cannot be read or written.
-    #[error("{path}: {source}")]
-    File {
-        /// The file.
-        path: PathBuf,
-        /// What the system said.
-        source: io::Error,
-    },
-    /// The present certificate cannot be read as one.
-    #[error("{path} has no certificate")]
-    Unusable {
-        /// The file.
-        path: PathBuf,
-    },
-    /// The file of the certificate holds a key, too, and would lose it.
-    #[error("{path} also has other content, such as a key, so the new certificate was not written: move that into another file")]
-    HoldsMore {
-        /// The file.
-        path: PathBuf,
-    },
-    /// A node gave a certificate that cannot take the place of the present one.
-    #[error("a node sent a certificate for somebody else: {reason}")]
-    NotOurs {
-        /// What is wrong with it.
-        reason: String,
-    },
-    /// No node answered.
-    #[error("{endpoint}: {fault}")]
-    Unanswered {
-        /// Who was asked last.
-        endpoint: String,
-        /// What was met.
-        fault: Fault,
-    },
-}
 
 /// A certificate that took the place of the one before.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -88,36 +31,6 @@ pub struct PublishedCertificates {
     pub refused: Vec<String>,
     /// Why it was not asked to the end: it does not answer, or the caller may not do this.
     pub fault: Option<Fault>,
-}
-
-/// The files of a client, and when they are looked at again. Clones of a client share it.
-#[derive(Debug)]
-pub(crate) struct Renewal {
-    files: TlsFiles,
-    since: Instant,
-    /// In seconds.
-    next: AtomicU64,
-}
-
-impl Renewal {
-    pub(crate) fn of(files: &TlsFiles) -> Self {
-        Self { files: files.clone(), since: Instant::now(), next: AtomicU64::new(0) }
-    }
-
-    /// Tells one caller an hour that it is time to look, in the whole process.
-    fn is_time(&self) -> bool {
-        let (now, next) = (self.since.elapsed().as_secs(), self.next.load(Ordering::Relaxed));
-        let later = now.saturating_add(LOOK_EVERY.as_secs());
-        if now < next || self.next.compare_exchange(next, later, Ordering::Relaxed, Ordering::Relaxed).is_err() {
-            return false;
-        }
-        let mut looked = LOOKED.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_time = looked.get(&self.files.certificate).is_none_or(|at| at.elapsed() >= LOOK_EVERY);
-        if is_time {
-            looked.insert(self.files.certificate.clone(), Instant::now());
-        }
-        is_time
-    }
 }
 
 impl Client {

@@ -8,7 +8,7 @@ use std::{
 
 use tokio::task::AbortHandle;
 
-use crate::call::Fault;
+use crate::fault::Fault;
 
 /// An election takes less, and so does nearly every call that succeeds.
 const SLOW: Duration = Duration::from_secs(3);

@@ -2,9 +2,11 @@
 
 use proofline_proto::v1;
 
-use super::{AppendError, Chain, Collector, proves_untakeable};
+use super::{Chain, Collector, proves_untakeable};
 use crate::{
-    call::{CallError, Fault},
+    append_error::AppendError,
+    call::CallError,
+    fault::Fault,
     journal::{Purpose, Standing, Submission},
     refusal::Reason,
 };

@@ -5,10 +5,12 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
-use super::{AppendError, Collector, WINDOW, proves_untakeable};
+use super::{Collector, WINDOW, proves_untakeable};
 use crate::{
-    call::{Attempts, Fault},
+    append_error::AppendError,
+    call::Attempts,
     client::{Link, timed},
+    fault::Fault,
     journal::Submission,
 };
 

@@ -9,8 +9,9 @@ use proofline_proto::v1::{self, event::Body};
 use prost::Message as _;
 use tokio::time::Instant;
 
-use super::{AppendError, Chain, Collector, Draft, delivery::check_receipt};
+use super::{Chain, Collector, Draft, delivery::check_receipt};
 use crate::{
+    append_error::AppendError,
     call::CallError,
     client::Link,
     journal::{Purpose, Submission},

@@ -1,7 +1,7 @@
 //! The next place of the lane's chain, and what is signed there.
 
-use super::{AppendError, Chain, Collector, Draft};
-use crate::{journal::Submission, lane::ChainPosition};
+use super::{Chain, Collector, Draft};
+use crate::{append_error::AppendError, journal::Submission, lane::ChainPosition};
 
 impl Collector {
     /// Signs the next batch of the open chain. On return: it is on disk.
