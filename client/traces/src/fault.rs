@@ -2,7 +2,7 @@
 
 use thiserror::Error;
 
-use crate::span::Place;
+use crate::raw::Place;
 
 /// Why one span or log record cannot become an event.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]

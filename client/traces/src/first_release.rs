@@ -4,37 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
     dialects::fields::Field,
-    event::Moment,
-    read::Raw,
-    span::{Side, Signal, Span, SpanId},
+    moment::Moment,
+    raw::{Side, Signal, SpanId},
+    span::{Before, Span},
 };
-
-/// What the first release took a span for.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Before {
-    #[default]
-    Nothing,
-    /// An agent, which could begin a session.
-    Agent,
-    Workflow,
-    /// Something that happened at once.
-    Moment,
-    Call,
-}
-
-impl Before {
-    pub(crate) fn of(raw: &Raw<'_>) -> Self {
-        match raw.text("gen_ai.operation.name").as_str() {
-            _ if raw.signal == Signal::Log => Self::Nothing,
-            "invoke_agent" => Self::Agent,
-            "invoke_workflow" => Self::Workflow,
-            "execute_tool" => Self::Call,
-            "chat" | "generate_content" | "text_completion" | "embeddings" | "plan" | "create_agent" | "retrieval" => Self::Moment,
-            "search_memory" | "create_memory" | "update_memory" | "upsert_memory" | "delete_memory" => Self::Moment,
-            _ => Self::Nothing,
-        }
-    }
-}
 
 /// Returns the events that the first release made of these spans.
 pub(crate) fn events(spans: &[Span]) -> BTreeSet<(SpanId, Moment)> {

@@ -7,8 +7,9 @@ use serde_json::Value;
 
 use crate::{
     dialects::{Dialect, acts::Act, fields::Field},
+    raw::Signal,
     seat::agent,
-    span::{Signal, Span},
+    span::Span,
     tree::Tree,
     value,
 };

@@ -9,8 +9,8 @@ use opentelemetry_proto::tonic::resource::v1::Resource;
 use prost::Message;
 
 use crate::{
+    attribute::{Any, protobuf_attributes},
     fault::Unreadable,
-    read::{Any, attributes_of},
 };
 
 /// What a resource says of its process.
@@ -52,7 +52,7 @@ pub fn read_senders(metrics: &[u8]) -> Result<BTreeSet<Instance>, Unreadable> {
     let metrics = Metrics::decode(metrics).map_err(|error| Unreadable::Protobuf(error.to_string()))?;
     let sender = |of: &OfResource| {
         let mut instance = Instance::default();
-        let attributes = of.resource.as_ref().map(|it| attributes_of(&it.attributes)).unwrap_or_default();
+        let attributes = of.resource.as_ref().map(|it| protobuf_attributes(&it.attributes)).unwrap_or_default();
         attributes.into_iter().for_each(|(name, value)| instance.learn(name, value));
         instance
     };

@@ -30,6 +30,7 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing))]
 
+mod attribute;
 mod dialects;
 mod event;
 mod fault;
@@ -38,6 +39,8 @@ mod fold;
 mod instance;
 mod live;
 mod log;
+mod moment;
+mod raw;
 mod read;
 mod seat;
 mod span;
@@ -53,11 +56,13 @@ pub use dialects::{
     acts::{ACTS, Act, Sign},
     fields::{FIELDS, Field, On, Row},
 };
-pub use event::{Content, Events, Mapped, Moment, Own, Source, Summary};
+pub use event::{Content, Events, Mapped, Own, Source, Summary};
 pub use fault::{Fault, Trouble, Unreadable};
 pub use instance::{Instance, read_senders};
 pub use live::{Live, Mark, Patience, Taken};
+pub use moment::Moment;
 pub use proofline_tools::{Pseudonyms, ToolMap};
+pub use raw::{Place, SpanId, TraceId};
 pub use read::{Document, Signals, read_json, read_protobuf};
-pub use span::{Place, Span, SpanId, TraceId};
+pub use span::Span;
 pub use trace::{Trace, Traces};

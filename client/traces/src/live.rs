@@ -10,10 +10,12 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, btree_map::Entry};
 
 use crate::{
     dialects::{acts::Act, fields::Field},
-    event::{Mapped, Moment, Source},
+    event::{Mapped, Source},
     fault::Trouble,
+    moment::Moment,
+    raw::{Signal, SpanId, TraceId},
     seat::agent,
-    span::{Signal, Span, SpanId, TraceId, Untold},
+    span::{Span, Untold},
     trace::{REMEMBERED, Trace},
 };
 

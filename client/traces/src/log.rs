@@ -3,9 +3,9 @@
 use std::borrow::Cow;
 
 use crate::{
+    attribute::Any,
     fault::Fault,
-    read::{Any, Raw},
-    span::{Place, Signal, SpanId, TraceId},
+    raw::{Place, Raw, Signal, SpanId, TraceId},
 };
 
 /// A log record as its document has it.

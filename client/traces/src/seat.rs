@@ -12,8 +12,9 @@ use proofline_proto::v1;
 
 use crate::{
     dialects::{Dialect, acts::Act, fields::Field},
-    event::{Moment, event_id},
-    span::{Side, Span},
+    moment::{Moment, event_id},
+    raw::Side,
+    span::Span,
     tree::Tree,
 };
 

@@ -4,58 +4,16 @@ use proofline_tools::without_server;
 use serde_json::Value;
 
 use crate::{
+    attribute::Any,
     dialects::{
         Dialect,
         acts::{ACTS, Act, EVENT, NAME, OF_AGENTS, first, is_sign},
         fields::{FIELDS, Field, On, rows},
     },
     fault::Fault,
-    first_release::Before,
     instance::Instance,
-    read::{Any, Raw},
+    raw::{Ending, Place, Raw, Side, Signal, SpanId, TraceId},
 };
-
-/// Names a trace.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct TraceId(pub [u8; 16]);
-
-/// Names a span of a trace.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct SpanId(pub [u8; 8]);
-
-/// Where something stands in the input.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Place {
-    /// A number that the caller gives each of its files.
-    pub file: u32,
-    /// The line, or the number of the message in a file without lines.
-    pub line: u64,
-}
-
-/// Which side of a call a span is.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Side {
-    #[default]
-    Inside,
-    Client,
-    Server,
-}
-
-/// How a span says that it ended.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Ending {
-    #[default]
-    Unset,
-    Failed,
-}
-
-/// Whether a record is a span, or a log event beside them.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Signal {
-    #[default]
-    Span,
-    Log,
-}
 
 /// What is to be told of a span once more of its trace is there.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -66,6 +24,33 @@ pub(crate) enum Untold {
     Caller,
     /// Who acted in this session.
     Agent(String),
+}
+
+/// What the first release took a span for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Before {
+    #[default]
+    Nothing,
+    /// An agent, which could begin a session.
+    Agent,
+    Workflow,
+    /// Something that happened at once.
+    Moment,
+    Call,
+}
+
+impl Before {
+    pub(crate) fn of(raw: &Raw<'_>) -> Self {
+        match raw.text("gen_ai.operation.name").as_str() {
+            _ if raw.signal == Signal::Log => Self::Nothing,
+            "invoke_agent" => Self::Agent,
+            "invoke_workflow" => Self::Workflow,
+            "execute_tool" => Self::Call,
+            "chat" | "generate_content" | "text_completion" | "embeddings" | "plan" | "create_agent" | "retrieval" => Self::Moment,
+            "search_memory" | "create_memory" | "update_memory" | "upsert_memory" | "delete_memory" => Self::Moment,
+            _ => Self::Nothing,
+        }
+    }
 }
 
 /// One span or log record.

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 
 use crate::{
     dialects::fields::Field,
-    span::{Signal, Span, SpanId, TraceId},
+    raw::{Signal, SpanId, TraceId},
+    span::Span,
 };
 
 /// Traces that were taken before they were whole, and whose late spans still find out who acts.

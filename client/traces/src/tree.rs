@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use foldhash::fast::FixedState;
 
-use crate::span::{Signal, Span};
+use crate::{raw::Signal, span::Span};
 
 /// The places of a trace's spans, as numbers into their list.
 #[derive(Debug)]

@@ -4,12 +4,14 @@ use proofline_ledger::limits::EVENT_LIST_MAX;
 use proofline_proto::v1::{self, event::Body};
 use proofline_tools::{Call, Happened, Reading};
 
-use super::{Moment, Part, event_id};
+use super::Part;
 use crate::{
     dialects::{acts::Act, fields::Field},
     fold::is_refused,
+    moment::{Moment, event_id},
+    raw::Ending,
     seat::Scope,
-    span::{Ending, Span},
+    span::Span,
     value,
 };
 

@@ -1,6 +1,9 @@
 //! What was told of a span, as bytes: a reader after a crash tells the rest, and nothing twice.
 
-use crate::span::{Signal, SpanId, TraceId, Untold};
+use crate::{
+    raw::{Signal, SpanId, TraceId},
+    span::Untold,
+};
 
 /// Says that events were made of a span.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,12 +5,13 @@ use std::borrow::Cow;
 use serde_json_borrow::Value;
 
 use super::{
-    Any, Raw, ids,
-    json::{attributes, ending, events},
+    ids,
+    json::{ending, events},
 };
 use crate::{
+    attribute::{Any, json_attributes},
     fault::Fault,
-    span::{Place, Side, SpanId, TraceId},
+    raw::{Place, Raw, Side, SpanId, TraceId},
 };
 
 const NS_PER_S: u64 = 1_000_000_000;
@@ -34,7 +35,7 @@ pub(super) fn is_span(value: &Value<'_>) -> bool {
 
 pub(super) fn resource<'a>(span: &'a Value<'a>) -> impl Iterator<Item = (&'a str, Any<'a>)> {
     let resource = span.get("resource");
-    attributes(one(resource, &["attributes", "_rawAttributes", "_attributes"])).into_iter()
+    json_attributes(one(resource, &["attributes", "_rawAttributes", "_attributes"])).into_iter()
 }
 
 pub(super) fn read<'a>(span: &'a Value<'a>, place: Place) -> Result<Raw<'a>, (Place, Fault)> {
@@ -57,7 +58,7 @@ fn read_span<'a>(span: &'a Value<'a>, place: Place) -> Result<Raw<'a>, Fault> {
         end_unix_ns: Some(end).filter(|end| *end > 0),
         ending: ending(one(span.get("status"), &["code", "status_code"])),
         name: Cow::Borrowed(span.get("name").as_str().unwrap_or_default()),
-        attributes: attributes(span.get("attributes")),
+        attributes: json_attributes(span.get("attributes")),
         events: events(span.get("events")),
         place,
         ..Raw::default()

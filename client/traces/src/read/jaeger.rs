@@ -4,13 +4,12 @@ use std::borrow::Cow;
 
 use serde_json_borrow::Value;
 
-use super::{
-    Any, Raw, ids,
-    json::{Reading, list},
-};
+use super::{ids, json::Reading};
 use crate::{
+    attribute::{Any, list},
     fault::Fault,
-    span::{Around, Ending, Place, Side, SpanId, TraceId},
+    raw::{Ending, Place, Raw, Side, SpanId, TraceId},
+    span::Around,
 };
 
 const NS_PER_US: u64 = 1_000;

@@ -2,15 +2,15 @@
 
 use std::borrow::Cow;
 
-use base64::{Engine as _, prelude::BASE64_STANDARD};
-use serde_json::Value as Owned;
 use serde_json_borrow::Value;
 
-use super::{Any, Document, Raw, dump, ids, jaeger, number_of};
+use super::{Document, dump, ids, jaeger};
 use crate::{
+    attribute::{Any, json_attributes, list},
     fault::{Fault, Unreadable},
     log,
-    span::{Around, Ending, Place, Side, SpanId, TraceId},
+    raw::{Ending, Place, Raw, Side, SpanId, TraceId},
+    span::Around,
 };
 
 /// How deep a wrapper may hide a trace.
@@ -134,7 +134,7 @@ impl Reading<'_> {
 }
 
 fn around(resource_of: &Value<'_>) -> Around {
-    let attributes = attributes(resource_of.get("resource").get("attributes"));
+    let attributes = json_attributes(resource_of.get("resource").get("attributes"));
     Around::of(attributes.into_iter()).by(conventions(resource_of).unwrap_or_default())
 }
 
@@ -150,19 +150,6 @@ fn conventions<'a>(of: &'a Value<'a>) -> Option<&'a str> {
     url.rsplit('/').next().filter(|version| !version.is_empty())
 }
 
-/// The items of a list; null stands for an empty one.
-pub(super) fn list<'a>(value: &'a Value<'a>) -> &'a [Value<'a>] {
-    value.as_array().unwrap_or_default()
-}
-
-/// Attributes as OTLP writes them, or as a plain object.
-pub(super) fn attributes<'a>(of: &'a Value<'a>) -> Vec<(&'a str, Any<'a>)> {
-    match of.iter_object() {
-        Some(members) => members.map(|(name, value)| (name, Any::Plain(value))).collect(),
-        None => list(of).iter().filter_map(|it| Some((it.get("key").as_str()?, Any::Otlp(it.get("value"))))).collect(),
-    }
-}
-
 fn read_span<'a>(span: &'a Value<'a>, place: Place) -> Result<Raw<'a>, Fault> {
     let mut raw = Raw { place, is_traced: true, ..Raw::default() };
     for (name, value) in span.iter_object().into_iter().flatten() {
@@ -174,7 +161,7 @@ fn read_span<'a>(span: &'a Value<'a>, place: Place) -> Result<Raw<'a>, Fault> {
             "kind" => raw.side = side(value),
             "startTimeUnixNano" | "start_time_unix_nano" => raw.start_unix_ns = ids::number("startTimeUnixNano", value)?,
             "endTimeUnixNano" | "end_time_unix_nano" => raw.end_unix_ns = Some(ids::number("endTimeUnixNano", value)?).filter(|it| *it > 0),
-            "attributes" => raw.attributes = attributes(value),
+            "attributes" => raw.attributes = json_attributes(value),
             "events" => raw.events = events(value),
             "status" => raw.ending = ending(value.get("code")),
             _ => (),
@@ -184,7 +171,7 @@ fn read_span<'a>(span: &'a Value<'a>, place: Place) -> Result<Raw<'a>, Fault> {
 }
 
 pub(super) fn events<'a>(of: &'a Value<'a>) -> Vec<(&'a str, Vec<(&'a str, Any<'a>)>)> {
-    list(of).iter().map(|event| (event.get("name").as_str().unwrap_or_default(), attributes(event.get("attributes")))).collect()
+    list(of).iter().map(|event| (event.get("name").as_str().unwrap_or_default(), json_attributes(event.get("attributes")))).collect()
 }
 
 /// By number, or by name with or without its prefix.
@@ -216,33 +203,8 @@ fn read_record<'a>(record: &'a Value<'a>, place: Place) -> Result<Raw<'a>, Fault
         span: ids::id("spanId", one(&["spanId", "span_id"]))?.map(SpanId),
         event_name: one(&["eventName", "event_name"]).as_str().unwrap_or_default(),
         body: Any::Otlp(record.get("body")),
-        attributes: attributes(record.get("attributes")),
+        attributes: json_attributes(record.get("attributes")),
         times,
         place,
     })
-}
-
-/// Turns `{"kvlistValue": ...}` and its like into what they stand for.
-pub(super) fn any_value(value: &Value<'_>) -> Owned {
-    let Some((kind, value)) = value.iter_object().and_then(|mut members| members.next()) else { return Owned::Null };
-    match kind {
-        "intValue" | "int_value" => match value.as_str().map(str::parse::<i64>) {
-            Some(Ok(number)) => Owned::from(number),
-            _ => Owned::from(value),
-        },
-        "doubleValue" | "double_value" => match value.as_str().map(str::parse).and_then(Result::ok).or(value.as_f64()) {
-            Some(number) => number_of(number),
-            None => Owned::from(value),
-        },
-        "arrayValue" | "array_value" => list(value.get("values")).iter().map(any_value).collect(),
-        "kvlistValue" | "kvlist_value" => {
-            let member = |it: &Value<'_>| Some((it.get("key").as_str()?.to_owned(), any_value(it.get("value"))));
-            list(value.get("values")).iter().filter_map(member).collect()
-        }
-        "bytesValue" | "bytes_value" => match value.as_str().map(|text| BASE64_STANDARD.decode(text)) {
-            Some(Ok(bytes)) => String::from_utf8(bytes).map_or_else(|_| Owned::from(value), Owned::from),
-            _ => Owned::from(value),
-        },
-        _ => Owned::from(value),
-    }
 }

@@ -3,18 +3,19 @@
 use std::borrow::Cow;
 
 use opentelemetry_proto::tonic::{
-    common::v1::KeyValue,
     logs::v1::{LogRecord, LogsData},
     resource::v1::Resource,
     trace::v1::{Span, TracesData},
 };
 use prost::Message as _;
 
-use super::{Any, Document, Raw};
+use super::Document;
 use crate::{
+    attribute::{Any, protobuf_attributes},
     fault::{Fault, Unreadable},
     log,
-    span::{Around, Ending, Place, Side, SpanId, TraceId},
+    raw::{Ending, Place, Raw, Side, SpanId, TraceId},
+    span::Around,
 };
 
 const CLIENT: i32 = 3;
@@ -70,13 +71,9 @@ fn read_logs(logs: &LogsData, place: Place) -> Document {
 }
 
 fn around(resource: Option<&Resource>, urls: [&str; 2]) -> Around {
-    let attributes = resource.map(|it| attributes(&it.attributes)).unwrap_or_default();
+    let attributes = resource.map(|it| protobuf_attributes(&it.attributes)).unwrap_or_default();
     let version = urls.into_iter().find(|url| !url.is_empty()).and_then(|url| url.rsplit('/').next());
     Around::of(attributes.into_iter()).by(version.unwrap_or_default())
-}
-
-pub(crate) fn attributes(of: &[KeyValue]) -> Vec<(&str, Any<'_>)> {
-    of.iter().filter_map(|it| Some((it.key.as_str(), Any::Message(it.value.as_ref()?)))).collect()
 }
 
 fn id<const N: usize>(field: &'static str, bytes: &[u8]) -> Result<Option<[u8; N]>, Fault> {
@@ -101,8 +98,8 @@ fn read_span(span: &Span, place: Place) -> Result<Raw<'_>, Fault> {
         end_unix_ns: Some(span.end_time_unix_nano).filter(|end| *end > 0),
         ending: if span.status.as_ref().is_some_and(|it| it.code == FAILED) { Ending::Failed } else { Ending::Unset },
         name: Cow::Borrowed(&span.name),
-        attributes: attributes(&span.attributes),
-        events: span.events.iter().map(|event| (event.name.as_str(), attributes(&event.attributes))).collect(),
+        attributes: protobuf_attributes(&span.attributes),
+        events: span.events.iter().map(|event| (event.name.as_str(), protobuf_attributes(&event.attributes))).collect(),
         place,
         ..Raw::default()
     })
@@ -114,7 +111,7 @@ fn read_record(record: &LogRecord, place: Place) -> Result<Raw<'_>, Fault> {
         span: id("spanId", &record.span_id)?.map(SpanId),
         event_name: &record.event_name,
         body: record.body.as_ref().map_or(Any::Text(""), Any::Message),
-        attributes: attributes(&record.attributes),
+        attributes: protobuf_attributes(&record.attributes),
         times: [record.time_unix_nano, record.observed_time_unix_nano],
         place,
     })
