@@ -8,8 +8,6 @@ use proofline_proto::v1;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::caller::Origin;
-
 /// The ledger's answer to a question. Also what is remembered under its id.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Answer {
@@ -118,17 +116,6 @@ impl Problem {
 
     pub(crate) fn not_yours(field: &str, message: String) -> Self {
         Self { field: Some(field.to_owned()), ..Self::new(Word::NotYours, message) }
-    }
-
-    pub(crate) fn unknown_caller(origin: Origin) -> Self {
-        let how = match origin {
-            Origin::Network => {
-                "the request has no token: send `Authorization: Bearer TOKEN`, or set PROOFLINE_TOKEN_FILE for the client library"
-                    .to_owned()
-            }
-            Origin::User(user) => format!("no [[caller]] of the configuration has this token, or is the user {user}"),
-        };
-        Self::new(Word::UnknownCaller, how)
     }
 
     pub(crate) fn unknown_id(id: &str) -> Self {

@@ -115,7 +115,7 @@ impl Relay {
 
     pub(crate) fn caller_with(&self, shown: Option<&str>, origin: Origin) -> Result<(Caller, Arc<Tenant>), Problem> {
         let caller = self.callers.find(shown, origin)?;
-        let tenant = self.tenants.get(caller.tenant()).ok_or_else(|| Problem::unknown_caller(origin))?;
+        let tenant = self.tenants.get(caller.tenant()).ok_or_else(|| origin.unknown_caller())?;
         Ok((caller, Arc::clone(tenant)))
     }
 }

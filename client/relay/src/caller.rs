@@ -6,7 +6,10 @@ use anyhow::{Context as _, Result, ensure};
 use proofline_proto::v1;
 use sha2::{Digest as _, Sha256};
 
-use crate::{answer::Problem, config::CallerConfig};
+use crate::{
+    answer::{Problem, Word},
+    config::{CallerConfig, fault_of_subject},
+};
 
 /// A shorter token can be guessed.
 const TOKEN_BYTES_MIN: usize = 20;
@@ -31,6 +34,20 @@ pub(crate) enum Origin {
     Network,
     /// Over the Unix socket, from this user.
     User(u32),
+}
+
+impl Origin {
+    /// Says why nobody is known who comes from here.
+    pub(crate) fn unknown_caller(self) -> Problem {
+        let how = match self {
+            Self::Network => {
+                "the request has no token: send `Authorization: Bearer TOKEN`, or set PROOFLINE_TOKEN_FILE for the client library"
+                    .to_owned()
+            }
+            Self::User(user) => format!("no [[caller]] of the configuration has this token, or is the user {user}"),
+        };
+        Problem::new(Word::UnknownCaller, how)
+    }
 }
 
 impl Callers {
@@ -61,7 +78,7 @@ impl Callers {
             (None, Origin::User(user)) => self.by_user.get(&user),
             (None, Origin::Network) => None,
         };
-        found.cloned().ok_or_else(|| Problem::unknown_caller(origin))
+        found.cloned().ok_or_else(|| origin.unknown_caller())
     }
 }
 
@@ -80,13 +97,6 @@ fn user_id(user: &str) -> Option<u32> {
         (fields.next() == Some(user)).then(|| fields.nth(1)?.parse().ok()).flatten()
     };
     user.parse().ok().or_else(|| fs::read_to_string("/etc/passwd").ok()?.lines().find_map(of_line))
-}
-
-/// Says why a text does not name a person: an identity provider that is told of a containment must know it.
-pub(crate) fn fault_of_subject(subject: &str) -> Option<String> {
-    subject.contains('@').then(|| {
-        format!("{subject:?} looks like an e-mail address: use the person's id at the identity provider, the claim `sub` of their tokens")
-    })
 }
 
 impl Caller {

@@ -1,22 +1,17 @@
 //! The configuration file: whom the relay serves, as what, and where it listens. Unknown keys are errors.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     fs, io,
     net::{Ipv4Addr, SocketAddr},
     path::{Path, PathBuf},
 };
 
+use anyhow::{Context as _, Result};
 use proofline_proto::v1;
 use proofline_tools::ToolMap;
 use serde::{Deserialize, Deserializer, de};
 use thiserror::Error;
-
-use crate::{
-    caller::Callers,
-    identity::{ElsewhereConfig, IdentityConfig},
-    mcp::ServerConfig,
-};
 
 /// Where the relay listens unless it is told otherwise.
 const HTTP: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 7460);
@@ -145,6 +140,16 @@ pub struct TenantConfig {
     pub identity_team: Option<ElsewhereConfig>,
 }
 
+/// Where the identity team's relay is.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ElsewhereConfig {
+    /// Its address.
+    pub relay: String,
+    /// File of mode 600 with the token that this relay has there.
+    pub token_file: PathBuf,
+}
+
 /// A caller, and what it may say.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -164,6 +169,50 @@ pub struct CallerConfig {
     /// Who vouches for these ids.
     #[serde(default)]
     pub issuer: String,
+}
+
+/// Who vouches for tokens.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct IdentityConfig {
+    /// The claim `iss` of its tokens, or `spiffe://` and a trust domain.
+    pub issuer: String,
+    /// What its tokens must name as `aud`.
+    pub audience: String,
+    /// Its public keys, a JWK set: a file, or an address. Without it, the issuer's own description says where they are.
+    pub keys: Option<String>,
+    /// How long ago a person may have signed in, in seconds.
+    #[serde(default = "fresh_s")]
+    pub fresh_s: u64,
+}
+
+/// An MCP server that callers reach through the relay.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ServerConfig {
+    /// Its name in the address, and for rules and tool maps.
+    pub name: String,
+    /// Whose callers may use it.
+    pub tenant: String,
+    /// Its MCP endpoint.
+    pub url: String,
+    /// File of mode 600 with a token for it.
+    pub token_file: Option<PathBuf>,
+    /// Headers that it gets with every request.
+    #[serde(default)]
+    pub headers: BTreeMap<String, String>,
+}
+
+impl ServerConfig {
+    /// Returns the first thing that is wrong with it.
+    pub(crate) fn fault(&self) -> Option<String> {
+        let is_name = !self.name.is_empty() && self.name.bytes().all(|it| it.is_ascii_alphanumeric() || b"._-".contains(&it));
+        if is_name { None } else { Some("`name` may have only letters, digits, `.`, `_` and `-`".to_owned()) }
+    }
+}
+
+fn fresh_s() -> u64 {
+    300
 }
 
 fn self_reported() -> v1::Vantage {
@@ -265,7 +314,7 @@ impl Config {
             } else if caller.agents.is_empty() || caller.subjects.is_empty() {
                 "add `agents` and `subjects`, which it may name".to_owned()
             } else {
-                caller.subjects.iter().find_map(|it| crate::caller::fault_of_subject(it))?
+                caller.subjects.iter().find_map(|it| fault_of_subject(it))?
             };
             Some(format!("caller {:?}: {fault}", caller.name))
         })
@@ -284,10 +333,24 @@ impl Config {
             Some(format!("mcp {:?}: {fault}", it.name))
         })
     }
+}
 
-    /// Reads the tokens of the callers.
-    pub(crate) fn callers(&self) -> anyhow::Result<Callers> {
-        Callers::new(&self.callers)
+/// Says why a text does not name a person: an identity provider that is told of a containment must know it.
+pub(crate) fn fault_of_subject(subject: &str) -> Option<String> {
+    subject.contains('@').then(|| {
+        format!("{subject:?} looks like an e-mail address: use the person's id at the identity provider, the claim `sub` of their tokens")
+    })
+}
+
+/// Reads what the tools of a tenant do.
+pub(crate) fn tools(config: &TenantConfig) -> Result<ToolMap> {
+    config.tools.iter().try_fold(ToolMap::default(), |tools, map| Ok(tools.with(tool_map(map)?)))
+}
+
+fn tool_map(name: &str) -> Result<ToolMap> {
+    match ToolMap::shipped(name) {
+        Some(map) => Ok(map),
+        None => fs::read_to_string(name).with_context(|| name.to_owned())?.parse().with_context(|| format!("{name} is not a tool map")),
     }
 }
 

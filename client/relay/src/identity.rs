@@ -11,30 +11,12 @@ use jsonwebtoken::{AlgorithmFamily, DecodingKey, Validation, dangerous::insecure
 use proofline_proto::v1::{self, CredentialKind};
 use serde::Deserialize;
 
-pub(crate) use self::elsewhere::{ElsewhereConfig, IdentityTeam};
 use self::keys::Keys;
-use crate::answer::Problem;
+use crate::{answer::Problem, config::IdentityConfig};
+
+pub(crate) use self::elsewhere::IdentityTeam;
 
 const SPIFFE: &str = "spiffe://";
-
-/// Who vouches for tokens.
-#[derive(Clone, Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct IdentityConfig {
-    /// The claim `iss` of its tokens, or `spiffe://` and a trust domain.
-    pub issuer: String,
-    /// What its tokens must name as `aud`.
-    pub audience: String,
-    /// Its public keys, a JWK set: a file, or an address. Without it, the issuer's own description says where they are.
-    pub keys: Option<String>,
-    /// How long ago a person may have signed in, in seconds.
-    #[serde(default = "fresh_s")]
-    pub fresh_s: u64,
-}
-
-fn fresh_s() -> u64 {
-    300
-}
 
 /// Everybody who vouches for tokens.
 #[derive(Debug)]

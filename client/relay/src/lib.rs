@@ -60,7 +60,7 @@ pub async fn run(config: Config, stop: CancellationToken) -> Result<()> {
         tenants.insert(of.id.clone(), Tenant::open(of, &config.data_dir, &stop)?);
     }
     let (identities, mcp) = (identity::Identities::new(&config.identities)?, mcp::Servers::new(&config.mcp_servers)?);
-    let relay = Arc::new(Relay { callers: config.callers()?, tenants, identities, mcp });
+    let relay = Arc::new(Relay { callers: caller::Callers::new(&config.callers)?, tenants, identities, mcp });
     let served = serve::run(&config.listen, api::routes(Arc::clone(&relay)), stop.clone()).await;
     stop.cancel();
     let mut ended = served;

@@ -26,7 +26,7 @@ use serde_json::json;
 use crate::{Relay, answer::response, caller::Origin, request::read};
 
 pub use stdio::{McpArguments, mcp};
-pub(crate) use streamable::{FromServer, ServerConfig, Servers};
+pub(crate) use streamable::{FromServer, Servers};
 
 pub(crate) fn routes() -> Router<Arc<Relay>> {
     Router::new().route("/mcp", get(vantage).post(ask)).merge(streamable::routes()).merge(external::routes())

@@ -28,11 +28,10 @@ use crate::{
     addresses::Addresses,
     answer::{Problem, Word},
     caller::{Caller, has},
-    config::TenantConfig,
+    config::{TenantConfig, tools},
     event::{PROTOCOL, Prepared, now_ns},
     records::{self, Records, Write},
     spool::Progress,
-    tenant::tools,
     watching::{self, Kept, Said, Watching},
 };
 

@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     asking::Questions,
-    config::TenantConfig,
+    config::{TenantConfig, tools},
     identity::IdentityTeam,
     records::Records,
     spool::{Forwarder, Progress},
@@ -148,18 +148,6 @@ fn own(config: &TenantConfig) -> Result<Named> {
     };
     ensure!(own.tenant.as_ref().is_none_or(|tenant| *tenant == config.id), "collector {:?} is registered for another tenant", own.id);
     Ok(Named { key: config.profile.parent().unwrap_or(Path::new("")).join(&own.key), ..own })
-}
-
-/// Reads what the tools of a tenant do.
-pub(crate) fn tools(config: &TenantConfig) -> Result<ToolMap> {
-    config.tools.iter().try_fold(ToolMap::default(), |tools, map| Ok(tools.with(tool_map(map)?)))
-}
-
-fn tool_map(name: &str) -> Result<ToolMap> {
-    match ToolMap::shipped(name) {
-        Some(map) => Ok(map),
-        None => fs::read_to_string(name).with_context(|| name.to_owned())?.parse().with_context(|| format!("{name} is not a tool map")),
-    }
 }
 
 /// Returns the name of a directory for a tenant: any two have different ones.

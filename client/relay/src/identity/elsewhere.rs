@@ -1,31 +1,19 @@
 //! Passes a person's token on to the relay of the identity team: people may own the machine that their agent runs on, so what is found
 //! out here would be the agent's own word.
 
-use std::path::PathBuf;
-
 use anyhow::{Context as _, Result};
 use axum::{
     body::Body,
     http::{Response, header},
 };
-use serde::Deserialize;
 
 use super::keys::{client, secure};
 use crate::{
     answer::{Problem, Word},
     caller::token,
+    config::ElsewhereConfig,
     request::SignIn,
 };
-
-/// Where the identity team's relay is.
-#[derive(Clone, Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct ElsewhereConfig {
-    /// Its address.
-    pub relay: String,
-    /// File of mode 600 with the token that this relay has there.
-    pub token_file: PathBuf,
-}
 
 /// The identity team's relay.
 #[derive(Debug)]

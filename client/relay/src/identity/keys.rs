@@ -7,8 +7,11 @@ use jsonwebtoken::jwk::{Jwk, JwkSet};
 use serde::{Deserialize, de::DeserializeOwned};
 use tokio::{sync::Mutex, time::Instant};
 
-use super::{IdentityConfig, SPIFFE};
-use crate::answer::{Problem, Word};
+use super::SPIFFE;
+use crate::{
+    answer::{Problem, Word},
+    config::IdentityConfig,
+};
 
 /// An issuer that takes a key back is heard within this time.
 const KNOWN_FOR: Duration = Duration::from_secs(3_600);

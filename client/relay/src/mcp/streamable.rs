@@ -5,7 +5,6 @@
 
 use std::{
     collections::BTreeMap,
-    path::PathBuf,
     sync::{Arc, OnceLock},
     time::Duration,
 };
@@ -19,7 +18,6 @@ use axum::{
     routing::post,
 };
 use futures::stream;
-use serde::Deserialize;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
@@ -32,6 +30,7 @@ use crate::{
     Relay,
     answer::{Problem, Word, response},
     caller::{Caller, Origin, token},
+    config::ServerConfig,
     tenant::Tenant,
 };
 
@@ -60,23 +59,6 @@ const CONNECTED_WITHIN: Duration = Duration::from_secs(5);
 /// A longer answer passes too, and its outcome is unknown.
 const ANSWER_BYTES_MAX: usize = 24 << 20;
 
-/// An MCP server that callers reach through the relay.
-#[derive(Clone, Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct ServerConfig {
-    /// Its name in the address, and for rules and tool maps.
-    pub name: String,
-    /// Whose callers may use it.
-    pub tenant: String,
-    /// Its MCP endpoint.
-    pub url: String,
-    /// File of mode 600 with a token for it.
-    pub token_file: Option<PathBuf>,
-    /// Headers that it gets with every request.
-    #[serde(default)]
-    pub headers: BTreeMap<String, String>,
-}
-
 /// The servers behind the relay, and what it remembers of all that it decides about.
 #[derive(Debug)]
 pub(crate) struct Servers {
@@ -95,14 +77,6 @@ struct Server {
 /// Marks an answer as a server's own, which nobody may put into another form.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FromServer;
-
-impl ServerConfig {
-    /// Returns the first thing that is wrong with it.
-    pub(crate) fn fault(&self) -> Option<String> {
-        let is_name = !self.name.is_empty() && self.name.bytes().all(|it| it.is_ascii_alphanumeric() || b"._-".contains(&it));
-        if is_name { None } else { Some("`name` may have only letters, digits, `.`, `_` and `-`".to_owned()) }
-    }
-}
 
 impl Servers {
     pub(crate) fn new(configured: &[ServerConfig]) -> Result<Self> {
