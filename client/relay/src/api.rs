@@ -223,7 +223,7 @@ impl Tenant {
         for (place, of) in events.iter().enumerate() {
             let at = |problem: Problem| Problem { message: format!("event {place}: {}", problem.message), ..problem };
             let id = request::id(of.id.as_deref()).map_err(at)?;
-            let (event, prepared) = happened(of, &id, caller, self).map_err(at)?;
+            let (event, prepared) = happened(of, &id, caller, &self.config).map_err(at)?;
             let key = format!("event:{}", request_id(caller, &id));
             let fingerprint = crate::event::fingerprint(&event).to_vec();
             let known = if of.id.is_some() { self.records.remembered(&key).ok().flatten() } else { None };

@@ -8,8 +8,7 @@ mod phrase;
 mod remembered;
 
 use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, PoisonError},
     time::Duration,
 };
 
@@ -21,11 +20,12 @@ use serde_json::Value;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use self::remembered::{Remembered, Waits};
+use self::remembered::Remembered;
 use crate::{
     answer::{Answer, Problem, Word},
     caller::Caller,
     event::{Asked, Prepared, fingerprint, now_ns, question, request_id},
+    questions::{Leave, Open, Pending, Run, Stage, Waits},
     request::{self, Outcome, Question},
     spool::Health,
     tenant::Tenant,
@@ -40,59 +40,6 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 const ASK_AGAIN: Duration = Duration::from_secs(5);
 const WAIT_MAX: Duration = Duration::from_secs(600);
 
-/// The questions that are not over.
-#[derive(Debug, Default)]
-pub(crate) struct Questions {
-    open: Mutex<HashMap<String, Arc<Open>>>,
-    tried: Mutex<Option<Instant>>,
-}
-
-/// One question. Who asks it again waits for the same answer.
-#[derive(Debug)]
-struct Open {
-    fingerprint: [u8; 32],
-    stage: Arc<tokio::sync::Mutex<Stage>>,
-}
-
-#[derive(Debug)]
-enum Stage {
-    Unanswered,
-    /// For an approval of what its entry asks.
-    Waits(Answer, Box<Waits>),
-    /// The call may run, and its outcome is awaited.
-    Runs(Answer, Box<Run>),
-    Over(Answer),
-    /// The next time it is asked anew.
-    Again(Answer),
-}
-
-/// A call that may run.
-#[derive(Debug)]
-struct Run {
-    leave: Leave,
-    /// After that its outcome is UNKNOWN.
-    until: Instant,
-    /// What was called, for what its result shows; not known after a restart.
-    call: Option<(String, String, Value)>,
-}
-
-#[derive(Debug)]
-enum Leave {
-    Permit(Permit),
-    /// The ledger was away: its intent.
-    Unasked(Box<v1::Event>),
-}
-
-/// A question that is being asked.
-struct Pending {
-    id: String,
-    key: String,
-    fingerprint: [u8; 32],
-    event: v1::Event,
-    arguments: Option<String>,
-    call: Option<(String, String, Value)>,
-}
-
 impl Tenant {
     /// Asks the ledger, or answers as the first time.
     pub(crate) async fn ask(
@@ -102,7 +49,7 @@ impl Tenant {
         credential: Option<v1::Credential>,
     ) -> Result<Answer, Problem> {
         let (id, within) = (request::id(of.id.as_deref())?, of.timeout()?);
-        let Asked { event, arguments } = question(&of, &id, caller, credential, self)?;
+        let Asked { event, arguments } = question(&of, &id, caller, credential, &self.config, &self.tools)?;
         let (key, fingerprint) = (request_id(caller, &id), fingerprint(&event));
         let open = match self.known(&key, Some(fingerprint))? {
             Known::Over(remembered) => return Ok(remembered.answer),

@@ -4,7 +4,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use proofline_ledger::misformed;
 use proofline_proto::v1::{self, event::Body};
-use proofline_tools::{Call, Pseudonyms, Reading};
+use proofline_tools::{Call, Pseudonyms, Reading, ToolMap};
 use prost::Message as _;
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
@@ -12,9 +12,9 @@ use sha2::{Digest as _, Sha256};
 use crate::{
     answer::Problem,
     caller::Caller,
+    config::TenantConfig,
     content::{Content, commit},
     request::{Happened, Question},
-    tenant::Tenant,
 };
 
 /// Says in an event how it came.
@@ -43,11 +43,12 @@ pub(crate) fn question(
     id: &str,
     caller: &Caller,
     credential: Option<v1::Credential>,
-    tenant: &Tenant,
+    tenant: &TenantConfig,
+    tools: &ToolMap,
 ) -> Result<Asked, Problem> {
     let initiator = caller.initiator(of.subject.as_deref())?;
     let call = Call { server: &of.server, tool: &of.tool, arguments: &of.arguments };
-    let mut meaning = Reading::new(&tenant.tools, &initiator.issuer, &Pseudonyms::AsGiven).intend(&call);
+    let mut meaning = Reading::new(tools, &initiator.issuer, &Pseudonyms::AsGiven).intend(&call);
     if let Some(tool) = &mut meaning.intent.tool {
         tool.call_id.clone_from(&of.call_id);
     }
@@ -89,7 +90,7 @@ pub(crate) fn fingerprint(event: &v1::Event) -> [u8; 32] {
 }
 
 /// Makes the event of something that happened.
-pub(crate) fn happened(of: &Happened, id: &str, caller: &Caller, tenant: &Tenant) -> Result<(v1::Event, Prepared), Problem> {
+pub(crate) fn happened(of: &Happened, id: &str, caller: &Caller, tenant: &TenantConfig) -> Result<(v1::Event, Prepared), Problem> {
     let given: v1::Event = proofline_forms::from_json("Event", &Value::Object(of.body.clone()))
         .map_err(|error| Problem::invalid(of.body.keys().next().map_or("events", String::as_str), error.to_string()))?;
     let is_body_alone = v1::Event { body: None, ..given.clone() } == v1::Event::default();

@@ -21,6 +21,7 @@ mod identity;
 mod mcp;
 mod metrics;
 mod otlp;
+mod questions;
 mod records;
 mod remote;
 mod request;

@@ -17,9 +17,9 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    asking::Questions,
     config::{TenantConfig, tools},
     identity::IdentityTeam,
+    questions::Questions,
     records::Records,
     spool::{Forwarder, Progress},
     stopped::Stopped,

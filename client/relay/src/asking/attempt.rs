@@ -7,11 +7,12 @@ use std::{
 
 use proofline_proto::v1;
 
-use super::{Stage, now_s};
+use super::now_s;
 use crate::{
     answer::{Answer, Problem, Verdict},
     caller::Caller,
     event::{now_ns, question, request_id},
+    questions::Stage,
     request::{self, Question},
     tenant::Tenant,
 };
@@ -24,7 +25,7 @@ impl Tenant {
     /// under no other.
     pub(crate) async fn attempt(self: &Arc<Self>, of: Question, action: &str, caller: &Caller) -> Result<Answer, Problem> {
         let id = request::id(of.id.as_deref())?;
-        let asked = question(&of, &id, caller, None, self)?.event;
+        let asked = question(&of, &id, caller, None, &self.config, &self.tools)?.event;
         self.telemetry.hear_question(caller, of.via, v1::Event { observed_unix_ns: now_ns(), ..asked }).await;
         let key = format!("action:{}", request_id(caller, action));
         let waits = self.waiting(&key).await;

@@ -1,13 +1,11 @@
 //! What is kept on the disk under a caller's id.
 
-use proofline_proto::v1;
-use prost::Message as _;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-use super::Pending;
 use crate::{
     answer::{Answer, Problem, Word},
+    questions::Waits,
     request::Outcome,
 };
 
@@ -22,28 +20,6 @@ pub(super) struct Remembered {
     /// Of a question that waits for an approval: what is asked again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) waits: Option<Waits>,
-}
-
-/// What an approval is waited for.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) struct Waits {
-    pub(super) index: u64,
-    key: String,
-    event: Vec<u8>,
-    arguments: Option<String>,
-}
-
-impl Waits {
-    pub(super) fn new(index: u64, of: &Pending) -> Self {
-        Self { index, key: of.key.clone(), event: of.event.encode_to_vec(), arguments: of.arguments.clone() }
-    }
-
-    /// Returns the question as it is asked again.
-    pub(super) fn pending(&self, answer: &Answer, fingerprint: [u8; 32]) -> Result<Pending, Problem> {
-        let event = v1::Event::decode(self.event.as_slice()).map_err(|error| Problem::away(error.to_string()))?;
-        let (key, arguments) = (self.key.clone(), self.arguments.clone());
-        Ok(Pending { id: answer.id.clone(), key, fingerprint, event, arguments, call: None })
-    }
 }
 
 impl Remembered {
