@@ -129,9 +129,6 @@ fn packages_depend_only_in_the_direction_of_the_architecture() {
     }
 }
 
-/// Packages whose top-level modules still import each other in circles. Whoever cuts the last circle of one takes it out.
-const WITH_CIRCLES: [&str; 4] = ["proofline-client", "proofline-relay", "proofline-tools", "proofline-traces"];
-
 /// Which top-level modules of a crate each of them names.
 type Imports = BTreeMap<String, BTreeSet<String>>;
 
@@ -145,11 +142,7 @@ fn modules_do_not_import_each_other_in_circles() {
             Some((module.to_str()?.to_owned(), fs::read_to_string(path).unwrap()))
         });
         let circle = circle(&imports(&of_package.collect::<Vec<_>>())).map(|modules| modules.join(" -> "));
-        if WITH_CIRCLES.contains(&name.as_str()) {
-            assert!(circle.is_some(), "{name} has no circle any more: take it out of the list of those that have");
-        } else {
-            assert_eq!(circle, None, "modules of {name} import each other in a circle: move what ties them into a module below");
-        }
+        assert_eq!(circle, None, "modules of {name} import each other in a circle: move what ties them into a module below");
     }
 }
 
@@ -243,19 +236,41 @@ fn a_circle_is_found_in_grouped_imports_and_in_paths_in_code() {
     assert_eq!(circle(&found).unwrap(), ["a", "b", "c", "a"]);
 }
 
+#[test]
+fn a_circle_is_found_through_the_root() {
+    let sources = [("lib", "mod a;\npub use a::{X, Y};\n"), ("a", "use crate::b::Z;\n"), ("b", "use crate::Y;\n")];
+    let found = imports(&sources.map(|(module, text)| (module.to_owned(), text.to_owned())));
+    assert_eq!(circle(&found).unwrap(), ["a", "b", "a"]);
+}
+
 /// Finds the modules that sources name behind `crate::`; each source comes with the module to which it belongs. What the root of a
-/// crate hands on under a shorter name is not followed.
+/// crate hands on under a shorter name counts for the module that it comes from.
 fn imports(sources: &[(String, String)]) -> Imports {
     let modules: BTreeSet<&str> = sources.iter().map(|(module, _)| module.as_str()).collect();
+    let handed_on: BTreeMap<&str, &str> = sources
+        .iter()
+        .filter(|(module, _)| module == "lib")
+        .flat_map(|(_, text)| handed_on(text))
+        .filter(|(name, _)| !modules.contains(name))
+        .collect();
     let mut imports = Imports::new();
     for (module, text) in sources {
         let lines: Vec<&str> = code(text).lines().map(|line| line.split("//").next().unwrap()).collect();
         let text = lines.join("\n");
         let named = text.split("crate::").skip(1).flat_map(first_names);
+        let named = named.map(|name| handed_on.get(name.as_str()).map_or(name, |from| (*from).to_owned()));
         let others = named.filter(|name| name != module && modules.contains(name.as_str()));
         imports.entry(module.clone()).or_default().extend(others);
     }
     imports
+}
+
+/// Returns the names that the root of a crate exports again, each with the module that it comes from.
+fn handed_on(root: &str) -> impl Iterator<Item = (&str, &str)> {
+    let paths = root.split("\npub use ").skip(1).filter_map(|rest| rest.split(';').next()?.split_once("::"));
+    paths
+        .flat_map(|(module, names)| names.split(|it: char| !it.is_alphanumeric() && it != '_').map(move |name| (name, module)))
+        .filter(|(name, _)| !name.is_empty())
 }
 
 /// Returns the name with which a path begins, or of a group in braces the name with which each of its paths does.
