@@ -1,6 +1,23 @@
 //! Compiles the contract with protox, so that no system protoc is needed.
 use std::{env, error::Error, path::PathBuf};
 
+/// Fields that mean the same in every command that has them: name, type, and how one is borrowed.
+const SHARED_FIELDS: [(&str, &str, &str); 7] = [
+    ("tenant_id", "str", "Some(field)"),
+    ("session_id", "str", "Some(field)"),
+    ("agent_id", "str", "Some(field)"),
+    ("collector_id", "str", "Some(field)"),
+    ("server_id", "str", "Some(field)"),
+    ("tool_name", "str", "Some(field)"),
+    ("target", "crate::v1::Target", "field.as_ref()"),
+];
+
+/// A member of the message `Command`, which is named after its own message.
+struct Command<'a> {
+    name: &'a str,
+    fields: Vec<&'a str>,
+}
+
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo:rerun-if-changed=proofline");
     let public = [
@@ -20,6 +37,16 @@ fn main() -> Result<(), Box<dyn Error>> {
     std::fs::write(out.join("descriptors.bin"), prost_bytes(&protox::compile(public, ["."])?))?;
     let descriptors = protox::compile(public.into_iter().chain(["proofline/peer/v1/peer.proto"]), ["."])?;
 
+    let messages: Vec<_> =
+        descriptors.file.iter().filter(|file| file.package() == "proofline.v1").flat_map(|file| &file.message_type).collect();
+    let message = |name: &str| messages.iter().find(|it| it.name() == name).ok_or_else(|| format!("there is no message {name}"));
+    let mut commands = Vec::new();
+    for member in &message("Command")?.field {
+        let of = message(member.type_name().trim_start_matches(".proofline.v1."))?;
+        commands.push(Command { name: of.name(), fields: of.field.iter().map(|it| it.name()).collect() });
+    }
+    std::fs::write(out.join("commands.rs"), dispatch(&commands) + &accessors(&commands))?;
+
     let grpc = env::var_os("CARGO_FEATURE_GRPC").is_some();
     tonic_prost_build::configure()
         .build_client(grpc)
@@ -33,6 +60,30 @@ fn main() -> Result<(), Box<dyn Error>> {
         .bytes(".proofline.peer.v1.SnapshotChunk.bytes")
         .compile_fds(descriptors)?;
     Ok(())
+}
+
+/// Writes the one match over all commands, so that no crate needs a list of them only to dispatch.
+fn dispatch(commands: &[Command<'_>]) -> String {
+    let arms: Vec<_> = commands.iter().map(|it| format!("$crate::v1::command::Action::{}($it) => $body", it.name)).collect();
+    format!(
+        "/// Evaluates an expression with the message of a command, whatever its type: `with_command!(action, it => it.encoded_len())`.
+        #[macro_export]
+        macro_rules! with_command {{ ($action:expr, $it:ident => $body:expr) => {{ match $action {{ {} }} }}; }}\n",
+        arms.join(",\n")
+    )
+}
+
+fn accessors(commands: &[Command<'_>]) -> String {
+    let methods = SHARED_FIELDS.map(|(field, kind, borrowed)| {
+        let having = commands.iter().filter(|it| it.fields.contains(&field));
+        let patterns: Vec<_> = having.map(|it| format!("Self::{0}(crate::v1::{0} {{ {field}: field, .. }})", it.name)).collect();
+        format!(
+            "/// Returns the field `{field}`, if the command's own message has it.
+            pub fn {field}(&self) -> Option<&{kind}> {{ match self {{ {} => {borrowed}, _ => None }} }}\n",
+            patterns.join("\n| ")
+        )
+    });
+    format!("impl crate::v1::command::Action {{\n{}}}\n", methods.concat())
 }
 
 fn prost_bytes(descriptors: &impl prost::Message) -> Vec<u8> {

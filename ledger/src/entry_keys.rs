@@ -131,22 +131,20 @@ fn other_keys(body: &Body, mut found: impl FnMut(Dimension, &str, Value<'_>)) {
     }
 }
 
+/// A command is found by what its fields name.
 fn command_keys(action: &Action, mut found: impl FnMut(Dimension, &str, Value<'_>)) {
-    let mut one = |dimension, tenant: &str, value: &str| found(dimension, tenant, value.into());
-    match action {
-        Action::RegisterCollector(it) => one(Dimension::Collector, "", &it.collector_id),
-        Action::RevokeCollector(it) => one(Dimension::Collector, "", &it.collector_id),
-        Action::RegisterAgent(it) => one(Dimension::Agent, &it.tenant_id, &it.agent_id),
-        Action::RevokeAgent(it) => one(Dimension::Agent, &it.tenant_id, &it.agent_id),
-        Action::ChangeAgentState(it) => one(Dimension::Agent, &it.tenant_id, &it.agent_id),
-        Action::RegisterServer(it) => one(Dimension::Server, &it.tenant_id, &it.server_id),
-        Action::ResolveApproval(it) => one(Dimension::Session, &it.tenant_id, &it.session_id),
-        Action::WithdrawApproval(it) => one(Dimension::Session, &it.tenant_id, &it.session_id),
-        Action::PinTool(it) => tool_keys(&it.server_id, &it.tool_name, &mut |dimension, value| found(dimension, &it.tenant_id, value)),
-        Action::Contain(it) => it.target.iter().for_each(|target| named(target, &mut found)),
-        Action::PlaceHold(it) => it.target.iter().for_each(|target| named(target, &mut found)),
-        // The others name nothing that has a key, or stand in the session that they name. A test finds a command that is missing.
-        _ => (),
+    // Its entry stands in the session, and has that key already.
+    if matches!(action, Action::SealSession(_)) {
+        return;
+    }
+    let tenant = action.tenant_id().unwrap_or_default();
+    found(Dimension::Collector, "", action.collector_id().unwrap_or_default().into());
+    found(Dimension::Session, tenant, action.session_id().unwrap_or_default().into());
+    found(Dimension::Agent, tenant, action.agent_id().unwrap_or_default().into());
+    let (server, tool) = (action.server_id().unwrap_or_default(), action.tool_name().unwrap_or_default());
+    tool_keys(server, tool, &mut |dimension, value| found(dimension, tenant, value));
+    if let Some(target) = action.target() {
+        named(target, &mut found);
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Genesis names the first one, and a command raises it, from the next entry on. Replay meets the same versions at the same entries,
 //! so what was written before stays what it was, byte for byte. What a version brought is refused until it is in force, as a release
-//! refuses it that does not know it: commands as their table says, everything else as it is listed here.
+//! refuses it that does not know it: commands as their rows say, everything else as it is listed here.
 
 use proofline_proto::v1::{self, AccessKind};
 
@@ -17,7 +17,7 @@ fn needed(item: &PreparedItem) -> u32 {
             AccessKind::LogRead | AccessKind::Membership => 2,
             AccessKind::Unspecified | AccessKind::Lineage | AccessKind::EvidenceExport | AccessKind::PayloadRead => 1,
         },
-        // The table of commands says it of each.
+        // The row of each command says it.
         PreparedItem::Command(_)
         | PreparedItem::Batch(_)
         | PreparedItem::OpenLane(_)

@@ -9,6 +9,8 @@ mod reason;
 #[allow(clippy::all, clippy::pedantic, clippy::restriction, unreachable_pub)]
 #[rustfmt::skip]
 mod generated {
+    include!(concat!(env!("OUT_DIR"), "/commands.rs"));
+
     pub mod proofline {
         pub mod v1 {
             include!(concat!(env!("OUT_DIR"), "/proofline.v1.rs"));

@@ -2,6 +2,8 @@
 
 use proofline_proto::v1;
 
+use crate::commands::owner::Owner::NoTenant;
+use crate::commands::spec::commands;
 use crate::ids::EntryIndex;
 use crate::key;
 use crate::limits::REASON_BYTES_MAX;
@@ -12,6 +14,13 @@ use crate::state::Ledger;
 use crate::store::{Direction, KeyRange, Store, StoreFault, Table};
 use crate::versions;
 use crate::writes::Writes;
+
+commands! { |ledger, writes, given|
+    [2 Registrar from 1] ActivateRules(it) of NoTenant, changes NoSigner =>
+        activate(ledger, writes, it, given.index);
+    [2 Registrar from 1] RaiseApplyVersion(it) of NoTenant, changes NoSigner =>
+        raise_version(ledger, it);
+}
 
 /// Reads the set that is in force.
 pub(crate) fn active(store: &impl Store) -> Result<Option<RuleSet>, StoreFault> {
@@ -24,12 +33,7 @@ pub(crate) fn active(store: &impl Store) -> Result<Option<RuleSet>, StoreFault> 
 }
 
 /// Puts a set in force, by the command that becomes entry `index`.
-pub(crate) fn activate<S: Store>(
-    ledger: &mut Ledger,
-    writes: &mut Writes<'_, S>,
-    it: &v1::ActivateRules,
-    index: EntryIndex,
-) -> Result<(), Refusal> {
+fn activate<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, it: &v1::ActivateRules, index: EntryIndex) -> Result<(), Refusal> {
     if it.engine != ENGINE {
         return Err(Refusal::OtherRuleEngine { asked: it.engine.clone(), here: ENGINE });
     }
@@ -58,7 +62,7 @@ pub(crate) fn activate<S: Store>(
 }
 
 /// Raises the apply version: by the new one the next entry is judged.
-pub(crate) fn raise_version(ledger: &mut Ledger, it: &v1::RaiseApplyVersion) -> Result<(), Refusal> {
+fn raise_version(ledger: &mut Ledger, it: &v1::RaiseApplyVersion) -> Result<(), Refusal> {
     versions::check_raise(it, ledger.log.version)?;
     ledger.log.version = it.to;
     Ok(())

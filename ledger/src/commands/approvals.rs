@@ -4,6 +4,8 @@ use proofline_proto::v1;
 use prost::Message as _;
 use v1::event::Body;
 
+use crate::commands::owner::Owner::Tenant;
+use crate::commands::spec::commands;
 use crate::halt::Halt;
 use crate::hash::{Hash, action_digest};
 use crate::ids::{EntryIndex, UnixNanos};
@@ -15,6 +17,13 @@ use crate::row::{ApprovalRow, OperatorRow, SessionRow};
 use crate::state::Ledger;
 use crate::store::{Store, StoreFault, Table};
 use crate::writes::Writes;
+
+commands! { |ledger, writes, given|
+    [1 Responder from 1] ResolveApproval(it) of Tenant(&it.tenant_id), changes NoSigner =>
+        resolve(ledger, writes, it, &given.command.signed, given.index);
+    [1 Responder from 1] WithdrawApproval(it) of Tenant(&it.tenant_id), changes NoSigner =>
+        withdraw(writes, it, given.index, given.now);
+}
 
 /// Length of the digest of an action's arguments.
 const DIGEST_BYTES: usize = 32;
@@ -122,7 +131,7 @@ pub(crate) fn began_to_wait<S: Store>(
 }
 
 /// Carries out a responder's answer, which becomes entry `index`.
-pub(crate) fn resolve<S: Store>(
+fn resolve<S: Store>(
     ledger: &mut Ledger,
     writes: &mut Writes<'_, S>,
     it: &v1::ResolveApproval,
@@ -173,12 +182,7 @@ pub(crate) fn resolve<S: Store>(
 }
 
 /// Takes back a yes that nobody has used, by the command that becomes entry `index`.
-pub(crate) fn withdraw<S: Store>(
-    writes: &mut Writes<'_, S>,
-    it: &v1::WithdrawApproval,
-    index: EntryIndex,
-    now: UnixNanos,
-) -> Result<(), Halt> {
+fn withdraw<S: Store>(writes: &mut Writes<'_, S>, it: &v1::WithdrawApproval, index: EntryIndex, now: UnixNanos) -> Result<(), Halt> {
     if it.reason.is_empty() || it.reason.len() > REASON_BYTES_MAX {
         return Err(Refusal::Malformed("a withdrawal gives no reason, or one that is too long").into());
     }

@@ -16,6 +16,8 @@ use self::above::above;
 pub(crate) use self::above::note_spawn;
 use crate::commands::incidents;
 use crate::commands::outbox;
+use crate::commands::owner::Owner::{self, OfContainment};
+use crate::commands::spec::commands;
 use crate::halt::Halt;
 use crate::ids::EntryIndex;
 use crate::key;
@@ -30,6 +32,13 @@ use crate::state::Ledger;
 use crate::store::{Store, StoreFault, Table};
 use crate::target::{check, is_short, servers, shown, target, target_key};
 use crate::writes::Writes;
+
+commands! { |ledger, writes, given|
+    [1 Responder from 1, 2 if it.with_identities] Contain(it) of Owner::of_target(it.target.as_ref()), changes NoSigner =>
+        contain(ledger, writes, it, given.index);
+    [2 Responder from 1] Release(it) of OfContainment(it.containment_id), changes NoSigner =>
+        release(ledger, writes, it, given.index);
+}
 
 /// Targets in one entry: more are spread over several.
 const ENTRY_TARGETS_MAX: usize = 64;
@@ -180,7 +189,7 @@ fn cases<S: Store>(writes: &Writes<'_, S>, target: &v1::Target) -> Result<Vec<u6
 }
 
 /// Carries out a responder's command, which becomes entry `cause`.
-pub(crate) fn contain<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, it: &v1::Contain, cause: EntryIndex) -> Result<(), Halt> {
+fn contain<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, it: &v1::Contain, cause: EntryIndex) -> Result<(), Halt> {
     let asked = check(it)?;
     let held_by = cases(writes, asked)?;
     if let Some(containment) = same_case(writes, &held_by, it, asked)? {
@@ -363,7 +372,7 @@ fn add_targets<S: Store>(
 }
 
 /// Lifts a containment, by the command that becomes entry `cause`. What another containment holds stays contained.
-pub(crate) fn release<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, it: &v1::Release, cause: EntryIndex) -> Result<(), Halt> {
+fn release<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, it: &v1::Release, cause: EntryIndex) -> Result<(), Halt> {
     if it.reason.is_empty() || !is_short(&it.reason, &it.incident_id) {
         return Err(Refusal::Malformed("a release gives no reason, or a reason or an incident that is too long").into());
     }

@@ -6,6 +6,8 @@ use proofline_proto::v1;
 use v1::command::Action;
 use v1::entry_core::Body;
 
+use crate::commands::owner::Owner::Tenant;
+use crate::commands::spec::commands;
 use crate::commands::{holding, nonces};
 use crate::event::is_identifier;
 use crate::halt::Halt;
@@ -21,9 +23,17 @@ use crate::store::{Store, StoreFault, Table};
 use crate::subject::Subject;
 use crate::writes::Writes;
 
+commands! { |ledger, writes, given|
+    // Two persons decide what is gone for good, and what goes by itself.
+    [2 Registrar from 1] EraseSubject(it) of Tenant(&it.tenant_id), changes NoSigner =>
+        erase(ledger, writes, it, given.command, given.index);
+    [2 Registrar from 1] SetRetention(it) of Tenant(&it.tenant_id), changes NoSigner =>
+        retain(writes, it, given.index);
+}
+
 /// Decides on an erasure by a command that becomes entry `index`, and remembers it. Where a hold forbids it, the entry says that it was
 /// asked for.
-pub(crate) fn erase<S: Store>(
+fn erase<S: Store>(
     ledger: &mut Ledger,
     writes: &mut Writes<'_, S>,
     it: &v1::EraseSubject,
@@ -82,7 +92,7 @@ pub(crate) fn deferred_by<S: Store>(
 }
 
 /// Sets how long payloads of a tenant are kept.
-pub(crate) fn retain<S: Store>(writes: &mut Writes<'_, S>, it: &v1::SetRetention, index: EntryIndex) -> Result<(), Refusal> {
+fn retain<S: Store>(writes: &mut Writes<'_, S>, it: &v1::SetRetention, index: EntryIndex) -> Result<(), Refusal> {
     if !is_identifier(&it.tenant_id) || it.tenant_id == "*" || it.reason.is_empty() || it.reason.len() > REASON_BYTES_MAX {
         return Err(Refusal::Malformed("a retention names no tenant, gives no reason, or one that is too long"));
     }

@@ -4,6 +4,8 @@ use proofline_proto::v1;
 use v1::{IncidentCause, IncidentStage};
 
 use crate::commands::holding;
+use crate::commands::owner::Owner::{self, OfHold, Tenant};
+use crate::commands::spec::commands;
 use crate::event::is_identifier;
 use crate::halt::Halt;
 use crate::ids::{EntryIndex, UnixNanos};
@@ -16,6 +18,17 @@ use crate::state::Ledger;
 use crate::store::{Store, StoreFault, Table};
 use crate::target::names_something;
 use crate::writes::Writes;
+
+commands! { |ledger, writes, given|
+    [1 Responder from 1, 2 if !it.containment_ids.is_empty()] OpenIncident(it) of Tenant(&it.tenant_id), changes NoSigner =>
+        open(writes, it, given.index, given.now);
+    [1 Responder from 1, 2 if !it.containment_ids.is_empty()] AdvanceIncident(it) of Tenant(&it.tenant_id), changes NoSigner =>
+        advance(writes, it, given.index, given.now);
+    [1 Responder from 1] PlaceHold(it) of Owner::of_target(it.target.as_ref()), changes NoSigner =>
+        place(ledger, writes, it, given.index);
+    [2 Responder from 1] ReleaseHold(it) of OfHold(it.hold_id), changes NoSigner =>
+        release(writes, it, given.index);
+}
 
 const HOUR_NS: u64 = 3_600 * 1_000_000_000;
 /// Containments that an incident names.
@@ -50,7 +63,7 @@ pub(crate) fn due(stage: IncidentStage, opened: UnixNanos) -> Option<UnixNanos> 
 }
 
 /// Opens an incident, by the command that becomes entry `index`.
-pub(crate) fn open<S: Store>(writes: &mut Writes<'_, S>, it: &v1::OpenIncident, index: EntryIndex, now: UnixNanos) -> Result<(), Halt> {
+fn open<S: Store>(writes: &mut Writes<'_, S>, it: &v1::OpenIncident, index: EntryIndex, now: UnixNanos) -> Result<(), Halt> {
     if !is_identifier(&it.tenant_id) || !is_identifier(&it.incident_id) || it.title.is_empty() || it.title.len() > REASON_BYTES_MAX {
         return Err(Refusal::Malformed("the incident has no tenant, no id or no title").into());
     }
@@ -70,12 +83,7 @@ pub(crate) fn open<S: Store>(writes: &mut Writes<'_, S>, it: &v1::OpenIncident, 
 }
 
 /// Takes note that an incident reached its next stage.
-pub(crate) fn advance<S: Store>(
-    writes: &mut Writes<'_, S>,
-    it: &v1::AdvanceIncident,
-    index: EntryIndex,
-    now: UnixNanos,
-) -> Result<(), Halt> {
+fn advance<S: Store>(writes: &mut Writes<'_, S>, it: &v1::AdvanceIncident, index: EntryIndex, now: UnixNanos) -> Result<(), Halt> {
     if it.note.len() > REASON_BYTES_MAX {
         return Err(Refusal::Malformed("the note is too long").into());
     }
@@ -161,12 +169,7 @@ fn listed(of: &HoldRow, state: State, number: u64) -> Place<'_> {
 }
 
 /// Carries out a responder's command to keep evidence.
-pub(crate) fn place<S: Store>(
-    ledger: &mut Ledger,
-    writes: &mut Writes<'_, S>,
-    it: &v1::PlaceHold,
-    index: EntryIndex,
-) -> Result<(), Refusal> {
+fn place<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, it: &v1::PlaceHold, index: EntryIndex) -> Result<(), Refusal> {
     let short = [&it.matter, &it.authority].iter().all(|text| !text.is_empty() && text.len() <= REASON_BYTES_MAX);
     let Some(target) = it.target.as_ref().filter(|target| names_something(target)).filter(|_| short) else {
         return Err(Refusal::Malformed("a hold names what is held, in which matter, and by whose authority"));
@@ -184,7 +187,7 @@ pub(crate) fn place<S: Store>(
 }
 
 /// Lifts a hold. What another hold covers stays held.
-pub(crate) fn release<S: Store>(writes: &mut Writes<'_, S>, it: &v1::ReleaseHold, index: EntryIndex) -> Result<(), Halt> {
+fn release<S: Store>(writes: &mut Writes<'_, S>, it: &v1::ReleaseHold, index: EntryIndex) -> Result<(), Halt> {
     if it.reason.is_empty() || it.reason.len() > REASON_BYTES_MAX {
         return Err(Refusal::Malformed("a release gives no reason, or one that is too long").into());
     }

@@ -3,6 +3,8 @@
 use proofline_proto::v1;
 use v1::AgentState;
 
+use crate::commands::owner::Owner::Tenant;
+use crate::commands::spec::commands;
 use crate::halt::Halt;
 use crate::key;
 use crate::limits::REASON_BYTES_MAX;
@@ -11,6 +13,12 @@ use crate::row::AgentRow;
 use crate::state::Ledger;
 use crate::store::{Store, Table};
 use crate::writes::Writes;
+
+commands! { |ledger, writes, given|
+    // Two, where the agent is suspended: its row knows.
+    [1 Registrar from 1] ChangeAgentState(it) of Tenant(&it.tenant_id), changes NoSigner =>
+        change(ledger, writes, it, given.signers);
+}
 
 /// Tells whether an agent may go from one state to another by a change of state.
 pub(crate) fn is_legal(from: AgentState, to: AgentState) -> bool {
@@ -35,7 +43,7 @@ fn persons(from: AgentState) -> usize {
 }
 
 /// Carries out a change of state that so many persons signed.
-pub(crate) fn change<S: Store>(ledger: &Ledger, writes: &mut Writes<'_, S>, it: &v1::ChangeAgentState, signers: usize) -> Result<(), Halt> {
+fn change<S: Store>(ledger: &Ledger, writes: &mut Writes<'_, S>, it: &v1::ChangeAgentState, signers: usize) -> Result<(), Halt> {
     if it.reason.is_empty() || it.reason.len() > REASON_BYTES_MAX {
         return Err(Refusal::Malformed("a change of state gives no reason, or one that is too long").into());
     }

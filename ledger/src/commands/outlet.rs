@@ -7,6 +7,8 @@ use v1::outlet::Kind;
 
 use crate::commands::outbox;
 use crate::commands::outlet_rows::{all, can_take, find, unknown};
+use crate::commands::owner::Owner::{self, NoTenant};
+use crate::commands::spec::commands;
 use crate::endpoint::{Endpoint, Scheme};
 use crate::event::{is_identifier, is_outlet_name};
 use crate::halt::Halt;
@@ -20,13 +22,21 @@ use crate::state::Ledger;
 use crate::store::{Store, Table};
 use crate::writes::Writes;
 
+commands! { |ledger, writes, given|
+    // Two persons decide what leaves the ledger, and what stops to leave it.
+    [2 Registrar from 1, 2 if it.outlet.as_ref().is_some_and(wants_notices)]
+    RegisterOutlet(it) of Owner::of_outlet(it.outlet.as_ref()), changes NoSigner =>
+        register(ledger, writes, it.outlet.as_ref(), given.index);
+    [2 Registrar from 1] RemoveOutlet(it) of NoTenant, changes NoSigner =>
+        remove(ledger, writes, it);
+    [1 Registrar from 1] ResumeOutlet(it) of NoTenant, changes NoSigner =>
+        resume(ledger, writes, it, given.index);
+    [1 Registrar from 1] VerifyOutlet(it) of NoTenant, changes NoSigner =>
+        verify(ledger, writes, it, given.index);
+}
+
 /// Registers an outlet, or replaces it, by the command that becomes entry `index`.
-pub(crate) fn register<S: Store>(
-    ledger: &mut Ledger,
-    writes: &mut Writes<'_, S>,
-    it: Option<&v1::Outlet>,
-    index: EntryIndex,
-) -> Result<(), Halt> {
+fn register<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, it: Option<&v1::Outlet>, index: EntryIndex) -> Result<(), Halt> {
     let Some(it) = it else { return Err(Refusal::Malformed("the registration names no outlet").into()) };
     check(it)?;
     let known = all(writes)?;
@@ -56,7 +66,7 @@ fn activate(ledger: &mut Ledger, row: &mut OutletRow, by: EntryIndex) {
 }
 
 /// Removes an outlet with what waits for it.
-pub(crate) fn remove<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, it: &v1::RemoveOutlet) -> Result<(), Halt> {
+fn remove<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, it: &v1::RemoveOutlet) -> Result<(), Halt> {
     let id = it.outlet_id.as_str();
     check_reason(&it.reason)?;
     let known = all(writes)?;
@@ -74,12 +84,7 @@ pub(crate) fn remove<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, 
 }
 
 /// Ends a pause, by the command that becomes entry `index`.
-pub(crate) fn resume<S: Store>(
-    ledger: &mut Ledger,
-    writes: &mut Writes<'_, S>,
-    it: &v1::ResumeOutlet,
-    index: EntryIndex,
-) -> Result<(), Halt> {
+fn resume<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, it: &v1::ResumeOutlet, index: EntryIndex) -> Result<(), Halt> {
     let id = it.outlet_id.as_str();
     check_reason(&it.reason)?;
     let Some(mut row) = find(writes, id)? else { return Err(unknown(id).into()) };
@@ -92,12 +97,7 @@ pub(crate) fn resume<S: Store>(
 }
 
 /// Puts a verification event into the outbox of a stream, by the command that becomes entry `index`.
-pub(crate) fn verify<S: Store>(
-    ledger: &mut Ledger,
-    writes: &mut Writes<'_, S>,
-    it: &v1::VerifyOutlet,
-    index: EntryIndex,
-) -> Result<(), Halt> {
+fn verify<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, it: &v1::VerifyOutlet, index: EntryIndex) -> Result<(), Halt> {
     let id = it.outlet_id.as_str();
     check_reason(&it.reason)?;
     if it.state.is_empty() || it.state.len() > VERIFICATION_STATE_BYTES_MAX {

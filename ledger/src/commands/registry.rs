@@ -2,6 +2,8 @@
 
 use proofline_proto::v1;
 
+use crate::commands::owner::Owner::{self, NoTenant, Tenant};
+use crate::commands::spec::commands;
 use crate::event::{is_identifier, is_key_name};
 use crate::halt::Halt;
 use crate::ids::{EntryIndex, UnixNanos};
@@ -13,12 +15,40 @@ use crate::signed::is_strong_key;
 use crate::store::{Direction, KeyRange, Store, StoreFault, Table};
 use crate::writes::Writes;
 
+commands! { |ledger, writes, given|
+    // Two persons where the command decides who holds authority.
+    [2 Registrar from 1] RegisterOperator(it) of NoTenant, changes Operators =>
+        register_operator(writes, it.operator.as_ref());
+    [2 Registrar from 1] RevokeOperator(it) of NoTenant, changes Operators =>
+        revoke_operator(writes, &it.operator_id, given.index);
+    [2 Registrar from 1] RegisterNode(it) of NoTenant, changes Nodes =>
+        register_node(writes, it.node.as_ref());
+    [2 Registrar from 1] RetireNode(it) of NoTenant, changes Nodes =>
+        retire_node(writes, it.node_id, given.index);
+    [1 Registrar from 1] RegisterCollector(it) of Tenant(&it.tenant_id), changes Collector(&it.collector_id) =>
+        register_collector(writes, it, given.index);
+    [1 Registrar from 1] RevokeCollector(it) of NoTenant, changes Collector(&it.collector_id) =>
+        revoke_collector(writes, &it.collector_id, given.index);
+    [1 Registrar from 1] RegisterAgent(it) of Tenant(&it.tenant_id), changes NoSigner =>
+        register_agent(writes, it, given.index, given.now);
+    [1 Registrar from 1] RevokeAgent(it) of Tenant(&it.tenant_id), changes NoSigner =>
+        revoke_agent(writes, it);
+    [1 Registrar from 1] GrantRole(it) of Owner::of_grant(it.grant.as_ref()), changes NoSigner =>
+        grant_role(writes, it.grant.as_ref());
+    [1 Registrar from 1] RevokeRole(it) of Owner::of_grant(it.grant.as_ref()), changes NoSigner =>
+        revoke_role(writes, it.grant.as_ref());
+    [1 Registrar from 1] DeclarePurpose(it) of Tenant(&it.tenant_id), changes NoSigner =>
+        declare_purpose(writes, it);
+    [1 Registrar from 1] RegisterServer(it) of Tenant(&it.tenant_id), changes NoSigner =>
+        register_server(writes, it, given.now);
+}
+
 /// Most agents or vantages that one registration lists.
 const LISTED_MAX: usize = 256;
 /// Rows of a registry that is small by its nature: operators and nodes.
 const SMALL_TABLE_MAX: usize = 4_096;
 
-pub(crate) fn register_collector<S: Store>(writes: &mut Writes<'_, S>, it: &v1::RegisterCollector, index: EntryIndex) -> Result<(), Halt> {
+fn register_collector<S: Store>(writes: &mut Writes<'_, S>, it: &v1::RegisterCollector, index: EntryIndex) -> Result<(), Halt> {
     check_registration(it)?;
     let key = key::text(&it.collector_id);
     let row = CollectorRow { registration: Some(it.clone()), valid_from: index.0, revoked_at: None };
@@ -47,7 +77,7 @@ fn check_registration(it: &v1::RegisterCollector) -> Result<(), Refusal> {
     if is_strong_key(&it.public_key) { Ok(()) } else { Err(Refusal::WeakKey(it.collector_id.clone())) }
 }
 
-pub(crate) fn revoke_collector<S: Store>(writes: &mut Writes<'_, S>, id: &str, index: EntryIndex) -> Result<(), Halt> {
+fn revoke_collector<S: Store>(writes: &mut Writes<'_, S>, id: &str, index: EntryIndex) -> Result<(), Halt> {
     let Some(mut row) = writes.read::<CollectorRow>(Table::Collectors, &key::text(id))? else {
         return Err(unknown("collector", id).into());
     };
@@ -59,12 +89,7 @@ pub(crate) fn revoke_collector<S: Store>(writes: &mut Writes<'_, S>, id: &str, i
     Ok(())
 }
 
-pub(crate) fn register_agent<S: Store>(
-    writes: &mut Writes<'_, S>,
-    it: &v1::RegisterAgent,
-    index: EntryIndex,
-    now: UnixNanos,
-) -> Result<(), Halt> {
+fn register_agent<S: Store>(writes: &mut Writes<'_, S>, it: &v1::RegisterAgent, index: EntryIndex, now: UnixNanos) -> Result<(), Halt> {
     if !is_identifier(&it.tenant_id) || !is_identifier(&it.agent_id) || it.revocation_paths.len() > LISTED_MAX {
         return Err(Refusal::Malformed("the registration names no tenant or no agent").into());
     }
@@ -85,7 +110,7 @@ pub(crate) fn register_agent<S: Store>(
     Ok(())
 }
 
-pub(crate) fn revoke_agent<S: Store>(writes: &mut Writes<'_, S>, it: &v1::RevokeAgent) -> Result<(), Halt> {
+fn revoke_agent<S: Store>(writes: &mut Writes<'_, S>, it: &v1::RevokeAgent) -> Result<(), Halt> {
     let key = key::scoped(&it.tenant_id, &it.agent_id);
     let Some(mut row) = writes.read::<AgentRow>(Table::Agents, &key)? else {
         return Err(unknown("agent", &it.agent_id).into());
@@ -98,7 +123,7 @@ pub(crate) fn revoke_agent<S: Store>(writes: &mut Writes<'_, S>, it: &v1::Revoke
     Ok(())
 }
 
-pub(crate) fn declare_purpose<S: Store>(writes: &mut Writes<'_, S>, it: &v1::DeclarePurpose) -> Result<(), Refusal> {
+fn declare_purpose<S: Store>(writes: &mut Writes<'_, S>, it: &v1::DeclarePurpose) -> Result<(), Refusal> {
     if !is_identifier(&it.tenant_id) || !is_identifier(&it.purpose_id) || it.description.len() > REASON_BYTES_MAX {
         return Err(Refusal::Malformed("the purpose has no tenant or no id, or is described at too great a length"));
     }
@@ -110,7 +135,7 @@ pub(crate) fn declare_purpose<S: Store>(writes: &mut Writes<'_, S>, it: &v1::Dec
     Ok(())
 }
 
-pub(crate) fn register_server<S: Store>(writes: &mut Writes<'_, S>, it: &v1::RegisterServer, now: UnixNanos) -> Result<(), Halt> {
+fn register_server<S: Store>(writes: &mut Writes<'_, S>, it: &v1::RegisterServer, now: UnixNanos) -> Result<(), Halt> {
     if !is_identifier(&it.tenant_id) || !is_identifier(&it.server_id) {
         return Err(Refusal::Malformed("the registration names no tenant or no server").into());
     }
@@ -121,7 +146,7 @@ pub(crate) fn register_server<S: Store>(writes: &mut Writes<'_, S>, it: &v1::Reg
     Ok(())
 }
 
-pub(crate) fn register_operator<S: Store>(writes: &mut Writes<'_, S>, it: Option<&v1::OperatorKey>) -> Result<(), Halt> {
+fn register_operator<S: Store>(writes: &mut Writes<'_, S>, it: Option<&v1::OperatorKey>) -> Result<(), Halt> {
     let Some(it) = it.filter(|it| is_identifier(&it.operator_id) && it.operator_id.len() <= SIGNER_ID_BYTES_MAX && !it.roles.is_empty())
     else {
         return Err(Refusal::Malformed("the registration names no operator or no role").into());
@@ -144,7 +169,7 @@ pub(crate) fn register_operator<S: Store>(writes: &mut Writes<'_, S>, it: Option
     Ok(())
 }
 
-pub(crate) fn revoke_operator<S: Store>(writes: &mut Writes<'_, S>, id: &str, index: EntryIndex) -> Result<(), Halt> {
+fn revoke_operator<S: Store>(writes: &mut Writes<'_, S>, id: &str, index: EntryIndex) -> Result<(), Halt> {
     let registrar = v1::OperatorRole::Registrar.into();
     let Some(mut row) = writes.read::<OperatorRow>(Table::Operators, &key::text(id))? else {
         return Err(unknown("operator", id).into());
@@ -183,12 +208,12 @@ fn grant(it: Option<&v1::RoleGrant>) -> Result<RowKey, Refusal> {
     }
 }
 
-pub(crate) fn grant_role<S: Store>(writes: &mut Writes<'_, S>, it: Option<&v1::RoleGrant>) -> Result<(), Refusal> {
+fn grant_role<S: Store>(writes: &mut Writes<'_, S>, it: Option<&v1::RoleGrant>) -> Result<(), Refusal> {
     writes.put_bytes(Table::Grants, grant(it)?, Vec::new());
     Ok(())
 }
 
-pub(crate) fn revoke_role<S: Store>(writes: &mut Writes<'_, S>, it: Option<&v1::RoleGrant>) -> Result<(), Halt> {
+fn revoke_role<S: Store>(writes: &mut Writes<'_, S>, it: Option<&v1::RoleGrant>) -> Result<(), Halt> {
     let key = grant(it)?;
     if writes.bytes(Table::Grants, &key)?.is_none() {
         return Err(unknown("role grant of", it.map_or("", |it| &it.spiffe_id)).into());
@@ -197,7 +222,7 @@ pub(crate) fn revoke_role<S: Store>(writes: &mut Writes<'_, S>, it: Option<&v1::
     Ok(())
 }
 
-pub(crate) fn register_node<S: Store>(writes: &mut Writes<'_, S>, it: Option<&v1::NodeKey>) -> Result<(), Halt> {
+fn register_node<S: Store>(writes: &mut Writes<'_, S>, it: Option<&v1::NodeKey>) -> Result<(), Halt> {
     let Some(it) = it.filter(|it| is_key_name(&it.name) && it.node_id != 0) else {
         return Err(Refusal::Malformed("the registration names no node, or by a name that no policy can have").into());
     };
@@ -214,7 +239,7 @@ pub(crate) fn register_node<S: Store>(writes: &mut Writes<'_, S>, it: Option<&v1
     Ok(())
 }
 
-pub(crate) fn retire_node<S: Store>(writes: &mut Writes<'_, S>, node_id: u64, index: EntryIndex) -> Result<(), Halt> {
+fn retire_node<S: Store>(writes: &mut Writes<'_, S>, node_id: u64, index: EntryIndex) -> Result<(), Halt> {
     let key = node_id.to_be_bytes().to_vec();
     let Some(mut row) = writes.read::<NodeRow>(Table::Nodes, &key)? else {
         return Err(unknown("node", &node_id.to_string()).into());

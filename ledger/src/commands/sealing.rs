@@ -2,6 +2,8 @@
 
 use proofline_proto::v1;
 
+use crate::commands::owner::Owner::Tenant;
+use crate::commands::spec::commands;
 use crate::halt::Halt;
 use crate::ids::EntryIndex;
 use crate::key;
@@ -12,8 +14,13 @@ use crate::state::Ledger;
 use crate::store::{Store, StoreFault};
 use crate::writes::Writes;
 
+commands! { |ledger, writes, given|
+    [1 Responder from 1] SealSession(it) of Tenant(&it.tenant_id), changes NoSigner =>
+        seal(ledger, writes, it, given.index);
+}
+
 /// Seals a session by the command that becomes entry `index`.
-pub(crate) fn seal<S: Store>(ledger: &mut Ledger, writes: &Writes<'_, S>, it: &v1::SealSession, index: EntryIndex) -> Result<(), Halt> {
+fn seal<S: Store>(ledger: &mut Ledger, writes: &Writes<'_, S>, it: &v1::SealSession, index: EntryIndex) -> Result<(), Halt> {
     let Some(session) = ledger.sessions.grow(writes, &key::scoped(&it.tenant_id, &it.session_id))? else {
         return Err(Refusal::UnknownSubject { what: "session", name: it.session_id.clone() }.into());
     };

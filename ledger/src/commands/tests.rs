@@ -80,7 +80,7 @@ fn signers_in(page: &str, heading: &str) -> Vec<(String, String, usize)> {
 }
 
 fn needed(action: &Action) -> (&'static str, usize) {
-    let Authority { role, signers } = authority(action);
+    let Authority { role, signers } = spec_of(action).authority;
     (role.as_str_name().trim_start_matches("OPERATOR_ROLE_"), signers)
 }
 
@@ -92,7 +92,7 @@ fn the_verifier_and_the_formats_ask_for_the_same_signers() {
     let commands = every_command();
     assert_eq!(said.len(), commands.len(), "docs/FORMATS.md, section 6.3, has every command and no other");
     for Sample { message, action, .. } in commands {
-        let (name, Authority { role, signers }) = (message.name(), authority(&action));
+        let (name, Authority { role, signers }) = (message.name(), spec_of(&action).authority);
         assert_eq!(command_authority(&action), (role, signers), "{name}: the verifier (left) asks for others than the ledger (right)");
         assert_eq!(said.get(name), Some(&needed(&action)), "{name}: docs/FORMATS.md, section 6.3, (left) and the ledger (right)");
     }
@@ -120,7 +120,7 @@ fn a_command_that_an_earlier_release_cannot_read_needs_a_later_version() {
             outlet.findings_from = 0;
         }
         let is_first = OF_VERSION_1.iter().any(|numbers| numbers.contains(&field.number()));
-        assert_eq!(needed_version(&action) == 1, is_first, "{}: say `from` the version that brings it", message.name());
+        assert_eq!(spec_of(&action).version == 1, is_first, "{}: say `from` the version that brings it", message.name());
     }
 }
 
@@ -128,7 +128,7 @@ fn a_command_that_an_earlier_release_cannot_read_needs_a_later_version() {
 fn a_command_that_names_a_tenant_is_of_that_tenant() {
     for Sample { message, action, .. } in every_command() {
         let names_one = format!("{action:?}").contains("tenant_id: \"tenant_id\"");
-        assert_eq!(owner_of(&action) == Tenant("tenant_id"), names_one, "{}", message.name());
+        assert_eq!(owner_of(&action) == Owner::Tenant("tenant_id"), names_one, "{}", message.name());
     }
 }
 

@@ -2,6 +2,8 @@
 
 use proofline_proto::v1;
 
+use crate::commands::owner::Owner::Tenant;
+use crate::commands::spec::commands;
 use crate::event::is_identifier;
 use crate::fact_rows::{Held, ToolRow};
 use crate::halt::Halt;
@@ -11,11 +13,16 @@ use crate::sets;
 use crate::store::{Store, Table};
 use crate::writes::Writes;
 
+commands! { |ledger, writes, given|
+    [1 Registrar from 1] PinTool(it) of Tenant(&it.tenant_id), changes NoSigner =>
+        pin(writes, it);
+}
+
 /// Length of the digest of a definition.
 const DIGEST_BYTES: usize = 32;
 
 /// Carries out an operator's word on which definition of a tool is good.
-pub(crate) fn pin<S: Store>(writes: &mut Writes<'_, S>, it: &v1::PinTool) -> Result<(), Halt> {
+fn pin<S: Store>(writes: &mut Writes<'_, S>, it: &v1::PinTool) -> Result<(), Halt> {
     check(it)?;
     let key = sets::named(writes, &it.tenant_id, &sets::joined(&it.server_id, &it.tool_name));
     let mut row = Held::<ToolRow>::read(writes, Table::ToolDefinitions, key)?;
