@@ -3,10 +3,10 @@
 //! It says what a reviewer may look at, not that a control is met. Names of controls are those of their publishers; the
 //! wording is ours.
 
-use proofline_proto::v1::{self, command::Action, entry_core::Body};
+use proofline_proto::v1::{self, entry_core::Body};
 use prost::Message as _;
 
-use crate::entry::LogEntry;
+use crate::{entry::LogEntry, registry::command_is_change};
 
 /// How the ledger's own findings begin. They are of no rule.
 pub(crate) const BUILT_IN: &str = "built-in/";
@@ -134,17 +134,7 @@ impl Control {
 /// Tells whether a command changes rules, agents or servers.
 pub(crate) fn is_change(of: &v1::SignedCommand) -> bool {
     let action = v1::Command::decode(&of.command[..]).ok().and_then(|it| it.action);
-    matches!(
-        action,
-        Some(
-            Action::ActivateRules(_)
-                | Action::RegisterAgent(_)
-                | Action::RevokeAgent(_)
-                | Action::ChangeAgentState(_)
-                | Action::RegisterServer(_)
-                | Action::PinTool(_)
-        )
-    )
+    action.as_ref().is_some_and(command_is_change)
 }
 
 fn parse(line: &'static str) -> Option<Control> {

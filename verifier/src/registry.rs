@@ -10,7 +10,7 @@ use v1::command::Action;
 
 use self::commands::carry_out;
 pub use self::commands::command_authority;
-pub(crate) use self::commands::command_in_words;
+pub(crate) use self::commands::{Named, command_in_words, command_is_change, command_names};
 use crate::canonical::{CanonicalError, decode_canonical};
 use crate::coordinate::EntryIndex;
 use crate::entry::LogEntry;

@@ -8,6 +8,7 @@ use v1::entry_core::Body;
 
 use super::key::EntryKey;
 use crate::entry::LogEntry;
+use crate::registry::{Named, command_names};
 
 /// The keys of one entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -87,20 +88,15 @@ impl Gathered {
     }
 
     fn command(&mut self, of: &Action) {
-        match of {
-            Action::RegisterCollector(it) => self.collector(Some(&it.collector_id)),
-            Action::RevokeCollector(it) => self.collector(Some(&it.collector_id)),
-            Action::RegisterAgent(it) => drop(self.add(Dimension::Agent, &it.tenant_id, &it.agent_id)),
-            Action::RevokeAgent(it) => drop(self.add(Dimension::Agent, &it.tenant_id, &it.agent_id)),
-            Action::ChangeAgentState(it) => drop(self.add(Dimension::Agent, &it.tenant_id, &it.agent_id)),
-            Action::RegisterServer(it) => drop(self.add(Dimension::Server, &it.tenant_id, &it.server_id)),
-            Action::ResolveApproval(it) => drop(self.add(Dimension::Session, &it.tenant_id, &it.session_id)),
-            Action::WithdrawApproval(it) => drop(self.add(Dimension::Session, &it.tenant_id, &it.session_id)),
-            Action::PinTool(it) => self.tool(&it.tenant_id, &it.server_id, &it.tool_name),
-            Action::Contain(it) => it.target.iter().for_each(|target| self.target(target)),
-            Action::PlaceHold(it) => it.target.iter().for_each(|target| self.target(target)),
-            // The others name nothing that has a key, or their entry stands in the session that they name.
-            _ => {}
+        for named in command_names(of) {
+            match named {
+                Named::Collector(id) => drop(self.add(Dimension::Collector, "", id)),
+                Named::Agent(tenant, id) => drop(self.add(Dimension::Agent, tenant, id)),
+                Named::Server(tenant, id) => drop(self.add(Dimension::Server, tenant, id)),
+                Named::Session(tenant, id) => drop(self.add(Dimension::Session, tenant, id)),
+                Named::Tool(tenant, server, name) => self.tool(tenant, server, name),
+                Named::Target(target) => target.into_iter().for_each(|target| self.target(target)),
+            }
         }
     }
 

@@ -1,14 +1,32 @@
-//! All commands, as a verifier knows them. Written from docs/FORMATS.md, section 6.3: the ledger has a table of its own.
+//! All commands, as a verifier knows them. Written from docs/FORMATS.md, sections 6.3 and 17.3: the ledger has a table of its own.
 
 use proofline_proto::v1::{self, command::Action};
 
+use self::Named::{Agent, Collector, Server, Session, Target, Tool};
 use super::Registry;
 use crate::coordinate::EntryIndex;
 
-/// Makes the table of all commands. Each row says how many different keys in which role must sign, what the command did in words, and
-/// what it changes in the registry.
+/// Something that a command names, and that has a key.
+pub(crate) enum Named<'a> {
+    Collector(&'a str),
+    /// Tenant and id.
+    Agent(&'a str, &'a str),
+    /// Tenant and id.
+    Server(&'a str, &'a str),
+    /// Tenant and id.
+    Session(&'a str, &'a str),
+    /// Tenant, server and name.
+    Tool(&'a str, &'a str, &'a str),
+    Target(Option<&'a v1::Target>),
+}
+
+/// Makes the table of all commands. Each row says how many different keys in which role must sign, what the command did in words,
+/// whether controls count it as a change, what it names, and what it changes in the registry.
 macro_rules! commands {
-    (|$registry:ident, $index:ident| $([$signers:literal $role:ident] $command:ident($it:ident) $words:literal => $effect:expr;)*) => {
+    (|$registry:ident, $index:ident| $(
+        [$signers:literal $role:ident] $command:ident($it:ident) $words:literal $(as $counted:ident)? $(, names $named:expr)*
+        => $effect:expr;
+    )*) => {
         /// Returns the role that a command needs, and from how many different keys.
         #[must_use]
         pub fn command_authority(action: &Action) -> (v1::OperatorRole, usize) {
@@ -24,6 +42,21 @@ macro_rules! commands {
             }
         }
 
+        /// Tells whether a command changes rules, agents or servers.
+        pub(crate) fn command_is_change(action: &Action) -> bool {
+            match action {
+                $(Action::$command(_) => commands!(@is $($counted)?),)*
+            }
+        }
+
+        /// Returns what the entry of a command is found by.
+        #[allow(unused_variables, reason = "most commands name nothing that has a key")]
+        pub(crate) fn command_names(action: &Action) -> Vec<Named<'_>> {
+            match action {
+                $(Action::$command($it) => vec![$($named),*],)*
+            }
+        }
+
         /// Carries out the command of an entry that was found authorised.
         #[allow(unused_variables, reason = "most commands register nobody")]
         pub(super) fn carry_out($registry: &mut Registry, action: Action, $index: EntryIndex) {
@@ -31,6 +64,12 @@ macro_rules! commands {
                 $(Action::$command($it) => $effect,)*
             }
         }
+    };
+    (@is change) => {
+        true
+    };
+    (@is) => {
+        false
     };
 }
 
@@ -41,34 +80,37 @@ commands! { |registry, index|
     [2 Registrar] RevokeOperator(it) "operator revoked" => registry.operators.change(it.operator_id, index, None);
     [2 Registrar] RegisterNode(it) "node registered" => registry.nodes.extend(it.node.map(|node| (node.node_id, node)));
     [2 Registrar] RetireNode(it) "node retired" => registry.retired.extend(registry.nodes.remove(&it.node_id).map(|node| (index, node)));
-    [2 Registrar] ActivateRules(it) "rules activated" => ();
+    [2 Registrar] ActivateRules(it) "rules activated" as change => ();
     [2 Registrar] RaiseApplyVersion(it) "apply version raised" => ();
     [2 Registrar] RegisterOutlet(it) "outlet registered" => ();
     [2 Registrar] RemoveOutlet(it) "outlet removed" => ();
     [2 Registrar] EraseSubject(it) "erasure ordered" => ();
     [2 Registrar] SetRetention(it) "retention set" => ();
 
-    [1 Registrar] RegisterCollector(it) "collector registered" => registry.collectors.change(it.collector_id.clone(), index, Some(it));
-    [1 Registrar] RevokeCollector(it) "collector revoked" => registry.collectors.change(it.collector_id, index, None);
-    [1 Registrar] RegisterAgent(it) "agent registered" => ();
-    [1 Registrar] RevokeAgent(it) "agent revoked" => ();
+    [1 Registrar] RegisterCollector(it) "collector registered", names Collector(&it.collector_id) =>
+        registry.collectors.change(it.collector_id.clone(), index, Some(it));
+    [1 Registrar] RevokeCollector(it) "collector revoked", names Collector(&it.collector_id) =>
+        registry.collectors.change(it.collector_id, index, None);
+    [1 Registrar] RegisterAgent(it) "agent registered" as change, names Agent(&it.tenant_id, &it.agent_id) => ();
+    [1 Registrar] RevokeAgent(it) "agent revoked" as change, names Agent(&it.tenant_id, &it.agent_id) => ();
     // Two for an agent that is suspended, which the command does not say: a replay of the log shows it.
-    [1 Registrar] ChangeAgentState(it) "state of an agent changed" => ();
+    [1 Registrar] ChangeAgentState(it) "state of an agent changed" as change, names Agent(&it.tenant_id, &it.agent_id) => ();
     [1 Registrar] GrantRole(it) "role granted" => ();
     [1 Registrar] RevokeRole(it) "role revoked" => ();
     [1 Registrar] DeclarePurpose(it) "purpose declared" => ();
-    [1 Registrar] RegisterServer(it) "server registered" => ();
-    [1 Registrar] PinTool(it) "tool pinned" => ();
+    [1 Registrar] RegisterServer(it) "server registered" as change, names Server(&it.tenant_id, &it.server_id) => ();
+    [1 Registrar] PinTool(it) "tool pinned" as change, names Tool(&it.tenant_id, &it.server_id, &it.tool_name) => ();
     [1 Registrar] ResumeOutlet(it) "outlet resumed" => ();
     [1 Registrar] VerifyOutlet(it) "outlet verified" => ();
 
+    // Its entry stands in the session, and has that key already.
     [1 Responder] SealSession(it) "session sealed" => ();
-    [1 Responder] Contain(it) "containment ordered" => ();
-    [1 Responder] ResolveApproval(it) "approval resolved" => ();
-    [1 Responder] WithdrawApproval(it) "approval withdrawn" => ();
+    [1 Responder] Contain(it) "containment ordered", names Target(it.target.as_ref()) => ();
+    [1 Responder] ResolveApproval(it) "approval resolved", names Session(&it.tenant_id, &it.session_id) => ();
+    [1 Responder] WithdrawApproval(it) "approval withdrawn", names Session(&it.tenant_id, &it.session_id) => ();
     [1 Responder] OpenIncident(it) "incident opened" => ();
     [1 Responder] AdvanceIncident(it) "incident advanced" => ();
-    [1 Responder] PlaceHold(it) "hold placed" => ();
+    [1 Responder] PlaceHold(it) "hold placed", names Target(it.target.as_ref()) => ();
     [2 Responder] Release(it) "release ordered" => ();
     [2 Responder] ReleaseHold(it) "hold released" => ();
 }
