@@ -20,17 +20,14 @@ mod progress;
 mod usage;
 mod watch;
 
-use proofline_forms as form;
 use std::{io, process::ExitCode};
 
 use clap::{CommandFactory as _, FromArgMatches as _};
+use proofline_forms as form;
 use proofline_verifier::escape;
 use tracing_subscriber::EnvFilter;
 
-use crate::{
-    arguments::{Arguments, OutputFormat},
-    exit::Exit,
-};
+use crate::{arguments::OutputFormat, command::Arguments, exit::Exit};
 
 /// Does what the arguments of this process say. `version` is what `--version` prints.
 #[must_use]

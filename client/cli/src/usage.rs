@@ -8,11 +8,7 @@ use clap::{
     error::{ContextKind, ContextValue},
 };
 
-use crate::{
-    arguments::{Arguments, OutputFormat},
-    exit::Exit,
-    output::print_error,
-};
+use crate::{arguments::OutputFormat, command::Arguments, exit::Exit, output::print_error};
 
 /// Prints what clap has to say: the help, the version, or what is wrong. Nowhere is left to report that it could not be printed.
 pub(crate) fn report(mut error: clap::Error) -> Exit {

@@ -2,46 +2,9 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, Subcommand};
+use clap::Args;
 
-use super::{FilterArguments, Signing};
-
-#[derive(Debug, Subcommand)]
-pub(crate) enum SessionCommand {
-    /// List the sessions of a tenant
-    #[command(after_help = "Example:\n  proofline session list --tenant acme")]
-    List {
-        /// Tenant of the sessions
-        #[arg(long, env = "PROOFLINE_TENANT")]
-        tenant: String,
-        /// List at most this many
-        #[arg(long, default_value_t = 1_000)]
-        limit: usize,
-    },
-    /// Show every entry of a session
-    #[command(after_help = "Example:\n  proofline session show run-42 --tenant acme")]
-    Show(SessionSelector),
-    /// Seal a session: the ledger rejects its later events, and its evidence is complete
-    #[command(after_help = "Example:\n  proofline session seal run-42 --tenant acme --reason closed --signer rita=rita.key.pem")]
-    Seal {
-        #[command(flatten)]
-        session: SessionSelector,
-        /// Reason, recorded in the log
-        #[arg(long)]
-        reason: String,
-        #[command(flatten)]
-        signing: Signing,
-    },
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct SessionSelector {
-    /// Session id
-    pub(crate) session: String,
-    /// Tenant of the session
-    #[arg(long, env = "PROOFLINE_TENANT")]
-    pub(crate) tenant: String,
-}
+use super::FilterArguments;
 
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  proofline entry 41")]

@@ -1,13 +1,14 @@
 //! `proofline agent`
 
 use anyhow::Result;
+use clap::{Args, Subcommand, ValueEnum};
 use proofline_client::{CallError, Link};
 use proofline_proto::v1::{self, command::Action};
 use serde_json::json;
 
 use super::signing::submit;
 use crate::{
-    arguments::{AgentCommand, AgentRegistration, AgentStateName},
+    arguments::Signing,
     connection::Connection,
     describe, form,
     output::{Answer, line_width, lines},
@@ -17,6 +18,115 @@ const PAGE_SIZE: u32 = 500;
 const HEADINGS: [&str; 7] = ["AGENT", "STATE", "FIRST SEEN", "BUSINESS OWNER", "TECHNICAL OWNER", "REVOCATION", "REVISION"];
 /// Other commands take the id of an agent: it is cut last.
 const SHARES: [usize; 7] = [16, 16, 16, 2, 2, 1, 1];
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum AgentCommand {
+    /// Register an agent with its owners and the means to stop it
+    #[command(after_help = "Example:\n  proofline agent register billing-01 --tenant acme --business-owner finance \
+        --technical-owner platform --revocation-path https://idp.acme.example/apps/billing --signer alice=alice.key.pem")]
+    Register(Box<AgentRegistration>),
+    /// Decommission an agent, for good
+    #[command(after_help = "Example:\n  proofline agent revoke billing-01 --tenant acme --reason retired --signer alice=alice.key.pem")]
+    Revoke {
+        /// Agent id
+        id: String,
+        /// Tenant of the agent
+        #[arg(long, env = "PROOFLINE_TENANT")]
+        tenant: String,
+        /// Reason, recorded in the log
+        #[arg(long)]
+        reason: String,
+        #[command(flatten)]
+        signing: Signing,
+    },
+    /// Change the state of an agent: first approved, then production, which needs rules in force
+    #[command(
+        after_help = "Example:\n  proofline agent state billing-01 production --tenant acme --reason 'reviewed' --signer alice=alice.key.pem"
+    )]
+    State {
+        /// Agent id
+        id: String,
+        /// New state
+        #[arg(value_enum)]
+        state: AgentStateName,
+        /// Tenant of the agent
+        #[arg(long, env = "PROOFLINE_TENANT")]
+        tenant: String,
+        /// Reason, recorded in the log
+        #[arg(long)]
+        reason: String,
+        #[command(flatten)]
+        signing: Signing,
+    },
+    /// List agents, also unregistered ones that events name
+    #[command(after_help = "Example:\n  proofline agent list --tenant acme --state unregistered")]
+    List {
+        /// Tenant of the agents
+        #[arg(long, env = "PROOFLINE_TENANT")]
+        tenant: String,
+        /// List only agents in this state
+        #[arg(long, value_enum)]
+        state: Option<AgentStateName>,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct AgentRegistration {
+    /// Agent id
+    id: String,
+    /// Tenant of the agent
+    #[arg(long, env = "PROOFLINE_TENANT")]
+    tenant: String,
+    /// Display name
+    #[arg(long, default_value = "")]
+    name: String,
+    /// Who is responsible for what it does
+    #[arg(long)]
+    business_owner: String,
+    /// Who operates it
+    #[arg(long)]
+    technical_owner: String,
+    /// Where it can be stopped, repeatable
+    #[arg(long = "revocation-path", value_name = "URI", required = true)]
+    revocation_paths: Vec<String>,
+    /// Source repository
+    #[arg(long, value_name = "URI", default_value = "")]
+    repository: String,
+    /// Commit of the build
+    #[arg(long, value_name = "COMMIT", default_value = "")]
+    revision: String,
+    /// Digest of the deployed image
+    #[arg(long, value_name = "DIGEST", default_value = "")]
+    image_digest: String,
+    /// Pipeline run of the deployment
+    #[arg(long, value_name = "ID", default_value = "")]
+    pipeline_run: String,
+    #[command(flatten)]
+    signing: Signing,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum AgentStateName {
+    Unregistered,
+    Registered,
+    Approved,
+    Production,
+    Suspended,
+    Decommissioned,
+}
+
+impl From<AgentStateName> for v1::AgentState {
+    fn from(name: AgentStateName) -> Self {
+        match name {
+            AgentStateName::Unregistered => Self::Unregistered,
+            AgentStateName::Registered => Self::Registered,
+            AgentStateName::Approved => Self::Approved,
+            AgentStateName::Production => Self::Production,
+            AgentStateName::Suspended => Self::Suspended,
+            AgentStateName::Decommissioned => Self::Decommissioned,
+        }
+    }
+}
 
 pub(super) async fn run(command: AgentCommand, connection: &Connection) -> Result<Answer> {
     match command {

@@ -5,6 +5,7 @@ mod call;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result};
+use clap::{Args, Subcommand};
 use proofline_client::Link;
 use proofline_ledger::limits::APPROVAL_WAITS_NS;
 use proofline_proto::v1::{self, command::Action};
@@ -13,7 +14,7 @@ use serde_json::json;
 use self::call::Call;
 use super::signing::submit;
 use crate::{
-    arguments::{AnswerArguments, ApprovalCommand, UnresolvedArguments},
+    arguments::Signing,
     connection::Connection,
     describe, form,
     output::{Answer, facts, table},
@@ -24,6 +25,83 @@ const PAGE_SIZE: u32 = 1_000;
 const READ_MAX: usize = 50;
 /// What of a call fits into a list.
 const CALL_CHARACTERS: usize = 100;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum ApprovalCommand {
+    /// List the actions that wait for an approval
+    #[command(after_help = "Example:\n  proofline approval list --tenant acme")]
+    List {
+        /// Tenant
+        #[arg(long, env = "PROOFLINE_TENANT")]
+        tenant: String,
+        /// Also list answered requests
+        #[arg(long)]
+        answered: bool,
+        /// Also list requests that nobody waits for: imported calls, expired requests, finished actions
+        #[arg(long)]
+        all: bool,
+    },
+    /// Show one action with its arguments in clear text; the log records that you read them
+    #[command(after_help = "Example:\n  proofline approval show 4711 --tenant acme")]
+    Show {
+        /// Number of the request, as in `approval list`
+        intent: u64,
+        /// Tenant
+        #[arg(long, env = "PROOFLINE_TENANT")]
+        tenant: String,
+    },
+    /// Approve this exact action, once
+    #[command(
+        after_help = "Example:\n  proofline approval grant 4711 --tenant acme --reason 'called the customer' --signer rita=rita.key.pem"
+    )]
+    Grant(AnswerArguments),
+    /// Deny this action
+    #[command(after_help = "Example:\n  proofline approval deny 4711 --tenant acme --reason 'not ours' --signer rita=rita.key.pem")]
+    Deny(AnswerArguments),
+    /// Withdraw an unused approval; the agent must then ask again
+    #[command(
+        after_help = "Example:\n  proofline approval withdraw 4711 --tenant acme --reason 'wrong customer' --signer rita=rita.key.pem"
+    )]
+    Withdraw {
+        /// Number of the request, as in `approval list --answered`
+        intent: u64,
+        /// Tenant
+        #[arg(long, env = "PROOFLINE_TENANT")]
+        tenant: String,
+        /// Reason, recorded in the log
+        #[arg(long)]
+        reason: String,
+        #[command(flatten)]
+        signing: Signing,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct AnswerArguments {
+    /// Number of the request, as in `approval list`
+    intent: u64,
+    /// Tenant
+    #[arg(long, env = "PROOFLINE_TENANT")]
+    tenant: String,
+    /// Reason, recorded in the log
+    #[arg(long)]
+    reason: String,
+    /// Minutes that the answer is valid, at most 1,440
+    #[arg(long, value_name = "MINUTES", default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=1440))]
+    holds_for: u64,
+    #[command(flatten)]
+    signing: Signing,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct UnresolvedArguments {
+    /// Tenant, or '*' for all
+    #[arg(long, env = "PROOFLINE_TENANT")]
+    tenant: String,
+    /// List only those that are at least this many seconds old
+    #[arg(long, value_name = "SECONDS", default_value_t = 0)]
+    older_than: u64,
+}
 
 pub(super) async fn run(command: ApprovalCommand, connection: &Connection) -> Result<Answer> {
     match command {

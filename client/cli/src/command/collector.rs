@@ -1,19 +1,86 @@
 //! `proofline collector`
 
 use anyhow::Result;
+use clap::{Args, Subcommand};
 use proofline_client::{CallError, Link};
 use proofline_proto::v1::{self, command::Action};
 use serde_json::{Value, json};
 
 use super::signing::submit;
 use crate::{
-    arguments::{CollectorCommand, CollectorRegistration},
+    arguments::{PublicKey, Signing, VantageName},
     connection::Connection,
     form,
     output::{Answer, facts, table},
 };
 
 const PAGE_SIZE: u32 = 500;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum CollectorCommand {
+    /// Register a collector, or replace its key and scope
+    #[command(after_help = "Example:\n  proofline collector register gateway --key gateway.key.pem \
+        --spiffe-id spiffe://acme.example/collector/gateway --tenant acme --vantage gateway-observed --signer alice=alice.key.pem")]
+    Register(Box<CollectorRegistration>),
+    /// Revoke a collector: the ledger then rejects everything that it signs
+    #[command(after_help = "Example:\n  proofline collector revoke gateway --reason 'host compromised' --signer alice=alice.key.pem")]
+    Revoke {
+        /// Collector id
+        id: String,
+        /// Reason, recorded in the log
+        #[arg(long)]
+        reason: String,
+        #[command(flatten)]
+        signing: Signing,
+    },
+    /// List collectors
+    #[command(after_help = "Examples:\n  proofline collector list\n  proofline collector list --tenant acme")]
+    List {
+        /// List only collectors of this tenant [default: all, which needs a role for all tenants]
+        #[arg(long, value_name = "TENANT")]
+        tenant: Option<String>,
+    },
+    /// Show the newest batch of a lane; only the collector itself may ask
+    #[command(after_help = "Example:\n  proofline collector head gateway --lane 0")]
+    Head {
+        /// Collector id
+        id: String,
+        /// Lane
+        #[arg(long, default_value_t = 0)]
+        lane: u32,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct CollectorRegistration {
+    /// Collector id
+    id: String,
+    #[command(flatten)]
+    public_key: PublicKey,
+    /// SPIFFE id in the collector's client certificate
+    #[arg(long, value_name = "URI")]
+    spiffe_id: String,
+    /// Tenant whose events it may send
+    #[arg(long, env = "PROOFLINE_TENANT")]
+    tenant: String,
+    /// Agent whose events it may send, repeatable
+    #[arg(long = "agent", value_name = "AGENT_ID", default_value = "*")]
+    agents: Vec<String>,
+    /// Where it observes events, repeatable
+    #[arg(long = "vantage", value_enum, default_value = "self-reported")]
+    vantages: Vec<VantageName>,
+    /// Limit of events per hour; 0 means the ledger's default
+    #[arg(long, default_value_t = 0)]
+    events_per_hour: u64,
+    /// Limit of new sessions per hour; 0 means the ledger's default
+    #[arg(long, default_value_t = 0)]
+    sessions_per_hour: u64,
+    /// Limit of payload bytes per hour that events commit to; 0 means the ledger's default
+    #[arg(long, default_value_t = 0)]
+    payload_bytes_per_hour: u64,
+    #[command(flatten)]
+    signing: Signing,
+}
 
 pub(super) async fn run(command: CollectorCommand, connection: &Connection) -> Result<Answer> {
     match command {

@@ -5,7 +5,7 @@ use clap::CommandFactory as _;
 use clap_complete::{Shell, generate};
 use serde_json::json;
 
-use crate::{arguments::Arguments, output::Answer};
+use crate::{command::Arguments, output::Answer};
 
 pub(super) fn run(shell: Shell) -> Result<Answer> {
     let mut script = Vec::new();

@@ -1,8 +1,13 @@
 //! `proofline decision`: one decision in a file, and the same decision made again from it, without any network.
 
-use std::{collections::BTreeSet, fs, path::Path};
+use std::{
+    collections::BTreeSet,
+    fs,
+    path::{Path, PathBuf},
+};
 
 use anyhow::{Context as _, Result, bail};
+use clap::Subcommand;
 use proofline_client::{Existing, Link, write_file};
 use proofline_ledger::RuleSet;
 use proofline_proto::v1;
@@ -13,7 +18,6 @@ use serde_json::json;
 
 use super::verify::exit_of;
 use crate::{
-    arguments::DecisionCommand,
     connection::Connection,
     describe,
     exit::Exit,
@@ -33,6 +37,28 @@ struct Form {
     facts: String,
     /// Exact text of the rules that were in force.
     rules: String,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum DecisionCommand {
+    /// Write one decision to a file: the proven entry, its facts, and the rules then in force
+    #[command(after_help = "Example:\n  proofline decision export 4711 --out 4711.decision")]
+    Export {
+        /// Entry index of an event with a finding
+        index: u64,
+        /// File to write
+        #[arg(long, value_name = "FILE")]
+        out: PathBuf,
+    },
+    /// Recompute a decision from its file, offline, and compare
+    #[command(after_help = "Example:\n  proofline decision check 4711.decision --policy ledger.policy")]
+    Check {
+        /// File that `decision export` wrote
+        file: PathBuf,
+        /// Policy file
+        #[arg(long, value_name = "FILE")]
+        policy: PathBuf,
+    },
 }
 
 pub(super) async fn run(command: DecisionCommand, connect: impl FnOnce() -> Result<Connection>) -> Result<Answer> {

@@ -1,13 +1,14 @@
 //! `proofline incident` and `proofline hold`
 
 use anyhow::{Result, bail};
+use clap::{Args, Subcommand, ValueEnum};
 use proofline_client::{CallError, Link};
-use proofline_proto::v1;
+use proofline_proto::v1::{self, command::Action};
 use serde_json::json;
 
 use super::{containment, lineage, signing::submit};
 use crate::{
-    arguments::{DirectionName, HoldCommand, IncidentCommand, KeyArguments, WindowEnd},
+    arguments::{DirectionName, KeyArguments, SeverityName, Signing, WindowEnd},
     connection::Connection,
     describe, form,
     output::{Answer, table},
@@ -15,11 +16,221 @@ use crate::{
 
 const PAGE_SIZE: u32 = 500;
 
+#[derive(Debug, Subcommand)]
+pub(crate) enum IncidentCommand {
+    /// Open an incident and start its clock: 24 hours to contain and preserve, 72 to scope, classify and revoke
+    #[command(
+        after_help = "Example:\n  proofline incident open inc-7 --tenant acme --title 'payroll read at night' --severity high --signer rita=rita.key.pem"
+    )]
+    Open {
+        /// Id for the new incident, which `contain --incident` takes
+        id: String,
+        /// Tenant
+        #[arg(long, env = "PROOFLINE_TENANT")]
+        tenant: String,
+        /// Title
+        #[arg(long)]
+        title: String,
+        /// Severity
+        #[arg(long, value_enum)]
+        severity: SeverityName,
+        /// Link an earlier containment, such as a rule's, repeatable
+        #[arg(long, value_name = "ID")]
+        containment: Vec<u64>,
+        #[command(flatten)]
+        signing: Signing,
+    },
+    /// Record that the incident has reached its next stage
+    #[command(
+        after_help = "Example:\n  proofline incident advance inc-7 classified --cause over-privilege --tenant acme --note 'token of the admin' --signer rita=rita.key.pem"
+    )]
+    Advance(Box<AdvanceArguments>),
+    /// Count what the contained sessions and agents reached: systems, resources, sessions, agents, credentials
+    #[command(after_help = "Example:\n  proofline incident scope inc-7 --tenant acme --purpose inc-7")]
+    Scope {
+        /// Id of the incident
+        id: String,
+        /// Tenant
+        #[arg(long, env = "PROOFLINE_TENANT")]
+        tenant: String,
+        /// Stop before this entry index or time [default: the end of the log now; waits until that is provable]
+        #[arg(long, value_name = "INDEX|TIME")]
+        to: Option<WindowEnd>,
+        /// Why you ask: recorded in the log with your identity
+        #[arg(long, value_name = "TEXT", default_value = "")]
+        purpose: String,
+    },
+    /// List incidents with their stages and deadlines
+    #[command(after_help = "Example:\n  proofline incident list --tenant acme")]
+    List {
+        /// Tenant
+        #[arg(long, env = "PROOFLINE_TENANT")]
+        tenant: String,
+        /// Also list closed incidents
+        #[arg(long)]
+        closed: bool,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct AdvanceArguments {
+    /// Id of the incident
+    id: String,
+    /// Stage that the incident has reached
+    #[arg(value_enum)]
+    stage: StageName,
+    /// Tenant
+    #[arg(long, env = "PROOFLINE_TENANT")]
+    tenant: String,
+    /// Cause of the incident, for the stage `classified`
+    #[arg(long, value_enum)]
+    cause: Option<CauseName>,
+    /// What was done or found, recorded in the log
+    #[arg(long, default_value = "")]
+    note: String,
+    /// Link a containment that began without the incident, repeatable
+    #[arg(long, value_name = "ID")]
+    containment: Vec<u64>,
+    #[command(flatten)]
+    signing: Signing,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum StageName {
+    Contained,
+    Preserved,
+    Scoped,
+    Classified,
+    CredentialsRevoked,
+    PolicyRebuilt,
+    Closed,
+}
+
+impl From<StageName> for v1::IncidentStage {
+    fn from(name: StageName) -> Self {
+        match name {
+            StageName::Contained => Self::Contained,
+            StageName::Preserved => Self::Preserved,
+            StageName::Scoped => Self::Scoped,
+            StageName::Classified => Self::Classified,
+            StageName::CredentialsRevoked => Self::CredentialsRevoked,
+            StageName::PolicyRebuilt => Self::PolicyRebuilt,
+            StageName::Closed => Self::Closed,
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum CauseName {
+    OverPrivilege,
+    UnsafeToolUse,
+    MisScopedDeployment,
+    Compromise,
+}
+
+impl From<CauseName> for v1::IncidentCause {
+    fn from(name: CauseName) -> Self {
+        match name {
+            CauseName::OverPrivilege => Self::OverPrivilege,
+            CauseName::UnsafeToolUse => Self::UnsafeToolUse,
+            CauseName::MisScopedDeployment => Self::MisScopedDeployment,
+            CauseName::Compromise => Self::Compromise,
+        }
+    }
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum HoldCommand {
+    /// Protect payloads from erasure; each containment does so by itself
+    #[command(
+        after_help = "Example:\n  proofline hold place session run-42 --tenant acme --matter 'case 12' --authority 'district court' --signer rita=rita.key.pem"
+    )]
+    Place(Box<HoldArguments>),
+    /// Release a hold; takes two responders
+    #[command(
+        after_help = "Example:\n  proofline hold release 3 --reason 'case settled' --signer rita=rita.key.pem --signer sam=sam.key.pem"
+    )]
+    Release {
+        /// Number of the hold
+        id: u64,
+        /// Reason, recorded in the log
+        #[arg(long)]
+        reason: String,
+        #[command(flatten)]
+        signing: Signing,
+    },
+    /// List the holds in force
+    #[command(after_help = "Example:\n  proofline hold list --tenant acme")]
+    List {
+        /// Tenant
+        #[arg(long, env = "PROOFLINE_TENANT")]
+        tenant: String,
+        /// Also list released holds
+        #[arg(long)]
+        released: bool,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct HoldArguments {
+    /// What to protect
+    #[arg(value_enum)]
+    kind: HeldKind,
+    /// Id, as in events; omit it for a tenant
+    #[arg(default_value = "", hide_default_value = true)]
+    id: String,
+    /// Tenant
+    #[arg(long, env = "PROOFLINE_TENANT")]
+    tenant: String,
+    /// Case or matter that the hold is for
+    #[arg(long)]
+    matter: String,
+    /// Court, authority or person that ordered the hold
+    #[arg(long)]
+    authority: String,
+    #[command(flatten)]
+    signing: Signing,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum HeldKind {
+    Session,
+    Agent,
+    Credential,
+    Server,
+    Tenant,
+}
+
+impl From<HeldKind> for v1::TargetKind {
+    fn from(kind: HeldKind) -> Self {
+        match kind {
+            HeldKind::Session => Self::Session,
+            HeldKind::Agent => Self::Agent,
+            HeldKind::Credential => Self::Credential,
+            HeldKind::Server => Self::Server,
+            HeldKind::Tenant => Self::Tenant,
+        }
+    }
+}
+
 pub(super) async fn run(command: IncidentCommand, connection: &Connection) -> Result<Answer> {
     match command {
-        IncidentCommand::Change(it) => {
-            let (action, signing) = it.into_parts();
-            submit(action, &signing, connection).await
+        IncidentCommand::Open { id, tenant, title, severity, containment, signing } => {
+            let severity = v1::Severity::from(severity).into();
+            let open = v1::OpenIncident { tenant_id: tenant, incident_id: id, title, severity, containment_ids: containment };
+            submit(Action::OpenIncident(open), &signing, connection).await
+        }
+        IncidentCommand::Advance(it) => {
+            let AdvanceArguments { id, stage, tenant, cause, note, containment, signing } = *it;
+            let step = v1::AdvanceIncident {
+                tenant_id: tenant,
+                incident_id: id,
+                stage: v1::IncidentStage::from(stage).into(),
+                cause: cause.map_or(v1::IncidentCause::Unspecified, Into::into).into(),
+                note,
+                containment_ids: containment,
+            };
+            submit(Action::AdvanceIncident(step), &signing, connection).await
         }
         IncidentCommand::Scope { id, tenant, to, purpose } => scope(&id, tenant, to, purpose, connection).await,
         IncidentCommand::List { tenant, closed } => list(&tenant, closed, connection).await,
@@ -90,9 +301,13 @@ fn row(of: v1::IncidentSummary) -> [String; 8] {
 
 pub(super) async fn hold(command: HoldCommand, connection: &Connection) -> Result<Answer> {
     match command {
-        HoldCommand::Change(it) => {
-            let (action, signing) = it.into_parts();
-            submit(action, &signing, connection).await
+        HoldCommand::Place(it) => {
+            let HoldArguments { kind, id, tenant, matter, authority, signing } = *it;
+            let target = v1::Target { kind: v1::TargetKind::from(kind).into(), tenant_id: tenant, id };
+            submit(Action::PlaceHold(v1::PlaceHold { target: Some(target), matter, authority }), &signing, connection).await
+        }
+        HoldCommand::Release { id, reason, signing } => {
+            submit(Action::ReleaseHold(v1::ReleaseHold { hold_id: id, reason }), &signing, connection).await
         }
         HoldCommand::List { tenant, released } => holds(&tenant, released, connection).await,
     }

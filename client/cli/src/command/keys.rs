@@ -1,18 +1,37 @@
 //! `proofline keys`
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::Result;
+use clap::Subcommand;
 use ed25519_dalek::{SigningKey, pkcs8::EncodePrivateKey as _};
 use proofline_client::{generate_key, lock_key, write_key, write_pem};
 use proofline_joining::new_passphrase;
 use serde_json::json;
 
 use crate::{
-    arguments::KeysCommand,
     asking::read_key,
     output::{Answer, facts},
 };
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum KeysCommand {
+    /// Make a new Ed25519 key that only its owner can read
+    #[command(after_help = "Example:\n  proofline keys generate gateway.key.pem")]
+    Generate {
+        /// New key file
+        file: PathBuf,
+        /// Encrypt the key with a passphrase, which every use then asks for
+        #[arg(long)]
+        passphrase: bool,
+    },
+    /// Show the public half of a key
+    #[command(after_help = "Example:\n  proofline keys show gateway.key.pem")]
+    Show {
+        /// Key file
+        file: PathBuf,
+    },
+}
 
 pub(super) fn run(command: KeysCommand) -> Result<Answer> {
     match command {

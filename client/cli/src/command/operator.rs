@@ -1,19 +1,70 @@
 //! `proofline operator`
 
 use anyhow::Result;
+use clap::{Subcommand, ValueEnum};
 use proofline_client::Link;
 use proofline_proto::v1::{self, command::Action};
 use serde_json::json;
 
 use super::signing::submit;
 use crate::{
-    arguments::OperatorCommand,
+    arguments::{PublicKey, Signing},
     connection::Connection,
     form,
     output::{Answer, table},
 };
 
 const PAGE_SIZE: u32 = 500;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum OperatorCommand {
+    /// Register an operator, or replace their key and roles
+    #[command(after_help = "Example:\n  proofline operator register carol --public-key 3d40... --role registrar \
+        --signer alice=alice.key.pem --signer bob=bob.key.pem")]
+    Register {
+        /// Operator id
+        id: String,
+        #[command(flatten)]
+        public_key: PublicKey,
+        /// Role of the operator, which decides what their key may sign, repeatable
+        #[arg(long = "role", value_enum, required = true)]
+        roles: Vec<OperatorRoleName>,
+        /// This person's subject in events; operators cannot approve their own requests
+        #[arg(long, default_value = "")]
+        subject: String,
+        #[command(flatten)]
+        signing: Signing,
+    },
+    /// Revoke an operator
+    #[command(after_help = "Example:\n  proofline operator revoke carol --reason left --signer alice=a.pem --signer bob=b.pem")]
+    Revoke {
+        /// Operator id
+        id: String,
+        /// Reason, recorded in the log
+        #[arg(long)]
+        reason: String,
+        #[command(flatten)]
+        signing: Signing,
+    },
+    /// List the operators with their roles
+    #[command(after_help = "Example:\n  proofline operator list")]
+    List,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum OperatorRoleName {
+    Registrar,
+    Responder,
+}
+
+impl From<OperatorRoleName> for v1::OperatorRole {
+    fn from(name: OperatorRoleName) -> Self {
+        match name {
+            OperatorRoleName::Registrar => Self::Registrar,
+            OperatorRoleName::Responder => Self::Responder,
+        }
+    }
+}
 
 pub(super) async fn run(command: OperatorCommand, connection: &Connection) -> Result<Answer> {
     match command {

@@ -3,6 +3,7 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::Result;
+use clap::{Args, Subcommand, ValueEnum};
 use proofline_client::{CallError, Link};
 use proofline_proto::v1::{self, command::Action};
 use proofline_verifier::rfc3339_of_nanoseconds;
@@ -10,7 +11,7 @@ use serde_json::json;
 
 use super::signing::submit;
 use crate::{
-    arguments::{ClassificationName, PurposeArguments, PurposeCommand, ServerArguments, ServerCommand},
+    arguments::Signing,
     connection::Connection,
     describe, form,
     output::{Answer, table},
@@ -18,6 +19,98 @@ use crate::{
 
 const PAGE_SIZE: u32 = 500;
 const DAY: Duration = Duration::from_secs(24 * 3_600);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum ClassificationName {
+    Public,
+    Internal,
+    Confidential,
+    Restricted,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum PurposeCommand {
+    /// Declare what agents may do under this purpose, or replace the declaration
+    #[command(
+        after_help = "Example:\n  proofline purpose declare refunds --tenant acme --tool lookup --tool refund --resource 'crm://orders/*' \\\n      --classification-max confidential --valid-days 90 --signer alice=alice.key.pem"
+    )]
+    Declare(Box<PurposeArguments>),
+    /// List the declared purposes
+    #[command(after_help = "Example:\n  proofline purpose list --tenant acme")]
+    List {
+        /// Tenant
+        #[arg(long, env = "PROOFLINE_TENANT")]
+        tenant: String,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct PurposeArguments {
+    /// Id, as in events
+    id: String,
+    /// Tenant
+    #[arg(long, env = "PROOFLINE_TENANT")]
+    tenant: String,
+    /// Allowed tool, repeatable [default: any]
+    #[arg(long = "tool", value_name = "NAME")]
+    tools: Vec<String>,
+    /// Allowed resource, repeatable: a URI, or a prefix and a star [default: any]
+    #[arg(long = "resource", value_name = "URI")]
+    resources: Vec<String>,
+    /// Highest allowed classification of resources
+    #[arg(long, value_enum)]
+    classification_max: Option<ClassificationName>,
+    /// Allowed region of data, repeatable [default: any]
+    #[arg(long = "region", value_name = "NAME")]
+    regions: Vec<String>,
+    /// Days until the purpose expires [default: never]
+    #[arg(long, value_name = "DAYS")]
+    valid_days: Option<u32>,
+    /// Description for people
+    #[arg(long, default_value = "")]
+    description: String,
+    #[command(flatten)]
+    signing: Signing,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum ServerCommand {
+    /// Register an MCP server; rules may still object to one without --approved
+    #[command(
+        after_help = "Example:\n  proofline server register mcp-files --tenant acme --approved --business-owner ops --technical-owner it --signer alice=alice.key.pem"
+    )]
+    Register(Box<ServerArguments>),
+    /// List MCP servers, also unregistered ones that events name
+    #[command(after_help = "Example:\n  proofline server list --tenant acme")]
+    List {
+        /// Tenant
+        #[arg(long, env = "PROOFLINE_TENANT")]
+        tenant: String,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ServerArguments {
+    /// Id, as in events
+    id: String,
+    /// Tenant
+    #[arg(long, env = "PROOFLINE_TENANT")]
+    tenant: String,
+    /// Display name
+    #[arg(long, default_value = "")]
+    name: String,
+    /// Who is responsible for its use
+    #[arg(long, default_value = "")]
+    business_owner: String,
+    /// Who operates it
+    #[arg(long, default_value = "")]
+    technical_owner: String,
+    /// Approve it for use by agents
+    #[arg(long)]
+    approved: bool,
+    #[command(flatten)]
+    signing: Signing,
+}
 
 pub(super) async fn purpose(command: PurposeCommand, connection: &Connection) -> Result<Answer> {
     match command {

@@ -1,19 +1,66 @@
 //! `proofline role`
 
 use anyhow::Result;
+use clap::{Args, Subcommand, ValueEnum};
 use proofline_client::Link;
 use proofline_proto::v1::{self, command::Action};
 use serde_json::json;
 
 use super::signing::submit;
 use crate::{
-    arguments::{RoleArguments, RoleCommand},
+    arguments::Signing,
     connection::Connection,
     form,
     output::{Answer, table},
 };
 
 const PAGE_SIZE: u32 = 500;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum RoleCommand {
+    /// Grant a role to the holder of a client certificate
+    #[command(after_help = "Example:\n  proofline role grant spiffe://acme.example/auditor auditor --tenant acme --signer alice=a.pem")]
+    Grant(RoleArguments),
+    /// Revoke a role
+    #[command(after_help = "Example:\n  proofline role revoke spiffe://acme.example/auditor auditor --tenant acme --signer alice=a.pem")]
+    Revoke(RoleArguments),
+    /// List the granted roles. `collector list` shows the collectors
+    #[command(after_help = "Example:\n  proofline role list")]
+    List,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct RoleArguments {
+    /// SPIFFE id in the client certificate
+    spiffe_id: String,
+    /// Role
+    #[arg(value_enum)]
+    role: RoleName,
+    /// Tenant whose data the role covers, or '*' for all
+    #[arg(long, env = "PROOFLINE_TENANT")]
+    tenant: String,
+    #[command(flatten)]
+    pub(super) signing: Signing,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum RoleName {
+    Collector,
+    Auditor,
+    Responder,
+    Operator,
+}
+
+impl From<RoleName> for v1::Role {
+    fn from(name: RoleName) -> Self {
+        match name {
+            RoleName::Collector => Self::Collector,
+            RoleName::Auditor => Self::Auditor,
+            RoleName::Responder => Self::Responder,
+            RoleName::Operator => Self::Operator,
+        }
+    }
+}
 
 pub(super) async fn run(command: RoleCommand, connection: &Connection) -> Result<Answer> {
     let (action, signing) = match command {

@@ -5,9 +5,13 @@ mod pack;
 mod scenario;
 mod simulate;
 
-use std::{fmt::Write as _, path::Path};
+use std::{
+    fmt::Write as _,
+    path::{Path, PathBuf},
+};
 
 use anyhow::{Result, bail};
+use clap::{Args, Subcommand};
 use proofline_client::Link;
 use proofline_ledger::{ENGINE, Mode, Rule, RuleSet};
 use proofline_proto::v1::{self, command::Action};
@@ -16,12 +20,114 @@ use serde_json::{Value, json};
 
 use super::signing::submit;
 use crate::{
-    arguments::{ActivateArguments, RulesCommand},
+    arguments::Signing,
     connection::Connection,
     describe,
     exit::Exit,
     output::{Answer, table},
 };
+
+const TEST_HELP: &str = "\
+A scenario is JSON: events, and the findings and verdict expected of each. An event without expectations must be allowed, \
+without findings. \"as\" names an intent, and \"@name\" refers to its event id.
+
+  {\"scenario\": \"a table dropped at night\", \"at\": \"2026-03-02T02:00:00Z\",
+   \"defaults\": {\"tenant_id\": \"acme\", \"vantage\": \"gateway_observed\", \"session\": {\"session_id\": \"s-1\"},
+                \"attribution\": {\"initiator\": {\"kind\": \"human\", \"issuer\": \"https://idp\", \"subject\": \"u-1\"},
+                                \"agent\": {\"agent_id\": \"billing-01\"}}},
+   \"steps\": [{\"event\": {\"action_intent\": {\"verb\": \"resource_delete\", \"tool\": {\"name\": \"drop\"}}},
+              \"verdict\": \"deny\", \"findings\": [\"no-drop\"]}]}
+
+Other steps: {\"wait_s\": 60}, {\"command\": {\"register_agent\": {...}}}; {\"repeat\": 9, \"event\": ...} checks the last one.
+A file holds one scenario or a list of them.
+
+Example:
+  proofline rules test rules.cedar scenarios/*.json";
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum RulesCommand {
+    /// Check a rule set: syntax, schema, annotations and limits
+    #[command(after_help = "Example:\n  proofline rules check rules.cedar")]
+    Check {
+        /// Cedar file, or a shipped pack: proofline, coding-agents, airline
+        file: PathBuf,
+        /// Accept a set that denies every event
+        #[arg(long)]
+        denies_everything: bool,
+    },
+    /// Run scenarios against a rule set offline, and compare findings and verdicts
+    #[command(after_help = TEST_HELP)]
+    Test {
+        /// Cedar file, or a shipped pack: proofline, coding-agents, airline
+        file: PathBuf,
+        /// Scenario files (JSON)
+        #[arg(required = true)]
+        scenarios: Vec<PathBuf>,
+    },
+    /// Apply a rule set to past events, and show the findings it would add and remove
+    #[command(after_help = "Example:\n  proofline rules simulate rules.cedar --from 10000 --out simulation.json")]
+    Simulate(SimulateArguments),
+    /// Put a rule set in force; takes two registrars. Simulates it first, unless you give a report
+    #[command(
+        after_help = "Examples:\n  proofline rules activate proofline coding-agents --reason 'first packs' \\\n      --signer alice=alice.key.pem --signer bob=bob.key.pem\n  proofline rules activate rules.cedar --simulation simulation.json --reason 'reviewed' \\\n      --signer alice=alice.key.pem --signer bob=bob.key.pem"
+    )]
+    Activate(ActivateArguments),
+    /// Show the rules in force, or one rule in full
+    #[command(
+        after_help = "Examples:\n  proofline rules show\n  proofline rules show D09-around-a-denial\n  proofline rules show --text > rules.cedar"
+    )]
+    Show {
+        /// Id of a rule or finding, as verdicts name it
+        #[arg(value_name = "ID", conflicts_with = "text")]
+        rule: Option<String>,
+        /// Show the set that this entry activated
+        #[arg(long, value_name = "INDEX", default_value_t = 0, hide_default_value = true)]
+        activated: u64,
+        /// Print only the Cedar text
+        #[arg(long)]
+        text: bool,
+    },
+    /// Print the Cedar schema for rules
+    #[command(after_help = "Example:\n  proofline rules schema > proofline.cedarschema")]
+    Schema,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct SimulateArguments {
+    /// Cedar files or shipped packs (proofline, coding-agents, airline), combined into one set
+    #[arg(required = true, value_name = "FILE")]
+    rules: Vec<PathBuf>,
+    /// First entry index
+    #[arg(long, default_value_t = 0)]
+    from: u64,
+    /// Stop before this entry index [default: the newest checkpoint]
+    #[arg(long)]
+    to: Option<u64>,
+    /// File for the report, which `rules activate --simulation` takes
+    #[arg(long, value_name = "FILE")]
+    out: Option<PathBuf>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ActivateArguments {
+    /// Cedar files or shipped packs (proofline, coding-agents, airline), combined into one set
+    #[arg(required = true, value_name = "FILE")]
+    rules: Vec<PathBuf>,
+    /// Report that `rules simulate --out` wrote for the same rules [default: simulates over the whole log now]
+    #[arg(long, value_name = "FILE")]
+    simulation: Option<PathBuf>,
+    /// File for the report of the simulation that this command runs
+    #[arg(long, value_name = "FILE", conflicts_with = "simulation")]
+    out: Option<PathBuf>,
+    /// Reason, recorded in the log
+    #[arg(long)]
+    reason: String,
+    /// Accept a set that denies every event
+    #[arg(long)]
+    denies_everything: bool,
+    #[command(flatten)]
+    signing: Signing,
+}
 
 pub(super) async fn run(command: RulesCommand, connect: impl FnOnce() -> Result<Connection>) -> Result<Answer> {
     match command {

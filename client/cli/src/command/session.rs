@@ -1,6 +1,7 @@
 //! `proofline session`
 
 use anyhow::Result;
+use clap::{Args, Subcommand};
 use proofline_client::{Link, SessionName, SessionView};
 use proofline_proto::v1::{self, command::Action};
 use proofline_verifier::escape;
@@ -8,7 +9,7 @@ use serde_json::json;
 
 use super::{absence, findings::Findings, sealed, signing::submit, stopped::Stopped};
 use crate::{
-    arguments::{SessionCommand, SessionSelector},
+    arguments::Signing,
     connection::Connection,
     describe::{Described, entry_table},
     output::{Answer, facts, line_width, lines},
@@ -19,6 +20,43 @@ const PAGE_SIZE: u32 = 500;
 const HEADINGS: [&str; 8] = ["SESSION", "AGENT", "INITIATOR", "PARENT", "ENTRIES", "FIRST", "LAST", "STATE"];
 /// Other commands take the id of a session: it is cut last. Who is above it and for whom it acts, `session show` says in full.
 const SHARES: [usize; 8] = [16, 2, 1, 1, 16, 16, 16, 8];
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum SessionCommand {
+    /// List the sessions of a tenant
+    #[command(after_help = "Example:\n  proofline session list --tenant acme")]
+    List {
+        /// Tenant of the sessions
+        #[arg(long, env = "PROOFLINE_TENANT")]
+        tenant: String,
+        /// List at most this many
+        #[arg(long, default_value_t = 1_000)]
+        limit: usize,
+    },
+    /// Show every entry of a session
+    #[command(after_help = "Example:\n  proofline session show run-42 --tenant acme")]
+    Show(SessionSelector),
+    /// Seal a session: the ledger rejects its later events, and its evidence is complete
+    #[command(after_help = "Example:\n  proofline session seal run-42 --tenant acme --reason closed --signer rita=rita.key.pem")]
+    Seal {
+        #[command(flatten)]
+        session: SessionSelector,
+        /// Reason, recorded in the log
+        #[arg(long)]
+        reason: String,
+        #[command(flatten)]
+        signing: Signing,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct SessionSelector {
+    /// Session id
+    session: String,
+    /// Tenant of the session
+    #[arg(long, env = "PROOFLINE_TENANT")]
+    tenant: String,
+}
 
 pub(super) async fn run(command: SessionCommand, connection: &Connection) -> Result<Answer> {
     match command {

@@ -9,9 +9,8 @@ use proofline_verifier::EntryIndex;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::pack;
+use super::{SimulateArguments, pack};
 use crate::{
-    arguments::SimulateArguments,
     connection::Connection,
     output::{Answer, table},
     progress,

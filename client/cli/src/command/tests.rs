@@ -1,6 +1,7 @@
 use clap::{CommandFactory as _, Parser as _};
 
-use super::*;
+use super::{role::RoleCommand, *};
+use crate::arguments::SignerFile;
 
 fn parse(line: &str) -> Result<Arguments, String> {
     Arguments::try_parse_from(line.split_whitespace()).map_err(|error| error.to_string())

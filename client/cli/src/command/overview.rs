@@ -74,7 +74,7 @@ mod tests {
     use clap::{CommandFactory as _, Parser as _};
 
     use super::*;
-    use crate::arguments::Arguments;
+    use crate::command::Arguments;
 
     #[test]
     fn every_command_is_in_one_group() {
