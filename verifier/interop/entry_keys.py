@@ -64,19 +64,15 @@ class Keys:
         except NotCanonical:
             return
         action = command["one_of"]
-        of = command[action] if action else None
-        if action in ("register_collector", "revoke_collector"):
-            self.add(COLLECTOR, "", of["collector_id"])
-        elif action in ("register_agent", "revoke_agent", "change_agent_state"):
-            self.add(AGENT, of["tenant_id"], of["agent_id"])
-        elif action == "register_server":
-            self.add(SERVER, of["tenant_id"], of["server_id"])
-        elif action in ("resolve_approval", "withdraw_approval"):
-            self.add(SESSION, of["tenant_id"], of["session_id"])
-        elif action == "pin_tool":
-            self.tool(of["tenant_id"], of["server_id"], of["tool_name"])
-        elif action in ("contain", "place_hold"):
-            self.target(of["target"])
+        if action in (None, "seal_session"):
+            return
+        of = command[action]
+        tenant = of.get("tenant_id", "")
+        self.add(COLLECTOR, "", of.get("collector_id"))
+        self.add(SESSION, tenant, of.get("session_id"))
+        self.add(AGENT, tenant, of.get("agent_id"))
+        self.tool(tenant, of.get("server_id"), of.get("tool_name"))
+        self.target(of.get("target"))
 
     def event(self, entry):
         event = entry.event

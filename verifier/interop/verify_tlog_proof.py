@@ -15,17 +15,12 @@ from blake3 import blake3
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 
+import formats
 import protobuf
 from protobuf import NotCanonical, decode
 
 FORMAT = "proofline/session-evidence/v1"
-REGISTRAR, RESPONDER = 1, 2
-RESPONDERS = (
-    "seal_session", "contain", "release", "resolve_approval", "withdraw_approval", "open_incident", "advance_incident",
-    "place_hold", "release_hold")
-TWO_PERSONS = (
-    "register_operator", "revoke_operator", "register_node", "retire_node", "release", "register_outlet", "remove_outlet",
-    "activate_rules", "release_hold", "erase_subject", "set_retention", "raise_apply_version")
+SIGNERS = formats.signers()
 
 
 class Stop(Exception):
@@ -458,8 +453,7 @@ class Registry:
         action = command["one_of"]
         if action is None:
             raise Undecided(self.CHECK, "no action")
-        role = RESPONDER if action in RESPONDERS else REGISTRAR
-        needed = 2 if action in TWO_PERSONS else 1
+        role, needed = SIGNERS[action]
         for signature in signed["signatures"]:
             self.check_signer(entry.index, signature, role)
             if len(signed["nonce"]) != 16 or not is_signed(signature["public_key"], command_bytes(signed), signature["signature"]):
