@@ -107,6 +107,8 @@ impl Log {
         let head: HeadRow = row::read(store, Table::Head, key::SINGLE)?.unwrap_or_default();
         let damaged = || StoreFault::Damaged { table: Table::Head, key: Vec::new() };
         let peaks = row::split(&head.peaks).ok_or_else(damaged)?;
+        let digest = Hash::from_slice(&head.state_digest);
+        debug_assert!(digest.is_some() || head.size == 0, "only an empty log has no state digest");
         Ok(Self {
             origin: head.origin,
             version: head.apply_version,
@@ -118,7 +120,7 @@ impl Log {
             erasures: head.erasures,
             edge: edge(store, head.size)?,
             tree: Frontier::restore(head.size, peaks).ok_or_else(damaged)?,
-            digest: Hash::from_slice(&head.state_digest).unwrap_or_default(),
+            digest: digest.unwrap_or_default(),
             now: UnixNanos(head.last_unix_ns),
             appended: Vec::new(),
             written: Vec::new(),
@@ -281,7 +283,9 @@ impl Unfinished {
 
 impl AsRef<[u8]> for Unfinished {
     fn as_ref(&self) -> &[u8] {
-        self.bytes.get(self.core.clone()).unwrap_or_default()
+        let core = self.bytes.get(self.core.clone());
+        debug_assert!(core.is_some(), "an entry without its core would have another leaf in its session");
+        core.unwrap_or_default()
     }
 }
 

@@ -127,6 +127,7 @@ impl OfEntry {
     fn sorted(&mut self) -> impl Iterator<Item = (Table, &[u8])> {
         let Self { keys, rows } = self;
         let keys = keys.as_slice();
+        debug_assert!(rows.iter().all(|(_, range)| range.end <= keys.len()), "a row without its key would give another state digest");
         let key = |range: &Range<usize>| keys.get(range.clone()).unwrap_or_default();
         rows.sort_unstable_by(|(table, one), (other_table, other)| (table, key(one)).cmp(&(other_table, key(other))));
         rows.dedup_by(|(table, one), (other_table, other)| table == other_table && key(one) == key(other));
