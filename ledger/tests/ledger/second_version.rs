@@ -252,6 +252,21 @@ fn one_call_that_several_report_counts_once_and_gets_one_decision() {
 }
 
 #[test]
+fn late_telemetry_of_an_allowed_call_is_allowed_and_a_question_needs_the_same_arguments() {
+    use v1::Vantage::{GatewayObserved as Gateway, SelfReported as Own};
+    let second_is_denied = rule("budget", "deny", "context.session_calls > 1");
+    let late = |report| reported(vec![pays(Own, "hook", "c1", 1), pays(Own, "hook", "c2", 1), report], &second_is_denied).1[2];
+    assert_eq!(late(pays(Own, "otlp", "c1", 0)), Verdict::Allow, "without arguments");
+    assert_eq!(late(pays(Own, "otlp", "c1", 2)), Verdict::Allow, "with arguments that were cut");
+    assert_eq!(late(pays(Gateway, "otlp", "c1", 0)), Verdict::Allow);
+    assert_eq!(late(pays(Gateway, "otlp", "c1", 2)), Verdict::Deny, "a gateway saw other arguments");
+    assert_eq!(late(pays(Own, "otlp", "c2", 0)), Verdict::Deny);
+    for content in [0, 2] {
+        assert_eq!(late(pays(Own, "mcp", "c1", content)), Verdict::Deny, "a call would run on this answer");
+    }
+}
+
+#[test]
 fn without_an_id_reports_of_different_vantages_are_paired_each_once() {
     use v1::Vantage::{GatewayObserved as Gateway, SelfReported as Own};
     let alert = rule("any", "alert", "context.session_amount > 1000");

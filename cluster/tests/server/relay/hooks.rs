@@ -158,6 +158,10 @@ async fn a_call_that_a_hook_a_proxy_and_telemetry_see_is_one_and_needs_one_appro
     assert_eq!(relayed.call_as("POST", "/v1/logs", &document, "Content-Type: application/json\r\n").await, (200, json!({})));
     let again = |it: &Relayed| it.session("claude-1").to_string().matches("same_call_as").count();
     relayed.until("the proxy's report and that of telemetry name the hook's", |it| again(it) == 2).await;
+    let session = relayed.session("claude-1");
+    let decisions = session["entries"].as_array().unwrap().iter().map(|entry| &entry["core"]["decision"]);
+    let verdicts: Vec<_> = decisions.filter(|it| !it["same_call_as"].is_null()).map(|it| it["verdict"].as_str().unwrap()).collect();
+    assert!(verdicts.len() >= 2 && verdicts.iter().all(|it| *it == "allow"), "the approval holds for every report: {session}");
     let watched = relayed.session("claude-1")["watched"]["by"].to_string();
     assert!(watched.contains("\"you/hook\"") && watched.contains("\"you/mcp\""), "{watched}");
 }

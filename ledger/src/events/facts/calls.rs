@@ -24,6 +24,8 @@ const CALLS_MAX: usize = 16;
 const REPORTERS_MAX: usize = 8;
 /// Reports without a common id are of one call only when they tell of nearly the same time.
 const TOGETHER_NS: u64 = 60 * SECOND_NS;
+/// The protocol of telemetry. It tells of a call afterwards, so nothing runs on its verdict.
+const TELEMETRY: &str = "otlp";
 
 /// A row of [`sets::Set::SessionCalls`]: the calls of one id, or of one content.
 #[derive(Clone, PartialEq, Message)]
@@ -118,7 +120,7 @@ pub(super) fn report<S: Store>(
     let by_id = of_id.as_ref().and_then(|(_, row)| row.calls.iter().rfind(|it| is_new_to(it)));
     let by_content = || of_content.as_ref().and_then(|(_, row)| row.calls.iter().rfind(|it| is_alike(it)));
     let first = match by_id.or_else(by_content) {
-        Some(it) => First::read(ledger, writes, EntryIndex(it.first), intent)?,
+        Some(it) => First::read(ledger, writes, EntryIndex(it.first), event, intent)?,
         None => None,
     };
     let seen = CallSeen {
@@ -157,6 +159,7 @@ impl First {
         ledger: &Ledger,
         writes: &Writes<'_, S>,
         index: EntryIndex,
+        event: &v1::Event,
         again: &v1::ActionIntent,
     ) -> Result<Option<Self>, StoreFault> {
         let Some((decision, first)) = intent_in(ledger, writes, index)?.filter(|(_, first)| says_no_more(again, first)) else {
@@ -164,6 +167,7 @@ impl First {
         };
         let holds = match decision.verdict() {
             v1::Verdict::Deny => true,
+            v1::Verdict::Allow if is_inexact(event, again) => true,
             // A yes is for one exact action.
             v1::Verdict::Allow => first.action_digest == again.action_digest && again.action_digest.len() == DIGEST_BYTES,
             // Meanwhile somebody may have approved it, or signed in.
@@ -171,6 +175,13 @@ impl First {
         };
         Ok(Some(Self { index, decision: Some(decision).filter(|_| holds) }))
     }
+}
+
+/// Tells whether a report is telemetry whose arguments prove nothing: exporters leave them out, and those of agents also cut and
+/// rewrite them.
+fn is_inexact(event: &v1::Event, intent: &v1::ActionIntent) -> bool {
+    let is_telemetry = event.correlation.as_ref().is_some_and(|it| it.protocol == TELEMETRY);
+    is_telemetry && (intent.action_digest.is_empty() || event.vantage() == v1::Vantage::SelfReported)
 }
 
 /// Tells whether a report claims nothing that the first did not: telemetry often knows less than a hook or a proxy.
