@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import copy
 import functools
+import sys
 from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
 from dataclasses import asdict
@@ -25,6 +26,7 @@ try:
         ToolGuardrailFunctionOutput,
         ToolInputGuardrail,
         ToolInputGuardrailData,
+        get_current_span,
         get_current_trace,
     )
     from agents.tool_context import ToolContext
@@ -147,13 +149,35 @@ class _Guard:
                 call_id=data.context.tool_call_id,
                 server=server,
             )
+            _annotate(call, "gen_ai.tool.call.id", call.call_id)
             try:
                 _allowed.set(await aside(self._asking.ask, call))
             except NotAllowed as refused:
+                _mark_refused(call, refused)
                 return ToolGuardrailFunctionOutput.reject_content(str(refused), asdict(refused.answer))
             return ToolGuardrailFunctionOutput.allow()
 
         return [*(of.tool_input_guardrails or []), ToolInputGuardrail(ask, name=GUARDRAIL)]
+
+
+def _mark_refused(call: Call, refused: NotAllowed) -> None:
+    """The SDK traces a refused call as one that succeeded. To the ledger that is an agent that ignored a denial."""
+    span = get_current_span()
+    if span is not None and span.span_data.type == "function":
+        span.set_error({"message": str(refused), "data": {"tool_name": call.tool}})
+    # Not every instrumentation passes that error on.
+    _annotate(call, "error.type", type(refused).__name__)
+
+
+def _annotate(call: Call, name: str, value: str | None) -> None:
+    """Add to the call's span what instrumentations leave out, if the program uses OpenTelemetry."""
+    tracing = sys.modules.get("opentelemetry.trace")
+    if tracing is None or not value:
+        return
+    span = tracing.get_current_span()
+    # Without an instrumentation of the SDK, the current span is one of the program's own.
+    if getattr(span, "name", None) in (call.tool, f"execute_tool {call.tool}", f"{call.tool}.tool"):
+        span.set_attribute(name, value)
 
 
 def _is_guarded(of: Any) -> bool:

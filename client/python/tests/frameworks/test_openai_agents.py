@@ -1,6 +1,7 @@
 """Guarded agents of the OpenAI Agents SDK: with tools, agents as tools, handoffs and an MCP server."""
 
 import asyncio
+import importlib
 import json
 
 import pytest
@@ -20,6 +21,9 @@ from agents import (
 from agents.mcp import MCPServer
 from agents.testing import ScriptedModel, assistant_message, function_call
 from mcp.types import CallToolResult, TextContent, Tool
+from opentelemetry.sdk.trace import TracerProvider
+from opentelemetry.sdk.trace.export import SimpleSpanProcessor
+from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 
 from proofline import Relay
 from proofline.openai_agents import guard_agent
@@ -76,6 +80,28 @@ def test_only_what_is_allowed_runs_and_the_model_reads_why(relay, run):
     assert list(relay.outcomes) == [asked["id"]]
     assert relay.outcomes[asked["id"]]["status"] == "succeeded"
     assert relay.outcomes[asked["id"]]["result"] == {"found": 3}
+
+
+@pytest.mark.parametrize(
+    "package", ["openinference.instrumentation", "opentelemetry.instrumentation.genai", "opentelemetry.instrumentation"]
+)
+def test_telemetry_has_the_id_of_a_call_and_shows_that_a_refused_one_failed(relay, package):
+    exporter, provider = InMemorySpanExporter(), TracerProvider()
+    provider.add_span_processor(SimpleSpanProcessor(exporter))
+    instrumentor = importlib.import_module(f"{package}.openai_agents").OpenAIAgentsInstrumentor()
+    tools = [function_tool(lambda: "done", name_override=name) for name in ("search", "drop")]
+    model = script(("search", {}, "call-1"), ("drop", {}, "call-2"))
+    agent = guard_agent(Agent(name="cleaner", model=model, tools=tools), relay=relay.client())
+    instrumentor.instrument(tracer_provider=provider)
+    try:
+        Runner.run_sync(agent, "Clean up.", run_config=TALK)
+    finally:
+        instrumentor.uninstrument()
+        set_trace_processors([])
+
+    spans = [span.attributes for span in exporter.get_finished_spans()]
+    failed = {it["gen_ai.tool.call.id"]: "error.type" in it for it in spans if "gen_ai.tool.call.id" in it}
+    assert failed == {"call-1": False, "call-2": True}
 
 
 def test_without_a_relay_nothing_runs():
