@@ -9,6 +9,8 @@ use proofline_tools::Pseudonyms;
 use prost::Message as _;
 use serde_json::Value;
 
+const AT_IN_URI: &str = "%40";
+
 /// Puts pseudonyms in the place of addresses: the same address always has the same one.
 #[derive(Debug)]
 pub(crate) struct Addresses(Pseudonyms);
@@ -30,7 +32,8 @@ impl Addresses {
 
     /// Hides the addresses in all texts of an event.
     pub(crate) fn hide(&self, event: v1::Event) -> Result<v1::Event> {
-        if !event.encode_to_vec().contains(&b'@') {
+        let bytes = event.encode_to_vec();
+        if !bytes.contains(&b'@') && !bytes.windows(AT_IN_URI.len()).any(|it| it == AT_IN_URI.as_bytes()) {
             return Ok(event);
         }
         let mut form = proofline_forms::to_json("Event", &event)?;
@@ -40,7 +43,7 @@ impl Addresses {
 
     fn hide_in(&self, form: &mut Value) {
         match form {
-            Value::String(text) if text.contains('@') => *text = self.without(text),
+            Value::String(text) if text.contains('@') || text.contains(AT_IN_URI) => *text = self.without(text),
             Value::Array(items) => items.iter_mut().for_each(|it| self.hide_in(it)),
             Value::Object(members) => members.values_mut().for_each(|it| self.hide_in(it)),
             _ => (),
@@ -51,7 +54,8 @@ impl Addresses {
         let ends = |it: char| !it.is_alphanumeric() && !"._%+-@".contains(it);
         let hidden = |part: &str| {
             let word = part.trim_end_matches(ends);
-            if is_address(word) { part.replacen(word, &self.0.subject("", word), 1) } else { part.to_owned() }
+            let plain = word.replace(AT_IN_URI, "@");
+            if is_address(&plain) { part.replacen(word, &self.0.subject("", &plain), 1) } else { part.to_owned() }
         };
         text.split_inclusive(ends).map(hidden).collect()
     }
@@ -89,6 +93,8 @@ mod tests {
         let text = format!("{hidden:?}");
         assert!(!text.contains("acme.example") && text.contains("file@home"), "{text}");
         assert_eq!(text.matches(&subject).count(), 2, "also after the key was read again");
+        let in_uri = |user: &str| v1::Event { event_id: vec![0; 16], ..event("00u1", &format!("crm://users/{user}")) };
+        assert_eq!(hide(&in_uri("dana%40acme.example")), in_uri(&subject));
         let without = event("00u1", "https://acme.example/@kim");
         assert_eq!(hide(&without), without);
     }
