@@ -19,7 +19,7 @@ pub(crate) fn of_session(session: &WatchedSession, members: &[v1::SessionMember]
     let by = stretches.iter().map(|it| {
         let how = match it.state {
             WatchState::Watching { .. } => "at least",
-            WatchState::Ended => "when it was over",
+            WatchState::Ended => "when it stopped watching",
             WatchState::Lost => "then silent",
         };
         ("watched by", format!("{} ({}), {} to {}, {how}", it.connector.1, it.connector.0, time(it.from_unix_ns), time(it.to_unix_ns)))

@@ -181,3 +181,18 @@ fn response(status: StatusCode, form: Form, said: Vec<u8>) -> Response<Body> {
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(kind));
     response
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_what_may_pass_later_is_to_be_sent_again() {
+        let answer = |word| {
+            let answer = refusal(&Problem::new(word, "no"), Form::Protobuf);
+            (answer.status().as_u16(), answer.headers().contains_key(header::RETRY_AFTER))
+        };
+        let answers = [Word::JournalFull, Word::Invalid, Word::UnknownCaller, Word::TooLarge].map(answer);
+        assert_eq!(answers, [(503, true), (400, false), (401, false), (413, false)]);
+    }
+}

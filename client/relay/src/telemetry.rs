@@ -166,7 +166,8 @@ impl Heard {
             span
         };
         let may_say = |span: &Span| {
-            let foreign = span.agent().filter(|agent| !has(&self.agents, agent));
+            let acts_as_own = self.agent.is_some() && span.sub_agent().is_some();
+            let foreign = span.agent().filter(|agent| !acts_as_own && !has(&self.agents, agent));
             if let Some(agent) = &foreign {
                 refused.count += 1;
                 refused.why = format!("caller {:?} may not name the agent {agent:?}: `agents` in the relay's configuration", self.caller);

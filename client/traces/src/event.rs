@@ -141,10 +141,10 @@ impl Source {
         let mut spans = trace.spans;
         let of_first_release = first_release::events(&spans);
         let tree = Tree::of(&spans);
-        let folded = fold(&mut spans, &tree);
+        let folded = fold(&mut spans, &tree, trace.is_live);
         let seats = if trace.is_live { Seats::live(&spans, &tree, self.own.agent.as_deref()) } else { Seats::of(&spans, &tree) };
         let mut reading = Reading::new(&self.tools, &self.issuer, &self.pseudonyms);
-        let mut mapping = Mapping { source: self, spans: &spans, seats: &seats, tree: &tree };
+        let mut mapping = Mapping { source: self, spans: &spans, seats: &seats, tree: &tree, is_live: trace.is_live };
         let is_orphan = |(at, span): &(usize, &Span)| span.signal == Signal::Span && span.parent.is_some() && tree.parent(*at).is_none();
         let orphans = spans.iter().enumerate().filter(is_orphan).count() as u64;
         let summary = Summary { traces: 1, folded, orphans, ..Summary::default() };
@@ -234,6 +234,7 @@ struct Mapping<'a> {
     spans: &'a [Span],
     seats: &'a Seats,
     tree: &'a Tree,
+    is_live: bool,
 }
 
 /// One event in the making.
@@ -284,7 +285,7 @@ impl<'a> Mapping<'a> {
         match span.act {
             Some(Act::Agent | Act::Workflow) => self.run(at, span, scope),
             Some(Act::ModelCall) => vec![bodies::model_call(span, scope)],
-            Some(Act::ToolCall) => bodies::tool_call(span, scope, reading),
+            Some(Act::ToolCall) => bodies::tool_call(span, scope, reading, self.is_live),
             Some(Act::Plan) => vec![bodies::plan(span, scope)],
             Some(Act::AgentMade) => one(Body::AgentSeen(v1::AgentSeen { description: span.text_or_empty(Field::AgentDescription) })),
             Some(Act::Retrieval) => vec![bodies::retrieval(span, scope)],

@@ -19,9 +19,9 @@ const APART_MAX_NS: u64 = 1_000_000_000;
 /// Folds records together. What was folded into another has no act any more.
 ///
 /// Returns how many were.
-pub(crate) fn fold(spans: &mut [Span], tree: &Tree) -> u64 {
+pub(crate) fn fold(spans: &mut [Span], tree: &Tree, is_live: bool) -> u64 {
     let mut folded = 0;
-    find_runs(spans, tree);
+    find_runs(spans, tree, is_live);
     name_arguments(spans, tree);
     for (at, into) in empty_runs(spans, tree) {
         folded += u64::from(merge(spans, at, into));
@@ -41,8 +41,9 @@ pub(crate) fn fold(spans: &mut [Span], tree: &Tree) -> u64 {
     folded
 }
 
-/// Where each step names its agent, the outermost step of an agent is its run.
-fn find_runs(spans: &mut [Span], tree: &Tree) {
+/// Where each step names its agent, the outermost step of an agent is its run. While the agent runs, every finished step looks like
+/// the outermost: then only the name tells a run from a step.
+fn find_runs(spans: &mut [Span], tree: &Tree, is_live: bool) {
     for &at in &tree.order {
         let Some(actor) =
             spans.get(at).filter(|span| !matches!(span.act, Some(Act::ToolCall | Act::ModelCall))).and_then(|it| it.id(Field::Actor))
@@ -50,11 +51,17 @@ fn find_runs(spans: &mut [Span], tree: &Tree) {
             continue;
         };
         let around = tree.above(at).filter_map(|at| spans.get(at)).find_map(|span| span.id(Field::Actor));
-        if let Some(span) = spans.get_mut(at).filter(|_| around.as_ref() != Some(&actor)) {
+        let is_step = |span: &Span| is_live && span.parent.is_some() && tree.parent(at).is_none() && !is_named_after(span, &actor);
+        if let Some(span) = spans.get_mut(at).filter(|span| around.as_ref() != Some(&actor) && !is_step(span)) {
             span.act = Some(Act::Agent);
             span.claims = None;
         }
     }
+}
+
+/// Instrumentations write the name of a run alone, behind an operation, or before a kind.
+fn is_named_after(span: &Span, agent: &str) -> bool {
+    span.name == agent || span.name.ends_with(&format!(" {agent}")) || span.name.starts_with(&format!("{agent}."))
 }
 
 /// Finds runs without anything in them that lie beside the same agent's run with all of it: some instrumentation writes both.

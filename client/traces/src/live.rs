@@ -178,7 +178,7 @@ impl Open {
         if due.is_empty() {
             return;
         }
-        let as_now = |(key, held): (&Key, &Held)| Span { is_known: !due.contains(key), ..held.span.clone() };
+        let as_now = |(key, held): (&Key, &Held)| Span { is_known: !due.contains(key), ..self.without_guess(&held.span) };
         let mut spans: Vec<_> = self.spans.iter().map(as_now).collect();
         spans.sort_by_key(|span| (span.start_unix_ns, span.id, span.signal));
         let events = source.map(Trace { spans, is_live: true });
@@ -193,6 +193,15 @@ impl Open {
         self.note(&events.events, taken);
         taken.events.extend(events.events);
         taken.troubles.extend(events.troubles);
+    }
+
+    /// Returns a span without the main agent of its process, as long as a missing span around it may name another agent.
+    fn without_guess(&self, span: &Span) -> Span {
+        let mut certain = span.clone();
+        if span.has_from_resource(Field::MainAgent) && !self.is_rooted(span) {
+            certain.fields.retain(|(field, ..)| *field != Field::MainAgent);
+        }
+        certain
     }
 
     /// Notes what was told of each span, and what is still to be told.
@@ -251,7 +260,8 @@ impl Open {
 }
 
 fn names_agent(span: &Span) -> bool {
-    span.id(Field::MainAgent).is_some() || (span.act != Some(Act::HandOver) && agent(span).is_some())
+    let names_main = span.id(Field::MainAgent).is_some() && !span.has_from_resource(Field::MainAgent);
+    names_main || (span.act != Some(Act::HandOver) && agent(span).is_some())
 }
 
 impl Span {

@@ -324,6 +324,17 @@ impl Span {
         }
     }
 
+    /// Returns the id that Claude Code made up for the sub-agent that acts. No configuration can know it.
+    #[must_use]
+    pub fn sub_agent(&self) -> Option<String> {
+        self.id(Field::Actor).filter(|_| self.dialect == Some(Dialect::ClaudeCode))
+    }
+
+    /// Tells whether a field was read from an attribute that only resources have.
+    pub(crate) fn has_from_resource(&self, field: Field) -> bool {
+        self.fields.iter().any(|(known, at, _)| *known == field && FIELDS.get(usize::from(*at)).is_some_and(|row| row.on == On::Resource))
+    }
+
     /// Returns the trace that the span is of.
     #[must_use]
     pub fn trace(&self) -> TraceId {

@@ -45,13 +45,14 @@ pub(super) fn model_call<'a>(span: &Span, scope: Scope<'a>) -> Part<'a> {
     Part::new(scope, Moment::Happened, Body::ModelCall(call)).with(span, &content)
 }
 
-pub(super) fn tool_call<'a>(span: &Span, scope: Scope<'a>, reading: &mut Reading<'_>) -> Vec<Part<'a>> {
+pub(super) fn tool_call<'a>(span: &Span, scope: Scope<'a>, reading: &mut Reading<'_>, is_live: bool) -> Vec<Part<'a>> {
     let status = status(span);
     let (server, name) = (span.server(), span.tool());
     let arguments = span.get(Field::Arguments).cloned().map(value::arguments).unwrap_or_default();
     let call = Call { server: &server, tool: &name, arguments: &arguments };
-    // Of a tool that no map knows an import says its name and nothing else.
-    let mut intent = match reading.knows(&call) {
+    // Of a tool that no map knows an import says its name and nothing else. A running agent's call may come from a proxy, too: the
+    // ledger pairs the two by the digest of the arguments.
+    let mut intent = match is_live || reading.knows(&call) {
         true => reading.intend(&call).intent,
         false => v1::ActionIntent { verb: v1::ActionVerb::ToolCall.into(), ..Default::default() },
     };

@@ -20,22 +20,26 @@ impl Seats {
             seats.agents.len() - 1
         });
         let mut conversations: Vec<Option<String>> = vec![None; spans.len()];
+        let mut sub_agents = conversations.clone();
         let mut opened = HashMap::new();
         for &at in &tree.order {
             let Some(span) = spans.get(at) else { continue };
             let above = || conversations.get(tree.parent(at)?)?.clone();
             let conversation = span.id(Field::Conversation).or_else(above);
+            // A sub-agent acts as the caller's own agent, as it does for its hooks.
+            let sub_agent = own.and_then(|_| span.sub_agent().or_else(|| sub_agents.get(tree.parent(at)?)?.clone()));
             let mut session = |seats: &mut Self, agent: Option<usize>| {
                 let is_own = agent.is_some() && agent == own;
                 let agent = agent.and_then(|agent| seats.agents.get(agent)).map(|agent| agent.agent_id.clone());
                 // The conversation of a coding agent is its own, and its hooks know it by this name alone.
                 let is_alone = is_own && span.dialect.is_some_and(Dialect::is_of_a_coding_agent);
                 match conversation.as_deref().filter(|_| is_alone) {
-                    Some(conversation) => seats.named(span, conversation.to_owned(), Some(conversation), &mut opened),
+                    Some(conversation) => seats.as_for_hooks(span, conversation, sub_agent.as_deref(), &mut opened),
                     None => seats.of_agent(span, conversation.as_deref(), agent.as_deref(), &mut opened),
                 }
             };
-            let [inside, around] = [&seats.inside, &seats.around].map(|of| of.get(at).and_then(|seat| seat.agent).or(own));
+            let named = [&seats.inside, &seats.around].map(|of| of.get(at).and_then(|seat| seat.agent));
+            let [inside, around] = named.map(|agent| agent.filter(|_| sub_agent.is_none()).or(own));
             let inner = session(&mut seats, inside);
             // Nobody starts a run that has no agent around it, as far as is known.
             let outer = if around.is_some() { session(&mut seats, around) } else { inner };
@@ -44,11 +48,23 @@ impl Seats {
                     (seat.agent, seat.session) = (agent, session);
                 }
             }
-            if let Some(place) = conversations.get_mut(at) {
-                *place = conversation;
+            for (of, id) in [(&mut conversations, conversation), (&mut sub_agents, sub_agent)] {
+                if let Some(place) = of.get_mut(at) {
+                    *place = id;
+                }
             }
         }
         seats
+    }
+
+    /// Returns the session of a coding agent, or that of its sub-agent below it.
+    fn as_for_hooks(&mut self, span: &Span, conversation: &str, sub_agent: Option<&str>, opened: &mut HashMap<String, usize>) -> usize {
+        let session_id = sub_agent.map_or_else(|| conversation.to_owned(), |id| joined(conversation, id));
+        let at = self.named(span, session_id, Some(conversation), opened);
+        if let Some(session) = self.sessions.get_mut(at).filter(|_| sub_agent.is_some()) {
+            conversation.clone_into(&mut session.parent_session_id);
+        }
+        at
     }
 
     fn of_agent(&mut self, span: &Span, conversation: Option<&str>, agent: Option<&str>, opened: &mut HashMap<String, usize>) -> usize {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proofline_proto::v1::{self, event::Body};
+use proofline_tools::{Call, Reading};
 use proptest::{prelude::*, test_runner::RngSeed};
 use serde_json::json;
 
@@ -21,17 +22,22 @@ fn span(id: usize, within: usize, operation: &str, name: &str) -> Span {
 }
 
 fn span_with(id: usize, within: usize, attributes: &[(&str, &str)]) -> Span {
-    let attributes: Vec<_> = attributes.iter().map(|(key, value)| json!({"key": key, "value": {"stringValue": value}})).collect();
+    span_of(&[], "span", id, within, attributes)
+}
+
+fn span_of(resource: &[(&str, &str)], name: &str, id: usize, within: usize, attributes: &[(&str, &str)]) -> Span {
+    let text = |(key, value): &(&str, &str)| json!({"key": key, "value": {"stringValue": value}});
+    let [resource, attributes] = [resource, attributes].map(|of| of.iter().map(text).collect::<Vec<_>>());
     let span = json!({
         "traceId": format!("{:032x}", 7),
         "spanId": format!("{id:016x}"),
         "parentSpanId": if within == 0 { String::new() } else { format!("{within:016x}") },
-        "name": "span",
+        "name": name,
         "startTimeUnixNano": (1_790_000_000_000_000_000 + id).to_string(),
         "endTimeUnixNano": (1_790_000_001_000_000_000 + id).to_string(),
         "attributes": attributes,
     });
-    let document = json!({"resourceSpans": [{"scopeSpans": [{"spans": [span]}]}]}).to_string();
+    let document = json!({"resourceSpans": [{"resource": {"attributes": resource}, "scopeSpans": [{"spans": [span]}]}]}).to_string();
     read_json(&document, Place::default()).unwrap().spans.pop().unwrap()
 }
 
@@ -166,6 +172,44 @@ fn what_the_configuration_knows_counts_more_than_what_the_source_says() {
     let told: Vec<_> = events(&live.take(&source, 10, PATIENCE, false)).collect();
     let by = told[0].attribution.as_ref().unwrap();
     assert_eq!((agent(&told[0]), by.initiator.as_ref().unwrap().subject.as_str()), ("billing-01", "00u1"));
+}
+
+#[test]
+fn the_resource_names_the_agent_only_where_no_missing_span_may_name_another() {
+    let resource = [("gen_ai.main_agent.name", "lead")];
+    let call = |id, within| span_of(&resource, "execute_tool pay", id, within, &[]);
+    let agents = |live: &mut Live, now_s| -> Vec<String> {
+        events(&live.take(&source(), now_s, PATIENCE, false)).filter(|it| tool(it).is_some()).map(|it| agent(&it).to_owned()).collect()
+    };
+    let mut live = Live::default();
+    live.push(1, vec![call(2, 0), call(4, 3), call(6, 5)], 0);
+    assert_eq!(agents(&mut live, 10), ["lead"]);
+    live.push(2, vec![span_of(&resource, "invoke_agent payer", 3, 0, &[])], 100);
+    assert_eq!(agents(&mut live, 110), ["payer"]);
+    assert_eq!(agents(&mut live, 600), [""]);
+}
+
+#[test]
+fn a_call_of_a_tool_without_a_map_has_the_digest_that_a_proxy_gives_it() {
+    let mut live = Live::default();
+    live.push(1, vec![span_of(&[], "execute_tool echo", 2, 0, &[("gen_ai.tool.call.arguments", r#"{"b": 2, "a": 1}"#)])], 0);
+    let source = source();
+    let told: Vec<_> = events(&live.take(&source, 10, PATIENCE, false)).collect();
+    let call = Call { server: "", tool: "echo", arguments: &json!({"a": 1, "b": 2}) };
+    let asked = Reading::new(&source.tools, "", &source.pseudonyms).intend(&call).intent;
+    assert_eq!(told[0].body, Some(Body::ActionIntent(asked)));
+}
+
+#[test]
+fn a_finished_step_of_a_running_agent_ends_no_run() {
+    let attributes = [("openinference.span.kind", "CHAIN"), ("metadata", r#"{"lc_agent_name": "payer"}"#)];
+    let ends = |taken: &Taken| events(taken).filter(|it| matches!(it.body, Some(Body::RunEnded(_)))).count();
+    let mut live = Live::default();
+    live.push(1, vec![span_of(&[], "tools", 3, 2, &attributes), span(4, 3, "execute_tool", "pay")], 0);
+    let taken = live.take(&source(), 10, PATIENCE, false);
+    assert_eq!((ends(&taken), agent(&taken.events[0].event)), (0, "payer"));
+    live.push(2, vec![span_of(&[], "payer", 2, 1, &attributes)], 100);
+    assert_eq!(ends(&live.take(&source(), 110, PATIENCE, false)), 1, "also while the workflow around it goes on");
 }
 
 /// A line of an access log that says how a call of a tool went.

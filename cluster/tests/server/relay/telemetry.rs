@@ -55,6 +55,23 @@ async fn a_call_waits_for_its_agent_over_a_crash_and_is_recorded_once() {
     assert_eq!((status, &refused["code"]), (401, &16.into()), "{refused}");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sub_agent_has_the_session_of_its_hooks_and_a_foreign_agent_is_refused() {
+    let mut relayed = Relayed::found("agent_within_s = 1\n").await;
+    let config = fs::read_to_string(&relayed.relay.config).unwrap();
+    fs::write(&relayed.relay.config, config.replace(r#"["agent-1", "*"]"#, r#"["dana-code"]"#)).unwrap();
+    relayed.restart().await;
+    let heard = json!({ "hook_event_name": "PreToolUse", "session_id": "s", "agent_id": "a1", "tool_name": "search", "tool_use_id": "t" });
+    assert_eq!(relayed.call("POST", "/v1/hooks/claude-code", &heard).await, (200, json!({})));
+
+    let mut call = span(2, 1, &[("session.id", "s"), ("agent_id", "a1"), ("tool_name", "search"), ("tool_use_id", "t")]);
+    call["name"] = "claude_code.tool".into();
+    let foreign = span(3, 0, &[("gen_ai.operation.name", "invoke_agent"), ("gen_ai.agent.name", "payer")]);
+    let (status, answer) = export(&relayed, &[call, foreign]).await;
+    assert_eq!((status, &answer["partialSuccess"]["rejectedSpans"]), (200, &"1".into()), "{answer}");
+    relayed.until("telemetry names the hook's report", |it| it.session("s/a1").to_string().contains("same_call_as")).await;
+}
+
 /// Returns the tools that a session's intents name.
 fn tools(session: &Value) -> Vec<String> {
     let entries = session["entries"].as_array().map(Vec::as_slice).unwrap_or_default();
