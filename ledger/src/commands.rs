@@ -213,6 +213,9 @@ pub(crate) fn apply<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, c
     let signers = check_authority(writes, command)?;
     carry_out(ledger, writes, &Given { command, signers, index, now })?;
     nonces::remember(writes, signed, index, now)?;
+    if matches!(changed(&command.action), Changed::Nodes) {
+        registry::keep_checkpoint(writes, index)?;
+    }
     if let Some(subject) = changed(&command.action).subject() {
         writes.put_bytes(Table::Commands, key::command(&subject, index), Vec::new());
     }

@@ -123,7 +123,7 @@ tables! {
     SessionChunks = 19 "session_chunks" Omitted Present Read;
     /// Tenant and session id that others named as their parent before it was seen -> height of what hangs below it.
     AwaitedParents = 20 "awaited_parents" Digested Absent Read;
-    /// One row: the newest published checkpoint.
+    /// The newest published checkpoint; and entry index of a change of nodes -> the one that was the newest then.
     Checkpoint = 21 "checkpoint" Omitted Present Read;
     /// Session ordinal -> credentials and agent instances that the session was seen with.
     SessionUses = 22 "session_uses" Digested Absent Read;

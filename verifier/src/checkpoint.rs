@@ -7,7 +7,7 @@ use thiserror::Error;
 use crate::coordinate::TreeSize;
 use crate::hash::{LogHash, TreeHash};
 use crate::key::{KeyError, KeyName};
-use crate::note::NoteError;
+use crate::note::{NoteError, SignedNote};
 use crate::report::{Outcome, Refusal};
 use crate::tree::TreeHead;
 
@@ -63,6 +63,14 @@ impl Checkpoint {
             size: TreeSize(parse_decimal(size).ok_or(CheckpointError::Size)?),
             root: parse_base64_hash(root).ok_or(CheckpointError::Root)?,
         })
+    }
+
+    /// Reads what a signed note says. No signature is verified.
+    ///
+    /// # Errors
+    /// [`CheckpointError`].
+    pub fn parse_note(note: &[u8]) -> Result<Self, CheckpointError> {
+        Self::parse_text(SignedNote::parse(note)?.text())
     }
 
     /// Returns the text that the log signs.

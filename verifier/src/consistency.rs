@@ -4,7 +4,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use thiserror::Error;
 
-use crate::checkpoint::{parse_base64_hash, parse_decimal};
+use crate::checkpoint::{Checkpoint, parse_base64_hash, parse_decimal};
 use crate::coordinate::TreeSize;
 use crate::hash::{LogHash, TreeHash};
 use crate::key::KeyName;
@@ -128,7 +128,15 @@ impl HeldCheckpoint {
     /// # Errors
     /// [`ConsistencyError`].
     pub fn verify_with(&self, other: &VerifiedCheckpoint, policy: &Policy) -> Result<TreeSize, ConsistencyError> {
-        self.verify_with_head(&other.origin, other.head(), policy)
+        let verified = self.verify_with_head(&other.origin, other.head(), policy);
+        let Err(ConsistencyError::OtherCheckpoint(TrustError::FormerNodes { last, .. })) = verified else { return verified };
+        // A trusted checkpoint from after the replacement vouches for all of its prefixes. One that is no prefix accuses nobody:
+        // whoever has the retired keys can make it.
+        let held = Checkpoint::parse_note(&self.checkpoint).ok().filter(|_| last <= other.size);
+        match held.map(|held| self.verify_path(held, &other.origin, other.head())) {
+            None | Some(Err(ConsistencyError::Tree(_))) => verified,
+            Some(linked) => linked,
+        }
     }
 
     /// As [`HeldCheckpoint::verify_with`], for a tree head that the log key signed; returns the size of this checkpoint.
@@ -139,6 +147,10 @@ impl HeldCheckpoint {
         policy: &Policy,
     ) -> Result<TreeSize, ConsistencyError> {
         let held = policy.verify_checkpoint(&self.checkpoint).map_err(ConsistencyError::OtherCheckpoint)?;
+        self.verify_path(Checkpoint { origin: held.origin, size: held.size, root: held.root }, origin, other)
+    }
+
+    fn verify_path(&self, held: Checkpoint, origin: &KeyName, other: TreeHead<LogHash>) -> Result<TreeSize, ConsistencyError> {
         if &held.origin != origin {
             return Err(ConsistencyError::OtherOrigin { origin: origin.clone(), other: held.origin });
         }

@@ -25,7 +25,7 @@ use crate::policy::{Policy, Quorum};
 use crate::report::{CheckName, EvidenceKind, Integrity, NotProven, Outcome, Refusal, Report};
 use crate::tlog_proof::{TLOG_PROOF_HEADER, TlogProof, TlogProofError};
 use crate::tree::{TreeError, parse_path};
-use crate::trust::{TrustError, UnverifiedCheckpoint, VerifiedCheckpoint};
+use crate::trust::{Cosigner, TrustError, UnverifiedCheckpoint, VerifiedCheckpoint};
 
 pub use bundle::{EVIDENCE_FORMAT, Manifest, ManifestError, ManifestMember, verify_evidence};
 pub use receipt::verify_cose_receipt;
@@ -94,6 +94,20 @@ pub(crate) fn verify_shown(
     (report, None)
 }
 
+/// Returns the signed note in a file of evidence, or the file itself if it is a checkpoint. Nothing is verified.
+#[must_use]
+pub fn checkpoint_in(file: &[u8]) -> Option<Vec<u8>> {
+    let note = match recognise(file) {
+        Some(EvidenceKind::TlogProof) => TlogProof::parse(file).ok()?.checkpoint.into_bytes(),
+        Some(EvidenceKind::SessionProof) => v1::SessionProof::decode(file).ok()?.checkpoint,
+        Some(EvidenceKind::SessionEvidence) => v1::SessionEvidence::decode(file).ok()?.checkpoint,
+        Some(EvidenceKind::Evidence) => bundle::checkpoint_in(file)?,
+        Some(EvidenceKind::CoseReceipt) => return None,
+        None => file.to_vec(),
+    };
+    UnverifiedCheckpoint::parse(&note).is_ok().then_some(note)
+}
+
 /// The entries of a small file that was verified.
 fn entries_of(file: &[u8], kind: Option<EvidenceKind>) -> Vec<LogEntry> {
     let entries: Vec<Vec<u8>> = match kind {
@@ -158,7 +172,13 @@ fn trust(report: &mut Report, note: &[u8], policy: &Policy, held: Option<&HeldCh
     let (log_key, unverified) =
         report.settle(CheckName::LogSignature, |(key, _)| format!("{} signed with key {}", key.name(), key.id()), log)?;
     let cosigners = unverified.verify_quorum(policy);
-    let describe = |met: &Vec<_>| format!("{} of {} witnesses of the policy cosigned", met.len(), policy.witnesses().count());
+    let describe = |met: &Vec<Cosigner>| {
+        if policy.is_met_by(&met.iter().map(|it| it.name.as_str()).collect()) {
+            format!("{} of {} witnesses of the policy cosigned", met.len(), policy.witnesses().count())
+        } else {
+            "former nodes cosigned, and the policy proves this a prefix of their last checkpoint".to_owned()
+        }
+    };
     let cosigners = report.settle(CheckName::Quorum, describe, cosigners)?;
     let checkpoint = unverified.verified(log_key, cosigners);
     if let Some(held) = held {

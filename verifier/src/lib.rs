@@ -18,7 +18,7 @@
 //! # Pieces, for clients and nodes
 //! - Trust: [`Policy::parse`], [`Policy::of_cluster`], [`Policy::encode`]; [`Policy::verify_checkpoint`] gives a
 //!   [`VerifiedCheckpoint`], whose [`VerifiedCheckpoint::verify_inclusion`] takes an entry; [`HeldCheckpoint::verify_with`]
-//!   compares two checkpoints.
+//!   compares two checkpoints. A [`FormerSet`] is a set of nodes that was replaced.
 //! - Trees: [`verify_inclusion`], [`verify_consistency`], [`fold_path`] over [`LogHash`] (SHA-256) or [`ContentHash`] (BLAKE3);
 //!   [`Frontier`] and [`events_root`] give roots.
 //! - Notes: [`SignedNote`], [`NoteSignature`], [`Checkpoint::note_text`], [`cosignature_signed_bytes`],
@@ -71,8 +71,8 @@ pub use coordinate::{EntryIndex, LeafIndex, SessionPosition, TreeSize};
 pub use cose_receipt::{COSE_RECEIPT_BYTES_MAX, CoseReceipt, CoseReceiptError, ReceiptAlgorithm};
 pub use entry::{ENTRY_BYTES_MAX, EntryError, LogEntry, SessionPlace};
 pub use evidence::{
-    EVIDENCE_FORMAT, Manifest, ManifestError, ManifestMember, SESSION_EVIDENCE_FORMAT, verify, verify_cose_receipt, verify_evidence,
-    verify_session_evidence, verify_session_proof, verify_tlog_proof,
+    EVIDENCE_FORMAT, Manifest, ManifestError, ManifestMember, SESSION_EVIDENCE_FORMAT, checkpoint_in, verify, verify_cose_receipt,
+    verify_evidence, verify_session_evidence, verify_session_proof, verify_tlog_proof,
 };
 pub use hash::{
     BATCH_STATEMENT_CONTEXT, BatchDigest, ContentHash, FACTS_CONTEXT, LogHash, TREE_LEAF_CONTEXT, TREE_NODE_CONTEXT, TreeHash, facts_digest,
@@ -82,7 +82,7 @@ pub use json::VERIFY_SCHEMA;
 pub use key::{KeyError, KeyId, KeyName, SignatureType, VerifierKey};
 pub use note::{NOTE_BYTES_MAX, NOTE_SIGNATURES_MAX, NoteError, NoteSignature, SignedNote};
 pub use payload::{DataSubject, PayloadMismatch, verify_payload};
-pub use policy::{POLICY_BYTES_MAX, Policy, PolicyDraft, PolicyError, PolicyKey, PolicyLineError, Quorum, Threshold};
+pub use policy::{FormerSet, POLICY_BYTES_MAX, Policy, PolicyDraft, PolicyError, PolicyKey, PolicyLineError, Quorum, Threshold};
 pub use registry::{CommandError, Registry, Tenure, command_authority};
 pub use report::{Check, CheckName, Completeness, EvidenceKind, Fact, Integrity, NotProven, Outcome, Refusal, Report};
 pub use reports::{FileReport, FileReports};

@@ -2,11 +2,15 @@
 //!
 //! A policy comes from one text form and goes back to it. Stricter than the C2SP text in one point: it must be UTF-8.
 
+mod former;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use thiserror::Error;
 
+pub use self::former::FormerSet;
+use self::former::{FORMER, PREFIX};
 use crate::checkpoint::parse_decimal;
 use crate::key::{KeyError, SignatureType, VerifierKey};
 use crate::report::{Outcome, Refusal};
@@ -90,6 +94,9 @@ pub enum PolicyLineError {
     /// A URL, a name or a member has white space or control characters, or is empty.
     #[error("{0:?} is not one word")]
     NotAWord(String),
+    /// A line about a former set of nodes is malformed.
+    #[error("expected: {FORMER} ORIGIN SIZE ROOT VKEY... | below it, once for each smaller size: {PREFIX} SIZE HASH...")]
+    FormerForm,
 }
 
 /// How many members of a group must have cosigned.
@@ -157,6 +164,7 @@ pub struct PolicyDraft {
     witness_order: Vec<String>,
     groups: Vec<Group>,
     quorum: Option<Quorum>,
+    former: Vec<FormerSet>,
 }
 
 impl PolicyDraft {
@@ -251,6 +259,8 @@ impl PolicyDraft {
         let items: Vec<&str> = line.split([' ', '\t']).filter(|item| !item.is_empty()).collect();
         match items.as_slice() {
             [] => Ok(()),
+            [FORMER, items @ ..] => FormerSet::parse(items).map(|set| self.former.push(set)),
+            [PREFIX, items @ ..] => self.former.last_mut().and_then(|set| set.parse_prefix(items)).ok_or(PolicyLineError::FormerForm),
             [first, ..] if first.starts_with('#') => Ok(()),
             ["log", key] => self.add_log(VerifierKey::parse(key)?, None),
             ["log", key, url] => self.add_log(VerifierKey::parse(key)?, Some(url)),
@@ -305,7 +315,20 @@ impl Policy {
         Ok(Self { lines, quorum: Quorum::Of("nodes".to_owned()) })
     }
 
-    /// Returns the text of the policy file, without comments.
+    /// Returns the policy with these former sets of nodes, oldest first.
+    #[must_use]
+    pub fn with_former(mut self, former: Vec<FormerSet>) -> Self {
+        self.lines.former = former;
+        self
+    }
+
+    /// Returns the sets of nodes that were replaced.
+    #[must_use]
+    pub fn former(&self) -> &[FormerSet] {
+        &self.lines.former
+    }
+
+    /// Returns the text of the policy file. Its only comments are the former sets of nodes.
     #[must_use]
     pub fn encode(&self) -> String {
         let mut text = String::new();
@@ -323,6 +346,7 @@ impl Policy {
             Quorum::Of(name) => name,
         };
         text.push_str(&format!("quorum {quorum}\n"));
+        text.extend(self.former().iter().map(FormerSet::encode));
         text
     }
 

@@ -66,13 +66,26 @@ pub enum TrustError {
         /// Who else signed, as far as their lines say.
         unknown: Vec<String>,
     },
+    /// Nodes cosigned that were replaced since, and nothing shows that they did so while they served.
+    #[error(
+        "former nodes cosigned this checkpoint of size {size}, and the policy does not prove it a prefix of their last one (size {last}); \
+         `proofline node policy --for FILE` adds the proof, if there is one"
+    )]
+    FormerNodes {
+        /// Size of the checkpoint.
+        size: TreeSize,
+        /// Size of the checkpoint at which they were replaced.
+        last: TreeSize,
+    },
 }
 
 impl Refusal for TrustError {
     fn outcome(&self) -> Outcome {
         match self {
             Self::Checkpoint(error) => error.outcome(),
-            Self::UnknownOrigin { .. } | Self::UnknownLogKey { .. } | Self::QuorumNotKnown { .. } => Outcome::NotChecked,
+            Self::UnknownOrigin { .. } | Self::UnknownLogKey { .. } | Self::QuorumNotKnown { .. } | Self::FormerNodes { .. } => {
+                Outcome::NotChecked
+            }
             Self::NotSignedByLog { .. } | Self::Forged { .. } | Self::QuorumNotMet { .. } => Outcome::Failed,
         }
     }
@@ -163,9 +176,31 @@ impl UnverifiedCheckpoint {
         }
         let cosigned: BTreeSet<&str> = cosigners.iter().map(|it| it.name.as_str()).collect();
         match policy.quorum() {
-            Quorum::Of(quorum) if !policy.is_met_by(&cosigned) => Err(self.quorum_error(policy, quorum, &cosigned)),
+            Quorum::Of(quorum) if !policy.is_met_by(&cosigned) => {
+                self.verify_former(policy)?.ok_or_else(|| self.quorum_error(policy, quorum, &cosigned))
+            }
             Quorum::Of(_) | Quorum::NotAsked => Ok(cosigners),
         }
+    }
+
+    /// Looks for a former set that served at this size, and of which a majority cosigned.
+    fn verify_former(&self, policy: &Policy) -> Result<Option<Vec<Cosigner>>, TrustError> {
+        let Checkpoint { origin, size, .. } = &self.checkpoint;
+        let mut unproven = None;
+        for set in policy.former().iter().filter(|set| &set.last().origin == origin && *size <= set.last().size) {
+            let mut cosigners = Vec::new();
+            for (key, line) in set.nodes().iter().filter_map(|key| Some((key, self.line_of(key)?))) {
+                cosigners.push(Cosigner { name: key.name().to_string(), unix_s: self.verify_cosignature(key, line)? });
+            }
+            if cosigners.len() <= set.nodes().len() / 2 {
+                continue;
+            }
+            if set.proves(&self.checkpoint) {
+                return Ok(Some(cosigners));
+            }
+            unproven.get_or_insert(TrustError::FormerNodes { size: *size, last: set.last().size });
+        }
+        unproven.map_or(Ok(None), Err)
     }
 
     fn verify_cosignature(&self, key: &VerifierKey, line: &NoteSignature) -> Result<u64, TrustError> {
@@ -204,7 +239,8 @@ impl UnverifiedCheckpoint {
 }
 
 impl Policy {
-    /// Verifies a checkpoint: a log of the policy signed it, and the cosignatures meet the quorum.
+    /// Verifies a checkpoint: a log of the policy signed it, and the cosignatures meet the quorum. A majority of a
+    /// [former set](crate::FormerSet) counts if the policy proves the checkpoint a prefix of that set's last one.
     ///
     /// # Errors
     /// [`TrustError`].

@@ -120,6 +120,11 @@ impl Connection {
         Ok(())
     }
 
+    /// Returns the checkpoint that is held of this log.
+    pub(crate) fn held_checkpoint(&self) -> Result<Option<Vec<u8>>> {
+        Ok(self.held.newest(&self.profile.origin)?.map(String::into_bytes))
+    }
+
     /// Fetches the newest checkpoint, verifies it and compares it with the one that is held.
     pub(crate) async fn checked_checkpoint(&self) -> Result<Checked> {
         let (note, checkpoint, comparison) = self.held.newest_of(&self.client, &self.policy()?).await?;

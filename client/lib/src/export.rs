@@ -97,7 +97,9 @@ impl Client {
     /// # Errors
     /// [`CallError`], also when nobody leads.
     pub async fn all_published(&self) -> Result<TreeSize, CallError> {
-        let call = |link: Link| async move { link.audit().get_checkpoint(v1::GetCheckpointRequest { covering_all: true }).await };
+        let call = |link: Link| async move {
+            link.audit().get_checkpoint(v1::GetCheckpointRequest { covering_all: true, ..Default::default() }).await
+        };
         Ok(TreeSize(self.call(call).await?.log_size))
     }
 

@@ -236,8 +236,11 @@ impl HeldCheckpoints {
         client: &Client,
     ) -> Result<Comparison, HeldError> {
         let undecided = |source| HeldError::Undecided { path: self.path.clone(), source };
-        let before = policy.verify_checkpoint(held.as_bytes()).map_err(|source| undecided(ConsistencyError::OtherCheckpoint(source)))?;
-        let (older, newer) = (before.size.min(shown.size), before.size.max(shown.size));
+        let before = match policy.verify_checkpoint(held.as_bytes()) {
+            Ok(VerifiedCheckpoint { size, .. }) | Err(TrustError::FormerNodes { size, .. }) => size,
+            Err(source) => return Err(undecided(ConsistencyError::OtherCheckpoint(source))),
+        };
+        let (older, newer) = (before.min(shown.size), before.max(shown.size));
         let verified = if older == newer {
             HeldCheckpoint { checkpoint: held.as_bytes().to_vec(), proof: None }.verify_with(shown, policy).map(drop)
         } else {
@@ -251,10 +254,10 @@ impl HeldCheckpoints {
         };
         match verified {
             Ok(_) if older == newer => Ok(Comparison::Same),
-            Ok(_) if shown.size == newer => Ok(Comparison::Grew { from: before.size }),
-            Ok(_) => Ok(Comparison::Older { held: before.size }),
+            Ok(_) if shown.size == newer => Ok(Comparison::Grew { from: before }),
+            Ok(_) => Ok(Comparison::Older { held: before }),
             Err(source) if source.outcome() == Outcome::Failed => {
-                Err(HeldError::Rewritten { held: before.size, shown: shown.size, kept: self.keep(shown.size, note)?, source })
+                Err(HeldError::Rewritten { held: before, shown: shown.size, kept: self.keep(shown.size, note)?, source })
             }
             Err(source) => Err(undecided(source)),
         }
@@ -333,7 +336,7 @@ async fn proven_by_any(
 ) -> Result<Result<(), ConsistencyError>, HeldError> {
     let verify = |proof| HeldCheckpoint { checkpoint: held.as_bytes().to_vec(), proof: Some(proof) }.verify_with(shown, policy).map(drop);
     let first = verify(consistency_proof(client, older, newer).await?);
-    if !first.as_ref().is_err_and(|error| error.outcome() == Outcome::Failed) {
+    if first.is_ok() {
         return Ok(first);
     }
     for node in (0..client.links().len()).filter_map(|place| client.pinned(place)) {
@@ -350,7 +353,7 @@ async fn proven_by_any(
 }
 
 /// Fetches the path from one size to another. A node that has not published the newer size yet is passed over.
-async fn consistency_proof(client: &Client, older: TreeSize, newer: TreeSize) -> Result<ConsistencyProof, HeldError> {
+pub(crate) async fn consistency_proof(client: &Client, older: TreeSize, newer: TreeSize) -> Result<ConsistencyProof, HeldError> {
     let request = v1::GetConsistencyProofRequest { first_size: older.0, second_size: newer.0 };
     let call = |link: Link| async move { link.audit().get_consistency_proof(request).await };
     let mut answer = client.call(call).await;

@@ -14,7 +14,7 @@
 //!   acknowledged is in the log; [`Client::change_membership`].
 //! - To ask: [`Client::trace`] verifies an answer as it comes, [`Client::export_evidence`] writes it to a file.
 //! - To check: [`HeldCheckpoints::compare`], [`EntryReader`], [`Client::session_evidence`], [`Client::tlog_proof`];
-//!   [`Client::registered_policy`] says whose signatures make a checkpoint now.
+//!   [`Client::registered_policy`] says whose signatures make a checkpoint now, [`Client::policy_over_time`] also whose did before.
 //! - To go on: a client renews its certificate by itself, [`Client::renew_certificate`]; [`Client::publish_certificates`] hands
 //!   renewed ones to the nodes.
 //! - To act on an error: [`OperationError::kind`] says what it comes to, whichever operation met it.
@@ -93,7 +93,7 @@ pub use questions::{
     SILENCE_MAX_NS, Use, authority_of, coverage_of, explain, numbering_of, review_access,
 };
 pub use refusal::Refusal;
-pub use registered::RegisteredError;
+pub use registered::{PolicyOverTime, RegisteredError};
 pub use renewal::{PublishedCertificates, RenewalError, RenewedCertificate};
 pub use slow::Slow;
 pub use source::{SourceEvent, SourceKey};

@@ -3,18 +3,24 @@
 //! The whole log is read, and must be the tree of a checkpoint that a policy trusts already; every command in it must be one
 //! that operators of this ledger could give. What a node says of the registry by itself is not asked for.
 
+mod over_time;
+
+use std::collections::BTreeMap;
+
 use proofline_proto::v1::{self, entry_core::Body};
 use proofline_verifier::{
     CommandError, EntryError, EntryIndex, Frontier, LogEntry, LogHash, Outcome, Policy, Refusal as _, Registry, TreeHash as _, TreeHead,
-    TreeSize, VerifiedCheckpoint,
+    TreeSize, TrustError, VerifiedCheckpoint,
 };
 use thiserror::Error;
 
+pub use self::over_time::PolicyOverTime;
 use crate::{
     call::CallError,
     client::Client,
     entries::{EntryReader, Reading},
     genesis::{GenesisPolicyError, policy_of_nodes},
+    held::HeldError,
 };
 
 /// Why the log gives no policy.
@@ -46,6 +52,29 @@ pub enum RegisteredError {
     /// The nodes make no policy.
     #[error(transparent)]
     Policy(#[from] GenesisPolicyError),
+    /// The newest checkpoint is not trusted, and a change of nodes does not explain that.
+    #[error("the checkpoint is not trusted: {0}")]
+    Untrusted(#[from] TrustError),
+    /// The nodes of the present policy are gone, and nothing that they cosigned is at hand.
+    #[error("the present policy trusts no checkpoint of this log that is at hand; give an old checkpoint or evidence file with --for")]
+    NoAnchor,
+    /// The log contradicts a checkpoint that the present policy trusts.
+    #[error(
+        "THE LOG WAS REWRITTEN, OR THE CHECKPOINT FORGED: the log does not begin with the checkpoint of size {size} that the present policy trusts"
+    )]
+    Contradicted {
+        /// Size of the checkpoint.
+        size: TreeSize,
+    },
+    /// A checkpoint that was given is of another log, or beyond this one, or forged.
+    #[error("the log does not begin with the checkpoint of size {size}, so the new policy cannot trust it")]
+    NoPrefix {
+        /// Size of the checkpoint.
+        size: TreeSize,
+    },
+    /// No node gave a path to the last checkpoint of a former set.
+    #[error(transparent)]
+    Path(Box<HeldError>),
 }
 
 impl RegisteredError {
@@ -55,8 +84,9 @@ impl RegisteredError {
         match self {
             Self::Entry { source, .. } => source.outcome(),
             Self::Command(error) => error.outcome(),
-            Self::NoGenesis | Self::OtherTree { .. } => Outcome::Failed,
-            Self::Call(_) | Self::Policy(_) => Outcome::NotChecked,
+            Self::Untrusted(error) => error.outcome(),
+            Self::NoGenesis | Self::OtherTree { .. } | Self::Contradicted { .. } => Outcome::Failed,
+            Self::Call(_) | Self::Policy(_) | Self::NoAnchor | Self::NoPrefix { .. } | Self::Path(_) => Outcome::NotChecked,
         }
     }
 }
@@ -68,13 +98,9 @@ impl Client {
     /// # Errors
     /// [`RegisteredError`].
     pub async fn registered_policy(&self, checkpoint: &VerifiedCheckpoint, read: impl Fn(u64)) -> Result<Policy, RegisteredError> {
-        let mut entries = EntryReader::new(self.clone(), EntryIndex(0), Reading::Until(EntryIndex(checkpoint.size.0)));
         let mut registrations = Registrations::default();
-        while let Some(run) = entries.next().await? {
-            run.entries.iter().try_for_each(|entry| registrations.take(entry))?;
-            read(run.entries.len() as u64);
-        }
-        registrations.policy(checkpoint)
+        registrations.read(self, checkpoint.size, read).await?;
+        registrations.policy(checkpoint.head())
     }
 }
 
@@ -83,26 +109,48 @@ impl Client {
 struct Registrations {
     tree: Frontier<LogHash>,
     known: Option<(v1::Genesis, Registry)>,
+    /// Each set of nodes that a command replaced, with the tree that ends with the command.
+    replaced: Vec<(TreeHead<LogHash>, Vec<v1::NodeKey>)>,
+    /// The sizes whose roots are wanted, with the root once the size is reached.
+    roots: BTreeMap<TreeSize, Option<LogHash>>,
 }
 
 impl Registrations {
+    async fn read(&mut self, client: &Client, size: TreeSize, read: impl Fn(u64)) -> Result<(), RegisteredError> {
+        let mut entries = EntryReader::new(client.clone(), EntryIndex(0), Reading::Until(EntryIndex(size.0)));
+        while let Some(run) = entries.next().await? {
+            run.entries.iter().try_for_each(|entry| self.take(entry))?;
+            read(run.entries.len() as u64);
+        }
+        Ok(())
+    }
+
     fn take(&mut self, exact: &[u8]) -> Result<(), RegisteredError> {
         let index = EntryIndex(self.tree.size().0);
         self.tree.push(LogHash::leaf(exact));
+        if let Some(root) = self.roots.get_mut(&self.tree.size()) {
+            *root = Some(self.tree.root());
+        }
         let entry = LogEntry::parse_at(exact, index).map_err(|source| RegisteredError::Entry { index, source })?;
         match (&mut self.known, &entry.body) {
             (None, Body::Genesis(genesis)) => self.known = Some((genesis.clone(), Registry::begin(genesis))),
             (None, _) => return Err(RegisteredError::NoGenesis),
-            (Some((_, registry)), Body::Command(command)) => registry.admit(&entry, command)?,
+            (Some((_, registry)), Body::Command(command)) => {
+                let before: Vec<_> = registry.nodes().cloned().collect();
+                registry.admit(&entry, command)?;
+                if !registry.nodes().eq(&before) {
+                    self.replaced.push((TreeHead { size: self.tree.size(), root: self.tree.root() }, before));
+                }
+            }
             // Nothing else registers anybody.
             (Some(_), _) => (),
         }
         Ok(())
     }
 
-    fn policy(&self, checkpoint: &VerifiedCheckpoint) -> Result<Policy, RegisteredError> {
+    fn policy(&self, head: TreeHead<LogHash>) -> Result<Policy, RegisteredError> {
         let read = TreeHead { size: self.tree.size(), root: self.tree.root() };
-        if read != checkpoint.head() {
+        if read != head {
             return Err(RegisteredError::OtherTree { size: read.size });
         }
         let (genesis, registry) = self.known.as_ref().ok_or(RegisteredError::NoGenesis)?;

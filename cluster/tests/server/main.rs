@@ -21,6 +21,7 @@ mod discovery;
 mod drill;
 mod flood;
 mod forgetting;
+mod former_nodes;
 mod governing;
 mod joining;
 mod lineage;

@@ -220,7 +220,8 @@ async fn the_policy_follows_the_nodes_that_are_registered() {
     expect(&run(&world, "clerk", &order), DENIED, "LACKS_ROLE");
     expect(&run(&world, "auditor", &order), DONE, "proofline.local/node-1 proofline.local/node-2 proofline.local/node-4");
     let text = fs::read_to_string(world.plan().root.join("now.policy")).unwrap();
-    assert!(text.contains("group nodes 2 ") && !text.contains("node-3"), "{text}");
+    let (current, former) = text.split_once('#').unwrap();
+    assert!(current.contains("group nodes 2 ") && !current.contains("node-3") && former.contains("node-3"), "{text}");
     expect(&run(&world, "auditor", &order), FAILED, "now.policy");
 
     let node = world.node(1).client.to_string();

@@ -34,8 +34,8 @@ async fn what_was_just_written_is_covered_by_the_checkpoint_that_is_waited_for()
     let mut gateway = world.collector("gateway").await;
     for place in [0, 1, 2, 1, 2] {
         let written = append_through(&world, &mut gateway, &[0]).await;
-        let request = v1::GetCheckpointRequest { covering_all: true };
-        let v1::GetCheckpointResponse { checkpoint, log_size } =
+        let request = v1::GetCheckpointRequest { covering_all: true, ..Default::default() };
+        let v1::GetCheckpointResponse { checkpoint, log_size, .. } =
             world.audit(place, "auditor").get_checkpoint(request).await.unwrap().into_inner();
         let covered: u64 = String::from_utf8(checkpoint).unwrap().lines().nth(1).unwrap().parse().unwrap();
         assert!(log_size > written && covered >= log_size, "entry {written}, {log_size} in the log, {covered} covered");

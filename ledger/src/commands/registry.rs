@@ -230,6 +230,14 @@ pub(crate) fn retire_node<S: Store>(writes: &mut Writes<'_, S>, node_id: u64, in
     Ok(())
 }
 
+/// Keeps the last checkpoint of the set of nodes that the command at `index` replaces. No digest covers it: checkpoints are no entries.
+pub(crate) fn keep_checkpoint<S: Store>(writes: &mut Writes<'_, S>, index: EntryIndex) -> Result<(), StoreFault> {
+    if let Some(note) = writes.bytes(Table::Checkpoint, key::SINGLE)?.as_deref().map(<[u8]>::to_vec) {
+        writes.put_bytes(Table::Checkpoint, index.0.to_be_bytes(), note);
+    }
+    Ok(())
+}
+
 /// Returns the keys of the nodes that may cosign, in the order of their ids.
 ///
 /// # Errors

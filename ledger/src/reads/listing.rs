@@ -120,6 +120,19 @@ pub fn checkpoint(store: &impl Store) -> Result<Option<Vec<u8>>, StoreFault> {
     store.get(Table::Checkpoint, key::SINGLE)
 }
 
+/// Returns the last checkpoint of each set of nodes that was replaced within `size` entries, oldest first.
+///
+/// # Errors
+/// [`StoreFault`] when the store fails.
+pub fn former_checkpoints(store: &impl Store, size: TreeSize) -> Result<Vec<v1::FormerCheckpoint>, StoreFault> {
+    let range = KeyRange { from: &0_u64.to_be_bytes(), to: &size.0.to_be_bytes() };
+    let former = |Row { key, value }| {
+        let index = <[u8; 8]>::try_from(key).map_err(|key| StoreFault::Damaged { table: Table::Checkpoint, key })?;
+        Ok(v1::FormerCheckpoint { command_index: u64::from_be_bytes(index), checkpoint: value })
+    };
+    store.scan(Table::Checkpoint, range, Direction::Ascending, LOOKED_AT_MAX)?.into_iter().map(former).collect()
+}
+
 /// Returns the head of a lane; epoch 0 when it was never opened.
 ///
 /// # Errors

@@ -91,3 +91,20 @@ fn a_note_about_another_log_or_beyond_this_one_is_malformed() {
         assert_eq!(publish(&mut world, bytes.to_vec()), malformed);
     }
 }
+
+#[test]
+fn the_last_checkpoint_of_a_set_of_nodes_is_kept() {
+    let retire = |node_id| Action::RetireNode(v1::RetireNode { node_id, reason: "gone".to_owned() });
+    let mut world = World::new();
+    let last = note(&text(&world, ORIGIN, 1), &[1, 3]);
+    assert_eq!(publish(&mut world, last.clone()), Outcome::Published);
+    world.command(&[ALICE, BOB], retire(3)).unwrap();
+    let newest = note(&text(&world, ORIGIN, 2), &[1, 2]);
+    assert_eq!(publish(&mut world, newest.clone()), Outcome::Published);
+    world.command(&[ALICE, BOB], retire(9)).unwrap_err();
+
+    let kept = |size| listing::former_checkpoints(&world.store, TreeSize(size)).unwrap();
+    assert_eq!(kept(9), [v1::FormerCheckpoint { command_index: 1, checkpoint: last }]);
+    assert_eq!(kept(1), []);
+    assert_eq!(listing::checkpoint(&world.store).unwrap(), Some(newest));
+}

@@ -51,13 +51,17 @@ impl Audit for Api {
         let caller = caller(&request)?;
         self.check_role(&caller, Rpc::GetCheckpoint, Scope::Everything)?;
         let log_size = if request.get_ref().covering_all { self.all_published(&caller).await?.0 } else { 0 };
-        let checkpoint = self.read(|view| Ok(view.published.note.clone())).await?;
-        Ok(Response::new(GetCheckpointResponse { checkpoint, log_size }))
+        let with_former = request.get_ref().with_former;
+        let answer = self.read(move |view| {
+            let former = if with_former { listing::former_checkpoints(&*view.state, view.size()).map_err(fault)? } else { Vec::new() };
+            Ok(GetCheckpointResponse { checkpoint: view.published.note.clone(), log_size, former })
+        });
+        answer.await.map(Response::new)
     }
 
     async fn watch_checkpoints(&self, request: Request<WatchCheckpointsRequest>) -> Result<Response<Notes>, Status> {
         self.check_role(&caller(&request)?, Rpc::WatchCheckpoints, Scope::Everything)?;
-        let shown = |published: Published| Ok::<_, Status>(GetCheckpointResponse { checkpoint: published.note, log_size: 0 });
+        let shown = |published: Published| Ok::<_, Status>(GetCheckpointResponse { checkpoint: published.note, ..Default::default() });
         let published = WatchStream::new(self.published.clone()).filter_map(move |published| async move { published.map(shown) });
         Ok(Response::new(Box::pin(published)))
     }

@@ -134,6 +134,10 @@ fn walk(
     Some(pages.summary.question)
 }
 
+pub(super) fn checkpoint_in(file: &[u8]) -> Option<Vec<u8>> {
+    Members::open(file).ok()?.read("checkpoint").ok()?
+}
+
 /// Reads the checkpoint, and the consistency proof where there is one.
 fn beginning(members: &Members<'_>) -> Result<(Vec<u8>, Option<ConsistencyProof>), FormatError> {
     let note = part(members.read("checkpoint")?, "checkpoint")?;

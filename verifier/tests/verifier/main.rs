@@ -14,6 +14,7 @@ mod command_line;
 mod completeness;
 mod deliveries;
 mod evidence_file;
+mod former_nodes;
 mod fuzzing;
 mod html_report;
 mod lineage;

@@ -33,12 +33,15 @@ pub(crate) enum NodeCommand {
         #[command(flatten)]
         signing: Signing,
     },
-    /// Write the policy file for the nodes registered now, derived from the whole verified log
-    #[command(after_help = "Example:\n  proofline node policy --out ledger-2.policy")]
+    /// Write the policy file for the current and all former nodes, derived from the whole verified log
+    #[command(after_help = "Example:\n  proofline node policy --out ledger-2.policy --for may.checkpoint run-42.evidence.zip")]
     Policy {
         /// New policy file: it requires the log key and a majority of the nodes
         #[arg(long, value_name = "FILE")]
         out: PathBuf,
+        /// Older checkpoints or evidence files that the new policy must verify, too
+        #[arg(long = "for", value_name = "FILE", num_args = 1..)]
+        older: Vec<PathBuf>,
     },
 }
 

@@ -6,8 +6,7 @@ use anyhow::{Context as _, Result, bail};
 use proofline_client::{EvidenceExportError, EvidenceOrder, Existing, Exported, PayloadsWanted, write_file};
 use proofline_proto::v1;
 use proofline_verifier::{
-    Checkpoint, Control, EntryKey, Extent, FileReport, FoundEntry, HeldCheckpoint, Policy, Report, SignedNote, TreeSize, controls,
-    verify_evidence,
+    Checkpoint, Control, EntryKey, Extent, FileReport, FoundEntry, HeldCheckpoint, Policy, Report, TreeSize, controls, verify_evidence,
 };
 use serde_json::json;
 
@@ -163,6 +162,6 @@ fn find(id: &str) -> Result<Control> {
 
 fn read_checkpoint(path: &Path) -> Result<(Vec<u8>, TreeSize)> {
     let note = fs::read(path).with_context(|| path.display().to_string())?;
-    let size = Checkpoint::parse_text(SignedNote::parse(&note)?.text())?.size;
+    let size = Checkpoint::parse_note(&note)?.size;
     Ok((note, size))
 }

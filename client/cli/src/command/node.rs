@@ -1,16 +1,20 @@
 //! `proofline node`
 
-use std::path::Path;
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
+use proofline_client::{HeldError, PolicyOverTime};
 use proofline_proto::v1::{self, command::Action};
-use proofline_verifier::Policy;
+use proofline_verifier::{Checkpoint, Policy, TrustError, checkpoint_in};
 use serde_json::json;
 
 use super::{genesis::write_new, signing::submit};
 use crate::{
     arguments::NodeCommand,
-    connection::{Checked, Connection},
+    connection::Connection,
     output::{Answer, facts},
     progress,
 };
@@ -24,36 +28,64 @@ pub(super) async fn run(command: NodeCommand, connection: &Connection) -> Result
         NodeCommand::Retire { node_id, reason, signing } => {
             submit(Action::RetireNode(v1::RetireNode { node_id, reason }), &signing, connection).await
         }
-        NodeCommand::Policy { out } => policy(&out, connection).await,
+        NodeCommand::Policy { out, older } => policy(&out, &older, connection).await,
     }
 }
 
-/// Derives the policy from the log, which the present one must vouch for.
-async fn policy(out: &Path, connection: &Connection) -> Result<Answer> {
-    let Checked { checkpoint, .. } = connection.checked_checkpoint().await?;
+/// Derives the policy from the log, of which the present one must vouch for a prefix at least.
+async fn policy(out: &Path, older: &[PathBuf], connection: &Connection) -> Result<Answer> {
+    let present = connection.policy()?;
+    let mut earlier = older.iter().map(|path| read_note(path).with_context(|| path.display().to_string())).collect::<Result<Vec<_>>>()?;
+    earlier.extend(connection.held_checkpoint()?);
+    let newest = newest_note(connection).await?;
+    let checkpoint = Checkpoint::parse_note(&newest)?;
     let bar = progress::bar(checkpoint.size.0, "entries");
-    let found = connection.client.registered_policy(&checkpoint, |entries| bar.inc(entries)).await;
+    let found = connection.client.policy_over_time(&present, &newest, &earlier, |entries| bar.inc(entries)).await;
     bar.finish_and_clear();
-    let (found, present) = (found?, connection.policy()?);
+    let PolicyOverTime { policy: found, vouched, .. } = found?;
     write_new(out, found.encode().as_bytes())?;
     let (nodes, left_out) = (names(&found, |_| true), names(&present, |key| !holds(&found, key)));
+    let by_registrars = format!("{vouched} entries by the present policy, later changes of nodes by the registrars' signatures");
     let text = facts([
         ("file", out.display().to_string()),
         ("from the log", format!("{} entries, root {}", checkpoint.size, checkpoint.root)),
+        ("vouched for", if vouched == checkpoint.size { "by the present policy".to_owned() } else { by_registrars }),
         ("nodes", nodes.join(" ")),
         ("needed", format!("{} of {}", nodes.len() / 2 + 1, nodes.len())),
+        ("former sets", found.former().len().to_string()),
         ("not in it", left_out.join(" ")),
     ]);
-    let note = "the policy has no retired nodes. If an external witness is among those left out, add its lines by hand\n";
+    let note = "retired nodes count only for their own time. If an external witness is among those left out, add its lines by hand\n";
     let json = json!({
         "file": out.display().to_string(),
         "size": checkpoint.size.to_string(),
         "root": checkpoint.root.to_string(),
         "nodes": nodes,
         "left_out": left_out,
+        "vouched": vouched.to_string(),
+        "former_sets": found.former().len().to_string(),
     });
     let text = if left_out.is_empty() { text } else { text + note };
     Ok(Answer::new("proofline.policy/v1", json, text))
+}
+
+fn read_note(path: &Path) -> Result<Vec<u8>> {
+    checkpoint_in(&fs::read(path)?).context("neither a checkpoint nor an evidence file that contains one")
+}
+
+/// Where other nodes cosigned than the present policy knows, the log has to explain that: it is compared with what is held then.
+async fn newest_note(connection: &Connection) -> Result<Vec<u8>> {
+    connection.catch_up().await;
+    let error = match connection.checked_checkpoint().await {
+        Ok(checked) => return Ok(checked.note),
+        Err(error) => error,
+    };
+    match error.downcast_ref() {
+        Some(HeldError::Untrusted(TrustError::QuorumNotKnown { .. } | TrustError::QuorumNotMet { .. }) | HeldError::Undecided { .. }) => {
+            Ok(connection.client.checkpoint().await?)
+        }
+        _ => Err(error),
+    }
 }
 
 fn names(of: &Policy, wanted: impl Fn(&[u8]) -> bool) -> Vec<String> {

@@ -1,11 +1,11 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use ed25519_dalek::{Signer as _, SigningKey};
-use proofline_verifier::{Checkpoint, KeyName, NoteSignature, SignatureType, SignedNote, VerifierKey};
+use proofline_verifier::{Checkpoint, KeyName, NoteSignature, SignatureType, SignedNote, VerifierKey, cosignature_signed_bytes};
 use prost::Message as _;
 use v1::command::Action;
 
-use super::*;
+use super::{over_time::Given, *};
 use crate::{Signatory, policy_of, sign_command};
 
 const ORIGIN: &str = "ledger.example/agents";
@@ -63,21 +63,34 @@ fn log(bodies: impl IntoIterator<Item = Body>) -> Vec<Vec<u8>> {
     (0..).zip(std::iter::once(Body::Genesis(genesis())).chain(bodies)).map(exact).collect()
 }
 
-/// The checkpoint over these entries, under the log key and nobody's cosignature.
-fn checkpoint(entries: &[Vec<u8>]) -> VerifiedCheckpoint {
+fn log_key() -> VerifierKey {
+    VerifierKey::new(KeyName::parse(ORIGIN).unwrap(), SignatureType::Ed25519, &public(1)).unwrap()
+}
+
+fn cosigner(node_id: u8) -> VerifierKey {
+    let node = node(node_id.into());
+    VerifierKey::new(KeyName::parse(&node.name).unwrap(), SignatureType::CosignatureV1, &node.public_key).unwrap()
+}
+
+/// The note over these entries, under the log key and the cosignatures of these nodes.
+fn note(entries: &[Vec<u8>], nodes: &[u8]) -> Vec<u8> {
     let mut tree = Frontier::<LogHash>::default();
     entries.iter().for_each(|entry| tree.push(LogHash::leaf(entry)));
     let text = Checkpoint { origin: KeyName::parse(ORIGIN).unwrap(), size: tree.size(), root: tree.root() }.note_text();
-    let log = VerifierKey::new(KeyName::parse(ORIGIN).unwrap(), SignatureType::Ed25519, &public(1)).unwrap();
-    let line = NoteSignature::of_log(&log, &key(1).sign(text.as_bytes()).to_bytes());
-    let note = SignedNote::new(text, vec![line]).unwrap().encode();
-    Policy::parse(format!("log {log}\nquorum none\n").as_bytes()).unwrap().verify_checkpoint(note.as_bytes()).unwrap()
+    let mut lines = vec![NoteSignature::of_log(&log_key(), &key(1).sign(text.as_bytes()).to_bytes())];
+    let cosigned = cosignature_signed_bytes(1, &text);
+    lines.extend(nodes.iter().map(|id| NoteSignature::of_cosigner(&cosigner(*id), 1, &key(100 + id).sign(&cosigned).to_bytes())));
+    SignedNote::new(text, lines).unwrap().encode().into_bytes()
+}
+
+fn checkpoint(entries: &[Vec<u8>]) -> VerifiedCheckpoint {
+    Policy::parse(format!("log {}\nquorum none\n", log_key()).as_bytes()).unwrap().verify_checkpoint(&note(entries, &[])).unwrap()
 }
 
 fn policy(entries: &[Vec<u8>], of: &VerifiedCheckpoint) -> Result<Policy, RegisteredError> {
     let mut registrations = Registrations::default();
     entries.iter().try_for_each(|entry| registrations.take(entry))?;
-    registrations.policy(of)
+    registrations.policy(of.head())
 }
 
 #[test]
@@ -109,4 +122,56 @@ fn entries_that_are_not_the_checkpoints_give_no_policy() {
     let refused = policy(&others, &checkpoint(&entries)).unwrap_err();
     assert!(matches!(refused, RegisteredError::OtherTree { size: TreeSize(2) }), "{refused}");
     assert!(matches!(policy(&entries[1..], &checkpoint(&entries)), Err(RegisteredError::Entry { .. })), "another index");
+}
+
+/// Nodes 1, 2 and 3 become 3, 4 and 5.
+fn two_replaced() -> Vec<Vec<u8>> {
+    log([retired(1), registered(4, &BOTH), retired(2), registered(5, &BOTH)])
+}
+
+fn derive(entries: &[Vec<u8>], given: &Given<'_>) -> Result<PolicyOverTime, RegisteredError> {
+    let mut log = given.before_reading();
+    entries.iter().try_for_each(|entry| log.take(entry))?;
+    given.derive(&log)
+}
+
+#[test]
+fn a_set_ends_with_its_kept_checkpoint_if_that_is_true_and_else_with_the_command() {
+    let (entries, present) = (two_replaced(), policy_of(&genesis()).unwrap());
+    let (true_one, of_another_log, too_late) = (note(&entries[..1], &[1, 2]), note(&log([retired(3)]), &[2, 3]), note(&entries, &[3, 4]));
+    let kept = (1..).zip([true_one, of_another_log, too_late]);
+    let kept = kept.map(|(command_index, checkpoint)| v1::FormerCheckpoint { command_index, checkpoint }).collect();
+    let found = derive(&entries, &Given { present: &present, newest: &note(&entries, &[4, 5]), earlier: &[], kept }).unwrap();
+    let sets: Vec<_> = found.policy.former().iter().map(|set| (set.last().size.0, set.nodes().len())).collect();
+    assert_eq!(sets, [(1, 3), (3, 2), (4, 3), (5, 2)]);
+    assert_eq!(found.vouched, TreeSize(1));
+}
+
+#[test]
+fn an_outdated_policy_needs_a_checkpoint_that_it_trusts_and_the_nodes_of_today() {
+    let (entries, present) = (two_replaced(), policy_of(&genesis()).unwrap());
+    let with = |cosigners: &[u8], earlier: &[Vec<u8>]| {
+        derive(&entries, &Given { present: &present, newest: &note(&entries, cosigners), earlier, kept: Vec::new() })
+    };
+    let first = || note(&entries[..1], &[1, 2]);
+    assert_eq!(with(&[4, 5], &[first()]).unwrap().vouched, TreeSize(1));
+    assert!(matches!(with(&[4, 5], &[]), Err(RegisteredError::NoAnchor)));
+    assert!(matches!(with(&[4, 5], &[note(&entries[..1], &[4, 5])]), Err(RegisteredError::NoAnchor)));
+    assert!(matches!(with(&[5, 6], &[first()]), Err(RegisteredError::Untrusted(_))));
+    let other = log([retired(3)]);
+    assert!(matches!(with(&[4, 5], &[first(), note(&other, &[1, 2])]), Err(RegisteredError::Contradicted { size: TreeSize(2) })));
+    assert!(matches!(with(&[4, 5], &[first(), note(&other, &[8, 9])]), Err(RegisteredError::NoPrefix { size: TreeSize(2) })));
+}
+
+#[test]
+fn registrars_cannot_replace_an_external_witness() {
+    let both = format!("witness w {}\ngroup both all nodes w\nquorum both\n", cosigner(9));
+    let present = Policy::parse(policy_of(&genesis()).unwrap().encode().replace("quorum nodes\n", &both).as_bytes()).unwrap();
+    // They register its key as that of a node, and retire it.
+    let entries = log([registered(9, &BOTH), retired(9), retired(1), registered(4, &BOTH)]);
+    let earlier = &[note(&entries[..1], &[1, 2, 9])];
+    let with =
+        |cosigners: &[u8]| derive(&entries, &Given { present: &present, newest: &note(&entries, cosigners), earlier, kept: Vec::new() });
+    assert!(matches!(with(&[3, 4]), Err(RegisteredError::Untrusted(_))));
+    with(&[3, 4, 9]).unwrap();
 }

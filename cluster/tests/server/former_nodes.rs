@@ -1,0 +1,94 @@
+//! A reader who was away while every node was replaced.
+
+use std::{fs, process::Output};
+
+use ed25519_dalek::Signer as _;
+use proofline_client::read_key;
+use proofline_cluster::{TENANT, Tls};
+use proofline_proto::v1::{self, command::Action};
+use proofline_verifier::{Checkpoint, LogHash, NoteSignature, Policy, SignedNote, TreeHash as _, TreeSize, cosignature_signed_bytes};
+
+use crate::{
+    archive::expect,
+    containment::command_through,
+    operating::run,
+    world::{World, append_through},
+};
+
+const DONE: i32 = 0;
+const FAILED: i32 = 1;
+const UNDECIDED: i32 = 4;
+
+fn typed(world: &World, identity: &str, line: &str) -> Output {
+    run(world, identity, &line.split(' ').collect::<Vec<_>>())
+}
+
+/// Replaces a live node, in the order of the manual.
+async fn replace(world: &mut World, place: usize) {
+    let (node, key) = world.cluster.add_node().unwrap();
+    let (new, node_id) = (world.plan().nodes.len() - 1, world.node(place).node_id);
+    // Profiles learn the new address.
+    world.plan().add_client("admin").and_then(|_| world.plan().add_client("auditor")).unwrap();
+    command_through(world, &["alice", "bob"], Action::RegisterNode(v1::RegisterNode { node: Some(key) })).await;
+    world.cluster.start(new).unwrap();
+    world.cluster.alive(new).await.unwrap();
+    let add = format!("membership add {} --peer-address {} --client-address {}", node.node_id, node.peer, node.client);
+    expect(&typed(world, "admin", &add), DONE, "");
+    expect(&typed(world, "admin", &format!("membership remove {node_id}")), DONE, "");
+    world.cluster.kill(place).unwrap();
+    let retire = Action::RetireNode(v1::RetireNode { node_id, reason: "replaced".to_owned() });
+    world.published(new, command_through(world, &["alice", "bob"], retire).await + 1).await;
+}
+
+/// What somebody signs who has the log key and the keys of two of the first nodes.
+fn forge(world: &World, first: &Policy, size: TreeSize) -> String {
+    let key = |name: &str| read_key(&world.plan().root.join(format!("keys/{name}.key.pem"))).unwrap();
+    let log = &first.logs()[0].key;
+    let text = Checkpoint { origin: log.name().clone(), size, root: LogHash::leaf(b"another past") }.note_text();
+    let mut lines = vec![NoteSignature::of_log(log, &key("log").sign(text.as_bytes()).to_bytes())];
+    for ((_, node), name) in first.witnesses().zip(["node-1", "node-2"]) {
+        lines.push(NoteSignature::of_cosigner(&node.key, 1, &key(name).sign(&cosignature_signed_bytes(1, &text)).to_bytes()));
+    }
+    SignedNote::new(text, lines).unwrap().encode()
+}
+
+#[tokio::test]
+async fn the_oldest_checkpoint_checks_the_newest_evidence_after_all_nodes_were_replaced() {
+    let mut world = World::committing_every(1_000, 3, Tls::Mutual).await;
+    let root = world.plan().root.clone();
+    let first = Policy::parse(&fs::read(world.plan().policy()).unwrap()).unwrap();
+    let export = format!("evidence export --session s --tenant {TENANT} --out");
+    let mut gateway = world.collector("gateway").await;
+    append_through(&world, &mut gateway, &[0, 1, 2]).await;
+    expect(&typed(&world, "auditor", "checkpoint --held away.json --out oldest.checkpoint"), DONE, "");
+    expect(&typed(&world, "auditor", &format!("{export} old.evidence.zip")), DONE, "");
+    world.published(0, append_through(&world, &mut gateway, &[0, 1, 2]).await + 1).await;
+    for place in 0..3 {
+        replace(&mut world, place).await;
+    }
+    let auditor = |line: &str| typed(&world, "auditor", line);
+    expect(&auditor("checkpoint"), UNDECIDED, "the policy does not hold the keys");
+
+    // The first policy alone is enough: the new nodes kept the last checkpoint of the first ones.
+    expect(&auditor("node policy --held none.json --out new.policy"), DONE, "later changes of nodes by the registrars' signatures");
+    fs::copy(root.join("new.policy"), world.plan().policy()).unwrap();
+    expect(&auditor("checkpoint --held away.json --out newest.checkpoint"), DONE, "extends the held checkpoint");
+    expect(&auditor(&format!("{export} new.evidence.zip --consistent-with oldest.checkpoint")), DONE, "");
+    expect(&auditor("verify new.evidence.zip --consistent-with oldest.checkpoint"), DONE, "one log with the held checkpoint");
+
+    expect(&auditor("verify old.evidence.zip"), UNDECIDED, "former nodes cosigned");
+    expect(&auditor("node policy --out proving.policy --for new.policy"), FAILED, "neither a checkpoint nor");
+    expect(&auditor("node policy --out proving.policy --for old.evidence.zip oldest.checkpoint"), DONE, "");
+    fs::copy(root.join("proving.policy"), world.plan().policy()).unwrap();
+    // The next policy keeps the proofs.
+    expect(&auditor("node policy --out next.policy"), DONE, "");
+    expect(&auditor("verify old.evidence.zip --policy next.policy"), DONE, "former nodes cosigned");
+
+    for true_one in ["oldest.checkpoint", "newest.checkpoint"] {
+        let forged = forge(&world, &first, Checkpoint::parse_note(&fs::read(root.join(true_one)).unwrap()).unwrap().size);
+        first.verify_checkpoint(forged.as_bytes()).expect("the first policy believes it");
+        fs::write(root.join("forged.checkpoint"), forged).unwrap();
+        expect(&auditor("verify new.evidence.zip --consistent-with forged.checkpoint"), UNDECIDED, "the other checkpoint");
+        expect(&auditor("node policy --out forged.policy --for forged.checkpoint"), UNDECIDED, "does not begin with");
+    }
+}
