@@ -11,6 +11,7 @@ use proofline_verifier::{Checkpoint, LogHash, NoteSignature, Policy, SignedNote,
 use crate::{
     archive::expect,
     containment::command_through,
+    governing::change_membership,
     operating::run,
     world::{World, append_through},
 };
@@ -19,8 +20,8 @@ const DONE: i32 = 0;
 const FAILED: i32 = 1;
 const UNDECIDED: i32 = 4;
 
-fn typed(world: &World, identity: &str, line: &str) -> Output {
-    run(world, identity, &line.split(' ').collect::<Vec<_>>())
+fn typed(world: &World, line: &str) -> Output {
+    run(world, "auditor", &line.split(' ').collect::<Vec<_>>())
 }
 
 /// Replaces a live node, in the order of the manual.
@@ -32,9 +33,9 @@ async fn replace(world: &mut World, place: usize) {
     command_through(world, &["alice", "bob"], Action::RegisterNode(v1::RegisterNode { node: Some(key) })).await;
     world.cluster.start(new).unwrap();
     world.cluster.alive(new).await.unwrap();
-    let add = format!("membership add {} --peer-address {} --client-address {}", node.node_id, node.peer, node.client);
-    expect(&typed(world, "admin", &add), DONE, "");
-    expect(&typed(world, "admin", &format!("membership remove {node_id}")), DONE, "");
+    let (peer, client) = (node.peer.to_string(), node.client.to_string());
+    change_membership(world, &["add", &node.node_id.to_string(), "--peer-address", &peer, "--client-address", &client]);
+    change_membership(world, &["remove", &node_id.to_string()]);
     world.cluster.kill(place).unwrap();
     let retire = Action::RetireNode(v1::RetireNode { node_id, reason: "replaced".to_owned() });
     world.published(new, command_through(world, &["alice", "bob"], retire).await + 1).await;
@@ -60,13 +61,13 @@ async fn the_oldest_checkpoint_checks_the_newest_evidence_after_all_nodes_were_r
     let export = format!("evidence export --session s --tenant {TENANT} --out");
     let mut gateway = world.collector("gateway").await;
     append_through(&world, &mut gateway, &[0, 1, 2]).await;
-    expect(&typed(&world, "auditor", "checkpoint --held away.json --out oldest.checkpoint"), DONE, "");
-    expect(&typed(&world, "auditor", &format!("{export} old.evidence.zip")), DONE, "");
+    expect(&typed(&world, "checkpoint --held away.json --out oldest.checkpoint"), DONE, "");
+    expect(&typed(&world, &format!("{export} old.evidence.zip")), DONE, "");
     world.published(0, append_through(&world, &mut gateway, &[0, 1, 2]).await + 1).await;
     for place in 0..3 {
         replace(&mut world, place).await;
     }
-    let auditor = |line: &str| typed(&world, "auditor", line);
+    let auditor = |line: &str| typed(&world, line);
     expect(&auditor("checkpoint"), UNDECIDED, "the policy does not hold the keys");
 
     // The first policy alone is enough: the new nodes kept the last checkpoint of the first ones.

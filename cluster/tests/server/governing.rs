@@ -4,6 +4,7 @@ use std::{
     fs,
     path::{Path, PathBuf},
     process::{Command, Output},
+    time::{Duration, Instant},
 };
 
 use proofline_cluster::{Binaries, Plan, TENANT, Tls};
@@ -27,6 +28,20 @@ fn done(arguments: &[&str]) -> String {
     let output = proofline(arguments);
     assert!(output.status.success(), "{arguments:?}: {}", told(&output));
     told(&output)
+}
+
+/// Runs `proofline membership`, and repeats it as an operator would while the leader changes.
+pub(crate) fn change_membership(world: &World, arguments: &[&str]) -> String {
+    let (profile, until) = (world.plan().profile("admin"), Instant::now() + Duration::from_secs(60));
+    loop {
+        let output = proofline(&[&["--profile", text(&profile), "membership"], arguments].concat());
+        let said = told(&output);
+        if output.status.success() {
+            return said;
+        }
+        let is_passing = ["may still take effect", "has no leader", "NOT_THE_LEADER"].iter().any(|words| said.contains(words));
+        assert!(is_passing && Instant::now() < until, "{arguments:?}: {said}");
+    }
 }
 
 fn text(path: &Path) -> &str {
@@ -84,11 +99,10 @@ async fn two_persons_add_and_retire_nodes_without_handing_over_a_key() {
     let committed = register.submit();
     assert!(committed.status.success(), "{}", told(&committed));
 
-    let profile = register.profile();
     let (peer, client) = (node.peer.to_string(), node.client.to_string());
-    let add = ["--profile", text(&profile), "membership", "add", &id, "--peer-address", &peer, "--client-address", &client];
-    assert!(done(&add).contains("1, 2, 3, 4"));
-    let removed = done(&["--profile", text(&profile), "membership", "remove", "4"]);
+    let add = ["add", &id, "--peer-address", &peer, "--client-address", &client];
+    assert!(change_membership(&world, &add).contains("1, 2, 3, 4"));
+    let removed = change_membership(&world, &["remove", "4"]);
     assert!(removed.contains("1, 2, 3") && !removed.contains('4'), "{removed}");
 
     let retire = TwoPersons::new(&world, "retire.command");

@@ -2,6 +2,7 @@
 
 use std::{fs, path::Path};
 
+use futures::future::join_all;
 use proofline_cluster::Tls;
 use proofline_proto::{
     peer,
@@ -88,8 +89,10 @@ async fn two_of_three_nodes_are_replaced_at_once_and_what_the_third_slept_throug
     let first = repeat_through(&world, "gateway", gateway.sign(events), &[0, 1]).await;
     let of = (first..).zip(digests).zip(contents);
     let given: Vec<_> = of.map(|((index, digest), content)| Given { index, digest, content }).collect();
-    for one in &given {
-        assert_eq!(put(&world, 0, one).await.unwrap().voters_holding, 2);
+    for some in given.chunks(8) {
+        for kept in join_all(some.iter().map(|one| put(&world, 0, one))).await {
+            assert_eq!(kept.unwrap().voters_holding, 2);
+        }
     }
     let mut add = Vec::new();
     for place in [3, 4] {
@@ -105,8 +108,10 @@ async fn two_of_three_nodes_are_replaced_at_once_and_what_the_third_slept_throug
     assert_eq!(changed.voters, [3, 4, 5]);
     world.cluster.kill(0).unwrap();
     world.cluster.kill(1).unwrap();
-    for one in &given {
-        assert_eq!(get(&world, 2, one).await.unwrap().content, one.content, "of entry {}", one.index);
+    for some in given.chunks(8) {
+        for (one, read) in some.iter().zip(join_all(some.iter().map(|one| get(&world, 2, one))).await) {
+            assert_eq!(read.unwrap().content, one.content, "of entry {}", one.index);
+        }
     }
 }
 

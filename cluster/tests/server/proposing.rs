@@ -122,7 +122,11 @@ async fn a_gateway_runs_what_is_allowed_once_also_when_the_leader_is_killed() {
 
     gateway.guarded(&call("search"), Duration::ZERO, run()).await.unwrap().unwrap();
     guarded.kill_the_leader().await;
-    gateway.guarded(&call("search"), Duration::ZERO, run()).await.unwrap().unwrap();
+    // An election may outlast the gateway's patience. The call must not run then.
+    let until = Instant::now() + WITHIN;
+    while let Err(not_run) = gateway.guarded(&call("search"), Duration::ZERO, run()).await {
+        assert!(matches!(not_run, NotRun::NoVerdict(_)) && Instant::now() < until, "{not_run:?}");
+    }
     assert_eq!(ran.load(Ordering::Relaxed), 2);
     gateway.close().await.unwrap();
     guarded.unresolved(0).await;

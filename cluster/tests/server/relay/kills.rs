@@ -66,7 +66,9 @@ async fn kills_lose_nothing_and_let_nothing_through() {
     let until = Instant::now() + Duration::from_secs(seconds);
     let mut kills = 0;
     for (turn, pause) in PAUSES_MS.iter().cycle().enumerate() {
-        if Instant::now() >= until {
+        // A slow machine gets more time, until enough has happened to judge.
+        let count = |kind| agents.iter().map(|agent| agent.lines(kind).len()).min().unwrap();
+        if Instant::now() >= until && (count("answered") > 3 && count("ran") > 1 || Instant::now() >= until + 2 * WITHIN) {
             break;
         }
         // The time between two kills is what is tried here.
