@@ -54,7 +54,9 @@ python: ## lint, type-check and test the Python package
 typescript: ## lint, type-check, test and pack the TypeScript package
 	@PROOFLINE_CACHE=$(CACHE) .ci/typescript.sh
 
-check: fmt clippy wasm alone python typescript test package-test ## what CI runs: format, lints, the verifier for browsers, each package by itself, tests
+check: fmt python typescript ## what CI runs: format, lints, the verifier for browsers, each package by itself, tests
+	.ci/beside-tests.sh clippy wasm alone
+	$(MAKE) --no-print-directory package-test
 
 released: build ## try what an earlier release left in a directory with today's programs (FROM=DIRECTORY)
 	PROOFLINE_RELEASED=$(realpath $(FROM)) cargo test --workspace --test released
