@@ -69,6 +69,9 @@ pub(crate) fn apply<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, c
     let given = Given { command, signers, index, now };
     with_command!(&command.action, it => it.carry_out(ledger, writes, &given))?;
     nonces::remember(writes, signed, index, now)?;
+    if matches!(spec.changed, spec::Changed::Nodes) {
+        registry::keep_checkpoint(writes, index)?;
+    }
     if let Some(subject) = spec.changed.subject() {
         writes.put_bytes(Table::Commands, key::command(&subject, index), Vec::new());
     }
