@@ -14,7 +14,7 @@ use std::{path::PathBuf, str::FromStr, time::Duration};
 
 use clap::{Args, ValueEnum};
 
-pub(crate) use cluster::{CommandFileCommand, GenesisCommand, MembershipCommand, NodeCommand, UpgradeArguments};
+pub(crate) use cluster::{CommandFileCommand, GenesisCommand, MembershipCommand};
 pub(crate) use evidence::{
     ArchiveArguments, ArchiveCheckArguments, EntryArguments, ProveArguments, ReplayArguments, TailArguments, VerifyArguments,
 };

@@ -55,9 +55,8 @@ use clap::{Parser, Subcommand};
 use crate::{
     arguments::{
         AdmitArguments, AppendArguments, ArchiveArguments, ArchiveCheckArguments, BlastRadiusArguments, CommandFileCommand, EntryArguments,
-        EvidenceCommand, GenesisCommand, Global, ImportCommand, JoinCommand, LineageArguments, MembershipCommand, NodeCommand,
-        OutcomeArguments, ProposeArguments, ProveArguments, ReplayArguments, ReviewCommand, TailArguments, UpgradeArguments,
-        VerifyArguments,
+        EvidenceCommand, GenesisCommand, Global, ImportCommand, JoinCommand, LineageArguments, MembershipCommand, OutcomeArguments,
+        ProposeArguments, ProveArguments, ReplayArguments, ReviewCommand, TailArguments, VerifyArguments,
     },
     connection::{Connection, look_after_certificate},
     output::Answer,
@@ -156,7 +155,7 @@ pub(crate) enum Command {
     Tool(tool::ToolCommand),
     /// Register and retire the keys of nodes (two signers), and write the new policy file
     #[command(subcommand)]
-    Node(NodeCommand),
+    Node(node::NodeCommand),
     /// Add nodes to the cluster and remove them
     #[command(subcommand)]
     Membership(MembershipCommand),
@@ -165,7 +164,7 @@ pub(crate) enum Command {
         after_help = "This cannot be undone: older releases cannot open the log afterwards. `proofline status` shows the version in force.\n\n\
         Example:\n  proofline upgrade --reason 'release 0.2' --signer alice=alice.key.pem --signer bob=bob.key.pem"
     )]
-    Upgrade(UpgradeArguments),
+    Upgrade(upgrade::UpgradeArguments),
     /// Show, sign and submit command files that need a second operator
     #[command(subcommand, name = "command")]
     Signed(CommandFileCommand),

@@ -2,48 +2,9 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 
-use super::{PublicKey, SignerFile, Signing, registry::signer, seconds};
-
-#[derive(Debug, Subcommand)]
-pub(crate) enum NodeCommand {
-    /// Register the key of a node, which then cosigns checkpoints
-    #[command(after_help = "Example:\n  proofline node register ledger.example/node-4 --node-id 4 --public-key 5c11... \\
-        --signer alice=alice.key.pem --sign-to node-4.command")]
-    Register {
-        /// Name on its cosignatures, as in policy files
-        name: String,
-        /// Raft id of the node
-        #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
-        node_id: u64,
-        #[command(flatten)]
-        public_key: PublicKey,
-        #[command(flatten)]
-        signing: Signing,
-    },
-    /// Retire the key of a node: its cosignatures no longer count
-    #[command(after_help = "Example:\n  proofline node retire 3 --reason 'disk lost' --signer alice=a.pem --sign-to retire-3.command")]
-    Retire {
-        /// Raft id of the node
-        node_id: u64,
-        /// Reason, recorded in the log
-        #[arg(long)]
-        reason: String,
-        #[command(flatten)]
-        signing: Signing,
-    },
-    /// Write the policy file for the current and all former nodes, derived from the whole verified log
-    #[command(after_help = "Example:\n  proofline node policy --out ledger-2.policy --for may.checkpoint run-42.evidence.zip")]
-    Policy {
-        /// New policy file: it requires the log key and a majority of the nodes
-        #[arg(long, value_name = "FILE")]
-        out: PathBuf,
-        /// Older checkpoints or evidence files that the new policy must verify, too
-        #[arg(long = "for", value_name = "FILE", num_args = 1..)]
-        older: Vec<PathBuf>,
-    },
-}
+use super::{SignerFile, registry::signer, seconds};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum MembershipCommand {
@@ -84,21 +45,6 @@ pub(crate) enum MembershipCommand {
         #[arg(long)]
         lose_payloads: bool,
     },
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct UpgradeArguments {
-    /// Apply version to switch to [default: the newest final one]
-    #[arg(long, value_name = "VERSION")]
-    pub(crate) to: Option<u32>,
-    /// Reason, recorded in the log
-    #[arg(long, default_value = "")]
-    pub(crate) reason: String,
-    /// Allow a version that may still change: only for a log that you will delete
-    #[arg(long)]
-    pub(crate) draft: bool,
-    #[command(flatten)]
-    pub(crate) signing: Signing,
 }
 
 #[derive(Debug, Subcommand)]

@@ -6,6 +6,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
+use clap::Subcommand;
 use proofline_client::{HeldError, PolicyOverTime};
 use proofline_proto::v1::{self, command::Action};
 use proofline_verifier::{Checkpoint, Policy, TrustError, checkpoint_in};
@@ -13,11 +14,50 @@ use serde_json::json;
 
 use super::{genesis::write_new, signing::submit};
 use crate::{
-    arguments::NodeCommand,
+    arguments::{PublicKey, Signing},
     connection::Connection,
     output::{Answer, facts},
     progress,
 };
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum NodeCommand {
+    /// Register the key of a node, which then cosigns checkpoints
+    #[command(after_help = "Example:\n  proofline node register ledger.example/node-4 --node-id 4 --public-key 5c11... \\
+        --signer alice=alice.key.pem --sign-to node-4.command")]
+    Register {
+        /// Name on its cosignatures, as in policy files
+        name: String,
+        /// Raft id of the node
+        #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
+        node_id: u64,
+        #[command(flatten)]
+        public_key: PublicKey,
+        #[command(flatten)]
+        signing: Signing,
+    },
+    /// Retire the key of a node: its cosignatures no longer count
+    #[command(after_help = "Example:\n  proofline node retire 3 --reason 'disk lost' --signer alice=a.pem --sign-to retire-3.command")]
+    Retire {
+        /// Raft id of the node
+        node_id: u64,
+        /// Reason, recorded in the log
+        #[arg(long)]
+        reason: String,
+        #[command(flatten)]
+        signing: Signing,
+    },
+    /// Write the policy file for the current and all former nodes, derived from the whole verified log
+    #[command(after_help = "Example:\n  proofline node policy --out ledger-2.policy --for may.checkpoint run-42.evidence.zip")]
+    Policy {
+        /// New policy file: it requires the log key and a majority of the nodes
+        #[arg(long, value_name = "FILE")]
+        out: PathBuf,
+        /// Older checkpoints or evidence files that the new policy must verify, too
+        #[arg(long = "for", value_name = "FILE", num_args = 1..)]
+        older: Vec<PathBuf>,
+    },
+}
 
 pub(super) async fn run(command: NodeCommand, connection: &Connection) -> Result<Answer> {
     match command {

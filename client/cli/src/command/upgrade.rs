@@ -1,11 +1,27 @@
 //! `proofline upgrade`
 
 use anyhow::Result;
+use clap::Args;
 use proofline_ledger::limits::APPLY_VERSION_FINAL;
 use proofline_proto::v1::{self, command::Action};
 
 use super::signing::submit;
-use crate::{arguments::UpgradeArguments, connection::Connection, exit::WrongArguments, output::Answer};
+use crate::{arguments::Signing, connection::Connection, exit::WrongArguments, output::Answer};
+
+#[derive(Debug, Args)]
+pub(crate) struct UpgradeArguments {
+    /// Apply version to switch to [default: the newest final one]
+    #[arg(long, value_name = "VERSION")]
+    to: Option<u32>,
+    /// Reason, recorded in the log
+    #[arg(long, default_value = "")]
+    reason: String,
+    /// Allow a version that may still change: only for a log that you will delete
+    #[arg(long)]
+    draft: bool,
+    #[command(flatten)]
+    signing: Signing,
+}
 
 pub(super) async fn run(it: UpgradeArguments, connection: &Connection) -> Result<Answer> {
     let to = it.to.unwrap_or(APPLY_VERSION_FINAL);
