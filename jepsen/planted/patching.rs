@@ -80,7 +80,7 @@ impl Edit<'_> {
 
 /// Returns a source without its unit tests, which stand at the end.
 pub(crate) fn without_tests(source: &str) -> &str {
-    source.split("#[cfg(test)]\nmod tests").next().unwrap_or(source)
+    source.split_once("\nmod tests").and_then(|(before, _)| before.rsplit_once("#[cfg(test)]")).map_or(source, |(code, _)| code)
 }
 
 /// Returns the root of a crate without its description and its inner attributes, which may not stand in what is included.

@@ -48,6 +48,7 @@ fn only_what_can_be_included_is_copied() {
     let root = "//! A crate.\n#![cfg_attr(\n    test,\n    allow(unused)\n)]\n#![allow(unused)]\n\n/// A module.\nmod a;\n";
     assert_eq!(without_head(root), "/// A module.\nmod a;\n");
     assert_eq!(without_tests("mod a;\n\n#[cfg(test)]\nmod tests {}\n"), "mod a;\n\n");
+    assert_eq!(without_tests("mod a;\n#[cfg(test)]\n#[allow(unused)]\nmod tests {}\n"), "mod a;\n");
 }
 
 #[test]
