@@ -55,8 +55,8 @@ pub enum RegisteredError {
     /// The newest checkpoint is not trusted, and a change of nodes does not explain that.
     #[error("the checkpoint is not trusted: {0}")]
     Untrusted(#[from] TrustError),
-    /// The nodes of the present policy are gone, and nothing that they cosigned is at hand.
-    #[error("the present policy trusts no checkpoint of this log that is at hand; give an old checkpoint or evidence file with --for")]
+    /// The nodes of the present policy are gone, and no checkpoint that they cosigned was found.
+    #[error("found no checkpoint of this log that the present policy trusts; give an old checkpoint or evidence file with --for")]
     NoAnchor,
     /// The log contradicts a checkpoint that the present policy trusts.
     #[error(
