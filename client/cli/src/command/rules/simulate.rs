@@ -77,8 +77,9 @@ pub(super) struct Found {
     pub(super) digest: blake3::Hash,
 }
 
-/// Judges the events of a window, or all up to the newest checkpoint, by a candidate.
+/// Judges the events of a window, or all that are acknowledged, by a candidate.
 pub(super) async fn simulate(candidate: &RuleSet, from: u64, to: Option<u64>, connection: &Connection) -> Result<Found> {
+    connection.catch_up().await;
     let checkpoint = connection.checked_checkpoint().await?.checkpoint;
     let to = to.unwrap_or(checkpoint.size.0);
     if to > checkpoint.size.0 || from > to {
