@@ -48,6 +48,16 @@ reasons! {
     NotBegun = "NOT_BEGUN",
     /// The ledger has its genesis entry already.
     AlreadyBegun = "ALREADY_BEGUN",
+    /// The log is ending, and its successor begins in a moment.
+    LogEnding = "LOG_ENDING",
+    /// The request is for a log that has a successor.
+    LogEnded = "LOG_ENDED",
+    /// This node does not have the log that the request is for.
+    LogNotHere = "LOG_NOT_HERE",
+    /// Voters or witnesses are not ready for the next log.
+    SuccessorNotReady = "SUCCESSOR_NOT_READY",
+    /// Only the members that would leave keep an ended log.
+    LastCopyOfLog = "LAST_COPY_OF_LOG",
     /// No registration names the collector.
     UnknownCollector = "UNKNOWN_COLLECTOR",
     /// The collector was revoked.

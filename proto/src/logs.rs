@@ -1,0 +1,129 @@
+//! How the contract names the logs of a ledger, and the entries in them.
+//!
+//! Logs are numbered from 0. An index is the number of its log times [`SPAN`], plus the entry's place in that log. So every index names
+//! its log, and indexes sort by log first. A size is the index after the last entry. Only Merkle trees, tiles and the text of a
+//! checkpoint count from the start of their own log.
+
+/// Indexes that each log has to itself. Decimal, so that people can read an index: 2000000000017 is entry 17 of log 2.
+pub const SPAN: u64 = 1_000_000_000_000;
+/// The greatest number of a log. Its indexes are still exact as JSON numbers.
+pub const NUMBER_MAX: u32 = 9_000;
+/// gRPC metadata: the number of the newest log that the caller knows.
+pub const NEWEST_LOG: &str = "proofline-newest-log";
+/// gRPC metadata: the number of the log that a call of `Audit` reads. The default is the newest.
+pub const LOG: &str = "proofline-log";
+
+const MARK: &str = "/log-";
+/// Bytes of the log key that are in the origin, so that two successors of one log never share a name.
+const KEY_BYTES: usize = 4;
+
+/// Returns the number of the log that an index or a size belongs to.
+#[must_use]
+pub fn log_of(index: u64) -> u32 {
+    u32::try_from(index / SPAN).unwrap_or(u32::MAX)
+}
+
+/// Returns an index or a size as the tree of its own log counts it.
+#[must_use]
+pub const fn within(index: u64) -> u64 {
+    index % SPAN
+}
+
+/// Returns the index of a log's genesis.
+#[must_use]
+pub const fn first(log: u32) -> u64 {
+    (log as u64).saturating_mul(SPAN)
+}
+
+/// Returns the index of the genesis of the log that an index or a size belongs to.
+#[must_use]
+pub const fn start(index: u64) -> u64 {
+    index - within(index)
+}
+
+/// Splits an origin into the origin of the ledger's first log, and the number of the log.
+#[must_use]
+pub fn split(origin: &str) -> (&str, u32) {
+    let successor = || {
+        let (ledger, rest) = origin.rsplit_once(MARK)?;
+        let (digits, key) = rest.split_once('-')?;
+        let number: u32 = digits.parse().ok().filter(|it| (1..=NUMBER_MAX).contains(it))?;
+        let is_key = key.len() == 2 * KEY_BYTES && key.bytes().all(|it| matches!(it, b'0'..=b'9' | b'a'..=b'f'));
+        (is_key && number.to_string() == digits).then_some((ledger, number))
+    };
+    successor().unwrap_or((origin, 0))
+}
+
+/// Returns the number of the log with this origin.
+#[must_use]
+pub fn number(origin: &str) -> u32 {
+    split(origin).1
+}
+
+/// Returns the size that a checkpoint of this origin means by its count of entries; `None` if no log has so many.
+#[must_use]
+pub fn size(origin: &str, entries: u64) -> Option<u64> {
+    (entries < SPAN).then(|| first(number(origin)) + entries)
+}
+
+/// Returns the origin of the log that follows `origin` with a new key, such as `example.com/ledger/log-1-9f3a61c0`.
+#[must_use]
+pub fn successor(origin: &str, log_public_key: &[u8]) -> String {
+    let (ledger, number) = split(origin);
+    let key = log_public_key.first_chunk::<KEY_BYTES>().map_or(0, |bytes| u32::from_be_bytes(*bytes));
+    format!("{ledger}{MARK}{}-{key:08x}", number + 1)
+}
+
+impl crate::v1::Predecessor {
+    /// Returns what the registrars signed; `None` if the order is no `EndLog`. Checks no signature.
+    #[must_use]
+    pub fn end_log(&self) -> Option<crate::v1::EndLog> {
+        let command: crate::v1::Command = prost::Message::decode(&self.order.as_ref()?.command[..]).ok()?;
+        match command.action? {
+            crate::v1::command::Action::EndLog(end) => Some(end),
+            _ => None,
+        }
+    }
+
+    /// Returns the loss that ended the log; `None` if it ended as planned.
+    #[must_use]
+    pub fn loss(&self) -> Option<crate::v1::Loss> {
+        self.end_log()?.loss.map(|loss| *loss)
+    }
+}
+
+impl crate::v1::Loss {
+    /// Returns the indexes of the entries that are known to be lost.
+    #[must_use]
+    pub fn lost(&self) -> std::ops::Range<u64> {
+        self.size..note_size(&self.known_checkpoint).unwrap_or(0).max(self.size)
+    }
+}
+
+/// Reads the size from the first two lines of a checkpoint. Checks nothing else.
+#[must_use]
+pub fn note_size(note: &[u8]) -> Option<u64> {
+    let mut lines = note.split(|byte| *byte == b'\n').map(std::str::from_utf8);
+    size(lines.next()?.ok()?, lines.next()?.ok()?.parse().ok()?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_origin_of_a_successor_gives_its_number_and_its_ledger() {
+        let second = successor("example.com/log-7", &[0x0a; 32]);
+        assert_eq!(second, "example.com/log-7/log-1-0a0a0a0a");
+        assert_eq!(split(&successor(&second, &[0xff; 32])), ("example.com/log-7", 2));
+        assert_eq!(note_size(format!("{second}\n17\n").as_bytes()), Some(1_000_000_000_017));
+        assert_eq!(size(&second, SPAN), None);
+    }
+
+    #[test]
+    fn an_origin_that_only_resembles_a_successor_is_a_first_log() {
+        for origin in ["a/log-1", "a/log-0-0a0a0a0a", "a/log-01-0a0a0a0a", "a/log-1-0A0A0A0A", "a/log-1-0a0a0a", "a/log-9001-0a0a0a0a"] {
+            assert_eq!(split(origin), (origin, 0));
+        }
+    }
+}
