@@ -2,6 +2,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use proofline_proto::logs;
 use thiserror::Error;
 
 use crate::coordinate::TreeSize;
@@ -42,7 +43,7 @@ impl Refusal for CheckpointError {
 pub struct Checkpoint {
     /// The log.
     pub origin: KeyName,
-    /// Entries in the log.
+    /// The index after the last entry. In the first log that is the number of entries.
     pub size: TreeSize,
     /// Root of the log tree at that size.
     pub root: LogHash,
@@ -60,7 +61,7 @@ impl Checkpoint {
         };
         Ok(Self {
             origin: KeyName::parse(origin).map_err(CheckpointError::Origin)?,
-            size: TreeSize(parse_decimal(size).ok_or(CheckpointError::Size)?),
+            size: TreeSize(parse_decimal(size).and_then(|entries| logs::size(origin, entries)).ok_or(CheckpointError::Size)?),
             root: parse_base64_hash(root).ok_or(CheckpointError::Root)?,
         })
     }
@@ -76,13 +77,13 @@ impl Checkpoint {
     /// Returns the text that the log signs.
     #[must_use]
     pub fn note_text(&self) -> String {
-        format!("{}\n{}\n{}\n", self.origin, self.size, STANDARD.encode(self.root.as_bytes()))
+        format!("{}\n{}\n{}\n", self.origin, self.size.within_log(), STANDARD.encode(self.root.as_bytes()))
     }
 
-    /// Returns size and root.
+    /// Returns size and root of the log's own tree.
     #[must_use]
     pub fn head(&self) -> TreeHead<LogHash> {
-        TreeHead { size: self.size, root: self.root }
+        TreeHead { size: self.size.within_log(), root: self.root }
     }
 }
 

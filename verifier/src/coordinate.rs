@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use proofline_proto::logs;
+
 macro_rules! coordinate {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
@@ -17,7 +19,7 @@ macro_rules! coordinate {
 }
 
 coordinate! {
-    /// Names an entry of the log; the genesis entry has index 0.
+    /// Names an entry and its log, as [`logs`] describes; the first genesis entry has index 0.
     EntryIndex
 }
 coordinate! {
@@ -25,12 +27,26 @@ coordinate! {
     LeafIndex
 }
 coordinate! {
-    /// Counts the leaves of a tree.
+    /// Counts the leaves of a tree. As the size of a log it is the index after the last entry, and so names the log.
     TreeSize
 }
 coordinate! {
     /// Names an entry within its session; dense from 0.
     SessionPosition
+}
+
+impl TreeSize {
+    /// Returns the number of entries in a log of this size.
+    #[must_use]
+    pub const fn within_log(self) -> Self {
+        Self(logs::within(self.0))
+    }
+
+    /// Returns the leaf of an entry in the log of this size. An entry of another log gets a leaf that the tree does not have.
+    #[must_use]
+    pub const fn leaf_of(self, index: u64) -> LeafIndex {
+        LeafIndex(index.wrapping_sub(logs::start(self.0)))
+    }
 }
 
 impl From<EntryIndex> for LeafIndex {

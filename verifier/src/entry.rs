@@ -109,7 +109,9 @@ impl LogEntry {
             | Body::OutletDelivery(_)
             | Body::StateCommitment(_)
             | Body::AccessRecorded(_)
-            | Body::ErasureDeferred(_) => None,
+            | Body::ErasureDeferred(_)
+            | Body::LogEnded(_)
+            | Body::InheritedCollector(_) => None,
         };
         Ok(Self {
             index: EntryIndex(core.index),

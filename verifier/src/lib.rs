@@ -25,7 +25,7 @@
 //!   [`VerifierKey`] (vkeys), [`TlogProof::encode`], [`ConsistencyProof::encode`].
 //! - Completeness: [`AnswerVerifier`] takes the pages of an answer; [`EntryKeys`] are what entries are found by; [`fold_set`].
 //! - Coverage: [`Watched`] says when connectors watched a session, and when nobody did.
-//! - Registrations: [`Registry::begin`], [`Registry::admit`], [`Registry::collector`].
+//! - Registrations: [`Registry::begin`], [`Registry::admit`], [`Registry::collector`]; [`Registry::succeed`] leads to the next log.
 //! - Signed bytes: [`batch_signed_bytes`], [`open_lane_signed_bytes`], [`command_signed_bytes`], [`BatchDigest::of`], and their
 //!   checks [`verify_statement`], [`verify_open_lane`], [`verify_command_signature`].
 
@@ -83,7 +83,7 @@ pub use key::{KeyError, KeyId, KeyName, SignatureType, VerifierKey};
 pub use note::{NOTE_BYTES_MAX, NOTE_SIGNATURES_MAX, NoteError, NoteSignature, SignedNote};
 pub use payload::{DataSubject, PayloadMismatch, verify_payload};
 pub use policy::{FormerSet, POLICY_BYTES_MAX, Policy, PolicyDraft, PolicyError, PolicyKey, PolicyLineError, Quorum, Threshold};
-pub use registry::{CommandError, Registry, Tenure, command_authority};
+pub use registry::{CommandError, Registry, SuccessionError, Tenure, command_authority};
 pub use report::{Check, CheckName, Completeness, EvidenceKind, Fact, Integrity, NotProven, Outcome, Refusal, Report};
 pub use reports::{FileReport, FileReports};
 pub use rfc3339::of_nanoseconds as rfc3339_of_nanoseconds;

@@ -1,16 +1,18 @@
 //! Who held which key and role at which index, re-derived from genesis and the signed commands that follow it.
 
 mod commands;
+mod succession;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use proofline_proto::v1;
+use proofline_proto::{logs, v1};
 use thiserror::Error;
 use v1::command::Action;
 
 use self::commands::carry_out;
 pub use self::commands::command_authority;
 pub(crate) use self::commands::{Named, command_in_words, command_is_change, command_names};
+pub use self::succession::SuccessionError;
 use crate::canonical::{CanonicalError, decode_canonical};
 use crate::coordinate::EntryIndex;
 use crate::entry::LogEntry;
@@ -130,7 +132,7 @@ pub enum Tenure<'a, T> {
 }
 
 /// The registrations of one kind of name, each valid after its entry until the next one of the same name.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Tenures<T>(BTreeMap<String, Vec<(EntryIndex, Option<T>)>>);
 
 impl<T> Tenures<T> {
@@ -149,9 +151,12 @@ impl<T> Tenures<T> {
 }
 
 /// Everybody that genesis and the commands given so far register.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Registry {
     origin: String,
+    log_public_key: Vec<u8>,
+    /// Nonce and bytes of each command that changed the operators, so that none can be passed off as lost and count again.
+    operator_commands: BTreeSet<(Vec<u8>, Vec<u8>)>,
     operators: Tenures<v1::OperatorKey>,
     collectors: Tenures<v1::RegisterCollector>,
     nodes: BTreeMap<u64, v1::NodeKey>,
@@ -164,13 +169,16 @@ impl Registry {
     pub fn begin(genesis: &v1::Genesis) -> Self {
         let mut registry = Self {
             origin: genesis.origin.clone(),
+            log_public_key: genesis.log_public_key.clone(),
+            operator_commands: BTreeSet::new(),
             operators: Tenures(BTreeMap::new()),
             collectors: Tenures(BTreeMap::new()),
             nodes: genesis.nodes.iter().map(|node| (node.node_id, node.clone())).collect(),
             retired: Vec::new(),
         };
+        let index = EntryIndex(logs::first(logs::number(&genesis.origin)));
         for operator in &genesis.operators {
-            registry.operators.change(operator.operator_id.clone(), EntryIndex(0), Some(operator.clone()));
+            registry.operators.change(operator.operator_id.clone(), index, Some(operator.clone()));
         }
         registry
     }
@@ -181,17 +189,33 @@ impl Registry {
     /// [`CommandError`] when operators who could at that point of the log did not sign it.
     pub fn admit(&mut self, entry: &LogEntry, command: &v1::SignedCommand) -> Result<(), CommandError> {
         let action = self.authorised(entry, command)?;
+        self.note_operator_command(&action, command);
         carry_out(self, action, entry.index);
         Ok(())
     }
 
+    /// Registers a collector that a successor log inherited, from the entry that says so.
+    pub fn inherit(&mut self, index: EntryIndex, collector: &v1::RegisterCollector) {
+        self.collectors.change(collector.collector_id.clone(), index, Some(collector.clone()));
+    }
+
+    /// Remembers a command that changes the operators. Returns false for any other, and for one that is known.
+    fn note_operator_command(&mut self, action: &Action, command: &v1::SignedCommand) -> bool {
+        matches!(action, Action::RegisterOperator(_) | Action::RevokeOperator(_))
+            && self.operator_commands.insert((command.nonce.clone(), command.command.clone()))
+    }
+
     /// Returns what a command does, if operators who could at that point of the log signed it.
     pub(crate) fn authorised(&self, entry: &LogEntry, command: &v1::SignedCommand) -> Result<Action, CommandError> {
-        let index = entry.index;
+        self.signed(entry.index, Some(entry.committed_unix_ns), command)
+    }
+
+    /// As [`Self::authorised`]. Without a time of commit, expiry does not count.
+    fn signed(&self, index: EntryIndex, committed_unix_ns: Option<u64>, command: &v1::SignedCommand) -> Result<Action, CommandError> {
         if command.origin != self.origin {
             return Err(CommandError::OtherOrigin { index, named: command.origin.clone() });
         }
-        if command.expires_unix_ns <= entry.committed_unix_ns {
+        if committed_unix_ns.is_some_and(|committed| command.expires_unix_ns <= committed) {
             return Err(CommandError::Expired { index });
         }
         let decoded: v1::Command =
@@ -236,6 +260,11 @@ impl Registry {
     /// Returns the nodes that were registered and not retired as of the last command that was admitted, in the order of their ids.
     pub fn nodes(&self) -> impl Iterator<Item = &v1::NodeKey> {
         self.nodes.values()
+    }
+
+    /// Returns the operators that were registered and not revoked as of the last command that was admitted, in the order of their ids.
+    pub fn operators(&self) -> impl Iterator<Item = &v1::OperatorKey> {
+        self.operators.0.values().filter_map(|changes| changes.last()?.1.as_ref())
     }
 
     /// Names the keys of the policy that belong to nodes which the file shows as retired.

@@ -106,7 +106,7 @@ pub struct Cosigner {
 pub struct VerifiedCheckpoint {
     /// The log.
     pub origin: KeyName,
-    /// Entries in the log.
+    /// The index after the last entry. In the first log that is the number of entries.
     pub size: TreeSize,
     /// Root of the log tree at that size.
     pub root: LogHash,
@@ -117,10 +117,10 @@ pub struct VerifiedCheckpoint {
 }
 
 impl VerifiedCheckpoint {
-    /// Returns size and root.
+    /// Returns size and root of the log's own tree.
     #[must_use]
     pub fn head(&self) -> TreeHead<LogHash> {
-        TreeHead { size: self.size, root: self.root }
+        TreeHead { size: self.size.within_log(), root: self.root }
     }
 
     /// Checks that the exact bytes of an entry are in the log at an index.
@@ -128,7 +128,7 @@ impl VerifiedCheckpoint {
     /// # Errors
     /// [`TreeError`], always a proof that they are not what the path says.
     pub fn verify_inclusion(&self, entry: &[u8], index: impl Into<LeafIndex>, path: &[LogHash]) -> Result<(), TreeError> {
-        tree::verify_inclusion(LogHash::leaf(entry), index.into(), self.size, self.root, path)
+        tree::verify_inclusion(LogHash::leaf(entry), self.size.leaf_of(index.into().0), self.size.within_log(), self.root, path)
     }
 }
 

@@ -52,7 +52,9 @@ impl EntryKeys {
                 | Body::OutletDelivery(_)
                 | Body::StateCommitment(_)
                 | Body::AccessRecorded(_)
-                | Body::ErasureDeferred(_),
+                | Body::ErasureDeferred(_)
+                | Body::LogEnded(_)
+                | Body::InheritedCollector(_),
                 _,
             ) => {}
         }

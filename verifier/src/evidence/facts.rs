@@ -118,7 +118,7 @@ pub(super) fn of_watch(watched: &Watched, is_of_session: bool) -> Vec<Fact> {
 pub(super) fn not_shown_by(entry: &LogEntry) -> Vec<NotProven> {
     match entry.body {
         Body::Event(_) => vec![NotProven::CollectorSignature, NotProven::EventsTrue, NotProven::DecisionsRight, NotProven::UnsentEvents],
-        Body::Command(_) | Body::ErasureDeferred(_) => vec![NotProven::OperatorSignature],
+        Body::Command(_) | Body::ErasureDeferred(_) | Body::LogEnded(_) | Body::InheritedCollector(_) => vec![NotProven::OperatorSignature],
         Body::Containment(_) => vec![NotProven::DecisionsRight],
         Body::OutletDelivery(_) | Body::AccessRecorded(_) => vec![NotProven::NodeSignature],
         Body::Genesis(_)
@@ -149,6 +149,8 @@ pub(crate) fn entry_kind(of: &Body) -> &'static str {
         Body::StateCommitment(_) => "state commitment",
         Body::AccessRecorded(_) => "access recorded",
         Body::ErasureDeferred(_) => "erasure deferred",
+        Body::LogEnded(_) => "log ended",
+        Body::InheritedCollector(_) => "inherited collector",
     }
 }
 

@@ -103,6 +103,7 @@ pub(super) fn replay(genesis: &v1::Genesis, proven: &[LogEntry]) -> Result<Regis
     for entry in proven.iter().skip(1) {
         match &entry.body {
             Body::Command(command) => registry.admit(entry, command)?,
+            Body::InheritedCollector(collector) if genesis.predecessor.is_some() => registry.inherit(entry.index, collector),
             Body::Event(_)
             | Body::Genesis(_)
             | Body::Rejection(_)
@@ -113,7 +114,9 @@ pub(super) fn replay(genesis: &v1::Genesis, proven: &[LogEntry]) -> Result<Regis
             | Body::OutletDelivery(_)
             | Body::StateCommitment(_)
             | Body::AccessRecorded(_)
-            | Body::ErasureDeferred(_) => {
+            | Body::ErasureDeferred(_)
+            | Body::LogEnded(_)
+            | Body::InheritedCollector(_) => {
                 return Err(RegistrationError::NoCommand { index: entry.index });
             }
         }

@@ -247,7 +247,9 @@ impl<'a> Session<'a> {
             | Body::OutletDelivery(_)
             | Body::StateCommitment(_)
             | Body::AccessRecorded(_)
-            | Body::ErasureDeferred(_) => None,
+            | Body::ErasureDeferred(_)
+            | Body::LogEnded(_)
+            | Body::InheritedCollector(_) => None,
         };
         match command {
             Some(Action::SealSession(seal)) if seal.tenant_id == self.evidence.tenant_id && seal.session_id == self.evidence.session_id => {
@@ -283,7 +285,9 @@ impl<'a> Session<'a> {
             | Body::OutletDelivery(_)
             | Body::StateCommitment(_)
             | Body::AccessRecorded(_)
-            | Body::ErasureDeferred(_) => None,
+            | Body::ErasureDeferred(_)
+            | Body::LogEnded(_)
+            | Body::InheritedCollector(_) => None,
         })
     }
 }

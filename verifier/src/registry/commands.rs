@@ -86,6 +86,7 @@ commands! { |registry, index|
     [2 Registrar] RemoveOutlet(it) "outlet removed" => ();
     [2 Registrar] EraseSubject(it) "erasure ordered" => ();
     [2 Registrar] SetRetention(it) "retention set" => ();
+    [2 Registrar] EndLog(it) "end of the log ordered" => ();
 
     [1 Registrar] RegisterCollector(it) "collector registered", names Collector(&it.collector_id) =>
         registry.collectors.change(it.collector_id.clone(), index, Some(it));
@@ -113,4 +114,5 @@ commands! { |registry, index|
     [1 Responder] PlaceHold(it) "hold placed", names Target(it.target.as_ref()) => ();
     [2 Responder] Release(it) "release ordered" => ();
     [2 Responder] ReleaseHold(it) "hold released" => ();
+    [2 Responder] ConfirmRecovery(it) "recovery confirmed" => ();
 }

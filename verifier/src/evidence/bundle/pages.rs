@@ -196,7 +196,9 @@ impl<'a> Pages<'a> {
             | Body::LaneOpened(_)
             | Body::LaneClosed(_)
             | Body::Containment(_)
-            | Body::StateCommitment(_) => {}
+            | Body::StateCommitment(_)
+            | Body::LogEnded(_)
+            | Body::InheritedCollector(_) => {}
         }
         let Some(decision) = &entry.decision else { return Ok(()) };
         match self.members.facts_of(entry.index)? {
