@@ -64,7 +64,7 @@ async fn grow(running: &RunningCluster, admin: &Client, entries: u64) -> Result<
     let (client, mut lane) = running.lanes(admin, 1).await?.pop().context("no lane")?;
     let template = Template::new("the-one-session");
     let (sender, requests) = tokio::sync::mpsc::channel(WINDOW);
-    let mut receipts = client.ingest().append_stream(tokio_stream::wrappers::ReceiverStream::new(requests)).await?.into_inner();
+    let mut receipts = client.ingest_api().append_stream(tokio_stream::wrappers::ReceiverStream::new(requests)).await?.into_inner();
     let signing = async move {
         for count in 0..entries / BATCH {
             let events = (0..BATCH).map(|n| template.event(u128::from(count * BATCH + n))).collect();
@@ -98,7 +98,7 @@ async fn grow(running: &RunningCluster, admin: &Client, entries: u64) -> Result<
 }
 
 pub(crate) async fn wait_published(admin: &Client, entries: u64) -> Result<()> {
-    let mut notes = admin.audit().watch_checkpoints(v1::WatchCheckpointsRequest {}).await?.into_inner();
+    let mut notes = admin.audit_api().watch_checkpoints(v1::WatchCheckpointsRequest {}).await?.into_inner();
     let covered = async {
         while let Some(note) = notes.message().await? {
             let text = String::from_utf8(note.checkpoint)?;
@@ -118,7 +118,7 @@ fn scattered(entries: u64) -> impl Iterator<Item = u64> {
 }
 
 async fn log_proofs(admin: &Client, entries: u64) -> Result<Tally> {
-    let (mut audit, mut tally) = (admin.audit(), Tally::new());
+    let (mut audit, mut tally) = (admin.audit_api(), Tally::new());
     for index in scattered(entries) {
         let asked = Instant::now();
         audit.get_inclusion_proof(v1::GetInclusionProofRequest { index }).await?;
@@ -128,7 +128,7 @@ async fn log_proofs(admin: &Client, entries: u64) -> Result<Tally> {
 }
 
 async fn session_proofs(admin: &Client, entries: u64) -> Result<Tally> {
-    let (mut audit, mut tally) = (admin.audit(), Tally::new());
+    let (mut audit, mut tally) = (admin.audit_api(), Tally::new());
     for position in scattered(entries) {
         let request = v1::GetSessionProofRequest { tenant_id: TENANT.to_owned(), session_id: "the-one-session".to_owned(), position };
         let asked = Instant::now();

@@ -169,7 +169,7 @@ impl RunningCluster {
     }
 
     async fn leader(&self) -> Result<usize> {
-        let status = self.client("admin")?.control().cluster_status(v1::ClusterStatusRequest {}).await?.into_inner();
+        let status = self.client("admin")?.control_api().cluster_status(v1::ClusterStatusRequest {}).await?.into_inner();
         self.cluster.plan.nodes.iter().position(|node| node.node_id == status.leader_id).context("no leader")
     }
 
@@ -207,7 +207,7 @@ impl RunningCluster {
         let began = Instant::now();
         let mut target = None;
         loop {
-            let status = admin.control().cluster_status(v1::ClusterStatusRequest {}).await?.into_inner();
+            let status = admin.control_api().cluster_status(v1::ClusterStatusRequest {}).await?.into_inner();
             let nodes = || status.nodes.iter().filter(|node| node.error.is_empty());
             let size = nodes().map(|node| node.tree_size).max().unwrap_or_default();
             let committed = nodes().map(|node| node.commitment_size).min().unwrap_or_default();
@@ -282,7 +282,7 @@ struct Load {
 impl Load {
     /// One batch at a time; the next is sent when the last is acknowledged.
     async fn unary(mut self) -> Result<Tally> {
-        let (mut tally, mut ingest) = (Tally::new(), self.client.ingest());
+        let (mut tally, mut ingest) = (Tally::new(), self.client.ingest_api());
         loop {
             let batch = self.batches.next()?;
             let sent = Instant::now();
@@ -302,7 +302,7 @@ impl Load {
     async fn stream(mut self) -> Result<Tally> {
         let mut tally = Tally::new();
         let (sender, requests) = mpsc::channel(self.window.max(1));
-        let mut receipts = self.client.ingest().append_stream(ReceiverStream::new(requests)).await?.into_inner();
+        let mut receipts = self.client.ingest_api().append_stream(ReceiverStream::new(requests)).await?.into_inner();
         let mut under_way = VecDeque::new();
         let mut beats = self.every.map(tokio::time::interval);
         loop {

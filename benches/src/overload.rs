@@ -113,7 +113,7 @@ pub(crate) async fn measure(bench: &Bench, times: u64, frozen_for: Duration) -> 
 
 /// Sends a batch as often as it is due; one that is refused is sent again.
 async fn call(client: Client, mut batches: Batches, every: Duration, span: Span) -> Result<Calls> {
-    let (mut ingest, mut calls, mut beats) = (client.ingest(), Calls::default(), tokio::time::interval(every));
+    let (mut ingest, mut calls, mut beats) = (client.ingest_api(), Calls::default(), tokio::time::interval(every));
     beats.set_missed_tick_behavior(MissedTickBehavior::Skip);
     let mut waiting = None;
     while Instant::now() < span.to {
@@ -141,7 +141,7 @@ async fn call(client: Client, mut batches: Batches, every: Duration, span: Span)
 
 /// Returns the processes of the nodes, a follower first.
 async fn processes(running: &RunningCluster, admin: &Client) -> Result<Vec<Pid>> {
-    let leader = admin.control().cluster_status(v1::ClusterStatusRequest {}).await?.into_inner().leader_id;
+    let leader = admin.control_api().cluster_status(v1::ClusterStatusRequest {}).await?.into_inner().leader_id;
     let mut places: Vec<usize> = (0..running.cluster.plan.nodes.len()).collect();
     places.sort_by_key(|place| running.cluster.plan.nodes.get(*place).is_none_or(|node| node.node_id == leader));
     let process = |place| {
@@ -159,7 +159,7 @@ fn note(nodes: &[Pid], most: &mut [u64]) {
 
 /// Tells whether all nodes answer and have the same entries.
 async fn same(admin: &Client) -> Result<bool> {
-    let status = admin.control().cluster_status(v1::ClusterStatusRequest {}).await?.into_inner();
+    let status = admin.control_api().cluster_status(v1::ClusterStatusRequest {}).await?.into_inner();
     let sizes: Vec<u64> = status.nodes.iter().filter(|node| node.error.is_empty()).map(|node| node.tree_size).collect();
     // What follows the load are commitments and publications.
     Ok(sizes.len() == status.nodes.len() && sizes.iter().max().zip(sizes.iter().min()).is_some_and(|(most, least)| most - least < 64))

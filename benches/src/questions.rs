@@ -89,7 +89,7 @@ async fn grow(client: &Client, mut lane: VolatileLane, of: Grown) -> Result<()> 
     };
     let templates: Vec<Template> = (0..of.sessions).map(template).collect();
     let (sender, requests) = tokio::sync::mpsc::channel(8);
-    let mut receipts = client.ingest().append_stream(tokio_stream::wrappers::ReceiverStream::new(requests)).await?.into_inner();
+    let mut receipts = client.ingest_api().append_stream(tokio_stream::wrappers::ReceiverStream::new(requests)).await?.into_inner();
     let signing = async move {
         for from in (0..of.entries).step_by(usize::try_from(BATCH)?) {
             let event = |number: u64| {
@@ -123,7 +123,7 @@ fn scattered(below: u64) -> impl Iterator<Item = u64> {
 }
 
 async fn session_proofs(admin: &Client, of: Grown) -> Result<Tally> {
-    let (mut audit, mut tally) = (admin.audit(), Tally::new());
+    let (mut audit, mut tally) = (admin.audit_api(), Tally::new());
     for session in scattered(of.sessions) {
         let session_id = format!("session-{session:05}");
         let request = v1::GetSessionProofRequest { tenant_id: TENANT.to_owned(), session_id, position: session % 7 };

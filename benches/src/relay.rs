@@ -83,7 +83,7 @@ fn counted(tally: &mut Tally, asked: Instant, span: Span) -> Option<()> {
 }
 
 async fn ask_ledger(client: Client, mut lane: VolatileLane, caller: usize, span: Span) -> Result<Tally> {
-    let (mut tally, mut ingest) = (Tally::new(), client.ingest());
+    let (mut tally, mut ingest) = (Tally::new(), client.ingest_api());
     for number in 0_u128.. {
         let id = (((caller as u128) << 64) + number).to_be_bytes().to_vec();
         let intent = v1::ActionIntent {

@@ -44,11 +44,11 @@ pub(crate) async fn measure(bench: &Bench, events_per_second: u64, sessions: u64
         let batches = Batches::new(lane, number, STREAMS, EVENTS_EACH, Breadth::Narrow);
         loads.push(tokio::spawn(paced(client, batches, pause(events_per_second), stop.clone())));
     }
-    let status = admin.control().cluster_status(v1::ClusterStatusRequest {}).await?.into_inner();
+    let status = admin.control_api().cluster_status(v1::ClusterStatusRequest {}).await?.into_inner();
     let follower = running.cluster.plan.nodes.iter().position(|node| node.node_id != status.leader_id).context("no follower")?;
     let watcher = running.client("admin")?.pinned(follower).context("the follower is not in the profile")?;
     let watch = v1::WatchContainmentRequest { tenant_id: TENANT.to_owned(), from_index: 0 };
-    let mut changes = watcher.control().watch_containment(watch).await?.into_inner();
+    let mut changes = watcher.control_api().watch_containment(watch).await?.into_inner();
     let (mut acknowledged, mut watched) = (Histogram::<u64>::new(3)?, Histogram::<u64>::new(3)?);
     let mut begun: HashMap<String, Instant> = HashMap::new();
     for number in 0..sessions {
@@ -99,7 +99,7 @@ fn pause(events_per_second: u64) -> Duration {
 /// Sends a batch in each beat, and reads what comes back.
 async fn paced(client: Client, mut batches: Batches, every: Duration, stop: CancellationToken) -> Result<u64> {
     let (sender, requests) = mpsc::channel(64);
-    let mut receipts = client.ingest().append_stream(ReceiverStream::new(requests)).await?.into_inner();
+    let mut receipts = client.ingest_api().append_stream(ReceiverStream::new(requests)).await?.into_inner();
     let reading = tokio::spawn(async move {
         let mut events = 0;
         while let Some(receipt) = receipts.message().await? {

@@ -86,7 +86,7 @@ impl Demo {
     }
 
     async fn leader(&mut self) -> Result<usize> {
-        let status = self.client.call(|link| async move { link.control().cluster_status(v1::ClusterStatusRequest {}).await }).await?;
+        let status = self.client.call(|link| async move { link.control_api().cluster_status(v1::ClusterStatusRequest {}).await }).await?;
         self.cluster.plan.nodes.iter().position(|node| node.node_id == status.leader_id).context("nobody leads")
     }
 

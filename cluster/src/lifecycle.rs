@@ -109,7 +109,7 @@ pub(crate) async fn status(root: &Path) -> Result<ExitCode> {
     let processes = running(&plan).len();
     let retry = RetryPolicy { within: Duration::from_secs(3), attempt: Duration::from_secs(2) };
     let client = Client::connect(&Profile::load(&plan.profile("admin"))?, retry)?;
-    let asked = client.call(|link| async move { link.control().cluster_status(v1::ClusterStatusRequest {}).await }).await;
+    let asked = client.call(|link| async move { link.control_api().cluster_status(v1::ClusterStatusRequest {}).await }).await;
     let Ok(status) = asked else {
         print_line!("{processes} of {} processes run, and no node answers", plan.nodes.len());
         return Ok(ExitCode::from(DEGRADED));

@@ -29,7 +29,7 @@ impl Client {
         };
         let call = |link: Link| {
             let request = request.clone();
-            async move { link.ingest().await_approvals(request).await }
+            async move { link.ingest_api().await_approvals(request).await }
         };
         let within = wait + ON_THE_WAY;
         let answer = self.quiet().with_retry(RetryPolicy { within, attempt: within }).call(call).await?;

@@ -7,12 +7,14 @@ use tokio::time::Instant;
 
 use crate::{
     fault::Fault,
-    refusal::Refusal,
+    refusal::{Reason, Refusal},
     slow::{Listener, Watch},
 };
 
 const PAUSE_MIN: Duration = Duration::from_millis(25);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
+/// The successor of a log begins in a moment, and every writer waits for it.
+const PAUSE_WHILE_ENDING: Duration = Duration::from_millis(100);
 /// A pause is at most this part of the time that the call has waited already: an election that ends during a pause is
 /// noticed little later than it could have been.
 const PAUSE_PART: u32 = 4;
@@ -116,7 +118,8 @@ impl Attempts {
             tracing::debug!(%endpoint, %fault, attempt = self.made, "asking another node");
             return Ok(Duration::ZERO);
         }
-        let pause = pause_after(waited).max(fault.retry_after().unwrap_or_default());
+        let longest = if fault.is(Reason::LogEnding) { PAUSE_WHILE_ENDING } else { PAUSE_MAX };
+        let pause = pause_after(waited).min(longest).max(fault.retry_after().unwrap_or_default());
         if waited + pause >= self.policy.within {
             return Err(self.gave_up(endpoint, fault));
         }
@@ -130,7 +133,7 @@ impl Attempts {
 
     /// Tells whether a fault says nothing about the nodes that are left in this round.
     fn leaves_another_node(&mut self, fault: &Fault) -> bool {
-        let is_unreached = matches!(fault, Fault::Connection(_));
+        let is_unreached = matches!(fault, Fault::Connection(_)) || fault.is(Reason::LogNotHere) || fault.is(Reason::LogEnded);
         self.unreached = if is_unreached && self.unreached + 1 < self.nodes { self.unreached + 1 } else { 0 };
         self.unreached > 0
     }

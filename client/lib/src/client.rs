@@ -1,6 +1,10 @@
 //! The connection to a ledger: several nodes, any of which answers everything.
 
+mod following;
+mod link;
+
 use std::{
+    collections::BTreeMap,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
@@ -8,67 +12,20 @@ use std::{
     time::Duration,
 };
 
-use proofline_proto::v1::{
-    audit_client::AuditClient, control_client::ControlClient, ingest_client::IngestClient, payloads_client::PayloadsClient,
-};
+use proofline_proto::v1::{audit_client::AuditClient, control_client::ControlClient, ingest_client::IngestClient};
 use tokio::{task::JoinSet, time::Instant};
 use tonic::{Response, Status, transport::Channel};
 
+pub use self::link::{Link, LogChannel, LogMetadata};
 use crate::{
     call::{Attempts, CallError, RetryPolicy},
     certificate::Renewal,
     fault::Fault,
-    profile::Profile,
+    known_logs::Memory,
+    profile::{Endpoint, Profile},
     slow::{Listener, Slow},
     transport::{TlsError, channel},
 };
-
-/// Longest message that is taken: a page of a thousand large entries.
-const RECEIVED_BYTES_MAX: usize = 80 << 20;
-/// Longest message that is sent: a full batch.
-const SENT_BYTES_MAX: usize = 8 << 20;
-
-/// A connection to one node, with the three services. Cheap to clone.
-#[derive(Clone, Debug)]
-pub struct Link {
-    endpoint: Arc<str>,
-    channel: Channel,
-    place: usize,
-}
-
-impl Link {
-    /// Returns the node's address.
-    #[must_use]
-    pub fn endpoint(&self) -> &str {
-        &self.endpoint
-    }
-
-    /// Returns the service for collectors.
-    #[must_use]
-    pub fn ingest(&self) -> IngestClient<Channel> {
-        IngestClient::new(self.channel.clone()).max_decoding_message_size(RECEIVED_BYTES_MAX).max_encoding_message_size(SENT_BYTES_MAX)
-    }
-
-    /// Returns the service for auditors.
-    #[must_use]
-    pub fn audit(&self) -> AuditClient<Channel> {
-        AuditClient::new(self.channel.clone()).max_decoding_message_size(RECEIVED_BYTES_MAX).max_encoding_message_size(SENT_BYTES_MAX)
-    }
-
-    /// Returns the service for operators.
-    #[must_use]
-    pub fn control(&self) -> ControlClient<Channel> {
-        ControlClient::new(self.channel.clone()).max_decoding_message_size(RECEIVED_BYTES_MAX).max_encoding_message_size(SENT_BYTES_MAX)
-    }
-}
-
-impl Link {
-    /// Returns the service for payloads.
-    #[must_use]
-    pub fn payloads(&self) -> PayloadsClient<Channel> {
-        PayloadsClient::new(self.channel.clone()).max_encoding_message_size(SENT_BYTES_MAX)
-    }
-}
 
 /// Several nodes of one ledger. Cheap to clone; clones share which node is asked first.
 #[derive(Clone, Debug)]
@@ -79,6 +36,20 @@ pub struct Client {
     listener: Option<Listener>,
     /// `None` without TLS.
     renewal: Option<Arc<Renewal>>,
+    ledger: Arc<Ledger>,
+    is_pinned: bool,
+}
+
+/// What all clients share that came from one profile.
+#[derive(Debug)]
+struct Ledger {
+    nodes: Arc<[Link]>,
+    current: Arc<AtomicUsize>,
+    /// Servers of ended logs, by the number of the log.
+    servers: BTreeMap<u32, Vec<Link>>,
+    logs: Arc<Memory>,
+    /// When the last survey of the nodes began. Held during a survey, so that many calls wait for one.
+    surveyed: tokio::sync::Mutex<Option<Instant>>,
 }
 
 impl Client {
@@ -89,13 +60,21 @@ impl Client {
     pub fn connect(profile: &Profile, retry: RetryPolicy) -> Result<Self, TlsError> {
         // Each endpoint has its share of the time: one that hangs leaves the others theirs.
         let share = retry.within / u32::try_from(profile.endpoints.len()).unwrap_or(u32::MAX).max(1);
-        let link = |(place, endpoint): (usize, &crate::Endpoint)| {
-            let channel = channel(endpoint, profile.tls.as_ref(), share)?;
-            Ok(Link { endpoint: endpoint.to_string().into(), channel, place })
+        let logs = Arc::new(Memory::open(&profile.origin, &profile.path));
+        let link = |(place, endpoint): (usize, &Endpoint)| {
+            Ok(Link::new(endpoint, channel(endpoint, profile.tls.as_ref(), share)?, place, Arc::clone(&logs)))
         };
-        let links = profile.endpoints.iter().enumerate().map(link).collect::<Result<Vec<_>, _>>()?;
+        let links_to = |endpoints: &[Endpoint]| endpoints.iter().enumerate().map(link).collect::<Result<Vec<_>, TlsError>>();
+        let (links, current): (Arc<[Link]>, Arc<AtomicUsize>) = (links_to(&profile.endpoints)?.into(), Arc::default());
+        let mut servers = BTreeMap::<u32, Vec<Link>>::new();
+        // `Profile::load` has reported what is wrong with them.
+        for log in profile.ended_logs().unwrap_or_default() {
+            servers.entry(log.number).or_default().extend(links_to(&log.endpoints)?);
+        }
+        let ledger =
+            Ledger { nodes: Arc::clone(&links), current: Arc::clone(&current), servers, logs, surveyed: tokio::sync::Mutex::default() };
         let renewal = profile.tls.as_ref().map(|files| Arc::new(Renewal::of(files)));
-        Ok(Self { links: links.into(), current: Arc::default(), retry, listener: None, renewal })
+        Ok(Self { links, current, retry, listener: None, renewal, ledger: Arc::new(ledger), is_pinned: false })
     }
 
     /// Returns a client that tells of each call which has no answer after three seconds, once, and goes on: also where the node waits
@@ -108,8 +87,8 @@ impl Client {
     /// Returns a client that talks to one node only, by its place in the profile; `None` when there is no such place.
     #[must_use]
     pub fn pinned(&self, place: usize) -> Option<Self> {
-        let link = Link { place: 0, ..self.links.get(place)?.clone() };
-        Some(Self { links: vec![link].into(), current: Arc::default(), listener: None, ..self.clone() })
+        let link = self.links.get(place)?.at(0, self.selected_log());
+        Some(Self { links: vec![link].into(), current: Arc::default(), listener: None, is_pinned: true, ..self.clone() })
     }
 
     /// Has a node asked before the others, by its address as [`Link::endpoint`] has it. One that is not in the profile changes nothing.
@@ -154,17 +133,41 @@ impl Client {
 
     /// Returns the service for collectors of the node that is asked next.
     #[must_use]
+    pub fn ingest_api(&self) -> IngestClient<LogChannel> {
+        self.link().ingest_api()
+    }
+
+    /// The same without the metadata that names a log.
+    #[deprecated(note = "knows nothing of successor logs: use `ingest_api`")]
+    #[expect(deprecated, reason = "deprecated together")]
+    #[must_use]
     pub fn ingest(&self) -> IngestClient<Channel> {
         self.link().ingest()
     }
 
     /// Returns the service for auditors of the node that is asked next.
     #[must_use]
+    pub fn audit_api(&self) -> AuditClient<LogChannel> {
+        self.link().audit_api()
+    }
+
+    /// The same without the metadata that names a log.
+    #[deprecated(note = "knows nothing of successor logs: use `audit_api`")]
+    #[expect(deprecated, reason = "deprecated together")]
+    #[must_use]
     pub fn audit(&self) -> AuditClient<Channel> {
         self.link().audit()
     }
 
     /// Returns the service for operators of the node that is asked next.
+    #[must_use]
+    pub fn control_api(&self) -> ControlClient<LogChannel> {
+        self.link().control_api()
+    }
+
+    /// The same without the metadata that names a log.
+    #[deprecated(note = "knows nothing of successor logs: use `control_api`")]
+    #[expect(deprecated, reason = "deprecated together")]
     #[must_use]
     pub fn control(&self) -> ControlClient<Channel> {
         self.link().control()
@@ -183,7 +186,7 @@ impl Client {
     {
         let mut attempts = self.attempts();
         loop {
-            let link = self.link().clone();
+            let (link, newest) = (self.link().clone(), self.newest_log());
             let fault = match timed(self.retry.attempt, call(link.clone())).await {
                 Ok(answer) => {
                     self.look_after_certificate();
@@ -191,6 +194,7 @@ impl Client {
                 }
                 Err(fault) => fault,
             };
+            let fault = self.follow(newest, fault).await;
             self.leave(&link, &fault);
             attempts.pause(&link.endpoint, fault).await?;
         }
@@ -238,7 +242,13 @@ impl Client {
                     }
                     let link = asked.insert(self.link().clone()).clone();
                     let answer = timed(within, call(link.clone()));
-                    under_way.spawn(async move { (link, answer.await.map(Response::into_inner)) });
+                    let (client, newest) = (self.clone(), self.newest_log());
+                    under_way.spawn(async move {
+                        match answer.await {
+                            Ok(answer) => (link, Ok(answer.into_inner())),
+                            Err(fault) => (link, Err(client.follow(newest, fault).await)),
+                        }
+                    });
                     next = Instant::now() + patience;
                 }
                 () = tokio::time::sleep_until(until) => return Err(attempts.gave_up(&last.0, last.1)),

@@ -151,7 +151,7 @@ impl Collector {
         let name = self.signer.name();
         let call = |link: crate::Link| {
             let request = v1::GetCollectorHeadRequest { collector_id: name.collector_id.clone(), lane: name.lane };
-            async move { link.ingest().get_collector_head(request).await }
+            async move { link.ingest_api().get_collector_head(request).await }
         };
         let Some(last) = self.client.call(call).await?.last else { return Ok(false) };
         let state = self.journal.state();

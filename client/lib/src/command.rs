@@ -113,7 +113,7 @@ impl Client {
         let request = v1::SubmitCommandRequest { command: Some(command) };
         let call = |link: Link| {
             let request = request.clone();
-            async move { link.control().submit_command(request).await }
+            async move { link.control_api().submit_command(request).await }
         };
         match self.call_for_effect(call).await {
             Ok(answer) => Ok(Committed { index: EntryIndex(answer.index), entry: Some(answer.entry).filter(|entry| !entry.is_empty()) }),

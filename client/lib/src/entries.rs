@@ -76,7 +76,7 @@ impl EntryReader {
             Some((_, stream)) => stream,
             none => {
                 let link = self.client.link().clone();
-                let stream = timed(within, link.audit().read_entries(self.reading.request(self.next))).await?.into_inner();
+                let stream = timed(within, link.audit_api().read_entries(self.reading.request(self.next))).await?.into_inner();
                 &mut none.insert((link, stream)).1
             }
         };

@@ -147,7 +147,7 @@ impl Client {
     ) -> Result<(), EvidenceExportError> {
         let size = answer.checkpoint().ok_or(EvidenceExportError::NoPage)?.size;
         for index in &needs.facts {
-            let call = |link: Link| async move { link.audit().get_facts(v1::GetFactsRequest { index: index.0 }).await };
+            let call = |link: Link| async move { link.audit_api().get_facts(v1::GetFactsRequest { index: index.0 }).await };
             // Facts may have been let go, or be for other eyes: the report says which are missing.
             match self.call(call).await {
                 Ok(answer) => file.add(&format!("facts/{index}.binpb"), &answer.facts)?,
@@ -227,7 +227,7 @@ impl Client {
         for request in requests {
             let call = |link: Link| {
                 let request = request.clone();
-                async move { link.audit().get_registrations(request).await }
+                async move { link.audit_api().get_registrations(request).await }
             };
             let answer = self.call(call).await?;
             let newer = checkpoint(&answer.checkpoint)?.size;
@@ -252,7 +252,7 @@ impl Client {
     /// Fetches a consistency proof, and the newer size that it leads to.
     async fn consistency(&self, first: TreeSize, second: TreeSize) -> Result<(TreeSize, Vec<LogHash>), EvidenceExportError> {
         let request = v1::GetConsistencyProofRequest { first_size: first.0, second_size: second.0 };
-        let answer = self.call(|link: Link| async move { link.audit().get_consistency_proof(request).await }).await?;
+        let answer = self.call(|link: Link| async move { link.audit_api().get_consistency_proof(request).await }).await?;
         Ok((TreeSize(answer.second_size), parse_path::<LogHash>(&answer.path)?))
     }
 }

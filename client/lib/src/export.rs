@@ -87,7 +87,7 @@ impl Client {
     /// # Errors
     /// [`CallError`].
     pub async fn checkpoint(&self) -> Result<Vec<u8>, CallError> {
-        let call = |link: Link| async move { link.audit().get_checkpoint(v1::GetCheckpointRequest::default()).await };
+        let call = |link: Link| async move { link.audit_api().get_checkpoint(v1::GetCheckpointRequest::default()).await };
         Ok(self.call(call).await?.checkpoint)
     }
 
@@ -98,7 +98,7 @@ impl Client {
     /// [`CallError`], also when nobody leads.
     pub async fn all_published(&self) -> Result<TreeSize, CallError> {
         let call = |link: Link| async move {
-            link.audit().get_checkpoint(v1::GetCheckpointRequest { covering_all: true, ..Default::default() }).await
+            link.audit_api().get_checkpoint(v1::GetCheckpointRequest { covering_all: true, ..Default::default() }).await
         };
         Ok(TreeSize(self.call(call).await?.log_size))
     }
@@ -108,7 +108,7 @@ impl Client {
     /// # Errors
     /// [`CallError`].
     pub async fn entry(&self, index: EntryIndex) -> Result<Vec<u8>, CallError> {
-        let call = |link: Link| async move { link.audit().get_entry(v1::GetEntryRequest { index: index.0 }).await };
+        let call = |link: Link| async move { link.audit_api().get_entry(v1::GetEntryRequest { index: index.0 }).await };
         Ok(self.published(call).await?.entry)
     }
 
@@ -119,7 +119,7 @@ impl Client {
     pub async fn tlog_proof(&self, index: EntryIndex) -> Result<TlogProof, ExportError> {
         // An entry never changes, so it may come before its proof and its checkpoint.
         let entry = self.entry(index).await?;
-        let call = |link: Link| async move { link.audit().get_inclusion_proof(v1::GetInclusionProofRequest { index: index.0 }).await };
+        let call = |link: Link| async move { link.audit_api().get_inclusion_proof(v1::GetInclusionProofRequest { index: index.0 }).await };
         let proof = self.published(call).await?;
         let checkpoint = String::from_utf8(proof.checkpoint).map_err(|_| ExportError::Missing("checkpoint in UTF-8"))?;
         Ok(TlogProof { entry: Some(entry), index, path: parse_path::<LogHash>(&proof.log_path)?, checkpoint })
@@ -131,7 +131,7 @@ impl Client {
     /// [`ExportError`].
     pub async fn receipt(&self, index: EntryIndex) -> Result<Receipt, ExportError> {
         let entry = self.entry(index).await?;
-        let call = |link: Link| async move { link.audit().get_receipt(v1::GetReceiptRequest { index: index.0 }).await };
+        let call = |link: Link| async move { link.audit_api().get_receipt(v1::GetReceiptRequest { index: index.0 }).await };
         let v1::GetReceiptResponse { receipt, checkpoint } = self.published(call).await?;
         Ok(Receipt { receipt, entry, checkpoint })
     }
@@ -145,7 +145,7 @@ impl Client {
         let request = v1::GetSessionProofRequest { tenant_id, session_id, position: position.0 };
         let call = |link: Link| {
             let request = request.clone();
-            async move { link.audit().get_session_proof(request).await }
+            async move { link.audit_api().get_session_proof(request).await }
         };
         self.call(call).await?.proof.ok_or(ExportError::Missing("proof"))
     }
@@ -210,7 +210,7 @@ impl Client {
         let request = v1::ListSessionRequest { tenant_id, session_id, from_position, page_size };
         let call = |link: Link| {
             let request = request.clone();
-            async move { link.audit().list_session(request).await }
+            async move { link.audit_api().list_session(request).await }
         };
         self.call(call).await
     }
@@ -219,7 +219,7 @@ impl Client {
         let request = v1::GetRegistrationsRequest { collector_id: collector_id.to_owned(), tenant_id: String::new() };
         let call = |link: Link| {
             let request = request.clone();
-            async move { link.audit().get_registrations(request).await }
+            async move { link.audit_api().get_registrations(request).await }
         };
         self.call(call).await
     }

@@ -5,7 +5,7 @@ use std::{error::Error as _, time::Duration};
 use thiserror::Error;
 use tonic::{Code, Status};
 
-use crate::refusal::Refusal;
+use crate::refusal::{Reason, Refusal};
 
 /// What one attempt met.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -32,6 +32,10 @@ impl Fault {
             Self::Refused(refusal) => refusal.is_without_effect(),
             Self::Connection(_) | Self::TimedOut(_) => is_unreached(status),
         }
+    }
+
+    pub(crate) fn is(&self, reason: Reason) -> bool {
+        matches!(self, Self::Refused(refusal) if refusal.reason == reason)
     }
 
     pub(crate) fn is_retryable(&self) -> bool {

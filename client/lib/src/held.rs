@@ -355,7 +355,7 @@ async fn proven_by_any(
 /// Fetches the path from one size to another. A node that has not published the newer size yet is passed over.
 pub(crate) async fn consistency_proof(client: &Client, older: TreeSize, newer: TreeSize) -> Result<ConsistencyProof, HeldError> {
     let request = v1::GetConsistencyProofRequest { first_size: older.0, second_size: newer.0 };
-    let call = |link: Link| async move { link.audit().get_consistency_proof(request).await };
+    let call = |link: Link| async move { link.audit_api().get_consistency_proof(request).await };
     let mut answer = client.call(call).await;
     for node in (0..client.links().len()).filter_map(|place| client.pinned(place)) {
         if !answer.as_ref().is_err_and(is_behind) {

@@ -187,7 +187,7 @@ impl LaneSigner {
         let request = v1::OpenLaneRequest { open: Some(open) };
         let call = |link: crate::Link| {
             let request = request.clone();
-            async move { link.ingest().open_lane(request).await }
+            async move { link.ingest_api().open_lane(request).await }
         };
         ChainPosition::opened(&client.call(call).await?).ok_or(LaneError::NoHead)
     }

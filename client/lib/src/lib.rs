@@ -4,7 +4,7 @@
 //! a collector's durable chain, signed commands, checkpoints that are compared with those seen before, and files of evidence.
 //! Always true: nothing that a node says about the past is believed without its proof; nothing is sent twice with different
 //! content; every error says whether trying again can help.
-//! It does not print, ask, or keep anything outside the files that it is given.
+//! It does not print, ask, or keep anything outside the files that it is given, except the list of logs beside a profile.
 //!
 //! # Where to begin
 //! - [`Profile::load`], then [`Client::connect`]; [`Client::call`] goes from node to node until one answers.
@@ -17,6 +17,7 @@
 //!   [`Client::registered_policy`] says whose signatures make a checkpoint now, [`Client::policy_over_time`] also whose did before.
 //! - To go on: a client renews its certificate by itself, [`Client::renew_certificate`]; [`Client::publish_certificates`] hands
 //!   renewed ones to the nodes.
+//! - After a log has ended: [`Client::learn_logs`] says for which origin to sign, [`Client::of_log`] reads an earlier log.
 //! - To act on an error: [`OperationError::kind`] says what it comes to, whichever operation met it.
 
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::panic, clippy::cast_possible_truncation, clippy::indexing_slicing))]
@@ -39,6 +40,7 @@ mod genesis;
 mod held;
 mod journal;
 mod key;
+mod known_logs;
 mod lane;
 mod lineage;
 mod locked;
@@ -66,7 +68,7 @@ pub use proofline_proto::Reason;
 pub use append_error::AppendError;
 pub use call::{CallError, RetryPolicy};
 pub use certificate::{OwnCertificate, RenewalError};
-pub use client::{Client, Link};
+pub use client::{Client, Link, LogChannel, LogMetadata};
 pub use collector::{Allowed, Appended, Collector};
 pub use command::{CommandError, Committed, Signatory, sign_command};
 pub use entries::{EntryReader, EntryRun, Reading};
@@ -81,6 +83,7 @@ pub use journal::{JournalError, ReadTo};
 pub use key::{
     KeyFileError, generate_key, generate_rsa_key, is_locked, lock_key, read_key, read_key_with, unlock_key, write_key, write_pem,
 };
+pub use known_logs::KnownLogs;
 pub use lane::{
     BATCH_BYTES_MAX, BATCH_EVENTS_MAX, ChainPosition, EVENT_BYTES_MAX, Epoch, LANES, LaneError, LaneName, LaneSigner, Sequence,
     VolatileLane,
@@ -88,7 +91,7 @@ pub use lane::{
 pub use lineage::{Lineage, LineageError, TracedPage};
 pub use membership::MembershipError;
 pub use payload::{PayloadError, PayloadRead, commit_to};
-pub use profile::{Endpoint, Profile, ProfileError, TlsFiles};
+pub use profile::{EndedLog, Endpoint, Profile, ProfileError, TlsFiles};
 pub use proposal::{Decided, Proposal, ProposeError, Proposed};
 pub use proposer::{Permit, Proposer};
 pub use proven::{ProofError, ProvenEntry};

@@ -77,7 +77,7 @@ impl Client {
     async fn ask(&self, request: &v1::TraceLineageRequest) -> Result<Streaming<v1::LineagePage>, CallError> {
         let call = |link: Link| {
             let request = request.clone();
-            async move { link.audit().trace_lineage(request).await }
+            async move { link.audit_api().trace_lineage(request).await }
         };
         self.call(call).await
     }

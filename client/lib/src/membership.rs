@@ -54,7 +54,7 @@ impl Client {
     /// [`MembershipError`]. Never tried again by itself.
     pub async fn change_membership(&self, change: v1::ChangeMembershipRequest, within: Duration) -> Result<Vec<u64>, MembershipError> {
         let link = self.leader().await?;
-        match timed(within, link.control().change_membership(change)).await {
+        match timed(within, link.control_api().change_membership(change)).await {
             Ok(answer) => Ok(answer.into_inner().voters),
             Err(fault) if is_settled(&fault) => Err(MembershipError::Refused { endpoint: link.endpoint().to_owned(), fault }),
             Err(fault) => Err(MembershipError::FateUnknown { endpoint: link.endpoint().to_owned(), fault }),
@@ -63,13 +63,13 @@ impl Client {
 
     /// Asks until a node names one: a node that is to join, or that was cut off, knows no leader where others do.
     async fn leader(&self) -> Result<Link, MembershipError> {
-        let first = self.call(|link| async move { link.control().cluster_status(v1::ClusterStatusRequest {}).await }).await?;
+        let first = self.call(|link| async move { link.control_api().cluster_status(v1::ClusterStatusRequest {}).await }).await?;
         let mut named = leader_of(first);
         for link in self.links().iter().filter(|_| self.links().len() > 1) {
             if named.is_some() {
                 break;
             }
-            let asked = timed(self.retry().within, link.control().cluster_status(v1::ClusterStatusRequest {})).await;
+            let asked = timed(self.retry().within, link.control_api().cluster_status(v1::ClusterStatusRequest {})).await;
             named = asked.ok().and_then(|answer| leader_of(answer.into_inner()));
         }
         let leader = named.ok_or(MembershipError::NoLeader)?;

@@ -68,7 +68,7 @@ impl Client {
     pub async fn put_payload(&self, request: v1::PutPayloadRequest) -> Result<v1::PutPayloadResponse, CallError> {
         let call = |link: Link| {
             let request = request.clone();
-            async move { link.payloads().put_payload(request).await }
+            async move { link.payloads_api().put_payload(request).await }
         };
         self.call(call).await
     }
@@ -81,7 +81,7 @@ impl Client {
         let request = v1::GetPayloadRequest { index: index.0, digest: commitment.digest.clone(), purpose: purpose.to_owned() };
         let call = |link: Link| {
             let request = request.clone();
-            async move { link.payloads().get_payload(request).await }
+            async move { link.payloads_api().get_payload(request).await }
         };
         let error = match self.call(call).await {
             Ok(v1::GetPayloadResponse { salt, content, .. }) => {
@@ -105,7 +105,7 @@ impl Client {
     pub async fn erasure(&self, request: v1::GetErasureRequest) -> Result<v1::GetErasureResponse, CallError> {
         let call = |link: Link| {
             let request = request.clone();
-            async move { link.payloads().get_erasure(request).await }
+            async move { link.payloads_api().get_erasure(request).await }
         };
         self.call(call).await
     }
@@ -118,7 +118,7 @@ impl Client {
         let request = v1::GetRetentionRequest { tenant_id: tenant_id.to_owned() };
         let call = |link: Link| {
             let request = request.clone();
-            async move { link.payloads().get_retention(request).await }
+            async move { link.payloads_api().get_retention(request).await }
         };
         self.call(call).await
     }

@@ -143,7 +143,7 @@ fn is_loopback(host: &str) -> bool {
 pub struct Profile {
     /// The file that it was read from.
     pub path: PathBuf,
-    /// Name of the log, as in its checkpoints.
+    /// Name of the ledger: the origin of its first log.
     pub origin: String,
     /// Nodes, in the order in which they are tried.
     pub endpoints: Vec<Endpoint>,
@@ -153,6 +153,23 @@ pub struct Profile {
     pub tls: Option<TlsFiles>,
 }
 
+/// Where an ended log is served besides the nodes: one `[[logs]]` table of a profile.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct EndedLog {
+    /// Number of the log.
+    pub number: u32,
+    /// Addresses of `proofline-node serve-log`.
+    pub endpoints: Vec<Endpoint>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct WrittenLog {
+    number: u32,
+    endpoints: Vec<String>,
+}
+
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Written {
@@ -160,6 +177,8 @@ struct Written {
     endpoints: Vec<String>,
     policy: PathBuf,
     tls: Option<WrittenTls>,
+    #[serde(default)]
+    logs: Vec<WrittenLog>,
     /// Whose profile it is, which programs may read and the library does not.
     #[serde(default, rename = "collector")]
     _collector: IgnoredAny,
@@ -175,21 +194,37 @@ struct WrittenTls {
     key: PathBuf,
 }
 
+impl Written {
+    fn read(path: &Path) -> Result<Self, ProfileError> {
+        let text = fs::read_to_string(path).map_err(|source| ProfileError::Unreadable { path: path.to_owned(), source })?;
+        toml::from_str(&text).map_err(|source| ProfileError::Form { path: path.to_owned(), source })
+    }
+
+    fn ended_logs(&self) -> Result<Vec<EndedLog>, ProfileError> {
+        self.logs.iter().map(|log| Ok(EndedLog { number: log.number, endpoints: parse_endpoints(&log.endpoints)? })).collect()
+    }
+}
+
+fn parse_endpoints(texts: &[String]) -> Result<Vec<Endpoint>, ProfileError> {
+    texts.iter().map(|text| Endpoint::parse(text)).collect()
+}
+
 impl Profile {
     /// Reads a profile.
     ///
     /// # Errors
     /// [`ProfileError`] when it cannot be read or says something that cannot be meant.
     pub fn load(path: &Path) -> Result<Self, ProfileError> {
-        let text = fs::read_to_string(path).map_err(|source| ProfileError::Unreadable { path: path.to_owned(), source })?;
-        let written: Written = toml::from_str(&text).map_err(|source| ProfileError::Form { path: path.to_owned(), source })?;
+        let written = Written::read(path)?;
+        let ended = written.ended_logs()?;
         let beside = |file: PathBuf| path.parent().unwrap_or(Path::new("")).join(file);
-        let endpoints = written.endpoints.iter().map(|text| Endpoint::parse(text)).collect::<Result<Vec<_>, _>>()?;
+        let endpoints = parse_endpoints(&written.endpoints)?;
         let tls = written.tls.map(|tls| TlsFiles { roots: beside(tls.roots), certificate: beside(tls.certificate), key: beside(tls.key) });
         if endpoints.is_empty() {
             return Err(ProfileError::NoEndpoint { path: path.to_owned() });
         }
-        if let (None, Some(endpoint)) = (&tls, endpoints.iter().find(|it| it.channel == ChannelKind::Tls)) {
+        let mut all = endpoints.iter().chain(ended.iter().flat_map(|log| &log.endpoints));
+        if let (None, Some(endpoint)) = (&tls, all.find(|it| it.channel == ChannelKind::Tls)) {
             return Err(ProfileError::TlsMissing(endpoint.to_string()));
         }
         Ok(Self { path: path.to_owned(), origin: written.origin, endpoints, policy: beside(written.policy), tls })
@@ -210,6 +245,14 @@ impl Profile {
             count: endpoints.len(),
             endpoints: self.endpoints.iter().map(ToString::to_string).collect(),
         })
+    }
+
+    /// Reads the `[[logs]]` tables from the profile's file. There are none if its path is no regular file.
+    ///
+    /// # Errors
+    /// [`ProfileError`].
+    pub fn ended_logs(&self) -> Result<Vec<EndedLog>, ProfileError> {
+        if self.path.is_file() { Written::read(&self.path)?.ended_logs() } else { Ok(Vec::new()) }
     }
 
     /// Reads the trust policy that the profile names.

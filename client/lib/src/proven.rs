@@ -132,7 +132,7 @@ impl Client {
     }
 
     async fn prove(&self, policy: &Policy, index: EntryIndex, exact: Vec<u8>) -> Result<ProvenEntry, ProofError> {
-        let call = |link: Link| async move { link.audit().get_inclusion_proof(v1::GetInclusionProofRequest { index: index.0 }).await };
+        let call = |link: Link| async move { link.audit_api().get_inclusion_proof(v1::GetInclusionProofRequest { index: index.0 }).await };
         let v1::GetInclusionProofResponse { log_path, checkpoint: note, .. } = self.published(call).await?;
         let node = || self.link().endpoint().to_owned();
         let checkpoint = policy.verify_checkpoint(&note).map_err(|source| ProofError::Untrusted { node: node(), source })?;

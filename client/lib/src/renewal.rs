@@ -57,7 +57,7 @@ impl Client {
         let request = v1::GetCertificatesRequest { public_keys: vec![present.key.to_vec()] };
         let (mut failed, mut has_answered) = (None, false);
         for link in self.links_in_turn() {
-            let given = match timed(self.retry().attempt, link.control().get_certificates(request.clone())).await {
+            let given = match timed(self.retry().attempt, link.control_api().get_certificates(request.clone())).await {
                 Ok(answer) => answer.into_inner().certificates,
                 Err(fault) => {
                     failed = Some(RenewalError::Unanswered { endpoint: link.endpoint().to_owned(), fault });
@@ -96,7 +96,7 @@ impl Client {
         let mut told = PublishedCertificates { endpoint: link.endpoint().to_owned(), taken: 0, refused: Vec::new(), fault: None };
         for (round, some) in certificates.chunks(AT_ONCE_MAX).enumerate() {
             let request = v1::PutCertificatesRequest { certificates: some.to_vec() };
-            match timed(self.retry().within, link.control().put_certificates(request)).await {
+            match timed(self.retry().within, link.control_api().put_certificates(request)).await {
                 Ok(answer) => {
                     let answer = answer.into_inner();
                     let behind = |reason| if round == 0 { reason } else { format!("after the first {}: {reason}", round * AT_ONCE_MAX) };

@@ -236,7 +236,7 @@ impl Forwarder {
     async fn epoch(&self) -> Option<u64> {
         let call = |link: Link| {
             let request = v1::GetCollectorHeadRequest { collector_id: self.collector_id.clone(), lane: 0 };
-            async move { link.ingest().get_collector_head(request).await }
+            async move { link.ingest_api().get_collector_head(request).await }
         };
         self.client.call(call).await.ok().map(|head| head.epoch)
     }

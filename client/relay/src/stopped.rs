@@ -91,7 +91,7 @@ pub(crate) async fn watch(
 ) -> Result<tonic::Streaming<v1::WatchContainmentResponse>, proofline_client::CallError> {
     let call = |link: Link| {
         let request = v1::WatchContainmentRequest { tenant_id: tenant.to_owned(), from_index };
-        async move { link.control().watch_containment(request).await }
+        async move { link.control_api().watch_containment(request).await }
     };
     client.call(call).await
 }

@@ -133,7 +133,7 @@ impl Observer {
     pub async fn view(&self) -> Option<ClusterView> {
         let mut asking = JoinSet::new();
         for link in self.client.links().iter().take(self.places) {
-            let mut control = link.control();
+            let mut control = link.control_api();
             asking.spawn(async move { timeout(ASKED, control.cluster_status(v1::ClusterStatusRequest {})).await });
         }
         let mut newest: Option<ClusterView> = None;

@@ -32,7 +32,7 @@ pub async fn await_agreement(
     let reach = Reach::of(&Profile::load(profile)?, nodes)?;
     let until = Instant::now() + within;
     for seat in reach.seats().iter().cycle() {
-        let mut control = seat.link.control();
+        let mut control = seat.link.control_api();
         if let Ok(status) = timed(ANSWER_WITHIN, control.cluster_status(v1::ClusterStatusRequest {})).await
             && let Some(size) = agreed(&status, expected)
         {

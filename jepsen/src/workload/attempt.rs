@@ -36,11 +36,11 @@ pub(super) async fn append(stage: &Stage, actor: &mut Actor, seat: &Seat, signed
     let batch = Some(signed.batch.clone());
     let answer = match way {
         Way::Propose => {
-            let mut ingest = seat.link.ingest();
+            let mut ingest = seat.link.ingest_api();
             timed(stage.attempt_time(), ingest.propose(v1::ProposeRequest { batch })).await.map(proposed)
         }
         Way::Append | Way::Stream => {
-            let mut ingest = seat.link.ingest();
+            let mut ingest = seat.link.ingest_api();
             timed(stage.attempt_time(), ingest.append(v1::AppendRequest { batch })).await.map(|answer| appended(&answer))
         }
     };
@@ -53,7 +53,7 @@ pub(super) async fn append(stage: &Stage, actor: &mut Actor, seat: &Seat, signed
 pub(super) async fn equivocate(stage: &Stage, actor: &mut Actor, seat: &Seat, second: &Signed) {
     let events = second.events.iter().map(|made| made.sent.clone()).collect();
     let open = actor.begin(seat.node, Action::Equivocate { batch: second.id.clone(), events }).await;
-    let mut ingest = seat.link.ingest();
+    let mut ingest = seat.link.ingest_api();
     let answer = timed(stage.attempt_time(), ingest.append(v1::AppendRequest { batch: Some(second.batch.clone()) })).await;
     open.end(write_outcome(answer.map(|answer| appended(&answer)))).await;
 }
@@ -79,7 +79,7 @@ pub(super) async fn open_lane(
     nonce: Nonce,
 ) -> Option<v1::OpenLaneResponse> {
     let operation = actor.begin(seat.node, Action::OpenLane { lane: lane.clone(), nonce }).await;
-    let mut ingest = seat.link.ingest();
+    let mut ingest = seat.link.ingest_api();
     let answer = timed(stage.attempt_time(), ingest.open_lane(v1::OpenLaneRequest { open: Some(open) })).await;
     operation.end(write_outcome(answer.clone().map(|answer| opened(&answer)))).await;
     answer.ok()

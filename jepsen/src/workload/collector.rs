@@ -244,7 +244,7 @@ impl Collector {
         let seat = self.reach.any(&mut self.lot);
         let mut actor = self.actor().await;
         let open = actor.begin(seat.node, Action::Head { lane: self.chain.id.clone() }).await;
-        let mut ingest = seat.link.ingest();
+        let mut ingest = seat.link.ingest_api();
         let request = v1::GetCollectorHeadRequest { collector_id: self.chain.id.collector.clone(), lane: self.chain.id.lane };
         let answer = timed(self.stage.attempt_time(), ingest.get_collector_head(request)).await;
         open.end(read_outcome(answer.map(|answer| Answer::Head { epoch: answer.epoch, last: head(answer.last.as_ref()) }))).await;

@@ -86,7 +86,7 @@ pub(super) struct Signed {
 /// Sends a command once, and records it.
 pub(super) async fn submit(stage: &Stage, actor: &mut Actor, seat: &Seat, action: Action, signed: &Signed) -> Outcome {
     let open = actor.begin(seat.node, action).await;
-    let mut control = seat.link.control();
+    let mut control = seat.link.control_api();
     let answer =
         timed(stage.attempt_time(), control.submit_command(v1::SubmitCommandRequest { command: Some(signed.command.clone()) })).await;
     let outcome = write_outcome(commanded(answer));

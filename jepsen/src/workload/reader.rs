@@ -69,7 +69,7 @@ impl Reader {
             ..Default::default()
         };
         let answer =
-            timed(self.stage.attempt_time(), seat.link.audit().list_session(request)).await.and_then(|answer| session_read(&answer));
+            timed(self.stage.attempt_time(), seat.link.audit_api().list_session(request)).await.and_then(|answer| session_read(&answer));
         open.end(read_outcome(answer)).await;
     }
 
@@ -77,7 +77,7 @@ impl Reader {
         let index = self.lot.below(self.known);
         let open = self.actor.begin(seat.node, Action::Inclusion { index }).await;
         let request = v1::GetInclusionProofRequest { index };
-        let answer = timed(self.stage.attempt_time(), seat.link.audit().get_inclusion_proof(request)).await;
+        let answer = timed(self.stage.attempt_time(), seat.link.audit_api().get_inclusion_proof(request)).await;
         open.end(read_outcome(answer.and_then(|answer| included(&answer)))).await;
     }
 }
@@ -85,7 +85,7 @@ impl Reader {
 pub(super) async fn read_entries(seat: &Seat, request: v1::ReadEntriesRequest) -> Result<Run, Status> {
     let mut leaves = Vec::new();
     let from = request.from_index;
-    let mut chunks = seat.link.audit().read_entries(request).await?.into_inner();
+    let mut chunks = seat.link.audit_api().read_entries(request).await?.into_inner();
     while let Some(chunk) = chunks.message().await? {
         if chunk.first_index != from + leaves.len() as u64 {
             return Err(Status::data_loss(format!("a chunk from {} where {} comes next", chunk.first_index, from + leaves.len() as u64)));
@@ -135,7 +135,7 @@ pub(super) async fn watch_leader(stage: Stage, admin: Reach) {
             return;
         }
         let open = actor.begin(seat.node, Action::Status).await;
-        let mut control = seat.link.control();
+        let mut control = seat.link.control_api();
         let answer = timed(stage.attempt_time(), control.cluster_status(v1::ClusterStatusRequest {})).await;
         if let Ok(status) = &answer
             && status.leader_id > 0

@@ -91,7 +91,7 @@ impl Responder {
         let mut after_id = 0;
         loop {
             let request = v1::ListContainmentsRequest { tenant_id: self.stage.tenant.to_string(), after_id, ..Default::default() };
-            let page = timed(self.stage.attempt_time(), seat.link.control().list_containments(request)).await.ok()?;
+            let page = timed(self.stage.attempt_time(), seat.link.control_api().list_containments(request)).await.ok()?;
             if let Some(found) = page.containments.iter().find(|it| it.cause_index == cause) {
                 return Some(found.containment_id);
             }

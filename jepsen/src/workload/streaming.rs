@@ -45,7 +45,7 @@ impl Collector {
     async fn stream(&mut self) -> VecDeque<Signed> {
         let seat = self.reach.any(&mut self.lot);
         let (sender, requests) = mpsc::channel(WINDOW);
-        let mut ingest = seat.link.ingest();
+        let mut ingest = seat.link.ingest_api();
         let call = ingest.append_stream(ReceiverStream::new(requests));
         let Ok(Ok(answer)) = tokio::time::timeout(self.stage.attempt_time(), call).await else { return VecDeque::new() };
         let mut stream = Open { receipts: answer.into_inner(), sender: Some(sender), under_way: VecDeque::new(), seat };

@@ -92,7 +92,7 @@ impl Seen<'_, '_> {
     /// Follows entries until the stream ends, and says how.
     async fn entries(&mut self, seat: &Seat) -> Status {
         let request = v1::ReadEntriesRequest { from_index: *self.next, limit: 0, follow: true };
-        let mut stream = match seat.link.audit().read_entries(request).await {
+        let mut stream = match seat.link.audit_api().read_entries(request).await {
             Ok(stream) => stream.into_inner(),
             Err(status) => return status,
         };
@@ -112,7 +112,7 @@ impl Seen<'_, '_> {
 
     async fn changes(&mut self, seat: &Seat, tenant: &str) -> Status {
         let request = v1::WatchContainmentRequest { tenant_id: tenant.to_owned(), from_index: *self.next };
-        let mut stream = match seat.link.control().watch_containment(request).await {
+        let mut stream = match seat.link.control_api().watch_containment(request).await {
             Ok(stream) => stream.into_inner(),
             Err(status) => return status,
         };

@@ -80,7 +80,7 @@ impl Witness {
     async fn look(&mut self) {
         let held = self.board.borrow().clone();
         let open = self.actor.begin(self.seat.node, Action::Checkpoint).await;
-        let mut audit = self.seat.link.audit();
+        let mut audit = self.seat.link.audit_api();
         let answer = timed(ANSWER_WITHIN, audit.get_checkpoint(v1::GetCheckpointRequest::default())).await;
         let seen = answer.and_then(|answer| checkpoint(&answer.checkpoint).ok_or_else(|| Status::data_loss("no signed note")));
         // The same note again is recorded by its size and root alone.
@@ -116,7 +116,7 @@ impl Witness {
         let action = Action::Consistency { older: older.size, older_root: older.root, newer: newer.size, newer_root: newer.root };
         let open = self.actor.begin(seat.node, action).await;
         let request = v1::GetConsistencyProofRequest { first_size: older.size, second_size: newer.size };
-        let answer = timed(ANSWER_WITHIN, seat.link.audit().get_consistency_proof(request)).await;
+        let answer = timed(ANSWER_WITHIN, seat.link.audit_api().get_consistency_proof(request)).await;
         let path = answer.and_then(|answer| {
             let path: Option<Vec<Digest>> = answer.path.iter().map(|hash| hash.as_slice().try_into().ok().map(Digest)).collect();
             path.map(|path| Answer::Consistent { path }).ok_or_else(|| Status::data_loss("a hash is not 32 bytes"))

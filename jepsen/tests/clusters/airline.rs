@@ -193,7 +193,7 @@ async fn census(world: &Gateway) -> Census {
     let size = world.status().await.nodes.iter().map(|node| node.tree_size).max().unwrap();
     // A proof of the newest entry is given once it is published: then the read below covers everything.
     world.client().tlog_proof(EntryIndex(size - 1)).await.unwrap();
-    let mut chunks = world.client().audit().read_entries(request).await.unwrap().into_inner();
+    let mut chunks = world.client().audit_api().read_entries(request).await.unwrap().into_inner();
     while let Some(chunk) = chunks.message().await.unwrap() {
         chunk.entries.iter().for_each(|entry| census.count(entry).unwrap());
     }

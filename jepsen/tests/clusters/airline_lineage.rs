@@ -35,7 +35,7 @@ impl Gateway {
     /// Reads the whole log, as a sceptic with time would, until every event is published.
     async fn events(&self) -> BTreeMap<u64, v1::Event> {
         let follow = v1::ReadEntriesRequest { follow: true, ..Default::default() };
-        let call = |link: proofline_client::Link| async move { link.audit().read_entries(follow).await };
+        let call = |link: proofline_client::Link| async move { link.audit_api().read_entries(follow).await };
         let mut chunks = self.client().call(call).await.unwrap();
         let mut events = BTreeMap::new();
         while events.len() < EVENTS {

@@ -68,7 +68,7 @@ impl Gateway {
     }
 
     pub(crate) async fn status(&self) -> v1::ClusterStatusResponse {
-        self.client().call(|link| async move { link.control().cluster_status(v1::ClusterStatusRequest {}).await }).await.unwrap()
+        self.client().call(|link| async move { link.control_api().cluster_status(v1::ClusterStatusRequest {}).await }).await.unwrap()
     }
 }
 

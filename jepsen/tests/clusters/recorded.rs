@@ -67,7 +67,7 @@ impl World {
     async fn leader(&self) -> u64 {
         let profile = Profile::load(&self.cluster.plan.profile("admin")).unwrap();
         let client = Client::connect(&profile, RetryPolicy::default()).unwrap();
-        let status = |link: Link| async move { link.control().cluster_status(v1::ClusterStatusRequest {}).await };
+        let status = |link: Link| async move { link.control_api().cluster_status(v1::ClusterStatusRequest {}).await };
         loop {
             let leader = client.call(status).await.unwrap().leader_id;
             if leader > 0 {

@@ -109,7 +109,7 @@ impl<'a> World<'a> {
     }
 
     async fn status(&self) -> v1::ClusterStatusResponse {
-        self.client.call(|link| async move { link.control().cluster_status(v1::ClusterStatusRequest {}).await }).await.unwrap()
+        self.client.call(|link| async move { link.control_api().cluster_status(v1::ClusterStatusRequest {}).await }).await.unwrap()
     }
 
     /// Waits until a node that is sound says who cannot call it, and returns the reason.

@@ -81,7 +81,7 @@ async fn known(key: &EntryKey, connection: &Connection) -> Result<Vec<String>, C
 async fn sessions(tenant: &str, connection: &Connection) -> Result<Vec<String>, CallError> {
     let ask = |link: Link, after_session_id| {
         let request = v1::ListSessionsRequest { tenant_id: tenant.to_owned(), after_session_id, page_size: PAGE_SIZE };
-        async move { link.audit().list_sessions(request).await }
+        async move { link.audit_api().list_sessions(request).await }
     };
     let sessions = connection.every(ask, |page| (page.sessions, page.next_after)).await?;
     Ok(sessions.into_iter().map(|it| it.session_id).collect())

@@ -170,7 +170,7 @@ async fn list(tenant: &str, state: Option<AgentStateName>, connection: &Connecti
 pub(super) async fn agents(tenant: &str, state: v1::AgentState, connection: &Connection) -> Result<Vec<v1::AgentSummary>, CallError> {
     let ask = |link: Link, after_agent_id| {
         let request = v1::ListAgentsRequest { tenant_id: tenant.to_owned(), state: state.into(), after_agent_id, page_size: PAGE_SIZE };
-        async move { link.control().list_agents(request).await }
+        async move { link.control_api().list_agents(request).await }
     };
     connection.every(ask, |page| (page.agents, page.next_after)).await
 }

@@ -100,7 +100,7 @@ impl Scope {
         let request = v1::GetCollectorHeadRequest { collector_id: collector.to_owned(), lane: 0 };
         let call = |link: Link| {
             let request = request.clone();
-            async move { link.ingest().get_collector_head(request).await }
+            async move { link.ingest_api().get_collector_head(request).await }
         };
         // Whatever keeps it from being known is said of the append, too.
         Self(connection.in_short().client.call(call).await.ok().and_then(|head| head.registration))

@@ -231,7 +231,7 @@ async fn approvals(tenant: &str, answered: bool, connection: &Connection) -> Res
 async fn page(tenant: &str, answered: bool, after: u64, page_size: u32, connection: &Connection) -> Result<v1::ListApprovalsResponse> {
     let call = |link: Link| {
         let request = v1::ListApprovalsRequest { tenant_id: tenant.to_owned(), answered, page_size, after_intent_index: after };
-        async move { link.control().list_approvals(request).await }
+        async move { link.control_api().list_approvals(request).await }
     };
     Ok(connection.client.call(call).await?)
 }
@@ -290,7 +290,7 @@ pub(super) async fn unresolved(it: UnresolvedArguments, connection: &Connection)
         let request = v1::ListUnresolvedRequest { tenant_id, after_index, page_size, before_unix_ns, after_tenant_id };
         let call = |link: Link| {
             let request = request.clone();
-            async move { link.control().list_unresolved(request).await }
+            async move { link.control_api().list_unresolved(request).await }
         };
         let page = connection.client.call(call).await?;
         found.extend(page.intents);

@@ -113,7 +113,7 @@ async fn register(it: CollectorRegistration, connection: &Connection) -> Result<
 pub(super) async fn collectors(tenant: &str, connection: &Connection) -> Result<Vec<v1::CollectorSummary>, CallError> {
     let ask = |link: Link, after_collector_id| {
         let request = v1::ListCollectorsRequest { after_collector_id, page_size: PAGE_SIZE, tenant_id: tenant.to_owned() };
-        async move { link.control().list_collectors(request).await }
+        async move { link.control_api().list_collectors(request).await }
     };
     let mut found = connection.every(ask, |page| (page.collectors, page.next_after)).await?;
     // A node of an earlier release lists those of all tenants.
@@ -143,7 +143,7 @@ async fn head(id: String, lane: u32, connection: &Connection) -> Result<Answer> 
     let request = v1::GetCollectorHeadRequest { collector_id: id, lane };
     let call = |link: Link| {
         let request = request.clone();
-        async move { link.ingest().get_collector_head(request).await }
+        async move { link.ingest_api().get_collector_head(request).await }
     };
     let head = connection.client.call(call).await?;
     let last = head.last.clone().unwrap_or_default();

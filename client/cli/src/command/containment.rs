@@ -228,7 +228,7 @@ async fn doubt(target: &v1::Target, connection: &Connection) -> Option<&'static 
         v1::TargetKind::Tenant if tenant_id != "*" => {
             let call = |link: Link| {
                 let request = v1::ListSessionsRequest { tenant_id: tenant_id.clone(), page_size: 1, ..Default::default() };
-                async move { link.audit().list_sessions(request).await }
+                async move { link.audit_api().list_sessions(request).await }
             };
             let is_unknown = connection.client.call(call).await.ok()?.sessions.is_empty();
             is_unknown.then_some("this tenant has no sessions in the log yet. Check that it is spelled right\n")
@@ -349,7 +349,7 @@ async fn containment(id: u64, tenant: &str, client: &Client) -> Result<Option<v1
     let call = |link: Link| {
         let after_id = id.saturating_sub(1);
         let request = v1::ListContainmentsRequest { tenant_id: tenant.to_owned(), released: true, after_id, page_size: 1 };
-        async move { link.control().list_containments(request).await }
+        async move { link.control_api().list_containments(request).await }
     };
     let page = client.call(call).await?;
     Ok(page.containments.into_iter().find(|it| it.containment_id == id))
@@ -369,7 +369,7 @@ pub(super) async fn containments(tenant: &str, released: bool, connection: &Conn
         let request = v1::ListContainmentsRequest { tenant_id: tenant.to_owned(), released, after_id, page_size: PAGE_SIZE };
         let call = |link: Link| {
             let request = request.clone();
-            async move { link.control().list_containments(request).await }
+            async move { link.control_api().list_containments(request).await }
         };
         let page = connection.client.call(call).await?;
         found.extend(page.containments);
@@ -402,7 +402,7 @@ async fn watch(tenant: &str, from: u64, connection: &Connection, format: OutputF
     loop {
         let call = |link: Link| {
             let request = v1::WatchContainmentRequest { tenant_id: tenant.to_owned(), from_index: next };
-            async move { link.control().watch_containment(request).await }
+            async move { link.control_api().watch_containment(request).await }
         };
         let mut changes = connection.client.call(call).await?;
         // A stream that breaks off is taken up where it ended, at whichever node answers.

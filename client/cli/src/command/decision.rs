@@ -70,7 +70,7 @@ pub(super) async fn run(command: DecisionCommand, connect: impl FnOnce() -> Resu
 
 async fn export(index: u64, out: &Path, connection: &Connection) -> Result<Answer> {
     let proof = connection.client.tlog_proof(EntryIndex(index)).await?;
-    let facts = connection.client.call(|link: Link| async move { link.audit().get_facts(v1::GetFactsRequest { index }).await }).await?;
+    let facts = connection.client.call(|link: Link| async move { link.audit_api().get_facts(v1::GetFactsRequest { index }).await }).await?;
     let form = Form {
         schema: SCHEMA.to_owned(),
         proof: proof.encode(),
@@ -86,7 +86,7 @@ async fn export(index: u64, out: &Path, connection: &Connection) -> Result<Answe
 /// Returns the rules that were in force when an entry was made.
 async fn rules_at(index: u64, connection: &Connection) -> Result<String> {
     let ask = |activated_index: u64| {
-        connection.client.call(move |link: Link| async move { link.control().get_rules(v1::GetRulesRequest { activated_index }).await })
+        connection.client.call(move |link: Link| async move { link.control_api().get_rules(v1::GetRulesRequest { activated_index }).await })
     };
     let newest = ask(0).await?;
     let then = newest.activations.iter().find(|it| it.activated_index < index);

@@ -44,7 +44,7 @@ pub(super) async fn run(id: u64, tenant: &str, connection: &Connection) -> Resul
         let request = v1::AfterContainmentRequest { tenant_id: tenant.to_owned(), containment_id: id, after_index, page_size: PAGE_SIZE };
         let call = |link: Link| {
             let request = request.clone();
-            async move { link.control().after_containment(request).await }
+            async move { link.control_api().after_containment(request).await }
         };
         let page = connection.client.call(call).await?;
         effect.containment = page.containment.unwrap_or_default();

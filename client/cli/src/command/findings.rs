@@ -19,7 +19,7 @@ pub(super) struct RuleWords(BTreeMap<String, String>);
 impl RuleWords {
     /// Asks for the rules in force. Where they may not be read, or do not come soon, those that ship are known all the same.
     pub(super) async fn in_force(connection: &Connection) -> Self {
-        let call = |link: Link| async move { link.control().get_rules(v1::GetRulesRequest::default()).await };
+        let call = |link: Link| async move { link.control_api().get_rules(v1::GetRulesRequest::default()).await };
         let text = connection.in_short().client.call(call).await.map(|it| it.rules).unwrap_or_default();
         RuleSet::parse(&text).map(|set| Self::of_set(&set)).unwrap_or_default()
     }

@@ -284,7 +284,7 @@ async fn list(tenant: &str, closed: bool, connection: &Connection) -> Result<Ans
 pub(super) async fn incidents(tenant: &str, closed: bool, connection: &Connection) -> Result<Vec<v1::IncidentSummary>, CallError> {
     let ask = |link: Link, after_incident_id| {
         let request = v1::ListIncidentsRequest { tenant_id: tenant.to_owned(), closed, after_incident_id, page_size: PAGE_SIZE };
-        async move { link.control().list_incidents(request).await }
+        async move { link.control_api().list_incidents(request).await }
     };
     connection.every(ask, |page| (page.incidents, page.next_after)).await
 }
@@ -316,7 +316,7 @@ pub(super) async fn hold(command: HoldCommand, connection: &Connection) -> Resul
 async fn holds(tenant: &str, released: bool, connection: &Connection) -> Result<Answer> {
     let ask = |link: Link, after_id| {
         let request = v1::ListHoldsRequest { tenant_id: tenant.to_owned(), released, after_id, page_size: PAGE_SIZE };
-        async move { link.control().list_holds(request).await }
+        async move { link.control_api().list_holds(request).await }
     };
     let found = connection.every(ask, |page| (page.holds, page.next_after)).await?;
     let json = found.iter().map(|it| form::to_json("HoldSummary", it)).collect::<Result<Vec<_>, _>>()?;

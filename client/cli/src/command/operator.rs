@@ -83,7 +83,7 @@ pub(super) async fn run(command: OperatorCommand, connection: &Connection) -> Re
 async fn list(connection: &Connection) -> Result<Answer> {
     let ask = |link: Link, after_operator_id| {
         let request = v1::ListOperatorsRequest { after_operator_id, page_size: PAGE_SIZE };
-        async move { link.control().list_operators(request).await }
+        async move { link.control_api().list_operators(request).await }
     };
     let found = connection.every(ask, |page| (page.operators, page.next_after)).await?;
     let json = found.iter().map(|it| form::to_json("OperatorSummary", it)).collect::<Result<Vec<_>, _>>()?;

@@ -294,7 +294,7 @@ fn key(file: &Path, kind: KeyKind) -> Result<Answer> {
 async fn list(tenant: &str, connection: &Connection) -> Result<Answer> {
     let ask = |link: Link, after| {
         let request = v1::ListOutletsRequest { tenant_id: tenant.to_owned(), after_outlet_id: after, page_size: PAGE_SIZE };
-        async move { link.control().list_outlets(request).await }
+        async move { link.control_api().list_outlets(request).await }
     };
     let found = connection.every(ask, |page| (page.outlets, page.next_after)).await?;
     let json = found.iter().map(|it| form::to_json("OutletStatus", it)).collect::<Result<Vec<_>, _>>()?;
@@ -343,7 +343,7 @@ async fn deliveries(mut asked: v1::ListDeliveriesRequest, connection: &Connectio
         let request = asked.clone();
         let call = |link: Link| {
             let request = request.clone();
-            async move { link.control().list_deliveries(request).await }
+            async move { link.control_api().list_deliveries(request).await }
         };
         let page = connection.client.call(call).await?;
         found.extend(page.deliveries);

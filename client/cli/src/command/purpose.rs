@@ -123,7 +123,7 @@ pub(super) async fn purpose(command: PurposeCommand, connection: &Connection) ->
 pub(super) async fn declared(tenant: &str, connection: &Connection) -> Result<Vec<v1::DeclarePurpose>, CallError> {
     let ask = |link: Link, after_purpose_id| {
         let request = v1::ListPurposesRequest { tenant_id: tenant.to_owned(), after_purpose_id, page_size: PAGE_SIZE };
-        async move { link.control().list_purposes(request).await }
+        async move { link.control_api().list_purposes(request).await }
     };
     connection.every(ask, |page| (page.purposes, page.next_after)).await
 }
@@ -181,7 +181,7 @@ async fn register(it: ServerArguments, connection: &Connection) -> Result<Answer
 async fn list(tenant: &str, connection: &Connection) -> Result<Answer> {
     let ask = |link: Link, after_server_id| {
         let request = v1::ListServersRequest { tenant_id: tenant.to_owned(), after_server_id, page_size: PAGE_SIZE };
-        async move { link.control().list_servers(request).await }
+        async move { link.control_api().list_servers(request).await }
     };
     let found = connection.every(ask, |page| (page.servers, page.next_after)).await?;
     let json = found.iter().map(|it| form::to_json("ServerSummary", it)).collect::<Result<Vec<_>, _>>()?;

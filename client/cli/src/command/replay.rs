@@ -131,7 +131,7 @@ async fn compare_root(run: &Run, checkpoint: &VerifiedCheckpoint, connection: &C
         Vec::new()
     } else {
         let request = v1::GetConsistencyProofRequest { first_size: read.size.0, second_size: checkpoint.size.0 };
-        let call = |link: Link| async move { link.audit().get_consistency_proof(request).await };
+        let call = |link: Link| async move { link.audit_api().get_consistency_proof(request).await };
         parse_path::<LogHash>(&connection.client.call(call).await?.path)?
     };
     let is_same = verify_consistency(read, checkpoint.head(), &path).is_ok();

@@ -74,7 +74,7 @@ pub(super) async fn run(command: RoleCommand, connection: &Connection) -> Result
 async fn list(connection: &Connection) -> Result<Answer> {
     let ask = |link: Link, after| {
         let request = v1::ListGrantsRequest { after, page_size: PAGE_SIZE };
-        async move { link.control().list_grants(request).await }
+        async move { link.control_api().list_grants(request).await }
     };
     let found = connection.every(ask, |page| (page.grants, page.next_after)).await?;
     let json = found.iter().map(|it| form::to_json("RoleGrant", it)).collect::<Result<Vec<_>, _>>()?;

@@ -211,7 +211,7 @@ async fn activate(it: ActivateArguments, connection: &Connection) -> Result<Answ
 }
 
 async fn show(rule: Option<&str>, activated_index: u64, only_text: bool, connection: &Connection) -> Result<Answer> {
-    let call = |link: Link| async move { link.control().get_rules(v1::GetRulesRequest { activated_index }).await };
+    let call = |link: Link| async move { link.control_api().get_rules(v1::GetRulesRequest { activated_index }).await };
     let found = connection.client.call(call).await?;
     let summary = |it: &v1::RuleSetSummary| {
         json!({

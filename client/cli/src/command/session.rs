@@ -85,7 +85,7 @@ async fn list(tenant: &str, limit: usize, connection: &Connection) -> Result<Ans
         let request = v1::ListSessionsRequest { tenant_id: tenant.to_owned(), after_session_id, page_size: PAGE_SIZE };
         let call = |link: Link| {
             let request = request.clone();
-            async move { link.audit().list_sessions(request).await }
+            async move { link.audit_api().list_sessions(request).await }
         };
         let page = connection.client.call(call).await?;
         // Each page may be under another checkpoint: what the smallest covers is in all of them.

@@ -19,7 +19,7 @@ use crate::{
 };
 
 pub(super) async fn run(connection: &Connection) -> Result<Answer> {
-    let call = |link: Link| async move { link.control().cluster_status(v1::ClusterStatusRequest {}).await };
+    let call = |link: Link| async move { link.control_api().cluster_status(v1::ClusterStatusRequest {}).await };
     let status = connection.client.call(call).await?;
     let health = Health::of(&status);
     let leader = status.nodes.iter().find(|node| node.node_id == status.leader_id).map_or("none", |node| node.name.as_str());

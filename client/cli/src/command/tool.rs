@@ -88,7 +88,7 @@ fn pin(of: &PinArguments, beside_others: bool) -> v1::PinTool {
 async fn list(tenant: &str, drifted: bool, connection: &Connection) -> Result<Answer> {
     let ask = |link: Link, after| {
         let request = v1::ListToolsRequest { tenant_id: tenant.to_owned(), after, page_size: PAGE_SIZE };
-        async move { link.control().list_tools(request).await }
+        async move { link.control_api().list_tools(request).await }
     };
     let mut found = connection.every(ask, |page| (page.tools, page.next_after)).await?;
     found.retain(|it| it.drift || !drifted);

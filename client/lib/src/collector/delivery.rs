@@ -53,7 +53,7 @@ impl Collector {
         let request = v1::AppendRequest { batch: Some(batch) };
         let call = |link: crate::Link| {
             let request = request.clone();
-            async move { link.ingest().append(request).await }
+            async move { link.ingest_api().append(request).await }
         };
         self.client.call(call).await
     }

@@ -73,7 +73,7 @@ impl Collector {
         }
         let link = self.client.link().clone();
         let (requests, batches) = mpsc::channel(WINDOW);
-        let mut ingest = link.ingest();
+        let mut ingest = link.ingest_api();
         let answer = timed(self.client.retry().attempt, ingest.append_stream(ReceiverStream::new(batches))).await;
         self.pipeline = Some(Pipeline { link, requests, receipts: answer?.into_inner(), sent: None });
         Ok(())

@@ -76,7 +76,7 @@ impl Collector {
         let request = v1::ProposeRequest { batch: Some(batch.clone()) };
         let call = |link: Link| {
             let request = request.clone();
-            async move { link.ingest().propose(request).await }
+            async move { link.ingest_api().propose(request).await }
         };
         let within = until.saturating_duration_since(Instant::now());
         let (answer, synced): (Result<_, CallError>, _) =

@@ -39,7 +39,7 @@ impl Client {
         read: impl Fn(u64),
     ) -> Result<PolicyOverTime, RegisteredError> {
         let request = v1::GetCheckpointRequest { with_former: true, ..Default::default() };
-        let kept = self.call(|link: Link| async move { link.audit().get_checkpoint(request).await }).await?.former;
+        let kept = self.call(|link: Link| async move { link.audit_api().get_checkpoint(request).await }).await?.former;
         let given = Given { present, newest, earlier, kept };
         let mut log = given.before_reading();
         log.read(self, parse(newest)?.size, read).await?;

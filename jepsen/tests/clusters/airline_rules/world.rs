@@ -81,7 +81,7 @@ impl Gateway {
         // A proof of the newest entry is given once it is published: then the read below covers everything.
         client.tlog_proof(EntryIndex(size - 1)).await.unwrap();
         let request = v1::ReadEntriesRequest { from_index: 0, limit: 0, follow: false };
-        let mut chunks = client.audit().read_entries(request).await.unwrap().into_inner();
+        let mut chunks = client.audit_api().read_entries(request).await.unwrap().into_inner();
         let mut recorded = Vec::new();
         while let Some(chunk) = chunks.message().await.unwrap() {
             recorded.extend(chunk.entries.iter().filter_map(|entry| Recorded::of(entry)));
@@ -93,7 +93,7 @@ impl Gateway {
         let request = v1::ListContainmentsRequest { tenant_id: TENANT.to_owned(), released: true, ..Default::default() };
         let list = |link: proofline_client::Link| {
             let request = request.clone();
-            async move { link.control().list_containments(request).await }
+            async move { link.control_api().list_containments(request).await }
         };
         self.client().call(list).await.unwrap().containments
     }

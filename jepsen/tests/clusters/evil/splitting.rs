@@ -16,7 +16,7 @@ const TRIES: usize = 3;
 /// Collects what a node publishes, by size, until it ends.
 async fn published_by(world: &World, place: usize) -> tokio::task::JoinHandle<BTreeMap<u64, Vec<u8>>> {
     let client = Client::connect(&Profile::load(&world.profile(place)).unwrap(), RetryPolicy::default()).unwrap();
-    let mut notes = client.audit().watch_checkpoints(v1::WatchCheckpointsRequest {}).await.unwrap().into_inner();
+    let mut notes = client.audit_api().watch_checkpoints(v1::WatchCheckpointsRequest {}).await.unwrap().into_inner();
     tokio::spawn(async move {
         let mut seen = BTreeMap::new();
         while let Ok(Some(note)) = notes.message().await {

@@ -154,7 +154,7 @@ impl World {
         for place in 0..3 {
             let retry = RetryPolicy { within: Duration::from_secs(3), attempt: Duration::from_secs(3) };
             let client = Client::connect(&Profile::load(&self.profile(place)).unwrap(), retry).unwrap();
-            let asked = client.call(|link| async move { link.control().cluster_status(v1::ClusterStatusRequest {}).await }).await;
+            let asked = client.call(|link| async move { link.control_api().cluster_status(v1::ClusterStatusRequest {}).await }).await;
             if let Some(leader) = asked.ok().filter(|status| status.leader_id != 0) {
                 return self.plan().nodes.iter().position(|node| node.node_id == leader.leader_id);
             }

@@ -30,7 +30,7 @@ impl Replacement {
     pub(super) async fn of(asked: &[Asked], arguments: &AdmitArguments, connection: &Connection) -> Result<Self> {
         let of = asked.iter().find_map(|it| Some((it, addresses(&it.request.wants)?)));
         let (asked, addresses) = of.context("none of the requests is from a node")?;
-        let call = |link: Link| async move { link.control().cluster_status(v1::ClusterStatusRequest {}).await };
+        let call = |link: Link| async move { link.control_api().cluster_status(v1::ClusterStatusRequest {}).await };
         let status = connection.client.call(call).await?;
         let (mut signed_id, mut signed_lost) = (None, None);
         for command in &asked.request.commands {
@@ -65,7 +65,7 @@ impl Replacement {
 
     pub(super) async fn place(&self, of: &Asked, connection: &Connection) -> Result<Place> {
         ensure!(matches!(of.request.wants, Wanted::Node { .. }), "the request is not from a node");
-        let call = |link: Link| async move { link.audit().get_entry(v1::GetEntryRequest { index: 0 }).await };
+        let call = |link: Link| async move { link.audit_api().get_entry(v1::GetEntryRequest { index: 0 }).await };
         let entry = connection.client.call(call).await?.entry;
         let core: v1::EntryCore = decode_canonical("EntryCore", &v1::Entry::decode(&entry[..])?.core)?;
         let Some(v1::entry_core::Body::Genesis(genesis)) = core.body else { anyhow::bail!("entry 0 is not a genesis entry") };

@@ -1,0 +1,222 @@
+//! The logs of a ledger as a client knows them: where to send requests, and for which origin to sign.
+//!
+//! A successor is taken on one node's word, because after a loss only one node is left. It is dropped again if two nodes or more
+//! contradict it and fewer bear it out. Once a majority of the profile's nodes bears it out, it is settled and never dropped.
+//! Lost machines that come back do not list the successor, but they bear it out all the same: they know the registrars who signed
+//! its order. None of this makes a checkpoint trusted; only a policy does.
+
+use std::{
+    collections::BTreeSet,
+    fs,
+    path::{Path, PathBuf},
+    sync::{Arc, PoisonError, RwLock},
+};
+
+use proofline_proto::{logs, v1};
+use proofline_verifier::verify_command_signature;
+use prost::Message as _;
+
+use crate::whole_file::{Existing, write_file};
+
+/// The logs of a ledger, in order.
+#[derive(Clone, Debug, PartialEq)]
+pub struct KnownLogs {
+    ledger: String,
+    kept: Kept,
+}
+
+/// The content of the file beside the profile.
+#[derive(Clone, PartialEq, prost::Message)]
+struct Kept {
+    /// Empty while there is one log.
+    #[prost(message, repeated, tag = "1")]
+    logs: Vec<v1::LogSummary>,
+    /// Number of the newest log that is settled.
+    #[prost(uint32, tag = "2")]
+    settled: u32,
+}
+
+impl KnownLogs {
+    /// Returns the number of the newest log.
+    #[must_use]
+    pub fn newest(&self) -> u32 {
+        u32::try_from(self.kept.logs.len().saturating_sub(1)).unwrap_or(u32::MAX)
+    }
+
+    /// Returns the origin for which batches and commands are signed.
+    #[must_use]
+    pub fn newest_origin(&self) -> &str {
+        self.kept.logs.last().map_or(&self.ledger, |log| &log.origin)
+    }
+
+    /// Returns the origin of a log.
+    #[must_use]
+    pub fn origin(&self, log: u32) -> Option<&str> {
+        if log == 0 { Some(&self.ledger) } else { self.kept.logs.get(log as usize).map(|log| log.origin.as_str()) }
+    }
+
+    /// Tells whether one of the logs has this origin.
+    #[must_use]
+    pub fn has(&self, origin: &str) -> bool {
+        self.origin(logs::number(origin)) == Some(origin)
+    }
+
+    /// Returns how a log ended; `None` for the newest.
+    #[must_use]
+    pub fn end(&self, log: u32) -> Option<&v1::Predecessor> {
+        self.kept.logs.get(log as usize)?.end.as_ref()
+    }
+
+    /// Tells whether an index lies beyond the end of its log. Such an entry was lost, or lost machines made it after they came back.
+    #[must_use]
+    pub fn is_beyond_end(&self, index: u64) -> bool {
+        self.end(logs::log_of(index)).is_some_and(|end| index >= end.size)
+    }
+
+    /// Returns every log as a node described it, unproven; nothing while there is only one.
+    #[must_use]
+    pub fn summaries(&self) -> &[v1::LogSummary] {
+        &self.kept.logs
+    }
+
+    pub(crate) fn is_settled(&self) -> bool {
+        self.kept.settled == self.newest()
+    }
+
+    /// Returns what is known after these answers, from a profile with so many nodes.
+    pub(crate) fn weigh(&self, answers: &[v1::ListLogsResponse], nodes: usize) -> Self {
+        let mut voters: Vec<_> = answers.iter().filter(|answer| is_chain(&self.ledger, &answer.logs)).collect();
+        let (mut chosen, mut settled): (&[v1::LogSummary], _) = (&[], self.kept.settled);
+        for log in 1..=logs::NUMBER_MAX {
+            let ours = self.kept.logs.get(..=log as usize);
+            let theirs = voters.iter().filter_map(|answer| answer.logs.get(..=log as usize));
+            // Ours comes last, so it wins a tie.
+            let claims = theirs.chain(ours).filter(|claim| begins_with(claim, chosen)).map(|claim| (claim, votes(claim, &voters)));
+            let best = claims.filter(|(_, (yes, no))| *no < 2 || yes >= no).max_by_key(|(_, (yes, _))| *yes);
+            chosen = match (ours.filter(|_| log <= self.kept.settled), best) {
+                (Some(ours), _) => ours,
+                (None, Some((claim, (yes, _)))) => {
+                    if yes >= 2 && yes > nodes / 2 {
+                        settled = log;
+                    }
+                    claim
+                }
+                (None, None) => break,
+            };
+            // Lost machines have no say in what came after them.
+            if last_end(chosen).is_some_and(|end| end.loss().is_some()) {
+                voters.retain(|answer| begins_with(&answer.logs, chosen));
+            }
+        }
+        Self { ledger: self.ledger.clone(), kept: Kept::of(chosen, settled) }
+    }
+}
+
+impl Kept {
+    fn of(logs: &[v1::LogSummary], settled: u32) -> Self {
+        let mut logs: Vec<_> = logs.iter().map(|log| v1::LogSummary { here: false, ..log.clone() }).collect();
+        if let Some(newest) = logs.last_mut() {
+            (newest.end, newest.last) = (None, None);
+        }
+        Self { logs, settled }
+    }
+
+    fn read(file: &Path, ledger: &str) -> Option<Self> {
+        let kept = Self::decode(fs::read(file).ok()?.as_slice()).ok()?;
+        (is_chain(ledger, &kept.logs) && (kept.settled as usize) < kept.logs.len()).then_some(kept)
+    }
+}
+
+/// Tells whether each log is the one that the order before it names.
+fn is_chain(ledger: &str, all: &[v1::LogSummary]) -> bool {
+    let follows = |(old, new): (&v1::LogSummary, &v1::LogSummary)| {
+        let Some((end, order)) = old.end.as_ref().and_then(|end| Some((end, end.end_log()?))) else { return false };
+        new.origin == logs::successor(&old.origin, &new.log_public_key)
+            && (&order.successor_origin, &order.log_public_key) == (&new.origin, &new.log_public_key)
+            && end.order.as_ref().is_some_and(|order| order.origin == old.origin)
+            && logs::log_of(end.size) == logs::number(&old.origin)
+            && order.loss.is_none_or(|loss| (loss.size, &loss.root) == (end.size, &end.root))
+    };
+    all.first().is_none_or(|first| first.origin == ledger) && all.iter().zip(all.iter().skip(1)).all(follows)
+}
+
+/// Compares keys and ends. Cosignatures and proofs may differ from node to node.
+fn begins_with(all: &[v1::LogSummary], first: &[v1::LogSummary]) -> bool {
+    fn end(log: &v1::LogSummary) -> Option<(u64, &[u8], Option<&v1::SignedCommand>)> {
+        log.end.as_ref().map(|end| (end.size, end.root.as_slice(), end.order.as_ref()))
+    }
+    let mut ended = all.iter().zip(first).take(first.len().saturating_sub(1));
+    all.len() >= first.len() && ended.all(|(one, other)| one.log_public_key == other.log_public_key && end(one) == end(other))
+}
+
+fn last_end(claim: &[v1::LogSummary]) -> Option<&v1::Predecessor> {
+    claim.iter().nth_back(1)?.end.as_ref()
+}
+
+/// Counts the nodes that bear out the newest log of a claim, and those that contradict it.
+fn votes(claim: &[v1::LogSummary], voters: &[&v1::ListLogsResponse]) -> (usize, usize) {
+    let order_after_loss = last_end(claim).filter(|end| end.loss().is_some()).and_then(|end| end.order.as_ref());
+    let vote = |answer: &&v1::ListLogsResponse| match order_after_loss.filter(|_| answer.logs.len() < claim.len()) {
+        // A node of the first release cannot tell.
+        Some(_) if answer.registrar_keys.is_empty() => None,
+        Some(order) => Some(is_signed_by_two(order, &answer.registrar_keys)),
+        None => Some(begins_with(&answer.logs, claim)),
+    };
+    voters.iter().filter_map(vote).fold((0, 0), |(yes, no), agrees| if agrees { (yes + 1, no) } else { (yes, no + 1) })
+}
+
+fn is_signed_by_two(order: &v1::SignedCommand, keys: &[Vec<u8>]) -> bool {
+    let valid = order.signatures.iter().filter(|by| keys.contains(&by.public_key) && verify_command_signature(order, by).is_ok());
+    valid.map(|by| &by.public_key).collect::<BTreeSet<_>>().len() >= 2
+}
+
+/// The known logs of all clients of one profile, and the file that keeps them for the next process.
+#[derive(Debug)]
+pub(crate) struct Memory {
+    known: RwLock<Arc<KnownLogs>>,
+    /// `None` for a profile that is no file.
+    file: Option<PathBuf>,
+}
+
+impl Memory {
+    pub(crate) fn open(origin: &str, profile: &Path) -> Self {
+        let ledger = logs::split(origin).0.to_owned();
+        let file = profile.is_file().then(|| profile.with_extension("logs"));
+        let kept = file.as_ref().and_then(|file| Kept::read(file, &ledger)).unwrap_or_default();
+        Self { known: RwLock::new(Arc::new(KnownLogs { ledger, kept })), file }
+    }
+
+    pub(crate) fn get(&self) -> Arc<KnownLogs> {
+        Arc::clone(&self.known.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Tells whether an answer names the logs that are known. If so its proofs are kept, so that one node's bad proofs do not stay.
+    pub(crate) fn refresh(&self, answer: &v1::ListLogsResponse) -> bool {
+        let mut is_same = false;
+        self.change(|known| {
+            let (ours, theirs) = (&known.kept.logs, &answer.logs);
+            is_same = theirs.len().max(1) == ours.len().max(1) && begins_with(theirs, ours) && is_chain(&known.ledger, theirs);
+            let logs = if is_same && !ours.is_empty() { theirs } else { ours };
+            KnownLogs { ledger: known.ledger.clone(), kept: Kept::of(logs, known.kept.settled) }
+        });
+        is_same
+    }
+
+    pub(crate) fn learn(&self, answers: &[v1::ListLogsResponse], nodes: usize) {
+        self.change(|known| known.weigh(answers, nodes));
+    }
+
+    fn change(&self, change: impl FnOnce(&KnownLogs) -> KnownLogs) {
+        let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
+        let new = change(&known);
+        if new == **known {
+            return;
+        }
+        // Another process with the same profile may know more.
+        let file = self.file.as_ref().filter(|file| Kept::read(file, &new.ledger).is_none_or(|kept| kept.settled <= new.kept.settled));
+        if let Some(Err(error)) = file.map(|file| write_file(file, &new.kept.encode_to_vec(), Existing::Replaced)) {
+            tracing::debug!(%error, "the list of logs is not kept beside the profile: each process asks for it");
+        }
+        *known = Arc::new(new);
+    }
+}
