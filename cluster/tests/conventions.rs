@@ -181,7 +181,7 @@ const LEDGER_FLOORS: [&[&str]; 7] = [
     &["events"],
     &["apply"],
     &["reads"],
-    &["rehearsal", "replay", "simulation"],
+    &["rehearsal", "replay", "succession", "simulation"],
 ];
 
 /// Returns the sources of the ledger, each with its path within them, but for the root and the tests.

@@ -4,12 +4,13 @@
 //! outcome does not depend on how submissions were grouped: the same submissions in the same order, at the same times,
 //! give the same entries, the same trees and the same state digest.
 
-use proofline_proto::v1;
+use proofline_proto::{logs, v1};
 
 use crate::commands::access;
 use crate::commands::activation;
 use crate::commands::commitment;
 use crate::commands::containment;
+use crate::commands::ending;
 use crate::commands::outbox;
 use crate::commands::registry;
 use crate::commands::{self, genesis};
@@ -17,7 +18,7 @@ use crate::events::batch;
 use crate::halt::Halt;
 use crate::ids::{EntryIndex, TreeSize, UnixNanos};
 use crate::key;
-use crate::limits::ENTRY_BYTES_MAX;
+use crate::limits::{ENTRY_BYTES_MAX, LAST_CHECKPOINT_BYTES_MAX};
 use crate::log::{Draft, Log};
 use crate::note::Note;
 use crate::prepare::{PreparedGroup, PreparedItem};
@@ -69,9 +70,10 @@ impl Ledger {
     /// # Errors
     /// [`StoreFault`] when the store fails or holds damaged rows.
     pub fn open(store: &impl Store) -> Result<Self, StoreFault> {
+        let log = Log::open(store)?;
         Ok(Self {
-            log: Log::open(store)?,
-            sessions: Sessions::default(),
+            sessions: Sessions::of_log(log.size().log()),
+            log,
             memory: Memory::default(),
             changes: Vec::new(),
             generation: 0,
@@ -143,6 +145,7 @@ impl Ledger {
         }
         self.log.advance(proposed);
         versions::check(item, self.log.version)?;
+        ending::check_open(&self.log, item)?;
         match item {
             PreparedItem::Batch(batch) => batch::apply(self, writes, batch).map(Outcome::Appended),
             PreparedItem::OpenLane(open) => batch::open_lane(self, writes, open).map(Outcome::Opened),
@@ -174,6 +177,9 @@ impl Ledger {
     fn publish<S: Store>(&self, writes: &mut Writes<'_, S>, note: &[u8]) -> Result<Outcome, Halt> {
         let parsed = Note::parse(note).filter(|parsed| parsed.origin == self.log.origin && parsed.size <= self.log.size().0);
         let Some(parsed) = parsed else { return Err(Refusal::Malformed("checkpoint").into()) };
+        if self.log.has_ended() && note.len() > LAST_CHECKPOINT_BYTES_MAX {
+            return Err(Refusal::Malformed("the last checkpoint does not fit into the next genesis").into());
+        }
         let published = writes.bytes(Table::Checkpoint, key::SINGLE)?.as_deref().and_then(note_size).unwrap_or(0);
         if parsed.size <= published {
             return Err(Refusal::CheckpointNotNewer { published }.into());
@@ -188,11 +194,10 @@ impl Ledger {
     }
 }
 
-/// Reads the tree size from the second line of a checkpoint that is kept.
+/// Reads the tree size from a checkpoint that is kept.
 #[must_use]
 pub fn note_size(note: &[u8]) -> Option<u64> {
-    let line = note.split(|byte| *byte == b'\n').nth(1)?;
-    std::str::from_utf8(line).ok()?.parse().ok()
+    logs::note_size(note)
 }
 
 const _: () = assert!(crate::limits::EVENT_BYTES_MAX + 4_096 < ENTRY_BYTES_MAX, "an event and its frame fit an entry");

@@ -5,6 +5,7 @@ pub(crate) mod activation;
 pub(crate) mod approvals;
 pub(crate) mod commitment;
 pub(crate) mod containment;
+pub(crate) mod ending;
 pub(crate) mod erasure;
 pub(crate) mod genesis;
 pub(crate) mod holding;
@@ -80,6 +81,20 @@ pub(crate) fn apply<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, c
         _ => None,
     };
     Ok(ledger.log.append(writes, Draft { session, ..Draft::of(Body::Command(signed.clone())) }))
+}
+
+/// Checks the signers of a command that is in no log: the order to continue after a loss.
+pub(crate) fn check_signers<S: Store>(writes: &Writes<'_, S>, command: &PreparedCommand) -> Result<usize, Halt> {
+    check_authority(writes, command, spec_of(&command.action).authority)
+}
+
+/// Carries out a change of operators whose entry was lost. The next entry takes its place.
+pub(crate) fn repeat_lost<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, command: &PreparedCommand) -> Result<(), Halt> {
+    if !matches!(spec_of(&command.action).changed, spec::Changed::Operators) {
+        return Err(Refusal::Malformed("a later command neither registers nor revokes an operator").into());
+    }
+    let given = Given { command, signers: check_signers(writes, command)?, index: ledger.log.next(), now: ledger.log.now() };
+    with_command!(&command.action, it => it.carry_out(ledger, writes, &given))
 }
 
 fn check_life(now: UnixNanos, expires: u64) -> Result<(), Refusal> {

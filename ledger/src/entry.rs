@@ -111,6 +111,8 @@ pub(crate) fn receipt_of(core: v1::EntryCore) -> Option<v1::EventReceipt> {
         | Body::OutletDelivery(_)
         | Body::StateCommitment(_)
         | Body::AccessRecorded(_)
-        | Body::ErasureDeferred(_) => None,
+        | Body::ErasureDeferred(_)
+        | Body::LogEnded(_)
+        | Body::InheritedCollector(_) => None,
     }
 }

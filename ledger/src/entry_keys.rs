@@ -127,7 +127,9 @@ fn other_keys(body: &Body, mut found: impl FnMut(Dimension, &str, Value<'_>)) {
         | Body::OutletDelivery(_)
         | Body::StateCommitment(_)
         | Body::AccessRecorded(_)
-        | Body::ErasureDeferred(_) => (),
+        | Body::ErasureDeferred(_)
+        | Body::LogEnded(_)
+        | Body::InheritedCollector(_) => (),
     }
 }
 

@@ -15,11 +15,11 @@ macro_rules! coordinate {
 }
 
 coordinate!(
-    /// Place of an entry in the log, from 0. Not a Raft log index.
+    /// Place of an entry, from 0 in the first log. It names its log: see [`proofline_proto::logs`]. Not a Raft log index.
     EntryIndex(u64)
 );
 coordinate!(
-    /// Number of leaves of the log tree.
+    /// The index after the last entry of a log tree. In the first log, that is the number of its leaves.
     TreeSize(u64)
 );
 coordinate!(
@@ -46,3 +46,29 @@ coordinate!(
     /// Nanoseconds since 1970-01-01T00:00:00Z.
     UnixNanos(u64)
 );
+
+impl TreeSize {
+    /// Returns the number of the log.
+    #[must_use]
+    pub fn log(self) -> u32 {
+        proofline_proto::logs::log_of(self.0)
+    }
+
+    /// Returns the size of the same log before its genesis.
+    #[must_use]
+    pub const fn start(self) -> Self {
+        Self(proofline_proto::logs::start(self.0))
+    }
+
+    /// Returns the number of leaves.
+    #[must_use]
+    pub const fn leaves(self) -> u64 {
+        proofline_proto::logs::within(self.0)
+    }
+
+    /// Tells whether the tree of this size has an entry.
+    #[must_use]
+    pub const fn contains(self, index: EntryIndex) -> bool {
+        self.start().0 <= index.0 && index.0 < self.0
+    }
+}

@@ -50,6 +50,11 @@ pub(crate) fn entry(index: EntryIndex) -> [u8; 8] {
     index.0.to_be_bytes()
 }
 
+/// The proof of the last entry of an earlier log: behind every entry index in the same table.
+pub(crate) fn last_entry(log: u32) -> RowKey {
+    join(&[&[u8::MAX], &log.to_be_bytes()])
+}
+
 pub(crate) fn lane(collector: &str, lane: Lane) -> RowKey {
     let mut key = text(collector);
     key.extend_from_slice(&lane.0.to_be_bytes());

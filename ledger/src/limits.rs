@@ -124,3 +124,9 @@ pub const RETENTION_FLOOR_DAYS: u32 = 183;
 pub const RETENTION_DAYS_MAX: u32 = 36_500;
 /// Longest recorded question, in bytes.
 pub const ACCESS_QUESTION_BYTES_MAX: usize = 16 * 1_024;
+/// Bytes of the last checkpoint of a log: the genesis of the successor holds it.
+pub const LAST_CHECKPOINT_BYTES_MAX: usize = 24 * 1024;
+/// Bytes of the keys of operators and nodes in the genesis of a successor.
+pub const SUCCESSOR_KEYS_BYTES_MAX: usize = 32 * 1024;
+/// The intents among so many last entries of a log go to its successor even if they are settled: late reports still find them.
+pub const RECENT_ENTRIES_INHERITED: u64 = 10_000;

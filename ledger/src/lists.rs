@@ -21,6 +21,8 @@ pub(crate) enum List {
     ContainmentsOfAll = 4,
     /// Events that came for a sealed session, by their entries, under [`session`]. From apply version 2 on.
     Rejected = 5,
+    /// Requests for an approval whose wait ended in an earlier log, by the intent; a place holds the index of the entry that ended it.
+    Over = 6,
 }
 
 /// Names a session where other lists have a tenant: ids have no control characters.
@@ -63,7 +65,7 @@ impl Place<'_> {
         key
     }
 
-    fn key(&self) -> RowKey {
+    pub(crate) fn key(&self) -> RowKey {
         let mut key = self.range();
         key.extend_from_slice(&self.number.to_be_bytes());
         key

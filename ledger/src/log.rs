@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
-use proofline_proto::v1;
+use proofline_proto::{logs, v1};
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint};
 
@@ -24,6 +24,7 @@ use crate::writes::Writes;
 /// Hashes in a tile row: C2SP tlog-tiles.
 pub(crate) const TILE_HASHES: u64 = 256;
 
+const _: () = assert!(logs::SPAN.is_multiple_of(TILE_HASHES), "every log begins at the edge of a tile");
 /// Bytes of room that are kept from one completion to the next.
 const ROOM_BYTES_MAX: usize = 1 << 20;
 
@@ -47,6 +48,12 @@ pub(crate) struct Log {
     pub(crate) committed: u64,
     /// Erasures so far.
     pub(crate) erasures: u64,
+    /// The last entry, from the command that orders the end of the log.
+    pub(crate) end: Option<v1::LogEnded>,
+    /// Entries of an earlier log were lost, and responders have not confirmed the recovery yet.
+    pub(crate) unconfirmed: bool,
+    /// Index of the genesis.
+    first: u64,
     tree: Frontier<LogHash>,
     /// Leaf hashes of the level-0 tile that is not full yet.
     edge: Vec<Hash>,
@@ -118,8 +125,11 @@ impl Log {
             holds: head.holds,
             committed: head.committed,
             erasures: head.erasures,
+            end: head.end,
+            unconfirmed: head.unconfirmed,
+            first: logs::start(head.size),
             edge: edge(store, head.size)?,
-            tree: Frontier::restore(head.size, peaks).ok_or_else(damaged)?,
+            tree: Frontier::restore(logs::within(head.size), peaks).ok_or_else(damaged)?,
             digest: digest.unwrap_or_default(),
             now: UnixNanos(head.last_unix_ns),
             appended: Vec::new(),
@@ -130,7 +140,22 @@ impl Log {
     }
 
     pub(crate) fn size(&self) -> TreeSize {
-        TreeSize(self.tree.size() + self.appended.len() as u64)
+        TreeSize(self.first + self.tree.size() + self.appended.len() as u64)
+    }
+
+    /// Tells whether the last entry of the log is appended.
+    pub(crate) fn has_ended(&self) -> bool {
+        self.end.as_ref().is_some_and(|end| self.committed > end.order_index)
+    }
+
+    /// Becomes the next log, before its genesis. The counters and the state digest go on.
+    pub(crate) fn succeed(&mut self, origin: &str, now: UnixNanos) {
+        debug_assert!(self.appended.is_empty(), "a log ends between two applies");
+        origin.clone_into(&mut self.origin);
+        self.first = logs::first(logs::number(origin));
+        (self.tree, self.committed, self.end, self.now) = (Frontier::default(), self.first, None, now);
+        self.edge.clear();
+        self.keys = self.keys.take().map(|_| Carried::default());
     }
 
     pub(crate) fn root(&self) -> Hash {
@@ -176,7 +201,7 @@ impl Log {
 
     /// Returns what an entry says, complete or not.
     pub(crate) fn core<S: Store>(&self, writes: &Writes<'_, S>, index: EntryIndex) -> Result<Option<Cow<'_, v1::EntryCore>>, StoreFault> {
-        let at = index.0.checked_sub(self.tree.size()).and_then(|at| usize::try_from(at).ok());
+        let at = index.0.checked_sub(self.first + self.tree.size()).and_then(|at| usize::try_from(at).ok());
         if let Some(of) = at.and_then(|at| self.appended.get(at)) {
             return Ok(Some(Cow::Borrowed(&of.core)));
         }
@@ -238,7 +263,7 @@ impl Log {
         let head = HeadRow {
             origin: self.origin.clone(),
             apply_version: self.version,
-            size: self.tree.size(),
+            size: self.first + self.tree.size(),
             peaks: row::join(self.tree.peaks()),
             state_digest: self.digest.0.to_vec(),
             last_unix_ns: self.now.0,
@@ -248,6 +273,8 @@ impl Log {
             holds: self.holds,
             committed: self.committed,
             erasures: self.erasures,
+            end: self.end.clone(),
+            unconfirmed: self.unconfirmed,
         };
         writes.put(Table::Head, key::SINGLE, &head);
     }
@@ -292,7 +319,8 @@ impl AsRef<[u8]> for Unfinished {
 impl InSession<'_> {
     fn enter(self, index: EntryIndex) -> (v1::SessionPosition, Slot) {
         let (position, slot) = self.session.enter(index);
-        (v1::SessionPosition { tenant_id: self.tenant.to_owned(), session_id: self.id.to_owned(), position: position.0 }, slot)
+        let (tenant_id, session_id, continues) = (self.tenant.to_owned(), self.id.to_owned(), self.session.earlier.take());
+        (v1::SessionPosition { tenant_id, session_id, position: position.0, continues }, slot)
     }
 }
 

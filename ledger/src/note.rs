@@ -5,7 +5,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use proofline_proto::v1;
+use proofline_proto::{logs, v1};
 use sha2::{Digest as _, Sha256};
 
 use crate::signed::{self, Signed};
@@ -45,7 +45,7 @@ impl<'a> Note<'a> {
         let is_form = STANDARD.decode(root).is_ok_and(|root| root.len() == 32)
             && lines.len() <= SIGNATURES_MAX
             && lines.iter().all(|line| line.starts_with(SIGNATURE_PREFIX));
-        is_form.then_some(Self { origin, size: number, text, lines })
+        is_form.then_some(Self { origin, size: logs::size(origin, number)?, text, lines })
     }
 
     /// Tells whether a line of the note is the cosignature of this node.

@@ -252,6 +252,12 @@ pub enum Refusal {
         /// Who signed.
         operator: String,
     },
+    /// The end of the log is ordered.
+    #[error("this log is ending, and {successor} begins in a moment: try again")]
+    LogEnding {
+        /// Origin of the next log.
+        successor: String,
+    },
     /// The command needs two operators, and two keys.
     #[error("this command needs the signatures of two operators")]
     SecondOperatorNeeded,

@@ -203,6 +203,7 @@ fn genesis() -> v1::Genesis {
         subject: format!("operator-{seed}"),
     };
     v1::Genesis {
+        predecessor: None,
         origin: ORIGIN.to_owned(),
         apply_version: APPLY_VERSION,
         log_public_key: key(10),

@@ -2,7 +2,7 @@
 
 mod states;
 
-use proofline_proto::v1;
+use proofline_proto::{logs, v1};
 use prost::bytes::Bytes;
 use thiserror::Error;
 use v1::entry_core::Body;
@@ -19,7 +19,8 @@ use crate::reads::listing;
 use crate::refusal::Refusal;
 use crate::replay::states::States;
 use crate::state::Ledger;
-use crate::store::{MapStore, StoreFault};
+use crate::store::{MapStore, StoreFault, WritableStore};
+use crate::succession::{Ending, NoSuccessor, Tally, close_log};
 
 /// The first difference between a log and what the state machine makes of it.
 #[derive(Debug, Error)]
@@ -78,11 +79,11 @@ pub enum Divergence {
     Store(#[from] StoreFault),
 }
 
-/// A replay in progress: entries go in one by one, in order.
+/// A replay in progress: entries go in one by one, in order, and one log after the other.
 #[derive(Debug)]
-pub struct Replay {
+pub struct Replay<S = MapStore> {
     ledger: Ledger,
-    store: MapStore,
+    store: S,
     origin: String,
     batch: Option<Pending>,
     states: States,
@@ -106,8 +107,7 @@ impl Replay {
     /// # Errors
     /// None in practice: the store is a map in memory.
     pub fn new() -> Result<Self, Divergence> {
-        let store = MapStore::default();
-        Ok(Self { ledger: Ledger::open(&store)?, store, origin: String::new(), batch: None, states: States::default(), pushed: 0 })
+        Self::over(MapStore::default())
     }
 
     /// As [`new`](Self::new), and keeps the facts of each event for [`observed`](Self::observed).
@@ -120,6 +120,16 @@ impl Replay {
     /// Returns the facts of the events that were applied since the last call.
     pub(crate) fn observed(&mut self) -> Vec<(EntryIndex, v1::Facts)> {
         self.ledger.observed.as_mut().map(std::mem::take).unwrap_or_default()
+    }
+}
+
+impl<S: WritableStore> Replay<S> {
+    /// Starts from nothing, and fills an empty store.
+    ///
+    /// # Errors
+    /// [`Divergence::Store`] when the store fails.
+    pub fn over(store: S) -> Result<Self, Divergence> {
+        Ok(Self { ledger: Ledger::open(&store)?, store, origin: String::new(), batch: None, states: States::default(), pushed: 0 })
     }
 
     /// Takes the next entry.
@@ -139,6 +149,7 @@ impl Replay {
                 let event = PreparedEvent { leaf, bytes: it.event_bytes, exact: rejected, sealed_session: it.session_id };
                 return self.push_event(index, time, it.at, event, exact);
             }
+            Body::Genesis(v1::Genesis { predecessor: Some(before), .. }) if index.0 > 0 => return self.succeed(index, *before, &exact),
             Body::Genesis(genesis) => {
                 self.origin.clone_from(&genesis.origin);
                 PreparedItem::Genesis(Box::new(genesis))
@@ -171,10 +182,33 @@ impl Replay {
                 return self.states.check(&mut self.store, index, &claimed);
             }
             // The submission before it has made it already.
-            Body::Containment(_) => return self.check_made(index, &exact),
+            Body::Containment(_) | Body::LogEnded(_) | Body::InheritedCollector(_) => return self.check_made(index, &exact),
         };
         self.check_next(index)?;
         self.apply(index, time, item, &[exact])
+    }
+
+    /// Derives the next log, and compares its genesis. `end` is the index after the last entry that was pushed.
+    fn succeed(&mut self, end: EntryIndex, before: v1::Predecessor, exact: &Bytes) -> Result<(), Divergence> {
+        self.check_next(end)?;
+        let index = EntryIndex(logs::first(logs::log_of(end.0) + 1));
+        if let Some(loss) = before.loss() {
+            let recorded = Hash::from_slice(&loss.map_root).ok_or(Divergence::Unreadable(index))?;
+            let computed = close_log(&mut self.store, before.checkpoint.clone(), true)?;
+            if computed != recorded {
+                return Err(Divergence::OtherMap { index, size: TreeSize(end.0), recorded, computed });
+            }
+        }
+        let ending = Ending { order: before.order.ok_or(Divergence::Unreadable(index))?, checkpoint: before.checkpoint };
+        let changes = self.ledger.succeed(&self.store, Tally::default(), ending).map_err(|error| match error {
+            NoSuccessor::Refused(refusal) => Divergence::Refused { index, refusal },
+            NoSuccessor::Store(fault) => fault.into(),
+        })?;
+        self.store.leave_log()?;
+        self.store.write(changes)?;
+        self.states.reached(self.ledger.tree_size(), self.ledger.state_digest());
+        (self.origin, self.pushed) = (self.ledger.origin().to_owned(), index.0 + 1);
+        self.check_made(index, exact)
     }
 
     fn check_next(&self, index: EntryIndex) -> Result<(), Divergence> {
@@ -185,7 +219,7 @@ impl Replay {
     ///
     /// # Errors
     /// [`Divergence::Incomplete`] when the entries end inside a batch.
-    pub fn finish(self) -> Result<(Ledger, MapStore), Divergence> {
+    pub fn finish(self) -> Result<(Ledger, S), Divergence> {
         match self.batch {
             Some(pending) => Err(Divergence::Incomplete(pending.first)),
             // What the ledger makes of the last submission goes on behind the last entry.
@@ -247,7 +281,7 @@ impl Replay {
         let group = PreparedGroup { proposed: time, items: vec![item] };
         let before = self.ledger.tree_size();
         let applied = self.ledger.apply(&self.store, &group)?;
-        self.store.commit(applied.changes);
+        self.store.write(applied.changes)?;
         self.states.reached(self.ledger.tree_size(), self.ledger.state_digest());
         if self.ledger.tree_size() == before {
             let refusal = applied.outcomes.into_iter().find_map(|outcome| match outcome {

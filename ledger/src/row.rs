@@ -38,6 +38,12 @@ pub(crate) struct HeadRow {
     /// Erasures so far.
     #[prost(uint64, tag = "12")]
     pub(crate) erasures: u64,
+    /// The last entry of the log, from the command that orders its end.
+    #[prost(message, optional, tag = "13")]
+    pub(crate) end: Option<v1::LogEnded>,
+    /// Entries of an earlier log were lost, and responders have not confirmed the recovery yet.
+    #[prost(bool, tag = "14")]
+    pub(crate) unconfirmed: bool,
 }
 
 /// A row of [`Table::Lanes`].

@@ -1,9 +1,13 @@
 //! Sessions: what binds them, their trees, and the bounded cache of those in use.
 
+mod binding;
+
 use foldhash::{HashMap, HashMapExt as _};
 
-use proofline_proto::v1;
+use proofline_proto::{logs, v1};
 
+use self::binding::Rebound;
+pub(crate) use self::binding::{Claim, NextSession};
 use crate::fact_rows::KnownTraits;
 use crate::frontier::Frontier;
 use crate::hash::{ContentHash, Hash};
@@ -31,6 +35,8 @@ pub(crate) struct OpenSession {
     entered: u64,
     last: EntryIndex,
     sealed_at: Option<u64>,
+    /// Its part in an earlier log, until its first entry in this one names it.
+    pub(crate) earlier: Option<Box<v1::EarlierSession>>,
     uses: UsesRow,
     shared: Option<(u64, Vec<u64>)>,
     traits: Option<Box<KnownTraits>>,
@@ -51,6 +57,7 @@ impl OpenSession {
             entered: 0,
             last: EntryIndex(0),
             sealed_at: None,
+            earlier: None,
             uses: UsesRow::default(),
             shared: None,
             traits: None,
@@ -67,6 +74,16 @@ impl OpenSession {
         let tree = tree.ok_or_else(|| StoreFault::Damaged { table: Table::SessionHeads, key: head_key.to_vec() })?;
         let uses = writes.read(Table::SessionUses, &head_key)?.unwrap_or_default();
         Ok(Some(Self { tree, last: EntryIndex(head.last_index), sealed_at: head.sealed_at, uses, ..Self::new(binding) }))
+    }
+
+    /// Begins a new tree if the last entry is in an earlier log.
+    fn continued_in(mut self, log: u32) -> Self {
+        if self.tree.size() > 0 && logs::log_of(self.last.0) < log {
+            let tree = std::mem::take(&mut self.tree);
+            self.earlier =
+                Some(Box::new(v1::EarlierSession { last_index: self.last.0, entries: tree.size(), root: tree.root().0.to_vec() }));
+        }
+        self
     }
 
     pub(crate) fn size(&self) -> u64 {
@@ -187,34 +204,11 @@ impl OpenSession {
     }
 }
 
-/// What an event says about the session that it belongs to.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Claim<'a> {
-    pub(crate) tenant: &'a str,
-    pub(crate) id: &'a str,
-    pub(crate) parent: &'a str,
-    pub(crate) agent: &'a str,
-    pub(crate) initiator: Option<&'a v1::Principal>,
-}
-
-impl<'a> Claim<'a> {
-    /// Reads the claim of an event; `None` for an event without a session.
-    pub(crate) fn of(event: &'a v1::Event) -> Option<Self> {
-        let session = event.session.as_ref()?;
-        let attribution = event.attribution.as_ref();
-        Some(Self {
-            tenant: &event.tenant_id,
-            id: &session.session_id,
-            parent: &session.parent_session_id,
-            agent: attribution.and_then(|it| it.agent.as_ref()).map_or("", |agent| &agent.agent_id),
-            initiator: attribution.and_then(|it| it.initiator.as_ref()),
-        })
-    }
-}
-
 /// The sessions in use.
 #[derive(Debug, Default)]
 pub(crate) struct Sessions {
+    /// Number of the log.
+    log: u32,
     slots: HashMap<Vec<u8>, Slot>,
     open: Vec<OpenSession>,
     /// Those that grew since their heads were written.
@@ -224,6 +218,10 @@ pub(crate) struct Sessions {
 }
 
 impl Sessions {
+    pub(crate) fn of_log(log: u32) -> Self {
+        Self { log, ..Self::default() }
+    }
+
     /// Bounds the cache; between two applies every cached session equals its rows.
     pub(crate) fn trim(&mut self) {
         if self.open.len() > CACHED_MAX {
@@ -316,7 +314,7 @@ impl Sessions {
         if let Some(slot) = self.slots.get(key) {
             return Ok(Some(*slot));
         }
-        Ok(OpenSession::load(writes, key)?.map(|session| self.hold(key, session)))
+        Ok(OpenSession::load(writes, key)?.map(|session| self.hold(key, session.continued_in(self.log))))
     }
 
     fn hold(&mut self, key: &[u8], session: OpenSession) -> Slot {
@@ -397,65 +395,6 @@ fn await_parent<S: Store>(writes: &mut Writes<'_, S>, key: RowKey, height: u32) 
         writes.put(Table::AwaitedParents, key, &AwaitedRow { height });
     }
     Ok(())
-}
-
-enum Rebound {
-    Nothing,
-    Late,
-}
-
-impl OpenSession {
-    /// Compares a claim with what binds the session. An agent or initiator that the first entry left open is bound by the
-    /// first entry that names it; a parent is bound by the first entry alone.
-    fn admit(&mut self, claim: Claim<'_>) -> Result<Rebound, v1::RejectionReason> {
-        if self.is_sealed() {
-            return Err(v1::RejectionReason::SessionSealed);
-        }
-        let is_other_agent = !claim.agent.is_empty() && !self.binding.agent_id.is_empty() && claim.agent != self.binding.agent_id;
-        let is_other_initiator = claim.initiator.zip(self.binding.initiator.as_ref()).is_some_and(|(one, other)| !is_same(one, other));
-        let is_other_parent = !claim.parent.is_empty() && claim.parent != self.binding.parent;
-        if is_other_agent || is_other_initiator || is_other_parent {
-            return Err(v1::RejectionReason::SessionMismatch);
-        }
-        Ok(self.bind_late(claim))
-    }
-
-    fn bind_late(&mut self, claim: Claim<'_>) -> Rebound {
-        let mut rebound = Rebound::Nothing;
-        if self.binding.agent_id.is_empty() && !claim.agent.is_empty() {
-            claim.agent.clone_into(&mut self.binding.agent_id);
-            rebound = Rebound::Late;
-        }
-        if self.binding.initiator.is_none() && claim.initiator.is_some() {
-            self.binding.initiator = claim.initiator.cloned();
-            rebound = Rebound::Late;
-        }
-        rebound
-    }
-}
-
-fn is_same(one: &v1::Principal, other: &v1::Principal) -> bool {
-    one.kind == other.kind && one.issuer == other.issuer && one.subject == other.subject
-}
-
-/// Gives new sessions their ordinals.
-pub(crate) struct NextSession<'a> {
-    pub(crate) ordinal: &'a mut u64,
-    pub(crate) first_index: EntryIndex,
-}
-
-impl NextSession<'_> {
-    fn bind(&mut self, claim: Claim<'_>) -> SessionRow {
-        let ordinal = *self.ordinal;
-        *self.ordinal += 1;
-        SessionRow {
-            ordinal,
-            agent_id: claim.agent.to_owned(),
-            initiator: claim.initiator.cloned(),
-            parent: claim.parent.to_owned(),
-            first_index: self.first_index.0,
-        }
-    }
 }
 
 #[cfg(test)]

@@ -131,6 +131,12 @@ impl Ledger {
         TreeSize(self.log.committed)
     }
 
+    /// Tells whether the end of the log is ordered.
+    #[must_use]
+    pub fn is_ending(&self) -> bool {
+        self.log.end.is_some()
+    }
+
     /// Returns how many erasures were granted so far.
     #[must_use]
     pub fn erasures(&self) -> u64 {

@@ -6,15 +6,16 @@ use std::collections::BTreeMap;
 
 use thiserror::Error;
 
-/// Declares the tables, each with its number, its name in a store, and three words. Numbers and names stand in digests and on disks:
+/// Declares the tables, each with its number, its name in a store, and four words. Numbers and names stand in digests and on disks:
 /// they never change.
 ///
 /// - `Digested`: the state digest covers the rows, because later decisions read them. `Omitted`: the entries alone determine them, or no
 ///   decision reads them.
 /// - `Present` or `Absent`: whether a key that is looked up is mostly there.
 /// - `Held`: nearly every batch reads the rows again, so an apply leaves them in memory for the next one. `Read`: it does not.
+/// - `Inherited`: the next log begins with the rows. `Left`: they stay with their log, except those that `succession` picks.
 macro_rules! tables {
-    ($($(#[$about:meta])* $table:ident = $number:literal $name:literal $digest:ident $lookups:ident $memory:ident;)*) => {
+    ($($(#[$about:meta])* $table:ident = $number:literal $name:literal $digest:ident $lookups:ident $memory:ident $fate:ident;)*) => {
         /// Names one keyspace. Keys sort as bytes; every integer in a key is big-endian, every string is length-prefixed.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[repr(u8)]
@@ -45,6 +46,12 @@ macro_rules! tables {
             const fn digest(self) -> Digest {
                 match self {
                     $(Self::$table => Digest::$digest,)*
+                }
+            }
+
+            const fn fate(self) -> Fate {
+                match self {
+                    $(Self::$table => Fate::$fate,)*
                 }
             }
 
@@ -80,127 +87,135 @@ enum Memory {
     Read,
 }
 
+/// What becomes of a table when its log ends.
+#[derive(Clone, Copy)]
+enum Fate {
+    Inherited,
+    Left,
+}
+
 tables! {
     /// One row: tree size and frontier, state digest, last committed time, counters.
-    Head = 0 "head" Omitted Present Read;
+    Head = 0 "head" Omitted Present Read Left;
     /// Entry index -> exact entry bytes.
-    Entries = 1 "entries" Omitted Present Read;
+    Entries = 1 "entries" Omitted Present Read Left;
     /// Tile number -> the 256 leaf hashes of a full level-0 tile of the log tree.
-    LogTiles = 2 "log_tiles" Omitted Present Read;
+    LogTiles = 2 "log_tiles" Omitted Present Read Left;
     /// Level (from 1) and number -> one hash of a higher tile row.
-    LogHashes = 3 "log_hashes" Omitted Present Read;
+    LogHashes = 3 "log_hashes" Omitted Present Read Left;
     /// Collector, lane, epoch, sequence -> what was signed, and where its events begin.
-    Statements = 4 "statements" Omitted Absent Read;
+    Statements = 4 "statements" Omitted Absent Read Left;
     /// Collector and lane -> the lane's head.
-    Lanes = 5 "lanes" Digested Absent Held;
+    Lanes = 5 "lanes" Digested Absent Held Inherited;
     /// Collector, lane and epoch, the newest of them -> nonce of the `OpenLane`, and the answer that it got.
-    LaneNonces = 6 "lane_nonces" Digested Absent Read;
+    LaneNonces = 6 "lane_nonces" Digested Absent Read Left;
     /// Collector, lane and epoch -> the entry that recorded an equivocation.
-    Equivocations = 7 "equivocations" Digested Absent Read;
+    Equivocations = 7 "equivocations" Digested Absent Read Left;
     /// Collector id -> registration.
-    Collectors = 8 "collectors" Digested Absent Held;
+    Collectors = 8 "collectors" Digested Absent Held Inherited;
     /// Collector id -> what it used of its quota in the current hour.
-    Quotas = 9 "quotas" Digested Absent Held;
+    Quotas = 9 "quotas" Digested Absent Held Inherited;
     /// Tenant and agent id -> agent.
-    Agents = 10 "agents" Digested Absent Held;
+    Agents = 10 "agents" Digested Absent Held Inherited;
     /// Operator id -> key and roles.
-    Operators = 11 "operators" Digested Absent Read;
+    Operators = 11 "operators" Digested Absent Read Inherited;
     /// Identity, role and tenant -> nothing: the row is the grant.
-    Grants = 12 "grants" Digested Absent Read;
+    Grants = 12 "grants" Digested Absent Read Inherited;
     /// Node id -> cosigner key.
-    Nodes = 13 "nodes" Digested Present Read;
+    Nodes = 13 "nodes" Digested Present Read Inherited;
     /// Expiry and nonce of a command that was accepted.
-    CommandNonces = 14 "command_nonces" Digested Absent Read;
+    CommandNonces = 14 "command_nonces" Digested Absent Read Left;
     /// Subject and entry index of each command, to find the registrations that vouch for a key.
-    Commands = 15 "commands" Omitted Present Read;
+    Commands = 15 "commands" Omitted Present Read Inherited;
     /// Tenant and session id -> binding and ordinal.
-    Sessions = 16 "sessions" Digested Absent Read;
+    Sessions = 16 "sessions" Digested Absent Read Inherited;
     /// Session ordinal -> size, frontier, last entry.
-    SessionHeads = 17 "session_heads" Omitted Present Read;
+    SessionHeads = 17 "session_heads" Omitted Present Read Inherited;
     /// Session ordinal and position -> entry index and leaf.
-    SessionLeaves = 18 "session_leaves" Omitted Present Read;
+    SessionLeaves = 18 "session_leaves" Omitted Present Read Left;
     /// Session ordinal and chunk -> root of 1,024 leaves.
-    SessionChunks = 19 "session_chunks" Omitted Present Read;
+    SessionChunks = 19 "session_chunks" Omitted Present Read Left;
     /// Tenant and session id that others named as their parent before it was seen -> height of what hangs below it.
-    AwaitedParents = 20 "awaited_parents" Digested Absent Read;
+    AwaitedParents = 20 "awaited_parents" Digested Absent Read Inherited;
     /// The newest published checkpoint; and entry index of a change of nodes -> the one that was the newest then.
-    Checkpoint = 21 "checkpoint" Omitted Present Read;
+    /// Also the number of an earlier log -> the proof of its last entry.
+    Checkpoint = 21 "checkpoint" Omitted Present Read Left;
     /// Session ordinal -> credentials and agent instances that the session was seen with.
-    SessionUses = 22 "session_uses" Digested Absent Read;
+    SessionUses = 22 "session_uses" Digested Absent Read Inherited;
     /// Tenant and session id -> the sessions that said they spawned it.
-    Spawns = 23 "spawns" Digested Absent Held;
+    Spawns = 23 "spawns" Digested Absent Held Inherited;
     /// What is contained -> the containments that hold it.
-    Contained = 24 "contained" Digested Absent Held;
+    Contained = 24 "contained" Digested Absent Held Inherited;
     /// Number of a containment -> what it is and what it holds.
-    ContainmentCases = 25 "containment_cases" Digested Present Read;
+    ContainmentCases = 25 "containment_cases" Digested Present Read Inherited;
     /// Entry index of each change of what is contained, to find them again.
-    ContainmentLog = 26 "containment_log" Omitted Present Read;
+    ContainmentLog = 26 "containment_log" Omitted Present Read Inherited;
     /// Tenant and session id -> what the session did so far, in numbers.
-    SessionCounts = 27 "session_counts" Digested Absent Held;
+    SessionCounts = 27 "session_counts" Digested Absent Held Inherited;
     /// Tenant and session id -> what the session showed of itself: tools, tags, taint, refusals.
-    SessionTraits = 28 "session_traits" Digested Absent Held;
+    SessionTraits = 28 "session_traits" Digested Absent Held Inherited;
     /// Set, owner of the set and member -> who touched it.
-    Members = 29 "members" Digested Absent Held;
+    Members = 29 "members" Digested Absent Held Inherited;
     /// Tenant and agent id -> what the agent did in the current hour.
-    AgentCounts = 30 "agent_counts" Digested Absent Held;
+    AgentCounts = 30 "agent_counts" Digested Absent Held Inherited;
     /// Tenant and resource -> whose it is.
-    ResourceOwners = 31 "resource_owners" Digested Absent Held;
+    ResourceOwners = 31 "resource_owners" Digested Absent Held Inherited;
     /// Tenant and credential -> the session it was issued to or first seen in.
-    CredentialsSeen = 32 "credentials_seen" Digested Absent Held;
+    CredentialsSeen = 32 "credentials_seen" Digested Absent Held Inherited;
     /// Tenant and server id -> registration of an MCP server.
-    Servers = 33 "servers" Digested Absent Held;
+    Servers = 33 "servers" Digested Absent Held Inherited;
     /// Tenant, server and tool -> definitions of the tool.
-    ToolDefinitions = 34 "tool_definitions" Digested Absent Held;
+    ToolDefinitions = 34 "tool_definitions" Digested Absent Held Inherited;
     /// Tenant, store and record -> who wrote a memory last.
-    MemoryRecords = 35 "memory_records" Digested Absent Read;
+    MemoryRecords = 35 "memory_records" Digested Absent Read Inherited;
     /// Tenant, session and event id of an intent, and whether it was allowed -> its entry.
-    Intents = 36 "intents" Digested Absent Read;
+    Intents = 36 "intents" Digested Absent Read Left;
     /// Tenant and entry index of an intent that was allowed and has no outcome -> when it was committed.
-    Unresolved = 37 "unresolved" Omitted Present Read;
+    Unresolved = 37 "unresolved" Omitted Present Read Inherited;
     /// Tenant and purpose id -> what was declared.
-    Purposes = 38 "purposes" Digested Absent Read;
+    Purposes = 38 "purposes" Digested Absent Read Inherited;
     /// Tenant, session and digest of an action -> who asked, and what was answered.
-    Approvals = 39 "approvals" Digested Absent Read;
+    Approvals = 39 "approvals" Digested Absent Read Inherited;
     /// Entry index of an activation -> the rule set; the last is the active one.
-    RuleSets = 40 "rule_sets" Digested Present Read;
+    RuleSets = 40 "rule_sets" Digested Present Read Inherited;
     /// Entry index of an event on which a rule had something to say -> its facts.
-    DecisionFacts = 41 "decision_facts" Omitted Present Read;
+    DecisionFacts = 41 "decision_facts" Omitted Present Read Left;
     /// Tenant and incident id -> the stages that it reached.
-    Incidents = 42 "incidents" Digested Absent Read;
+    Incidents = 42 "incidents" Digested Absent Read Inherited;
     /// Number of a hold -> what must not be erased.
-    Holds = 43 "holds" Digested Present Read;
+    Holds = 43 "holds" Digested Present Read Inherited;
     /// Outlet id -> registration, state, counts.
-    Outlets = 44 "outlets" Digested Present Read;
+    Outlets = 44 "outlets" Digested Present Read Inherited;
     /// Outlet id, entry index of a change and ordinal -> a message that waits to be sent.
-    Outbox = 45 "outbox" Digested Absent Read;
+    Outbox = 45 "outbox" Digested Absent Read Inherited;
     /// Number of a containment and entry index -> nothing: an event that it covered, or a delivery that tells of it.
-    AfterContainment = 46 "after_containment" Omitted Present Read;
+    AfterContainment = 46 "after_containment" Omitted Present Read Inherited;
     /// Outlet id and entry index -> nothing: a delivery of the outlet.
-    Deliveries = 47 "deliveries" Omitted Present Read;
+    Deliveries = 47 "deliveries" Omitted Present Read Inherited;
     /// Entry index of a state commitment -> what it committed to; the last is the newest.
-    StateCommitments = 48 "state_commitments" Digested Present Read;
+    StateCommitments = 48 "state_commitments" Digested Present Read Left;
     /// One row of this node alone: how far the tables below reach.
-    KeyIndex = 49 "key_index" Omitted Present Read;
+    KeyIndex = 49 "key_index" Omitted Present Read Left;
     /// Hash of a key -> its count, the frontier of its list, and the indexes of the block that is not full.
-    KeyHeads = 50 "key_heads" Omitted Absent Read;
+    KeyHeads = 50 "key_heads" Omitted Absent Read Left;
     /// Hash of a key and number -> 64 indexes of its list.
-    KeyBlocks = 51 "key_blocks" Omitted Present Read;
+    KeyBlocks = 51 "key_blocks" Omitted Present Read Left;
     /// Hash of a key, level (from 1) and number -> root of 64^level leaves of its list.
-    KeyHashes = 52 "key_hashes" Omitted Present Read;
+    KeyHashes = 52 "key_hashes" Omitted Present Read Left;
     /// Depth and first half-bytes of a key's hash -> sixteen places of the map.
-    KeyMap = 53 "key_map" Omitted Absent Read;
+    KeyMap = 53 "key_map" Omitted Absent Read Left;
     /// List, tenant, state and number -> the key of the row that lists find there.
-    Listed = 54 "listed" Omitted Present Read;
+    Listed = 54 "listed" Omitted Present Read Inherited;
     /// Tenant, what a hold is on, and number of the hold -> nothing.
-    HeldTargets = 55 "held_targets" Digested Absent Read;
+    HeldTargets = 55 "held_targets" Digested Absent Read Inherited;
     /// Tenant, issuer, subject, and what a payload of the subject stands under -> nothing.
-    SubjectTies = 56 "subject_ties" Digested Absent Held;
+    SubjectTies = 56 "subject_ties" Digested Absent Held Inherited;
     /// Tenant, issuer and subject -> the newest erasure.
-    Erasures = 57 "erasures" Digested Absent Read;
+    Erasures = 57 "erasures" Digested Absent Read Inherited;
     /// Ordinal of an erasure, from 1 -> the erasure.
-    ErasureLog = 58 "erasure_log" Omitted Present Read;
+    ErasureLog = 58 "erasure_log" Omitted Present Read Inherited;
     /// Tenant -> how long payloads are kept.
-    Retention = 59 "retention" Digested Absent Read;
+    Retention = 59 "retention" Digested Absent Read Inherited;
 }
 
 impl Table {
@@ -210,6 +225,12 @@ impl Table {
     /// Tells whether the state digest covers the rows of the table.
     pub(crate) const fn is_digested(self) -> bool {
         matches!(self.digest(), Digest::Digested)
+    }
+
+    /// Tells whether the next log begins with the rows of the table.
+    #[must_use]
+    pub const fn is_inherited(self) -> bool {
+        matches!(self.fate(), Fate::Inherited)
     }
 
     /// Tells whether an apply leaves rows of the table in memory for the next one.
@@ -289,6 +310,24 @@ pub trait Store {
     fn scan(&self, table: Table, range: KeyRange<'_>, direction: Direction, limit: usize) -> Result<Vec<Row>, StoreFault>;
 }
 
+/// The rows of an inherited table that stay with their log: there is one for each call.
+pub const CALLS_LEFT: (Table, KeyRange<'static>) = (Table::Members, KeyRange { from: &[11], to: &[12] });
+
+/// A store that a replay can fill.
+pub trait WritableStore: Store {
+    /// Commits `changes` as a whole.
+    ///
+    /// # Errors
+    /// [`StoreFault`] when the store fails.
+    fn write(&mut self, changes: Changes) -> Result<(), StoreFault>;
+
+    /// Removes what stays with a log that ends: the tables that are not [inherited](Table::is_inherited), and [`CALLS_LEFT`].
+    ///
+    /// # Errors
+    /// [`StoreFault`] when the store fails.
+    fn leave_log(&mut self) -> Result<(), StoreFault>;
+}
+
 /// One row to write (`Some`) or to remove (`None`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
@@ -323,6 +362,24 @@ impl MapStore {
             };
         }
     }
+}
+
+impl WritableStore for MapStore {
+    fn write(&mut self, changes: Changes) -> Result<(), StoreFault> {
+        self.commit(changes);
+        Ok(())
+    }
+
+    fn leave_log(&mut self) -> Result<(), StoreFault> {
+        self.tables.retain(|(table, key), _| is_inherited(*table, key));
+        Ok(())
+    }
+}
+
+/// Tells whether a row goes to the next log whatever refers to it.
+pub(crate) fn is_inherited(table: Table, key: &[u8]) -> bool {
+    let (of_calls, calls) = CALLS_LEFT;
+    table.is_inherited() && !(table == of_calls && (calls.from..calls.to).contains(&key))
 }
 
 impl Store for MapStore {

@@ -15,7 +15,7 @@ use crate::state::Ledger;
 use crate::store::{Store, Table};
 use crate::writes::Writes;
 
-/// Records a commitment over entries that are there, behind the one before it.
+/// Records a commitment over entries that are there, behind the one before it. If the log is ending, its last entry follows.
 pub(crate) fn commit<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, prepared: &PreparedCommitment) -> Result<EntryIndex, Halt> {
     let (said, committed) = (&prepared.commitment, ledger.log.committed);
     if said.size <= committed || said.size > ledger.log.size().0 {
@@ -23,5 +23,9 @@ pub(crate) fn commit<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, 
     }
     ledger.log.committed = said.size;
     writes.put_bytes(Table::StateCommitments, key::entry(ledger.log.next()), said.encode_to_vec());
-    Ok(ledger.log.append(writes, Draft::of(Body::StateCommitment(said.clone()))))
+    let index = ledger.log.append(writes, Draft::of(Body::StateCommitment(said.clone())));
+    if let Some(end) = ledger.log.end.clone() {
+        ledger.log.append(writes, Draft::of(Body::LogEnded(end)));
+    }
+    Ok(index)
 }

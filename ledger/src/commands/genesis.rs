@@ -1,6 +1,6 @@
 //! The first entry: who runs the ledger, and under which name.
 
-use proofline_proto::v1;
+use proofline_proto::{logs, v1};
 
 use crate::event::{is_identifier, is_key_name};
 use crate::key;
@@ -18,6 +18,9 @@ use crate::writes::Writes;
 pub fn check_genesis(genesis: &v1::Genesis) -> Result<(), Refusal> {
     if !is_key_name(&genesis.origin) || genesis.origin.len() > ORIGIN_BYTES_MAX {
         return Err(Refusal::Malformed("the origin is empty or too long, or has white space, a plus sign or control characters"));
+    }
+    if genesis.predecessor.is_some() || logs::number(&genesis.origin) != 0 {
+        return Err(Refusal::Malformed("the genesis or its origin is that of a successor log: give the genesis of the first log"));
     }
     if !(1..=APPLY_VERSION).contains(&genesis.apply_version) {
         return Err(Refusal::UnknownVersion { asked: genesis.apply_version, known: APPLY_VERSION });

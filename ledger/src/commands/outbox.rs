@@ -23,10 +23,10 @@ use crate::state::Ledger;
 use crate::store::{Store, StoreFault, Table};
 use crate::writes::Writes;
 
-/// Returns the id of a message: the same whichever node sends it, and however often.
+/// Returns the id of a message: the same whichever node sends it, however often, and from whichever log of the ledger.
 #[must_use]
 pub fn message_id(origin: &str, entry: EntryIndex, outlet: &str, ordinal: u32) -> String {
-    let mut input = key::text(origin);
+    let mut input = key::text(proofline_proto::logs::split(origin).0);
     input.extend_from_slice(&key::entry(entry));
     key::push_text(&mut input, outlet);
     input.extend_from_slice(&ordinal.to_be_bytes());

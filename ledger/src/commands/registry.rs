@@ -187,7 +187,7 @@ fn revoke_operator<S: Store>(writes: &mut Writes<'_, S>, id: &str, index: EntryI
 }
 
 /// Lists the operators that are not revoked, as the writes so far leave them.
-fn operators<S: Store>(writes: &Writes<'_, S>) -> Result<Vec<(Vec<u8>, v1::OperatorKey)>, StoreFault> {
+pub(crate) fn operators<S: Store>(writes: &Writes<'_, S>) -> Result<Vec<(Vec<u8>, v1::OperatorKey)>, StoreFault> {
     let mut found = Vec::new();
     for (key, value) in writes.whole(Table::Operators, SMALL_TABLE_MAX)? {
         let row: OperatorRow = decode(Table::Operators, &key, &value)?;
@@ -253,6 +253,13 @@ fn retire_node<S: Store>(writes: &mut Writes<'_, S>, node_id: u64, index: EntryI
     row.retired_at = Some(index.0);
     writes.put(Table::Nodes, key, &row);
     Ok(())
+}
+
+/// Makes `nodes` the registered nodes, by the entry `index`.
+pub(crate) fn replace_nodes<S: Store>(writes: &mut Writes<'_, S>, nodes: &[v1::NodeKey], index: EntryIndex) -> Result<(), Halt> {
+    let before = cosigners_now(writes)?;
+    nodes.iter().filter(|node| !before.contains(node)).try_for_each(|node| register_node(writes, Some(node)))?;
+    before.iter().filter(|node| !nodes.contains(node)).try_for_each(|node| retire_node(writes, node.node_id, index))
 }
 
 /// Keeps the last checkpoint of the set of nodes that the command at `index` replaces. No digest covers it: checkpoints are no entries.

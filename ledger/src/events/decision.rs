@@ -75,6 +75,9 @@ impl Deciding<'_> {
         if let Some(containment_id) = cover.first {
             self.deny("built-in/contained", containment_id);
         }
+        if ledger.log.unconfirmed {
+            self.deny("built-in/recovery-unconfirmed", 0);
+        }
         if cover.is_too_wide {
             self.deny("built-in/lineage-too-wide", 0);
         }

@@ -4,7 +4,7 @@
 //! rule sees is one [`v1::Facts`], whose digest stands in the entry, so that whoever has the facts can decide again.
 
 mod authority;
-mod calls;
+pub(crate) mod calls;
 mod session;
 mod touching;
 

@@ -1,6 +1,7 @@
 //! Reads the registry page by page: sessions, agents, collectors, roles, and the commands that vouch for keys.
 
 mod deciding;
+mod succession;
 mod waiting;
 
 use proofline_proto::v1;
@@ -21,6 +22,7 @@ pub use deciding::{
     UnresolvedPage, UnresolvedQuery, approvals, asked_in, carried_out, facts, hold, holds, incidents, purposes, rejected, rule_sets,
     servers, tools, unresolved,
 };
+pub use succession::{command_index, first_receipt, genesis, grants_of, is_unconfirmed, logs};
 pub use waiting::over_by;
 
 /// Entries that are read before their bytes are counted.
@@ -61,7 +63,7 @@ pub fn head(store: &impl Store) -> Result<Head, StoreFault> {
     let head: HeadRow = row::read(store, Table::Head, key::SINGLE)?.unwrap_or_default();
     let damaged = || StoreFault::Damaged { table: Table::Head, key: Vec::new() };
     let peaks = row::split(&head.peaks).ok_or_else(damaged)?;
-    let tree = Frontier::<LogHash>::restore(head.size, peaks).ok_or_else(damaged)?;
+    let tree = Frontier::<LogHash>::restore(TreeSize(head.size).leaves(), peaks).ok_or_else(damaged)?;
     let state_digest = Hash::from_slice(&head.state_digest).unwrap_or_default();
     Ok(Head { size: TreeSize(head.size), root: tree.root(), state_digest })
 }
@@ -309,17 +311,17 @@ pub enum Held {
 }
 
 /// Returns the indexes of the entries that vouch for the keys of a collector: genesis, then commands on operators, nodes
-/// and the collector itself, below `size`.
+/// and the collector itself, in the tree of `size`.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
 pub fn registrations(store: &impl Store, collector: &str, size: TreeSize) -> Result<Vec<EntryIndex>, StoreFault> {
-    let mut found = std::collections::BTreeSet::from([EntryIndex(0)]);
+    let mut found = std::collections::BTreeSet::from([EntryIndex(size.start().0)]);
     for subject in ["operator".to_owned(), "node".to_owned(), format!("collector/{collector}")] {
         let prefix = key::text(&subject);
         let range = KeyRange { from: &prefix, to: &key::behind(&prefix) };
         for row in store.scan(Table::Commands, range, Direction::Ascending, usize::MAX)? {
-            found.extend(row.key.last_chunk().map(|index| EntryIndex(u64::from_be_bytes(*index))).filter(|index| index.0 < size.0));
+            found.extend(row.key.last_chunk().map(|index| EntryIndex(u64::from_be_bytes(*index))).filter(|index| size.contains(*index)));
         }
     }
     Ok(found.into_iter().collect())

@@ -17,6 +17,9 @@ use crate::store::{Direction, KeyRange, Store, StoreFault, Table};
 #[derive(Debug)]
 pub struct LogTree<'a, S> {
     store: &'a S,
+    /// Index of the first leaf.
+    first: u64,
+    /// Leaves.
     size: u64,
     tiles: HashMap<(u8, u64), Vec<Hash>>,
 }
@@ -43,7 +46,12 @@ impl Leaves {
 impl<'a, S: Store> LogTree<'a, S> {
     /// Looks at the first `size` entries of `store`. The caller has made sure that there are as many.
     pub fn new(store: &'a S, size: TreeSize) -> Self {
-        Self { store, size: size.0, tiles: HashMap::new() }
+        Self { store, first: size.start().0, size: size.leaves(), tiles: HashMap::new() }
+    }
+
+    /// Returns the place of an entry in the tree; `None` beyond the size, and for an entry of another log.
+    fn place(&self, index: EntryIndex) -> Option<u64> {
+        index.0.checked_sub(self.first).filter(|place| *place < self.size)
     }
 
     /// Returns the root: RFC 6962 section 2.1.
@@ -59,7 +67,7 @@ impl<'a, S: Store> LogTree<'a, S> {
     /// # Errors
     /// As [`Self::root`].
     pub fn leaf(&mut self, index: EntryIndex) -> Result<Option<Hash>, StoreFault> {
-        if index.0 < self.size { self.full_subtree(0, index.0).map(Some) } else { Ok(None) }
+        self.place(index).map(|place| self.full_subtree(0, place)).transpose()
     }
 
     /// Returns the inclusion path of an entry, leaf side first (RFC 6962 section 2.1.1), or `None` beyond the size.
@@ -67,14 +75,12 @@ impl<'a, S: Store> LogTree<'a, S> {
     /// # Errors
     /// As [`Self::root`].
     pub fn inclusion_path(&mut self, index: EntryIndex) -> Result<Option<Vec<Hash>>, StoreFault> {
-        if index.0 >= self.size {
-            return Ok(None);
-        }
+        let Some(place) = self.place(index) else { return Ok(None) };
         let mut path = Vec::new();
         let mut leaves = Leaves { begin: 0, end: self.size };
         while leaves.count() > 1 {
             let (left, right) = leaves.split();
-            let (here, there) = if index.0 < left.end { (left, right) } else { (right, left) };
+            let (here, there) = if place < left.end { (left, right) } else { (right, left) };
             path.push(self.subtree(there)?);
             leaves = here;
         }
@@ -88,7 +94,7 @@ impl<'a, S: Store> LogTree<'a, S> {
     /// # Errors
     /// As [`Self::root`].
     pub fn set_path(&mut self, indexes: &[EntryIndex]) -> Result<Vec<Hash>, StoreFault> {
-        let listed: Vec<u64> = indexes.iter().map(|index| index.0).collect();
+        let listed: Vec<u64> = indexes.iter().filter_map(|index| self.place(*index)).collect();
         set_proof(self.size, &listed, &mut |of: Subtree| self.subtree(Leaves { begin: of.first, end: of.first + of.count }))
     }
 
@@ -98,7 +104,7 @@ impl<'a, S: Store> LogTree<'a, S> {
     /// # Errors
     /// As [`Self::root`].
     pub fn consistency_path(&mut self, first: TreeSize) -> Result<Option<Vec<Hash>>, StoreFault> {
-        let first = first.0;
+        let first = first.0.saturating_sub(self.first);
         if first == 0 || first > self.size {
             return Ok(None);
         }
@@ -147,7 +153,7 @@ impl<'a, S: Store> LogTree<'a, S> {
             let tile = self.store.get(Table::LogTiles, &number.to_be_bytes())?.unwrap_or_default();
             return Ok(row::split(&tile).unwrap_or_default());
         }
-        leaf_hashes(self.store, EntryIndex(from), EntryIndex(to))
+        leaf_hashes(self.store, EntryIndex(self.first + from), EntryIndex(self.first + to))
     }
 
     fn load_nodes(&self, level: u8, from: u64, to: u64) -> Result<Vec<Hash>, StoreFault> {

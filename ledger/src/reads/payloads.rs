@@ -64,7 +64,9 @@ impl CommittedPayload {
         Ok(entry.and_then(|entry| Self::of(&entry, digest)))
     }
 
-    fn of(entry: &[u8], digest: &[u8]) -> Option<Self> {
+    /// The same in the exact bytes of an entry.
+    #[must_use]
+    pub fn of(entry: &[u8], digest: &[u8]) -> Option<Self> {
         let (_, core) = entry::parse(entry)?;
         let Some(Body::Event(recorded)) = core.body else { return None };
         let event = v1::Event::decode(recorded.event).ok()?;
@@ -119,6 +121,10 @@ impl CommittedPayload {
     pub fn standing(&self, store: &impl Store) -> Result<Standing, StoreFault> {
         let Some(retention) = retention(store, &self.tenant)? else { return Ok(Standing::InTime) };
         if self.committed >= retention.cutoff(listing::last_committed(store)?) {
+            return Ok(Standing::InTime);
+        }
+        // The entry that placed a hold may be lost.
+        if listing::is_unconfirmed(store)? {
             return Ok(Standing::InTime);
         }
         Ok(self.held(store)?.map_or(Standing::Past, |_| Standing::Held))

@@ -103,6 +103,10 @@ pub(crate) fn covered(
 ) -> Result<Option<SessionAt>, StoreFault> {
     let ordinal = SessionOrdinal(binding.ordinal);
     let head: SessionHeadRow = row::read(store, Table::SessionHeads, &key::session_head(ordinal))?.unwrap_or_default();
+    // Without a first leaf, all of its entries are in earlier logs.
+    if size.log() > 0 && store.get(Table::SessionLeaves, &key::session_leaf(ordinal, Position(0)))?.is_none() {
+        return Ok(None);
+    }
     let entries = if head.last_index < size.0 { head.size } else { entries_below(store, ordinal, head.size, size)? };
     let Some(last) = entries.checked_sub(1) else { return Ok(None) };
     let (last, _) = leaf(store, ordinal, Position(last))?;
@@ -261,6 +265,8 @@ fn event_leaf(entry: Bytes) -> Option<Hash> {
         | Body::OutletDelivery(_)
         | Body::StateCommitment(_)
         | Body::AccessRecorded(_)
-        | Body::ErasureDeferred(_) => None,
+        | Body::ErasureDeferred(_)
+        | Body::LogEnded(_)
+        | Body::InheritedCollector(_) => None,
     }
 }

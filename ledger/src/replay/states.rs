@@ -8,7 +8,7 @@ use super::Divergence;
 use crate::hash::Hash;
 use crate::ids::{EntryIndex, TreeSize};
 use crate::reads::completeness::KeyIndex;
-use crate::store::MapStore;
+use crate::store::WritableStore;
 
 /// States since the last commitment, by size. A commitment covers a size at which a submission ended.
 #[derive(Debug, Default)]
@@ -23,7 +23,12 @@ impl States {
     }
 
     /// Compares a commitment, entry `index`, with what the entries that it covers give.
-    pub(super) fn check(&mut self, store: &mut MapStore, index: EntryIndex, said: &v1::StateCommitment) -> Result<(), Divergence> {
+    pub(super) fn check(
+        &mut self,
+        store: &mut impl WritableStore,
+        index: EntryIndex,
+        said: &v1::StateCommitment,
+    ) -> Result<(), Divergence> {
         let size = TreeSize(said.size);
         let recorded = |bytes: &[u8]| Hash::from_slice(bytes).ok_or(Divergence::Unreadable(index));
         let (map_root, state_digest) = (recorded(&said.map_root)?, recorded(&said.state_digest)?);
@@ -34,12 +39,12 @@ impl States {
         let mut keys = KeyIndex::open(store)?;
         while keys.size() < size {
             keys.advance(store, size)?;
-            store.commit(keys.take_changes(None));
+            store.write(keys.take_changes(None))?;
         }
         if keys.root() != map_root {
             return Err(Divergence::OtherMap { index, size, recorded: map_root, computed: keys.root() });
         }
-        store.commit(keys.take_changes(Some(index)));
+        store.write(keys.take_changes(Some(index)))?;
         self.digests = self.digests.split_off(&size.0);
         Ok(())
     }

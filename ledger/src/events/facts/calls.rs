@@ -10,6 +10,7 @@ use v1::event::Body;
 
 use super::{SECOND_NS, intent_in};
 use crate::ids::EntryIndex;
+use crate::key::RowKey;
 use crate::sets;
 use crate::state::Ledger;
 use crate::store::{Store, StoreFault, Table};
@@ -100,15 +101,9 @@ pub(super) fn report<S: Store>(
     let tool = intent.tool.as_ref();
     let id = tool.map_or("", |tool| tool.call_id.as_str());
     let reporter = Reporter { vantage: event.vantage, protocol: sets::short(event.correlation.as_ref().map_or("", |it| &it.protocol)) };
-    let open = |kind: &str, name: &str| -> Result<_, StoreFault> {
-        let key = sets::calls(writes, scope, &sets::joined(kind, name));
-        let row = writes.read::<CallsRow>(Table::Members, &key)?.unwrap_or_default();
-        Ok((key, row))
-    };
-    let of_id = (!id.is_empty()).then(|| open("id", id)).transpose()?;
-    let is_known = intent.action_digest.len() == DIGEST_BYTES;
-    let content = blake3::hash(&intent.action_digest).to_hex();
-    let of_content = is_known.then(|| open(&content, tool.map_or("", |tool| &tool.name))).transpose()?;
+    let open = |key: RowKey| writes.read::<CallsRow>(Table::Members, &key).map(|row| (key, row.unwrap_or_default()));
+    let [of_id, of_content] = keys(writes, scope, intent).map(|key| key.map(open).transpose());
+    let (of_id, of_content) = (of_id?, of_content?);
     // Who is not remembered could report without end.
     let is_new_to = |it: &CallSeen| it.reporters.len() < REPORTERS_MAX && !it.reporters.contains(&reporter);
     let is_alike = |it: &CallSeen| {
@@ -134,6 +129,14 @@ pub(super) fn report<S: Store>(
         writes.put_bytes(Table::Members, key, row.encode_to_vec());
     }
     Ok(first)
+}
+
+/// Returns the keys of the rows that remember a call: by its id, and by its content.
+pub(crate) fn keys<S: Store>(writes: &Writes<'_, S>, scope: &[u8], intent: &v1::ActionIntent) -> [Option<RowKey>; 2] {
+    let (id, name) = intent.tool.as_ref().map_or(("", ""), |tool| (&tool.call_id, &tool.name));
+    let key = |kind: &str, name: &str| sets::calls(writes, scope, &sets::joined(kind, name));
+    let is_known = intent.action_digest.len() == DIGEST_BYTES;
+    [(!id.is_empty()).then(|| key("id", id)), is_known.then(|| key(&blake3::hash(&intent.action_digest).to_hex(), name))]
 }
 
 impl CallsRow {

@@ -46,7 +46,7 @@ impl KeyIndex {
     pub fn open(store: &impl Store) -> Result<Self, StoreFault> {
         let row = stored(store)?;
         let pending = Pending::default();
-        let (size, root) = (TreeSize(row.size), map::root(&pending, store)?);
+        let (size, root) = (TreeSize(row.size).max(crate::reads::listing::head(store)?.size.start()), map::root(&pending, store)?);
         Ok(Self { size, stored: size, keys: row.keys, root, pending })
     }
 

@@ -186,13 +186,14 @@ impl<'a, S: Store> Lineage<'a, S> {
 
     /// Puts onto a page what stands there whatever the lists give.
     fn open(&mut self, page: &mut Draft) -> Result<(), LineageFault> {
-        if let Some(commitment) = self.under.commitment {
+        // After a loss, the last commitment is in the order of the registrars, and in no entry.
+        if let Some(commitment) = self.under.commitment.filter(|it| self.under.size.contains(it.index)) {
             page.add(commitment.index.0, self.entry(commitment.index.0)?);
         }
         if self.number == 0 && (self.question.from_unix_ns != 0 || self.question.to_unix_ns != 0) {
             let (from, to) = (self.question.from_index, self.question.to_index);
             for index in [from.checked_sub(1), Some(from), to.checked_sub(1), Some(to)].into_iter().flatten() {
-                if index < self.under.size.0 && self.give(index) {
+                if self.under.size.contains(EntryIndex(index)) && self.give(index) {
                     page.add(index, self.entry(index)?);
                 }
             }

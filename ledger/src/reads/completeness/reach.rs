@@ -49,6 +49,7 @@ pub(super) fn resolve(
     if of.from_unix_ns != 0 {
         of.from_index = first_at(store, of.from_unix_ns, covered)?;
     }
+    of.from_index = of.from_index.max(covered.start().0);
     if of.to_unix_ns != 0 {
         of.to_index = first_at(store, of.to_unix_ns, covered)?;
     } else if of.to_index == 0 {
@@ -68,7 +69,7 @@ pub(super) fn resolve(
 
 /// Returns the first of `covered` entries that was committed at a time or later; their number when none was.
 fn first_at(store: &impl Store, unix_ns: u64, covered: TreeSize) -> Result<u64, StoreFault> {
-    let (mut low, mut high) = (0, covered.0);
+    let (mut low, mut high) = (covered.start().0, covered.0);
     while low < high {
         let middle = low + (high - low) / 2;
         if committed(store, middle)? < unix_ns { low = middle + 1 } else { high = middle }

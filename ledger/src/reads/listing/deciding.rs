@@ -308,7 +308,7 @@ impl HoldRow {
 }
 
 impl ApprovalRow {
-    fn summary(self) -> v1::Approval {
+    pub(crate) fn summary(self) -> v1::Approval {
         v1::Approval {
             verdict: self.verdict,
             tenant_id: self.tenant_id,

@@ -8,10 +8,11 @@ use v1::{entry_core, event};
 
 use super::deciding::recorded_at;
 use crate::entry;
-use crate::ids::{EntryIndex, Position, TreeSize};
+use crate::ids::{EntryIndex, Position};
 use crate::limits::APPROVAL_WAITS_NS;
+use crate::lists::{List, Place, State};
 use crate::reads::session_proof::{session_at, session_entries};
-use crate::store::{Store, StoreFault};
+use crate::store::{Store, StoreFault, Table};
 
 /// Entries of its session after a question that are read. An action that ends later still counts as open.
 const LOOKED_AT_MAX: usize = 128;
@@ -27,8 +28,13 @@ pub fn over_by(store: &impl Store, asked: &v1::Approval) -> Result<Option<EntryI
         return Ok(None);
     }
     let (core, event) = recorded_at(store, EntryIndex(asked.intent_index))?;
-    let Some(session) = session_at(store, &asked.tenant_id, &asked.session_id, TreeSize(u64::MAX))? else { return Ok(None) };
-    let next = Position(core.session.map_or(0, |at| at.position + 1));
+    let place = Place { list: List::Over, tenant: &asked.tenant_id, state: State::Closed, number: asked.intent_index };
+    if let Some(index) = store.get(Table::Listed, &place.key())?.and_then(|value| value.try_into().ok()) {
+        return Ok(Some(EntryIndex(u64::from_be_bytes(index))));
+    }
+    let size = super::head(store)?.size;
+    let Some(session) = session_at(store, &asked.tenant_id, &asked.session_id, size)? else { return Ok(None) };
+    let next = Position(core.session.filter(|_| size.contains(EntryIndex(core.index))).map_or(0, |at| at.position + 1));
     let mut callers = Callers::new(event.event_id, asked.intent_index);
     let mut over = None;
     for (index, _) in session_entries(store, &session, next, LOOKED_AT_MAX)? {

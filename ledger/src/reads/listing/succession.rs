@@ -1,0 +1,83 @@
+//! Reads what a state knows of the logs before it, and what an ended log answered.
+
+use proofline_proto::{logs, v1};
+
+use crate::commands::nonces;
+use crate::entry::{self, damaged};
+use crate::ids::EntryIndex;
+use crate::key;
+use crate::prepare::PreparedBatch;
+use crate::row::{self, HeadRow, StatementRow};
+use crate::store::{Direction, KeyRange, Store, StoreFault, Table};
+use crate::writes::{Memory, Writes};
+
+/// Returns the genesis of the state's own log, or of an earlier one.
+///
+/// # Errors
+/// [`StoreFault`] when the store fails.
+pub fn genesis(store: &impl Store, log: u32) -> Result<Option<v1::Genesis>, StoreFault> {
+    let index = EntryIndex(logs::first(log));
+    let read = |exact: Vec<u8>| match entry::parse(&exact).and_then(|(_, core)| core.body) {
+        Some(v1::entry_core::Body::Genesis(genesis)) => Ok(genesis),
+        _ => Err(damaged(index)),
+    };
+    entry::entry(store, index)?.map(read).transpose()
+}
+
+/// Returns the logs from the first to the state's own.
+///
+/// # Errors
+/// [`StoreFault`] when the store fails.
+pub fn logs(store: &impl Store) -> Result<Vec<v1::LogSummary>, StoreFault> {
+    let mut found: Vec<v1::LogSummary> = Vec::new();
+    for log in 0..=logs::NUMBER_MAX {
+        let Some(v1::Genesis { origin, log_public_key, nodes, predecessor, .. }) = genesis(store, log)? else { break };
+        if let Some(before) = found.last_mut() {
+            before.end = predecessor.map(|it| *it);
+        }
+        let last = row::read(store, Table::Checkpoint, &key::last_entry(log))?;
+        found.push(v1::LogSummary { origin, log_public_key, nodes, end: None, last, here: false });
+    }
+    Ok(found)
+}
+
+/// Tells whether entries were lost, and responders have not confirmed the recovery yet.
+///
+/// # Errors
+/// [`StoreFault`] when the store fails.
+pub fn is_unconfirmed(store: &impl Store) -> Result<bool, StoreFault> {
+    Ok(row::read::<HeadRow>(store, Table::Head, key::SINGLE)?.is_some_and(|head| head.unconfirmed))
+}
+
+/// Returns the receipt that a batch got, if this log accepted it.
+///
+/// # Errors
+/// [`StoreFault`] when the store fails.
+pub fn first_receipt(store: &impl Store, batch: &PreparedBatch) -> Result<Option<v1::AppendResponse>, StoreFault> {
+    let key = key::statement(&batch.statement.collector_id, batch.lane, batch.epoch, batch.sequence);
+    let held = row::read::<StatementRow>(store, Table::Statements, &key)?.filter(|held| held.digest == batch.digest.0);
+    let Some(StatementRow { first_index, .. }) = held else { return Ok(None) };
+    let receipt = |index| entry::entry(store, index)?.as_deref().and_then(entry::receipt).ok_or_else(|| damaged(index));
+    let events = (first_index..).take(batch.events.len()).map(EntryIndex).map(receipt).collect::<Result<_, _>>()?;
+    Ok(Some(v1::AppendResponse { epoch: batch.epoch.0, sequence: batch.sequence.0, first_index, events }))
+}
+
+/// Returns the entry that a command became, if this log accepted it and it had not expired at the end.
+///
+/// # Errors
+/// [`StoreFault`] when the store fails.
+pub fn command_index(store: &impl Store, command: &v1::SignedCommand) -> Result<Option<EntryIndex>, StoreFault> {
+    let Some(index) = nonces::used_by(&Writes::new(store, &mut Memory::default()), command)? else { return Ok(None) };
+    Ok(entry::is_command_at(store, index, command)?.then_some(index))
+}
+
+/// Returns every role of an identity.
+///
+/// # Errors
+/// [`StoreFault`] when the store fails.
+pub fn grants_of(store: &impl Store, spiffe_id: &str) -> Result<Vec<v1::RoleGrant>, StoreFault> {
+    let from = key::text(spiffe_id);
+    let rows = store.scan(Table::Grants, KeyRange { from: &from, to: &key::behind(&from) }, Direction::Ascending, usize::MAX)?;
+    let grants = rows.iter().filter_map(|row| key::parse_grant(&row.key));
+    Ok(grants.map(|(spiffe_id, role, tenant_id)| v1::RoleGrant { spiffe_id, role, tenant_id }).collect())
+}

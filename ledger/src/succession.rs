@@ -1,0 +1,197 @@
+//! Begins the next log from the state of one that has ended.
+//!
+//! Most tables are inherited as they are: an index names its log, so no row needs to change. Of the tables that grow with every event,
+//! only the rows go along that something unfinished refers to. The successor is a function of the old entries and the [`Ending`], so
+//! every node derives it by itself, and so does a replay.
+
+mod inheritance;
+mod picked;
+mod tally;
+
+use proofline_proto::v1;
+use prost::Message as _;
+use thiserror::Error;
+use v1::entry_core::Body;
+
+pub use self::inheritance::Inheritance;
+pub use self::tally::Tally;
+use crate::apply::note_size;
+use crate::commands::{self, ending, registry};
+use crate::entry::damaged;
+use crate::halt::Halt;
+use crate::hash::Hash;
+use crate::ids::{EntryIndex, UnixNanos};
+use crate::key;
+use crate::limits::ENTRY_BYTES_MAX;
+use crate::log::Draft;
+use crate::prepare::PreparedCommand;
+use crate::reads::completeness::{KeyIndex, newest_commitment};
+use crate::reads::{listing, outlets};
+use crate::refusal::Refusal;
+use crate::session::Sessions;
+use crate::state::Ledger;
+use crate::store::{Change, Changes, Store, StoreFault, Table, WritableStore};
+use crate::writes::{Memory, Writes};
+
+/// What an entry takes beside its body, at most.
+const FRAME_BYTES: usize = 64;
+
+/// How a log ended.
+#[derive(Clone, Debug)]
+pub struct Ending {
+    /// The signed `EndLog`.
+    pub order: v1::SignedCommand,
+    /// The checkpoint over all of its entries.
+    pub checkpoint: Vec<u8>,
+}
+
+/// Why no successor began.
+#[derive(Debug, Error)]
+pub enum NoSuccessor {
+    /// The order is not valid for this log.
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+    /// The store failed.
+    #[error(transparent)]
+    Store(#[from] StoreFault),
+}
+
+impl From<Halt> for NoSuccessor {
+    fn from(halt: Halt) -> Self {
+        match halt {
+            Halt::Refused(refusal) => refusal.into(),
+            Halt::Store(fault) => fault.into(),
+        }
+    }
+}
+
+impl Ledger {
+    /// Returns how the log ended, once its last entry is published. The successor must begin before the next apply.
+    ///
+    /// # Errors
+    /// [`StoreFault`] when the store fails.
+    pub fn ending(&self, store: &impl Store) -> Result<Option<Ending>, StoreFault> {
+        let Some(order) = self.planned_order(store)? else { return Ok(None) };
+        let last = listing::checkpoint(store)?.filter(|note| note_size(note) == Some(self.log.size().0));
+        Ok(last.map(|checkpoint| Ending { order, checkpoint }))
+    }
+
+    fn planned_order(&self, store: &impl Store) -> Result<Option<v1::SignedCommand>, StoreFault> {
+        let Some(end) = self.log.end.as_ref().filter(|_| self.log.has_ended()) else { return Ok(None) };
+        match outlets::core(store, EntryIndex(end.order_index))?.and_then(|core| core.body) {
+            Some(Body::Command(order)) => Ok(Some(order)),
+            _ => Err(damaged(EntryIndex(end.order_index))),
+        }
+    }
+
+    /// Becomes the next log. Returns the rows to commit after [`WritableStore::leave_log`]. A `tally` that followed the store saves time.
+    ///
+    /// # Errors
+    /// [`NoSuccessor`]. Open the ledger again afterwards: its memory may be ahead of its store.
+    pub fn succeed(&mut self, store: &impl Store, tally: Tally, ending: Ending) -> Result<Changes, NoSuccessor> {
+        let order = PreparedCommand::new(ending.order.clone(), &self.log.origin)?;
+        let end = self.check_order(store, &order, &ending.checkpoint)?;
+        let (size, last) = (self.log.size(), EntryIndex(self.log.size().0.saturating_sub(1)));
+        let inheritance = Inheritance::of(store, tally)?;
+        let predecessor = v1::Predecessor {
+            origin: self.log.origin.clone(),
+            log_public_key: listing::genesis(store, size.log())?.ok_or_else(|| damaged(EntryIndex(size.start().0)))?.log_public_key,
+            size: size.0,
+            root: self.log.root().0.to_vec(),
+            checkpoint: ending.checkpoint,
+            rows_root: inheritance.root().0.to_vec(),
+            rows: inheritance.rows(),
+            order: Some(ending.order),
+        };
+        let mut memory = Memory::default();
+        let mut writes = Writes::new(store, &mut memory);
+        ending::check_successor(&self.log, &writes, end)?;
+        // Not the time of the head: refusals advance that, and a replay does not see them.
+        let now = listing::committed(store, last)?.ok_or_else(|| damaged(last))?;
+        self.log.succeed(&end.successor_origin, now.max(UnixNanos(end.loss.as_ref().map_or(0, |loss| loss.at_unix_ns))));
+        (self.sessions, self.memory) = (Sessions::of_log(size.log() + 1), Memory::default());
+        if let Some(loss) = &end.loss {
+            self.recover(&mut writes, &order, loss)?;
+        }
+        self.begin_successor(&mut writes, end, predecessor)?;
+        let mut changes = writes.finish();
+        changes.rows.extend(inheritance.into_picked());
+        Ok(changes)
+    }
+
+    fn check_order<'a>(&self, store: &impl Store, order: &'a PreparedCommand, checkpoint: &[u8]) -> Result<&'a v1::EndLog, Halt> {
+        let v1::command::Action::EndLog(end) = &order.action else { return Err(Refusal::Malformed("the order ends no log").into()) };
+        let ends_here = match &end.loss {
+            None => self.planned_order(store)?.as_ref() == Some(&order.signed),
+            Some(loss) => loss.size == self.log.size().0 && loss.root == self.log.root().0,
+        };
+        if !ends_here || note_size(checkpoint) != Some(self.log.size().0) {
+            return Err(Refusal::Malformed("the order or the checkpoint is for another end than this log has").into());
+        }
+        Ok(end)
+    }
+
+    fn recover<S: Store>(&mut self, writes: &mut Writes<'_, S>, order: &PreparedCommand, loss: &v1::Loss) -> Result<(), Halt> {
+        for later in &loss.later_commands {
+            commands::repeat_lost(self, writes, &PreparedCommand::new(later.clone(), &order.signed.origin)?)?;
+        }
+        commands::check_signers(writes, order)?;
+        self.log.version = self.log.version.max(2);
+        self.log.unconfirmed |= !loss.lost().is_empty();
+        registry::replace_nodes(writes, &loss.nodes, self.log.next())
+    }
+
+    /// Appends the genesis, and the collectors: evidence from this log must not need an earlier one to know their keys.
+    fn begin_successor<S: Store>(
+        &mut self,
+        writes: &mut Writes<'_, S>,
+        end: &v1::EndLog,
+        predecessor: v1::Predecessor,
+    ) -> Result<(), Halt> {
+        let genesis = v1::Genesis {
+            origin: end.successor_origin.clone(),
+            apply_version: self.log.version,
+            log_public_key: end.log_public_key.clone(),
+            predecessor: Some(Box::new(predecessor)),
+            ..ending::signers(writes)?
+        };
+        let (actual, limit) = ((genesis.encoded_len() + FRAME_BYTES) as u64, ENTRY_BYTES_MAX as u64);
+        if actual > limit {
+            return Err(Refusal::TooLarge { what: "bytes of the genesis", actual, limit }.into());
+        }
+        self.log.append(writes, Draft::of(Body::Genesis(genesis)));
+        let collectors = listing::collectors(writes.store(), "", usize::MAX)?;
+        for collector in collectors.into_iter().filter(|it| it.revoked_at_index == 0).filter_map(|it| it.registration) {
+            let subject = format!("collector/{}", collector.collector_id);
+            writes.put_bytes(Table::Commands, key::command(&subject, self.log.next()), Vec::new());
+            self.log.append(writes, Draft::of(Body::InheritedCollector(collector)));
+        }
+        self.log.complete(writes, &mut self.sessions);
+        self.log.save(writes);
+        Ok(())
+    }
+}
+
+/// Makes the last state of a log answer questions about all of its entries under `checkpoint`, and returns the root of the map.
+/// A log that was `lost` has no commitment over its last entries: it gets one that is in no entry.
+///
+/// # Errors
+/// [`StoreFault`] when the store fails.
+pub fn close_log(store: &mut impl WritableStore, checkpoint: Vec<u8>, lost: bool) -> Result<Hash, StoreFault> {
+    let head = listing::head(store)?;
+    let last = newest_commitment(store, head.size)?.filter(|_| !lost);
+    let (index, size) = last.map_or((EntryIndex(head.size.0), head.size), |it| (it.index, it.size));
+    let mut keys = KeyIndex::open(store)?;
+    while keys.size() < size {
+        keys.advance(store, size)?;
+        store.write(keys.take_changes(None))?;
+    }
+    let mut changes = keys.take_changes(Some(index));
+    changes.rows.push(Change { table: Table::Checkpoint, key: key::SINGLE.to_vec(), value: Some(checkpoint) });
+    if last.is_none() {
+        let said = v1::StateCommitment { size: size.0, map_root: keys.root().0.to_vec(), state_digest: head.state_digest.0.to_vec() };
+        changes.rows.push(Change { table: Table::StateCommitments, key: key::entry(index).to_vec(), value: Some(said.encode_to_vec()) });
+    }
+    store.write(changes)?;
+    Ok(keys.root())
+}

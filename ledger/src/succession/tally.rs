@@ -1,0 +1,152 @@
+//! Hashes the inherited tables while the log still runs, so that its end has to hash only what changed last.
+//!
+//! The rows of each table, in the order of their keys, are cut into chunks. A chunk begins with the table, and at each row whose key has a
+//! BLAKE3 hash that begins with a zero byte. So the chunks depend on the rows alone, and a changed row touches at most two of them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+
+use crate::frontier::Frontier;
+use crate::hash::{ContentHash, Hash};
+use crate::key;
+use crate::store::{CALLS_LEFT, Changes, Direction, KeyRange, Row, Store, StoreFault, Table, is_inherited};
+
+const ROWS_AT_ONCE: usize = 128;
+
+/// A table, and a key in it. The first chunk of a table starts at the empty key.
+pub(super) type Place = (Table, Vec<u8>);
+
+/// The roots of the chunks of the inherited tables.
+#[derive(Clone, Debug)]
+pub struct Tally {
+    /// By where each starts: its root and its number of rows.
+    pub(super) chunks: BTreeMap<Place, (Hash, u64)>,
+    stale: BTreeSet<Place>,
+    /// Stale chunks are hashed in rounds, so that busy ones keep no other waiting.
+    reached: Place,
+    is_warm: bool,
+}
+
+impl Default for Tally {
+    fn default() -> Self {
+        let stale: BTreeSet<Place> = Table::ALL.into_iter().filter(|table| table.is_inherited()).map(|table| (table, Vec::new())).collect();
+        let chunks = stale.iter().map(|start| (start.clone(), (Hash::ZERO, 0))).collect();
+        Self { chunks, stale, reached: (Table::Head, Vec::new()), is_warm: false }
+    }
+}
+
+impl Tally {
+    /// Takes note of changes. It must see all that are committed to the store.
+    pub fn note(&mut self, changes: &Changes) {
+        for row in changes.rows.iter().filter(|row| is_inherited(row.table, &row.key)) {
+            self.touch((row.table, row.key.clone()));
+        }
+    }
+
+    fn touch(&mut self, row: Place) {
+        self.stale.extend(self.chunks.range(..=row).next_back().map(|(start, _)| start.clone()));
+    }
+
+    /// Returns how many chunks are left to hash; `None` until each was hashed once.
+    #[must_use]
+    pub fn behind(&self) -> Option<usize> {
+        self.is_warm.then_some(self.stale.len())
+    }
+
+    /// Hashes at most `chunks` chunks, of 256 rows on average.
+    ///
+    /// # Errors
+    /// [`StoreFault`] when the store fails.
+    pub fn advance(&mut self, store: &impl Store, chunks: usize) -> Result<(), StoreFault> {
+        for _ in 0..chunks {
+            let ahead = self.stale.range((Bound::Excluded(&self.reached), Bound::Unbounded)).next();
+            self.is_warm |= ahead.is_none();
+            let Some(start) = ahead.or(self.stale.first()).cloned() else { break };
+            self.hash(store, &start)?;
+            self.reached = start;
+        }
+        Ok(())
+    }
+
+    fn hash(&mut self, store: &impl Store, start: &Place) -> Result<(), StoreFault> {
+        let (table, first) = start;
+        let (rows, next) = chunk(store, start)?;
+        self.stale.remove(start);
+        if let Some(next) = next.map(|key| (*table, key)).filter(|next| !self.chunks.contains_key(next)) {
+            self.chunks.insert(next.clone(), (Hash::ZERO, 0));
+            self.stale.insert(next);
+        }
+        if !first.is_empty() && rows.first().is_none_or(|row| row.key != *first) {
+            // The row that began it is gone: the chunk before it takes the rest.
+            self.chunks.remove(start);
+            self.touch(start.clone());
+            return Ok(());
+        }
+        let leaves = leaves(rows.iter().map(|row| (*table, &row.key[..], &row.value[..])));
+        self.chunks.insert(start.clone(), (root(leaves), rows.len() as u64));
+        Ok(())
+    }
+}
+
+/// Reads the rows of a chunk, and the key at which the next one starts.
+pub(super) fn chunk(store: &impl Store, (table, first): &Place) -> Result<(Vec<Row>, Option<Vec<u8>>), StoreFault> {
+    let (mut rows, mut from) = (Vec::new(), first.clone());
+    loop {
+        let page = store.scan(*table, KeyRange { from: &from, to: &key::behind(&[]) }, Direction::Ascending, ROWS_AT_ONCE)?;
+        let Some(last) = page.last() else { return Ok((rows, None)) };
+        from = if is_inherited(*table, &last.key) { [&last.key[..], &[0]].concat() } else { CALLS_LEFT.1.to.to_vec() };
+        for row in page.into_iter().filter(|row| is_inherited(*table, &row.key)) {
+            if row.key != *first && matches!(blake3::hash(&row.key).as_bytes(), [0, ..]) {
+                return Ok((rows, Some(row.key)));
+            }
+            rows.push(row);
+        }
+    }
+}
+
+/// Hashes rows, each given as its table, key and value.
+pub(super) fn leaves<'a>(rows: impl Iterator<Item = (Table, &'a [u8], &'a [u8])>) -> Vec<Hash> {
+    let length = |of: &[u8]| (of.len() as u64).to_be_bytes();
+    let spelled = rows.map(|(table, key, value)| {
+        let name = table.name().as_bytes();
+        [&length(name), name, &length(key), key, value].concat()
+    });
+    ContentHash::leaves(&spelled.collect::<Vec<_>>())
+}
+
+pub(super) fn root(leaves: Vec<Hash>) -> Hash {
+    let mut tree = Frontier::<ContentHash>::default();
+    tree.extend(leaves, |_, _, _| ());
+    tree.root()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::store::{Change, MapStore};
+
+    #[test]
+    fn a_tally_that_followed_the_changes_equals_one_made_afterwards() {
+        let mut random = blake3::Hasher::new().update(b"seed").finalize_xof();
+        let (mut store, mut following) = (MapStore::default(), Tally::default());
+        for round in 0..120 {
+            let change = |_| {
+                let mut drawn = [0; 4];
+                random.fill(&mut drawn);
+                let [set, member, value, table] = drawn;
+                let table = if table < 128 { Table::Members } else { Table::Outbox };
+                Change { table, key: vec![set % 16, member], value: (value > 100).then(|| vec![value]) }
+            };
+            let changes = Changes { rows: (0..if round % 10 == 0 { 3_000 } else { 30 }).map(change).collect() };
+            following.note(&changes);
+            store.commit(changes);
+            following.advance(&store, round % 9).unwrap();
+            let (mut followed, mut fresh) = (following.clone(), Tally::default());
+            followed.advance(&store, usize::MAX).unwrap();
+            fresh.advance(&store, usize::MAX).unwrap();
+            assert_eq!(followed.chunks, fresh.chunks, "round {round}");
+            assert_eq!(fresh.behind(), Some(0));
+        }
+        assert!(following.chunks.len() > Tally::default().chunks.len() + 8, "the tables were cut");
+    }
+}
