@@ -9,6 +9,7 @@
 
 mod delivery;
 mod draft;
+mod following;
 mod pipeline;
 mod proposing;
 mod signing;
@@ -31,6 +32,7 @@ use crate::{
     source::SourceEvent,
 };
 use draft::Draft;
+use following::Moving;
 use pipeline::Pipeline;
 
 pub use proposing::Allowed;
@@ -89,6 +91,9 @@ pub struct Collector {
     untold: Vec<(Submission, v1::AppendResponse)>,
     /// Intents that were allowed, and on which a caller in this process is to report.
     permitted: BTreeSet<Submission>,
+    moving: Option<Moving>,
+    asked_for_logs: Option<tokio::time::Instant>,
+    lost_sources: usize,
 }
 
 impl Collector {
@@ -100,7 +105,25 @@ impl Collector {
         let journal = Journal::open(directory, signer.name())?;
         let since = journal.state().next_submission();
         let (untold, permitted) = (Vec::new(), BTreeSet::new());
-        Ok(Self { client, signer, journal, chain: Chain::Unopened, pipeline: None, since, untold, permitted })
+        Ok(Self {
+            client,
+            signer,
+            journal,
+            chain: Chain::Unopened,
+            pipeline: None,
+            since,
+            untold,
+            permitted,
+            moving: None,
+            asked_for_logs: None,
+            lost_sources: 0,
+        })
+    }
+
+    /// Returns the newest epoch that this journal has opened; 0 before the first.
+    #[must_use]
+    pub fn epoch(&self) -> Epoch {
+        self.journal.state().epoch()
     }
 
     /// Counts the batches that wait for their receipts: sent and unanswered, now or by a process before.
@@ -136,6 +159,9 @@ impl Collector {
     /// Takes the receipts that came before a call failed: what they are about is in the log, and no other call tells of it. Of a
     /// process before this one are those under `earlier`.
     pub fn take_untold(&mut self) -> Appended {
+        if let Some(moving) = &mut self.moving {
+            moving.receipts.clear();
+        }
         let untold = std::mem::take(&mut self.untold);
         let (earlier, receipts): (Vec<_>, Vec<_>) = untold.into_iter().partition(|(submission, _)| *submission < self.since);
         let told = |of: Vec<(Submission, v1::AppendResponse)>| of.into_iter().map(|(_, receipt)| receipt).collect();
@@ -166,7 +192,7 @@ impl Collector {
     /// # Errors
     /// [`AppendError`].
     pub async fn recover(&mut self) -> Result<Appended, AppendError> {
-        let done = self.reopen().await?;
+        let done = if self.moving.is_some() { self.ready().await? } else { self.reopen().await? };
         Ok(self.told(done))
     }
 
@@ -177,14 +203,29 @@ impl Collector {
     }
 
     async fn reopen(&mut self) -> Result<Appended, AppendError> {
-        self.pipeline = None;
-        self.chain = Chain::Unopened;
-        self.journal.sync().await?;
-        let position = self.open_lane().await?;
-        let mut earlier = self.settle_signed().await?;
-        self.chain = Chain::Open(position);
-        earlier.extend(self.catch_up().await?);
-        Ok(Appended { earlier, ..Appended::default() })
+        let mut earlier = Vec::new();
+        loop {
+            self.pipeline = None;
+            self.chain = Chain::Unopened;
+            self.journal.sync().await?;
+            let position = self.open_lane().await?;
+            match self.go_on_at(&position, &mut earlier).await {
+                // That log has ended meanwhile.
+                Err(AppendError::Call(CallError::Refused(_))) if self.client.known_logs().successor() != position.successor() => (),
+                done => return done.map(|()| Appended { earlier, ..Appended::default() }),
+            }
+        }
+    }
+
+    async fn go_on_at(&mut self, position: &ChainPosition, receipts: &mut Vec<v1::AppendResponse>) -> Result<(), AppendError> {
+        if position.successor() == self.journal.state().successor() {
+            self.begin_epoch(position)?;
+            self.settle_signed(receipts).await?;
+        } else {
+            self.leave_log(position, receipts).await?;
+        }
+        self.chain = Chain::Open(position.clone());
+        self.send_waiting(receipts).await
     }
 
     /// Appends events and waits for all receipts. On return: they are on disk at a quorum, under final indexes.
@@ -197,9 +238,10 @@ impl Collector {
     }
 
     async fn append_all(&mut self, events: Vec<SourceEvent>) -> Result<Appended, AppendError> {
+        let mut flushed = self.follow_for(&events).await?;
         let (batches, known) = self.batches(events)?;
         let mut appended = Appended { known, ..Appended::default() };
-        let flushed = self.flush_all().await?;
+        flushed.extend(self.flush_all().await?);
         appended.earlier = [flushed.earlier, flushed.receipts].concat();
         if batches.is_empty() {
             return Ok(appended);
@@ -207,7 +249,7 @@ impl Collector {
         appended.extend(self.ready().await?);
         for batch in batches {
             let submission = self.sign(batch).await?;
-            appended.receipts.push(self.deliver(submission).await?);
+            appended.receipts.extend(self.deliver_anywhere(submission).await?);
         }
         Ok(appended)
     }
@@ -225,7 +267,7 @@ impl Collector {
         let mut appended = Appended { earlier: [flushed.earlier, flushed.receipts].concat(), ..Appended::default() };
         appended.extend(self.ready().await?);
         let submission = self.sign(Draft::read(events, position)).await?;
-        appended.receipts.push(self.deliver(submission).await?);
+        appended.receipts.extend(self.deliver_anywhere(submission).await?);
         Ok(self.told(appended))
     }
 
@@ -246,8 +288,9 @@ impl Collector {
     }
 
     async fn enqueue_all(&mut self, events: Vec<SourceEvent>) -> Result<Appended, AppendError> {
+        let followed = self.follow_for(&events).await?;
         let (batches, known) = self.batches(events)?;
-        let mut appended = Appended { known, ..Appended::default() };
+        let mut appended = Appended { known, ..followed };
         if batches.is_empty() && self.waiting() == 0 {
             return Ok(appended);
         }
@@ -267,6 +310,10 @@ impl Collector {
     /// # Errors
     /// [`AppendError`], as for [`Self::append`].
     pub async fn drive(&mut self) -> Result<Appended, AppendError> {
+        if self.moving.is_some() {
+            let done = self.ready().await?;
+            return Ok(self.told(done));
+        }
         let Some(others) = self.waiting().checked_sub(1).filter(|_| self.is_under_way()) else { return std::future::pending().await };
         // One receipt only: nothing may be awaited between writing it down and handing it out.
         let receipts = self.pump(others).await?;
@@ -288,7 +335,7 @@ impl Collector {
         }
         let mut appended = self.ready().await?;
         if self.pipeline.is_some() {
-            appended.receipts = self.pump(0).await?;
+            appended.receipts.extend(self.pump(0).await?);
             appended.receipts.extend(self.catch_up().await?);
         }
         Ok(appended)
@@ -302,9 +349,10 @@ impl Collector {
     pub async fn close(mut self) -> Result<Appended, AppendError> {
         self.permitted.clear();
         let appended = self.flush().await?;
-        if matches!(self.chain, Chain::Open(_)) {
+        // A second time if the log ends first: the lane is then open in the successor.
+        while matches!(self.chain, Chain::Open(_)) {
             let submission = self.sign(Draft::default()).await?;
-            self.deliver(submission).await?;
+            self.deliver_anywhere(submission).await?;
             self.journal.tidy()?;
         }
         Ok(appended)
@@ -312,6 +360,9 @@ impl Collector {
 
     /// Sees to it that the lane is open and that no batch waits outside the pipeline: then the next batch may be signed.
     async fn ready(&mut self) -> Result<Appended, AppendError> {
+        if self.moving.is_some() || (matches!(self.chain, Chain::Open(_)) && self.is_outdated()) {
+            return Ok(Appended { receipts: self.move_on().await?, ..Appended::default() });
+        }
         match self.chain {
             // Its caller gave up. Sent now, it could use up an approval for nothing: the end of the epoch shows whether the ledger has it.
             Chain::Open(_) if self.has_unheard_proposal() => self.reopen().await,
@@ -354,10 +405,17 @@ impl Collector {
         Ok((batches, known))
     }
 
-    /// Goes through the batches that wait, in order, one by one: orphans are signed again, signed ones are sent. Then reports on
-    /// intents that were allowed and abandoned.
+    /// Sends what waits, into the successor if the log ends first.
     async fn catch_up(&mut self) -> Result<Vec<v1::AppendResponse>, AppendError> {
         let mut receipts = Vec::new();
+        let sent = self.send_waiting(&mut receipts).await;
+        receipts.extend(self.or_move_on(sent.map(|()| Vec::new())).await?);
+        Ok(receipts)
+    }
+
+    /// Goes through the batches that wait, in order, one by one: orphans are signed again, signed ones are sent. Then reports on
+    /// intents that were allowed and abandoned.
+    async fn send_waiting(&mut self, receipts: &mut Vec<v1::AppendResponse>) -> Result<(), AppendError> {
         loop {
             while let Some((submission, waiting)) = self.journal.state().first_waiting() {
                 if waiting.standing == Standing::Orphaned {
@@ -366,7 +424,7 @@ impl Collector {
                 }
                 receipts.push(self.deliver(submission).await?);
             }
-            let Some(outcome) = self.missing_outcome() else { return Ok(receipts) };
+            let Some(outcome) = self.missing_outcome() else { return Ok(()) };
             self.sign(outcome).await?;
         }
     }

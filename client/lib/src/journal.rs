@@ -8,6 +8,7 @@
 
 mod boot;
 mod file;
+mod sources;
 mod state;
 mod steps;
 
@@ -24,7 +25,7 @@ use thiserror::Error;
 
 pub(crate) use state::{Standing, State, Waiting};
 pub use steps::ReadTo;
-use steps::{Acknowledged, Founded, Kept, Opened, Orphaned, Place, Record, Signed, Step};
+use steps::{Acknowledged, Founded, Kept, Moved, Opened, Orphaned, Place, Record, Signed, Step};
 pub(crate) use steps::{Purpose, Submission};
 
 use crate::{
@@ -161,6 +162,18 @@ impl Journal {
     pub(crate) fn lost_behind(&mut self, epoch: Epoch, sequence: Sequence) -> Result<(), JournalError> {
         let acknowledged = Some(Place { epoch: epoch.0, sequence: sequence.0 });
         self.append(Step::Kept(Kept { acknowledged, ..Kept::default() }))
+    }
+
+    /// Notes that the lane goes on in another log, and forgets the sources of batches beyond its head or beyond one of the `ends`.
+    /// Not synced: a crash that loses it leads to the same again.
+    pub(crate) fn moved(&mut self, successor: Option<&str>, head: (Epoch, Sequence), ends: Vec<u64>) -> Result<(), JournalError> {
+        let head = Place { epoch: head.0.0, sequence: head.1.0 };
+        self.append(Step::Moved(Moved { successor: successor.map(str::to_owned), head, ends }))
+    }
+
+    /// Notes that an ended log has a batch whose receipt no node can give any more.
+    pub(crate) fn taken_without_receipt(&mut self, submission: Submission) -> Result<(), JournalError> {
+        self.append(Step::Acknowledged(Acknowledged { submission: submission.0, ..Acknowledged::default() }))
     }
 
     /// Writes a signed batch, new or in the place of an orphaned one. [`Self::sync`] puts it on disk.

@@ -79,6 +79,11 @@ impl KnownLogs {
         &self.kept.logs
     }
 
+    /// Returns the origin of the newest log, unless that is the first.
+    pub(crate) fn successor(&self) -> Option<&str> {
+        (self.newest() > 0).then(|| self.newest_origin())
+    }
+
     pub(crate) fn is_settled(&self) -> bool {
         self.kept.settled == self.newest()
     }

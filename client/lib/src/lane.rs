@@ -49,7 +49,7 @@ pub enum LaneError {
 /// Names one collector's chain.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LaneName {
-    /// Name of the log.
+    /// Name of the ledger: the origin of its first log.
     pub origin: String,
     /// Who collects.
     pub collector_id: String,
@@ -94,6 +94,8 @@ pub struct ChainPosition {
     previous: [u8; DIGEST_BYTES],
     /// Epoch and sequence of that batch, as the ledger said when it opened the lane; zeros before the first.
     last: (Epoch, Sequence),
+    /// Origin of the log in which the lane was opened; `None` is the first.
+    successor: Option<Arc<str>>,
 }
 
 impl ChainPosition {
@@ -102,12 +104,23 @@ impl ChainPosition {
     pub fn opened(answer: &v1::OpenLaneResponse) -> Option<Self> {
         let last = answer.last.as_ref()?;
         let previous = last.digest.as_slice().try_into().ok()?;
-        Some(Self { epoch: Epoch(answer.epoch), sequence: Sequence(1), previous, last: (Epoch(last.epoch), Sequence(last.sequence)) })
+        let last = (Epoch(last.epoch), Sequence(last.sequence));
+        Some(Self { epoch: Epoch(answer.epoch), sequence: Sequence(1), previous, last, successor: None })
     }
 
     fn behind(&self, signed: &BatchDigest) -> Self {
         let last = (self.epoch, self.sequence);
-        Self { epoch: self.epoch, sequence: Sequence(self.sequence.0.saturating_add(1)), previous: *signed.as_bytes(), last }
+        Self { sequence: Sequence(self.sequence.0.saturating_add(1)), previous: *signed.as_bytes(), last, ..self.clone() }
+    }
+
+    pub(crate) fn successor(&self) -> Option<&str> {
+        self.successor.as_deref()
+    }
+
+    /// Tells whether this batch, signed for `origin`, is the one before this place.
+    pub(crate) fn follows(&self, batch: &v1::Batch, origin: &str) -> bool {
+        self.last == (Epoch(batch.epoch), Sequence(batch.sequence))
+            && batch_signed_bytes(origin, &statement(batch)).is_ok_and(|signed| *BatchDigest::of(&signed).as_bytes() == self.previous)
     }
 
     /// Returns epoch and sequence of the batch before this place; zeros before the first.
@@ -155,44 +168,49 @@ impl LaneSigner {
     /// [`LaneError::TooLarge`] and [`LaneError::Layout`].
     pub fn sign(&self, at: &ChainPosition, events: Vec<Bytes>) -> Result<(v1::Batch, ChainPosition), LaneError> {
         let bytes = events.iter().map(Bytes::len).sum();
-        let too_large = || LaneError::TooLarge { events: events.len(), bytes };
-        let event_count = u32::try_from(events.len()).map_err(|_| too_large())?;
         if events.len() > BATCH_EVENTS_MAX || bytes > BATCH_BYTES_MAX {
-            return Err(too_large());
+            return Err(LaneError::TooLarge { events: events.len(), bytes });
         }
-        let statement = v1::BatchStatement {
+        let mut batch = v1::Batch {
             public_key: self.public_key(),
             collector_id: self.name.collector_id.clone(),
             lane: self.name.lane,
             epoch: at.epoch.0,
             sequence: at.sequence.0,
             previous: at.previous.to_vec(),
-            event_count,
-            events_root: proofline_verifier::TreeHash::as_bytes(&events_root(&events)).to_vec(),
+            events,
             signature: Vec::new(),
         };
-        let signed = batch_signed_bytes(&self.name.origin, &statement)?;
-        let signature = self.key.sign(&signed).to_vec();
-        Ok((batch(statement, events, signature), at.behind(&BatchDigest::of(&signed))))
+        let signed = batch_signed_bytes(at.successor().unwrap_or(&self.name.origin), &statement(&batch))?;
+        batch.signature = self.key.sign(&signed).to_vec();
+        Ok((batch, at.behind(&BatchDigest::of(&signed))))
     }
 
-    /// Opens the lane and so fences every older epoch of it. Tried again with the same nonce, so it opens once.
+    /// Opens the lane in the newest log and so fences every older epoch of it. Tried again with the same nonce, so it opens once.
     ///
     /// # Errors
     /// [`LaneError`].
     pub async fn open(&self, client: &Client) -> Result<ChainPosition, LaneError> {
-        let mut nonce = [0; 16];
-        getrandom::fill(&mut nonce).map_err(LaneError::NoRandomness)?;
-        let open = self.opening(nonce)?;
-        let request = v1::OpenLaneRequest { open: Some(open) };
-        let call = |link: crate::Link| {
-            let request = request.clone();
-            async move { link.ingest_api().open_lane(request).await }
-        };
-        ChainPosition::opened(&client.call(call).await?).ok_or(LaneError::NoHead)
+        self.open_with(client, new_nonce()?).await
     }
 
-    fn opening(&self, nonce: [u8; 16]) -> Result<v1::SignedOpenLane, LaneError> {
+    pub(crate) async fn open_with(&self, client: &Client, nonce: [u8; 16]) -> Result<ChainPosition, LaneError> {
+        loop {
+            let logs = client.known_logs();
+            let request = v1::OpenLaneRequest { open: Some(self.opening(logs.successor().unwrap_or(&self.name.origin), nonce)?) };
+            let call = |link: crate::Link| {
+                let request = request.clone();
+                async move { link.ingest_api().open_lane(request).await }
+            };
+            let answer = client.call(call).await;
+            if client.known_logs().successor() == logs.successor() {
+                let opened = ChainPosition::opened(&answer?).ok_or(LaneError::NoHead)?;
+                return Ok(ChainPosition { successor: logs.successor().map(Arc::from), ..opened });
+            }
+        }
+    }
+
+    fn opening(&self, origin: &str, nonce: [u8; 16]) -> Result<v1::SignedOpenLane, LaneError> {
         let mut open = v1::SignedOpenLane {
             public_key: self.public_key(),
             collector_id: self.name.collector_id.clone(),
@@ -200,7 +218,7 @@ impl LaneSigner {
             nonce: nonce.to_vec(),
             signature: Vec::new(),
         };
-        open.signature = self.key.sign(&open_lane_signed_bytes(&self.name.origin, &open)?).to_vec();
+        open.signature = self.key.sign(&open_lane_signed_bytes(origin, &open)?).to_vec();
         Ok(open)
     }
 
@@ -209,16 +227,24 @@ impl LaneSigner {
     }
 }
 
-fn batch(of: v1::BatchStatement, events: Vec<Bytes>, signature: Vec<u8>) -> v1::Batch {
-    v1::Batch {
-        public_key: of.public_key,
-        collector_id: of.collector_id,
+pub(crate) fn new_nonce() -> Result<[u8; 16], LaneError> {
+    let mut nonce = [0; 16];
+    getrandom::fill(&mut nonce).map_err(LaneError::NoRandomness)?;
+    Ok(nonce)
+}
+
+/// Returns what is signed of a batch.
+fn statement(of: &v1::Batch) -> v1::BatchStatement {
+    v1::BatchStatement {
+        public_key: of.public_key.clone(),
+        collector_id: of.collector_id.clone(),
         lane: of.lane,
         epoch: of.epoch,
         sequence: of.sequence,
-        previous: of.previous,
-        events,
-        signature,
+        previous: of.previous.clone(),
+        event_count: u32::try_from(of.events.len()).unwrap_or(u32::MAX),
+        events_root: proofline_verifier::TreeHash::as_bytes(&events_root(&of.events)).to_vec(),
+        signature: Vec::new(),
     }
 }
 

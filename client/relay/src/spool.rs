@@ -128,14 +128,13 @@ impl Forwarder {
     pub(crate) async fn run(mut self, stop: CancellationToken) -> Result<()> {
         let forwarding = async {
             self.begin().await?;
-            let epoch = self.epoch().await;
             let mut newest = self.records.newest();
             loop {
                 if self.forward().await? {
                     continue;
                 }
                 if tokio::time::timeout(LOOK_EVERY, newest.changed()).await.is_err() {
-                    self.look(epoch).await?;
+                    self.look().await?;
                 }
             }
         };
@@ -241,11 +240,12 @@ impl Forwarder {
         self.client.call(call).await.ok().map(|head| head.epoch)
     }
 
-    /// Looks whether another process has opened the lane meanwhile.
-    async fn look(&self, ours: Option<u64>) -> Result<()> {
-        match (ours, self.epoch().await) {
-            (Some(ours), Some(now)) if now > ours => return Err(self.taken_over()),
-            (_, now) => self.progress.heard(now.is_some()),
+    /// Looks whether another process has opened the lane meanwhile, and whether the log has a successor: a relay that knows of it
+    /// takes no verdict from lost machines that come back.
+    async fn look(&self) -> Result<()> {
+        match self.epoch().await {
+            Some(now) if now > self.collector.epoch().0 => return Err(self.taken_over()),
+            now => self.progress.heard(now.is_some() && self.client.learn_logs().await.is_ok()),
         }
         Ok(())
     }

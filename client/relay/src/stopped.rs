@@ -7,7 +7,10 @@ use std::{
 };
 
 use proofline_client::{Client, Link};
-use proofline_proto::v1::{self, ContainmentChange, TargetKind};
+use proofline_proto::{
+    logs,
+    v1::{self, ContainmentChange, TargetKind},
+};
 use tokio_util::sync::CancellationToken;
 
 const PAUSE: Duration = Duration::from_secs(1);
@@ -66,6 +69,11 @@ impl Stopped {
                     }
                 };
                 while let Ok(Some(answer)) = changes.message().await {
+                    if has_heard_lost_entries(next, answer.next_index, &client).await {
+                        // A release may be among them, and its containment in force again.
+                        next = 0;
+                        break;
+                    }
                     next = answer.next_index;
                     match &answer.containment {
                         Some(change) => self.change(change),
@@ -81,6 +89,12 @@ impl Stopped {
             () = stop.cancelled() => (),
         }
     }
+}
+
+/// Tells whether a watcher that moves on to another log had come beyond the end of its own.
+async fn has_heard_lost_entries(before: u64, now: u64, client: &Client) -> bool {
+    logs::log_of(before) != logs::log_of(now)
+        && client.learn_logs().await.is_ok_and(|known| known.is_beyond_end(before.saturating_sub(1)) && logs::within(before) > 0)
 }
 
 /// Asks for every change of what is contained from an entry on.

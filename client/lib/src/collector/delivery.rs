@@ -6,6 +6,7 @@ use super::{Chain, Collector, proves_untakeable};
 use crate::{
     append_error::AppendError,
     call::CallError,
+    client::Client,
     fault::Fault,
     journal::{Purpose, Standing, Submission},
     refusal::Reason,
@@ -15,8 +16,14 @@ impl Collector {
     /// Sends a batch of the open epoch until it is acknowledged.
     pub(super) async fn deliver(&mut self, submission: Submission) -> Result<v1::AppendResponse, AppendError> {
         let Some(batch) = self.signed_batch(submission) else { return Err(self.taken_over()) };
-        let receipt = self.send(batch.clone()).await.map_err(|error| self.not_taken(error))?;
+        let receipt = send(&self.client, &batch).await.map_err(|error| self.not_taken(error))?;
         self.acknowledge(submission, &batch, receipt)
+    }
+
+    /// Sends the only batch that waits, into the successor if its log ends first.
+    pub(super) async fn deliver_anywhere(&mut self, submission: Submission) -> Result<Vec<v1::AppendResponse>, AppendError> {
+        let sent = self.deliver(submission).await;
+        self.or_move_on(sent.map(|receipt| vec![receipt])).await
     }
 
     /// Judges why a batch of the open epoch has no receipt. One that was refused for good may be under way still, by another node:
@@ -28,38 +35,45 @@ impl Collector {
                 self.chain = Chain::Unopened;
                 error.into()
             }
+            // No node keeps the log that the batch is for. An opening tells whether it was taken.
+            CallError::GaveUp { .. } if error.refusal().is_some_and(|it| it.reason == Reason::LogNotHere) => {
+                self.chain = Chain::Unopened;
+                error.into()
+            }
             CallError::GaveUp { .. } => error.into(),
         }
     }
 
     /// Sends what was signed under earlier epochs, in order, now that they are fenced. What the ledger does not have becomes an orphan.
-    pub(super) async fn settle_signed(&mut self) -> Result<Vec<v1::AppendResponse>, AppendError> {
-        let mut receipts = Vec::new();
-        let signed = |(submission, waiting): (Submission, &crate::journal::Waiting)| {
-            (waiting.standing == Standing::Signed).then(|| (submission, waiting.batch.clone()))
-        };
-        let left: Vec<_> = self.journal.state().waiting().filter_map(signed).collect();
-        for (submission, batch) in left {
-            match self.send(batch.clone()).await {
+    pub(super) async fn settle_signed(&mut self, receipts: &mut Vec<v1::AppendResponse>) -> Result<(), AppendError> {
+        for (submission, batch) in self.signed_batches() {
+            match send(&self.client, &batch).await {
                 Ok(receipt) => receipts.push(self.acknowledge(submission, &batch, receipt)?),
                 Err(CallError::Refused(refusal)) if is_not_in_the_log(refusal.reason) => self.journal.orphaned(submission).await?,
                 Err(error) => return Err(error.into()),
             }
         }
-        Ok(receipts)
+        Ok(())
     }
 
-    async fn send(&self, batch: v1::Batch) -> Result<v1::AppendResponse, CallError> {
-        let request = v1::AppendRequest { batch: Some(batch) };
-        let call = |link: crate::Link| {
-            let request = request.clone();
-            async move { link.ingest_api().append(request).await }
-        };
-        self.client.call(call).await
+    pub(super) fn signed_batches(&self) -> Vec<(Submission, v1::Batch)> {
+        let signed = self.journal.state().waiting().filter(|(_, waiting)| waiting.standing == Standing::Signed);
+        signed.map(|(submission, waiting)| (submission, waiting.batch.clone())).collect()
+    }
+
+    /// Writes a receipt down, unless its log had ended.
+    pub(super) fn acknowledge(
+        &mut self,
+        submission: Submission,
+        batch: &v1::Batch,
+        receipt: v1::AppendResponse,
+    ) -> Result<v1::AppendResponse, AppendError> {
+        self.check_log(&receipt)?;
+        self.write_receipt(submission, batch, receipt)
     }
 
     /// Writes a receipt down, once it is clear that it belongs to the batch.
-    pub(super) fn acknowledge(
+    pub(super) fn write_receipt(
         &mut self,
         submission: Submission,
         batch: &v1::Batch,
@@ -71,6 +85,9 @@ impl Collector {
         if purpose == Some(Purpose::Record) {
             self.untold.push((submission, receipt.clone()));
         }
+        if let Some(moving) = &mut self.moving {
+            moving.receipts.push(receipt.clone());
+        }
         Ok(receipt)
     }
 
@@ -80,10 +97,18 @@ impl Collector {
 
     pub(super) fn taken_over(&mut self) -> AppendError {
         let ours = self.journal.state().epoch();
-        self.pipeline = None;
+        (self.pipeline, self.moving) = (None, None);
         self.chain = Chain::TakenOver(ours);
         AppendError::TakenOver { ours }
     }
+}
+
+pub(super) async fn send(client: &Client, batch: &v1::Batch) -> Result<v1::AppendResponse, CallError> {
+    let call = |link: crate::Link| {
+        let request = v1::AppendRequest { batch: Some(batch.clone()) };
+        async move { link.ingest_api().append(request).await }
+    };
+    client.call(call).await
 }
 
 pub(super) fn check_receipt(of: &v1::Batch, receipt: &v1::AppendResponse) -> Result<(), AppendError> {
@@ -101,7 +126,7 @@ pub(super) fn check_receipt(of: &v1::Batch, receipt: &v1::AppendResponse) -> Res
 /// Whether a refusal of a batch whose epoch is fenced says that the ledger does not have it, and so never will. The ledger looks for the
 /// batch before it looks at key and place; what is not well formed or not authentic it never took. Other refusals are about the
 /// collector, or of a node that does not know it yet.
-fn is_not_in_the_log(reason: Reason) -> bool {
+pub(super) fn is_not_in_the_log(reason: Reason) -> bool {
     matches!(
         reason,
         Reason::EpochFenced

@@ -31,17 +31,25 @@ impl Collector {
         let mut receipts = Vec::new();
         let mut attempts = self.client.attempts();
         loop {
-            let fault = match self.pump_once(most, &mut receipts, &mut attempts).await? {
-                Ok(()) => return Ok(receipts),
-                Err(fault) => fault,
+            let fault = match self.pump_once(most, &mut receipts, &mut attempts).await {
+                Ok(Ok(())) => return Ok(receipts),
+                Ok(Err(fault)) => fault,
+                Err(error) if self.is_left_behind(&error) => break,
+                Err(error) => return Err(error),
             };
             let link = self.pipeline.take().map_or_else(|| self.client.link().clone(), |pipeline| pipeline.link);
             if proves_untakeable(&fault) {
                 return Err(self.taken_over());
             }
+            let fault = self.client.follow(self.client.newest_log(), fault).await;
+            if self.is_outdated() {
+                break;
+            }
             self.client.leave(&link, &fault);
             attempts.pause(&link.endpoint(), fault).await?;
         }
+        receipts.extend(self.move_on().await?);
+        Ok(receipts)
     }
 
     /// Goes on with the stream until it breaks or enough receipts came. A receipt begins the time for retries anew.

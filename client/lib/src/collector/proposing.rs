@@ -69,7 +69,17 @@ impl Collector {
 
     /// Signs an intent behind everything that waits, so that rules see what happened before it, and gets its verdict.
     async fn ask(&mut self, event: &v1::Event, until: Instant) -> Result<(Submission, v1::AppendResponse), AppendError> {
-        self.clear_the_way().await?;
+        loop {
+            self.clear_the_way().await?;
+            match self.ask_once(event, until).await {
+                // The ended log did not take it, so the successor is asked.
+                Err(error) if self.is_left_behind(&error) => (),
+                answered => return answered,
+            }
+        }
+    }
+
+    async fn ask_once(&mut self, event: &v1::Event, until: Instant) -> Result<(Submission, v1::AppendResponse), AppendError> {
         // Nobody hears of the verdict before the intent is on disk, so the disk and the ledger may work at the same time.
         let submission = self.write_signed(Draft::alone(event, Purpose::Propose))?;
         let Some(batch) = self.signed_batch(submission) else { return Err(self.taken_over()) };
@@ -84,6 +94,7 @@ impl Collector {
         synced?;
         let receipt = receipt_of(answer.map_err(|error| self.not_taken(error))?);
         check_receipt(&batch, &receipt)?;
+        self.check_log(&receipt)?;
         Ok((submission, receipt))
     }
 
@@ -152,12 +163,12 @@ impl Collector {
 
     /// Tells whether the next intent can be signed at once.
     pub(crate) fn is_ready(&self) -> bool {
-        matches!(self.chain, Chain::Open(_)) && !self.owes()
+        matches!(self.chain, Chain::Open(_)) && !self.owes() && !self.is_outdated()
     }
 
     /// Tells whether something waits, or is to be reported from here.
     pub(crate) fn owes(&self) -> bool {
-        self.waiting() > 0 || self.first_abandoned().is_some()
+        self.waiting() > 0 || self.moving.is_some() || self.first_abandoned().is_some()
     }
 
     /// Tells whether an intent waits whose caller gave up.

@@ -1,7 +1,11 @@
 //! The next place of the lane's chain, and what is signed there.
 
 use super::{Chain, Collector, Draft};
-use crate::{append_error::AppendError, journal::Submission, lane::ChainPosition};
+use crate::{
+    append_error::AppendError,
+    journal::Submission,
+    lane::{ChainPosition, new_nonce},
+};
 
 impl Collector {
     /// Signs the next batch of the open chain. On return: it is on disk.
@@ -38,19 +42,31 @@ impl Collector {
 
     /// Opens the lane anew, which fences every epoch before.
     pub(super) async fn open_lane(&mut self) -> Result<ChainPosition, AppendError> {
-        let position = self.signer.open(&self.client).await?;
+        let nonce = new_nonce()?;
+        let nonce = self.moving.as_mut().map_or(nonce, |moving| *moving.nonce.get_or_insert(nonce));
+        let opened = self.signer.open_with(&self.client, nonce).await;
+        if let Some(moving) = &mut self.moving {
+            moving.nonce = None;
+        }
+        Ok(opened?)
+    }
+
+    /// Takes note of a new epoch in the journal's log.
+    pub(super) fn begin_epoch(&mut self, position: &ChainPosition) -> Result<(), AppendError> {
         let known = self.journal.state().epoch();
         if position.epoch <= known {
             return Err(AppendError::EpochNotNew { opened: position.epoch, known });
         }
         self.journal.opened(position.epoch)?;
+        let Some(lost) = self.lost_before(position) else { return Ok(()) };
+        self.journal.lost_behind(position.last().0, position.last().1)?;
+        Err(lost)
+    }
+
+    /// Says what was acknowledged and is not in the lane that was opened here.
+    pub(super) fn lost_before(&self, position: &ChainPosition) -> Option<AppendError> {
         let (epoch, sequence) = position.last();
-        if let Some((acknowledged_epoch, acknowledged_sequence)) =
-            self.journal.state().acknowledged().filter(|known| *known > (epoch, sequence))
-        {
-            self.journal.lost_behind(epoch, sequence)?;
-            return Err(AppendError::AcknowledgedAndLost { acknowledged_epoch, acknowledged_sequence, epoch, sequence });
-        }
-        Ok(position)
+        let (acknowledged_epoch, acknowledged_sequence) = self.journal.state().acknowledged().filter(|known| *known > (epoch, sequence))?;
+        Some(AppendError::AcknowledgedAndLost { acknowledged_epoch, acknowledged_sequence, epoch, sequence })
     }
 }

@@ -1,18 +1,18 @@
 //! What the records of a journal add up to.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 
 use proofline_proto::v1;
 use prost::Message as _;
 
-use super::steps::{Acknowledged, Allowed, Founded, Kept, Opened, Place, Purpose, ReadTo, Record, Signed, Step, Submission};
+use super::{
+    sources::{self, Sources},
+    steps::{Acknowledged, Allowed, Founded, Kept, Moved, Opened, Place, Purpose, ReadTo, Record, Signed, Step, Submission, Taken},
+};
 use crate::{
     lane::{Epoch, LaneName, Sequence},
     source::SourceKey,
 };
-
-/// Sources in one record of a compacted journal.
-const SOURCES_PER_RECORD: usize = 4_096;
 
 /// Whether the signature of a waiting batch still counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,6 +38,8 @@ pub(crate) struct Waiting {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct State {
     founded: Option<LaneName>,
+    /// Origin of the log for which every signed batch that waits was signed; `None` is the first.
+    successor: Option<String>,
     /// The newest epoch that this journal knows of.
     epoch: Epoch,
     /// The newest batch that the ledger gave a receipt for.
@@ -45,13 +47,17 @@ pub(crate) struct State {
     next_submission: u64,
     waiting: BTreeMap<Submission, Waiting>,
     allowed: BTreeMap<Submission, Allowed>,
-    sources: HashSet<SourceKey>,
+    sources: Sources,
     read: ReadTo,
 }
 
 impl State {
     pub(crate) fn founded(&self) -> Option<&LaneName> {
         self.founded.as_ref()
+    }
+
+    pub(crate) fn successor(&self) -> Option<&str> {
+        self.successor.as_deref()
     }
 
     pub(crate) fn epoch(&self) -> Epoch {
@@ -116,6 +122,7 @@ impl State {
             (Step::Acknowledged(it), Some(_)) => self.acknowledge(it)?,
             (Step::Orphaned(it), Some(_)) => self.orphan(Submission(it.submission))?,
             (Step::Kept(it), Some(_)) => self.keep(it)?,
+            (Step::Moved(it), Some(_)) => self.move_on(it)?,
         }
         Ok(())
     }
@@ -123,6 +130,7 @@ impl State {
     fn acknowledge(&mut self, it: Acknowledged) -> Result<(), &'static str> {
         let of = self.waiting.remove(&Submission(it.submission)).ok_or("a receipt for a batch that does not wait")?;
         self.acknowledged = self.acknowledged.max(Some((Epoch(of.batch.epoch), Sequence(of.batch.sequence))));
+        let last_index = it.receipt.as_ref().map(|it| it.first_index.saturating_add((it.events.len() as u64).saturating_sub(1)));
         let receipt = it.receipt.unwrap_or_default();
         let is_allowed = receipt.events.first().is_some_and(|event| event.verdict() == v1::Verdict::Allow);
         if let Some(event) = of.batch.events.first().filter(|_| is_allowed && of.purpose == Purpose::Propose) {
@@ -130,9 +138,10 @@ impl State {
             self.allowed.insert(Submission(it.submission), allowed);
         }
         if let Purpose::Read(position) = of.purpose {
-            let last = receipt.first_index + (receipt.events.len() as u64).saturating_sub(1);
-            self.read = ReadTo { position, last_index: Some(last) };
+            self.read = ReadTo { position, last_index };
         }
+        let place = Place { epoch: of.batch.epoch, sequence: of.batch.sequence };
+        self.sources.add(&of.sources, Some(Taken { place, last_index: last_index.unwrap_or_default() }));
         self.forget_rejected(&of.sources, &receipt);
         Ok(())
     }
@@ -146,6 +155,19 @@ impl State {
         for (source, _) in sources.iter().zip(&receipt.events).filter(|(_, event)| event.rejection != 0) {
             self.sources.remove(source);
         }
+    }
+
+    fn move_on(&mut self, it: Moved) -> Result<(), &'static str> {
+        if self.waiting.values().any(|waiting| waiting.standing == Standing::Signed) {
+            return Err("a batch of an earlier log is not settled");
+        }
+        self.sources.forget_lost(&it);
+        let head = Some((Epoch(it.head.epoch), Sequence(it.head.sequence)));
+        if self.acknowledged > head {
+            (self.acknowledged, self.read.last_index) = (head, None);
+        }
+        (self.successor, self.epoch) = (it.successor, Epoch(0));
+        Ok(())
     }
 
     fn open(&mut self, it: Opened) -> Result<(), &'static str> {
@@ -165,9 +187,8 @@ impl State {
             None if it.submission == self.next_submission => self.next_submission += 1,
             None => return Err("a batch is numbered out of order"),
         }
-        let sources = it.sources.iter().map(|bytes| SourceKey::from_slice(bytes)).collect::<Option<Vec<_>>>();
-        let sources = sources.ok_or("the key of a source is malformed")?;
-        self.sources.extend(sources.iter().copied());
+        let sources = sources::parse(&it.sources)?;
+        self.sources.add(&sources, None);
         match purpose {
             Purpose::Resolve(intent) => drop(self.allowed.remove(&intent)),
             Purpose::Read(position) => self.read = ReadTo { position, last_index: None },
@@ -189,8 +210,7 @@ impl State {
     }
 
     fn keep(&mut self, it: Kept) -> Result<(), &'static str> {
-        let sources = it.sources.iter().map(|bytes| SourceKey::from_slice(bytes)).collect::<Option<Vec<_>>>();
-        self.sources.extend(sources.ok_or("the key of a source is malformed")?);
+        self.sources.keep(&it)?;
         self.next_submission = self.next_submission.max(it.next_submission);
         self.allowed.extend(it.allowed.into_iter().map(|allowed| (Submission(allowed.submission), allowed)));
         self.read = it.read.unwrap_or(self.read);
@@ -203,14 +223,13 @@ impl State {
     /// Returns records whose fold is this state.
     pub(crate) fn snapshot(&self) -> Vec<Record> {
         let mut steps: Vec<Step> = self.founded.iter().map(|lane| Step::Founded(Founded::of(lane))).collect();
+        if self.successor.is_some() {
+            steps.push(Step::Moved(Moved { successor: self.successor.clone(), ..Moved::default() }));
+        }
         if self.epoch > Epoch(0) {
             steps.push(Step::Opened(Opened { epoch: self.epoch.0 }));
         }
-        let mut sources: Vec<_> = self.sources.iter().collect();
-        sources.sort();
-        for some in sources.chunks(SOURCES_PER_RECORD) {
-            steps.push(Step::Kept(Kept { next_submission: 0, sources: some.iter().map(|it| it.to_vec()).collect(), ..Kept::default() }));
-        }
+        steps.extend(self.sources.snapshot().into_iter().map(Step::Kept));
         for allowed in self.allowed.values() {
             steps.push(Step::Kept(Kept { allowed: vec![allowed.clone()], ..Kept::default() }));
         }
@@ -231,7 +250,7 @@ impl State {
 
     /// About how many bytes a compacted journal would have.
     pub(crate) fn bytes_min(&self) -> u64 {
-        let sources = self.sources.len().saturating_mul(SourceKey::BYTES + 2);
+        let sources = self.sources.bytes();
         let waiting: usize = self.waiting.values().map(|waiting| waiting.batch.encoded_len()).sum();
         let allowed: usize = self.allowed.values().map(|allowed| allowed.event.len()).sum();
         u64::try_from(sources.saturating_add(waiting).saturating_add(allowed)).unwrap_or(u64::MAX)

@@ -1,7 +1,7 @@
 //! The records of a journal.
 
 use bytes::Bytes;
-use proofline_proto::v1;
+use proofline_proto::{logs, v1};
 
 use crate::{lane::LaneName, source::SourceKey};
 
@@ -26,7 +26,7 @@ pub(crate) enum Purpose {
 /// One record.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Record {
-    #[prost(oneof = "Step", tags = "1, 2, 3, 4, 5, 6")]
+    #[prost(oneof = "Step", tags = "1, 2, 3, 4, 5, 6, 7")]
     pub(crate) step: Option<Step>,
 }
 
@@ -45,6 +45,8 @@ pub(crate) enum Step {
     Orphaned(Orphaned),
     #[prost(message, tag = "6")]
     Kept(Kept),
+    #[prost(message, tag = "7")]
+    Moved(Moved),
 }
 
 /// Whose journal this is. First record of every journal.
@@ -63,6 +65,39 @@ pub(crate) struct Founded {
 pub(crate) struct Opened {
     #[prost(uint64, tag = "1")]
     pub(crate) epoch: u64,
+}
+
+/// The lane goes on in another log. Its epochs count on from what that log inherited, which after a loss may be less than before.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Moved {
+    /// Origin of that log; `None` is the first.
+    #[prost(string, optional, tag = "1")]
+    pub(crate) successor: Option<String>,
+    /// The newest batch of the lane that the ledger has.
+    #[prost(message, required, tag = "2")]
+    pub(crate) head: Place,
+    /// The sizes at which logs ended in a loss.
+    #[prost(uint64, repeated, tag = "3")]
+    pub(crate) ends: Vec<u64>,
+}
+
+/// Where the ledger took a batch.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
+pub(crate) struct Taken {
+    #[prost(message, required, tag = "1")]
+    pub(crate) place: Place,
+    /// Entry of its last event; 0 without a receipt.
+    #[prost(uint64, tag = "2")]
+    pub(crate) last_index: u64,
+}
+
+/// So many sources that came in one batch.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub(crate) struct SourceRun {
+    #[prost(uint64, tag = "1")]
+    pub(crate) sources: u64,
+    #[prost(message, optional, tag = "2")]
+    pub(crate) taken: Option<Taken>,
 }
 
 /// A batch as it will be sent, and the sources that its events came from.
@@ -134,6 +169,9 @@ pub(crate) struct Kept {
     pub(crate) allowed: Vec<Allowed>,
     #[prost(message, optional, tag = "5")]
     pub(crate) read: Option<ReadTo>,
+    /// The batches of `sources`, in their order. The first release did not keep them.
+    #[prost(message, repeated, tag = "6")]
+    pub(crate) runs: Vec<SourceRun>,
 }
 
 /// How far a source was read.
@@ -148,12 +186,21 @@ pub struct ReadTo {
 }
 
 /// A place in a lane.
-#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
 pub(crate) struct Place {
     #[prost(uint64, tag = "1")]
     pub(crate) epoch: u64,
     #[prost(uint64, tag = "2")]
     pub(crate) sequence: u64,
+}
+
+impl Moved {
+    /// The place alone misleads where another process has used the lane since. The index alone misleads where lost machines
+    /// went on from before the end.
+    pub(crate) fn loses(&self, taken: &Taken) -> bool {
+        taken.place > self.head
+            || self.ends.iter().any(|end| taken.last_index >= *end && logs::start(taken.last_index) == logs::start(*end))
+    }
 }
 
 impl Signed {

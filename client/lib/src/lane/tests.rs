@@ -8,7 +8,10 @@ const ORIGIN: &str = "ledger.example/agents";
 fn lane() -> VolatileLane {
     let name = LaneName { origin: ORIGIN.to_owned(), collector_id: "gateway".to_owned(), lane: 3 };
     let signer = LaneSigner::new(name, Arc::new(SigningKey::from_bytes(&[7; 32])));
-    VolatileLane::at(signer, ChainPosition { epoch: Epoch(2), sequence: Sequence(1), previous: [9; 32], last: (Epoch(1), Sequence(7)) })
+    VolatileLane::at(
+        signer,
+        ChainPosition { epoch: Epoch(2), sequence: Sequence(1), previous: [9; 32], last: (Epoch(1), Sequence(7)), successor: None },
+    )
 }
 
 fn statement(batch: &v1::Batch) -> v1::BatchStatement {
@@ -61,7 +64,7 @@ fn vectors() -> String {
     let key = SigningKey::from_bytes(&std::array::from_fn(|place| place as u8));
     let name = LaneName { origin: ORIGIN.to_owned(), collector_id: "gateway".to_owned(), lane: 3 };
     let signer = LaneSigner::new(name, Arc::new(key.clone()));
-    let opening = signer.opening([7; 16]).unwrap();
+    let opening = signer.opening(&signer.name.origin, [7; 16]).unwrap();
     let event = v1::Event {
         event_id: (0xa0..0xb0).collect(),
         tenant_id: "acme".to_owned(),

@@ -1,0 +1,68 @@
+//! The keys of the sources that were read, each with the batch that brought its event: a loss takes whole batches.
+
+use std::{collections::HashMap, sync::Arc};
+
+use super::steps::{Kept, Moved, SourceRun, Taken};
+use crate::source::SourceKey;
+
+/// Sources in one record of a compacted journal.
+const SOURCES_PER_RECORD: usize = 4_096;
+/// About what a source takes there, with its share of a run.
+const BYTES_PER_SOURCE: usize = SourceKey::BYTES + 14;
+
+/// A source has no batch while that waits, or if the first release compacted it.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct Sources(HashMap<SourceKey, Option<Arc<Taken>>>);
+
+impl Sources {
+    pub(super) fn contains(&self, source: &SourceKey) -> bool {
+        self.0.contains_key(source)
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.len().saturating_mul(BYTES_PER_SOURCE)
+    }
+
+    pub(super) fn add(&mut self, sources: &[SourceKey], taken: Option<Taken>) {
+        let taken = taken.map(Arc::new);
+        self.0.extend(sources.iter().map(|source| (*source, taken.clone())));
+    }
+
+    pub(super) fn remove(&mut self, source: &SourceKey) {
+        self.0.remove(source);
+    }
+
+    pub(super) fn forget_lost(&mut self, moved: &Moved) {
+        self.0.retain(|_, taken| taken.as_ref().is_none_or(|taken| !moved.loses(taken)));
+    }
+
+    pub(super) fn keep(&mut self, kept: &Kept) -> Result<(), &'static str> {
+        let sources = parse(&kept.sources)?;
+        let mut left = sources.as_slice();
+        for run in &kept.runs {
+            let of_run = usize::try_from(run.sources).ok().and_then(|count| left.split_off(..count));
+            self.add(of_run.ok_or("a batch has more sources than were kept")?, run.taken);
+        }
+        self.add(left, None);
+        Ok(())
+    }
+
+    pub(super) fn snapshot(&self) -> Vec<Kept> {
+        let mut all: Vec<_> = self.0.iter().map(|(source, taken)| (taken.as_deref(), source)).collect();
+        all.sort();
+        let records = all.chunks(SOURCES_PER_RECORD).map(|some| {
+            let runs = some.chunk_by(|one, other| one.0 == other.0);
+            let runs = runs.map(|run| SourceRun { sources: run.len() as u64, taken: run.first().and_then(|(taken, _)| taken.copied()) });
+            Kept { sources: some.iter().map(|(_, source)| source.to_vec()).collect(), runs: runs.collect(), ..Kept::default() }
+        });
+        records.collect()
+    }
+}
+
+pub(super) fn parse(keys: &[Vec<u8>]) -> Result<Vec<SourceKey>, &'static str> {
+    keys.iter().map(|bytes| SourceKey::from_slice(bytes).ok_or("the key of a source is malformed")).collect()
+}
