@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Subcommand;
-use proofline_client::{Client, Existing, Profile, RetryPolicy};
+use proofline_client::{Client, Existing, Profile, RetryPolicy, write_file};
 use proofline_joining::{Keeper, Request, new_passphrase, passphrase};
 
 const DAY_S: i64 = 86_400;
@@ -51,6 +51,21 @@ pub(crate) enum CertificatesCommand {
         #[arg(long, env = "PROOFLINE_ROOTS", default_value = "roots", value_name = "DIR", help = "Directory of the root keys")]
         roots: PathBuf,
     },
+    /// After the loss of a majority: replace the root for calls between nodes, and certify only the survivor under it
+    #[command(after_help = "Example:\n  proofline-cluster certificates new-peer-root --survivor node-1 --out for-node-1")]
+    NewPeerRoot {
+        /// Name of the node that goes on
+        #[arg(long, value_name = "NODE")]
+        survivor: String,
+        /// Directory for the two files that the survivor needs; neither is secret
+        #[arg(long, value_name = "DIR")]
+        out: PathBuf,
+        /// Days that its certificate is valid
+        #[arg(long, default_value_t = 90, value_parser = clap::value_parser!(u32).range(1..=825))]
+        days: u32,
+        #[arg(long, env = "PROOFLINE_ROOTS", default_value = "roots", value_name = "DIR", help = "Directory of the root keys")]
+        roots: PathBuf,
+    },
     /// List the certificates, and when they expire
     #[command(after_help = "Example:\n  proofline-cluster certificates list")]
     List {
@@ -77,6 +92,7 @@ pub(crate) async fn run(command: CertificatesCommand) -> Result<()> {
             }
         }
         CertificatesCommand::Renew { profile, ending_within, days, roots } => renew(&profile, ending_within, days, &roots).await?,
+        CertificatesCommand::NewPeerRoot { survivor, out, days, roots } => new_peer_root(&survivor, &out, days, &roots)?,
         CertificatesCommand::List { roots } => {
             let now = time::OffsetDateTime::now_utc().unix_timestamp();
             for issue in open(&roots)?.issued()? {
@@ -108,6 +124,21 @@ async fn renew(profile: &Path, ending_within: u32, days: u32, roots: &Path) -> R
         }
     }
     ensure!(missed == 0, "{missed} nodes did not get the certificates: repeat the command when they run");
+    Ok(())
+}
+
+fn new_peer_root(survivor: &str, out: &Path, days: u32, roots: &Path) -> Result<()> {
+    let mut typed = None;
+    let mut keeper = Keeper::open(roots, || Ok(typed.insert(passphrase("the roots")?).to_string()))?;
+    std::fs::create_dir_all(out).with_context(|| out.display().to_string())?;
+    let made = keeper.replace_peer_root(survivor, days, typed.as_deref().map(String::as_str))?;
+    for (name, pem) in [("peers-root.pem".to_owned(), made.peers_root), (format!("{survivor}.peer-tls.pem"), made.peer)] {
+        let path = out.join(name);
+        write_file(&path, pem.context("the survivor is not a node")?.as_bytes(), Existing::Replaced)
+            .with_context(|| path.display().to_string())?;
+        print_line!("wrote {}", path.display());
+    }
+    print_line!("next: on {survivor}, copy them over `roots` and `certificate` of [peer_tls], then run `proofline-node recover begin`");
     Ok(())
 }
 

@@ -79,6 +79,9 @@ pub struct Plan {
     pub tls: Tls,
     /// The nodes.
     pub nodes: Vec<PlannedNode>,
+    /// Ids of those among them that were lost with a majority.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lost: Vec<u64>,
     /// Their ports, where this plan found them.
     #[serde(skip)]
     ports: Vec<Arc<UnixDatagram>>,
@@ -111,7 +114,7 @@ impl Plan {
         if fs::read_dir(root)?.next().is_some() {
             bail!("{0} is not empty; `proofline-cluster down --remove --dir {0}` removes a cluster", root.display());
         }
-        let plan = Self { root: root.canonicalize()?, tls, nodes, ports: Vec::new() };
+        let plan = Self { root: root.canonicalize()?, tls, nodes, lost: Vec::new(), ports: Vec::new() };
         plan.write_keys()?;
         plan.write_certificates()?;
         for node in &plan.nodes {
@@ -205,6 +208,29 @@ impl Plan {
         self.write_config(node)?;
         write(&self.root.join("cluster.json"), serde_json::to_vec_pretty(self)?)?;
         Ok(v1::NodeKey { node_id: node.node_id, name: cosigner_name(&node.name), public_key: public(&key) })
+    }
+
+    /// Gives the survivor of a lost majority a certificate under a new root for peers, which nodes that are added from now on share.
+    /// All others count as lost. They keep the old root, so they can come back and find each other.
+    ///
+    /// # Errors
+    /// When the files cannot be written.
+    pub fn new_peer_root(&mut self, survivor: &PlannedNode) -> Result<()> {
+        let (directory, former) = (self.root.join("tls"), format!("peers-root-{}", self.lost.len()));
+        for ending in ["pem", "key.pem"] {
+            fs::rename(directory.join(format!("peers-root.{ending}")), directory.join(format!("{former}.{ending}")))?;
+        }
+        let others = self.nodes.iter().filter(|node| node.node_id != survivor.node_id);
+        for node in others.clone() {
+            write(&self.config(node), fs::read_to_string(self.config(node))?.replace("peers-root.pem", &format!("{former}.pem")))?;
+        }
+        self.lost = others.map(|node| node.node_id).collect();
+        let peers = Authority::new("Proofline development peers")?;
+        peers.write(&directory, "peers-root")?;
+        peers
+            .issue(&spiffe(&format!("node/{}", survivor.name)), Validity::usual())?
+            .write(&directory, &format!("{}-peer", survivor.name))?;
+        write(&self.root.join("cluster.json"), serde_json::to_vec_pretty(self)?)
     }
 
     /// Returns the directory of the keys that sign for outlets: the same for every node.
@@ -339,7 +365,7 @@ impl Plan {
         if self.tls == Tls::Mutual {
             text += &format!("\n[peer_tls]\n{}\n[client_tls]\n{}", tls("peer", "peers"), tls("client", "clients"));
         }
-        for member in &self.nodes {
+        for member in self.nodes.iter().filter(|member| !self.lost.contains(&member.node_id)) {
             text += &format!(
                 "\n[[members]]\nnode_id = {}\nname = \"{}\"\npeer_address = \"{}\"\nclient_address = \"{}\"\n",
                 member.node_id, member.name, member.peer, member.client

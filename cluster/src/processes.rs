@@ -175,17 +175,19 @@ impl Cluster {
         Ok((node, key))
     }
 
-    /// Starts every node that is not running, and waits until all are ready.
+    /// Starts every node that is neither running nor lost, and waits until all are ready.
     ///
     /// # Errors
     /// When a node ends or does not become ready in time.
     pub async fn start_all(&mut self) -> Result<()> {
-        for place in 0..self.plan.nodes.len() {
+        let kept = self.plan.nodes.iter().enumerate().filter(|(_, node)| !self.plan.lost.contains(&node.node_id));
+        let places: Vec<_> = kept.map(|(place, _)| place).collect();
+        for &place in &places {
             if self.running.get(place).is_some_and(Option::is_none) {
                 self.start(place)?;
             }
         }
-        for place in 0..self.plan.nodes.len() {
+        for place in places {
             self.ready(place).await?;
         }
         Ok(())

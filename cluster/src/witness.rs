@@ -11,6 +11,7 @@ use std::{path::Path, time::SystemTime};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use ed25519_dalek::{Signer as _, SigningKey};
+use proofline_proto::logs;
 use proofline_verifier::{
     Checkpoint, KeyName, LogHash, NoteSignature, Policy, PolicyDraft, SignatureType, SignedNote, TreeHash as _, TreeHead, TreeSize,
     TrustError, VerifierKey, cosignature_signed_bytes, verify_consistency,
@@ -18,7 +19,7 @@ use proofline_verifier::{
 use thiserror::Error;
 
 pub use http::serve;
-use memory::Memory;
+use memory::{Memory, Turn};
 
 /// Hashes in the longest consistency proof: RFC 6962 over 2^63 leaves.
 const PROOF_HASHES_MAX: usize = 63;
@@ -57,6 +58,9 @@ pub enum NotCosigned {
     /// 403: no key of the log that the witness knows signed.
     #[error("{0}")]
     NotSigned(TrustError),
+    /// 403: the log has a successor, so its key no longer speaks for new entries.
+    #[error("the log {0} has ended")]
+    Ended(KeyName),
     /// 404: not a log of this witness.
     #[error("this witness knows no log {0}")]
     UnknownLog(KeyName),
@@ -123,18 +127,21 @@ impl Witness {
     pub async fn add_checkpoint(&self, request: &[u8]) -> Result<String, NotCosigned> {
         let asked = Asked::parse(request)?;
         let checkpoint = self.check_log(asked.note)?;
-        if asked.old > checkpoint.size.0 {
+        if asked.old > checkpoint.head().size.0 {
             return Err(NotCosigned::Malformed("the old size is beyond the checkpoint's"));
         }
         // One at a time: what is compared is what is replaced.
         let mut turn = self.memory.turn().await;
         let newest = turn.newest(&checkpoint.origin)?;
         let older = newest.map_or(TreeHead { size: TreeSize(0), root: LogHash::empty() }, |it| it.head());
+        if checkpoint.head().size > older.size {
+            self.check_not_ended(&checkpoint, &turn)?;
+        }
         if asked.old != older.size.0 {
             return Err(NotCosigned::Conflict { newest: older.size.0 });
         }
         verify_consistency(older, checkpoint.head(), &asked.proof)?;
-        if checkpoint.size.0 == 0 && checkpoint.root != LogHash::empty() {
+        if checkpoint.head().size.0 == 0 && checkpoint.root != LogHash::empty() {
             return Err(NotCosigned::Malformed("the root of a log without entries is not the hash of nothing"));
         }
         let text = checkpoint.note_text();
@@ -157,6 +164,18 @@ impl Witness {
     /// When it cannot be read.
     pub fn newest(&self, origin_sha256: &str) -> std::io::Result<Option<String>> {
         self.memory.named(origin_sha256)
+    }
+
+    /// A log is over once a later log of its ledger has entries. The checkpoint without entries only asks whether its key is known.
+    fn check_not_ended(&self, checkpoint: &Checkpoint, turn: &Turn<'_>) -> Result<(), NotCosigned> {
+        let (ledger, number) = logs::split(checkpoint.origin.as_str());
+        for other in self.logs.logs().iter().map(|log| log.key.name()) {
+            let (its_ledger, its_number) = logs::split(other.as_str());
+            if its_ledger == ledger && its_number > number && turn.newest(other)?.is_some_and(|newest| newest.head().size.0 > 0) {
+                return Err(NotCosigned::Ended(checkpoint.origin.clone()));
+            }
+        }
+        Ok(())
     }
 
     fn check_log(&self, note: &[u8]) -> Result<Checkpoint, NotCosigned> {

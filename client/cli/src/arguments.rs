@@ -25,7 +25,7 @@ pub(crate) use lineage::{
     ReachArguments, WindowEnd,
 };
 pub(crate) use proposing::{OutcomeArguments, PermitName, ProposeArguments};
-pub(crate) use registry::{PublicKey, SeverityName, SignerFile, Signing, VantageName};
+pub(crate) use registry::{PublicKey, SeverityName, SignerFile, Signing, VantageName, signer};
 pub(crate) use review::{ReviewCommand, WindowArguments};
 pub(crate) use tool_map::ToolMapArguments;
 

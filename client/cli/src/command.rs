@@ -22,6 +22,7 @@ mod incident;
 mod join;
 mod keys;
 mod lineage;
+mod log;
 mod membership;
 mod node;
 mod operator;
@@ -159,6 +160,9 @@ pub(crate) enum Command {
     /// Add nodes to the cluster and remove them
     #[command(subcommand)]
     Membership(MembershipCommand),
+    /// List the logs, end one so that a successor goes on, and confirm a recovery
+    #[command(subcommand)]
+    Log(log::LogCommand),
     /// Enable the log features of a new release, once every node runs it; takes two registrars
     #[command(
         after_help = "This cannot be undone: older releases cannot open the log afterwards. `proofline status` shows the version in force.\n\n\
@@ -245,6 +249,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<Answer> {
         Command::Signed(it) => command_file::run(it, connect).await,
         Command::Node(it) => node::run(it, &connect()?).await,
         Command::Membership(it) => membership::run(it, &connect()?).await,
+        Command::Log(it) => log::run(it, connect).await,
         Command::Upgrade(it) => upgrade::run(it, &connect()?).await,
         Command::Completions { shell } => completions::run(shell),
         Command::Collector(it) => collector::run(it, &connect()?).await,

@@ -81,6 +81,11 @@ impl CommandFile {
         &self.signed.origin
     }
 
+    /// Returns the order, if the command ends a log.
+    pub(crate) fn end_log(&self) -> Option<&v1::EndLog> {
+        if let Action::EndLog(order) = &self.action { Some(order) } else { None }
+    }
+
     pub(crate) fn into_signed(self) -> v1::SignedCommand {
         self.signed
     }
@@ -90,7 +95,7 @@ impl CommandFile {
         self.signed.signatures.len() >= command_authority(&self.action).1
     }
 
-    fn signers(&self) -> Vec<&str> {
+    pub(crate) fn signers(&self) -> Vec<&str> {
         self.signed.signatures.iter().map(|it| it.operator_id.as_str()).collect()
     }
 

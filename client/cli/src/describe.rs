@@ -3,7 +3,10 @@
 mod entry_table;
 
 use jiff::Timestamp;
-use proofline_proto::v1::{self, command::Action, entry_core::Body, event};
+use proofline_proto::{
+    logs,
+    v1::{self, command::Action, entry_core::Body, event},
+};
 use proofline_verifier::{EntryIndex, escape};
 use prost::Message as _;
 use serde_json::{Value, json};
@@ -146,6 +149,8 @@ fn body_kind(body: &Body) -> &'static str {
         Body::StateCommitment(_) => "state commitment",
         Body::AccessRecorded(_) => "access recorded",
         Body::ErasureDeferred(_) => "erasure deferred",
+        Body::LogEnded(_) => "log ended",
+        Body::InheritedCollector(_) => "inherited collector",
     }
 }
 
@@ -153,6 +158,8 @@ fn body_detail(body: &Body) -> String {
     match body {
         Body::Event(_) => String::new(),
         Body::Genesis(genesis) => genesis.origin.clone(),
+        Body::LogEnded(it) => format!("{} goes on", it.successor_origin),
+        Body::InheritedCollector(it) => it.collector_id.clone(),
         Body::Command(command) => command_detail(command),
         Body::Rejection(it) => {
             let reason = it.reason().as_str_name().trim_start_matches("REJECTION_REASON_");
@@ -166,13 +173,13 @@ fn body_detail(body: &Body) -> String {
         Body::LaneClosed(it) => lane(it.at.as_ref()),
         Body::Containment(it) => containment(it),
         Body::OutletDelivery(it) => delivery(it),
-        Body::StateCommitment(it) => format!("of {} entries", it.size),
+        Body::StateCommitment(it) => format!("of {} entries", logs::within(it.size)),
         Body::ErasureDeferred(it) => format!("hold {}: {}", it.hold_id, it.command.as_ref().map_or_else(String::new, command_detail)),
         Body::AccessRecorded(it) => format!("{} by {}", it.kind().as_str_name().trim_start_matches("ACCESS_KIND_"), it.reader),
     }
 }
 
-fn command_detail(of: &v1::SignedCommand) -> String {
+pub(crate) fn command_detail(of: &v1::SignedCommand) -> String {
     let command = v1::Command::decode(of.command.as_slice()).ok();
     command.and_then(|command| command.action).map_or_else(String::new, |action| action_detail(&action))
 }
@@ -276,6 +283,15 @@ pub(crate) fn action_detail(action: &Action) -> String {
         Action::PlaceHold(it) => format!("hold {} for {}", it.target.as_ref().map_or_else(String::new, target), it.matter),
         Action::EraseSubject(it) => format!("erase subject {} {}: {}", it.issuer, it.subject, it.ground),
         Action::RaiseApplyVersion(it) => format!("raise the apply version to {}: {}", it.to, it.reason),
+        Action::EndLog(it) => {
+            format!(
+                "end the log{}, and go on in {}: {}",
+                if it.loss.is_some() { " after a loss" } else { "" },
+                it.successor_origin,
+                it.reason
+            )
+        }
+        Action::ConfirmRecovery(it) => format!("confirm the recovery, and allow actions again: {}", it.reason),
         Action::SetRetention(it) => format!("keep payloads of {} for {} days: {}", it.tenant_id, it.days, it.reason),
         Action::RegisterServer(it) => format!("register server {}{}", it.server_id, if it.approved { ", approved" } else { "" }),
         other => form::command_phrase(&v1::Command { action: Some(other.clone()) }).unwrap_or_default(),

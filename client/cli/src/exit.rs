@@ -329,6 +329,14 @@ fn hint_of_reason(reason: Reason) -> Option<&'static str> {
         Reason::PayloadStoreFull => {
             Some("make room on the disks of the nodes, or set a shorter retention with `proofline retention set`; then upload it again")
         }
+        Reason::LogEnding => {
+            Some("the successor begins once a majority has cosigned the last checkpoint: `proofline status` shows the nodes")
+        }
+        Reason::LogEnded => Some("a command file holds for one log only: make and sign it again. `proofline log list` shows the logs"),
+        Reason::LogNotHere => Some(
+            "`proofline log list` shows who serves each log. Name the server of an ended log in a [[logs]] table of the profile, and remove lost nodes from its endpoints",
+        ),
+        Reason::SuccessorNotReady => Some("`proofline log prepare --log-key KEY` shows who is not ready, and why"),
         Reason::WrongPayload => Some("upload the exact bytes and the salt of the commitment"),
         Reason::NoLeader | Reason::FateUnknown => Some("start nodes until a majority runs; `proofline status` shows them"),
         _ => None,

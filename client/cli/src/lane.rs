@@ -68,3 +68,13 @@ impl LaneArguments {
         self.of.open(self.lane, connection)
     }
 }
+
+/// Says that a collector found acknowledged events to be lost.
+pub(crate) fn tell_of_loss(collector: &Collector) {
+    let lost = collector.lost_sources();
+    if lost > 0 {
+        anstream::eprintln!(
+            "{lost} events of earlier runs were lost with the nodes (`proofline log list`). Send their input again, unless this run had it: only what is missing is appended"
+        );
+    }
+}

@@ -191,6 +191,37 @@ impl Keeper {
         ending.map(renew).collect()
     }
 
+    /// Replaces the peers' root after the loss of a majority, and returns the certificates of the one node that goes on. The old root
+    /// and the records of all other nodes move to a folder `former-*`, so that no renewal lets a lost machine in again.
+    ///
+    /// # Errors
+    /// When the roots signed for no node of that name, or a file cannot be written.
+    pub fn replace_peer_root(&mut self, survivor: &str, days: u32, passphrase: Option<&str>) -> Result<Certificates> {
+        let nodes: Vec<_> = self.issued()?.into_iter().filter(|issue| matches!(issue.request.wants, Wanted::Node { .. })).collect();
+        let names = || nodes.iter().map(|node| node.name.as_str()).collect::<Vec<_>>().join(", ");
+        let kept = nodes.iter().find(|node| node.name == survivor);
+        let kept = kept.with_context(|| format!("these roots signed for no node {survivor:?}, only for: {}", names()))?;
+        let former = (1..u32::MAX).map(|number| self.directory.join(format!("former-{number}"))).find(|path| !path.exists());
+        let former = former.context("too many former roots")?;
+        fs::create_dir(&former).with_context(|| former.display().to_string())?;
+        let records = nodes.iter().filter(|node| node.name != survivor).map(|node| self.issue_file(&node.request));
+        let renewed = nodes.iter().map(|node| self.issue_file(&node.request).with_extension("pem"));
+        for path in records.chain(renewed).filter(|path| path.exists()) {
+            fs::rename(&path, former.join(path.file_name().unwrap_or_default())).with_context(|| path.display().to_string())?;
+        }
+        self.peers = Authority::new(&format!("{} peers", self.domain))?;
+        let locked = passphrase.map(|passphrase| lock_key(self.peers.key_pem(), passphrase)).transpose()?;
+        let key = locked.as_deref().map_or(self.peers.key_pem(), |key| key);
+        for (name, pem) in [(format!("{PEERS}.key.pem"), key), (format!("{PEERS}.pem"), self.peers.pem())] {
+            let (path, fresh) = (self.directory.join(&name), former.join("fresh"));
+            fs::copy(&path, former.join(&name)).with_context(|| path.display().to_string())?;
+            write_pem(&fresh, pem)?;
+            fs::rename(&fresh, &path).with_context(|| path.display().to_string())?;
+        }
+        // Not remembered: the node keeps its certificate for clients, which is due for renewal no later than before.
+        self.certify(&kept.request, days)
+    }
+
     /// Returns every certificate that was renewed and is the newest for its key.
     ///
     /// # Errors
@@ -215,6 +246,27 @@ mod tests {
     fn request(directory: &Path, name: &str) -> Request {
         let wants = Wanted::Collector { tenant: "acme".to_owned(), vantages: Vec::new(), agents: vec!["*".to_owned()] };
         Request::new(wants, &NewKeys { directory, name }).unwrap()
+    }
+
+    #[test]
+    fn a_new_peer_root_keeps_its_passphrase_and_renews_no_lost_node() {
+        let root = tempfile::tempdir().unwrap();
+        let roots = root.path().join("roots");
+        let mut keeper = Keeper::create(&roots, "ledger.example", None).unwrap();
+        for name in ["node-1", "node-2"] {
+            let wants = Wanted::Node { host: "localhost".to_owned(), peer_port: 1, client_port: 2, tiles_listen: "127.0.0.1:3".to_owned() };
+            let directory = tempfile::tempdir().unwrap();
+            keeper.sign(&mut Request::new(wants, &NewKeys { directory: directory.path(), name }).unwrap(), 90).unwrap();
+        }
+        keeper.renew(91, 90).unwrap();
+        let old = keeper.peers.pem().to_owned();
+        assert!(keeper.replace_peer_root("node-3", 90, None).is_err());
+        let new = keeper.replace_peer_root("node-1", 90, Some("correct horse")).unwrap().peers_root.unwrap();
+        assert!(Keeper::open(&roots, || bail!("no passphrase")).is_err());
+        let keeper = Keeper::open(&roots, || Ok("correct horse".to_owned())).unwrap();
+        assert!(new != old && keeper.peers.pem() == new && keeper.renewed().unwrap().is_empty());
+        let renewed: Vec<_> = keeper.renew(91, 90).unwrap().into_iter().map(|it| it.spiffe_id).collect();
+        assert_eq!(renewed, ["spiffe://ledger.example/node/node-1"]);
     }
 
     #[test]

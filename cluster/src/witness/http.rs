@@ -44,7 +44,7 @@ async fn add(State(witness): State<Arc<Witness>>, request: Bytes) -> Response {
 const fn status(refused: &NotCosigned) -> StatusCode {
     match refused {
         NotCosigned::Malformed(_) => StatusCode::BAD_REQUEST,
-        NotCosigned::NotSigned(_) => StatusCode::FORBIDDEN,
+        NotCosigned::NotSigned(_) | NotCosigned::Ended(_) => StatusCode::FORBIDDEN,
         NotCosigned::UnknownLog(_) => StatusCode::NOT_FOUND,
         NotCosigned::Conflict { .. } => StatusCode::CONFLICT,
         NotCosigned::Inconsistent(_) => StatusCode::UNPROCESSABLE_ENTITY,

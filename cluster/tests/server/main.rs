@@ -37,6 +37,7 @@ mod roles;
 mod rules;
 mod standstill;
 mod stopping;
+mod succession;
 mod tour;
 mod upgrading;
 mod verifying;

@@ -37,7 +37,7 @@ pub(crate) struct SignerFile {
     pub(crate) file: PathBuf,
 }
 
-pub(super) fn signer(text: &str) -> Result<SignerFile, String> {
+pub(crate) fn signer(text: &str) -> Result<SignerFile, String> {
     match text.split_once('=') {
         Some((operator, file)) if !operator.is_empty() && !file.is_empty() => {
             Ok(SignerFile { operator_id: operator.to_owned(), file: file.into() })

@@ -159,7 +159,7 @@ async fn register(it: AgentRegistration, connection: &Connection) -> Result<Answ
     submit(action, &it.signing, connection).await
 }
 
-async fn list(tenant: &str, state: Option<AgentStateName>, connection: &Connection) -> Result<Answer> {
+pub(super) async fn list(tenant: &str, state: Option<AgentStateName>, connection: &Connection) -> Result<Answer> {
     let found = agents(tenant, state.map_or(v1::AgentState::Unspecified, Into::into), connection).await?;
     let json = found.iter().map(|it| form::to_json("AgentSummary", it)).collect::<Result<Vec<_>, _>>()?;
     let text = lines(HEADINGS, SHARES, found.into_iter().map(row), line_width());

@@ -22,6 +22,7 @@ use crate::{
     exit::Exit,
     form,
     json_values::JsonValues,
+    lane::tell_of_loss,
     output::{Answer, table},
 };
 
@@ -37,6 +38,7 @@ pub(super) async fn run(mut arguments: AppendArguments, connection: &Connection)
     check(&arguments, &scope)?;
     let mut appending = Appending { scope, ..Appending::default() };
     let ended = appending.append_all(&arguments, &mut collector).await;
+    tell_of_loss(&collector);
     appending.take(&collector.take_untold())?;
     // What stands in the log is told also when the rest could not be read or sent.
     let Err(error) = ended else {

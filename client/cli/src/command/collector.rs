@@ -121,7 +121,7 @@ pub(super) async fn collectors(tenant: &str, connection: &Connection) -> Result<
     Ok(found)
 }
 
-async fn list(tenant: &str, connection: &Connection) -> Result<Answer> {
+pub(super) async fn list(tenant: &str, connection: &Connection) -> Result<Answer> {
     let found = collectors(tenant, connection).await?;
     let json = found.iter().map(|it| form::to_json("CollectorSummary", it)).collect::<Result<Vec<_>, _>>()?;
     Ok(Answer::new("proofline.collectors/v1", json!({ "collectors": json }), table(HEADINGS, found.iter().map(row))))

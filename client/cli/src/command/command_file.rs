@@ -3,8 +3,12 @@
 use std::io::{self, BufRead as _, IsTerminal as _, Write as _};
 
 use anyhow::{Result, bail, ensure};
+use proofline_proto::logs;
 
-use super::signing::{send, written};
+use super::{
+    log::await_successor,
+    signing::{send, written},
+};
 use crate::{
     arguments::{CommandFileCommand, SignerFile},
     command_file::{CommandFile, SCHEMA},
@@ -31,8 +35,13 @@ pub(super) async fn run(command: CommandFileCommand, connect: impl FnOnce() -> R
         CommandFileCommand::Submit { file } => {
             let (command, connection) = (CommandFile::read(&file)?, connect()?);
             let (theirs, ours) = (command.origin(), &connection.profile.origin);
-            ensure!(theirs == ours, "the command is for the log {theirs:?}, and the profile for {ours:?}");
-            send(command.into_signed(), &connection).await
+            ensure!(logs::split(theirs).0 == ours, "the command is for the log {theirs:?}, and the profile for {ours:?}");
+            let order = command.end_log().cloned();
+            let answer = send(command.into_signed(), &connection).await?;
+            Ok(match order {
+                Some(order) => await_successor(&order, answer, &connection).await,
+                None => answer,
+            })
         }
     }
 }

@@ -355,7 +355,7 @@ async fn containment(id: u64, tenant: &str, client: &Client) -> Result<Option<v1
     Ok(page.containments.into_iter().find(|it| it.containment_id == id))
 }
 
-async fn list(tenant: &str, released: bool, connection: &Connection) -> Result<Answer> {
+pub(super) async fn list(tenant: &str, released: bool, connection: &Connection) -> Result<Answer> {
     let found = containments(tenant, released, connection).await?;
     let json = found.iter().map(|it| form::to_json("ContainmentSummary", it)).collect::<Result<Vec<_>, _>>()?;
     let headings = ["ID", "ACTION", "TARGET", "TARGETS", "CAUSE", "REASON", "STATE"];

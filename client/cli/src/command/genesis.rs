@@ -113,6 +113,7 @@ fn genesis(plan: Plan) -> Result<v1::Genesis> {
     let grant = |it: Grant| v1::RoleGrant { spiffe_id: it.spiffe_id, role: it.role.of_contract().into(), tenant_id: it.tenant };
     Ok(v1::Genesis {
         origin: plan.origin,
+        predecessor: None,
         apply_version: APPLY_VERSION_FINAL,
         log_public_key: public_key(&plan.log_public_key).context("log_public_key")?,
         operators: plan.operators.into_iter().map(operator).collect::<Result<_>>()?,

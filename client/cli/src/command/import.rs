@@ -15,6 +15,7 @@ use crate::{
     arguments::{OtlpArguments, Subjects},
     connection::Connection,
     exit::Exit,
+    lane::tell_of_loss,
     otlp::{
         content::{PayloadStore, pseudonyms},
         incoming::Incoming,
@@ -44,7 +45,12 @@ pub(super) async fn run(arguments: OtlpArguments, connect: impl Fn() -> Result<C
             arguments.lane.journals(&connection).display(),
         );
     }
+    match import.collector.follow().await {
+        Ok(followed) => import.report.appended.add(&followed),
+        Err(error) => return Err(anyhow::Error::from(error).context("nothing was imported")),
+    }
     let ended = import.import_all(&arguments).await;
+    tell_of_loss(&import.collector);
     import.report.appended.add(&import.collector.take_untold());
     import.progress.finish_and_clear();
     let answer = import.report.answer(since);

@@ -313,7 +313,7 @@ pub(super) async fn hold(command: HoldCommand, connection: &Connection) -> Resul
     }
 }
 
-async fn holds(tenant: &str, released: bool, connection: &Connection) -> Result<Answer> {
+pub(super) async fn holds(tenant: &str, released: bool, connection: &Connection) -> Result<Answer> {
     let ask = |link: Link, after_id| {
         let request = v1::ListHoldsRequest { tenant_id: tenant.to_owned(), released, after_id, page_size: PAGE_SIZE };
         async move { link.control_api().list_holds(request).await }

@@ -80,7 +80,7 @@ pub(super) async fn run(command: OperatorCommand, connection: &Connection) -> Re
     }
 }
 
-async fn list(connection: &Connection) -> Result<Answer> {
+pub(super) async fn list(connection: &Connection) -> Result<Answer> {
     let ask = |link: Link, after_operator_id| {
         let request = v1::ListOperatorsRequest { after_operator_id, page_size: PAGE_SIZE };
         async move { link.control_api().list_operators(request).await }

@@ -71,7 +71,7 @@ pub(super) async fn run(command: RoleCommand, connection: &Connection) -> Result
     submit(action, &signing, connection).await
 }
 
-async fn list(connection: &Connection) -> Result<Answer> {
+pub(super) async fn list(connection: &Connection) -> Result<Answer> {
     let ask = |link: Link, after| {
         let request = v1::ListGrantsRequest { after, page_size: PAGE_SIZE };
         async move { link.control_api().list_grants(request).await }

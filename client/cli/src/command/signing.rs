@@ -6,7 +6,7 @@ use std::{
 };
 
 use anyhow::Result;
-use proofline_client::{Client, Committed, ProofError, ProvenEntry, RetryPolicy, Signatory, sign_command};
+use proofline_client::{CallError, Client, CommandError, Committed, ProofError, ProvenEntry, RetryPolicy, Signatory, sign_command};
 use proofline_proto::v1::{SignedCommand, command::Action};
 use serde_json::json;
 
@@ -31,11 +31,34 @@ const OTHER_WITHIN: Duration = Duration::from_secs(3);
 /// Signs an action with every signer. Submits it and answers with the entry that it became, or writes it to a file.
 pub(super) async fn submit(action: Action, signing: &Signing, connection: &Connection) -> Result<Answer> {
     let signatories = signatories(&signing.signers, connection)?;
+    if signing.sign_to.is_some() {
+        // Signing works without a node, too: then for the newest log that the profile has heard of.
+        drop(connection.in_short().client.learn_logs().await);
+    }
+    loop {
+        let logs = connection.client.known_logs();
+        let answer = submit_for(logs.newest_origin(), action.clone(), &signatories, signing, connection).await;
+        let is_refused =
+            answer.as_ref().is_err_and(|error| matches!(error.downcast_ref(), Some(CommandError::Call(CallError::Refused(_)))));
+        if !is_refused || connection.client.known_logs().newest_origin() == logs.newest_origin() {
+            return answer;
+        }
+    }
+}
+
+/// The same for a command that is meant for one log, and must not be signed again for its successor.
+pub(super) async fn submit_for(
+    origin: &str,
+    action: Action,
+    by: &[Signatory],
+    signing: &Signing,
+    connection: &Connection,
+) -> Result<Answer> {
     let life = match signing.sign_to {
         Some(_) => Duration::from_secs(signing.valid_for * 3_600) - CLOCKS_DIFFER,
         None => LIFE,
     };
-    let command = sign_command(&connection.profile.origin, action, SystemTime::now() + life, &signatories)?;
+    let command = sign_command(origin, action, SystemTime::now() + life, by)?;
     match &signing.sign_to {
         Some(file) => write(&CommandFile::new(command)?, file),
         None => send(command, connection).await,
@@ -117,7 +140,7 @@ fn answer(committed: &Committed, found: Found<'_>, doubt: String) -> Answer {
     let index = committed.index;
     let text = match found {
         Found::Proven(proven) => {
-            let (size, by) = (proven.checkpoint.size, cosigners(&proven.checkpoint));
+            let (size, by) = (proven.checkpoint.size.within_log(), cosigners(&proven.checkpoint));
             format!("{doubt}committed as entry {index}, proven in the tree of {size} entries, cosigned by {by}\n")
         }
         Found::NotAllowed => format!(

@@ -7,10 +7,11 @@ use std::{
 
 use anyhow::Result;
 use proofline_client::Link;
-use proofline_proto::v1;
+use proofline_proto::{logs, v1};
 use proofline_verifier::escape;
 use serde_json::json;
 
+use super::log::{UNCONFIRMED, is_unconfirmed};
 use crate::{
     connection::{Connection, ends_in},
     exit::Exit,
@@ -43,8 +44,14 @@ pub(super) async fn run(connection: &Connection) -> Result<Answer> {
         text.extend(ending.iter().map(|of| format!("{}\n", escape(&of.in_words()))));
     }
     let ending: Vec<_> = ending.iter().map(Ending::to_json).collect();
-    let json = json!({ "state": health.as_str(), "status": form::to_json("ClusterStatusResponse", &status)?, "ending": ending });
-    Ok(Answer::new("proofline.status/v1", json, text).ending(health.exit()))
+    let unconfirmed = logs::number(&status.origin) > 0 && is_unconfirmed(&connection.in_short()).await.unwrap_or_default();
+    let mut json = json!({ "state": health.as_str(), "status": form::to_json("ClusterStatusResponse", &status)?, "ending": ending });
+    if let Some(members) = json.as_object_mut().filter(|_| unconfirmed) {
+        members.insert("unconfirmed".to_owned(), true.into());
+        text.push_str(UNCONFIRMED);
+    }
+    let exit = if unconfirmed && health == Health::Whole { Exit::Degraded } else { health.exit() };
+    Ok(Answer::new("proofline.status/v1", json, text).ending(exit))
 }
 
 /// Says by which version the ledger judges, and what keeps a later one from being raised.
@@ -76,6 +83,14 @@ fn unreached(nodes: &[v1::NodeStatus]) -> impl Iterator<Item = String> {
     })
 }
 
+/// Counts the entries of a log, and names it unless it is the first: a node may be a log behind.
+fn count(size: u64) -> String {
+    match logs::log_of(size) {
+        0 => size.to_string(),
+        log => format!("{} in log {log}", logs::within(size)),
+    }
+}
+
 fn row(of: &v1::NodeStatus) -> [String; 9] {
     let answers = of.error.is_empty();
     let known = |value: String| if answers { value } else { "-".to_owned() };
@@ -84,8 +99,8 @@ fn row(of: &v1::NodeStatus) -> [String; 9] {
         of.name.clone(),
         known(role),
         of.client_address.clone(),
-        known(of.tree_size.to_string()),
-        known(of.checkpoint_size.to_string()),
+        known(count(of.tree_size)),
+        known(count(of.checkpoint_size)),
         known(of.applied_log_index.to_string()),
         known(format!("{:+} ms", of.clock_offset_ms)),
         known(if of.commit.is_empty() { of.version.clone() } else { format!("{} ({})", of.version, of.commit) }),
@@ -176,7 +191,7 @@ impl Health {
             Self::NoLeader => "NO LEADER: writes are refused".to_owned(),
             Self::NoQuorum(nodes) => format!("NO QUORUM: writes are refused; no answer from {}", nodes.join(", ")),
             Self::Missing(nodes) => format!("DEGRADED: no answer from {}", nodes.join(", ")),
-            Self::Diverged(size) => format!("DIVERGED: nodes with {size} entries hold different logs or states"),
+            Self::Diverged(size) => format!("DIVERGED: nodes with {} entries hold different logs or states", count(*size)),
         }
     }
 

@@ -28,6 +28,7 @@ const LIFE: Duration = Duration::from_secs(8 * 3_600);
 
 pub(super) async fn admit(asked: &mut [Asked], arguments: &AdmitArguments, connection: &Connection) -> Result<Vec<Outcome>> {
     ensure_no_name_twice(asked)?;
+    let logs = connection.client.learn_logs().await?;
     let nodes = asked.iter().filter(|it| matches!(it.request.wants, Wanted::Node { .. })).count();
     ensure!(nodes <= 1, "admit one node at a time: each must catch up before the next one joins");
     let replacement = if nodes == 0 { None } else { Some(Replacement::of(asked, arguments, connection).await?) };
@@ -37,7 +38,7 @@ pub(super) async fn admit(asked: &mut [Asked], arguments: &AdmitArguments, conne
     let mut outcomes = Vec::new();
     for it in asked.iter_mut() {
         let actions = actions(it, replacement.as_ref());
-        let signed = sign(&it.request, actions, &signatories, connection)?;
+        let signed = sign(&it.request, actions, &signatories, logs.newest_origin())?;
         if signed.iter().any(|(command, needed)| command.signatures.len() < *needed) {
             it.request.commands = signed.iter().map(|(command, _)| hex::encode(command.encode_to_vec())).collect();
             it.request.write(&it.path, Existing::Replaced)?;
@@ -88,14 +89,14 @@ fn actions(of: &Asked, replacement: Option<&Replacement>) -> Vec<Action> {
 }
 
 /// Signs each action, or the command that another registrar signed for it, and says how many signatures it needs.
-fn sign(request: &Request, actions: Vec<Action>, by: &[Signatory], connection: &Connection) -> Result<Vec<(v1::SignedCommand, usize)>> {
+fn sign(request: &Request, actions: Vec<Action>, by: &[Signatory], origin: &str) -> Result<Vec<(v1::SignedCommand, usize)>> {
     let now = u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_nanos())?;
     let earlier: Vec<v1::SignedCommand> =
         request.commands.iter().map(|text| Ok(decode_canonical("SignedCommand", &hex::decode(text)?)?)).collect::<Result<_>>()?;
     let sign = |action: Action| {
         let needed = command_authority(&action).1;
         let bytes = v1::Command { action: Some(action.clone()) }.encode_to_vec();
-        let known = earlier.iter().find(|it| it.command == bytes && it.expires_unix_ns > now && it.origin == connection.profile.origin);
+        let known = earlier.iter().find(|it| it.command == bytes && it.expires_unix_ns > now && it.origin == origin);
         let command = match known {
             Some(known) => {
                 let mut command = known.clone();
@@ -104,7 +105,7 @@ fn sign(request: &Request, actions: Vec<Action>, by: &[Signatory], connection: &
                 }
                 command
             }
-            None => sign_command(&connection.profile.origin, action, SystemTime::now() + LIFE, by)?,
+            None => sign_command(origin, action, SystemTime::now() + LIFE, by)?,
         };
         Ok((command, needed))
     };

@@ -22,6 +22,7 @@ pub(super) fn found(asked: &[Asked], origin: &str) -> Result<Vec<Outcome>> {
         operators: asked.iter().filter_map(operator).collect(),
         nodes: asked.iter().filter_map(|it| node_key(it, &members)).collect(),
         grants: asked.iter().flat_map(grants).collect(),
+        predecessor: None,
     };
     let registrars = genesis.operators.iter().filter(|it| it.roles.contains(&v1::OperatorRole::Registrar.into())).count();
     ensure!(

@@ -42,7 +42,9 @@ impl Replacement {
             }
         }
         let lost = arguments.in_place_of.or(signed_lost);
-        let highest = status.nodes.iter().map(|node| node.node_id).chain(lost).max().unwrap_or_default();
+        let logs = connection.client.known_logs();
+        let lost_before = (0..logs.newest()).filter_map(|log| logs.end(log)?.loss()).flat_map(|loss| loss.lost_nodes);
+        let highest = status.nodes.iter().map(|node| node.node_id).chain(lost).chain(lost_before).max().unwrap_or_default();
         if let Some(lost) = lost {
             let answers = status.nodes.iter().any(|node| node.node_id == lost && node.error.is_empty());
             ensure!(!answers, "node {lost} still answers: stop it for good before you replace it");
@@ -66,7 +68,7 @@ impl Replacement {
     pub(super) async fn place(&self, of: &Asked, connection: &Connection) -> Result<Place> {
         ensure!(matches!(of.request.wants, Wanted::Node { .. }), "the request is not from a node");
         let call = |link: Link| async move { link.audit_api().get_entry(v1::GetEntryRequest { index: 0 }).await };
-        let entry = connection.client.call(call).await?.entry;
+        let entry = connection.client.of_log(0).call(call).await.context("a new node needs the genesis of the first log")?.entry;
         let core: v1::EntryCore = decode_canonical("EntryCore", &v1::Entry::decode(&entry[..])?.core)?;
         let Some(v1::entry_core::Body::Genesis(genesis)) = core.body else { anyhow::bail!("entry 0 is not a genesis entry") };
         let members = self.nodes.iter().filter(|node| Some(node.node_id) != self.lost).map(|node| Member {

@@ -1,0 +1,103 @@
+//! After the loss of a majority: registrars sign the order, and responders confirm what is in force.
+
+use std::{collections::BTreeSet, fs, path::Path};
+
+use anyhow::{Context as _, Result, ensure};
+use proofline_client::{Existing, write_file};
+use proofline_proto::{
+    logs,
+    v1::{self, command::Action},
+};
+use proofline_verifier::{decode_canonical, escape};
+use prost::Message as _;
+
+use super::{is_unconfirmed, lost_entries, verifier_key};
+use crate::{
+    arguments::{SignerFile, Signing},
+    asking::agrees,
+    command::{
+        agent, collector, containment, incident, operator, role,
+        signing::{signatories, submit_for},
+    },
+    command_file::{CommandFile, SCHEMA},
+    connection::Connection,
+    describe,
+    output::{Answer, facts},
+};
+
+pub(super) fn sign(file: &Path, signers: &[SignerFile], yes: bool) -> Result<Answer> {
+    let no_order = || format!("{} is not an order of `proofline-node recover plan`", file.display());
+    let bytes = fs::read(file).with_context(|| file.display().to_string())?;
+    let mut command = CommandFile::new(decode_canonical("SignedCommand", &bytes).with_context(no_order)?).with_context(no_order)?;
+    let shown = in_words(&command).with_context(no_order)?;
+    let by = signers.iter().map(SignerFile::load).collect::<Result<Vec<_>>>()?;
+    if !yes && !by.is_empty() {
+        anstream::eprintln!("{shown}");
+        ensure!(agrees("End this log for good?", "check the order above, then give --yes")?, "not signed");
+    }
+    by.iter().try_for_each(|signatory| command.sign(signatory))?;
+    let next = if command.is_signed_by_enough() {
+        "on the survivor: proofline-node recover begin --config FILE --plan DIR".to_owned()
+    } else {
+        format!("two registrars must sign: proofline log sign {} --signer OPERATOR=KEYFILE", file.display())
+    };
+    let answer = Answer::new(SCHEMA, command.json(), format!("{}\nnext: {next}\n", in_words(&command)?));
+    if !by.is_empty() {
+        write_file(file, &command.into_signed().encode_to_vec(), Existing::Replaced).with_context(|| file.display().to_string())?;
+    }
+    Ok(answer)
+}
+
+/// Says what the signed bytes say.
+fn in_words(command: &CommandFile) -> Result<String> {
+    let order = command.end_log().context("it does not end a log")?;
+    let loss = order.loss.as_ref().context("it names no loss")?;
+    let mut lines = vec![
+        ("log that ends", command.origin().to_owned()),
+        ("keeps", format!("{} entries, root {}", logs::within(loss.size), hex::encode(&loss.root))),
+        ("lost", lost_entries(loss)),
+        ("set aside", format!("{} entries", loss.set_aside)),
+        ("lost nodes", loss.lost_nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")),
+        ("successor", verifier_key(&order.successor_origin, &order.log_public_key)?),
+        ("begins at", describe::time(loss.at_unix_ns)),
+    ];
+    lines.extend(loss.nodes.iter().map(|it| ("with node", format!("{} {}, key {}", it.node_id, it.name, hex::encode(&it.public_key)))));
+    lines.extend(loss.later_commands.iter().map(|it| ("still counts", describe::command_detail(it))));
+    lines.extend([("reason", order.reason.clone()), ("signed by", command.signers().join(", "))]);
+    Ok(facts(lines))
+}
+
+pub(super) async fn confirm(reason: String, yes: bool, signing: &Signing, connection: &Connection) -> Result<Answer> {
+    let known = connection.client.learn_logs().await?;
+    ensure!(known.newest() > 0 && is_unconfirmed(connection).await?, "no recovery waits for a confirmation");
+    let by = signatories(&signing.signers, connection)?;
+    if let Some(loss) = (0..known.newest()).rev().find_map(|log| known.end(log)?.loss().filter(|loss| !loss.lost().is_empty())) {
+        anstream::eprintln!("lost: {}\n", lost_entries(&loss));
+    }
+    show_in_force(connection).await;
+    anstream::eprintln!("erasures are not listed: repeat each recent one with `proofline payload erase`\n");
+    let question = "Is every revocation, containment, hold and erasure in force that should be?";
+    ensure!(yes || agrees(question, "check the lists above, then give --yes")?, "not confirmed");
+    submit_for(known.newest_origin(), Action::ConfirmRecovery(v1::ConfirmRecovery { reason }), &by, signing, connection).await
+}
+
+/// A list that the caller may not read is named as missing: a responder need not be an operator.
+async fn show_in_force(connection: &Connection) {
+    let show = |title: &str, list: Result<Answer>| match list {
+        Ok(list) if list.text.is_empty() => anstream::eprintln!("{}: none\n", escape(title)),
+        Ok(list) => anstream::eprintln!("{}:\n{}", escape(title), list.text),
+        Err(error) => anstream::eprintln!("{}\n", escape(&format!("{title}: NOT SHOWN: {error}"))),
+    };
+    show("operators", operator::list(connection).await);
+    show("roles", role::list(connection).await);
+    show("collectors", collector::list("", connection).await);
+    let tenants: BTreeSet<_> = match collector::collectors("", connection).await {
+        Ok(all) => all.into_iter().filter_map(|it| Some(it.registration?.tenant_id)).collect(),
+        Err(error) => return show("agents, containments and holds", Err(error.into())),
+    };
+    for tenant in &tenants {
+        show(&format!("agents of {tenant}"), agent::list(tenant, None, connection).await);
+        show(&format!("containments of {tenant}"), containment::list(tenant, false, connection).await);
+        show(&format!("holds of {tenant}"), incident::holds(tenant, false, connection).await);
+    }
+}
