@@ -2,6 +2,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use proofline_proto::logs;
 use thiserror::Error;
 
 use crate::checkpoint::{Checkpoint, parse_base64_hash, parse_decimal};
@@ -10,7 +11,7 @@ use crate::hash::{LogHash, TreeHash};
 use crate::key::KeyName;
 use crate::policy::Policy;
 use crate::report::{Outcome, Refusal};
-use crate::tree::{self, TreeError, TreeHead};
+use crate::tree::{self, TreeError};
 use crate::trust::{TrustError, VerifiedCheckpoint};
 
 /// First line of a consistency proof of this version.
@@ -64,6 +65,8 @@ impl Refusal for ConsistencyError {
     fn outcome(&self) -> Outcome {
         match self {
             Self::Form | Self::NoProof { .. } | Self::OtherSizes { .. } | Self::OtherOrigin { .. } => Outcome::NotChecked,
+            // Whoever has the key of an ended log can make such a note, so it accuses no evidence.
+            Self::OtherCheckpoint(TrustError::BeyondEnd { .. }) => Outcome::NotChecked,
             Self::OtherCheckpoint(error) => error.outcome(),
             Self::Tree(error) => error.outcome(),
         }
@@ -118,43 +121,51 @@ impl ConsistencyProof {
 pub struct HeldCheckpoint {
     /// The signed note.
     pub checkpoint: Vec<u8>,
-    /// The path between the two sizes; not needed when they are equal.
+    /// The path between the two sizes; not needed when they are equal. From an ended log: the path to its last checkpoint.
     pub proof: Option<ConsistencyProof>,
 }
 
 impl HeldCheckpoint {
-    /// Checks that this checkpoint and a verified one are of one log that only grew, whichever of them is the older.
+    /// Checks that this checkpoint and a verified one are of one log that only grew, whichever of them is the older. They may
+    /// be of two logs of a ledger, if the policy pins the earlier log and all between them.
     ///
     /// # Errors
     /// [`ConsistencyError`].
     pub fn verify_with(&self, other: &VerifiedCheckpoint, policy: &Policy) -> Result<TreeSize, ConsistencyError> {
-        let verified = self.verify_with_head(&other.origin, other.head(), policy);
-        let Err(ConsistencyError::OtherCheckpoint(TrustError::FormerNodes { last, .. })) = verified else { return verified };
+        let other = other.to_checkpoint();
+        let verified = self.verify_with_head(&other, policy);
+        let (Err(ConsistencyError::OtherCheckpoint(error)), Ok(held)) = (&verified, Checkpoint::parse_note(&self.checkpoint)) else {
+            return verified;
+        };
         // A trusted checkpoint from after the replacement vouches for all of its prefixes. One that is no prefix accuses nobody:
         // whoever has the retired keys can make it.
-        let held = Checkpoint::parse_note(&self.checkpoint).ok().filter(|_| last <= other.size);
-        match held.map(|held| self.verify_path(held, &other.origin, other.head())) {
-            None | Some(Err(ConsistencyError::Tree(_))) => verified,
-            Some(linked) => linked,
+        let later = match (error, policy.ended(&held.origin)) {
+            (TrustError::FormerNodes { last, .. }, _) if *last <= other.size => &other,
+            (TrustError::EndedLog { .. }, Some(ended)) if is_pinned_between(&held, &other, policy) => match &self.proof {
+                Some(proof) if proof.newer == other.size => &other,
+                Some(_) => ended.last(),
+                None => return verified,
+            },
+            _ => return verified,
+        };
+        match self.verify_path(&held, later) {
+            Err(ConsistencyError::Tree(_)) => verified,
+            linked => linked,
         }
     }
 
-    /// As [`HeldCheckpoint::verify_with`], for a tree head that the log key signed; returns the size of this checkpoint.
-    pub(crate) fn verify_with_head(
-        &self,
-        origin: &KeyName,
-        other: TreeHead<LogHash>,
-        policy: &Policy,
-    ) -> Result<TreeSize, ConsistencyError> {
-        let held = policy.verify_checkpoint(&self.checkpoint).map_err(ConsistencyError::OtherCheckpoint)?;
-        self.verify_path(Checkpoint { origin: held.origin, size: held.size, root: held.root }, origin, other)
+    /// As [`HeldCheckpoint::verify_with`], for a tree that the log key signed and that the end of its log allows; returns the size
+    /// of this checkpoint.
+    pub(crate) fn verify_with_head(&self, other: &Checkpoint, policy: &Policy) -> Result<TreeSize, ConsistencyError> {
+        let held = policy.verify_checkpoint(&self.checkpoint).map_err(ConsistencyError::OtherCheckpoint)?.to_checkpoint();
+        if is_pinned_between(&held, other, policy) { Ok(held.size) } else { self.verify_path(&held, other) }
     }
 
-    fn verify_path(&self, held: Checkpoint, origin: &KeyName, other: TreeHead<LogHash>) -> Result<TreeSize, ConsistencyError> {
-        if &held.origin != origin {
-            return Err(ConsistencyError::OtherOrigin { origin: origin.clone(), other: held.origin });
+    fn verify_path(&self, held: &Checkpoint, other: &Checkpoint) -> Result<TreeSize, ConsistencyError> {
+        if held.origin != other.origin {
+            return Err(ConsistencyError::OtherOrigin { origin: other.origin.clone(), other: held.origin.clone() });
         }
-        let (older, newer) = if held.size <= other.size { (held.head(), other) } else { (other, held.head()) };
+        let (older, newer) = if held.size <= other.size { (held, other) } else { (other, held) };
         let path = match &self.proof {
             _ if older.size == newer.size => &[][..],
             None => return Err(ConsistencyError::NoProof { older: older.size, newer: newer.size }),
@@ -163,7 +174,15 @@ impl HeldCheckpoint {
             }
             Some(proof) => &proof.path[..],
         };
-        tree::verify_consistency(older, newer, path)?;
+        tree::verify_consistency(older.head(), newer.head(), path)?;
         Ok(held.size)
     }
+}
+
+/// Tells whether two checkpoints are of one ledger, and the policy pins the log of the older one and each log before the newer one's.
+fn is_pinned_between(one: &Checkpoint, other: &Checkpoint, policy: &Policy) -> bool {
+    let (older, newer) = if one.size <= other.size { (one, other) } else { (other, one) };
+    let ((ledger, first), (other_ledger, last)) = (logs::split(older.origin.as_str()), logs::split(newer.origin.as_str()));
+    let is_line = older.origin == newer.origin || (ledger == other_ledger && first < last);
+    is_line && policy.ended(&older.origin).is_some() && (first..last).all(|log| policy.ended_logs(ledger).any(|it| it.number() == log))
 }

@@ -217,9 +217,11 @@ impl CoseReceipt {
 
     /// Checks that a log key of the policy signed this root.
     pub(crate) fn verify_signature<'a>(&self, root: &LogHash, policy: &'a Policy) -> Result<&'a VerifierKey, TrustError> {
-        let mut keys = policy.logs().iter().map(|log| &log.key).filter(|key| key.name() == &self.origin).peekable();
+        let mut keys = policy.log_keys().filter(|key| key.name() == &self.origin).peekable();
         if keys.peek().is_none() {
-            return Err(TrustError::UnknownOrigin { origin: self.origin.clone() });
+            return Err(policy
+                .unknown_successor(&self.origin)
+                .unwrap_or_else(|| TrustError::UnknownOrigin { origin: self.origin.clone() }));
         }
         let unknown = || TrustError::UnknownLogKey { origin: self.origin.clone(), id: self.key_id };
         let key = keys.find(|key| key.id() == self.key_id).ok_or_else(unknown)?;

@@ -140,6 +140,14 @@ impl LogEntry {
     }
 }
 
+/// Returns the part of a session in an earlier log that the exact bytes of an entry name.
+#[must_use]
+pub fn continued_by(entry: &[u8]) -> Option<v1::EarlierSession> {
+    let entry: v1::Entry = prost::Message::decode(entry).ok()?;
+    let core: v1::EntryCore = prost::Message::decode(entry.core).ok()?;
+    core.session?.continues.map(|earlier| *earlier)
+}
+
 fn parse_session(session: Option<v1::SessionPosition>, root: &[u8]) -> Result<Option<SessionPlace>, EntryError> {
     match session {
         None if root.is_empty() => Ok(None),

@@ -3,6 +3,7 @@
 mod batches;
 mod bundle;
 pub(crate) mod facts;
+mod inherited_rows;
 mod receipt;
 mod registrations;
 mod session_evidence;
@@ -21,6 +22,7 @@ use crate::coordinate::EntryIndex;
 use crate::cose_receipt;
 use crate::entry::LogEntry;
 use crate::hash::LogHash;
+use crate::key::VerifierKey;
 use crate::policy::{Policy, Quorum};
 use crate::report::{CheckName, EvidenceKind, Integrity, NotProven, Outcome, Refusal, Report};
 use crate::tlog_proof::{TLOG_PROOF_HEADER, TlogProof, TlogProofError};
@@ -28,6 +30,7 @@ use crate::tree::{TreeError, parse_path};
 use crate::trust::{Cosigner, TrustError, UnverifiedCheckpoint, VerifiedCheckpoint};
 
 pub use bundle::{EVIDENCE_FORMAT, Manifest, ManifestError, ManifestMember, verify_evidence};
+pub use inherited_rows::{InheritedRows, verify_inherited_row};
 pub use receipt::verify_cose_receipt;
 pub use session_evidence::{SESSION_EVIDENCE_FORMAT, verify_session_evidence};
 pub use session_proof::verify_session_proof;
@@ -36,7 +39,9 @@ pub use tlog::verify_tlog_proof;
 /// Why a file is not evidence of a known form.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub(crate) enum FormatError {
-    #[error("the file is no .tlog-proof, .cose-receipt, .session-proof, .session-evidence or .evidence.zip that this version knows")]
+    #[error(
+        "the file is no .tlog-proof, .cose-receipt, .session-proof, .session-evidence, .inherited-rows or .evidence.zip that this version knows"
+    )]
     Unrecognised,
     #[error("the format is {0:?}, this version reads {SESSION_EVIDENCE_FORMAT:?}")]
     UnknownVersion(String),
@@ -79,6 +84,7 @@ pub(crate) fn verify_shown(
         Some(EvidenceKind::CoseReceipt) => verify_cose_receipt(file, None, policy, held),
         Some(EvidenceKind::SessionProof) => verify_session_proof(file, policy, held),
         Some(EvidenceKind::SessionEvidence) => verify_session_evidence(file, policy, held),
+        Some(EvidenceKind::InheritedRows) => inherited_rows::verify(file, policy, held),
         Some(EvidenceKind::Evidence) => {
             return verify_answer(file, policy, held, &mut |page| page.found.iter().for_each(|one| shown(&one.entry)));
         }
@@ -102,6 +108,7 @@ pub fn checkpoint_in(file: &[u8]) -> Option<Vec<u8>> {
         Some(EvidenceKind::SessionProof) => v1::SessionProof::decode(file).ok()?.checkpoint,
         Some(EvidenceKind::SessionEvidence) => v1::SessionEvidence::decode(file).ok()?.checkpoint,
         Some(EvidenceKind::Evidence) => bundle::checkpoint_in(file)?,
+        Some(EvidenceKind::InheritedRows) => InheritedRows::parse(file)?.genesis.checkpoint.into_bytes(),
         Some(EvidenceKind::CoseReceipt) => return None,
         None => file.to_vec(),
     };
@@ -114,10 +121,11 @@ fn entries_of(file: &[u8], kind: Option<EvidenceKind>) -> Vec<LogEntry> {
         Some(EvidenceKind::TlogProof) => TlogProof::parse(file).ok().and_then(|it| it.entry).into_iter().collect(),
         Some(EvidenceKind::SessionProof) => v1::SessionProof::decode(file).map(|it| it.entry).into_iter().collect(),
         Some(EvidenceKind::SessionEvidence) => {
-            v1::SessionEvidence::decode(file).into_iter().flat_map(|it| it.members).map(|member| member.entry).collect()
+            let parts = v1::SessionEvidence::decode(file).into_iter().flat_map(session_evidence::parts);
+            parts.flat_map(|it| it.members).map(|member| member.entry).collect()
         }
         // A receipt does not hold its entry.
-        Some(EvidenceKind::CoseReceipt | EvidenceKind::Evidence) | None => Vec::new(),
+        Some(EvidenceKind::CoseReceipt | EvidenceKind::Evidence | EvidenceKind::InheritedRows) | None => Vec::new(),
     };
     entries.iter().filter_map(|bytes| LogEntry::parse(bytes).ok()).collect()
 }
@@ -133,6 +141,9 @@ fn recognise(file: &[u8]) -> Option<EvidenceKind> {
     }
     if file.starts_with(cose_receipt::PREFIX) {
         return Some(EvidenceKind::CoseReceipt);
+    }
+    if file.starts_with(inherited_rows::HEADER.as_bytes()) {
+        return Some(EvidenceKind::InheritedRows);
     }
     if file.starts_with(ARCHIVE_PREFIX) {
         return Some(EvidenceKind::Evidence);
@@ -164,23 +175,28 @@ fn begin(kind: EvidenceKind, own: &[CheckName], held: Option<&HeldCheckpoint>) -
 
 /// Makes the checks of the checkpoint, and returns it when all of them pass.
 fn trust(report: &mut Report, note: &[u8], policy: &Policy, held: Option<&HeldCheckpoint>) -> Option<VerifiedCheckpoint> {
-    if policy.quorum() == &Quorum::NotAsked {
+    if policy.quorum() == &Quorum::NotAsked && !report.not_proven.contains(&NotProven::NoQuorumAsked) {
         report.not_proven.push(NotProven::NoQuorumAsked);
     }
     let parsed = UnverifiedCheckpoint::parse(note).map_err(TrustError::from);
     let log = parsed.and_then(|unverified| Ok((unverified.verify_log(policy)?.clone(), unverified)));
-    let (log_key, unverified) =
-        report.settle(CheckName::LogSignature, |(key, _)| format!("{} signed with key {}", key.name(), key.id()), log)?;
+    let describe = |(key, _): &(VerifierKey, _)| match policy.ended(key.name()) {
+        Some(_) => format!("{} has ended, so its key {} no longer decides", key.name(), key.id()),
+        None => format!("{} signed with key {}", key.name(), key.id()),
+    };
+    let (log_key, unverified) = report.settle(CheckName::LogSignature, describe, log)?;
     let cosigners = unverified.verify_quorum(policy);
     let describe = |met: &Vec<Cosigner>| {
-        if policy.is_met_by(&met.iter().map(|it| it.name.as_str()).collect()) {
+        if policy.ended(log_key.name()).is_some() {
+            "the policy names the last checkpoint of this log, and this is that one or a proven prefix".to_owned()
+        } else if policy.is_met_by(&met.iter().map(|it| it.name.as_str()).collect()) {
             format!("{} of {} witnesses of the policy cosigned", met.len(), policy.witnesses().count())
         } else {
             "former nodes cosigned, and the policy proves this a prefix of their last checkpoint".to_owned()
         }
     };
     let cosigners = report.settle(CheckName::Quorum, describe, cosigners)?;
-    let checkpoint = unverified.verified(log_key, cosigners);
+    let checkpoint = unverified.verified(policy, log_key, cosigners);
     if let Some(held) = held {
         let consistent = held.verify_with(&checkpoint, policy);
         let describe = |size: &_| format!("one log with the held checkpoint of size {size}");

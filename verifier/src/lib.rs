@@ -18,12 +18,14 @@
 //! # Pieces, for clients and nodes
 //! - Trust: [`Policy::parse`], [`Policy::of_cluster`], [`Policy::encode`]; [`Policy::verify_checkpoint`] gives a
 //!   [`VerifiedCheckpoint`], whose [`VerifiedCheckpoint::verify_inclusion`] takes an entry; [`HeldCheckpoint::verify_with`]
-//!   compares two checkpoints. A [`FormerSet`] is a set of nodes that was replaced.
+//!   compares two checkpoints. A [`FormerSet`] is a set of nodes that was replaced, an [`EndedLog`] a log that has a successor;
+//!   [`Policy::follow`] leads to that successor.
 //! - Trees: [`verify_inclusion`], [`verify_consistency`], [`fold_path`] over [`LogHash`] (SHA-256) or [`ContentHash`] (BLAKE3);
 //!   [`Frontier`] and [`events_root`] give roots.
 //! - Notes: [`SignedNote`], [`NoteSignature`], [`Checkpoint::note_text`], [`cosignature_signed_bytes`],
 //!   [`VerifierKey`] (vkeys), [`TlogProof::encode`], [`ConsistencyProof::encode`].
 //! - Completeness: [`AnswerVerifier`] takes the pages of an answer; [`EntryKeys`] are what entries are found by; [`fold_set`].
+//!   [`SpanVerifier`] joins the answers of several logs.
 //! - Coverage: [`Watched`] says when connectors watched a session, and when nobody did.
 //! - Registrations: [`Registry::begin`], [`Registry::admit`], [`Registry::collector`]; [`Registry::succeed`] leads to the next log.
 //! - Signed bytes: [`batch_signed_bytes`], [`open_lane_signed_bytes`], [`command_signed_bytes`], [`BatchDigest::of`], and their
@@ -39,6 +41,7 @@ mod coordinate;
 mod cose_receipt;
 mod entry;
 mod evidence;
+mod following;
 mod hash;
 mod html;
 mod json;
@@ -61,18 +64,18 @@ pub use canonical::{CanonicalError, decode_canonical};
 pub use checkpoint::{Checkpoint, CheckpointError, cosignature_signed_bytes};
 pub use completeness::{
     AnswerError, AnswerFault, AnswerSummary, AnswerVerifier, BatchPartError, CommitmentError, DEPTH_MAX, Direction, EntryKey, EntryKeys,
-    Extent, FoundEntry, KEY_ENTRY_CONTEXT, KeyHash, LineageEdge, LineageNode, MAP_KEY_CONTEXT, MAP_LEAF_CONTEXT, MAP_NODE_CONTEXT,
-    MapError, PageEntryError, Question, QuestionError, RangeError, STARTS_MAX, SetProofError, VerifiedPage, WalkError, WindowError,
-    dimension_name, fold_set,
+    Extent, FoundEntry, KEY_ENTRY_CONTEXT, KeyHash, LineageEdge, LineageNode, LogStretch, MAP_KEY_CONTEXT, MAP_LEAF_CONTEXT,
+    MAP_NODE_CONTEXT, MapError, PageEntryError, Question, QuestionError, RangeError, STARTS_MAX, SetProofError, SpanVerifier, VerifiedPage,
+    WalkError, WindowError, dimension_name, fold_set,
 };
 pub use consistency::{CONSISTENCY_PROOF_BYTES_MAX, CONSISTENCY_PROOF_HEADER, ConsistencyError, ConsistencyProof, HeldCheckpoint};
 pub use control::{Control, ControlRules, controls, rule_description, shipped_rules};
 pub use coordinate::{EntryIndex, LeafIndex, SessionPosition, TreeSize};
 pub use cose_receipt::{COSE_RECEIPT_BYTES_MAX, CoseReceipt, CoseReceiptError, ReceiptAlgorithm};
-pub use entry::{ENTRY_BYTES_MAX, EntryError, LogEntry, SessionPlace};
+pub use entry::{ENTRY_BYTES_MAX, EntryError, LogEntry, SessionPlace, continued_by};
 pub use evidence::{
-    EVIDENCE_FORMAT, Manifest, ManifestError, ManifestMember, SESSION_EVIDENCE_FORMAT, checkpoint_in, verify, verify_cose_receipt,
-    verify_evidence, verify_session_evidence, verify_session_proof, verify_tlog_proof,
+    EVIDENCE_FORMAT, InheritedRows, Manifest, ManifestError, ManifestMember, SESSION_EVIDENCE_FORMAT, checkpoint_in, verify,
+    verify_cose_receipt, verify_evidence, verify_inherited_row, verify_session_evidence, verify_session_proof, verify_tlog_proof,
 };
 pub use hash::{
     BATCH_STATEMENT_CONTEXT, BatchDigest, ContentHash, FACTS_CONTEXT, LogHash, TREE_LEAF_CONTEXT, TREE_NODE_CONTEXT, TreeHash, facts_digest,
@@ -82,7 +85,9 @@ pub use json::VERIFY_SCHEMA;
 pub use key::{KeyError, KeyId, KeyName, SignatureType, VerifierKey};
 pub use note::{NOTE_BYTES_MAX, NOTE_SIGNATURES_MAX, NoteError, NoteSignature, SignedNote};
 pub use payload::{DataSubject, PayloadMismatch, verify_payload};
-pub use policy::{FormerSet, POLICY_BYTES_MAX, Policy, PolicyDraft, PolicyError, PolicyKey, PolicyLineError, Quorum, Threshold};
+pub use policy::{
+    EndedLog, FormerSet, LogEnd, POLICY_BYTES_MAX, Policy, PolicyDraft, PolicyError, PolicyKey, PolicyLineError, Quorum, Threshold,
+};
 pub use registry::{CommandError, Registry, SuccessionError, Tenure, command_authority};
 pub use report::{Check, CheckName, Completeness, EvidenceKind, Fact, Integrity, NotProven, Outcome, Refusal, Report};
 pub use reports::{FileReport, FileReports};

@@ -2,15 +2,20 @@
 //!
 //! A policy comes from one text form and goes back to it. Stricter than the C2SP text in one point: it must be UTF-8.
 
+mod ended;
 mod former;
+mod prefixes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use thiserror::Error;
 
+use self::ended::ENDED;
+pub use self::ended::{EndedLog, LogEnd};
+use self::former::FORMER;
 pub use self::former::FormerSet;
-use self::former::{FORMER, PREFIX};
+use self::prefixes::PREFIX;
 use crate::checkpoint::parse_decimal;
 use crate::key::{KeyError, SignatureType, VerifierKey};
 use crate::report::{Outcome, Refusal};
@@ -97,6 +102,9 @@ pub enum PolicyLineError {
     /// A line about a former set of nodes is malformed.
     #[error("expected: {FORMER} ORIGIN SIZE ROOT VKEY... | below it, once for each smaller size: {PREFIX} SIZE HASH...")]
     FormerForm,
+    /// A line about an ended log is malformed, repeated, or stands above a former set.
+    #[error("expected below all former sets, once for each log: {ENDED} VKEY SIZE ROOT [lost ENTRIES MAP_ROOT]")]
+    EndedForm,
 }
 
 /// How many members of a group must have cosigned.
@@ -165,6 +173,7 @@ pub struct PolicyDraft {
     groups: Vec<Group>,
     quorum: Option<Quorum>,
     former: Vec<FormerSet>,
+    ended: Vec<EndedLog>,
 }
 
 impl PolicyDraft {
@@ -255,12 +264,25 @@ impl PolicyDraft {
         self.witnesses.contains_key(name) || self.groups.iter().any(|group| group.name == name)
     }
 
+    fn add_ended(&mut self, ended: EndedLog) -> Result<(), PolicyLineError> {
+        if self.ended.iter().any(|known| known.last().origin == ended.last().origin) {
+            return Err(PolicyLineError::EndedForm);
+        }
+        self.ended.push(ended);
+        Ok(())
+    }
+
     fn add_line(&mut self, line: &str) -> Result<(), PolicyLineError> {
         let items: Vec<&str> = line.split([' ', '\t']).filter(|item| !item.is_empty()).collect();
         match items.as_slice() {
             [] => Ok(()),
+            [FORMER, ..] if !self.ended.is_empty() => Err(PolicyLineError::EndedForm),
             [FORMER, items @ ..] => FormerSet::parse(items).map(|set| self.former.push(set)),
-            [PREFIX, items @ ..] => self.former.last_mut().and_then(|set| set.parse_prefix(items)).ok_or(PolicyLineError::FormerForm),
+            [ENDED, items @ ..] => self.add_ended(EndedLog::parse(items)?),
+            [PREFIX, items @ ..] => {
+                let above = self.ended.last_mut().map(|log| &mut log.proven).or(self.former.last_mut().map(|set| &mut set.proven));
+                above.and_then(|proven| proven.parse_line(items)).ok_or(PolicyLineError::FormerForm)
+            }
             [first, ..] if first.starts_with('#') => Ok(()),
             ["log", key] => self.add_log(VerifierKey::parse(key)?, None),
             ["log", key, url] => self.add_log(VerifierKey::parse(key)?, Some(url)),
@@ -328,7 +350,7 @@ impl Policy {
         &self.lines.former
     }
 
-    /// Returns the text of the policy file. Its only comments are the former sets of nodes.
+    /// Returns the text of the policy file. Its only comments are the former sets of nodes and the ended logs.
     #[must_use]
     pub fn encode(&self) -> String {
         let mut text = String::new();
@@ -347,6 +369,7 @@ impl Policy {
         };
         text.push_str(&format!("quorum {quorum}\n"));
         text.extend(self.former().iter().map(FormerSet::encode));
+        text.extend(self.lines.ended.iter().map(EndedLog::encode));
         text
     }
 

@@ -110,6 +110,10 @@ pub enum CheckName {
     Facts,
     /// The payloads are those that the entries commit to, or were erased by a proven command.
     Payloads,
+    /// Every log of the window answers, and every lead from one log into another is followed.
+    Logs,
+    /// The rows are among those that the log inherited.
+    RowsInclusion,
 }
 
 impl CheckName {
@@ -152,6 +156,8 @@ impl CheckName {
             Self::Manifest => "manifest",
             Self::Facts => "facts",
             Self::Payloads => "payloads",
+            Self::Logs => "logs",
+            Self::RowsInclusion => "rows-inclusion",
         }
     }
 }
@@ -209,7 +215,7 @@ pub enum Completeness {
     Unknown,
     /// All entries up to the last one are here; the session was not sealed by then, so others may follow.
     OpenEnded,
-    /// The answer was cut short: what is here is of the ledger, and more belongs to it.
+    /// The answer was cut short, or entries were lost: what is here is of the ledger, and more belongs to it.
     Incomplete,
     /// All entries are here: those of a session up to its seal, or all that a question leads to in its window.
     Complete,
@@ -242,6 +248,8 @@ pub enum EvidenceKind {
     SessionEvidence,
     /// The answer to a question, with all that its signatures need.
     Evidence,
+    /// Rows of the state that a log inherited.
+    InheritedRows,
 }
 
 impl EvidenceKind {
@@ -254,6 +262,7 @@ impl EvidenceKind {
             Self::SessionProof => "session-proof",
             Self::SessionEvidence => "session-evidence",
             Self::Evidence => "evidence",
+            Self::InheritedRows => "inherited-rows",
         }
     }
 }
@@ -297,6 +306,8 @@ pub enum NotProven {
     ErasureCarriedOut,
     /// The words of the question.
     Asked,
+    /// That collectors signed the events of a log that was served from tiles.
+    SignaturesMissing,
 }
 
 impl NotProven {
@@ -322,6 +333,7 @@ impl NotProven {
             Self::PayloadsMissing => "payloads-missing",
             Self::ErasureCarriedOut => "erasure-carried-out",
             Self::Asked => "asked",
+            Self::SignaturesMissing => "signatures-missing",
         }
     }
 
@@ -347,6 +359,7 @@ impl NotProven {
             Self::SingleView => "that others were shown the same log: compare with a checkpoint you hold (--consistent-with)",
             Self::BehindWindow => "that no entry behind the window, or behind the commitment, carries the keys",
             Self::KeysClaimed => "that an event names everything that it touched: entries are found by what collectors wrote into them",
+            Self::SignaturesMissing => "that collectors signed the events of a log that was served from tiles: the signatures are missing",
             Self::FactsMissing => "on which facts some decisions were made: the file does not hold them",
             Self::PayloadsMissing => "what some payloads say: payload not included, only the commitment to it",
             Self::ErasureCarriedOut => {

@@ -2,6 +2,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use proofline_proto::logs;
 use thiserror::Error;
 
 use crate::checkpoint::{parse_base64_hash, parse_decimal};
@@ -57,7 +58,7 @@ impl Refusal for TlogProofError {
 pub struct TlogProof {
     /// Exact bytes of the entry: the `extra` line.
     pub entry: Option<Vec<u8>>,
-    /// Where the entry stands in the log.
+    /// Index of the entry. The text counts from the start of the checkpoint's log.
     pub index: EntryIndex,
     /// Siblings, leaf side first.
     pub path: Vec<LogHash>,
@@ -82,7 +83,7 @@ impl TlogProof {
         let index = lines.next().and_then(|line| line.strip_prefix("index ")).and_then(parse_decimal).ok_or(TlogProofError::Index)?;
         Ok(Self {
             entry: extra.map(parse_extra).transpose()?,
-            index: EntryIndex(index),
+            index: EntryIndex(index.wrapping_add(first_index(checkpoint))),
             path: lines.zip(1..).map(parse_path_line).collect::<Result<_, _>>()?,
             checkpoint: checkpoint.to_owned(),
         })
@@ -95,13 +96,17 @@ impl TlogProof {
         if let Some(entry) = &self.entry {
             text.push_str(&format!("extra {}\n", STANDARD.encode(entry)));
         }
-        text.push_str(&format!("index {}\n", self.index));
+        text.push_str(&format!("index {}\n", self.index.0.wrapping_sub(first_index(&self.checkpoint))));
         for hash in &self.path {
             text.push_str(&format!("{}\n", STANDARD.encode(hash.as_bytes())));
         }
         text.push_str(&format!("\n{}", self.checkpoint));
         text
     }
+}
+
+fn first_index(checkpoint: &str) -> u64 {
+    logs::first(logs::number(checkpoint.split('\n').next().unwrap_or_default()))
 }
 
 fn parse_extra(line: &str) -> Result<Vec<u8>, TlogProofError> {

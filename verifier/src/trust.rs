@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use ed25519_dalek::Signature;
+use proofline_proto::logs;
 use thiserror::Error;
 
 use crate::checkpoint::{Checkpoint, CheckpointError, cosignature_signed_bytes};
@@ -10,7 +11,7 @@ use crate::coordinate::{LeafIndex, TreeSize};
 use crate::hash::{LogHash, TreeHash};
 use crate::key::{KeyId, KeyName, VerifierKey};
 use crate::note::{NoteSignature, SignedNote};
-use crate::policy::{Policy, Quorum};
+use crate::policy::{EndedLog, LogEnd, Policy, Quorum};
 use crate::report::{Outcome, Refusal};
 use crate::tree::{self, TreeError, TreeHead};
 
@@ -77,16 +78,59 @@ pub enum TrustError {
         /// Size of the checkpoint at which they were replaced.
         last: TreeSize,
     },
+    /// A later log of the same ledger signed than any that the policy names.
+    #[error(
+        "the ledger goes on in log {origin}, which the policy does not name; `proofline node policy --out FILE` checks the change, \
+         says whether entries were lost, and writes the policy to use from now on"
+    )]
+    UnknownSuccessor {
+        /// The later log.
+        origin: KeyName,
+    },
+    /// The log has ended, and nothing shows that this checkpoint is from its history.
+    #[error(
+        "the log has ended at size {last}, and the policy does not prove this checkpoint of size {size} a prefix of it; \
+         `proofline node policy --for FILE` adds the proof, if there is one"
+    )]
+    EndedLog {
+        /// Size of the checkpoint.
+        size: TreeSize,
+        /// Where the log ended.
+        last: TreeSize,
+    },
+    /// The checkpoint goes beyond the planned end of its log, or has another root at the end.
+    #[error("the log has ended at size {last}, and this checkpoint of size {size} is not part of it")]
+    BeyondEnd {
+        /// Size of the checkpoint.
+        size: TreeSize,
+        /// Where the log ended.
+        last: TreeSize,
+    },
+    /// The checkpoint goes beyond what survived the loss of a majority.
+    #[error(
+        "ENTRIES ARE LOST: the log survived up to size {last}, and this checkpoint has size {size}; \
+         the entries between were lost, or were written by lost machines that came back"
+    )]
+    Lost {
+        /// Size of the checkpoint.
+        size: TreeSize,
+        /// Where the surviving log ends.
+        last: TreeSize,
+    },
 }
 
 impl Refusal for TrustError {
     fn outcome(&self) -> Outcome {
         match self {
             Self::Checkpoint(error) => error.outcome(),
-            Self::UnknownOrigin { .. } | Self::UnknownLogKey { .. } | Self::QuorumNotKnown { .. } | Self::FormerNodes { .. } => {
-                Outcome::NotChecked
-            }
-            Self::NotSignedByLog { .. } | Self::Forged { .. } | Self::QuorumNotMet { .. } => Outcome::Failed,
+            Self::UnknownOrigin { .. }
+            | Self::UnknownLogKey { .. }
+            | Self::QuorumNotKnown { .. }
+            | Self::FormerNodes { .. }
+            | Self::UnknownSuccessor { .. }
+            | Self::EndedLog { .. }
+            | Self::Lost { .. } => Outcome::NotChecked,
+            Self::NotSignedByLog { .. } | Self::Forged { .. } | Self::QuorumNotMet { .. } | Self::BeyondEnd { .. } => Outcome::Failed,
         }
     }
 }
@@ -110,13 +154,27 @@ pub struct VerifiedCheckpoint {
     pub size: TreeSize,
     /// Root of the log tree at that size.
     pub root: LogHash,
-    /// The log key of the policy that signed.
+    /// The log key of the policy that signed; of an ended log, the key that it had.
     pub log_key: VerifierKey,
     /// The witnesses of the policy that cosigned.
     pub cosigners: Vec<Cosigner>,
+    /// How the log ended, if the policy says that it did.
+    pub end: Option<LogEnd>,
 }
 
 impl VerifiedCheckpoint {
+    /// Returns the number of the log.
+    #[must_use]
+    pub fn log(&self) -> u32 {
+        logs::log_of(self.size.0)
+    }
+
+    /// Returns origin, size and root.
+    #[must_use]
+    pub fn to_checkpoint(&self) -> Checkpoint {
+        Checkpoint { origin: self.origin.clone(), size: self.size, root: self.root }
+    }
+
     /// Returns size and root of the log's own tree.
     #[must_use]
     pub fn head(&self) -> TreeHead<LogHash> {
@@ -148,7 +206,7 @@ impl UnverifiedCheckpoint {
     /// Finds the signature of a log key of the policy. A wrong signature of any such key refuses the note.
     pub(crate) fn verify_log<'a>(&self, policy: &'a Policy) -> Result<&'a VerifierKey, TrustError> {
         let origin = &self.checkpoint.origin;
-        let keys: Vec<_> = policy.logs().iter().map(|log| &log.key).filter(|key| key.name() == origin).collect();
+        let keys: Vec<_> = policy.log_keys().filter(|key| key.name() == origin).collect();
         let mut signed_by = None;
         for &key in &keys {
             if let Some(line) = self.line_of(key) {
@@ -157,8 +215,12 @@ impl UnverifiedCheckpoint {
             }
         }
         let other_key = self.note.signatures().iter().find(|line| &line.name == origin);
-        match (signed_by, other_key) {
+        // After a loss the old key signs nothing: the policy names the last checkpoint itself.
+        let pinned = policy.ended(origin).filter(|ended| ended.last() == &self.checkpoint).map(EndedLog::key);
+        let successor = || self.note.signatures().iter().find_map(|line| policy.unknown_successor(&line.name));
+        match (signed_by.or(pinned), other_key) {
             (Some(key), _) => Ok(key),
+            (None, _) if let Some(error) = successor() => Err(error),
             (None, _) if keys.is_empty() => Err(TrustError::UnknownOrigin { origin: origin.clone() }),
             (None, Some(line)) => Err(TrustError::UnknownLogKey { origin: origin.clone(), id: line.id }),
             (None, None) => Err(TrustError::NotSignedByLog { origin: origin.clone() }),
@@ -173,6 +235,9 @@ impl UnverifiedCheckpoint {
                 let unix_s = self.verify_cosignature(&witness.key, line)?;
                 cosigners.push(Cosigner { name: name.to_owned(), unix_s });
             }
+        }
+        if policy.ended(&self.checkpoint.origin).is_some() {
+            return policy.check_end(&self.checkpoint).map(|()| cosigners);
         }
         let cosigned: BTreeSet<&str> = cosigners.iter().map(|it| it.name.as_str()).collect();
         match policy.quorum() {
@@ -232,15 +297,16 @@ impl UnverifiedCheckpoint {
         self.note.signatures().iter().find(|line| line.is_by(key))
     }
 
-    pub(crate) fn verified(self, log_key: VerifierKey, cosigners: Vec<Cosigner>) -> VerifiedCheckpoint {
+    pub(crate) fn verified(self, policy: &Policy, log_key: VerifierKey, cosigners: Vec<Cosigner>) -> VerifiedCheckpoint {
         let Checkpoint { origin, size, root } = self.checkpoint;
-        VerifiedCheckpoint { origin, size, root, log_key, cosigners }
+        VerifiedCheckpoint { end: policy.ended(&origin).map(EndedLog::end), origin, size, root, log_key, cosigners }
     }
 }
 
 impl Policy {
     /// Verifies a checkpoint: a log of the policy signed it, and the cosignatures meet the quorum. A majority of a
-    /// [former set](crate::FormerSet) counts if the policy proves the checkpoint a prefix of that set's last one.
+    /// [former set](crate::FormerSet) counts if the policy proves the checkpoint a prefix of that set's last one. Of an
+    /// [ended log](EndedLog) only the last checkpoint and its proven prefixes count, whoever cosigned.
     ///
     /// # Errors
     /// [`TrustError`].
@@ -248,7 +314,27 @@ impl Policy {
         let unverified = UnverifiedCheckpoint::parse(note)?;
         let log_key = unverified.verify_log(self)?.clone();
         let cosigners = unverified.verify_quorum(self)?;
-        Ok(unverified.verified(log_key, cosigners))
+        Ok(unverified.verified(self, log_key, cosigners))
+    }
+
+    /// Refuses a tree of an ended log unless it is proven to be a prefix of that log.
+    pub(crate) fn check_end(&self, checkpoint: &Checkpoint) -> Result<(), TrustError> {
+        let Some(ended) = self.ended(&checkpoint.origin).filter(|ended| !ended.proves(checkpoint)) else { return Ok(()) };
+        let (size, last) = (checkpoint.size, ended.last().size);
+        if size > last && ended.end().is_loss() {
+            Err(TrustError::Lost { size, last })
+        } else if size >= last {
+            Err(TrustError::BeyondEnd { size, last })
+        } else if self.former().iter().any(|set| set.last().size <= last && set.proves(checkpoint)) {
+            Ok(())
+        } else {
+            Err(TrustError::EndedLog { size, last })
+        }
+    }
+
+    /// Returns the error for an origin that names a later log of a ledger than the policy knows.
+    pub(crate) fn unknown_successor(&self, origin: &KeyName) -> Option<TrustError> {
+        (self.newest_log(origin.as_str())? < logs::number(origin.as_str())).then(|| TrustError::UnknownSuccessor { origin: origin.clone() })
     }
 }
 

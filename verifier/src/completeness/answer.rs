@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use proofline_proto::v1;
+use proofline_proto::{logs, v1};
 
 use super::batch_parts;
 use super::entry_keys::EntryKeys;
@@ -14,7 +14,7 @@ use super::question::{Question, QuestionError};
 use super::set_proof::{SetProofError, fold_set};
 use super::walk::{LineageEdge, LineageNode, Walk, WalkError};
 use super::window;
-use crate::coordinate::{EntryIndex, LeafIndex, TreeSize};
+use crate::coordinate::{EntryIndex, TreeSize};
 use crate::entry::LogEntry;
 use crate::hash::{LogHash, TreeHash};
 use crate::tree::{TreeError, parse_path};
@@ -168,7 +168,7 @@ impl AnswerVerifier {
         }
         let listed = answer.take(page, &shown, &bounds)?;
         answer.check_nothing_else(&shown, &listed, &bounds)?;
-        batch_parts::verify(shown.values().map(|it| &it.entry), &page.statements, self.checkpoint.origin.as_str())?;
+        batch_parts::verify(shown.values().map(|it| &it.entry), page, &self.checkpoint)?;
         let verified = answer.sort(page, shown, &listed);
         self.answer = Some(answer);
         Ok(verified)
@@ -219,7 +219,10 @@ impl Answer {
         checkpoint: &VerifiedCheckpoint,
         asked: Option<&v1::LineageQuestion>,
     ) -> Result<(), AnswerFault> {
-        if self.commitment_index != 0 {
+        let map_of_loss = checkpoint.end.filter(|end| end.size() == checkpoint.size).and_then(|end| end.map_root);
+        if let Some(map_root) = map_of_loss.filter(|_| self.commitment_index == checkpoint.size.0) {
+            self.commitment = Some(Commitment { index: EntryIndex(self.commitment_index), size: checkpoint.size, map_root });
+        } else if self.commitment_index != 0 {
             let entry = shown.get(&self.commitment_index).map(|it| &it.entry);
             self.commitment = Some(Commitment::read(EntryIndex(self.commitment_index), entry)?);
         } else if !(page.ranges.is_empty() && self.question.starts.is_empty()) {
@@ -228,6 +231,9 @@ impl Answer {
         let most = limit(self.commitment.as_ref(), &self.question, checkpoint.size);
         if self.question.to.0 > most {
             return Err(CommitmentError::Window { to: self.question.to, limit: most }.into());
+        }
+        if self.question.from.0 < logs::start(checkpoint.size.0) {
+            return Err(AnswerFault::LogMissing(logs::log_of(self.question.from.0)));
         }
         asked.map_or(Ok(()), |asked| Ok(self.question.check_asked(asked, most)?))
     }
@@ -399,10 +405,10 @@ impl Answer {
 
 /// Checks that the entries of a page stand in the log, and parses them.
 fn include(page: &v1::LineagePage, checkpoint: &VerifiedCheckpoint) -> Result<BTreeMap<u64, FoundEntry>, AnswerFault> {
-    let leaves: Vec<_> = page.entries.iter().map(|one| (LeafIndex(one.index), LogHash::leaf(&one.entry))).collect();
+    let leaves: Vec<_> = page.entries.iter().map(|one| (checkpoint.size.leaf_of(one.index), LogHash::leaf(&one.entry))).collect();
     let path = parse_path::<LogHash>(&page.log_path).map_err(|error| AnswerFault::NotIncluded(error.into()))?;
     if !(leaves.is_empty() && path.is_empty()) {
-        let computed = fold_set(checkpoint.size, &leaves, &path).map_err(AnswerFault::NotIncluded)?;
+        let computed = fold_set(checkpoint.size.within_log(), &leaves, &path).map_err(AnswerFault::NotIncluded)?;
         if computed != checkpoint.root {
             let mismatch = TreeError::RootMismatch { computed: computed.to_string(), expected: checkpoint.root.to_string() };
             return Err(AnswerFault::NotIncluded(SetProofError::Tree(mismatch)));

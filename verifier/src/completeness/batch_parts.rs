@@ -13,6 +13,7 @@ use crate::hash::{ContentHash, TreeHash};
 use crate::report::{CheckName, Outcome, Refusal};
 use crate::signed::{SignedError, verify_statement};
 use crate::tree::{TreeError, parse_hash, parse_path};
+use crate::trust::VerifiedCheckpoint;
 
 /// Names a batch, for people.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -52,6 +53,9 @@ pub enum BatchPartError {
         /// What is wrong.
         source: SignedError,
     },
+    /// Signatures are said to be missing where they cannot be.
+    #[error("the signatures are said to be missing, but {0}")]
+    Unsigned(&'static str),
     /// An event that names another number of events, or another place for the first one.
     #[error("entry {0} does not fit its batch")]
     OtherBatch(EntryIndex),
@@ -71,7 +75,7 @@ impl BatchPartError {
     pub fn check(&self) -> CheckName {
         match self {
             Self::NoStatement | Self::Order(_) | Self::Missing(_) | Self::Unused(_) => CheckName::Statements,
-            Self::Signature { .. } => CheckName::BatchSignatures,
+            Self::Signature { .. } | Self::Unsigned(_) => CheckName::BatchSignatures,
             Self::OtherBatch(_) | Self::NotIncluded { .. } => CheckName::BatchInclusion,
         }
     }
@@ -79,7 +83,7 @@ impl BatchPartError {
 
 impl Refusal for BatchPartError {
     fn outcome(&self) -> Outcome {
-        Outcome::Failed
+        if matches!(self, Self::Unsigned(_)) { Outcome::NotChecked } else { Outcome::Failed }
     }
 }
 
@@ -93,8 +97,8 @@ struct PageEvent<'a> {
 /// Checks that collectors signed every event of a page.
 pub(super) fn verify<'a>(
     entries: impl Iterator<Item = &'a LogEntry>,
-    parts: &[v1::StatementPart],
-    origin: &str,
+    page: &v1::LineagePage,
+    checkpoint: &VerifiedCheckpoint,
 ) -> Result<(), BatchPartError> {
     let mut batches: BTreeMap<BatchPlace, Vec<PageEvent<'_>>> = BTreeMap::new();
     for entry in entries {
@@ -103,17 +107,32 @@ pub(super) fn verify<'a>(
             batches.entry(place_of_event(&at)).or_default().push(PageEvent { index: entry.index, at, exact: &recorded.event });
         }
     }
-    let statements = in_order(parts)?;
+    let statements = in_order(&page.statements)?;
     if let Some(unused) = statements.keys().find(|place| !batches.contains_key(*place)) {
         return Err(BatchPartError::Unused(unused.to_string()));
     }
     if let Some((_, events)) = batches.iter().find(|(place, _)| !statements.contains_key(*place)) {
         return Err(BatchPartError::Missing(events.first().map_or(EntryIndex(0), |event| event.index)));
     }
-    for (place, of) in &statements {
-        verify_statement(origin, of.statement).map_err(|source| BatchPartError::Signature { place: place.to_string(), source })?;
+    if page.unsigned {
+        check_unsigned(statements.values().map(|of| of.statement), checkpoint)?;
+    }
+    for (place, of) in statements.iter().filter(|_| !page.unsigned) {
+        verify_statement(checkpoint.origin.as_str(), of.statement)
+            .map_err(|source| BatchPartError::Signature { place: place.to_string(), source })?;
     }
     statements.iter().try_for_each(|(place, of)| verify_events(place, of, batches.get(place).map(Vec::as_slice).unwrap_or_default()))
+}
+
+/// Only an ended log is served from tiles. Otherwise nodes could invent events and call their signatures missing.
+pub(crate) fn check_unsigned<'a>(
+    mut statements: impl Iterator<Item = &'a v1::BatchStatement>,
+    checkpoint: &VerifiedCheckpoint,
+) -> Result<(), BatchPartError> {
+    if checkpoint.end.is_none() {
+        return Err(BatchPartError::Unsigned("the policy does not say that the log has ended; `proofline node policy` writes a new one"));
+    }
+    if statements.all(|it| it.signature.is_empty()) { Ok(()) } else { Err(BatchPartError::Unsigned("a statement has one")) }
 }
 
 /// A statement, and the set proof of its events.

@@ -89,6 +89,15 @@ pub enum AnswerFault {
     /// What collectors signed.
     #[error(transparent)]
     Batch(#[from] BatchPartError),
+    /// The answer of a log is not where it belongs.
+    #[error("the answer of log {0} is left out")]
+    LogMissing(u32),
+    /// A log is not answered up to its end.
+    #[error("the answer of log {0} stops before the end of that log")]
+    LogCut(u32),
+    /// The answer goes on after a log whose end the policy does not name.
+    #[error("the policy does not say where log {0} ended; `proofline node policy` writes one that does")]
+    EndUnknown(u32),
 }
 
 impl From<MapOrRange> for AnswerFault {
@@ -117,6 +126,7 @@ impl AnswerFault {
             Self::Walk(WalkError::NotCarried { .. }) => CheckName::KeysCarried,
             Self::Walk(_) => CheckName::Walk,
             Self::Batch(error) => error.check(),
+            Self::LogMissing(_) | Self::LogCut(_) | Self::EndUnknown(_) => CheckName::Logs,
         }
     }
 }
@@ -137,7 +147,10 @@ impl Refusal for AnswerFault {
             | Self::Range(_)
             | Self::PageEntry(_)
             | Self::Walk(_)
-            | Self::Batch(_) => Outcome::Failed,
+            | Self::LogMissing(_)
+            | Self::LogCut(_) => Outcome::Failed,
+            Self::Batch(error) => error.outcome(),
+            Self::EndUnknown(_) => Outcome::NotChecked,
         }
     }
 }

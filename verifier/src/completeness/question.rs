@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use proofline_proto::logs;
 use proofline_proto::v1::{self, Dimension};
 use thiserror::Error;
 
@@ -111,6 +112,27 @@ impl Question {
         Ok(Self { starts, direction, depth: of.depth, kinds: parse_kinds(&of.kinds)?, from, to, from_unix_ns, to_unix_ns })
     }
 
+    /// Returns the message, with the window filled in.
+    #[must_use]
+    pub fn to_message(&self) -> v1::LineageQuestion {
+        let direction = match self.direction {
+            Direction::None => v1::LineageDirection::Unspecified,
+            Direction::Up => v1::LineageDirection::Up,
+            Direction::Down => v1::LineageDirection::Down,
+            Direction::Both => v1::LineageDirection::Both,
+        };
+        v1::LineageQuestion {
+            starts: self.starts.iter().map(EntryKey::to_message).collect(),
+            direction: direction.into(),
+            depth: self.depth,
+            kinds: self.kinds.iter().map(|kind| (*kind).into()).collect(),
+            from_index: self.from.0,
+            to_index: self.to.0,
+            from_unix_ns: self.from_unix_ns,
+            to_unix_ns: self.to_unix_ns,
+        }
+    }
+
     /// Tells whether an entry stands in the window.
     #[must_use]
     pub fn contains(&self, index: EntryIndex) -> bool {
@@ -133,7 +155,7 @@ impl Question {
             ("depth", asked.depth != self.depth),
             ("kinds", parse_kinds(&asked.kinds).as_ref() != Ok(&self.kinds)),
             ("times", (asked.from_unix_ns, asked.to_unix_ns) != (self.from_unix_ns, self.to_unix_ns)),
-            ("first index", self.from_unix_ns == 0 && self.from.0 != asked.from_index.min(limit)),
+            ("first index", self.from_unix_ns == 0 && self.from.0 != asked.from_index.clamp(logs::start(limit), limit)),
             ("last index", self.to_unix_ns == 0 && self.to.0 != to.max(self.from.0)),
         ];
         let first = differences.into_iter().find(|(_, differs)| *differs);

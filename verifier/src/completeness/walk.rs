@@ -189,6 +189,12 @@ impl Walk {
         }
     }
 
+    /// Returns the nodes whose lists are still to be read, as far as they are reached: the one that is being read comes first.
+    pub(super) fn waiting(&self) -> impl Iterator<Item = &EntryKey> {
+        let states = self.states.iter().skip(self.next_state.saturating_sub(1));
+        states.filter(|state| self.is_read(**state)).filter_map(|state| self.keys.get(state.node.place()))
+    }
+
     /// Takes the next entry of the expected list.
     pub(super) fn take(&mut self, index: EntryIndex) -> Result<(), WalkError> {
         let Some(reading) = &mut self.reading else { return Ok(()) };

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use proofline_proto::logs;
 use thiserror::Error;
 
 use super::answer::FoundEntry;
@@ -49,7 +50,7 @@ pub(super) fn bounds(of: &Question, size: u64) -> Vec<EntryIndex> {
         return Vec::new();
     }
     let around = [of.from.0.checked_sub(1), Some(of.from.0), of.to.0.checked_sub(1), Some(of.to.0)];
-    around.into_iter().flatten().filter(|index| *index < size).map(EntryIndex).collect()
+    around.into_iter().flatten().filter(|index| (logs::start(size)..size).contains(index)).map(EntryIndex).collect()
 }
 
 /// Tells whether the time at which a window ends was reached: an entry at or behind it shows that none before it can follow.

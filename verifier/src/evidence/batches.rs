@@ -6,6 +6,7 @@ use proofline_proto::v1;
 use thiserror::Error;
 use v1::entry_core::Body;
 
+use crate::completeness::{BatchPartError, check_unsigned};
 use crate::coordinate::{EntryIndex, LeafIndex, TreeSize};
 use crate::entry::LogEntry;
 use crate::hash::{ContentHash, TreeHash};
@@ -13,6 +14,7 @@ use crate::registry::{Registry, Tenure};
 use crate::report::{Outcome, Refusal};
 use crate::signed::{SignedError, verify_statement};
 use crate::tree::{self, TreeError, parse_hash, parse_path};
+use crate::trust::VerifiedCheckpoint;
 
 /// Why an event is not shown to be what a registered collector signed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -43,12 +45,15 @@ pub(super) enum BatchError {
     OutOfScope { index: EntryIndex, collector: String, what: &'static str },
     #[error("entry {index}: the event names another tenant or session")]
     OtherSession { index: EntryIndex },
+    #[error(transparent)]
+    Unsigned(#[from] BatchPartError),
 }
 
 impl Refusal for BatchError {
     fn outcome(&self) -> Outcome {
         match self {
             Self::UnknownCollector { .. } => Outcome::NotChecked,
+            Self::Unsigned(error) => error.outcome(),
             Self::NoStatement { .. }
             | Self::StrayProof { .. }
             | Self::UnusedStatement { .. }
@@ -111,9 +116,12 @@ impl<'a> Batches<'a> {
     }
 
     /// Checks every collector's signature.
-    pub(super) fn check_signatures(&self, origin: &str) -> Result<(), BatchError> {
+    pub(super) fn check_signatures(&self, checkpoint: &VerifiedCheckpoint, is_unsigned: bool) -> Result<(), BatchError> {
+        if is_unsigned {
+            return Ok(check_unsigned(self.statements.iter(), checkpoint)?);
+        }
         for (statement, signed) in self.statements.iter().enumerate() {
-            verify_statement(origin, signed).map_err(|source| BatchError::Signature { statement, source })?;
+            verify_statement(checkpoint.origin.as_str(), signed).map_err(|source| BatchError::Signature { statement, source })?;
         }
         Ok(())
     }
@@ -141,9 +149,10 @@ impl<'a> Batches<'a> {
     }
 
     /// Checks that every event lies within what its collector was registered for. For an event that names no agent the
-    /// agent of its session speaks: the first that an event of the session names.
-    pub(super) fn check_scope(&self, registry: &Registry) -> Result<(), BatchError> {
-        let mut of_session = "";
+    /// agent of its session speaks: the first that an event of the session names, also among its `earlier` entries in other logs.
+    pub(super) fn check_scope(&self, registry: &Registry, earlier: &[LogEntry]) -> Result<(), BatchError> {
+        let mut agents = earlier.iter().filter_map(|it| Some(it.event.as_ref()?.attribution.as_ref()?.agent.as_ref()?.agent_id.as_str()));
+        let mut of_session = agents.find(|agent| !agent.is_empty()).unwrap_or_default();
         for one in &self.events {
             let named = one.event.attribution.as_ref().and_then(|it| it.agent.as_ref()).map_or("", |agent| &agent.agent_id);
             if of_session.is_empty() {

@@ -1,6 +1,7 @@
 //! The answer to a question with all that its signatures need: `.evidence.zip`.
 
 mod archive;
+mod logs;
 mod manifest;
 mod members;
 mod pages;
@@ -8,19 +9,17 @@ mod payloads;
 
 use proofline_proto::v1;
 
-use crate::completeness::{AnswerSummary, AnswerVerifier, Direction, Extent, Question, VerifiedPage};
+use crate::completeness::{AnswerSummary, Direction, Extent, LogStretch, Question, VerifiedPage};
 use crate::consistency::{ConsistencyProof, HeldCheckpoint};
-use crate::entry::LogEntry;
-use crate::evidence::registrations::{self, RegistrationError};
-use crate::evidence::{FormatError, begin, decode_file, facts, part, trust};
+use crate::evidence::{FormatError, begin, facts, part, trust};
 use crate::policy::Policy;
-use crate::registry::Registry;
 use crate::report::{CheckName, Completeness, EvidenceKind, Fact, NotProven, Outcome, Refusal as _, Report};
 use crate::rfc3339;
 use crate::trust::VerifiedCheckpoint;
 use crate::watched::Watched;
 
 pub(crate) use archive::ArchiveError;
+use logs::Log;
 pub use manifest::{EVIDENCE_FORMAT, Manifest, ManifestError, ManifestMember};
 use members::{MemberError, Members};
 use pages::Pages;
@@ -99,8 +98,8 @@ fn walk(
     let checkpoint = trust(report, &note, policy, held.as_ref())?;
     report.settle(CheckName::Members, |()| "every member is the one that the manifest names".to_owned(), members.check())?;
     report.settle(CheckName::Origin, |()| checkpoint.origin.to_string(), check_origin(&members, &checkpoint))?;
-    let (registry, commands) = registry(report, &members, &checkpoint)?;
-    let disclosed = match Disclosed::open(&members, &commands) {
+    let logs = Log::all(report, &members, &checkpoint, policy)?;
+    let disclosed = match Disclosed::open(&members, logs.iter().flat_map(|log| &log.commands)) {
         Ok(disclosed) => disclosed,
         Err(error) => {
             // What cannot be read is no payload.
@@ -109,28 +108,31 @@ fn walk(
         }
     };
 
-    let answer = AnswerVerifier::new(checkpoint.clone(), &note);
+    let answer = logs::expected(report, &members, &checkpoint, policy)?;
     let mut watched = Watched::default();
     let mut shown = |page: &VerifiedPage| {
         page.found.iter().for_each(|one| watched.add(&one.entry));
         shown(page);
     };
-    let pages = Pages::new(&members, &registry, answer, disclosed).verify(report, &mut shown)?;
+    let pages = Pages::new(&members, &logs, answer, disclosed).verify(report, &mut shown)?;
     let counted = check_counts(&members, &checkpoint, &pages.summary);
     report.settle(CheckName::Manifest, |()| "sizes, pages and entries are those of the file".to_owned(), counted)?;
 
     report.facts.extend(facts::of_checkpoint(&checkpoint));
     report.facts.extend(facts_of(&members.manifest, &pages.summary));
+    facts::add_stretches(report, &pages.stretches);
     report.facts.extend(pages.payloads.facts());
     watched.read_at(members.manifest.exported_unix_ns);
     let is_of_session = pages.summary.question.starts.iter().any(|key| key.dimension == v1::Dimension::Session);
     report.facts.extend(facts::of_watch(&watched, is_of_session));
-    report.warnings.extend(registry.retired_keys_in(policy));
+    report.warnings.extend(logs.iter().flat_map(|log| log.registry.retired_keys_in(policy)));
+    report.warnings.extend(logs_outside(&pages.stretches, policy));
     report.not_proven.extend(pages.not_proven());
     report.completeness = match &pages.summary.extent {
         Extent::Complete => Completeness::Complete,
         Extent::CutShort { .. } => Completeness::Incomplete,
     };
+    pages.stretches.iter().filter_map(LogStretch::passed_end).for_each(|end| facts::add_loss(report, &end));
     Some(pages.summary.question)
 }
 
@@ -153,22 +155,12 @@ fn check_origin(members: &Members<'_>, checkpoint: &VerifiedCheckpoint) -> Resul
     }
 }
 
-/// Makes the checks of genesis and commands; returns who was registered for what, and the entries that say so.
-fn registry(report: &mut Report, members: &Members<'_>, checkpoint: &VerifiedCheckpoint) -> Option<(Registry, Vec<LogEntry>)> {
-    let read = || -> Result<v1::Registrations, FormatError> {
-        decode_file("Registrations", &part(members.read("registrations.binpb")?, "registrations")?)
-    };
-    let of = match read() {
-        Ok(of) => of,
-        Err(error) => return report.settle(CheckName::Format, |_: &(Registry, Vec<LogEntry>)| String::new(), Err(error)),
-    };
-    let proven = registrations::verify_set(&of, checkpoint);
-    let proven = report.settle(CheckName::RegistrationsInclusion, |it| format!("{} entries", it.len()), proven)?;
-    let genesis = registrations::genesis(&proven, checkpoint);
-    let genesis = report.settle(CheckName::Genesis, |_| "names this origin and the policy's log key".to_owned(), genesis)?;
-    let registry: Result<_, RegistrationError> = registrations::replay(genesis, &proven);
-    let registry = report.settle(CheckName::CommandSignatures, |_| "operators with the role signed each command".to_owned(), registry)?;
-    Some((registry, proven))
+/// Names the logs of the ledger that the answer says nothing about.
+fn logs_outside(stretches: &[LogStretch], policy: &Policy) -> Option<String> {
+    let (first, last) = (stretches.first()?, stretches.last()?);
+    let outside = (0..first.log()).chain(last.log() + 1..=policy.newest_log(last.origin.as_str())?);
+    let outside: Vec<_> = outside.map(|log| format!("log {log}")).collect();
+    (!outside.is_empty()).then(|| format!("the answer says nothing about {}", outside.join(", ")))
 }
 
 fn check_counts(members: &Members<'_>, checkpoint: &VerifiedCheckpoint, summary: &AnswerSummary) -> Result<(), MemberError> {
@@ -193,7 +185,7 @@ fn facts_of(manifest: &Manifest, summary: &AnswerSummary) -> Vec<Fact> {
         fact("question", question_in_words(question)),
         fact("window", window_in_words(question)),
     ];
-    facts.extend(summary.commitment.map(|(index, size)| fact("commitment", format!("entry {index}, over {size} entries"))));
+    facts.extend(summary.commitment.map(|(index, size)| fact("commitment", format!("entry {index}, over {} entries", size.within_log()))));
     facts.push(fact("pages", summary.pages.to_string()));
     facts.push(fact("entries", summary.entries.to_string()));
     facts.push(match &summary.extent {

@@ -6,14 +6,20 @@ use proofline_proto::v1;
 use v1::entry_core::Body;
 use v1::event::Body as EventBody;
 
+use crate::completeness::LogStretch;
 use crate::entry::LogEntry;
-use crate::report::{Fact, NotProven};
+use crate::policy::LogEnd;
+use crate::report::{CheckName, Completeness, Fact, NotProven, Report};
 use crate::rfc3339;
 use crate::trust::VerifiedCheckpoint;
 use crate::watched::{Gap, Watched};
 
 /// What stands for connectors where none says that it watched.
 pub(crate) const NOBODY_SAYS: &str = "nobody who says so: what is not here may have happened unseen";
+/// Name of the fact that says what a file holds of one log among several.
+pub(crate) const STRETCH: &str = "stretch";
+/// Name of the fact that says which entries were lost.
+pub(crate) const LOST: &str = "lost";
 /// Gaps that are listed; those behind them are counted.
 const GAPS_MAX: usize = 20;
 
@@ -26,10 +32,37 @@ pub(super) fn of_checkpoint(of: &VerifiedCheckpoint) -> Vec<Fact> {
     let cosigners: Vec<_> = of.cosigners.iter().map(|it| format!("{} at {}", it.name, rfc3339::of_seconds(it.unix_s))).collect();
     vec![
         fact("origin", &of.origin),
-        fact("tree size", of.size),
+        fact("tree size", of.size.within_log()),
         fact("root", of.root),
         fact("cosigned by", if cosigners.is_empty() { "nobody".to_owned() } else { cosigners.join(", ") }),
     ]
+}
+
+/// Reports what a file holds of each log, and where signatures are missing. A ledger with one log needs no word.
+pub(super) fn add_stretches(report: &mut Report, stretches: &[LogStretch]) {
+    report.facts.extend(stretches.iter().filter(|it| it.is_one_of_several()).map(|it| fact(STRETCH, it)));
+    let unsigned: Vec<_> = stretches.iter().filter(|it| it.is_unsigned).collect();
+    if !unsigned.is_empty() {
+        // They were not made for every event, so they must not be listed as passed.
+        report
+            .checks
+            .retain(|check| !matches!(check.name, CheckName::BatchSignatures | CheckName::BatchInclusion | CheckName::CollectorKeys));
+        report.not_proven.push(NotProven::SignaturesMissing);
+    }
+    let missing = |it: &LogStretch| format!("log {} was served from tiles: the collectors' signatures are missing", it.log());
+    report.warnings.extend(unsigned.into_iter().map(missing));
+}
+
+/// Reports lost entries that may have belonged into a file. Call it once completeness is set.
+pub(super) fn add_loss(report: &mut Report, end: &LogEnd) {
+    if let Some(lost) = end.lost_in_words() {
+        report.warnings.push(format!("{lost}, and some of them may belong here"));
+        report.facts.push(fact(LOST, lost));
+        report.completeness = Completeness::Incomplete;
+    } else if end.is_loss() {
+        let size = end.size();
+        report.warnings.push(format!("a majority of the nodes was lost at size {size}; no checkpoint that was found covers a later entry"));
+    }
 }
 
 /// Describes one entry.

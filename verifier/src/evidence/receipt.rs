@@ -1,12 +1,15 @@
 //! One entry in the log, on the word of the log key: `.cose-receipt`.
 
+use proofline_proto::logs;
+
+use crate::checkpoint::Checkpoint;
 use crate::consistency::HeldCheckpoint;
+use crate::coordinate::{EntryIndex, TreeSize};
 use crate::cose_receipt::{CoseReceipt, CoseReceiptError};
 use crate::entry::LogEntry;
 use crate::evidence::facts;
 use crate::policy::{Policy, Quorum};
 use crate::report::{CheckName, EvidenceKind, Fact, NotProven, Report};
-use crate::tree::TreeHead;
 
 /// Verifies a `.cose-receipt` file about the exact bytes of an entry.
 ///
@@ -41,13 +44,16 @@ fn walk(report: &mut Report, file: &[u8], entry: Option<&[u8]>, policy: &Policy,
     let parsed = CoseReceipt::parse(file).and_then(|receipt| Ok((entry.ok_or(CoseReceiptError::NoEntry)?, receipt)));
     let describe = |(_, it): &(&[u8], CoseReceipt)| format!("COSE receipt of entry {}, {} bytes", it.subject, file.len());
     let (entry, receipt) = report.settle(CheckName::Format, describe, parsed)?;
-    let (index, size) = (receipt.index, receipt.size);
+    // A receipt counts from the start of its log.
+    let first = logs::first(logs::number(receipt.origin.as_str()));
+    let (index, size) = (EntryIndex(first + receipt.index.0.min(logs::SPAN - 1)), TreeSize(first + receipt.size.0.min(logs::SPAN - 1)));
     let root = report.settle(CheckName::LogInclusion, |root| format!("entry {index} of {size}, root {root}"), receipt.root_over(entry))?;
-    let key = receipt.verify_signature(&root, policy);
+    let tree = Checkpoint { origin: receipt.origin.clone(), size, root };
+    let key = receipt.verify_signature(&root, policy).and_then(|key| policy.check_end(&tree).map(|()| key));
     report.settle(CheckName::LogSignature, |key| format!("{} signed the root with key {}", key.name(), key.id()), key)?;
     let mut bound = Bound::ByLogKey;
     if let Some(held) = held {
-        let consistent = held.verify_with_head(&receipt.origin, TreeHead { size, root }, policy);
+        let consistent = held.verify_with_head(&tree, policy);
         let describe = |size: &_| format!("one log with the checkpoint of size {size}");
         if report.settle(CheckName::Consistency, describe, consistent)? >= size {
             bound = Bound::ByCheckpoint;

@@ -1,14 +1,15 @@
 //! The part of a file that says whose keys count: genesis, and the commands that registered and revoked.
 
-use proofline_proto::v1;
+use proofline_proto::{logs, v1};
 use thiserror::Error;
 use v1::entry_core::Body;
 
 use crate::completeness::{SetProofError, fold_set};
-use crate::coordinate::{EntryIndex, LeafIndex};
+use crate::coordinate::EntryIndex;
 use crate::entry::{EntryError, LogEntry};
 use crate::evidence::verify_proven;
 use crate::hash::{LogHash, TreeHash};
+use crate::policy::{EndedLog, Policy};
 use crate::registry::{CommandError, Registry};
 use crate::report::{Outcome, Refusal};
 use crate::tree::{TreeError, parse_path};
@@ -31,6 +32,8 @@ pub(super) enum RegistrationError {
     OtherOrigin { named: String },
     #[error("the genesis entry names another log key than the one of the policy that signed the checkpoint")]
     OtherLogKey,
+    #[error("the genesis entry does not continue the log before it where the policy says that it ended")]
+    OtherPredecessor,
     #[error("entry {index} is no command")]
     NoCommand { index: EntryIndex },
     #[error(transparent)]
@@ -48,6 +51,7 @@ impl Refusal for RegistrationError {
             | Self::IndexFalls { .. }
             | Self::OtherOrigin { .. }
             | Self::OtherLogKey
+            | Self::OtherPredecessor
             | Self::NoCommand { .. } => Outcome::Failed,
         }
     }
@@ -69,8 +73,9 @@ pub(super) fn verify(of: &[v1::ProvenEntry], checkpoint: &VerifiedCheckpoint) ->
 
 /// Checks the registrations of a file of evidence: they stand in the log under one set proof, and their indexes rise.
 pub(super) fn verify_set(of: &v1::Registrations, checkpoint: &VerifiedCheckpoint) -> Result<Vec<LogEntry>, RegistrationError> {
-    let leaves: Vec<_> = of.entries.iter().map(|one| (LeafIndex(one.index), LogHash::leaf(&one.entry))).collect();
-    let computed = parse_path::<LogHash>(&of.log_path).map_err(Into::into).and_then(|path| fold_set(checkpoint.size, &leaves, &path));
+    let leaves: Vec<_> = of.entries.iter().map(|one| (checkpoint.size.leaf_of(one.index), LogHash::leaf(&one.entry))).collect();
+    let computed =
+        parse_path::<LogHash>(&of.log_path).map_err(Into::into).and_then(|path| fold_set(checkpoint.size.within_log(), &leaves, &path));
     let computed = computed.map_err(RegistrationError::SetNotIncluded)?;
     if computed != checkpoint.root {
         let mismatch = TreeError::RootMismatch { computed: computed.to_string(), expected: checkpoint.root.to_string() };
@@ -84,8 +89,12 @@ pub(super) fn verify_set(of: &v1::Registrations, checkpoint: &VerifiedCheckpoint
 }
 
 /// Finds the genesis entry, and checks that it is of this ledger and names the log key that the policy trusts.
-pub(super) fn genesis<'a>(proven: &'a [LogEntry], checkpoint: &VerifiedCheckpoint) -> Result<&'a v1::Genesis, RegistrationError> {
-    let Some(LogEntry { index: EntryIndex(0), body: Body::Genesis(genesis), .. }) = proven.first() else {
+pub(super) fn genesis<'a>(
+    proven: &'a [LogEntry],
+    checkpoint: &VerifiedCheckpoint,
+    policy: &Policy,
+) -> Result<&'a v1::Genesis, RegistrationError> {
+    let Some(LogEntry { body: Body::Genesis(genesis), .. }) = proven.first().filter(|it| logs::within(it.index.0) == 0) else {
         return Err(RegistrationError::NoGenesis);
     };
     if genesis.origin != checkpoint.origin.as_str() {
@@ -94,7 +103,15 @@ pub(super) fn genesis<'a>(proven: &'a [LogEntry], checkpoint: &VerifiedCheckpoin
     if genesis.log_public_key != checkpoint.log_key.public_key() {
         return Err(RegistrationError::OtherLogKey);
     }
-    Ok(genesis)
+    let is_continued = |ended: &EndedLog| {
+        let last = ended.last();
+        genesis
+            .predecessor
+            .as_ref()
+            .is_some_and(|it| it.origin == last.origin.as_str() && it.size == last.size.0 && it.root == last.root.as_bytes())
+    };
+    let before = policy.ended_logs(&genesis.origin).find(|ended| ended.number() + 1 == checkpoint.log());
+    if before.is_none_or(is_continued) { Ok(genesis) } else { Err(RegistrationError::OtherPredecessor) }
 }
 
 /// Carries out the commands behind the genesis entry, each checked against what the ones before it registered.

@@ -1,17 +1,18 @@
 //! A whole session: `.session-evidence`.
 
-use proofline_proto::v1;
+use proofline_proto::{logs, v1};
 use thiserror::Error;
 use v1::command::Action;
 use v1::entry_core::Body;
 
+use crate::completeness::LogStretch;
 use crate::consistency::HeldCheckpoint;
 use crate::coordinate::{EntryIndex, SessionPosition};
-use crate::entry::{EntryError, LogEntry};
+use crate::entry::{EntryError, LogEntry, continued_by};
 use crate::evidence::batches::Batches;
 use crate::evidence::registrations::{self, RegistrationError};
 use crate::evidence::{FormatError, begin, decode_file, facts, part, trust, verify_proven};
-use crate::hash::ContentHash;
+use crate::hash::{ContentHash, TreeHash as _};
 use crate::key::KeyName;
 use crate::policy::Policy;
 use crate::registry::Registry;
@@ -64,6 +65,10 @@ enum SessionError {
     NoMember { index: EntryIndex },
     #[error("entry {index} names session root {named}, the entries up to it have {computed}")]
     Root { index: EntryIndex, named: ContentHash, computed: ContentHash },
+    #[error("the session goes on from entry {last} in log {log}, and the file leaves that part out", log = logs::log_of(last.0))]
+    PartMissing { last: EntryIndex },
+    #[error("entry {index} does not continue the part of the session that stands before it in the file")]
+    NotContinued { index: EntryIndex },
 }
 
 impl Refusal for SessionError {
@@ -78,6 +83,8 @@ impl Refusal for SessionError {
             | Self::TimeFalls { .. }
             | Self::BehindSeal { .. }
             | Self::NoMember { .. }
+            | Self::PartMissing { .. }
+            | Self::NotContinued { .. }
             | Self::Root { .. } => Outcome::Failed,
         }
     }
@@ -94,39 +101,91 @@ pub fn verify_session_evidence(file: &[u8], policy: &Policy, held: Option<&HeldC
     report.conclude()
 }
 
+/// Returns the parts of a session, one for each log, oldest first.
+pub(super) fn parts(mut evidence: v1::SessionEvidence) -> Vec<v1::SessionEvidence> {
+    let mut parts = std::mem::take(&mut evidence.earlier);
+    parts.push(evidence);
+    parts
+}
+
+/// The parts of a session that have passed their checks.
+#[derive(Default)]
+struct Checked {
+    members: Vec<LogEntry>,
+    stretches: Vec<LogStretch>,
+    seal: Option<EntryIndex>,
+}
+
 fn walk(report: &mut Report, file: &[u8], policy: &Policy, held: Option<&HeldCheckpoint>) -> Option<()> {
-    let (evidence, last) = report.settle(CheckName::Format, |_| format!("{SESSION_EVIDENCE_FORMAT}, {} bytes", file.len()), open(file))?;
-    let checkpoint = trust(report, &evidence.checkpoint, policy, held)?;
-    report.settle(CheckName::Origin, |()| checkpoint.origin.to_string(), check_origin(&evidence, &checkpoint))?;
-    let included = verify_proven(&last, &checkpoint);
+    let parts = report.settle(CheckName::Format, |_| format!("{SESSION_EVIDENCE_FORMAT}, {} bytes", file.len()), open(file))?;
+    let checkpoint = trust(report, &parts.last()?.0.checkpoint, policy, held)?;
+    let (unmade, mut checked) = (report.checks.clone(), Checked::default());
+    for (evidence, last) in &parts {
+        // What held for an earlier part is not shown as passed when a later part fails before it.
+        report.checks.clone_from(&unmade);
+        let own = trust(report, &evidence.checkpoint, policy, None)?;
+        report.settle(CheckName::Origin, |()| own.origin.to_string(), check_origin(evidence, &own, &checkpoint))?;
+        walk_part(report, (evidence, last), &own, policy, &mut checked)?;
+    }
+    let Checked { members, stretches, seal } = checked;
+    report.facts.extend(facts::of_checkpoint(&checkpoint));
+    report.facts.extend(facts::of_session(&members));
+    facts::add_stretches(report, &stretches);
+    let mut watched = Watched::default();
+    members.iter().for_each(|member| watched.add(member));
+    checkpoint.cosigners.iter().for_each(|it| watched.read_at(it.unix_s.saturating_mul(1_000_000_000)));
+    report.facts.extend(facts::of_watch(&watched, true));
+    report.completeness = if seal.is_some() { Completeness::Complete } else { Completeness::OpenEnded };
+    report.not_proven.extend(seal.is_none().then_some(NotProven::SessionContinues));
+    if seal.is_none() && checkpoint.end.is_some() {
+        report.warnings.push(format!("the session was open when log {} ended, and the file says nothing of later logs", checkpoint.log()));
+    }
+    let open_during = stretches.first()?.log()..seal.map_or(u32::MAX, |seal| logs::log_of(seal.0));
+    for ended in policy.ended_logs(checkpoint.origin.as_str()).filter(|ended| open_during.contains(&ended.number())) {
+        facts::add_loss(report, &ended.end());
+    }
+    Some(())
+}
+
+/// Makes the checks of the session's part in one log.
+fn walk_part(
+    report: &mut Report,
+    (evidence, last): (&v1::SessionEvidence, &v1::ProvenEntry),
+    checkpoint: &VerifiedCheckpoint,
+    policy: &Policy,
+    before: &mut Checked,
+) -> Option<()> {
+    let included = verify_proven(last, checkpoint);
     report.settle(CheckName::LastInclusion, |()| format!("entry {} of {}", last.index, checkpoint.size), included)?;
-    let session = Session::parse(&evidence, &last);
-    let session = report.settle(CheckName::Entries, |it| format!("{} entries are canonical", it.members.len()), session)?;
+    let session = Session::parse(evidence, last);
+    let session =
+        report.settle(CheckName::Entries, |it| format!("{} entries are canonical", before.members.len() + it.members.len()), session)?;
     report.settle(CheckName::SessionIdentity, |()| format!("all are of session {:?}", evidence.session_id), session.check_identity())?;
-    let seal = report.settle(CheckName::SessionOrder, describe_order, session.check_order())?;
+    let seal =
+        report.settle(CheckName::SessionOrder, describe_order, session.check_continues(before).and_then(|()| session.check_order()))?;
     report.settle(CheckName::SessionRoots, |it| format!("all committed roots; the last is {it}"), session.check_roots())?;
 
-    let registry = registry(report, &evidence, &checkpoint, &session)?;
+    let registry = registry(report, evidence, checkpoint, &session, policy)?;
     let batches = report.settle(
         CheckName::Statements,
         |it: &Batches<'_>| format!("{} statements, each used", it.statements()),
-        Batches::assign(&evidence, &session.members),
+        Batches::assign(evidence, &session.members),
     )?;
-    report.settle(CheckName::BatchSignatures, |()| "all verify".to_owned(), batches.check_signatures(&evidence.origin))?;
+    report.settle(CheckName::BatchSignatures, |()| "all verify".to_owned(), batches.check_signatures(checkpoint, evidence.unsigned))?;
     report.settle(CheckName::BatchInclusion, |()| "each event is in its signed batch".to_owned(), batches.check_inclusion())?;
     report.settle(CheckName::CollectorKeys, |()| "each was registered when used".to_owned(), batches.check_keys(&registry))?;
-    report.settle(CheckName::CollectorScope, |()| "tenant, agent and vantage are registered".to_owned(), batches.check_scope(&registry))?;
-    report.settle(CheckName::EventSession, |()| "each event names the session".to_owned(), batches.check_session(&evidence))?;
+    report.settle(
+        CheckName::CollectorScope,
+        |()| "tenant, agent and vantage are registered".to_owned(),
+        batches.check_scope(&registry, &before.members),
+    )?;
+    report.settle(CheckName::EventSession, |()| "each event names the session".to_owned(), batches.check_session(evidence))?;
 
-    report.facts.extend(facts::of_checkpoint(&checkpoint));
-    report.facts.extend(facts::of_session(&session.members));
-    let mut watched = Watched::default();
-    session.members.iter().for_each(|member| watched.add(member));
-    checkpoint.cosigners.iter().for_each(|it| watched.read_at(it.unix_s.saturating_mul(1_000_000_000)));
-    report.facts.extend(facts::of_watch(&watched, true));
     report.warnings.extend(registry.retired_keys_in(policy));
-    report.completeness = if seal.is_some() { Completeness::Complete } else { Completeness::OpenEnded };
-    report.not_proven.extend(seal.is_none().then_some(NotProven::SessionContinues));
+    let stretch = LogStretch::new(checkpoint, session.members.first()?.index, EntryIndex(last.index + 1));
+    before.stretches.push(LogStretch { entries: session.members.len() as u64, is_unsigned: evidence.unsigned, ..stretch });
+    before.members.extend(session.members);
+    before.seal = seal;
     Some(())
 }
 
@@ -136,10 +195,11 @@ fn registry(
     evidence: &v1::SessionEvidence,
     checkpoint: &VerifiedCheckpoint,
     session: &Session<'_>,
+    policy: &Policy,
 ) -> Option<Registry> {
     let proven = registrations::verify(&evidence.registrations, checkpoint);
     let proven = report.settle(CheckName::RegistrationsInclusion, |it| format!("{} entries", it.len()), proven)?;
-    let genesis = registrations::genesis(&proven, checkpoint);
+    let genesis = registrations::genesis(&proven, checkpoint, policy);
     let genesis = report.settle(CheckName::Genesis, |_| "names this origin and the policy's log key".to_owned(), genesis)?;
     let registry = registrations::replay(genesis, &proven).and_then(|registry| {
         session.seals().try_for_each(|(entry, seal)| registry.authorised(entry, seal).map(drop).map_err(RegistrationError::Command))?;
@@ -148,8 +208,14 @@ fn registry(
     report.settle(CheckName::CommandSignatures, |_| "operators with the role signed each command".to_owned(), registry)
 }
 
-fn open(file: &[u8]) -> Result<(v1::SessionEvidence, v1::ProvenEntry), FormatError> {
-    let mut evidence: v1::SessionEvidence = decode_file("SessionEvidence", file)?;
+fn open(file: &[u8]) -> Result<Vec<(v1::SessionEvidence, v1::ProvenEntry)>, FormatError> {
+    parts(decode_file("SessionEvidence", file)?).into_iter().map(open_part).collect()
+}
+
+fn open_part(mut evidence: v1::SessionEvidence) -> Result<(v1::SessionEvidence, v1::ProvenEntry), FormatError> {
+    if !evidence.earlier.is_empty() {
+        return Err(FormatError::Missing("flat list of earlier parts"));
+    }
     if evidence.format != SESSION_EVIDENCE_FORMAT {
         return Err(FormatError::UnknownVersion(evidence.format));
     }
@@ -157,12 +223,12 @@ fn open(file: &[u8]) -> Result<(v1::SessionEvidence, v1::ProvenEntry), FormatErr
     Ok((evidence, last))
 }
 
-fn check_origin(evidence: &v1::SessionEvidence, checkpoint: &VerifiedCheckpoint) -> Result<(), SessionError> {
-    if evidence.origin == checkpoint.origin.as_str() {
-        Ok(())
-    } else {
-        Err(SessionError::OtherOrigin { file: evidence.origin.clone(), checkpoint: checkpoint.origin.clone() })
+fn check_origin(part: &v1::SessionEvidence, own: &VerifiedCheckpoint, newest: &VerifiedCheckpoint) -> Result<(), SessionError> {
+    let other = |than: &VerifiedCheckpoint| Err(SessionError::OtherOrigin { file: part.origin.clone(), checkpoint: than.origin.clone() });
+    if part.origin != own.origin.as_str() {
+        return other(own);
     }
+    if logs::split(&part.origin).0 == logs::split(newest.origin.as_str()).0 { Ok(()) } else { other(newest) }
 }
 
 fn describe_order(seal: &Option<EntryIndex>) -> String {
@@ -197,6 +263,29 @@ impl<'a> Session<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Checks that the first entry names exactly the part that stands before it, or none if there is none.
+    fn check_continues(&self, before: &Checked) -> Result<(), SessionError> {
+        let Some((first, exact)) = self.members.first().zip(self.evidence.members.first()) else { return Ok(()) };
+        let index = first.index;
+        let previous = before.members.last().and_then(|last| Some((last.index.0, last.session.as_ref()?)));
+        match (continued_by(&exact.entry), previous) {
+            (None, None) => Ok(()),
+            _ if before.seal.is_some() => Err(SessionError::BehindSeal { index }),
+            (Some(named), _) if previous.is_none_or(|(last, _)| last < named.last_index) => {
+                Err(SessionError::PartMissing { last: EntryIndex(named.last_index) })
+            }
+            (Some(named), Some((last, place)))
+                if (named.last_index, named.entries) == (last, place.position.0 + 1)
+                    && named.root == place.root.as_bytes()
+                    && (&place.tenant_id, &place.session_id) == (&self.evidence.tenant_id, &self.evidence.session_id)
+                    && logs::log_of(last) < logs::log_of(index.0) =>
+            {
+                Ok(())
+            }
+            _ => Err(SessionError::NotContinued { index }),
+        }
     }
 
     /// Checks that nothing is missing, moved or behind the seal; returns the entry that seals the session.

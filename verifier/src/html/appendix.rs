@@ -55,5 +55,7 @@ pub(super) fn claim(of: CheckName) -> &'static str {
         CheckName::Manifest => "The file holds as many entries as it says.",
         CheckName::Facts => "The facts are those on which the ledger decided.",
         CheckName::Payloads => "The contents are those that the events commit to, or were erased by order.",
+        CheckName::Logs => "Every log of the window has answered, and every lead from one log into another is followed.",
+        CheckName::RowsInclusion => "The log inherited these rows from the log before it.",
     }
 }

@@ -8,7 +8,7 @@ use proofline_proto::v1::{Dimension, Verdict};
 use super::text::{count, safe, short};
 use super::timeline::{Initiator, Row, Shown};
 use crate::completeness::{Question, dimension_name};
-use crate::evidence::facts::NOBODY_SAYS;
+use crate::evidence::facts::{LOST, NOBODY_SAYS, STRETCH};
 use crate::report::{Completeness, Report};
 use crate::rfc3339::{day_in_words, time_of_day};
 
@@ -134,7 +134,8 @@ impl Summary {
         } else {
             sentences.push("The file holds no event of an agent.".to_owned());
         }
-        sentences.push(extent(report.completeness).to_owned());
+        sentences.push(extent(report).to_owned());
+        sentences.extend(report.facts.iter().filter(|it| it.name == STRETCH).map(|it| format!("From {}.", safe(&it.value))));
         if question.is_some_and(Question::has_time) {
             sentences.push("The question is about commit times: what happened then and was committed later is not here.".to_owned());
         }
@@ -196,8 +197,11 @@ impl Summary {
     }
 }
 
-fn extent(of: Completeness) -> &'static str {
-    match of {
+fn extent(of: &Report) -> &'static str {
+    match of.completeness {
+        Completeness::Incomplete if of.facts.iter().any(|it| it.name == LOST) => {
+            "The record is unaltered, but <strong>not known to be complete</strong>: the ledger lost entries."
+        }
         Completeness::Complete => "The record is complete and unaltered.",
         Completeness::OpenEnded => "The record is unaltered, and complete up to its last entry. The session is open: more may follow.",
         Completeness::Incomplete => "The record is unaltered, but <strong>not complete</strong>: the answer was cut short.",

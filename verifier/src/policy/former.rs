@@ -2,30 +2,23 @@
 //!
 //! Keys of retired nodes end up on discarded disks. So a former set vouches for nothing but prefixes of its last checkpoint.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use std::collections::BTreeSet;
 
 use super::PolicyLineError;
-use crate::checkpoint::{Checkpoint, parse_base64_hash, parse_decimal};
+use super::prefixes::{Prefixes, parse_last};
+use crate::checkpoint::Checkpoint;
 use crate::coordinate::TreeSize;
-use crate::hash::{LogHash, TreeHash as _};
+use crate::hash::LogHash;
 use crate::key::{KeyName, SignatureType, VerifierKey};
-use crate::tree::verify_consistency;
 
 /// First item of a line with a former set.
 pub(super) const FORMER: &str = "#proofline-former";
-/// First item of a line with a path to the last checkpoint of the set above it.
-pub(super) const PREFIX: &str = "#proofline-prefix";
 
 /// Nodes that once cosigned for a log, and the checkpoint at which they were replaced.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FormerSet {
-    last: Checkpoint,
+    pub(super) proven: Prefixes,
     nodes: Vec<VerifierKey>,
-    /// Consistency paths to `last`, by the size that they start from.
-    paths: BTreeMap<TreeSize, Vec<LogHash>>,
 }
 
 impl FormerSet {
@@ -43,13 +36,13 @@ impl FormerSet {
                 return Err(PolicyLineError::DuplicateKey(node.name().to_string()));
             }
         }
-        if nodes.is_empty() { Err(PolicyLineError::FormerForm) } else { Ok(Self { last, nodes, paths: BTreeMap::new() }) }
+        if nodes.is_empty() { Err(PolicyLineError::FormerForm) } else { Ok(Self { proven: Prefixes::of(last), nodes }) }
     }
 
     /// Returns the checkpoint at which the set was replaced.
     #[must_use]
     pub fn last(&self) -> &Checkpoint {
-        &self.last
+        &self.proven.last
     }
 
     /// Returns the keys of its nodes.
@@ -60,41 +53,27 @@ impl FormerSet {
 
     /// Returns the sizes from which the set holds a path to its last checkpoint.
     pub fn prefixes(&self) -> impl Iterator<Item = TreeSize> {
-        self.paths.keys().copied()
+        self.proven.paths.keys().copied()
     }
 
     /// Adds the consistency path from a size to the last checkpoint. It is verified whenever it is used.
     pub fn add_prefix(&mut self, size: TreeSize, path: Vec<LogHash>) {
-        self.paths.insert(size, path);
+        self.proven.paths.insert(size, path);
     }
 
     /// Tells whether a checkpoint is the last one, or is proven to be a prefix of it.
     pub(crate) fn proves(&self, checkpoint: &Checkpoint) -> bool {
-        let path = self.paths.get(&checkpoint.size).map_or(&[][..], Vec::as_slice);
-        verify_consistency(checkpoint.head(), self.last.head(), path).is_ok()
+        self.proven.proves(checkpoint)
     }
 
     pub(super) fn parse(items: &[&str]) -> Result<Self, PolicyLineError> {
         let [origin, size, root, nodes @ ..] = items else { return Err(PolicyLineError::FormerForm) };
-        let (size, root) = parse_decimal(size).zip(parse_base64_hash(root)).ok_or(PolicyLineError::FormerForm)?;
-        let nodes = nodes.iter().map(|node| VerifierKey::parse(node)).collect::<Result<_, _>>()?;
-        Self::new(Checkpoint { origin: KeyName::parse(origin)?, size: TreeSize(size), root }, nodes)
-    }
-
-    pub(super) fn parse_prefix(&mut self, items: &[&str]) -> Option<()> {
-        let (size, path) = items.split_first()?;
-        let size = parse_decimal(size).map(TreeSize).filter(|size| *size < self.last.size && !self.paths.contains_key(size))?;
-        self.add_prefix(size, path.iter().map(|hash| parse_base64_hash(hash)).collect::<Option<_>>()?);
-        Some(())
+        let last = parse_last(KeyName::parse(origin)?, size, root).ok_or(PolicyLineError::FormerForm)?;
+        Self::new(last, nodes.iter().map(|node| VerifierKey::parse(node)).collect::<Result<_, _>>()?)
     }
 
     pub(super) fn encode(&self) -> String {
-        let hash = |hash: &LogHash| STANDARD.encode(hash.as_bytes());
         let nodes: Vec<_> = self.nodes.iter().map(ToString::to_string).collect();
-        let mut text = format!("{FORMER} {} {} {} {}\n", self.last.origin, self.last.size, hash(&self.last.root), nodes.join(" "));
-        for (size, path) in &self.paths {
-            text.push_str(&format!("{PREFIX} {size} {}\n", path.iter().map(hash).collect::<Vec<_>>().join(" ")));
-        }
-        text
+        format!("{FORMER} {} {} {}\n{}", self.last().origin, self.proven.encode_last(), nodes.join(" "), self.proven.encode_lines())
     }
 }

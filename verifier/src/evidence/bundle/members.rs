@@ -14,6 +14,8 @@ use crate::key::KeyName;
 use crate::report::{Outcome, Refusal};
 
 const MANIFEST: &str = "manifest.json";
+/// The question of an answer over several logs.
+pub(super) const QUESTION: &str = "question.binpb";
 const PAGE_DIGITS: usize = 6;
 
 /// Why the members are not what the manifest says.
@@ -29,13 +31,15 @@ pub(super) enum MemberError {
     OtherOrigin { manifest: String, checkpoint: KeyName },
     #[error("the manifest says {what} {named}, the file has {found}")]
     Count { what: &'static str, named: u64, found: u64 },
+    #[error("logs/{log}/checkpoint is of {origin}, which is not that earlier log of this ledger")]
+    OtherLog { log: u32, origin: KeyName },
 }
 
 impl Refusal for MemberError {
     fn outcome(&self) -> Outcome {
         match self {
             Self::Archive(_) => Outcome::NotChecked,
-            Self::Names { .. } | Self::Bytes(_) | Self::OtherOrigin { .. } | Self::Count { .. } => Outcome::Failed,
+            Self::Names { .. } | Self::Bytes(_) | Self::OtherOrigin { .. } | Self::Count { .. } | Self::OtherLog { .. } => Outcome::Failed,
         }
     }
 }
@@ -50,6 +54,8 @@ pub(super) struct Members<'a> {
     pub(super) facts: BTreeSet<EntryIndex>,
     /// Entry and digest of the payloads whose contents are there.
     pub(super) contents: BTreeSet<(EntryIndex, Vec<u8>)>,
+    /// The logs before that of `checkpoint` of which the file holds something.
+    pub(super) earlier: BTreeSet<u32>,
 }
 
 impl<'a> Members<'a> {
@@ -57,12 +63,15 @@ impl<'a> Members<'a> {
     pub(super) fn open(file: &'a [u8]) -> Result<Self, FormatError> {
         let archive = Archive::parse(file)?;
         let (mut pages, mut facts, mut contents) = (0_u64, BTreeSet::new(), BTreeSet::new());
+        let (mut earlier, has_logs) = (BTreeSet::new(), archive.names().any(|name| name == QUESTION));
         for name in archive.names() {
             match (page_number(name), facts_index(name)) {
                 (Some(number), _) if number == pages => pages += 1,
                 (None, Some(index)) => drop(facts.insert(index)),
                 (None, None) if let Some(place) = content_place(name) => drop(contents.insert(place)),
                 (None, None) if [MANIFEST, "checkpoint", "registrations.binpb", "consistency-proof", "payloads.binpb"].contains(&name) => {}
+                (None, None) if has_logs && let Some(log) = log_number(name) => drop(earlier.insert(log)),
+                (None, None) if has_logs && (name == QUESTION || name.strip_prefix("prefixes/").and_then(parse_decimal).is_some()) => {}
                 _ => return Err(ArchiveError::Name(name.to_owned()).into()),
             }
         }
@@ -70,7 +79,7 @@ impl<'a> Members<'a> {
             return Err(FormatError::Missing("page"));
         }
         let manifest = Manifest::parse(&part(archive.read(MANIFEST)?, "manifest.json")?)?;
-        Ok(Self { archive, manifest, pages, facts, contents })
+        Ok(Self { archive, manifest, pages, facts, contents, earlier })
     }
 
     /// Unpacks a member.
@@ -109,6 +118,11 @@ fn page_number(name: &str) -> Option<u64> {
     let digits = name.strip_prefix("pages/")?.strip_suffix(".binpb")?;
     let is_number = digits.len() == PAGE_DIGITS && digits.bytes().all(|it| it.is_ascii_digit());
     is_number.then(|| digits.parse().ok()).flatten()
+}
+
+fn log_number(name: &str) -> Option<u32> {
+    let (log, member) = name.strip_prefix("logs/")?.split_once('/')?;
+    u32::try_from(parse_decimal(log)?).ok().filter(|_| ["checkpoint", "registrations.binpb"].contains(&member))
 }
 
 fn content_place(name: &str) -> Option<(EntryIndex, Vec<u8>)> {

@@ -8,9 +8,12 @@ use v1::command::Action;
 use v1::entry_core::Body;
 
 use super::archive::ArchiveError;
+use super::logs::Log;
 use super::members::Members;
 use super::payloads::{Disclosed, PayloadError};
-use crate::completeness::{AnswerError, AnswerSummary, AnswerVerifier, VerifiedPage, place_of_event, place_of_statement};
+use crate::checkpoint::Checkpoint;
+use crate::completeness::{AnswerError, AnswerSummary, LogStretch, SpanVerifier, VerifiedPage, place_of_event, place_of_statement};
+use crate::consistency::ConsistencyError;
 use crate::coordinate::EntryIndex;
 use crate::entry::LogEntry;
 use crate::evidence::batches::{BatchError, verify_key, verify_scope};
@@ -62,6 +65,8 @@ enum PageError {
     OtherFacts(EntryIndex),
     #[error("entry {0}: there are facts of it, and no decision in the answer")]
     StrayFacts(EntryIndex),
+    #[error("the checkpoint of a page is no prefix of the one in the file: {0}")]
+    Prefix(#[from] ConsistencyError),
 }
 
 impl PageError {
@@ -69,6 +74,7 @@ impl PageError {
         match self {
             Self::Format(_) => CheckName::Format,
             Self::Answer(error) => error.check(),
+            Self::Prefix(_) => CheckName::PageOrder,
             Self::Key(_) => CheckName::CollectorKeys,
             Self::Scope(_) => CheckName::CollectorScope,
             Self::Command(_) => CheckName::CommandSignatures,
@@ -86,6 +92,7 @@ impl Refusal for PageError {
             Self::Key(error) | Self::Scope(error) => error.outcome(),
             Self::Command(error) => error.outcome(),
             Self::Payload(error) => error.outcome(),
+            Self::Prefix(error) => error.outcome(),
             Self::Unpack(_) => Outcome::NotChecked,
             Self::OtherFacts(_) | Self::StrayFacts(_) => Outcome::Failed,
         }
@@ -95,8 +102,8 @@ impl Refusal for PageError {
 /// The pages of a file, on their way through the checks.
 pub(super) struct Pages<'a> {
     members: &'a Members<'a>,
-    registry: &'a Registry,
-    answer: AnswerVerifier,
+    logs: &'a [Log],
+    answer: SpanVerifier,
     unused_facts: BTreeSet<EntryIndex>,
     payloads: Disclosed,
     seen: Seen,
@@ -113,6 +120,7 @@ struct Seen {
 /// The pages of a file that passed every check.
 pub(super) struct CheckedPages {
     pub(super) summary: AnswerSummary,
+    pub(super) stretches: Vec<LogStretch>,
     pub(super) payloads: Disclosed,
     seen: Seen,
 }
@@ -131,8 +139,8 @@ impl CheckedPages {
 }
 
 impl<'a> Pages<'a> {
-    pub(super) fn new(members: &'a Members<'a>, registry: &'a Registry, answer: AnswerVerifier, payloads: Disclosed) -> Self {
-        Self { members, registry, answer, unused_facts: members.facts.clone(), payloads, seen: Seen::default() }
+    pub(super) fn new(members: &'a Members<'a>, logs: &'a [Log], answer: SpanVerifier, payloads: Disclosed) -> Self {
+        Self { members, logs, answer, unused_facts: members.facts.clone(), payloads, seen: Seen::default() }
     }
 
     /// Makes the checks of every page, and says in the report how far they went.
@@ -150,41 +158,61 @@ impl<'a> Pages<'a> {
             return report.settle(check, |_| String::new(), Err(error));
         }
         let (seen, payloads) = (self.seen, self.payloads);
+        let stretches = self.answer.stretches().to_vec();
         let summary = self.answer.finish()?;
+        if stretches.len() > 1 {
+            let describe = |(): &()| format!("{} logs without a gap, as far as the pages go", stretches.len());
+            report.settle(CheckName::Logs, describe, Ok::<_, PageError>(()));
+        }
         for name in PAGE_CHECKS {
             report.settle(name, |()| describe(name, pages, &summary, &seen, &payloads), Ok::<_, PageError>(()));
         }
-        Some(CheckedPages { summary, payloads, seen })
+        Some(CheckedPages { summary, stretches, payloads, seen })
     }
 
     fn verify_page(&mut self, number: u64, shown: &mut dyn FnMut(&VerifiedPage)) -> Result<(), PageError> {
         let page: v1::LineagePage = decode_file("LineagePage", &self.members.page(number)?)?;
-        let verified = self.answer.push(&page)?;
+        let (verified, registry) = self.push(&page)?;
         let statements: BTreeMap<_, _> =
             page.statements.iter().filter_map(|part| part.statement.as_ref()).map(|it| (place_of_statement(it), it)).collect();
         for one in verified.found.iter().chain(&verified.beside) {
             if let (Body::Event(recorded), Some(event)) = (&one.entry.body, &one.entry.event) {
                 let place = place_of_event(&recorded.at.clone().unwrap_or_default());
                 if let Some(statement) = statements.get(&place) {
-                    verify_key(one.entry.index, statement, self.registry).map_err(PageError::Key)?;
-                    verify_scope(one.entry.index, event, &statement.collector_id, self.registry).map_err(PageError::Scope)?;
+                    verify_key(one.entry.index, statement, registry).map_err(PageError::Key)?;
+                    verify_scope(one.entry.index, event, &statement.collector_id, registry).map_err(PageError::Scope)?;
                 }
             }
         }
         for one in &verified.found {
-            self.verify_entry(&one.entry)?;
+            self.verify_entry(&one.entry, registry)?;
             self.payloads.check(self.members, &one.entry)?;
         }
         shown(&verified);
         Ok(())
     }
 
-    fn verify_entry(&mut self, entry: &LogEntry) -> Result<(), PageError> {
+    /// Verifies a page under the checkpoint that the file has for its log, or under a proven prefix of that one.
+    fn push(&mut self, page: &v1::LineagePage) -> Result<(VerifiedPage, &'a Registry), PageError> {
+        let own = Checkpoint::parse_note(&page.checkpoint).ok();
+        let named = own.as_ref().and_then(|own| self.logs.iter().find(|log| log.checkpoint.origin == own.origin));
+        let log = named.or(self.logs.last()).ok_or(FormatError::Missing("checkpoint"))?;
+        let verified = if let Some(own) = own.filter(|_| named.is_some() && page.checkpoint != log.note)
+            && let Some(proof) = self.members.read(&format!("prefixes/{}", own.size)).map_err(FormatError::from)?
+        {
+            self.answer.push(page, &log.prefix(own, &proof)?, &page.checkpoint)?
+        } else {
+            self.answer.push(page, &log.checkpoint, &log.note)?
+        };
+        Ok((verified, &log.registry))
+    }
+
+    fn verify_entry(&mut self, entry: &LogEntry, registry: &Registry) -> Result<(), PageError> {
         match &entry.body {
-            Body::Command(command) => drop(self.registry.authorised(entry, command)?),
+            Body::Command(command) => drop(registry.authorised(entry, command)?),
             Body::ErasureDeferred(deferred) => {
                 let command = deferred.command.clone().unwrap_or_default();
-                if !matches!(self.registry.authorised(entry, &command)?, Action::EraseSubject(_)) {
+                if !matches!(registry.authorised(entry, &command)?, Action::EraseSubject(_)) {
                     return Err(CommandError::NoAction { index: entry.index }.into());
                 }
             }
@@ -229,7 +257,7 @@ fn describe(name: CheckName, pages: u64, summary: &AnswerSummary, seen: &Seen, p
         CheckName::EntriesInclusion => format!("{} entries of the answer, and what stands beside them", summary.entries),
         CheckName::Commitment => summary.commitment.map_or_else(
             || "no key was asked about, or nothing vouches for lists".to_owned(),
-            |(index, size)| format!("entry {index} vouches for the lists of {size} entries"),
+            |(index, size)| format!("entry {index} vouches for the lists of {} entries", size.within_log()),
         ),
         CheckName::Walk if summary.question.starts.is_empty() => "every entry of the window, without a gap".to_owned(),
         CheckName::Walk => "every list that the question leads to, as far as the pages go".to_owned(),

@@ -82,7 +82,7 @@ pub(super) struct Disclosed {
 
 impl Disclosed {
     /// Reads what a file says, and the erasures among its proven commands.
-    pub(super) fn open(members: &Members<'_>, commands: &[LogEntry]) -> Result<Self, PayloadError> {
+    pub(super) fn open<'a>(members: &Members<'_>, commands: impl Iterator<Item = &'a LogEntry>) -> Result<Self, PayloadError> {
         let list: v1::PayloadList = match members.read("payloads.binpb")? {
             Some(bytes) => decode_file("PayloadList", &bytes)?,
             None => v1::PayloadList::default(),
@@ -99,7 +99,7 @@ impl Disclosed {
         if let Some(stray) = members.contents.iter().find(|place| !is_given(place)) {
             return Err(PayloadError::StrayContent(content_name(stray)));
         }
-        let erasures = commands.iter().filter_map(|entry| Some((entry.index, erasure(entry)?))).collect();
+        let erasures = commands.filter_map(|entry| Some((entry.index, erasure(entry)?))).collect();
         Ok(Self { said, erasures, named: Vec::new(), given: 0, erased: 0, missing: 0 })
     }
 

@@ -1,0 +1,255 @@
+//! One answer over several logs.
+//!
+//! Each log answers the question by itself first. What it finds belongs to the whole answer, but may lead to keys that another log
+//! was not asked about. So the question is followed here once more, over the lists of all logs together, and wherever a log's list
+//! is missing, that log is asked for it. The result is what one undivided log would have answered.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+
+use proofline_proto::logs;
+use proofline_proto::v1::{self, Dimension, LineageDirection};
+
+use super::answer::{AnswerSummary, AnswerVerifier, Extent, VerifiedPage};
+use super::entry_keys::EntryKeys;
+use super::fault::{AnswerError, AnswerFault};
+use super::key::EntryKey;
+use super::question::{Question, QuestionError, STARTS_MAX};
+use super::stretch::LogStretch;
+use super::walk::Walk;
+use crate::coordinate::EntryIndex;
+use crate::policy::{LogEnd, Policy};
+use crate::trust::VerifiedCheckpoint;
+
+/// Bytes of tenants and values in one further question. A node records each question, and takes 16 KiB at most.
+const KEY_BYTES_MAX: usize = 8 * 1024;
+
+/// Verifies an answer that consists of parts, each an answer of one log, and says which part must come next.
+#[derive(Debug)]
+pub struct SpanVerifier {
+    /// `None`: whatever the first page says, of one log.
+    asked: Option<v1::LineageQuestion>,
+    first: u32,
+    last: u32,
+    ends: BTreeMap<u32, LogEnd>,
+    /// Log and question of the part that is being given, or must come next.
+    wanted: Option<(u32, v1::LineageQuestion)>,
+    part: Option<AnswerVerifier>,
+    stretches: Vec<LogStretch>,
+    /// The first answer of the newest log that has given one.
+    newest: Option<AnswerSummary>,
+    /// Only for a question by key over several logs.
+    walk: Option<Walk>,
+    /// The entries in the window of each list that a log has given.
+    lists: BTreeMap<u32, BTreeMap<EntryKey, Vec<u64>>>,
+    pages: u64,
+}
+
+impl SpanVerifier {
+    /// Expects the answer of these logs to a question. `origin` is that of any log of the ledger.
+    #[must_use]
+    pub fn new(policy: &Policy, origin: &str, asked: v1::LineageQuestion, logs: RangeInclusive<u32>) -> Self {
+        let (first, last) = logs.into_inner();
+        let ends = policy.ended_logs(origin).map(|ended| (ended.number(), ended.end())).collect();
+        let mut span = Self { asked: Some(asked), last: last.max(first), ends, ..Self::of_one_log(first) };
+        span.wanted = Some((first, span.question_for(first)));
+        span
+    }
+
+    /// Expects one log's answer to any question.
+    pub(crate) fn of_one_log(log: u32) -> Self {
+        Self {
+            asked: None,
+            first: log,
+            last: log,
+            ends: BTreeMap::new(),
+            wanted: Some((log, v1::LineageQuestion::default())),
+            part: None,
+            stretches: Vec::new(),
+            newest: None,
+            walk: None,
+            lists: BTreeMap::new(),
+            pages: 0,
+        }
+    }
+
+    /// Returns which log must be asked what; `None` inside a part, and at the end of the answer.
+    #[must_use]
+    pub fn next_question(&self) -> Option<(u32, &v1::LineageQuestion)> {
+        self.wanted.as_ref().filter(|_| self.part.is_none()).map(|(log, question)| (*log, question))
+    }
+
+    /// Returns what the answer covers of each log so far.
+    #[must_use]
+    pub fn stretches(&self) -> &[LogStretch] {
+        &self.stretches
+    }
+
+    /// Verifies the next page. A page that begins a part must be under `checkpoint`, which came in `note`.
+    ///
+    /// In what is returned, numbers count the pages of all parts, and no entry is found twice.
+    ///
+    /// # Errors
+    /// [`AnswerError`], which names the check. Nothing is taken after it.
+    pub fn push(&mut self, page: &v1::LineagePage, checkpoint: &VerifiedCheckpoint, note: &[u8]) -> Result<VerifiedPage, AnswerError> {
+        let number = self.pages;
+        let verified = self.verify(page, checkpoint, note).map_err(|fault| {
+            (self.wanted, self.part, self.newest) = (None, None, None);
+            AnswerError { page: number, fault }
+        })?;
+        self.pages += 1;
+        Ok(VerifiedPage { number, is_last: self.wanted.is_none(), ..verified })
+    }
+
+    /// Ends the answer, whether or not all of it came; nothing without a page. A window with lost entries is not complete.
+    #[must_use]
+    pub fn finish(mut self) -> Option<AnswerSummary> {
+        let unfinished = self.part.take().and_then(AnswerVerifier::finish);
+        let cut = unfinished.as_ref().map(|part| part.extent.clone()).or_else(|| self.first_gap());
+        let newest = self.newest.or(unfinished)?;
+        let question = Question { from: self.stretches.first()?.from, to: self.stretches.last()?.to, ..newest.question };
+        let entries = self.stretches.iter().map(|it| it.entries).sum();
+        Some(AnswerSummary { question, commitment: newest.commitment, pages: self.pages, entries, extent: cut.unwrap_or(newest.extent) })
+    }
+
+    /// Finds what is missing although every part that came is whole.
+    fn first_gap(&self) -> Option<Extent> {
+        let at = |from| Extent::CutShort { list: None, from };
+        if let Some((log, question)) = &self.wanted {
+            let list = question.starts.first().and_then(EntryKey::parse).filter(|_| self.stretch(*log).is_some());
+            return Some(list.map_or(at(logs::first(*log)), |key| Extent::CutShort { list: Some(key), from: 0 }));
+        }
+        // No entry shows that the time begins in this log, and not in an earlier one.
+        if self.newest.as_ref()?.question.from_unix_ns != 0 && self.first > 0 && self.stretches.first()?.from.0 == logs::first(self.first) {
+            return Some(at(logs::first(self.first - 1)));
+        }
+        self.stretches.iter().filter_map(LogStretch::passed_end).find_map(|end| end.lost().next()).map(at)
+    }
+
+    fn verify(&mut self, page: &v1::LineagePage, checkpoint: &VerifiedCheckpoint, note: &[u8]) -> Result<VerifiedPage, AnswerFault> {
+        let (log, question) = self.wanted.as_ref().ok_or(AnswerFault::BehindLast)?;
+        let (log, is_open) = (*log, question.to_index == 0);
+        let mut part = match self.part.take() {
+            Some(part) => part,
+            None if checkpoint.log() != log => return Err(AnswerFault::LogMissing(log)),
+            None if self.asked.is_some() => AnswerVerifier::new(checkpoint.clone(), note).asking(question.clone()),
+            None => AnswerVerifier::new(checkpoint.clone(), note),
+        };
+        let mut verified = part.push(page).map_err(|error| error.fault)?;
+        if self.stretch(log).is_none() {
+            self.begin_log(page, part.checkpoint())?;
+        }
+        self.keep(log, page, &mut verified);
+        if page.last {
+            let size = part.checkpoint().size.0;
+            let is_first = self.newest.as_ref().is_none_or(|newest| logs::log_of(newest.question.from.0) < log);
+            if let Some(summary) = part.finish().filter(|_| is_first) {
+                self.end_first_answer(log, size, is_open, summary)?;
+            }
+            self.wanted = self.next_part()?;
+        } else {
+            self.part = Some(part);
+        }
+        if let Some(walk) = &mut self.walk {
+            (verified.nodes, verified.edges) = walk.found();
+        }
+        Ok(verified)
+    }
+
+    fn stretch(&self, log: u32) -> Option<&LogStretch> {
+        self.stretches.get(log.checked_sub(self.first)? as usize)
+    }
+
+    /// Returns the question with the part of its window that lies in a log.
+    fn question_for(&self, log: u32) -> v1::LineageQuestion {
+        let mut question = self.asked.clone().unwrap_or_default();
+        let end = self.ends.get(&log).map(|end| end.window_end(!question.starts.is_empty()));
+        question.from_index = if log == self.first { question.from_index.min(end.unwrap_or(u64::MAX)) } else { 0 };
+        if log < self.last || end.is_some_and(|end| question.to_index > end) {
+            question.to_index = 0;
+        }
+        question
+    }
+
+    fn begin_log(&mut self, page: &v1::LineagePage, checkpoint: &VerifiedCheckpoint) -> Result<(), AnswerFault> {
+        let question = Question::parse(page.question.as_ref().ok_or(QuestionError::Missing)?)?;
+        if self.stretches.is_empty() && self.first < self.last && !question.starts.is_empty() {
+            self.walk = Some(Walk::new(&question));
+        }
+        self.stretches.push(LogStretch::new(checkpoint, question.from, question.to));
+        Ok(())
+    }
+
+    /// Keeps the lists and leads of a page, and moves the entries aside that an earlier part has given.
+    fn keep(&mut self, log: u32, page: &v1::LineagePage, verified: &mut VerifiedPage) {
+        let Some(stretch) = self.stretches.get_mut((log - self.first) as usize) else { return };
+        if let Some(walk) = &mut self.walk {
+            verified.beside.extend(verified.found.extract_if(.., |one| walk.knows(one.entry.index)));
+            verified.found.iter().for_each(|one| walk.know(one.entry.index, &EntryKeys::of(&one.entry)));
+            for (key, range) in page.ranges.iter().filter_map(|range| Some((EntryKey::parse(range.key.as_ref()?)?, range))) {
+                let list = self.lists.entry(log).or_default().entry(key).or_default();
+                let new = list.last().map_or(stretch.from.0, |last| last + 1)..stretch.to.0;
+                list.extend(range.indexes.iter().filter(|index| new.contains(index)));
+            }
+        }
+        stretch.entries += verified.found.len() as u64;
+        stretch.is_unsigned |= page.unsigned;
+    }
+
+    /// Checks that a log answered up to its end where the question goes further: an older commitment would hide its last entries.
+    fn end_first_answer(&mut self, log: u32, size: u64, is_open: bool, summary: AnswerSummary) -> Result<(), AnswerFault> {
+        let (question, is_by_key) = (&summary.question, !summary.question.starts.is_empty());
+        let vouched = summary.commitment.filter(|_| is_by_key).map_or(size, |(_, size)| size.0);
+        if question.to_unix_ns != 0 && question.to.0 < vouched {
+            self.last = log;
+        } else if let Some((end, stretch)) = self.ends.get(&log).filter(|_| is_open).zip(self.stretches.last_mut()) {
+            stretch.passes_end = question.to.0 >= end.window_end(is_by_key);
+            // The last log of a window of time may have ended after the answer was given.
+            if !stretch.passes_end && (log < self.last || question.to_unix_ns == 0) {
+                return Err(AnswerFault::LogCut(log));
+            }
+        } else if log < self.last {
+            return Err(AnswerFault::EndUnknown(log));
+        }
+        self.newest = Some(summary);
+        Ok(())
+    }
+
+    fn next_part(&mut self) -> Result<Option<(u32, v1::LineageQuestion)>, AnswerFault> {
+        if let Some(next) = self.stretches.last().map(|it| it.log() + 1).filter(|next| *next <= self.last) {
+            return Ok(Some((next, self.question_for(next))));
+        }
+        let Some(walk) = &mut self.walk else { return Ok(None) };
+        while let Some(key) = walk.expected() {
+            let list = |of: &LogStretch| self.lists.get(&of.log())?.get(&key);
+            if let Some(lacking) = self.stretches.iter().find(|it| it.from < it.to && list(it).is_none()) {
+                return Ok(Some((lacking.log(), self.further_question(lacking))));
+            }
+            self.stretches.iter().filter_map(list).flatten().try_for_each(|index| walk.take(EntryIndex(*index)))?;
+            walk.close_list();
+        }
+        Ok(None)
+    }
+
+    /// Asks a log for the lists of as many waiting nodes as fit one question.
+    fn further_question(&self, of: &LogStretch) -> v1::LineageQuestion {
+        // Only a question that goes down gets the lists of child sessions.
+        let goes_down = self.asked.as_ref().is_some_and(|it| matches!(it.direction(), LineageDirection::Down | LineageDirection::Both));
+        let has = |key: &EntryKey| self.lists.get(&of.log()).is_some_and(|lists| lists.contains_key(key));
+        let has_children = |key: &EntryKey| has(&EntryKey { dimension: Dimension::ParentSession, ..key.clone() });
+        let lacks = |key: &&EntryKey| !has(key) || (goes_down && key.dimension == Dimension::Session && !has_children(key));
+        let (mut starts, mut bytes) = (Vec::new(), 0);
+        for key in self.walk.iter().flat_map(Walk::waiting).filter(lacks).map(EntryKey::to_message) {
+            if starts.contains(&key) {
+                continue;
+            }
+            bytes += key.tenant_id.len() + key.value.len();
+            if starts.len() == STARTS_MAX || (bytes > KEY_BYTES_MAX && !starts.is_empty()) {
+                break;
+            }
+            starts.push(key);
+        }
+        let direction = if goes_down { LineageDirection::Down } else { LineageDirection::Unspecified };
+        v1::LineageQuestion { starts, direction: direction.into(), from_index: of.from.0, to_index: of.to.0, ..Default::default() }
+    }
+}

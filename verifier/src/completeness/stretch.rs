@@ -1,0 +1,61 @@
+//! What an answer or a session holds of one log.
+
+use std::fmt;
+
+use proofline_proto::logs;
+
+use crate::coordinate::EntryIndex;
+use crate::key::KeyName;
+use crate::policy::LogEnd;
+use crate::trust::VerifiedCheckpoint;
+
+/// The part of one log that evidence covers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LogStretch {
+    /// The log.
+    pub origin: KeyName,
+    /// First index that is covered.
+    pub from: EntryIndex,
+    /// The index after the last one that is covered.
+    pub to: EntryIndex,
+    /// Entries of the evidence that are in this log.
+    pub entries: u64,
+    /// The log was served from tiles, so the collectors' signatures are missing.
+    pub is_unsigned: bool,
+    /// How the log ended, if the policy says that it did.
+    pub end: Option<LogEnd>,
+    /// The question reaches beyond the end of this log, so it is also about any entries that were lost there.
+    pub passes_end: bool,
+}
+
+impl LogStretch {
+    pub(crate) fn new(under: &VerifiedCheckpoint, from: EntryIndex, to: EntryIndex) -> Self {
+        Self { origin: under.origin.clone(), from, to, entries: 0, is_unsigned: false, end: under.end, passes_end: false }
+    }
+
+    /// Returns the number of the log.
+    #[must_use]
+    pub fn log(&self) -> u32 {
+        logs::number(self.origin.as_str())
+    }
+
+    /// Tells whether the ledger is known to have other logs.
+    #[must_use]
+    pub fn is_one_of_several(&self) -> bool {
+        self.log() > 0 || self.end.is_some()
+    }
+
+    /// Returns the end of the log, if the question reaches beyond it.
+    #[must_use]
+    pub fn passed_end(&self) -> Option<LogEnd> {
+        self.end.filter(|_| self.passes_end)
+    }
+}
+
+impl fmt::Display for LogStretch {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "log {}: {} of the entries {} to {}, the last excluded", self.log(), self.entries, self.from, self.to)?;
+        if self.is_unsigned { out.write_str("; signatures are missing") } else { Ok(()) }
+    }
+}

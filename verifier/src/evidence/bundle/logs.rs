@@ -1,0 +1,85 @@
+//! The logs that a file of evidence holds entries of: for each a trusted checkpoint, and who was registered in it.
+
+use proofline_proto::{logs, v1};
+
+use super::members::{MemberError, Members, QUESTION};
+use crate::checkpoint::Checkpoint;
+use crate::completeness::SpanVerifier;
+use crate::consistency::{ConsistencyError, ConsistencyProof};
+use crate::entry::LogEntry;
+use crate::evidence::{FormatError, decode_file, part, registrations, trust};
+use crate::policy::Policy;
+use crate::registry::Registry;
+use crate::report::{CheckName, Report};
+use crate::tree::verify_consistency;
+use crate::trust::VerifiedCheckpoint;
+
+/// One log of a file.
+pub(super) struct Log {
+    pub(super) checkpoint: VerifiedCheckpoint,
+    pub(super) note: Vec<u8>,
+    pub(super) registry: Registry,
+    /// The entries that the registry comes from.
+    pub(super) commands: Vec<LogEntry>,
+}
+
+impl Log {
+    /// Makes the checks of checkpoint, genesis and commands for every log of a file, oldest first.
+    pub(super) fn all(report: &mut Report, members: &Members<'_>, newest: &VerifiedCheckpoint, policy: &Policy) -> Option<Vec<Self>> {
+        let (unmade, mut all) = (report.checks.clone(), Vec::new());
+        for log in members.earlier.iter().copied().map(Some).chain([None]) {
+            // What held for an earlier log is not shown as passed when a later one fails before it.
+            report.checks.clone_from(&unmade);
+            let (note, registrations) = readable(report, read(members, log))?;
+            let checkpoint = trust(report, &note, policy, None)?;
+            let is_earlier =
+                |log: u32| log < newest.log() && logs::split(checkpoint.origin.as_str()) == (logs::split(newest.origin.as_str()).0, log);
+            if let Some(log) = log.filter(|log| !is_earlier(*log)) {
+                return report.settle(CheckName::Origin, |_| String::new(), Err(MemberError::OtherLog { log, origin: checkpoint.origin }));
+            }
+            let proven = registrations::verify_set(&registrations, &checkpoint);
+            let commands = report.settle(CheckName::RegistrationsInclusion, |it| format!("{} entries", it.len()), proven)?;
+            let genesis = registrations::genesis(&commands, &checkpoint, policy);
+            let genesis = report.settle(CheckName::Genesis, |_| "names this origin and the policy's log key".to_owned(), genesis)?;
+            let registry = registrations::replay(genesis, &commands);
+            let registry =
+                report.settle(CheckName::CommandSignatures, |_| "operators with the role signed each command".to_owned(), registry)?;
+            all.push(Self { checkpoint, note, registry, commands });
+        }
+        Some(all)
+    }
+
+    /// Trusts an older checkpoint of this log on a proof. A log grows while it is asked, so the parts of an answer have several.
+    pub(super) fn prefix(&self, older: Checkpoint, proof: &[u8]) -> Result<VerifiedCheckpoint, ConsistencyError> {
+        let (proof, newer) = (ConsistencyProof::parse(proof)?, &self.checkpoint);
+        if (proof.older, proof.newer) != (older.size, newer.size) {
+            return Err(ConsistencyError::OtherSizes { from: proof.older, to: proof.newer, older: older.size, newer: newer.size });
+        }
+        verify_consistency(older.head(), newer.head(), &proof.path)?;
+        Ok(VerifiedCheckpoint { size: older.size, root: older.root, cosigners: Vec::new(), ..newer.clone() })
+    }
+}
+
+/// Returns the verifier for the answer that a file claims to hold.
+pub(super) fn expected(report: &mut Report, members: &Members<'_>, newest: &VerifiedCheckpoint, policy: &Policy) -> Option<SpanVerifier> {
+    let read = || members.read(QUESTION)?.map(|bytes| decode_file::<v1::LineageQuestion>("LineageQuestion", &bytes)).transpose();
+    let Some(mut question) = readable(report, read())? else { return Some(SpanVerifier::of_one_log(newest.log())) };
+    let span = logs::log_of(question.from_index)..=logs::log_of(question.to_index);
+    // The pages prove what a time means.
+    for (unix_ns, index) in [(question.from_unix_ns, &mut question.from_index), (question.to_unix_ns, &mut question.to_index)] {
+        if unix_ns != 0 {
+            *index = 0;
+        }
+    }
+    Some(SpanVerifier::new(policy, newest.origin.as_str(), question, span))
+}
+
+fn read(members: &Members<'_>, log: Option<u32>) -> Result<(Vec<u8>, v1::Registrations), FormatError> {
+    let folder = log.map(|log| format!("logs/{log}/")).unwrap_or_default();
+    let note = part(members.read(&format!("{folder}checkpoint"))?, "checkpoint")?;
+    Ok((note, decode_file("Registrations", &part(members.read(&format!("{folder}registrations.binpb"))?, "registrations")?)?))
+}
+
+fn readable<T>(report: &mut Report, read: Result<T, FormatError>) -> Option<T> {
+    if read.is_ok() { read.ok() } else { report.settle(CheckName::Format, |_| String::new(), read) }
+}
