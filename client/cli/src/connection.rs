@@ -11,7 +11,7 @@ use std::{
 
 use anyhow::Result;
 use proofline_client::{CallError, Client, Comparison, HeldCheckpoints, HeldError, Link, Profile, RetryPolicy, Slow};
-use proofline_verifier::{Policy, VerifiedCheckpoint, escape};
+use proofline_verifier::{EndedLog, Policy, VerifiedCheckpoint, escape};
 
 use tonic::{Response, Status};
 
@@ -56,8 +56,7 @@ impl Connection {
         let retry = RetryPolicy { within: global.timeout, attempt: RetryPolicy::default().attempt.min(global.timeout) };
         let client = Client::connect(&profile, retry)?.telling_slow(|slow| anstream::eprintln!("{}", still_trying(&slow)));
         let (client, answered) = Answered::begin(client, path);
-        let held = global.held.clone().unwrap_or_else(|| path.with_extension("held.json"));
-        Ok(Self { profile, client, held: HeldCheckpoints::at(&held), _answered: Arc::new(answered) })
+        Ok(Self { profile, client, held: held_beside(path, global), _answered: Arc::new(answered) })
     }
 
     /// The same ledger for what is told beside an answer: it is not waited for long.
@@ -67,9 +66,32 @@ impl Connection {
         Self { client, ..self.clone() }
     }
 
-    /// Reads the trust policy.
+    /// Reads the trust policy, with the planned changes of logs that were followed before.
     pub(crate) fn policy(&self) -> Result<Policy> {
-        Ok(self.profile.load_policy()?)
+        Ok(self.held.remembered(&self.profile.load_policy()?)?)
+    }
+
+    /// Returns the policy for checking what was just fetched under a checkpoint, which may be of a new log.
+    pub(crate) async fn policy_for(&self, note: &[u8]) -> Result<Policy> {
+        Ok(self.client.policy_for(&self.policy()?, note).await)
+    }
+
+    /// Returns the ended logs that the policy pins, oldest first.
+    pub(crate) fn ended_logs(&self) -> Result<Vec<EndedLog>> {
+        Ok(self.policy()?.ended_logs(&self.profile.origin).cloned().collect())
+    }
+
+    /// Says for each log which entries are known to be lost.
+    pub(crate) fn losses(&self) -> Result<Vec<String>> {
+        Ok(self.ended_logs()?.iter().filter_map(|ended| ended.end().lost_in_words()).collect())
+    }
+
+    /// Returns the client of one log, which must exist, or that of all logs.
+    pub(crate) async fn reading(&self, log: Option<u32>) -> Result<Client> {
+        let Some(log) = log else { return Ok(self.client.clone()) };
+        let newest = self.client.learn_logs().await?.newest();
+        anyhow::ensure!(log <= newest, "there is no log {log}: the newest is log {newest}");
+        Ok(self.client.of_log(log))
     }
 
     /// Returns a path beside the profile.
@@ -120,9 +142,9 @@ impl Connection {
         Ok(())
     }
 
-    /// Returns the checkpoint that is held of this log.
-    pub(crate) fn held_checkpoint(&self) -> Result<Option<Vec<u8>>> {
-        Ok(self.held.newest(&self.profile.origin)?.map(String::into_bytes))
+    /// Returns the checkpoints that are held of the logs of this ledger.
+    pub(crate) fn held_checkpoints(&self) -> Result<Vec<Vec<u8>>> {
+        Ok(self.held.of_ledger(&self.profile.origin)?.into_iter().map(String::into_bytes).collect())
     }
 
     /// Fetches the newest checkpoint, verifies it and compares it with the one that is held.
@@ -130,6 +152,11 @@ impl Connection {
         let (note, checkpoint, comparison) = self.held.newest_of(&self.client, &self.policy()?).await?;
         Ok(Checked { note, checkpoint, comparison })
     }
+}
+
+/// Names the file of held checkpoints that goes with a profile.
+pub(crate) fn held_beside(profile: &Path, global: &Global) -> HeldCheckpoints {
+    HeldCheckpoints::at(&global.held.clone().unwrap_or_else(|| profile.with_extension("held.json")))
 }
 
 /// For whoever waits in front of a terminal, or reads its output later.

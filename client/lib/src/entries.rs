@@ -1,7 +1,7 @@
 //! Reading the log in order, across nodes that come and go.
 
 use bytes::Bytes;
-use proofline_proto::v1;
+use proofline_proto::{logs, v1};
 use proofline_verifier::EntryIndex;
 use tonic::Streaming;
 
@@ -31,10 +31,16 @@ pub struct EntryRun {
     pub entries: Vec<Bytes>,
 }
 
-/// Reads entries from an index on.
+/// Reads entries from an index on. At the end of a log it goes on with the next, unless the client selects one log.
+///
+/// Where a log ends is a node's word here: whoever needs all entries compares their root with a trusted checkpoint.
 #[derive(Debug)]
 pub struct EntryReader {
+    /// Reads the log that `next` is in.
     client: Client,
+    is_one_log: bool,
+    /// The newest log that the client knew when the stream was opened.
+    newest: u32,
     next: EntryIndex,
     reading: Reading,
     stream: Option<(Link, Streaming<v1::ReadEntriesResponse>)>,
@@ -44,7 +50,7 @@ impl EntryReader {
     /// Begins at `from`; nothing is asked for yet.
     #[must_use]
     pub fn new(client: Client, from: EntryIndex, reading: Reading) -> Self {
-        Self { client, next: from, reading, stream: None }
+        Self { is_one_log: client.selected_log().is_some(), newest: client.newest_log(), client, next: from, reading, stream: None }
     }
 
     /// Returns the next entries, or `None` at the end.
@@ -57,17 +63,42 @@ impl EntryReader {
             Reading::Published | Reading::Until(_) => self.client.attempts(),
         };
         loop {
-            if matches!(self.reading, Reading::Until(end) if self.next >= end) {
+            if !self.find_log().await? {
                 return Ok(None);
             }
             let fault = match self.next_run().await {
-                Ok(run) => return Ok(run),
-                Err(fault) => fault,
+                Ok(Some(run)) => return Ok(Some(run)),
+                Ok(None) if self.end().is_some_and(|end| self.next.0 >= end) => continue,
+                Ok(None) if self.reading == Reading::Published && self.end().is_none() => return Ok(None),
+                Ok(None) => Fault::Connection(format!("the node's entries end before entry {}", self.next)),
+                Err(fault) => self.client.follow(self.newest, fault).await,
             };
             let link = self.stream.take().map_or_else(|| self.client.link().clone(), |(link, _)| link);
             self.client.leave(&link, &fault);
             attempts.pause(&link.endpoint(), fault).await?;
         }
+    }
+
+    /// Returns where the log of the next entry ends, if it has.
+    fn end(&self) -> Option<u64> {
+        self.client.known_logs().end(logs::log_of(self.next.0)).map(|end| end.size)
+    }
+
+    /// Steps over the end of a log, and selects the log of the next entry. Tells whether anything is left to read.
+    async fn find_log(&mut self) -> Result<bool, CallError> {
+        if self.end().is_some_and(|end| self.next.0 >= end) {
+            if self.is_one_log {
+                return Ok(false);
+            }
+            (self.next, self.stream) = (EntryIndex(logs::start(self.next.0) + logs::SPAN), None);
+        }
+        if matches!(self.reading, Reading::Until(end) if self.next >= end) {
+            return Ok(false);
+        }
+        if self.stream.is_none() && !self.is_one_log {
+            self.client = self.client.of_entry(self.next).await?;
+        }
+        Ok(true)
     }
 
     async fn next_run(&mut self) -> Result<Option<EntryRun>, Fault> {
@@ -76,6 +107,7 @@ impl EntryReader {
             Some((_, stream)) => stream,
             none => {
                 let link = self.client.link().clone();
+                self.newest = self.client.newest_log();
                 let stream = timed(within, link.audit_api().read_entries(self.reading.request(self.next))).await?.into_inner();
                 &mut none.insert((link, stream)).1
             }
@@ -85,13 +117,7 @@ impl EntryReader {
             Reading::Follow => stream.message().await.map_err(|status| Fault::of(&status))?,
             Reading::Published | Reading::Until(_) => timed(within, stream.message()).await?,
         };
-        match (answer, self.reading) {
-            (Some(run), _) => self.take(run).map(Some),
-            (None, Reading::Published) => Ok(None),
-            (None, Reading::Until(_) | Reading::Follow) => {
-                Err(Fault::Connection(format!("the node's entries end before entry {}", self.next)))
-            }
-        }
+        answer.map(|run| self.take(run)).transpose()
     }
 
     fn take(&mut self, run: v1::ReadEntriesResponse) -> Result<EntryRun, Fault> {
@@ -108,6 +134,7 @@ impl Reading {
     fn request(self, from: EntryIndex) -> v1::ReadEntriesRequest {
         let (limit, follow) = match self {
             Self::Published => (0, false),
+            Self::Until(end) if logs::log_of(end.0) > logs::log_of(from.0) => (0, false),
             Self::Until(end) => (end.0.saturating_sub(from.0), false),
             Self::Follow => (0, true),
         };

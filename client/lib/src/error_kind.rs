@@ -128,9 +128,13 @@ impl OperationError for HeldError {
         match self {
             Self::Call(call) => call.kind(),
             Self::File { .. } | Self::Form { .. } => ErrorKind::Failed,
-            Self::Untrusted(_) | Self::Rewritten { .. } | Self::WentBack { .. } | Self::Undecided { .. } | Self::Proof(_) => {
-                ErrorKind::of(self.outcome())
-            }
+            Self::Untrusted(_)
+            | Self::Rewritten { .. }
+            | Self::WentBack { .. }
+            | Self::Lost { .. }
+            | Self::Superseded { .. }
+            | Self::Undecided { .. }
+            | Self::Proof(_) => ErrorKind::of(self.outcome()),
         }
     }
 

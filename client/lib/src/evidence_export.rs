@@ -6,10 +6,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use proofline_proto::logs;
 use proofline_proto::v1::{self, disclosed_payload::State, entry_core::Body};
 use proofline_verifier::{
     AnswerSummary, Checkpoint, CheckpointError, ConsistencyProof, EntryIndex, FoundEntry, LogHash, Manifest, ManifestMember, Policy,
-    SignedNote, TreeError, TreeHash as _, TreeSize, VerifiedCheckpoint, parse_path,
+    SignedNote, TreeError, TreeHash as _, TreeSize, parse_path,
 };
 use prost::Message as _;
 use thiserror::Error;
@@ -19,7 +20,7 @@ use crate::{
     call::CallError,
     client::{Client, Link},
     export::ExportError,
-    lineage::{Lineage, LineageError},
+    lineage::LineageError,
     log_set::LogSet,
     payload::{PayloadError, PayloadRead},
     whole_file::Existing,
@@ -98,7 +99,7 @@ pub enum PayloadsWanted {
 pub struct Exported {
     /// What the answer comes to.
     pub summary: AnswerSummary,
-    /// The checkpoint that all of it is proven under, a signed note: to be compared with one that is held.
+    /// The checkpoint that all of it is proven under (of several logs, the newest), a signed note: to be compared with one that is held.
     pub checkpoint: Vec<u8>,
 }
 
@@ -119,33 +120,60 @@ impl Client {
         }
         let mut answer = self.trace(policy, order.request.clone()).await?;
         let mut file = EvidenceFile::create(&order.out)?;
-        let mut needs = Needs::new(order.payloads);
-        let mut note = Vec::new();
+        let mut all = BTreeMap::<u32, Needs>::new();
         while let Some(traced) = answer.next().await? {
-            if traced.verified.number == 0 {
-                file.add("checkpoint", &traced.page.checkpoint)?;
-                note.clone_from(&traced.page.checkpoint);
-            }
+            let size = checkpoint(&traced.page.checkpoint)?.size;
+            let needs = all.entry(logs::log_of(size.0)).or_insert_with(|| Needs::new(order.payloads));
+            needs.notes.insert((size, traced.page.checkpoint.clone()));
             traced.verified.found.iter().for_each(|one| needs.add(one));
             traced.verified.beside.iter().for_each(|one| needs.add_collector(one));
             file.add(&format!("pages/{:06}.binpb", traced.verified.number), &traced.page.encode_to_vec())?;
             progress(traced.verified.found.len() as u64);
         }
-        self.add_what_is_needed(&mut file, needs, &answer, order).await?;
-        let checkpoint = answer.checkpoint().cloned().ok_or(EvidenceExportError::NoPage)?;
         let summary = answer.finish().ok_or(EvidenceExportError::NoPage)?;
-        file.finish(&checkpoint, &summary, order)?;
+        self.add_payloads(&mut file, &mut all, &order.request.purpose).await?;
+        let (size, note) = all.values().next_back().ok_or(EvidenceExportError::NoPage)?.newest()?.clone();
+        for (log, needs) in &all {
+            let folder = if *log == logs::log_of(size.0) { String::new() } else { format!("logs/{log}/") };
+            self.of_log(*log).add_log(&mut file, &folder, needs, order).await?;
+        }
+        if all.len() > 1 {
+            file.add("question.binpb", &summary.question.to_message().encode_to_vec())?;
+        }
+        if let Some((older, newer)) = order.consistent_with.and_then(|held| self.sizes_to_link(held, size)) {
+            file.add("consistency-proof", self.link_text(older, newer).await?.as_bytes())?;
+        }
+        file.finish(&checkpoint(&note)?, &summary, order)?;
         Ok(Exported { summary, checkpoint: note })
     }
 
-    async fn add_what_is_needed(
+    /// A checkpoint of an ended log is linked to the end of that log, which a policy names. No path leads from one log to another.
+    fn sizes_to_link(&self, held: TreeSize, size: TreeSize) -> Option<(TreeSize, TreeSize)> {
+        match self.known_logs().end(logs::log_of(held.0)) {
+            Some(end) => (held.0 <= end.size).then_some((held, TreeSize(end.size))),
+            None => (logs::log_of(held.0) == logs::log_of(size.0)).then(|| (held.min(size), held.max(size))),
+        }
+    }
+
+    async fn link_text(&self, older: TreeSize, newer: TreeSize) -> Result<String, EvidenceExportError> {
+        let path = if older == newer { Vec::new() } else { self.of_log(logs::log_of(older.0)).consistency(older, newer).await?.1 };
+        Ok(ConsistencyProof { older, newer, path }.encode())
+    }
+
+    /// Adds what the entries of the selected log need.
+    async fn add_log(
         &self,
         file: &mut EvidenceFile,
-        needs: Needs,
-        answer: &Lineage,
+        folder: &str,
+        needs: &Needs,
         order: &EvidenceOrder,
     ) -> Result<(), EvidenceExportError> {
-        let size = answer.checkpoint().ok_or(EvidenceExportError::NoPage)?.size;
+        let (size, note) = needs.newest()?;
+        file.add(&format!("{folder}checkpoint"), note)?;
+        let others: BTreeSet<TreeSize> = needs.notes.iter().rev().skip(1).map(|(older, _)| *older).collect();
+        for older in others {
+            file.add(&format!("prefixes/{older}"), self.link_text(older, *size).await?.as_bytes())?;
+        }
         for index in &needs.facts {
             let call = |link: Link| async move { link.audit_api().get_facts(v1::GetFactsRequest { index: index.0 }).await };
             // Facts may have been let go, or be for other eyes: the report says which are missing.
@@ -155,64 +183,59 @@ impl Client {
                 Err(_) => {}
             }
         }
-        let erasures = self.add_payloads(file, &needs, size, &order.request.purpose).await?;
         let starts = order.request.question.iter().flat_map(|it| &it.starts);
         let tenant = starts.map(|it| it.tenant_id.as_str()).find(|it| !it.is_empty()).unwrap_or("*");
-        let registrations = self.registrations(&needs, tenant, size, &erasures).await?;
-        file.add("registrations.binpb", &registrations.encode_to_vec())?;
-        if let Some(older) = order.consistent_with {
-            let (first, second) = (older.min(size), older.max(size));
-            let path = if first == second { Vec::new() } else { self.consistency(first, second).await?.1 };
-            file.add("consistency-proof", ConsistencyProof { older: first, newer: second, path }.encode().as_bytes())?;
-        }
-        Ok(())
+        let registrations = self.registrations(needs, tenant, *size).await?;
+        file.add(&format!("{folder}registrations.binpb"), &registrations.encode_to_vec())
     }
 
-    /// Reads the payloads of an answer; returns the entries of the erasures that took others.
+    /// Reads the payloads of an answer. The erasures that took others join the needs of their logs.
     async fn add_payloads(
         &self,
         file: &mut EvidenceFile,
-        needs: &Needs,
-        size: TreeSize,
+        all: &mut BTreeMap<u32, Needs>,
         purpose: &str,
-    ) -> Result<BTreeSet<EntryIndex>, EvidenceExportError> {
-        let (mut list, mut erasures) = (v1::PayloadList::default(), BTreeSet::new());
-        for ((index, digest), commitment) in &needs.payloads {
+    ) -> Result<(), EvidenceExportError> {
+        let mut list = v1::PayloadList::default();
+        let payloads: Vec<_> = all.values_mut().flat_map(|needs| std::mem::take(&mut needs.payloads)).collect();
+        for ((index, digest), commitment) in &payloads {
             let state = match self.payload(*index, commitment, purpose).await? {
                 PayloadRead::Given { salt, content } => {
                     file.add(&format!("payloads/{index}-{}", hex::encode(digest)), &content)?;
                     State::Salt(salt)
                 }
-                // What was erased behind the checkpoint cannot be shown under it.
-                PayloadRead::Erased { by } if by.0 < size.0 => {
-                    erasures.insert(by);
+                PayloadRead::Erased { by } => {
+                    let needs = all.entry(logs::log_of(by.0)).or_insert_with(|| Needs::new(PayloadsWanted::No));
+                    if needs.notes.is_empty() {
+                        let note = self.tlog_proof(by).await?.checkpoint.into_bytes();
+                        needs.notes.insert((checkpoint(&note)?.size, note));
+                    }
+                    // What was erased behind the checkpoint cannot be shown under it.
+                    if TreeSize(by.0) >= needs.newest()?.0 {
+                        continue;
+                    }
+                    needs.erasures.insert(by);
                     State::ErasedBy(by.0)
                 }
-                PayloadRead::Erased { .. } | PayloadRead::NotHeld(_) => continue,
+                PayloadRead::NotHeld(_) => continue,
             };
             list.payloads.push(v1::DisclosedPayload { index: index.0, digest: digest.clone(), state: Some(state) });
         }
         if !list.payloads.is_empty() {
             file.add("payloads.binpb", &list.encode_to_vec())?;
         }
-        Ok(erasures)
+        Ok(())
     }
 
     /// Fetches the registrations that vouch for an answer, and the erasures in it, and proves them under its checkpoint.
-    async fn registrations(
-        &self,
-        needs: &Needs,
-        tenant: &str,
-        size: TreeSize,
-        erasures: &BTreeSet<EntryIndex>,
-    ) -> Result<v1::Registrations, EvidenceExportError> {
-        let genesis = self.tlog_proof(EntryIndex(0)).await?;
+    async fn registrations(&self, needs: &Needs, tenant: &str, size: TreeSize) -> Result<v1::Registrations, EvidenceExportError> {
+        let genesis = self.tlog_proof(EntryIndex(logs::start(size.0))).await?;
         let newest = checkpoint(genesis.checkpoint.as_bytes())?;
         let mut set = LogSet::new(size);
-        let mut entries = BTreeMap::from([(0, genesis.entry.unwrap_or_default())]);
-        set.add_path(0, newest.size, &genesis.path);
+        let mut entries = BTreeMap::from([(genesis.index.0, genesis.entry.unwrap_or_default())]);
+        set.add_path(genesis.index.0, newest.size, &genesis.path);
         let mut largest = newest.size;
-        for index in erasures {
+        for index in &needs.erasures {
             let erasure = self.tlog_proof(*index).await?;
             let newer = checkpoint(erasure.checkpoint.as_bytes())?.size;
             largest = largest.max(newer);
@@ -237,7 +260,7 @@ impl Client {
                 entries.insert(one.index, one.entry);
             }
         }
-        if size < largest && !size.0.is_power_of_two() {
+        if size < largest && !size.within_log().0.is_power_of_two() {
             let (newer, path) = self.consistency(size, TreeSize(0)).await?;
             set.add_consistency(newer, &path);
         }
@@ -265,9 +288,12 @@ fn file_error(path: &Path) -> impl FnOnce(io::Error) -> EvidenceExportError + '_
     |source| EvidenceExportError::File { path: path.to_owned(), source }
 }
 
-/// What the pages of an answer ask for.
+/// What the pages of an answer ask for, in one log.
 #[derive(Debug)]
 struct Needs {
+    /// The checkpoints of the pages, each with its size.
+    notes: BTreeSet<(TreeSize, Vec<u8>)>,
+    erasures: BTreeSet<EntryIndex>,
     collectors: BTreeSet<String>,
     facts: BTreeSet<EntryIndex>,
     wants_payloads: PayloadsWanted,
@@ -276,7 +302,18 @@ struct Needs {
 
 impl Needs {
     fn new(wants_payloads: PayloadsWanted) -> Self {
-        Self { collectors: BTreeSet::new(), facts: BTreeSet::new(), wants_payloads, payloads: BTreeMap::new() }
+        Self {
+            notes: BTreeSet::new(),
+            erasures: BTreeSet::new(),
+            collectors: BTreeSet::new(),
+            facts: BTreeSet::new(),
+            wants_payloads,
+            payloads: BTreeMap::new(),
+        }
+    }
+
+    fn newest(&self) -> Result<&(TreeSize, Vec<u8>), EvidenceExportError> {
+        self.notes.last().ok_or(EvidenceExportError::NoPage)
     }
 
     fn add_collector(&mut self, of: &FoundEntry) {
@@ -316,12 +353,7 @@ impl EvidenceFile {
         self.archive.add(name, bytes).map_err(file_error(&self.path))
     }
 
-    fn finish(
-        mut self,
-        checkpoint: &VerifiedCheckpoint,
-        summary: &AnswerSummary,
-        order: &EvidenceOrder,
-    ) -> Result<(), EvidenceExportError> {
+    fn finish(mut self, checkpoint: &Checkpoint, summary: &AnswerSummary, order: &EvidenceOrder) -> Result<(), EvidenceExportError> {
         self.members.sort_by(|one, other| one.name.cmp(&other.name));
         let manifest = Manifest {
             origin: checkpoint.origin.to_string(),

@@ -1,6 +1,8 @@
 //! Files of evidence, put together from what nodes answer.
 //!
-//! Everything in a file stands under one checkpoint. Nothing is verified here: whoever receives the file does that.
+//! Everything that a file has of one log stands under one checkpoint. Nothing is verified here: whoever receives the file does that.
+
+mod across;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -109,7 +111,8 @@ impl Client {
     /// [`CallError`].
     pub async fn entry(&self, index: EntryIndex) -> Result<Vec<u8>, CallError> {
         let call = |link: Link| async move { link.audit_api().get_entry(v1::GetEntryRequest { index: index.0 }).await };
-        Ok(self.published(call).await?.entry)
+        let answer = self.of_entry(index).await?.published(call).await;
+        Ok(answer.map_err(|error| self.naming_end(index, error))?.entry)
     }
 
     /// Puts a `.tlog-proof` of one entry together.
@@ -120,7 +123,7 @@ impl Client {
         // An entry never changes, so it may come before its proof and its checkpoint.
         let entry = self.entry(index).await?;
         let call = |link: Link| async move { link.audit_api().get_inclusion_proof(v1::GetInclusionProofRequest { index: index.0 }).await };
-        let proof = self.published(call).await?;
+        let proof = self.of_entry(index).await?.published(call).await?;
         let checkpoint = String::from_utf8(proof.checkpoint).map_err(|_| ExportError::Missing("checkpoint in UTF-8"))?;
         Ok(TlogProof { entry: Some(entry), index, path: parse_path::<LogHash>(&proof.log_path)?, checkpoint })
     }
@@ -132,11 +135,12 @@ impl Client {
     pub async fn receipt(&self, index: EntryIndex) -> Result<Receipt, ExportError> {
         let entry = self.entry(index).await?;
         let call = |link: Link| async move { link.audit_api().get_receipt(v1::GetReceiptRequest { index: index.0 }).await };
-        let v1::GetReceiptResponse { receipt, checkpoint } = self.published(call).await?;
+        let v1::GetReceiptResponse { receipt, checkpoint } = self.of_entry(index).await?.published(call).await?;
         Ok(Receipt { receipt, entry, checkpoint })
     }
 
-    /// Fetches a `.session-proof`: one entry in its session.
+    /// Fetches a `.session-proof`: one entry in its session. Positions count from 0 in each log: this is about the selected log, or
+    /// else the newest one that has entries of the session.
     ///
     /// # Errors
     /// [`ExportError`].
@@ -147,22 +151,19 @@ impl Client {
             let request = request.clone();
             async move { link.audit_api().get_session_proof(request).await }
         };
-        self.call(call).await?.proof.ok_or(ExportError::Missing("proof"))
+        self.in_newest_with_session(call).await?.1.proof.ok_or(ExportError::Missing("proof"))
     }
 
-    /// Returns what is summed up of a session, for looking at: nothing is proven.
+    /// Returns what is summed up of a session in the newest log that has entries of it, for looking at: nothing is proven.
     ///
     /// # Errors
     /// [`CallError`]; its refusal is `NOT_FOUND` when no entry that is published belongs to such a session.
     pub async fn session_summary(&self, session: &SessionName) -> Result<v1::SessionSummary, CallError> {
-        Ok(self.fetch_page(session, 0, 1).await?.session.unwrap_or_default())
+        Ok(self.fetch_page(session, 0, 1).await?.1.session.unwrap_or_default())
     }
 
-    /// Fetches every entry of a session, for looking at: nothing is proven.
-    ///
-    /// # Errors
-    /// [`ExportError`].
-    pub async fn session(&self, session: &SessionName) -> Result<SessionView, ExportError> {
+    /// Fetches the session's entries in one log: the selected one, or else the newest that has any.
+    async fn session_part(&self, session: &SessionName) -> Result<SessionView, ExportError> {
         let mut parts = SessionParts::default();
         self.fetch_members(session, &mut parts).await?;
         let note = SignedNote::parse(&parts.checkpoint).ok();
@@ -172,20 +173,21 @@ impl Client {
         Ok(SessionView { summary, members, size: checkpoint.size, rejected, rejected_unknown })
     }
 
-    /// Fetches a `.session-evidence`: the whole session, as far as the newest checkpoint covers it.
-    ///
-    /// # Errors
-    /// [`ExportError`].
-    pub async fn session_evidence(&self, session: &SessionName) -> Result<v1::SessionEvidence, ExportError> {
+    /// Fetches the evidence of the same part as [`Self::session_part`].
+    async fn evidence_part(&self, session: &SessionName) -> Result<v1::SessionEvidence, ExportError> {
         let mut parts = SessionParts::default();
         let mut registrations = Registrations::default();
+        let mut log = self.clone();
         for _ in 0..ROUNDS_MAX {
             // Entries never change: only what is new since the last round is fetched, with the proofs under one checkpoint.
-            self.fetch_members(session, &mut parts).await?;
+            log = log.fetch_members(session, &mut parts).await?;
             registrations.renew(&parts.checkpoint);
             for collector in &parts.collectors {
-                let answer = self.fetch_registrations(collector).await?;
-                registrations.add(answer);
+                registrations.add(log.fetch_registrations(collector, "").await?);
+            }
+            // A successor log may hold nothing of the session but its seal.
+            if parts.collectors.is_empty() {
+                registrations.add(log.fetch_registrations("", &session.tenant_id).await?);
             }
             if registrations.is_under_one_checkpoint() {
                 return parts.evidence(session, registrations);
@@ -194,29 +196,37 @@ impl Client {
         Err(ExportError::Restless(ROUNDS_MAX))
     }
 
-    async fn fetch_members(&self, session: &SessionName, parts: &mut SessionParts) -> Result<(), CallError> {
+    /// Returns the client of the log that gave them.
+    async fn fetch_members(&self, session: &SessionName, parts: &mut SessionParts) -> Result<Self, CallError> {
+        let mut log = self.clone();
         loop {
-            let page = self.fetch_page(session, parts.members.len() as u64, PAGE_SIZE).await?;
+            let page;
+            (log, page) = log.fetch_page(session, parts.members.len() as u64, PAGE_SIZE).await?;
             let is_last = page.next_position == 0;
             parts.add(page);
             if is_last {
-                return Ok(());
+                return Ok(log);
             }
         }
     }
 
-    async fn fetch_page(&self, session: &SessionName, from_position: u64, page_size: u32) -> Result<v1::ListSessionResponse, CallError> {
+    async fn fetch_page(
+        &self,
+        session: &SessionName,
+        from_position: u64,
+        page_size: u32,
+    ) -> Result<(Self, v1::ListSessionResponse), CallError> {
         let SessionName { tenant_id, session_id } = session.clone();
         let request = v1::ListSessionRequest { tenant_id, session_id, from_position, page_size };
         let call = |link: Link| {
             let request = request.clone();
             async move { link.audit_api().list_session(request).await }
         };
-        self.call(call).await
+        self.in_newest_with_session(call).await
     }
 
-    async fn fetch_registrations(&self, collector_id: &str) -> Result<v1::GetRegistrationsResponse, CallError> {
-        let request = v1::GetRegistrationsRequest { collector_id: collector_id.to_owned(), tenant_id: String::new() };
+    async fn fetch_registrations(&self, collector_id: &str, tenant_id: &str) -> Result<v1::GetRegistrationsResponse, CallError> {
+        let request = v1::GetRegistrationsRequest { collector_id: collector_id.to_owned(), tenant_id: tenant_id.to_owned() };
         let call = |link: Link| {
             let request = request.clone();
             async move { link.audit_api().get_registrations(request).await }
@@ -268,6 +278,7 @@ struct SessionParts {
     collectors: BTreeSet<String>,
     rejected: Vec<u64>,
     rejected_unknown: bool,
+    unsigned: bool,
 }
 
 impl SessionParts {
@@ -282,6 +293,7 @@ impl SessionParts {
             self.members.push(member);
         }
         self.checkpoint = page.checkpoint;
+        self.unsigned |= page.unsigned;
         self.last = page.last;
         self.summary = page.session;
         self.rejected = page.rejected;
@@ -300,8 +312,12 @@ impl SessionParts {
         place
     }
 
-    fn evidence(self, session: &SessionName, registrations: Registrations) -> Result<v1::SessionEvidence, ExportError> {
-        let genesis = registrations.entries.get(&0).ok_or(ExportError::Missing("genesis entry"))?;
+    fn evidence(mut self, session: &SessionName, registrations: Registrations) -> Result<v1::SessionEvidence, ExportError> {
+        // Pages may have come from a node and from a server of tiles; a part has all signatures or none.
+        if self.unsigned {
+            self.statements.iter_mut().for_each(|statement| statement.signature.clear());
+        }
+        let genesis = registrations.entries.values().next().ok_or(ExportError::Missing("genesis entry"))?;
         Ok(v1::SessionEvidence {
             format: SESSION_EVIDENCE_FORMAT.to_owned(),
             origin: origin(&genesis.entry).ok_or(ExportError::Missing("origin"))?,
@@ -312,6 +328,8 @@ impl SessionParts {
             statements: self.statements,
             last: self.last,
             registrations: registrations.entries.into_values().collect(),
+            unsigned: self.unsigned,
+            earlier: Vec::new(),
         })
     }
 }

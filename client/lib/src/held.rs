@@ -3,6 +3,8 @@
 //! It holds one file with the newest verified checkpoint of each log. Always true: what it holds was trusted under the
 //! policy of its time and continues everything that it held before; it is replaced in one step.
 
+mod ended;
+
 use std::{
     collections::BTreeMap,
     fs, io,
@@ -10,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use proofline_proto::v1;
+use proofline_proto::{logs, v1};
 use proofline_verifier::{
     ConsistencyError, ConsistencyProof, HeldCheckpoint, LogHash, Outcome, Policy, Refusal as _, TreeError, TreeSize, TrustError,
     VerifiedCheckpoint, parse_path,
@@ -20,10 +22,11 @@ use thiserror::Error;
 use tokio::time::Instant;
 
 use crate::{
-    call::{CallError, RetryPolicy},
+    call::CallError,
     client::{Client, Link},
     locked::Locked,
     refusal::Reason,
+    trusting::AT_ONCE,
     whole_file::{Existing, write_file},
 };
 
@@ -31,8 +34,6 @@ const SCHEMA: &str = "proofline.held/v1";
 /// How long nodes may show less than the log is known to have before it is said: one that was just behind catches up.
 const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(3);
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
-/// For nodes that are asked beside the first: one that is down is no reason to wait.
-const AT_ONCE: RetryPolicy = RetryPolicy { within: Duration::from_secs(1), attempt: Duration::from_secs(1) };
 
 /// Why a checkpoint is not accepted.
 #[derive(Debug, Error)]
@@ -78,6 +79,29 @@ pub enum HeldError {
         /// The file.
         path: PathBuf,
     },
+    /// The held checkpoint covers entries that did not survive, and the policy does not report all of them as lost.
+    #[error(
+        "ENTRIES ARE LOST: the checkpoint held in {path} has size {held}, the log survived up to size {last}, and the policy reports \
+         fewer entries as lost; tell the operators, and run `proofline node policy --out FILE` for a policy that reports them all"
+    )]
+    Lost {
+        /// Size of the checkpoint that is held.
+        held: TreeSize,
+        /// Where the surviving log ends.
+        last: TreeSize,
+        /// The file.
+        path: PathBuf,
+    },
+    /// The nodes that answer show a log that is known to have a successor.
+    #[error(
+        "the answering nodes show log {shown}, but the ledger has gone on to log {known}: they lag, or are lost machines that came back"
+    )]
+    Superseded {
+        /// The log that was shown.
+        shown: u32,
+        /// The newest log of the policy, or of the held checkpoints.
+        known: u32,
+    },
     /// Whether the two checkpoints are of one log could not be decided.
     #[error("cannot compare with the checkpoint held in {path}: {source}")]
     Undecided {
@@ -101,9 +125,14 @@ impl HeldError {
         match self {
             Self::Untrusted(error) => error.outcome(),
             Self::Rewritten { .. } => Outcome::Failed,
-            Self::File { .. } | Self::Form { .. } | Self::Undecided { .. } | Self::WentBack { .. } | Self::Proof(_) | Self::Call(_) => {
-                Outcome::NotChecked
-            }
+            Self::File { .. }
+            | Self::Form { .. }
+            | Self::Undecided { .. }
+            | Self::WentBack { .. }
+            | Self::Lost { .. }
+            | Self::Superseded { .. }
+            | Self::Proof(_)
+            | Self::Call(_) => Outcome::NotChecked,
         }
     }
 }
@@ -117,7 +146,7 @@ pub enum Comparison {
     Same,
     /// It continues the one that was held, and is held now.
     Grew {
-        /// Size before.
+        /// Size before, which may be one of an earlier log.
         from: TreeSize,
     },
     /// It is older than the one that is held, and of the same log.
@@ -138,6 +167,9 @@ pub struct HeldCheckpoints {
 struct Written {
     schema: String,
     checkpoints: BTreeMap<String, String>,
+    /// The `.tlog-proof` of each planned end that was followed, in that order.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    ends: Vec<String>,
 }
 
 impl HeldCheckpoints {
@@ -152,20 +184,27 @@ impl HeldCheckpoints {
     /// # Errors
     /// [`HeldError::File`] and [`HeldError::Form`].
     pub fn newest(&self, origin: &str) -> Result<Option<String>, HeldError> {
-        Ok(self.read()?.remove(origin))
+        Ok(self.read()?.checkpoints.remove(origin))
     }
 
     /// Verifies a checkpoint under the policy and compares it with the one that is held. On return: the newer of the two is
-    /// on disk.
+    /// on disk. A planned change of logs is followed and remembered, and what is held of an ended log must lead to its end.
     ///
     /// # Errors
     /// [`HeldError`]; [`HeldError::Rewritten`] is proof that the ledger shows another past than before.
     pub async fn compare(&self, client: &Client, policy: &Policy, note: &[u8]) -> Result<(VerifiedCheckpoint, Comparison), HeldError> {
+        let policy = &client.with_path(self.follow(client, policy).await?, note).await;
         let shown = policy.verify_checkpoint(note)?;
+        let earlier = self.compare_ended(client, policy, &shown).await?;
+        if let Some(end) = shown.end {
+            let comparison = if shown.size < end.size() { Comparison::Older { held: end.size() } } else { Comparison::Same };
+            return Ok((shown, comparison));
+        }
+        let client = &client.of_log(shown.log());
         loop {
             let held = self.newest(&shown.origin.to_string())?;
             let comparison = match &held {
-                None => Comparison::First,
+                None => earlier.map_or(Comparison::First, |from| Comparison::Grew { from }),
                 Some(held) => self.compare_with(held, &shown, note, policy, client).await?,
             };
             let is_newer = matches!(comparison, Comparison::First | Comparison::Grew { .. });
@@ -185,7 +224,9 @@ impl HeldCheckpoints {
         loop {
             match self.newest_shown(client, policy).await {
                 // A node that was just behind is not for long.
-                Err(HeldError::WentBack { .. }) if Instant::now() < until => tokio::time::sleep(LOOK_AGAIN).await,
+                Err(HeldError::WentBack { .. } | HeldError::Superseded { .. }) if Instant::now() < until => {
+                    tokio::time::sleep(LOOK_AGAIN).await
+                }
                 shown => return shown,
             }
         }
@@ -195,19 +236,24 @@ impl HeldCheckpoints {
     async fn newest_shown(&self, client: &Client, policy: &Policy) -> Result<(Vec<u8>, VerifiedCheckpoint, Comparison), HeldError> {
         let others = (0..client.links().len()).filter_map(|place| Some(client.pinned(place)?.with_retry(AT_ONCE)));
         let mut behind: Option<(TreeSize, TreeSize)> = None;
+        let mut superseded = None;
         for node in std::iter::once(client.clone()).chain(others) {
             let shown = match self.shown_by(&node, policy).await {
                 Ok((_, shown, Comparison::Older { held })) => (shown.size, held),
                 Err(HeldError::WentBack { held, shown, .. }) => (shown, held),
+                Err(error @ HeldError::Superseded { .. }) => {
+                    superseded = Some(error);
+                    continue;
+                }
                 Ok(newest) => return Ok(newest),
                 // A node beside the first that does not answer keeps nothing back.
-                Err(HeldError::Call(_)) if behind.is_some() => continue,
+                Err(HeldError::Call(_)) if behind.is_some() || superseded.is_some() => continue,
                 Err(error) => return Err(error),
             };
             behind = behind.max(Some(shown));
         }
         let (shown, held) = behind.unwrap_or((TreeSize(0), TreeSize(0)));
-        Err(HeldError::WentBack { held, shown, path: self.path.clone() })
+        Err(superseded.filter(|_| behind.is_none()).unwrap_or(HeldError::WentBack { held, shown, path: self.path.clone() }))
     }
 
     /// Compares as [`Self::compare`] does, and refuses a checkpoint that is older than the one that is held.
@@ -223,6 +269,9 @@ impl HeldCheckpoints {
 
     async fn shown_by(&self, client: &Client, policy: &Policy) -> Result<(Vec<u8>, VerifiedCheckpoint, Comparison), HeldError> {
         let note = client.checkpoint().await?;
+        if client.selected_log().is_none() {
+            self.check_newest_log(&self.follow(client, policy).await?, &note)?;
+        }
         let (shown, comparison) = self.compare(client, policy, &note).await?;
         Ok((note, shown, comparison))
     }
@@ -244,7 +293,9 @@ impl HeldCheckpoints {
         let verified = if older == newer {
             HeldCheckpoint { checkpoint: held.as_bytes().to_vec(), proof: None }.verify_with(shown, policy).map(drop)
         } else {
-            match proven_by_any(client, policy, held, shown, (older, newer)).await {
+            let verify =
+                |proof| HeldCheckpoint { checkpoint: held.as_bytes().to_vec(), proof: Some(proof) }.verify_with(shown, policy).map(drop);
+            match proven_by_any(client, (older, newer), verify).await {
                 // Nobody who answers knows as much as is held.
                 Err(HeldError::Call(error)) if shown.size == older && is_behind(&error) => {
                     return Err(HeldError::WentBack { held: newer, shown: older, path: self.path.clone() });
@@ -272,15 +323,17 @@ impl HeldCheckpoints {
         Ok(path)
     }
 
-    fn read(&self) -> Result<BTreeMap<String, String>, HeldError> {
+    fn read(&self) -> Result<Written, HeldError> {
         let form = |why: String| HeldError::Form { path: self.path.clone(), why };
         let text = match fs::read_to_string(&self.path) {
             Ok(text) => text,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(BTreeMap::new()),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                return Ok(Written { schema: SCHEMA.to_owned(), checkpoints: BTreeMap::new(), ends: Vec::new() });
+            }
             Err(source) => return Err(HeldError::File { path: self.path.clone(), source }),
         };
         let written: Written = serde_json::from_str(&text).map_err(|error| form(error.to_string()))?;
-        if written.schema == SCHEMA { Ok(written.checkpoints) } else { Err(form(format!("its schema is {:?}", written.schema))) }
+        if written.schema == SCHEMA { Ok(written) } else { Err(form(format!("its schema is {:?}", written.schema))) }
     }
 
     /// Replaces the held checkpoint, unless another process did so since it was compared.
@@ -289,13 +342,12 @@ impl HeldCheckpoints {
         let note = std::str::from_utf8(note).map_err(|error| HeldError::Form { path: self.path.clone(), why: error.to_string() })?;
         // Released when it goes out of scope.
         let _lock = self.lock()?;
-        let mut checkpoints = self.read()?;
-        if checkpoints.get(&origin).map(String::as_str) != compared {
+        let mut written = self.read()?;
+        if written.checkpoints.get(&origin).map(String::as_str) != compared {
             return Ok(Replaced::ChangedMeanwhile);
         }
-        checkpoints.insert(origin, note.to_owned());
-        self.write(&Written { schema: SCHEMA.to_owned(), checkpoints })
-            .map_err(|source| HeldError::File { path: self.path.clone(), source })?;
+        written.checkpoints.insert(origin, note.to_owned());
+        self.write(&written).map_err(|source| HeldError::File { path: self.path.clone(), source })?;
         Ok(Replaced::Done)
     }
 
@@ -329,18 +381,15 @@ enum Replaced {
 /// contradict each other: a node that lies could accuse the whole ledger with it. Only when no node has a path that fits, they do.
 async fn proven_by_any(
     client: &Client,
-    policy: &Policy,
-    held: &str,
-    shown: &VerifiedCheckpoint,
     (older, newer): (TreeSize, TreeSize),
+    verify: impl Fn(ConsistencyProof) -> Result<(), ConsistencyError>,
 ) -> Result<Result<(), ConsistencyError>, HeldError> {
-    let verify = |proof| HeldCheckpoint { checkpoint: held.as_bytes().to_vec(), proof: Some(proof) }.verify_with(shown, policy).map(drop);
     let first = verify(consistency_proof(client, older, newer).await?);
     if first.is_ok() {
         return Ok(first);
     }
     for node in (0..client.links().len()).filter_map(|place| client.pinned(place)) {
-        match consistency_proof(&node.with_retry(AT_ONCE), older, newer).await.map(verify) {
+        match consistency_proof(&node.with_retry(AT_ONCE), older, newer).await.map(&verify) {
             Ok(Ok(())) => {
                 tracing::warn!(%older, %newer, "a node gave a path that does not prove consistency, and another one that does");
                 return Ok(Ok(()));
@@ -354,6 +403,7 @@ async fn proven_by_any(
 
 /// Fetches the path from one size to another. A node that has not published the newer size yet is passed over.
 pub(crate) async fn consistency_proof(client: &Client, older: TreeSize, newer: TreeSize) -> Result<ConsistencyProof, HeldError> {
+    let client = client.of_log(logs::log_of(newer.0));
     let request = v1::GetConsistencyProofRequest { first_size: older.0, second_size: newer.0 };
     let call = |link: Link| async move { link.audit_api().get_consistency_proof(request).await };
     let mut answer = client.call(call).await;

@@ -60,6 +60,7 @@ mod source;
 mod tile;
 mod tile_archive;
 mod transport;
+mod trusting;
 mod whole_file;
 
 #[doc(inline)]

@@ -2,9 +2,11 @@
 //!
 //! A subtree whose leaves are all in the older tree is the same node in every newer one. What is ragged at the older tree's
 //! right edge is folded from its complete subtrees, which a consistency proof has. Nothing is verified here.
+//! Sizes and indexes are taken as messages have them, and counted from the start of their log inside.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use proofline_proto::logs;
 use proofline_verifier::{LogHash, TreeHash as _, TreeSize};
 
 /// Nodes of a log tree of one size, each by its first leaf and its number of leaves.
@@ -17,11 +19,12 @@ pub(crate) struct LogSet {
 impl LogSet {
     /// Begins without any node.
     pub(crate) fn new(size: TreeSize) -> Self {
-        Self { size: size.0, nodes: BTreeMap::new() }
+        Self { size: logs::within(size.0), nodes: BTreeMap::new() }
     }
 
     /// Takes the nodes of an inclusion path in a tree of another size. A path of a wrong length adds nothing.
     pub(crate) fn add_path(&mut self, index: u64, size: TreeSize, path: &[LogHash]) {
+        let (index, size) = (logs::within(index), size.within_log());
         let (mut first, mut count, mut beside) = (0, size.0, Vec::new());
         while count > 1 {
             let left = left_count(count);
@@ -43,6 +46,7 @@ impl LogSet {
 
     /// Takes the complete subtrees of this tree from a proof that a newer one continues it.
     pub(crate) fn add_consistency(&mut self, newer: TreeSize, path: &[LogHash]) {
+        let newer = newer.within_log();
         if self.size == 0 || self.size >= newer.0 || self.size.is_power_of_two() {
             return;
         }
@@ -71,7 +75,7 @@ impl LogSet {
     /// Returns the set proof of these entries; nothing when a node is missing.
     pub(crate) fn proof(&self, listed: &BTreeSet<u64>) -> Option<Vec<LogHash>> {
         let mut proof = Vec::new();
-        self.prove(0, self.size, listed, &mut proof)?;
+        self.prove(0, self.size, &listed.iter().copied().map(logs::within).collect(), &mut proof)?;
         Some(proof)
     }
 

@@ -133,13 +133,14 @@ impl Client {
 
     async fn prove(&self, policy: &Policy, index: EntryIndex, exact: Vec<u8>) -> Result<ProvenEntry, ProofError> {
         let call = |link: Link| async move { link.audit_api().get_inclusion_proof(v1::GetInclusionProofRequest { index: index.0 }).await };
-        let v1::GetInclusionProofResponse { log_path, checkpoint: note, .. } = self.published(call).await?;
-        let node = || self.link().endpoint().to_owned();
-        let checkpoint = policy.verify_checkpoint(&note).map_err(|source| ProofError::Untrusted { node: node(), source })?;
+        let log = self.of_entry(index).await?;
+        let v1::GetInclusionProofResponse { log_path, checkpoint: note, .. } = log.published(call).await?;
+        let node = || log.link().endpoint().to_owned();
+        let checkpoint = self.trusted(policy, &note).await.map_err(|source| ProofError::Untrusted { node: node(), source })?;
         checkpoint.verify_inclusion(&exact, index, &parse_path::<LogHash>(&log_path)?).map_err(|source| ProofError::NotIncluded {
             node: node(),
             index,
-            size: checkpoint.size,
+            size: checkpoint.size.within_log(),
             source,
         })?;
         let entry = LogEntry::parse_at(&exact, index).map_err(|source| ProofError::Entry { node: node(), index, source })?;

@@ -7,10 +7,11 @@ mod over_time;
 
 use std::collections::BTreeMap;
 
+use proofline_proto::logs;
 use proofline_proto::v1::{self, entry_core::Body};
 use proofline_verifier::{
-    CommandError, EntryError, EntryIndex, Frontier, LogEntry, LogHash, Outcome, Policy, Refusal as _, Registry, TreeHash as _, TreeHead,
-    TreeSize, TrustError, VerifiedCheckpoint,
+    Checkpoint, CommandError, EndedLog, EntryError, EntryIndex, Frontier, KeyName, LogEntry, LogHash, Outcome, Policy, Refusal as _,
+    Registry, SuccessionError, TreeHash as _, TreeHead, TreeSize, TrustError, VerifiedCheckpoint,
 };
 use thiserror::Error;
 
@@ -75,6 +76,14 @@ pub enum RegisteredError {
     /// No node gave a path to the last checkpoint of a former set.
     #[error(transparent)]
     Path(Box<HeldError>),
+    /// A log is not the successor that the registrars of the log before it ordered.
+    #[error(transparent)]
+    Succession(#[from] SuccessionError),
+    /// Registrars can replace a log and its nodes, but not the witnesses that a reader asks for.
+    #[error(
+        "the external witnesses of the present policy have not cosigned the newest log: have them learn its key, or take them out of it"
+    )]
+    Unwitnessed,
 }
 
 impl RegisteredError {
@@ -84,9 +93,12 @@ impl RegisteredError {
         match self {
             Self::Entry { source, .. } => source.outcome(),
             Self::Command(error) => error.outcome(),
+            Self::Succession(error) => error.outcome(),
             Self::Untrusted(error) => error.outcome(),
             Self::NoGenesis | Self::OtherTree { .. } | Self::Contradicted { .. } => Outcome::Failed,
-            Self::Call(_) | Self::Policy(_) | Self::NoAnchor | Self::NoPrefix { .. } | Self::Path(_) => Outcome::NotChecked,
+            Self::Call(_) | Self::Policy(_) | Self::NoAnchor | Self::Unwitnessed | Self::NoPrefix { .. } | Self::Path(_) => {
+                Outcome::NotChecked
+            }
         }
     }
 }
@@ -98,7 +110,7 @@ impl Client {
     /// # Errors
     /// [`RegisteredError`].
     pub async fn registered_policy(&self, checkpoint: &VerifiedCheckpoint, read: impl Fn(u64)) -> Result<Policy, RegisteredError> {
-        let mut registrations = Registrations::default();
+        let mut registrations = Registrations { log: checkpoint.log(), ..Default::default() };
         registrations.read(self, checkpoint.size, read).await?;
         registrations.policy(checkpoint.head())
     }
@@ -107,17 +119,23 @@ impl Client {
 /// What the entries so far say of nodes.
 #[derive(Debug, Default)]
 struct Registrations {
+    /// The log that is being read.
+    log: u32,
     tree: Frontier<LogHash>,
     known: Option<(v1::Genesis, Registry)>,
-    /// Each set of nodes that a command replaced, with the tree that ends with the command.
-    replaced: Vec<(TreeHead<LogHash>, Vec<v1::NodeKey>)>,
+    /// Each set of nodes that a command replaced: the tree that ends with the command, and the policy of the set.
+    replaced: Vec<(Checkpoint, Policy)>,
+    /// Each log that was read to its end, with the policy of its last nodes.
+    ended: Vec<(EndedLog, Policy)>,
+    /// The entry before the one that is being read, if it is `LogEnded`.
+    closing: Option<v1::LogEnded>,
     /// The sizes whose roots are wanted, with the root once the size is reached.
     roots: BTreeMap<TreeSize, Option<LogHash>>,
 }
 
 impl Registrations {
     async fn read(&mut self, client: &Client, size: TreeSize, read: impl Fn(u64)) -> Result<(), RegisteredError> {
-        let mut entries = EntryReader::new(client.clone(), EntryIndex(0), Reading::Until(EntryIndex(size.0)));
+        let mut entries = EntryReader::new(client.of_newest_log(), EntryIndex(self.size().0), Reading::Until(EntryIndex(size.0)));
         while let Some(run) = entries.next().await? {
             run.entries.iter().try_for_each(|entry| self.take(entry))?;
             read(run.entries.len() as u64);
@@ -125,26 +143,68 @@ impl Registrations {
         Ok(())
     }
 
+    fn size(&self) -> TreeSize {
+        TreeSize(logs::first(self.log) + self.tree.size().0)
+    }
+
     fn take(&mut self, exact: &[u8]) -> Result<(), RegisteredError> {
-        let index = EntryIndex(self.tree.size().0);
+        let parsed = LogEntry::parse(exact);
+        if let Ok(LogEntry { body: Body::Genesis(next), .. }) = &parsed {
+            self.begin(next)?;
+        }
+        let index = EntryIndex(self.size().0);
+        let placed = |it: LogEntry| if it.index == index { Ok(it) } else { Err(EntryError::Index { named: it.index, actual: index }) };
+        let entry = parsed.and_then(placed).map_err(|source| RegisteredError::Entry { index, source })?;
         self.tree.push(LogHash::leaf(exact));
-        if let Some(root) = self.roots.get_mut(&self.tree.size()) {
+        let size = self.size();
+        if let Some(root) = self.roots.get_mut(&size) {
             *root = Some(self.tree.root());
         }
-        let entry = LogEntry::parse_at(exact, index).map_err(|source| RegisteredError::Entry { index, source })?;
+        if self.closing.is_some() {
+            return Err(SuccessionError::Mismatch("an entry follows the one that ends the log").into());
+        }
         match (&mut self.known, &entry.body) {
-            (None, Body::Genesis(genesis)) => self.known = Some((genesis.clone(), Registry::begin(genesis))),
             (None, _) => return Err(RegisteredError::NoGenesis),
-            (Some((_, registry)), Body::Command(command)) => {
+            (Some((genesis, registry)), Body::Command(command)) => {
                 let before: Vec<_> = registry.nodes().cloned().collect();
                 registry.admit(&entry, command)?;
                 if !registry.nodes().eq(&before) {
-                    self.replaced.push((TreeHead { size: self.tree.size(), root: self.tree.root() }, before));
+                    let origin = KeyName::parse(&genesis.origin).map_err(GenesisPolicyError::from)?;
+                    self.replaced.push((Checkpoint { origin, size, root: self.tree.root() }, policy_of_nodes(genesis, &before)?));
                 }
             }
-            // Nothing else registers anybody.
+            (Some(_), Body::LogEnded(closing)) => self.closing = Some(closing.clone()),
+            // Nothing else registers operators or nodes.
             (Some(_), _) => (),
         }
+        Ok(())
+    }
+
+    /// Takes a genesis. Unless it is the first entry that is read, it must continue exactly what was read before it.
+    fn begin(&mut self, next: &v1::Genesis) -> Result<(), RegisteredError> {
+        let Some((genesis, registry)) = self.known.take() else {
+            self.known = Some((next.clone(), Registry::begin(next)));
+            return Ok(());
+        };
+        let policy = policy_of_nodes(&genesis, registry.nodes())?;
+        self.known = Some((next.clone(), registry.succeed(next)?));
+        let before = next.predecessor.as_deref().ok_or(SuccessionError::NoOrder)?;
+        let last = Checkpoint::parse_note(&before.checkpoint).map_err(TrustError::from)?;
+        if (last.size, last.root) != (self.size(), self.tree.root()) {
+            return Err(RegisteredError::OtherTree { size: self.tree.size() });
+        }
+        let key = policy.logs().first().ok_or(RegisteredError::NoGenesis)?.key.clone();
+        let mut ended = EndedLog::new(key, last).map_err(GenesisPolicyError::from)?;
+        match (before.loss(), self.closing.take()) {
+            (Some(loss), _) => {
+                ended = ended.after_loss(loss.map_root[..].try_into().map_err(|_| SuccessionError::Mismatch("the order has no map root"))?);
+                ended.add_lost(TreeSize(loss.lost().end));
+            }
+            (None, Some(closing)) if closing.log_public_key == next.log_public_key => drop(policy.verify_checkpoint(&before.checkpoint)?),
+            (None, _) => return Err(SuccessionError::Mismatch("the last entry of that log does not name it").into()),
+        }
+        self.ended.push((ended, policy));
+        (self.log, self.tree) = (self.log + 1, Frontier::default());
         Ok(())
     }
 

@@ -3,6 +3,8 @@
 //! Always true: `checkpoint` is written last, so whatever it covers is there and leads to its root. A run that was
 //! interrupted leaves whole files that the next one reads again and goes on from.
 
+mod successors;
+
 use std::{
     collections::BTreeSet,
     fs::{self, TryLockError},
@@ -11,6 +13,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use proofline_proto::logs;
 use proofline_verifier::{Checkpoint, EntryIndex, KeyName, LogHash, SignedNote, TreeHead, TreeSize, VerifiedCheckpoint};
 use thiserror::Error;
 
@@ -158,10 +161,11 @@ impl TileArchive {
         mut progress: impl FnMut(u64),
     ) -> Result<Archived, TileArchiveError> {
         let _lock = self.lock()?;
-        let before = self.head(to, note)?;
+        let before = self.head(to)?;
+        let size = to.size.within_log();
         let mut run = Run { archive: self, tree: TileTree::default(), before, written: Vec::new() };
-        if let Some(before) = run.before.filter(|before| before.size > to.size) {
-            return Err(TileArchiveError::Newer { archived: before.size, size: to.size });
+        if let Some(before) = run.before.filter(|before| before.size > size) {
+            return Err(TileArchiveError::Newer { archived: before.size, size });
         }
         let kept = run.take_kept(to.size, &mut progress)?;
         let result = run.fetch(client, to, &mut progress).await;
@@ -171,7 +175,7 @@ impl TileArchive {
         let partial = result?;
         self.write(CHECKPOINT, note)?;
         self.remove_stale(&partial)?;
-        Ok(Archived { kept, fetched: to.size.0 - kept })
+        Ok(Archived { kept, fetched: size.0 - kept })
     }
 
     /// Makes every tile and the root anew out of the entry bundles, and compares.
@@ -183,6 +187,7 @@ impl TileArchive {
         for file in [CHECKPOINT, LOCK] {
             check.unseen.remove(file);
         }
+        check.unseen.retain(|file| checkpoint.log() > 0 || !successors::is_of_another_log(file));
         let mut tree = TileTree::default();
         for (number, width) in bundles(checkpoint.size) {
             let path = bundle_path(number, width);
@@ -225,19 +230,14 @@ impl TileArchive {
         Ok(entries.into_iter().map(Bytes::copy_from_slice).collect())
     }
 
-    /// Size and root that the archive's checkpoint names, when there is one. It has to be of the log that signed `newer`.
-    fn head(&self, to: &VerifiedCheckpoint, newer: &[u8]) -> Result<Option<TreeHead<LogHash>>, TileArchiveError> {
+    /// Size and root that the archive's checkpoint names, when there is one. It has to be of the same log as `to`.
+    fn head(&self, to: &VerifiedCheckpoint) -> Result<Option<TreeHead<LogHash>>, TileArchiveError> {
         let Some(note) = self.read(CHECKPOINT)? else { return Ok(None) };
-        let read = |bytes: &[u8]| {
-            let note = SignedNote::parse(bytes).ok()?;
-            Some((Checkpoint::parse_text(note.text()).ok()?, note))
-        };
         let differs = || TileArchiveError::Differs { file: CHECKPOINT.to_owned() };
-        let ((archived, ours), (_, newer)) = read(&note).zip(read(newer)).ok_or_else(differs)?;
-        let by_log = |note: &SignedNote| -> BTreeSet<[u8; 4]> {
-            note.signatures().iter().filter(|one| one.name == to.origin).map(|one| one.id.0).collect()
-        };
-        if by_log(&ours).is_disjoint(&by_log(&newer)) {
+        let (archived, note) = Checkpoint::parse_note(&note).ok().zip(SignedNote::parse(&note).ok()).ok_or_else(differs)?;
+        let is_by_log = note.signatures().iter().any(|one| one.name == to.origin && one.id == to.log_key.id());
+        // After a loss the log's own key has not signed its last checkpoint.
+        if !is_by_log && archived != to.to_checkpoint() {
             return Err(TileArchiveError::OtherLog { archived: archived.origin, origin: to.origin.clone() });
         }
         Ok(Some(archived.head()))
@@ -306,6 +306,7 @@ fn has_no_locks(error: &io::Error) -> bool {
 
 /// Numbers and widths of the bundles of a log of this size.
 fn bundles(size: TreeSize) -> impl Iterator<Item = (u64, u64)> {
+    let size = size.within_log();
     (0..size.0.div_ceil(WIDTH)).map(move |number| (number, WIDTH.min(size.0 - number * WIDTH)))
 }
 
@@ -340,8 +341,8 @@ impl Run<'_> {
         to: &VerifiedCheckpoint,
         progress: &mut impl FnMut(u64),
     ) -> Result<BTreeSet<String>, TileArchiveError> {
-        let from = EntryIndex(self.tree.size().0);
-        let mut reader = EntryReader::new(client.clone(), from, Reading::Until(EntryIndex(to.size.0)));
+        let from = EntryIndex(logs::start(to.size.0) + self.tree.size().0);
+        let mut reader = EntryReader::new(client.of_log(to.log()), from, Reading::Until(EntryIndex(to.size.0)));
         let mut waiting: Vec<Bytes> = Vec::new();
         while let Some(run) = reader.next().await? {
             progress(run.entries.len() as u64);
@@ -356,7 +357,7 @@ impl Run<'_> {
         let first = self.tree.size().0;
         self.push(&waiting)?;
         let (size, computed) = (self.tree.size(), self.tree.root());
-        if (size, computed) != (to.size, to.root) {
+        if (size, computed) != (to.size.within_log(), to.root) {
             return Err(TileArchiveError::OtherRoot { size, computed, expected: to.root });
         }
         let mut partial = self.tree.partial();

@@ -20,15 +20,16 @@ Examples:
   proofline prove --receipt 41 --out 41.cose-receipt
   proofline prove --session run-42 --tenant acme --position 3 --out step-3.session-proof
   proofline prove --session run-42 --tenant acme --out run-42.session-evidence
+  proofline prove --rows containments --log 0 --out stopped.inherited-rows
 
 A receipt proves only that the log key signed the tree. Verify it with the checkpoint, which has the cosignatures:
   proofline verify 41.cose-receipt --entry 41.entry --consistent-with 41.checkpoint --policy ledger.policy")]
 pub(crate) struct ProveArguments {
     /// Prove one entry: writes a .tlog-proof
-    #[arg(long, value_name = "N", required_unless_present_any = ["receipt", "session"], conflicts_with_all = ["receipt", "session"])]
+    #[arg(long, value_name = "N", required_unless_present_any = ["receipt", "session", "rows"], conflicts_with_all = ["receipt", "session", "rows", "log"])]
     pub(crate) index: Option<u64>,
     /// Prove one entry as a COSE receipt (RFC 9942); also writes the .entry and the .checkpoint
-    #[arg(long, value_name = "N", conflicts_with = "session")]
+    #[arg(long, value_name = "N", conflicts_with_all = ["session", "rows", "log"])]
     pub(crate) receipt: Option<u64>,
     /// Prove a whole session (.session-evidence), or with --position one entry of it (.session-proof)
     #[arg(long, value_name = "ID", requires = "tenant")]
@@ -36,9 +37,18 @@ pub(crate) struct ProveArguments {
     /// Tenant of the session
     #[arg(long, env = "PROOFLINE_TENANT")]
     pub(crate) tenant: Option<String>,
-    /// Position of the entry in the session, from 0
+    /// Position of the entry in the session, from 0 in each log
     #[arg(long, value_name = "P", requires = "session")]
     pub(crate) position: Option<u64>,
+    /// Prove up to 1000 rows of a table that an ended log left to its successor: writes an .inherited-rows
+    #[arg(long, value_name = "TABLE", requires = "log", conflicts_with = "session")]
+    pub(crate) rows: Option<String>,
+    /// Key of the first row, in hex
+    #[arg(long, value_name = "HEX", requires = "rows")]
+    pub(crate) from_key: Option<String>,
+    /// Log that left the rows, or the last log of the session to prove [default: the newest that has the session]
+    #[arg(long, value_name = "N")]
+    pub(crate) log: Option<u32>,
     /// File to write
     #[arg(long, value_name = "FILE")]
     pub(crate) out: PathBuf,
@@ -93,12 +103,15 @@ Example:
   proofline archive /srv/ledger        # then serve the directory with any web server
 
 The files are `checkpoint`, `tile/<L>/<N>[.p/<W>]` and `tile/entries/<N>[.p/<W>]` (C2SP tlog-tiles). The command verifies
-every tile, and writes the checkpoint last. `proofline replay --archive` needs nothing else.
+every tile, and writes the checkpoint last. `proofline replay --archive` needs nothing else. A successor log N goes to `log/N`.
 An archive has no collector signatures, facts of decisions, payloads or policy file.
 Entries say what agents did: serve `tile/entries` to auditors only.")]
 pub(crate) struct ArchiveArguments {
     /// Directory of the archive, created if missing
     pub(crate) directory: PathBuf,
+    /// Archive only this log [default: all]
+    #[arg(long, value_name = "N")]
+    pub(crate) log: Option<u32>,
 }
 
 #[derive(Debug, Args)]
@@ -110,6 +123,9 @@ Exit code 3: a file contradicts the checkpoint. Exit code 4: a file is missing, 
 pub(crate) struct ArchiveCheckArguments {
     /// Directory of the archive
     pub(crate) directory: PathBuf,
+    /// Check only this log [default: all]
+    #[arg(long, value_name = "N")]
+    pub(crate) log: Option<u32>,
     /// Policy file [default: the profile's]
     #[arg(long, value_name = "FILE")]
     pub(crate) policy: Option<PathBuf>,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use proofline_client::{CallError, Link, SessionName};
+use proofline_client::{CallError, SessionName};
 use proofline_proto::v1::{self, Dimension};
 use proofline_verifier::{EntryKey, escape};
 
@@ -13,7 +13,6 @@ use crate::{
     exit::{NothingThere, is_unknown_session},
 };
 
-const PAGE_SIZE: u32 = 1_000;
 /// How long the names that there are may take to come.
 const WITHIN: Duration = Duration::from_secs(3);
 
@@ -24,7 +23,7 @@ pub(super) async fn reason(question: &v1::LineageQuestion, purpose: &str, connec
     }
     if question.from_unix_ns != 0 || question.to_unix_ns != 0 {
         let whole = v1::LineageQuestion { depth: 0, from_index: 0, to_index: 0, from_unix_ns: 0, to_unix_ns: 0, ..question.clone() };
-        let outside = lineage::trace(whole, purpose.to_owned(), connection, |_, _| Ok(())).await?.entries;
+        let outside = lineage::trace(whole, purpose.to_owned(), connection, |_, _| Ok(())).await?.summary.entries;
         if outside > 0 {
             let entries = match outside {
                 1 => "1 entry of the same question was".to_owned(),
@@ -79,11 +78,7 @@ async fn known(key: &EntryKey, connection: &Connection) -> Result<Vec<String>, C
 }
 
 async fn sessions(tenant: &str, connection: &Connection) -> Result<Vec<String>, CallError> {
-    let ask = |link: Link, after_session_id| {
-        let request = v1::ListSessionsRequest { tenant_id: tenant.to_owned(), after_session_id, page_size: PAGE_SIZE };
-        async move { link.audit_api().list_sessions(request).await }
-    };
-    let sessions = connection.every(ask, |page| (page.sessions, page.next_after)).await?;
+    let (sessions, _) = connection.client.sessions(tenant, usize::MAX).await?;
     Ok(sessions.into_iter().map(|it| it.session_id).collect())
 }
 

@@ -1,10 +1,14 @@
 //! `proofline archive` and `proofline archive-check`: the log as tlog-tiles in a directory.
 
-use anyhow::Result;
-use proofline_client::{ArchiveFinding, TileArchive};
+use anyhow::{Context as _, Result, ensure};
+use proofline_client::{ArchiveFinding, Archived, TileArchive, TileArchiveError};
+use proofline_verifier::{Checkpoint, EndedLog, Policy, VerifiedCheckpoint};
 use serde_json::json;
 
-use super::verify;
+use super::{
+    checkpoint::{add_ended, ended_rows},
+    verify,
+};
 use crate::{
     arguments::{ArchiveArguments, ArchiveCheckArguments, Global},
     connection::{Checked, Connection},
@@ -13,69 +17,153 @@ use crate::{
     progress,
 };
 
+pub(super) const EVERY_END: &str = "the policy does not name the end of every earlier log: derive one with `proofline node policy`";
 const NOT_IN_IT: &str = "signatures of collectors over batches, facts of decisions, payloads, the policy file";
 
 pub(super) async fn run(arguments: &ArchiveArguments, connection: &Connection) -> Result<Answer> {
     let Checked { note, checkpoint, .. } = connection.checked_checkpoint().await?;
-    let bar = progress::bar(checkpoint.size.0, "entries");
     let archive = TileArchive::at(&arguments.directory);
-    let archived = archive.extend(&connection.client, &checkpoint, &note, |entries| bar.inc(entries)).await;
-    bar.finish_and_clear();
-    let archived = archived?;
+    let is_wanted = |log| arguments.log.is_none_or(|wanted| wanted == log);
+    let ended: Vec<_> =
+        connection.ended_logs()?.into_iter().filter(|it| is_wanted(it.number()) && it.number() < checkpoint.log()).collect();
+    ensure!(arguments.log.is_some() || ended.len() == checkpoint.log() as usize, EVERY_END);
+    let mut runs = Vec::new();
+    for log in &ended {
+        runs.push((log.last().clone(), finish(&archive, log, connection).await?));
+    }
+    if is_wanted(checkpoint.log()) {
+        runs.push((checkpoint.to_checkpoint(), extend(&archive, &checkpoint, &note, connection).await?));
+    }
+    let archived = Archived { kept: runs.iter().map(|(_, it)| it.kept).sum(), fetched: runs.iter().map(|(_, it)| it.fetched).sum() };
+    let (checkpoint, _) = runs.last().context("the policy names no such log")?;
+    let entries = archived.kept + archived.fetched;
     let directory = arguments.directory.display().to_string();
-    let text = facts([
+    let rows = [
         ("archive", directory.clone()),
         ("origin", checkpoint.origin.to_string()),
-        ("entries", checkpoint.size.to_string()),
+        ("entries", entries.to_string()),
         ("root", checkpoint.root.to_string()),
         ("fetched", archived.fetched.to_string()),
         ("kept", archived.kept.to_string()),
         ("not in it", NOT_IN_IT.to_owned()),
-    ]);
-    let json = json!({
+    ];
+    let text = facts([rows.to_vec(), ended_rows(&ended)].concat());
+    let mut json = json!({
         "directory": directory,
         "origin": checkpoint.origin.as_str(),
-        "entries": checkpoint.size.to_string(),
+        "entries": entries.to_string(),
         "root": checkpoint.root.to_string(),
         "fetched": archived.fetched.to_string(),
         "kept": archived.kept.to_string(),
     });
+    add_ended(&mut json, &ended);
     Ok(Answer::new("proofline.archive/v1", json, text))
+}
+
+async fn extend(archive: &TileArchive, to: &VerifiedCheckpoint, note: &[u8], connection: &Connection) -> Result<Archived> {
+    let bar = progress::bar(to.size.within_log().0, "entries");
+    let archived = archive.of_log(to.log()).extend(&connection.client, to, note, |entries| bar.inc(entries)).await;
+    bar.finish_and_clear();
+    Ok(archived?)
+}
+
+/// Brings an ended log up to its end. Once it is there, nobody has to serve that log any more.
+async fn finish(archive: &TileArchive, ended: &EndedLog, connection: &Connection) -> Result<Archived> {
+    let (log, is_last) = (ended.number(), |note: &[u8]| Checkpoint::parse_note(note).is_ok_and(|it| &it == ended.last()));
+    if archive.of_log(log).checkpoint().is_ok_and(|note| is_last(&note)) {
+        return Ok(Archived { kept: ended.last().size.within_log().0, fetched: 0 });
+    }
+    let note = connection.client.of_log(log).checkpoint().await?;
+    let checkpoint = connection.policy()?.verify_checkpoint(&note)?;
+    ensure!(is_last(&note), "the node does not show log {log} up to its end");
+    if let Some(aside) = archive.set_aside_lost(ended)? {
+        anstream::eprintln!("the archive has entries of log {log} that the ledger lost: they are kept in {}", aside.display());
+    }
+    extend(archive, &checkpoint, &note, connection).await
+}
+
+/// Returns the trusted checkpoint of one log of an archive, or of every log that the archive or the policy has.
+pub(super) fn checkpoints(archive: &TileArchive, policy: &Policy, only: Option<u32>) -> Result<Vec<VerifiedCheckpoint>> {
+    let read = |log| -> Result<VerifiedCheckpoint> {
+        let missing = || TileArchiveError::Missing { file: in_log(log, "checkpoint") };
+        let note =
+            archive.of_log(log).checkpoint().map_err(|it| if matches!(it, TileArchiveError::Missing { .. }) { missing() } else { it })?;
+        let checkpoint = policy.verify_checkpoint(&note)?;
+        ensure!(checkpoint.log() == log, "{} is of log {}: name the directory above `log/`", in_log(log, "checkpoint"), checkpoint.log());
+        Ok(checkpoint)
+    };
+    let first = read(only.unwrap_or(0))?;
+    let newest = only.unwrap_or_else(|| archive.newest_log().max(policy.newest_log(first.origin.as_str()).unwrap_or(0)));
+    let later = (first.log() + 1..=newest).map(read);
+    let all = std::iter::once(Ok(first)).chain(later).collect::<Result<Vec<_>>>()?;
+    match all.iter().find(|it| it.end.map_or(it.log() < newest, |end| end.size() != it.size)) {
+        Some(short) => Err(TileArchiveError::Missing { file: format!("the end of log {}", short.log()) }.into()),
+        None => Ok(all),
+    }
+}
+
+fn in_log(log: u32, file: &str) -> String {
+    if log == 0 { file.to_owned() } else { format!("log/{log}/{file}") }
+}
+
+/// Checks log after log, up to the first that is not whole; returns that one, or the last.
+fn find<'a>(archive: &TileArchive, all: &'a [VerifiedCheckpoint]) -> Result<(ArchiveFinding, &'a VerifiedCheckpoint)> {
+    let mut whole = 0;
+    for checkpoint in all {
+        let (log, bar) = (checkpoint.log(), progress::bar(checkpoint.size.within_log().0, "entries"));
+        let finding = archive.of_log(log).check(checkpoint, |entries| bar.inc(entries));
+        bar.finish_and_clear();
+        let mut finding = finding?;
+        match &mut finding {
+            ArchiveFinding::Whole { files } => {
+                whole += *files;
+                continue;
+            }
+            ArchiveFinding::Altered(file) | ArchiveFinding::Missing(file) | ArchiveFinding::Superfluous(file) => *file = in_log(log, file),
+            ArchiveFinding::OtherRoot(_) => {}
+        }
+        return Ok((finding, checkpoint));
+    }
+    Ok((ArchiveFinding::Whole { files: whole }, all.last().context("the archive has no log")?))
 }
 
 /// Nothing but files is read.
 pub(super) fn check(arguments: &ArchiveCheckArguments, global: &Global) -> Result<Answer> {
     let policy = verify::policy(arguments.policy.as_deref(), global)?;
     let archive = TileArchive::at(&arguments.directory);
-    let checkpoint = policy.verify_checkpoint(&archive.checkpoint()?)?;
-    let bar = progress::bar(checkpoint.size.0, "entries");
-    let finding = archive.check(&checkpoint, |entries| bar.inc(entries));
-    bar.finish_and_clear();
-    let (verdict, file, exit) = match finding? {
+    let all = checkpoints(&archive, &policy, arguments.log)?;
+    let ended: Vec<_> = all.iter().filter_map(|it| policy.ended(&it.origin)).cloned().collect();
+    let entries: u64 = all.iter().map(|it| it.size.within_log().0).sum();
+    let (finding, checkpoint) = find(&archive, &all)?;
+    let (verdict, file, exit) = match finding {
         ArchiveFinding::Whole { files } => (format!("VERIFIED: {files} files are what the checkpoint says"), None, Exit::Done),
         ArchiveFinding::Altered(file) => (format!("PROVEN WRONG: {file} is not what the checkpoint says"), Some(file), Exit::ProvenWrong),
-        ArchiveFinding::OtherRoot(root) => {
-            (format!("PROVEN WRONG: entries and tiles lead to root {root}"), Some("checkpoint".to_owned()), Exit::ProvenWrong)
-        }
+        ArchiveFinding::OtherRoot(root) => (
+            format!("PROVEN WRONG: entries and tiles lead to root {root}"),
+            Some(in_log(checkpoint.log(), "checkpoint")),
+            Exit::ProvenWrong,
+        ),
         ArchiveFinding::Missing(file) => (format!("COULD NOT BE DECIDED: {file} is missing"), Some(file), Exit::Undecided),
         ArchiveFinding::Superfluous(file) => {
             (format!("COULD NOT BE DECIDED: {file} belongs to no archive of this size"), Some(file), Exit::Undecided)
         }
     };
-    let text = facts([
+    let rows = [
         ("verdict", verdict.clone()),
         ("origin", checkpoint.origin.to_string()),
-        ("entries", checkpoint.size.to_string()),
+        ("entries", entries.to_string()),
         ("root", checkpoint.root.to_string()),
         ("cosigned by", checkpoint.cosigners.len().to_string()),
-    ]);
-    let json = json!({
+    ];
+    let text = facts([rows.to_vec(), ended_rows(&ended)].concat());
+    let mut json = json!({
         "exit_code": exit.number(),
         "verdict": verdict,
         "file": file,
         "origin": checkpoint.origin.as_str(),
-        "entries": checkpoint.size.to_string(),
+        "entries": entries.to_string(),
         "root": checkpoint.root.to_string(),
     });
+    add_ended(&mut json, &ended);
     Ok(Answer::new("proofline.archive-check/v1", json, text).ending(exit))
 }

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use anyhow::Result;
 use proofline_client::Comparison;
+use proofline_verifier::EndedLog;
 use serde_json::json;
 
 use super::genesis::write_new;
@@ -16,15 +17,17 @@ pub(super) async fn run(out: Option<&Path>, connection: &Connection) -> Result<A
     let Checked { note, checkpoint, comparison } = connection.checked_checkpoint().await?;
     out.map_or(Ok(()), |path| write_new(path, &note))?;
     let cosigners: Vec<_> = checkpoint.cosigners.iter().map(|it| it.name.clone()).collect();
-    let text = facts([
+    let mut rows = vec![
         ("origin", checkpoint.origin.to_string()),
-        ("size", checkpoint.size.to_string()),
+        ("size", checkpoint.size.within_log().to_string()),
         ("root", checkpoint.root.to_string()),
         ("log key", checkpoint.log_key.id().to_string()),
         ("cosigned by", cosigners.join(" ")),
         ("compared", in_words(comparison)),
-    ]);
-    let json = json!({
+    ];
+    let ended = connection.ended_logs()?;
+    rows.extend(ended_rows(&ended));
+    let mut json = json!({
         "origin": checkpoint.origin.to_string(),
         "size": checkpoint.size.to_string(),
         "root": checkpoint.root.to_string(),
@@ -32,7 +35,33 @@ pub(super) async fn run(out: Option<&Path>, connection: &Connection) -> Result<A
         "comparison": in_json(comparison),
         "checkpoint": String::from_utf8_lossy(&note),
     });
-    Ok(Answer::new("proofline.checkpoint/v1", json, text))
+    add_ended(&mut json, &ended);
+    Ok(Answer::new("proofline.checkpoint/v1", json, facts(rows)))
+}
+
+/// Says how each earlier log ended, and what was lost of it.
+pub(super) fn ended_rows(all: &[EndedLog]) -> Vec<(&'static str, String)> {
+    let mut rows = Vec::new();
+    for ended in all {
+        let how = if ended.end().is_loss() { "after the loss of a majority" } else { "as planned" };
+        rows.push(("ended", format!("log {} with {} entries, {how}", ended.number(), ended.last().size.within_log())));
+        rows.extend(ended.end().lost_in_words().map(|lost| ("LOST", lost)));
+    }
+    rows
+}
+
+/// Adds the same to a JSON answer, if there are earlier logs.
+pub(super) fn add_ended(json: &mut serde_json::Value, all: &[EndedLog]) {
+    let one = |ended: &EndedLog| {
+        let (last, lost) = (ended.last(), ended.end().lost());
+        json!({
+            "log": ended.number(), "origin": last.origin.as_str(), "size": last.size.to_string(), "root": last.root.to_string(),
+            "planned": !ended.end().is_loss(), "lost_entries": (lost.end - lost.start).to_string(),
+        })
+    };
+    if let Some(members) = json.as_object_mut().filter(|_| !all.is_empty()) {
+        members.insert("ended_logs".to_owned(), all.iter().map(one).collect());
+    }
 }
 
 fn in_words(comparison: Comparison) -> String {

@@ -226,11 +226,7 @@ async fn doubt(target: &v1::Target, connection: &Connection) -> Option<&'static 
                 .then_some("no agent with this id is registered, or in the log yet. Check that it is spelled right\n")
         }
         v1::TargetKind::Tenant if tenant_id != "*" => {
-            let call = |link: Link| {
-                let request = v1::ListSessionsRequest { tenant_id: tenant_id.clone(), page_size: 1, ..Default::default() };
-                async move { link.audit_api().list_sessions(request).await }
-            };
-            let is_unknown = connection.client.call(call).await.ok()?.sessions.is_empty();
+            let is_unknown = connection.client.sessions(tenant_id, 1).await.ok()?.0.is_empty();
             is_unknown.then_some("this tenant has no sessions in the log yet. Check that it is spelled right\n")
         }
         v1::TargetKind::Tenant | v1::TargetKind::Credential | v1::TargetKind::Server | v1::TargetKind::Unspecified => None,

@@ -70,7 +70,8 @@ pub(super) async fn run(command: DecisionCommand, connect: impl FnOnce() -> Resu
 
 async fn export(index: u64, out: &Path, connection: &Connection) -> Result<Answer> {
     let proof = connection.client.tlog_proof(EntryIndex(index)).await?;
-    let facts = connection.client.call(|link: Link| async move { link.audit_api().get_facts(v1::GetFactsRequest { index }).await }).await?;
+    let log = connection.client.of_entry(proof.index).await?;
+    let facts = log.call(|link: Link| async move { link.audit_api().get_facts(v1::GetFactsRequest { index }).await }).await?;
     let form = Form {
         schema: SCHEMA.to_owned(),
         proof: proof.encode(),
@@ -79,7 +80,7 @@ async fn export(index: u64, out: &Path, connection: &Connection) -> Result<Answe
     };
     let text = format!("{}\n", serde_json::to_string_pretty(&form)?);
     write_file(out, text.as_bytes(), Existing::Replaced).with_context(|| out.display().to_string())?;
-    let answer = decide_again(&form, &connection.policy()?)?;
+    let answer = decide_again(&form, &connection.policy_for(proof.checkpoint.as_bytes()).await?)?;
     Ok(Answer { text: format!("{}: entry {index}, its facts, and the rules that were in force\n{}", out.display(), answer.text), ..answer })
 }
 

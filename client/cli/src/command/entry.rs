@@ -1,7 +1,8 @@
 //! `proofline entry`
 
 use anyhow::Result;
-use proofline_verifier::{EntryIndex, LogHash, TreeHash as _, VerifiedCheckpoint, escape};
+use proofline_proto::logs;
+use proofline_verifier::{EntryIndex, LogHash, TreeHash as _, TreeSize, VerifiedCheckpoint, escape};
 
 use super::findings::Findings;
 use crate::{
@@ -25,7 +26,7 @@ pub(super) async fn run(arguments: &EntryArguments, connection: &Connection) -> 
         ("who", entry.actor()),
         ("decision", entry.decision()),
         ("leaf hash", LogHash::leaf(&bytes).to_string()),
-        ("proven", format!("in the tree of {} entries, cosigned by {}", proven.checkpoint.size, cosigners(&proven.checkpoint))),
+        ("proven", proven_by(&proven.checkpoint)),
     ]);
     let mut findings = Findings::default();
     findings.add(entry.findings());
@@ -36,6 +37,21 @@ pub(super) async fn run(arguments: &EntryArguments, connection: &Connection) -> 
         members.insert("leaf_hash".to_owned(), LogHash::leaf(&bytes).to_string().into());
     }
     Ok(Answer::new(ENTRY_SCHEMA, json, text))
+}
+
+fn proven_by(checkpoint: &VerifiedCheckpoint) -> String {
+    match checkpoint.end {
+        Some(_) => format!("in log {}, whose end the policy names", checkpoint.log()),
+        None => format!("in the tree of {}, cosigned by {}", entries_in_words(checkpoint.size), cosigners(checkpoint)),
+    }
+}
+
+/// Says how many entries a size means, and of which log unless that is the first.
+pub(super) fn entries_in_words(size: TreeSize) -> String {
+    match logs::log_of(size.0) {
+        0 => format!("{size} entries"),
+        log => format!("{} entries of log {log}", size.within_log()),
+    }
 }
 
 /// Who vouches for a checkpoint.

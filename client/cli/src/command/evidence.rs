@@ -57,7 +57,7 @@ async fn export(arguments: EvidenceArguments, connection: &Connection) -> Result
     // What was written is checked here too: a file that does not verify is evidence against the ledger, and stays.
     let held = held.map(|(checkpoint, _)| HeldCheckpoint { checkpoint, proof: None });
     let name = order.out.display().to_string();
-    let (report, speaking) = check(&bytes, &connection.policy()?, held.as_ref(), control.as_ref());
+    let (report, speaking) = check(&bytes, &connection.policy_for(&checkpoint).await?, held.as_ref(), control.as_ref());
     let checked = FileReport { file: name.clone(), report };
     // The file is written, and what is said of it is said, whether or not it can be compared.
     let (held, undecided) = match compared(&checked, connection.compare_newest(&checkpoint)).await {

@@ -8,11 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use proofline_client::TracedPage;
+use proofline_proto::logs;
 use proofline_proto::v1::{self, Dimension};
-use proofline_verifier::{AnswerSummary, EntryKey, Extent, FoundEntry, LineageEdge, LineageNode, dimension_name};
+use proofline_verifier::{AnswerSummary, EntryKey, Extent, FoundEntry, LineageEdge, LineageNode, LogStretch, dimension_name};
 use serde_json::{Value, json};
 
-use super::{absence, findings::Findings, question};
+use super::{absence, entry::entries_in_words, findings::Findings, question};
 use crate::{
     arguments::{
         BlastRadiusArguments, DirectionName, FilterArguments, KeyArguments, LineFormat, LineageArguments, OutputFormat, ReachArguments,
@@ -28,6 +29,13 @@ const SCHEMA: &str = "proofline.lineage/v1";
 const PAGE_ENTRIES: u32 = 500;
 /// How far a blast radius goes: as far as any question.
 const DEPTH_MAX: u32 = proofline_verifier::DEPTH_MAX;
+
+/// How far an answer reaches, as a whole and in each log.
+pub(super) struct Traced {
+    pub(super) summary: AnswerSummary,
+    /// Empty while the ledger has one log.
+    stretches: Vec<LogStretch>,
+}
 
 /// How entries are shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,7 +59,7 @@ pub(super) async fn run(arguments: LineageArguments, connection: &Connection, fo
         print_text(&csv::heading())?;
     }
     let (mut kept, mut rows, mut findings, mut given) = (KeptEntries::default(), Vec::new(), Findings::default(), 0);
-    let summary = trace(question.clone(), reach.purpose.clone(), connection, |traced, origin| {
+    let traced = trace(question.clone(), reach.purpose.clone(), connection, |traced, origin| {
         kept.add(traced);
         for one in &traced.verified.found {
             let Some(bytes) = kept.bytes(one.entry.index.0) else { continue };
@@ -70,8 +78,8 @@ pub(super) async fn run(arguments: LineageArguments, connection: &Connection, fo
         print_text(&entry_table(rows, line_width()))?;
         print_text(&findings.in_words(connection).await)?;
     }
-    let answer = ended(&summary, shown, given)?;
-    if summary.entries > 0 {
+    let answer = ended(&traced, shown, given)?;
+    if traced.summary.entries > 0 {
         return Ok(answer);
     }
     let reason = absence::reason(&question, &reach.purpose, connection).await?;
@@ -101,7 +109,7 @@ pub(super) async fn reached_from(
 ) -> Result<Answer> {
     let reach = ReachArguments { direction, depth: DEPTH_MAX, kind: Vec::new(), from: None, to, purpose: String::new() };
     let mut reached = BTreeMap::<Dimension, BTreeSet<String>>::new();
-    let summary = trace(question::of_keys(keys, &reach)?, purpose, connection, |traced, _| {
+    let traced = trace(question::of_keys(keys, &reach)?, purpose, connection, |traced, _| {
         for node in &traced.verified.nodes {
             reached.entry(node.key.dimension).or_default().insert(node.key.value.clone());
         }
@@ -117,11 +125,11 @@ pub(super) async fn reached_from(
         let more = if values.len() > some.len() { format!(", and {} more", values.len() - some.len()) } else { String::new() };
         [dimension_name(*dimension).to_owned(), values.len().to_string(), format!("{}{more}", some.join(", "))]
     });
-    let text = format!("{}\n{}", table(["KIND", "DISTINCT", "WHICH"], rows), summary_text(&summary));
+    let text = format!("{}\n{}", table(["KIND", "DISTINCT", "WHICH"], rows), traced.text());
     let kinds: serde_json::Map<String, Value> =
         reached.iter().map(|(dimension, values)| (dimension_name(*dimension).to_owned(), json!(values))).collect();
-    let json = json!({ "reached": kinds, "summary": summary_json(&summary) });
-    Ok(Answer::new(schema, json, text).ending(exit_of(&summary.extent)))
+    let json = json!({ "reached": kinds, "summary": traced.json() });
+    Ok(Answer::new(schema, json, text).ending(exit_of(&traced.summary.extent)))
 }
 
 /// Asks, and hands each page on once it is verified and its checkpoint is compared with the one that is held.
@@ -130,17 +138,23 @@ pub(super) async fn trace(
     purpose: String,
     connection: &Connection,
     mut each: impl FnMut(&TracedPage, &str) -> Result<()>,
-) -> Result<AnswerSummary> {
+) -> Result<Traced> {
     let request =
         v1::TraceLineageRequest { question: Some(question), kind: v1::AccessKind::Lineage.into(), purpose, page_entries: PAGE_ENTRIES };
     let mut answer = connection.client.trace(connection.policy()?, request).await?;
+    let mut asked = BTreeSet::new();
     while let Some(traced) = answer.next().await? {
-        if traced.verified.number == 0 {
+        let log = logs::note_size(&traced.page.checkpoint).map_or(0, logs::log_of);
+        // The first part of each log fixes its window: only that one must be under the newest checkpoint.
+        if asked.insert(log) {
             connection.compare_newest(&traced.page.checkpoint).await?;
+        } else if traced.page.number == 0 {
+            connection.compare(&traced.page.checkpoint).await?;
         }
         each(&traced, &connection.profile.origin)?;
     }
-    answer.finish().context("the ledger's answer has no page")
+    let stretches = answer.stretches().iter().filter(|it| it.is_one_of_several()).cloned().collect();
+    Ok(Traced { summary: answer.finish().context("the ledger's answer has no page")?, stretches })
 }
 
 /// The exact bytes of the entries that a page may show: its own, and those that stood at the ends of the window.
@@ -153,7 +167,7 @@ struct KeptEntries {
 impl KeptEntries {
     fn add(&mut self, of: &TracedPage) {
         self.own = of.page.entries.iter().map(|one| (one.index, one.entry.clone())).collect();
-        if of.verified.number == 0 {
+        if of.page.number == 0 {
             self.first = of
                 .verified
                 .beside
@@ -195,14 +209,14 @@ fn page_json(of: &TracedPage) -> Value {
 }
 
 /// Says how far the answer reaches: behind its lines, or beside them where they are for other programs.
-fn ended(summary: &AnswerSummary, shown: Shown, given: u64) -> Result<Answer> {
-    let mut text = summary_text(summary);
+fn ended(traced: &Traced, shown: Shown, given: u64) -> Result<Answer> {
+    let (mut text, summary) = (traced.text(), &traced.summary);
     if given < summary.entries {
         text.push_str(&format!("shown: {given} of the {} entries that the proof covers\n", summary.entries));
     }
     match shown {
         Shown::Text => print_text(&format!("\n{text}"))?,
-        Shown::Json => print_json(SCHEMA, &json!({ "summary": summary_json(summary), "shown": given.to_string() }), Layout::Line)?,
+        Shown::Json => print_json(SCHEMA, &json!({ "summary": traced.json(), "shown": given.to_string() }), Layout::Line)?,
         Shown::Ocsf | Shown::Csv => anstream::eprint!("{text}"),
     }
     Ok(Answer::new(SCHEMA, Value::Null, String::new()).ending(exit_of(&summary.extent)))
@@ -216,16 +230,49 @@ fn extent(of: &Extent) -> (&'static str, String) {
     }
 }
 
-pub(super) fn summary_text(of: &AnswerSummary) -> String {
-    let (completeness, why) = extent(&of.extent);
-    let mut text = facts([
-        ("entries", of.entries.to_string()),
-        ("window", format!("{} to {}, the last excluded", of.question.from, of.question.to)),
-        ("commitment", of.commitment.map_or_else(String::new, |(index, size)| format!("entry {index}, over {size} entries"))),
-        ("completeness", format!("{completeness}: {why}")),
-    ]);
-    text.push_str(nothing_found(of));
-    text
+impl Traced {
+    fn losses(&self) -> impl Iterator<Item = String> {
+        self.stretches.iter().filter_map(|it| it.passed_end()?.lost_in_words())
+    }
+
+    fn extent(&self) -> (&'static str, String) {
+        let (completeness, why) = extent(&self.summary.extent);
+        let mut losses = self.stretches.iter().filter_map(|it| it.passed_end()?.lost().next());
+        let is_lost = losses.any(|from| self.summary.extent == Extent::CutShort { list: None, from });
+        (completeness, if is_lost { "entries of the window are lost; what survived is here".to_owned() } else { why })
+    }
+
+    pub(super) fn text(&self) -> String {
+        let (of, (completeness, why)) = (&self.summary, self.extent());
+        let mut rows = vec![
+            ("entries", of.entries.to_string()),
+            ("window", format!("{} to {}, the last excluded", of.question.from, of.question.to)),
+            (
+                "commitment",
+                of.commitment.map_or_else(String::new, |(index, size)| format!("entry {index}, over {}", entries_in_words(size))),
+            ),
+        ];
+        rows.extend(self.stretches.iter().map(|it| ("stretch", it.to_string())));
+        rows.extend(self.losses().map(|lost| ("LOST", lost)));
+        rows.push(("completeness", format!("{completeness}: {why}")));
+        facts(rows) + nothing_found(of)
+    }
+
+    pub(super) fn json(&self) -> Value {
+        let stretch = |it: &LogStretch| {
+            let lost = it.passed_end().map(|end| end.lost()).unwrap_or_default();
+            json!({
+                "log": it.log(), "origin": it.origin.as_str(), "from_index": it.from.to_string(), "to_index": it.to.to_string(),
+                "entries": it.entries.to_string(), "unsigned": it.is_unsigned, "lost_entries": (lost.end - lost.start).to_string(),
+            })
+        };
+        let mut json = summary_json(&self.summary);
+        if let Some(members) = json.as_object_mut().filter(|_| !self.stretches.is_empty()) {
+            members.insert("stretches".to_owned(), self.stretches.iter().map(stretch).collect());
+            members.insert("detail".to_owned(), self.extent().1.into());
+        }
+        json
+    }
 }
 
 /// Nothing is an answer, and the answer to a misspelled question, too.

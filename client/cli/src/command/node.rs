@@ -12,7 +12,12 @@ use proofline_proto::v1::{self, command::Action};
 use proofline_verifier::{Checkpoint, Policy, TrustError, checkpoint_in};
 use serde_json::json;
 
-use super::{genesis::write_new, signing::submit};
+use super::{
+    checkpoint::{add_ended, ended_rows},
+    entry::entries_in_words,
+    genesis::write_new,
+    signing::submit,
+};
 use crate::{
     arguments::{PublicKey, Signing},
     connection::Connection,
@@ -47,7 +52,7 @@ pub(crate) enum NodeCommand {
         #[command(flatten)]
         signing: Signing,
     },
-    /// Write the policy file for the current and all former nodes, derived from the whole verified log
+    /// Write the policy file for the current and all former nodes and logs, derived from the verified entries
     #[command(after_help = "Example:\n  proofline node policy --out ledger-2.policy --for may.checkpoint run-42.evidence.zip")]
     Policy {
         /// New policy file: it requires the log key and a majority of the nodes
@@ -76,27 +81,31 @@ pub(super) async fn run(command: NodeCommand, connection: &Connection) -> Result
 async fn policy(out: &Path, older: &[PathBuf], connection: &Connection) -> Result<Answer> {
     let present = connection.policy()?;
     let mut earlier = older.iter().map(|path| read_note(path).with_context(|| path.display().to_string())).collect::<Result<Vec<_>>>()?;
-    earlier.extend(connection.held_checkpoint()?);
+    earlier.extend(connection.held_checkpoints()?);
     let newest = newest_note(connection).await?;
     let checkpoint = Checkpoint::parse_note(&newest)?;
-    let bar = progress::bar(checkpoint.size.0, "entries");
+    let bar = if connection.client.newest_log() == 0 { progress::bar(checkpoint.size.0, "entries") } else { progress::counter("entries") };
     let found = connection.client.policy_over_time(&present, &newest, &earlier, |entries| bar.inc(entries)).await;
     bar.finish_and_clear();
     let PolicyOverTime { policy: found, vouched, .. } = found?;
     write_new(out, found.encode().as_bytes())?;
     let (nodes, left_out) = (names(&found, |_| true), names(&present, |key| !holds(&found, key)));
-    let by_registrars = format!("{vouched} entries by the present policy, later changes of nodes by the registrars' signatures");
-    let text = facts([
+    let ended: Vec<_> = found.ended_logs(checkpoint.origin.as_str()).cloned().collect();
+    let changed = if ended.is_empty() { "nodes" } else { "nodes and logs" };
+    let by_registrars =
+        format!("{} by the present policy, later changes of {changed} by the registrars' signatures", entries_in_words(vouched));
+    let rows = [
         ("file", out.display().to_string()),
-        ("from the log", format!("{} entries, root {}", checkpoint.size, checkpoint.root)),
+        ("from the log", format!("{}, root {}", entries_in_words(checkpoint.size), checkpoint.root)),
         ("vouched for", if vouched == checkpoint.size { "by the present policy".to_owned() } else { by_registrars }),
         ("nodes", nodes.join(" ")),
         ("needed", format!("{} of {}", nodes.len() / 2 + 1, nodes.len())),
         ("former sets", found.former().len().to_string()),
         ("not in it", left_out.join(" ")),
-    ]);
+    ];
+    let text = facts([rows.to_vec(), ended_rows(&ended)].concat());
     let note = "retired nodes count only for their own time. If an external witness is among those left out, add its lines by hand\n";
-    let json = json!({
+    let mut json = json!({
         "file": out.display().to_string(),
         "size": checkpoint.size.to_string(),
         "root": checkpoint.root.to_string(),
@@ -105,6 +114,7 @@ async fn policy(out: &Path, older: &[PathBuf], connection: &Connection) -> Resul
         "vouched": vouched.to_string(),
         "former_sets": found.former().len().to_string(),
     });
+    add_ended(&mut json, &ended);
     let text = if left_out.is_empty() { text } else { text + note };
     Ok(Answer::new("proofline.policy/v1", json, text))
 }
@@ -113,7 +123,7 @@ fn read_note(path: &Path) -> Result<Vec<u8>> {
     checkpoint_in(&fs::read(path)?).context("neither a checkpoint nor an evidence file that contains one")
 }
 
-/// Where other nodes cosigned than the present policy knows, the log has to explain that: it is compared with what is held then.
+/// Where other nodes or logs signed than the present policy knows, the log has to explain that: it is compared with what is held then.
 async fn newest_note(connection: &Connection) -> Result<Vec<u8>> {
     connection.catch_up().await;
     let error = match connection.checked_checkpoint().await {
@@ -121,9 +131,11 @@ async fn newest_note(connection: &Connection) -> Result<Vec<u8>> {
         Err(error) => error,
     };
     match error.downcast_ref() {
-        Some(HeldError::Untrusted(TrustError::QuorumNotKnown { .. } | TrustError::QuorumNotMet { .. }) | HeldError::Undecided { .. }) => {
-            Ok(connection.client.checkpoint().await?)
-        }
+        Some(
+            HeldError::Untrusted(TrustError::QuorumNotKnown { .. } | TrustError::QuorumNotMet { .. } | TrustError::UnknownSuccessor { .. })
+            | HeldError::Undecided { .. }
+            | HeldError::Lost { .. },
+        ) => Ok(connection.client.checkpoint().await?),
         _ => Err(error),
     }
 }

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result};
 use proofline_client::{Client, EvidenceExportError, Existing, ExportError, SessionName, write_file};
+use proofline_proto::v1;
 use proofline_verifier::{EntryIndex, FileReport, HeldCheckpoint, SessionPosition, verify, verify_cose_receipt};
 use prost::Message as _;
 use serde_json::json;
@@ -11,8 +12,11 @@ use serde_json::json;
 use super::{absence, verify::exit_of};
 use crate::{arguments::ProveArguments, connection::Connection, exit::Exit, output::Answer};
 
+const ROWS_MAX: u32 = 1_000;
+
 pub(super) async fn run(arguments: ProveArguments, connection: &Connection) -> Result<Answer> {
-    let policy = connection.policy()?;
+    // A policy that cannot be read is reported before anything is fetched.
+    connection.policy()?;
     let existing = if arguments.force { Existing::Replaced } else { Existing::Kept };
     if let Some(index) = arguments.receipt {
         return receipt(EntryIndex(index), &arguments.out, existing, connection).await;
@@ -21,7 +25,7 @@ pub(super) async fn run(arguments: ProveArguments, connection: &Connection) -> R
     let Fetched { file, checkpoint } = fetch(&arguments, connection).await?;
     // What was fetched is checked here too: a file that does not verify is evidence against the ledger, and is written.
     let name = arguments.out.display().to_string();
-    let checked = FileReport { file: name.clone(), report: verify(&file, &policy, None) };
+    let checked = FileReport { file: name.clone(), report: verify(&file, &connection.policy_for(&checkpoint).await?, None) };
     let held = compared(&checked, connection.compare(&checkpoint)).await?;
     write_file(&arguments.out, &file, existing).with_context(|| arguments.out.display().to_string())?;
     let text = format!("{name}: {} bytes\n{}", file.len(), checked.report);
@@ -85,7 +89,8 @@ async fn receipt(index: EntryIndex, out: &Path, existing: Existing, connection: 
     check_free([out, &entry, &checkpoint], existing)?;
     let fetched = connection.client.receipt(index).await?;
     let note = HeldCheckpoint { checkpoint: fetched.checkpoint.clone(), proof: None };
-    let report = verify_cose_receipt(&fetched.receipt, Some(&fetched.entry), &connection.policy()?, Some(&note));
+    let report =
+        verify_cose_receipt(&fetched.receipt, Some(&fetched.entry), &connection.policy_for(&fetched.checkpoint).await?, Some(&note));
     let checked = FileReport { file: out.display().to_string(), report };
     let held = compared(&checked, connection.compare(&fetched.checkpoint)).await?;
     let files = [(out, &fetched.receipt), (&*entry, &fetched.entry), (&*checkpoint, &fetched.checkpoint)];
@@ -112,7 +117,15 @@ struct Fetched {
 }
 
 async fn fetch(arguments: &ProveArguments, connection: &Connection) -> Result<Fetched> {
-    let client = &connection.client;
+    let client = &connection.reading(arguments.log).await?;
+    if let Some((table, log)) = arguments.rows.clone().zip(arguments.log) {
+        let from_key = hex::decode(arguments.from_key.as_deref().unwrap_or_default()).context("--from-key is not hex")?;
+        let proof = client.inherited_rows(&v1::ProveRowsRequest { log, table, from_key, page_size: ROWS_MAX }).await?;
+        if let Some(last) = proof.rows.get(ROWS_MAX as usize - 1) {
+            anstream::eprintln!("there may be more rows: go on with --from-key {}00", hex::encode(&last.key));
+        }
+        return Ok(Fetched { file: proof.encode().into_bytes(), checkpoint: proof.genesis.checkpoint.into_bytes() });
+    }
     if let Some(index) = arguments.index {
         let proof = client.tlog_proof(EntryIndex(index)).await?;
         return Ok(Fetched { file: proof.encode().into_bytes(), checkpoint: proof.checkpoint.into_bytes() });

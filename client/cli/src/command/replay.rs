@@ -1,20 +1,24 @@
-//! `proofline replay`: the whole log through the state machine, on this machine.
+//! `proofline replay`: all logs through the state machine, on this machine.
 //!
 //! Two things are compared with the verified checkpoint: the tree over the bytes that were read, which shows that they are
 //! the log, and what the state machine makes of the same submissions, which shows that the log is what it should be.
 
-use anyhow::{Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
 use indicatif::ProgressBar;
 use proofline_client::{EntryReader, Link, Reading, TileArchive};
 use proofline_ledger::{Divergence, Replay};
-use proofline_proto::v1;
+use proofline_proto::{logs, v1};
 use proofline_verifier::{
-    EntryIndex, Frontier, LogHash, Policy, TreeHash as _, TreeHead, TreeSize, VerifiedCheckpoint, parse_path, verify_consistency,
+    Checkpoint, EndedLog, EntryIndex, Frontier, LogHash, Policy, TreeHash as _, TreeHead, TreeSize, parse_path, verify_consistency,
 };
 use serde_json::json;
 
-use super::verify;
+use super::{
+    archive,
+    checkpoint::{add_ended, ended_rows},
+    verify,
+};
 use crate::{
     arguments::{Global, ReplayArguments},
     connection::Connection,
@@ -31,28 +35,40 @@ pub(super) async fn run(arguments: &ReplayArguments, global: &Global, connect: i
 }
 
 fn of_archive(archive: &TileArchive, policy: &Policy) -> Result<Answer> {
-    let checkpoint = policy.verify_checkpoint(&archive.checkpoint()?)?;
-    let mut replaying = Replaying::new(checkpoint.size)?;
-    archive.entries(checkpoint.size).try_for_each(|entries| entries.map(|entries| replaying.take(entries)))?;
+    let all = archive::checkpoints(archive, policy, None)?;
+    let checkpoint = all.last().context("the archive has no log")?.to_checkpoint();
+    let mut replaying = Replaying::new(policy.ended_logs(checkpoint.origin.as_str()).cloned().collect(), checkpoint.size)?;
+    for log in &all {
+        archive.of_log(log.log()).entries(log.size).try_for_each(|entries| entries.map(|entries| replaying.take(log.log(), entries)))?;
+    }
     let run = replaying.finish();
-    let read = TreeHead { size: run.tree.size(), root: run.tree.root() };
-    let tree = if read == checkpoint.head() { Tree::OfTheCheckpoint } else { Tree::Another };
+    let tree = if head(&run.tree) == checkpoint.head() { Tree::OfTheCheckpoint } else { Tree::Another };
     Ok(answer(run, &checkpoint, tree))
 }
 
 async fn of_ledger(arguments: &ReplayArguments, connection: &Connection) -> Result<Answer> {
-    let checkpoint = connection.checked_checkpoint().await?.checkpoint;
-    let to = TreeSize(arguments.to.unwrap_or(checkpoint.size.0));
-    if to > checkpoint.size {
-        bail!("the checkpoint covers {} entries, not {to}", checkpoint.size);
+    let newest = connection.checked_checkpoint().await?.checkpoint.to_checkpoint();
+    let to = TreeSize(arguments.to.unwrap_or(newest.size.0));
+    if to > newest.size {
+        bail!("the checkpoint covers {} entries, not {to}", newest.size);
     }
-    let run = read(to, connection).await?;
+    let ended = connection.ended_logs()?;
+    let last = ended.iter().find(|it| it.number() == logs::log_of(to.0.saturating_sub(1)));
+    let checkpoint = last.map_or(newest, |it| it.last().clone());
+    let run = read(ended, to.min(checkpoint.size), connection).await?;
     let tree = compare_root(&run, &checkpoint, connection).await?;
     Ok(answer(run, &checkpoint, tree))
 }
 
+fn head(tree: &Frontier<LogHash>) -> TreeHead<LogHash> {
+    TreeHead { size: tree.size(), root: tree.root() }
+}
+
 /// What was read, and what the state machine said to it.
 struct Run {
+    /// The logs before the last one that was read, and the trees of what was read of them.
+    ended: Vec<EndedLog>,
+    earlier: Vec<TreeHead<LogHash>>,
     tree: Frontier<LogHash>,
     divergence: Option<Divergence>,
     state: Option<Rederived>,
@@ -70,11 +86,11 @@ enum Tree {
     Another,
 }
 
-async fn read(to: TreeSize, connection: &Connection) -> Result<Run> {
+async fn read(ended: Vec<EndedLog>, to: TreeSize, connection: &Connection) -> Result<Run> {
     let mut entries = EntryReader::new(connection.client.clone(), EntryIndex(0), Reading::Until(EntryIndex(to.0)));
-    let mut replaying = Replaying::new(to)?;
+    let mut replaying = Replaying::new(ended, to)?;
     while let Some(run) = entries.next().await? {
-        replaying.take(run.entries);
+        replaying.take(logs::log_of(run.first.0), run.entries);
     }
     Ok(replaying.finish())
 }
@@ -82,17 +98,25 @@ async fn read(to: TreeSize, connection: &Connection) -> Result<Run> {
 /// A replay under way.
 struct Replaying {
     bar: ProgressBar,
+    ended: Vec<EndedLog>,
+    earlier: Vec<TreeHead<LogHash>>,
     tree: Frontier<LogHash>,
     replay: Option<Replay>,
     divergence: Option<Divergence>,
 }
 
 impl Replaying {
-    fn new(size: TreeSize) -> Result<Self> {
-        Ok(Self { bar: progress::bar(size.0, "entries"), tree: Frontier::default(), replay: Some(Replay::new()?), divergence: None })
+    fn new(mut ended: Vec<EndedLog>, size: TreeSize) -> Result<Self> {
+        ended.retain(|it| it.number() < logs::log_of(size.0));
+        ensure!(ended.len() == logs::log_of(size.0) as usize, archive::EVERY_END);
+        let bar = progress::bar(ended.iter().map(|it| it.last().size).chain([size]).map(|size| size.within_log().0).sum(), "entries");
+        Ok(Self { bar, ended, earlier: Vec::new(), tree: Frontier::default(), replay: Some(Replay::new()?), divergence: None })
     }
 
-    fn take(&mut self, entries: Vec<Bytes>) {
+    fn take(&mut self, log: u32, entries: Vec<Bytes>) {
+        if log as usize > self.earlier.len() {
+            self.earlier.push(head(&std::mem::take(&mut self.tree)));
+        }
         self.bar.inc(entries.len() as u64);
         for entry in entries {
             self.tree.push(LogHash::leaf(&entry));
@@ -103,7 +127,7 @@ impl Replaying {
     fn finish(self) -> Run {
         self.bar.finish_and_clear();
         let (state, unfinished) = finish(self.replay);
-        Run { tree: self.tree, divergence: self.divergence.or(unfinished), state }
+        Run { ended: self.ended, earlier: self.earlier, tree: self.tree, divergence: self.divergence.or(unfinished), state }
     }
 }
 
@@ -125,20 +149,23 @@ fn finish(replay: Option<Replay>) -> (Option<Rederived>, Option<Divergence>) {
     }
 }
 
-async fn compare_root(run: &Run, checkpoint: &VerifiedCheckpoint, connection: &Connection) -> Result<Tree> {
-    let read = TreeHead { size: run.tree.size(), root: run.tree.root() };
-    let path = if read.size == checkpoint.size {
+async fn compare_root(run: &Run, checkpoint: &Checkpoint, connection: &Connection) -> Result<Tree> {
+    let read = head(&run.tree);
+    let path = if read.size == checkpoint.head().size {
         Vec::new()
     } else {
-        let request = v1::GetConsistencyProofRequest { first_size: read.size.0, second_size: checkpoint.size.0 };
+        let request =
+            v1::GetConsistencyProofRequest { first_size: logs::start(checkpoint.size.0) + read.size.0, second_size: checkpoint.size.0 };
         let call = |link: Link| async move { link.audit_api().get_consistency_proof(request).await };
-        parse_path::<LogHash>(&connection.client.call(call).await?.path)?
+        parse_path::<LogHash>(&connection.client.of_log(logs::log_of(checkpoint.size.0)).call(call).await?.path)?
     };
     let is_same = verify_consistency(read, checkpoint.head(), &path).is_ok();
     Ok(if is_same { Tree::OfTheCheckpoint } else { Tree::Another })
 }
 
-fn answer(run: Run, checkpoint: &VerifiedCheckpoint, tree: Tree) -> Answer {
+fn answer(run: Run, checkpoint: &Checkpoint, tree: Tree) -> Answer {
+    let tree = if run.ended.iter().map(|it| it.last().head()).eq(run.earlier.iter().copied()) { tree } else { Tree::Another };
+    let entries = run.earlier.iter().map(|it| it.size.0).sum::<u64>() + run.tree.size().0;
     let (verdict, exit) = match (&run.divergence, tree) {
         (None, Tree::OfTheCheckpoint) => ("the log is what its submissions produce", Exit::Done),
         // Only --to ends inside a batch: nothing is wrong with what was replayed.
@@ -148,23 +175,25 @@ fn answer(run: Run, checkpoint: &VerifiedCheckpoint, tree: Tree) -> Answer {
     };
     let divergence = run.divergence.as_ref().filter(|_| exit == Exit::ProvenWrong).map(ToString::to_string);
     let (log_root, state_digest) = run.state.map(|it| (it.log_root, it.state_digest)).unwrap_or_default();
-    let text = facts([
+    let rows = [
         ("verdict", verdict.to_owned()),
-        ("entries", run.tree.size().to_string()),
+        ("entries", entries.to_string()),
         ("root of what was read", run.tree.root().to_string()),
         ("root that was derived", log_root.clone()),
         ("checkpoint", format!("{} {}", checkpoint.size, checkpoint.root)),
         ("state digest", state_digest.clone()),
         ("first divergence", divergence.clone().unwrap_or_else(|| "none".to_owned())),
-    ]);
-    let json = json!({
+    ];
+    let text = facts([rows.to_vec(), ended_rows(&run.ended)].concat());
+    let mut json = json!({
         "exit_code": exit.number(),
-        "entries": run.tree.size().to_string(),
+        "entries": entries.to_string(),
         "read_root": run.tree.root().to_string(),
         "derived_root": log_root,
         "state_digest": state_digest,
         "checkpoint": { "size": checkpoint.size.to_string(), "root": checkpoint.root.to_string() },
         "divergence": divergence,
     });
+    add_ended(&mut json, &run.ended);
     Answer::new("proofline.replay/v1", json, text).ending(exit)
 }

@@ -5,10 +5,15 @@ use proofline_client::{
     AccessReview, Authority, Coverage, Declared, LinkName, Numbering, Use, authority_of, coverage_of, explain, numbering_of, review_access,
 };
 use proofline_proto::v1;
-use proofline_verifier::{AnswerSummary, EntryIndex, LogEntry, escape, rfc3339_of_nanoseconds};
+use proofline_verifier::{EntryIndex, LogEntry, escape, rfc3339_of_nanoseconds};
 use serde_json::{Value, json};
 
-use super::{collector, findings::Findings, lineage, purpose, question};
+use super::{
+    collector,
+    findings::Findings,
+    lineage::{self, Traced},
+    purpose, question,
+};
 use crate::{
     arguments::{DirectionName, KeyArguments, ReachArguments, ReviewCommand, WindowArguments, WindowEnd},
     connection::Connection,
@@ -60,14 +65,14 @@ fn reach(window: WindowArguments) -> (ReachArguments, String) {
     (ReachArguments { direction: DirectionName::Down, depth: 0, kind: Vec::new(), from, to, purpose: String::new() }, purpose)
 }
 
-async fn of_keys(keys: &KeyArguments, window: WindowArguments, connection: &Connection) -> Result<(Vec<LogEntry>, AnswerSummary)> {
+async fn of_keys(keys: &KeyArguments, window: WindowArguments, connection: &Connection) -> Result<(Vec<LogEntry>, Traced)> {
     let (reach, purpose) = reach(window);
     let asked = v1::LineageQuestion { direction: 0, ..question::of_keys(keys, &reach)? };
     gather(asked, purpose, connection).await
 }
 
 /// Asks, and keeps the entries in log order.
-async fn gather(asked: v1::LineageQuestion, purpose: String, connection: &Connection) -> Result<(Vec<LogEntry>, AnswerSummary)> {
+async fn gather(asked: v1::LineageQuestion, purpose: String, connection: &Connection) -> Result<(Vec<LogEntry>, Traced)> {
     let mut entries = Vec::new();
     let summary = lineage::trace(asked, purpose, connection, |traced, _| {
         entries.extend(traced.verified.found.iter().map(|one| one.entry.clone()));
@@ -79,11 +84,11 @@ async fn gather(asked: v1::LineageQuestion, purpose: String, connection: &Connec
     Ok((entries, summary))
 }
 
-fn answer(schema: &'static str, mut json: Value, text: &str, summary: &AnswerSummary) -> Answer {
+fn answer(schema: &'static str, mut json: Value, text: &str, traced: &Traced) -> Answer {
     if let Some(object) = json.as_object_mut() {
-        object.insert("summary".to_owned(), lineage::summary_json(summary));
+        object.insert("summary".to_owned(), traced.json());
     }
-    Answer::new(schema, json, format!("{text}\n{}", lineage::summary_text(summary))).ending(lineage::exit_of(&summary.extent))
+    Answer::new(schema, json, format!("{text}\n{}", traced.text())).ending(lineage::exit_of(&traced.summary.extent))
 }
 
 /// Names a link for people: what they call an intent is the action itself.
@@ -118,7 +123,7 @@ async fn action(index: u64, to: Option<WindowEnd>, purpose: String, connection: 
     Ok(answer("proofline.explanation/v1", json, &text, &summary))
 }
 
-fn authority(of: &Authority, summary: &AnswerSummary) -> Answer {
+fn authority(of: &Authority, summary: &Traced) -> Answer {
     let index = |it: Option<EntryIndex>| it.map_or_else(|| "-".to_owned(), |it| it.to_string());
     let rows = of.credentials.iter().map(|(id, held)| {
         let end = if held.not_after_unix_ns == 0 { "none named".to_owned() } else { rfc3339_of_nanoseconds(held.not_after_unix_ns) };
@@ -154,7 +159,7 @@ fn authority(of: &Authority, summary: &AnswerSummary) -> Answer {
     answer("proofline.authority/v1", json, &format!("{counts}\n{held}"), summary)
 }
 
-fn access(of: &AccessReview, summary: &AnswerSummary) -> Answer {
+fn access(of: &AccessReview, summary: &Traced) -> Answer {
     let tier = |it: &Use| it.tier.as_str_name().trim_start_matches("RISK_TIER_").to_owned();
     let last = |it: &Use| format!("{} at {}", it.last.0, rfc3339_of_nanoseconds(it.last.1));
     let used = |what: &str, name: &String, it: Option<&Use>| {
@@ -195,7 +200,7 @@ fn access(of: &AccessReview, summary: &AnswerSummary) -> Answer {
     answer("proofline.access-review/v1", json, &text, summary)
 }
 
-fn coverage(of: &Coverage, summary: &AnswerSummary) -> Answer {
+fn coverage(of: &Coverage, summary: &Traced) -> Answer {
     let share = |count: u64| if of.events == 0 { "-".to_owned() } else { format!("{:.1} %", 100.0 * count as f64 / of.events as f64) };
     let row = |name: &str, count: u64| [name.to_owned(), count.to_string(), share(count)];
     let mut rows = vec![
@@ -223,7 +228,7 @@ fn coverage(of: &Coverage, summary: &AnswerSummary) -> Answer {
     answer("proofline.attribution-coverage/v1", json, &table(["WHAT", "EVENTS", "SHARE"], rows), summary)
 }
 
-fn numbering(of: &Numbering, summary: &AnswerSummary) -> Answer {
+fn numbering(of: &Numbering, summary: &Traced) -> Answer {
     let missing = |it: &[u64]| it.iter().map(u64::to_string).collect::<Vec<_>>().join(" ");
     let rows = of.epochs.iter().map(|((lane, epoch), it)| {
         let opened = it.opened.map_or_else(|| "-".to_owned(), |it| it.to_string());

@@ -2,12 +2,13 @@
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use proofline_client::{Link, SessionName, SessionView};
+use proofline_client::{Client, SessionName, SessionView};
+use proofline_proto::logs;
 use proofline_proto::v1::{self, command::Action};
-use proofline_verifier::escape;
+use proofline_verifier::{TreeSize, escape};
 use serde_json::json;
 
-use super::{absence, findings::Findings, sealed, signing::submit, stopped::Stopped};
+use super::{absence, entry::entries_in_words, findings::Findings, sealed, signing::submit, stopped::Stopped};
 use crate::{
     arguments::Signing,
     connection::Connection,
@@ -16,7 +17,6 @@ use crate::{
     watch,
 };
 
-const PAGE_SIZE: u32 = 500;
 const HEADINGS: [&str; 8] = ["SESSION", "AGENT", "INITIATOR", "PARENT", "ENTRIES", "FIRST", "LAST", "STATE"];
 /// Other commands take the id of a session: it is cut last. Who is above it and for whom it acts, `session show` says in full.
 const SHARES: [usize; 8] = [16, 2, 1, 1, 16, 16, 16, 8];
@@ -32,6 +32,9 @@ pub(crate) enum SessionCommand {
         /// List at most this many
         #[arg(long, default_value_t = 1_000)]
         limit: usize,
+        /// List only what this log has [default: all logs]
+        #[arg(long, value_name = "N")]
+        log: Option<u32>,
     },
     /// Show every entry of a session
     #[command(after_help = "Example:\n  proofline session show run-42 --tenant acme")]
@@ -60,7 +63,7 @@ pub(crate) struct SessionSelector {
 
 pub(super) async fn run(command: SessionCommand, connection: &Connection) -> Result<Answer> {
     match command {
-        SessionCommand::List { tenant, limit } => list(&tenant, limit, connection).await,
+        SessionCommand::List { tenant, limit, log } => list(&tenant, limit, &connection.reading(log).await?, connection).await,
         SessionCommand::Show(it) => show(it, connection).await,
         SessionCommand::Seal { session, reason, signing } => {
             let name = SessionName { tenant_id: session.tenant, session_id: session.session };
@@ -76,32 +79,16 @@ pub(super) async fn run(command: SessionCommand, connection: &Connection) -> Res
     }
 }
 
-async fn list(tenant: &str, limit: usize, connection: &Connection) -> Result<Answer> {
-    let mut found: Vec<v1::SessionSummary> = Vec::new();
-    let mut covered: Option<u64> = None;
-    let mut is_whole = false;
-    while found.len() <= limit {
-        let after_session_id = found.last().map(|it| it.session_id.clone()).unwrap_or_default();
-        let request = v1::ListSessionsRequest { tenant_id: tenant.to_owned(), after_session_id, page_size: PAGE_SIZE };
-        let call = |link: Link| {
-            let request = request.clone();
-            async move { link.audit_api().list_sessions(request).await }
-        };
-        let page = connection.client.call(call).await?;
-        // Each page may be under another checkpoint: what the smallest covers is in all of them.
-        covered = Some(covered.map_or(page.checkpoint_size, |size| size.min(page.checkpoint_size)));
-        if page.sessions.is_empty() {
-            is_whole = true;
-            break;
-        }
-        found.extend(page.sessions);
-    }
-    is_whole &= found.len() <= limit;
+async fn list(tenant: &str, limit: usize, logs: &Client, connection: &Connection) -> Result<Answer> {
+    let (mut found, covered) = logs.sessions(tenant, limit.saturating_add(1)).await?;
+    let is_whole = found.len() <= limit;
     found.truncate(limit);
     let stopped = Stopped::among(&found, tenant, connection).await?;
     let json = found.iter().map(|it| stopped.json(it)).collect::<Result<Vec<_>>>()?;
-    let covered = covered.filter(|size| *size > 0);
-    let mut beside = covered.map_or_else(String::new, |size| format!("as of the newest checkpoint, which covers {size} entries"));
+    let covered = Some(covered).filter(|size| size.0 > 0);
+    let mut beside =
+        covered.map_or_else(String::new, |size| format!("as of the newest checkpoint, which covers {}", entries_in_words(size)));
+    beside.extend(losses(0..u32::MAX, connection).iter().map(|lost| format!("\n{lost}")));
     if found.is_empty() {
         beside.push_str(&format!("\ntenant \"{}\" has no sessions in this log. Check that it is spelled right", escape(tenant)));
     }
@@ -142,8 +129,10 @@ async fn show(of: SessionSelector, connection: &Connection) -> Result<Answer> {
         ("parent", summary.parent_session_id.clone()),
         ("entries", summary.entries.to_string()),
         ("state", stopped.state(&summary)),
-        ("as of", format!("the newest checkpoint, which covers {size} entries of the log")),
+        ("as of", as_of(size, connection)),
     ];
+    let open_during = logs::log_of(summary.first_index)..if summary.sealed { logs::log_of(summary.last_index) } else { u32::MAX };
+    known.extend(losses(open_during, connection).into_iter().map(|lost| ("LOST", lost)));
     if summary.sealed {
         known.push(("rejected since", sealed::rejected(&rejected, rejected_unknown)));
     }
@@ -166,6 +155,26 @@ async fn show(of: SessionSelector, connection: &Connection) -> Result<Answer> {
         "checkpoint_size": size.to_string(),
     });
     Ok(Answer::new("proofline.session/v1", json, text))
+}
+
+fn as_of(size: TreeSize, connection: &Connection) -> String {
+    match (logs::log_of(size.0), connection.client.newest_log()) {
+        (_, 0) => format!("the newest checkpoint, which covers {size} entries of the log"),
+        (log, newest) if log < newest => {
+            format!("the end of log {log}; later logs have no entries of it, and are not searched for rejections")
+        }
+        _ => format!("the newest checkpoint, which covers {}", entries_in_words(size)),
+    }
+}
+
+/// Says what these logs have lost. Like everything that is shown of sessions, it is the word of the nodes.
+fn losses(of: std::ops::Range<u32>, connection: &Connection) -> Vec<String> {
+    let known = connection.client.known_logs();
+    let said = |log| {
+        let lost = known.end(log)?.loss()?.lost();
+        (!lost.is_empty()).then(|| format!("entries {} to {} of log {log} are lost, and some may belong here", lost.start, lost.end - 1))
+    };
+    (of.start..of.end.min(known.newest())).filter_map(said).collect()
 }
 
 /// Names a person or a service, with the identity provider where there is one.

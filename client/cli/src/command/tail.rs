@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use proofline_client::{EntryReader, Reading};
+use proofline_proto::logs;
 use proofline_verifier::{EntryIndex, escape};
 use serde_json::Value;
 
@@ -22,7 +23,7 @@ pub(super) async fn run(arguments: TailArguments, connection: &Connection, forma
     }
     // Also where it is not needed to begin: a log that is not the one of before is not shown as if it were.
     let size = connection.checked_checkpoint().await?.checkpoint.size.0;
-    let from = arguments.from.unwrap_or(size.saturating_sub(ENTRIES_SHOWN));
+    let from = arguments.from.unwrap_or(size.saturating_sub(ENTRIES_SHOWN).max(logs::start(size)));
     let reading = if arguments.once { Reading::Published } else { Reading::Follow };
     let mut entries = EntryReader::new(connection.client.clone(), EntryIndex(from), reading);
     let words = match format {
@@ -30,7 +31,16 @@ pub(super) async fn run(arguments: TailArguments, connection: &Connection, forma
         OutputFormat::Json => RuleWords::default(),
     };
     let mut shown = 0_u64;
+    let mut log = logs::log_of(from);
     while let Some(run) = entries.next().await? {
+        if logs::log_of(run.first.0) > log {
+            // A successor is shown only if the policy leads to it, and not as if nothing were missing before it.
+            connection.checked_checkpoint().await?;
+            if let Some(lost) = connection.ended_logs()?.iter().find(|it| it.number() == log).and_then(|it| it.end().lost_in_words()) {
+                anstream::eprintln!("{lost}");
+            }
+            log = logs::log_of(run.first.0);
+        }
         for bytes in run.entries {
             let entry = Described::new(&bytes)?;
             let is_of_another = arguments.session.as_deref().is_some_and(|session| entry.session_id() != Some(session));

@@ -14,6 +14,7 @@ use proofline_verifier::{
 
 use crate::{
     arguments::{Global, VerifyArguments},
+    connection::held_beside,
     exit::{Exit, WrongArguments},
     output::Answer,
 };
@@ -39,10 +40,14 @@ pub(super) fn run(arguments: &VerifyArguments, global: &Global) -> Result<Answer
     Ok(Answer::new(VERIFY_SCHEMA, reports.to_json(), reports.to_string()).ending(exit))
 }
 
-/// Reads the policy that was given, else the profile's.
+/// Reads the policy that was given, else the profile's, with the planned changes of logs that were followed under that profile.
 pub(super) fn policy(given: Option<&Path>, global: &Global) -> Result<Policy> {
     let path = policy_path(given, global)?;
-    Policy::parse(&read(&path).with_context(|| path.display().to_string())?).with_context(|| path.display().to_string())
+    let policy = Policy::parse(&read(&path).with_context(|| path.display().to_string())?).with_context(|| path.display().to_string())?;
+    match (given, &global.profile) {
+        (None, Some(profile)) => Ok(held_beside(profile, global).remembered(&policy)?),
+        _ => Ok(policy),
+    }
 }
 
 fn policy_path(given: Option<&Path>, global: &Global) -> Result<PathBuf> {

@@ -87,7 +87,8 @@ pub(super) async fn simulate(candidate: &RuleSet, from: u64, to: Option<u64>, co
     }
     let mut simulation = Simulation::new(candidate, from..to)?;
     // A batch that begins in the window may end behind it: what the checkpoint covers ends no batch in the middle of it.
-    let bar = progress::bar(checkpoint.size.0, "entries");
+    let earlier: u64 = connection.ended_logs()?.iter().map(|ended| ended.last().size.within_log().0).sum();
+    let bar = progress::bar(earlier + checkpoint.size.within_log().0, "entries");
     let mut entries = EntryReader::new(connection.client.clone(), EntryIndex(0), Reading::Until(EntryIndex(checkpoint.size.0)));
     while let Some(run) = entries.next().await? {
         bar.inc(run.entries.len() as u64);
@@ -96,6 +97,7 @@ pub(super) async fn simulate(candidate: &RuleSet, from: u64, to: Option<u64>, co
         }
     }
     bar.finish_and_clear();
+    connection.losses()?.iter().for_each(|lost| anstream::eprintln!("{lost}, and are not judged"));
     let (events, rules) = simulation.finish();
     let form = Form {
         schema: SCHEMA.to_owned(),
