@@ -4,7 +4,7 @@
 //! Events themselves are read by the apply that decides on them: read before, on another thread, they are cold when their turn
 //! comes, and are given back to an allocator that another thread took them from.
 
-use proofline_proto::{peer, v1};
+use proofline_proto::{logs, peer, v1};
 use prost::Message;
 use prost::bytes::Bytes;
 
@@ -55,6 +55,7 @@ pub enum PreparedItem {
 /// A batch whose signature was checked.
 #[derive(Clone, Debug)]
 pub struct PreparedBatch {
+    log: u32,
     pub(crate) statement: v1::BatchStatement,
     pub(crate) lane: Lane,
     pub(crate) epoch: Epoch,
@@ -78,6 +79,7 @@ pub(crate) struct PreparedEvent {
 /// An opening whose signature was checked.
 #[derive(Clone, Debug)]
 pub struct PreparedOpenLane {
+    pub(crate) log: u32,
     pub(crate) request: v1::SignedOpenLane,
     pub(crate) lane: Lane,
 }
@@ -92,6 +94,7 @@ pub struct PreparedCommand {
 /// A delivery whose signature was checked.
 #[derive(Clone, Debug)]
 pub struct PreparedDelivery {
+    log: u32,
     pub(crate) delivery: v1::OutletDelivery,
 }
 
@@ -104,10 +107,26 @@ pub struct PreparedCommitment {
 /// An access whose signature was checked.
 #[derive(Clone, Debug)]
 pub struct PreparedAccess {
+    log: u32,
     pub(crate) access: v1::AccessRecorded,
 }
 
 impl PreparedGroup {
+    /// Tells whether all signatures were checked for this log of the ledger. If not, the log changed meanwhile: decode the group again.
+    #[must_use]
+    pub fn is_for(&self, origin: &str) -> bool {
+        let log = logs::number(origin);
+        self.items.iter().all(|item| match item {
+            PreparedItem::Batch(it) => it.log == log,
+            PreparedItem::OpenLane(it) => it.log == log,
+            PreparedItem::Delivery(it) => it.log == log,
+            PreparedItem::Access(it) => it.log == log,
+            PreparedItem::Command(it) => it.signed.origin == origin,
+            PreparedItem::Refused(Refusal::Forged { origin: checked }) => checked == origin,
+            PreparedItem::Genesis(_) | PreparedItem::Checkpoint(_) | PreparedItem::Commitment(_) | PreparedItem::Refused(_) => true,
+        })
+    }
+
     /// Parses the exact bytes of a `Group` for the ledger `origin`.
     #[must_use]
     pub fn decode(bytes: &Bytes, origin: &str) -> Self {
@@ -181,7 +200,7 @@ impl SignedBatch {
     }
 
     fn of(statement: v1::BatchStatement, events: Vec<PreparedEvent>, origin: &str) -> Result<Self, Refusal> {
-        let batch = PreparedBatch::unchecked(statement, events)?;
+        let batch = PreparedBatch::unchecked(statement, events, logs::number(origin))?;
         let message = batch.signed_bytes(origin)?;
         Ok(Self { batch, message })
     }
@@ -241,9 +260,10 @@ impl PreparedBatch {
         Ok(SignedBatch::of(statement, events, origin)?.authentic())
     }
 
-    fn unchecked(statement: v1::BatchStatement, events: Vec<PreparedEvent>) -> Result<Self, Refusal> {
+    fn unchecked(statement: v1::BatchStatement, events: Vec<PreparedEvent>, log: u32) -> Result<Self, Refusal> {
         signer_id(&statement.collector_id)?;
         Ok(Self {
+            log,
             lane: lane(statement.lane)?,
             epoch: Epoch(statement.epoch),
             sequence: Sequence(statement.sequence),
@@ -327,7 +347,7 @@ impl PreparedOpenLane {
             return Err(Refusal::Malformed("nonce is not 16 bytes"));
         }
         match signed::check(&request.public_key, &signed::open_lane(origin, &request), &request.signature) {
-            Signed::Authentic => Ok(Self { request, lane }),
+            Signed::Authentic => Ok(Self { log: logs::number(origin), request, lane }),
             Signed::Forged => Err(Refusal::Forged { origin: origin.to_owned() }),
         }
     }
@@ -372,7 +392,7 @@ impl PreparedDelivery {
             return Err(Refusal::Malformed("the delivery has no result"));
         }
         match signed::check(&delivery.public_key, &signed::outlet_delivery(origin, &delivery), &delivery.signature) {
-            Signed::Authentic => Ok(Self { delivery }),
+            Signed::Authentic => Ok(Self { log: logs::number(origin), delivery }),
             Signed::Forged => Err(Refusal::Forged { origin: origin.to_owned() }),
         }
     }
@@ -416,7 +436,7 @@ impl PreparedAccess {
             return Err(Refusal::Malformed("the access has no kind, or its question is not what that kind asks"));
         }
         match signed::check(&access.public_key, &signed::access(origin, &access), &access.signature) {
-            Signed::Authentic => Ok(Self { access }),
+            Signed::Authentic => Ok(Self { log: logs::number(origin), access }),
             Signed::Forged => Err(Refusal::Forged { origin: origin.to_owned() }),
         }
     }

@@ -172,7 +172,7 @@ impl Rehearsal {
             nonce: vec![0; 16],
             signature: Vec::new(),
         };
-        self.apply(PreparedItem::OpenLane(PreparedOpenLane { request, lane: Lane(0) })).map(drop)
+        self.apply(PreparedItem::OpenLane(PreparedOpenLane { log: 0, request, lane: Lane(0) })).map(drop)
     }
 
     fn apply(&mut self, item: PreparedItem) -> Result<Outcome, Refusal> {
@@ -203,12 +203,12 @@ fn genesis() -> v1::Genesis {
         subject: format!("operator-{seed}"),
     };
     v1::Genesis {
-        predecessor: None,
         origin: ORIGIN.to_owned(),
         apply_version: APPLY_VERSION,
         log_public_key: key(10),
         operators: vec![operator(2, Registrar), operator(3, Registrar), operator(4, Responder), operator(5, Responder)],
         nodes: vec![v1::NodeKey { node_id: 1, name: "node.rehearsal".to_owned(), public_key: key(11) }],
         grants: Vec::new(),
+        predecessor: None,
     }
 }

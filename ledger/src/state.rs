@@ -131,10 +131,10 @@ impl Ledger {
         TreeSize(self.log.committed)
     }
 
-    /// Tells whether the end of the log is ordered.
+    /// Tells whether the end of the log is ordered, and waits for the last state commitment.
     #[must_use]
     pub fn is_ending(&self) -> bool {
-        self.log.end.is_some()
+        self.log.end.is_some() && !self.log.has_ended()
     }
 
     /// Returns how many erasures were granted so far.

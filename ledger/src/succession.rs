@@ -187,6 +187,10 @@ pub fn close_log(store: &mut impl WritableStore, checkpoint: Vec<u8>, lost: bool
         store.write(keys.take_changes(None))?;
     }
     let mut changes = keys.take_changes(Some(index));
+    // The loss ends a set of nodes, too. Readers who trust only that set need its last checkpoint.
+    if let Some(cosigned) = listing::checkpoint(store)?.filter(|before| lost && *before != checkpoint) {
+        changes.rows.push(Change { table: Table::Checkpoint, key: key::entry(index).to_vec(), value: Some(cosigned) });
+    }
     changes.rows.push(Change { table: Table::Checkpoint, key: key::SINGLE.to_vec(), value: Some(checkpoint) });
     if last.is_none() {
         let said = v1::StateCommitment { size: size.0, map_root: keys.root().0.to_vec(), state_digest: head.state_digest.0.to_vec() };

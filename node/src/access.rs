@@ -54,6 +54,14 @@ pub enum Rpc {
     GetRegistrations,
     /// `Audit.TraceLineage`
     TraceLineage,
+    /// `Logs.ListLogs`
+    ListLogs,
+    /// `Logs.PrepareSuccessor`
+    PrepareSuccessor,
+    /// `Logs.AdmitReader`
+    AdmitReader,
+    /// `Logs.ProveRows`
+    ProveRows,
     /// `Control.SubmitCommand`
     SubmitCommand,
     /// `Control.ListAgents`
@@ -123,7 +131,7 @@ pub enum Needs {
 
 impl Rpc {
     /// Every procedure, in the order of the contract.
-    pub const ALL: [Self; 46] = [
+    pub const ALL: [Self; 50] = [
         Self::OpenLane,
         Self::Append,
         Self::Propose,
@@ -143,6 +151,10 @@ impl Rpc {
         Self::GetFacts,
         Self::GetRegistrations,
         Self::TraceLineage,
+        Self::ListLogs,
+        Self::PrepareSuccessor,
+        Self::AdmitReader,
+        Self::ProveRows,
         Self::SubmitCommand,
         Self::ListAgents,
         Self::ListCollectors,
@@ -188,6 +200,7 @@ impl Rpc {
             | Self::GetInclusionProof
             | Self::GetReceipt
             | Self::GetConsistencyProof
+            | Self::ListLogs
             | Self::GetCertificates => Needs::Certificate,
             Self::GetEntry
             | Self::ReadEntries
@@ -197,7 +210,9 @@ impl Rpc {
             | Self::TraceLineage
             | Self::GetFacts
             | Self::AfterContainment => Needs::AnyOf(&[Role::Auditor, Role::Responder]),
-            Self::GetRegistrations | Self::EntryBundle | Self::GetPayload => Needs::AnyOf(&[Role::Auditor]),
+            Self::GetRegistrations | Self::EntryBundle | Self::GetPayload | Self::AdmitReader | Self::ProveRows => {
+                Needs::AnyOf(&[Role::Auditor])
+            }
             Self::SubmitCommand | Self::PutCertificates => Needs::AnyOf(&[Role::Operator, Role::Responder]),
             Self::WatchContainment => Needs::AnyOf(&[Role::Collector, Role::Auditor, Role::Responder, Role::Operator]),
             Self::ListAgents
@@ -218,7 +233,7 @@ impl Rpc {
             | Self::ListGrants
             | Self::GetErasure
             | Self::GetRetention => Needs::AnyOf(&[Role::Auditor, Role::Responder, Role::Operator]),
-            Self::ChangeMembership => Needs::AnyOf(&[Role::Operator]),
+            Self::ChangeMembership | Self::PrepareSuccessor => Needs::AnyOf(&[Role::Operator]),
         }
     }
 }
@@ -336,6 +351,18 @@ pub fn check_role(state: &StateDb, caller: &Caller, rpc: Rpc, scope: Scope<'_>) 
         }
     }
     Err(Denied::LacksRole { caller: caller.clone(), rpc, of: scope.named(), roles })
+}
+
+/// The same by the caller's grants, as the newest log listed them.
+pub(crate) fn check_grants(grants: &[proofline_proto::v1::RoleGrant], caller: &Caller, rpc: Rpc, scope: Scope<'_>) -> Result<(), Denied> {
+    let (Caller::Certified(_), Needs::AnyOf(roles)) = (caller, rpc.needs()) else { return Ok(()) };
+    let covers = |granted: &str| match scope {
+        Scope::Tenant(tenant) | Scope::Of(Some(tenant)) => granted == tenant || granted == "*",
+        Scope::Everything | Scope::Of(None) => granted == "*",
+        Scope::AnyTenant => true,
+    };
+    let is_held = grants.iter().any(|grant| roles.contains(&grant.role()) && covers(&grant.tenant_id));
+    if is_held { Ok(()) } else { Err(Denied::LacksRole { caller: caller.clone(), rpc, of: scope.named(), roles }) }
 }
 
 /// Checks that `caller` is the collector `id`, and returns its registration.

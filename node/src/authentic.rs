@@ -199,11 +199,24 @@ pub enum NotExtended {
 
 /// Has the verifier accept that one tree is a prefix of the other.
 pub(crate) fn extends(state: &StateDb, older: SignedTree, newer: SignedTree) -> Result<(), NotExtended> {
+    if older.size.log() < newer.size.log() {
+        return ends_after(state, older);
+    }
     let path = LogTree::new(state, newer.size).consistency_path(older.size)?.unwrap_or_default();
     let path: Vec<LogHash> = path.iter().map(|hash| LogHash::from_bytes(hash.0)).collect();
     Ok(verify_consistency(head(older), head(newer), &path)?)
 }
 
+/// The tree of an ended log is not in the state. What can be compared is its end, as the next genesis names it.
+fn ends_after(state: &StateDb, older: SignedTree) -> Result<(), NotExtended> {
+    let end = proofline_ledger::listing::genesis(state, older.size.log() + 1)?.and_then(|it| it.predecessor).unwrap_or_default();
+    if older.size.0 < end.size {
+        return Ok(());
+    }
+    let end = SignedTree { size: TreeSize(end.size), root: proofline_ledger::Hash::from_slice(&end.root).unwrap_or_default() };
+    Ok(verify_consistency(head(older), head(end), &[])?)
+}
+
 fn head(of: SignedTree) -> TreeHead<LogHash> {
-    TreeHead { size: proofline_verifier::TreeSize(of.size.0), root: LogHash::from_bytes(of.root.0) }
+    TreeHead { size: proofline_verifier::TreeSize(of.size.leaves()), root: LogHash::from_bytes(of.root.0) }
 }

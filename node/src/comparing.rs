@@ -58,7 +58,7 @@ impl Context {
         if note.len() > NOTE_BYTES_MAX {
             return;
         }
-        let (state, log_key, own) = (self.state.view(), self.log_key.verifying_key().to_bytes(), self.published_note());
+        let (state, log_key, own) = (self.state.view(), self.log_keys.first().verifying_key().to_bytes(), self.published_note());
         let shown = note.clone();
         match tokio::task::spawn_blocking(move || compare(&state, &log_key, shown, own)).await {
             Ok(Ok(Compared::Same | Compared::NotPublishedByMany)) => (),
@@ -174,6 +174,7 @@ fn compare(state: &StateDb, log_key: &[u8; 32], note: Vec<u8>, own: Option<Vec<u
 /// Verifies a note under this log's key and the keys of more than half of the registered nodes.
 fn published_by_many(state: &StateDb, log_key: &[u8; 32], note: Vec<u8>) -> Result<Option<(Cosigned, LogHash)>, StoreFault> {
     let (origin, nodes) = (listing::origin(state)?, cosigners(state)?);
+    let log_key = state.successor().map_or(&log_key[..], |it| &it.log_public_key);
     let policy = || {
         let log = VerifierKey::new(KeyName::parse(&origin).ok()?, SignatureType::Ed25519, log_key).ok()?;
         let key = |node: &proofline_proto::v1::NodeKey| {

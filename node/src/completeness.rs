@@ -40,6 +40,8 @@ use crate::{
     store::{StateStore, StoreError},
 };
 
+/// How often a leader tries for a commitment that appends or questions wait for: the last of a log, and the first of the next.
+const URGENTLY: Duration = Duration::from_millis(30);
 /// States that are remembered to be compared with commitments.
 const STATES_MAX: usize = 8_192;
 
@@ -198,11 +200,15 @@ impl Indexer {
                 return Ok(());
             }
             let news = async |progress: &mut watch::Receiver<Progress>| {
-                progress.wait_for(|now| (now.committed, now.taken) != (seen.committed, seen.taken)).await.map(drop)
+                progress
+                    .wait_for(|now| (now.committed, now.taken, now.is_ending) != (seen.committed, seen.taken, seen.is_ending))
+                    .await
+                    .map(drop)
             };
             let woken = tokio::select! {
                 () = shutdown.cancelled() => return Ok(()),
                 _ = ticks.tick() => Woken::Tick,
+                () = tokio::time::sleep(URGENTLY), if is_urgent(&seen) => Woken::Tick,
                 Some(question) = self.questions.recv() => Woken::Asked(question),
                 changed = news(&mut self.progress) => if changed.is_err() { return Ok(()) } else { Woken::News },
                 changed = self.published.changed() => if changed.is_err() { return Ok(()) } else { Woken::News },
@@ -261,11 +267,12 @@ impl Indexer {
     async fn propose(&mut self, work: Work, states: &KnownStates, shutdown: &CancellationToken) -> Result<Work, Untrue> {
         let Some(at) = states.newest() else { return Ok(work) };
         let covered = self.published.borrow().as_ref().map_or(TreeSize(0), |published| published.size);
-        if !work.may_propose(at.size, covered) {
+        if at.size.log() != work.log() || !work.may_propose(at.size, covered) {
             return Ok(work);
         }
         let began = Instant::now();
-        let (root, work) = work.candidate(at.size, shutdown.clone()).await?;
+        let is_urgent = is_urgent(&self.progress.borrow());
+        let (root, work) = work.candidate(at.size, is_urgent, shutdown.clone()).await?;
         let Some(root) = root else { return Ok(work) };
         self.metrics.interval_seconds.set(began.elapsed().as_secs_f64());
         let said = StateCommitment { size: at.size.0, map_root: root.0.to_vec(), state_digest: at.digest.0.to_vec() };
@@ -286,6 +293,10 @@ impl Indexer {
         }
         Ok(work)
     }
+}
+
+fn is_urgent(at: &Progress) -> bool {
+    at.is_ending || (at.tree_size.log() > 0 && at.committed.leaves() == 0)
 }
 
 /// Why the indexer goes on.

@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use clap::{Args, Parser, Subcommand};
+use clap::Args;
 use ed25519_dalek::{SigningKey, pkcs8::DecodePrivateKey as _};
 use proofline_ledger::{Endpoint, Refusal, check_genesis};
 use proofline_proto::v1::Genesis;
@@ -25,40 +25,6 @@ use crate::{
     tls::TlsFiles,
     witnesses::{Witness, WitnessEntry, WitnessError},
 };
-
-/// The command line.
-#[derive(Debug, Parser)]
-#[command(
-    name = "proofline-node",
-    version,
-    about = "One node of a Proofline ledger",
-    after_help = "Example:\n  proofline-node init --config node-1.toml --bootstrap   # once, on each node of a new cluster\n  proofline-node run  --config node-1.toml\n\nExit codes: 0 stopped, 1 failed, 2 usage, 10 storage damaged, 11 storage regressed, 12 data directory of another\nnode or cluster, 13 disk failed, 14 diverged, 15 and 16 untrue state commitment. docs/RUNBOOK.md says what to do after each."
-)]
-pub struct Cli {
-    /// What to do.
-    #[command(subcommand)]
-    pub command: Command,
-}
-
-/// What to do.
-#[derive(Debug, Subcommand)]
-pub enum Command {
-    /// Prepare the empty data directory of a new node, once
-    Init {
-        /// Which node.
-        #[command(flatten)]
-        source: Source,
-        /// Found a new cluster with the members in the configuration, instead of waiting to be added to one
-        #[arg(long)]
-        bootstrap: bool,
-    },
-    /// Serve until SIGTERM or SIGINT
-    Run {
-        /// Which node.
-        #[command(flatten)]
-        source: Source,
-    },
-}
 
 /// Where the configuration comes from.
 #[derive(Debug, Args)]
@@ -106,10 +72,16 @@ struct File {
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct TlsPaths {
+pub(crate) struct TlsPaths {
     certificate: PathBuf,
     key: PathBuf,
     roots: PathBuf,
+}
+
+impl TlsPaths {
+    pub(crate) fn below(self, base: &Path) -> TlsFiles {
+        TlsFiles { certificate: base.join(self.certificate), key: base.join(self.key), roots: base.join(self.roots) }
+    }
 }
 
 /// Where containment is told of. Everything has a default.
@@ -339,7 +311,7 @@ fn snapshot_entries(given: Option<u64>) -> Result<SnapshotEntries, ConfigError> 
 }
 
 /// How many connections clients may have at once, when the configuration does not say: about 64 MiB of memory.
-const CLIENT_CONNECTIONS: u64 = 2_048;
+pub(crate) const CLIENT_CONNECTIONS: u64 = 2_048;
 
 fn client_connections(given: Option<u64>) -> Result<usize, ConfigError> {
     let given = Some(given.unwrap_or(CLIENT_CONNECTIONS)).filter(|given| (16..=65_536).contains(given));
@@ -347,10 +319,9 @@ fn client_connections(given: Option<u64>) -> Result<usize, ConfigError> {
 }
 
 fn secured(source: &Source, base: &Path, peers: Option<TlsPaths>, clients: Option<TlsPaths>) -> Result<Secured, ConfigError> {
-    let files = |of: TlsPaths| TlsFiles { certificate: base.join(of.certificate), key: base.join(of.key), roots: base.join(of.roots) };
     match (source.insecure_loopback, peers, clients) {
         (true, _, _) => Ok(Secured::Loopback),
-        (false, Some(peers), Some(clients)) => Ok(Secured::Mutual { peers: files(peers), clients: files(clients) }),
+        (false, Some(peers), Some(clients)) => Ok(Secured::Mutual { peers: peers.below(base), clients: clients.below(base) }),
         (false, _, _) => Err(ConfigError::NoTls),
     }
 }

@@ -33,11 +33,12 @@ use crate::{
     replica::{Progress, Raft},
     store::StateStore,
 };
+use crate::{log_keys::LogKeys, witnesses::Witnesses};
 
 /// What the parts of a node share; clones are cheap.
 #[derive(Clone)]
 pub struct Context {
-    /// Name of the log.
+    /// Name of the first log.
     pub origin: Arc<str>,
     /// From which commit this program was built; empty when the build did not know it.
     pub commit: &'static str,
@@ -77,8 +78,12 @@ pub struct Context {
     pub answers: watch::Receiver<()>,
     /// The nodes in the genesis file: who is registered before there is a state.
     pub founders: Arc<[v1::NodeKey]>,
-    /// Signs receipts.
-    pub log_key: Arc<SigningKey>,
+    /// Sign checkpoints and receipts.
+    pub log_keys: LogKeys,
+    /// Who outside cosigns.
+    pub witnesses: Arc<Witnesses>,
+    /// How far this node is ready for the end of the log.
+    pub preparation: watch::Sender<Preparation>,
     /// Signs who reads evidence.
     pub node_key: Arc<SigningKey>,
     /// Room for questions about lineage that wait for a commitment.
@@ -99,7 +104,21 @@ pub struct Context {
     pub failures: FailureReporter,
 }
 
+/// The hashing of the rows that the next log will inherit.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Preparation {
+    /// The log whose end somebody prepares, and when they last asked.
+    pub(crate) asked: Option<(u32, std::time::Instant)>,
+    /// Whether so little is left that the end can hash it at once.
+    pub(crate) is_tallied: bool,
+}
+
 impl Context {
+    /// Returns the origin of the newest log.
+    pub(crate) fn newest_origin(&self) -> Arc<str> {
+        self.state.view().origin(&self.origin)
+    }
+
     /// Tells whether this node has applied the genesis entry.
     #[must_use]
     pub fn has_begun(&self) -> bool {
@@ -111,11 +130,11 @@ impl Context {
     pub fn metrics_text(&self) -> String {
         let metrics = &self.metrics;
         let progress = *self.progress.borrow();
-        metrics.tree_size.set(progress.tree_size.0);
+        metrics.tree_size.set(progress.tree_size.leaves());
         metrics.applied_log_index.set(progress.applied.map_or(0, |at| at.0));
-        metrics.checkpoint_size.set(self.published.borrow().as_ref().map_or(0, |published| published.size.0));
+        metrics.checkpoint_size.set(self.published.borrow().as_ref().map_or(0, |published| published.size.leaves()));
         metrics.inbox_depth.set(self.inbox.depth() as u64);
-        let confirmed = self.confirmed.borrow().size;
+        let confirmed = self.confirmed.borrow().size.max(progress.tree_size.start());
         metrics.commitment_lag.set(progress.tree_size.0.saturating_sub(confirmed.0));
         metrics.commitment_lag_seconds.set(self.seconds_behind(confirmed));
         metrics.payload_room.set(self.payloads.vault().room().unwrap_or_default());

@@ -31,6 +31,7 @@ enum What {
     Map,
     State,
     Tree,
+    Ended,
 }
 
 /// Notes a failure, if it is a contradiction.
@@ -41,6 +42,7 @@ fn note(root: &Path, failure: &Failure) -> io::Result<()> {
         Failure::OtherMap { reason } => (What::Map, reason, &[][..]),
         Failure::OtherState { reason } => (What::State, reason, &[][..]),
         Failure::Diverged { reason, checkpoints } => (What::Tree, reason, &checkpoints[..]),
+        Failure::LogEnded { successor } => (What::Ended, successor, &[][..]),
         Failure::DiskFailed { .. }
         | Failure::StorageDamaged { .. }
         | Failure::PayloadsDamaged { .. }
@@ -73,6 +75,7 @@ pub(crate) fn check(root: &Path) -> Result<(), Failure> {
     Err(match noted {
         Ok(Note { what: What::Map, reason, .. }) => Failure::OtherMap { reason },
         Ok(Note { what: What::State, reason, .. }) => Failure::OtherState { reason },
+        Ok(Note { what: What::Ended, reason, .. }) => Failure::LogEnded { successor: reason },
         Ok(Note { what: What::Tree, reason, checkpoints }) => Failure::Diverged { reason, checkpoints },
         Err(error) => Failure::StorageDamaged { reason: format!("cannot read the record of why this node ended: {error}") },
     })

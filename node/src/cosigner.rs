@@ -57,6 +57,9 @@ pub enum NotCosigned {
         /// The commitment's entry.
         commitment: EntryIndex,
     },
+    /// The tree is of an earlier log.
+    #[error("log {0} has ended here")]
+    Ended(u32),
     /// This node computed another root.
     #[error("at size {size} this node has root {computed:?}, not {asked:?}")]
     OtherRoot {
@@ -290,6 +293,9 @@ impl Signer {
         // One view for all of it, and taken before the question how much of it was applied here.
         let state = self.state.view();
         let signed = self.signed.newest();
+        if tree.size.log() != state.log() {
+            return Err(NotCosigned::Ended(tree.size.log()));
+        }
         let checked = self.vouched(signed)?;
         self.check_commitment(&state, tree.size)?;
         check(&state, tree, signed, checked)?;
@@ -298,7 +304,7 @@ impl Signer {
             self.signed_now.send_replace(tree);
         }
         let checkpoint = Checkpoint {
-            origin: KeyName::parse(&self.genesis.origin)?,
+            origin: KeyName::parse(state.successor().map_or(self.genesis.origin.as_str(), |it| &it.origin))?,
             size: proofline_verifier::TreeSize(tree.size.0),
             root: LogHash::from_bytes(tree.root.0),
         };

@@ -5,6 +5,8 @@
 //! journal/      the Raft log
 //! high-water    what the Raft log must at least hold
 //! state/        the replicated state and its snapshots
+//! logs/N        the last state of each log that ended here: may be moved away
+//! log-keys/     the keys of successor logs
 //! signed-tree   the greatest tree that this node cosigned
 //! contradiction why this node ended because it contradicts the others, if it did
 //! payloads/     what the log does not hold, sealed, and the keys to it: of this node alone
@@ -120,6 +122,14 @@ impl DataDir {
         Ok(dir)
     }
 
+    /// Opens the directory of any node of a ledger.
+    pub(crate) fn open_any(root: &Path, origin: &str) -> Result<Self, DataDirError> {
+        let path = identity_file(root);
+        let bytes = fs::read(&path).map_err(|source| DataDirError::File { path: root.to_owned(), source })?;
+        let found: Identity = serde_json::from_slice(&bytes).map_err(|error| DataDirError::Damaged { path, reason: error.to_string() })?;
+        Self::open(root, Identity { origin: origin.to_owned(), ..found })
+    }
+
     /// Tells whether a directory was made some node's own before.
     ///
     /// # Errors
@@ -164,6 +174,12 @@ impl DataDir {
 }
 
 impl DataDir {
+    /// Returns the directory of ended logs. It exists once a log has ended.
+    #[must_use]
+    pub fn logs(&self) -> PathBuf {
+        self.root.join("logs")
+    }
+
     /// Returns the directory of payloads and their keys.
     #[must_use]
     pub fn payloads(&self) -> PathBuf {

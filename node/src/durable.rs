@@ -43,8 +43,13 @@ fn write_as(path: &Path, content: &[u8], permissions: Permissions) -> io::Result
 fn put(path: &Path, staged: &Path, mut file: File, content: &[u8]) -> io::Result<()> {
     file.write_all(content)?;
     file.sync_all()?;
-    fs::rename(staged, path)?;
-    sync_directory(parent(path)?)
+    rename(staged, path)
+}
+
+/// Renames a file or a directory, and makes the new name durable.
+pub(crate) fn rename(from: &Path, to: &Path) -> io::Result<()> {
+    fs::rename(from, to)?;
+    sync_directory(parent(to)?)
 }
 
 /// Makes the names inside `directory` durable.

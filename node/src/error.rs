@@ -68,6 +68,12 @@ pub enum NodeError {
     /// The keys that every node has came from another one, and cannot be kept.
     #[error(transparent)]
     SharedKeys(SharedKeysError),
+    /// A file that the command was given cannot be read or written. The error names it.
+    #[error(transparent)]
+    File(#[from] io::Error),
+    /// What the command was given does not allow it to go on.
+    #[error("{0}")]
+    Refused(String),
     /// Raft did not start.
     #[error("cannot start Raft: {0}")]
     Raft(String),
@@ -83,6 +89,12 @@ pub enum NodeError {
 impl From<VaultError> for NodeError {
     fn from(error: VaultError) -> Self {
         Self::Failed(Failure::from(&error))
+    }
+}
+
+impl From<proofline_ledger::StoreFault> for NodeError {
+    fn from(fault: proofline_ledger::StoreFault) -> Self {
+        Self::Store(fault.into())
     }
 }
 
@@ -107,6 +119,8 @@ impl From<&NodeError> for ExitCode {
             | NodeError::Bind { .. }
             | NodeError::Listen(_)
             | NodeError::SharedKeys(_)
+            | NodeError::File(_)
+            | NodeError::Refused(_)
             | NodeError::Raft(_)
             | NodeError::Reflection(_) => Self::Generic,
         }

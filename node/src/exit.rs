@@ -30,6 +30,8 @@ pub enum ExitCode {
     OtherMap = 15,
     /// A state commitment names another state than this node had. It must not go on.
     OtherState = 16,
+    /// The log was continued without this node, which was thought lost. It must not go on.
+    LogEnded = 17,
 }
 
 impl From<ExitCode> for process::ExitCode {
@@ -90,6 +92,7 @@ impl From<&Failure> for ExitCode {
             Failure::StorageDamaged { .. } | Failure::PayloadsDamaged { .. } => Self::StorageDamaged,
             Failure::DirectoryReplaced { .. } => Self::StorageRegressed,
             Failure::Diverged { .. } => Self::Diverged,
+            Failure::LogEnded { .. } => Self::LogEnded,
             Failure::OtherMap { .. } => Self::OtherMap,
             Failure::OtherState { .. } => Self::OtherState,
             Failure::OtherGenesis { .. } => Self::ForeignDataDirectory,

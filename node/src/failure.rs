@@ -70,6 +70,15 @@ pub enum Failure {
         /// What was compared.
         reason: String,
     },
+    /// The registrars gave this node up as lost, and continued without it.
+    #[error(
+        "the registrars ended this node's log after the loss of its majority, and continued it as {successor}. Do not start this node \
+         again. Keep its directory if entries were lost: it may have them. To use the machine, add it as a new node with a new id"
+    )]
+    LogEnded {
+        /// Origin of the log that goes on.
+        successor: String,
+    },
     /// The published tree is not this node's.
     #[error("this node's tree differs from the published one: {reason}")]
     Diverged {

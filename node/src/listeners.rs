@@ -1,5 +1,6 @@
 //! The three listeners: between nodes, for clients, and for tiles and metrics over HTTP.
 
+mod behind;
 mod deadline;
 mod idle;
 mod open_http;
@@ -16,7 +17,6 @@ use crate::{
     error::NodeError,
     open_files,
     rpc::Api,
-    tiles,
     tls::{Room, Security, incoming},
 };
 
@@ -61,18 +61,33 @@ pub fn serve_clients(
     connections: usize,
     shutdown: CancellationToken,
 ) -> Result<impl Future<Output = ()> + Send, NodeError> {
+    let (health, health_service) = tonic_health::server::health_reporter();
+    let state = api.state.clone();
+    let up_to_date = middleware::from_fn(move |request, next| behind::refuse(state.view().log(), request, next));
+    let routes = api.public().add_service(health_service).into_axum_router().layer(up_to_date);
+    let serving = serve_public(socket, security, routes.into(), connections, shutdown.clone())?;
+    Ok(async move {
+        tokio::spawn(report_health(health, api, shutdown));
+        serving.await;
+    })
+}
+
+/// Serves services of the public contract, with reflection.
+pub(crate) fn serve_public(
+    socket: TcpListener,
+    security: Security,
+    routes: Routes,
+    connections: usize,
+    shutdown: CancellationToken,
+) -> Result<impl Future<Output = ()> + Send, NodeError> {
     let connections = incoming(socket, security, Room::of(open_files::connections(connections, CLIENTS_PART)))?;
-    let ((ingest, audit, control), payloads) = (api.public(), api.of_payloads());
     let reflection = tonic_reflection::server::Builder::configure()
         .register_encoded_file_descriptor_set(DESCRIPTORS)
         .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
         .build_v1()?;
-    let (health, health_service) = tonic_health::server::health_reporter();
-    let mut routes = Routes::new(ingest);
-    routes = routes.add_service(audit).add_service(control).add_service(payloads).add_service(reflection).add_service(health_service);
     let unfinished = Unfinished::of(UNFINISHED_BYTES_MAX);
     let in_time = middleware::from_fn(move |request, next| answer_within(ANSWER_WITHIN, unfinished.clone().count(request), next));
-    let bounded = routes.prepare().into_axum_router().layer(in_time);
+    let bounded = routes.add_service(reflection).prepare().into_axum_router().layer(in_time);
     let server = Server::builder()
         .max_concurrent_streams(STREAMS_PER_CONNECTION)
         .http2_max_header_list_size(HEADER_BYTES_MAX)
@@ -82,7 +97,6 @@ pub fn serve_clients(
         .max_connection_age(CONNECTION_AGE_MAX)
         .add_routes(bounded.into());
     Ok(async move {
-        tokio::spawn(report_health(health, api, shutdown.clone()));
         if let Err(error) = server.serve_with_incoming_shutdown(connections, shutdown.cancelled_owned()).await {
             tracing::error!(%error, "the client listener ended");
         }
@@ -159,9 +173,9 @@ pub fn serve_waiting(
 pub fn serve_tiles(
     socket: TcpListener,
     security: Security,
-    api: Api,
+    routes: axum::Router,
     shutdown: CancellationToken,
 ) -> Result<impl Future<Output = ()> + Send, NodeError> {
     let connections = incoming(socket, security, Room::of(open_files::connections(TILE_CONNECTIONS, TILES_PART)))?;
-    Ok(open_http::serve(connections, tiles::routes(api), TILE_LIMITS, shutdown))
+    Ok(open_http::serve(connections, routes, TILE_LIMITS, shutdown))
 }

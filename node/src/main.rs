@@ -10,8 +10,10 @@ use std::{
 
 use clap::{CommandFactory as _, FromArgMatches as _};
 use proofline_node::{
-    config::{Cli, Command, Config, Source},
+    command_line::{Cli, Command, Recover},
+    config::{Config, Source},
     exit::ExitCode,
+    recover, serve_log,
     server::{self, Founding, NodeError},
 };
 use tokio::signal::unix::{SignalKind, signal};
@@ -63,6 +65,11 @@ fn main() -> ProcessExitCode {
             }
             with_config(&source, run)
         }
+        Command::ServeLog { config, insecure_loopback } => {
+            exit_code(until_signal(async |shutdown| serve_log::run(&config, insecure_loopback, shutdown).await))
+        }
+        Command::Recover(Recover::Plan(asked)) => with_config(&asked.source, |config| tell(recover::plan(&config, &asked))),
+        Command::Recover(Recover::Begin { source, plan }) => with_config(&source, |config| tell(recover::begin(&config, &plan))),
     };
     code.into()
 }
@@ -75,7 +82,17 @@ fn with_config(source: &Source, act: impl FnOnce(Config) -> Result<(), NodeError
             return ExitCode::Generic;
         }
     };
-    match act(config) {
+    exit_code(act(config))
+}
+
+fn tell(work: impl Future<Output = Result<String, NodeError>>) -> Result<(), NodeError> {
+    let told = runtime()?.block_on(work)?;
+    drop(writeln!(io::stdout(), "{told}"));
+    Ok(())
+}
+
+fn exit_code(done: Result<(), NodeError>) -> ExitCode {
+    match done {
         Ok(()) => ExitCode::Success,
         Err(error) => {
             tracing::error!("{error}");
@@ -106,11 +123,15 @@ fn run(config: Config) -> Result<(), NodeError> {
         tracing::warn!("# For development on loopback addresses only.                              #");
         tracing::warn!("############################################################################");
     }
+    until_signal(async |shutdown| server::run(config, COMMIT, shutdown).await)
+}
+
+fn until_signal(serve: impl AsyncFnOnce(CancellationToken) -> Result<(), NodeError>) -> Result<(), NodeError> {
     let runtime = runtime().map_err(|error| NodeError::Raft(format!("cannot start the runtime: {error}")))?;
     runtime.block_on(async {
         let shutdown = CancellationToken::new();
         tokio::spawn(cancel_on_signal(shutdown.clone()));
-        server::run(config, COMMIT, shutdown).await
+        serve(shutdown).await
     })
 }
 

@@ -9,6 +9,7 @@
 //! What is erased, past its time or held is decided in `proofline-ledger`; this does what follows from it on one disk.
 
 mod chores;
+mod entries;
 mod forgetting;
 mod keeper;
 mod keys;
@@ -22,7 +23,7 @@ use std::{io, path::PathBuf};
 use proofline_ledger::StoreFault;
 use thiserror::Error;
 
-pub(crate) use self::repair::{fetch, in_time};
+pub(crate) use self::repair::{fetch, fetch_entry, in_time};
 pub use self::{
     chores::{Chores, Step},
     forgetting::{Destroyed, Swept},

@@ -174,6 +174,16 @@ impl Peers {
         Ok(self.client(node)?.get_node_erasure(request).await?.into_inner())
     }
 
+    /// Has a member get ready for the next log.
+    pub(crate) async fn prepare_log(&self, node: u64, log_public_key: Vec<u8>) -> Result<proofline_proto::v1::Readiness, Status> {
+        Ok(self.client(node)?.prepare_log(peer::PrepareLogRequest { log_public_key }).await?.into_inner())
+    }
+
+    /// Asks a member for the keys that every node has.
+    pub(crate) async fn shared_keys(&self, node: u64, request: peer::GetSharedKeysRequest) -> Result<peer::GetSharedKeysResponse, Status> {
+        Ok(self.client(node)?.get_shared_keys(request).await?.into_inner())
+    }
+
     /// Asks a node that is no member yet who it is.
     ///
     /// # Errors

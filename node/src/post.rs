@@ -29,7 +29,7 @@ const HEAD_BYTES_MAX: usize = 16 << 10;
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(24 * 3_600);
 const USER_AGENT: &str = concat!("proofline/", env!("CARGO_PKG_VERSION"));
 
-/// What is posted.
+/// What is posted. Without a body it is a GET.
 #[derive(Debug)]
 pub(crate) struct Message {
     pub(crate) endpoint: String,
@@ -100,6 +100,11 @@ impl Post {
         sent.unwrap_or(Err(NoAnswer::Timeout(self.timeout)))
     }
 
+    /// Fetches a short document.
+    pub(crate) async fn get(&self, endpoint: String) -> Result<Answer, NoAnswer> {
+        self.send(&Message { endpoint, headers: Vec::new(), body: String::new() }, |_| true).await
+    }
+
     async fn connect_and_send(&self, message: &Message, reads: fn(u16) -> bool) -> Result<Answer, NoAnswer> {
         let to = Endpoint::parse(&message.endpoint).ok_or(NoAnswer::Endpoint)?;
         let addresses = lookup_host((to.host, to.port)).await.map_err(NoAnswer::Connect)?;
@@ -121,7 +126,7 @@ where
 {
     let (mut sender, connection) = http1::Builder::new().max_buf_size(HEAD_BYTES_MAX).handshake(TokioIo::new(stream)).await?;
     let path = if to.path.starts_with('/') { to.path.to_owned() } else { format!("/{}", to.path) };
-    let mut request = Request::builder().method(Method::POST).uri(path);
+    let mut request = Request::builder().method(if message.body.is_empty() { Method::GET } else { Method::POST }).uri(path);
     request = request.header(header::HOST, to.authority).header(header::USER_AGENT, USER_AGENT);
     for (name, value) in &message.headers {
         request = request.header(*name, value);

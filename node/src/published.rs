@@ -54,11 +54,11 @@ impl From<StoreFault> for NotServed {
 }
 
 impl Published {
-    fn check(state: &StateStore, note: Vec<u8>) -> Result<Self, NotServed> {
+    fn check(state: &crate::store::StateDb, note: Vec<u8>) -> Result<Self, NotServed> {
         let parsed = SignedNote::parse(&note).map_err(|_| NotServed::Unreadable)?;
         let checkpoint = Checkpoint::parse_text(parsed.text()).map_err(|_| NotServed::Unreadable)?;
         let size = TreeSize(checkpoint.size.0);
-        let computed = LogTree::new(&*state.view(), size).root()?;
+        let computed = LogTree::new(state, size).root()?;
         if computed.0 == *checkpoint.root.as_bytes() {
             Ok(Self { note, size })
         } else {
@@ -77,15 +77,17 @@ pub async fn follow_published(
 ) -> Result<(), Diverged> {
     let mut seen = None;
     loop {
-        let note = listing::checkpoint(&*state.view())?;
+        let view = state.view();
+        let note = listing::checkpoint(&*view)?;
         if note != seen {
             seen.clone_from(&note);
-            match note.map(|note| Published::check(&state, note)).transpose() {
+            match note.map(|note| Published::check(&view, note)).transpose() {
                 Ok(news) => drop(published.send_replace(news)),
                 Err(NotServed::Unreadable) => tracing::error!("cannot read the replicated checkpoint, so it is not served"),
                 Err(NotServed::Diverged(diverged)) => return Err(diverged),
             }
         }
+        drop(view);
         tokio::select! {
             () = shutdown.cancelled() => return Ok(()),
             changed = progress.changed() => if changed.is_err() { return Ok(()) },

@@ -21,6 +21,7 @@ use thiserror::Error;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use crate::log_keys::LogKeys;
 pub use crate::published::{Diverged, Published, follow_published};
 use crate::{
     cosigner::{Cosignature, CosignerHandle},
@@ -47,6 +48,8 @@ const TOLD_EVERY: Duration = Duration::from_secs(60);
 /// Why nothing was published this time.
 #[derive(Debug, Error)]
 enum NotPublished {
+    #[error("this node does not have the key of this log yet")]
+    NoKey,
     #[error("only {cosigned} of {of} {who} cosigned size {size}; a majority is needed")]
     NoMajority { cosigned: usize, of: usize, who: &'static str, size: TreeSize },
     #[error(transparent)]
@@ -59,8 +62,8 @@ enum NotPublished {
 
 /// What the publisher works with.
 pub struct Publisher {
-    /// The log key: every voter holds it.
-    pub log_key: SigningKey,
+    /// The keys of the logs: every voter holds them.
+    pub log_keys: LogKeys,
     /// The replicated state.
     pub state: StateStore,
     /// How far it was applied.
@@ -72,7 +75,7 @@ pub struct Publisher {
     /// This node's own cosigner.
     pub cosigner: CosignerHandle,
     /// Who outside is asked to cosign as well.
-    pub witnesses: Witnesses,
+    pub witnesses: std::sync::Arc<Witnesses>,
     /// Where the note goes to be replicated.
     pub inbox: Inbox,
 }
@@ -101,12 +104,13 @@ impl Publisher {
         let size = self.progress.borrow().tree_size;
         let state = self.state.view();
         let published = listing::checkpoint(&*state)?.as_deref().and_then(note_size).unwrap_or(0);
-        if size.0 <= published {
+        if size.0 <= published || size.log() != state.log() {
             return Ok(());
         }
         let tree = SignedTree { size, root: LogTree::new(&*state, size).root()? };
         let nodes = cosigners(&*state)?;
-        let note = self.cosigned_note(listing_origin(&state)?, tree, &nodes, asked).await?;
+        let key = self.log_keys.of(&state).ok_or(NotPublished::NoKey)?;
+        let note = self.cosigned_note(listing_origin(&state)?, &key, tree, &nodes, asked).await?;
         let witnessed = self.witnesses.cosign(&state, tree, &note).await;
         let signatures = note.signatures().iter().cloned().chain(witnessed).collect();
         let note = SignedNote::new(note.text().to_owned(), signatures)?.encode().into_bytes();
@@ -123,6 +127,7 @@ impl Publisher {
     async fn cosigned_note(
         &self,
         origin: KeyName,
+        key: &SigningKey,
         tree: SignedTree,
         nodes: &[NodeKey],
         before: &mut Asked,
@@ -130,8 +135,8 @@ impl Publisher {
         let checkpoint =
             Checkpoint { origin: origin.clone(), size: proofline_verifier::TreeSize(tree.size.0), root: LogHash::from_bytes(tree.root.0) };
         let text = checkpoint.note_text();
-        let log_key = VerifierKey::new(origin, SignatureType::Ed25519, self.log_key.verifying_key().as_bytes())?;
-        let mut signatures = vec![NoteSignature::of_log(&log_key, &self.log_key.sign(text.as_bytes()).to_bytes())];
+        let log_key = VerifierKey::new(origin, SignatureType::Ed25519, key.verifying_key().as_bytes())?;
+        let mut signatures = vec![NoteSignature::of_log(&log_key, &key.sign(text.as_bytes()).to_bytes())];
         let registered: BTreeSet<u64> = nodes.iter().map(|node| node.node_id).collect();
         let voters = self.peers.voters().into_iter().filter(|voter| registered.contains(voter)).collect();
         let check = |cosigned: &BTreeSet<u64>| {

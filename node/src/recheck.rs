@@ -11,7 +11,9 @@ use proofline_ledger::{
     EntryIndex, LogTree, SignedBatch, Store, StoreFault, TreeSize, listing, next_commitment,
     signed::{self, Signed},
 };
+use proofline_proto::logs;
 use proofline_proto::v1::{self, command::Action, entry_core::Body};
+use proofline_verifier::SuccessionError;
 use proofline_verifier::{
     CommandError, ContentHash, EntryError, Frontier, LeafIndex, LogEntry, LogHash, Registry, SignedError, Tenure, TreeError, TreeHash as _,
     fold_set, parse_hash, verify_inclusion, verify_open_lane, verify_outlet_delivery, verify_statement,
@@ -51,6 +53,9 @@ pub enum NotAuthentic {
     /// A command that operators of this ledger did not give.
     #[error(transparent)]
     Command(#[from] CommandError),
+    /// A log that the registrars of the one before it did not order.
+    #[error(transparent)]
+    Succession(#[from] SuccessionError),
     /// A signature does not verify.
     #[error("entry {index}: {source}")]
     Signature {
@@ -118,10 +123,11 @@ impl Recheck {
     /// # Errors
     /// [`NotAuthentic`] when one of the registrations is not in the tree, or was not given by operators.
     pub(crate) fn begin(store: &impl Store, genesis: v1::Genesis, signed: TreeSize, target: SignedTree) -> Result<Self, NotAuthentic> {
-        let registry = Registry::begin(&genesis);
+        let (first, signed) = (target.size.start().0, signed.max(target.size.start()));
+        let (registry, genesis) = inherited(store, genesis, target.size.log())?;
         let mut walk = Self { origin: genesis.origin.clone(), registry, genesis, target, next: signed.0, settled: signed.0, batch: None };
         let mut tree = LogTree::new(store, target.size);
-        for index in listing::registry_commands(store)?.into_iter().filter(|index| index.0 < signed.0) {
+        for index in listing::registry_commands(store)?.into_iter().filter(|index| (first..signed.0).contains(&index.0)) {
             let entry = walk.included(store, &mut tree, index.0)?;
             if let Body::Command(command) = &entry.body {
                 walk.registry.admit(&entry, command)?;
@@ -153,7 +159,7 @@ impl Recheck {
         let mut tree = LogTree::new(store, self.target.size);
         let end = self.next.saturating_add(limit).min(self.target.size.0);
         for entry in self.all_included(store, &mut tree, self.next..end)? {
-            let entry = self.parse(&entry, self.next)?;
+            let entry = parse(&entry, self.next)?;
             if let Body::Containment(change) = &entry.body {
                 self.check_cause(store, &mut tree, change)?;
             }
@@ -199,8 +205,9 @@ impl Recheck {
         }
         let path = tree.set_path(&of.clone().map(EntryIndex).collect::<Vec<_>>())?;
         let path: Vec<LogHash> = path.iter().map(|hash| LogHash::from_bytes(hash.0)).collect();
-        let leaves: Vec<_> = of.clone().zip(&entries).map(|(index, entry)| (LeafIndex(index), LogHash::leaf(entry))).collect();
-        let (size, root) = (proofline_verifier::TreeSize(self.target.size.0), LogHash::from_bytes(self.target.root.0));
+        let leaves: Vec<_> =
+            of.clone().zip(&entries).map(|(index, entry)| (LeafIndex(logs::within(index)), LogHash::leaf(entry))).collect();
+        let (size, root) = (proofline_verifier::TreeSize(self.target.size.leaves()), LogHash::from_bytes(self.target.root.0));
         if fold_set(size, &leaves, &path).is_ok_and(|computed| computed == root) {
             return Ok(entries);
         }
@@ -215,14 +222,10 @@ impl Recheck {
         let exact = exact(store, index)?;
         let path = tree.inclusion_path(EntryIndex(index))?.unwrap_or_default();
         let path: Vec<LogHash> = path.iter().map(|hash| LogHash::from_bytes(hash.0)).collect();
-        let (size, root) = (proofline_verifier::TreeSize(self.target.size.0), LogHash::from_bytes(self.target.root.0));
-        verify_inclusion(LogHash::leaf(&exact), LeafIndex(index), size, root, &path)
+        let (size, root) = (proofline_verifier::TreeSize(self.target.size.leaves()), LogHash::from_bytes(self.target.root.0));
+        verify_inclusion(LogHash::leaf(&exact), LeafIndex(logs::within(index)), size, root, &path)
             .map_err(|source| NotAuthentic::NotIncluded { index, source })?;
-        self.parse(&exact, index)
-    }
-
-    fn parse(&self, exact: &[u8], index: u64) -> Result<LogEntry, NotAuthentic> {
-        LogEntry::parse_at(exact, proofline_verifier::EntryIndex(index)).map_err(|source| NotAuthentic::Entry { index, source })
+        parse(&exact, index)
     }
 
     fn check(&mut self, store: &impl Store, entry: &LogEntry) -> Result<(), NotAuthentic> {
@@ -232,7 +235,7 @@ impl Recheck {
             return Err(NotAuthentic::OtherBatch(index));
         }
         match &entry.body {
-            Body::Genesis(genesis) if index == 0 && *genesis == self.genesis => Ok(()),
+            Body::Genesis(genesis) if logs::within(index) == 0 && *genesis == self.genesis => Ok(()),
             Body::Genesis(_) => Err(NotAuthentic::Genesis(index)),
             Body::Command(command) => Ok(self.registry.admit(entry, command)?),
             Body::Equivocation(it) => {
@@ -245,7 +248,11 @@ impl Recheck {
                 self.check_key(&request.collector_id, &request.public_key)
             }
             // Signed by nobody: the ledger derives it from the entries before it.
-            Body::Containment(_) => Ok(()),
+            Body::Containment(_) | Body::LogEnded(_) => Ok(()),
+            Body::InheritedCollector(it) => match self.registry.collector(&it.collector_id, entry.index) {
+                Tenure::Current(known) if known == it => Ok(()),
+                _ => Err(NotAuthentic::OtherKey { index, collector: it.collector_id.clone() }),
+            },
             // Signed by nobody: this node finds out by itself whether it is true. It must know of it, for that.
             Body::StateCommitment(it) => {
                 let known = next_commitment(store, EntryIndex(index))?.filter(|known| known.index.0 == index);
@@ -329,6 +336,26 @@ impl Recheck {
             }
         }
     }
+}
+
+/// Follows the signed commands from the first genesis to that of `log`. The state keeps them for this.
+fn inherited(store: &impl Store, mut genesis: v1::Genesis, log: u32) -> Result<(Registry, v1::Genesis), NotAuthentic> {
+    let (mut registry, commands) = (Registry::begin(&genesis), listing::registry_commands(store)?);
+    for earlier in 0..log {
+        for index in commands.iter().filter(|index| logs::log_of(index.0) == earlier) {
+            let entry = parse(&exact(store, index.0)?, index.0)?;
+            if let Body::Command(command) = &entry.body {
+                registry.admit(&entry, command)?;
+            }
+        }
+        genesis = listing::genesis(store, earlier + 1)?.ok_or(NotAuthentic::Missing(logs::first(earlier + 1)))?;
+        registry = registry.succeed(&genesis)?;
+    }
+    Ok((registry, genesis))
+}
+
+fn parse(exact: &[u8], index: u64) -> Result<LogEntry, NotAuthentic> {
+    LogEntry::parse_at(exact, proofline_verifier::EntryIndex(index)).map_err(|source| NotAuthentic::Entry { index, source })
 }
 
 fn exact(store: &impl Store, index: u64) -> Result<Vec<u8>, NotAuthentic> {

@@ -14,7 +14,7 @@ mod tidying;
 pub(crate) use self::config::{ELECTION_MAX, HEARTBEAT};
 pub(crate) use self::preparing::start_preparing;
 pub use self::{
-    applier::ApplyError,
+    applier::{ApplyError, Tallying},
     config::{ElectionSlice, SnapshotEntries, raft_config},
     machine::{Machine, SnapshotBuilder},
     progress::{Applies, LogIndex, Progress, StateAt},

@@ -6,9 +6,12 @@ mod certificates;
 mod containment;
 mod control;
 mod deciding;
+mod desk;
+mod ended;
 mod forward;
 mod ingest;
 mod lineage;
+mod logs;
 mod membership;
 mod outlet;
 mod payloads;
@@ -18,6 +21,7 @@ mod reading;
 mod receipt;
 mod repaired;
 mod shared_keys;
+mod shelf;
 mod status;
 mod submit;
 mod submitter;
@@ -30,7 +34,12 @@ use tonic::{Request, Status};
 
 use self::peer::PeerRpc;
 pub(crate) use self::readers::PURPOSE;
-pub(crate) use self::status::no_answer;
+pub(crate) use self::{
+    desk::Desk,
+    reading::Reading,
+    shelf::{Newest, Shelf},
+    status::{log_not_here, no_answer},
+};
 pub use crate::context::{Answering, Context as Api, Forwarding, Readers};
 use crate::{
     access::{Caller, Denied, Rpc, Scope, check_role},
@@ -45,22 +54,13 @@ const PAYLOAD_MESSAGE_BYTES_MAX: usize = 2 << 20;
 const PEER_MESSAGE_BYTES_MAX: usize = 64 << 20;
 
 impl Api {
-    /// Makes the three public services.
-    #[must_use]
-    pub fn public(
-        &self,
-    ) -> (v1::ingest_server::IngestServer<Self>, v1::audit_server::AuditServer<Self>, v1::control_server::ControlServer<Self>) {
-        (
-            v1::ingest_server::IngestServer::new(self.clone()).max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX),
-            v1::audit_server::AuditServer::new(self.clone()).max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX),
-            v1::control_server::ControlServer::new(self.clone()).max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX),
-        )
-    }
-
-    /// Makes the public service for payloads.
-    #[must_use]
-    pub fn of_payloads(&self) -> v1::payloads_server::PayloadsServer<Self> {
-        v1::payloads_server::PayloadsServer::new(self.clone()).max_decoding_message_size(PAYLOAD_MESSAGE_BYTES_MAX)
+    /// Makes the public services.
+    pub(crate) fn public(&self) -> tonic::service::Routes {
+        Desk::Node(std::sync::Arc::new(self.clone()))
+            .services()
+            .add_service(v1::ingest_server::IngestServer::new(self.clone()).max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX))
+            .add_service(v1::control_server::ControlServer::new(self.clone()).max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX))
+            .add_service(v1::payloads_server::PayloadsServer::new(self.clone()).max_decoding_message_size(PAYLOAD_MESSAGE_BYTES_MAX))
     }
 
     /// Makes the service that other nodes call.

@@ -6,26 +6,28 @@
 mod founding;
 mod joining;
 mod parts;
+mod secure;
 mod watching;
 
 use std::sync::Arc;
 
-use ed25519_dalek::SigningKey;
+use proofline_proto::v1::Predecessor;
 use tokio::{net::TcpListener, sync::watch, task::JoinHandle};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 pub use self::founding::{Founding, initialise};
+use self::secure::Secure;
 use self::{
     founding::{SIGNED_TREE, found, identity},
     parts::{cosigner, indexing, publishing},
 };
 pub use crate::error::NodeError;
 use crate::{
-    certificates::{Certificates, OwnCredentials},
+    certificates::Certificates,
     clock::{self, ClockReading, WallClock},
     comparing,
     completeness::{Checker, Confirmed, Indexer},
-    config::{Config, Secured},
+    config::Config,
     context::{Ahead, Answering, Context, Forwarding, Readers},
     contradiction,
     data_dir::{DataDir, DataDirError},
@@ -47,9 +49,9 @@ use crate::{
     replica::{Applies, Machine, Raft, keep_log_short, raft_config, recover},
     signed_tree::SignedTreeFile,
     store::StateStore,
-    tls::{Credentials, Security, Transport},
     witnesses::Witnesses,
 };
+use crate::{log_keys::LogKeys, member::Member, replica::Tallying, succession, superseded};
 
 /// Serves until `shutdown`, or until the node must not go on. `commit` is what the program was built from.
 ///
@@ -61,11 +63,16 @@ pub async fn run(config: Config, commit: &'static str, shutdown: CancellationTok
     }
     let secure = Secure::of(&config.security)?;
     let Some(log_key) = joining::log_key(&config, &secure, &shutdown).await? else { return Ok(()) };
+    let metrics = Arc::new(Metrics::default());
+    let witnesses = Witnesses::new(config.witnesses.clone(), Arc::clone(&metrics)).map_err(NodeError::Witnesses)?;
+    // Before this node listens: nodes that start together must not wait for each other's answers.
+    let losses = secure.losses(config.other_members().map(Member::from).collect()).await;
     let sockets = Sockets::bind(&config).await?;
     let (failures, failed) = failure::channel();
-    let storage = Storage::open(&config, failures.clone()).await?;
+    let storage = Storage::open(&config, failures.clone()).await?.unless_superseded(&config, &secure, losses).await?;
     let running = storage.start_raft(&config, &secure).await?;
-    Node::assemble(config, log_key, commit, running, &secure, failures).serve(sockets, secure, failed, shutdown).await
+    let given = Given { log_keys: LogKeys::new(log_key, &config.data_dir), commit, metrics, witnesses };
+    Node::assemble(config, given, running, &secure, failures).serve(sockets, secure, failed, shutdown).await
 }
 
 /// What is on the disk, open.
@@ -124,9 +131,21 @@ impl Storage {
         Ok(Self { dir, directories, state, journal, machine, signed, payloads, threads })
     }
 
+    /// Ends the start of a node that was given up as lost. `losses` is what the members in its configuration said.
+    async fn unless_superseded(self, config: &Config, secure: &Secure, mut losses: Vec<Predecessor>) -> Result<Self, NodeError> {
+        let membership = self.state.view().position().unwrap_or_default().membership;
+        let later = membership.nodes().filter(|(id, _)| **id != config.node_id && config.members.iter().all(|it| it.node_id != **id));
+        losses.extend(secure.losses(later.map(|(_, member)| member.clone()).collect()).await);
+        let Err(failure) = superseded::check(&*self.state.view(), &losses) else { return Ok(self) };
+        contradiction::noted(config.data_dir.clone(), failure.clone()).await;
+        drop((self.journal, self.machine, self.payloads));
+        join(self.threads).await;
+        Err(failure.into())
+    }
+
     async fn start_raft(self, config: &Config, secure: &Secure) -> Result<Running, NodeError> {
         let Self { dir, directories, state, journal, machine, signed, payloads, threads } = self;
-        let (progress, applies, log) = (machine.progress(), machine.applies(), journal.reader());
+        let (progress, applies, tallying, log) = (machine.progress(), machine.applies(), machine.tallying(), journal.reader());
         let raft_config = raft_config(&config.genesis.origin, config.election_slice(), config.snapshot_entries)
             .map_err(|error| NodeError::Raft(error.to_string()))?;
         let raft_leads = Leads::default();
@@ -135,7 +154,7 @@ impl Storage {
             .await
             .map_err(|error| NodeError::Raft(error.to_string()))?;
         found(&raft, dir.root(), &config.members).await?;
-        Ok(Running { raft, raft_leads, directories, state, log, progress, applies, signed, payloads, threads })
+        Ok(Running { raft, raft_leads, directories, state, log, progress, applies, tallying, signed, payloads, threads })
     }
 }
 
@@ -171,44 +190,18 @@ struct Running {
     log: JournalReader,
     progress: watch::Receiver<crate::replica::Progress>,
     applies: Applies,
+    tallying: Tallying,
     signed: SignedTreeFile,
     payloads: Payloads,
     threads: Vec<std::thread::JoinHandle<()>>,
 }
 
-/// How this node and its callers know each other.
-struct Secure {
-    transport: Transport,
-    peers: Security,
-    clients: Security,
-    tiles: Security,
-    /// `None` without TLS.
-    own: Option<OwnCredentials>,
-}
-
-impl Secure {
-    fn of(secured: &Secured) -> Result<Self, NodeError> {
-        match secured {
-            Secured::Loopback => Ok(Self {
-                transport: Transport::Plaintext,
-                peers: Security::Plaintext,
-                clients: Security::Plaintext,
-                tiles: Security::Plaintext,
-                own: None,
-            }),
-            Secured::Mutual { peers, clients } => {
-                let peers = Arc::new(Credentials::open(peers.clone())?);
-                let clients = Arc::new(Credentials::open(clients.clone())?);
-                Ok(Self {
-                    transport: Transport::mutual(Arc::clone(&peers))?,
-                    own: Some(OwnCredentials { peers: Arc::clone(&peers), clients: Arc::clone(&clients) }),
-                    peers: Security::Mutual(peers),
-                    tiles: Security::Optional(Arc::clone(&clients)),
-                    clients: Security::Mutual(clients),
-                })
-            }
-        }
-    }
+/// What a node has before it opens its directory.
+struct Given {
+    log_keys: LogKeys,
+    commit: &'static str,
+    metrics: Arc<Metrics>,
+    witnesses: Witnesses,
 }
 
 /// A node whose parts know each other.
@@ -220,6 +213,7 @@ struct Node {
     outbox: inbox::Outbox,
     cosigning: std::pin::Pin<Box<dyn Future<Output = ()> + Send>>,
     indexer: Indexer,
+    tallying: Tallying,
     standing: Standing,
     published: watch::Sender<Option<Published>>,
     failures: FailureReporter,
@@ -229,13 +223,12 @@ struct Node {
 impl Node {
     fn assemble(
         config: Config,
-        log_key: SigningKey,
-        commit: &'static str,
+        Given { log_keys, commit, metrics, witnesses }: Given,
         running: Running,
         secure: &Secure,
         failures: FailureReporter,
     ) -> Self {
-        let Running { raft, raft_leads, directories, state, log, progress, applies, signed, payloads, threads } = running;
+        let Running { raft, raft_leads, directories, state, log, progress, applies, tallying, signed, payloads, threads } = running;
         let (inbox, outbox) = inbox::inbox();
         let (leadership, leads) = watch::channel(Leadership::default());
         let (published, newest) = watch::channel(None);
@@ -263,12 +256,14 @@ impl Node {
             raft,
             cosigner,
             checker,
-            metrics: Arc::new(Metrics::default()),
+            metrics,
             forwarding: Forwarding::default(),
             outlets: Arc::new(config.outlets.clone()),
             confirmed,
             answers,
-            log_key: Arc::new(log_key),
+            log_keys,
+            witnesses: Arc::new(witnesses),
+            preparation: watch::Sender::default(),
             founders: config.genesis.nodes.as_slice().into(),
             node_key: Arc::new(config.node_key.clone()),
             asking: Answering::waiting(),
@@ -281,24 +276,12 @@ impl Node {
             failures: failures.clone(),
         };
         let indexer = indexing(&context, config.commitment_interval, applies, questions, confirming, answering);
-        Self {
-            config,
-            context,
-            raft_leads,
-            log,
-            outbox,
-            cosigning: Box::pin(cosigning),
-            indexer,
-            standing: Standing { leadership, reading, rounds, silence },
-            published,
-            failures,
-            threads,
-        }
+        let (cosigning, standing) = (Box::pin(cosigning), Standing { leadership, reading, rounds, silence });
+        Self { config, context, raft_leads, log, outbox, cosigning, indexer, tallying, standing, published, failures, threads }
     }
 
     async fn serve(self, sockets: Sockets, secure: Secure, failed: FailureWatch, shutdown: CancellationToken) -> Result<(), NodeError> {
-        let Self { config, context, raft_leads, log, outbox, cosigning, indexer, standing, published, failures, threads } = self;
-        let witnesses = Witnesses::new(config.witnesses.clone(), Arc::clone(&context.metrics)).map_err(NodeError::Witnesses)?;
+        let Self { config, context, raft_leads, log, outbox, cosigning, indexer, tallying, standing, published, failures, threads } = self;
         let (clients, core) = (CancellationToken::new(), CancellationToken::new());
         let tasks = TaskTracker::new();
         tasks.spawn(cosigning);
@@ -306,7 +289,7 @@ impl Node {
         let gates = Gates { leadership: context.leadership.clone(), clock: context.clock.clone(), wall: WallClock::machine() };
         let proposing = tasks.spawn(proposer::propose(context.raft.clone(), outbox, gates, core.clone()));
         tasks.spawn(indexer.run(core.clone()));
-        tasks.spawn(publishing(&context, witnesses).run(core.clone()));
+        tasks.spawn(publishing(&context).run(core.clone()));
         tasks.spawn(Dispatcher::of(&config, &context).run(core.clone()));
         tasks.spawn(genesis::begin(config.genesis.clone(), context.clone(), failures.clone(), core.clone()));
         tasks.spawn(watch_published(context.state.clone(), context.progress.clone(), published, failures.clone(), core.clone()));
@@ -318,6 +301,11 @@ impl Node {
             context.state.clone(),
             config.snapshot_entries,
         )));
+        tasks.spawn(core.clone().run_until_cancelled_owned(succession::keep_tally(context.clone(), tallying)));
+        tasks.spawn(core.clone().run_until_cancelled_owned(succession::tidy(context.clone())));
+        if let Some(transport) = secure.as_client() {
+            tasks.spawn(core.clone().run_until_cancelled_owned(superseded::watch(context.clone(), transport)));
+        }
         tasks.spawn(watching::raft(context.raft.clone(), failures.clone(), core.clone()));
         tasks.spawn(watching::damage(context.state.damage(), failures.clone(), core.clone()));
         tasks.spawn(context.payloads.clone().follow(context.progress.clone(), core.clone()));
@@ -331,7 +319,7 @@ impl Node {
                 config.client_connections,
                 clients.clone(),
             )?),
-            tokio::spawn(listeners::serve_tiles(sockets.tiles, secure.tiles, context.clone(), clients.clone())?),
+            tokio::spawn(listeners::serve_tiles(sockets.tiles, secure.tiles, crate::tiles::routes(context.clone()), clients.clone())?),
         ];
         let between = tokio::spawn(listeners::serve_peers(sockets.peers, secure.peers, &context, core.clone())?);
         tracing::info!(node = config.node_id, origin = %context.origin, clients = %config.client_listen, "serving");

@@ -84,7 +84,7 @@ fn signed_bytes(origin: &str, node_id: u64, at_unix_ns: u64) -> Vec<u8> {
 pub(crate) fn request(key: &SigningKey, origin: &str, node_id: u64, at_unix_ns: u64) -> GetSharedKeysRequest {
     use ed25519_dalek::Signer as _;
     let signature = key.sign(&signed_bytes(origin, node_id, at_unix_ns)).to_bytes().to_vec();
-    GetSharedKeysRequest { node_id, at_unix_ns, signature }
+    GetSharedKeysRequest { node_id, at_unix_ns, signature, log_public_key: Vec::new() }
 }
 
 /// Checks that a registered node asks, now.

@@ -14,6 +14,7 @@
 
 mod database;
 mod directory;
+mod ended;
 mod error;
 mod lending;
 mod pointer;
@@ -39,7 +40,8 @@ use self::{
     pointer::{Numbers, Pointer},
 };
 pub use self::{
-    database::{Frozen, StateDb},
+    database::{Frozen, StateDb, Successor},
+    ended::{EndedLog, EndedLogs},
     error::StoreError,
     position::Position,
     snapshot::{SnapshotFile, SnapshotFiles, StoredSnapshot},
@@ -60,6 +62,7 @@ pub struct StateStore {
     /// Woken when a snapshot was installed.
     installed: Arc<(Mutex<()>, Condvar)>,
     lending: Arc<Lending>,
+    ended: EndedLogs,
     root: PathBuf,
 }
 
@@ -91,6 +94,7 @@ impl StateStore {
             current: Arc::new(ArcSwap::new(current)),
             snapshot: Arc::new(ArcSwapOption::new(snapshot)),
             numbers: Arc::new(numbers),
+            ended: EndedLogs::new(dir.logs(), caches.apart()),
             caches,
             installed: Arc::default(),
             lending: Arc::default(),
@@ -109,6 +113,17 @@ impl StateStore {
     #[must_use]
     pub fn view(&self) -> Arc<StateDb> {
         self.current.load_full()
+    }
+
+    /// Returns the earlier logs that this node keeps.
+    #[must_use]
+    pub fn ended(&self) -> &EndedLogs {
+        &self.ended
+    }
+
+    /// Gives an empty data directory on the same file system this state. It shares the files, so it takes hardly any room.
+    pub(crate) fn copy_to(&self, dir: &DataDir) -> Result<(), StoreError> {
+        self.view().checkpoint(&Pointer::read(&dir.state())?.database_path(&dir.state()))
     }
 
     /// Returns the newest snapshot.

@@ -2,7 +2,7 @@
 //!
 //! Strangers read here, so few reads run at once, and a tile that is not full is not hashed anew for each of them.
 
-use std::{fmt::Write as _, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use arc_swap::ArcSwapOption;
 use axum::{
@@ -14,14 +14,16 @@ use axum::{
     routing::get,
 };
 use proofline_ledger::{EntryIndex, LogTree, StoreFault, Table, TreeSize, listing};
+use proofline_proto::logs;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tonic::Status;
+use tonic::{Code, Status};
 
 use crate::{
-    access::{Caller, Denied, Rpc, Scope, check_role},
+    access::{Caller, Rpc, Scope},
+    archive::number_path,
     clock::ClockVerdict,
     outlets,
-    rpc::{Api, PURPOSE},
+    rpc::{Api, Desk, PURPOSE, Reading},
     store::StateDb,
 };
 
@@ -98,16 +100,44 @@ impl FromRef<Tiles> for Api {
 
 /// Makes the routes of the tile listener. `Option<Caller>` comes from the listener: nobody without a client certificate.
 pub fn routes(api: Api) -> Router {
+    let shared = Shared::new(READS_MAX);
+    let logs = log_routes(Desk::Node(Arc::new(api.clone())), shared.clone());
     Router::new()
-        .route("/checkpoint", get(checkpoint))
-        .route("/tile/entries/{*path}", get(bundle))
-        .route("/tile/{level}/{*path}", get(tile))
         .route("/metrics", get(metrics))
         .route("/.well-known/ssf-configuration", get(transmitter))
         .route("/jwks.json", get(key_set))
-        .route("/livez", get(|| async { "ok\n" }))
         .route("/readyz", get(ready))
-        .with_state(Tiles { api, shared: Shared::new(READS_MAX) })
+        .with_state(Tiles { api, shared })
+        .merge(logs)
+}
+
+/// Makes the routes of a server of one ended log.
+pub(crate) fn routes_of(desk: Desk) -> Router {
+    log_routes(desk, Shared::new(READS_MAX))
+}
+
+fn log_routes(desk: Desk, shared: Shared) -> Router {
+    let of_one = Router::new()
+        .route("/checkpoint", get(checkpoint))
+        .route("/tile/entries/{*path}", get(bundle))
+        .route("/tile/{level}/{*path}", get(tile));
+    of_one.clone().nest("/log/{log}", of_one).route("/livez", get(|| async { "ok\n" })).with_state((desk, shared))
+}
+
+/// The parts of a path.
+#[derive(Default, serde::Deserialize)]
+#[serde(default)]
+struct Asked {
+    log: Option<u32>,
+    level: String,
+    path: String,
+}
+
+impl Asked {
+    /// A path without a number means the first log for ever: caches keep its tiles.
+    async fn open(&self, desk: &Desk, caller: Option<&Caller>) -> Result<Reading, Response> {
+        desk.open(self.log.or(Some(0)), caller).await.map_err(|status| refused(&status))
+    }
 }
 
 async fn metrics(State(api): State<Api>) -> Response {
@@ -155,12 +185,11 @@ async fn ready(State(api): State<Api>) -> Response {
     }
 }
 
-async fn checkpoint(State(api): State<Api>) -> Response {
-    let note = api.published.borrow().as_ref().map(|published| published.note.clone());
-    match note {
+async fn checkpoint(State((desk, _)): State<(Desk, Shared)>, Path(asked): Path<Asked>) -> Result<Response, Response> {
+    Ok(match asked.open(&desk, None).await?.note().map_err(|status| refused(&status))? {
         Some(note) => ([(header::CONTENT_TYPE, "text/plain; charset=utf-8"), (header::CACHE_CONTROL, SECONDS)], note).into_response(),
         None => (StatusCode::NOT_FOUND, "no checkpoint is published yet\n").into_response(),
-    }
+    })
 }
 
 /// Number and width of a tile, as its path says.
@@ -187,85 +216,61 @@ impl TileName {
             value = value.checked_mul(1000)?.checked_add(digits.parse().ok()?)?;
         }
         let name = Self { number: value, width };
-        (name.number_path() == number).then_some(name)
+        (number_path(value) == number).then_some(name)
     }
 
     /// Length of the hash tile in bytes.
     fn bytes(self) -> usize {
         usize::try_from(self.width).unwrap_or(TILE_HASHES) * HASH_BYTES
     }
-
-    fn number_path(self) -> String {
-        let mut groups = vec![self.number % 1000];
-        let mut rest = self.number / 1000;
-        while rest > 0 {
-            groups.push(rest % 1000);
-            rest /= 1000;
-        }
-        let mut path = String::new();
-        for (place, group) in groups.iter().enumerate().rev() {
-            let prefix = if place > 0 { "x" } else { "" };
-            let slash = if place > 0 { "/" } else { "" };
-            let _ = write!(path, "{prefix}{group:03}{slash}");
-        }
-        path
-    }
 }
 
-async fn tile(State(tiles): State<Tiles>, Path((level, path)): Path<(String, String)>) -> Response {
-    let level: Option<u8> = level.parse().ok().filter(|it: &u8| *it < 64 && it.to_string() == level);
-    let (Some(level), Some(name)) = (level, TileName::parse(&path)) else { return not_a_tile() };
-    let Tiles { api, shared } = tiles;
-    if let Some(known) = shared.known(level, name) {
-        return serve(Ok(Some(known)), IMMUTABLE);
+async fn tile(State((desk, shared)): State<(Desk, Shared)>, Path(asked): Path<Asked>) -> Result<Response, Response> {
+    let level: Option<u8> = asked.level.parse().ok().filter(|it: &u8| *it < 64 && it.to_string() == asked.level);
+    let (level, name) = level.zip(TileName::parse(&asked.path)).ok_or_else(not_a_tile)?;
+    // The edge is remembered by its number over all logs.
+    let number = logs::first(asked.log.unwrap_or(0)) / WIDTH + name.number.min(logs::SPAN / WIDTH - 1);
+    if let Some(known) = shared.known(level, TileName { number, ..name }) {
+        return Ok(serve(Ok(Some(known)), IMMUTABLE));
     }
-    let turn = match shared.turn().await {
-        Ok(turn) => turn,
-        Err(busy) => return busy,
-    };
-    let read = api.read_published(move |state, size| {
+    let turn = shared.turn().await?;
+    let log = asked.open(&desk, None).await?;
+    let read = log.read_published(move |state, size| {
         let bytes: Vec<u8> = LogTree::new(state, size).tile(level, name.number)?.iter().flat_map(|hash| hash.0).collect();
-        shared.remember(level, name.number, &bytes);
+        shared.remember(level, number, &bytes);
         // Held by the read and not by the request: a caller that hangs up does not make room for another read.
         drop(turn);
         Ok(bytes.get(..name.bytes()).map(<[u8]>::to_vec))
     });
-    serve(read.await, IMMUTABLE)
+    Ok(serve(read.await, IMMUTABLE))
 }
 
 async fn bundle(
-    State(tiles): State<Tiles>,
+    State((desk, shared)): State<(Desk, Shared)>,
     Extension(caller): Extension<Option<Caller>>,
     headers: HeaderMap,
-    Path(path): Path<String>,
-) -> Response {
-    let Some(name) = TileName::parse(&path) else { return not_a_tile() };
-    let Some(caller) = caller else {
-        return (StatusCode::UNAUTHORIZED, "entry bundles require the client certificate of an auditor\n").into_response();
-    };
-    let Tiles { api, shared } = tiles;
-    match check_role(&api.state.view(), &caller, Rpc::EntryBundle, Scope::Everything) {
-        Ok(()) => (),
-        Err(Denied::Store(fault)) => return failed(&fault.to_string()),
-        Err(Denied::LacksRole { .. } | Denied::OtherCollector { .. } | Denied::UnknownCollector(_)) => {
-            return (StatusCode::FORBIDDEN, "entry bundles require the role AUDITOR for all tenants\n").into_response();
-        }
-    }
-    api.reads_log(&caller, headers.get(PURPOSE).map_or(&[], |given| given.as_bytes()));
-    let turn = match shared.turn().await {
-        Ok(turn) => turn,
-        Err(busy) => return busy,
-    };
-    let read = api.read_published(move |state, size| {
+    Path(asked): Path<Asked>,
+) -> Result<Response, Response> {
+    let name = TileName::parse(&asked.path).ok_or_else(not_a_tile)?;
+    let nobody = || (StatusCode::UNAUTHORIZED, "entry bundles require the client certificate of an auditor\n").into_response();
+    let caller = caller.ok_or_else(nobody)?;
+    let log = asked.open(&desk, Some(&caller)).await?;
+    log.check_role(&caller, Rpc::EntryBundle, Scope::Everything).map_err(|status| refused(&status))?;
+    log.reads_log(&caller, headers.get(PURPOSE).map_or(&[], |given| given.as_bytes())).await.map_err(|status| refused(&status))?;
+    let turn = shared.turn().await?;
+    let read = log.read_published(move |state, size| {
         let framed = read_bundle(state, size, name);
         drop(turn);
         framed
     });
-    serve(read.await, PRIVATE)
+    Ok(serve(read.await, PRIVATE))
 }
 
 fn read_bundle(state: &StateDb, size: TreeSize, name: TileName) -> Result<Option<Vec<u8>>, StoreFault> {
-    let Some(from) = name.number.checked_mul(WIDTH).filter(|from| from + name.width <= size.0) else { return Ok(None) };
+    let Some(from) = name.number.checked_mul(WIDTH).filter(|from| from.saturating_add(name.width) <= size.leaves()) else {
+        return Ok(None);
+    };
+    let from = size.start().0 + from;
     let limit = usize::try_from(name.width).unwrap_or(usize::MAX);
     let entries = listing::entries(state, EntryIndex(from), EntryIndex(from + name.width), limit)?;
     if entries.len() != limit {
@@ -282,7 +287,17 @@ fn serve(read: Result<Option<Vec<u8>>, Status>, cache: &'static str) -> Response
             (headers, Body::from(bytes)).into_response()
         }
         Ok(None) => (StatusCode::NOT_FOUND, "not covered by the newest published checkpoint\n").into_response(),
-        Err(status) => failed(status.message()),
+        Err(status) => refused(&status),
+    }
+}
+
+fn refused(status: &Status) -> Response {
+    match status.code() {
+        Code::PermissionDenied => (StatusCode::FORBIDDEN, "entry bundles require the role AUDITOR for all tenants\n").into_response(),
+        Code::Unavailable | Code::FailedPrecondition => {
+            (StatusCode::SERVICE_UNAVAILABLE, format!("{}\n", status.message())).into_response()
+        }
+        _ => failed(status.message()),
     }
 }
 

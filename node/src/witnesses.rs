@@ -167,6 +167,42 @@ impl Witnesses {
         futures::future::join_all(asked).await.into_iter().flatten().collect()
     }
 
+    /// Finds out whether each witness knows a log, by offering it the checkpoint of the empty tree. Returns names and problems.
+    pub(crate) async fn know(&self, empty: &SignedNote) -> Vec<(String, Result<(), String>)> {
+        self.each(|post, witness| async move {
+            let message = Message { endpoint: witness.endpoint.clone(), headers: Vec::new(), body: format!("old 0\n\n{}", empty.encode()) };
+            let answer = post.send(&message, |_| true).await?;
+            match answer.status {
+                200 => signature(witness, empty, answer.body.as_ref()).map(drop),
+                status => Err(NotCosigned::Refused { status, reason: reason(&answer) }),
+            }
+        })
+        .await
+    }
+
+    /// Asks each witness for the newest checkpoint that it cosigned of a log.
+    pub(crate) async fn newest(&self, origin: &str) -> Vec<(String, Result<Vec<u8>, String>)> {
+        let log = &hex::encode(ring::digest::digest(&ring::digest::SHA256, origin.as_bytes()));
+        self.each(|post, witness| async move {
+            let answer = post.get(format!("{}{log}/checkpoint", witness.endpoint.trim_end_matches("add-checkpoint"))).await?;
+            match (answer.status, &answer.body) {
+                (200, Some(note)) => Ok(note.to_vec()),
+                (status, _) => Err(NotCosigned::Refused { status, reason: reason(&answer) }),
+            }
+        })
+        .await
+    }
+
+    async fn each<'a, T, F>(&'a self, ask: impl Fn(&'a Post, &'a Witness) -> F) -> Vec<(String, Result<T, String>)>
+    where
+        F: Future<Output = Result<T, NotCosigned>>,
+    {
+        let Some(post) = &self.post else { return Vec::new() };
+        let answers = futures::future::join_all(self.asked.iter().map(|(witness, _)| ask(post, witness))).await;
+        let names = self.asked.iter().map(|(witness, _)| witness.key.name().to_string());
+        names.zip(answers.into_iter().map(|answer| answer.map_err(|error| error.to_string()))).collect()
+    }
+
     async fn ask(
         &self,
         witness: &Witness,
@@ -176,7 +212,8 @@ impl Witnesses {
         note: &SignedNote,
     ) -> Option<NoteSignature> {
         let mut now = *known.lock().unwrap_or_else(PoisonError::into_inner);
-        if now.resting_until > Instant::now() {
+        // The last checkpoint of a log has no later one that could make up for it.
+        if now.resting_until > Instant::now() && !is_last(state, tree) {
             return None;
         }
         let name = witness.key.name().to_string();
@@ -221,6 +258,7 @@ impl Witnesses {
         tree: SignedTree,
         note: &SignedNote,
     ) -> Result<NoteSignature, NotCosigned> {
+        *known = tree.size.start().max(*known);
         for _ in 0..2 {
             if *known > tree.size {
                 return Err(NotCosigned::Ahead { witness: *known, here: tree.size });
@@ -230,7 +268,7 @@ impl Witnesses {
             let answer = post.send(&message, |_| true).await?;
             match (answer.status, size(&answer)) {
                 (200, _) => return signature(witness, note, answer.body.as_ref()),
-                (409, Some(size)) => *known = size,
+                (409, Some(size)) => *known = TreeSize(tree.size.start().0.saturating_add(size.0)),
                 (status, _) => return Err(NotCosigned::Refused { status, reason: reason(&answer) }),
             }
         }
@@ -238,9 +276,14 @@ impl Witnesses {
     }
 }
 
+fn is_last(state: &StateDb, tree: SignedTree) -> bool {
+    let newest = proofline_ledger::outlets::core(state, proofline_ledger::EntryIndex(tree.size.0.saturating_sub(1))).ok().flatten();
+    matches!(newest.and_then(|core| core.body), Some(proofline_proto::v1::entry_core::Body::LogEnded(_)))
+}
+
 fn message(witness: &Witness, old: TreeSize, state: &StateDb, tree: SignedTree, note: &SignedNote) -> Result<Message, StoreFault> {
-    let path = if old.0 == 0 || old == tree.size { None } else { LogTree::new(state, tree.size).consistency_path(old)? };
-    let mut body = format!("old {old}\n");
+    let path = if old.leaves() == 0 || old == tree.size { None } else { LogTree::new(state, tree.size).consistency_path(old)? };
+    let mut body = format!("old {}\n", old.leaves());
     for hash in path.unwrap_or_default() {
         writeln!(body, "{}", STANDARD.encode(hash.0)).unwrap_or_default();
     }

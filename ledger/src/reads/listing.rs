@@ -22,7 +22,7 @@ pub use deciding::{
     UnresolvedPage, UnresolvedQuery, approvals, asked_in, carried_out, facts, hold, holds, incidents, purposes, rejected, rule_sets,
     servers, tools, unresolved,
 };
-pub use succession::{command_index, first_receipt, genesis, grants_of, is_unconfirmed, logs};
+pub use succession::{command_index, first_receipt, genesis, grants_of, is_unconfirmed, logs, registrar_keys};
 pub use waiting::over_by;
 
 /// Entries that are read before their bytes are counted.
@@ -127,7 +127,9 @@ pub fn checkpoint(store: &impl Store) -> Result<Option<Vec<u8>>, StoreFault> {
 /// # Errors
 /// [`StoreFault`] when the store fails.
 pub fn former_checkpoints(store: &impl Store, size: TreeSize) -> Result<Vec<v1::FormerCheckpoint>, StoreFault> {
-    let range = KeyRange { from: &0_u64.to_be_bytes(), to: &size.0.to_be_bytes() };
+    // Only a loss leaves a row after the last entry.
+    let end = size.0.saturating_add(u64::from(size >= head(store)?.size));
+    let range = KeyRange { from: &0_u64.to_be_bytes(), to: &end.to_be_bytes() };
     let former = |Row { key, value }| {
         let index = <[u8; 8]>::try_from(key).map_err(|key| StoreFault::Damaged { table: Table::Checkpoint, key })?;
         Ok(v1::FormerCheckpoint { command_index: u64::from_be_bytes(index), checkpoint: value })

@@ -33,6 +33,7 @@ pub struct CommittedPayload {
     /// What was promised.
     pub commitment: v1::Commitment,
     event: v1::Event,
+    entry: Vec<u8>,
 }
 
 /// Why some bytes are not what was committed to.
@@ -79,7 +80,14 @@ impl CommittedPayload {
             subject: Subject::of(&event, &commitment),
             commitment,
             event,
+            entry: entry.to_vec(),
         })
+    }
+
+    /// Returns the exact bytes of the entry.
+    #[must_use]
+    pub fn entry(&self) -> &[u8] {
+        &self.entry
     }
 
     /// Checks that content and salt are what was committed to.

@@ -66,18 +66,22 @@ impl Work {
         self.taken
     }
 
+    pub(super) fn log(&self) -> u32 {
+        self.state.log()
+    }
+
     pub(super) fn keys(&self) -> u64 {
         self.index.keys()
     }
 
     pub(super) fn confirmed(&self) -> Confirmed {
-        let size = self.confirmed.map_or(TreeSize(0), |of| of.size);
+        let size = self.confirmed.map_or(self.index.size().start(), |of| of.size);
         Confirmed { taken: self.taken, through: self.confirmed.map(|of| of.index), size }
     }
 
     /// Tells whether more waits in a log of `size` entries than one commitment should bring.
     pub(super) fn is_far_behind(&self, size: TreeSize) -> bool {
-        size.0.saturating_sub(self.index.size().0) > BEHIND_MAX
+        size.log() == self.log() && size.0.saturating_sub(self.index.size().0) > BEHIND_MAX
     }
 
     /// Indexes towards the end of a log of `size` entries for a while, and leaves the newest to the next commitment.
@@ -185,7 +189,7 @@ impl Work {
         let size = TreeSize(said.size);
         // Beyond a map that is still to be written it would never be written, and questions would be answered from an older one.
         let is_unwritten = self.confirmed.is_some_and(|of| of.size == self.index.size() && self.written != Some(of.index));
-        let known = states.digest_at(size).filter(|_| size >= self.index.size() && !is_unwritten);
+        let known = states.digest_at(size).filter(|_| size.log() == self.log() && size >= self.index.size() && !is_unwritten);
         let Some(digest) = known else { return Ok((Opinion::Unspecified, self)) };
         if digest.0[..] != said.state_digest[..] {
             return Ok((Opinion::OtherState, self));
@@ -204,12 +208,17 @@ impl Work {
 
     /// Computes the map at a size; `None` when no entry with keys came since the last commitment, and few without, or the node
     /// shuts down.
-    pub(super) async fn candidate(mut self, size: TreeSize, shutdown: CancellationToken) -> Result<(Option<Hash>, Self), Untrue> {
+    pub(super) async fn candidate(
+        mut self,
+        size: TreeSize,
+        is_urgent: bool,
+        shutdown: CancellationToken,
+    ) -> Result<(Option<Hash>, Self), Untrue> {
         let blocking = tokio::task::spawn_blocking(move || {
             let is_there = self.reach(size, &shutdown)?;
             let committed = self.confirmed.map_or(Hash::ZERO, |of| of.map_root);
             let keyless = size.0 - self.confirmed.map_or(0, |of| of.size.0);
-            let root = Some(self.index.root()).filter(|root| is_there && (*root != committed || keyless >= KEYLESS_MAX));
+            let root = Some(self.index.root()).filter(|root| is_there && (is_urgent || *root != committed || keyless >= KEYLESS_MAX));
             Ok((root, self))
         });
         blocking.await.map_err(|_| Untrue::Interrupted)?

@@ -16,6 +16,11 @@ const KNOWN_MAX: usize = 4_096;
 pub struct Readers(Arc<Mutex<BTreeMap<(String, String), Instant>>>);
 
 impl Readers {
+    /// Tells whether a reader came lately, with this purpose.
+    pub(crate) fn knows(&self, reading: &(String, String)) -> bool {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).get(reading).is_some_and(|at| at.elapsed() < KNOWN_FOR)
+    }
+
     /// Tells whether a reader came for the first time in a while.
     pub(crate) fn is_new(&self, reader: String, purpose: String) -> bool {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);

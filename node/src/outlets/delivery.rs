@@ -40,9 +40,12 @@ pub(super) enum Recorded {
 impl Dispatcher {
     /// Has a result recorded.
     pub(super) async fn record(&self, outlet: &Outlet, of: &Waiting, said: Said) -> Recorded {
-        let delivery = self.signed(outlet, of, said);
+        let unsigned = self.delivery(outlet, of, said);
         loop {
-            let prepared = match PreparedDelivery::new(delivery.clone(), &self.origin) {
+            let origin = self.state.view().origin(&self.origin);
+            let signature = self.node_key.sign(&signed::outlet_delivery(&origin, &unsigned)).to_bytes().to_vec();
+            let delivery = OutletDelivery { signature, ..unsigned.clone() };
+            let prepared = match PreparedDelivery::new(delivery.clone(), &origin) {
                 Ok(prepared) => prepared,
                 Err(refusal) => return Recorded::Refused(Box::new(refusal)),
             };
@@ -56,6 +59,10 @@ impl Dispatcher {
                 Ok(Applied { outcome: Outcome::Refused(Refusal::AlreadyDone { .. }) | Outcome::Delivered(_), .. }) => {
                     return Recorded::Settled;
                 }
+                // The successor inherits the message, and takes the result.
+                Ok(Applied { outcome: Outcome::Refused(Refusal::LogEnding { .. } | Refusal::Forged { .. }), .. }) => {
+                    tokio::time::sleep(AGAIN).await
+                }
                 Ok(Applied { outcome: Outcome::Refused(refusal), .. }) => return Recorded::Refused(Box::new(refusal)),
                 Ok(Applied { .. }) | Err(Lost::ShuttingDown) => return Recorded::Lost,
                 // Either this node leads on and is heard in the end, or it is told that it does not and this is dropped.
@@ -64,8 +71,8 @@ impl Dispatcher {
         }
     }
 
-    fn signed(&self, outlet: &Outlet, of: &Waiting, said: Said) -> OutletDelivery {
-        let delivery = OutletDelivery {
+    fn delivery(&self, outlet: &Outlet, of: &Waiting, said: Said) -> OutletDelivery {
+        OutletDelivery {
             outlet_id: outlet.outlet_id.clone(),
             containment_id: of.containment,
             entry_index: of.entry.0,
@@ -80,8 +87,6 @@ impl Dispatcher {
             node_id: self.node_id,
             public_key: self.node_key.verifying_key().to_bytes().to_vec(),
             signature: Vec::new(),
-        };
-        let signature = self.node_key.sign(&signed::outlet_delivery(&self.origin, &delivery)).to_bytes().to_vec();
-        OutletDelivery { signature, ..delivery }
+        }
     }
 }

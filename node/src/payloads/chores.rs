@@ -47,7 +47,8 @@ impl Chores {
     /// # Errors
     /// [`VaultError`] when the state cannot be read.
     pub fn sweep(&mut self, state: &impl Store) -> Result<(), VaultError> {
-        if !self.round.is_empty() {
+        // After a loss, the entry that placed a hold may be missing.
+        if !self.round.is_empty() || listing::is_unconfirmed(state)? {
             return Ok(());
         }
         let mut after = String::new();

@@ -194,11 +194,11 @@ impl Vault {
         for key in &keys {
             let (index, digest) = entry_of(key).ok_or(VaultError::Damaged { what: "the place of a payload" })?;
             // A state that a crash took back does not have the entry yet.
-            let of = CommittedPayload::find(state, index, &digest)?.filter(|of| of.committed < retention.cutoff(now));
-            let Some(of) = of else {
+            let Some(of) = self.entry(state, index)?.and_then(|entry| CommittedPayload::of(&entry, &digest)) else { continue };
+            if of.committed >= retention.cutoff(now) {
                 is_over = true;
                 break;
-            };
+            }
             match of.held(state)? {
                 Some(_) => swept.held += 1,
                 None => past.push((index, digest)),
@@ -207,6 +207,9 @@ impl Vault {
         if !past.is_empty() {
             let mut batch = WriteBatch::default();
             self.remove(&mut batch, tenant, &past)?;
+            for (index, digest) in &past {
+                batch.delete_cf(self.family(PLACES)?, super::entries::copy_key(*index, digest));
+            }
             self.write(batch)?;
         }
         swept.deleted = past.len() as u64;

@@ -148,6 +148,10 @@ impl Keeper {
             if before == Step::RowsGone && step != Step::RowsGone {
                 rewriter.wake();
             }
+            if step == Step::Nothing && !self.vault.has_all_entries() {
+                self.vault.copy_entries(&self.state)?;
+                step = Step::Done;
+            }
             if step == Step::Counted {
                 self.held.store(Arc::new(self.chores.held().clone()));
             }

@@ -6,6 +6,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use proofline_ledger::{CommittedPayload, EntryIndex};
+use proofline_proto::logs;
 use proofline_proto::peer::{HeldPayload, ListPayloadsRequest, PayloadPlace, TakenPayload};
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
@@ -96,10 +97,20 @@ impl Repair {
 
     /// Fetches a payload that another node has, unless it is here, or must not be.
     async fn repair(&self, node: u64, place: PayloadPlace) -> Result<(), Stopped> {
-        let of = CommittedPayload::find(&*self.state.view(), EntryIndex(place.index), &place.digest);
-        // An entry that is not here yet will be.
-        let of = of.map_err(|fault| Stopped::Broken(fault.into()))?.ok_or(Stopped::ForNow)?;
-        if self.payloads.vault().has(&of).map_err(Stopped::Broken)? || self.is_unwanted(&of)? {
+        let state = self.state.view();
+        let known = self.payloads.vault().entry(&*state, EntryIndex(place.index)).map_err(Stopped::Broken)?;
+        let lacks_entry = known.is_none();
+        let entry = match known {
+            Some(entry) => entry,
+            // An entry that is not here yet will be.
+            None if logs::log_of(place.index) >= state.log() => return Err(Stopped::ForNow),
+            None => match fetch_entry(&self.peers, node, &place).await.map_err(|_| Stopped::ForNow)? {
+                Some(entry) => entry,
+                None => return Ok(()),
+            },
+        };
+        let of = CommittedPayload::of(&entry, &place.digest).ok_or(Stopped::ForNow)?;
+        if (!lacks_entry && self.payloads.vault().has(&of).map_err(Stopped::Broken)?) || self.is_unwanted(&of)? {
             return Ok(());
         }
         if self.payloads.vault().room().map_err(Stopped::Broken)? <= of.commitment.size_bytes {
@@ -147,6 +158,16 @@ pub(crate) async fn fetch(peers: &Peers, node: u64, of: &CommittedPayload) -> Re
             }
         },
         Err(status) if status.code() == Code::NotFound => Ok(None),
+        Err(status) => Err(status),
+    }
+}
+
+/// Fetches the entry of a payload of an ended log from another node; `None` when it has no such payload.
+pub(crate) async fn fetch_entry(peers: &Peers, node: u64, place: &PayloadPlace) -> Result<Option<Vec<u8>>, Status> {
+    let is_there = |entry: &Vec<u8>| CommittedPayload::of(entry, &place.digest).is_some_and(|of| of.index.0 == place.index);
+    match in_time(peers.fetch_payload(node, place.clone())).await {
+        Ok(held) => Ok(Some(held.entry).filter(is_there)),
+        Err(status) if matches!(status.code(), Code::NotFound | Code::DataLoss) => Ok(None),
         Err(status) => Err(status),
     }
 }

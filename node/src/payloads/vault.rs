@@ -5,7 +5,7 @@
 
 use std::{
     path::{Path, PathBuf},
-    sync::atomic::{AtomicU64, Ordering},
+    sync::atomic::{AtomicBool, AtomicU64, Ordering},
 };
 
 use proofline_ledger::{CommittedPayload, EntryIndex, Standing, Store, payloads};
@@ -74,6 +74,7 @@ pub struct Vault {
     pub(super) db: DB,
     pub(super) keys: KeyFiles,
     last_number: AtomicU64,
+    pub(super) has_all_entries: AtomicBool,
     synced: WriteOptions,
     root: PathBuf,
     reserve: Reserve,
@@ -97,7 +98,7 @@ impl Vault {
         let mut synced = WriteOptions::default();
         synced.set_sync(true);
         let (keys, root) = (KeyFiles::open(root.join("keys"))?, root.to_owned());
-        let vault = Self { db, keys, last_number: AtomicU64::new(0), synced, root, reserve };
+        let vault = Self { db, keys, last_number: AtomicU64::new(0), has_all_entries: AtomicBool::new(false), synced, root, reserve };
         let last = vault.db.iterator_cf(vault.family(ARRIVALS)?, IteratorMode::End).next().transpose();
         let last = last.map_err(|error| VaultError::database("reading", error))?;
         let last = last.and_then(|(key, _)| Some(u64::from_be_bytes(key.first_chunk().copied()?)));
@@ -125,7 +126,12 @@ impl Vault {
         let place = place_key(&of.tenant, of.index, &of.commitment.digest);
         if self.row::<PlaceRow>(PLACES, &place)?.is_some() {
             match self.get(of) {
-                Ok(Some(_)) => return Ok(Put::Kept),
+                Ok(Some(_)) if self.entry(state, of.index)?.is_some() => return Ok(Put::Kept),
+                Ok(Some(_)) => {
+                    let mut batch = WriteBatch::default();
+                    self.copy_entry(&mut batch, of)?;
+                    return self.write(batch).map(|()| Put::Kept);
+                }
                 // Its key is gone, or its bytes are: what was brought takes its place.
                 Ok(None) => self.clear(of)?,
                 Err(error) if error.is_damage() => self.clear(of)?,
@@ -150,6 +156,7 @@ impl Vault {
         batch.put_cf(self.family(PAYLOADS)?, payload_key(&id, since, of.index, digest), sealed);
         let row = PlaceRow { subject: id.to_vec(), since, number, bytes: content.len() as u64, key_mark: key.mark().to_vec() };
         batch.put_cf(self.family(PLACES)?, &place, row.encode_to_vec());
+        self.copy_entry(&mut batch, of)?;
         let arrival = ArrivalRow { index: of.index.0, digest: digest.clone() };
         batch.put_cf(self.family(ARRIVALS)?, number.to_be_bytes(), arrival.encode_to_vec());
         let totals = self.totals_row(&of.tenant)?;

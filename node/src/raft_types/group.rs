@@ -51,7 +51,9 @@ impl Group {
     #[must_use]
     pub fn prepared(&self, origin: &str) -> Arc<PreparedGroup> {
         let slot = self.prepared.load_full();
-        Arc::clone(slot.get_or_init(|| Arc::new(PreparedGroup::decode(&self.bytes, origin))))
+        let decode = || Arc::new(PreparedGroup::decode(&self.bytes, origin));
+        // Groups are prepared ahead of their apply, and a successor may begin in between.
+        Some(slot.get_or_init(decode)).filter(|made| made.is_for(origin)).map_or_else(decode, Arc::clone)
     }
 
     /// Frees the parsed form in all clones: the group was applied.

@@ -12,6 +12,7 @@ use std::{
 
 use openraft::{Entry, EntryPayload, SnapshotMeta, StoredMembership};
 use proofline_ledger::{Changes, Ledger, Outcome, RecentKeys, Refusal, StoreFault, TreeSize};
+use proofline_ledger::{Ending, NoSuccessor, Tally};
 use thiserror::Error;
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 
@@ -25,6 +26,8 @@ use crate::{
 const WAITING_MAX: usize = 16;
 /// States that are remembered for whoever compares them with state commitments; older ones are forgotten.
 const STATES_MAX: usize = 8_192;
+/// Chunks of rows that are hashed between two applies: a few milliseconds.
+const TALLIED_AT_ONCE: usize = 16;
 /// Deep, because rules are evaluated on this thread.
 const STACK_BYTES: usize = 16 << 20;
 
@@ -37,6 +40,9 @@ pub enum ApplyError {
     /// The state could not be written or replaced.
     #[error(transparent)]
     Store(#[from] StoreError),
+    /// The order to end the log does not fit the state.
+    #[error("the next log cannot begin: {0}")]
+    NoSuccessor(Box<Refusal>),
     /// The apply thread could not be started.
     #[error("the apply thread could not be started: {source}")]
     Thread {
@@ -52,6 +58,11 @@ pub(super) enum Command {
     Apply(Vec<Entry<TypeConfig>>),
     Adopt(StoredSnapshot),
     Install(SnapshotMeta<u64, Member>, SnapshotFiles),
+    /// Hashes some of the rows that the next log would inherit, and says how many chunks are left.
+    Tally(oneshot::Sender<Option<usize>>),
+    DropTally,
+    /// Begins the next log after a loss.
+    Succeed(Box<Ending>),
 }
 
 struct Request {
@@ -72,10 +83,30 @@ impl ApplierHandle {
     }
 }
 
+/// Has the apply thread get ready for the end of the log.
+#[derive(Clone, Debug)]
+pub struct Tallying(pub(super) ApplierHandle);
+
+impl Tallying {
+    /// Hashes for a moment. Returns how many chunks are left; `None` until each was hashed once.
+    pub(crate) async fn advance(&self) -> Result<Option<usize>, ApplyError> {
+        let (tell, behind) = oneshot::channel();
+        self.0.run(Command::Tally(tell)).await?;
+        behind.await.map_err(|_| ApplyError::Stopped)
+    }
+
+    /// Frees the memory, and spares later applies the work.
+    pub(crate) async fn stop(&self) -> Result<(), ApplyError> {
+        self.0.run(Command::DropTally).await.map(drop)
+    }
+}
+
 pub(super) struct Applier {
     writer: StateWriter,
     ledger: Ledger,
+    /// Of the first log.
     origin: Arc<str>,
+    tally: Option<Tally>,
     progress: watch::Sender<Progress>,
     states: broadcast::Sender<StateAt>,
     keys: RecentKeys,
@@ -91,7 +122,9 @@ impl Applier {
         let applied = database.position()?.applied.map(|at| at.index);
         let (progress, _) = watch::channel(Progress::opened(&ledger, applied));
         let (states, _) = broadcast::channel(STATES_MAX);
-        Ok(Self { writer, ledger, origin, progress, states, keys: RecentKeys::default(), failures })
+        let mut applier = Self { writer, ledger, origin, tally: None, progress, states, keys: RecentKeys::default(), failures };
+        applier.succeed_if_ended()?;
+        Ok(applier)
     }
 
     pub(super) fn progress(&self) -> watch::Receiver<Progress> {
@@ -135,16 +168,18 @@ impl Applier {
 
     fn carry_out(&mut self, command: Command) -> Result<Vec<Outcomes>, ApplyError> {
         match command {
-            Command::Apply(entries) => entries.iter().map(|entry| self.apply(entry)).collect(),
-            Command::Adopt(snapshot) => {
-                self.writer.adopt(snapshot)?;
-                Ok(Vec::new())
+            Command::Apply(entries) => return entries.iter().map(|entry| self.apply(entry)).collect(),
+            Command::Adopt(snapshot) => self.writer.adopt(snapshot)?,
+            Command::Install(meta, files) => self.install(&meta, &files)?,
+            Command::Tally(tell) => {
+                let tally = self.tally.get_or_insert_default();
+                tally.advance(&*self.writer.database(), TALLIED_AT_ONCE)?;
+                let _gave_up = tell.send(tally.behind());
             }
-            Command::Install(meta, files) => {
-                self.install(&meta, &files)?;
-                Ok(Vec::new())
-            }
+            Command::DropTally => self.tally = None,
+            Command::Succeed(ending) => self.succeed(*ending)?,
         }
+        Ok(Vec::new())
     }
 
     fn apply(&mut self, entry: &Entry<TypeConfig>) -> Result<Outcomes, ApplyError> {
@@ -155,26 +190,39 @@ impl Applier {
                 (Changes::default(), Vec::new(), Some(membership))
             }
             EntryPayload::Normal(group) => {
-                let prepared = group.prepared(&self.origin);
-                let applied = self.ledger.apply(&*self.writer.database(), &prepared)?;
+                let state = self.writer.database();
+                let prepared = group.prepared(&state.origin(&self.origin));
+                let applied = self.ledger.apply(&*state, &prepared)?;
                 group.release_prepared();
                 if applied.outcomes.iter().any(|outcome| matches!(outcome, Outcome::Refused(Refusal::Forged { .. }))) {
                     // Whoever leads checks signatures before it proposes: this one is broken, or lies.
                     let (leader, log_index) = (entry.log_id.leader_id.node_id, entry.log_id.index);
-                    tracing::error!(leader, log_index, "the leader proposed what nobody signed; it was refused here");
+                    match state.successor() {
+                        None => tracing::error!(leader, log_index, "the leader proposed what nobody signed; it was refused here"),
+                        Some(_) => {
+                            tracing::warn!(leader, log_index, "refused what is not signed for this log; usual right after a change of logs")
+                        }
+                    }
                 }
                 (applied.changes, applied.outcomes, None)
             }
         };
         self.writer.written_under(self.ledger.apply_version())?;
         self.writer.commit(&changes, &entry.log_id, membership.as_ref())?;
+        self.tally.iter_mut().for_each(|tally| tally.note(&changes));
         self.ledger.recycle(changes);
         self.ledger.take_keys().into_iter().for_each(|found| self.keys.push(found));
         if self.progress.borrow().tree_size != self.ledger.tree_size() {
             // Nobody may listen.
             drop(self.states.send(StateAt { size: self.ledger.tree_size(), digest: self.ledger.state_digest() }));
         }
+        match (self.progress.borrow().is_ending, self.ledger.is_ending()) {
+            (false, true) => tracing::info!("the end of the log is ordered"),
+            (true, false) => tracing::info!("the last entry of the log is written"),
+            _ => (),
+        }
         self.progress.send_modify(|progress| *progress = progress.after(&self.ledger, entry.log_id.index));
+        self.succeed_if_ended()?;
         Ok(Outcomes::new(outcomes))
     }
 
@@ -182,9 +230,37 @@ impl Applier {
         // Said before readers can see the new state: whoever looks at it knows that it was taken.
         self.progress.send_modify(|progress| progress.taken = TreeSize(u64::MAX));
         self.writer.install(meta, files)?;
-        self.ledger = opened(&self.writer.database())?;
+        self.reopen()?;
+        self.succeed_if_ended()
+    }
+
+    /// Every node begins the successor right after the Raft entry that published the last checkpoint.
+    fn succeed_if_ended(&mut self) -> Result<(), ApplyError> {
+        self.ledger.ending(&*self.writer.database())?.map_or(Ok(()), |ending| self.succeed(ending))
+    }
+
+    fn succeed(&mut self, ending: Ending) -> Result<(), ApplyError> {
+        let (began, tally) = (std::time::Instant::now(), self.tally.take().unwrap_or_default());
+        tracing::info!(origin = self.ledger.origin(), entries = self.ledger.tree_size().leaves(), "the log has ended");
+        let changes = self.ledger.succeed(&*self.writer.database(), tally, ending).map_err(|error| match error {
+            NoSuccessor::Refused(refusal) => ApplyError::NoSuccessor(Box::new(refusal)),
+            NoSuccessor::Store(fault) => fault.into(),
+        })?;
+        let copied = changes.rows.len();
+        self.progress.send_modify(|progress| progress.taken = TreeSize(u64::MAX));
+        self.writer.succeed(changes)?;
+        self.reopen()?;
+        tracing::info!(origin = self.ledger.origin(), copied, took = ?began.elapsed(), "the next log has begun");
+        Ok(())
+    }
+
+    /// Takes up a state that replaced the one before.
+    fn reopen(&mut self) -> Result<(), ApplyError> {
+        let state = self.writer.database();
+        (self.ledger, self.tally) = (opened(&state)?, None);
+        drop(self.states.send(StateAt { size: self.ledger.tree_size(), digest: self.ledger.state_digest() }));
         let installed = self.progress.borrow().installed + 1;
-        self.progress.send_replace(Progress { installed, ..Progress::opened(&self.ledger, meta.last_log_id.map(|at| at.index)) });
+        self.progress.send_replace(Progress { installed, ..Progress::opened(&self.ledger, state.position()?.applied.map(|at| at.index)) });
         Ok(())
     }
 }
@@ -202,6 +278,7 @@ impl ApplyError {
         let reason = self.to_string();
         match self {
             Self::Unreadable(StoreFault::Damaged { .. } | StoreFault::Corrupted { .. })
+            | Self::NoSuccessor(_)
             | Self::Store(StoreError::Corrupted { .. } | StoreError::PositionDamaged { .. } | StoreError::PointerDamaged { .. }) => {
                 Some(Failure::StorageDamaged { reason })
             }

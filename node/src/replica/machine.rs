@@ -5,12 +5,14 @@ use openraft::{
     AnyError, Entry, EntryPayload, LogId, OptionalSend, RaftSnapshotBuilder, Snapshot, SnapshotMeta, StorageError, StorageIOError,
     StoredMembership, storage::RaftStateMachine,
 };
+use proofline_ledger::Ending;
 use proofline_ledger::RecentKeys;
 use tokio::{
     sync::{broadcast, watch},
     task::{self, JoinError},
 };
 
+use super::Tallying;
 use super::{
     Applies, ApplyError, Member, Outcomes, Progress, StateAt, TypeConfig,
     applier::{Applier, ApplierHandle, Command},
@@ -72,9 +74,20 @@ impl Machine {
         Applies { states: self.states.subscribe(), keys: self.keys.clone() }
     }
 
+    /// Returns the means to get ready for the end of the log.
+    #[must_use]
+    pub fn tallying(&self) -> Tallying {
+        Tallying(self.applier.clone())
+    }
+
+    /// Begins the next log after a loss. Raft must not run.
+    pub(crate) async fn succeed(&self, ending: Ending) -> Result<(), ApplyError> {
+        self.applier.run(Command::Succeed(Box::new(ending))).await.map(drop)
+    }
+
     /// Applies committed entries, which follow what was applied before. One element of the answer per entry.
-    pub(super) async fn apply_entries(&self, entries: Vec<Entry<TypeConfig>>) -> Result<Vec<Outcomes>, ApplyError> {
-        prepare(&entries, &self.origin).await.map_err(|_| ApplyError::Stopped)?;
+    pub(crate) async fn apply_entries(&self, entries: Vec<Entry<TypeConfig>>) -> Result<Vec<Outcomes>, ApplyError> {
+        prepare(&entries, &self.store.view().origin(&self.origin)).await.map_err(|_| ApplyError::Stopped)?;
         self.applier.run(Command::Apply(entries)).await
     }
 

@@ -39,6 +39,8 @@ pub struct Progress {
     pub approval_generation: u64,
     /// Erasures so far.
     pub erasures: u64,
+    /// Whether the log waits for its last state commitment.
+    pub is_ending: bool,
 }
 
 /// What applies tell whoever indexes what they did.
@@ -66,6 +68,7 @@ impl Progress {
             outlet_generation: 0,
             approval_generation: 0,
             erasures: ledger.erasures(),
+            is_ending: ledger.is_ending(),
         }
     }
 
@@ -85,6 +88,7 @@ impl Progress {
             outlet_generation,
             approval_generation,
             erasures: ledger.erasures(),
+            is_ending: ledger.is_ending(),
             ..self
         }
     }

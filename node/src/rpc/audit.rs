@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, pin::Pin};
 use futures::{Stream, StreamExt as _, stream};
 use proofline_ledger::{EntryIndex, Position, SessionAt, SignedBatch, TreeSize, entry, listing, session_at, session_entries, session_path};
 use proofline_proto::{
-    Reason,
+    Reason, logs,
     v1::{
         GetCheckpointRequest, GetCheckpointResponse, GetConsistencyProofRequest, GetConsistencyProofResponse, GetEntryRequest,
         GetEntryResponse, GetFactsRequest, GetFactsResponse, GetInclusionProofRequest, GetInclusionProofResponse, GetReceiptRequest,
@@ -19,17 +19,16 @@ use tokio_stream::wrappers::{ReceiverStream, WatchStream};
 use tonic::{Request, Response, Status};
 
 use super::{
-    Api, caller,
+    Reading, caller,
     lineage::{Pages, TAKEN_WITHIN},
     readers::reader,
     reading::{View, fault, names_rejected, page, tenant},
     receipt::receipt,
-    status::{beyond, late as too_late, unknown},
+    status::{again, beyond, late as too_late, refused, unknown},
 };
 use crate::{
     access::{Caller, Rpc, Scope},
     context::Room,
-    published::Published,
 };
 
 /// Entries in one message of a read, and their bytes.
@@ -38,11 +37,11 @@ const CHUNK_BYTES: usize = 1 << 20;
 /// Events that came for a sealed session, in one answer.
 const REJECTED_MAX: usize = 1_000;
 
-type Notes = Pin<Box<dyn Stream<Item = Result<GetCheckpointResponse, Status>> + Send>>;
-type Chunks = Pin<Box<dyn Stream<Item = Result<ReadEntriesResponse, Status>> + Send>>;
+pub(super) type Notes = Pin<Box<dyn Stream<Item = Result<GetCheckpointResponse, Status>> + Send>>;
+pub(super) type Chunks = Pin<Box<dyn Stream<Item = Result<ReadEntriesResponse, Status>> + Send>>;
 
 #[tonic::async_trait]
-impl Audit for Api {
+impl Audit for Reading {
     type WatchCheckpointsStream = Notes;
     type ReadEntriesStream = Chunks;
     type TraceLineageStream = Pages;
@@ -50,7 +49,11 @@ impl Audit for Api {
     async fn get_checkpoint(&self, request: Request<GetCheckpointRequest>) -> Result<Response<GetCheckpointResponse>, Status> {
         let caller = caller(&request)?;
         self.check_role(&caller, Rpc::GetCheckpoint, Scope::Everything)?;
-        let log_size = if request.get_ref().covering_all { self.all_published(&caller).await?.0 } else { 0 };
+        let log_size = match (request.get_ref().covering_all, self.live()) {
+            (false, _) => 0,
+            (true, Some(api)) => api.all_published(&caller).await?.0,
+            (true, None) => self.view()?.size().0,
+        };
         let with_former = request.get_ref().with_former;
         let answer = self.read(move |view| {
             let former = if with_former { listing::former_checkpoints(&*view.state, view.size()).map_err(fault)? } else { Vec::new() };
@@ -61,8 +64,9 @@ impl Audit for Api {
 
     async fn watch_checkpoints(&self, request: Request<WatchCheckpointsRequest>) -> Result<Response<Notes>, Status> {
         self.check_role(&caller(&request)?, Rpc::WatchCheckpoints, Scope::Everything)?;
-        let shown = |published: Published| Ok::<_, Status>(GetCheckpointResponse { checkpoint: published.note, ..Default::default() });
-        let published = WatchStream::new(self.published.clone()).filter_map(move |published| async move { published.map(shown) });
+        let news = self.live().map_or_else(|| stream::iter([None]).boxed(), |api| WatchStream::new(api.published.clone()).boxed());
+        let (log, shown) = (self.clone(), |checkpoint| GetCheckpointResponse { checkpoint, ..Default::default() });
+        let published = news.filter_map(move |_| std::future::ready(log.note().map(|note| note.map(shown)).transpose()));
         Ok(Response::new(Box::pin(published)))
     }
 
@@ -72,22 +76,23 @@ impl Audit for Api {
         let entry = self.read(move |view| view.entry(index)).await?;
         let tenant = tenant(&entry);
         // Auditors of any tenant get the genesis with the registrations, too: every proof begins with it.
-        let is_vouching = index == EntryIndex(0) && self.check_role(&caller, Rpc::GetRegistrations, Scope::AnyTenant).is_ok();
+        let is_vouching = index.0 == logs::first(self.log) && self.check_role(&caller, Rpc::GetRegistrations, Scope::AnyTenant).is_ok();
         if !is_vouching {
             self.check_role(&caller, Rpc::GetEntry, Scope::Of(tenant.as_deref()))?;
         }
-        self.reads_log(&caller, &purpose);
+        self.reads_log(&caller, &purpose).await?;
         Ok(Response::new(GetEntryResponse { entry }))
     }
 
     async fn read_entries(&self, request: Request<ReadEntriesRequest>) -> Result<Response<Chunks>, Status> {
         let (caller, purpose) = reader(&request)?;
         self.check_role(&caller, Rpc::ReadEntries, Scope::Everything)?;
-        self.reads_log(&caller, &purpose);
+        self.reads_log(&caller, &purpose).await?;
         let asked = request.into_inner();
-        let end = if asked.limit == 0 { u64::MAX } else { asked.from_index.saturating_add(asked.limit) };
-        let place = self.reading.admit(&caller.to_string())?;
-        let walk = Walk { api: self.clone(), caller, next: asked.from_index, end, follows: asked.follow };
+        let next = asked.from_index.max(logs::first(self.log));
+        let end = if asked.limit == 0 { u64::MAX } else { next.saturating_add(asked.limit) };
+        let place = self.desk.reading().admit(&caller.to_string())?;
+        let walk = Walk { log: self.clone(), caller, next, end, follows: asked.follow };
         let ((sender, taken), (late, was_late)) = (mpsc::channel(1), oneshot::channel());
         tokio::spawn(walk.give(sender, late, place));
         let late = stream::once(was_late).filter_map(|late| async move { late.ok().map(Err) });
@@ -98,7 +103,7 @@ impl Audit for Api {
         let (caller, purpose) = reader(&request)?;
         let asked = request.into_inner();
         self.check_role(&caller, Rpc::ListSessions, Scope::Tenant(&asked.tenant_id))?;
-        self.reads_log(&caller, &purpose);
+        self.reads_log(&caller, &purpose).await?;
         let limit = page(asked.page_size)?;
         let (found, size) = self
             .read(move |view| {
@@ -117,7 +122,7 @@ impl Audit for Api {
         let (caller, purpose) = reader(&request)?;
         let asked = request.into_inner();
         self.check_role(&caller, Rpc::ListSession, Scope::Tenant(&asked.tenant_id))?;
-        self.reads_log(&caller, &purpose);
+        self.reads_log(&caller, &purpose).await?;
         let limit = page(asked.page_size)?;
         self.read(move |view| session_page(view, &asked, limit)).await.map(Response::new)
     }
@@ -126,6 +131,7 @@ impl Audit for Api {
         self.check_role(&caller(&request)?, Rpc::GetInclusionProof, Scope::Everything)?;
         let index = EntryIndex(request.into_inner().index);
         let proof = self.read(move |view| {
+            view.check_covers(index)?;
             let mut tree = proofline_ledger::LogTree::new(&*view.state, view.size());
             let path = tree.inclusion_path(index).map_err(fault)?.ok_or_else(|| beyond(view.size().0))?;
             let leaf = tree.leaf(index).map_err(fault)?.ok_or_else(|| beyond(view.size().0))?;
@@ -142,8 +148,18 @@ impl Audit for Api {
     async fn get_receipt(&self, request: Request<GetReceiptRequest>) -> Result<Response<GetReceiptResponse>, Status> {
         self.check_role(&caller(&request)?, Rpc::GetReceipt, Scope::Everything)?;
         let index = EntryIndex(request.into_inner().index);
-        let (origin, log_key) = (self.origin.clone(), self.log_key.clone());
-        let receipt = self.read(move |view| receipt(view, index, &origin, &log_key));
+        let no_key = || {
+            refused(
+                Reason::AlreadyDone,
+                format!("log {} has ended, and its key signs no more receipts: ask for an inclusion proof", self.log),
+            )
+        };
+        let (first, keys) = self.live().map(|api| (api.origin.clone(), api.log_keys.clone())).ok_or_else(no_key)?;
+        let receipt = self.read(move |view| {
+            view.check_covers(index)?;
+            let key = keys.of(&view.state).ok_or_else(|| again(Reason::NotPublished, "this node does not have the key of this log yet"))?;
+            receipt(view, index, &view.state.origin(&first), &key)
+        });
         receipt.await.map(Response::new)
     }
 
@@ -160,7 +176,7 @@ impl Audit for Api {
         let (caller, purpose) = reader(&request)?;
         let asked = request.into_inner();
         self.check_role(&caller, Rpc::GetSessionProof, Scope::Tenant(&asked.tenant_id))?;
-        self.reads_log(&caller, &purpose);
+        self.reads_log(&caller, &purpose).await?;
         let proof = self.read(move |view| session_proof(view, &asked)).await?;
         Ok(Response::new(GetSessionProofResponse { proof: Some(proof) }))
     }
@@ -179,7 +195,7 @@ impl Audit for Api {
         let caller = caller(&request)?;
         let GetRegistrationsRequest { collector_id: id, mut tenant_id } = request.into_inner();
         if !id.is_empty() || tenant_id.is_empty() {
-            let known = listing::collector(&*self.state.view(), &id).map_err(fault)?.and_then(|it| it.registration);
+            let known = listing::collector(&*self.registry(), &id).map_err(fault)?.and_then(|it| it.registration);
             tenant_id = known.ok_or_else(|| unknown(Reason::UnknownCollector, format!("collector {id:?} is not registered")))?.tenant_id;
         }
         let scope = if tenant_id == "*" { Scope::Everything } else { Scope::Tenant(&tenant_id) };
@@ -196,9 +212,7 @@ impl Audit for Api {
 
 fn consistency(view: &View, asked: &GetConsistencyProofRequest) -> Result<GetConsistencyProofResponse, Status> {
     let second = if asked.second_size == 0 { view.size().0 } else { asked.second_size };
-    if second > view.size().0 {
-        return Err(beyond(view.size().0));
-    }
+    view.check_covers(EntryIndex(second.saturating_sub(1)))?;
     let mut tree = proofline_ledger::LogTree::new(&*view.state, TreeSize(second));
     let path = tree.consistency_path(TreeSize(asked.first_size)).map_err(fault)?;
     let path = path.ok_or_else(|| Status::invalid_argument("first_size is 0 or greater than second_size"))?;
@@ -250,6 +264,7 @@ fn session_page(view: &View, asked: &ListSessionRequest, limit: usize) -> Result
         next_position: if next < session.size { next } else { 0 },
         rejected: rejected.into_iter().map(|index| index.0).collect(),
         rejected_unknown,
+        unsigned: view.is_unsigned,
     })
 }
 
@@ -285,7 +300,7 @@ impl Sources {
 
 /// A walk through the log in order, at the pace of whoever reads it.
 struct Walk {
-    api: Api,
+    log: Reading,
     caller: Caller,
     next: u64,
     end: u64,
@@ -315,18 +330,20 @@ impl Walk {
     }
 
     async fn step(&mut self) -> Result<Option<ReadEntriesResponse>, Status> {
-        let mut published = self.api.published.clone();
+        let mut news = self.log.live().filter(|_| self.follows).map(|api| api.published.clone());
         while self.next < self.end {
-            let covered = published.borrow_and_update().as_ref().map_or(0, |published| published.size.0);
+            news.iter_mut().for_each(tokio::sync::watch::Receiver::mark_unchanged);
+            let covered = self.log.look()?.map_or(0, |view| view.size().0);
             if self.next < covered {
                 // A reader that follows may stay for months; what it may see is decided anew for each message.
-                self.api.check_role(&self.caller, Rpc::ReadEntries, Scope::Everything)?;
+                self.log.check_role(&self.caller, Rpc::ReadEntries, Scope::Everything)?;
                 let first_index = self.next;
                 let entries = self.chunk(covered.min(self.end)).await?;
                 self.next += entries.len() as u64;
                 return Ok(Some(ReadEntriesResponse { first_index, entries }));
             }
-            if !self.follows || published.changed().await.is_err() {
+            let Some(news) = &mut news else { break };
+            if news.changed().await.is_err() {
                 break;
             }
         }
@@ -335,7 +352,7 @@ impl Walk {
 
     async fn chunk(&self, to: u64) -> Result<Vec<prost::bytes::Bytes>, Status> {
         let from = self.next;
-        let entries = self.api.read(move |view| {
+        let entries = self.log.read(move |view| {
             listing::entries_within(&*view.state, EntryIndex(from), EntryIndex(to), CHUNK_ENTRIES, CHUNK_BYTES).map_err(fault)
         });
         let entries = entries.await?;

@@ -163,6 +163,7 @@ mod tests {
             outlet_generation: 0,
             approval_generation: 0,
             erasures: 0,
+            is_ending: false,
         }
     }
 

@@ -37,7 +37,7 @@ impl Control for Api {
         match settled.outcome {
             Some(propose_response::Outcome::Commanded(done)) => {
                 let index = EntryIndex(done.index);
-                let entry = self.read_applied(move |applied| listing::entry(applied, index)).await?.unwrap_or_default();
+                let entry = self.entry_in_any_log(index).await?;
                 Ok(Response::new(SubmitCommandResponse { entry, ..done }))
             }
             _ => Err(Status::internal("the leader answered another kind of request")),

@@ -17,7 +17,7 @@ use prost::Message as _;
 use tonic::Status;
 
 use super::{
-    Api,
+    Api, Reading,
     reading::{View, fault, page, tenant},
     status::unknown,
 };
@@ -30,6 +30,19 @@ use crate::{
 const ACTIVATIONS_MAX: usize = 100;
 /// Length of a cursor in the list of tools.
 const TOOL_CURSOR_BYTES: usize = 16;
+
+impl Reading {
+    pub(super) async fn facts(&self, caller: &Caller, asked: GetFactsRequest) -> Result<GetFactsResponse, Status> {
+        let index = EntryIndex(asked.index);
+        let read = move |view: &View| Ok((view.entry(index)?, listing::facts(&*view.state, index).map_err(fault)?));
+        let (entry, facts) = self.read(read).await?;
+        let tenant = tenant(&entry);
+        self.check_role(caller, Rpc::GetFacts, Scope::Of(tenant.as_deref()))?;
+        let none = || unknown(Reason::NoFacts, format!("entry {index} has no facts, because it has no findings"));
+        let facts = facts.ok_or_else(none)?;
+        Ok(GetFactsResponse { facts: facts.encode_to_vec() })
+    }
+}
 
 impl Api {
     pub(super) async fn rules(&self, caller: &Caller, asked: GetRulesRequest) -> Result<GetRulesResponse, Status> {
@@ -125,17 +138,6 @@ impl Api {
         let holds = self.read_applied(read).await?;
         let next_after = holds.last().filter(|_| holds.len() == limit).map_or(0, |it| it.hold_id);
         Ok(ListHoldsResponse { holds, next_after })
-    }
-
-    pub(super) async fn facts(&self, caller: &Caller, asked: GetFactsRequest) -> Result<GetFactsResponse, Status> {
-        let index = EntryIndex(asked.index);
-        let read = move |view: &View| Ok((view.entry(index)?, listing::facts(&*view.state, index).map_err(fault)?));
-        let (entry, facts) = self.read(read).await?;
-        let tenant = tenant(&entry);
-        self.check_role(caller, Rpc::GetFacts, Scope::Of(tenant.as_deref()))?;
-        let none = || unknown(Reason::NoFacts, format!("entry {index} has no facts, because it has no findings"));
-        let facts = facts.ok_or_else(none)?;
-        Ok(GetFactsResponse { facts: facts.encode_to_vec() })
     }
 }
 

@@ -5,17 +5,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use ed25519_dalek::Signer as _;
 use futures::Stream;
-use proofline_ledger::{
-    Lineage, LineageFault, QuestionProblem, Under, indexed_commitment,
-    limits::{ACCESS_QUESTION_BYTES_MAX, ACCESS_TEXT_BYTES_MAX},
-    listing, signed,
-};
+use proofline_ledger::{Lineage, LineageFault, QuestionProblem, Under, indexed_commitment, limits::ACCESS_QUESTION_BYTES_MAX, listing};
 use proofline_proto::{
     Reason,
-    peer::item,
-    v1::{AccessKind, AccessRecorded, Dimension, LineagePage, LineageQuestion, TraceLineageRequest},
+    v1::{AccessKind, Dimension, LineagePage, LineageQuestion, TraceLineageRequest},
 };
 use prost::Message as _;
 use tokio::{
@@ -26,8 +20,9 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status};
 
 use super::{
-    Api,
-    reading::{fault, page},
+    Reading,
+    readers::check_purpose,
+    reading::{View, fault, page},
     status::{again, ask_by_index, beyond, beyond_commitment, malformed, refused},
 };
 use crate::{
@@ -48,7 +43,7 @@ const LOOKS_MAX: usize = 5;
 
 pub(super) type Pages = Pin<Box<dyn Stream<Item = Result<LineagePage, Status>> + Send>>;
 
-impl Api {
+impl Reading {
     /// Answers a question, after it was recorded who asked.
     pub(super) async fn lineage(&self, caller: &Caller, asked: TraceLineageRequest) -> Result<Pages, Status> {
         let question = asked.question.clone().ok_or_else(|| malformed(Reason::MalformedQuestion, "the request has no question"))?;
@@ -57,42 +52,24 @@ impl Api {
         if !matches!(kind, AccessKind::Lineage | AccessKind::EvidenceExport) {
             return Err(malformed(Reason::MalformedQuestion, "the kind must be LINEAGE or EVIDENCE_EXPORT"));
         }
-        let access = self.access(caller, kind, &asked.purpose)?;
+        check_purpose(&asked.purpose)?;
         self.check_scope(caller, &question)?;
         recordable(&question)?;
-        let waiting = self.asking.admit(&caller.to_string())?;
-        self.covered(&question).await?;
-        drop(waiting);
-        let room = self.answering.admit(&caller.to_string())?;
+        if let Some(api) = self.live() {
+            let _waiting = api.asking.admit(&caller.to_string())?;
+            api.covered(&question).await?;
+        }
+        let room = self.desk.answering().admit(&caller.to_string())?;
         let (resolved, to_record) = oneshot::channel();
         let (recorded, may_answer) = oneshot::channel();
         let (pages, taken) = mpsc::channel(PAGES_AHEAD);
-        let caller = caller.clone();
-        let answer = Answer { api: self.clone(), caller, question, page_entries, resolved, may_answer, pages, _room: room };
+        let answer = Answer { log: self.clone(), caller: caller.clone(), question, page_entries, resolved, may_answer, pages, _room: room };
         tokio::task::spawn_blocking(move || answer.give(&Handle::current()));
         let question = to_record.await.map_err(|_| Status::internal("the answer was interrupted"))??;
-        self.record(AccessRecorded { question, ..access }).await?;
+        self.record(caller, kind, &asked.purpose, question).await?;
         // Nobody waits any more when the answer was interrupted; its pages end then.
         drop(recorded.send(Recorded));
         Ok(Box::pin(ReceiverStream::new(taken)))
-    }
-
-    /// Checks what is recorded of a request, but for its question.
-    pub(super) fn access(&self, caller: &Caller, kind: AccessKind, purpose: &str) -> Result<AccessRecorded, Status> {
-        if purpose.len() > ACCESS_TEXT_BYTES_MAX || purpose.chars().any(char::is_control) {
-            return Err(malformed(
-                Reason::MalformedQuestion,
-                format!("the purpose has more than {ACCESS_TEXT_BYTES_MAX} bytes, or control characters"),
-            ));
-        }
-        Ok(AccessRecorded {
-            kind: kind.into(),
-            reader: caller.to_string(),
-            purpose: purpose.to_owned(),
-            node_id: self.peers.node_id(),
-            public_key: self.node_key.verifying_key().to_bytes().to_vec(),
-            ..AccessRecorded::default()
-        })
     }
 
     /// A question about one tenant stays there: what its entries lead to is the same tenant's.
@@ -103,7 +80,7 @@ impl Api {
         question.starts.iter().try_for_each(|start| {
             if start.dimension() == Dimension::Collector {
                 // It is one tenant's for good, and so is every entry that carries its id.
-                let known = listing::collector(&*self.state.view(), &start.value).map_err(fault)?;
+                let known = listing::collector(&*self.registry(), &start.value).map_err(fault)?;
                 let tenant = known.and_then(|it| it.registration).map(|it| it.tenant_id);
                 return self.check_role(caller, Rpc::TraceLineage, Scope::Of(tenant.as_deref()));
             }
@@ -119,13 +96,6 @@ impl Api {
         }
         let seen = self.check_role(caller, Rpc::TraceLineage, Scope::Everything);
         seen.map_err(|status| if status.code() == Code::PermissionDenied { ask_by_index(resolved) } else { status })
-    }
-
-    /// Puts into the log who reads what. Whatever keeps it out keeps the answer back.
-    pub(super) async fn record(&self, access: AccessRecorded) -> Result<(), Status> {
-        let signature = self.node_key.sign(&signed::access(&self.origin, &access)).to_bytes().to_vec();
-        let recorded = self.submit(item::Item::Access(AccessRecorded { signature, ..access })).await;
-        recorded.map(drop).map_err(not_recorded)
     }
 }
 
@@ -148,7 +118,7 @@ struct Recorded;
 
 /// An answer being given, on a thread of its own.
 struct Answer {
-    api: Api,
+    log: Reading,
     caller: Caller,
     question: LineageQuestion,
     page_entries: usize,
@@ -161,14 +131,17 @@ struct Answer {
 
 impl Answer {
     fn give(self, runtime: &Handle) {
-        let Self { api, caller, question, page_entries, resolved, may_answer, pages, _room } = self;
+        let Self { log, caller, question, page_entries, resolved, may_answer, pages, _room } = self;
         let until = Instant::now() + ANSWER_WITHIN;
-        let state = api.state.view();
-        let looked = Look::of(&api, &state);
+        let View { state, is_unsigned: unsigned, .. } = match log.view() {
+            Ok(view) => view,
+            Err(status) => return drop(resolved.send(Err(status))),
+        };
+        let looked = Look::of(&log, &state);
         let begun = looked.as_ref().map_err(Clone::clone).and_then(|look| {
             let under = Under { note: look.published.note.clone(), size: look.published.size, commitment: look.commitment, page_entries };
             let lineage = Lineage::begin(&look.frozen, question, under).map_err(lineage_status)?;
-            api.check_window(&caller, lineage.question()).map(|()| lineage)
+            log.check_window(&caller, lineage.question()).map(|()| lineage)
         });
         let mut lineage = match begun {
             Ok(lineage) => lineage,
@@ -184,7 +157,7 @@ impl Answer {
             // A role that was taken away ends the answer, too; and nobody works for a reader who is gone.
             let mut denied = None;
             let mut goes_on = || {
-                let may_ask = api.check_scope(&caller, &asked).and_then(|()| api.check_window(&caller, &asked));
+                let may_ask = log.check_scope(&caller, &asked).and_then(|()| log.check_window(&caller, &asked));
                 denied = may_ask.and_then(|()| in_time(until)).err();
                 denied.is_none() && !pages.is_closed()
             };
@@ -195,7 +168,7 @@ impl Answer {
                 Err(error) => Err(denied.unwrap_or_else(|| lineage_status(error))),
             };
             let is_end = page.is_err();
-            let taken = runtime.block_on(tokio::time::timeout(TAKEN_WITHIN, pages.send(page)));
+            let taken = runtime.block_on(tokio::time::timeout(TAKEN_WITHIN, pages.send(page.map(|page| LineagePage { unsigned, ..page }))));
             if is_end || !matches!(taken, Ok(Ok(()))) {
                 return;
             }
@@ -216,14 +189,13 @@ struct Look<'a> {
 }
 
 impl<'a> Look<'a> {
-    fn of(api: &Api, state: &'a StateDb) -> Result<Self, Status> {
+    fn of(log: &Reading, state: &'a StateDb) -> Result<Self, Status> {
         for _ in 0..LOOKS_MAX {
-            let published = api.published.borrow().clone();
-            let published = published.ok_or_else(|| again(Reason::NotPublished, "no checkpoint is published yet"))?;
+            let published = log.view()?.published;
             let frozen = state.frozen();
             let commitment = indexed_commitment(&frozen).map_err(fault)?;
             // The checkpoint was taken first: a commitment that was written since may lie beyond it.
-            let is_covered = commitment.is_none_or(|of| of.index.0 < published.size.0);
+            let is_covered = log.ended.is_some() || commitment.is_none_or(|of| of.index.0 < published.size.0);
             if is_covered && listing::head(&frozen).map_err(fault)?.size >= published.size {
                 return Ok(Self { frozen, published, commitment });
             }

@@ -74,7 +74,7 @@ impl Api {
         };
         let failure_tolerance = u32::try_from(alive.saturating_sub(quorum)).unwrap_or(0);
         let apply_version = self.progress.borrow().apply_version;
-        ClusterStatusResponse { origin: self.origin.to_string(), leader_id, term, failure_tolerance, nodes, apply_version }
+        ClusterStatusResponse { origin: self.newest_origin().to_string(), leader_id, term, failure_tolerance, nodes, apply_version }
     }
 
     async fn member_status(&self, node_id: u64, member: &Member) -> NodeStatus {
@@ -125,6 +125,7 @@ impl Api {
         for (node_id, member) in &added {
             self.check_new(*node_id, member).await?;
         }
+        self.check_logs_stay(&asked.remove).await?;
         self.record_change(caller, &asked, "").await?;
         let changed = self.change_to(added, asked.clone(), Instant::now() + within).await;
         if let Err(status) = &changed {

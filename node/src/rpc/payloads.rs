@@ -7,8 +7,9 @@ use proofline_ledger::{
     CommittedPayload, EntryIndex, Refusal, Standing, StoreFault, Subject, TreeSize,
     entry::asks_for_approval,
     limits::{PAYLOAD_BYTES_MAX, RETENTION_FLOOR_DAYS},
-    listing, payloads,
+    payloads,
 };
+use proofline_proto::logs;
 use proofline_proto::{
     Reason,
     peer::{HeldPayload, ListPayloadsRequest, ListPayloadsResponse, PayloadPlace, StorePayloadResponse, TakenPayload},
@@ -18,13 +19,14 @@ use proofline_proto::{
     },
 };
 use tonic::{Code, Request, Response, Status};
-use tonic_types::StatusExt as _;
 
+use super::status::is;
 use super::{
     Api, caller,
     reading::tenant,
     status::{again, beyond_log, busy, erased, exhausted, malformed, refusal_status, refused, unknown, vault_status},
 };
+use crate::payloads::fetch_entry;
 use crate::{
     access::{Caller, Rpc, Scope, check_collector},
     payloads::{Destroyed, Opened, Put, fetch, in_time},
@@ -89,13 +91,14 @@ impl Api {
         }
         let of = self.find(index, digest).await?.filter(|of| of.collector == collector_id).ok_or_else(|| no_commitment(index))?;
         let place = PayloadPlace { index, digest: of.commitment.digest.clone() };
+        let entry = of.entry().to_vec();
         let here = self.keep(of, salt.clone(), content.clone()).await;
         if let Err(status) = &here
             && !is(status, Reason::PayloadStoreFull)
         {
             return here.map(|()| PutPayloadResponse::default());
         }
-        self.hand_over(HeldPayload { place: Some(place), salt, content }, here.err()).await
+        self.hand_over(HeldPayload { place: Some(place), salt, content, entry }, here.err()).await
     }
 
     /// Checks a payload against its commitment and puts it on this node's disk.
@@ -160,7 +163,11 @@ impl Api {
         self.check_begun()?;
         let index = EntryIndex(asked.index);
         let size = self.progress.borrow().tree_size;
-        let entry = self.read_applied(move |state| listing::entry(state, index)).await?;
+        let is_of_ended = logs::log_of(index.0) < size.log();
+        let entry = match self.entry_of_payload(index).await? {
+            None if is_of_ended => self.entry_elsewhere(caller, &PayloadPlace { index: index.0, digest: asked.digest.clone() }).await?,
+            entry => entry,
+        };
         let tenant = entry.as_deref().and_then(tenant);
         let scope = Scope::Of(tenant.as_deref());
         // Who may approve an action may read what it is.
@@ -168,10 +175,8 @@ impl Api {
         if !is_asked {
             self.check_role(caller, Rpc::GetPayload, scope)?;
         }
-        if entry.is_none() {
-            return Err(beyond_log(size.0));
-        }
-        let of = self.find(asked.index, asked.digest).await?.ok_or_else(|| no_commitment(asked.index))?;
+        let entry = entry.ok_or_else(|| beyond_log(size.0))?;
+        let of = CommittedPayload::of(&entry, &asked.digest).ok_or_else(|| no_commitment(asked.index))?;
         self.check_not_erased(&of).await?;
         let access = self.access(caller, AccessKind::PayloadRead, &asked.purpose)?;
         let _room = self.payloads.admit_client().ok_or_else(full)?;
@@ -242,7 +247,28 @@ impl Api {
     }
 
     async fn find(&self, index: u64, digest: Vec<u8>) -> Result<Option<CommittedPayload>, Status> {
-        self.read_applied(move |state| CommittedPayload::find(state, EntryIndex(index), &digest)).await
+        Ok(self.entry_of_payload(EntryIndex(index)).await?.and_then(|entry| CommittedPayload::of(&entry, &digest)))
+    }
+
+    async fn entry_of_payload(&self, index: EntryIndex) -> Result<Option<Vec<u8>>, Status> {
+        let (vault, store) = (self.payloads.vault().clone(), self.state.clone());
+        let reading = tokio::task::spawn_blocking(move || vault.entry_in_any_log(&store, index)).await;
+        reading.map_err(|_| Status::internal("a read was interrupted"))?.map_err(|error| vault_status(&error))
+    }
+
+    /// Asks the other nodes for the entry of a payload whose log is not here.
+    async fn entry_elsewhere(&self, caller: &Caller, place: &PayloadPlace) -> Result<Option<Vec<u8>>, Status> {
+        self.check_role(caller, Rpc::GetEntry, Scope::AnyTenant)?;
+        let message = format!("no node has this payload of entry {}: it was erased, has expired, or was never uploaded", place.index);
+        let mut missing = unknown(Reason::PayloadNotUploaded, message);
+        for node in self.peers.members().into_keys().filter(|node| *node != self.peers.node_id()) {
+            match fetch_entry(&self.peers, node, place).await {
+                Ok(None) => (),
+                Ok(entry) => return Ok(entry),
+                Err(status) => missing = again(Reason::PayloadNotAtHand, format!("node {node} may have the payload: {}", status.message())),
+            }
+        }
+        Err(missing)
     }
 
     /// Waits a while for an entry that this node is about to apply.
@@ -283,7 +309,8 @@ impl Api {
             let holds = payloads::holds(state, &tenant, HOLDS_MAX)?;
             let totals = vault.totals(&tenant);
             let oldest = totals.as_ref().ok().and_then(|totals| totals.oldest);
-            let oldest = oldest.map(|index| Ok::<_, StoreFault>((index, listing::committed(state, index)?))).transpose()?;
+            let committed = |index| Some(proofline_ledger::entry::parse(&vault.entry(state, index).ok()??)?.1.committed_unix_ns);
+            let oldest = oldest.map(|index| (index, committed(index)));
             Ok((payloads::retention(state, &tenant)?, holds, totals, oldest))
         };
         let (retention, holds, totals, oldest) = self.read_applied(read).await?;
@@ -295,7 +322,7 @@ impl Api {
             payloads: totals.payloads,
             bytes: totals.bytes,
             oldest_index: oldest.map_or(0, |(index, _)| index.0),
-            oldest_unix_ns: oldest.and_then(|(_, at)| at).map_or(0, |at| at.0),
+            oldest_unix_ns: oldest.and_then(|(_, at)| at).unwrap_or(0),
             kept_by_holds: self.payloads.held(&tenant_id),
             holds: holds.into_iter().take(HOLDS_MAX).collect(),
             tenant_id,
@@ -306,12 +333,14 @@ impl Api {
 /// What the other nodes ask.
 impl Api {
     pub(super) async fn store_payload_here(&self, payload: HeldPayload) -> Result<StorePayloadResponse, Status> {
-        let HeldPayload { place, salt, content } = payload;
+        let HeldPayload { place, salt, content, entry } = payload;
         let PayloadPlace { index, digest } = place.unwrap_or_default();
         check_form(&digest, &content)?;
         let _room = self.payloads.admit_node().ok_or_else(full)?;
         self.applied_through(index).await?;
-        let of = self.find(index, digest).await?.ok_or_else(|| no_commitment(index))?;
+        let is_of_ended = logs::log_of(index) < self.state.view().log();
+        let given = CommittedPayload::of(&entry, &digest).filter(|of| is_of_ended && of.index.0 == index);
+        let of = self.find(index, digest).await?.or(given).ok_or_else(|| no_commitment(index))?;
         self.keep(of, salt, content).await?;
         Ok(StorePayloadResponse {})
     }
@@ -323,7 +352,7 @@ impl Api {
         let of = self.find(place.index, place.digest.clone()).await?.ok_or_else(|| no_commitment(place.index))?;
         self.check_not_erased(&of).await?;
         let opened = self.opened(&of).await?.ok_or_else(|| unknown(Reason::PayloadNotUploaded, "this node does not have the payload"))?;
-        Ok(HeldPayload { place: Some(place), salt: opened.salt, content: opened.content.to_vec() })
+        Ok(HeldPayload { place: Some(place), salt: opened.salt, content: opened.content.to_vec(), entry: of.entry().to_vec() })
     }
 
     pub(super) async fn payloads_here(&self, asked: ListPayloadsRequest) -> Result<ListPayloadsResponse, Status> {
@@ -356,10 +385,6 @@ fn handed(answer: Result<StorePayloadResponse, Status>) -> Handed {
         Err(status) if is(&status, Reason::PayloadErased) => Handed::Erased(status),
         Err(status) => Handed::Not(status),
     }
-}
-
-fn is(status: &Status, reason: Reason) -> bool {
-    status.get_details_error_info().is_some_and(|info| info.reason == reason.as_str())
 }
 
 fn check_form(digest: &[u8], content: &[u8]) -> Result<(), Status> {

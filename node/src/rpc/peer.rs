@@ -15,6 +15,7 @@ use proofline_proto::{
     },
     v1::{GetErasureRequest, NodeErasure, NodeRole, NodeStatus},
 };
+use proofline_proto::{peer::PrepareLogRequest, v1::Readiness};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{
@@ -107,7 +108,7 @@ impl Peer for PeerRpc {
     async fn append_entries(&self, request: Request<AppendEntriesRequest>) -> Result<Response<AppendEntriesResponse>, Status> {
         self.check_caller(&request, About::Raft)?;
         self.check_meant(&request)?;
-        let response = peer::append_entries(&self.0.raft, &self.0.origin, request.into_inner()).await;
+        let response = peer::append_entries(&self.0.raft, &self.0.newest_origin(), request.into_inner()).await;
         response.map(Response::new).map_err(|error| peer_status(&error))
     }
 
@@ -202,6 +203,11 @@ impl Peer for PeerRpc {
         self.0.own_erasure(request.get_ref()).await.map(Response::new)
     }
 
+    async fn prepare_log(&self, request: Request<PrepareLogRequest>) -> Result<Response<Readiness>, Status> {
+        self.check_caller(&request, About::Service)?;
+        Ok(Response::new(self.0.prepare_log(&request.get_ref().log_public_key).await))
+    }
+
     async fn get_shared_keys(&self, request: Request<GetSharedKeysRequest>) -> Result<Response<GetSharedKeysResponse>, Status> {
         // Whoever asks is no member yet: a certificate for a node, and the signature of a registered one, stand for it.
         let caller = request.extensions().get::<tls::Caller>();
@@ -230,6 +236,7 @@ fn cosign_status(error: &NotCosigned) -> Status {
             again(Reason::NotYetCosigned, error.to_string())
         }
         NotCosigned::OtherRoot { .. }
+        | NotCosigned::Ended(_)
         | NotCosigned::BehindSigned { .. }
         | NotCosigned::Inconsistent { .. }
         | NotCosigned::NotAuthentic(_)
@@ -270,6 +277,7 @@ impl Api {
             payloads: Some(self.payloads.progress()),
             apply_version_known: APPLY_VERSION,
             unreached: self.neighbours.borrow().unreached.to_vec(),
+            ended_logs: self.state.ended().before(head.size.log()).into_iter().collect(),
             ending: self.certificates.ending(),
         })
     }

@@ -1,22 +1,119 @@
 //! Who reads the log: once an hour for each reader and purpose it becomes an entry.
 //!
 //! Reading waits for nobody, because a responder must be able to read when no majority is left. So the entry comes a moment later, and
-//! is tried for until it is there.
+//! is tried for until it is there. Only readers of an ended log wait for their entry in the newest one.
 
 use std::time::{Duration, Instant};
 
-use proofline_proto::v1::AccessKind;
+use ed25519_dalek::Signer as _;
+use proofline_ledger::{limits::ACCESS_TEXT_BYTES_MAX, signed};
+use proofline_proto::{
+    Reason,
+    peer::item,
+    v1::{AccessKind, AccessRecorded, AdmitReaderRequest},
+};
 use tonic::{Request, Status};
 
-use super::{Api, caller};
-use crate::access::Caller;
+use super::{
+    Api, Desk, Reading, caller,
+    lineage::not_recorded,
+    status::{is, malformed},
+};
+use crate::{access::Caller, answer::SOON};
 
 /// The metadata, or the header, in which a reader says what for.
 pub(crate) const PURPOSE: &str = "proofline-purpose";
 const TRIED_FOR: Duration = Duration::from_hours(1);
 const AGAIN: Duration = Duration::from_secs(5);
 
+/// How long an entry about a reader waits for the next log to begin.
+const SUCCESSOR_WITHIN: Duration = Duration::from_secs(5);
+
+pub(super) fn check_purpose(purpose: &str) -> Result<(), Status> {
+    if purpose.len() > ACCESS_TEXT_BYTES_MAX || purpose.chars().any(char::is_control) {
+        let message = format!("the purpose has more than {ACCESS_TEXT_BYTES_MAX} bytes, or control characters");
+        return Err(malformed(Reason::MalformedQuestion, message));
+    }
+    Ok(())
+}
+
+impl Reading {
+    /// Has it recorded that somebody reads entries, sessions or archives.
+    pub(crate) async fn reads_log(&self, caller: &Caller, purpose: &[u8]) -> Result<(), Status> {
+        let readers = match &self.desk {
+            Desk::Node(api) if self.ended.is_none() => {
+                api.reads_log(caller, purpose);
+                return Ok(());
+            }
+            Desk::Node(api) => &api.readers,
+            Desk::Shelf(shelf) => &shelf.readers,
+        };
+        let purpose = std::str::from_utf8(purpose).ok().filter(|it| check_purpose(it).is_ok()).unwrap_or_default();
+        // No purpose has a line break, so no reading of the newest log has this name.
+        let reading = (caller.to_string(), format!("{}\n{purpose}", self.log));
+        if !readers.knows(&reading) {
+            self.record(caller, AccessKind::LogRead, purpose, Vec::new()).await?;
+            readers.is_new(reading.0, reading.1);
+        }
+        Ok(())
+    }
+
+    /// Puts into the newest log who asks what of this one.
+    pub(super) async fn record(&self, caller: &Caller, kind: AccessKind, purpose: &str, question: Vec<u8>) -> Result<(), Status> {
+        match &self.desk {
+            Desk::Node(api) if self.ended.is_none() => api.record(AccessRecorded { question, ..api.access(caller, kind, purpose)? }).await,
+            Desk::Node(api) => api.record_of_ended(caller, kind, &format!("log {}", self.log), purpose, question).await,
+            Desk::Shelf(shelf) => {
+                let (reader, purpose) = (caller.to_string(), purpose.to_owned());
+                shelf.newest.admit(&AdmitReaderRequest { log: self.log, reader, kind: kind.into(), question, purpose }).await.map(drop)
+            }
+        }
+    }
+}
+
 impl Api {
+    /// Checks what is recorded of a request, but for its question.
+    pub(super) fn access(&self, caller: &Caller, kind: AccessKind, purpose: &str) -> Result<AccessRecorded, Status> {
+        check_purpose(purpose)?;
+        Ok(AccessRecorded {
+            kind: kind.into(),
+            reader: caller.to_string(),
+            purpose: purpose.to_owned(),
+            node_id: self.peers.node_id(),
+            public_key: self.node_key.verifying_key().to_bytes().to_vec(),
+            ..AccessRecorded::default()
+        })
+    }
+
+    /// Puts into the log who reads what. Whatever keeps it out keeps the answer back.
+    pub(super) async fn record(&self, access: AccessRecorded) -> Result<(), Status> {
+        let began = Instant::now();
+        let is_changing = |status: &Status| is(status, Reason::LogEnding) || is(status, Reason::LogEnded);
+        loop {
+            let signature = self.node_key.sign(&signed::access(&self.newest_origin(), &access)).to_bytes().to_vec();
+            match self.submit(item::Item::Access(AccessRecorded { signature, ..access.clone() })).await {
+                Err(status) if is_changing(&status) && began.elapsed() < SUCCESSOR_WITHIN => tokio::time::sleep(SOON).await,
+                recorded => return recorded.map(drop).map_err(not_recorded),
+            }
+        }
+    }
+
+    /// Records a reader of an ended log. The purpose in the entry begins with `log`, which says where it was read.
+    pub(super) async fn record_of_ended(
+        &self,
+        caller: &Caller,
+        kind: AccessKind,
+        log: &str,
+        purpose: &str,
+        question: Vec<u8>,
+    ) -> Result<(), Status> {
+        let mut purpose = if purpose.is_empty() { log.to_owned() } else { format!("{log}: {purpose}") };
+        while purpose.len() > ACCESS_TEXT_BYTES_MAX {
+            purpose.pop();
+        }
+        self.record(AccessRecorded { question, ..self.access(caller, kind, &purpose)? }).await
+    }
+
     /// Has it recorded that somebody reads entries, sessions or archives. What they gave as their purpose is left out where it cannot
     /// stand in an entry.
     pub(crate) fn reads_log(&self, caller: &Caller, purpose: &[u8]) {

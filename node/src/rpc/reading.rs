@@ -7,34 +7,97 @@ use proofline_proto::{Reason, v1};
 use tonic::Status;
 
 use super::{
-    Api,
-    status::{again, beyond, fault_status},
+    Api, Desk,
+    status::{again, beyond, fault_status, log_ended, malformed},
     submitter::named_tenant,
 };
-use crate::{published::Published, store::StateDb};
+use crate::{
+    access::{Caller, Rpc, Scope, check_grants},
+    published::Published,
+    store::{EndedLog, StateDb},
+};
 
 /// One consistent look at the log: a state, and the checkpoint under which it is read.
 #[derive(Clone)]
 pub(super) struct View {
     pub(super) state: Arc<StateDb>,
     pub(super) published: Published,
+    /// The statements of collectors have no signatures.
+    pub(super) is_unsigned: bool,
 }
 
-impl Api {
+/// One log, open for one call.
+#[derive(Clone)]
+pub(crate) struct Reading {
+    pub(super) desk: Desk,
+    /// Its number.
+    pub(crate) log: u32,
+    pub(super) ended: Option<Arc<EndedLog>>,
+    /// The caller's roles, on a server that does not have the newest state.
+    pub(super) grants: Vec<v1::RoleGrant>,
+}
+
+/// Does work off the async threads.
+pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T, Status> + Send + 'static) -> Result<T, Status> {
+    tokio::task::spawn_blocking(work).await.map_err(|_| Status::internal("a read was interrupted"))?
+}
+
+impl Reading {
+    /// Returns the node, if the log was still growing when the call came.
+    pub(super) fn live(&self) -> Option<&Api> {
+        self.desk.node().ok().filter(|_| self.ended.is_none())
+    }
+
+    /// The roles of the newest log count for every log.
+    pub(crate) fn check_role(&self, caller: &Caller, rpc: Rpc, scope: Scope<'_>) -> Result<(), Status> {
+        match &self.desk {
+            Desk::Node(api) => api.check_role(caller, rpc, scope),
+            Desk::Shelf(_) => Ok(check_grants(&self.grants, caller, rpc, scope)?),
+        }
+    }
+
+    /// Returns the newest state that is here: a collector stays with its tenant in all logs.
+    pub(super) fn registry(&self) -> Arc<StateDb> {
+        match &self.desk {
+            Desk::Node(api) => api.state.view(),
+            Desk::Shelf(shelf) => Arc::clone(&shelf.log.state),
+        }
+    }
+
+    /// Looks at the log under its newest checkpoint; `None` while there is none. Fails if the log has ended since the call came.
+    pub(super) fn look(&self) -> Result<Option<View>, Status> {
+        if let Some(ended) = &self.ended {
+            let published = Published { note: ended.note.clone(), size: ended.size };
+            return Ok(Some(View { state: Arc::clone(&ended.state), published, is_unsigned: ended.is_unsigned }));
+        }
+        let api = self.desk.node()?;
+        let published = api.published.borrow().clone().filter(|published| published.size.log() == self.log);
+        let state = api.state.view();
+        if state.log() != self.log {
+            return Err(log_ended(&api.newest_origin()));
+        }
+        Ok(published.map(|published| View { state, published, is_unsigned: false }))
+    }
+
+    pub(super) fn view(&self) -> Result<View, Status> {
+        self.look()?.ok_or_else(|| again(Reason::NotPublished, "no checkpoint is published yet"))
+    }
+
+    /// Returns the newest checkpoint.
+    pub(crate) fn note(&self) -> Result<Option<Vec<u8>>, Status> {
+        Ok(self.look()?.map(|view| view.published.note))
+    }
+
     /// Runs `read` on a blocking thread, under the newest published checkpoint.
     pub(super) async fn read<T, F>(&self, read: F) -> Result<T, Status>
     where
         T: Send + 'static,
         F: FnOnce(&View) -> Result<T, Status> + Send + 'static,
     {
-        let published = self.published.borrow().clone();
-        let published = published.ok_or_else(|| again(Reason::NotPublished, "no checkpoint is published yet"))?;
-        let view = View { state: self.state.view(), published };
-        tokio::task::spawn_blocking(move || read(&view)).await.map_err(|_| Status::internal("a read was interrupted"))?
+        let view = self.view()?;
+        blocking(move || read(&view)).await
     }
-}
 
-impl Api {
     /// Runs `read` on a blocking thread over what is published; `None` while nothing is.
     ///
     /// # Errors
@@ -44,7 +107,7 @@ impl Api {
         T: Send + 'static,
         F: FnOnce(&StateDb, TreeSize) -> Result<Option<T>, StoreFault> + Send + 'static,
     {
-        if self.published.borrow().is_none() {
+        if self.look()?.is_none() {
             return Ok(None);
         }
         self.read(move |view| read(&view.state, view.size()).map_err(fault)).await
@@ -59,8 +122,7 @@ impl Api {
         F: FnOnce(&StateDb) -> Result<T, StoreFault> + Send + 'static,
     {
         let state = self.state.view();
-        let reading = tokio::task::spawn_blocking(move || read(&state)).await;
-        reading.map_err(|_| Status::internal("a read was interrupted"))?.map_err(fault)
+        blocking(move || read(&state).map_err(fault)).await
     }
 }
 
@@ -69,11 +131,17 @@ impl View {
         self.published.size
     }
 
+    pub(super) fn check_covers(&self, index: EntryIndex) -> Result<(), Status> {
+        if index.0 < self.size().start().0 {
+            let log = proofline_proto::logs::log_of(index.0);
+            return Err(malformed(Reason::Malformed, format!("entry {index} is in log {log}: send the metadata `proofline-log: {log}`")));
+        }
+        if index.0 < self.size().0 { Ok(()) } else { Err(beyond(self.size().0)) }
+    }
+
     /// Returns an entry that the checkpoint covers.
     pub(super) fn entry(&self, index: EntryIndex) -> Result<Vec<u8>, Status> {
-        if index.0 >= self.size().0 {
-            return Err(beyond(self.size().0));
-        }
+        self.check_covers(index)?;
         listing::entry(&*self.state, index).map_err(fault)?.ok_or_else(|| Status::data_loss(format!("entry {index} is missing")))
     }
 
@@ -107,6 +175,7 @@ pub(super) fn tenant(entry: &[u8]) -> Option<String> {
         }
         v1::entry_core::Body::Command(signed) => named_tenant(&signed),
         v1::entry_core::Body::ErasureDeferred(it) => named_tenant(&it.command?),
+        v1::entry_core::Body::InheritedCollector(it) => Some(it.tenant_id),
         v1::entry_core::Body::Rejection(it) => Some(it.tenant_id).filter(|tenant| !tenant.is_empty()),
         v1::entry_core::Body::Containment(change) => change.targets.into_iter().next().map(|target| target.tenant_id),
         _ => None,

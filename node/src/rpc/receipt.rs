@@ -31,9 +31,9 @@ pub(super) fn receipt(view: &View, index: EntryIndex, origin: &str, log_key: &Si
         algorithm: ReceiptAlgorithm::Ed25519,
         key_id: key.id(),
         origin,
-        subject: proofline_verifier::EntryIndex(index.0),
-        size: TreeSize(view.size().0),
-        index: proofline_verifier::EntryIndex(index.0),
+        subject: proofline_verifier::EntryIndex(proofline_proto::logs::within(index.0)),
+        size: TreeSize(view.size().leaves()),
+        index: proofline_verifier::EntryIndex(proofline_proto::logs::within(index.0)),
         path: path.iter().map(|hash| LogHash::from_bytes(hash.0)).collect(),
         signature: [0; 64],
     };

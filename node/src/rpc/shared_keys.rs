@@ -27,7 +27,11 @@ impl Api {
             };
             return Err(denied(reason, refused.to_string()));
         }
-        let (log_key, outlets) = (self.log_key.clone(), self.outlets.clone());
+        let log_key = match &request.log_public_key[..] {
+            [] => self.log_keys.first().clone(),
+            successor => self.log_keys.files.read(successor).ok_or_else(|| Status::not_found("this node does not have that log key"))?,
+        };
+        let outlets = self.outlets.clone();
         let reading = tokio::task::spawn_blocking(move || shared_keys::own(&log_key, outlets.keys.as_deref()));
         let keys = reading.await.map_err(|_| Status::internal("a read was interrupted"))?;
         let keys = keys.map_err(|error| Status::unavailable(format!("cannot read the outlet keys: {error}")))?;

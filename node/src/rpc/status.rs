@@ -31,6 +31,7 @@ fn answer(refusal: &Refusal) -> Answer {
         Refusal::WeakKey(_) => Answer::new(InvalidArgument, Reason::WeakKey),
         Refusal::Forged { .. } => Answer::new(PermissionDenied, Reason::SignatureDoesNotVerify),
         Refusal::NotBegun => Answer::new(Unavailable, Reason::NotBegun).retry(SOON),
+        Refusal::LogEnding { .. } => Answer::new(Unavailable, Reason::LogEnding).retry(SOON),
         Refusal::AlreadyBegun { .. } => Answer::new(FailedPrecondition, Reason::AlreadyBegun),
         Refusal::UnknownCollector(_) => Answer::new(NotFound, Reason::UnknownCollector),
         Refusal::CollectorRevoked { at, .. } => Answer::new(PermissionDenied, Reason::CollectorRevoked).with("entry", at),
@@ -188,7 +189,7 @@ pub(super) fn beyond_commitment(covered: u64) -> Status {
 /// A window of time, asked for by somebody who may not see the entries that prove it: says which indexes it has.
 pub(super) fn ask_by_index(resolved: &LineageQuestion) -> Status {
     // By index, an end at 0 is none. Entry 0 is the genesis and carries no key, so the answer is the same.
-    let (from, to) = (resolved.from_index, resolved.to_index.max(1));
+    let (from, to) = (resolved.from_index, resolved.to_index.max(proofline_proto::logs::start(resolved.from_index) + 1));
     let message = format!(
         "a window of time may need entries of other tenants as proof. Without a role for all tenants, ask for the same window by index: --from {from} --to {to}"
     );
@@ -225,6 +226,26 @@ pub(super) fn vault_status(error: &VaultError) -> Status {
 pub(super) fn beyond_log(size: u64) -> Status {
     let message = format!("beyond the end of the log, which has {size} entries");
     Answer::new(Code::OutOfRange, Reason::BeyondLog).with("tree_size", size).status(message)
+}
+
+/// The caller does not know the newest log.
+pub(super) fn log_ended(newest: &str) -> Status {
+    let log = proofline_proto::logs::number(newest);
+    let message = format!(
+        "this log has ended, and the ledger goes on as {newest}. Upgrade this program: it then follows by itself. A client of your own must \
+         open its lanes again, sign for the new origin, and send the metadata `proofline-newest-log: {log}` (docs/LOGS.md)"
+    );
+    Answer::new(Code::FailedPrecondition, Reason::LogEnded).with("successor", newest).with("log", log).status(message)
+}
+
+/// Another node, or a server of ended logs, may have it.
+pub(crate) fn log_not_here(log: u32) -> Status {
+    Answer::new(Code::Unavailable, Reason::LogNotHere).with("log", log).retry(SOON).status(format!("this node does not have log {log}"))
+}
+
+/// Tells whether a refusal has this reason.
+pub(super) fn is(status: &Status, reason: Reason) -> bool {
+    tonic_types::StatusExt::get_details_error_info(status).is_some_and(|info| info.reason == reason.as_str())
 }
 
 /// The local store failed.

@@ -1,11 +1,9 @@
 //! The way of a submission to the leader and back: into this node's inbox, or to the node that leads.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use futures::{Stream, StreamExt as _, stream};
-use proofline_ledger::{
-    EntryIndex, Outcome, PreparedAccess, PreparedBatch, PreparedCommand, PreparedItem, PreparedOpenLane, entry, listing,
-};
+use proofline_ledger::{EntryIndex, Outcome, PreparedItem, Refusal, entry};
 use proofline_proto::{
     Reason,
     peer::{Item, ProposeRequest, ProposeResponse, item, propose_response},
@@ -64,23 +62,34 @@ impl Api {
 
     /// Submits one item to this node's own inbox.
     pub(super) async fn submit_here(&self, item: item::Item) -> Settled {
-        settle(self.admit(item).await?).await
+        self.admit(item).await?.settle().await
     }
 
-    async fn admit(&self, item: item::Item) -> Result<Ticket, Status> {
+    async fn admit(&self, item: item::Item) -> Result<Admitted, Status> {
         // Operators and investigators are not kept waiting by load.
         let goes_first = matches!(item, item::Item::Command(_) | item::Item::Access(_));
-        let submission = self.prepare(item).await?;
-        Ok(if goes_first { self.inbox.admit_command(submission)? } else { self.inbox.admit(submission)? })
+        Ok(match self.prepare(item).await? {
+            Prepared::New(submission) if goes_first => Admitted::Waiting(self.inbox.admit_command(*submission)?),
+            Prepared::New(submission) => Admitted::Waiting(self.inbox.admit(*submission)?),
+            Prepared::Answered(answer) => Admitted::Answered(answer),
+        })
     }
 
     /// Parses an item and checks its signatures: once, before it takes any room.
-    async fn prepare(&self, item: item::Item) -> Result<Submission, Status> {
+    async fn prepare(&self, item: item::Item) -> Result<Prepared, Status> {
+        let (work, origin) = (Work::of(&item), self.newest_origin());
+        let checked = carry_out(work, move || (prepare(&item, &origin), item)).await;
+        let (prepared, item) = checked.map_err(|_| Status::internal("parsing was interrupted"))?;
+        let prepared = match prepared? {
+            PreparedItem::Refused(forged @ Refusal::Forged { .. }) => return self.of_ended_log(item, forged).await.map(Prepared::Answered),
+            PreparedItem::Refused(refusal) => return Err(refusal_status(&refusal)),
+            prepared => prepared,
+        };
         if let item::Item::Command(command) = &item {
             self.check_raise(command).await?;
+            self.check_successor(command).await?;
         }
-        let (work, origin) = (Work::of(&item), Arc::clone(&self.origin));
-        carry_out(work, move || prepare(item, &origin)).await.map_err(|_| Status::internal("parsing was interrupted"))?
+        Ok(Prepared::New(Box::new(Submission::new(Item { item: Some(item) }, prepared))))
     }
 
     /// Finds out who leads, waiting for an election that is under way.
@@ -108,7 +117,11 @@ impl Api {
             Ok(Ok(_)) => (),
             Ok(Err(_)) | Err(_) => return Err(Lost::FateUnknown.into()),
         }
-        let state = self.state.view();
+        let state = match &answer.outcome {
+            Some(propose_response::Outcome::Commanded(said)) => self.state_with(EntryIndex(said.index)).await?,
+            Some(propose_response::Outcome::Appended(said)) => self.state_with(EntryIndex(said.first_index)).await?,
+            _ => self.state.view(),
+        };
         let is_true = match (&answer.outcome, asked) {
             (Some(propose_response::Outcome::Commanded(said)), Asked::Command(command)) => {
                 entry::is_command_at(&*state, EntryIndex(said.index), &command)
@@ -132,11 +145,9 @@ impl Api {
         let mut progress = self.progress.clone();
         // A node that does not get there in time has no such entry, and says so below.
         drop(tokio::time::timeout(APPLIED_WITHIN, progress.wait_for(|seen| seen.tree_size.0 > index)).await);
-        let found = self.read_applied(move |applied| {
-            let is_it = entry::is_command_at(applied, EntryIndex(index), &command)?;
-            if is_it { listing::entry(applied, EntryIndex(index)) } else { Ok(None) }
-        });
-        found.await?.map(|entry| v1::SubmitCommandResponse { index, entry }).ok_or(refusal)
+        let entry = self.entry_in_any_log(EntryIndex(index)).await?;
+        let is_it = entry::parse(&entry).is_some_and(|(_, core)| core.body == Some(v1::entry_core::Body::Command(command)));
+        if is_it { Ok(v1::SubmitCommandResponse { index, entry }) } else { Err(refusal) }
     }
 
     /// Submits batches as they come to this node's own inbox; answers come in the order of the batches.
@@ -160,12 +171,14 @@ impl Api {
                 }
             }
         });
-        until_refused(ReceiverStream::new(tickets).then(|admitted| async move { settle(admitted?).await }))
+        until_refused(ReceiverStream::new(tickets).then(|admitted| async move { admitted?.settle().await }))
     }
 
-    async fn admit_when_room(&self, item: item::Item) -> Result<Ticket, Status> {
-        let submission = self.prepare(item).await?;
-        Ok(self.inbox.admit_when_room(submission).await?)
+    async fn admit_when_room(&self, item: item::Item) -> Result<Admitted, Status> {
+        Ok(match self.prepare(item).await? {
+            Prepared::New(submission) => Admitted::Waiting(self.inbox.admit_when_room(*submission).await?),
+            Prepared::Answered(answer) => Admitted::Answered(answer),
+        })
     }
 
     /// Passes batches on to the leader as they come; answers come in the order of the batches, once applied here.
@@ -234,18 +247,36 @@ async fn carry_out<T: Send + 'static>(work: Work, what: impl FnOnce() -> T + Sen
     }
 }
 
-fn prepare(item: item::Item, origin: &str) -> Result<Submission, Status> {
-    let prepared = match item.clone() {
-        item::Item::Batch(batch) => PreparedBatch::new(batch, origin).map(PreparedItem::Batch),
-        item::Item::OpenLane(open) => PreparedOpenLane::new(open, origin).map(PreparedItem::OpenLane),
-        item::Item::Command(command) => PreparedCommand::new(command, origin).map(PreparedItem::Command),
-        item::Item::Access(access) => PreparedAccess::new(access, origin).map(PreparedItem::Access),
-        item::Item::Genesis(_) | item::Item::Checkpoint(_) | item::Item::Delivery(_) | item::Item::Commitment(_) => {
-            return Err(Status::invalid_argument("not a submission"));
+fn prepare(item: &item::Item, origin: &str) -> Result<PreparedItem, Status> {
+    match item {
+        item::Item::Batch(_) | item::Item::OpenLane(_) | item::Item::Command(_) | item::Item::Access(_) => {
+            Ok(PreparedItem::new(Item { item: Some(item.clone()) }, origin))
         }
-    };
-    let prepared = prepared.map_err(|refusal| refusal_status(&refusal))?;
-    Ok(Submission::new(Item { item: Some(item) }, prepared))
+        item::Item::Genesis(_) | item::Item::Checkpoint(_) | item::Item::Delivery(_) | item::Item::Commitment(_) => {
+            Err(Status::invalid_argument("not a submission"))
+        }
+    }
+}
+
+/// An item whose signatures were checked.
+enum Prepared {
+    New(Box<Submission>),
+    /// An ended log accepted it.
+    Answered(ProposeResponse),
+}
+
+enum Admitted {
+    Waiting(Ticket),
+    Answered(ProposeResponse),
+}
+
+impl Admitted {
+    async fn settle(self) -> Settled {
+        match self {
+            Self::Waiting(ticket) => settle(ticket).await,
+            Self::Answered(answer) => Ok(answer),
+        }
+    }
 }
 
 async fn settle(ticket: Ticket) -> Settled {
@@ -256,6 +287,8 @@ async fn settle(ticket: Ticket) -> Settled {
         Outcome::Commanded(index) => {
             propose_response::Outcome::Commanded(v1::SubmitCommandResponse { index: index.0, ..Default::default() })
         }
+        // The signatures held when it was admitted, so the successor began meanwhile.
+        Outcome::Refused(Refusal::Forged { origin }) => return Err(refusal_status(&Refusal::LogEnding { successor: origin })),
         Outcome::Refused(refusal) => return Err(refusal_status(&refusal)),
         Outcome::Recorded(index) => propose_response::Outcome::Recorded(index.0),
         Outcome::Began | Outcome::Published | Outcome::Delivered(_) | Outcome::Committed(_) => {

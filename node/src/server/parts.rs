@@ -2,7 +2,6 @@
 
 use std::{sync::Arc, time::Duration};
 
-use ed25519_dalek::SigningKey;
 use tokio::sync::{mpsc, watch};
 
 use crate::{
@@ -16,7 +15,6 @@ use crate::{
     replica::{Applies, Progress},
     signed_tree::SignedTreeFile,
     store::StateStore,
-    witnesses::Witnesses,
 };
 
 pub(super) fn cosigner(
@@ -64,15 +62,15 @@ pub(super) fn indexing(
     }
 }
 
-pub(super) fn publishing(context: &Context, witnesses: Witnesses) -> Publisher {
+pub(super) fn publishing(context: &Context) -> Publisher {
     Publisher {
-        log_key: SigningKey::clone(&context.log_key),
+        log_keys: context.log_keys.clone(),
         state: context.state.clone(),
         progress: context.progress.clone(),
         leadership: context.leadership.clone(),
         peers: context.peers.clone(),
         cosigner: context.cosigner.clone(),
-        witnesses,
+        witnesses: Arc::clone(&context.witnesses),
         inbox: context.inbox.clone(),
     }
 }

@@ -1,6 +1,7 @@
 use std::{path::Path, sync::Arc};
 
 use openraft::{LogId, StoredMembership};
+use proofline_ledger::{CALLS_LEFT, WritableStore};
 use proofline_ledger::{Change, Changes, Direction, KeyRange, Lookups, Row, Store, StoreFault, Table, limits::APPLY_VERSION, listing};
 use rocksdb::{
     BlockBasedOptions, Cache, ColumnFamily, ColumnFamilyDescriptor, DB, DBCompressionType, FlushOptions, IteratorMode, Options,
@@ -44,15 +45,33 @@ pub(super) struct Caches {
 }
 
 impl Caches {
+    /// The same memory for a database whose damage does not end the node.
+    pub(super) fn apart(&self) -> Self {
+        Self { blocks: self.blocks.clone(), damage: watch::Sender::new(None) }
+    }
+
     pub(super) fn new() -> Self {
         Self { blocks: Cache::new_lru_cache(CACHE_BYTES), damage: watch::Sender::new(None) }
     }
+}
+
+/// A log that is not the first of its ledger.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Successor {
+    /// Its number.
+    pub log: u32,
+    /// Its name.
+    pub origin: Arc<str>,
+    /// Its key.
+    pub log_public_key: Vec<u8>,
 }
 
 /// One database directory, open. It closes, and a retired directory goes, with the last holder.
 pub struct StateDb {
     db: DB,
     unlogged: WriteOptions,
+    /// Readers never see it change: the next log gets another database.
+    successor: Option<Successor>,
     damage: watch::Sender<Option<String>>,
     // After `db`: a field is dropped after those before it, and the files go only when the database is closed.
     directory: Arc<Directory>,
@@ -60,6 +79,19 @@ pub struct StateDb {
 
 impl StateDb {
     pub(super) fn open(directory: Arc<Directory>, caches: &Caches) -> Result<Self, StoreError> {
+        Self::open_with(directory, caches, |options, path, families| DB::open_cf_descriptors(options, path, families))
+    }
+
+    /// Opens a database without writing to its directory.
+    pub(super) fn open_to_read(directory: Arc<Directory>, caches: &Caches) -> Result<Self, StoreError> {
+        Self::open_with(directory, caches, |options, path, families| DB::open_cf_descriptors_read_only(options, path, families, false))
+    }
+
+    fn open_with(
+        directory: Arc<Directory>,
+        caches: &Caches,
+        open: impl FnOnce(&Options, &Path, Vec<ColumnFamilyDescriptor>) -> Result<DB, rocksdb::Error>,
+    ) -> Result<Self, StoreError> {
         let mut options = Options::default();
         options.create_if_missing(true);
         options.create_missing_column_families(true);
@@ -73,14 +105,40 @@ impl StateDb {
         let families = tables
             .chain([(POSITION, Lookups::Present)])
             .map(|(name, lookups)| ColumnFamilyDescriptor::new(name, family_options(caches, lookups)));
-        let db = DB::open_cf_descriptors(&options, directory.path(), families).map_err(|error| StoreError::database("opening", error))?;
+        let db = open(&options, directory.path(), families.collect()).map_err(|error| StoreError::database("opening", error))?;
         let mut unlogged = WriteOptions::default();
         unlogged.disable_wal(true);
-        let opened = Self { db, unlogged, damage: caches.damage.clone(), directory };
+        let opened = Self { db, unlogged, successor: None, damage: caches.damage.clone(), directory };
         match opened.apply_version()? {
             later if later > APPLY_VERSION => Err(StoreError::LaterVersion(later)),
-            _ => Ok(opened),
+            _ => opened.identified(),
         }
+    }
+
+    /// Reads which log the state belongs to.
+    pub(super) fn identified(mut self) -> Result<Self, StoreError> {
+        let log = listing::head(&self)?.size.log();
+        let genesis = if log == 0 { None } else { listing::genesis(&self, log)? };
+        self.successor = genesis.map(|it| Successor { log, origin: it.origin.into(), log_public_key: it.log_public_key });
+        Ok(self)
+    }
+
+    /// Returns the log of this state, unless it is the first.
+    #[must_use]
+    pub fn successor(&self) -> Option<&Successor> {
+        self.successor.as_ref()
+    }
+
+    /// Returns the number of the log.
+    #[must_use]
+    pub fn log(&self) -> u32 {
+        self.successor.as_ref().map_or(0, |it| it.log)
+    }
+
+    /// Returns the origin of the log, given that of the first one.
+    #[must_use]
+    pub fn origin(&self, first: &Arc<str>) -> Arc<str> {
+        Arc::clone(self.successor.as_ref().map_or(first, |it| &it.origin))
     }
 
     /// Returns by which rules the state was written last.
@@ -252,6 +310,26 @@ impl Store for StateDb {
     fn scan(&self, table: Table, range: KeyRange<'_>, direction: Direction, limit: usize) -> Result<Vec<Row>, StoreFault> {
         let Some((reading, mode)) = reading(range, direction) else { return Ok(Vec::new()) };
         self.collect(table, self.db.iterator_cf_opt(self.table(table)?, reading, mode).take(limit))
+    }
+}
+
+/// For a database that nobody else reads yet. Nothing is durable before a flush.
+impl WritableStore for StateDb {
+    fn write(&mut self, changes: Changes) -> Result<(), StoreFault> {
+        let batch = self.batch(&changes).map_err(|error| StoreFault::Unreadable { table: Table::Head, reason: error.to_string() })?;
+        self.db.write_opt(batch, &self.unlogged).map_err(|error| self.unreadable(Table::Head, error))
+    }
+
+    fn leave_log(&mut self) -> Result<(), StoreFault> {
+        let left = Table::ALL.into_iter().filter(|table| !table.is_inherited());
+        for (table, range) in left.map(|table| (table, KeyRange { from: &[], to: &BEHIND_ALL })).chain([CALLS_LEFT]) {
+            // Whole files go at once, whatever their size. The tombstone covers the few that are left.
+            let family = self.table(table)?;
+            let gone = self.db.delete_file_in_range_cf(family, range.from, range.to);
+            let gone = gone.and_then(|()| self.db.delete_range_cf_opt(family, range.from, range.to, &self.unlogged));
+            gone.map_err(|error| self.unreadable(table, error))?;
+        }
+        Ok(())
     }
 }
 

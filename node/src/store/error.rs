@@ -67,3 +67,14 @@ impl StoreError {
         Self::Database { action, source }
     }
 }
+
+impl From<proofline_ledger::StoreFault> for StoreError {
+    fn from(fault: proofline_ledger::StoreFault) -> Self {
+        match fault {
+            proofline_ledger::StoreFault::Unreadable { table, reason } => {
+                Self::File { action: "using the table", path: table.name().into(), source: io::Error::other(reason) }
+            }
+            damage => Self::Corrupted { reason: damage.to_string() },
+        }
+    }
+}

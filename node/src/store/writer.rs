@@ -2,6 +2,7 @@ use std::sync::Arc;
 
 use openraft::{LogId, SnapshotMeta, StoredMembership};
 use proofline_ledger::Changes;
+use proofline_ledger::WritableStore as _;
 
 use super::{SnapshotFiles, StateDb, StateStore, StoreError, StoredSnapshot, directory::Directory, pointer::Pointer};
 use crate::member::Member;
@@ -97,6 +98,34 @@ impl StateWriter {
         self.store.current.swap(Arc::new(database)).retire();
         self.replace_snapshot(stored);
         self.store.announce_installed();
+        Ok(())
+    }
+
+    /// Replaces the state by that of the next log, and keeps the old one among the ended logs. Both share their files.
+    ///
+    /// On return: the state is the successor's, after any crash. A crash before leaves the old state, which ends again.
+    ///
+    /// # Errors
+    /// [`StoreError`] when the disk fails.
+    pub fn succeed(&mut self, changes: Changes) -> Result<(), StoreError> {
+        let (old, root) = (self.store.view(), self.store.root.clone());
+        let copy = |number| {
+            let copy = Directory::passing(Pointer::database_name(&root, number));
+            old.checkpoint(copy.path()).and_then(|()| copy.sync()).map(|()| copy)
+        };
+        self.store.ended.take(old.log(), copy(self.store.numbers.next())?.path())?;
+        tracing::info!(log = old.log(), "the ended log is kept");
+
+        let number = self.store.numbers.next();
+        let live = Arc::new(copy(number)?);
+        let mut database = StateDb::open(Arc::clone(&live), &self.store.caches)?;
+        database.leave_log()?;
+        database.write(changes)?;
+        database.flush_durably()?;
+        let database = database.identified()?;
+        self.point(Pointer { database: number, apply_version: Some(database.apply_version()?), ..self.pointer })?;
+        live.keep();
+        self.store.current.swap(Arc::new(database)).retire();
         Ok(())
     }
 

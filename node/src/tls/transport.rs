@@ -78,6 +78,11 @@ impl Transport {
         Ok(Self::Mutual { credentials, identity })
     }
 
+    /// As [`Self::channel`], to the client listener. The credentials must be under the clients' root.
+    pub(crate) fn channel_for_clients(&self, member: &Member) -> Result<Channel, AddressError> {
+        self.channel(&Member { peer_address: member.client_address.clone(), ..member.clone() })
+    }
+
     /// Returns a channel to the peer listener of `member`. It connects on first use, and again whenever it broke, each time
     /// with the certificates as they are then.
     ///

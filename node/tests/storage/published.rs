@@ -44,6 +44,7 @@ fn replicate(writer: &StateWriter, progress: &watch::Sender<Progress>, at: u64, 
         outlet_generation: 0,
         approval_generation: 0,
         erasures: 0,
+        is_ending: false,
     });
 }
 
@@ -63,6 +64,7 @@ async fn a_note_that_cannot_be_read_is_passed_over_and_one_of_another_tree_ends_
         outlet_generation: 0,
         approval_generation: 0,
         erasures: 0,
+        is_ending: false,
     });
     let (published, mut served) = watch::channel(None);
     let good = note(own_root(&store));

@@ -254,6 +254,7 @@ impl Node {
             outlet_generation: 0,
             approval_generation: 0,
             erasures: 0,
+            is_ending: false,
         };
         let (_progress, seen) = watch::channel(progress);
         let (failures, _failed) = failure::channel();

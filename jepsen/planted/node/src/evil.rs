@@ -91,8 +91,8 @@ fn signed(context: &Context, size: TreeSize, root: Hash, by_another: Option<(&No
     let origin = KeyName::parse(&listing::origin(&*state).ok()?).ok()?;
     let (size, root) = (proofline_verifier::TreeSize(size.0), LogHash::from_bytes(root.0));
     let text = Checkpoint { origin: origin.clone(), size, root }.note_text();
-    let log = VerifierKey::new(origin, SignatureType::Ed25519, context.log_key.verifying_key().as_bytes()).ok()?;
-    let mut signatures = vec![NoteSignature::of_log(&log, &context.log_key.sign(text.as_bytes()).to_bytes())];
+    let log = VerifierKey::new(origin, SignatureType::Ed25519, context.log_keys.of(&state)?.verifying_key().as_bytes()).ok()?;
+    let mut signatures = vec![NoteSignature::of_log(&log, &context.log_keys.of(&state)?.sign(text.as_bytes()).to_bytes())];
     let unix_s = unix_ns() / 1_000_000_000;
     let own = context.node_key.sign(&cosignature_signed_bytes(unix_s, &text)).to_bytes();
     let nodes = cosigners(&*state).ok()?;

@@ -81,3 +81,12 @@ pub fn grants_of(store: &impl Store, spiffe_id: &str) -> Result<Vec<v1::RoleGran
     let grants = rows.iter().filter_map(|row| key::parse_grant(&row.key));
     Ok(grants.map(|(spiffe_id, role, tenant_id)| v1::RoleGrant { spiffe_id, role, tenant_id }).collect())
 }
+
+/// Returns the public keys of the registrars that are not revoked.
+///
+/// # Errors
+/// [`StoreFault`] when the store fails.
+pub fn registrar_keys(store: &impl Store) -> Result<Vec<Vec<u8>>, StoreFault> {
+    let current = super::operators(store, "", usize::MAX)?.into_iter().filter(|it| it.revoked_at_index == 0).filter_map(|it| it.operator);
+    Ok(current.filter(|it| it.roles.contains(&v1::OperatorRole::Registrar.into())).map(|it| it.public_key).collect())
+}

@@ -1,0 +1,76 @@
+//! Reads the entries of one log from an archive of tiles. It checks nothing: callers compare the root.
+
+use std::{
+    fmt::Write as _,
+    fs, io,
+    ops::Range,
+    path::{Path, PathBuf},
+};
+
+use bytes::{Buf as _, Bytes};
+use proofline_proto::logs;
+
+const WIDTH: u64 = 256;
+
+/// One log of an archive.
+pub(crate) struct Archived {
+    directory: PathBuf,
+    /// Its checkpoint.
+    pub(crate) note: Vec<u8>,
+    pub(crate) size: u64,
+}
+
+impl Archived {
+    pub(crate) fn open(archive: &Path, log: u32) -> io::Result<Self> {
+        let directory = if log == 0 { archive.to_owned() } else { archive.join(format!("log/{log}")) };
+        let path = directory.join("checkpoint");
+        let note = read(&path)?;
+        let size = logs::note_size(&note).filter(|size| logs::log_of(*size) == log);
+        let size = size.ok_or_else(|| io::Error::other(format!("{} is not a checkpoint of log {log}", path.display())))?;
+        Ok(Self { directory, note, size })
+    }
+
+    /// Hands each entry of a range to `take`, with its index.
+    pub(crate) fn each<E: From<io::Error>>(&self, of: Range<u64>, mut take: impl FnMut(u64, Bytes) -> Result<(), E>) -> Result<(), E> {
+        if of.end > self.size {
+            let short =
+                format!("{} ends at {}, and the log at {}: run `proofline archive` again", self.directory.display(), self.size, of.end);
+            return Err(io::Error::other(short).into());
+        }
+        for first in (of.start / WIDTH..of.end.div_ceil(WIDTH)).map(|bundle| bundle * WIDTH) {
+            let (name, width) = (number_path(logs::within(first) / WIDTH), WIDTH.min(self.size - first));
+            let path = self.directory.join("tile/entries").join(if width == WIDTH { name } else { format!("{name}.p/{width}") });
+            let mut bundle = Bytes::from(read(&path)?);
+            for index in first..first + width {
+                let length = bundle.try_get_u16().ok().map(usize::from).filter(|length| *length <= bundle.len());
+                let entry = bundle.split_to(length.ok_or_else(|| io::Error::other(format!("{} is cut short", path.display())))?);
+                if of.contains(&index) {
+                    take(index, entry)?;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Reads a file. An error names it.
+pub(crate) fn read(path: &Path) -> io::Result<Vec<u8>> {
+    fs::read(path).map_err(|error| io::Error::new(error.kind(), format!("cannot read {}: {error}", path.display())))
+}
+
+/// Writes the number of a tile as its path has it: `x001/x234/067`.
+pub(crate) fn number_path(number: u64) -> String {
+    let mut groups = vec![number % 1000];
+    let mut rest = number / 1000;
+    while rest > 0 {
+        groups.push(rest % 1000);
+        rest /= 1000;
+    }
+    let mut path = String::new();
+    for (place, group) in groups.iter().enumerate().rev() {
+        let prefix = if place > 0 { "x" } else { "" };
+        let slash = if place > 0 { "/" } else { "" };
+        let _ = write!(path, "{prefix}{group:03}{slash}");
+    }
+    path
+}

@@ -1,0 +1,104 @@
+//! The command line of `proofline-node`.
+
+use std::path::PathBuf;
+
+use clap::{Args, Parser, Subcommand};
+
+use crate::config::Source;
+
+/// The command line.
+#[derive(Debug, Parser)]
+#[command(
+    name = "proofline-node",
+    version,
+    about = "One node of a Proofline ledger",
+    after_help = "Example:\n  proofline-node init --config node-1.toml --bootstrap   # once, on each node of a new cluster\n  proofline-node run  --config node-1.toml\n\nExit codes: 0 stopped, 1 failed, 2 usage, 10 storage damaged, 11 storage regressed, 12 data directory of another\nnode or cluster, 13 disk failed, 14 diverged, 15 and 16 untrue state commitment, 17 the log went on without this node.\ndocs/RUNBOOK.md says what to do after each."
+)]
+pub struct Cli {
+    /// What to do.
+    #[command(subcommand)]
+    pub command: Command,
+}
+
+/// What to do.
+#[derive(Debug, Subcommand)]
+pub enum Command {
+    /// Prepare the empty data directory of a new node, once
+    Init {
+        /// Which node.
+        #[command(flatten)]
+        source: Source,
+        /// Found a new cluster with the members in the configuration, instead of waiting to be added to one
+        #[arg(long)]
+        bootstrap: bool,
+    },
+    /// Serve until SIGTERM or SIGINT
+    Run {
+        /// Which node.
+        #[command(flatten)]
+        source: Source,
+    },
+    /// Serve a log that has ended, read-only and without Raft
+    #[command(after_help = "Example:\n  proofline-node serve-log --config log-0.toml\n\ndocs/LOGS.md describes the file.")]
+    ServeLog {
+        /// Configuration file of this server (TOML)
+        #[arg(long, value_name = "FILE")]
+        config: PathBuf,
+        /// Serve without TLS, on loopback addresses only, for development: every caller has every role
+        #[arg(long)]
+        insecure_loopback: bool,
+    },
+    /// Continue in a new log after the disks of a majority are lost. The node must be stopped
+    #[command(
+        subcommand,
+        after_help = "Example:\n  proofline-node recover plan --config node-1.toml --profile auditor.toml --reason 'fire in rack 2' --out plan\n  \
+                      proofline log sign plan/order --signer alice=alice.key.pem --signer bob=bob.key.pem\n  \
+                      proofline-node recover begin --config node-1.toml --plan plan\n\ndocs/LOGS.md has all steps."
+    )]
+    Recover(Recover),
+}
+
+/// The two steps of a recovery.
+#[derive(Debug, Subcommand)]
+pub enum Recover {
+    /// Say what would be lost, and write the order for two registrars to sign. The node's log does not change
+    Plan(Planning),
+    /// Make this node the only member of the next log, by a signed order
+    Begin {
+        /// Which node.
+        #[command(flatten)]
+        source: Source,
+        /// The directory that `recover plan` wrote
+        #[arg(long, value_name = "DIR")]
+        plan: PathBuf,
+    },
+}
+
+/// What a recovery is planned from.
+#[derive(Debug, Args)]
+pub struct Planning {
+    /// Which node.
+    #[command(flatten)]
+    pub source: Source,
+    /// Data directory of another survivor, or a copy of it: only the newest may continue
+    #[arg(long, value_name = "DIR")]
+    pub survivor: Vec<PathBuf>,
+    /// A checkpoint to compare with, or a file of held checkpoints
+    #[arg(long, value_name = "FILE")]
+    pub checkpoint: Vec<PathBuf>,
+    /// A profile whose held checkpoint to compare with
+    #[arg(long, value_name = "FILE")]
+    pub profile: Vec<PathBuf>,
+    /// An archive to compare with. The witnesses of the configuration are always asked
+    #[arg(long, value_name = "DIR")]
+    pub archive: Vec<PathBuf>,
+    /// What happened; the new genesis records it
+    #[arg(long, value_name = "TEXT")]
+    pub reason: String,
+    /// New directory for the order
+    #[arg(long, value_name = "DIR")]
+    pub out: PathBuf,
+    /// Continue although this raises the log to an apply version that may still change
+    #[arg(long)]
+    pub draft: bool,
+}

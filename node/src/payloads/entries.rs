@@ -1,0 +1,69 @@
+//! A copy of its entry for each payload. The entry says whose a payload is and what holds it, and its log may end and move away.
+//!
+//! The copies are rows of [`PLACES`] under a prefix that no tenant has, so release 0.1.0 still opens the store. A copy stays after an
+//! erasure, to say that the payload was erased.
+
+use std::sync::atomic::Ordering;
+
+use proofline_ledger::{CommittedPayload, EntryIndex, Store, listing};
+use prost::Message as _;
+use rocksdb::WriteBatch;
+
+use super::{Vault, VaultError, rows::PLACES};
+use crate::store::StateStore;
+
+/// Alone, it is the key of the number through which all payloads have their copy.
+const PREFIX: [u8; 2] = [u8::MAX; 2];
+const COPIED_AT_ONCE: usize = 256;
+
+pub(super) fn copy_key(index: EntryIndex, digest: &[u8]) -> Vec<u8> {
+    [&PREFIX[..], &index.0.to_be_bytes(), digest].concat()
+}
+
+impl Vault {
+    /// Returns an entry from the state, or its copy.
+    pub(crate) fn entry(&self, state: &impl Store, index: EntryIndex) -> Result<Option<Vec<u8>>, VaultError> {
+        if index.0 >= listing::head(state)?.size.start().0 {
+            return Ok(listing::entry(state, index)?);
+        }
+        match self.keys_in(PLACES, &copy_key(index, &[]), &copy_key(index, &[u8::MAX; 33]), 1)?.first() {
+            Some(key) => self.row(PLACES, key),
+            None => Ok(listing::entry(state, index)?),
+        }
+    }
+
+    /// The same, or else from an ended log that this node can read.
+    pub(crate) fn entry_in_any_log(&self, store: &StateStore, index: EntryIndex) -> Result<Option<Vec<u8>>, VaultError> {
+        let state = store.view();
+        let of_ended = || listing::entry(&*store.ended().get(&state, proofline_proto::logs::log_of(index.0)).ok()??.state, index).ok()?;
+        Ok(self.entry(&*state, index)?.or_else(of_ended))
+    }
+
+    pub(super) fn copy_entry(&self, batch: &mut WriteBatch, of: &CommittedPayload) -> Result<(), VaultError> {
+        batch.put_cf(self.family(PLACES)?, copy_key(of.index, &of.commitment.digest), of.entry().to_vec().encode_to_vec());
+        Ok(())
+    }
+
+    /// Tells whether [`Self::copy_entries`] has finished.
+    pub(crate) fn has_all_entries(&self) -> bool {
+        self.has_all_entries.load(Ordering::Acquire)
+    }
+
+    /// Copies some entries of payloads that release 0.1.0 stored. Only the thread that puts may call it.
+    pub(crate) fn copy_entries(&self, store: &StateStore) -> Result<(), VaultError> {
+        let taken = self.taken(self.row(PLACES, &PREFIX)?.unwrap_or(0), COPIED_AT_ONCE)?;
+        let size = listing::head(&*store.view())?.size;
+        let mut batch = WriteBatch::default();
+        // A crash may have taken the state back: the next start goes on there.
+        for (number, index, digest) in taken.iter().take_while(|(_, index, _)| index.0 < size.0) {
+            if self.row::<Vec<u8>>(PLACES, &copy_key(*index, digest))?.is_none()
+                && let Some(of) = self.entry_in_any_log(store, *index)?.and_then(|entry| CommittedPayload::of(&entry, digest))
+            {
+                self.copy_entry(&mut batch, &of)?;
+            }
+            batch.put_cf(self.family(PLACES)?, PREFIX, number.encode_to_vec());
+        }
+        self.has_all_entries.store(batch.is_empty(), Ordering::Release);
+        if batch.is_empty() { Ok(()) } else { self.write(batch) }
+    }
+}

@@ -1,0 +1,182 @@
+//! `proofline-node recover`: a survivor continues in a new log after the loss of a majority.
+//!
+//! Both steps apply the survivor's whole journal to a copy of its state. `plan` describes the result in an order. `begin` derives the
+//! successor from it, and installs that like a snapshot: until that one rename, the directory is still the old node's.
+
+mod known;
+mod report;
+mod survivor;
+
+use std::{collections::BTreeSet, fs, io, path::Path, time::Duration};
+
+use proofline_ledger::{
+    Ending, Hash, TreeSize, cosigners,
+    limits::{APPLY_VERSION_FINAL, REASON_BYTES_MAX},
+    listing,
+};
+use proofline_proto::{logs, v1};
+use prost::Message as _;
+use serde::{Deserialize, Serialize};
+
+use self::{known::Known, survivor::Survivor};
+use crate::{
+    archive::read,
+    clock::unix_ns,
+    command_line::Planning,
+    config::{Config, Secured},
+    data_dir::DataDir,
+    error::NodeError,
+    log_keys::{KeyFiles, signed_alone},
+    signed_tree::SignedTree,
+    tls,
+};
+
+const ORDER: &str = "order";
+const NOTES: &str = "plan.json";
+const ORDER_LIVES: Duration = Duration::from_hours(24);
+
+/// What `begin` needs beside the order.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Notes {
+    /// Term and index of the journal's last record.
+    journal_end: (u64, u64),
+    /// The first Raft entry that is not continued.
+    continued_to: u64,
+    /// Digests of the roots that the lost nodes have certificates under.
+    peer_roots: BTreeSet<String>,
+}
+
+fn refuse<T>(message: impl Into<String>) -> Result<T, NodeError> {
+    Err(NodeError::Refused(message.into()))
+}
+
+/// Compares the survivor with every checkpoint that can be found, writes the order, and says what would be lost.
+///
+/// # Errors
+/// [`NodeError`] when the node runs, is damaged, is not the newest survivor, or contradicts a checkpoint with what it committed.
+pub async fn plan(config: &Config, asked: &Planning) -> Result<String, NodeError> {
+    if asked.reason.is_empty() || asked.reason.len() > REASON_BYTES_MAX {
+        return refuse(format!("the reason must have 1 to {REASON_BYTES_MAX} bytes"));
+    }
+    if asked.out.join(ORDER).exists() {
+        return refuse(format!("{} has an order already: give another --out", asked.out.display()));
+    }
+    let mut survivor = Survivor::of(config).await?;
+    check_newest(&survivor, config, asked).await?;
+    let whole = survivor.rebuild(u64::MAX).await?;
+    let version = listing::apply_version(&*whole.state())?;
+    if version.max(APPLY_VERSION_FINAL) < 2 && !asked.draft {
+        return refuse("a successor needs apply version 2, which may still change: later releases may not open it. To go on, give --draft");
+    }
+    let known = Known::gather(config, asked, &whole.state(), whole.committed).await?;
+    let (continued_to, size) = whole.end_within(known.kept);
+    let set_aside = whole.entries_from(size)?;
+    let kept = if set_aside.is_empty() { whole } else { survivor.rebuild_instead(whole, continued_to).await? };
+
+    let state = kept.state();
+    let (own, lost): (Vec<_>, Vec<_>) = cosigners(&*state)?.into_iter().partition(|node| node.node_id == config.node_id);
+    if !own.iter().any(|node| node.public_key == config.node_key.verifying_key().as_bytes()) {
+        return refuse(format!("the key of node {} is not registered in its log, so it cannot begin the next one", config.node_id));
+    }
+    let loss = v1::Loss {
+        size: size.0,
+        root: listing::head(&*state)?.root.0.to_vec(),
+        map_root: kept.map_root()?.0.to_vec(),
+        known_checkpoint: known.newest(),
+        set_aside: set_aside.len() as u64,
+        lost_nodes: lost.iter().map(|node| node.node_id).collect(),
+        nodes: own,
+        later_commands: known.operator_commands(size),
+        at_unix_ns: unix_ns(),
+    };
+    let order = order(config, &listing::origin(&*state)?, &asked.reason, &loss)?;
+    let notes = Notes { journal_end: survivor.journal_end(), continued_to, peer_roots: peer_roots(config)? };
+    write(&asked.out, NOTES, &serde_json::to_vec_pretty(&notes).map_err(io::Error::from)?)?;
+    if !set_aside.is_empty() {
+        write(&asked.out, "set-aside", &v1::ReadEntriesResponse { first_index: size.0, entries: set_aside }.encode_to_vec())?;
+    }
+    write(&asked.out, ORDER, &order.encode_to_vec())?;
+    Ok(report::planned(&order.origin, &loss, &known, kept.committed, &asked.out))
+}
+
+/// Raft's own order: the survivor with the highest term, then the highest index, has everything that the others committed.
+async fn check_newest(survivor: &Survivor, config: &Config, asked: &Planning) -> Result<(), NodeError> {
+    let own = fs::canonicalize(&config.data_dir).ok();
+    for path in asked.survivor.iter().filter(|path| fs::canonicalize(path).ok() != own) {
+        let other = Survivor::open(DataDir::open_any(path, &config.genesis.origin)?).await?;
+        let ((term, index), (own_term, own_index)) = (other.journal_end(), survivor.journal_end());
+        if (term, index) > (own_term, own_index) {
+            return refuse(format!(
+                "{} is newer: its journal ends in term {term} at {index}, and this one in term {own_term} at {own_index}. Plan with the \
+                 configuration of that node",
+                path.display()
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Makes the key of the next log, and the order without signatures.
+fn order(config: &Config, origin: &str, reason: &str, loss: &v1::Loss) -> io::Result<v1::SignedCommand> {
+    let log_public_key = KeyFiles::of(&config.data_dir).draw()?.verifying_key().to_bytes().to_vec();
+    // The key is random, and is used once.
+    let nonce = log_public_key.iter().take(16).copied().collect();
+    let successor_origin = logs::successor(origin, &log_public_key);
+    let end = v1::EndLog { successor_origin, log_public_key, reason: reason.to_owned(), loss: Some(Box::new(loss.clone())) };
+    Ok(v1::SignedCommand {
+        origin: origin.to_owned(),
+        nonce,
+        expires_unix_ns: loss.at_unix_ns.saturating_add(u64::try_from(ORDER_LIVES.as_nanos()).unwrap_or(u64::MAX)),
+        command: v1::Command { action: Some(v1::command::Action::EndLog(end)) }.encode_to_vec(),
+        signatures: Vec::new(),
+    })
+}
+
+fn write(directory: &Path, name: &str, content: &[u8]) -> io::Result<()> {
+    let path = directory.join(name);
+    let written = fs::create_dir_all(directory).and_then(|()| crate::durable::replace(&path, content));
+    written.map_err(|error| io::Error::new(error.kind(), format!("cannot write {}: {error}", path.display())))
+}
+
+fn peer_roots(config: &Config) -> Result<BTreeSet<String>, NodeError> {
+    let Secured::Mutual { peers, .. } = &config.security else { return Ok(BTreeSet::new()) };
+    Ok(tls::certificates(&peers.roots)?.iter().map(|root| blake3::hash(root).to_hex().to_string()).collect())
+}
+
+/// Makes the survivor the only member of the next log, and says what to do next. After a crash, call it again.
+///
+/// # Errors
+/// [`NodeError`] when the order lacks signatures, the node has run since the plan, or its peers' root is the old one.
+pub async fn begin(config: &Config, plan: &Path) -> Result<String, NodeError> {
+    let unreadable = |name: &str| NodeError::Refused(format!("{} is not what `recover plan` wrote", plan.join(name).display()));
+    let notes: Notes = serde_json::from_slice(&read(&plan.join(NOTES))?).map_err(|_| unreadable(NOTES))?;
+    let order = v1::SignedCommand::decode(&read(&plan.join(ORDER))?[..]).map_err(|_| unreadable(ORDER))?;
+    let ordered = v1::Predecessor { order: Some(order.clone()), ..Default::default() };
+    let (end, loss) = ordered.end_log().zip(ordered.loss()).ok_or_else(|| unreadable(ORDER))?;
+    let mut survivor = Survivor::of(config).await?;
+    if survivor.origin()? == end.successor_origin {
+        return Ok(report::begun(&end.successor_origin, &loss));
+    }
+    let Some(key) = KeyFiles::of(&config.data_dir).read(&end.log_public_key) else {
+        return refuse("this plan was made with another data directory, which has the key of the new log");
+    };
+    if survivor.journal_end() != notes.journal_end || order.expires_unix_ns <= unix_ns() {
+        return refuse("the journal has changed since this plan was made, or the plan is older than 24 hours: plan again");
+    }
+    if order.signatures.len() < 2 {
+        return refuse(format!("two registrars must sign first: `proofline log sign {}`", plan.join(ORDER).display()));
+    }
+    if !peer_roots(config)?.is_disjoint(&notes.peer_roots) {
+        return refuse(
+            "peer_tls still trusts a root that it had when the plan was made, so the lost machines could come back as peers. Give this node a \
+             new root and a certificate under it: `proofline-cluster certificates new-peer-root`",
+        );
+    }
+    let tree = SignedTree { size: TreeSize(loss.size), root: Hash::from_slice(&loss.root).ok_or_else(|| unreadable(ORDER))? };
+    // Not with the old keys: nobody who trusts only them may take a shorter history for the newest.
+    let note = signed_alone(&order.origin, tree, &end.successor_origin, &key).ok_or_else(|| unreadable(ORDER))?;
+    let kept = survivor.rebuild(notes.continued_to).await?;
+    survivor.continue_with(kept, Ending { order, checkpoint: note.encode().into_bytes() }, config).await?;
+    Ok(report::begun(&end.successor_origin, &loss))
+}
