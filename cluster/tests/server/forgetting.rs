@@ -134,7 +134,7 @@ async fn erasure(world: &World, place: usize) -> v1::GetErasureResponse {
 }
 
 /// Waits until every node says that it carried the erasure out.
-async fn destroyed_everywhere(world: &World, by: u64) -> v1::GetErasureResponse {
+pub(crate) async fn destroyed_everywhere(world: &World, by: u64) -> v1::GetErasureResponse {
     let until = Instant::now() + Duration::from_secs(30);
     loop {
         let answer = erasure(world, 0).await;

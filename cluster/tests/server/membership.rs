@@ -286,6 +286,10 @@ impl Peer for OnlyStatus {
         nothing()
     }
 
+    async fn prepare_log(&self, _: Request<proofline_proto::peer::PrepareLogRequest>) -> Result<Response<v1::Readiness>, Status> {
+        Err(Status::unimplemented("no such node"))
+    }
+
     async fn get_shared_keys(&self, _: Request<peer::GetSharedKeysRequest>) -> Result<Response<peer::GetSharedKeysResponse>, Status> {
         nothing()
     }

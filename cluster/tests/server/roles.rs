@@ -81,6 +81,10 @@ const DOORS: &str = "
     GetRules             -      -     -        -        * *     * *       * *
     ChangeMembership     -      -     -        -        - -     - -       - *
     PutCertificates      -      -     -        -        - -     - *       - *
+    ListLogs             *      *     *        *        * *     * *       * *
+    PrepareSuccessor     -      -     -        -        - -     - -       - *
+    AdmitReader          -      -     -        -        - *     - -       - -
+    ProveRows            -      -     -        -        - *     - -       - -
     GetCertificates      *      *     *        *        * *     * *       * *
 ";
 
@@ -160,8 +164,12 @@ async fn about_everything(world: &World, identity: &str) -> Vec<Called> {
     let entries = v1::ReadEntriesRequest { from_index: 0, limit: 1, follow: false };
     let consistency = v1::GetConsistencyProofRequest { first_size: 1, second_size: 0 };
     let command = v1::SubmitCommandRequest { command: Some(v1::SignedCommand::default()) };
-    let about = About::Beyond;
+    let (about, mut logs) = (About::Beyond, v1::logs_client::LogsClient::new(world.channel(0, identity)));
     vec![
+        called("ListLogs", about, "Ok", logs.list_logs(v1::ListLogsRequest {}).await),
+        called("PrepareSuccessor", about, "Ok", logs.prepare_successor(v1::PrepareSuccessorRequest::default()).await),
+        called("AdmitReader", about, "InvalidArgument MALFORMED", logs.admit_reader(v1::AdmitReaderRequest::default()).await),
+        called("ProveRows", about, "InvalidArgument MALFORMED", logs.prove_rows(v1::ProveRowsRequest::default()).await),
         called("GetCheckpoint", about, "Ok", audit.get_checkpoint(v1::GetCheckpointRequest::default()).await),
         called("WatchCheckpoints", about, "Ok", audit.watch_checkpoints(v1::WatchCheckpointsRequest {}).await),
         called("GetInclusionProof", about, "Ok", audit.get_inclusion_proof(v1::GetInclusionProofRequest { index: 0 }).await),

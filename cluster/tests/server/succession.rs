@@ -1,5 +1,9 @@
 //! Logs that end, and successors that go on.
 
+mod loss;
+mod nodes;
+mod serving;
+
 use std::{process::Output, sync::Arc};
 
 use proofline_client::{Client, Collector, LaneName, LaneSigner, Profile, RetryPolicy, SourceEvent, SourceKey};

@@ -8,7 +8,7 @@ use v1::command::Action;
 
 use crate::world::*;
 
-fn text(world: &World, origin: &str, size: u64) -> String {
+pub fn text(world: &World, origin: &str, size: u64) -> String {
     let root = LogTree::new(&world.store, TreeSize(size)).root().unwrap();
     let origin = KeyName::parse(origin).unwrap();
     Checkpoint { origin, size: proofline_verifier::TreeSize(size), root: LogHash::from_bytes(root.0) }.note_text()
@@ -22,12 +22,12 @@ fn line(node: u8, seed: u8, signed: &str) -> NoteSignature {
     NoteSignature::of_cosigner(&key_of_node, 1_700_000_100, &signature)
 }
 
-fn note(text: &str, nodes: &[u8]) -> Vec<u8> {
+pub fn note(text: &str, nodes: &[u8]) -> Vec<u8> {
     let lines = nodes.iter().map(|node| line(*node, 20 + node, text)).collect();
     SignedNote::new(text.to_owned(), lines).unwrap().encode().into_bytes()
 }
 
-fn publish(world: &mut World, note: Vec<u8>) -> Outcome {
+pub fn publish(world: &mut World, note: Vec<u8>) -> Outcome {
     world.apply(peer::item::Item::Checkpoint(note))
 }
 

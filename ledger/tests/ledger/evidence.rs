@@ -73,6 +73,8 @@ fn session_evidence(world: &World, session: &str, size: TreeSize) -> v1::Session
     }
     let registrations = listing::registrations(&world.store, "gateway-1", size).unwrap();
     v1::SessionEvidence {
+        unsigned: false,
+        earlier: Vec::new(),
         format: SESSION_EVIDENCE_FORMAT.to_owned(),
         origin: ORIGIN.to_owned(),
         tenant_id: TENANT.to_owned(),

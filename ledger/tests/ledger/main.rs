@@ -29,5 +29,6 @@ mod replays;
 mod rules;
 mod second_version;
 mod sessions;
+mod succession;
 mod versions;
 mod world;

@@ -226,15 +226,15 @@ pub fn live(steps: &[Step]) -> (World, Vec<(u64, peer::item::Item)>) {
     (script.world, script.log)
 }
 
-struct Script {
-    world: World,
-    lanes: Vec<Collector>,
+pub struct Script {
+    pub world: World,
+    pub lanes: Vec<Collector>,
     sent: Vec<Option<v1::Batch>>,
     log: Vec<(u64, peer::item::Item)>,
 }
 
 impl Script {
-    fn new() -> Self {
+    pub fn new() -> Self {
         let mut world = World::empty();
         let collector = Collector::new("gateway-1", 50);
         let mut log = vec![(world.now, peer::item::Item::Genesis(genesis()))];
@@ -275,7 +275,7 @@ impl Script {
         }
     }
 
-    fn carry_out(&mut self, step: &Step) {
+    pub fn carry_out(&mut self, step: &Step) {
         match step {
             Step::Append { lane, events } => self.send(*lane, events.iter().map(bytes).collect()),
             Step::Close { lane } => self.send(*lane, Vec::new()),
@@ -386,6 +386,9 @@ impl Script {
         let Some(oldest) = waiting.first() else { return };
         let result = v1::DeliveryResult::try_from(result).unwrap();
         let delivery = outlets::delivery(outlet, oldest.containment, oldest.entry.0, oldest.ordinal, result);
+        let signed = proofline_ledger::signed::outlet_delivery(&self.world.origin(), &delivery);
+        let signature = ed25519_dalek::Signer::sign(&key(20 + delivery.node_id as u8), &signed).to_vec();
+        let delivery = v1::OutletDelivery { signature, ..delivery };
         for _ in 0..2 {
             self.submit(peer::item::Item::Delivery(delivery.clone()));
         }

@@ -56,6 +56,7 @@ pub fn genesis() -> v1::Genesis {
         ],
         nodes: (1..=3).map(node).collect(),
         grants: Vec::new(),
+        predecessor: None,
     }
 }
 
@@ -80,6 +81,10 @@ impl World {
         (world, collector)
     }
 
+    pub fn origin(&self) -> String {
+        Some(self.ledger.origin()).filter(|origin| !origin.is_empty()).unwrap_or(ORIGIN).to_owned()
+    }
+
     pub fn apply(&mut self, item: peer::item::Item) -> Outcome {
         self.apply_group(vec![item]).pop().unwrap()
     }
@@ -91,7 +96,7 @@ impl World {
     }
 
     pub fn apply_bytes(&mut self, bytes: Bytes) -> Vec<Outcome> {
-        let Applied { changes, outcomes, .. } = self.ledger.apply(&self.store, &PreparedGroup::decode(&bytes, ORIGIN)).unwrap();
+        let Applied { changes, outcomes, .. } = self.ledger.apply(&self.store, &PreparedGroup::decode(&bytes, &self.origin())).unwrap();
         self.store.commit(changes);
         outcomes
     }
@@ -104,7 +109,7 @@ impl World {
     pub fn signed_command(&mut self, signers: &[(&str, u8)], action: v1::command::Action) -> v1::SignedCommand {
         self.nonce += 1;
         let mut command = v1::SignedCommand {
-            origin: ORIGIN.to_owned(),
+            origin: self.origin(),
             nonce: u128::from(self.nonce).to_be_bytes().to_vec(),
             expires_unix_ns: self.now + 60 * SECOND_NS,
             command: v1::Command { action: Some(action) }.encode_to_vec(),
@@ -129,7 +134,8 @@ impl World {
 
     pub fn entries(&self) -> Vec<Vec<u8>> {
         let all = proofline_ledger::EntryIndex(self.ledger.tree_size().0);
-        proofline_ledger::listing::entries(&self.store, proofline_ledger::EntryIndex(0), all, usize::MAX).unwrap()
+        proofline_ledger::listing::entries(&self.store, proofline_ledger::EntryIndex(self.ledger.tree_size().start().0), all, usize::MAX)
+            .unwrap()
     }
 
     pub fn reopen(&mut self) {
@@ -168,6 +174,7 @@ pub fn sign_command(command: &mut v1::SignedCommand, signers: &[(&str, u8)]) {
 /// A collector with one lane.
 #[derive(Clone)]
 pub struct Collector {
+    pub origin: String,
     pub id: String,
     pub key: SigningKey,
     pub lane: u32,
@@ -179,7 +186,16 @@ pub struct Collector {
 
 impl Collector {
     pub fn new(id: &str, seed: u8) -> Self {
-        Self { id: id.to_owned(), key: key(seed), lane: 0, epoch: 0, sequence: 0, previous: Hash::ZERO, nonce: 0 }
+        Self {
+            origin: ORIGIN.to_owned(),
+            id: id.to_owned(),
+            key: key(seed),
+            lane: 0,
+            epoch: 0,
+            sequence: 0,
+            previous: Hash::ZERO,
+            nonce: 0,
+        }
     }
 
     pub fn scope(&self) -> v1::RegisterCollector {
@@ -209,7 +225,7 @@ impl Collector {
             nonce: vec![self.nonce; 16],
             signature: Vec::new(),
         };
-        request.signature = self.key.sign(&signed::open_lane(ORIGIN, &request)).to_bytes().to_vec();
+        request.signature = self.key.sign(&signed::open_lane(&self.origin, &request)).to_bytes().to_vec();
         request
     }
 
@@ -243,14 +259,14 @@ impl Collector {
             events,
             signature: Vec::new(),
         };
-        batch.signature = self.key.sign(&signed_bytes(ORIGIN, &batch)).to_bytes().to_vec();
+        batch.signature = self.key.sign(&signed_bytes(&self.origin, &batch)).to_bytes().to_vec();
         batch
     }
 
     /// Takes note that the ledger took this batch.
     pub fn advance(&mut self, batch: &v1::Batch) {
         self.sequence = batch.sequence;
-        self.previous = proofline_ledger::batch_digest(&signed_bytes(ORIGIN, batch));
+        self.previous = proofline_ledger::batch_digest(&signed_bytes(&self.origin, batch));
     }
 
     pub fn append(&mut self, world: &mut World, events: Vec<v1::Event>) -> Result<v1::AppendResponse, Refusal> {

@@ -1,0 +1,82 @@
+//! An ended log on a server of its own.
+
+use std::{fs, process::Stdio, time::Duration};
+
+use proofline_cluster::{Binaries, TENANT, Tls};
+use tokio::{
+    io::{AsyncBufReadExt as _, BufReader},
+    process::{Child, Command},
+};
+
+use super::{REGISTRARS, end_log, typed};
+use crate::{
+    archive::expect,
+    world::{World, append_through},
+};
+
+/// Starts a server, and names it in the profiles. Returns its last line if it ends instead.
+async fn serve(world: &World, log: u32, source: &str) -> Result<Child, String> {
+    let (root, node) = (&world.plan().root, world.node(0).client);
+    let config = format!(
+        "log = {log}\n{source}\nclient_listen = '127.0.0.1:0'\nnodes = [{{ name = 'node-1', client_address = '{node}' }}]\n\
+         [client_tls]\ncertificate = 'clients/shelf.pem'\nkey = 'clients/shelf.key.pem'\nroots = 'tls/clients-root.pem'\n"
+    );
+    fs::write(root.join("shelf.toml"), config).unwrap();
+    let mut command = Command::new(Binaries::beside_current().unwrap().path("proofline-node"));
+    command.current_dir(root).args(["serve-log", "--config", "shelf.toml"]).stderr(Stdio::piped()).kill_on_drop(true);
+    let mut server = command.spawn().unwrap();
+    let (mut lines, mut last) = (BufReader::new(server.stderr.as_mut().unwrap()).lines(), String::new());
+    while !last.contains("clients=") {
+        last = tokio::time::timeout(Duration::from_secs(60), lines.next_line()).await.unwrap().unwrap().ok_or(last)?;
+    }
+    for profile in ["auditor", "tenant"].map(|identity| world.plan().profile(identity)) {
+        let logs = format!("\n[[logs]]\nnumber = {log}\nendpoints = ['https://{}']\n", last.split_once("clients=").unwrap().1);
+        fs::write(&profile, fs::read_to_string(&profile).unwrap() + &logs).unwrap();
+    }
+    Ok(server)
+}
+
+/// A ledger with a session in log 0, and with two further logs. Both ended logs have moved to `cold`.
+async fn with_moved_logs() -> World {
+    let world = World::committing_every(200, 1, Tls::Mutual).await;
+    let mut gateway = world.collector("gateway").await;
+    append_through(&world, &mut gateway, &[0]).await;
+    for (identity, tenant) in [("shelf", "*"), ("tenant", TENANT)] {
+        world.plan().add_client(identity).unwrap();
+        world.grant(identity, proofline_proto::v1::Role::Auditor, tenant).await;
+    }
+    end_log(&world);
+    end_log(&world);
+    expect(&typed(&world, "auditor", "archive archive"), 0, "");
+    expect(&typed(&world, "auditor", "node policy --out all.policy"), 0, "");
+    fs::rename(world.plan().root.join("node-1/logs"), world.plan().root.join("cold")).unwrap();
+    world
+}
+
+#[tokio::test]
+async fn a_copy_is_served_to_the_readers_that_the_newest_log_admits_and_records() {
+    let world = with_moved_logs().await;
+    assert!(serve(&world, 0, "directory = 'node-1'").await.unwrap_err().contains("no erasure would reach it"));
+    assert!(serve(&world, 0, "directory = 'cold/1'").await.unwrap_err().contains("it is not the log"));
+    assert!(serve(&world, 2, "directory = 'cold/1'").await.unwrap_err().contains("log 2 has not ended"));
+    let _servers = [serve(&world, 0, "directory = 'cold/0'").await.unwrap(), serve(&world, 1, "directory = 'cold/1'").await.unwrap()];
+
+    let export = format!("evidence export --tenant {TENANT} --session s --purpose case-7 --out s.zip");
+    expect(&typed(&world, "tenant", &export), 0, "");
+    expect(&typed(&world, "tenant", "verify s.zip --policy all.policy"), 0, "VERIFIED");
+    expect(&typed(&world, "auditor", "tail --output json"), 0, &format!("log 0 at {}: case-7", proofline_cluster::spiffe("shelf")));
+
+    expect(&typed(&world, "tenant", "entry 0"), 0, "");
+    let revoke = format!("role revoke {} --role auditor --tenant {TENANT} {REGISTRARS}", proofline_cluster::spiffe("tenant"));
+    expect(&typed(&world, "admin", &revoke), 0, "");
+    expect(&typed(&world, "tenant", "entry 0"), 6, "AUDITOR");
+}
+
+#[tokio::test]
+async fn evidence_from_tiles_says_that_signatures_are_missing() {
+    let world = with_moved_logs().await;
+    let from_tiles = async |log| serve(&world, log, &format!("directory = 'rebuilt/{log}'\narchive = 'archive'")).await.unwrap();
+    let _servers = [from_tiles(0).await, from_tiles(1).await];
+    typed(&world, "tenant", &format!("evidence export --tenant {TENANT} --session s --purpose case-7 --out s.zip"));
+    expect(&typed(&world, "tenant", "verify s.zip --policy all.policy"), 0, "signatures");
+}
