@@ -225,3 +225,6 @@ impl Memory {
         *known = Arc::new(new);
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -294,3 +294,30 @@ async fn a_receipt_that_the_system_may_have_lost_may_have_been_heard_of() {
         assert_eq!(told, [expected]);
     }
 }
+
+#[test]
+fn sources_beyond_the_head_or_the_end_are_forgotten_also_after_a_compaction() {
+    // The batches are the entries 41 to 43. In the second case another process has moved the head on.
+    for (head, end) in [((Epoch(1), Sequence(1)), 50), ((Epoch(2), Sequence(9)), 42)] {
+        let world = World::new();
+        let mut journal = world.open().unwrap();
+        journal.append(Step::Kept(Kept { sources: vec![source("of the first release").to_vec()], ..Kept::default() })).unwrap();
+        journal.opened(Epoch(7)).unwrap();
+        for (number, name) in (0..).zip(["a", "b", "c"]) {
+            journal.signed(Submission(number), batch(number + 1, name), &[source(name)], Purpose::Record).unwrap();
+            assert!(journal.moved(Some("next"), head, vec![end]).is_err(), "a batch still waits for the old log");
+            journal.acknowledged(Submission(number), receipt(number + 1)).unwrap();
+        }
+        journal.compact().unwrap();
+        journal.moved(Some("next"), head, vec![end]).unwrap();
+        journal.opened(Epoch(3)).unwrap();
+        let state = journal.state().clone();
+        assert_eq!(["of the first release", "a", "b", "c"].map(|name| state.knows(&source(name))), [true, true, false, false]);
+        for _ in 0..2 {
+            drop(journal);
+            journal = world.open().unwrap();
+            assert_eq!(*journal.state(), state);
+            journal.compact().unwrap();
+        }
+    }
+}
