@@ -16,7 +16,7 @@ export PROOFLINE_VERSION := $(VERSION)$(if $(PROOFLINE_COMMIT), ($(PROOFLINE_COM
 # The programs that are shipped. They are chosen out of the workspace, not built by package: so the tests link the same libraries.
 PROGRAMS := --workspace --bin proofline --bin proofline-node --bin proofline-relay --bin proofline-cluster --bin proofline-verify --bin proofline-witness
 
-.PHONY: help setup build demo test check fmt clippy wasm alone python typescript released kills package package-test bench bench-core jepsen fuzz
+.PHONY: help setup build demo test check fmt clippy wasm alone python typescript released kills package package-test bench bench-core jepsen succession fuzz
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -77,6 +77,11 @@ package-test: build ## install the development build as a package into an empty 
 jepsen: setup ## break a cluster of real processes for five minutes, needs root (SEED=1)
 	cargo build $(PROGRAMS) --bin proofline-jepsen
 	$(CARGO_TARGET_DIR)/debug/proofline-jepsen run --for 5m --seed $(or $(SEED),1)
+
+succession: setup ## end logs under kill -9 and after a lost majority, then with planted bugs (SEED=1)
+	cargo build $(PROGRAMS) --bin proofline-jepsen --bin proofline-node-planted
+	$(CARGO_TARGET_DIR)/debug/proofline-jepsen succession --seed $(or $(SEED),1)
+	$(CARGO_TARGET_DIR)/debug/proofline-jepsen succession --seed $(or $(SEED),1) --planted
 
 fuzz: ## fuzz what the verifier reads, a minute for each of four targets (FUZZ_SECONDS=60); the compiler's sanitizers are unlocked for it
 	command -v cargo-fuzz > /dev/null || CARGO_TARGET_DIR= cargo install --locked cargo-fuzz

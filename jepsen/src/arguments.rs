@@ -8,6 +8,7 @@ use proofline_jepsen::{
     planted::{BUGS, Campaign},
     run::RunOrder,
     schedule::{Fault, FaultGroup},
+    succession::Scenario,
 };
 
 #[derive(Debug, Parser)]
@@ -36,6 +37,8 @@ pub(crate) enum Command {
     Run(RunArguments),
     /// Run nodes with planted bugs, and report which are detected
     Planted(PlantedArguments),
+    /// End logs as planned under kill -9, and after a lost majority; needs no root
+    Succession(SuccessionArguments),
     /// Print the faults of a seed without a run
     Schedule(Chosen),
     /// Simulate the replicated core once for each seed, and check the result
@@ -46,6 +49,22 @@ pub(crate) enum Command {
         #[arg(long, value_name = "PROCESS", hide = true)]
         when_gone: Option<u32>,
     },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct SuccessionArguments {
+    /// Seed of all random choices
+    #[arg(long, default_value_t = 1)]
+    pub(crate) seed: u64,
+    /// Comma-separated scenarios [default: all]
+    #[arg(long, value_enum, value_delimiter = ',')]
+    pub(crate) scenario: Vec<Scenario>,
+    /// Run the scenarios with their planted bugs, and report which are detected
+    #[arg(long)]
+    pub(crate) planted: bool,
+    /// Directory that keeps the clusters of failed runs [default: jepsen-results/succession-SEED-TIME]
+    #[arg(long, value_name = "DIR")]
+    pub(crate) out: Option<PathBuf>,
 }
 
 /// What decides a schedule.

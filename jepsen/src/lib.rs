@@ -21,6 +21,7 @@ pub mod program;
 pub mod run;
 pub mod schedule;
 pub mod spans;
+pub mod succession;
 pub mod workload;
 pub mod world;
 

@@ -9,7 +9,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, bail};
-use clap::Parser as _;
+use clap::{Parser as _, ValueEnum as _};
 use proofline_jepsen::{
     guard::{self, Guard},
     leftovers::{self, Removed},
@@ -17,11 +17,12 @@ use proofline_jepsen::{
     run::{Ground, Ruling, RunOrder, Verdict, run},
     schedule::Schedule,
     simulation::{simulate, simulate_all},
+    succession::{self, Scenario},
     world::World,
 };
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::arguments::{Chosen, Cli, Command, PlantedArguments, RunArguments, SimulateArguments};
+use crate::arguments::{Chosen, Cli, Command, PlantedArguments, RunArguments, SimulateArguments, SuccessionArguments};
 
 /// A promise was broken.
 const BROKEN: u8 = 3;
@@ -33,6 +34,7 @@ const UNKNOWN: u8 = 4;
 fn main() -> ExitCode {
     let done = match Cli::parse().command {
         Command::Run(arguments) => start(&arguments),
+        Command::Succession(arguments) => end_logs(&arguments),
         Command::Schedule(chosen) => show(&chosen),
         Command::Planted(arguments) => hunt(&arguments),
         Command::Simulate(arguments) => simulate_seeds(&arguments),
@@ -59,6 +61,37 @@ fn hunt(arguments: &PlantedArguments) -> Result<ExitCode> {
     let findings = campaign(&order, tell)?;
     println!("{}", table(&findings));
     Ok(if findings.iter().all(|it| it.is_caught) { ExitCode::SUCCESS } else { ExitCode::from(BROKEN) })
+}
+
+fn end_logs(arguments: &SuccessionArguments) -> Result<ExitCode> {
+    let SuccessionArguments { seed, scenario: chosen, planted, out } = arguments;
+    let out = out.clone().unwrap_or_else(|| format!("jepsen-results/succession-{seed}-{}", seconds_now()).into());
+    let runs: Vec<_> = if *planted {
+        succession::BUGS.iter().map(|(name, scenario, breaks)| (*scenario, Some((*name, breaks)))).collect()
+    } else {
+        Scenario::value_variants().iter().map(|scenario| (*scenario, None)).collect()
+    };
+    let (runtime, mut failures) = (tokio::runtime::Runtime::new()?, Vec::new());
+    for (scenario, bug) in runs.into_iter().filter(|(scenario, _)| chosen.is_empty() || chosen.contains(scenario)) {
+        let (value, (bug, breaks)) = (scenario.to_possible_value().context("a scenario without a name")?, bug.unzip());
+        let name = bug.unwrap_or(value.get_name());
+        let (directory, began) = (out.join(name), Instant::now());
+        let findings = runtime.block_on(until_interrupted(succession::run(scenario, *seed, bug, &directory)))?;
+        let (word, failure) = match breaks {
+            Some(predicate) if findings.broken.contains_key(predicate) => ("noticed", None),
+            Some(_) => ("NOT NOTICED", Some(BROKEN)),
+            None if findings.holds() => ("holds", None),
+            None if findings.broken.is_empty() => ("UNKNOWN", Some(UNKNOWN)),
+            None => ("BROKEN", Some(BROKEN)),
+        };
+        print!("{name}: {word}, {} s\n{findings}", began.elapsed().as_secs());
+        match failure {
+            Some(_) => println!("  kept: {}", directory.display()),
+            None => std::fs::remove_dir_all(&directory)?,
+        }
+        failures.extend(failure);
+    }
+    Ok(ExitCode::from(failures.into_iter().min().unwrap_or(0)))
 }
 
 fn simulate_seeds(arguments: &SimulateArguments) -> Result<ExitCode> {
@@ -114,7 +147,7 @@ fn start(arguments: &RunArguments) -> Result<ExitCode> {
     let ground = Ground { name: world.name().to_owned(), directory: world.directory().to_owned(), namespaces, control: world.control()? };
     world.enter()?;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    let verdict = runtime.block_on(until_interrupted(&order, ground));
+    let verdict = runtime.block_on(until_interrupted(run(&order, ground)));
     runtime.shutdown_background();
     let directory = world.directory().to_owned();
     drop(world);
@@ -122,10 +155,10 @@ fn start(arguments: &RunArguments) -> Result<ExitCode> {
     finish(&order, &directory, verdict, arguments.keep)
 }
 
-async fn until_interrupted(order: &RunOrder, ground: Ground) -> Result<Verdict> {
+async fn until_interrupted<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
     let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
     tokio::select! {
-        verdict = run(order, ground) => verdict,
+        done = work => done,
         _ = interrupt.recv() => bail!("interrupted"),
         _ = terminate.recv() => bail!("told to stop"),
     }

@@ -9,3 +9,4 @@ mod gateway;
 mod planted;
 mod planting;
 mod recorded;
+mod succession;

@@ -3,11 +3,14 @@
 use std::{collections::BTreeSet, process::Command};
 
 use proofline_cluster::Binaries;
-use proofline_jepsen::planted::{BUGS, EVIL, NONE, PROGRAM, SMOKE, VARIABLE};
+use proofline_jepsen::{
+    planted::{BUGS, EVIL, NONE, PROGRAM, SMOKE, VARIABLE},
+    succession,
+};
 
 /// Everything that the program may be told to do wrong.
 fn names() -> impl Iterator<Item = &'static str> {
-    BUGS.iter().map(|bug| bug.name).chain(EVIL.iter().map(|behaviour| behaviour.name))
+    BUGS.iter().map(|bug| bug.name).chain(EVIL.iter().map(|behaviour| behaviour.name)).chain(succession::BUGS.map(|(name, ..)| name))
 }
 
 fn bytes_of(program: &str) -> Vec<u8> {

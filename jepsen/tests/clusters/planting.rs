@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use proofline_jepsen::planted::{BUGS, EVIL};
+use proofline_jepsen::{
+    planted::{BUGS, EVIL},
+    succession,
+};
 
 #[path = "../../planted/patching.rs"]
 mod patching;
@@ -56,6 +59,8 @@ fn every_bug_and_every_lie_changes_something() {
     let tables = [include_str!("../../planted/ledger/bugs.diff"), include_str!("../../planted/node/bugs.diff")];
     let edits: Vec<_> = tables.into_iter().flat_map(|table| parse(table).unwrap()).collect();
     let planted: BTreeSet<&str> = edits.iter().flat_map(|edit| edit.bugs.split(", ")).collect();
-    let known: BTreeSet<&str> = BUGS.iter().map(|bug| bug.name).chain(EVIL.iter().map(|behaviour| behaviour.name)).collect();
+    let of_succession = succession::BUGS.map(|(name, ..)| name).into_iter().chain(succession::STEPS);
+    let known: BTreeSet<&str> =
+        BUGS.iter().map(|bug| bug.name).chain(EVIL.iter().map(|behaviour| behaviour.name)).chain(of_succession).collect();
     assert_eq!(planted, known);
 }

@@ -63,6 +63,14 @@ bugs! {
     StandsUnasked = "stands-unasked",
     AnyDirectory = "any-directory",
     VersionForgotten = "version-forgotten",
+    LaneHeadsLeftBehind = "lane-heads-left-behind",
+    EndedLogAcknowledges = "ended-log-acknowledges",
+    ContainmentsLeftBehind = "containments-left-behind",
+    SessionBeginsAnew = "session-begins-anew",
+    UncommittedJournalDropped = "uncommitted-journal-dropped",
+    NewerCheckpointIgnored = "newer-checkpoint-ignored",
+    RecoveryUnconfirmedAllows = "recovery-unconfirmed-allows",
+    LostNodeRunsOn = "lost-node-runs-on",
     EvilForkedNote = "evil-forked-note",
     EvilForkedFollowers = "evil-forked-followers",
     EvilRewoundLog = "evil-rewound-log",
@@ -137,4 +145,14 @@ pub fn is_since_start(index: u64) -> bool {
 pub fn local_time() -> UnixNanos {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     UnixNanos(u64::try_from(since.as_nanos()).unwrap_or(u64::MAX))
+}
+
+/// Waits here to be killed, if the file in `PROOFLINE_PLANTED_WAIT_AT` names this step. Removing the file tells the harness.
+pub fn step(name: &str) {
+    let Some(file) = std::env::var_os("PROOFLINE_PLANTED_WAIT_AT") else { return };
+    if std::fs::read_to_string(&file).is_ok_and(|step| step == name) && std::fs::remove_file(file).is_ok() {
+        loop {
+            std::thread::park();
+        }
+    }
 }

@@ -1,0 +1,26 @@
+//! The short part of `proofline-jepsen succession`.
+
+use proofline_jepsen::succession::{Findings, Predicate, Scenario, run};
+
+async fn findings(scenario: Scenario, bug: Option<&str>) -> Findings {
+    let directory = tempfile::tempdir().unwrap();
+    Box::pin(run(scenario, 1, bug, directory.path())).await.unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_log_ends_under_load_while_a_node_is_killed() {
+    let found = findings(Scenario::OneKill, None).await;
+    assert!(found.holds() && found.figures["kills"] > 0, "{found}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_a_lagging_survivor_lacks_is_reported_and_restored() {
+    let found = findings(Scenario::LaggingSurvivor, None).await;
+    assert!(found.holds() && found.figures["events restored"] > 0, "{found}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_successor_without_the_heads_of_lanes_is_noticed() {
+    let found = findings(Scenario::Planned, Some("lane-heads-left-behind")).await;
+    assert!(found.broken.contains_key(&Predicate::NoneTwice), "{found}");
+}
