@@ -250,3 +250,24 @@ async fn a_caller_speaks_for_its_own_agents_and_questions_only() {
     stream.read_to_string(&mut answer).await.unwrap();
     assert!(answer.starts_with("HTTP/1.1 401") && answer.contains("unknown_caller"), "{answer}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn questions_approvals_and_outcomes_go_on_in_a_successor() {
+    let mut relayed = Relayed::found("").await;
+    assert_eq!(relayed.ask("a", "search").await.1["go"], true);
+    let (_, waiting) = relayed.ask("r", "refund").await;
+    crate::succession::end_log(&relayed.governed.world);
+    assert_eq!(relayed.ask("d", "drop").await.1["why"][0]["rule"], "no-drop");
+    let signer = relayed.governed.signer("rita");
+    let grant = ["approval", "grant", waiting["index"].as_str().unwrap(), "--tenant", TENANT, "--reason", "a test", "--signer", &signer];
+    relayed.governed.done(&grant);
+    assert_eq!(relayed.call("GET", "/v1/ask/r?wait_s=60", &Value::Null).await.1["go"], true);
+
+    crate::succession::end_log(&relayed.governed.world);
+    relayed.restart().await;
+    assert_eq!(relayed.unresolved(), 2, "one of each earlier log");
+    for id in ["a", "r"] {
+        assert_eq!(relayed.call("POST", &format!("/v1/ask/{id}/outcome"), &json!({ "status": "succeeded" })).await.0, 202);
+    }
+    relayed.until("the outcomes are in the log", |it| it.unresolved() == 0).await;
+}

@@ -3,6 +3,7 @@
 mod loss;
 mod nodes;
 mod serving;
+mod writing;
 
 use std::{process::Output, sync::Arc};
 

@@ -24,7 +24,9 @@ use tokio::{
 use tonic::Code;
 
 use crate::{
+    archive::expect,
     containment::leader,
+    operating::run,
     world::{World, event},
 };
 
@@ -280,4 +282,36 @@ async fn appended_until_witnessed(it: &Witnessed, gateway: &mut crate::world::Co
         }
     };
     tokio::time::timeout(Duration::from_secs(60), reached).await.expect("witnessed in time")
+}
+
+#[tokio::test]
+async fn a_witness_cosigns_no_more_of_a_log_once_its_successor_has_entries() {
+    let (old, new, data) = (Log::new(ORIGIN, 1), Log::new(&format!("{ORIGIN}/log-1-0a0a0a0a"), 3), tempfile::tempdir().unwrap());
+    let (at, _) = serve(&format!("log {}\n{}", old.name, new.policy()), data.path()).await;
+    let first = proofline_proto::logs::first(1);
+    assert_eq!(post(at, &request(0, &[], &new.note(first, LogHash::empty()))).await.0, 200);
+    assert_eq!(post(at, &request(0, &[], &old.note(2, two()))).await.0, 200, "a successor that is only prepared ends nothing");
+    assert_eq!(post(at, &request(0, &[], &new.note(first + 1, leaf(0)))).await.0, 200);
+    assert_eq!(post(at, &request(2, &[leaf(2)], &old.note(3, three()))).await.0, 403);
+    assert_eq!(post(at, &request(2, &[], &old.note(2, two()))).await.0, 200);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_log_ends_only_when_its_witness_knows_the_next_key() {
+    let mut it = Witnessed::found().await;
+    let admin = |line: &str| run(&it.world, "admin", &line.split(' ').collect::<Vec<_>>());
+    let prepared = admin("log prepare --output json");
+    expect(&prepared, 7, "");
+    let prepared: serde_json::Value = serde_json::from_slice(&prepared.stdout).unwrap();
+    let [key, verifier_key] = ["log_key", "verifier_key"].map(|name| prepared[name].as_str().unwrap());
+    let end = format!("log end --reason year --log-key {key} --signer alice=keys/alice.key.pem --signer bob=keys/bob.key.pem");
+    expect(&admin(&end), 1, "give each witness the verifier key");
+
+    let (listen, policy) = (it.witness.take().unwrap().at.to_string(), it.directory.join("both.policy"));
+    std::fs::write(&policy, format!("log {verifier_key}\n{}", it.asks_for_witness.encode())).unwrap();
+    it.witness = Some(Process::start(&policy, &it.directory, &listen));
+    expect(&admin(&end), 0, "log 1 has begun");
+    expect(&admin("checkpoint --out next.checkpoint"), 0, "log-1-");
+    let note = std::fs::read(it.world.plan().root.join("next.checkpoint")).unwrap();
+    Policy::parse(&std::fs::read(policy).unwrap()).unwrap().verify_checkpoint(&note).unwrap();
 }

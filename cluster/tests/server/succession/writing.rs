@@ -1,0 +1,154 @@
+//! Operators and collectors over the end of a log. `proofline-jepsen succession` does the same under load and faults.
+
+use std::{fs, path::Path, process::Stdio, time::Duration};
+
+use proofline_cluster::{Binaries, Plan, PlannedNode, Tls};
+use proofline_proto::{logs, v1};
+use serde_json::Value;
+use tokio::{
+    io::{AsyncBufReadExt as _, BufReader},
+    process::{Child, Command},
+};
+
+use super::{REGISTRARS, client, collector, end_log, events, signer, typed};
+use crate::{archive::expect, world::World};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_registrars_end_a_log_one_after_the_other() {
+    let world = World::found(3, Tls::Mutual).await;
+    let (admin, alice) = (|line: &str| typed(&world, "admin", line), "--signer alice=keys/alice.key.pem");
+    let grant = format!("role grant spiffe://a.example/b auditor --tenant acme {alice}");
+    expect(&admin(&format!("{grant} --sign-to early.command")), 0, "");
+    expect(&admin(&format!("log end --reason year {alice}")), 2, "two registrars");
+    expect(&typed(&world, "auditor", "log prepare"), 6, "");
+    let prepared: Value = serde_json::from_slice(&admin("log prepare --output json").stdout).unwrap();
+    let end = format!("log end --reason year --log-key {}", prepared["log_key"].as_str().unwrap());
+    expect(&admin(&format!("{end} {alice} --sign-to end.command")), 0, prepared["origin"].as_str().unwrap());
+    expect(&admin("log sign end.command"), 1, "is not an order");
+    expect(&admin("command sign end.command --signer bob=keys/bob.key.pem --yes"), 0, "");
+    for _ in 0..2 {
+        expect(&admin("command submit end.command"), 0, "log 1 has begun");
+    }
+    expect(&admin(&format!("{end} {REGISTRARS}")), 1, "has begun with this key already");
+    expect(&admin("command submit early.command"), 1, "make and sign it again");
+    expect(&admin("log list"), 0, "as planned");
+    expect(&admin("log confirm --reason checked"), 1, "no recovery waits");
+
+    // A profile that has not heard of the successor.
+    fs::remove_file(world.plan().profile("admin").with_extension("logs")).unwrap();
+    expect(&admin(&grant), 0, "committed as entry 10000000000");
+    expect(&admin("status"), 0, "in log 1");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_batch_whose_receipt_moved_away_with_its_log_is_not_signed_again() {
+    let mut world = World::found(1, Tls::Mutual).await;
+    let signer = signer(&world, "gateway").await;
+    let mut gateway = collector(&world, &signer);
+    gateway.enqueue([events("s", 1), events("s", 2)].concat()).await.unwrap();
+    let asking = client(&world, "gateway");
+    let head = async || {
+        let request = v1::GetCollectorHeadRequest { collector_id: "gateway".to_owned(), lane: 0 };
+        asking.ingest_api().get_collector_head(request).await.unwrap().into_inner().last.unwrap()
+    };
+    tokio::time::timeout(Duration::from_secs(30), async { while head().await.sequence == 0 {} }).await.unwrap();
+    end_log(&world);
+    gateway.enqueue(events("s", 3)).await.unwrap();
+    assert_eq!(gateway.waiting(), 2, "one that the old log took, and one that it did not");
+    drop(gateway);
+    world.cluster.stop_all().await.unwrap();
+    fs::rename(world.plan().root.join("node-1/logs/0"), world.plan().root.join("cold")).unwrap();
+    world.cluster.start_all().await.unwrap();
+    expect(&typed(&world, "admin", "log list"), 0, "NOBODY");
+
+    let done = collector(&world, &signer).append((1..=3).flat_map(|source| events("s", source)).collect()).await.unwrap();
+    let sent: Vec<_> = done.earlier.iter().chain(&done.receipts).map(|it| (logs::log_of(it.first_index), it.events.len())).collect();
+    assert_eq!((done.known, sent), (3, vec![(1, 1)]));
+}
+
+/// A directory in which every step is a command of the product.
+struct Site<'a>(&'a Path);
+
+impl Site<'_> {
+    fn command(&self, line: &str) -> Command {
+        let mut words = line.split(' ');
+        let mut command = Command::new(Binaries::beside_current().unwrap().path(words.next().unwrap()));
+        command.args(words).current_dir(self.0).env("PROOFLINE_PROFILE", "alice/profile.toml").kill_on_drop(true);
+        command
+    }
+
+    async fn done(&self, line: &str) -> String {
+        let output = self.command(line).output().await.unwrap();
+        expect(&output, 0, "");
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    async fn ask(&self, PlannedNode { name, peer, client, tiles, .. }: &PlannedNode) {
+        let ports = format!("--peer-port {} --client-port {} --tiles-listen {tiles}", peer.port(), client.port());
+        self.done(&format!("proofline join node {name} --host 127.0.0.1 {ports} --dir {name}")).await;
+    }
+
+    async fn take_answer(&self, name: &str) {
+        let (_, fingerprint) = proofline_joining::Answer::read(&self.0.join(format!("{name}.answer"))).unwrap();
+        let mut command = self.command(&format!("proofline join answer {name}.answer --dir {name} --fingerprint"));
+        expect(&command.arg(fingerprint.to_string()).output().await.unwrap(), 0, "");
+    }
+
+    fn start(&self, name: &str) -> Child {
+        let config = self.0.join(name).join("node.toml");
+        fs::write(&config, fs::read_to_string(&config).unwrap().replace("0.0.0.0", "127.0.0.1")).unwrap();
+        self.command(&format!("proofline-node run --config {name}/node.toml")).stderr(Stdio::null()).spawn().unwrap()
+    }
+
+    async fn renew_policy(&self) {
+        self.done("proofline node policy --out new.policy").await;
+        fs::rename(self.0.join("new.policy"), self.0.join("alice/ledger.policy")).unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_survivor_gets_a_new_peer_root_and_grows_back_to_three() {
+    let (root, both) = (tempfile::tempdir().unwrap(), "--signer alice=alice/alice.key.pem --signer bob=bob/bob.key.pem --yes");
+    let (site, ports) = (Site(root.path()), Plan::create(&root.path().join("ports"), 5, Tls::Off).unwrap());
+    site.done("proofline-cluster certificates init --domain ledger.example").await;
+    for node in &ports.nodes {
+        site.ask(node).await;
+    }
+    for name in ["alice", "bob"] {
+        site.done(&format!("proofline join person {name} --signs registrar --dir {name}")).await;
+    }
+    let founders = ["node-1", "node-2", "node-3", "alice", "bob"];
+    site.done(&format!("proofline admit {}.request --roots roots --new-log ledger.example/agents --yes", founders.join(".request "))).await;
+    for name in founders {
+        site.take_answer(name).await;
+    }
+    let mut nodes: Vec<_> = founders[..3].iter().map(|name| site.start(name)).collect();
+    site.done(&format!("proofline checkpoint --node {}", ports.nodes[0].client)).await;
+    for node in &mut nodes {
+        node.kill().await.unwrap();
+    }
+
+    site.done("proofline-node recover plan --config node-1/node.toml --profile alice/profile.toml --reason fire --out plan").await;
+    assert!(site.done(&format!("proofline log sign plan/order {both}")).await.contains("2, 3"));
+    site.done("proofline-cluster certificates new-peer-root --survivor node-1 --out node-1").await;
+    site.done("proofline-node recover begin --config node-1/node.toml --plan plan").await;
+    nodes.push(site.start("node-1"));
+    site.renew_policy().await;
+    for name in ["node-4", "node-5"] {
+        let mut admit = site.command(&format!("proofline admit {name}.request --roots roots {both}"));
+        let mut admit = admit.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
+        let (mut lines, mut said) = (BufReader::new(admit.stderr.take().unwrap()).lines(), String::new());
+        while let Some(line) = tokio::time::timeout(Duration::from_secs(90), lines.next_line()).await.expect(&said).unwrap() {
+            if line.contains("is admitted") {
+                site.take_answer(name).await;
+                nodes.push(site.start(name));
+            }
+            said += &line;
+        }
+        assert!(admit.wait().await.unwrap().success() && !said.contains("NOT PROVEN"), "{said}");
+        site.renew_policy().await;
+    }
+    let status: Value = serde_json::from_str(&site.done("proofline status --output json").await).unwrap();
+    let ids: Vec<_> = status["status"]["nodes"].as_array().unwrap().iter().map(|node| node["node_id"].as_str().unwrap()).collect();
+    assert_eq!(ids, ["1", "4", "5"], "the ids of lost nodes are not used again");
+}
