@@ -15,7 +15,15 @@ use super::{
 };
 
 /// The steps of a change at which the planted program can wait, in their order.
-pub const STEPS: [&str; 1] = ["ordered"];
+pub const STEPS: [&str; 7] = [
+    "key-stored",
+    "end-ordered",
+    "last-entry-written",
+    "last-checkpoint-published",
+    "old-log-kept",
+    "next-state-written",
+    "next-log-begun",
+];
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// The lane of a collector that crashes before the first change, and starts again after the last.
 const ASLEEP: u32 = 8;
