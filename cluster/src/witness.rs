@@ -55,7 +55,7 @@ pub enum NotCosigned {
     /// 400: the request cannot be read, or its old size is beyond the checkpoint's.
     #[error("{0}")]
     Malformed(&'static str),
-    /// 403: no key of the log that the witness knows signed.
+    /// 403: no key of the log that the witness knows signed, or the policy says that the log has ended.
     #[error("{0}")]
     NotSigned(TrustError),
     /// 403: the log has a successor, so its key no longer speaks for new entries.
@@ -101,11 +101,13 @@ impl Witness {
     /// [`WitnessError`].
     pub fn open(policy: &[u8], name: &str, key: SigningKey, directory: &Path) -> Result<Self, WitnessError> {
         let mut logs = PolicyDraft::default();
-        for log in Policy::parse(policy)?.logs() {
+        let policy = Policy::parse(policy)?;
+        for log in policy.logs() {
             logs.add_log(log.key.clone(), None)?;
         }
         logs.set_quorum("none")?;
-        let logs = logs.finish()?;
+        let ended = policy.logs().iter().flat_map(|log| policy.ended_logs(log.key.name().as_str()));
+        let logs = ended.cloned().fold(logs.finish()?, Policy::with_ended);
         if logs.logs().is_empty() {
             return Err(WitnessError::NoLogs);
         }
@@ -181,7 +183,7 @@ impl Witness {
     fn check_log(&self, note: &[u8]) -> Result<Checkpoint, NotCosigned> {
         match self.logs.verify_checkpoint(note) {
             Ok(it) => Ok(Checkpoint { origin: it.origin, size: it.size, root: it.root }),
-            Err(TrustError::UnknownOrigin { origin }) => Err(NotCosigned::UnknownLog(origin)),
+            Err(TrustError::UnknownOrigin { origin } | TrustError::UnknownSuccessor { origin }) => Err(NotCosigned::UnknownLog(origin)),
             Err(TrustError::Checkpoint(_)) => Err(NotCosigned::Malformed("the checkpoint cannot be read")),
             Err(other) => Err(NotCosigned::NotSigned(other)),
         }

@@ -116,6 +116,7 @@ impl Keeper {
 
     fn spiffe_id(&self, request: &Request) -> String {
         let kind = match request.wants {
+            Wanted::Person { serves_at: Some(_), .. } => "log-server",
             Wanted::Person { .. } => "person",
             Wanted::Collector { .. } => "collector",
             Wanted::Node { .. } => "node",
@@ -126,7 +127,7 @@ impl Keeper {
     fn certify(&self, request: &Request, days: u32) -> Result<Certificates> {
         let (spiffe_id, validity) = (self.spiffe_id(request), Validity::days(days));
         let (hosts, uses) = match &request.wants {
-            Wanted::Node { host, .. } => (vec![host.clone()], Uses::Both),
+            Wanted::Node { host, .. } | Wanted::Person { serves_at: Some(host), .. } => (vec![host.clone()], Uses::Both),
             Wanted::Person { .. } | Wanted::Collector { .. } => (Vec::new(), Uses::Client),
         };
         let peer = match (&request.wants, &request.keys.peer) {

@@ -53,6 +53,9 @@ pub enum Wanted {
         /// Under which events name the person: who has none approves nothing.
         #[serde(default, skip_serializing_if = "String::is_empty")]
         subject: String,
+        /// Only for a server of an ended log, which is admitted as an auditor is: where its readers reach it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        serves_at: Option<String>,
     },
     /// A program that reports what agents do.
     Collector {
@@ -234,12 +237,13 @@ impl Request {
     #[must_use]
     pub fn summary(&self) -> String {
         match &self.wants {
-            Wanted::Person { roles, tenant, signs, subject } => {
+            Wanted::Person { roles, tenant, signs, subject, serves_at } => {
                 let roles: Vec<_> = roles.iter().map(|role| format!("{role:?}").to_lowercase()).collect();
                 let signs: Vec<_> = signs.iter().map(|role| format!("{role:?}").to_lowercase()).collect();
                 let signs = if signs.is_empty() { String::new() } else { format!(", signs as {}", signs.join(" and ")) };
                 let known = if subject.is_empty() { String::new() } else { format!(", known as {subject}") };
-                format!("person, {} of {}{signs}{known}", roles.join(" and "), shown(tenant))
+                let who = serves_at.as_ref().map_or_else(|| "person".to_owned(), |host| format!("log server at {host}"));
+                format!("{who}, {} of {}{signs}{known}", roles.join(" and "), shown(tenant))
             }
             Wanted::Collector { tenant, vantages, agents } => {
                 let of = if agents == &["*"] { "all agents".to_owned() } else { agents.join(", ") };

@@ -290,3 +290,17 @@ async fn an_old_node_that_cannot_call_keeps_nobody_from_leading() {
         mixed.cluster.ready(leader).await.unwrap();
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_old_journal_goes_on_in_a_successor_and_the_old_program_is_told_why_it_cannot() {
+    let release = release_with_a_key();
+    let plan = Plan::create(&release.path("cluster"), 1, Tls::Off).unwrap();
+    let (old, new) = (release.program("proofline"), today("proofline"));
+    let mixed = Mixed::found(plan, release, None).await;
+    mixed.append(&old, "s");
+    mixed.done(&new, "upgrade --to 2 --draft --signer ALICE --signer BOB");
+    mixed.done(&new, "log end --reason year --signer ALICE --signer BOB");
+    let refused = mixed.run(&old, "append event-0.jsonl");
+    assert!(refused.code == Some(1) && refused.err.contains("/log-1-"), "{refused:?}");
+    assert_eq!(mixed.append(&new, "s")["ALLOW"], "1");
+}

@@ -294,6 +294,12 @@ async fn a_witness_cosigns_no_more_of_a_log_once_its_successor_has_entries() {
     assert_eq!(post(at, &request(0, &[], &new.note(first + 1, leaf(0)))).await.0, 200);
     assert_eq!(post(at, &request(2, &[leaf(2)], &old.note(3, three()))).await.0, 403);
     assert_eq!(post(at, &request(2, &[], &old.note(2, two()))).await.0, 200);
+
+    // Another witness has seen nothing of the successor, but its policy names the end.
+    let ended = proofline_verifier::EndedLog::new(old.name.clone(), Checkpoint::parse_note(old.note(2, two()).as_bytes()).unwrap());
+    let policy = Policy::parse(new.policy().as_bytes()).unwrap().with_ended(ended.unwrap());
+    let (at, _) = serve(&policy.encode(), &data.path().join("other")).await;
+    assert_eq!(post(at, &request(0, &[], &old.note(3, three()))).await.0, 403);
 }
 
 #[tokio::test(flavor = "multi_thread")]

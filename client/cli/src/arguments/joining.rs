@@ -80,6 +80,17 @@ pub(crate) enum JoinCommand {
         #[command(flatten)]
         place: JoinPlace,
     },
+    /// Request a certificate and the auditor's role for a server of ended logs
+    #[command(after_help = "Example:\n  proofline join log-server shelf --host shelf.example")]
+    LogServer {
+        /// Name of the server
+        name: String,
+        /// Host name or address at which readers reach it
+        #[arg(long, env = "PROOFLINE_HOST")]
+        host: String,
+        #[command(flatten)]
+        place: JoinPlace,
+    },
     /// Check the fingerprint of the answer, and write the profile or the configuration
     #[command(after_help = "Examples:\n  proofline join answer\n  proofline join answer ann.answer")]
     Answer {

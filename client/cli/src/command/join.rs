@@ -35,7 +35,7 @@ pub(super) fn run(command: JoinCommand) -> Result<Answer> {
             let everywhere = || (!signs.is_empty()).then(|| EVERY_TENANT.to_owned());
             let tenant =
                 tenant.or_else(everywhere).context("give the tenant whose records you need as --tenant, or '*' for all tenants")?;
-            let wants = Wanted::Person { roles, tenant, signs: signs.iter().map(|it| (*it).into()).collect(), subject };
+            let wants = Wanted::Person { roles, tenant, signs: signs.iter().map(|it| (*it).into()).collect(), subject, serves_at: None };
             ask(&name, wants, place, &own::directory())
         }
         JoinCommand::Collector { name, tenant, vantages, agents, place } => {
@@ -47,6 +47,11 @@ pub(super) fn run(command: JoinCommand) -> Result<Answer> {
             let host = host.map_or_else(machine, Ok)?;
             let name = name.map_or_else(machine, Ok)?;
             ask(&name, Wanted::Node { host, peer_port, client_port, tiles_listen }, place, Path::new(NODE))
+        }
+        JoinCommand::LogServer { name, host, place } => {
+            let (roles, tenant) = (vec![Role::Auditor], EVERY_TENANT.to_owned());
+            let wants = Wanted::Person { roles, tenant, signs: Vec::new(), subject: String::new(), serves_at: Some(host) };
+            ask(&name, wants, place, &own::directory())
         }
         JoinCommand::Answer { file, fingerprint, dir, no_init } => take(file, fingerprint, dir, no_init),
     }
@@ -156,6 +161,7 @@ fn write_profile(answer: &Given, keys: &NewKeys<'_>) -> Result<Answer> {
     write_private(&path, toml::to_string(&profile)?)?;
     let next = match &answer.wants {
         Wanted::Collector { .. } => "proofline append -",
+        Wanted::Person { serves_at: Some(_), .. } => "proofline-node serve-log --config FILE, with the profile's [tls] as its [client_tls]",
         _ => "proofline session list",
     };
     let usual = own::directory() == keys.directory;

@@ -108,10 +108,11 @@ impl Site<'_> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_survivor_gets_a_new_peer_root_and_grows_back_to_three() {
-    let (root, both) = (tempfile::tempdir().unwrap(), "--signer alice=alice/alice.key.pem --signer bob=bob/bob.key.pem --yes");
-    let (site, ports) = (Site(root.path()), Plan::create(&root.path().join("ports"), 5, Tls::Off).unwrap());
+    let (root, both) =
+        (tempfile::tempdir().unwrap(), "--signer alice=alice/alice.signing-key.pem --signer bob=bob/bob.signing-key.pem --yes");
+    let (site, ports) = (Site(root.path()), Plan::create(&root.path().join("ports"), 6, Tls::Off).unwrap());
     site.done("proofline-cluster certificates init --domain ledger.example").await;
-    for node in &ports.nodes {
+    for node in &ports.nodes[..5] {
         site.ask(node).await;
     }
     for name in ["alice", "bob"] {
@@ -128,7 +129,7 @@ async fn a_survivor_gets_a_new_peer_root_and_grows_back_to_three() {
         node.kill().await.unwrap();
     }
 
-    site.done("proofline-node recover plan --config node-1/node.toml --profile alice/profile.toml --reason fire --out plan").await;
+    site.done("proofline-node recover plan --config node-1/node.toml --profile alice/profile.toml --reason fire --out plan --draft").await;
     assert!(site.done(&format!("proofline log sign plan/order {both}")).await.contains("2, 3"));
     site.done("proofline-cluster certificates new-peer-root --survivor node-1 --out node-1").await;
     site.done("proofline-node recover begin --config node-1/node.toml --plan plan").await;
@@ -151,4 +152,24 @@ async fn a_survivor_gets_a_new_peer_root_and_grows_back_to_three() {
     let status: Value = serde_json::from_str(&site.done("proofline status --output json").await).unwrap();
     let ids: Vec<_> = status["status"]["nodes"].as_array().unwrap().iter().map(|node| node["node_id"].as_str().unwrap()).collect();
     assert_eq!(ids, ["1", "4", "5"], "the ids of lost nodes are not used again");
+    serve_the_first_log(&site, both, &ports).await;
+}
+
+async fn serve_the_first_log(site: &Site<'_>, both: &str, ports: &Plan) {
+    site.done("proofline join log-server shelf --host 127.0.0.1 --dir shelf").await;
+    site.done(&format!("proofline admit shelf.request --roots roots {both}")).await;
+    site.take_answer("shelf").await;
+    fs::rename(site.0.join("node-1/data/logs/0"), site.0.join("shelf/0")).unwrap();
+    let (node, shelf, file) = (ports.nodes[0].client, ports.nodes[5].client, site.0.join("shelf/profile.toml"));
+    let profile = fs::read_to_string(&file).unwrap();
+    let (nodes, tls) = (format!("[{{ name = 'node-1', client_address = '{node}' }}]"), profile.split_once("[tls]").unwrap().1);
+    fs::write(
+        site.0.join("shelf/serve.toml"),
+        format!("log = 0\ndirectory = '0'\nclient_listen = '{shelf}'\nnodes = {nodes}\n[client_tls]{tls}"),
+    )
+    .unwrap();
+    let _server = site.command("proofline-node serve-log --config shelf/serve.toml").spawn().unwrap();
+    fs::write(file, format!("{profile}\n[[logs]]\nnumber = 0\nendpoints = ['https://{shelf}']\n")).unwrap();
+    // A node that joined the successor never had the first log.
+    site.done(&format!("proofline entry 0 --profile shelf/profile.toml --node {}", ports.nodes[3].client)).await;
 }
