@@ -89,6 +89,7 @@ impl World {
             operators: vec![operator("a", 2), operator("b", 3)],
             nodes: vec![v1::NodeKey { node_id: 1, name: "n1".to_owned(), public_key: public(4) }],
             grants: Vec::new(),
+            predecessor: None,
         };
         world.apply(vec![PreparedItem::Genesis(Box::new(genesis))]);
         let registration = v1::RegisterCollector {

@@ -193,6 +193,8 @@ fn body(of: Recorded, ruling: Ruling) -> Option<Body> {
             Body::Containment { change: it.change(), id: it.containment_id, cause: it.cause_index, sessions }
         }
         Recorded::Genesis(_)
+        | Recorded::LogEnded(_)
+        | Recorded::InheritedCollector(_)
         | Recorded::OutletDelivery(_)
         | Recorded::StateCommitment(_)
         | Recorded::AccessRecorded(_)

@@ -105,6 +105,7 @@ async fn found(world: Arc<World>, stops: Arc<AtomicBool>) {
         operators: OPERATORS.into_iter().map(operator).collect(),
         nodes: world.nodes().map(node).collect(),
         grants: Vec::new(),
+        predecessor: None,
     };
     while !stops.load(Ordering::Relaxed) {
         tokio::time::sleep(Duration::from_millis(100)).await;

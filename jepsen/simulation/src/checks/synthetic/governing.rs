@@ -20,6 +20,7 @@ impl World {
             ..Default::default()
         };
         let genesis = v1::Genesis {
+            predecessor: None,
             origin: ORIGIN.to_owned(),
             apply_version: 1,
             log_public_key: public(&log),
