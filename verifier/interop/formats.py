@@ -49,7 +49,7 @@ def message(name):
         number, field, repeated, of = parts.groups()
         # The values of an enum have no types.
         kind = SCALARS.get(of) or (M if ":" in listed(of)[0] else U)
-        rest = [message(of)] if kind == M else []
+        rest = [schema if of == name else message(of)] if kind == M else []
         if repeated:
             rest.append("packed" if kind == U else "repeated")
         if is_choice or int(number) in choice:

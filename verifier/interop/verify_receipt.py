@@ -54,6 +54,7 @@ def verify_receipt(data, entry, policy, held):
         receipt.root, _ = base.fold(LogTree, LogTree.leaf(entry), receipt.index, receipt.size, receipt.path)
     except BadPath as error:
         raise Wrong("log-inclusion", error) from error
+    base.check_first_log(receipt.origin)
     keys = [key for key in policy.logs if key.name == receipt.origin and key.id == receipt.key_id]
     if not keys:
         raise Undecided("log-signature", "a key that the policy lacks")

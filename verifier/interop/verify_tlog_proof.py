@@ -173,6 +173,12 @@ def is_key_name(name):
     return 0 < len(name.encode()) < 256 and not any(c.isspace() or c == "+" or ord(c) < 32 or 127 <= ord(c) < 160 for c in name)
 
 
+def check_first_log(name):
+    """Section 21 is not implemented here. What a successor signed is not judged by the rules for one log."""
+    if re.search(r"/log-[1-9][0-9]{0,3}-[0-9a-f]{8}\Z", name):
+        raise Undecided("log-signature", "successor logs are not checked")
+
+
 class Key:
     def __init__(self, vkey, kind):
         self.name, identity, encoded = vkey.split("+", 2)
@@ -248,6 +254,8 @@ class Checkpoint:
             raise ValueError("checkpoint text")
 
     def check_log(self, policy):
+        for name in [self.origin, *(name for name, _ in self.lines)]:
+            check_first_log(name)
         keys = [key for key in policy.logs if key.name == self.origin]
         if not keys:
             raise Undecided("log-signature", "unknown origin")
@@ -475,6 +483,8 @@ def verify_session_evidence(data, policy, held):
     file = decode_file(protobuf.SESSION_EVIDENCE, data)
     if file["format"] != FORMAT:
         raise Undecided("format", "unknown version")
+    if file["unsigned"] or file["earlier"]:
+        raise Undecided("format", "evidence of ended logs is not checked")
     checkpoint = trust(file["checkpoint"], policy, held)
     if file["origin"] != checkpoint.origin:
         raise Wrong("origin", "another origin")

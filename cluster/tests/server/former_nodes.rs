@@ -25,7 +25,7 @@ fn typed(world: &World, line: &str) -> Output {
 }
 
 /// Replaces a live node, in the order of the manual.
-async fn replace(world: &mut World, place: usize) {
+pub(crate) async fn replace(world: &mut World, place: usize) {
     let (node, key) = world.cluster.add_node().unwrap();
     let (new, node_id) = (world.plan().nodes.len() - 1, world.node(place).node_id);
     // Profiles learn the new address.
@@ -42,7 +42,7 @@ async fn replace(world: &mut World, place: usize) {
 }
 
 /// What somebody signs who has the log key and the keys of two of the first nodes.
-fn forge(world: &World, first: &Policy, size: TreeSize) -> String {
+pub(crate) fn forge(world: &World, first: &Policy, size: TreeSize) -> String {
     let key = |name: &str| read_key(&world.plan().root.join(format!("keys/{name}.key.pem"))).unwrap();
     let log = &first.logs()[0].key;
     let text = Checkpoint { origin: log.name().clone(), size, root: LogHash::leaf(b"another past") }.note_text();

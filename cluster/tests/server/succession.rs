@@ -2,6 +2,7 @@
 
 mod loss;
 mod nodes;
+mod reading;
 mod serving;
 mod writing;
 
