@@ -462,7 +462,10 @@ def verify_evidence(data, policy, held):
     facts = {name[6:-6]: data for name, data in files.items() if name.startswith("facts/")}
     answer = Answer(checkpoint, note, registry, facts)
     for page in pages:
-        answer.push(decoded(protobuf.LINEAGE_PAGE, page))
+        page = decoded(protobuf.LINEAGE_PAGE, page)
+        if page["unsigned"]:
+            raise Undecided("format", "evidence of ended logs is not checked")
+        answer.push(page)
     if answer.facts:
         raise Wrong("facts", "of no decision in the answer")
     check_payloads(files, answer.shown, erasures)

@@ -20,6 +20,7 @@ mod html_report;
 mod lineage;
 mod naive;
 mod notes;
+mod successors;
 mod trees;
 mod vectors;
 mod world;

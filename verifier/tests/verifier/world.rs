@@ -159,7 +159,7 @@ impl World {
         let decision = matches!(body, Body::Event(_)).then(|| self.decide());
         let members = session.map_or(0, |session| self.members(session).len() as u64);
         let place =
-            session.map(|session| v1::SessionPosition { tenant_id: TENANT.to_owned(), session_id: session.to_owned(), position: members });
+            session.map(|id| v1::SessionPosition { tenant_id: TENANT.into(), session_id: id.into(), position: members, continues: None });
         let core = v1::EntryCore { index: self.size() as u64, committed_unix_ns: self.now_ns, session: place, decision, body: Some(body) };
         self.now_ns += SECOND_NS;
         self.append_core(core.encode_to_vec(), session)
@@ -312,6 +312,7 @@ impl World {
             statements,
             last: indexes.last().map(|&index| self.proven(index)),
             registrations: self.registrations(),
+            ..Default::default()
         }
     }
 
@@ -384,7 +385,7 @@ pub(crate) fn genesis() -> v1::Genesis {
         log_public_key: log_key().public(),
         operators: vec![operator(&alice(), &[Registrar]), operator(&bob(), &[Registrar, Responder]), operator(&carol(), &[Responder])],
         nodes: nodes().iter().enumerate().map(node).collect(),
-        grants: Vec::new(),
+        ..Default::default()
     }
 }
 

@@ -20,7 +20,7 @@ Examples:
   proofline prove --receipt 41 --out 41.cose-receipt
   proofline prove --session run-42 --tenant acme --position 3 --out step-3.session-proof
   proofline prove --session run-42 --tenant acme --out run-42.session-evidence
-  proofline prove --rows containments --log 0 --out stopped.inherited-rows
+  proofline prove --rows collectors --log 0 --out collectors.inherited-rows
 
 A receipt proves only that the log key signed the tree. Verify it with the checkpoint, which has the cosignatures:
   proofline verify 41.cose-receipt --entry 41.entry --consistent-with 41.checkpoint --policy ledger.policy")]

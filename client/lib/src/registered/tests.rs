@@ -175,3 +175,56 @@ fn registrars_cannot_replace_an_external_witness() {
     assert!(matches!(with(&[3, 4]), Err(RegisteredError::Untrusted(_))));
     with(&[3, 4, 9]).unwrap();
 }
+
+/// The genesis with which node 3 continues these entries after a loss.
+fn successor(entries: &[Vec<u8>], signers: &[(&str, u8)], later: &[Body]) -> v1::Genesis {
+    let signed = |body| if let Body::Command(signed) = body { signed } else { panic!("{body:?}") };
+    let (last, origin) = (checkpoint(entries), logs::successor(ORIGIN, &public(50)));
+    let (size, root, later_commands) = (last.size.0, last.root.as_bytes().to_vec(), later.iter().cloned().map(signed).collect());
+    let loss = v1::Loss { size, root: root.clone(), map_root: vec![0; 32], nodes: vec![node(3)], later_commands, ..Default::default() };
+    let end = v1::EndLog { successor_origin: origin.clone(), log_public_key: public(50), reason: String::new(), loss: Some(loss.into()) };
+    let (order, checkpoint) = (Some(signed(command(Action::EndLog(end), signers))), note(entries, &[]));
+    let before = v1::Predecessor { origin: ORIGIN.into(), log_public_key: public(1), size, root, checkpoint, order, ..Default::default() };
+    v1::Genesis { origin, log_public_key: public(50), nodes: vec![node(3)], predecessor: Some(before.into()), ..genesis() }
+}
+
+fn go_on(entries: &[Vec<u8>], next: v1::Genesis) -> Result<(), RegisteredError> {
+    let core = v1::EntryCore { index: logs::first(1), body: Some(Body::Genesis(next)), ..Default::default() };
+    let next = v1::Entry { core: core.encode_to_vec().into(), ..Default::default() }.encode_to_vec();
+    let mut log = Registrations::default();
+    entries.iter().chain([&next]).try_for_each(|entry| log.take(entry))
+}
+
+#[test]
+fn a_successor_is_exactly_what_two_registrars_ordered() {
+    let entries = log([retired(1)]);
+    let ordered = successor(&entries, &BOTH, &[]);
+    go_on(&entries, ordered.clone()).unwrap();
+    let mut shortened = successor(&entries[..1], &BOTH, &[]);
+    shortened.predecessor.as_mut().unwrap().order = ordered.predecessor.clone().unwrap().order;
+    for (entries, wrong, said) in [
+        (&entries[..], successor(&entries, &BOTH[..1], &[]), "needs 2 signers"),
+        (&entries[..], v1::Genesis { nodes: vec![node(3), node(9)], ..ordered.clone() }, "other nodes"),
+        (&entries[..], v1::Genesis { operators: Vec::new(), ..ordered.clone() }, "other operators"),
+        (&entries[..], v1::Genesis { log_public_key: public(51), ..ordered.clone() }, "another origin or log key"),
+        (&entries[..1], shortened, "another size or root"),
+        (&entries[..1], ordered, "NOT THE LOG"),
+    ] {
+        let refused = go_on(entries, wrong).unwrap_err();
+        assert!(refused.to_string().contains(said) && refused.outcome() == Outcome::Failed, "{refused}");
+    }
+}
+
+#[test]
+fn a_lost_registration_counts_but_an_old_one_does_not_count_again() {
+    let erin = v1::OperatorKey { operator_id: "erin".to_owned(), public_key: public(4), ..genesis().operators[0].clone() };
+    let joins = [command(Action::RegisterOperator(v1::RegisterOperator { operator: Some(erin.clone()) }), &BOTH)];
+    let leaves = command(Action::RevokeOperator(v1::RevokeOperator { operator_id: "erin".to_owned(), reason: String::new() }), &BOTH);
+    let with_erin = |entries: &[Vec<u8>]| {
+        let mut next = successor(entries, &[("alice", 2), ("erin", 4)], &joins);
+        next.operators.push(erin.clone());
+        go_on(entries, next)
+    };
+    with_erin(&log([])).unwrap();
+    assert!(matches!(with_erin(&log([joins[0].clone(), leaves])), Err(RegisteredError::Succession(SuccessionError::NotLater))));
+}

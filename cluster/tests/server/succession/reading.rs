@@ -1,5 +1,6 @@
 //! Readers of a ledger with several logs.
 
+mod after_loss;
 mod answers;
 
 use std::{fs, time::Duration};
@@ -95,6 +96,7 @@ async fn every_reading_command_follows_a_planned_change_with_the_first_policy() 
     let mut gateway = collector(&world, &signer(&world, "gateway").await);
     gateway.append([events("s", 1), events("early", 2)].concat()).await.unwrap();
     audit(&world, "archive tiles", DONE, "");
+    audit(&world, "prove --receipt 1 --out old.cose-receipt", DONE, "");
     let mut following = EntryReader::new(client(&world, "auditor"), EntryIndex(0), Reading::Follow);
     let mut followed = following.next().await.unwrap().unwrap().entries;
     end_log(&world);
@@ -104,8 +106,11 @@ async fn every_reading_command_follows_a_planned_change_with_the_first_policy() 
     for index in [1, logs::first(1), logs::first(1) + 1] {
         audit(&world, &format!("entry {index}"), DONE, &format!("log {}", logs::log_of(index)));
         audit(&world, &format!("prove --index {index} --out {index}.tlog-proof"), DONE, "VERIFIED");
-        audit(&world, &format!("prove --receipt {index} --out {index}.cose-receipt"), DONE, "VERIFIED");
     }
+    audit(&world, "prove --receipt 1000000000001 --out new.cose-receipt", DONE, "VERIFIED");
+    audit(&world, "verify old.cose-receipt --entry old.entry", UNDECIDED, "the log has ended");
+    audit(&world, "node policy --out receipt.policy --for old.checkpoint", DONE, "");
+    audit(&world, "verify old.cose-receipt --entry old.entry --consistent-with old.checkpoint --policy receipt.policy", DONE, "");
     assert!(String::from_utf8(file(&world, "1000000000001.tlog-proof")).unwrap().contains("\nindex 1\n"), "as C2SP counts");
     audit(&world, "entry 9999", FAILED, "is in no log");
     // The change is remembered with the profile, but a policy file by itself does not follow.
@@ -167,7 +172,7 @@ async fn a_session_is_proven_in_all_its_logs_and_no_part_can_be_left_out() {
     assert_eq!(verify(&unsigned.encode_to_vec(), &policy, None).integrity(), Integrity::Undecided, "a running log has its signatures");
 
     expect(&typed(&world, "admin", &format!("incident open inc-1 --title late --severity high {rita}")), DONE, "");
-    expect(&typed(&world, "admin", &format!("contain session other --incident inc-1 --reason late {rita}")), DONE, "");
+    expect(&typed(&world, "admin", &format!("contain suspend other --incident inc-1 --reason late {rita}")), DONE, "");
     audit(&world, "incident scope inc-1 TENANT", DONE, "log 1: 1 of");
 
     audit(&world, "prove --rows collectors --log 2 --out c.inherited-rows", DONE, "gateway");

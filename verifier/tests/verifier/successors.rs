@@ -1,0 +1,68 @@
+//! Ended logs in a policy, and how a policy follows a planned change.
+
+use proofline_proto::{logs, v1};
+use proofline_verifier::{Integrity, LogHash, Policy, PolicyError, TlogProof, TreeHash as _, TreeSize, TrustError, verify};
+use prost::Message as _;
+
+use crate::naive::LOG;
+use crate::world::{ORIGIN, Signer, World, nodes, policy, sign_checkpoint, usual};
+
+fn first() -> Policy {
+    Policy::parse(policy().as_bytes()).unwrap()
+}
+
+/// Appends an entry that ends the log of `origin`.
+fn ended(mut world: World, origin: &str) -> World {
+    let log_public_key = Signer::new("next", 77).public();
+    let end = v1::LogEnded { successor_origin: logs::successor(origin, &log_public_key), log_public_key, order_index: 0 };
+    let core = v1::EntryCore { index: world.size() as u64, body: Some(v1::entry_core::Body::LogEnded(end)), ..Default::default() };
+    world.append_core(core.encode_to_vec(), None);
+    world
+}
+
+fn proof(world: &World, from_end: usize) -> TlogProof {
+    TlogProof::parse(world.tlog_proof(world.size() - from_end).as_bytes()).unwrap()
+}
+
+#[test]
+fn a_policy_follows_only_a_last_entry_that_its_quorum_cosigned() {
+    let world = ended(usual(), ORIGIN);
+    let followed = first().follow(&proof(&world, 1)).unwrap();
+    assert_eq!((followed.newest_log(ORIGIN), followed.logs().len(), followed.quorum()), (Some(1), 1, first().quorum()));
+    let by_one_node = TlogProof { checkpoint: sign_checkpoint(&world.checkpoint_text(), &nodes()[..1]), ..proof(&world, 1) };
+    let without_path = TlogProof { path: Vec::new(), ..proof(&world, 1) };
+    let longer = ended(world, ORIGIN);
+    for wrong in [by_one_node, without_path, proof(&usual(), 1), proof(&longer, 2), proof(&ended(usual(), "elsewhere.example"), 1)] {
+        assert_eq!(first().follow(&wrong), None, "{wrong:?}");
+    }
+    assert_eq!(followed.follow(&proof(&longer, 1)), None, "a log ends once");
+    assert_eq!(verify(proof(&longer, 1).encode().as_bytes(), &followed, None).integrity(), Integrity::ProvenWrong);
+}
+
+#[test]
+fn ended_logs_are_comments_and_are_parsed_strictly() {
+    let world = ended(usual(), ORIGIN);
+    let (followed, size) = (first().follow(&proof(&world, 1)).unwrap(), world.size());
+    let mut log = followed.ended_logs(ORIGIN).next().unwrap().clone().after_loss([7; 32]);
+    log.add_lost(TreeSize(size as u64 + 3));
+    log.add_prefix(TreeSize(5), LOG.consistency(&world.log_leaves(), 5).into_iter().map(LogHash::from_bytes).collect());
+    let policy = followed.with_ended(log);
+    policy.verify_checkpoint(usual().cut(5).checkpoint().as_bytes()).unwrap();
+    assert!(matches!(policy.verify_checkpoint(usual().cut(6).checkpoint().as_bytes()), Err(TrustError::EndedLog { .. })));
+    assert!(matches!(policy.verify_checkpoint(ended(world, ORIGIN).checkpoint().as_bytes()), Err(TrustError::Lost { .. })));
+
+    let text = policy.encode();
+    assert_eq!(Policy::parse(text.as_bytes()).unwrap(), policy);
+    let (comments, lines): (Vec<_>, Vec<_>) = text.split_inclusive('\n').partition(|line| line.starts_with('#'));
+    let (end, prefix) = (comments[0], comments[1]);
+    for wrong in [
+        [end, end].concat(),
+        [end, &prefix.replace(" 5 ", &format!(" {size} "))].concat(),
+        end.replace(" lost 3 ", " lost "),
+        end.replace(" lost 3 ", " lost 03 "),
+        end.replace(&format!(" {size} "), " 1000000000000 "),
+        end.replace(end.split(' ').nth(1).unwrap(), &nodes()[0].vkey(4)),
+    ] {
+        assert!(matches!(Policy::parse((lines.concat() + &wrong).as_bytes()), Err(PolicyError::Line { .. })), "{wrong}");
+    }
+}
