@@ -36,7 +36,7 @@ fn drawn(number: u64) -> SourceEvent {
     let resource = Some(v1::Resource { uri: format!("file:///{}", other % 9), ..Default::default() });
     event.body = Some(match kind {
         0 | 1 => Body::HandedOff(v1::HandedOff { to_session_id: format!("s{other}"), ..Default::default() }),
-        _ => Body::DataAccess(v1::DataAccess { resource, verb: v1::ActionVerb::Read.into(), ..Default::default() }),
+        _ => Body::DataAccess(v1::DataAccess { resource, ..Default::default() }),
     });
     SourceEvent { event: event.encode_to_vec().into(), source: None }
 }
