@@ -142,7 +142,7 @@ impl HeldError {
 pub enum Comparison {
     /// None was held.
     First,
-    /// It is of the same size, and the same root.
+    /// It is of the same size, and the same root; or it is of an ended log, and not older.
     Same,
     /// It continues the one that was held, and is held now.
     Grew {
@@ -196,8 +196,8 @@ impl HeldCheckpoints {
         let policy = &client.with_path(self.follow(client, policy).await?, note).await;
         let shown = policy.verify_checkpoint(note)?;
         let earlier = self.compare_ended(client, policy, &shown).await?;
-        if let Some(end) = shown.end {
-            let comparison = if shown.size < end.size() { Comparison::Older { held: end.size() } } else { Comparison::Same };
+        if shown.end.is_some() {
+            let comparison = earlier.filter(|held| *held > shown.size).map_or(Comparison::Same, |held| Comparison::Older { held });
             return Ok((shown, comparison));
         }
         let client = &client.of_log(shown.log());

@@ -123,6 +123,11 @@ impl SpanVerifier {
         if self.newest.as_ref()?.question.from_unix_ns != 0 && self.first > 0 && self.stretches.first()?.from.0 == logs::first(self.first) {
             return Some(at(logs::first(self.first - 1)));
         }
+        // The log ends before the time does, and its successor has not answered.
+        let last = self.stretches.last()?;
+        if self.newest.as_ref()?.question.to_unix_ns != 0 && last.end.is_some_and(|end| end.size().0 == last.to.0) {
+            return Some(at(last.to.0));
+        }
         self.stretches.iter().filter_map(LogStretch::passed_end).find_map(|end| end.lost().next()).map(at)
     }
 

@@ -132,7 +132,6 @@ async fn show(of: SessionSelector, connection: &Connection) -> Result<Answer> {
         ("as of", as_of(size, connection)),
     ];
     let open_during = logs::log_of(summary.first_index)..if summary.sealed { logs::log_of(summary.last_index) } else { u32::MAX };
-    known.extend(losses(open_during, connection).into_iter().map(|lost| ("LOST", lost)));
     if summary.sealed {
         known.push(("rejected since", sealed::rejected(&rejected, rejected_unknown)));
     }
@@ -151,10 +150,10 @@ async fn show(of: SessionSelector, connection: &Connection) -> Result<Answer> {
         "entries": entries,
         "watched": watch,
         "rejected": rejected,
-        "rejected_unknown": rejected_unknown,
+        "rejected_unknown": rejected_unknown || (summary.sealed && logs::log_of(size.0) < connection.client.newest_log()),
         "checkpoint_size": size.to_string(),
     });
-    Ok(Answer::new("proofline.session/v1", json, text))
+    Ok(Answer::new("proofline.session/v1", json, text).beside(losses(open_during, connection).join("\n")))
 }
 
 fn as_of(size: TreeSize, connection: &Connection) -> String {

@@ -108,3 +108,12 @@ fn a_file_of_another_form_is_refused() {
     fs::write(world.directory.path().join("held.json"), "{\"schema\":\"proofline.held/v9\",\"checkpoints\":{}}").unwrap();
     assert!(matches!(world.held.newest(ORIGIN), Err(HeldError::Form { .. })));
 }
+
+#[test]
+fn a_log_with_a_successor_is_never_taken_for_the_newest() {
+    let (world, public_key) = (World::new(), SigningKey::from_bytes(&[4; 32]).verifying_key().to_bytes());
+    let next = VerifierKey::new(KeyName::parse(&logs::successor(ORIGIN, &public_key)).unwrap(), SignatureType::Ed25519, &public_key);
+    let later = Policy::parse(format!("log {}\nquorum none\n", next.unwrap()).as_bytes()).unwrap();
+    world.held.check_newest_log(&policy(), &note(5, 1)).unwrap();
+    assert!(matches!(world.held.check_newest_log(&later, &note(5, 1)), Err(HeldError::Superseded { shown: 0, known: 1 })));
+}

@@ -47,6 +47,8 @@ async fn the_oldest_checkpoint_checks_the_newest_evidence_and_old_keys_forge_not
     collector(&world, &signer).append(events("s", 1)).await.unwrap();
     audit(&world, "evidence export --session s TENANT --out old.zip", DONE, "");
     audit(&world, "checkpoint --held away.json --out oldest.checkpoint", DONE, "");
+    // So that neither is the last checkpoint of the first nodes, which needs no path.
+    world.published(0, world.grant("somebody", v1::Role::Auditor, TENANT).await + 1).await;
     for place in 0..2 {
         replace(&mut world, place).await;
     }
