@@ -115,21 +115,21 @@ pub(super) async fn write(mut collector: Collector, style: Style, newest: watch:
 }
 
 async fn once(collector: &mut Collector, style: Style, source: &mut Source) -> Result<Vec<u64>> {
-    let (mut done, next) = (Appended::default(), Instant::now() + PACE);
+    let (mut done, next) = (Vec::new(), Instant::now() + PACE);
     // As an import does: `drive` is dropped whenever input comes.
     while let Ok(driven) = tokio::time::timeout_at(next, collector.drive()).await {
-        done.extend(driven?);
+        done.extend(entries(&driven?));
     }
     match style {
-        Style::Appends => done.extend(collector.append(source.more(BATCH_EVENTS)).await?),
-        Style::Streams => done.extend(collector.enqueue(source.more(BATCH_EVENTS)).await?),
+        Style::Appends => done.extend(entries(&collector.append(source.more(BATCH_EVENTS)).await?)),
+        Style::Streams => done.extend(entries(&collector.enqueue(source.more(BATCH_EVENTS)).await?)),
         Style::Proposes => {
             let Some((id, index)) = act(collector, &source.session).await? else { bail!("an action was denied") };
             source.ids.push(id);
             return Ok(vec![index]);
         }
     }
-    Ok(entries(&done))
+    Ok(done)
 }
 
 pub(super) fn entries(of: &Appended) -> Vec<u64> {

@@ -191,7 +191,10 @@ async fn grow(stage: &mut Stage) -> Result<()> {
     for place in 3..5 {
         let (PlannedNode { node_id, name, peer, client, .. }, key) = stage.cluster.add_node()?;
         stage.cluster.plan.add_client("admin")?;
-        stage.typed(&format!("node register {} --node-id {node_id} --key keys/{name}.key.pem {REGISTRARS}", key.name)).await?;
+        let register = format!("node register {} --node-id {node_id} --key keys/{name}.key.pem {REGISTRARS}", key.name);
+        let output = stage.command("proofline", &register).output().await?;
+        // The second node's registration is proven only once that node cosigns, so its exit code is 4.
+        ensure!(said(&output).contains(" as entry "), "{name} was not registered: {}", said(&output));
         stage.start(place)?;
         stage.cluster.alive(place).await?;
         stage.typed(&format!("membership add {node_id} --peer-address {peer} --client-address {client}")).await?;

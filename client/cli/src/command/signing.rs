@@ -6,8 +6,9 @@ use std::{
 };
 
 use anyhow::Result;
-use proofline_client::{CallError, Client, CommandError, Committed, ProofError, ProvenEntry, RetryPolicy, Signatory, sign_command};
-use proofline_proto::v1::{SignedCommand, command::Action};
+use proofline_client::{CallError, Client, CommandError, Committed, Link, ProofError, ProvenEntry, RetryPolicy, Signatory, sign_command};
+use proofline_proto::v1::{self, SignedCommand, command::Action};
+use prost::Message as _;
 use serde_json::json;
 
 use super::entry::cosigners;
@@ -80,6 +81,9 @@ pub(super) fn signatories(given: &[SignerFile], connection: &Connection) -> Resu
 pub(super) async fn send(command: SignedCommand, connection: &Connection) -> Result<Answer> {
     let committed = connection.client.submit(command.clone()).await?;
     let node = connection.client.link().endpoint().to_owned();
+    if registers_second_node(&command, connection).await {
+        return Ok(answer(&committed, Found::NotYet, String::new()).ending(Exit::Undecided));
+    }
     let error = match prove(&connection.client, &command, &committed, connection).await {
         Ok(proven) => return Ok(answer(&committed, Found::Proven(&proven), String::new())),
         Err(error) => error,
@@ -101,12 +105,26 @@ pub(super) async fn send(command: SignedCommand, connection: &Connection) -> Res
     .ending(exit))
 }
 
+/// A majority of two registered nodes is both, so waiting for a checkpoint would only keep the second one from joining.
+async fn registers_second_node(command: &SignedCommand, connection: &Connection) -> bool {
+    let Ok(v1::Command { action: Some(Action::RegisterNode(v1::RegisterNode { node: Some(new) })) }) =
+        v1::Command::decode(&command.command[..])
+    else {
+        return false;
+    };
+    let call = |link: Link| async move { link.control_api().cluster_status(v1::ClusterStatusRequest {}).await };
+    let status = connection.in_short().client.call(call).await;
+    status.is_ok_and(|status| matches!(status.nodes.as_slice(), [only] if only.node_id != new.node_id))
+}
+
 /// What came of asking for the proof of a command.
 #[derive(Clone, Copy)]
 enum Found<'a> {
     Proven(&'a ProvenEntry),
     /// The caller may not read entries: nothing speaks against whoever acknowledged it.
     NotAllowed,
+    /// No checkpoint can cover it before a new node has joined.
+    NotYet,
     /// No node proves it.
     Nowhere,
 }
@@ -147,13 +165,16 @@ fn answer(committed: &Committed, found: Found<'_>, doubt: String) -> Answer {
             "{doubt}NOT CHECKED: your certificate may not read the entry; nothing speaks against the node. Ask somebody with the role AUDITOR \
              of '*' to run `proofline entry {index}`, or have it granted to you\n"
         ),
+        Found::NotYet => format!(
+            "acknowledged as entry {index}, without proof for now: checkpoints need both nodes, and pause until the new one is a member\n"
+        ),
         Found::Nowhere => {
             format!("{doubt}NOT PROVEN: do not rely on it. No other node can prove it either; compare the nodes with `proofline status`\n")
         }
     };
     let proven = match found {
         Found::Proven(proven) => Some(proven),
-        Found::NotAllowed | Found::Nowhere => None,
+        Found::NotAllowed | Found::NotYet | Found::Nowhere => None,
     };
     let json = json!({
         "index": index.to_string(),
