@@ -5,13 +5,14 @@ mod certificate;
 
 use std::{
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, Once},
     time::{Duration, Instant},
 };
 
 use anyhow::Result;
 use proofline_client::{CallError, Client, Comparison, HeldCheckpoints, HeldError, Link, Profile, RetryPolicy, Slow};
-use proofline_verifier::{EndedLog, Policy, VerifiedCheckpoint, escape};
+use proofline_proto::logs;
+use proofline_verifier::{Checkpoint, EndedLog, Policy, VerifiedCheckpoint, escape};
 
 use tonic::{Response, Status};
 
@@ -31,6 +32,7 @@ pub(crate) struct Connection {
     pub(crate) profile: Profile,
     pub(crate) client: Client,
     held: HeldCheckpoints,
+    warned: Arc<Once>,
     _answered: Arc<Answered>,
 }
 
@@ -56,7 +58,7 @@ impl Connection {
         let retry = RetryPolicy { within: global.timeout, attempt: RetryPolicy::default().attempt.min(global.timeout) };
         let client = Client::connect(&profile, retry)?.telling_slow(|slow| anstream::eprintln!("{}", still_trying(&slow)));
         let (client, answered) = Answered::begin(client, path);
-        Ok(Self { profile, client, held: held_beside(path, global), _answered: Arc::new(answered) })
+        Ok(Self { profile, client, held: held_beside(path, global), warned: Arc::new(Once::new()), _answered: Arc::new(answered) })
     }
 
     /// The same ledger for what is told beside an answer: it is not waited for long.
@@ -131,14 +133,28 @@ impl Connection {
         loop {
             match self.held.compare(&self.client, &policy, note).await {
                 Err(HeldError::WentBack { .. }) if Instant::now() < until => tokio::time::sleep(LOOK_AGAIN).await,
-                compared => return Ok(compared.map(drop)?),
+                compared => return self.warn_of_unproven(&compared?.0),
             }
         }
     }
 
     /// The same for an answer that should say all there is: an older checkpoint than the one that is held is an error.
     pub(crate) async fn compare_newest(&self, note: &[u8]) -> Result<()> {
-        self.held.compare_newest(&self.client, &self.policy()?, note).await?;
+        self.warn_of_unproven(&self.held.compare_newest(&self.client, &self.policy()?, note).await?)
+    }
+
+    /// Returns the held checkpoints that are not yet proven to lead to the ends of their logs.
+    pub(crate) fn unproven(&self) -> Result<Vec<Checkpoint>> {
+        Ok(self.held.unproven(&self.profile.load_policy()?, &self.profile.origin)?)
+    }
+
+    fn warn_of_unproven(&self, compared: &VerifiedCheckpoint) -> Result<()> {
+        let unproven = if compared.log() == 0 { Vec::new() } else { self.unproven()? };
+        if let Some(log) = unproven.iter().map(|held| logs::log_of(held.size.0)).find(|log| *log < compared.log()) {
+            self.warned.call_once(|| {
+                anstream::eprintln!("warning: nobody serves log {log}, so the checkpoint held of it is not compared with its end yet");
+            });
+        }
         Ok(())
     }
 
@@ -150,6 +166,7 @@ impl Connection {
     /// Fetches the newest checkpoint, verifies it and compares it with the one that is held.
     pub(crate) async fn checked_checkpoint(&self) -> Result<Checked> {
         let (note, checkpoint, comparison) = self.held.newest_of(&self.client, &self.policy()?).await?;
+        self.warn_of_unproven(&checkpoint)?;
         Ok(Checked { note, checkpoint, comparison })
     }
 }

@@ -1,6 +1,6 @@
 //! One call over several nodes: who is asked next, how long to wait, and when to give up.
 
-use std::{fmt, time::Duration};
+use std::{collections::BTreeSet, fmt, time::Duration};
 
 use thiserror::Error;
 use tokio::time::Instant;
@@ -86,12 +86,19 @@ pub(crate) struct Attempts {
     unreached: usize,
     /// Somebody wants to know when it takes long.
     watch: Option<Watch>,
+    /// The ended log that is read, and the endpoints that said they do not have it.
+    ended: Option<(u32, BTreeSet<String>)>,
 }
 
 impl Attempts {
     pub(crate) fn begin(policy: RetryPolicy, nodes: usize, listener: Option<&Listener>) -> Self {
         let watch = listener.and_then(|listener| Watch::begin(listener, policy.within));
-        Self { policy, nodes, since: Instant::now(), made: 0, unreached: 0, watch }
+        Self { policy, nodes, since: Instant::now(), made: 0, unreached: 0, watch, ended: None }
+    }
+
+    /// Gives up as soon as every endpoint lacks this ended log: waiting does not bring it back.
+    pub(crate) fn of_ended_log(self, log: Option<u32>) -> Self {
+        Self { ended: log.map(|log| (log, BTreeSet::new())), ..self }
     }
 
     /// Waits before the next attempt, or says that there is none.
@@ -112,6 +119,14 @@ impl Attempts {
                 Fault::Refused(refusal) => CallError::Refused(refusal),
                 Fault::Connection(_) | Fault::TimedOut(_) => self.gave_up(endpoint, fault),
             });
+        }
+        if let (Some((log, lacking)), Fault::Refused(refusal)) = (&mut self.ended, &fault)
+            && refusal.reason == Reason::LogNotHere
+            && refusal.number("log") == Some(u64::from(*log))
+            && lacking.insert(endpoint.to_string())
+            && lacking.len() >= self.nodes
+        {
+            return Err(self.gave_up(endpoint, fault));
         }
         let waited = self.since.elapsed();
         if self.leaves_another_node(&fault) && waited < self.policy.within {

@@ -261,14 +261,18 @@ impl Client {
         self.renewal.as_deref()
     }
 
+    fn ended_log(&self) -> Option<u32> {
+        self.selected_log().filter(|log| *log < self.newest_log())
+    }
+
     /// Begins the attempts of one call.
     pub(crate) fn attempts(&self) -> Attempts {
-        Attempts::begin(self.retry, self.links.len(), self.listener.as_ref())
+        Attempts::begin(self.retry, self.links.len(), self.listener.as_ref()).of_ended_log(self.ended_log())
     }
 
     /// Begins the attempts of a call that may be silent for long.
     pub(crate) fn patient_attempts(&self) -> Attempts {
-        Attempts::begin(self.retry, self.links.len(), None)
+        Attempts::begin(self.retry, self.links.len(), None).of_ended_log(self.ended_log())
     }
 
     /// Asks the next node from now on, if the fault was one of the node and nobody moved on before.

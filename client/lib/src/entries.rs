@@ -58,6 +58,8 @@ impl EntryReader {
     /// # Errors
     /// [`CallError`] when no node goes on with it in time.
     pub async fn next(&mut self) -> Result<Option<EntryRun>, CallError> {
+        // The attempts count the endpoints of the selected log.
+        self.find_log().await?;
         let mut attempts = match self.reading {
             Reading::Follow => self.client.patient_attempts(),
             Reading::Published | Reading::Until(_) => self.client.attempts(),

@@ -188,7 +188,8 @@ impl HeldCheckpoints {
     }
 
     /// Verifies a checkpoint under the policy and compares it with the one that is held. On return: the newer of the two is
-    /// on disk. A planned change of logs is followed and remembered, and what is held of an ended log must lead to its end.
+    /// on disk. A planned change of logs is followed and remembered, and what is held of an ended log must lead to its end;
+    /// [`Self::unproven`] tells where that could not be checked.
     ///
     /// # Errors
     /// [`HeldError`]; [`HeldError::Rewritten`] is proof that the ledger shows another past than before.

@@ -1,9 +1,14 @@
-//! Ended logs in a policy, and how a policy follows a planned change.
+//! Ended logs in a policy, how a policy follows a planned change, and a file over several logs.
+
+use std::io::Read as _;
 
 use proofline_proto::{logs, v1};
-use proofline_verifier::{Integrity, LogHash, Policy, PolicyError, TlogProof, TreeHash as _, TreeSize, TrustError, verify};
+use proofline_verifier::{
+    CheckName, Completeness, Integrity, LogHash, Policy, PolicyError, TlogProof, TreeHash as _, TreeSize, TrustError, verify,
+};
 use prost::Message as _;
 
+use crate::evidence_file::EvidenceFile;
 use crate::naive::LOG;
 use crate::world::{ORIGIN, Signer, World, nodes, policy, sign_checkpoint, usual};
 
@@ -65,4 +70,49 @@ fn ended_logs_are_comments_and_are_parsed_strictly() {
     ] {
         assert!(matches!(Policy::parse((lines.concat() + &wrong).as_bytes()), Err(PolicyError::Line { .. })), "{wrong}");
     }
+}
+
+/// What `Client::export_evidence` wrote of a lineage from log 0 to log 2 and back, unpacked.
+fn three_logs() -> EvidenceFile {
+    let (mut rest, mut members) = (&include_bytes!("three-logs.evidence.zip")[..], Vec::new());
+    while rest.starts_with(b"PK\x03\x04") {
+        let (name, packed) = rest[30..].split_at(rest[26].into());
+        rest = packed;
+        let mut content = Vec::new();
+        flate2::bufread::DeflateDecoder::new(&mut rest).read_to_end(&mut content).unwrap();
+        members.push((String::from_utf8(name.to_vec()).unwrap(), content));
+    }
+    let manifest = serde_json::from_slice(&members.pop().unwrap().1).unwrap();
+    EvidenceFile { members, manifest }
+}
+
+#[test]
+fn a_file_over_three_logs_needs_every_member_and_the_end_of_every_log() {
+    let text = include_str!("three-logs.policy");
+    let check = |mut file: EvidenceFile, policy: &str| {
+        file.describe();
+        verify(&file.pack(), &Policy::parse(policy.as_bytes()).unwrap(), None)
+    };
+    assert_eq!(check(three_logs(), text).completeness, Completeness::Complete);
+    for place in 0..three_logs().members.len() {
+        let mut file = three_logs();
+        let (left_out, _) = file.members.remove(place);
+        let mut pages = 0;
+        for (name, _) in file.members.iter_mut().filter(|(name, _)| name.starts_with("pages/")) {
+            *name = format!("pages/{pages:06}.binpb");
+            pages += 1;
+        }
+        file.manifest["pages"] = pages.to_string().into();
+        let report = check(file, text);
+        assert_ne!(report.completeness, Completeness::Complete, "without {left_out}");
+        if left_out == "pages/000001.binpb" {
+            assert_eq!((report.integrity(), report.decisive_check().unwrap().name), (Integrity::ProvenWrong, CheckName::Logs));
+        }
+    }
+    let mut forked = three_logs();
+    let (_, proof) = forked.members.iter_mut().find(|(name, _)| name.starts_with("prefixes/")).unwrap();
+    proof.extend(format!("{}=\n", "A".repeat(43)).bytes());
+    assert_eq!(check(forked, text).integrity(), Integrity::ProvenWrong);
+    let current_only: String = text.split_inclusive('\n').filter(|line| !line.starts_with('#')).collect();
+    assert_eq!(check(three_logs(), &current_only).integrity(), Integrity::Undecided);
 }

@@ -10,6 +10,7 @@ use serde_json::json;
 use super::genesis::write_new;
 use crate::{
     connection::{Checked, Connection},
+    exit::Exit,
     output::{Answer, facts},
 };
 
@@ -36,7 +37,9 @@ pub(super) async fn run(out: Option<&Path>, connection: &Connection) -> Result<A
         "checkpoint": String::from_utf8_lossy(&note),
     });
     add_ended(&mut json, &ended);
-    Ok(Answer::new("proofline.checkpoint/v1", json, facts(rows)))
+    // Other commands only warn. This one exists to compare.
+    let exit = if connection.unproven()?.is_empty() { Exit::Done } else { Exit::Undecided };
+    Ok(Answer::new("proofline.checkpoint/v1", json, facts(rows)).ending(exit))
 }
 
 /// Says how each earlier log ended, and what was lost of it.

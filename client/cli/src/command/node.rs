@@ -81,8 +81,11 @@ pub(super) async fn run(command: NodeCommand, connection: &Connection) -> Result
 async fn policy(out: &Path, older: &[PathBuf], connection: &Connection) -> Result<Answer> {
     let present = connection.policy()?;
     let mut earlier = older.iter().map(|path| read_note(path).with_context(|| path.display().to_string())).collect::<Result<Vec<_>>>()?;
-    earlier.extend(connection.held_checkpoints()?);
+    let held = connection.held_checkpoints()?;
     let newest = newest_note(connection).await?;
+    // They wait for a log that may not be served. The new policy names the same end, so they can be compared later.
+    let waiting = connection.unproven()?;
+    earlier.extend(held.into_iter().filter(|note| !Checkpoint::parse_note(note).is_ok_and(|held| waiting.contains(&held))));
     let checkpoint = Checkpoint::parse_note(&newest)?;
     let bar = if connection.client.newest_log() == 0 { progress::bar(checkpoint.size.0, "entries") } else { progress::counter("entries") };
     let found = connection.client.policy_over_time(&present, &newest, &earlier, |entries| bar.inc(entries)).await;

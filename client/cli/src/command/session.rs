@@ -88,7 +88,7 @@ async fn list(tenant: &str, limit: usize, logs: &Client, connection: &Connection
     let covered = Some(covered).filter(|size| size.0 > 0);
     let mut beside =
         covered.map_or_else(String::new, |size| format!("as of the newest checkpoint, which covers {}", entries_in_words(size)));
-    beside.extend(losses(0..u32::MAX, connection).iter().map(|lost| format!("\n{lost}")));
+    losses(0..u32::MAX, connection).iter().for_each(|lost| anstream::eprintln!("{lost}"));
     if found.is_empty() {
         beside.push_str(&format!("\ntenant \"{}\" has no sessions in this log. Check that it is spelled right", escape(tenant)));
     }
@@ -132,6 +132,7 @@ async fn show(of: SessionSelector, connection: &Connection) -> Result<Answer> {
         ("as of", as_of(size, connection)),
     ];
     let open_during = logs::log_of(summary.first_index)..if summary.sealed { logs::log_of(summary.last_index) } else { u32::MAX };
+    losses(open_during, connection).iter().for_each(|lost| anstream::eprintln!("{lost}"));
     if summary.sealed {
         known.push(("rejected since", sealed::rejected(&rejected, rejected_unknown)));
     }
@@ -153,7 +154,7 @@ async fn show(of: SessionSelector, connection: &Connection) -> Result<Answer> {
         "rejected_unknown": rejected_unknown || (summary.sealed && logs::log_of(size.0) < connection.client.newest_log()),
         "checkpoint_size": size.to_string(),
     });
-    Ok(Answer::new("proofline.session/v1", json, text).beside(losses(open_during, connection).join("\n")))
+    Ok(Answer::new("proofline.session/v1", json, text))
 }
 
 fn as_of(size: TreeSize, connection: &Connection) -> String {

@@ -1,12 +1,17 @@
 //! What is held of logs that have ended.
 
+use std::time::Duration;
+
 use proofline_proto::logs;
 use proofline_verifier::{
     Checkpoint, ConsistencyError, ConsistencyProof, EndedLog, Policy, TlogProof, TreeSize, VerifiedCheckpoint, verify_consistency,
 };
 
 use super::{HeldCheckpoints, HeldError, proven_by_any};
-use crate::client::Client;
+use crate::{call::RetryPolicy, client::Client};
+
+/// Work in the newest log, such as a containment, must not wait for an ended one.
+const ONCE: RetryPolicy = RetryPolicy { within: Duration::ZERO, attempt: Duration::from_secs(3) };
 
 impl HeldCheckpoints {
     /// Returns the policy after the planned changes that were followed with this file. Their proofs are verified again.
@@ -25,6 +30,21 @@ impl HeldCheckpoints {
     pub fn of_ledger(&self, origin: &str) -> Result<Vec<String>, HeldError> {
         let all = self.read()?.checkpoints.into_iter();
         Ok(all.filter(|(held, _)| logs::split(held).0 == logs::split(origin).0).map(|(_, note)| note).collect())
+    }
+
+    /// Returns the held checkpoints of a ledger's ended logs that are not yet proven to lead to their ends. A comparison leaves
+    /// these for later if nobody serves the log; until then it could have been rewritten unnoticed.
+    ///
+    /// # Errors
+    /// [`HeldError::File`] and [`HeldError::Form`].
+    pub fn unproven(&self, policy: &Policy, origin: &str) -> Result<Vec<Checkpoint>, HeldError> {
+        let policy = self.remembered(policy)?;
+        let is_open = |held: &Checkpoint| {
+            policy
+                .ended(&held.origin)
+                .is_some_and(|ended| !(ended.proves(held) || (ended.end().is_loss() && held.size > ended.last().size)))
+        };
+        Ok(self.of_ledger(origin)?.iter().filter_map(|note| Checkpoint::parse_note(note.as_bytes()).ok()).filter(is_open).collect())
     }
 
     /// Follows the planned changes that the client has heard of. On return: their proofs are on disk.
@@ -69,8 +89,8 @@ impl HeldCheckpoints {
                     }
                 }
                 Some(ended) => {
-                    self.lead_to_end(&client.of_log(ended.number()), policy, ended, (&held, &note)).await?;
-                    continued = continued.max(Some(held.size));
+                    let is_proven = self.lead_to_end(&client.of_log(ended.number()), policy, ended, (&held, &note)).await?;
+                    continued = continued.max(is_proven.then_some(held.size));
                 }
                 None if held.origin == shown.origin => {}
                 None => return Err(undecided(ConsistencyError::OtherOrigin { origin: shown.origin.clone(), other: held.origin })),
@@ -80,30 +100,45 @@ impl HeldCheckpoints {
     }
 
     /// Proves a held checkpoint a prefix of its ended log, and holds the last one instead, so that the log is not needed again.
+    /// Returns false, and changes nothing, if nobody serves the log.
     async fn lead_to_end(
         &self,
         log: &Client,
         policy: &Policy,
         ended: &EndedLog,
         (held, note): (&Checkpoint, &str),
-    ) -> Result<(), HeldError> {
+    ) -> Result<bool, HeldError> {
         if ended.proves(held) {
-            return Ok(());
+            return Ok(true);
         }
-        let (last, last_note) = (ended.last(), log.checkpoint().await?);
+        let Some((log, last_note, shown)) = serving(log, policy, ended).await else { return Ok(false) };
+        let last = ended.last();
         let verify = |path: &[_]| verify_consistency(held.head(), last.head(), path).map_err(ConsistencyError::Tree);
         let proven = if held.size < last.size {
-            proven_by_any(log, (held.size, last.size), |proof: ConsistencyProof| verify(&proof.path)).await?
+            match proven_by_any(&log, (held.size, last.size), |proof: ConsistencyProof| verify(&proof.path)).await {
+                Err(HeldError::Call(_)) => return Ok(false),
+                proven => proven?,
+            }
         } else {
             verify(&[])
         };
         if let Err(source) = proven {
             return Err(HeldError::Rewritten { held: held.size, shown: last.size, kept: self.keep(last.size, &last_note)?, source });
         }
-        match policy.verify_checkpoint(&last_note) {
-            Ok(shown) if shown.to_checkpoint() == *last => self.replace(&shown, Some(note), &last_note).map(drop),
-            // The path has proven what matters. The next comparison asks again.
-            _ => Ok(()),
+        self.replace(&shown, Some(note), &last_note).map(|_| true)
+    }
+}
+
+/// Asks each endpoint once for the last checkpoint of a log. Returns a client that begins with the first that has it.
+async fn serving(log: &Client, policy: &Policy, ended: &EndedLog) -> Option<(Client, Vec<u8>, VerifiedCheckpoint)> {
+    let log = log.with_retry(ONCE);
+    let mut nodes: Vec<_> = (0..log.links().len()).filter_map(|place| log.pinned(place)).collect();
+    nodes.sort_by_key(|node| node.link().endpoint() != log.link().endpoint());
+    for node in nodes {
+        let Ok(note) = node.checkpoint().await else { continue };
+        if let Some(shown) = policy.verify_checkpoint(&note).ok().filter(|shown| shown.to_checkpoint() == *ended.last()) {
+            return Some((log.asking_first(node.link().endpoint()), note, shown));
         }
     }
+    None
 }

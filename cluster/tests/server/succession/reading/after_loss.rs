@@ -75,6 +75,7 @@ async fn nobody_accepts_a_shorter_history_without_being_told_what_is_lost() {
 async fn a_survivor_with_everything_answers_completely_and_a_log_that_nobody_serves_is_an_error() {
     let mut world = World::committing_every(100, 1, Tls::Mutual).await;
     append_through(&world, &mut world.collector("gateway").await, &[0]).await;
+    audit(&world, "checkpoint --held away.json", DONE, "");
     end_log(&world);
     continue_from(&mut world, 0, "").await;
     assert!(!audit(&world, "node policy --out new.policy", DONE, "after the loss of a majority").contains("LOST"));
@@ -90,6 +91,13 @@ async fn a_survivor_with_everything_answers_completely_and_a_log_that_nobody_ser
         audit(&world, line, DONE, "");
     }
     for line in ["lineage --session s TENANT", "session show s TENANT", "session list TENANT", "entry 1", "replay"] {
-        audit(&world, &format!("{line} --timeout 2"), UNREACHABLE, "LOG_NOT_HERE");
+        assert!(audit(&world, line, UNREACHABLE, "LOG_NOT_HERE").contains("after 1 attempt"));
     }
+
+    // A reader who last saw log 0 can work, and is compared once that log is back.
+    audit(&world, "entry 3000000000000 --held away.json", DONE, "warning: nobody serves log 0");
+    audit(&world, "node policy --held away.json --out away.policy", DONE, "warning: nobody serves log 0");
+    audit(&world, "checkpoint --held away.json", UNDECIDED, "warning: nobody serves log 0");
+    fs::rename(world.plan().root.join("cold"), world.plan().root.join("node-1/logs/0")).unwrap();
+    audit(&world, "checkpoint --held away.json", DONE, "");
 }

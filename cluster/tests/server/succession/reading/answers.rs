@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use proofline_client::{SourceEvent, TracedPage};
+use proofline_client::{EvidenceOrder, Existing, PayloadsWanted, SourceEvent, TracedPage};
 use proofline_cluster::{ORIGIN, TENANT, Tls};
 use proofline_proto::{
     logs,
@@ -166,4 +166,18 @@ async fn no_log_and_no_continuation_can_be_left_out() {
         assert_ne!(check(&policy, &asked, &pages[..=left_out]).unwrap().extent, Extent::Complete, "up to page {left_out}");
     }
     assert_eq!(check(&policy, &asked, &too_early), Err(AnswerFault::LogCut(0)), "true in its time, but it hides the way to the others");
+
+    let order = EvidenceOrder {
+        request: v1::TraceLineageRequest { question: Some(asked), kind: v1::AccessKind::EvidenceExport.into(), ..Default::default() },
+        asked: "while the log grows".to_owned(),
+        exported_unix_ns: 0,
+        consistent_with: None,
+        out: world.plan().root.join("growing.zip"),
+        existing: Existing::Kept,
+        payloads: PayloadsWanted::No,
+    };
+    // Each question is recorded, and `tail` waits for a checkpoint over that: so each part of the newest log has another one.
+    client(&world, "auditor").export_evidence(policy, &order, |_| drop(audit(&world, "tail --once", DONE, ""))).await.unwrap();
+    assert!(String::from_utf8_lossy(&file(&world, "growing.zip")).contains("prefixes/"));
+    audit(&world, "verify growing.zip", DONE, "completeness: complete");
 }
