@@ -60,7 +60,11 @@ impl Client {
     pub fn connect(profile: &Profile, retry: RetryPolicy) -> Result<Self, TlsError> {
         // Each endpoint has its share of the time: one that hangs leaves the others theirs.
         let share = retry.within / u32::try_from(profile.endpoints.len()).unwrap_or(u32::MAX).max(1);
-        let logs = Arc::new(Memory::open(&profile.origin, &profile.path));
+        let mut logs = Memory::open(&profile.origin, &profile.path);
+        // A collector needs no policy, so one that cannot be read is no error here.
+        let policy = profile.policy.is_file().then(|| profile.load_policy().ok()).flatten();
+        logs.of_policy = policy.and_then(|policy| policy.newest_log(&profile.origin)).unwrap_or(0);
+        let logs = Arc::new(logs);
         let link = |(place, endpoint): (usize, &Endpoint)| {
             Ok(Link::new(endpoint, channel(endpoint, profile.tls.as_ref(), share)?, place, Arc::clone(&logs)))
         };

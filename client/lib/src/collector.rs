@@ -103,6 +103,7 @@ impl Collector {
     /// [`JournalError`]; the directory belongs to one collector at a time.
     pub fn open(client: Client, signer: LaneSigner, directory: &Path) -> Result<Self, JournalError> {
         let journal = Journal::open(directory, signer.name())?;
+        client.recall_logs(&directory.join(following::LOGS));
         let since = journal.state().next_submission();
         let (untold, permitted) = (Vec::new(), BTreeSet::new());
         Ok(Self {

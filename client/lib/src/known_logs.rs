@@ -84,6 +84,11 @@ impl KnownLogs {
         (self.newest() > 0).then(|| self.newest_origin())
     }
 
+    /// Writes a copy for [`Memory::recall`].
+    pub(crate) fn write(&self, file: &Path) -> std::io::Result<()> {
+        write_file(file, &self.kept.encode_to_vec(), Existing::Replaced)
+    }
+
     pub(crate) fn is_settled(&self) -> bool {
         self.kept.settled == self.newest()
     }
@@ -181,6 +186,8 @@ pub(crate) struct Memory {
     known: RwLock<Arc<KnownLogs>>,
     /// `None` for a profile that is no file.
     file: Option<PathBuf>,
+    /// The newest log that the profile's policy names.
+    pub(crate) of_policy: u32,
 }
 
 impl Memory {
@@ -188,7 +195,7 @@ impl Memory {
         let ledger = logs::split(origin).0.to_owned();
         let file = profile.is_file().then(|| profile.with_extension("logs"));
         let kept = file.as_ref().and_then(|file| Kept::read(file, &ledger)).unwrap_or_default();
-        Self { known: RwLock::new(Arc::new(KnownLogs { ledger, kept })), file }
+        Self { known: RwLock::new(Arc::new(KnownLogs { ledger, kept })), file, of_policy: 0 }
     }
 
     pub(crate) fn get(&self) -> Arc<KnownLogs> {
@@ -207,6 +214,16 @@ impl Memory {
         is_same
     }
 
+    /// Takes what a copy knows beyond this.
+    pub(crate) fn recall(&self, copy: &Path) {
+        self.change(|known| match Kept::read(copy, &known.ledger) {
+            Some(kept) if kept.logs.len() > known.kept.logs.len() && begins_with(&kept.logs, &known.kept.logs) => {
+                KnownLogs { ledger: known.ledger.clone(), kept: Kept { settled: kept.settled.max(known.kept.settled), ..kept } }
+            }
+            _ => known.clone(),
+        });
+    }
+
     pub(crate) fn learn(&self, answers: &[v1::ListLogsResponse], nodes: usize) {
         self.change(|known| known.weigh(answers, nodes));
     }
@@ -219,7 +236,7 @@ impl Memory {
         }
         // Another process with the same profile may know more.
         let file = self.file.as_ref().filter(|file| Kept::read(file, &new.ledger).is_none_or(|kept| kept.settled <= new.kept.settled));
-        if let Some(Err(error)) = file.map(|file| write_file(file, &new.kept.encode_to_vec(), Existing::Replaced)) {
+        if let Some(Err(error)) = file.map(|file| new.write(file)) {
             tracing::debug!(%error, "the list of logs is not kept beside the profile: each process asks for it");
         }
         *known = Arc::new(new);

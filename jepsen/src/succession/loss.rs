@@ -167,10 +167,21 @@ async fn check_stops(stage: &mut Stage, place: usize) -> Result<()> {
 async fn both_return(stage: &mut Stage, survivor: usize, lost: [usize; 2], source: &mut Source, unaware: &mut Source) -> Result<()> {
     stage.cluster.kill(survivor)?;
     lost.iter().try_for_each(|place| stage.start(*place))?;
+    for name in ["unaware", "gateway"] {
+        let profile = stage.cluster.plan.profile(name);
+        fs::write(&profile, fs::read_to_string(&profile)?.replace("policy.txt", "first.policy"))?;
+    }
+    // As if its profile were read-only: only its journal knows the successor.
+    fs::remove_file(stage.cluster.plan.profile("gateway").with_extension("logs"))?;
     let mut misled = stage.collector("unaware", 0)?;
     ensure!(logs::log_of(write(stage, &mut misled, unaware).await?) == 0, "the lost nodes did not go on with the old log");
     let appended = tokio::time::timeout(TEMPTED_FOR, stage.collector("gateway", 0)?.append(source.more(3))).await;
     stage.findings.check(Predicate::OldLogFenced, !matches!(appended, Ok(Ok(_))), || format!("a collector took {appended:?}"));
+    stage.cluster.plan.add_client("unaware")?;
+    let opened = tokio::time::timeout(TEMPTED_FOR, stage.collector("unaware", 1)?.recover()).await;
+    stage
+        .findings
+        .check(Predicate::OldLogFenced, !matches!(opened, Ok(Ok(_))), || "a collector with the new policy opened a lane".to_owned());
     // One reader has met the successor; the other has only the new policy.
     stage.client("auditor")?.all_published().await?;
     for reader in ["admin", "auditor"] {

@@ -31,6 +31,10 @@ impl Client {
         self.known_logs().newest()
     }
 
+    pub(crate) fn recall_logs(&self, copy: &std::path::Path) {
+        self.ledger.logs.recall(copy);
+    }
+
     /// Asks a node for the logs, and all nodes if its answer is news. Sign for [`KnownLogs::newest_origin`] of what this returns.
     ///
     /// # Errors

@@ -30,11 +30,12 @@ pub type LogChannel = InterceptedService<Channel, LogMetadata>;
 pub struct LogMetadata {
     known: Arc<Memory>,
     log: Option<u32>,
+    at_least: u32,
 }
 
 impl Interceptor for LogMetadata {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        request.metadata_mut().insert(logs::NEWEST_LOG, self.known.get().newest().into());
+        request.metadata_mut().insert(logs::NEWEST_LOG, self.known.get().newest().max(self.at_least).into());
         if let Some(log) = self.log {
             request.metadata_mut().insert(logs::LOG, log.into());
         }
@@ -63,8 +64,17 @@ impl Link {
         Self { place, log, ..self.clone() }
     }
 
-    fn with_metadata(&self, log: Option<u32>) -> LogChannel {
-        InterceptedService::new(self.channel.clone(), LogMetadata { known: Arc::clone(&self.known), log })
+    /// A policy that names a successor keeps even a client that has never met it away from lost machines.
+    fn with_metadata(&self) -> LogChannel {
+        InterceptedService::new(
+            self.channel.clone(),
+            LogMetadata { known: Arc::clone(&self.known), log: None, at_least: self.known.of_policy },
+        )
+    }
+
+    /// A reader claims only the logs that it knows, so that `LOG_ENDED` tells it of the others.
+    fn for_reading(&self) -> LogChannel {
+        InterceptedService::new(self.channel.clone(), LogMetadata { known: Arc::clone(&self.known), log: self.log, at_least: 0 })
     }
 
     /// Returns the node's address.
@@ -76,7 +86,7 @@ impl Link {
     /// Returns the service for collectors.
     #[must_use]
     pub fn ingest_api(&self) -> IngestClient<LogChannel> {
-        IngestClient::new(self.with_metadata(None)).max_decoding_message_size(RECEIVED_BYTES_MAX).max_encoding_message_size(SENT_BYTES_MAX)
+        IngestClient::new(self.with_metadata()).max_decoding_message_size(RECEIVED_BYTES_MAX).max_encoding_message_size(SENT_BYTES_MAX)
     }
 
     /// The same without the metadata that names a log.
@@ -89,9 +99,7 @@ impl Link {
     /// Returns the service for auditors.
     #[must_use]
     pub fn audit_api(&self) -> AuditClient<LogChannel> {
-        AuditClient::new(self.with_metadata(self.log))
-            .max_decoding_message_size(RECEIVED_BYTES_MAX)
-            .max_encoding_message_size(SENT_BYTES_MAX)
+        AuditClient::new(self.for_reading()).max_decoding_message_size(RECEIVED_BYTES_MAX).max_encoding_message_size(SENT_BYTES_MAX)
     }
 
     /// The same without the metadata that names a log.
@@ -104,7 +112,7 @@ impl Link {
     /// Returns the service for operators.
     #[must_use]
     pub fn control_api(&self) -> ControlClient<LogChannel> {
-        ControlClient::new(self.with_metadata(None)).max_decoding_message_size(RECEIVED_BYTES_MAX).max_encoding_message_size(SENT_BYTES_MAX)
+        ControlClient::new(self.with_metadata()).max_decoding_message_size(RECEIVED_BYTES_MAX).max_encoding_message_size(SENT_BYTES_MAX)
     }
 
     /// The same without the metadata that names a log.
@@ -117,7 +125,7 @@ impl Link {
     /// Returns the service for payloads.
     #[must_use]
     pub fn payloads_api(&self) -> PayloadsClient<LogChannel> {
-        PayloadsClient::new(self.with_metadata(None)).max_encoding_message_size(SENT_BYTES_MAX)
+        PayloadsClient::new(self.with_metadata()).max_encoding_message_size(SENT_BYTES_MAX)
     }
 
     /// The same without the metadata that names a log.
@@ -130,6 +138,6 @@ impl Link {
     /// Returns the service for the logs of the ledger.
     #[must_use]
     pub fn logs_api(&self) -> LogsClient<LogChannel> {
-        LogsClient::new(self.with_metadata(None)).max_decoding_message_size(RECEIVED_BYTES_MAX).max_encoding_message_size(SENT_BYTES_MAX)
+        LogsClient::new(self.with_metadata()).max_decoding_message_size(RECEIVED_BYTES_MAX).max_encoding_message_size(SENT_BYTES_MAX)
     }
 }

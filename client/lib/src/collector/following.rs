@@ -16,11 +16,14 @@ use super::{
 use crate::{
     append_error::AppendError,
     call::{CallError, RetryPolicy},
+    journal::JournalError,
     lane::{ChainPosition, Epoch, Sequence},
     refusal::Refusal,
     source::SourceEvent,
 };
 
+/// A copy of the known logs in the journal's directory: that of the profile may be read-only.
+pub(super) const LOGS: &str = "logs";
 /// For answers that the collector can do without.
 const SHORT: Duration = Duration::from_secs(3);
 /// How long the journal's sources are believed without asking for a loss. No recovery is as quick.
@@ -137,6 +140,8 @@ impl Collector {
         let known = self.client.known_logs();
         let ends: Vec<_> = (self.log()..known.newest()).filter_map(|log| Some(known.end(log)?.loss()?.size)).collect();
         let (is_after_loss, sources, lost) = (!ends.is_empty(), self.known_sources(), self.lost_before(opened));
+        let path = self.journal_directory().join(LOGS);
+        known.write(&path).map_err(|source| JournalError::File { path, source })?;
         self.journal.moved(opened.successor(), opened.last(), ends)?;
         self.journal.opened(opened.epoch)?;
         let forgotten = sources - self.known_sources();

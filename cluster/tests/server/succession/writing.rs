@@ -2,7 +2,8 @@
 
 use std::{fs, path::Path, process::Stdio, time::Duration};
 
-use proofline_cluster::{Binaries, Plan, PlannedNode, Tls};
+use proofline_client::{AppendError, Appended};
+use proofline_cluster::{Binaries, ORIGIN, Plan, PlannedNode, Tls};
 use proofline_proto::{logs, v1};
 use serde_json::Value;
 use tokio::{
@@ -49,7 +50,7 @@ async fn a_batch_whose_receipt_moved_away_with_its_log_is_not_signed_again() {
     let asking = client(&world, "gateway");
     let head = async || {
         let request = v1::GetCollectorHeadRequest { collector_id: "gateway".to_owned(), lane: 0 };
-        asking.ingest_api().get_collector_head(request).await.unwrap().into_inner().last.unwrap()
+        asking.ingest_api().get_collector_head(request).await.unwrap().into_inner().last.unwrap_or_default()
     };
     tokio::time::timeout(Duration::from_secs(30), async { while head().await.sequence == 0 {} }).await.unwrap();
     end_log(&world);
@@ -64,6 +65,31 @@ async fn a_batch_whose_receipt_moved_away_with_its_log_is_not_signed_again() {
     let done = collector(&world, &signer).append((1..=3).flat_map(|source| events("s", source)).collect()).await.unwrap();
     let sent: Vec<_> = done.earlier.iter().chain(&done.receipts).map(|it| (logs::log_of(it.first_index), it.events.len())).collect();
     assert_eq!((done.known, sent), (3, vec![(1, 1)]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_collector_comes_back_from_a_successor_that_one_node_invented() {
+    // Another ledger of the same name stands in for the node that lies.
+    let (world, liar) = (World::found(2, Tls::Off).await, World::found(1, Tls::Off).await);
+    let signer = signer(&world, "gateway").await;
+    let request = v1::GetCollectorHeadRequest { collector_id: "gateway".to_owned(), lane: 0 };
+    let head = client(&world, "gateway").ingest_api().get_collector_head(request).await.unwrap().into_inner();
+    liar.command(&["alice"], v1::command::Action::RegisterCollector(head.registration.unwrap())).await.unwrap();
+    end_log(&liar);
+    let reach = |nodes: &[&PlannedNode]| {
+        let endpoints: Vec<_> = nodes.iter().map(|node| format!("http://{}", node.client)).collect();
+        fs::write(world.plan().profile("gateway"), format!("origin = {ORIGIN:?}\nendpoints = {endpoints:?}\npolicy = '../policy.txt'\n"))
+            .unwrap();
+        collector(&world, &signer)
+    };
+    let log_of = |done: Appended| logs::log_of(done.receipts[0].first_index);
+    assert_eq!(log_of(reach(&[liar.node(0)]).append(events("s", 1)).await.unwrap()), 1);
+
+    let mut gateway = reach(&[world.node(0), world.node(1), liar.node(0)]);
+    assert!(matches!(gateway.recover().await, Err(AppendError::AcknowledgedAndLost { .. })));
+    assert_eq!(log_of(gateway.append(events("s", 1)).await.unwrap()), 0);
+    drop(gateway);
+    assert_eq!(log_of(reach(&[liar.node(0), world.node(0), world.node(1)]).append(events("s", 2)).await.unwrap()), 0);
 }
 
 /// A directory in which every step is a command of the product.
@@ -168,7 +194,7 @@ async fn serve_the_first_log(site: &Site<'_>, both: &str, ports: &Plan) {
         format!("log = 0\ndirectory = '0'\nclient_listen = '{shelf}'\nnodes = {nodes}\n[client_tls]{tls}"),
     )
     .unwrap();
-    let _server = site.command("proofline-node serve-log --config shelf/serve.toml").spawn().unwrap();
+    let _server = site.command("proofline-node serve-log --config shelf/serve.toml").stderr(Stdio::null()).spawn().unwrap();
     fs::write(file, format!("{profile}\n[[logs]]\nnumber = 0\nendpoints = ['https://{shelf}']\n")).unwrap();
     // A node that joined the successor never had the first log.
     site.done(&format!("proofline entry 0 --profile shelf/profile.toml --node {}", ports.nodes[3].client)).await;
