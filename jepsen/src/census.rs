@@ -129,7 +129,7 @@ mod tests {
     fn entry(index: u64, position: u64, of: &Span) -> Vec<u8> {
         let correlation = v1::Correlation { trace_id: of.trace_id.clone(), span_id: of.span_id.clone(), ..Default::default() };
         let event = v1::Event { correlation: Some(correlation), ..Default::default() }.encode_to_vec().into();
-        let session = v1::SessionPosition { tenant_id: "t".to_owned(), session_id: "s".to_owned(), position };
+        let session = v1::SessionPosition { continues: None, tenant_id: "t".to_owned(), session_id: "s".to_owned(), position };
         let body = Some(Body::Event(v1::RecordedEvent { at: None, event }));
         let core = v1::EntryCore { index, session: Some(session), body, ..Default::default() };
         v1::Entry { core: core.encode_to_vec().into(), session_root: Vec::new() }.encode_to_vec()

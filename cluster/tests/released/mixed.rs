@@ -298,7 +298,6 @@ async fn an_old_journal_goes_on_in_a_successor_and_the_old_program_is_told_why_i
     let (old, new) = (release.program("proofline"), today("proofline"));
     let mixed = Mixed::found(plan, release, None).await;
     mixed.append(&old, "s");
-    mixed.done(&new, "upgrade --to 2 --draft --signer ALICE --signer BOB");
     mixed.done(&new, "log end --reason year --signer ALICE --signer BOB");
     let refused = mixed.run(&old, "append event-0.jsonl");
     assert!(refused.code == Some(1) && refused.err.contains("/log-1-"), "{refused:?}");
