@@ -26,8 +26,8 @@ const PER_LOG: u64 = 80;
 fn drawn(number: u64) -> SourceEvent {
     let [session, other, kind, ..] = *blake3::hash(&number.to_be_bytes()).as_bytes();
     // These make sure of a way from the first log to the last and back: s0, s101, s102, s103.
-    let planted = [(1, 0, 101), (2 * PER_LOG + 1, 101, 102), (2, 102, 103)].into_iter().find(|(at, ..)| *at == number);
-    let (session, other, kind) = planted.map_or((session % 100, other % 100, kind % 3), |(_, from, to)| (from, to, 0));
+    let fixed = [(1, 0, 101), (2 * PER_LOG + 1, 101, 102), (2, 102, 103)].into_iter().find(|(at, ..)| *at == number);
+    let (session, other, kind) = fixed.map_or((session % 100, other % 100, kind % 3), |(_, from, to)| (from, to, 0));
     let mut event = v1::Event::decode(&event(&format!("s{session}"))[..]).unwrap();
     event.observed_unix_ns = number;
     if session % 4 == 3 {
