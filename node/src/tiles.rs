@@ -331,7 +331,7 @@ mod tests {
     fn names_come_back() {
         for number in [0, 1, 999, 1_000, 999_999, 1_000_000, 1_234_067] {
             let name = TileName { number, width: WIDTH };
-            assert_eq!(TileName::parse(&name.number_path()), Some(name));
+            assert_eq!(TileName::parse(&number_path(number)), Some(name));
         }
     }
 

@@ -65,7 +65,7 @@ fn an_event_carries_what_its_session_and_attribution_name() {
     let place = v1::BatchPosition { collector_id: text("gw"), ..Default::default() };
     let finding = v1::Finding { rule_id: text("r"), ..Default::default() };
     let core = v1::EntryCore {
-        session: Some(v1::SessionPosition { tenant_id: text("t"), session_id: text("s"), position: 1 }),
+        session: Some(v1::SessionPosition { continues: None, tenant_id: text("t"), session_id: text("s"), position: 1 }),
         decision: Some(v1::Decision { findings: vec![finding], ..Default::default() }),
         body: Some(Body::Event(v1::RecordedEvent { at: Some(place), event: event.encode_to_vec().into() })),
         ..Default::default()

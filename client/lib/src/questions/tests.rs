@@ -38,7 +38,12 @@ fn entry(index: u64, body: EntryBody) -> LogEntry {
     let core = v1::EntryCore {
         index,
         committed_unix_ns: index,
-        session: is_event.then(|| v1::SessionPosition { tenant_id: "acme".into(), session_id: "run".into(), position: index }),
+        session: is_event.then(|| v1::SessionPosition {
+            continues: None,
+            tenant_id: "acme".into(),
+            session_id: "run".into(),
+            position: index,
+        }),
         decision: is_event.then(|| v1::Decision { verdict: v1::Verdict::Allow.into(), rule_set_digest: vec![7; 32], ..Default::default() }),
         body: Some(body),
     };

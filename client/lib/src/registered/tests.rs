@@ -36,6 +36,7 @@ fn genesis() -> v1::Genesis {
         operators: [("alice", 2), ("bob", 3)].map(operator).to_vec(),
         nodes: [1, 2, 3].map(node).to_vec(),
         grants: Vec::new(),
+        predecessor: None,
     }
 }
 
