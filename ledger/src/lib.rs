@@ -80,6 +80,6 @@ pub use replay::{Divergence, Replay};
 pub use rules::{Consequence, ENGINE, Mode, Rule, RuleFault, RuleProblem, RuleSet};
 pub use simulation::{RuleDifference, Simulation};
 pub use state::Ledger;
-pub use store::{CALLS_LEFT, Change, Changes, Direction, KeyRange, Lookups, MapStore, Row, Store, StoreFault, Table, WritableStore};
+pub use store::{Change, Changes, Direction, KeyRange, Lookups, MapStore, Row, Store, StoreFault, Table, WritableStore};
 pub use subject::Subject;
-pub use succession::{Ending, Inheritance, NoSuccessor, Tally, close_log};
+pub use succession::{Ending, Inheritance, NoSuccessor, Sweep, Tally, close_log};

@@ -128,5 +128,5 @@ pub const ACCESS_QUESTION_BYTES_MAX: usize = 16 * 1_024;
 pub const LAST_CHECKPOINT_BYTES_MAX: usize = 24 * 1024;
 /// Bytes of the keys of operators and nodes in the genesis of a successor.
 pub const SUCCESSOR_KEYS_BYTES_MAX: usize = 32 * 1024;
-/// The intents among so many last entries of a log go to its successor even if they are settled: late reports still find them.
-pub const RECENT_ENTRIES_INHERITED: u64 = 10_000;
+/// Last entries of a log that go to its successor even if nothing refers to them: late reports still find their intents.
+pub const RECENT_ENTRIES_INHERITED: u64 = 20_000;

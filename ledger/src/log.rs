@@ -16,6 +16,7 @@ use crate::frontier::Frontier;
 use crate::hash::{ContentHash, Hash, LogHash, TreeHash, facts_digests, state_digest};
 use crate::ids::{EntryIndex, TreeSize, UnixNanos};
 use crate::key;
+use crate::limits::RECENT_ENTRIES_INHERITED;
 use crate::row::{self, HeadRow};
 use crate::session::{OpenSession, Sessions, Slot};
 use crate::store::{Direction, KeyRange, Store, StoreFault, Table};
@@ -52,6 +53,8 @@ pub(crate) struct Log {
     pub(crate) end: Option<v1::LogEnded>,
     /// Entries of an earlier log were lost, and responders have not confirmed the recovery yet.
     pub(crate) unconfirmed: bool,
+    /// Entries before this index may be swept, unless something refers to them.
+    pub(crate) kept_from: u64,
     /// Index of the genesis.
     first: u64,
     tree: Frontier<LogHash>,
@@ -127,6 +130,7 @@ impl Log {
             erasures: head.erasures,
             end: head.end,
             unconfirmed: head.unconfirmed,
+            kept_from: head.kept_from,
             first: logs::start(head.size),
             edge: edge(store, head.size)?,
             tree: Frontier::restore(logs::within(head.size), peaks).ok_or_else(damaged)?,
@@ -151,6 +155,9 @@ impl Log {
     /// Becomes the next log, before its genesis. The counters and the state digest go on.
     pub(crate) fn succeed(&mut self, origin: &str, now: UnixNanos) {
         debug_assert!(self.appended.is_empty(), "a log ends between two applies");
+        if self.tree.size() > RECENT_ENTRIES_INHERITED {
+            self.kept_from = self.size().0 - RECENT_ENTRIES_INHERITED;
+        }
         origin.clone_into(&mut self.origin);
         self.first = logs::first(logs::number(origin));
         (self.tree, self.committed, self.end, self.now) = (Frontier::default(), self.first, None, now);
@@ -275,6 +282,7 @@ impl Log {
             erasures: self.erasures,
             end: self.end.clone(),
             unconfirmed: self.unconfirmed,
+            kept_from: self.kept_from,
         };
         writes.put(Table::Head, key::SINGLE, &head);
     }

@@ -44,6 +44,9 @@ pub(crate) struct HeadRow {
     /// Entries of an earlier log were lost, and responders have not confirmed the recovery yet.
     #[prost(bool, tag = "14")]
     pub(crate) unconfirmed: bool,
+    /// Entries before this index may be swept, unless something refers to them.
+    #[prost(uint64, tag = "15")]
+    pub(crate) kept_from: u64,
 }
 
 /// A row of [`Table::Lanes`].

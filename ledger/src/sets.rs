@@ -33,7 +33,7 @@ pub(crate) enum Set {
     SessionNotices = 12,
 }
 
-const _: () = assert!(matches!(crate::store::CALLS_LEFT.1.from, [set] if *set == Set::SessionCalls as u8));
+const _: () = assert!(matches!(crate::store::CALLS.1.from, [set] if *set == Set::SessionCalls as u8));
 
 /// Who touched a member of a session's set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -14,6 +14,7 @@ use thiserror::Error;
 /// - `Present` or `Absent`: whether a key that is looked up is mostly there.
 /// - `Held`: nearly every batch reads the rows again, so an apply leaves them in memory for the next one. `Read`: it does not.
 /// - `Inherited`: the next log begins with the rows. `Left`: they stay with their log, except those that `succession` picks.
+///   `Swept`: they remain in the state, and each node drops those that nothing refers to when it has time.
 macro_rules! tables {
     ($($(#[$about:meta])* $table:ident = $number:literal $name:literal $digest:ident $lookups:ident $memory:ident $fate:ident;)*) => {
         /// Names one keyspace. Keys sort as bytes; every integer in a key is big-endian, every string is length-prefixed.
@@ -92,13 +93,14 @@ enum Memory {
 enum Fate {
     Inherited,
     Left,
+    Swept,
 }
 
 tables! {
     /// One row: tree size and frontier, state digest, last committed time, counters.
     Head = 0 "head" Omitted Present Read Left;
     /// Entry index -> exact entry bytes.
-    Entries = 1 "entries" Omitted Present Read Left;
+    Entries = 1 "entries" Omitted Present Read Swept;
     /// Tile number -> the 256 leaf hashes of a full level-0 tile of the log tree.
     LogTiles = 2 "log_tiles" Omitted Present Read Left;
     /// Level (from 1) and number -> one hash of a higher tile row.
@@ -169,7 +171,7 @@ tables! {
     /// Tenant, store and record -> who wrote a memory last.
     MemoryRecords = 35 "memory_records" Digested Absent Read Inherited;
     /// Tenant, session and event id of an intent, and whether it was allowed -> its entry.
-    Intents = 36 "intents" Digested Absent Read Left;
+    Intents = 36 "intents" Digested Absent Read Swept;
     /// Tenant and entry index of an intent that was allowed and has no outcome -> when it was committed.
     Unresolved = 37 "unresolved" Omitted Present Read Inherited;
     /// Tenant and purpose id -> what was declared.
@@ -231,6 +233,12 @@ impl Table {
     #[must_use]
     pub const fn is_inherited(self) -> bool {
         matches!(self.fate(), Fate::Inherited)
+    }
+
+    /// Tells whether the next log begins with this table empty.
+    #[must_use]
+    pub const fn is_left(self) -> bool {
+        matches!(self.fate(), Fate::Left)
     }
 
     /// Tells whether an apply leaves rows of the table in memory for the next one.
@@ -310,8 +318,8 @@ pub trait Store {
     fn scan(&self, table: Table, range: KeyRange<'_>, direction: Direction, limit: usize) -> Result<Vec<Row>, StoreFault>;
 }
 
-/// The rows of an inherited table that stay with their log: there is one for each call.
-pub const CALLS_LEFT: (Table, KeyRange<'static>) = (Table::Members, KeyRange { from: &[11], to: &[12] });
+/// The rows of an inherited table that are swept: there is one for each call.
+pub(crate) const CALLS: (Table, KeyRange<'static>) = (Table::Members, KeyRange { from: &[11], to: &[12] });
 
 /// A store that a replay can fill.
 pub trait WritableStore: Store {
@@ -321,7 +329,7 @@ pub trait WritableStore: Store {
     /// [`StoreFault`] when the store fails.
     fn write(&mut self, changes: Changes) -> Result<(), StoreFault>;
 
-    /// Removes what stays with a log that ends: the tables that are not [inherited](Table::is_inherited), and [`CALLS_LEFT`].
+    /// Removes what stays with a log that ends: the tables that are [left](Table::is_left).
     ///
     /// # Errors
     /// [`StoreFault`] when the store fails.
@@ -371,14 +379,14 @@ impl WritableStore for MapStore {
     }
 
     fn leave_log(&mut self) -> Result<(), StoreFault> {
-        self.tables.retain(|(table, key), _| is_inherited(*table, key));
+        self.tables.retain(|(table, _), _| !table.is_left());
         Ok(())
     }
 }
 
 /// Tells whether a row goes to the next log whatever refers to it.
 pub(crate) fn is_inherited(table: Table, key: &[u8]) -> bool {
-    let (of_calls, calls) = CALLS_LEFT;
+    let (of_calls, calls) = CALLS;
     table.is_inherited() && !(table == of_calls && (calls.from..calls.to).contains(&key))
 }
 

@@ -1,11 +1,12 @@
 //! Begins the next log from the state of one that has ended.
 //!
-//! Most tables are inherited as they are: an index names its log, so no row needs to change. Of the tables that grow with every event,
-//! only the rows go along that something unfinished refers to. The successor is a function of the old entries and the [`Ending`], so
-//! every node derives it by itself, and so does a replay.
+//! Most tables are inherited as they are: an index names its log, so no row needs to change. Old entries stay in place until a [`Sweep`]
+//! drops them, so the change copies next to nothing. The successor is a function of the old entries and the [`Ending`]: every node derives
+//! it by itself, and so does a replay.
 
 mod inheritance;
 mod picked;
+mod sweep;
 mod tally;
 
 use proofline_proto::v1;
@@ -14,6 +15,7 @@ use thiserror::Error;
 use v1::entry_core::Body;
 
 pub use self::inheritance::Inheritance;
+pub use self::sweep::Sweep;
 pub use self::tally::Tally;
 use crate::apply::note_size;
 use crate::commands::{self, ending, registry};

@@ -303,6 +303,7 @@ impl Node {
         )));
         tasks.spawn(core.clone().run_until_cancelled_owned(succession::keep_tally(context.clone(), tallying)));
         tasks.spawn(core.clone().run_until_cancelled_owned(succession::tidy(context.clone())));
+        tasks.spawn(core.clone().run_until_cancelled_owned(succession::sweep(context.clone())));
         if let Some(transport) = secure.as_client() {
             tasks.spawn(core.clone().run_until_cancelled_owned(superseded::watch(context.clone(), transport)));
         }
@@ -402,6 +403,7 @@ async fn stop(of: Stopping) {
     abandon(proposing).await;
     // An error here means that Raft had stopped already.
     drop(context.raft.shutdown().await);
+    context.state.view().stop_sweeping();
     abandon(between).await;
     tasks.close();
     drop(context);

@@ -92,13 +92,10 @@ pub(crate) async fn keep_tally(context: Context, tallying: Tallying) -> Result<(
 
 /// Fetches the key of the newest log if this node missed it, finishes ended logs, and lets go of those that were moved away.
 pub(crate) async fn tidy(context: Context) {
-    let (mut progress, mut log, mut told) = (context.progress.clone(), context.state.view().log(), Ok(()));
+    let (mut progress, mut told) = (context.progress.clone(), Ok(()));
     loop {
         let (state, ended) = (context.state.view(), context.state.ended().clone());
-        if std::mem::replace(&mut log, state.log()) != log {
-            // The older snapshot keeps the files of the ended log on the disk. An error means that Raft has stopped.
-            drop(context.raft.trigger().snapshot().await);
-        }
+        let log = state.log();
         if let Some(successor) = state.successor().cloned() {
             let has_key = context.log_key(&successor.log_public_key).await.map(drop);
             let open = move || (0..log).filter_map(|earlier| ended.get(&state, earlier).err()).last();
@@ -110,6 +107,26 @@ pub(crate) async fn tidy(context: Context) {
             told = now;
         }
         if let Ok(Err(_)) = tokio::time::timeout(TIDIED_EVERY, progress.wait_for(|now| now.tree_size.log() > log)).await {
+            return;
+        }
+    }
+}
+
+/// Frees the room that the entries of ended logs take in the state.
+pub(crate) async fn sweep(context: Context) {
+    let mut progress = context.progress.clone();
+    loop {
+        let (installed, state) = (progress.borrow().installed, context.state.view());
+        match tokio::task::spawn_blocking(move || state.sweep()).await {
+            Ok(Ok(true)) => {
+                tracing::info!("the entries of ended logs are swept from the state");
+                // The older snapshot still holds their files. An error means that Raft has stopped.
+                drop(context.raft.trigger().snapshot().await);
+            }
+            Ok(Err(error)) => tracing::warn!(%error, "cannot sweep the entries of ended logs: the next start tries again"),
+            Ok(Ok(false)) | Err(_) => (),
+        }
+        if progress.wait_for(|now| now.installed != installed).await.is_err() {
             return;
         }
     }

@@ -227,7 +227,9 @@ pub(crate) enum Contained {
 fn intended<S: Store>(ledger: &Ledger, writes: &Writes<'_, S>, event: &v1::Event) -> Result<Option<Intended>, StoreFault> {
     let Some(Body::ActionOutcome(outcome)) = &event.body else { return Ok(None) };
     let session = event.session.as_ref().map_or("", |it| it.session_id.as_str());
-    let Some(index) = intent_at(writes, &event.tenant_id, session, &outcome.intent_event_id)?.map(EntryIndex) else { return Ok(None) };
+    let Some(index) = intent_at(ledger, writes, &event.tenant_id, session, &outcome.intent_event_id)?.map(EntryIndex) else {
+        return Ok(None);
+    };
     let Some((decision, action)) = intent_in(ledger, writes, index)? else { return Ok(None) };
     Ok(Some(Intended { index, verdict: decision.verdict(), same_call_as: decision.same_call_as, action }))
 }
@@ -251,14 +253,29 @@ fn first_report<S: Store>(ledger: &Ledger, writes: &mut Writes<'_, S>, event: &v
     calls::report(ledger, writes, event, &key::scoped(&event.tenant_id, &session.session_id))
 }
 
+/// Tells whether decisions know of an intent. Each node sweeps the settled intents of earlier logs at its own pace, so they must count as
+/// gone on all nodes.
+fn is_remembered<S: Store>(ledger: &Ledger, writes: &Writes<'_, S>, tenant: &str, index: u64) -> Result<bool, StoreFault> {
+    Ok(index >= ledger.log.kept_from || writes.has(Table::Unresolved, &sets::unresolved(tenant, EntryIndex(index)))?)
+}
+
 /// Finds the entry of an intent. Under one id in one session the strictest counts: nothing that comes later makes good what was
 /// not allowed.
-fn intent_at<S: Store>(writes: &Writes<'_, S>, tenant: &str, session: &str, event_id: &[u8]) -> Result<Option<u64>, StoreFault> {
+fn intent_at<S: Store>(
+    ledger: &Ledger,
+    writes: &Writes<'_, S>,
+    tenant: &str,
+    session: &str,
+    event_id: &[u8],
+) -> Result<Option<u64>, StoreFault> {
     for granted in [Granted::No, Granted::Yes] {
         let key = sets::intent(tenant, session, event_id, granted);
         if let Some(index) = writes.bytes(Table::Intents, &key)? {
             let index = index.try_into().map(u64::from_be_bytes);
-            return index.map(Some).map_err(|_| StoreFault::Damaged { table: Table::Intents, key: key.to_vec() });
+            let index = index.map_err(|_| StoreFault::Damaged { table: Table::Intents, key: key.to_vec() })?;
+            if is_remembered(ledger, writes, tenant, index)? {
+                return Ok(Some(index));
+            }
         }
     }
     Ok(None)

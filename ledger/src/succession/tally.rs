@@ -9,7 +9,7 @@ use std::ops::Bound;
 use crate::frontier::Frontier;
 use crate::hash::{ContentHash, Hash};
 use crate::key;
-use crate::store::{CALLS_LEFT, Changes, Direction, KeyRange, Row, Store, StoreFault, Table, is_inherited};
+use crate::store::{CALLS, Changes, Direction, KeyRange, Row, Store, StoreFault, Table, is_inherited};
 
 const ROWS_AT_ONCE: usize = 128;
 
@@ -94,7 +94,7 @@ pub(super) fn chunk(store: &impl Store, (table, first): &Place) -> Result<(Vec<R
     loop {
         let page = store.scan(*table, KeyRange { from: &from, to: &key::behind(&[]) }, Direction::Ascending, ROWS_AT_ONCE)?;
         let Some(last) = page.last() else { return Ok((rows, None)) };
-        from = if is_inherited(*table, &last.key) { [&last.key[..], &[0]].concat() } else { CALLS_LEFT.1.to.to_vec() };
+        from = if is_inherited(*table, &last.key) { [&last.key[..], &[0]].concat() } else { CALLS.1.to.to_vec() };
         for row in page.into_iter().filter(|row| is_inherited(*table, &row.key)) {
             if row.key != *first && matches!(blake3::hash(&row.key).as_bytes(), [0, ..]) {
                 return Ok((rows, Some(row.key)));

@@ -2,8 +2,8 @@
 
 use proofline_ledger::listing::{self, UnresolvedQuery};
 use proofline_ledger::{
-    ContentHash, Direction, Ending, EntryIndex, Hash, Inheritance, NoSuccessor, Outcome, PreparedGroup, Refusal, Replay, Table, Tally,
-    TreeHash as _, Wanted, WritableStore as _, entry, outlets, payloads,
+    Change, Changes, ContentHash, Direction, Ending, EntryIndex, Hash, Inheritance, KeyRange, NoSuccessor, Outcome, PreparedGroup, Refusal,
+    Replay, Store as _, Sweep, Table, Tally, TreeHash as _, Wanted, WritableStore as _, entry, outlets, payloads,
 };
 use proofline_proto::{logs, peer, peer::item::Item, v1};
 use proptest::prelude::*;
@@ -154,22 +154,69 @@ fn the_first_entry_of_a_session_in_a_log_names_its_earlier_root() {
     assert_eq!(places, [(0, Some(Box::new(v1::EarlierSession { last_index, entries: 3, root }))), (1, None)]);
 }
 
-#[test]
-fn an_open_intent_goes_along_however_old_and_a_settled_one_stays() {
-    let (mut world, mut collector) = World::with_collector();
-    raise(&mut world);
-    let with = |session, body| v1::Event { body: Some(body), ..event(session, "a") };
-    let outcome = v1::ActionOutcome { intent_event_id: vec![7; 16], status: v1::OutcomeStatus::Succeeded.into(), ..Default::default() };
-    let settle = |session| with(session, v1::event::Body::ActionOutcome(outcome.clone()));
-    let first = collector.append(&mut world, vec![event("open", "a"), event("done", "a"), settle("done")]).unwrap().first_index;
-    for _ in 0..proofline_ledger::limits::RECENT_ENTRIES_INHERITED / 100 {
-        collector.append(&mut world, vec![with("other", v1::event::Body::RunStarted(Default::default())); 100]).unwrap();
+fn fill(world: &mut World, collector: &mut Collector) {
+    let started = v1::Event { body: Some(v1::event::Body::RunStarted(Default::default())), ..event("filler", "filler") };
+    for _ in 0..proofline_ledger::limits::RECENT_ENTRIES_INHERITED / 1_000 {
+        collector.append(world, vec![started.clone(); 1_000]).unwrap();
     }
+}
+
+/// Drops what a node may drop, and returns from which tables.
+fn sweep(world: &mut World) -> Vec<Table> {
+    let (sweep, mut rows) = (Sweep::of(&world.store).unwrap(), Vec::new());
+    for table in Sweep::TABLES {
+        let (from, to) = sweep.range(table);
+        let found = world.store.scan(table, KeyRange { from: &from, to: &to }, Direction::Ascending, usize::MAX).unwrap();
+        rows.extend(found.into_iter().filter(|it| sweep.drops(table, &it.key, &it.value)).map(|it| Change {
+            table,
+            key: it.key,
+            value: None,
+        }));
+    }
+    let mut tables: Vec<_> = rows.iter().map(|row| row.table).collect();
+    tables.dedup();
+    world.store.commit(Changes { rows });
+    world.reopen();
+    tables
+}
+
+#[test]
+fn a_node_that_has_swept_decides_as_one_that_has_not() {
+    use proptest::{strategy::ValueTree as _, test_runner::TestRunner};
+    let mut script = Script::new();
+    raise(&mut script.world);
+    let steps = prop::collection::vec(step(), 400).new_tree(&mut TestRunner::deterministic()).unwrap().current();
+    steps.iter().for_each(|step| script.carry_out(step));
+    let (mut world, mut collector) = (script.world, Collector::new("gateway-2", 51));
+    world.command(&[ALICE, BOB], Action::ActivateRules(crate::deciding::activation(""))).unwrap();
+    world.command(&[ALICE], collector.registration()).unwrap();
+    collector.open(&mut world).unwrap();
+    let call = |session, protocol: &str| {
+        let tool = Some(v1::Tool { name: "query".to_owned(), call_id: "c1".to_owned(), ..Default::default() });
+        let body =
+            Some(v1::event::Body::ActionIntent(v1::ActionIntent { verb: v1::ActionVerb::ToolCall.into(), tool, ..Default::default() }));
+        v1::Event {
+            body,
+            correlation: Some(v1::Correlation { protocol: protocol.to_owned(), ..Default::default() }),
+            ..event(session, "a")
+        }
+    };
+    let outcome = v1::ActionOutcome { intent_event_id: vec![7; 16], status: v1::OutcomeStatus::Succeeded.into(), ..Default::default() };
+    let settle = |session| v1::Event { body: Some(v1::event::Body::ActionOutcome(outcome.clone())), ..event(session, "a") };
+    let open = collector.append(&mut world, vec![call("open", "mcp"), call("done", "mcp"), settle("done")]).unwrap().first_index;
+    fill(&mut world, &mut collector);
     change(&mut world, &mut collector);
-    assert_eq!([first, first + 1].map(|index| listing::entry(&world.store, EntryIndex(index)).unwrap().is_some()), [true, false]);
-    assert_eq!(unfinished(&world), ["openquery"]);
-    collector.append(&mut world, vec![settle("open")]).unwrap();
-    assert_eq!(unfinished(&world), [""; 0]);
+
+    let mut swept = world.through_snapshot();
+    assert_eq!(sweep(&mut swept), Sweep::TABLES);
+    assert_eq!(unfinished(&swept), unfinished(&world));
+    assert!(unfinished(&swept).contains(&"openquery".to_owned()));
+    let late = vec![call("open", "otlp"), settle("open"), settle("done"), call("done", "otlp")];
+    let first = collector.clone().append(&mut world, late.clone()).unwrap().first_index;
+    collector.append(&mut swept, late).unwrap();
+    assert_eq!(swept.ledger.state_digest(), world.ledger.state_digest());
+    assert_eq!([first, first + 3].map(|index| swept.entry(index).decision.unwrap().same_call_as), [open, 0]);
+    assert!(!unfinished(&swept).contains(&"openquery".to_owned()));
 }
 
 #[test]

@@ -246,11 +246,10 @@ impl Applier {
             NoSuccessor::Refused(refusal) => ApplyError::NoSuccessor(Box::new(refusal)),
             NoSuccessor::Store(fault) => fault.into(),
         })?;
-        let copied = changes.rows.len();
         self.progress.send_modify(|progress| progress.taken = TreeSize(u64::MAX));
         self.writer.succeed(changes)?;
         self.reopen()?;
-        tracing::info!(origin = self.ledger.origin(), copied, took = ?began.elapsed(), "the next log has begun");
+        tracing::info!(origin = self.ledger.origin(), took = ?began.elapsed(), "the next log has begun");
         Ok(())
     }
 

@@ -1,14 +1,18 @@
+mod sweeping;
+
 use std::{path::Path, sync::Arc};
 
+use arc_swap::ArcSwapOption;
 use openraft::{LogId, StoredMembership};
-use proofline_ledger::{CALLS_LEFT, WritableStore};
 use proofline_ledger::{Change, Changes, Direction, KeyRange, Lookups, Row, Store, StoreFault, Table, limits::APPLY_VERSION, listing};
+use proofline_ledger::{Sweep, WritableStore};
 use rocksdb::{
     BlockBasedOptions, Cache, ColumnFamily, ColumnFamilyDescriptor, DB, DBCompressionType, FlushOptions, IteratorMode, Options,
     ReadOptions, WriteBatch, WriteOptions, checkpoint::Checkpoint,
 };
 use tokio::sync::watch;
 
+use self::sweeping::swept;
 use super::{
     Position, StoreError,
     directory::Directory,
@@ -72,6 +76,8 @@ pub struct StateDb {
     unlogged: WriteOptions,
     /// Readers never see it change: the next log gets another database.
     successor: Option<Successor>,
+    /// What compactions drop, while a sweep is under way.
+    sweep: Arc<ArcSwapOption<Sweep>>,
     damage: watch::Sender<Option<String>>,
     // After `db`: a field is dropped after those before it, and the files go only when the database is closed.
     directory: Arc<Directory>,
@@ -101,14 +107,14 @@ impl StateDb {
         options.set_max_open_files(OPEN_FILES_MAX);
         options.set_keep_log_file_num(4);
         options.set_max_log_file_size(NOTES_BYTES);
-        let tables = Table::ALL.iter().map(|table| (table.name(), table.lookups()));
-        let families = tables
-            .chain([(POSITION, Lookups::Present)])
-            .map(|(name, lookups)| ColumnFamilyDescriptor::new(name, family_options(caches, lookups)));
+        let sweep = Arc::default();
+        let families = Table::ALL.into_iter().map(|table| (table.name(), swept(table, &sweep, family_options(caches, table.lookups()))));
+        let families = families.chain([(POSITION, family_options(caches, Lookups::Present))]);
+        let families = families.map(|(name, options)| ColumnFamilyDescriptor::new(name, options));
         let db = open(&options, directory.path(), families.collect()).map_err(|error| StoreError::database("opening", error))?;
         let mut unlogged = WriteOptions::default();
         unlogged.disable_wal(true);
-        let opened = Self { db, unlogged, successor: None, damage: caches.damage.clone(), directory };
+        let opened = Self { db, unlogged, successor: None, sweep, damage: caches.damage.clone(), directory };
         match opened.apply_version()? {
             later if later > APPLY_VERSION => Err(StoreError::LaterVersion(later)),
             _ => opened.identified(),
@@ -321,8 +327,8 @@ impl WritableStore for StateDb {
     }
 
     fn leave_log(&mut self) -> Result<(), StoreFault> {
-        let left = Table::ALL.into_iter().filter(|table| !table.is_inherited());
-        for (table, range) in left.map(|table| (table, KeyRange { from: &[], to: &BEHIND_ALL })).chain([CALLS_LEFT]) {
+        let range = KeyRange { from: &[], to: &BEHIND_ALL };
+        for table in Table::ALL.into_iter().filter(|table| table.is_left()) {
             // Whole files go at once, whatever their size. The tombstone covers the few that are left.
             let family = self.table(table)?;
             let gone = self.db.delete_file_in_range_cf(family, range.from, range.to);

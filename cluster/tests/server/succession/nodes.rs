@@ -14,9 +14,18 @@ use tokio::net::TcpListener;
 use super::{REGISTRARS, end_log, typed};
 use crate::{
     archive::expect,
-    forgetting::{commit, destroyed_everywhere, get, holds, put, reason},
+    forgetting::{Given, commit, destroyed_everywhere, get, holds, put, reason},
     world::{World, event, repeat_through},
 };
+
+/// Waits until a node has logged these words.
+async fn logged(world: &World, place: usize, words: &str) {
+    let until = std::time::Instant::now() + std::time::Duration::from_secs(90);
+    while !fs::read_to_string(world.cluster.log(world.node(place))).unwrap().contains(words) {
+        assert!(std::time::Instant::now() < until, "node {place} did not log {words:?}");
+        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+    }
+}
 
 #[tokio::test]
 async fn a_program_that_knows_no_successors_gets_its_receipts_and_is_told_what_to_do() {
@@ -46,7 +55,13 @@ async fn payloads_stay_when_their_log_moves_away_and_an_erasure_reaches_them() {
     let early = commit(&world, &mut gateway, b"uploaded before the end", &[0, 1, 2]).await;
     let late = commit(&world, &mut gateway, b"uploaded after it", &[0, 1, 2]).await;
     put(&world, 0, &early).await.unwrap();
+    for _ in 0..proofline_ledger::limits::RECENT_ENTRIES_INHERITED / 1_000 {
+        repeat_through(&world, "gateway", gateway.sign(vec![event("s"); 1_000]), &[0, 1, 2]).await;
+    }
     end_log(&world);
+    for place in 0..3 {
+        logged(&world, place, "are swept from the state").await;
+    }
     put(&world, 1, &late).await.unwrap();
     for place in 0..3 {
         holds(&world, place, 2).await;
@@ -58,6 +73,8 @@ async fn payloads_stay_when_their_log_moves_away_and_an_erasure_reaches_them() {
     }
     world.cluster.start_all().await.unwrap();
     holds(&world, 2, 2).await;
+    let swept = get(&world, 0, &Given { index: late.index + 1, digest: late.digest.clone(), content: Vec::new() }).await.unwrap_err();
+    assert!(swept.message().contains("no node has this payload"), "the entry is still there: {swept}");
     for given in [&early, &late] {
         assert_eq!(get(&world, 2, given).await.unwrap().content, given.content);
     }

@@ -101,7 +101,13 @@ pub(super) fn report<S: Store>(
     let tool = intent.tool.as_ref();
     let id = tool.map_or("", |tool| tool.call_id.as_str());
     let reporter = Reporter { vantage: event.vantage, protocol: sets::short(event.correlation.as_ref().map_or("", |it| &it.protocol)) };
-    let open = |key: RowKey| writes.read::<CallsRow>(Table::Members, &key).map(|row| (key, row.unwrap_or_default()));
+    let open = |key: RowKey| -> Result<_, StoreFault> {
+        let mut calls = Vec::new();
+        for call in writes.read::<CallsRow>(Table::Members, &key)?.unwrap_or_default().calls {
+            calls.extend(super::is_remembered(ledger, writes, &event.tenant_id, call.first)?.then_some(call));
+        }
+        Ok((key, CallsRow { calls }))
+    };
     let [of_id, of_content] = keys(writes, scope, intent).map(|key| key.map(open).transpose());
     let (of_id, of_content) = (of_id?, of_content?);
     // Who is not remembered could report without end.
@@ -132,7 +138,7 @@ pub(super) fn report<S: Store>(
 }
 
 /// Returns the keys of the rows that remember a call: by its id, and by its content.
-pub(crate) fn keys<S: Store>(writes: &Writes<'_, S>, scope: &[u8], intent: &v1::ActionIntent) -> [Option<RowKey>; 2] {
+fn keys<S: Store>(writes: &Writes<'_, S>, scope: &[u8], intent: &v1::ActionIntent) -> [Option<RowKey>; 2] {
     let (id, name) = intent.tool.as_ref().map_or(("", ""), |tool| (&tool.call_id, &tool.name));
     let key = |kind: &str, name: &str| sets::calls(writes, scope, &sets::joined(kind, name));
     let is_known = intent.action_digest.len() == DIGEST_BYTES;
@@ -140,6 +146,11 @@ pub(crate) fn keys<S: Store>(writes: &Writes<'_, S>, scope: &[u8], intent: &v1::
 }
 
 impl CallsRow {
+    /// Returns the entries of the first reports.
+    pub(crate) fn firsts(&self) -> impl Iterator<Item = u64> {
+        self.calls.iter().map(|it| it.first)
+    }
+
     fn note(&mut self, seen: &CallSeen) {
         match self.calls.iter_mut().find(|it| it.first == seen.first) {
             Some(known) => {

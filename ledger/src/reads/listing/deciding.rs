@@ -175,6 +175,10 @@ pub fn carried_out(store: &impl Store, outcome: &v1::EntryCore) -> Result<Option
     let Some(index) = store.get(Table::Intents, &key)? else { return Ok(None) };
     let index = index.try_into().map(u64::from_be_bytes);
     let index = index.map_err(|_| StoreFault::Damaged { table: Table::Intents, key: key.to_vec() })?;
+    // A sweep may be between the entry and the row that finds it.
+    if entry::entry(store, EntryIndex(index))?.is_none() {
+        return Ok(None);
+    }
     let (core, event) = recorded_at(store, EntryIndex(index))?;
     let decision = core.decision.unwrap_or_default();
     let Some(v1::event::Body::ActionIntent(intent)) = event.body.filter(|_| decision.verdict() == v1::Verdict::Deny) else {

@@ -1,0 +1,96 @@
+//! Which entries of earlier logs a state no longer needs, and the rows that only find those entries.
+//!
+//! Always true: no decision depends on whether such a row is still there. What refers to an old entry can end, but never begins anew.
+
+use proofline_proto::{logs, v1::entry_core::Body};
+use prost::Message as _;
+
+use crate::events::facts::calls::CallsRow;
+use crate::ids::EntryIndex;
+use crate::key;
+use crate::reads::outlets;
+use crate::row::{self, ApprovalRow, HeadRow};
+use crate::store::{CALLS, Direction, KeyRange, Row, Store, StoreFault, Table, is_inherited};
+
+/// Tables whose keys end with the index of an entry that their readers need.
+const REFERRING: [Table; 5] = [Table::Commands, Table::ContainmentLog, Table::Unresolved, Table::AfterContainment, Table::Deliveries];
+const ROWS_AT_ONCE: usize = 4_096;
+
+/// Decides which rows a store may drop. It stays valid as the state goes on.
+#[derive(Debug)]
+pub struct Sweep {
+    kept_from: u64,
+    /// The entries before that which something refers to, in order.
+    referred: Vec<u64>,
+}
+
+impl Sweep {
+    /// The tables that have rows to drop.
+    pub const TABLES: [Table; 3] = [Table::Intents, CALLS.0, Table::Entries];
+
+    /// Finds what a state refers to. The store must not change meanwhile.
+    ///
+    /// # Errors
+    /// [`StoreFault`] when the store fails.
+    pub fn of(store: &impl Store) -> Result<Self, StoreFault> {
+        let HeadRow { kept_from, .. } = row::read(store, Table::Head, key::SINGLE)?.unwrap_or_default();
+        let mut referred: Vec<u64> = (0..=logs::log_of(kept_from)).map(logs::first).collect();
+        for table in REFERRING.into_iter().chain([Table::Outbox, Table::Approvals]) {
+            each_row(store, table, |found| {
+                let index = match table {
+                    Table::Outbox => key::outbox_place(&found.key).map(|(index, _)| index.0),
+                    Table::Approvals => Some(row::decode::<ApprovalRow>(table, &found.key, &found.value)?.intent_index),
+                    _ => found.key.last_chunk().copied().map(u64::from_be_bytes),
+                };
+                let further = match index.filter(|_| matches!(table, Table::ContainmentLog | Table::Deliveries)) {
+                    Some(index) => named_by(store, EntryIndex(index))?,
+                    None => None,
+                };
+                referred.extend(index.into_iter().chain(further).filter(|index| *index < kept_from));
+                Ok(())
+            })?;
+        }
+        referred.sort_unstable();
+        Ok(Self { kept_from, referred })
+    }
+
+    /// Returns the keys from which and up to which a table has rows to drop.
+    #[must_use]
+    pub fn range(&self, table: Table) -> (Vec<u8>, Vec<u8>) {
+        match table {
+            Table::Entries => (Vec::new(), key::entry(EntryIndex(self.kept_from)).to_vec()),
+            _ if table == CALLS.0 => (CALLS.1.from.to_vec(), CALLS.1.to.to_vec()),
+            _ => (Vec::new(), key::behind(&[]).to_vec()),
+        }
+    }
+
+    /// Tells whether a row may go. One that cannot be read stays.
+    #[must_use]
+    pub fn drops(&self, table: Table, key: &[u8], value: &[u8]) -> bool {
+        let is_gone = |index: u64| index < self.kept_from && self.referred.binary_search(&index).is_err();
+        match table {
+            Table::Entries => key.try_into().map(u64::from_be_bytes).is_ok_and(is_gone),
+            Table::Intents => value.try_into().map(u64::from_be_bytes).is_ok_and(is_gone),
+            _ => table == CALLS.0 && !is_inherited(table, key) && CallsRow::decode(value).is_ok_and(|row| row.firsts().all(is_gone)),
+        }
+    }
+}
+
+/// Returns the cause of a containment, or the entry that a delivery told of.
+fn named_by(store: &impl Store, index: EntryIndex) -> Result<Option<u64>, StoreFault> {
+    Ok(match outlets::core(store, index)?.and_then(|core| core.body) {
+        Some(Body::Containment(change)) => Some(change.cause_index),
+        Some(Body::OutletDelivery(delivery)) => Some(delivery.entry_index),
+        _ => None,
+    })
+}
+
+pub(super) fn each_row(store: &impl Store, table: Table, mut see: impl FnMut(&Row) -> Result<(), StoreFault>) -> Result<(), StoreFault> {
+    let mut from = Vec::new();
+    loop {
+        let page = store.scan(table, KeyRange { from: &from, to: &key::behind(&[]) }, Direction::Ascending, ROWS_AT_ONCE)?;
+        let Some(last) = page.last() else { return Ok(()) };
+        from = [&last.key[..], &[0]].concat();
+        page.iter().try_for_each(&mut see)?;
+    }
+}
