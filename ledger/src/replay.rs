@@ -2,6 +2,8 @@
 
 mod states;
 
+use std::collections::VecDeque;
+
 use proofline_proto::{logs, v1};
 use prost::bytes::Bytes;
 use thiserror::Error;
@@ -11,6 +13,7 @@ use crate::entry;
 use crate::event::Rejected;
 use crate::hash::Hash;
 use crate::ids::{EntryIndex, TreeSize, UnixNanos};
+use crate::key;
 use crate::prepare::{
     PreparedAccess, PreparedBatch, PreparedCommand, PreparedCommitment, PreparedDelivery, PreparedEvent, PreparedGroup, PreparedItem,
     PreparedOpenLane, events_root,
@@ -19,7 +22,7 @@ use crate::reads::listing;
 use crate::refusal::Refusal;
 use crate::replay::states::States;
 use crate::state::Ledger;
-use crate::store::{MapStore, StoreFault, WritableStore};
+use crate::store::{Change, Changes, MapStore, StoreFault, Table, WritableStore};
 use crate::succession::{Ending, NoSuccessor, Tally, close_log};
 
 /// The first difference between a log and what the state machine makes of it.
@@ -87,6 +90,8 @@ pub struct Replay<S = MapStore> {
     origin: String,
     batch: Option<Pending>,
     states: States,
+    /// Of the batches to come, once somebody gave any.
+    signatures: Option<VecDeque<Vec<u8>>>,
     /// Entries that were pushed. The ledger may be ahead of it: some submissions make entries of their own behind theirs.
     pushed: u64,
 }
@@ -129,7 +134,32 @@ impl<S: WritableStore> Replay<S> {
     /// # Errors
     /// [`Divergence::Store`] when the store fails.
     pub fn over(store: S) -> Result<Self, Divergence> {
-        Ok(Self { ledger: Ledger::open(&store)?, store, origin: String::new(), batch: None, states: States::default(), pushed: 0 })
+        Ok(Self {
+            ledger: Ledger::open(&store)?,
+            store,
+            origin: String::new(),
+            batch: None,
+            states: States::default(),
+            signatures: None,
+            pushed: 0,
+        })
+    }
+
+    /// Takes the signatures of the batches that come next. From now on each batch needs one, which is checked and stored.
+    pub fn sign_with(&mut self, statements: Vec<v1::BatchStatement>) {
+        self.signatures.get_or_insert_default().extend(statements.into_iter().map(|it| it.signature));
+    }
+
+    /// Stores checkpoints of the log so far, which are no entries.
+    ///
+    /// # Errors
+    /// [`Divergence::Store`] when the store fails.
+    pub fn keep_checkpoints(&mut self, newest: Vec<u8>, former: Vec<v1::FormerCheckpoint>) -> Result<(), Divergence> {
+        let notes =
+            former.into_iter().map(|it| (it.command_index.to_be_bytes().to_vec(), it.checkpoint)).chain([(key::SINGLE.to_vec(), newest)]);
+        Ok(self
+            .store
+            .write(Changes { rows: notes.map(|(key, note)| Change { table: Table::Checkpoint, key, value: Some(note) }).collect() })?)
     }
 
     /// Takes the next entry.
@@ -260,7 +290,11 @@ impl<S: WritableStore> Replay<S> {
     }
 
     /// Rebuilds a batch from what the entries and the state before it say: the key from the registry, `previous` from the lane.
-    fn committed_batch(&self, at: &v1::BatchPosition, events: Vec<PreparedEvent>) -> Result<Result<PreparedBatch, Refusal>, Divergence> {
+    fn committed_batch(
+        &mut self,
+        at: &v1::BatchPosition,
+        events: Vec<PreparedEvent>,
+    ) -> Result<Result<PreparedBatch, Refusal>, Divergence> {
         let head = listing::collector_head(&self.store, &at.collector_id, crate::ids::Lane(at.lane))?;
         let registered = listing::collector(&self.store, &at.collector_id)?.and_then(|it| it.registration);
         let statement = v1::BatchStatement {
@@ -272,9 +306,10 @@ impl<S: WritableStore> Replay<S> {
             previous: head.last.map_or_else(|| Hash::ZERO.0.to_vec(), |last| last.digest),
             event_count: u32::try_from(events.len()).unwrap_or(u32::MAX),
             events_root: events_root(&events).0.to_vec(),
-            signature: Vec::new(),
+            signature: self.signatures.as_mut().and_then(VecDeque::pop_front).unwrap_or_default(),
         };
-        Ok(PreparedBatch::committed(statement, events, &self.origin))
+        let prepare = if self.signatures.is_some() { PreparedBatch::with_statement } else { PreparedBatch::committed };
+        Ok(prepare(statement, events, &self.origin))
     }
 
     fn apply(&mut self, index: EntryIndex, time: UnixNanos, item: PreparedItem, expected: &[Bytes]) -> Result<(), Divergence> {

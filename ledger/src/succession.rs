@@ -139,6 +139,7 @@ impl Ledger {
         }
         commands::check_signers(writes, order)?;
         self.log.version = self.log.version.max(2);
+        self.log.unconfirmed |= loss.from_backup;
         self.log.unconfirmed |= !loss.lost().is_empty();
         registry::replace_nodes(writes, &loss.nodes, self.log.next())
     }

@@ -62,6 +62,10 @@ pub enum Rpc {
     AdmitReader,
     /// `Logs.ProveRows`
     ProveRows,
+    /// `Logs.BeginBackup`
+    BeginBackup,
+    /// `Logs.ReadSignatures`
+    ReadSignatures,
     /// `Control.SubmitCommand`
     SubmitCommand,
     /// `Control.ListAgents`
@@ -131,7 +135,7 @@ pub enum Needs {
 
 impl Rpc {
     /// Every procedure, in the order of the contract.
-    pub const ALL: [Self; 50] = [
+    pub const ALL: [Self; 52] = [
         Self::OpenLane,
         Self::Append,
         Self::Propose,
@@ -155,6 +159,8 @@ impl Rpc {
         Self::PrepareSuccessor,
         Self::AdmitReader,
         Self::ProveRows,
+        Self::BeginBackup,
+        Self::ReadSignatures,
         Self::SubmitCommand,
         Self::ListAgents,
         Self::ListCollectors,
@@ -210,9 +216,13 @@ impl Rpc {
             | Self::TraceLineage
             | Self::GetFacts
             | Self::AfterContainment => Needs::AnyOf(&[Role::Auditor, Role::Responder]),
-            Self::GetRegistrations | Self::EntryBundle | Self::GetPayload | Self::AdmitReader | Self::ProveRows => {
-                Needs::AnyOf(&[Role::Auditor])
-            }
+            Self::GetRegistrations
+            | Self::EntryBundle
+            | Self::GetPayload
+            | Self::AdmitReader
+            | Self::ProveRows
+            | Self::BeginBackup
+            | Self::ReadSignatures => Needs::AnyOf(&[Role::Auditor]),
             Self::SubmitCommand | Self::PutCertificates => Needs::AnyOf(&[Role::Operator, Role::Responder]),
             Self::WatchContainment => Needs::AnyOf(&[Role::Collector, Role::Auditor, Role::Responder, Role::Operator]),
             Self::ListAgents

@@ -80,6 +80,9 @@ pub struct Planning {
     /// Which node.
     #[command(flatten)]
     pub source: Source,
+    /// Start from this backup, when no node survived. The configuration is that of a new node, with a new id and key
+    #[arg(long, value_name = "DIR", conflicts_with = "survivor")]
+    pub backup: Option<PathBuf>,
     /// Data directory of another survivor, or a copy of it: only the newest may continue
     #[arg(long, value_name = "DIR")]
     pub survivor: Vec<PathBuf>,

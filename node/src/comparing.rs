@@ -58,9 +58,9 @@ impl Context {
         if note.len() > NOTE_BYTES_MAX {
             return;
         }
-        let (state, log_key, own) = (self.state.view(), self.log_keys.first().verifying_key().to_bytes(), self.published_note());
+        let (state, own) = (self.state.view(), self.published_note());
         let shown = note.clone();
-        match tokio::task::spawn_blocking(move || compare(&state, &log_key, shown, own)).await {
+        match tokio::task::spawn_blocking(move || compare(&state, shown, own)).await {
             Ok(Ok(Compared::Same | Compared::NotPublishedByMany)) => (),
             Ok(Ok(Compared::NotYet(size))) => {
                 if self.peers.members().contains_key(&shown_by) {
@@ -157,8 +157,8 @@ fn listed(names: &BTreeSet<String>) -> String {
     if names.is_empty() { "nobody".to_owned() } else { names.iter().map(String::as_str).collect::<Vec<_>>().join(", ") }
 }
 
-fn compare(state: &StateDb, log_key: &[u8; 32], note: Vec<u8>, own: Option<Vec<u8>>) -> Result<Compared, StoreFault> {
-    let Some((shown, root)) = published_by_many(state, log_key, note)? else { return Ok(Compared::NotPublishedByMany) };
+fn compare(state: &StateDb, note: Vec<u8>, own: Option<Vec<u8>>) -> Result<Compared, StoreFault> {
+    let Some((shown, root)) = published_by_many(state, note)? else { return Ok(Compared::NotPublishedByMany) };
     if shown.size > listing::head(state)?.size {
         return Ok(Compared::NotYet(shown.size));
     }
@@ -167,14 +167,14 @@ fn compare(state: &StateDb, log_key: &[u8; 32], note: Vec<u8>, own: Option<Vec<u
         return Ok(Compared::Same);
     }
     let diverged = Diverged::OtherTree { size: shown.size, published: root, computed };
-    let own = own.map(|own| published_by_many(state, log_key, own)).transpose()?.flatten();
+    let own = own.map(|own| published_by_many(state, own)).transpose()?.flatten();
     Ok(Compared::OtherTree(TwoHistories { diverged, shown, own: own.map(|(own, _)| own) }))
 }
 
 /// Verifies a note under this log's key and the keys of more than half of the registered nodes.
-fn published_by_many(state: &StateDb, log_key: &[u8; 32], note: Vec<u8>) -> Result<Option<(Cosigned, LogHash)>, StoreFault> {
+fn published_by_many(state: &StateDb, note: Vec<u8>) -> Result<Option<(Cosigned, LogHash)>, StoreFault> {
     let (origin, nodes) = (listing::origin(state)?, cosigners(state)?);
-    let log_key = state.successor().map_or(&log_key[..], |it| &it.log_public_key);
+    let log_key = &listing::genesis(state, state.log())?.unwrap_or_default().log_public_key;
     let policy = || {
         let log = VerifierKey::new(KeyName::parse(&origin).ok()?, SignatureType::Ed25519, log_key).ok()?;
         let key = |node: &proofline_proto::v1::NodeKey| {

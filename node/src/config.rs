@@ -18,6 +18,7 @@ use prost::Message as _;
 use serde::Deserialize;
 use thiserror::Error;
 
+use crate::log_keys::KeyFiles;
 use crate::{
     outlets::{OutletSettings, Plaintext},
     payloads::Reserve,
@@ -152,6 +153,8 @@ pub enum LogKey {
     Here(Box<SigningKey>),
     /// Its file is not there, and the other members are asked for it.
     Awaited(PathBuf),
+    /// Its file is not there, and its log has ended.
+    Ended,
 }
 
 /// How a node is secured.
@@ -254,6 +257,18 @@ impl Config {
     /// # Errors
     /// [`ConfigError`].
     pub fn load(source: &Source) -> Result<Self, ConfigError> {
+        Self::read(source, false)
+    }
+
+    /// As [`Self::load`], for a recovery: that does not need the log key.
+    ///
+    /// # Errors
+    /// As there.
+    pub fn load_to_recover(source: &Source) -> Result<Self, ConfigError> {
+        Self::read(source, true)
+    }
+
+    fn read(source: &Source, is_recovery: bool) -> Result<Self, ConfigError> {
         let text = String::from_utf8_lossy(&read(&source.config)?).into_owned();
         let syntax = |error: toml::de::Error| ConfigError::Syntax { path: source.config.clone(), reason: error.to_string() };
         let file: File = toml::from_str(&text).map_err(syntax)?;
@@ -261,10 +276,15 @@ impl Config {
         let genesis_path = base.join(&file.genesis);
         let genesis = Genesis::decode(&read(&genesis_path)?[..]).map_err(|_| ConfigError::Genesis { path: genesis_path.clone() })?;
         check_genesis(&genesis).map_err(|refusal| ConfigError::GenesisRefused { path: genesis_path, refusal: Box::new(refusal) })?;
+        let data_dir = source.data_dir.clone().unwrap_or_else(|| base.join(&file.data_dir));
+        let log_key = match base.join(&file.log_key) {
+            path if !path.exists() && (is_recovery || KeyFiles::of(&data_dir).has_first_ended()) => LogKey::Ended,
+            path => log_key(&path, file.members.iter().any(|member| member.node_id != file.node_id))?,
+        };
         let config = Self {
             node_id: file.node_id,
-            data_dir: source.data_dir.clone().unwrap_or_else(|| base.join(&file.data_dir)),
-            log_key: log_key(&base.join(&file.log_key), file.members.iter().any(|member| member.node_id != file.node_id))?,
+            data_dir,
+            log_key,
             node_key: signing_key(&base.join(&file.node_key))?,
             genesis,
             peer_listen: file.peer_listen,

@@ -5,6 +5,7 @@
 //! journal/      the Raft log
 //! high-water    what the Raft log must at least hold
 //! state/        the replicated state and its snapshots
+//! arriving/     files of a snapshot whose transfer has not finished: may be removed
 //! logs/N        the last state of each log that ended here: may be moved away
 //! log-keys/     the keys of successor logs
 //! signed-tree   the greatest tree that this node cosigned

@@ -57,11 +57,11 @@ pub(crate) fn sync_directory(directory: &Path) -> io::Result<()> {
     File::open(directory)?.sync_all()
 }
 
-/// Makes every file of `directory` (not of its subdirectories) and their names durable.
-pub(crate) fn sync_files(directory: &Path) -> io::Result<()> {
+/// Makes the files of `directory` that `may_have_changed`, and the names of all, durable.
+pub(crate) fn sync_files(directory: &Path, may_have_changed: impl Fn(&Path) -> bool) -> io::Result<()> {
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
-        if entry.file_type()?.is_file() {
+        if entry.file_type()?.is_file() && may_have_changed(&entry.path()) {
             File::open(entry.path())?.sync_all()?;
         }
     }

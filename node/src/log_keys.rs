@@ -16,27 +16,30 @@ use zeroize::Zeroizing;
 
 use crate::{durable, signed_tree::SignedTree, store::StateDb};
 
+const FIRST_ENDED: &str = "first-log-ended";
+
 /// The keys of all logs that this node has. Clones share them.
 #[derive(Clone)]
 pub struct LogKeys {
-    first: Arc<SigningKey>,
+    /// Nobody needs it once the first log has ended.
+    first: Option<Arc<SigningKey>>,
     /// The keys of successors.
     pub(crate) files: KeyFiles,
     used_last: Arc<ArcSwapOption<SigningKey>>,
 }
 
 impl LogKeys {
-    pub(crate) fn new(first: SigningKey, data_dir: &Path) -> Self {
-        Self { first: Arc::new(first), files: KeyFiles::of(data_dir), used_last: Arc::default() }
+    pub(crate) fn new(first: Option<SigningKey>, data_dir: &Path) -> Self {
+        Self { first: first.map(Arc::new), files: KeyFiles::of(data_dir), used_last: Arc::default() }
     }
 
-    pub(crate) fn first(&self) -> &SigningKey {
-        &self.first
+    pub(crate) fn first(&self) -> Option<&SigningKey> {
+        self.first.as_deref()
     }
 
     /// Returns the key of the log that a state belongs to.
     pub(crate) fn of(&self, state: &StateDb) -> Option<Arc<SigningKey>> {
-        let Some(log) = state.successor() else { return Some(Arc::clone(&self.first)) };
+        let Some(log) = state.successor() else { return self.first.clone() };
         let known = self.used_last.load_full().filter(|key| log.log_public_key == key.verifying_key().as_bytes());
         let key = known.or_else(|| self.files.read(&log.log_public_key).map(Arc::new));
         self.used_last.store(key.clone());
@@ -70,6 +73,19 @@ impl KeyFiles {
         durable::write_secret(&self.path(key.verifying_key().as_bytes()), pem.as_bytes())?;
         tracing::info!("the key of the next log is stored");
         Ok(())
+    }
+
+    /// Tells whether this node may start without the key of the first log.
+    pub(crate) fn has_first_ended(&self) -> bool {
+        self.0.join(FIRST_ENDED).exists()
+    }
+
+    pub(crate) fn note_first_ended(&self) -> io::Result<()> {
+        if self.has_first_ended() {
+            return Ok(());
+        }
+        durable::create_directory(&self.0)?;
+        durable::replace(&self.0.join(FIRST_ENDED), b"this node does not need the key of the first log\n")
     }
 
     /// Makes a new key, and keeps it.

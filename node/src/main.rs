@@ -11,7 +11,7 @@ use std::{
 use clap::{CommandFactory as _, FromArgMatches as _};
 use proofline_node::{
     command_line::{Cli, Command, Recover},
-    config::{Config, Source},
+    config::{Config, ConfigError},
     exit::ExitCode,
     recover, serve_log,
     server::{self, Founding, NodeError},
@@ -52,7 +52,7 @@ fn main() -> ProcessExitCode {
     let code = match cli.command {
         Command::Init { source, bootstrap } => {
             let founding = if bootstrap { Founding::Bootstrap } else { Founding::Join };
-            with_config(&source, |config| {
+            with_config(Config::load(&source), |config| {
                 let told = server::initialise(&config, founding)?;
                 // Nobody may read it.
                 drop(writeln!(io::stdout(), "{told}"));
@@ -63,19 +63,23 @@ fn main() -> ProcessExitCode {
             if let Err(error) = begin_with_one_arena() {
                 tracing::warn!(%error, "cannot configure the allocator: this node will use more memory");
             }
-            with_config(&source, run)
+            with_config(Config::load(&source), run)
         }
         Command::ServeLog { config, insecure_loopback } => {
             exit_code(until_signal(async |shutdown| serve_log::run(&config, insecure_loopback, shutdown).await))
         }
-        Command::Recover(Recover::Plan(asked)) => with_config(&asked.source, |config| tell(recover::plan(&config, &asked))),
-        Command::Recover(Recover::Begin { source, plan }) => with_config(&source, |config| tell(recover::begin(&config, &plan))),
+        Command::Recover(Recover::Plan(asked)) => {
+            with_config(Config::load_to_recover(&asked.source), |config| tell(recover::plan(&config, &asked)))
+        }
+        Command::Recover(Recover::Begin { source, plan }) => {
+            with_config(Config::load_to_recover(&source), |config| tell(recover::begin(&config, &plan)))
+        }
     };
     code.into()
 }
 
-fn with_config(source: &Source, act: impl FnOnce(Config) -> Result<(), NodeError>) -> ExitCode {
-    let config = match Config::load(source) {
+fn with_config(loaded: Result<Config, ConfigError>, act: impl FnOnce(Config) -> Result<(), NodeError>) -> ExitCode {
+    let config = match loaded {
         Ok(config) => config,
         Err(error) => {
             tracing::error!("{error}");

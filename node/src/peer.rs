@@ -17,7 +17,7 @@ use thiserror::Error;
 
 pub(crate) use self::reach::root_cause;
 pub use self::{
-    inbound::{append_entries, install_snapshot, request_vote},
+    inbound::{append_entries, arrivals, install_snapshot, request_vote},
     network::{MESSAGE_BYTES_MAX, PeerConnection, PeerNetwork, give_signs_of_life},
     transfer::TransferError,
 };

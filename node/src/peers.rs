@@ -174,6 +174,17 @@ impl Peers {
         Ok(self.client(node)?.get_node_erasure(request).await?.into_inner())
     }
 
+    /// Returns the digests of the roots under which the members know each other.
+    pub(crate) fn root_digests(&self) -> Result<Vec<Vec<u8>>, tls::CredentialsError> {
+        let Transport::Mutual { credentials, .. } = &self.transport else { return Ok(Vec::new()) };
+        credentials.files().root_digests()
+    }
+
+    /// Returns a number that rises while a member writes or checks a snapshot.
+    pub(crate) async fn snapshot_steps(&self, node: u64) -> Result<u64, Status> {
+        Ok(self.client(node)?.get_arrivals(peer::GetArrivalsRequest::default()).await?.into_inner().steps)
+    }
+
     /// Has a member get ready for the next log.
     pub(crate) async fn prepare_log(&self, node: u64, log_public_key: Vec<u8>) -> Result<proofline_proto::v1::Readiness, Status> {
         Ok(self.client(node)?.prepare_log(peer::PrepareLogRequest { log_public_key }).await?.into_inner())

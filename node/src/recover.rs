@@ -2,7 +2,9 @@
 //!
 //! Both steps apply the survivor's whole journal to a copy of its state. `plan` describes the result in an order. `begin` derives the
 //! successor from it, and installs that like a snapshot: until that one rename, the directory is still the old node's.
+//! A backup is first replayed into the directory of a new node, which is then a survivor with an empty journal.
 
+mod backup;
 mod known;
 mod report;
 mod survivor;
@@ -18,17 +20,16 @@ use proofline_proto::{logs, v1};
 use prost::Message as _;
 use serde::{Deserialize, Serialize};
 
-use self::{known::Known, survivor::Survivor};
+use self::{backup::Backup, known::Known, survivor::Survivor};
 use crate::{
     archive::read,
     clock::unix_ns,
     command_line::Planning,
-    config::{Config, Secured},
+    config::{Config, LogKey, Secured},
     data_dir::DataDir,
     error::NodeError,
     log_keys::{KeyFiles, signed_alone},
     signed_tree::SignedTree,
-    tls,
 };
 
 const ORDER: &str = "order";
@@ -62,6 +63,8 @@ pub async fn plan(config: &Config, asked: &Planning) -> Result<String, NodeError
     if asked.out.join(ORDER).exists() {
         return refuse(format!("{} has an order already: give another --out", asked.out.display()));
     }
+    let backup = asked.backup.as_deref().map(Backup::open).transpose()?;
+    let restored = backup.as_ref().map(|it| it.new_node(config).and_then(|node| it.restore(config).map(|()| node))).transpose()?;
     let mut survivor = Survivor::of(config).await?;
     check_newest(&survivor, config, asked).await?;
     let whole = survivor.rebuild(u64::MAX).await?;
@@ -69,13 +72,13 @@ pub async fn plan(config: &Config, asked: &Planning) -> Result<String, NodeError
     if version.max(APPLY_VERSION_FINAL) < 2 && !asked.draft {
         return refuse("a successor needs apply version 2, which may still change: later releases may not open it. To go on, give --draft");
     }
-    let known = Known::gather(config, asked, &whole.state(), whole.committed).await?;
+    let known = Known::gather(config, asked, backup.as_ref().map(Backup::archive), &whole.state(), whole.committed).await?;
     let (continued_to, size) = whole.end_within(known.kept);
     let set_aside = whole.entries_from(size)?;
     let kept = if set_aside.is_empty() { whole } else { survivor.rebuild_instead(whole, continued_to).await? };
 
     let state = kept.state();
-    let (own, lost): (Vec<_>, Vec<_>) = cosigners(&*state)?.into_iter().partition(|node| node.node_id == config.node_id);
+    let (own, lost): (Vec<_>, Vec<_>) = cosigners(&*state)?.into_iter().chain(restored).partition(|node| node.node_id == config.node_id);
     if !own.iter().any(|node| node.public_key == config.node_key.verifying_key().as_bytes()) {
         return refuse(format!("the key of node {} is not registered in its log, so it cannot begin the next one", config.node_id));
     }
@@ -89,9 +92,11 @@ pub async fn plan(config: &Config, asked: &Planning) -> Result<String, NodeError
         nodes: own,
         later_commands: known.operator_commands(size),
         at_unix_ns: unix_ns(),
+        from_backup: backup.is_some(),
     };
     let order = order(config, &listing::origin(&*state)?, &asked.reason, &loss)?;
-    let notes = Notes { journal_end: survivor.journal_end(), continued_to, peer_roots: peer_roots(config)? };
+    let peer_roots = backup.map_or_else(|| peer_roots(config), |it| Ok(it.peer_roots().map(hex::encode).collect()))?;
+    let notes = Notes { journal_end: survivor.journal_end(), continued_to, peer_roots };
     write(&asked.out, NOTES, &serde_json::to_vec_pretty(&notes).map_err(io::Error::from)?)?;
     if !set_aside.is_empty() {
         write(&asked.out, "set-aside", &v1::ReadEntriesResponse { first_index: size.0, entries: set_aside }.encode_to_vec())?;
@@ -141,7 +146,7 @@ fn write(directory: &Path, name: &str, content: &[u8]) -> io::Result<()> {
 
 fn peer_roots(config: &Config) -> Result<BTreeSet<String>, NodeError> {
     let Secured::Mutual { peers, .. } = &config.security else { return Ok(BTreeSet::new()) };
-    Ok(tls::certificates(&peers.roots)?.iter().map(|root| blake3::hash(root).to_hex().to_string()).collect())
+    Ok(peers.root_digests()?.iter().map(hex::encode).collect())
 }
 
 /// Makes the survivor the only member of the next log, and says what to do next. After a crash, call it again.
@@ -169,13 +174,16 @@ pub async fn begin(config: &Config, plan: &Path) -> Result<String, NodeError> {
     }
     if !peer_roots(config)?.is_disjoint(&notes.peer_roots) {
         return refuse(
-            "peer_tls still trusts a root that it had when the plan was made, so the lost machines could come back as peers. Give this node a \
+            "peer_tls still trusts a root of the old nodes, so the lost machines could come back as peers. Give this node a \
              new root and a certificate under it: `proofline-cluster certificates new-peer-root`",
         );
     }
     let tree = SignedTree { size: TreeSize(loss.size), root: Hash::from_slice(&loss.root).ok_or_else(|| unreadable(ORDER))? };
     // Not with the old keys: nobody who trusts only them may take a shorter history for the newest.
     let note = signed_alone(&order.origin, tree, &end.successor_origin, &key).ok_or_else(|| unreadable(ORDER))?;
+    if matches!(config.log_key, LogKey::Ended) {
+        KeyFiles::of(&config.data_dir).note_first_ended()?;
+    }
     let kept = survivor.rebuild(notes.continued_to).await?;
     survivor.continue_with(kept, Ending { order, checkpoint: note.encode().into_bytes() }, config).await?;
     Ok(report::begun(&end.successor_origin, &loss))

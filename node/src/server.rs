@@ -62,7 +62,7 @@ pub async fn run(config: Config, commit: &'static str, shutdown: CancellationTok
         return Err(NodeError::NotInitialised(config.data_dir.display().to_string()));
     }
     let secure = Secure::of(&config.security)?;
-    let Some(log_key) = joining::log_key(&config, &secure, &shutdown).await? else { return Ok(()) };
+    let Some(log_keys) = joining::log_key(&config, &secure, &shutdown).await? else { return Ok(()) };
     let metrics = Arc::new(Metrics::default());
     let witnesses = Witnesses::new(config.witnesses.clone(), Arc::clone(&metrics)).map_err(NodeError::Witnesses)?;
     // Before this node listens: nodes that start together must not wait for each other's answers.
@@ -71,7 +71,7 @@ pub async fn run(config: Config, commit: &'static str, shutdown: CancellationTok
     let (failures, failed) = failure::channel();
     let storage = Storage::open(&config, failures.clone()).await?.unless_superseded(&config, &secure, losses).await?;
     let running = storage.start_raft(&config, &secure).await?;
-    let given = Given { log_keys: LogKeys::new(log_key, &config.data_dir), commit, metrics, witnesses };
+    let given = Given { log_keys, commit, metrics, witnesses };
     Node::assemble(config, given, running, &secure, failures).serve(sockets, secure, failed, shutdown).await
 }
 
@@ -149,7 +149,7 @@ impl Storage {
         let raft_config = raft_config(&config.genesis.origin, config.election_slice(), config.snapshot_entries)
             .map_err(|error| NodeError::Raft(error.to_string()))?;
         let raft_leads = Leads::default();
-        let network = PeerNetwork::new(config.node_id, secure.transport.clone(), raft_leads.clone(), directories.clone());
+        let network = PeerNetwork::new(secure.transport.clone(), raft_leads.clone(), directories.clone());
         let raft = Raft::new(config.node_id, Arc::new(raft_config), network, journal, machine)
             .await
             .map_err(|error| NodeError::Raft(error.to_string()))?;
@@ -295,12 +295,10 @@ impl Node {
         tasks.spawn(watch_published(context.state.clone(), context.progress.clone(), published, failures.clone(), core.clone()));
         tasks.spawn(comparing::run(context.clone(), core.clone()));
         tasks.spawn(context.certificates.clone().keep(core.clone()));
-        tasks.spawn(core.clone().run_until_cancelled_owned(keep_log_short(
-            context.raft.clone(),
-            log,
-            context.state.clone(),
-            config.snapshot_entries,
-        )));
+        let vault = Arc::clone(context.payloads.vault());
+        let has_room = move || vault.room().is_ok_and(|bytes| bytes > 0);
+        let tidying = keep_log_short(context.raft.clone(), log, context.state.clone(), config.snapshot_entries, has_room);
+        tasks.spawn(core.clone().run_until_cancelled_owned(tidying));
         tasks.spawn(core.clone().run_until_cancelled_owned(succession::keep_tally(context.clone(), tallying)));
         tasks.spawn(core.clone().run_until_cancelled_owned(succession::tidy(context.clone())));
         tasks.spawn(core.clone().run_until_cancelled_owned(succession::sweep(context.clone())));

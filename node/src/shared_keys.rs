@@ -100,8 +100,8 @@ pub(crate) fn check(asked: &GetSharedKeysRequest, origin: &str, registered: &[No
 }
 
 /// Reads what this node has. Blocks on the disk.
-pub(crate) fn own(log_key: &SigningKey, outlet_keys: Option<&Path>) -> io::Result<GetSharedKeysResponse> {
-    let log_key = log_key.to_pkcs8_der().map_err(|error| io::Error::other(error.to_string()))?;
+pub(crate) fn own(log_key: Option<&SigningKey>, outlet_keys: Option<&Path>) -> io::Result<GetSharedKeysResponse> {
+    let log_key = log_key.map(|key| key.to_pkcs8_der()).transpose().map_err(|error| io::Error::other(error.to_string()))?;
     let mut files = Vec::new();
     // A directory that is not there yet holds nothing.
     for file in outlet_keys.and_then(|directory| fs::read_dir(directory).ok()).into_iter().flatten() {
@@ -112,15 +112,17 @@ pub(crate) fn own(log_key: &SigningKey, outlet_keys: Option<&Path>) -> io::Resul
             files.push(SharedFile { name, content: fs::read(file.path())? });
         }
     }
-    Ok(GetSharedKeysResponse { log_key: log_key.as_bytes().to_vec(), outlet_keys: files })
+    Ok(GetSharedKeysResponse { log_key: log_key.map(|der| der.as_bytes().to_vec()).unwrap_or_default(), outlet_keys: files })
 }
 
 /// Writes what another node gave, each file readable by this node's user alone, the log key last: a start that is interrupted before
 /// asks again. What is there already stays. Returns the log key. Blocks on the disk.
-pub(crate) fn keep(given: GetSharedKeysResponse, log_public_key: &[u8], places: Places<'_>) -> Result<SigningKey, SharedKeysError> {
+pub(crate) fn keep(given: GetSharedKeysResponse, log_public_key: &[u8], places: Places<'_>) -> Result<Option<SigningKey>, SharedKeysError> {
     let der = Zeroizing::new(given.log_key);
     let key = SigningKey::from_pkcs8_der(&der).ok().filter(|key| key.verifying_key().as_bytes() == log_public_key);
-    let key = key.ok_or(SharedKeysError::OtherLogKey)?;
+    if key.is_none() && !der.is_empty() {
+        return Err(SharedKeysError::OtherLogKey);
+    }
     if let Some(file) = given.outlet_keys.iter().find(|file| !is_name(&file.name)) {
         return Err(SharedKeysError::Name(file.name.clone()));
     }
@@ -131,9 +133,11 @@ pub(crate) fn keep(given: GetSharedKeysResponse, log_public_key: &[u8], places: 
             Some(_) | None => (),
         }
     }
+    // Only a member of a successor runs without the first key.
+    let Some(key) = key else { return Ok(None) };
     let pem = key.to_pkcs8_pem(Default::default()).map_err(|_| SharedKeysError::OtherLogKey)?;
     write(places.log_key, pem.as_bytes())?;
-    Ok(key)
+    Ok(Some(key))
 }
 
 fn write(path: &Path, content: &[u8]) -> Result<(), SharedKeysError> {
@@ -193,10 +197,10 @@ mod tests {
         fs::create_dir(&ours).unwrap();
         fs::write(ours.join("old.key.pem"), "ours").unwrap();
         let places = Places { log_key: &root.path().join("keys/log.key.pem"), outlet_keys: Some(&ours) };
-        let given = own(&key(1), Some(&theirs)).unwrap();
+        let given = own(Some(&key(1)), Some(&theirs)).unwrap();
         let public = key(1).verifying_key();
         assert!(matches!(keep(given.clone(), key(2).verifying_key().as_bytes(), places), Err(SharedKeysError::OtherLogKey)));
-        assert_eq!(keep(given, public.as_bytes(), places).unwrap(), key(1));
+        assert_eq!(keep(given, public.as_bytes(), places).unwrap(), Some(key(1)));
         for (path, content) in [(ours.join("ssf.key.pem"), "key"), (ours.join("idp.token"), "token"), (ours.join("old.key.pem"), "ours")] {
             assert_eq!(fs::read_to_string(path).unwrap(), content);
         }
@@ -210,7 +214,7 @@ mod tests {
         let places = Places { log_key: &root.path().join("log.key.pem"), outlet_keys: Some(root.path()) };
         for name in ["../up.key.pem", "/etc/a.key.pem", "a/b.token", "..key.pem", ".key.pem", "", "a.txt", "a\0.token"] {
             let files = vec![SharedFile { name: name.to_owned(), content: Vec::new() }];
-            let given = GetSharedKeysResponse { outlet_keys: files, ..own(&key(1), None).unwrap() };
+            let given = GetSharedKeysResponse { outlet_keys: files, ..own(Some(&key(1)), None).unwrap() };
             let kept = keep(given, key(1).verifying_key().as_bytes(), places);
             assert!(matches!(kept, Err(SharedKeysError::Name(_))), "{name:?}");
         }

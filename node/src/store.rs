@@ -12,6 +12,7 @@
 //! written beside apply, as a whole, and never name entries that the state does not have. `CURRENT` is replaced as a whole; a
 //! directory that it does not name is rubbish, and the next start removes it.
 
+mod arrivals;
 mod database;
 mod directory;
 mod ended;
@@ -19,6 +20,7 @@ mod error;
 mod lending;
 mod pointer;
 mod position;
+mod restoring;
 mod snapshot;
 mod writer;
 
@@ -33,19 +35,21 @@ use arc_swap::{ArcSwap, ArcSwapOption};
 use proofline_ledger::limits::APPLY_VERSION;
 use tokio::sync::watch;
 
-use self::{
-    database::Caches,
-    directory::Directory,
-    lending::Lending,
-    pointer::{Numbers, Pointer},
-};
+pub(crate) use self::restoring::Restoring;
 pub use self::{
+    arrivals::Arrivals,
     database::{Frozen, StateDb, Successor},
     ended::{EndedLog, EndedLogs},
     error::StoreError,
     position::Position,
     snapshot::{SnapshotFile, SnapshotFiles, StoredSnapshot},
     writer::StateWriter,
+};
+use self::{
+    database::Caches,
+    directory::Directory,
+    lending::Lending,
+    pointer::{Numbers, Pointer},
 };
 use crate::data_dir::DataDir;
 
@@ -63,6 +67,7 @@ pub struct StateStore {
     installed: Arc<(Mutex<()>, Condvar)>,
     lending: Arc<Lending>,
     ended: EndedLogs,
+    arrivals: Arrivals,
     root: PathBuf,
 }
 
@@ -94,6 +99,7 @@ impl StateStore {
             current: Arc::new(ArcSwap::new(current)),
             snapshot: Arc::new(ArcSwapOption::new(snapshot)),
             numbers: Arc::new(numbers),
+            arrivals: Arrivals::new(dir.root().join("arriving")),
             ended: EndedLogs::new(dir.logs(), caches.apart()),
             caches,
             installed: Arc::default(),
@@ -113,6 +119,17 @@ impl StateStore {
     #[must_use]
     pub fn view(&self) -> Arc<StateDb> {
         self.current.load_full()
+    }
+
+    /// Returns the files of a snapshot that arrived before its transfer broke off.
+    #[must_use]
+    pub fn arrivals(&self) -> &Arrivals {
+        &self.arrivals
+    }
+
+    /// Says that the Raft log is purged through this entry. Transfers of older snapshots begin again, with the newest one.
+    pub(crate) fn recall_before(&self, purged: u64) {
+        self.lending.recall_before(purged);
     }
 
     /// Returns the earlier logs that this node keeps.
@@ -182,7 +199,9 @@ impl StateStore {
             held = installed.wait_timeout(held, left).unwrap_or_else(PoisonError::into_inner).0;
         }
         drop(held);
-        self.flush_durably()
+        // Making or installing that snapshot flushed the same state.
+        let is_flushed = self.snapshot().and_then(|newest| newest.meta.last_log_id).is_some_and(|last| last.index >= index);
+        if is_flushed { Ok(()) } else { self.flush_durably() }
     }
 
     /// Wakes whoever waits for a snapshot.
@@ -199,7 +218,7 @@ impl StateStore {
     pub fn incoming(&self) -> Result<SnapshotFiles, StoreError> {
         let directory = Directory::passing(self.root.join(format!("incoming-{}", self.numbers.next())));
         directory.create()?;
-        Ok(SnapshotFiles::new(Arc::new(directory)))
+        Ok(SnapshotFiles::new(Arc::new(directory)).arriving(self.arrivals.clone()))
     }
 
     /// Writes a snapshot of the state as it is now. Applying goes on meanwhile; the snapshot says itself what it covers.

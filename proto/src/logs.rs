@@ -100,6 +100,18 @@ impl crate::v1::Loss {
     }
 }
 
+/// Returns where a backup has the `BackupHead` of a log.
+#[must_use]
+pub fn backup_head(log: u32) -> String {
+    format!("signatures/{log}/head")
+}
+
+/// Returns where a backup has the `SignaturesPage` that begins at an index.
+#[must_use]
+pub fn backup_page(index: u64) -> String {
+    format!("signatures/{}/{}/{:06}", log_of(index), within(index) / 1_000_000, index % 1_000_000)
+}
+
 /// Reads the size from the first two lines of a checkpoint. Checks nothing else.
 #[must_use]
 pub fn note_size(note: &[u8]) -> Option<u64> {

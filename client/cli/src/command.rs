@@ -6,6 +6,7 @@ mod agent;
 mod append;
 mod approval;
 mod archive;
+mod backup;
 mod checkpoint;
 mod collector;
 mod command_file;
@@ -219,6 +220,8 @@ pub(crate) enum Command {
     Tail(TailArguments),
     /// Copy the verified log into a directory as C2SP tlog-tiles; a later run adds the new entries
     Archive(ArchiveArguments),
+    /// Write a verified backup into a directory; a later run adds what is new
+    Backup(backup::BackupArguments),
     /// Verify every file of an archive against its checkpoint, offline
     ArchiveCheck(ArchiveCheckArguments),
     /// Recompute the log from its entries, and compare it with the verified checkpoint
@@ -285,6 +288,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<Answer> {
         Command::Status => status::run(&connect()?).await,
         Command::Tail(it) => tail::run(it, &connect()?, global.output).await,
         Command::Archive(it) => archive::run(&it, &connect()?).await,
+        Command::Backup(it) => backup::run(&it, &connect()?).await,
         Command::ArchiveCheck(it) => archive::check(&it, &global),
         Command::Replay(it) => replay::run(&it, &global, connect).await,
     };

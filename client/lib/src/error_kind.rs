@@ -4,7 +4,7 @@ use proofline_verifier::{Outcome, Refusal as _};
 use tonic::Code;
 
 use crate::{
-    append_error::AppendError, call::CallError, command::CommandError, evidence_export::EvidenceExportError, export::ExportError,
+    append_error::AppendError, backup::BackupError, call::CallError, command::CommandError, evidence_export::EvidenceExportError, export::ExportError,
     fault::Fault, held::HeldError, lane::LaneError, lineage::LineageError, membership::MembershipError, payload::PayloadError,
     proposal::ProposeError, proven::ProofError, registered::RegisteredError, tile_archive::TileArchiveError,
 };
@@ -71,6 +71,21 @@ impl OperationError for AppendError {
             Self::Call(call) | Self::Lane(LaneError::Call(call)) => Some(call),
             _ => None,
         }
+    }
+}
+
+impl OperationError for BackupError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Call(call) => call.kind(),
+            Self::Archive(error) => error.kind(),
+            Self::File { .. } => ErrorKind::Failed,
+            Self::Wrong { .. } => ErrorKind::ProvenWrong,
+        }
+    }
+
+    fn call(&self) -> Option<&CallError> {
+        if let Self::Call(call) = self { Some(call) } else { None }
     }
 }
 

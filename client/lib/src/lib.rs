@@ -25,6 +25,7 @@
 mod append_error;
 mod approval;
 mod archive;
+mod backup;
 mod call;
 mod certificate;
 mod client;
@@ -67,6 +68,7 @@ mod whole_file;
 pub use proofline_proto::Reason;
 
 pub use append_error::AppendError;
+pub use backup::{Backup, BackupError};
 pub use call::{CallError, RetryPolicy};
 pub use certificate::{OwnCertificate, RenewalError};
 pub use client::{Client, Link, LogChannel, LogMetadata};

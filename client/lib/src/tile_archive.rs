@@ -206,7 +206,7 @@ impl TileArchive {
     }
 
     /// Keeps other runs out for as long as the file is open.
-    fn lock(&self) -> Result<Option<Locked>, TileArchiveError> {
+    pub(crate) fn lock(&self) -> Result<Option<Locked>, TileArchiveError> {
         let path = self.root.join(LOCK);
         let locked = fs::create_dir_all(&self.root).map_err(TryLockError::Error).and_then(|()| Locked::at_once(&path));
         match locked {
@@ -223,7 +223,7 @@ impl TileArchive {
         bundles(size).map(|(number, width)| self.read_bundle(number, width))
     }
 
-    fn read_bundle(&self, number: u64, width: u64) -> Result<Vec<Bytes>, TileArchiveError> {
+    pub(crate) fn read_bundle(&self, number: u64, width: u64) -> Result<Vec<Bytes>, TileArchiveError> {
         let file = bundle_path(number, width);
         let Some(bytes) = self.read(&file)? else { return Err(TileArchiveError::Missing { file }) };
         let entries = unbundle(&bytes, width).ok_or(TileArchiveError::Differs { file })?;

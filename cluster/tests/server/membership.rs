@@ -290,6 +290,13 @@ impl Peer for OnlyStatus {
         Err(Status::unimplemented("no such node"))
     }
 
+    async fn get_arrivals(
+        &self,
+        _: Request<proofline_proto::peer::GetArrivalsRequest>,
+    ) -> Result<Response<proofline_proto::peer::GetArrivalsResponse>, Status> {
+        Err(Status::unimplemented("not in this test"))
+    }
+
     async fn get_shared_keys(&self, _: Request<peer::GetSharedKeysRequest>) -> Result<Response<peer::GetSharedKeysResponse>, Status> {
         nothing()
     }

@@ -85,6 +85,8 @@ const DOORS: &str = "
     PrepareSuccessor     -      -     -        -        - -     - -       - *
     AdmitReader          -      -     -        -        - *     - -       - -
     ProveRows            -      -     -        -        - *     - -       - -
+    BeginBackup          -      -     -        -        - *     - -       - -
+    ReadSignatures       -      -     -        -        - *     - -       - -
     GetCertificates      *      *     *        *        * *     * *       * *
 ";
 
@@ -166,6 +168,8 @@ async fn about_everything(world: &World, identity: &str) -> Vec<Called> {
     let command = v1::SubmitCommandRequest { command: Some(v1::SignedCommand::default()) };
     let (about, mut logs) = (About::Beyond, v1::logs_client::LogsClient::new(world.channel(0, identity)));
     vec![
+        called("BeginBackup", about, "Ok", logs.begin_backup(v1::BeginBackupRequest::default()).await),
+        called("ReadSignatures", about, "Ok", logs.read_signatures(v1::ReadSignaturesRequest::default()).await),
         called("ListLogs", about, "Ok", logs.list_logs(v1::ListLogsRequest {}).await),
         called("PrepareSuccessor", about, "Ok", logs.prepare_successor(v1::PrepareSuccessorRequest::default()).await),
         called("AdmitReader", about, "InvalidArgument MALFORMED", logs.admit_reader(v1::AdmitReaderRequest::default()).await),

@@ -88,7 +88,7 @@ pub async fn request_vote(raft: &Raft, request: peer::VoteRequest) -> Result<pee
 
 /// Receives a snapshot and installs it.
 ///
-/// On success: this node's state is the snapshot's or a newer one, durably. A transfer that breaks off leaves nothing behind.
+/// On success: this node's state is the snapshot's or a newer one, durably. A transfer that breaks off leaves its whole files for the next.
 ///
 /// # Errors
 /// [`PeerError`] when the files do not arrive whole, or Raft has stopped.
@@ -110,4 +110,11 @@ pub async fn install_snapshot(
     let snapshot = checked.inspect_err(|error| tracing::error!(%error, "a snapshot is refused"))?;
     let response = raft.install_full_snapshot(vote, snapshot).await?;
     Ok(peer::InstallSnapshotResponse { vote: Some(convert::vote(response.vote)) })
+}
+
+/// Says which files of a snapshot are here already, and whether the work on one goes on.
+pub async fn arrivals(of: &crate::store::Arrivals, asked: peer::GetArrivalsRequest) -> peer::GetArrivalsResponse {
+    let (files, steps) = (of.clone(), of.steps());
+    let listed = tokio::task::spawn_blocking(move || if asked.coming.is_empty() { Vec::new() } else { files.among(&asked.coming) });
+    peer::GetArrivalsResponse { digests: listed.await.unwrap_or_default(), steps }
 }

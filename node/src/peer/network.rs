@@ -1,8 +1,8 @@
 use std::{collections::BTreeMap, fmt::Display, future::Future, sync::Arc, time::Duration};
 
 use openraft::{
-    AnyError, OptionalSend, RPCTypes, RaftNetwork, RaftNetworkFactory, Snapshot, Vote,
-    error::{Fatal, NetworkError, RPCError, RaftError, ReplicationClosed, StreamingError, Timeout, Unreachable},
+    AnyError, OptionalSend, RaftNetwork, RaftNetworkFactory, Snapshot, Vote,
+    error::{Fatal, NetworkError, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable},
     network::{Backoff, RPCOption},
     raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse},
 };
@@ -29,7 +29,6 @@ const BACKOFF: Duration = Duration::from_millis(100);
 /// Makes the connections on which Raft calls the other nodes.
 #[derive(Clone, Debug)]
 pub struct PeerNetwork {
-    node_id: u64,
     transport: Transport,
     leads: Leads,
     directories: Directories,
@@ -38,10 +37,10 @@ pub struct PeerNetwork {
 }
 
 impl PeerNetwork {
-    /// Takes who calls, how connections are made, whether this node leads, and which directories the others have.
+    /// Takes how connections are made, whether this node leads, and which directories the others have.
     #[must_use]
-    pub fn new(node_id: u64, transport: Transport, leads: Leads, directories: Directories) -> Self {
-        Self { node_id, transport, leads, directories, reaches: BTreeMap::new() }
+    pub fn new(transport: Transport, leads: Leads, directories: Directories) -> Self {
+        Self { transport, leads, directories, reaches: BTreeMap::new() }
     }
 }
 
@@ -52,7 +51,6 @@ impl RaftNetworkFactory<TypeConfig> for PeerNetwork {
         let address = member.peer_address.clone();
         let reach = self.reaches.entry((target, address.clone())).or_insert_with(|| Arc::new(Reach::new(target, address)));
         PeerConnection {
-            node_id: self.node_id,
             target,
             channel: self.transport.channel(member),
             leads: self.leads.clone(),
@@ -66,7 +64,6 @@ impl RaftNetworkFactory<TypeConfig> for PeerNetwork {
 /// Raft's connection to one node. It connects when it is used, and again when it broke.
 #[derive(Clone, Debug)]
 pub struct PeerConnection {
-    node_id: u64,
     target: u64,
     channel: Result<Channel, AddressError>,
     leads: Leads,
@@ -159,18 +156,13 @@ impl RaftNetwork<TypeConfig> for PeerConnection {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<u64>, StreamingError<TypeConfig, Fatal<u64>>> {
-        let timeout = option.hard_ttl();
         let client = self.client().inspect_err(|error| self.reach.snapshot_failed(error))?;
-        let sending = transfer::send(client, vote, snapshot, |chunks| self.directories.request(self.target, chunks));
+        let sending =
+            transfer::sending::send(client, vote, snapshot, option.hard_ttl(), |chunks| self.directories.request(self.target, chunks));
         tokio::select! {
             sent = sending => sent.inspect_err(|error| self.reach.snapshot_failed(error)),
             higher = give_signs_of_life(self.clone(), vote, &self.leads) => Ok(SnapshotResponse::new(higher)),
             closed = cancel => Err(closed.into()),
-            () = tokio::time::sleep(timeout) => {
-                let (id, target) = (self.node_id, self.target);
-                self.reach.snapshot_failed(&format!("not sent within {} s", timeout.as_secs()));
-                Err(Timeout { action: RPCTypes::InstallSnapshot, id, target, timeout }.into())
-            }
         }
     }
 

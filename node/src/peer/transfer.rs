@@ -3,40 +3,27 @@
 //! Always true: nothing of a snapshot is used before every file has arrived with the announced size and digest and is
 //! durable. Files are read and written on threads of their own, one piece at a time.
 
+pub(super) mod sending;
+
 use std::{
     fs::File,
-    io::{self, Read, Write},
-    path::{Path, PathBuf},
+    io::{self, Write},
+    path::PathBuf,
 };
 
-use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
-use openraft::{
-    AnyError, Snapshot, StorageIOError, Vote,
-    error::{Fatal, StreamingError},
-    raft::SnapshotResponse,
-};
-use proofline_proto::peer::{FileHeader, SnapshotChunk, SnapshotHeader, peer_client::PeerClient, snapshot_chunk::Part};
+use openraft::Snapshot;
+use proofline_proto::peer::{FileHeader, SnapshotChunk, SnapshotHeader, snapshot_chunk::Part};
 use thiserror::Error;
-use tokio::{
-    sync::mpsc,
-    task::{self},
-};
-use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Status, transport::Channel};
+use tokio::{sync::mpsc, task};
+use tonic::Status;
 
-use super::{
-    convert,
-    network::{unreachable, unusable},
-};
 use crate::{
     replica::TypeConfig,
-    store::{SnapshotFile, SnapshotFiles, StoreError},
+    store::{SnapshotFiles, StoreError},
 };
 
 const CONTEXT: &str = "proofline/v1 snapshot file";
-/// Bytes of a file in one message.
-const PIECE_BYTES: usize = 1 << 20;
 /// Messages in memory between the disk and the connection.
 const PIECES_WAITING: usize = 4;
 
@@ -91,80 +78,6 @@ pub enum TransferError {
     Cancelled,
 }
 
-/// Sends `snapshot` to the node that `request` is made for, and waits until it is installed.
-pub(super) async fn send(
-    mut client: PeerClient<Channel>,
-    vote: Vote<u64>,
-    snapshot: Snapshot<TypeConfig>,
-    request: impl FnOnce(ReceiverStream<SnapshotChunk>) -> Request<ReceiverStream<SnapshotChunk>>,
-) -> Result<SnapshotResponse<u64>, StreamingError<TypeConfig, Fatal<u64>>> {
-    let unreadable = |error: &TransferError| {
-        StreamingError::StorageError(StorageIOError::read_snapshot(Some(snapshot.meta.signature()), AnyError::new(error)).into())
-    };
-    let files = snapshot.snapshot.list().map_err(|error| unreadable(&error.into()))?;
-    let count = u32::try_from(files.len()).unwrap_or(u32::MAX);
-    let header = convert::snapshot_header(vote, &snapshot.meta, count).map_err(|error| unusable(&error))?;
-    let (pieces, outgoing) = mpsc::channel(PIECES_WAITING);
-    let reading = task::spawn_blocking(move || read_all(header, &files, &Pieces(pieces)));
-    let answer = client.install_snapshot(request(ReceiverStream::new(outgoing))).await;
-    // The reader ends as soon as nobody takes its pieces any more.
-    if let Ok(Err(error)) = reading.await {
-        return Err(unreadable(&error));
-    }
-    let answer = answer.map_err(|status| unreachable(&status))?.into_inner();
-    Ok(SnapshotResponse::new(convert::parse_vote(answer.vote).map_err(|error| unusable(&error))?))
-}
-
-/// The reading end's way to the connection.
-struct Pieces(mpsc::Sender<SnapshotChunk>);
-
-/// The connection takes no more pieces: the call has ended, and its answer says why.
-struct Ended;
-
-impl Pieces {
-    fn put(&self, part: Part) -> Result<(), Ended> {
-        self.0.blocking_send(SnapshotChunk { part: Some(part) }).map_err(|_| Ended)
-    }
-}
-
-fn read_all(header: SnapshotHeader, files: &[SnapshotFile], pieces: &Pieces) -> Result<(), TransferError> {
-    if pieces.put(Part::Header(header)).is_err() {
-        return Ok(());
-    }
-    for file in files {
-        match read_one(file, pieces).map_err(|source| TransferError::File { path: file.path.clone(), source })? {
-            Ok(()) => {}
-            Err(Ended) => return Ok(()),
-        }
-    }
-    Ok(())
-}
-
-fn read_one(file: &SnapshotFile, pieces: &Pieces) -> io::Result<Result<(), Ended>> {
-    let digest = digest_of(&file.path)?;
-    let header = FileHeader { name: file.name.clone(), size_bytes: file.size_bytes, digest: digest.to_vec() };
-    if pieces.put(Part::File(header)).is_err() {
-        return Ok(Err(Ended));
-    }
-    let mut source = File::open(&file.path)?;
-    loop {
-        let mut piece = Vec::with_capacity(PIECE_BYTES);
-        Read::take(&mut source, PIECE_BYTES as u64).read_to_end(&mut piece)?;
-        if piece.is_empty() {
-            return Ok(Ok(()));
-        }
-        if pieces.put(Part::Bytes(Bytes::from(piece))).is_err() {
-            return Ok(Err(Ended));
-        }
-    }
-}
-
-fn digest_of(path: &Path) -> io::Result<[u8; 32]> {
-    let mut hasher = blake3::Hasher::new_derive_key(CONTEXT);
-    hasher.update_reader(File::open(path)?)?;
-    Ok(hasher.finalize().into())
-}
-
 /// Takes the header off the front of a snapshot stream.
 pub(super) async fn header(
     chunks: &mut (impl Stream<Item = Result<SnapshotChunk, Status>> + Unpin),
@@ -209,9 +122,12 @@ pub(super) async fn receive(
 /// Checks that received files are the snapshot that was announced, and whole.
 pub(super) async fn check(snapshot: Snapshot<TypeConfig>) -> Result<Snapshot<TypeConfig>, TransferError> {
     let checking = move || {
-        snapshot.snapshot.check(&snapshot.meta)?;
         // The digests of the files are of what the sender read from its disk.
-        match snapshot.snapshot.verify() {
+        let checked = snapshot.snapshot.check(&snapshot.meta).and_then(|()| snapshot.snapshot.verify());
+        if checked.is_err() {
+            snapshot.snapshot.arrivals.iter().for_each(crate::store::Arrivals::clear);
+        }
+        match checked {
             Ok(()) => Ok(snapshot),
             Err(StoreError::Corrupted { reason }) => Err(TransferError::Damaged { reason }),
             Err(error) => Err(error.into()),
@@ -252,6 +168,7 @@ impl Receiving {
 
     fn run(mut self, mut parts: mpsc::Receiver<Part>) -> Result<SnapshotFiles, TransferError> {
         while let Some(part) = parts.blocking_recv() {
+            self.files.step();
             match part {
                 Part::Header(_) => return Err(TransferError::Unexpected("a second header")),
                 Part::File(header) => self.begin(header)?,
@@ -272,6 +189,10 @@ impl Receiving {
         self.end_current()?;
         let named = |name: &str| TransferError::Name { name: name.to_owned() };
         let path = self.files.path_of(&header.name).ok_or_else(|| named(&header.name))?;
+        if let Some(arrivals) = self.files.arrivals.as_ref().filter(|_| header.arrived) {
+            self.received = self.received.saturating_add(1);
+            return arrivals.link(&header, &path).inspect_err(|_| arrivals.clear()).map_err(|source| TransferError::File { path, source });
+        }
         let file = File::create_new(&path).map_err(|source| match source.kind() {
             io::ErrorKind::AlreadyExists => named(&header.name),
             _ => TransferError::File { path: path.clone(), source },
@@ -283,6 +204,9 @@ impl Receiving {
     fn end_current(&mut self) -> Result<(), TransferError> {
         if let Some(arriving) = self.current.take() {
             arriving.check()?;
+            let Arriving { header, path, file, .. } = arriving;
+            let kept = file.sync_all().and_then(|()| self.files.arrivals.iter().try_for_each(|arrivals| arrivals.keep(&path, &header)));
+            kept.map_err(|source| TransferError::File { path, source })?;
             self.received = self.received.saturating_add(1);
         }
         Ok(())
@@ -299,12 +223,12 @@ impl Arriving {
         self.file.write_all(piece).map_err(|source| TransferError::File { path: self.path.clone(), source })
     }
 
-    fn check(self) -> Result<(), TransferError> {
+    fn check(&self) -> Result<(), TransferError> {
         let digest: [u8; 32] = self.hasher.finalize().into();
         if self.bytes == self.header.size_bytes && self.header.digest == digest {
             return Ok(());
         }
-        Err(TransferError::Content { name: self.header.name })
+        Err(TransferError::Content { name: self.header.name.clone() })
     }
 }
 

@@ -1,6 +1,11 @@
 //! Every checkpoint of the log that can still be found, and what each says about the survivor.
 
-use std::{collections::BTreeMap, io, path::Path, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use proofline_ledger::{EntryIndex, Frontier, Hash, LogHash, LogTree, TreeHash as _, TreeSize, entry, listing, signed};
 use proofline_proto::{
@@ -52,7 +57,13 @@ pub(super) struct Known {
 }
 
 impl Known {
-    pub(super) async fn gather(config: &Config, asked: &Planning, state: &StateDb, committed: TreeSize) -> Result<Self, NodeError> {
+    pub(super) async fn gather(
+        config: &Config,
+        asked: &Planning,
+        of_backup: Option<PathBuf>,
+        state: &StateDb,
+        committed: TreeSize,
+    ) -> Result<Self, NodeError> {
         let mut known = Self { agreed: committed, ..Self::default() };
         if let Some(note) = listing::checkpoint(state)? {
             known.add(state, "this node", note)?;
@@ -67,7 +78,8 @@ impl Known {
                 _ => known.silent.push((profile.display().to_string(), "it holds no checkpoint".to_owned())),
             }
         }
-        for archive in &asked.archive {
+        // An interrupted backup may have entries beyond its last signatures.
+        for archive in asked.archive.iter().chain(&of_backup) {
             known.add_archive(state, archive, committed)?;
         }
         let witnesses = Witnesses::new(config.witnesses.clone(), Arc::default()).map_err(NodeError::Witnesses)?;

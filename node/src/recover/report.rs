@@ -34,6 +34,10 @@ pub(super) fn planned(origin: &str, loss: &Loss, known: &Known, committed: TreeS
 
 fn losses(loss: &Loss, known: &Known, out: &Path) -> Vec<String> {
     let lost = loss.lost();
+    if lost.is_empty() && loss.from_backup {
+        let denied = "The new log denies every action until two responders run `proofline log confirm`.";
+        return vec![format!("LOST: whatever followed the backup, from entry {} on, and all payloads. {denied}", loss.size)];
+    }
     if lost.is_empty() {
         let more = "Only a newer checkpoint could show a loss: give every --profile, --checkpoint and --archive that you have.";
         return vec![format!("No entry is known to be lost. {more}")];
@@ -44,6 +48,9 @@ fn losses(loss: &Loss, known: &Known, out: &Path) -> Vec<String> {
         lost.start,
         lost.end - 1
     )];
+    if loss.from_backup {
+        lines.push("All payloads are lost: a backup has none.".to_owned());
+    }
     if loss.set_aside > 0 {
         lines.push(format!("{} entries of this node are set aside in {}/set-aside, and are not continued.", loss.set_aside, out.display()));
     }
@@ -64,7 +71,7 @@ fn losses(loss: &Loss, known: &Known, out: &Path) -> Vec<String> {
 
 pub(super) fn begun(successor: &str, loss: &Loss) -> String {
     let mut steps = vec!["start this node", "give readers and witnesses a new policy: proofline node policy"];
-    if !loss.lost().is_empty() {
+    if loss.from_backup || !loss.lost().is_empty() {
         steps.push("every action is denied: repeat lost revocations, containments, holds and erasures, then run proofline log confirm");
     }
     steps.push("add two nodes with new ids, because one disk now holds everything: proofline join node, proofline admit");

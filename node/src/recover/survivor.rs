@@ -115,7 +115,7 @@ impl Survivor {
         let size = machine.progress().borrow().tree_size;
         let mut it =
             Rebuilt { machine, _applying: Joined(Some(applying)), store, committed: size, sizes: vec![(next, size)], _scratch: scratch };
-        let end = end.min(self.last.index + 1);
+        let end = end.min(self.journal.get_log_state().await.map_err(unread)?.last_log_id.next_index());
         tracing::info!(records = end.saturating_sub(next), "applying the journal");
         while next < end {
             let entries = self.journal.limited_get_log_entries(next, end).await.map_err(unread)?;

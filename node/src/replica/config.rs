@@ -13,8 +13,8 @@ pub(crate) const HEARTBEAT: Duration = Duration::from_millis(250);
 const ELECTION_MIN: Duration = Duration::from_millis(500);
 /// How long a node that heard its leader votes for nobody else.
 pub(crate) const ELECTION_MAX: Duration = Duration::from_millis(800);
-/// A snapshot of a large ledger takes its time; a dead receiver is noticed by the connection, not by this.
-const INSTALL_SNAPSHOT: Duration = Duration::from_secs(60 * 60);
+/// How long the transfer of a snapshot may make no progress. The library only hands it on to `peer::network`.
+const INSTALL_SNAPSHOT: Duration = Duration::from_secs(120);
 /// Entries per append at most; `journal` bounds its bytes.
 const APPEND_ENTRIES_MAX: u64 = 1024;
 
@@ -37,7 +37,7 @@ impl SnapshotEntries {
         self.0 / 2
     }
 
-    /// How far a follower may lag before it gets a snapshot instead of entries. Beyond what can lie in a log.
+    /// Only the library's blocking `add_learner` reads it, which is not used.
     fn lag(self) -> u64 {
         self.0 * 2
     }

@@ -21,7 +21,7 @@ use crate::{
 const UNSNAPSHOT_BYTES_MAX: u64 = 512 << 20;
 /// Log that stays although a snapshot covers it, for followers that are a little late.
 const KEPT_BYTES: u64 = 128 << 20;
-/// Log that stays for a node that is catching up; past it, that node needs another snapshot.
+/// Log that stays for a node that is catching up, even on a disk that is down to its reserve. With room, all of it stays.
 const NEEDED_BYTES_MAX: u64 = 4 << 30;
 /// The same in entries: so many times those after which a snapshot is made.
 const NEEDED_SNAPSHOTS_MAX: u64 = 10;
@@ -39,14 +39,27 @@ enum Tidying {
     Purge(u64),
 }
 
+/// The first Raft entry that a late node needs, and whether the disk has room beyond its reserve.
+#[derive(Clone, Copy, Debug)]
+struct Needed {
+    from: u64,
+    has_room: bool,
+}
+
 /// Makes snapshots and purges the log behind them as the log grows. Ends when Raft does.
-pub async fn keep_log_short(raft: Raft, journal: JournalReader, store: StateStore, entries: SnapshotEntries) {
+pub async fn keep_log_short(raft: Raft, journal: JournalReader, store: StateStore, entries: SnapshotEntries, has_room: impl Fn() -> bool) {
     let mut metrics = raft.data_metrics();
-    let mut late = Late::default();
+    let (mut late, mut applied_before) = (Late::default(), None);
     while metrics.changed().await.is_ok() {
         let seen = metrics.borrow_and_update().clone();
-        let needed = late.need(&seen, store.oldest_lent(), Instant::now());
+        let needed = late.need(&seen, store.oldest_lent(), Instant::now()).map(|from| Needed { from, has_room: has_room() });
+        store.recall_before(raft.metrics().borrow().purged.map_or(0, |purged| purged.index));
         let (snapshot, applied) = (seen.snapshot.next_index(), seen.last_applied.next_index());
+        if applied_before.replace(applied).is_some_and(|before| before != applied) {
+            // This node follows the log, so it waits for no snapshot.
+            let arrivals = store.arrivals().clone();
+            drop(tokio::task::spawn_blocking(move || arrivals.clear()).await);
+        }
         let done = match due(journal.extent(), entries, snapshot, applied, needed) {
             Tidying::Nothing => Ok(()),
             Tidying::Snapshot => raft.trigger().snapshot().await,
@@ -86,7 +99,7 @@ impl Late {
 }
 
 /// Decides by the average size of a record. `snapshot` and `applied` are the indexes behind the last one covered.
-fn due(log: LogExtent, entries: SnapshotEntries, snapshot: u64, applied: u64, needed: Option<u64>) -> Tidying {
+fn due(log: LogExtent, entries: SnapshotEntries, snapshot: u64, applied: u64, needed: Option<Needed>) -> Tidying {
     let Some(average) = log.bytes.checked_div(log.records).filter(|bytes| *bytes > 0) else { return Tidying::Nothing };
     let behind = applied.saturating_sub(snapshot).min(log.records);
     if behind.saturating_mul(average) > UNSNAPSHOT_BYTES_MAX {
@@ -94,9 +107,9 @@ fn due(log: LogExtent, entries: SnapshotEntries, snapshot: u64, applied: u64, ne
     }
     let kept = (KEPT_BYTES / average).min(entries.kept());
     let is_long = log.bytes > NEEDED_BYTES_MAX || log.records > entries.0.saturating_mul(NEEDED_SNAPSHOTS_MAX);
-    let end = snapshot.saturating_sub(kept).min(needed.filter(|_| !is_long).unwrap_or(u64::MAX));
+    let end = snapshot.saturating_sub(kept).min(needed.filter(|it| it.has_room || !is_long).map_or(u64::MAX, |it| it.from));
     let first = snapshot.saturating_sub(log.records.saturating_sub(behind));
-    // The state is flushed before each purge: rather a few large ones.
+    // Raft waits for each purge: rather a few large ones.
     if end.saturating_sub(first) < kept.max(1) {
         return Tidying::Nothing;
     }
@@ -149,12 +162,15 @@ mod tests {
     }
 
     #[test]
-    fn what_a_late_node_needs_stays_unless_the_log_becomes_too_long() {
-        let usual = |records, needed| due(log(records, 1000), SnapshotEntries::USUAL, records, records, Some(needed));
+    fn what_a_late_node_needs_stays_unless_the_log_is_long_and_the_disk_at_its_reserve() {
+        let with_room = Some(Needed { from: 1, has_room: true });
+        assert_eq!(due(log(9_000_000, MIB), SnapshotEntries::USUAL, 9_000_000, 9_000_000, with_room), Tidying::Nothing);
+        let full = |from| Some(Needed { from, has_room: false });
+        let usual = |records, needed| due(log(records, 1000), SnapshotEntries::USUAL, records, records, full(needed));
         assert_eq!([usual(30_000, 9_999), usual(30_000, 10_000)], [Tidying::Nothing, Tidying::Purge(9_999)]);
         assert_eq!(usual(30_000, 25_000), Tidying::Purge(19_999));
         assert_eq!([usual(200_000, 5_000), usual(200_001, 5_000)], [Tidying::Nothing, Tidying::Purge(190_000)]);
-        let large = |records| due(log(records, MIB), SnapshotEntries::USUAL, records, records, Some(1));
+        let large = |records| due(log(records, MIB), SnapshotEntries::USUAL, records, records, full(1));
         assert_eq!([large(4096), large(4097)], [Tidying::Nothing, Tidying::Purge(3968)]);
     }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use proofline_ledger::{LogHash, Refusal, Table, TreeHash as _, TreeSize, listing};
+use proofline_ledger::{EntryIndex, LogHash, Refusal, Table, TreeHash as _, TreeSize, listing};
 use proofline_proto::{
     Reason, logs,
     v1::{
@@ -17,7 +17,7 @@ use super::{
     Api, Desk, caller,
     readers::reader,
     reading::{blocking, fault, page},
-    status::{malformed, refusal_status, refused},
+    status::{again, malformed, refusal_status, refused},
 };
 use crate::{
     access::{Caller, Rpc, Scope},
@@ -67,10 +67,39 @@ impl Logs for Desk {
         if kind != AccessKind::Unspecified {
             // The entry names the server: the reader's name is only its word.
             let (reader, log) = (Caller::Certified(asked.reader.as_str().into()), format!("log {} at {server}", asked.log));
-            api.record_of_ended(&reader, kind, &log, &asked.purpose, asked.question).await?;
+            api.record_under(&reader, kind, &log, &asked.purpose, asked.question).await?;
         }
         let grants = api.read_applied(move |state| listing::grants_of(state, &asked.reader)).await?;
         Ok(Response::new(AdmitReaderResponse { grants }))
+    }
+
+    async fn begin_backup(&self, request: Request<v1::BeginBackupRequest>) -> Result<Response<v1::BeginBackupResponse>, Status> {
+        let (api, caller) = (self.node()?, caller(&request)?);
+        api.check_role(&caller, Rpc::BeginBackup, Scope::Everything)?;
+        // An export with the empty question, which means every entry: logs of every apply version take that.
+        api.record_under(&caller, AccessKind::EvidenceExport, "backup", &request.get_ref().purpose, Vec::new()).await?;
+        let peer_roots = api.peers.root_digests().map_err(|error| Status::internal(error.to_string()))?;
+        Ok(Response::new(v1::BeginBackupResponse { peer_roots }))
+    }
+
+    async fn read_signatures(&self, request: Request<v1::ReadSignaturesRequest>) -> Result<Response<v1::SignaturesPage>, Status> {
+        let (caller, purpose) = reader(&request)?;
+        let (from, to) = (EntryIndex(request.get_ref().from_index), EntryIndex(request.get_ref().to_index));
+        let reading = self.open(Some(logs::log_of(from.0)), Some(&caller)).await?;
+        reading.check_role(&caller, Rpc::ReadSignatures, Scope::Everything)?;
+        reading.reads_log(&caller, &purpose).await?;
+        let room = self.reading().admit(&caller.to_string())?;
+        let page = reading.read(move |view| {
+            let _room = room;
+            if view.is_unsigned {
+                return Err(again(Reason::LogNotHere, "this server has the log from tiles, without the collectors' signatures"));
+            }
+            if to.0 > view.size().0 {
+                return Err(again(Reason::CheckpointBehind, format!("this node has published only up to {}", view.size())));
+            }
+            listing::signatures(&*view.state, from, to).map_err(fault)
+        });
+        page.await.map(Response::new)
     }
 
     async fn prove_rows(&self, request: Request<ProveRowsRequest>) -> Result<Response<ProveRowsResponse>, Status> {

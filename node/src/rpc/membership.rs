@@ -213,7 +213,10 @@ impl Api {
         }
         let was_member = self.peers.members().contains_key(&node_id);
         let caught_up = tokio::time::timeout_at(until, async {
-            self.catch_up(node_id, member).await?;
+            tokio::select! {
+                caught_up = self.catch_up(node_id, member) => caught_up?,
+                () = self.stands_still(node_id) => return Err(late(Reason::DidNotCatchUp, format!("{member} makes no progress"))),
+            }
             // The log may have been raised meanwhile. From here on, as a member, the node is asked before that.
             let answer = self.probe(member).await.map_err(|reason| again(Reason::MemberUnreachable, format!("{member}: {reason}")))?;
             self.check_release(member, &answer.status.unwrap_or_default())
@@ -233,6 +236,19 @@ impl Api {
         let removed = self.change(ChangeMembers::RemoveNodes(BTreeSet::from([node_id])), Removed::Leave).await;
         tracing::warn!(node = node_id, removed = removed.is_ok(), reason = error.message(), "a new member did not become a voter");
         Err(error)
+    }
+
+    /// Returns once a new member has neither taken entries nor worked on a snapshot between two looks.
+    async fn stands_still(&self, node_id: u64) {
+        let mut before = None;
+        loop {
+            let steps = tokio::time::timeout(ANSWER_WITHIN, self.peers.snapshot_steps(node_id)).await.ok().and_then(Result::ok);
+            let matched = self.raft.metrics().borrow().replication.as_ref().and_then(|all| all.get(&node_id).copied()?);
+            if before.replace((steps, matched)) == Some((steps, matched)) {
+                return;
+            }
+            tokio::time::sleep(CAUGHT_UP_WITHIN).await;
+        }
     }
 
     /// Waits until the learner has the very entry that added it. Raft's own measure is a lag in entries, and takes a learner

@@ -15,7 +15,10 @@ use proofline_proto::{
     },
     v1::{GetErasureRequest, NodeErasure, NodeRole, NodeStatus},
 };
-use proofline_proto::{peer::PrepareLogRequest, v1::Readiness};
+use proofline_proto::{
+    peer::{GetArrivalsRequest, GetArrivalsResponse, PrepareLogRequest},
+    v1::Readiness,
+};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{
@@ -128,6 +131,11 @@ impl Peer for PeerRpc {
         self.check_meant(&request)?;
         let response = peer::install_snapshot(&self.0.raft, request.into_inner()).await;
         response.map(Response::new).map_err(|error| peer_status(&error))
+    }
+
+    async fn get_arrivals(&self, request: Request<GetArrivalsRequest>) -> Result<Response<GetArrivalsResponse>, Status> {
+        self.check_caller(&request, About::Raft)?;
+        Ok(Response::new(peer::arrivals(self.0.state.arrivals(), request.into_inner()).await))
     }
 
     async fn propose(&self, request: Request<ProposeRequest>) -> Result<Response<ProposeResponse>, Status> {

@@ -62,7 +62,7 @@ impl Reading {
     pub(super) async fn record(&self, caller: &Caller, kind: AccessKind, purpose: &str, question: Vec<u8>) -> Result<(), Status> {
         match &self.desk {
             Desk::Node(api) if self.ended.is_none() => api.record(AccessRecorded { question, ..api.access(caller, kind, purpose)? }).await,
-            Desk::Node(api) => api.record_of_ended(caller, kind, &format!("log {}", self.log), purpose, question).await,
+            Desk::Node(api) => api.record_under(caller, kind, &format!("log {}", self.log), purpose, question).await,
             Desk::Shelf(shelf) => {
                 let (reader, purpose) = (caller.to_string(), purpose.to_owned());
                 shelf.newest.admit(&AdmitReaderRequest { log: self.log, reader, kind: kind.into(), question, purpose }).await.map(drop)
@@ -98,16 +98,16 @@ impl Api {
         }
     }
 
-    /// Records a reader of an ended log. The purpose in the entry begins with `log`, which says where it was read.
-    pub(super) async fn record_of_ended(
+    /// Records a reader, with a heading before the purpose: which ended log was read and where, or that it was a backup.
+    pub(super) async fn record_under(
         &self,
         caller: &Caller,
         kind: AccessKind,
-        log: &str,
+        heading: &str,
         purpose: &str,
         question: Vec<u8>,
     ) -> Result<(), Status> {
-        let mut purpose = if purpose.is_empty() { log.to_owned() } else { format!("{log}: {purpose}") };
+        let mut purpose = if purpose.is_empty() { heading.to_owned() } else { format!("{heading}: {purpose}") };
         while purpose.len() > ACCESS_TEXT_BYTES_MAX {
             purpose.pop();
         }

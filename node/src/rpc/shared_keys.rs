@@ -28,11 +28,13 @@ impl Api {
             return Err(denied(reason, refused.to_string()));
         }
         let log_key = match &request.log_public_key[..] {
-            [] => self.log_keys.first().clone(),
-            successor => self.log_keys.files.read(successor).ok_or_else(|| Status::not_found("this node does not have that log key"))?,
+            [] => self.log_keys.first().cloned(),
+            successor => {
+                Some(self.log_keys.files.read(successor).ok_or_else(|| Status::not_found("this node does not have that log key"))?)
+            }
         };
         let outlets = self.outlets.clone();
-        let reading = tokio::task::spawn_blocking(move || shared_keys::own(&log_key, outlets.keys.as_deref()));
+        let reading = tokio::task::spawn_blocking(move || shared_keys::own(log_key.as_ref(), outlets.keys.as_deref()));
         let keys = reading.await.map_err(|_| Status::internal("a read was interrupted"))?;
         let keys = keys.map_err(|error| Status::unavailable(format!("cannot read the outlet keys: {error}")))?;
         tracing::info!(node, "gave the log key and the outlet keys to a registered node");

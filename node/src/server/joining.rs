@@ -12,6 +12,7 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 use super::{NodeError, Secure, abandon};
+use crate::log_keys::LogKeys;
 use crate::{
     clock::unix_ns,
     config::{Config, LogKey, MemberEntry},
@@ -27,9 +28,11 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(3);
 const TOLD_EVERY: Duration = Duration::from_mins(1);
 
 /// Returns the log key: out of its file, or of another member, after which the files are there. `None` on shutdown.
-pub(super) async fn log_key(config: &Config, secure: &Secure, shutdown: &CancellationToken) -> Result<Option<SigningKey>, NodeError> {
+pub(super) async fn log_key(config: &Config, secure: &Secure, shutdown: &CancellationToken) -> Result<Option<LogKeys>, NodeError> {
+    let keys = |first| LogKeys::new(first, &config.data_dir);
     let path = match &config.log_key {
-        LogKey::Here(key) => return Ok(Some(SigningKey::clone(key))),
+        LogKey::Here(key) => return Ok(Some(keys(Some(SigningKey::clone(key))))),
+        LogKey::Ended => return Ok(Some(keys(None))),
         LogKey::Awaited(path) => path,
     };
     // Whoever calls meanwhile is told what this node waits for.
@@ -39,7 +42,7 @@ pub(super) async fn log_key(config: &Config, secure: &Secure, shutdown: &Cancell
     let answers = tokio::spawn(listeners::serve_waiting(socket, secure.peers.clone(), answering.clone())?);
     let fetched = tokio::select! {
         () = shutdown.cancelled() => None,
-        fetched = fetch(config, secure, path) => Some(fetched),
+        fetched = fetch(config, secure, path) => Some(fetched.map(keys)),
     };
     answering.cancel();
     abandon(answers).await;
@@ -47,7 +50,7 @@ pub(super) async fn log_key(config: &Config, secure: &Secure, shutdown: &Cancell
 }
 
 /// Asks one member after the other until one gives the keys.
-async fn fetch(config: &Config, secure: &Secure, path: &Path) -> Result<SigningKey, SharedKeysError> {
+async fn fetch(config: &Config, secure: &Secure, path: &Path) -> Result<Option<SigningKey>, SharedKeysError> {
     let others: Vec<&MemberEntry> = config.other_members().collect();
     let names: Vec<&str> = others.iter().map(|member| member.name.as_str()).collect();
     tracing::warn!(
@@ -86,7 +89,7 @@ async fn ask(config: &Config, secure: &Secure, member: &MemberEntry) -> Result<G
     }
 }
 
-async fn keep(config: &Config, log_key: PathBuf, given: GetSharedKeysResponse) -> Result<SigningKey, SharedKeysError> {
+async fn keep(config: &Config, log_key: PathBuf, given: GetSharedKeysResponse) -> Result<Option<SigningKey>, SharedKeysError> {
     let (public, outlets, path) = (config.genesis.log_public_key.clone(), config.outlets.keys.clone(), log_key.clone());
     let places = move || shared_keys::keep(given, &public, Places { log_key: &log_key, outlet_keys: outlets.as_deref() });
     let kept = tokio::task::spawn_blocking(places).await;

@@ -28,6 +28,8 @@ const CACHE_BYTES: usize = 48 << 20;
 const WRITE_BUFFERS_BYTES: usize = 64 << 20;
 const BLOCK_BYTES: usize = 16 << 10;
 const OPEN_FILES_MAX: i32 = 512;
+/// Files of a snapshot that are open while it is checked. The default opens all of them.
+const CHECKED_FILES_MAX: i32 = 64;
 /// Of the database's own notes, per file.
 const NOTES_BYTES: usize = 8 << 20;
 /// Where everything is read.
@@ -355,16 +357,18 @@ fn reading(range: KeyRange<'_>, direction: Direction) -> Option<(ReadOptions, It
 pub(super) fn position_at(path: &Path) -> Result<Position, StoreError> {
     let mut options = Options::default();
     options.set_keep_log_file_num(1);
+    options.set_max_open_files(CHECKED_FILES_MAX);
     let db = DB::open_cf_for_read_only(&options, path, [POSITION], false)
         .map_err(|error| StoreError::database("opening a snapshot of", error))?;
     position_in(&db)
 }
 
 /// Reads every row in the database directory `path`, and with it every checksum, without opening it for writing.
-pub(super) fn read_all_at(path: &Path) -> Result<(), StoreError> {
+pub(super) fn read_all_at(path: &Path, step: impl Fn()) -> Result<(), StoreError> {
     let failed = |error| StoreError::database("reading a snapshot of", error);
     let mut options = Options::default();
     options.set_keep_log_file_num(1);
+    options.set_max_open_files(CHECKED_FILES_MAX);
     let names: Vec<&str> = Table::ALL.iter().map(|table| table.name()).chain([POSITION]).collect();
     let db = DB::open_cf_for_read_only(&options, path, &names, false).map_err(failed)?;
     for name in names {
@@ -375,6 +379,7 @@ pub(super) fn read_all_at(path: &Path) -> Result<(), StoreError> {
         rows.seek_to_first();
         while rows.valid() {
             rows.next();
+            step();
         }
         rows.status().map_err(failed)?;
     }

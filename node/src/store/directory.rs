@@ -42,9 +42,9 @@ impl Directory {
         durable::create_directory(&self.path).map_err(|source| self.failed("creating", source))
     }
 
-    /// On return: all files in the directory, and their names, are durable.
+    /// On return: all files in the directory, and their names, are durable. Tables were fsynced when they were written, and never change.
     pub(super) fn sync(&self) -> Result<(), StoreError> {
-        durable::sync_files(&self.path).map_err(|source| self.failed("syncing", source))
+        durable::sync_files(&self.path, |file| !is_table(file)).map_err(|source| self.failed("syncing", source))
     }
 
     fn failed(&self, action: &'static str, source: std::io::Error) -> StoreError {
@@ -52,13 +52,28 @@ impl Directory {
     }
 }
 
+pub(super) fn is_table(name: impl AsRef<Path>) -> bool {
+    name.as_ref().extension().is_some_and(|extension| extension == "sst")
+}
+
+/// Files that the last holder removes itself. More go to another thread: the last holder may be the one that applies entries.
+const REMOVED_AT_ONCE: usize = 128;
+
 impl Drop for Directory {
     fn drop(&mut self) {
         if !self.retired.load(Ordering::Acquire) || !self.path.exists() {
             return;
         }
-        if let Err(error) = fs::remove_dir_all(&self.path) {
-            tracing::warn!(path = %self.path.display(), %error, "an unused directory remains until the next start");
+        let path = self.path.clone();
+        let remove = move || {
+            if let Err(error) = fs::remove_dir_all(&path) {
+                tracing::warn!(path = %path.display(), %error, "an unused directory remains until the next start");
+            }
+        };
+        if fs::read_dir(&self.path).is_ok_and(|mut files| files.nth(REMOVED_AT_ONCE).is_some()) {
+            drop(std::thread::Builder::new().name("remove".to_owned()).spawn(remove));
+        } else {
+            remove();
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Snapshots that are on their way to other nodes. Who gets one needs the log behind it next.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, PoisonError},
@@ -8,26 +9,37 @@ use std::{
 /// The Raft entries at which the snapshots that were given to somebody who sends them end, and how many end there.
 type Ends = Arc<Mutex<BTreeMap<u64, usize>>>;
 
-/// Knows the snapshots that are on their way.
+/// Knows the snapshots that are on their way, and through which entry the Raft log is purged.
 #[derive(Debug, Default)]
-pub(super) struct Lending(Ends);
+pub(super) struct Lending(Ends, Arc<AtomicU64>);
 
 /// A snapshot counts as on its way for as long as this lives.
 #[derive(Debug)]
 pub(super) struct Loan {
     ends: Ends,
     end: u64,
+    purged: Arc<AtomicU64>,
 }
 
 impl Lending {
     pub(super) fn lend(&self, end: u64) -> Loan {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner).entry(end).or_default() += 1;
-        Loan { ends: Arc::clone(&self.0), end }
+        Loan { ends: Arc::clone(&self.0), end, purged: Arc::clone(&self.1) }
+    }
+
+    pub(super) fn recall_before(&self, purged: u64) {
+        self.1.fetch_max(purged, Ordering::Relaxed);
     }
 
     /// Returns where the oldest one ends.
     pub(super) fn oldest(&self) -> Option<u64> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).keys().next().copied()
+    }
+}
+
+impl Loan {
+    pub(super) fn is_recalled(&self) -> bool {
+        self.end < self.purged.load(Ordering::Relaxed)
     }
 }
 

@@ -6,6 +6,8 @@ use std::{
 
 use openraft::{LogId, SnapshotMeta};
 
+use super::Arrivals;
+use super::directory::is_table;
 use super::{Position, StoreError, database, directory::Directory, lending::Loan};
 use crate::member::Member;
 
@@ -14,7 +16,9 @@ use crate::member::Member;
 pub struct SnapshotFiles {
     directory: Arc<Directory>,
     /// Counts for as long as somebody holds the files.
-    _loan: Option<Arc<Loan>>,
+    loan: Option<Arc<Loan>>,
+    /// Of a snapshot on its way in.
+    pub(crate) arrivals: Option<Arrivals>,
 }
 
 /// One file of a snapshot.
@@ -40,12 +44,26 @@ pub struct StoredSnapshot {
 
 impl SnapshotFiles {
     pub(super) fn new(directory: Arc<Directory>) -> Self {
-        Self { directory, _loan: None }
+        Self { directory, loan: None, arrivals: None }
+    }
+
+    pub(super) fn arriving(self, arrivals: Arrivals) -> Self {
+        Self { arrivals: Some(arrivals), ..self }
+    }
+
+    /// Tells whether the log that follows this snapshot is gone, so that sending it is of no use.
+    pub(crate) fn is_recalled(&self) -> bool {
+        self.loan.as_ref().is_some_and(|loan| loan.is_recalled())
+    }
+
+    /// Shows the sender that the work on these files goes on.
+    pub(crate) fn step(&self) {
+        self.arrivals.iter().for_each(Arrivals::step);
     }
 
     /// The same files, given to somebody who sends them.
     pub(super) fn lent(&self, loan: Loan) -> Self {
-        Self { directory: Arc::clone(&self.directory), _loan: Some(Arc::new(loan)) }
+        Self { directory: Arc::clone(&self.directory), loan: Some(Arc::new(loan)), arrivals: None }
     }
 
     /// Names files below a path that belong to somebody else: nothing is made, looked at or removed there.
@@ -90,7 +108,7 @@ impl SnapshotFiles {
         is_snapshot_file(name).then(|| self.directory.path().join(name))
     }
 
-    /// Makes the received files durable.
+    /// Makes the received files durable. Each table was fsynced when it had arrived.
     ///
     /// On return: they and their names are on the disk.
     ///
@@ -117,7 +135,7 @@ impl SnapshotFiles {
     /// # Errors
     /// [`StoreError::Corrupted`] when the files do not hold what was written to them, another one when they cannot be read.
     pub fn verify(&self) -> Result<(), StoreError> {
-        database::read_all_at(self.directory.path())
+        database::read_all_at(self.directory.path(), || self.step())
     }
 
     /// Fills the new directory `to` with the same content: files that are never written again are shared, the others copied.
@@ -126,6 +144,7 @@ impl SnapshotFiles {
     pub(super) fn link_into(&self, to: &Directory) -> Result<(), StoreError> {
         to.create()?;
         for file in self.list()? {
+            self.step();
             let target = to.path().join(&file.name);
             let linked = if is_table(&file.name) { fs::hard_link(&file.path, &target) } else { fs::copy(&file.path, &target).map(drop) };
             linked.map_err(|source| StoreError::File { action: "linking", path: target, source })?;
@@ -165,10 +184,6 @@ fn is_snapshot_file(name: &str) -> bool {
         || name.strip_prefix("MANIFEST-").is_some_and(numbered)
         || name.strip_prefix("OPTIONS-").is_some_and(numbered)
         || name.strip_suffix(".sst").is_some_and(numbered)
-}
-
-fn is_table(name: &str) -> bool {
-    Path::new(name).extension().is_some_and(|extension| extension == "sst")
 }
 
 #[cfg(test)]

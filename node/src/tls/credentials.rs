@@ -244,6 +244,10 @@ impl Loaded {
 }
 
 impl TlsFiles {
+    pub(crate) fn root_digests(&self) -> Result<Vec<Vec<u8>>, CredentialsError> {
+        Ok(certificates(&self.roots)?.iter().map(|root| blake3::hash(root).as_bytes().to_vec()).collect())
+    }
+
     fn state(&self) -> Result<FileState, CredentialsError> {
         let of = |path: &Path| {
             let metadata = fs::metadata(path)?;

@@ -147,6 +147,20 @@ impl Peer for Service {
         Err(Status::unimplemented("not in this test"))
     }
 
+    async fn get_arrivals(
+        &self,
+        _: Request<proofline_proto::peer::GetArrivalsRequest>,
+    ) -> Result<Response<proofline_proto::peer::GetArrivalsResponse>, Status> {
+        Err(Status::unimplemented("not in this test"))
+    }
+
+    async fn prepare_log(
+        &self,
+        _: Request<proofline_proto::peer::PrepareLogRequest>,
+    ) -> Result<Response<proofline_proto::v1::Readiness>, Status> {
+        Err(Status::unimplemented("not in this test"))
+    }
+
     async fn get_shared_keys(&self, _: Request<message::GetSharedKeysRequest>) -> Result<Response<message::GetSharedKeysResponse>, Status> {
         Err(Status::unimplemented("not in this test"))
     }
@@ -190,7 +204,7 @@ impl Node {
         let raft = Raft::new(
             id,
             Arc::new(config),
-            PeerNetwork::new(id, Transport::Plaintext, leads.clone(), Directories::default()),
+            PeerNetwork::new(Transport::Plaintext, leads.clone(), Directories::default()),
             journal,
             machine,
         )
@@ -338,8 +352,7 @@ async fn a_node_hears_that_the_leader_lives_while_a_snapshot_is_on_its_way_to_it
     let snapshot = Snapshot { meta: snapshot.meta.clone(), snapshot: Box::new(snapshot.files.clone()) };
 
     let to = Node::start_with(2, tempfile::tempdir().unwrap(), Snapshots::Held).await;
-    let mut connection =
-        PeerNetwork::new(1, Transport::Plaintext, from.leads.clone(), Directories::default()).new_client(2, &to.member).await;
+    let mut connection = PeerNetwork::new(Transport::Plaintext, from.leads.clone(), Directories::default()).new_client(2, &to.member).await;
     let vote = Vote::new_committed(7, 1);
     let sending = connection.full_snapshot(vote, snapshot, std::future::pending(), RPCOption::new(PATIENCE.unwrap()));
     let heard = to.raft.wait(PATIENCE);

@@ -26,7 +26,7 @@ pub(crate) enum MembershipCommand {
         #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true)]
         name: String,
         /// Seconds that the node may take to catch up and to fetch payloads
-        #[arg(long, value_name = "SECONDS", default_value = "3600", value_parser = seconds)]
+        #[arg(long, value_name = "SECONDS", default_value = "86400", value_parser = seconds)]
         within: Duration,
         /// Continue even if acknowledged payloads may be lost
         #[arg(long)]

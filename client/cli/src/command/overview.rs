@@ -20,7 +20,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
     ("Commands to approve actions and set rules", &["approval", "rules", "purpose", "agent", "server", "tool", "command"]),
     ("Commands to send events", &["append", "import", "propose", "outcome", "payload"]),
     ("Commands to admit people and programs", &["join", "admit", "keys", "collector", "operator", "role"]),
-    ("Commands to run the cluster", &["status", "node", "membership", "log", "upgrade", "retention", "genesis", "completions"]),
+    ("Commands to run the cluster", &["status", "node", "membership", "backup", "log", "upgrade", "retention", "genesis", "completions"]),
     ("Commands to prove and verify", &["evidence", "prove", "verify", "checkpoint", "decision", "archive", "archive-check", "replay"]),
 ];
 

@@ -1,5 +1,7 @@
 use std::fs;
+use std::{path::Path, time::Duration};
 
+use bytes::Bytes;
 use futures::stream;
 use tempfile::TempDir;
 
@@ -39,7 +41,7 @@ fn part(part: Part) -> Result<SnapshotChunk, Status> {
 
 fn header_of(name: &str, content: &[u8]) -> Result<SnapshotChunk, Status> {
     let digest = blake3::derive_key(CONTEXT, content).to_vec();
-    part(Part::File(FileHeader { name: name.to_owned(), size_bytes: content.len() as u64, digest }))
+    part(Part::File(FileHeader { name: name.to_owned(), size_bytes: content.len() as u64, digest, arrived: false }))
 }
 
 fn bytes(content: &'static [u8]) -> Result<SnapshotChunk, Status> {
@@ -93,4 +95,32 @@ async fn a_stream_begins_with_its_header() {
     assert!(header(&mut without).await.is_err());
     let mut with = stream::iter(vec![part(Part::Header(SnapshotHeader { files: 3, ..SnapshotHeader::default() }))]);
     assert_eq!(header(&mut with).await.unwrap().files, 3);
+}
+
+#[tokio::test]
+async fn what_arrived_whole_before_a_break_need_not_come_again() {
+    let world = World::new();
+    let broken = vec![header_of("000001.sst", b"one"), bytes(b"one"), header_of("000002.sst", b"two"), bytes(b"t")];
+    world.receive(broken, 2).await.unwrap_err();
+    let coming = ["000001.sst", "000002.sst"].map(|name| FileHeader { name: name.to_owned(), size_bytes: 3, ..FileHeader::default() });
+    let digest = blake3::derive_key(CONTEXT, b"one").to_vec();
+    assert_eq!(world.store.arrivals().among(&coming), std::slice::from_ref(&digest));
+
+    let known = || part(Part::File(FileHeader { digest: digest.clone(), arrived: true, ..coming[0].clone() }));
+    let files = world.receive(vec![known(), header_of("000002.sst", b"two"), bytes(b"two")], 2).await.unwrap();
+    assert_eq!(fs::read(files.path_of("000001.sst").unwrap()).unwrap(), b"one");
+    // A newer snapshot no longer has the first file.
+    assert_eq!(world.store.arrivals().among(&coming[1..]).len(), 1);
+    world.receive(vec![known()], 1).await.unwrap_err();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_transfer_goes_on_for_as_long_as_either_end_makes_progress() {
+    let began = tokio::time::Instant::now();
+    let minutes = || began.elapsed().as_secs() / 60;
+    // Two hours of sending, one of checking, then nothing.
+    let steps = || std::future::ready([minutes().min(120), minutes().saturating_sub(120).min(60)]);
+    assert_eq!(sending::give_up(Duration::from_mins(2), steps, || false).await.code(), tonic::Code::DeadlineExceeded);
+    assert_eq!(minutes(), 182);
+    assert_eq!(sending::give_up(Duration::from_mins(2), steps, || true).await.code(), tonic::Code::Aborted);
 }

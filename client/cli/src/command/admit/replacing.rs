@@ -13,7 +13,7 @@ use super::{Asked, addresses};
 use crate::{arguments::AdmitArguments, connection::Connection, progress};
 
 /// As long as copying the state may take.
-const CATCH_UP: Duration = Duration::from_secs(3_600);
+const CATCH_UP: Duration = Duration::from_hours(24);
 const LOOK_AGAIN: Duration = Duration::from_secs(2);
 
 /// The new node, and what is around it.

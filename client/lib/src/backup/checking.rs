@@ -1,0 +1,121 @@
+//! Checks signatures and facts against the entries that they belong to, with the verifier's own functions.
+
+use std::{iter::Peekable, slice::Iter};
+
+use bytes::Bytes;
+use proofline_proto::{
+    logs,
+    v1::{self, command::Action, entry_core::Body},
+};
+use proofline_verifier::{
+    ContentHash, EntryIndex, Frontier, LogEntry, Registry, Tenure, TreeHash as _, facts_digest, parse_hash, verify_statement,
+};
+use prost::Message as _;
+
+/// A walk through one log.
+#[derive(Clone)]
+pub(super) struct Checking {
+    pub(super) next: u64,
+    pub(super) registrations: Vec<v1::IndexedEntry>,
+    origin: String,
+    registry: Registry,
+}
+
+/// What is left of a page.
+pub(super) struct Rest<'a> {
+    statements: Iter<'a, v1::BatchStatement>,
+    facts: Peekable<Iter<'a, v1::IndexedEntry>>,
+    /// Of the batch under way.
+    leaves: Frontier<ContentHash>,
+}
+
+impl<'a> Rest<'a> {
+    pub(super) fn of(page: &'a v1::SignaturesPage) -> Self {
+        Self { statements: page.statements.iter(), facts: page.facts.iter().peekable(), leaves: Frontier::default() }
+    }
+
+    pub(super) fn is_used_up(&self) -> bool {
+        self.statements.len() == 0 && self.facts.len() == 0 && self.leaves.size().0 == 0
+    }
+}
+
+/// Leaves the event itself unread: the archive's root vouches for the bytes, and a log has many millions.
+fn core_of(entry: Bytes) -> Option<v1::EntryCore> {
+    v1::EntryCore::decode(v1::Entry::decode(entry).ok()?.core).ok()
+}
+
+impl Checking {
+    pub(super) fn of_log(log: u32) -> Self {
+        Self {
+            next: logs::first(log),
+            registrations: Vec::new(),
+            origin: String::new(),
+            registry: Registry::begin(&v1::Genesis::default()),
+        }
+    }
+
+    pub(super) fn resumed(next: u64, registrations: Vec<v1::IndexedEntry>) -> Option<Self> {
+        let mut checking = Self { next, ..Self::of_log(0) };
+        registrations.into_iter().try_for_each(|it| checking.register(it)).ok().map(|()| checking)
+    }
+
+    pub(super) fn genesis(&self) -> Option<v1::Genesis> {
+        let Body::Genesis(genesis) = core_of(self.registrations.first()?.entry.clone())?.body? else { return None };
+        Some(genesis)
+    }
+
+    fn register(&mut self, found: v1::IndexedEntry) -> Result<(), String> {
+        let entry = LogEntry::parse_at(&found.entry, EntryIndex(found.index)).map_err(|error| error.to_string())?;
+        match &entry.body {
+            Body::Genesis(genesis) => (self.origin, self.registry) = (genesis.origin.clone(), Registry::begin(genesis)),
+            Body::InheritedCollector(collector) => self.registry.inherit(entry.index, collector),
+            Body::Command(command) if is_about_keys(command) => self.registry.admit(&entry, command).map_err(|error| error.to_string())?,
+            _ => return Ok(()),
+        }
+        self.registrations.push(found);
+        Ok(())
+    }
+
+    /// Takes the next entry, and from the page what belongs to it.
+    pub(super) fn check(&mut self, entry: Bytes, page: &mut Rest<'_>) -> Result<(), String> {
+        let (index, core) = (self.next, core_of(entry.clone()).ok_or("it is no entry")?);
+        self.next += 1;
+        if let Some(decision) = core.decision {
+            // A repeated report takes over the findings of the first, and no rule sees its facts.
+            let is_due = decision.same_call_as == 0 && decision.findings.iter().any(|it| it.kind() != v1::FindingKind::BuiltIn);
+            let facts = page.facts.next_if(|it| it.index == index);
+            if facts.map_or(is_due, |it| facts_digest(&it.entry)[..] != decision.facts_digest) {
+                return Err("its facts are missing, or have another digest".to_owned());
+            }
+        }
+        let (at, leaf) = match core.body {
+            Some(Body::Event(it)) => (it.at, Some(ContentHash::leaf(&it.event))),
+            Some(Body::Rejection(it)) => (it.at, parse_hash(&it.event_leaf).ok()),
+            Some(Body::LaneClosed(it)) => (it.at, None),
+            _ => return self.register(v1::IndexedEntry { index, entry }),
+        };
+        let at = at.unwrap_or_default();
+        leaf.into_iter().for_each(|leaf| page.leaves.push(leaf));
+        if page.leaves.size().0 < at.count.into() {
+            return Ok(());
+        }
+        let (root, of) = (std::mem::take(&mut page.leaves).root(), page.statements.next().ok_or("its batch has no signature")?);
+        let place = (&of.collector_id, of.lane, of.epoch, of.sequence, of.event_count);
+        if place != (&at.collector_id, at.lane, at.epoch, at.sequence, at.count) || of.events_root != root.as_bytes() {
+            return Err("the signature is of another batch".to_owned());
+        }
+        if !matches!(self.registry.collector(&at.collector_id, EntryIndex(index)), Tenure::Current(it) if it.public_key == of.public_key) {
+            return Err("the key is not the one registered for the collector".to_owned());
+        }
+        verify_statement(&self.origin, of).map(drop).map_err(|error| error.to_string())
+    }
+}
+
+fn is_about_keys(signed: &v1::SignedCommand) -> bool {
+    use Action::{RegisterCollector, RegisterNode, RegisterOperator, RetireNode, RevokeCollector, RevokeOperator};
+    let action = v1::Command::decode(&signed.command[..]).ok().and_then(|it| it.action);
+    matches!(
+        action,
+        Some(RegisterCollector(_) | RevokeCollector(_) | RegisterOperator(_) | RevokeOperator(_) | RegisterNode(_) | RetireNode(_))
+    )
+}

@@ -1,0 +1,154 @@
+//! The sending end of a transfer. It may take any time, as long as either end makes progress.
+
+use std::{
+    collections::BTreeSet,
+    fs::File,
+    io::{self, Read},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use bytes::Bytes;
+use openraft::{
+    AnyError, Snapshot, StorageIOError, Vote,
+    error::{Fatal, StreamingError},
+    raft::SnapshotResponse,
+};
+use proofline_proto::peer::{FileHeader, GetArrivalsRequest, SnapshotChunk, SnapshotHeader, peer_client::PeerClient, snapshot_chunk::Part};
+use tokio::{sync::mpsc, task, time::Instant};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Code, Request, Status, transport::Channel};
+
+use super::{CONTEXT, PIECES_WAITING, TransferError};
+use crate::{
+    peer::{
+        convert,
+        network::{unreachable, unusable},
+    },
+    replica::TypeConfig,
+    store::SnapshotFile,
+};
+
+/// Bytes of a file in one message.
+const PIECE_BYTES: usize = 1 << 20;
+/// Between two looks at the progress.
+const LOOKED_EVERY: Duration = Duration::from_secs(1);
+/// A node of release 0.1.0 does not say that it is checking a snapshot.
+const SILENT_RECEIVER_WITHIN: Duration = Duration::from_hours(1);
+
+/// Sends `snapshot` to the node that `request` is made for, and waits until it is installed, or until nothing has moved for `patience`.
+pub(in crate::peer) async fn send(
+    mut client: PeerClient<Channel>,
+    vote: Vote<u64>,
+    snapshot: Snapshot<TypeConfig>,
+    patience: Duration,
+    request: impl FnOnce(ReceiverStream<SnapshotChunk>) -> Request<ReceiverStream<SnapshotChunk>>,
+) -> Result<SnapshotResponse<u64>, StreamingError<TypeConfig, Fatal<u64>>> {
+    let unreadable = |error: &TransferError| {
+        StreamingError::StorageError(StorageIOError::read_snapshot(Some(snapshot.meta.signature()), AnyError::new(error)).into())
+    };
+    let files = snapshot.snapshot.list().map_err(|error| unreadable(&error.into()))?;
+    let count = u32::try_from(files.len()).unwrap_or(u32::MAX);
+    let header = convert::snapshot_header(vote, &snapshot.meta, count).map_err(|error| unusable(&error))?;
+    let coming = GetArrivalsRequest { coming: files.iter().map(header_of).collect() };
+    let (arrived, patience) =
+        match tokio::time::timeout(patience, client.get_arrivals(coming)).await.unwrap_or_else(|_| Err(stood_still(patience))) {
+            Ok(answer) => (answer.into_inner().digests.into_iter().collect(), patience),
+            Err(status) if status.code() == Code::Unimplemented => (BTreeSet::new(), SILENT_RECEIVER_WITHIN),
+            Err(status) => return Err(unreachable(&status).into()),
+        };
+    tracing::info!(
+        files = count,
+        arrived_before = arrived.len(),
+        bytes = files.iter().map(|it| it.size_bytes).sum::<u64>(),
+        "sending a snapshot"
+    );
+
+    let ((to, outgoing), sent, receiver) = (mpsc::channel(PIECES_WAITING), Arc::<AtomicU64>::default(), client.clone());
+    let pieces = Pieces { to, sent: Arc::clone(&sent), arrived };
+    let reading = task::spawn_blocking(move || pieces.read_all(header, &files));
+    let steps = || {
+        let (mut receiver, sent) = (receiver.clone(), sent.load(Ordering::Relaxed));
+        async move {
+            let answer = tokio::time::timeout(LOOKED_EVERY, receiver.get_arrivals(GetArrivalsRequest::default())).await;
+            [sent, answer.ok().and_then(Result::ok).map_or(0, |it| it.get_ref().steps)]
+        }
+    };
+    let answer = tokio::select! {
+        answer = client.install_snapshot(request(ReceiverStream::new(outgoing))) => answer,
+        why = give_up(patience, steps, || snapshot.snapshot.is_recalled()) => return Err(unreachable(&why).into()),
+    };
+    // The reader ends as soon as nobody takes its pieces any more.
+    if let Ok(Err(error)) = reading.await {
+        return Err(unreadable(&error));
+    }
+    let answer = answer.map_err(|status| unreachable(&status))?.into_inner();
+    Ok(SnapshotResponse::new(convert::parse_vote(answer.vote).map_err(|error| unusable(&error))?))
+}
+
+/// Returns once neither end has made a step for `patience`, or the snapshot is of no use any more.
+pub(super) async fn give_up<F: Future<Output = [u64; 2]>>(
+    patience: Duration,
+    steps: impl Fn() -> F,
+    is_recalled: impl Fn() -> bool,
+) -> Status {
+    let (mut greatest, mut moved) = ([0; 2], Instant::now());
+    while moved.elapsed() < patience {
+        tokio::time::sleep(LOOKED_EVERY).await;
+        if is_recalled() {
+            return Status::aborted("the disk had no room for the log that follows this snapshot: beginning again with a newer one");
+        }
+        for (greatest, now) in greatest.iter_mut().zip(steps().await) {
+            if now > *greatest {
+                (*greatest, moved) = (now, Instant::now());
+            }
+        }
+    }
+    stood_still(patience)
+}
+
+fn stood_still(patience: Duration) -> Status {
+    Status::deadline_exceeded(format!("no progress for {} s", patience.as_secs()))
+}
+
+fn header_of(file: &SnapshotFile) -> FileHeader {
+    FileHeader { name: file.name.clone(), size_bytes: file.size_bytes, ..FileHeader::default() }
+}
+
+/// The reading end's way to the connection.
+struct Pieces {
+    to: mpsc::Sender<SnapshotChunk>,
+    sent: Arc<AtomicU64>,
+    /// Digests of the files that the receiver has.
+    arrived: BTreeSet<Vec<u8>>,
+}
+
+impl Pieces {
+    /// Returns whether the connection still takes pieces. If not, the answer of the call says why.
+    fn put(&self, part: Part) -> bool {
+        self.sent.fetch_add(1, Ordering::Relaxed);
+        self.to.blocking_send(SnapshotChunk { part: Some(part) }).is_ok()
+    }
+
+    fn read_all(&self, header: SnapshotHeader, files: &[SnapshotFile]) -> Result<(), TransferError> {
+        self.put(Part::Header(header));
+        let mut wanted = files.iter().take_while(|_| !self.to.is_closed());
+        wanted.try_for_each(|file| self.read_one(file).map_err(|source| TransferError::File { path: file.path.clone(), source }))
+    }
+
+    fn read_one(&self, file: &SnapshotFile) -> io::Result<()> {
+        let digest = blake3::Hasher::new_derive_key(CONTEXT).update_reader(File::open(&file.path)?)?.finalize().as_bytes().to_vec();
+        let arrived = self.arrived.contains(&digest);
+        let mut goes_on = self.put(Part::File(FileHeader { digest, arrived, ..header_of(file) })) && !arrived;
+        let mut source = File::open(&file.path)?;
+        while goes_on {
+            let mut piece = Vec::with_capacity(PIECE_BYTES);
+            Read::take(&mut source, PIECE_BYTES as u64).read_to_end(&mut piece)?;
+            goes_on = !piece.is_empty() && self.put(Part::Bytes(Bytes::from(piece)));
+        }
+        Ok(())
+    }
+}
