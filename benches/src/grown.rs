@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 use proofline_client::Client;
 use proofline_cluster::{TENANT, Tls};
 use proofline_proto::v1;
@@ -10,6 +10,7 @@ use serde::Serialize;
 
 use crate::{
     events::Template,
+    growing::fill,
     latency::Tally,
     load::{Bench, RunningCluster},
 };
@@ -18,8 +19,6 @@ use crate::{
 const BATCH: u64 = 1000;
 /// Proofs of each kind.
 const PROOFS: u64 = 2000;
-/// Batches under way while growing.
-const WINDOW: usize = 8;
 
 /// What a grown ledger shows.
 #[derive(Clone, Debug, Serialize)]
@@ -63,38 +62,20 @@ pub(crate) async fn measure(bench: &Bench, entries: u64) -> Result<Grown> {
 async fn grow(running: &RunningCluster, admin: &Client, entries: u64) -> Result<Vec<Growth>> {
     let (client, mut lane) = running.lanes(admin, 1).await?.pop().context("no lane")?;
     let template = Template::new("the-one-session");
-    let (sender, requests) = tokio::sync::mpsc::channel(WINDOW);
-    let mut receipts = client.ingest_api().append_stream(tokio_stream::wrappers::ReceiverStream::new(requests)).await?.into_inner();
-    let signing = async move {
-        for count in 0..entries / BATCH {
-            let events = (0..BATCH).map(|n| template.event(u128::from(count * BATCH + n))).collect();
-            sender.send(v1::AppendRequest { batch: Some(lane.sign(events)?) }).await.context("the stream ended")?;
+    let batches = (0..entries / BATCH).map(|count| {
+        let events = (0..BATCH).map(|n| template.event(u128::from(count * BATCH + n))).collect();
+        Ok(v1::AppendRequest { batch: Some(lane.sign(events)?) })
+    });
+    let (mut growth, mut from, mut since) = (Vec::new(), 0, Instant::now());
+    let mut steps = [entries / 100, entries / 10, entries / 4, entries / 2, entries * 3 / 4, entries].into_iter().peekable();
+    let measure = |done| {
+        if let Some(up_to) = steps.next_if(|step| done >= *step) {
+            growth.push(Growth { up_to, events_per_second: (done - from) as f64 / since.elapsed().as_secs_f64() });
+            (from, since) = (done, Instant::now());
         }
-        anyhow::Ok(())
     };
-    let counting = async {
-        let (mut growth, mut done, mut since) = (Vec::new(), 0, Instant::now());
-        let steps = [entries / 100, entries / 10, entries / 4, entries / 2, entries * 3 / 4, entries];
-        let mut steps = steps.iter().copied().peekable();
-        let mut from = 0;
-        while let Some(receipt) = receipts.message().await? {
-            ensure!(receipt.events.iter().all(|event| event.rejection == 0), "an event was rejected");
-            done += receipt.events.len() as u64;
-            if let Some(up_to) = steps.next_if(|step| done >= *step) {
-                #[expect(clippy::cast_precision_loss, reason = "at most a million")]
-                let events_per_second = (done - from) as f64 / since.elapsed().as_secs_f64();
-                growth.push(Growth { up_to, events_per_second });
-                (from, since) = (done, Instant::now());
-            }
-            if done >= entries / BATCH * BATCH {
-                break;
-            }
-        }
-        anyhow::Ok(growth)
-    };
-    let (signed, growth) = tokio::join!(signing, counting);
-    signed?;
-    growth
+    fill(&client, batches, measure).await?;
+    Ok(growth)
 }
 
 pub(crate) async fn wait_published(admin: &Client, entries: u64) -> Result<()> {

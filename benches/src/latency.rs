@@ -52,6 +52,10 @@ impl Tally {
         millis(self.micros.value_at_quantile(0.99))
     }
 
+    pub(crate) fn max_ms(&self) -> f64 {
+        millis(self.micros.max())
+    }
+
     pub(crate) fn events(&self) -> u64 {
         self.events
     }

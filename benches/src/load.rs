@@ -168,7 +168,7 @@ impl RunningCluster {
         Ok(Client::connect(&Profile::load(&self.cluster.plan.profile(identity))?, RetryPolicy::default())?)
     }
 
-    async fn leader(&self) -> Result<usize> {
+    pub(crate) async fn leader(&self) -> Result<usize> {
         let status = self.client("admin")?.control_api().cluster_status(v1::ClusterStatusRequest {}).await?.into_inner();
         self.cluster.plan.nodes.iter().position(|node| node.node_id == status.leader_id).context("no leader")
     }
@@ -249,7 +249,7 @@ impl RunningCluster {
         Ok(())
     }
 
-    async fn register(&self, admin: &Client, name: &str) -> Result<SigningKey> {
+    pub(crate) async fn register(&self, admin: &Client, name: &str) -> Result<SigningKey> {
         self.cluster.plan.add_client(name)?;
         let key = generate_key()?;
         let action = v1::command::Action::RegisterCollector(v1::RegisterCollector {
@@ -312,7 +312,8 @@ impl Load {
                 }
                 let batch = self.batches.next()?;
                 under_way.push_back(Instant::now());
-                sender.send(v1::AppendRequest { batch: Some(batch) }).await.context("the stream ended")?;
+                // If the stream has ended, its answers say why.
+                drop(sender.send(v1::AppendRequest { batch: Some(batch) }).await);
             }
             let receipt = receipts.message().await?.context("the stream ended")?;
             ensure!(receipt.events.iter().all(is_allowed), "an event was not allowed");

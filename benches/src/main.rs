@@ -4,6 +4,7 @@ mod batches;
 mod conditions;
 mod etcd;
 mod events;
+mod growing;
 mod grown;
 mod hooks;
 mod latency;
@@ -15,6 +16,7 @@ mod relay;
 mod report;
 mod revoke;
 mod telemetry;
+mod upkeep;
 
 use std::{path::PathBuf, time::Duration};
 
@@ -142,6 +144,15 @@ enum Command {
         #[arg(long, default_value = "target/bench-data", value_name = "DIR")]
         data: PathBuf,
     },
+    /// Grow a ledger; then replace a node, back up, end the log and restore, and measure appends meanwhile
+    Upkeep {
+        /// Number of entries
+        #[arg(long, default_value_t = 1_000_000)]
+        entries: u64,
+        /// Directory for the databases; a million entries need about 3 GiB
+        #[arg(long, default_value = "target/bench-data", value_name = "DIR")]
+        data: PathBuf,
+    },
     /// Grow a ledger with many sessions, and measure session proofs, lineage and evidence
     Questions {
         /// Number of entries
@@ -195,6 +206,7 @@ async fn main() -> Result<()> {
             questions::measure(&Bench::new(data, Duration::from_secs(5))?, world).await?.print();
             Ok(())
         }
+        Command::Upkeep { entries, data } => upkeep::measure(&Bench::new(data, Duration::from_secs(10))?, entries).await,
         Command::Relay { data, seconds } => {
             relay::measure(&Bench::new(data, Duration::from_secs(seconds))?).await?.print();
             Ok(())

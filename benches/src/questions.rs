@@ -10,6 +10,7 @@ use proofline_verifier::{Integrity, Policy, verify};
 
 use crate::{
     events::Template,
+    growing::fill,
     grown::{memory_mib, wait_published},
     latency::Tally,
     load::{Bench, RunningCluster},
@@ -79,7 +80,7 @@ pub(crate) async fn measure(bench: &Bench, of: Grown) -> Result<Questions> {
 }
 
 /// Deals events out to the sessions in turn; those of the session that is exported come among them.
-async fn grow(client: &Client, mut lane: VolatileLane, of: Grown) -> Result<()> {
+pub(crate) async fn grow(client: &Client, mut lane: VolatileLane, of: Grown) -> Result<()> {
     let every = of.entries / of.exported.max(1);
     let exported = Template::of(EXPORTED, "agent-7", "file:///srv/app/exported.toml");
     let template = |number: u64| {
@@ -88,33 +89,24 @@ async fn grow(client: &Client, mut lane: VolatileLane, of: Grown) -> Result<()> 
         Template::of(&format!("session-{session:05}"), &format!("agent-{}", session % AGENTS), &resource)
     };
     let templates: Vec<Template> = (0..of.sessions).map(template).collect();
-    let (sender, requests) = tokio::sync::mpsc::channel(8);
-    let mut receipts = client.ingest_api().append_stream(tokio_stream::wrappers::ReceiverStream::new(requests)).await?.into_inner();
-    let signing = async move {
-        for from in (0..of.entries).step_by(usize::try_from(BATCH)?) {
-            let event = |number: u64| {
-                // Those of the exported session come between the turns of the others.
-                let turn = number - number.div_ceil(every);
-                let place = usize::try_from(turn).unwrap_or_default() % templates.len().max(1);
-                let of_session = if number.is_multiple_of(every) { Some(&exported) } else { templates.get(place) };
-                of_session.map(|template| template.event(u128::from(number)))
-            };
-            let events = (from..of.entries.min(from + BATCH)).filter_map(event).collect();
-            sender.send(v1::AppendRequest { batch: Some(lane.sign(events)?) }).await.context("the stream ended")?;
+    let batches = (0..of.entries).step_by(usize::try_from(BATCH)?).map(|from| {
+        let event = |number: u64| {
+            // Those of the exported session come between the turns of the others.
+            let turn = number - number.div_ceil(every);
+            let place = usize::try_from(turn).unwrap_or_default() % templates.len().max(1);
+            let of_session = if number.is_multiple_of(every) { Some(&exported) } else { templates.get(place) };
+            of_session.map(|template| template.event(u128::from(number)))
+        };
+        let events = (from..of.entries.min(from + BATCH)).filter_map(event).collect();
+        Ok(v1::AppendRequest { batch: Some(lane.sign(events)?) })
+    });
+    let began = Instant::now();
+    let tell = |done: u64| {
+        if done.is_multiple_of(1_000_000) {
+            eprintln!("{done} entries after {:.0?}", began.elapsed());
         }
-        anyhow::Ok(())
     };
-    let counting = async {
-        let mut done = 0;
-        while done < of.entries {
-            let receipt = receipts.message().await?.context("the stream ended")?;
-            ensure!(receipt.events.iter().all(|event| event.rejection == 0), "an event was rejected");
-            done += receipt.events.len() as u64;
-        }
-        anyhow::Ok(())
-    };
-    let (signed, counted) = tokio::join!(signing, counting);
-    signed.and(counted)
+    fill(client, batches, tell).await
 }
 
 /// Places without locality.

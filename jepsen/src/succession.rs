@@ -3,6 +3,7 @@
 //! Each scenario founds three real nodes on loopback, operates them with the product's commands, and writes with the library's
 //! collectors. At its end it reads every log from every node and judges them by its own predicates. It needs no root.
 
+mod backup;
 mod findings;
 mod judge;
 mod load;
@@ -36,13 +37,15 @@ pub enum Scenario {
     LaggingSurvivor,
     /// The end of the survivor's journal was never committed; both lost nodes come back while it is down
     UncommittedSurvivor,
+    /// Two backups, the loss of all nodes and a restore, while collectors keep sending
+    Backup,
 }
 
 /// A planted bug, the scenario in which it bites, and the predicate that must notice.
 pub type Bug = (&'static str, Scenario, Predicate);
 
 /// The bugs of `proofline-node-planted` that concern the end of a log.
-pub const BUGS: [Bug; 8] = [
+pub const BUGS: [Bug; 10] = [
     ("lane-heads-left-behind", Scenario::Planned, Predicate::NoneTwice),
     ("ended-log-acknowledges", Scenario::Planned, Predicate::NoneLost),
     ("containments-left-behind", Scenario::Planned, Predicate::StillInForce),
@@ -51,6 +54,8 @@ pub const BUGS: [Bug; 8] = [
     ("newer-checkpoint-ignored", Scenario::LaggingSurvivor, Predicate::LossReported),
     ("recovery-unconfirmed-allows", Scenario::LaggingSurvivor, Predicate::DeniedUntilConfirmed),
     ("lost-node-runs-on", Scenario::LaggingSurvivor, Predicate::OldLogFenced),
+    ("backup-unrecorded", Scenario::Backup, Predicate::BackupRecorded),
+    ("restored-without-signatures", Scenario::Backup, Predicate::BackupWhole),
 ];
 
 /// Runs a scenario in an empty directory, with a planted bug if one is named.
@@ -69,6 +74,7 @@ pub async fn run(scenario: Scenario, seed: u64, bug: Option<&str>, directory: &P
             kills.truncate(if scenario == Scenario::OneKill { 1 } else { usize::MAX });
             planned::run(&mut stage, &kills).await
         }
+        Scenario::Backup => backup::run(&mut stage).await,
         Scenario::WholeSurvivor => loss::run(&mut stage, Survivor::Whole, Afterwards::Grows).await,
         Scenario::LaggingSurvivor => loss::run(&mut stage, Survivor::Lagging, Afterwards::OneReturns).await,
         Scenario::UncommittedSurvivor => loss::run(&mut stage, Survivor::Uncommitted, Afterwards::BothReturn).await,

@@ -100,6 +100,26 @@ impl crate::v1::Loss {
     }
 }
 
+impl crate::v1::BackupHead {
+    /// Returns every node that the log registered, retired ones too.
+    #[must_use]
+    pub fn nodes(&self) -> Vec<crate::v1::NodeKey> {
+        use prost::Message as _;
+
+        use crate::v1::{Command, Entry, EntryCore, command::Action, entry_core::Body};
+
+        let nodes_in = |entry: &[u8]| match EntryCore::decode(Entry::decode(entry).ok()?.core).ok()?.body? {
+            Body::Genesis(genesis) => Some(genesis.nodes),
+            Body::Command(signed) => match Command::decode(&signed.command[..]).ok()?.action? {
+                Action::RegisterNode(it) => Some(vec![it.node?]),
+                _ => None,
+            },
+            _ => None,
+        };
+        self.registrations.iter().filter_map(|it| nodes_in(&it.entry)).flatten().collect()
+    }
+}
+
 /// Returns where a backup has the `BackupHead` of a log.
 #[must_use]
 pub fn backup_head(log: u32) -> String {

@@ -72,6 +72,17 @@ impl Backup {
         TileArchive::at(&self.root.join("archive"))
     }
 
+    /// Returns the genesis of the first log, if the backup has it.
+    #[must_use]
+    pub fn genesis(&self) -> Option<v1::Genesis> {
+        self.read("genesis.bin")
+    }
+
+    /// Returns every node that any of its logs registered.
+    pub fn nodes(&self) -> impl Iterator<Item = v1::NodeKey> {
+        (0..).map_while(|log| self.read::<v1::BackupHead>(&logs::backup_head(log))).flat_map(|head| head.nodes())
+    }
+
     /// Adds what belongs to the archived entries of one log, up to the archive's checkpoint `to`. Pages that are missing or damaged are
     /// fetched again. Returns the bytes fetched.
     ///

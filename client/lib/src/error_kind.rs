@@ -4,9 +4,9 @@ use proofline_verifier::{Outcome, Refusal as _};
 use tonic::Code;
 
 use crate::{
-    append_error::AppendError, backup::BackupError, call::CallError, command::CommandError, evidence_export::EvidenceExportError, export::ExportError,
-    fault::Fault, held::HeldError, lane::LaneError, lineage::LineageError, membership::MembershipError, payload::PayloadError,
-    proposal::ProposeError, proven::ProofError, registered::RegisteredError, tile_archive::TileArchiveError,
+    append_error::AppendError, backup::BackupError, call::CallError, command::CommandError, evidence_export::EvidenceExportError,
+    export::ExportError, fault::Fault, held::HeldError, lane::LaneError, lineage::LineageError, membership::MembershipError,
+    payload::PayloadError, proposal::ProposeError, proven::ProofError, registered::RegisteredError, tile_archive::TileArchiveError,
 };
 
 /// What an error comes to.

@@ -35,6 +35,7 @@ mod reads;
 mod relay;
 mod roles;
 mod rules;
+mod slow_link;
 mod standstill;
 mod stopping;
 mod succession;

@@ -1,5 +1,6 @@
 //! Logs that end, and successors that go on.
 
+mod backup;
 mod loss;
 mod nodes;
 mod reading;

@@ -29,6 +29,12 @@ pub enum Predicate {
     OldLogFenced,
     /// The new policy refuses checkpoints that the old log key and two old node keys forged.
     ForgeryRefused,
+    /// A restored node has every entry that was acknowledged before the backup began, byte for byte and with its signature.
+    BackupWhole,
+    /// The log has a record of each backup.
+    BackupRecorded,
+    /// A later backup fetches only the new entries, and the bundle in which the last one ended.
+    OnlyNewFetched,
 }
 
 /// The result of one scenario.

@@ -56,7 +56,7 @@ pub(super) async fn check_in_force(stage: &mut Stage) -> Result<()> {
     Ok(())
 }
 
-async fn read(client: &Client, log: u32) -> Result<Vec<Bytes>> {
+pub(super) async fn read(client: &Client, log: u32) -> Result<Vec<Bytes>> {
     let request = v1::ReadEntriesRequest { from_index: logs::first(log), limit: 0, follow: false };
     let call = |link: Link| async move { link.audit_api().read_entries(request).await };
     let (mut runs, mut entries) = (client.of_log(log).call(call).await?, Vec::new());

@@ -62,7 +62,7 @@ pub(super) async fn run(stage: &mut Stage, kind: Survivor, afterwards: Afterward
         kept = source.ids.len();
     }
     stage.running().into_iter().try_for_each(|place| stage.cluster.kill(place))?;
-    recover(stage, survivor).await?;
+    recover(stage, survivor, "--reason fire").await?;
     check_loss(stage, known, kind).await?;
     if stage.lot.below(2) == 0 {
         drop(collector);
@@ -119,10 +119,10 @@ fn holds(directory: &Path, bytes: &[u8]) -> bool {
     files.any(|file| memchr::memmem::find(&file, bytes).is_some())
 }
 
-async fn recover(stage: &mut Stage, survivor: usize) -> Result<()> {
+pub(super) async fn recover(stage: &mut Stage, survivor: usize, options: &str) -> Result<()> {
     let (node, program) = (stage.node(survivor)?, stage.node_program());
     let config = format!("--config {}.toml", node.name);
-    stage.run(program, &format!("recover plan {config} --checkpoint newest.checkpoint --reason fire --out plan")).await?;
+    stage.run(program, &format!("recover plan {config} --checkpoint newest.checkpoint {options} --out plan")).await?;
     for registrar in ["alice", "bob"] {
         stage.typed(&format!("log sign plan/order --signer {registrar}=keys/{registrar}.key.pem --yes")).await?;
     }
@@ -132,7 +132,7 @@ async fn recover(stage: &mut Stage, survivor: usize) -> Result<()> {
     stage.cluster.ready(survivor).await
 }
 
-async fn check_loss(stage: &mut Stage, known: u64, kind: Survivor) -> Result<()> {
+pub(super) async fn check_loss(stage: &mut Stage, known: u64, kind: Survivor) -> Result<()> {
     let logs = stage.client("admin")?.learn_logs().await?;
     let loss = logs.end(0).and_then(|end| end.loss()).context("the first log did not end in a loss")?;
     let (lost, lags) = (loss.lost(), kind == Survivor::Lagging);

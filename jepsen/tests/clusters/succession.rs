@@ -24,3 +24,9 @@ async fn a_successor_without_the_heads_of_lanes_is_noticed() {
     let found = findings(Scenario::Planned, Some("lane-heads-left-behind")).await;
     assert!(found.broken.contains_key(&Predicate::NoneTwice), "{found}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_under_load_outlives_all_nodes() {
+    let found = findings(Scenario::Backup, None).await;
+    assert!(found.holds() && found.figures["entries lost"] > 0, "{found}");
+}

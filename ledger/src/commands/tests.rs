@@ -23,7 +23,8 @@ const NAMING: [(&str, Dimension); 6] = [
 ];
 
 /// Commands that `proofline` does not call by their own words: `revoke_agent` is `agent revoke`.
-const CALLED: [(&str, &str); 5] = [
+const CALLED: [(&str, &str); 6] = [
+    ("confirm_recovery", "log confirm"),
     ("release", "containment release"),
     ("change_agent_state", "agent state"),
     ("resolve_approval", "approval grant"),

@@ -59,10 +59,13 @@ impl Backup {
         let Some(member) = config.members.iter().find(|it| it.node_id == node_id) else {
             return refuse(format!("node {node_id} is not among the members of its configuration"));
         };
-        let mut before = self.heads.iter().flat_map(|head| &head.registrations).flat_map(|it| nodes_in(&it.entry).unwrap_or_default());
-        match before.find(|it| it.node_id == node_id || it.public_key == public_key || it.name == member.name) {
+        let before: Vec<_> = self.heads.iter().flat_map(v1::BackupHead::nodes).collect();
+        // A cosigner's name begins with the domain of its cluster.
+        let domain = before.last().and_then(|it| it.name.rsplit_once('/'));
+        let name = domain.map_or_else(|| member.name.clone(), |(domain, _)| format!("{domain}/{}", member.name));
+        match before.iter().find(|it| it.node_id == node_id || it.public_key == public_key || it.name == name) {
             Some(used) => refuse(format!("a restored node needs a new id, name and key, and this one shares one with {}", used.name)),
-            None => Ok(v1::NodeKey { node_id, name: member.name.clone(), public_key }),
+            None => Ok(v1::NodeKey { node_id, name, public_key }),
         }
     }
 
@@ -101,16 +104,5 @@ impl Backup {
         }
         replay.finish().map_err(diverged)?.1.finish()?;
         Ok(durable::replace(&marker, &newest)?)
-    }
-}
-
-fn nodes_in(entry: &[u8]) -> Option<Vec<v1::NodeKey>> {
-    match proofline_ledger::entry::parse(entry)?.1.body? {
-        v1::entry_core::Body::Genesis(genesis) => Some(genesis.nodes),
-        v1::entry_core::Body::Command(signed) => match v1::Command::decode(&signed.command[..]).ok()?.action? {
-            v1::command::Action::RegisterNode(it) => Some(it.node.into_iter().collect()),
-            _ => None,
-        },
-        _ => None,
     }
 }

@@ -45,6 +45,7 @@ pub(crate) fn genesis() -> v1::Genesis {
         ..Default::default()
     };
     v1::Genesis {
+        predecessor: None,
         origin: ORIGIN.to_owned(),
         apply_version: 1,
         log_public_key: public(10),

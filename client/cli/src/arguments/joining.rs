@@ -143,6 +143,9 @@ pub(crate) struct AdmitArguments {
     /// Found a new log with this name, these nodes and these people
     #[arg(long, value_name = "ORIGIN", conflicts_with = "in_place_of")]
     pub(crate) new_log: Option<String>,
+    /// All nodes are lost: admit one new node that will restore this backup; needs no cluster
+    #[arg(long, value_name = "BACKUP", conflicts_with_all = ["in_place_of", "new_log"])]
+    pub(crate) restores: Option<PathBuf>,
     /// Admit without a confirmation
     #[arg(long)]
     pub(crate) yes: bool,

@@ -3,6 +3,7 @@
 mod commands;
 mod founding;
 mod replacing;
+mod restoring;
 
 use std::{
     fs,
@@ -45,9 +46,10 @@ pub(super) async fn run(arguments: AdmitArguments, connect: impl Fn() -> Result<
         bail!("nobody was admitted");
     }
     certify(&mut asked, &arguments)?;
-    let outcomes = match &arguments.new_log {
-        Some(origin) => founding::found(&asked, origin)?,
-        None => commands::admit(&mut asked, &arguments, &connect()?).await?,
+    let outcomes = match (&arguments.new_log, &arguments.restores) {
+        (Some(origin), _) => founding::found(&asked, origin)?,
+        (None, Some(backup)) => vec![restoring::admit(&asked, backup, arguments.node_id)?],
+        (None, None) => commands::admit(&mut asked, &arguments, &connect()?).await?,
     };
     Ok(told(&asked, &outcomes))
 }

@@ -103,6 +103,7 @@ pub(super) async fn is_unconfirmed(connection: &Connection) -> Result<bool> {
 
 fn lost_entries(loss: &v1::Loss) -> String {
     match loss.lost() {
+        lost if lost.is_empty() && loss.from_backup => format!("every entry after the backup, from {} on", lost.start),
         lost if lost.is_empty() => "none that a known checkpoint covers".to_owned(),
         lost => format!("{}: entries {} to {}", lost.end - lost.start, lost.start, lost.end - 1),
     }

@@ -64,7 +64,11 @@ async fn a_copy_is_served_to_the_readers_that_the_newest_log_admits_and_records(
     let export = format!("evidence export --tenant {TENANT} --session s --purpose case-7 --out s.zip");
     expect(&typed(&world, "tenant", &export), 0, "");
     expect(&typed(&world, "tenant", "verify s.zip --policy all.policy"), 0, "VERIFIED");
-    expect(&typed(&world, "auditor", "tail --output json"), 0, &format!("log 0 at {}: case-7", proofline_cluster::spiffe("shelf")));
+    expect(
+        &typed(&world, "auditor", "tail --from 0 --once --output json"),
+        0,
+        &format!("log 0 at {}: case-7", proofline_cluster::spiffe("shelf")),
+    );
 
     expect(&typed(&world, "tenant", "entry 0"), 0, "");
     let revoke = format!("role revoke {} --role auditor --tenant {TENANT} {REGISTRARS}", proofline_cluster::spiffe("tenant"));

@@ -68,6 +68,8 @@ bugs! {
     ContainmentsLeftBehind = "containments-left-behind",
     SessionBeginsAnew = "session-begins-anew",
     UncommittedJournalDropped = "uncommitted-journal-dropped",
+    BackupUnrecorded = "backup-unrecorded",
+    RestoredWithoutSignatures = "restored-without-signatures",
     NewerCheckpointIgnored = "newer-checkpoint-ignored",
     RecoveryUnconfirmedAllows = "recovery-unconfirmed-allows",
     LostNodeRunsOn = "lost-node-runs-on",

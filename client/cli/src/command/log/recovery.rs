@@ -71,7 +71,9 @@ pub(super) async fn confirm(reason: String, yes: bool, signing: &Signing, connec
     let known = connection.client.learn_logs().await?;
     ensure!(known.newest() > 0 && is_unconfirmed(connection).await?, "no recovery waits for a confirmation");
     let by = signatories(&signing.signers, connection)?;
-    if let Some(loss) = (0..known.newest()).rev().find_map(|log| known.end(log)?.loss().filter(|loss| !loss.lost().is_empty())) {
+    if let Some(loss) =
+        (0..known.newest()).rev().find_map(|log| known.end(log)?.loss().filter(|loss| loss.from_backup || !loss.lost().is_empty()))
+    {
         anstream::eprintln!("lost: {}\n", lost_entries(&loss));
     }
     show_in_force(connection).await;

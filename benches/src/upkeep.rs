@@ -1,0 +1,146 @@
+//! What operators do to a large ledger, with their own commands: how long does it take, and what do appends pay meanwhile?
+
+use std::{
+    cell::Cell,
+    path::PathBuf,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context as _, Result, ensure};
+use proofline_client::{Client, Collector, LaneName, LaneSigner, SourceEvent};
+use proofline_cluster::{Binaries, ORIGIN, PlannedNode, Tls};
+use tokio::process::Command;
+
+use crate::{
+    events::Template,
+    latency::Tally,
+    load::{Bench, RunningCluster},
+    questions::{Grown, grow},
+};
+
+const REGISTRARS: &str = "--signer alice=keys/alice.key.pem --signer bob=keys/bob.key.pem";
+/// A thousand events a second.
+const BATCH: u64 = 50;
+const EVERY: Duration = Duration::from_millis(50);
+
+pub(crate) async fn measure(bench: &Bench, entries: u64) -> Result<()> {
+    let mut running = bench.cluster(3, Tls::Mutual).await?;
+    let (admin, shell) = (running.client("admin")?, Shell(running.cluster.plan.root.clone()));
+    let (client, lane) = running.lanes(&admin, 1).await?.pop().context("no lane")?;
+    grow(&client, lane, Grown { entries, sessions: 20_000, exported: entries / 100 }).await?;
+    running.catch_up(&admin).await?;
+    let name = LaneName { origin: ORIGIN.to_owned(), collector_id: "steady".to_owned(), lane: 0 };
+    let signer = LaneSigner::new(name, Arc::new(running.register(&admin, "steady").await?));
+    let mut load = Load { collector: Collector::open(running.client("steady")?, signer, &shell.0.join("steady"))?, sent: 0 };
+
+    println!("a ledger of {entries} entries in 20000 sessions; a node's state has {} MiB", shell.mib("node-1/state").await?);
+    load.during("nothing", async {
+        tokio::time::sleep(bench.over).await;
+        Ok(())
+    })
+    .await?;
+    load.during("replace a node", replace(&mut running, &shell)).await?;
+    load.during("cosign, policy", cosigned(&admin, &shell)).await?;
+    load.during("first backup", shell.run("proofline backup backup")).await?;
+    load.during("next backup", shell.run("proofline backup backup")).await?;
+    println!("the backup has {} MiB", shell.mib("backup").await?);
+    load.during("end the log", shell.run(&format!("proofline log end --reason bench {REGISTRARS}"))).await?;
+
+    for place in 0..running.cluster.plan.nodes.len() {
+        lose(&mut running, place)?;
+    }
+    let began = Instant::now();
+    restore(&mut running, &shell).await?;
+    println!("{:<16}{:>7.1} s", "restore", began.elapsed().as_secs_f64());
+    Ok(())
+}
+
+/// Kills a node if it runs, and deletes its data. Returns its id.
+fn lose(running: &mut RunningCluster, place: usize) -> Result<u64> {
+    let node = running.cluster.plan.nodes.get(place).cloned().context("no such node")?;
+    if running.cluster.process_id(place).is_some() {
+        running.cluster.kill(place)?;
+        std::fs::remove_dir_all(running.cluster.plan.root.join(node.name))?;
+    }
+    Ok(node.node_id)
+}
+
+async fn replace(running: &mut RunningCluster, shell: &Shell) -> Result<()> {
+    let follower = (running.leader().await? + 1) % 3;
+    let lost = lose(running, follower)?;
+    let (PlannedNode { node_id, name, peer, client, .. }, key) = running.cluster.add_node()?;
+    running.cluster.plan.add_client("admin")?;
+    shell.run(&format!("proofline node retire {lost} --reason bench {REGISTRARS}")).await?;
+    shell.run(&format!("proofline node register {} --node-id {node_id} --key keys/{name}.key.pem {REGISTRARS}", key.name)).await?;
+    running.cluster.start(3)?;
+    running.cluster.alive(3).await?;
+    shell.run(&format!("proofline membership add {node_id} --peer-address {peer} --client-address {client}")).await?;
+    shell.run(&format!("proofline membership remove {lost}")).await
+}
+
+/// A newcomer cosigns once it has checked the signatures of what it received.
+async fn cosigned(admin: &Client, shell: &Shell) -> Result<()> {
+    while !String::from_utf8_lossy(&admin.checkpoint().await?).contains("/node-4 ") {
+        tokio::time::sleep(EVERY).await;
+    }
+    shell.run("proofline node policy --out new.policy").await?;
+    Ok(std::fs::rename(shell.0.join("new.policy"), shell.0.join("policy.txt"))?)
+}
+
+async fn restore(running: &mut RunningCluster, shell: &Shell) -> Result<()> {
+    let (node, _) = running.cluster.add_node()?;
+    shell.run(&format!("proofline-node recover plan --config {}.toml --backup backup --reason bench --out plan", node.name)).await?;
+    shell.run(&format!("proofline log sign plan/order --yes {REGISTRARS}")).await?;
+    running.cluster.plan.new_peer_root(&node)?;
+    shell.run(&format!("proofline-node recover begin --config {}.toml --plan plan", node.name)).await?;
+    running.cluster.start_all().await
+}
+
+/// The cluster's directory, where the commands run.
+struct Shell(PathBuf);
+
+impl Shell {
+    async fn run(&self, line: &str) -> Result<()> {
+        let mut words = line.split(' ');
+        let mut command = Command::new(Binaries::beside_current()?.path(words.next().unwrap_or_default()));
+        let output =
+            command.args(words).current_dir(&self.0).env("PROOFLINE_PROFILE", "clients/admin.toml").kill_on_drop(true).output().await?;
+        ensure!(output.status.success(), "`{line}`: {}", String::from_utf8_lossy(&[output.stdout, output.stderr].concat()));
+        Ok(())
+    }
+
+    async fn mib(&self, directory: &str) -> Result<u64> {
+        let output = Command::new("du").arg("-sm").arg(self.0.join(directory)).output().await?;
+        Ok(String::from_utf8(output.stdout)?.split_whitespace().next().context("du printed nothing")?.parse()?)
+    }
+}
+
+/// A collector that sends at a steady pace.
+struct Load {
+    collector: Collector,
+    sent: u64,
+}
+
+impl Load {
+    async fn during(&mut self, what: &str, work: impl Future<Output = Result<()>>) -> Result<()> {
+        let (began, took, template, mut tally) = (Instant::now(), Cell::new(None), Template::new("steady"), Tally::new());
+        let working = async { work.await.map(|()| took.set(Some(began.elapsed()))) };
+        let sending = async {
+            let mut beats = tokio::time::interval(EVERY);
+            while took.get().is_none() {
+                beats.tick().await;
+                let event = |number: u64| SourceEvent { event: template.event(u128::MAX - u128::from(number)).into(), source: None };
+                let (events, sent) = ((self.sent..self.sent + BATCH).map(event).collect::<Vec<_>>(), Instant::now());
+                self.collector.append(events).await?;
+                tally.add(sent.elapsed(), BATCH);
+                self.sent += BATCH;
+            }
+            Ok(())
+        };
+        tokio::try_join!(working, sending).with_context(|| what.to_owned())?;
+        let (seconds, p50, p99, max) = (took.get().unwrap_or_default().as_secs_f64(), tally.p50_ms(), tally.p99_ms(), tally.max_ms());
+        println!("{what:<16}{seconds:>7.1} s   appends: p50 {p50:.1} ms, p99 {p99:.1} ms, longest {max:.0} ms");
+        Ok(())
+    }
+}

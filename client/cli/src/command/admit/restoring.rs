@@ -1,0 +1,29 @@
+//! The first node after all were lost. The order of its recovery registers it, so nothing is signed here.
+
+use std::path::Path;
+
+use anyhow::{Context as _, Result, bail};
+use proofline_client::{Backup, policy_of};
+use proofline_joining::{Member, Place};
+use prost::Message as _;
+
+use super::{Asked, Outcome, addresses, answer, write_answer};
+
+pub(super) fn admit(asked: &[Asked], directory: &Path, node_id: Option<u64>) -> Result<Outcome> {
+    let [asked] = asked else { bail!("one node restores a backup: admit the others once it runs") };
+    let (peer_address, client_address) = addresses(&asked.request.wants).context("the request is not from a node")?;
+    let backup = Backup::at(directory);
+    let found = backup.genesis().zip(backup.nodes().map(|node| node.node_id).max());
+    let (genesis, last_id) =
+        found.with_context(|| format!("{} is not a backup, or `proofline backup` never finished there", directory.display()))?;
+    let node_id = node_id.unwrap_or(last_id.saturating_add(1));
+    let mut answer = answer(asked, &genesis.origin, &policy_of(&genesis)?.encode(), &[format!("https://{client_address}")])?;
+    answer.place = Some(Place {
+        node_id,
+        founds: false,
+        genesis: hex::encode(genesis.encode_to_vec()),
+        log_public_key: hex::encode(&genesis.log_public_key),
+        members: vec![Member { node_id, name: asked.request.name.clone(), peer_address, client_address }],
+    });
+    write_answer(asked, &answer)
+}
