@@ -71,7 +71,7 @@ async fn a_copy_is_served_to_the_readers_that_the_newest_log_admits_and_records(
     );
 
     expect(&typed(&world, "tenant", "entry 0"), 0, "");
-    let revoke = format!("role revoke {} --role auditor --tenant {TENANT} {REGISTRARS}", proofline_cluster::spiffe("tenant"));
+    let revoke = format!("role revoke {} auditor --tenant {TENANT} {REGISTRARS}", proofline_cluster::spiffe("tenant"));
     expect(&typed(&world, "admin", &revoke), 0, "");
     expect(&typed(&world, "tenant", "entry 0"), 6, "AUDITOR");
 }

@@ -87,9 +87,12 @@ pub(super) fn take(answer: &Given, keys: &NewKeys<'_>, no_init: bool) -> Result<
     };
     let path = if is_packaged { Path::new(ETC).join("node.toml") } else { file("node.toml") };
     write_private(&path, toml::to_string(&configuration)?)?;
-    let said = if no_init { String::new() } else { initialise(&path, place.founds)? };
+    // A node that neither founds nor has anybody to join restores a backup, and that makes its directory.
+    let restores = !place.founds && place.members.len() == 1;
+    let said = if no_init || restores { String::new() } else { initialise(&path, place.founds)? };
     give_to_owner_of(keys.directory, &[keys.directory, &path])?;
-    let run = format!("{PROGRAM} run --config {}", path.display());
+    let step = if restores { "recover plan --backup DIR --reason TEXT --out plan" } else { "run" };
+    let run = format!("{PROGRAM} {step} --config {}", path.display());
     let text =
         format!("{}{said}\nnext: {run}\n", facts([("ledger", answer.origin.clone()), ("configuration", path.display().to_string())]));
     Ok(Answer::new("proofline.joined/v1", json!({ "origin": answer.origin, "configuration": path.display().to_string() }), text))
