@@ -32,20 +32,21 @@ pub(crate) async fn measure(bench: &Bench, entries: u64) -> Result<()> {
     running.catch_up(&admin).await?;
     let name = LaneName { origin: ORIGIN.to_owned(), collector_id: "steady".to_owned(), lane: 0 };
     let signer = LaneSigner::new(name, Arc::new(running.register(&admin, "steady").await?));
-    let mut load = Load { collector: Collector::open(running.client("steady")?, signer, &shell.0.join("steady"))?, sent: 0 };
+    let mut load = Load { collector: Collector::open(running.client("steady")?, signer, &shell.0.join("steady"))?, sent: 0, failed: 0 };
 
     println!("a ledger of {entries} entries in 20000 sessions; a node's state has {} MiB", shell.mib("node-1/state").await?);
     load.during("nothing", async {
         tokio::time::sleep(bench.over).await;
         Ok(())
     })
-    .await?;
-    load.during("replace a node", replace(&mut running, &shell)).await?;
-    load.during("cosign, policy", cosigned(&admin, &shell)).await?;
-    load.during("first backup", shell.run("proofline backup backup")).await?;
-    load.during("next backup", shell.run("proofline backup backup")).await?;
-    println!("the backup has {} MiB", shell.mib("backup").await?);
-    load.during("end the log", shell.run(&format!("proofline log end --reason bench {REGISTRARS}"))).await?;
+    .await;
+    load.during("replace a node", replace(&mut running, &shell)).await;
+    load.during("until it cosigns", cosigned(&admin)).await;
+    load.during("new policy", renew_policy(&shell)).await;
+    load.during("first backup", shell.run("proofline backup backup")).await;
+    load.during("next backup", shell.run("proofline backup backup")).await;
+    println!("the backup has {} MiB", shell.mib("backup").await.unwrap_or_default());
+    load.during("end the log", shell.run(&format!("proofline log end --reason bench {REGISTRARS}"))).await;
 
     for place in 0..running.cluster.plan.nodes.len() {
         lose(&mut running, place)?;
@@ -53,6 +54,7 @@ pub(crate) async fn measure(bench: &Bench, entries: u64) -> Result<()> {
     let began = Instant::now();
     restore(&mut running, &shell).await?;
     println!("{:<16}{:>7.1} s", "restore", began.elapsed().as_secs_f64());
+    ensure!(load.failed == 0, "{} steps failed", load.failed);
     Ok(())
 }
 
@@ -80,10 +82,16 @@ async fn replace(running: &mut RunningCluster, shell: &Shell) -> Result<()> {
 }
 
 /// A newcomer cosigns once it has checked the signatures of what it received.
-async fn cosigned(admin: &Client, shell: &Shell) -> Result<()> {
+async fn cosigned(admin: &Client) -> Result<()> {
+    let began = Instant::now();
     while !String::from_utf8_lossy(&admin.checkpoint().await?).contains("/node-4 ") {
+        ensure!(began.elapsed() < Duration::from_hours(1), "the new node does not cosign");
         tokio::time::sleep(EVERY).await;
     }
+    Ok(())
+}
+
+async fn renew_policy(shell: &Shell) -> Result<()> {
     shell.run("proofline node policy --out new.policy").await?;
     Ok(std::fs::rename(shell.0.join("new.policy"), shell.0.join("policy.txt"))?)
 }
@@ -120,17 +128,19 @@ impl Shell {
 struct Load {
     collector: Collector,
     sent: u64,
+    failed: u32,
 }
 
 impl Load {
-    async fn during(&mut self, what: &str, work: impl Future<Output = Result<()>>) -> Result<()> {
+    /// A step that fails does not end the run: the ledger took long to grow.
+    async fn during(&mut self, what: &str, work: impl Future<Output = Result<()>>) {
         let (began, took, template, mut tally) = (Instant::now(), Cell::new(None), Template::new("steady"), Tally::new());
         let working = async { work.await.map(|()| took.set(Some(began.elapsed()))) };
         let sending = async {
             let mut beats = tokio::time::interval(EVERY);
             while took.get().is_none() {
                 beats.tick().await;
-                let event = |number: u64| SourceEvent { event: template.event(u128::MAX - u128::from(number)).into(), source: None };
+                let event = |number: u64| SourceEvent { event: template.event(u128::MAX - u128::from(number)), source: None };
                 let (events, sent) = ((self.sent..self.sent + BATCH).map(event).collect::<Vec<_>>(), Instant::now());
                 self.collector.append(events).await?;
                 tally.add(sent.elapsed(), BATCH);
@@ -138,9 +148,12 @@ impl Load {
             }
             Ok(())
         };
-        tokio::try_join!(working, sending).with_context(|| what.to_owned())?;
+        if let Err(error) = tokio::try_join!(working, sending) {
+            self.failed += 1;
+            println!("{what:<16}FAILED after {:.1?}: {error:#}", began.elapsed());
+            return;
+        }
         let (seconds, p50, p99, max) = (took.get().unwrap_or_default().as_secs_f64(), tally.p50_ms(), tally.p99_ms(), tally.max_ms());
         println!("{what:<16}{seconds:>7.1} s   appends: p50 {p50:.1} ms, p99 {p99:.1} ms, longest {max:.0} ms");
-        Ok(())
     }
 }

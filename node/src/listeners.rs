@@ -116,7 +116,9 @@ async fn report_health(health: tonic_health::server::HealthReporter, api: Api, s
         for service in ["", "proofline.v1.Ingest", "proofline.v1.Control", "proofline.v1.Payloads"] {
             health.set_service_status(service, status).await;
         }
-        health.set_service_status("proofline.v1.Audit", Serving).await;
+        for service in ["proofline.v1.Audit", "proofline.v1.Logs"] {
+            health.set_service_status(service, Serving).await;
+        }
         tokio::select! {
             () = shutdown.cancelled() => return,
             changed = leadership.changed() => if changed.is_err() { return },

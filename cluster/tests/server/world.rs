@@ -37,8 +37,7 @@ impl World {
         let root = tempfile::tempdir().unwrap();
         let plan = Plan::create(&root.path().join("cluster"), nodes, tls).unwrap();
         plan.commit_every(milliseconds).unwrap();
-        let cluster = Cluster::found(plan, Binaries::beside_current().unwrap()).await.unwrap();
-        Self { cluster, _root: root }
+        Self::published_once(plan, root).await
     }
 
     /// A cluster whose ledger begins under the first apply version, in which reading makes no entries.
@@ -47,8 +46,16 @@ impl World {
         let plan = Plan::create(&root.path().join("cluster"), nodes, tls).unwrap();
         plan.begin_under(1).unwrap();
         plan.commit_every(60_000).unwrap();
-        let cluster = Cluster::found(plan, Binaries::beside_current().unwrap()).await.unwrap();
-        Self { cluster, _root: root }
+        Self::published_once(plan, root).await
+    }
+
+    /// A node is ready before its first checkpoint, but answers no reader until then.
+    async fn published_once(plan: Plan, root: tempfile::TempDir) -> Self {
+        let world = Self { cluster: Cluster::found(plan, Binaries::beside_current().unwrap()).await.unwrap(), _root: root };
+        for place in 0..world.plan().nodes.len() {
+            world.published(place, 1).await;
+        }
+        world
     }
 
     /// A node with one more line in its configuration.
