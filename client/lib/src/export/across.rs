@@ -44,18 +44,20 @@ impl Client {
         Ok(evidence)
     }
 
-    /// Lists the first `limit` sessions of a tenant by id, summed up over all logs, or in the selected one. Nothing is proven.
+    /// Lists the first `limit` sessions of a tenant, summed up over all logs, or in the selected one. Nothing is proven.
     /// Also returns the size up to which the last of these logs is covered.
     ///
     /// # Errors
     /// [`CallError`].
     pub async fn sessions(&self, tenant: &str, limit: usize) -> Result<(Vec<v1::SessionSummary>, TreeSize), CallError> {
-        let (mut all, mut log) = (BTreeMap::<String, v1::SessionSummary>::new(), self.selected_log().unwrap_or(0));
+        let (mut all, mut log) = (BTreeMap::<_, v1::SessionSummary>::new(), self.selected_log().unwrap_or(0));
         loop {
             let (sessions, covered) = self.of_log(log).sessions_of_log(tenant, limit).await?;
             for mut session in sessions {
-                session.entries = session.entries.saturating_add(all.get(&session.session_id).map_or(0, |earlier| earlier.entries));
-                all.insert(session.session_id.clone(), session);
+                // The nodes' order, in which each log has cut its list: shorter ids first.
+                let key = (session.session_id.len(), session.session_id.clone());
+                session.entries = session.entries.saturating_add(all.get(&key).map_or(0, |earlier| earlier.entries));
+                all.insert(key, session);
             }
             if self.selected_log().is_some() || log >= self.newest_log() {
                 return Ok((all.into_values().take(limit).collect(), covered));
