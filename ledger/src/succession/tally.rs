@@ -126,7 +126,7 @@ mod tests {
     use crate::store::{Change, MapStore};
 
     #[test]
-    fn a_tally_that_followed_the_changes_equals_one_made_afterwards() {
+    fn a_tally_that_followed_the_changes_equals_one_made_afterwards() -> Result<(), StoreFault> {
         let mut random = blake3::Hasher::new().update(b"seed").finalize_xof();
         let (mut store, mut following) = (MapStore::default(), Tally::default());
         for round in 0..120 {
@@ -140,13 +140,14 @@ mod tests {
             let changes = Changes { rows: (0..if round % 10 == 0 { 3_000 } else { 30 }).map(change).collect() };
             following.note(&changes);
             store.commit(changes);
-            following.advance(&store, round % 9).unwrap();
+            following.advance(&store, round % 9)?;
             let (mut followed, mut fresh) = (following.clone(), Tally::default());
-            followed.advance(&store, usize::MAX).unwrap();
-            fresh.advance(&store, usize::MAX).unwrap();
+            followed.advance(&store, usize::MAX)?;
+            fresh.advance(&store, usize::MAX)?;
             assert_eq!(followed.chunks, fresh.chunks, "round {round}");
             assert_eq!(fresh.behind(), Some(0));
         }
         assert!(following.chunks.len() > Tally::default().chunks.len() + 8, "the tables were cut");
+        Ok(())
     }
 }
