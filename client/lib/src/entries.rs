@@ -31,9 +31,9 @@ pub struct EntryRun {
     pub entries: Vec<Bytes>,
 }
 
-/// Reads entries from an index on. At the end of a log it goes on with the next, unless the client selects one log.
+/// Reads entries from an index on. At the end of a log it reads the next, unless the client selects one log.
 ///
-/// Where a log ends is a node's word here: whoever needs all entries compares their root with a trusted checkpoint.
+/// Where a log ends is a node's word here: a caller that needs all entries compares their root with a trusted checkpoint.
 #[derive(Debug)]
 pub struct EntryReader {
     /// Reads the log that `next` is in.

@@ -1,6 +1,6 @@
 //! Files of evidence, put together from what nodes answer.
 //!
-//! Everything that a file has of one log stands under one checkpoint. Nothing is verified here: whoever receives the file does that.
+//! Everything that a file has of one log stands under one checkpoint. Nothing is verified here: the recipient of the file does that.
 
 mod across;
 

@@ -25,7 +25,7 @@ pub enum Predicate {
     LossReported,
     /// Actions are denied from a loss of entries until responders confirm, and only then.
     DeniedUntilConfirmed,
-    /// Lost nodes that come back stop, and whoever knows the successor takes nothing from them.
+    /// Lost nodes that come back stop, and clients that know the successor take nothing from them.
     OldLogFenced,
     /// The new policy refuses checkpoints that the old log key and two old node keys forged.
     ForgeryRefused,

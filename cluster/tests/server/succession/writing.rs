@@ -69,7 +69,7 @@ async fn a_batch_whose_receipt_moved_away_with_its_log_is_not_signed_again() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_collector_comes_back_from_a_successor_that_one_node_invented() {
-    // Another ledger of the same name stands in for the node that lies.
+    // Another ledger of the same name plays the node that lies.
     let (world, liar) = (World::found(2, Tls::Off).await, World::found(1, Tls::Off).await);
     let signer = signer(&world, "gateway").await;
     let request = v1::GetCollectorHeadRequest { collector_id: "gateway".to_owned(), lane: 0 };
