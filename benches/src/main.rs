@@ -144,7 +144,7 @@ enum Command {
         #[arg(long, default_value = "target/bench-data", value_name = "DIR")]
         data: PathBuf,
     },
-    /// Grow a ledger; then replace a node, back up, end the log and restore, and measure appends meanwhile
+    /// Run `questions`; then replace a node, back up, end the log and restore, and measure appends meanwhile
     Upkeep {
         /// Number of entries
         #[arg(long, default_value_t = 1_000_000)]

@@ -52,8 +52,11 @@ pub(crate) struct Questions {
 }
 
 pub(crate) async fn measure(bench: &Bench, of: Grown) -> Result<Questions> {
+    grow_and_ask(bench, &bench.cluster(3, Tls::Off).await?, of).await
+}
+
+pub(crate) async fn grow_and_ask(bench: &Bench, running: &RunningCluster, of: Grown) -> Result<Questions> {
     ensure!(of.sessions > 0 && of.exported < of.entries, "there must be sessions, and fewer exported events than entries");
-    let running = bench.cluster(3, Tls::Off).await?;
     let admin = running.client("admin")?;
     let (client, lane) = running.lanes(&admin, 1).await?.pop().context("no lane")?;
     grow(&client, lane, of).await?;
@@ -63,7 +66,7 @@ pub(crate) async fn measure(bench: &Bench, of: Grown) -> Result<Questions> {
     let memory_before_mib = memory();
     let session_proof = session_proofs(&admin, of).await?;
     let policy = Policy::parse(&std::fs::read(running.cluster.plan.policy())?)?;
-    let (page, pages) = pages(&running, &policy).await?;
+    let (page, pages) = pages(running, &policy).await?;
     let evidence = bench.data().join("exported.evidence.zip");
     let began = Instant::now();
     admin.export_evidence(policy.clone(), &order(&evidence), |_| ()).await?;
@@ -80,7 +83,7 @@ pub(crate) async fn measure(bench: &Bench, of: Grown) -> Result<Questions> {
 }
 
 /// Deals events out to the sessions in turn; those of the session that is exported come among them.
-pub(crate) async fn grow(client: &Client, mut lane: VolatileLane, of: Grown) -> Result<()> {
+async fn grow(client: &Client, mut lane: VolatileLane, of: Grown) -> Result<()> {
     let every = of.entries / of.exported.max(1);
     let exported = Template::of(EXPORTED, "agent-7", "file:///srv/app/exported.toml");
     let template = |number: u64| {

@@ -16,7 +16,7 @@ use crate::{
     events::Template,
     latency::Tally,
     load::{Bench, RunningCluster},
-    questions::{Grown, grow},
+    questions::{Grown, grow_and_ask},
 };
 
 const REGISTRARS: &str = "--signer alice=keys/alice.key.pem --signer bob=keys/bob.key.pem";
@@ -27,14 +27,12 @@ const EVERY: Duration = Duration::from_millis(50);
 pub(crate) async fn measure(bench: &Bench, entries: u64) -> Result<()> {
     let mut running = bench.cluster(3, Tls::Mutual).await?;
     let (admin, shell) = (running.client("admin")?, Shell(running.cluster.plan.root.clone()));
-    let (client, lane) = running.lanes(&admin, 1).await?.pop().context("no lane")?;
-    grow(&client, lane, Grown { entries, sessions: 20_000, exported: entries / 100 }).await?;
-    running.catch_up(&admin).await?;
+    grow_and_ask(bench, &running, Grown { entries, sessions: 20_000, exported: 10_000.min(entries / 100) }).await?.print();
     let name = LaneName { origin: ORIGIN.to_owned(), collector_id: "steady".to_owned(), lane: 0 };
     let signer = LaneSigner::new(name, Arc::new(running.register(&admin, "steady").await?));
     let mut load = Load { collector: Collector::open(running.client("steady")?, signer, &shell.0.join("steady"))?, sent: 0, failed: 0 };
 
-    println!("a ledger of {entries} entries in 20000 sessions; a node's state has {} MiB", shell.mib("node-1/state").await?);
+    println!("a node's state has {} MiB", shell.mib("node-1/state").await?);
     load.during("nothing", async {
         tokio::time::sleep(bench.over).await;
         Ok(())
@@ -49,7 +47,7 @@ pub(crate) async fn measure(bench: &Bench, entries: u64) -> Result<()> {
     load.during("end the log", shell.run(&format!("proofline log end --reason bench {REGISTRARS}"))).await;
 
     for place in 0..running.cluster.plan.nodes.len() {
-        lose(&mut running, place)?;
+        lose(&mut running, place).await?;
     }
     let began = Instant::now();
     restore(&mut running, &shell).await?;
@@ -59,18 +57,19 @@ pub(crate) async fn measure(bench: &Bench, entries: u64) -> Result<()> {
 }
 
 /// Kills a node if it runs, and deletes its data. Returns its id.
-fn lose(running: &mut RunningCluster, place: usize) -> Result<u64> {
+async fn lose(running: &mut RunningCluster, place: usize) -> Result<u64> {
     let node = running.cluster.plan.nodes.get(place).cloned().context("no such node")?;
     if running.cluster.process_id(place).is_some() {
         running.cluster.kill(place)?;
-        std::fs::remove_dir_all(running.cluster.plan.root.join(node.name))?;
+        // This takes seconds. On the task that times the appends, they would count as the cluster's.
+        tokio::fs::remove_dir_all(running.cluster.plan.root.join(node.name)).await?;
     }
     Ok(node.node_id)
 }
 
 async fn replace(running: &mut RunningCluster, shell: &Shell) -> Result<()> {
     let follower = (running.leader().await? + 1) % 3;
-    let lost = lose(running, follower)?;
+    let lost = lose(running, follower).await?;
     let (PlannedNode { node_id, name, peer, client, .. }, key) = running.cluster.add_node()?;
     running.cluster.plan.add_client("admin")?;
     shell.run(&format!("proofline node retire {lost} --reason bench {REGISTRARS}")).await?;
