@@ -36,6 +36,10 @@ const PROBED_WITHIN: Duration = Duration::from_secs(5);
 const PROBED_AGAIN: Duration = Duration::from_millis(200);
 /// How long new members may take to catch up, unless the request says otherwise.
 const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(600);
+/// In each round a learner receives what came during the round before. After a short one it is that close to the leader.
+const SHORT_ROUND: Duration = Duration::from_millis(100);
+/// Rounds are never short for a distant node.
+const ROUNDS_MAX: usize = 10;
 /// How long one change may take to be committed.
 const CHANGED_WITHIN: Duration = Duration::from_secs(30);
 
@@ -251,13 +255,25 @@ impl Api {
         }
     }
 
-    /// Waits until the learner has the very entry that added it. Raft's own measure is a lag in entries, and takes a learner
-    /// that has nothing for one that keeps up as long as the log is short.
+    /// Waits until the learner keeps up: while a voter is lost, appends wait for the new one. Raft's own measure is a lag in entries,
+    /// and takes a learner that has nothing for one that keeps up as long as the log is short.
     async fn catch_up(&self, node_id: u64, member: &Member) -> Result<(), Status> {
-        let added = self.raft.add_learner(node_id, member.clone(), false).await.map_err(changed_status)?;
+        let mut goal = self.raft.add_learner(node_id, member.clone(), false).await.map_err(changed_status)?.log_id.index;
+        for _ in 0..ROUNDS_MAX {
+            let began = Instant::now();
+            self.replicated(node_id, goal).await?;
+            if began.elapsed() < SHORT_ROUND {
+                break;
+            }
+            goal = self.raft.metrics().borrow().last_log_index.unwrap_or(goal);
+        }
+        Ok(())
+    }
+
+    async fn replicated(&self, node_id: u64, index: u64) -> Result<(), Status> {
         let mut metrics = self.raft.metrics();
         let ended = metrics.wait_for(|seen| match &seen.replication {
-            Some(replication) => replication.get(&node_id).copied().flatten() >= Some(added.log_id),
+            Some(replication) => replication.get(&node_id).copied().flatten().is_some_and(|matched| matched.index >= index),
             None => true,
         });
         match ended.await {
