@@ -50,7 +50,7 @@ pub use apply::{Applied, Outcome, note_size};
 pub use carried::{Carried, RecentKeys};
 pub use commands::approvals::approval_digest;
 pub use commands::genesis::check_genesis;
-pub use commands::outbox::message_id;
+pub use commands::outbox::{Said, foretell, message_id};
 pub use commands::owner::Owner;
 pub use commands::owner_of;
 pub use commands::registry::cosigners;
@@ -65,7 +65,7 @@ pub use prepare::{
 };
 pub use question::QuestionProblem;
 pub use reads::completeness::{
-    CommitmentAt, KeyIndex, Lineage, LineageFault, Reach, Under, confirmed_commitment, indexed_commitment, newest_commitment,
+    CommitmentAt, KeyIndex, Lineage, LineageFault, Reach, Under, confirmed_commitment, count_keys, indexed_commitment, newest_commitment,
     next_commitment, reach,
 };
 pub use reads::listing::ContainmentEntry;

@@ -110,6 +110,14 @@ pub enum Rpc {
     PutCertificates,
     /// `Control.GetCertificates`
     GetCertificates,
+    /// `Browse.GetOwnRoles`
+    GetOwnRoles,
+    /// `Browse.FindSessions`
+    FindSessions,
+    /// `Browse.CountKeys`
+    CountKeys,
+    /// `Browse.FollowTenant`
+    FollowTenant,
     /// `Payloads.PutPayload`
     PutPayload,
     /// `Payloads.GetPayload`
@@ -135,7 +143,7 @@ pub enum Needs {
 
 impl Rpc {
     /// Every procedure, in the order of the contract.
-    pub const ALL: [Self; 52] = [
+    pub const ALL: [Self; 56] = [
         Self::OpenLane,
         Self::Append,
         Self::Propose,
@@ -183,6 +191,10 @@ impl Rpc {
         Self::ChangeMembership,
         Self::PutCertificates,
         Self::GetCertificates,
+        Self::GetOwnRoles,
+        Self::FindSessions,
+        Self::CountKeys,
+        Self::FollowTenant,
         Self::PutPayload,
         Self::GetPayload,
         Self::GetErasure,
@@ -207,6 +219,7 @@ impl Rpc {
             | Self::GetReceipt
             | Self::GetConsistencyProof
             | Self::ListLogs
+            | Self::GetOwnRoles
             | Self::GetCertificates => Needs::Certificate,
             Self::GetEntry
             | Self::ReadEntries
@@ -215,6 +228,9 @@ impl Rpc {
             | Self::GetSessionProof
             | Self::TraceLineage
             | Self::GetFacts
+            | Self::FindSessions
+            | Self::CountKeys
+            | Self::FollowTenant
             | Self::AfterContainment => Needs::AnyOf(&[Role::Auditor, Role::Responder]),
             Self::GetRegistrations
             | Self::EntryBundle

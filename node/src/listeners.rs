@@ -116,7 +116,7 @@ async fn report_health(health: tonic_health::server::HealthReporter, api: Api, s
         for service in ["", "proofline.v1.Ingest", "proofline.v1.Control", "proofline.v1.Payloads"] {
             health.set_service_status(service, status).await;
         }
-        for service in ["proofline.v1.Audit", "proofline.v1.Logs"] {
+        for service in ["proofline.v1.Audit", "proofline.v1.Browse", "proofline.v1.Logs"] {
             health.set_service_status(service, Serving).await;
         }
         tokio::select! {

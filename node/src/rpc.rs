@@ -2,6 +2,7 @@
 
 mod approvals;
 mod audit;
+mod browse;
 mod certificates;
 mod containment;
 mod control;
@@ -26,6 +27,7 @@ mod status;
 mod submit;
 mod submitter;
 mod version;
+mod walk;
 mod window;
 
 use proofline_ledger::Refusal;

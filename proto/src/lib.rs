@@ -3,6 +3,7 @@
 //! Nothing here decides anything. What the messages mean, and which of their bytes are hashed and signed, is in
 //! `docs/FORMATS.md`; the sources of the types are the `.proto` files of this crate.
 
+pub mod console;
 pub mod logs;
 mod reason;
 

@@ -14,8 +14,14 @@ use tonic_reflection::pb::v1::{
 
 use crate::world::{World, channel};
 
-const SERVICES: [&str; 5] =
-    ["proofline.v1.Audit", "proofline.v1.Control", "proofline.v1.Ingest", "proofline.v1.Logs", "proofline.v1.Payloads"];
+const SERVICES: [&str; 6] = [
+    "proofline.v1.Audit",
+    "proofline.v1.Browse",
+    "proofline.v1.Control",
+    "proofline.v1.Ingest",
+    "proofline.v1.Logs",
+    "proofline.v1.Payloads",
+];
 
 async fn health(of: Channel, service: &str) -> ServingStatus {
     let request = HealthCheckRequest { service: service.to_owned() };

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proofline_cluster::{TENANT, Tls, spiffe};
 use proofline_node::access::Rpc;
+use proofline_proto::v1::browse_client::BrowseClient;
 use proofline_proto::v1::{self, Role, command::Action};
 use prost::Message as _;
 use tonic::{Response, Status, Streaming};
@@ -43,6 +44,10 @@ const DOORS: &str = "
     AwaitApprovals       -      -     *        -        - -     - -       - -
     AppendStream         -      -     *        -        - -     - -       - -
     GetCollectorHead     -      -     *        -        - -     - -       - -
+    GetOwnRoles          *      *     *        *        * *     * *       * *
+    FindSessions         -      -     -        -        t *     t *       - -
+    CountKeys            -      -     -        -        t *     t *       - -
+    FollowTenant         -      -     -        -        t *     t *       - -
     PutPayload           -      -     *        -        - -     - -       - -
     GetCheckpoint        *      *     *        *        * *     * *       * *
     WatchCheckpoints     *      *     *        *        * *     * *       * *
@@ -170,6 +175,7 @@ async fn about_everything(world: &World, identity: &str) -> Vec<Called> {
     vec![
         called("BeginBackup", about, "Ok", logs.begin_backup(v1::BeginBackupRequest::default()).await),
         called("ReadSignatures", about, "Ok", logs.read_signatures(v1::ReadSignaturesRequest::default()).await),
+        called("GetOwnRoles", about, "Ok", BrowseClient::new(world.channel(0, identity)).get_own_roles(v1::GetOwnRolesRequest {}).await),
         called("ListLogs", about, "Ok", logs.list_logs(v1::ListLogsRequest {}).await),
         called("PrepareSuccessor", about, "Ok", logs.prepare_successor(v1::PrepareSuccessorRequest::default()).await),
         called("AdmitReader", about, "InvalidArgument MALFORMED", logs.admit_reader(v1::AdmitReaderRequest::default()).await),
@@ -207,6 +213,10 @@ async fn about_entries_of(world: &World, identity: &str, tenant: &str) -> Vec<Ca
     let (about, tenant_id, session_id) = (About::of(tenant), tenant.to_owned(), "s".to_owned());
     let earns = if about == About::Tenant { "Ok" } else { "NotFound UNKNOWN_SESSION" };
     let start = v1::Key { dimension: v1::Dimension::Session.into(), tenant_id: tenant_id.clone(), value: session_id.clone() };
+    let mut browse = BrowseClient::new(world.channel(0, identity));
+    let counts = v1::CountKeysRequest { keys: vec![start.clone()], since_unix_ns: 0 };
+    let newest = v1::FindSessionsRequest { tenant_id: tenant_id.clone(), ..Default::default() };
+    let follow = v1::FollowTenantRequest { tenant_id: tenant_id.clone(), from_index: 0 };
     let question = Some(v1::LineageQuestion { starts: vec![start], ..Default::default() });
     let lineage = v1::TraceLineageRequest { question, kind: v1::AccessKind::Lineage.into(), ..Default::default() };
     let sessions = v1::ListSessionsRequest { tenant_id: tenant_id.clone(), ..Default::default() };
@@ -216,6 +226,9 @@ async fn about_entries_of(world: &World, identity: &str, tenant: &str) -> Vec<Ca
     let collector_id = if about == About::Tenant { "gateway".to_owned() } else { String::new() };
     let registrations = v1::GetRegistrationsRequest { collector_id, tenant_id };
     vec![
+        called("FindSessions", about, "Ok", browse.find_sessions(newest).await),
+        called("CountKeys", about, "Ok", browse.count_keys(counts).await),
+        called("FollowTenant", about, "Ok", browse.follow_tenant(follow).await),
         called("ListSessions", about, "Ok", audit.list_sessions(sessions).await),
         called("ListSession", about, earns, audit.list_session(session).await),
         called("GetSessionProof", about, earns, audit.get_session_proof(proof).await),

@@ -122,12 +122,18 @@ pub(crate) struct About {
 
 impl About {
     pub(crate) fn new<S: Store>(ledger: &mut Ledger, writes: &Writes<'_, S>, main: &v1::Target) -> Result<Self, StoreFault> {
-        Ok(match main.kind() {
+        let session = match main.kind() {
+            TargetKind::Session => ledger.sessions.find(writes, &key::scoped(&main.tenant_id, &main.id))?,
+            _ => None,
+        };
+        Ok(Self::of(main, session.as_ref().map_or("", |it| it.agent()), session.as_ref().and_then(|it| it.initiator())))
+    }
+
+    fn of(main: &v1::Target, agent: &str, initiator: Option<&v1::Principal>) -> Self {
+        match main.kind() {
             TargetKind::Session => {
-                let session = ledger.sessions.find(writes, &key::scoped(&main.tenant_id, &main.id))?;
-                let agent = session.as_ref().map_or_else(String::new, |session| session.agent().to_owned());
-                let initiator = session.and_then(|session| session.initiator().cloned()).unwrap_or_default();
-                Self { issuer: initiator.issuer, subject: initiator.subject, session: main.id.clone(), agent }
+                let initiator = initiator.cloned().unwrap_or_default();
+                Self { issuer: initiator.issuer, subject: initiator.subject, session: main.id.clone(), agent: agent.to_owned() }
             }
             TargetKind::Agent => Self { agent: main.id.clone(), ..Self::default() },
             TargetKind::AgentInstance => {
@@ -135,7 +141,7 @@ impl About {
                 Self { agent: agent.to_owned(), ..Self::default() }
             }
             TargetKind::Credential | TargetKind::Server | TargetKind::Tenant | TargetKind::Unspecified => Self::default(),
-        })
+        }
     }
 
     fn has_principal(&self) -> bool {
@@ -155,8 +161,16 @@ impl About {
     }
 }
 
+/// Returns the messages that an outlet would get about a change. `session` describes the first target, if that is a session.
+#[must_use]
+pub fn foretell(outlet: &v1::Outlet, change: &v1::Containment, session: &v1::SessionSummary) -> Vec<Said> {
+    let main = change.targets.first().filter(|main| is_told(outlet, main));
+    main.map_or_else(Vec::new, |main| signals(outlet, change, main, &About::of(main, &session.agent_id, session.initiator.as_ref())))
+}
+
 /// Where something about a change can be said.
-enum Said {
+#[derive(Clone, Debug, PartialEq)]
+pub enum Said {
     /// By the outlet itself.
     Here(v1::Signal),
     /// Not in the form of the outlet: where it would escalate to.

@@ -6,6 +6,7 @@
 //! whom to believe.
 
 mod commitment;
+mod counts;
 mod index;
 mod lineage;
 mod list;
@@ -16,7 +17,10 @@ mod reach;
 
 pub use self::{
     commitment::{CommitmentAt, newest_commitment, next_commitment},
+    counts::count_keys,
     index::{KeyIndex, confirmed_commitment, indexed_commitment},
     lineage::{Lineage, LineageFault, Under},
     reach::{Reach, reach},
 };
+
+pub(crate) use self::list::List;

@@ -38,7 +38,7 @@ impl Message {
         match &outlet.kind {
             Some(Kind::SharedSignals(stream)) => {
                 let key = keys.signing(&stream.key_id, stream.algorithm()).map_err(NotSendable::Unable)?;
-                let claims = claims(store, outlet, stream, of)?;
+                let claims = claims(store, origin, outlet, stream, of)?;
                 let body = security_event::sign(stream, &key, &claims).map_err(NotSendable::Unable)?;
                 let mut headers = vec![("content-type", "application/secevent+jwt".to_owned()), ("accept", "application/json".to_owned())];
                 let token = keys.token(outlet).map_err(NotSendable::Unable)?;
@@ -62,13 +62,13 @@ impl Message {
 }
 
 /// Says what a stream is told: a change of what is contained, or nothing but that it works.
-fn claims(store: &impl Store, outlet: &Outlet, stream: &SharedSignals, of: &Waiting) -> Result<String, NotSendable> {
+fn claims(store: &impl Store, origin: &str, outlet: &Outlet, stream: &SharedSignals, of: &Waiting) -> Result<String, NotSendable> {
     let claims = if of.signal.kind() == SignalKind::Verification {
         security_event::verification(stream, &outlet.outlet_id, of, &verification_state(store, of.entry)?)
     } else {
         let change = change(store, of.entry)?;
         let by = initiator(store, EntryIndex(change.cause_index))?;
-        security_event::claims(stream, of, &change, by)
+        security_event::claims(origin, stream, of, &change, by)
     };
     claims.map_err(NotSendable::Unable)
 }

@@ -1,6 +1,7 @@
 //! What a webhook says of one event: that it waits for an approval, or what a rule found.
 
 use proofline_ledger::{Waiting, limits::APPROVAL_WAITS_NS};
+use proofline_proto::console;
 use proofline_proto::v1::{ActionIntent, ActionVerb, Decision, Event, SignalKind, event::Body};
 use proofline_verifier::{escape, rfc3339_of_nanoseconds, rule_description};
 use serde::Serialize;
@@ -36,6 +37,8 @@ struct Data<'a> {
     answer_until: String,
     /// The command that answers, or that shows the event.
     command: String,
+    /// The same in the console.
+    link: String,
     escalated_from: &'a str,
 }
 
@@ -54,6 +57,7 @@ pub(super) fn payload(origin: &str, of: &Waiting, (event, decision): &(Event, De
     } else {
         format!("proofline entry {}", of.entry)
     };
+    let link = if is_question { console::approval_link } else { console::incident_link };
     let mut data = Data {
         text: String::new(),
         origin,
@@ -73,6 +77,7 @@ pub(super) fn payload(origin: &str, of: &Waiting, (event, decision): &(Event, De
         severity: signal.severity().as_str_name().trim_start_matches("SEVERITY_").to_ascii_lowercase(),
         answer_until,
         command,
+        link: link(origin, &event.tenant_id, of.entry.0),
         escalated_from: &of.escalated_from,
     };
     data.text = text(&data, is_question);
@@ -96,7 +101,7 @@ fn text(of: &Data<'_>, is_question: bool) -> String {
     } else {
         format!("{agent}{whom}: {}{on}{more}. {} finding, {}: {why}. See: {}", of.action, of.severity, of.verdict, of.command)
     };
-    escape(&text)
+    escape(&format!("{text} or {}", of.link))
 }
 
 fn to_the_second(unix_ns: u64) -> String {
@@ -195,7 +200,8 @@ mod tests {
         assert_eq!(
             text_of(&payload),
             "support asks for an approval for u-omar: refund on crm://customers/7. A refund above 100 (refunds). \
-             Answer until 2025-12-18T19:33:20Z: proofline approval grant 22 --tenant acme --reason REASON --signer NAME=KEY_FILE"
+             Answer until 2025-12-18T19:33:20Z: proofline approval grant 22 --tenant acme --reason REASON --signer NAME=KEY_FILE \
+             or http://127.0.0.1:7470/approvals?ledger=acme.example/agents&tenant=acme&entry=22"
         );
     }
 

@@ -2,6 +2,7 @@
 
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use proofline_ledger::Waiting;
+use proofline_proto::console::incident_link;
 use proofline_proto::v1::{Containment, SharedSignals, Signal, SignalKind, SigningAlgorithm, SubjectForm, Target, TargetKind};
 use serde::{Serialize, Serializer, ser::SerializeMap as _};
 
@@ -120,14 +121,16 @@ struct Caep<'a> {
     change_type: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     friendly_name: Option<&'a str>,
+    /// The page of the console. Receivers ignore members that they do not know.
+    proofline_link: String,
 }
 
 /// Returns the claims of a message as JSON.
-pub(super) fn claims(stream: &SharedSignals, of: &Waiting, change: &Containment, by: Initiator) -> Result<String, String> {
+pub(super) fn claims(origin: &str, stream: &SharedSignals, of: &Waiting, change: &Containment, by: Initiator) -> Result<String, String> {
     let signal = &of.signal;
     let target = signal.target.as_ref().ok_or("the message is about nothing that a stream can name")?;
     let seconds = of.committed.0 / 1_000_000_000;
-    let events = events(signal, target, of, change, by, seconds)?;
+    let events = events(origin, signal, target, of, change, by, seconds)?;
     let claims = Claims {
         iss: &stream.issuer,
         jti: &of.jti,
@@ -155,6 +158,7 @@ pub(super) fn verification(stream: &SharedSignals, stream_id: &str, of: &Waiting
 }
 
 fn events<'a>(
+    origin: &str,
     signal: &Signal,
     target: &'a Target,
     of: &Waiting,
@@ -173,6 +177,7 @@ fn events<'a>(
         credential_type: None,
         change_type: None,
         friendly_name: None,
+        proofline_link: incident_link(origin, &target.tenant_id, of.entry.0),
     };
     let (name, event) = match signal.kind() {
         SignalKind::SessionRevoked => ("session-revoked", bare),

@@ -3,6 +3,7 @@
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use ed25519_dalek::{Signer as _, SigningKey};
 use proofline_ledger::Waiting;
+use proofline_proto::console::incident_link;
 use proofline_proto::v1::{Containment, Target};
 use serde::Serialize;
 
@@ -35,6 +36,8 @@ struct Data<'a> {
     incomplete: bool,
     /// The outlet that could not deliver it; empty in a message of this outlet's own.
     escalated_from: &'a str,
+    /// The page of the console.
+    link: String,
 }
 
 #[derive(Serialize)]
@@ -76,6 +79,7 @@ pub(super) fn payload(origin: &str, of: &Waiting, change: &Containment) -> Resul
             incident_id: &change.incident_id,
             incomplete: change.incomplete,
             escalated_from: &of.escalated_from,
+            link: incident_link(origin, change.targets.first().map_or("", |it| &it.tenant_id), of.entry.0),
         },
     };
     serde_json::to_string(&payload).map_err(|error| error.to_string())

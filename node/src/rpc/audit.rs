@@ -10,35 +10,28 @@ use proofline_proto::{
         GetCheckpointRequest, GetCheckpointResponse, GetConsistencyProofRequest, GetConsistencyProofResponse, GetEntryRequest,
         GetEntryResponse, GetFactsRequest, GetFactsResponse, GetInclusionProofRequest, GetInclusionProofResponse, GetReceiptRequest,
         GetReceiptResponse, GetRegistrationsRequest, GetRegistrationsResponse, GetSessionProofRequest, GetSessionProofResponse,
-        ListSessionRequest, ListSessionResponse, ListSessionsRequest, ListSessionsResponse, ReadEntriesRequest, ReadEntriesResponse,
-        SessionMember, SessionProof, TraceLineageRequest, WatchCheckpointsRequest, audit_server::Audit, entry_core::Body,
+        ListSessionRequest, ListSessionResponse, ListSessionsRequest, ListSessionsResponse, ReadEntriesRequest, SessionMember,
+        SessionProof, TraceLineageRequest, WatchCheckpointsRequest, audit_server::Audit, entry_core::Body,
     },
 };
-use tokio::sync::{mpsc, oneshot};
-use tokio_stream::wrappers::{ReceiverStream, WatchStream};
+use tokio_stream::wrappers::WatchStream;
 use tonic::{Request, Response, Status};
 
 use super::{
     Reading, caller,
-    lineage::{Pages, TAKEN_WITHIN},
+    lineage::Pages,
     readers::reader,
     reading::{View, fault, names_rejected, page, tenant},
     receipt::receipt,
-    status::{again, beyond, late as too_late, refused, unknown},
+    status::{again, beyond, refused, unknown},
+    walk::Chunks,
 };
-use crate::{
-    access::{Caller, Rpc, Scope},
-    context::Room,
-};
+use crate::access::{Rpc, Scope};
 
-/// Entries in one message of a read, and their bytes.
-const CHUNK_ENTRIES: usize = 512;
-const CHUNK_BYTES: usize = 1 << 20;
 /// Events that came for a sealed session, in one answer.
 const REJECTED_MAX: usize = 1_000;
 
 pub(super) type Notes = Pin<Box<dyn Stream<Item = Result<GetCheckpointResponse, Status>> + Send>>;
-pub(super) type Chunks = Pin<Box<dyn Stream<Item = Result<ReadEntriesResponse, Status>> + Send>>;
 
 #[tonic::async_trait]
 impl Audit for Reading {
@@ -86,17 +79,7 @@ impl Audit for Reading {
 
     async fn read_entries(&self, request: Request<ReadEntriesRequest>) -> Result<Response<Chunks>, Status> {
         let (caller, purpose) = reader(&request)?;
-        self.check_role(&caller, Rpc::ReadEntries, Scope::Everything)?;
-        self.reads_log(&caller, &purpose).await?;
-        let asked = request.into_inner();
-        let next = asked.from_index.max(logs::first(self.log));
-        let end = if asked.limit == 0 { u64::MAX } else { next.saturating_add(asked.limit) };
-        let place = self.desk.reading().admit(&caller.to_string())?;
-        let walk = Walk { log: self.clone(), caller, next, end, follows: asked.follow };
-        let ((sender, taken), (late, was_late)) = (mpsc::channel(1), oneshot::channel());
-        tokio::spawn(walk.give(sender, late, place));
-        let late = stream::once(was_late).filter_map(|late| async move { late.ok().map(Err) });
-        Ok(Response::new(Box::pin(ReceiverStream::new(taken).chain(late))))
+        self.walk(caller, &purpose, None, request.into_inner()).await.map(Response::new)
     }
 
     async fn list_sessions(&self, request: Request<ListSessionsRequest>) -> Result<Response<ListSessionsResponse>, Status> {
@@ -295,70 +278,5 @@ impl Sources {
         let path = self.batches.get(place).and_then(|batch| batch.path(at.offset)).unwrap_or_default();
         let statement = u32::try_from(place).unwrap_or(u32::MAX);
         Ok(SessionMember { entry, statement, batch_path: path.iter().map(|hash| hash.0.to_vec()).collect() })
-    }
-}
-
-/// A walk through the log in order, at the pace of whoever reads it.
-struct Walk {
-    log: Reading,
-    caller: Caller,
-    next: u64,
-    end: u64,
-    follows: bool,
-}
-
-impl Walk {
-    /// Hands the entries out until the end, until nobody takes them, or until they are left untaken for a while: whoever does
-    /// not read holds its room no longer than that.
-    async fn give(mut self, to: mpsc::Sender<Result<ReadEntriesResponse, Status>>, late: oneshot::Sender<Status>, _place: Room) {
-        loop {
-            let step = tokio::select! {
-                () = to.closed() => return,
-                step = self.step() => step.transpose(),
-            };
-            let Some(message) = step else { return };
-            let is_end = message.is_err();
-            match tokio::time::timeout(TAKEN_WITHIN, to.send(message)).await {
-                Ok(Ok(())) if !is_end => (),
-                Ok(Ok(()) | Err(_)) => return,
-                Err(_) => {
-                    let message = format!("the caller read no entries for {} s: continue from the last one", TAKEN_WITHIN.as_secs());
-                    return drop(late.send(too_late(Reason::AnswerTooLong, message)));
-                }
-            }
-        }
-    }
-
-    async fn step(&mut self) -> Result<Option<ReadEntriesResponse>, Status> {
-        let mut news = self.log.live().filter(|_| self.follows).map(|api| api.published.clone());
-        while self.next < self.end {
-            news.iter_mut().for_each(tokio::sync::watch::Receiver::mark_unchanged);
-            let covered = self.log.look()?.map_or(0, |view| view.size().0);
-            if self.next < covered {
-                // A reader that follows may stay for months; what it may see is decided anew for each message.
-                self.log.check_role(&self.caller, Rpc::ReadEntries, Scope::Everything)?;
-                let first_index = self.next;
-                let entries = self.chunk(covered.min(self.end)).await?;
-                self.next += entries.len() as u64;
-                return Ok(Some(ReadEntriesResponse { first_index, entries }));
-            }
-            let Some(news) = &mut news else { break };
-            if news.changed().await.is_err() {
-                break;
-            }
-        }
-        Ok(None)
-    }
-
-    async fn chunk(&self, to: u64) -> Result<Vec<prost::bytes::Bytes>, Status> {
-        let from = self.next;
-        let entries = self.log.read(move |view| {
-            listing::entries_within(&*view.state, EntryIndex(from), EntryIndex(to), CHUNK_ENTRIES, CHUNK_BYTES).map_err(fault)
-        });
-        let entries = entries.await?;
-        if entries.is_empty() {
-            return Err(Status::data_loss(format!("entry {from} is missing")));
-        }
-        Ok(entries.into_iter().map(Into::into).collect())
     }
 }

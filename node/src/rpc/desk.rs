@@ -10,10 +10,11 @@ use tonic::{Request, Response, Status, service::Routes};
 
 use super::{
     Api, CLIENT_MESSAGE_BYTES_MAX, Reading, Shelf,
-    audit::{Chunks, Notes},
+    audit::Notes,
     caller,
     lineage::Pages,
     status::{log_ended, log_not_here, malformed},
+    walk::Chunks,
 };
 use crate::{access::Caller, context::Answering};
 
@@ -29,7 +30,9 @@ pub(crate) enum Desk {
 impl Desk {
     pub(crate) fn services(self) -> Routes {
         let audit = v1::audit_server::AuditServer::new(self.clone()).max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX);
-        Routes::new(audit).add_service(v1::logs_server::LogsServer::new(self))
+        Routes::new(audit)
+            .add_service(v1::browse_server::BrowseServer::new(self.clone()))
+            .add_service(v1::logs_server::LogsServer::new(self))
     }
 
     /// Opens a log for one call: the newest one here, unless `log` names another.
@@ -52,7 +55,7 @@ impl Desk {
         Ok(Reading { desk: self.clone(), log, ended, grants })
     }
 
-    async fn open_for<T: Sync>(&self, request: &Request<T>) -> Result<Reading, Status> {
+    pub(super) async fn open_for<T: Sync>(&self, request: &Request<T>) -> Result<Reading, Status> {
         let number = |name: &'static str| {
             let read = request.metadata().get(name).map(|given| given.to_str().ok().and_then(|text| text.parse::<u32>().ok()));
             read.map(|it| it.ok_or_else(|| malformed(Reason::Malformed, format!("the metadata {name} must be the number of a log"))))

@@ -77,15 +77,19 @@ impl Reading {
         if question.starts.is_empty() {
             return self.check_role(caller, Rpc::TraceLineage, Scope::Everything);
         }
-        question.starts.iter().try_for_each(|start| {
+        self.check_keys(caller, Rpc::TraceLineage, &question.starts)
+    }
+
+    pub(super) fn check_keys(&self, caller: &Caller, rpc: Rpc, keys: &[proofline_proto::v1::Key]) -> Result<(), Status> {
+        keys.iter().try_for_each(|start| {
             if start.dimension() == Dimension::Collector {
                 // It is one tenant's for good, and so is every entry that carries its id.
                 let known = listing::collector(&*self.registry(), &start.value).map_err(fault)?;
                 let tenant = known.and_then(|it| it.registration).map(|it| it.tenant_id);
-                return self.check_role(caller, Rpc::TraceLineage, Scope::Of(tenant.as_deref()));
+                return self.check_role(caller, rpc, Scope::Of(tenant.as_deref()));
             }
             let scope = if start.tenant_id.is_empty() { Scope::Everything } else { Scope::Tenant(&start.tenant_id) };
-            self.check_role(caller, Rpc::TraceLineage, scope)
+            self.check_role(caller, rpc, scope)
         })
     }
 

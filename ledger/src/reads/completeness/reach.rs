@@ -68,7 +68,7 @@ pub(super) fn resolve(
 }
 
 /// Returns the first of `covered` entries that was committed at a time or later; their number when none was.
-fn first_at(store: &impl Store, unix_ns: u64, covered: TreeSize) -> Result<u64, StoreFault> {
+pub(super) fn first_at(store: &impl Store, unix_ns: u64, covered: TreeSize) -> Result<u64, StoreFault> {
     let (mut low, mut high) = (covered.start().0, covered.0);
     while low < high {
         let middle = low + (high - low) / 2;
@@ -77,7 +77,7 @@ fn first_at(store: &impl Store, unix_ns: u64, covered: TreeSize) -> Result<u64, 
     Ok(low)
 }
 
-fn committed(store: &impl Store, index: u64) -> Result<u64, StoreFault> {
+pub(super) fn committed(store: &impl Store, index: u64) -> Result<u64, StoreFault> {
     let found = entry::entry(store, EntryIndex(index))?;
     let core = found.as_deref().and_then(entry::parse).map(|(_, core)| core);
     core.map(|core| core.committed_unix_ns).ok_or_else(|| damaged(EntryIndex(index)))

@@ -35,7 +35,12 @@ pub fn rule_sets(store: &impl Store, limit: usize) -> Result<Vec<(v1::RuleSetSum
             let set: RuleSetRow = decode(Table::RuleSets, &row.key, &row.value)?;
             let index = row.key.as_slice().try_into().map(u64::from_be_bytes);
             let activated_index = index.map_err(|_| StoreFault::Damaged { table: Table::RuleSets, key: row.key.clone() })?;
+            let activated_by = match entry::entry(store, EntryIndex(activated_index))?.and_then(|exact| entry::parse(&exact)?.1.body) {
+                Some(v1::entry_core::Body::Command(signed)) => signed.signatures.into_iter().map(|it| it.operator_id).collect(),
+                _ => Vec::new(),
+            };
             let summary = v1::RuleSetSummary {
+                activated_by,
                 activated_index,
                 activated_unix_ns: set.activated_unix_ns,
                 digest: set.digest,

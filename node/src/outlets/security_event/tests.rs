@@ -74,7 +74,7 @@ fn in_lines(json: &str) -> String {
 }
 
 fn shown(form: SubjectForm, of: &Waiting) -> String {
-    in_lines(&claims(&stream(form), of, &change(), Initiator::Admin).unwrap())
+    in_lines(&claims("ledger.example/log", &stream(form), of, &change(), Initiator::Admin).unwrap())
 }
 
 #[test]
@@ -90,6 +90,7 @@ fn a_verification_is_about_the_stream_itself() {
 "events":{"https://schemas.openid.net/secevent/ssf/event-type/verification":{"state":"try-1 \"é\""}}}"#;
     assert_eq!(in_lines(&said), expected);
     let as_change = claims(
+        "ledger.example/log",
         &stream(SubjectForm::Simple),
         &Waiting { signal: Signal { target: Some(target(TargetKind::Session, "s")), ..of.signal.clone() }, ..of },
         &change(),
@@ -102,7 +103,10 @@ fn a_verification_is_about_the_stream_itself() {
 fn a_revoked_session_is_said_like_this() {
     let of = of_session(SignalKind::SessionRevoked, target(TargetKind::Session, "run-42"));
     // The bytes themselves: every leader must write the same.
-    insta::assert_snapshot!("simple_bytes", claims(&stream(SubjectForm::Simple), &of, &change(), Initiator::Policy).unwrap());
+    insta::assert_snapshot!(
+        "simple_bytes",
+        claims("ledger.example/log", &stream(SubjectForm::Simple), &of, &change(), Initiator::Policy).unwrap()
+    );
     insta::assert_snapshot!("complex", shown(SubjectForm::Complex, &of));
 }
 

@@ -1,0 +1,166 @@
+//! Sessions by a filter, the newest first. Their ordinals are in the order of their first entries, so this needs no index of its own.
+
+use std::collections::BTreeSet;
+
+use proofline_proto::v1::{self, Dimension, Verdict, event::Body};
+
+use crate::entry;
+use crate::entry_keys::Carrier;
+use crate::hash::map_key;
+use crate::ids::{EntryIndex, Position, TreeSize};
+use crate::key;
+use crate::limits::LOOKED_AT_MAX;
+use crate::reads::completeness::{KeyIndex, List};
+use crate::reads::session_proof::{SessionAt, session_at, session_entries};
+use crate::row::{SessionHeadRow, decode};
+use crate::store::{Direction, KeyRange, Store, StoreFault, Table};
+
+/// A page ends with the session in which it has read this many entries.
+const READ_MAX: usize = 10_000;
+/// What an overview reads of a long session.
+const FIRST_ENTRIES: u64 = 100;
+const LAST_ENTRIES: u64 = 400;
+
+/// Returns a page of at most `limit` sessions as of `size`.
+///
+/// # Errors
+/// [`StoreFault`] when the store fails or holds damaged rows.
+pub fn find_sessions(
+    store: &impl Store,
+    asked: &v1::FindSessionsRequest,
+    limit: usize,
+    size: TreeSize,
+) -> Result<v1::FindSessionsResponse, StoreFault> {
+    let filter = asked.filter.clone().unwrap_or_default();
+    let keys = [(Dimension::Tool, &filter.tool), (Dimension::Resource, &filter.resource)];
+    let keys: Vec<_> =
+        keys.iter().filter(|(_, value)| !value.is_empty()).map(|(of, value)| map_key(*of, &asked.tenant_id, value)).collect();
+    let size = if keys.is_empty() { size } else { size.min(KeyIndex::open(store)?.size()) };
+    let lists = keys.into_iter().map(|key| List::open(store, key)).collect::<Result<Vec<_>, _>>()?;
+    let mut page = v1::FindSessionsResponse { size: size.0, ..Default::default() };
+    if lists.iter().any(|list| list.count() == 0) {
+        return Ok(page);
+    }
+    let mut search = Search { store, tenant: &asked.tenant_id, filter: &filter, lists, size, read: 0 };
+    let before = if asked.before == 0 { u64::MAX } else { asked.before };
+    let range = KeyRange { from: &0_u64.to_be_bytes(), to: &before.to_be_bytes() };
+    for (looked_at, row) in (1..).zip(store.scan(Table::SessionHeads, range, Direction::Descending, LOOKED_AT_MAX)?) {
+        page.sessions.extend(search.look_at(&decode(Table::SessionHeads, &row.key, &row.value)?)?);
+        if page.sessions.len() >= limit || search.read >= READ_MAX || looked_at == LOOKED_AT_MAX {
+            page.next_before = row.key.last_chunk().copied().map_or(0, u64::from_be_bytes);
+            break;
+        }
+    }
+    Ok(page)
+}
+
+struct Search<'a, S> {
+    store: &'a S,
+    tenant: &'a str,
+    filter: &'a v1::SessionFilter,
+    lists: Vec<List<'a, S>>,
+    size: TreeSize,
+    read: usize,
+}
+
+impl<S: Store> Search<'_, S> {
+    /// Tests the cheap conditions first.
+    fn look_at(&mut self, head: &SessionHeadRow) -> Result<Option<v1::SessionOverview>, StoreFault> {
+        if head.last_index < self.size.start().0 {
+            return Ok(None);
+        }
+        let place = self.entry(EntryIndex(head.last_index))?.core.session.filter(|it| it.tenant_id == self.tenant);
+        let Some(place) = place else { return Ok(None) };
+        let Some(session) = session_at(self.store, self.tenant, &place.session_id, self.size)? else { return Ok(None) };
+        let (filter, summary) = (self.filter, session.summary());
+        let is_of_person = filter.subjects.is_empty() || summary.initiator.as_ref().is_some_and(|it| filter.subjects.contains(&it.subject));
+        if !is_of_person || !(filter.agent_id.is_empty() || filter.agent_id == summary.agent_id) {
+            return Ok(None);
+        }
+        for list in &mut self.lists {
+            let is_listed = |index: EntryIndex| {
+                let position = list.position_of(index.0)?;
+                Ok(position < list.count() && list.index(position)? == index.0)
+            };
+            if !any(self.store, &session, is_listed)? {
+                return Ok(None);
+            }
+        }
+        let first = indexes(self.store, &session, 0, 1)?.next().unwrap_or(session.last);
+        let (first_unix_ns, last_unix_ns) = (happened(&self.entry(first)?), happened(&self.entry(session.last)?));
+        if last_unix_ns < filter.from_unix_ns || (filter.to_unix_ns != 0 && first_unix_ns >= filter.to_unix_ns) {
+            return Ok(None);
+        }
+        let store = self.store;
+        let has_verdict = |index| Ok(self.entry(index)?.core.decision.is_some_and(|it| it.verdict == filter.verdict));
+        if filter.verdict != 0 && !any(store, &session, has_verdict)? {
+            return Ok(None);
+        }
+        Ok(Some(v1::SessionOverview { session: Some(summary), first_unix_ns, last_unix_ns, ..self.overview(&session)? }))
+    }
+
+    fn overview(&mut self, session: &SessionAt) -> Result<v1::SessionOverview, StoreFault> {
+        let resumes = session.size.saturating_sub(LAST_ENTRIES).max(FIRST_ENTRIES);
+        let mut found = v1::SessionOverview { partial: resumes > FIRST_ENTRIES, ..Default::default() };
+        let (mut open, mut vantages) = (BTreeSet::new(), BTreeSet::new());
+        for (from, count) in [(0, FIRST_ENTRIES), (resumes, LAST_ENTRIES)].into_iter().filter(|(from, _)| *from < session.size) {
+            if found.partial {
+                // Their outcomes may be among the entries that are skipped.
+                open.clear();
+            }
+            for index in indexes(self.store, session, from, count)? {
+                let Carrier { core, event: Some(event) } = self.entry(index)? else { continue };
+                let decision = core.decision.unwrap_or_default();
+                vantages.insert(event.vantage);
+                if found.purpose.is_empty() {
+                    purpose(&event).clone_into(&mut found.purpose);
+                }
+                match event.body {
+                    Some(Body::ActionIntent(_)) if decision.same_call_as != 0 => {}
+                    Some(Body::ActionIntent(_)) if decision.verdict() != Verdict::Allow => found.refused += 1,
+                    Some(Body::ActionIntent(_)) => drop(open.insert(event.event_id)),
+                    Some(Body::ActionOutcome(it)) => drop(open.remove(&it.intent_event_id)),
+                    Some(Body::RunStarted(_)) => found.outcome = 0,
+                    Some(Body::RunEnded(it)) => found.outcome = it.status,
+                    _ => {}
+                }
+            }
+        }
+        Ok(v1::SessionOverview { unresolved: open.len() as u64, vantages: vantages.into_iter().collect(), ..found })
+    }
+
+    fn entry(&mut self, index: EntryIndex) -> Result<Carrier, StoreFault> {
+        self.read += 1;
+        let found = entry::entry(self.store, index)?.and_then(|exact| Carrier::parse(exact.into()));
+        found.ok_or_else(|| StoreFault::Damaged { table: Table::Entries, key: key::entry(index).to_vec() })
+    }
+}
+
+fn indexes(store: &impl Store, session: &SessionAt, from: u64, count: u64) -> Result<impl Iterator<Item = EntryIndex>, StoreFault> {
+    Ok(session_entries(store, session, Position(from), usize::try_from(count).unwrap_or(usize::MAX))?.into_iter().map(|(index, _)| index))
+}
+
+fn any(store: &impl Store, session: &SessionAt, mut is_it: impl FnMut(EntryIndex) -> Result<bool, StoreFault>) -> Result<bool, StoreFault> {
+    for from in (0..session.size).step_by(LOOKED_AT_MAX) {
+        for index in indexes(store, session, from, LOOKED_AT_MAX as u64)? {
+            if is_it(index)? {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
+}
+
+fn happened(of: &Carrier) -> u64 {
+    of.event.as_ref().map_or(of.core.committed_unix_ns, |event| event.observed_unix_ns)
+}
+
+fn purpose(of: &v1::Event) -> &str {
+    match (&of.attribution, &of.body) {
+        (Some(it), _) if !it.purpose_id.is_empty() => &it.purpose_id,
+        (_, Some(Body::IntentDeclared(it))) => &it.declared_purpose,
+        (_, Some(Body::ActionIntent(it))) => &it.declared_purpose,
+        (_, Some(Body::RunStarted(it))) => &it.workflow,
+        _ => "",
+    }
+}

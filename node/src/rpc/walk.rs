@@ -1,0 +1,120 @@
+//! Reads the log in order, as a stream.
+
+use std::pin::Pin;
+
+use futures::{Stream, StreamExt as _, stream};
+use proofline_ledger::{EntryIndex, listing};
+use proofline_proto::{
+    Reason, logs,
+    v1::{ReadEntriesRequest, ReadEntriesResponse},
+};
+use tokio::sync::{mpsc, oneshot};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::Status;
+
+use super::{Reading, lineage::TAKEN_WITHIN, reading::fault, status::late as too_late};
+use crate::{
+    access::{Caller, Rpc, Scope},
+    context::Room,
+};
+
+/// Entries in one message of a read, and their bytes.
+const CHUNK_ENTRIES: usize = 512;
+const CHUNK_BYTES: usize = 1 << 20;
+
+pub(super) type Chunks = Pin<Box<dyn Stream<Item = Result<ReadEntriesResponse, Status>> + Send>>;
+
+impl Reading {
+    /// Streams all entries. With `tenant` a role for that tenant is enough, so the entries of others must be taken out afterwards.
+    pub(super) async fn walk(
+        &self,
+        caller: Caller,
+        purpose: &[u8],
+        tenant: Option<String>,
+        asked: ReadEntriesRequest,
+    ) -> Result<Chunks, Status> {
+        let next = asked.from_index.max(logs::first(self.log));
+        let end = if asked.limit == 0 { u64::MAX } else { next.saturating_add(asked.limit) };
+        let walk = Walk { log: self.clone(), caller, tenant, next, end, follows: asked.follow };
+        walk.check_role()?;
+        self.reads_log(&walk.caller, purpose).await?;
+        let place = self.desk.reading().admit(&walk.caller.to_string())?;
+        let ((sender, taken), (late, was_late)) = (mpsc::channel(1), oneshot::channel());
+        tokio::spawn(walk.give(sender, late, place));
+        let late = stream::once(was_late).filter_map(|late| async move { late.ok().map(Err) });
+        Ok(Box::pin(ReceiverStream::new(taken).chain(late)))
+    }
+}
+
+/// A walk through the log in order, at the pace of whoever reads it.
+struct Walk {
+    log: Reading,
+    caller: Caller,
+    tenant: Option<String>,
+    next: u64,
+    end: u64,
+    follows: bool,
+}
+
+impl Walk {
+    fn check_role(&self) -> Result<(), Status> {
+        match &self.tenant {
+            Some(tenant) => self.log.check_role(&self.caller, Rpc::FollowTenant, Scope::Tenant(tenant)),
+            None => self.log.check_role(&self.caller, Rpc::ReadEntries, Scope::Everything),
+        }
+    }
+
+    /// Hands the entries out until the end, until nobody takes them, or until they are left untaken for a while: whoever does
+    /// not read holds its room no longer than that.
+    async fn give(mut self, to: mpsc::Sender<Result<ReadEntriesResponse, Status>>, late: oneshot::Sender<Status>, _place: Room) {
+        loop {
+            let step = tokio::select! {
+                () = to.closed() => return,
+                step = self.step() => step.transpose(),
+            };
+            let Some(message) = step else { return };
+            let is_end = message.is_err();
+            match tokio::time::timeout(TAKEN_WITHIN, to.send(message)).await {
+                Ok(Ok(())) if !is_end => (),
+                Ok(Ok(()) | Err(_)) => return,
+                Err(_) => {
+                    let message = format!("the caller read no entries for {} s: continue from the last one", TAKEN_WITHIN.as_secs());
+                    return drop(late.send(too_late(Reason::AnswerTooLong, message)));
+                }
+            }
+        }
+    }
+
+    async fn step(&mut self) -> Result<Option<ReadEntriesResponse>, Status> {
+        let mut news = self.log.live().filter(|_| self.follows).map(|api| api.published.clone());
+        while self.next < self.end {
+            news.iter_mut().for_each(tokio::sync::watch::Receiver::mark_unchanged);
+            let covered = self.log.look()?.map_or(0, |view| view.size().0);
+            if self.next < covered {
+                // A reader that follows may stay for months; what it may see is decided anew for each message.
+                self.check_role()?;
+                let first_index = self.next;
+                let entries = self.chunk(covered.min(self.end)).await?;
+                self.next += entries.len() as u64;
+                return Ok(Some(ReadEntriesResponse { first_index, entries }));
+            }
+            let Some(news) = &mut news else { break };
+            if news.changed().await.is_err() {
+                break;
+            }
+        }
+        Ok(None)
+    }
+
+    async fn chunk(&self, to: u64) -> Result<Vec<prost::bytes::Bytes>, Status> {
+        let from = self.next;
+        let entries = self.log.read(move |view| {
+            listing::entries_within(&*view.state, EntryIndex(from), EntryIndex(to), CHUNK_ENTRIES, CHUNK_BYTES).map_err(fault)
+        });
+        let entries = entries.await?;
+        if entries.is_empty() {
+            return Err(Status::data_loss(format!("entry {from} is missing")));
+        }
+        Ok(entries.into_iter().map(Into::into).collect())
+    }
+}
