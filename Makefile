@@ -16,7 +16,7 @@ export PROOFLINE_VERSION := $(VERSION)$(if $(PROOFLINE_COMMIT), ($(PROOFLINE_COM
 # The programs that are shipped. They are chosen out of the workspace, not built by package: so the tests link the same libraries.
 PROGRAMS := --workspace --bin proofline --bin proofline-node --bin proofline-relay --bin proofline-cluster --bin proofline-verify --bin proofline-witness
 
-.PHONY: help setup build demo test check fmt clippy wasm alone python typescript released kills package package-test bench bench-core jepsen succession fuzz
+.PHONY: help setup build demo test check fmt clippy wasm browser bench-console alone python typescript released kills package package-test bench bench-core jepsen succession fuzz
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -42,8 +42,16 @@ fmt: ## check the formatting
 clippy: setup ## lint everything, warnings are errors
 	cargo clippy --workspace --all-targets --test released -- -D warnings
 
-wasm: setup ## check that the verifier compiles for browsers: no files, no clock, no threads
-	cargo check --package proofline-verifier --lib --no-default-features --target wasm32-unknown-unknown
+wasm: setup ## build proofline-verify.html, the verifier for browsers
+	verifier/page/build.sh debug
+
+browser: build wasm ## test the console and proofline-verify.html in Chromium
+	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh browser
+	PROOFLINE_CACHE=$(CACHE) .ci/browser.sh $(CARGO_TARGET_DIR)/debug
+
+bench-console: build ## time the first view of the console's screens on a million entries
+	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh browser
+	PROOFLINE_CACHE=$(CACHE) .ci/browser.sh $(CARGO_TARGET_DIR)/debug size.js
 
 alone: setup ## check that each package compiles by itself, as `cargo install` builds it
 	.ci/alone.sh
@@ -54,9 +62,9 @@ python: ## lint, type-check and test the Python package
 typescript: ## lint, type-check, test and pack the TypeScript package
 	@PROOFLINE_CACHE=$(CACHE) .ci/typescript.sh
 
-check: fmt python typescript ## what CI runs: format, lints, the verifier for browsers, each package by itself, tests
+check: fmt python typescript ## what CI runs: format, lints, each package by itself, tests, browser tests, the package
 	.ci/beside-tests.sh clippy wasm alone
-	$(MAKE) --no-print-directory package-test
+	$(MAKE) --no-print-directory browser package-test
 
 released: build ## try what an earlier release left in a directory with today's programs (FROM=DIRECTORY)
 	PROOFLINE_RELEASED=$(realpath $(FROM)) cargo test --workspace --test released
@@ -67,9 +75,10 @@ kills: build ## kill the relay, its agents and nodes for ten minutes (KILLS_S=60
 package: ## write a tarball, a Debian package and a container image
 	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh package
 	cargo build --release $(PROGRAMS)
+	verifier/page/build.sh release
 	node/package/build.sh $(CARGO_TARGET_DIR)/release $(VERSION) $(CARGO_TARGET_DIR)/package
 
-package-test: build ## install the development build as a package into an empty root, and run three nodes there
+package-test: build wasm ## install the development build as a package into an empty root, and run three nodes there
 	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh package
 	DPKG_DEB_COMPRESSOR_TYPE=none node/package/build.sh $(CARGO_TARGET_DIR)/debug $(VERSION) $(CARGO_TARGET_DIR)/package-test
 	node/package/check.sh $(CARGO_TARGET_DIR)/package-test

@@ -7,6 +7,7 @@
 #
 #   .ci/setup.sh           what building and testing need
 #   .ci/setup.sh bench     also what the side-by-side benchmarks need (etcd, PostgreSQL)
+#   .ci/setup.sh browser   also Chromium
 #   .ci/setup.sh package   also what packages are made with
 set -euo pipefail
 
@@ -16,7 +17,8 @@ here="$(cd "$(dirname "$0")/.." && pwd)"
 packages=(clang libclang-dev g++ make pkg-config faketime iproute2 e2fsprogs mount util-linux xfsprogs procps python3-venv zsh zstd)
 case "${1:-}" in
   bench) packages+=(etcd-server etcd-client postgresql) ;;
-  package) packages+=(binutils buildah dpkg-dev mmdebstrap) ;;
+  browser) packages+=(chromium fonts-dejavu-core openssl) ;;
+  package) packages+=(binutils buildah desktop-file-utils dpkg-dev mmdebstrap) ;;
 esac
 
 missing=()

@@ -2,20 +2,10 @@
 # Lints, type-checks and tests the TypeScript package, and installs what is packed of it into an empty project.
 set -euo pipefail
 cd "$(dirname "$0")/../client/typescript"
-command -v npm >/dev/null || { echo "typescript: Node.js 20 or later is needed, with npm" >&2; exit 1; }
 work="$(mktemp -d)"
 trap 'rm -rf "$work"' EXIT
 
-# What the lock file names is installed once per machine.
-tools="${PROOFLINE_CACHE:-$HOME/.cache/proofline}/typescript-tools/$(sha256sum package-lock.json | cut -c1-16)"
-if [ ! -d "$tools" ]; then
-  echo "typescript: installing eslint, typescript and the Vercel AI SDK"
-  mkdir -p "$(dirname "$tools")"
-  new="$(mktemp -d "$tools.XXXX")"
-  cp package.json package-lock.json "$new"
-  npm ci --prefix "$new" --ignore-scripts --no-audit --no-fund --loglevel=error
-  mv -T "$new" "$tools"
-fi
+tools="$(../../.ci/npm-tools.sh)"
 
 # In a copy: the checkout stays as it is.
 mkdir "$work/package" "$work/project"

@@ -11,10 +11,11 @@ use std::{
 use proofline_proto::Reason;
 
 /// Each package and what it may use of this workspace; after the bar, in tests only.
-const EDGES: [(&str, &[&str], &[&str]); 17] = [
+const EDGES: [(&str, &[&str], &[&str]); 18] = [
     ("proofline-proto", &[], &[]),
     ("proofline-ledger", &["proofline-proto"], &["proofline-verifier"]),
     ("proofline-verifier", &["proofline-proto"], &[]),
+    ("proofline-verify-page", &["proofline-verifier"], &[]),
     ("proofline-node", &["proofline-ledger", "proofline-proto", "proofline-verifier"], &[]),
     ("proofline-client", &["proofline-proto", "proofline-verifier"], &[]),
     ("proofline-forms", &["proofline-proto"], &[]),

@@ -34,8 +34,13 @@ done
 for unit in proofline-node proofline-relay; do
   install -D -m 644 "$here/$unit.service" "$root/usr/lib/systemd/system/$unit.service"
 done
+install -D -m 644 -t "$root/usr/lib/systemd/user" "$here/proofline-console.service"
+desktop-file-install --dir "$root/usr/share/applications" "$here/proofline-console.desktop"
+install -D -m 644 "$sources/client/cli/src/command/console/static/icon.svg" "$root/usr/share/icons/hicolor/scalable/apps/proofline.svg"
+install -D -m 644 -t "$root/usr/share/proofline" "$programs/proofline-verify.html"
+(cd "$programs" && sha256sum proofline-verify.html) >"$out/proofline-verify.html.sha256"
 # Pages link to each other and to a few other files, so all of them keep their places.
-for document in "$sources"/*.md "$sources"/{docs,jepsen}/*.md "$sources"/client/*/*.md \
+for document in "$sources"/*.md "$sources"/{docs,jepsen}/*.md "$sources"/docs/images/*.png "$sources"/client/*/*.md \
   "$sources"/client/lib/examples/gateway.rs "$sources"/client/relay/openapi.yaml "$sources"/verifier/src/control/table.tsv; do
   install -D -m 644 "$document" "$root/usr/share/doc/proofline/${document#"$sources"/}"
 done
@@ -55,6 +60,7 @@ Maintainer: The Proofline authors <maintainers@proofline.invalid>
 Section: database
 Priority: optional
 Depends: $needs
+Suggests: xdg-utils
 Installed-Size: $(du --summarize --block-size=1024 "$root/usr" | cut -f 1)
 Description: Tamper-evident ledger of what AI agents do
  The node, the command line, the offline verifier, a witness, and a development

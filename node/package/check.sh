@@ -17,6 +17,8 @@ inside() { buildah "${store[@]}" run "$container" -- "$@"; }
 inside dpkg --verify proofline
 inside proofline --version
 inside proofline-cluster demo
+inside ls /usr/lib/systemd/user/proofline-console.service /usr/share/applications/proofline-console.desktop
+[ "$(inside sh -c 'cd /usr/share/proofline && sha256sum proofline-verify.html')" = "$(cat "$1/proofline-verify.html.sha256")" ]
 inside id proofline-relay
 inside proofline-relay --version
 echo "package: three nodes ran from ${images[-1]}"

@@ -80,6 +80,12 @@ impl HtmlReport {
         self.articles.push(refused::article(file_name(name), report));
     }
 
+    /// Returns the parts without the page around them.
+    #[must_use]
+    pub fn body(&self) -> String {
+        self.articles.concat()
+    }
+
     /// Returns the page; nothing when it is about no file.
     #[must_use]
     pub fn render(&self) -> Option<String> {
@@ -89,7 +95,7 @@ impl HtmlReport {
         let style_hash = STANDARD.encode(Sha256::digest(STYLE));
         Some(format!(
             "<!DOCTYPE html>\n<html lang=\"en\"><head><meta charset=\"utf-8\">\n<meta http-equiv=\"Content-Security-Policy\" content=\"default-src 'none'; style-src 'sha256-{style_hash}'; base-uri 'none'; form-action 'none'\">\n<meta name=\"viewport\" content=\"width=device-width\"><title>Evidence report</title>\n<style>{STYLE}</style></head><body>\n{}</body></html>\n",
-            self.articles.concat()
+            self.body()
         ))
     }
 }

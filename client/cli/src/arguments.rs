@@ -21,8 +21,8 @@ pub(crate) use evidence::{
 pub(crate) use ingest::{AppendArguments, CollectorArguments, ImportCommand, LaneArguments, OtlpArguments, Subjects};
 pub(crate) use joining::{AdmitArguments, JoinCommand, JoinPlace};
 pub(crate) use lineage::{
-    BlastRadiusArguments, DirectionName, EvidenceArguments, EvidenceCommand, FilterArguments, KeyArguments, LineFormat, LineageArguments,
-    ReachArguments, WindowEnd,
+    BlastRadiusArguments, DirectionName, EvidenceArguments, EvidenceCommand, FILTERS, FilterArguments, KeyArguments, LineFormat,
+    LineageArguments, ReachArguments, VerdictName, WindowEnd, unix_ns,
 };
 pub(crate) use proposing::{OutcomeArguments, PermitName, ProposeArguments};
 pub(crate) use registry::{PublicKey, SeverityName, SignerFile, Signing, VantageName, signer};

@@ -11,6 +11,7 @@ mod checkpoint;
 mod collector;
 mod command_file;
 mod completions;
+mod console;
 mod containment;
 mod decision;
 mod effect;
@@ -185,6 +186,8 @@ pub(crate) enum Command {
     /// Import traces and logs of other systems
     #[command(subcommand)]
     Import(ImportCommand),
+    /// Open the console in your browser: see what happened, decide, and export the proof
+    Console(console::ConsoleArguments),
     /// List, show and seal sessions
     #[command(subcommand)]
     Session(session::SessionCommand),
@@ -277,6 +280,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<Answer> {
         Command::Propose(it) => propose::run(it, &connect()?).await,
         Command::Outcome(it) => propose::outcome(it, &connect()?).await,
         Command::Import(ImportCommand::Otlp(it)) => import::run(it, connect).await,
+        Command::Console(it) => console::run(it, connect).await,
         Command::Session(it) => session::run(it, &connect()?).await,
         Command::Entry(it) => entry::run(&it, &connect()?).await,
         Command::Lineage(it) => lineage::run(it, &connect()?, global.output).await,

@@ -42,7 +42,8 @@ impl CommandFile {
         Self::parse(&fs::read(path)?).with_context(|| path.display().to_string())
     }
 
-    fn parse(bytes: &[u8]) -> Result<Self> {
+    pub(crate) fn parse(bytes: &[u8]) -> Result<Self> {
+        let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
         let document: Value = serde_json::from_slice(bytes).context("this is not a command file")?;
         let text = |name: &str| document.get(name).and_then(Value::as_str);
         ensure!(text("schema") == Some(SCHEMA), "this is not a command file of the form {SCHEMA}");
@@ -67,9 +68,28 @@ impl CommandFile {
     }
 
     fn write(&self, path: &Path, existing: Existing) -> Result<()> {
+        write_file(path, &self.bytes()?, existing).with_context(|| path.display().to_string())
+    }
+
+    pub(crate) fn bytes(&self) -> Result<Vec<u8>> {
         let mut document = serde_json::to_vec_pretty(&self.document())?;
         document.push(b'\n');
-        write_file(path, &document, existing).with_context(|| path.display().to_string())
+        Ok(document)
+    }
+
+    pub(crate) fn action(&self) -> &Action {
+        &self.action
+    }
+
+    pub(crate) fn expires_unix_ns(&self) -> u64 {
+        self.signed.expires_unix_ns
+    }
+
+    /// Refuses a command for another ledger.
+    pub(crate) fn check_ledger(&self, ours: &str) -> Result<()> {
+        let theirs = self.origin();
+        ensure!(proofline_proto::logs::split(theirs).0 == ours, "the command is for the log {theirs:?}, and the profile for {ours:?}");
+        Ok(())
     }
 
     /// Adds a signature.

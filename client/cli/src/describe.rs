@@ -38,6 +38,18 @@ impl Described {
         Ok(Self { index: EntryIndex(core.index), core, event, session_root: entry.session_root })
     }
 
+    /// Takes an entry that is decoded already, to put it in words. Its place in a session is left out.
+    pub(crate) fn of(entry: &proofline_verifier::LogEntry) -> Self {
+        let core = v1::EntryCore {
+            index: entry.index.0,
+            committed_unix_ns: entry.committed_unix_ns,
+            session: None,
+            decision: entry.decision.clone(),
+            body: Some(entry.body.clone()),
+        };
+        Self { index: entry.index, core, event: entry.event.clone(), session_root: Vec::new() }
+    }
+
     pub(crate) fn session_id(&self) -> Option<&str> {
         self.core.session.as_ref().map(|session| session.session_id.as_str())
     }

@@ -27,6 +27,7 @@ use proofline_forms as form;
 use proofline_verifier::escape;
 use tracing_subscriber::EnvFilter;
 
+use crate::output::in_one_line;
 use crate::{arguments::OutputFormat, command::Arguments, exit::Exit};
 
 /// Does what the arguments of this process say. `version` is what `--version` prints.
@@ -76,19 +77,6 @@ fn report(error: &anyhow::Error) {
     if let Some(hint) = exit::hint(error) {
         anstream::eprintln!("\u{1b}[1mhint:\u{1b}[0m {hint}");
     }
-}
-
-/// The error and what it came from, each once: many errors say already what they came from.
-fn in_one_line(error: &anyhow::Error) -> String {
-    let mut line = String::new();
-    for cause in error.chain().map(|cause| cause.to_string().lines().collect::<Vec<_>>().join(" ")) {
-        if line.is_empty() {
-            line = cause;
-        } else if !line.contains(&cause) {
-            line = format!("{line}: {cause}");
-        }
-    }
-    line
 }
 
 #[cfg(test)]

@@ -111,6 +111,19 @@ pub(crate) fn print_json(schema: &str, object: &Value, layout: Layout) -> io::Re
     print_text(&escape_json(&text))
 }
 
+/// The error and what it came from, each once: many errors say already what they came from.
+pub(crate) fn in_one_line(error: &anyhow::Error) -> String {
+    let mut line = String::new();
+    for cause in error.chain().map(|cause| cause.to_string().lines().collect::<Vec<_>>().join(" ")) {
+        if line.is_empty() {
+            line = cause;
+        } else if !line.contains(&cause) {
+            line = format!("{line}: {cause}");
+        }
+    }
+    line
+}
+
 /// Prints an error for scripts. On one line, because those of a stream may be before it.
 pub(crate) fn print_error(code: &str, message: &str, hint: Option<&str>) -> io::Result<()> {
     print_json("proofline.error/v1", &json!({ "code": code, "message": message, "hint": hint }), Layout::Line)

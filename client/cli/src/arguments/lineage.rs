@@ -7,7 +7,7 @@ use proofline_proto::v1::{Dimension, LineageDirection, Verdict};
 
 /// Where help lists how far a question goes, and what is shown of the answer: after the keys that it starts from.
 const SCOPE: &str = "Scope";
-const FILTERS: &str = "Filters";
+pub(crate) const FILTERS: &str = "Filters";
 
 /// Keys to begin with; each may be given several times.
 #[derive(Clone, Debug, Default, Args)]
@@ -272,7 +272,7 @@ impl FromStr for WindowEnd {
 }
 
 /// Takes a time as RFC 3339 writes it, in nanoseconds since the Unix epoch.
-fn unix_ns(text: &str) -> Result<u64, String> {
+pub(crate) fn unix_ns(text: &str) -> Result<u64, String> {
     let time: Option<jiff::Timestamp> = text.parse().ok();
     let unix_ns = time.and_then(|time| u64::try_from(time.as_nanosecond()).ok()).filter(|unix_ns| *unix_ns > 0);
     unix_ns.ok_or_else(|| "expected an RFC 3339 time, such as 2026-07-01T00:00:00Z".to_owned())

@@ -1,6 +1,6 @@
 //! `proofline approval` and `proofline unresolved`
 
-mod call;
+pub(super) mod call;
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -22,7 +22,7 @@ use crate::{
 
 const PAGE_SIZE: u32 = 1_000;
 /// Calls of a list whose arguments are read: each reading is an entry.
-const READ_MAX: usize = 50;
+pub(super) const READ_MAX: usize = 50;
 /// What of a call fits into a list.
 const CALL_CHARACTERS: usize = 100;
 
@@ -169,7 +169,7 @@ impl Moot {
     }
 }
 
-fn now_ns() -> u64 {
+pub(super) fn now_ns() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| u64::try_from(since.as_nanos()).unwrap_or(u64::MAX))
 }
 
@@ -211,12 +211,12 @@ fn json_of(asked: &v1::Approval, call: &Call) -> Result<serde_json::Value> {
     let mut json = form::to_json("Approval", asked)?;
     if let Some(members) = json.as_object_mut() {
         members.insert("call".to_owned(), call.json());
-        members.insert("live".to_owned(), json!(asked.verdict() == v1::Verdict::Unspecified && Moot::of(asked, now_ns()).is_none()));
+        members.insert("live".to_owned(), json!(waits(asked)));
     }
     Ok(json)
 }
 
-async fn approvals(tenant: &str, answered: bool, connection: &Connection) -> Result<Vec<v1::Approval>> {
+pub(super) async fn approvals(tenant: &str, answered: bool, connection: &Connection) -> Result<Vec<v1::Approval>> {
     let (mut found, mut after) = (Vec::new(), 0);
     loop {
         let page = page(tenant, answered, after, PAGE_SIZE, connection).await?;
@@ -237,14 +237,18 @@ async fn page(tenant: &str, answered: bool, after: u64, page_size: u32, connecti
 }
 
 /// Returns what one intent asks: the first behind the one before it, if that is it.
-async fn asked_in(intent: u64, tenant: &str, answered: bool, connection: &Connection) -> Result<Option<v1::Approval>> {
+pub(super) async fn asked_in(intent: u64, tenant: &str, answered: bool, connection: &Connection) -> Result<Option<v1::Approval>> {
     let found = page(tenant, answered, intent.saturating_sub(1), 1, connection).await?.approvals;
     Ok(found.into_iter().find(|asked| asked.intent_index == intent))
 }
 
-fn row(of: v1::Approval, call: String) -> [String; 8] {
-    let state = match (of.verdict(), of.used_by_index) {
-        (v1::Verdict::Unspecified, _) => match Moot::of(&of, now_ns()) {
+pub(super) fn waits(asked: &v1::Approval) -> bool {
+    asked.verdict() == v1::Verdict::Unspecified && Moot::of(asked, now_ns()).is_none()
+}
+
+pub(super) fn state(of: &v1::Approval) -> String {
+    match (of.verdict(), of.used_by_index) {
+        (v1::Verdict::Unspecified, _) => match Moot::of(of, now_ns()) {
             None => "waits".to_owned(),
             Some(Moot::Past) => "imported".to_owned(),
             Some(Moot::Lapsed) => "expired".to_owned(),
@@ -253,7 +257,11 @@ fn row(of: v1::Approval, call: String) -> [String; 8] {
         _ if of.withdrawn_index != 0 => format!("withdrawn by entry {}", of.withdrawn_index),
         (verdict, 0) => format!("{} until {}", describe::verdict(verdict), describe::time(of.expires_unix_ns)),
         (_, index) => format!("used by entry {index}"),
-    };
+    }
+}
+
+fn row(of: v1::Approval, call: String) -> [String; 8] {
+    let state = state(&of);
     let requester = of.requester.map(|it| it.subject).unwrap_or_default();
     let asked = describe::time(of.asked_unix_ns);
     [of.intent_index.to_string(), asked, of.session_id, of.agent_id, requester, of.rules.join(" "), state, call]

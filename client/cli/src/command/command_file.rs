@@ -3,7 +3,6 @@
 use std::io::{self, BufRead as _, IsTerminal as _, Write as _};
 
 use anyhow::{Result, bail, ensure};
-use proofline_proto::logs;
 
 use super::{
     log::await_successor,
@@ -34,8 +33,7 @@ pub(super) async fn run(command: CommandFileCommand, connect: impl FnOnce() -> R
         }
         CommandFileCommand::Submit { file } => {
             let (command, connection) = (CommandFile::read(&file)?, connect()?);
-            let (theirs, ours) = (command.origin(), &connection.profile.origin);
-            ensure!(logs::split(theirs).0 == ours, "the command is for the log {theirs:?}, and the profile for {ours:?}");
+            command.check_ledger(&connection.profile.origin)?;
             let order = command.end_log().cloned();
             let answer = send(command.into_signed(), &connection).await?;
             Ok(match order {

@@ -1,6 +1,9 @@
 //! `proofline keys`
 
-use std::path::{Path, PathBuf};
+use std::{
+    io::Write as _,
+    path::{Path, PathBuf},
+};
 
 use anyhow::Result;
 use clap::Subcommand;
@@ -8,6 +11,7 @@ use ed25519_dalek::{SigningKey, pkcs8::EncodePrivateKey as _};
 use proofline_client::{generate_key, lock_key, write_key, write_pem};
 use proofline_joining::new_passphrase;
 use serde_json::json;
+use zeroize::Zeroizing;
 
 use crate::{
     asking::read_key,
@@ -25,6 +29,12 @@ pub(crate) enum KeysCommand {
         #[arg(long)]
         passphrase: bool,
     },
+    /// Encrypt a key with a new passphrase; the console signs only with such a key
+    #[command(after_help = "Example:\n  proofline keys lock rita.key.pem")]
+    Lock {
+        /// Key file, which is replaced
+        file: PathBuf,
+    },
     /// Show the public half of a key
     #[command(after_help = "Example:\n  proofline keys show gateway.key.pem")]
     Show {
@@ -38,15 +48,28 @@ pub(super) fn run(command: KeysCommand) -> Result<Answer> {
         KeysCommand::Generate { file, passphrase } => {
             let key = generate_key()?;
             if passphrase {
-                let plain = key.to_pkcs8_pem(Default::default())?;
-                write_pem(&file, &lock_key(&plain, &new_passphrase(&file.display().to_string())?)?)?;
+                write_pem(&file, &locked(&file, &key)?)?;
             } else {
                 write_key(&file, &key)?;
             }
             Ok(show(&file, &key))
         }
+        KeysCommand::Lock { file } => {
+            // Through a link, the file that it points to is replaced: no plain copy may stay.
+            let (key, file) = (read_key(&file)?, file.canonicalize()?);
+            let pem = locked(&file, &key)?;
+            let mut new = tempfile::NamedTempFile::new_in(file.parent().unwrap_or(Path::new("/")))?;
+            new.write_all(pem.as_bytes())?;
+            new.as_file().sync_all()?;
+            new.persist(&file)?;
+            Ok(show(&file, &key))
+        }
         KeysCommand::Show { file } => Ok(show(&file, &read_key(&file)?)),
     }
+}
+
+fn locked(file: &Path, key: &SigningKey) -> Result<Zeroizing<String>> {
+    Ok(lock_key(&key.to_pkcs8_pem(Default::default())?, &new_passphrase(&file.display().to_string())?)?)
 }
 
 fn show(file: &Path, key: &SigningKey) -> Answer {

@@ -231,11 +231,11 @@ fn extent(of: &Extent) -> (&'static str, String) {
 }
 
 impl Traced {
-    fn losses(&self) -> impl Iterator<Item = String> {
+    pub(super) fn losses(&self) -> impl Iterator<Item = String> {
         self.stretches.iter().filter_map(|it| it.passed_end()?.lost_in_words())
     }
 
-    fn extent(&self) -> (&'static str, String) {
+    pub(super) fn extent(&self) -> (&'static str, String) {
         let (completeness, why) = extent(&self.summary.extent);
         let mut losses = self.stretches.iter().filter_map(|it| it.passed_end()?.lost().next());
         let is_lost = losses.any(|from| self.summary.extent == Extent::CutShort { list: None, from });

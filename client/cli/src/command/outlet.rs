@@ -291,12 +291,16 @@ fn key(file: &Path, kind: KeyKind) -> Result<Answer> {
     ))
 }
 
-async fn list(tenant: &str, connection: &Connection) -> Result<Answer> {
+pub(super) async fn outlets(tenant: &str, connection: &Connection) -> Result<Vec<v1::OutletStatus>> {
     let ask = |link: Link, after| {
         let request = v1::ListOutletsRequest { tenant_id: tenant.to_owned(), after_outlet_id: after, page_size: PAGE_SIZE };
         async move { link.control_api().list_outlets(request).await }
     };
-    let found = connection.every(ask, |page| (page.outlets, page.next_after)).await?;
+    Ok(connection.every(ask, |page| (page.outlets, page.next_after)).await?)
+}
+
+async fn list(tenant: &str, connection: &Connection) -> Result<Answer> {
+    let found = outlets(tenant, connection).await?;
     let json = found.iter().map(|it| form::to_json("OutletStatus", it)).collect::<Result<Vec<_>, _>>()?;
     let mut text = table(["ID", "TENANT", "KIND", "ENDPOINT", "STATE", "WAITING", "LAST"], found.iter().map(row));
     for it in &found {
@@ -317,7 +321,7 @@ async fn list(tenant: &str, connection: &Connection) -> Result<Answer> {
     Ok(Answer::new("proofline.outlets/v1", json!({ "outlets": json }), text))
 }
 
-fn row(of: &v1::OutletStatus) -> [String; 7] {
+pub(super) fn row(of: &v1::OutletStatus) -> [String; 7] {
     let outlet = of.outlet.clone().unwrap_or_default();
     let (kind, endpoint) = match &outlet.kind {
         Some(Kind::SharedSignals(it)) => ("stream", it.endpoint.clone()),

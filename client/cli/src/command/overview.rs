@@ -15,7 +15,7 @@ const QUESTIONS: [(&str, &str); 5] = [
 
 /// Every command once. `node/package/manual.sh` finds the commands below headings that begin with "Commands".
 const GROUPS: [(&str, &[&str]); 7] = [
-    ("Commands to look things up", &["session", "lineage", "blast-radius", "review", "entry", "tail", "unresolved"]),
+    ("Commands to look things up", &["console", "session", "lineage", "blast-radius", "review", "entry", "tail", "unresolved"]),
     ("Commands to respond to an incident", &["contain", "containment", "incident", "hold", "outlet"]),
     ("Commands to approve actions and set rules", &["approval", "rules", "purpose", "agent", "server", "tool", "command"]),
     ("Commands to send events", &["append", "import", "propose", "outcome", "payload"]),

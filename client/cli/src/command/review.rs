@@ -92,7 +92,7 @@ fn answer(schema: &'static str, mut json: Value, text: &str, traced: &Traced) ->
 }
 
 /// Names a link for people: what they call an intent is the action itself.
-fn label(of: LinkName) -> String {
+pub(super) fn label(of: LinkName) -> String {
     if of == LinkName::Intent { "purpose".to_owned() } else { of.as_str().to_owned() }
 }
 

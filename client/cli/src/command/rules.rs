@@ -1,9 +1,9 @@
 //! `proofline rules`
 
 mod one;
-mod pack;
+pub(super) mod pack;
 mod scenario;
-mod simulate;
+pub(super) mod simulate;
 
 use std::{
     fmt::Write as _,

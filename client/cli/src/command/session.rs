@@ -1,5 +1,7 @@
 //! `proofline session`
 
+pub(super) mod newest;
+
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use proofline_client::{Client, SessionName, SessionView};
@@ -24,7 +26,9 @@ const SHARES: [usize; 8] = [16, 2, 1, 1, 16, 16, 16, 8];
 #[derive(Debug, Subcommand)]
 pub(crate) enum SessionCommand {
     /// List the sessions of a tenant
-    #[command(after_help = "Example:\n  proofline session list --tenant acme")]
+    #[command(
+        after_help = "Examples:\n  proofline session list --tenant acme\n  proofline session list --tenant acme --agent billing-01 --verdict deny"
+    )]
     List {
         /// Tenant of the sessions
         #[arg(long, env = "PROOFLINE_TENANT")]
@@ -35,6 +39,8 @@ pub(crate) enum SessionCommand {
         /// List only what this log has [default: all logs]
         #[arg(long, value_name = "N")]
         log: Option<u32>,
+        #[command(flatten)]
+        selection: newest::Selection,
     },
     /// Show every entry of a session
     #[command(after_help = "Example:\n  proofline session show run-42 --tenant acme")]
@@ -63,7 +69,9 @@ pub(crate) struct SessionSelector {
 
 pub(super) async fn run(command: SessionCommand, connection: &Connection) -> Result<Answer> {
     match command {
-        SessionCommand::List { tenant, limit, log } => list(&tenant, limit, &connection.reading(log).await?, connection).await,
+        SessionCommand::List { tenant, limit, log, selection } => {
+            list(&tenant, limit, selection.filter(), &connection.reading(log).await?, connection).await
+        }
         SessionCommand::Show(it) => show(it, connection).await,
         SessionCommand::Seal { session, reason, signing } => {
             let name = SessionName { tenant_id: session.tenant, session_id: session.session };
@@ -79,8 +87,11 @@ pub(super) async fn run(command: SessionCommand, connection: &Connection) -> Res
     }
 }
 
-async fn list(tenant: &str, limit: usize, logs: &Client, connection: &Connection) -> Result<Answer> {
-    let (mut found, covered) = logs.sessions(tenant, limit.saturating_add(1)).await?;
+async fn list(tenant: &str, limit: usize, filter: Option<v1::SessionFilter>, logs: &Client, connection: &Connection) -> Result<Answer> {
+    let (mut found, covered) = match &filter {
+        Some(filter) => newest::first(tenant, filter, limit.saturating_add(1), logs).await?,
+        None => logs.sessions(tenant, limit.saturating_add(1)).await?,
+    };
     let is_whole = found.len() <= limit;
     found.truncate(limit);
     let stopped = Stopped::among(&found, tenant, connection).await?;
@@ -89,7 +100,7 @@ async fn list(tenant: &str, limit: usize, logs: &Client, connection: &Connection
     let mut beside =
         covered.map_or_else(String::new, |size| format!("as of the newest checkpoint, which covers {}", entries_in_words(size)));
     losses(0..u32::MAX, connection).iter().for_each(|lost| anstream::eprintln!("{lost}"));
-    if found.is_empty() {
+    if found.is_empty() && filter.is_none() {
         beside.push_str(&format!("\ntenant \"{}\" has no sessions in this log. Check that it is spelled right", escape(tenant)));
     }
     if !is_whole {

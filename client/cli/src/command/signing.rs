@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// Long enough for every retry, too short to be of use to somebody who finds it.
-const LIFE: Duration = Duration::from_secs(300);
+pub(super) const LIFE: Duration = Duration::from_secs(300);
 /// The ledger takes no command that lives longer than 24 hours by its own time.
 const CLOCKS_DIFFER: Duration = Duration::from_secs(60);
 /// How long another node is asked, when the first one's acknowledgement could not be proven.

@@ -54,8 +54,14 @@ pub(super) async fn run(connection: &Connection) -> Result<Answer> {
     Ok(Answer::new("proofline.status/v1", json, text).ending(exit))
 }
 
+/// Says what is wrong with the cluster, the gravest first.
+pub(super) fn troubles(status: &v1::ClusterStatusResponse, now_s: u64) -> Vec<String> {
+    let health = Some(Health::of(status)).filter(|health| *health != Health::Whole).map(|health| health.in_words());
+    health.into_iter().chain(unreached(&status.nodes)).chain(Ending::of(&status.nodes, now_s).iter().map(Ending::in_words)).collect()
+}
+
 /// Says by which version the ledger judges, and what keeps a later one from being raised.
-fn version(status: &v1::ClusterStatusResponse) -> String {
+pub(super) fn version(status: &v1::ClusterStatusResponse) -> String {
     let answering = status.nodes.iter().filter(|node| node.error.is_empty());
     let known = |node: &v1::NodeStatus| node.apply_version_known.max(1);
     let newest = answering.clone().map(known).max().unwrap_or_default();
@@ -91,7 +97,7 @@ fn count(size: u64) -> String {
     }
 }
 
-fn row(of: &v1::NodeStatus) -> [String; 9] {
+pub(super) fn row(of: &v1::NodeStatus) -> [String; 9] {
     let answers = of.error.is_empty();
     let known = |value: String| if answers { value } else { "-".to_owned() };
     let role = of.role().as_str_name().trim_start_matches("NODE_ROLE_").to_ascii_lowercase();

@@ -19,22 +19,25 @@ pub(super) struct Stopped {
 impl Stopped {
     /// Asks what is in force, for sessions that are listed.
     pub(super) async fn among(sessions: &[v1::SessionSummary], tenant: &str, connection: &Connection) -> Result<Self> {
-        let above = sessions.iter().map(|it| (it.session_id.clone(), it.parent_session_id.clone())).collect();
-        Ok(Self { in_force: containments(tenant, false, connection).await?, above })
+        let mut above: BTreeMap<_, _> = sessions.iter().map(|it| (it.session_id.clone(), it.parent_session_id.clone())).collect();
+        let in_force = containments(tenant, false, connection).await?;
+        // A list with a filter or a limit may lack the sessions in between.
+        for session in sessions {
+            let mut next = session.parent_session_id.clone();
+            while !in_force.is_empty() && !next.is_empty() && !above.contains_key(&next) {
+                let name = SessionName { tenant_id: tenant.to_owned(), session_id: next.clone() };
+                // A parent may be named that the log does not have yet.
+                let parent = connection.client.session_summary(&name).await.map(|it| it.parent_session_id).unwrap_or_default();
+                above.insert(next, parent.clone());
+                next = parent;
+            }
+        }
+        Ok(Self { in_force, above })
     }
 
-    /// The same for one session: those above it are looked up where something is in force.
+    /// The same for one session.
     pub(super) async fn over(session: &v1::SessionSummary, connection: &Connection) -> Result<Self> {
-        let mut found = Self::among(slice::from_ref(session), &session.tenant_id, connection).await?;
-        let mut next = session.parent_session_id.clone();
-        while !found.in_force.is_empty() && !next.is_empty() && !found.above.contains_key(&next) {
-            let name = SessionName { tenant_id: session.tenant_id.clone(), session_id: next.clone() };
-            // A parent may be named that the log does not have yet.
-            let above = connection.client.session_summary(&name).await.map(|it| it.parent_session_id).unwrap_or_default();
-            found.above.insert(next, above.clone());
-            next = above;
-        }
-        Ok(found)
+        Self::among(slice::from_ref(session), &session.tenant_id, connection).await
     }
 
     /// Returns what stops a session; a revocation before anything that is lifted more easily.

@@ -49,7 +49,7 @@ impl Described {
     }
 
     /// What was done, to which record, and how much money it moves.
-    fn action(&self) -> String {
+    pub(crate) fn action(&self) -> String {
         match self.event.as_ref().and_then(|event| event.body.as_ref()) {
             Some(event::Body::ActionIntent(it)) => {
                 let tool = it.tool.as_ref().map(|tool| tool.name.clone()).filter(|name| !name.is_empty());

@@ -19,14 +19,14 @@ const PURPOSE: &str = "an action that waits for an approval";
 const NOT_KEPT: &str = "nobody can see what this call does: the collector did not keep its arguments";
 
 /// One call.
-pub(super) struct Call {
+pub(crate) struct Call {
     /// The tool, and the server that has it.
-    pub(super) tool: String,
-    pub(super) arguments: Arguments,
+    pub(crate) tool: String,
+    pub(crate) arguments: Arguments,
 }
 
 /// What is known of the arguments.
-pub(super) enum Arguments {
+pub(crate) enum Arguments {
     /// They have the digest that the approval binds.
     Seen(String),
     /// Why they are not shown.
@@ -35,7 +35,7 @@ pub(super) enum Arguments {
 
 impl Call {
     /// Reads what is asked for. That the arguments are read is recorded.
-    pub(super) async fn read(asked: &v1::Approval, connection: &Connection) -> Result<Self> {
+    pub(crate) async fn read(asked: &v1::Approval, connection: &Connection) -> Result<Self> {
         let named = Self::named(asked)?;
         let Some(intent) = &asked.intent else { return Ok(named) };
         let Some(commitment) = asked.payloads.iter().find(|it| it.name == ARGUMENTS) else { return Ok(named) };
@@ -53,7 +53,7 @@ impl Call {
     }
 
     /// Takes what the list says by itself, without the arguments.
-    pub(super) fn named(asked: &v1::Approval) -> Result<Self> {
+    pub(crate) fn named(asked: &v1::Approval) -> Result<Self> {
         let Some(intent) = &asked.intent else {
             let arguments = Arguments::Unseen("the node runs an older release, which does not show the call".to_owned());
             return Ok(Self { tool: "?".to_owned(), arguments });
@@ -68,7 +68,7 @@ impl Call {
         Ok(Self { tool, arguments: Arguments::Unseen(NOT_KEPT.to_owned()) })
     }
 
-    pub(super) fn json(&self) -> Value {
+    pub(crate) fn json(&self) -> Value {
         match &self.arguments {
             Arguments::Seen(text) => {
                 let arguments = serde_json::from_str(text).unwrap_or_else(|_| Value::from(text.as_str()));
@@ -79,7 +79,7 @@ impl Call {
     }
 
     /// Says it in one line of at most so many characters.
-    pub(super) fn in_short(&self, characters: usize) -> String {
+    pub(crate) fn in_short(&self, characters: usize) -> String {
         let whole = self.to_string();
         match whole.char_indices().nth(characters) {
             Some((end, _)) => format!("{}…", whole.get(..end).unwrap_or_default()),

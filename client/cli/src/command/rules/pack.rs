@@ -44,7 +44,7 @@ pub(super) fn load(given: &[PathBuf]) -> Result<RuleSet> {
     }
 }
 
-pub(super) fn said(file: &Path, problems: &[RuleProblem]) -> String {
+pub(crate) fn said(file: &Path, problems: &[RuleProblem]) -> String {
     let mut said = String::new();
     for problem in problems {
         // Writing to a string does not fail.

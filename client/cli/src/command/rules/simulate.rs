@@ -21,25 +21,25 @@ const SCHEMA: &str = "proofline.rule-simulation/v1";
 /// What a simulation found, as it lies in its file.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Form {
+pub(crate) struct Form {
     schema: String,
-    origin: String,
+    pub(crate) origin: String,
     rule_set_digest: String,
-    from: String,
-    to: String,
+    pub(crate) from: String,
+    pub(crate) to: String,
     checkpoint_size: String,
     checkpoint_root: String,
-    events: String,
-    rules: BTreeMap<String, RuleForm>,
+    pub(crate) events: String,
+    pub(crate) rules: BTreeMap<String, RuleForm>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct RuleForm {
-    kept: String,
-    added: String,
-    removed: String,
-    examples: Vec<String>,
+pub(crate) struct RuleForm {
+    pub(crate) kept: String,
+    pub(crate) added: String,
+    pub(crate) removed: String,
+    pub(crate) examples: Vec<String>,
 }
 
 /// Returns the digest of a report that an activation of these rules may name: BLAKE3 of the file.
@@ -69,8 +69,8 @@ pub(super) async fn run(arguments: &SimulateArguments, connection: &Connection) 
 
 /// What a simulation found.
 #[derive(Debug)]
-pub(super) struct Found {
-    form: Form,
+pub(crate) struct Found {
+    pub(crate) form: Form,
     rules: BTreeMap<String, RuleDifference>,
     /// The report as it lies in a file, and its digest.
     report: String,
@@ -78,7 +78,7 @@ pub(super) struct Found {
 }
 
 /// Judges the events of a window, or all that are acknowledged, by a candidate.
-pub(super) async fn simulate(candidate: &RuleSet, from: u64, to: Option<u64>, connection: &Connection) -> Result<Found> {
+pub(crate) async fn simulate(candidate: &RuleSet, from: u64, to: Option<u64>, connection: &Connection) -> Result<Found> {
     connection.catch_up().await;
     let checkpoint = connection.checked_checkpoint().await?.checkpoint;
     let to = to.unwrap_or(checkpoint.size.0);

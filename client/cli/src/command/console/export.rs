@@ -1,0 +1,81 @@
+//! Evidence to download. The commands make it, so it is recorded and verified as theirs is.
+
+use anyhow::{Result, bail};
+use maud::{Markup, html};
+
+use super::{
+    html,
+    query::Query,
+    shell::Line,
+    trail::{self, KEYS},
+    visit::Visit,
+};
+use crate::{
+    arguments::{EvidenceArguments, EvidenceCommand, ProveArguments},
+    command::{evidence, prove},
+    exit::Exit,
+};
+
+/// A button that exports the answer to a question, or with the field `index` the proof of one entry.
+pub(super) fn button(at: &Visit, asked: &Query, label: &str) -> Markup {
+    // Encoded as one field, because browsers change the line breaks in a field.
+    let fields = Query::of("question", asked).and("tenant", &at.tenant).and("back", at.part("page", 0));
+    html! { form method="post" action="/export" data-key=(asked) { (html::hidden(&fields)) button { (label) } } }
+}
+
+pub(super) fn line(at: &Visit, asked: &Query) -> Line {
+    trail::line(at.line("evidence export"), asked).option("out", "answer.evidence.zip")
+}
+
+/// Returns the name and the content of the file.
+pub(super) async fn file(at: &Visit) -> Result<(String, Vec<u8>)> {
+    let (asked, directory) = (Query::parse(at.query.text("question").as_bytes()), private_directory()?);
+    let (path, connection) = (directory.path().join("evidence"), at.connection());
+    let (out, force) = (path.clone(), false);
+    let (name, answer) = if let Some(index) = asked.number("index")? {
+        let arguments = ProveArguments {
+            index: Some(index),
+            receipt: None,
+            session: None,
+            tenant: None,
+            position: None,
+            rows: None,
+            from_key: None,
+            log: None,
+            out,
+            force,
+        };
+        (format!("{index}.tlog-proof"), prove::run(arguments, connection).await?)
+    } else {
+        let (keys, reach) = trail::arguments(&at.tenant, &asked)?;
+        let arguments = EvidenceArguments {
+            keys,
+            window: false,
+            control: None,
+            reach,
+            out,
+            payloads: false,
+            force,
+            empty_is_fine: true,
+            consistent_with: None,
+        };
+        let name = match KEYS.map(|name| asked.all(name)).concat().as_slice() {
+            [one] => one.chars().take(80).collect(),
+            _ => "selection".to_owned(),
+        };
+        (format!("{name}.evidence.zip"), evidence::run(EvidenceCommand::Export(Box::new(arguments)), || Ok(connection.clone())).await?)
+    };
+    if let Some(error) = answer.failure {
+        return Err(error);
+    }
+    // A file that verifies and lacks lost entries is all that there is, and says so itself.
+    let is_incomplete = answer.exit == Exit::Undecided && answer.json.pointer("/report/exit_code").is_some_and(|code| code == 0);
+    if answer.exit != Exit::Done && !is_incomplete {
+        bail!("THE FILE DOES NOT VERIFY. The command below keeps it as evidence against the ledger. {}", answer.text);
+    }
+    Ok((if is_incomplete { format!("incomplete-{name}") } else { name }, tokio::fs::read(path).await?))
+}
+
+fn private_directory() -> std::io::Result<tempfile::TempDir> {
+    tempfile::Builder::new().permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700)).tempdir()
+}

@@ -1,0 +1,92 @@
+//! The fields of an address or a form.
+
+use std::fmt;
+
+use anyhow::{Context as _, Result, anyhow};
+use clap::ValueEnum;
+use jiff::{Timestamp, civil::DateTime, tz::TimeZone};
+
+/// An empty field counts as absent: forms send those too.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub(super) struct Query(pub(super) Vec<(String, String)>);
+
+impl Query {
+    pub(super) fn parse(encoded: &[u8]) -> Self {
+        Self(form_urlencoded::parse(encoded).into_owned().filter(|(_, value)| !value.is_empty()).collect())
+    }
+
+    pub(super) fn of(name: &str, value: impl fmt::Display) -> Self {
+        Self::default().and(name, value)
+    }
+
+    pub(super) fn and(mut self, name: &str, value: impl fmt::Display) -> Self {
+        self.0.extend(Some((name.to_owned(), value.to_string())).filter(|(_, value)| !value.is_empty()));
+        self
+    }
+
+    pub(super) fn without(&self, names: &[&str]) -> Self {
+        Self(self.0.iter().filter(|(name, _)| !names.contains(&name.as_str())).cloned().collect())
+    }
+
+    pub(super) fn all(&self, name: &str) -> Vec<String> {
+        self.0.iter().filter(|(of, _)| of == name).map(|(_, value)| value.clone()).collect()
+    }
+
+    pub(super) fn get(&self, name: &str) -> Option<&str> {
+        self.0.iter().find(|(of, _)| of == name).map(|(_, value)| value.as_str())
+    }
+
+    pub(super) fn text(&self, name: &str) -> &str {
+        self.get(name).unwrap_or_default()
+    }
+
+    pub(super) fn needed(&self, name: &str) -> Result<&str> {
+        self.get(name).with_context(|| format!("the field \"{name}\" is missing"))
+    }
+
+    pub(super) fn number(&self, name: &str) -> Result<Option<u64>> {
+        self.get(name).map(|text| text.trim().parse().map_err(|_| anyhow!("the field \"{name}\" must be a whole number"))).transpose()
+    }
+
+    /// Reads a word as the command line spells it.
+    pub(super) fn choice<T: ValueEnum>(&self, name: &str) -> Result<Option<T>> {
+        self.get(name).map(|text| T::from_str(text, true).map_err(|_| anyhow!("the field \"{name}\" has an unknown value"))).transpose()
+    }
+
+    /// Reads a time in nanoseconds. One without a zone is in UTC.
+    pub(super) fn time(&self, name: &str) -> Result<Option<u64>> {
+        let parse = |text: &str| {
+            let time = text.parse::<Timestamp>().or_else(|_| TimeZone::UTC.to_timestamp(text.parse::<DateTime>()?));
+            u64::try_from(time.ok()?.as_nanosecond()).ok().filter(|unix_ns| *unix_ns > 0)
+        };
+        self.get(name)
+            .map(|text| parse(text).with_context(|| format!("the field \"{name}\" must be a time, such as 2026-07-01T02:00")))
+            .transpose()
+    }
+}
+
+impl fmt::Display for Query {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str(&form_urlencoded::Serializer::new(String::new()).extend_pairs(&self.0).finish())
+    }
+}
+
+/// Returns the address if it stays on the console, else that of the first page.
+pub(super) fn local(address: &str) -> &str {
+    let page = address.split('?').next().and_then(|path| path.strip_prefix('/'));
+    let stays = page.is_some_and(|name| name.bytes().all(|it| it.is_ascii_lowercase())) && address.bytes().all(|it| it.is_ascii_graphic());
+    if stays { address } else { "/" }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_never_leads_away() {
+        for away in ["//a.example", "/\\a.example", "https://a.example/", "/\t/a.example", "/entry?a\r\nb: c", ""] {
+            assert_eq!(local(away), "/");
+        }
+        assert_eq!(local("/incident?ledger=a.example/log&entry=7"), "/incident?ledger=a.example/log&entry=7");
+    }
+}

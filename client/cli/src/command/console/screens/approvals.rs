@@ -1,0 +1,210 @@
+//! Approvals: the calls that wait, and one of them with the form that answers it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Context as _, Result};
+use maud::{Markup, html};
+use proofline_proto::v1::{self, Dimension, TargetKind, Verdict, command::Action};
+use proofline_verifier::{LogEntry, escape_json};
+
+use crate::command::console::{
+    frame::Page,
+    html::{self, Tone, badge, note, panel, table, text, time},
+    query::Query,
+    said::Said,
+    sign,
+    stopping::Stopping,
+    trail::{self, Trail, action_of, is_refused, session_of},
+    view::{Screen, View},
+    visit::Visit,
+};
+use crate::command::{
+    approval::{
+        self,
+        call::{Arguments, Call},
+        waits,
+    },
+    findings::RuleWords,
+};
+
+const EARLIER_SHOWN: usize = 10;
+
+/// Requests by their intents. One that is answered meanwhile keeps its row.
+#[derive(Default)]
+pub(super) struct Waiting(BTreeMap<u64, v1::Approval>);
+
+impl Waiting {
+    pub(super) async fn ask(at: &Visit) -> Result<Self> {
+        Ok(Self(
+            approval::approvals(&at.tenant, false, at.connection())
+                .await?
+                .into_iter()
+                .filter(waits)
+                .map(|it| (it.intent_index, it))
+                .collect(),
+        ))
+    }
+
+    /// Looks up the requests that new entries begin or may end. Only the ledger knows whether an intent repeats an earlier request.
+    pub(super) async fn add<S: Screen>(view: &View<S>, part: fn(&mut S) -> &mut Said<Self>, entries: &[LogEntry]) -> Result<()> {
+        let touched = view.update(|screen| part(screen).get().map(|it| it.touched(entries))).unwrap_or_default();
+        let mut found = Vec::new();
+        for intent in touched {
+            found.extend(approval::asked_in(intent, &view.tenant, true, view.connection()).await?);
+        }
+        let add = |known: &mut Self| {
+            found.retain(|it| waits(it) || known.0.contains_key(&it.intent_index));
+            known.0.extend(found.into_iter().map(|it| (it.intent_index, it)));
+        };
+        view.update(|screen| part(screen).grow(entries.last().map_or(0, |it| it.index.0), add));
+        Ok(())
+    }
+
+    fn touched(&self, entries: &[LogEntry]) -> BTreeSet<u64> {
+        let named = |entry: &LogEntry| match action_of(entry) {
+            Some(Action::ResolveApproval(it)) => Some(it.intent_index),
+            Some(Action::WithdrawApproval(it)) => Some(it.intent_index),
+            _ => entry.decision.as_ref().filter(|it| it.verdict() == Verdict::RequireApproval).map(|_| entry.index.0),
+        };
+        let sessions: BTreeSet<_> = entries.iter().map(session_of).collect();
+        let open = self.0.values().filter(|it| waits(it) && sessions.contains(it.session_id.as_str())).map(|it| it.intent_index);
+        entries.iter().filter_map(named).chain(open).collect()
+    }
+
+    pub(super) fn in_short(&self, at: &Visit) -> Markup {
+        let (shown, links) = at.pages("keys", self.0.len());
+        let rows = html! {
+            @for (index, it) in self.0.iter().skip(shown.start).take(shown.len()) {
+                tr data-key=(index) {
+                    td {
+                        a href=(at.link("/approvals", "entry", index)) { (text(&Call::named(it).map_or_else(|_| "?".to_owned(), |call| call.tool))) }
+                        @if let Some(on) = it.intent.as_ref().and_then(|intent| intent.resources.first()) { " " small { (text(&on.uri)) } }
+                    }
+                    td { (at.name(Dimension::Agent, &it.agent_id)) " for " (at.person(it.requester.as_ref())) }
+                    td { @if waits(it) { (time(it.asked_unix_ns)) } @else { span.muted { "no longer waits" } } }
+                }
+            }
+        };
+        html! { (links) (table(&["Call", "Asked by", "Since"], "The node lists no call that waits for an approval.", rows)) }
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Approvals {
+    waiting: Said<Waiting>,
+    /// The request as it was when its call was checked against its digest. This is what the form signs.
+    chosen: Option<(v1::Approval, Call)>,
+    words: RuleWords,
+    stopping: Said<Stopping>,
+    trail: Trail,
+}
+
+impl Screen for Approvals {
+    async fn load(view: &View<Self>) -> Result<()> {
+        let Some(intent) = view.query.number("entry")? else {
+            view.fill(|it| &mut it.waiting, view.ask(Waiting::ask(view))).await;
+            return Ok(());
+        };
+        let one = async {
+            let asked = approval::asked_in(intent, &view.tenant, true, view.connection()).await?;
+            asked
+                .map(|it| Waiting([(intent, it)].into()))
+                .with_context(|| format!("the node lists no request for entry {intent} of this tenant"))
+        };
+        view.fill(|it| &mut it.waiting, view.ask(one)).await;
+        let Some(asked) = view.read(|it| it.waiting.get()?.0.get(&intent).cloned()) else { return Ok(()) };
+        let (call, words) = (Call::read(&asked, view.connection()).await?, RuleWords::in_force(view.connection()).await);
+        let session = asked.session_id.clone();
+        view.update(|it| (it.chosen, it.words) = (Some((asked, call)), words));
+        view.fill(|it| &mut it.stopping, view.ask(Stopping::ask(view, &[view.target(TargetKind::Session, &session)], false))).await;
+        if session.is_empty() {
+            return Ok(());
+        }
+        view.trace(|it| &mut it.trail, &Query::of("session", session).and("direction", "none").and("depth", 0)).await
+    }
+
+    async fn add(view: &View<Self>, entries: &[LogEntry]) -> Result<()> {
+        view.update(|it| (it.stopping.add(entries), it.trail.add(view, entries)));
+        Waiting::add(view, |it| &mut it.waiting, entries).await
+    }
+
+    fn show(&self, at: &Visit) -> Page {
+        let Some((asked, call)) = &self.chosen else {
+            let body = self.waiting.panel("Calls that wait", |it| it.in_short(at));
+            return Page { title: "Approvals".to_owned(), body, lines: vec![at.line("approval list")] };
+        };
+        let now = self.waiting.get().and_then(|it| it.0.get(&asked.intent_index)).unwrap_or(asked);
+        let answer = if waits(now) {
+            form(at, asked, call)
+        } else {
+            note(Tone::Plain, format!("This call no longer waits: {}.", approval::state(now)))
+        };
+        let body = html! {
+            p.lead { (at.name(Dimension::Agent, &asked.agent_id)) " asks to call " strong { (text(&call.tool)) } " for " (at.person(asked.requester.as_ref())) "." }
+            div.columns { (self.waiting.panel("The exact call", |_| self.call(at, asked, call))) (panel("Your answer", html! {}, answer)) }
+            @if !asked.session_id.is_empty() { (self.session(at, &asked.session_id)) }
+        };
+        let line = |command| at.line(command).operand(asked.intent_index);
+        let lines = vec![
+            line("approval show"),
+            line("approval grant").option("reason", "REASON"),
+            line("approval deny").option("reason", "REASON"),
+        ];
+        Page { title: format!("Approval of entry {}", asked.intent_index), body, lines }
+    }
+}
+
+impl Approvals {
+    fn call(&self, at: &Visit, asked: &v1::Approval, call: &Call) -> Markup {
+        let intent = asked.intent.clone().unwrap_or_default();
+        html! {
+            dl {
+                dt { "Tool" } dd { (text(&call.tool)) }
+                dt { "Arguments" }
+                dd { @if let Arguments::Seen(exact) = &call.arguments { pre { (escape_json(&laid_out(exact))) } } @else { (badge(Tone::Bad, "not shown")) } }
+                @for resource in &intent.resources { dt { "Resource" } dd { (at.name(Dimension::Resource, &resource.uri)) } }
+                @if intent.amount_minor > 0 { dt { "Amount" } dd { (html::count(intent.amount_minor, "minor unit")) } }
+                @for rule in &asked.rules { dt { "Rule" } dd { (at.name(Dimension::Rule, rule)) " " (text(self.words.of(rule))) } }
+                dt { "Asked" } dd { (time(asked.asked_unix_ns)) ", in entry " (at.entry(asked.intent_index)) }
+                dt { "Digest" }
+                dd {
+                    code { (hex::encode(&asked.action_digest)) }
+                    @if asked.intent.is_some() { div.muted { "You sign this digest. The console computed it again from the call above." } }
+                }
+            }
+        }
+    }
+
+    fn session(&self, at: &Visit, id: &str) -> Markup {
+        let actions = || self.trail.entries.values().rev().filter(|it| trail::is_action(it));
+        let rows = html! { @for entry in actions().take(EARLIER_SHOWN) { (self.trail.row(at, entry, false)) } };
+        let known = html! {
+            (self.stopping.state(at, &at.target(TargetKind::Session, id), &self.trail, Tone::Plain))
+            (self.trail.trouble())
+            p { (self.trail.total(actions().count(), "action")) ", of which the ledger did not allow " (actions().filter(|it| is_refused(it)).count()) ". The newest:" }
+            (table(&["Entry", "Time", "Action", "Verdict", "Outcome"], self.trail.none("The session has no action."), rows))
+        };
+        panel("What is known about the session", self.trail.basis(), known)
+    }
+}
+
+/// Indents JSON, unless parsing would change it: a name that comes twice, or a number that is rounded.
+fn laid_out(exact: &str) -> String {
+    let json = serde_json::from_str::<serde_json::Value>(exact).ok().filter(|json| format!("{json}") == exact);
+    json.map_or_else(|| exact.to_owned(), |json| format!("{json:#}"))
+}
+
+fn form(at: &Visit, asked: &v1::Approval, call: &Call) -> Markup {
+    let v1::Approval { tenant_id, session_id, intent_index, action_digest, .. } = asked.clone();
+    let action = Action::ResolveApproval(v1::ResolveApproval { tenant_id, session_id, intent_index, action_digest, ..Default::default() });
+    let beside = html! {
+        fieldset {
+            legend { "The answer holds for " (sign::ANSWER_HOLDS_MINUTES) " minutes. No outlet gets a message." }
+            @for (value, label) in [("approve", "Approve this call, once"), ("deny", "Deny this call")] {
+                label { input type="radio" name="verdict" value=(value) required checked[at.slip.typed.text("verdict") == value]; (label) }
+            }
+        }
+        @if let Arguments::Unseen(why) = &call.arguments { (note(Tone::Bad, html! { strong { (text(&html::sentence(why))) } })) }
+    };
+    sign::form(at, Some(&action), beside, "Sign the answer")
+}

@@ -1,0 +1,251 @@
+//! The preview of a command: what it hits, what each outlet will be told, and the form that signs it.
+
+use anyhow::{Result, bail};
+use maud::{Markup, html};
+use proofline_proto::v1::{self, Dimension, TargetKind, command::Action};
+use proofline_verifier::{LogEntry, dimension_name};
+
+use crate::command::console::{
+    forecast,
+    frame::Page,
+    html::{self, Tone, key_of, note, panel, text},
+    query::Query,
+    said::Said,
+    sign,
+    stopping::Stopping,
+    trail::{self, Trail},
+    view::{Screen, View},
+    visit::Visit,
+};
+use crate::command::{outlet::outlets, sealed};
+
+#[derive(Default)]
+pub(super) struct Decide {
+    action: Option<Action>,
+    preview: Preview,
+}
+
+/// What a command would do to the ledger as it is now.
+#[derive(Default)]
+pub(super) struct Preview {
+    stopping: Said<Stopping>,
+    outlets: Said<Vec<v1::OutletStatus>>,
+    trail: Trail,
+    warning: Option<String>,
+}
+
+/// A screen with a preview.
+pub(super) trait Previewing: Screen {
+    fn preview(&mut self) -> &mut Preview;
+}
+
+impl Previewing for Decide {
+    fn preview(&mut self) -> &mut Preview {
+        &mut self.preview
+    }
+}
+
+fn action(at: &Visit) -> Result<Action> {
+    use v1::ContainmentAction as Do;
+    let (id, incident_id, tenant_id) = (at.query.needed("id")?, at.query.text("incident").to_owned(), at.tenant.clone());
+    let contain = |kind, action: Do| {
+        Action::Contain(v1::Contain {
+            target: Some(at.target(kind, id)),
+            action: action.into(),
+            incident_id: incident_id.clone(),
+            ..Default::default()
+        })
+    };
+    let number = || at.query.number("id").map(Option::unwrap_or_default);
+    Ok(match at.query.needed("do")? {
+        "revoke" => contain(TargetKind::Session, Do::RevokeSession),
+        "suspend" => contain(TargetKind::Session, Do::SuspendSession),
+        "agent" => contain(TargetKind::Agent, Do::QuarantineAgent),
+        "credential" => contain(TargetKind::Credential, Do::RevokeCredential),
+        "release" => Action::Release(v1::Release { containment_id: number()?, incident_id, ..Default::default() }),
+        "seal" => Action::SealSession(v1::SealSession { tenant_id, session_id: id.to_owned(), ..Default::default() }),
+        "incident" => {
+            let (incident_id, severity) = (format!("containment-{}", number()?), v1::Severity::High.into());
+            Action::OpenIncident(v1::OpenIncident {
+                tenant_id,
+                incident_id,
+                severity,
+                containment_ids: vec![number()?],
+                ..Default::default()
+            })
+        }
+        _ => bail!("the console makes no such command"),
+    })
+}
+
+impl Screen for Decide {
+    async fn load(view: &View<Self>) -> Result<()> {
+        let action = action(view)?;
+        view.update(|it| it.action = Some(action.clone()));
+        Preview::load(view, &action).await
+    }
+
+    async fn add(view: &View<Self>, entries: &[LogEntry]) -> Result<()> {
+        view.update(|it| (it.preview.stopping.add(entries), it.preview.trail.add(view, entries)));
+        Ok(())
+    }
+
+    fn show(&self, at: &Visit) -> Page {
+        let Some(action) = &self.action else { return Page { title: "Sign a command".to_owned(), ..Page::default() } };
+        let (deed, id) = (at.query.text("do"), at.query.text("id"));
+        let line = |command| at.line(command).operand(id).options(&["incident"], &at.query).option("reason", "REASON");
+        let (title, button, line) = match (deed, action) {
+            (_, Action::OpenIncident(it)) => {
+                let line = at.line("incident open --title TITLE --severity high").operand(&it.incident_id).option("containment", id);
+                ("Open an incident for containment", "Sign and open", line)
+            }
+            ("revoke", _) => ("Revoke session", "Sign and contain", line("contain revoke")),
+            ("suspend", _) => ("Suspend session", "Sign and contain", line("contain suspend")),
+            ("agent", _) => ("Contain agent", "Sign and contain", line("contain agent")),
+            ("credential", _) => ("Contain credential", "Sign and contain", line("contain credential")),
+            ("seal", _) => ("Seal session", "Sign and seal", line("session seal")),
+            _ => ("Release containment", "Sign, and make the file", line("containment release").option("sign-to", "release.command")),
+        };
+        let instead = |deed, label| html! { " " a href=(at.address("/decide", &at.query.without(&["do", "slip", "view"]).and("do", deed))) { (label) } };
+        let beside = html! {
+            p.muted {
+                @match action {
+                    Action::Contain(_) => "It takes effect at once. A release takes two responders.",
+                    Action::Release(_) => "A release takes two responders. You get a file for the second one.",
+                    _ => "It takes effect at once.",
+                }
+                @if deed == "revoke" { (instead("suspend", "Suspend it instead")) } @else if deed == "suspend" { (instead("revoke", "Revoke it instead")) }
+            }
+        };
+        let form = self.preview.blocks(action).unwrap_or_else(|| sign::form(at, Some(action), beside, button));
+        let body = html! { div.columns.signing { div { (self.preview.show(at, action)) } (panel("Your signature", html! {}, form)) } };
+        Page { title: format!("{title} {id}"), body, lines: vec![line] }
+    }
+}
+
+impl Preview {
+    pub(super) async fn load<S: Previewing>(view: &View<S>, action: &Action) -> Result<()> {
+        let subjects = match action {
+            Action::Contain(it) => Vec::from_iter(it.target.clone()),
+            Action::Release(_) => Vec::new(),
+            Action::SealSession(it) => {
+                view.fill(|it| &mut it.preview().warning, sealed::doubt(&view.session(&it.session_id), &view.connection().in_short()))
+                    .await;
+                return Ok(());
+            }
+            _ => return Ok(()),
+        };
+        view.fill(|it| &mut it.preview().stopping, view.ask(Stopping::ask(view, &subjects, true))).await;
+        let target = view.update(|it| it.preview().change(view, action)?.targets.into_iter().next());
+        let traced = async {
+            let Some((dimension, value)) = target.as_ref().and_then(traced_key) else { return Ok(()) };
+            view.trace(|it| &mut it.preview().trail, &trail::below(Query::of(dimension_name(dimension), value)).and("kind", "session"))
+                .await
+        };
+        tokio::join!(traced, view.fill(|it| &mut it.preview().outlets, view.ask(outlets(&view.tenant, view.connection())))).0
+    }
+
+    /// The change that the ledger would record.
+    fn change(&self, at: &Visit, action: &Action) -> Option<v1::Containment> {
+        let (change, action, targets) = match action {
+            Action::Contain(it) => {
+                let main = it.target.clone()?;
+                let along = self.trail.runs.get(&main.id).filter(|_| takes_identities(at, it)).into_iter().flat_map(|run| &run.credentials);
+                (
+                    v1::ContainmentChange::Began,
+                    it.action,
+                    [main].into_iter().chain(along.map(|id| at.target(TargetKind::Credential, id))).collect(),
+                )
+            }
+            Action::Release(it) => self
+                .stopping
+                .get()?
+                .case(it.containment_id)
+                .map(|case| (v1::ContainmentChange::Released, case.action, case.targets.clone()))?,
+            _ => return None,
+        };
+        Some(v1::Containment { change: change.into(), action, targets, ..Default::default() })
+    }
+
+    /// Says why there is no form yet, or none at all. A long list of sessions never delays a containment.
+    pub(super) fn blocks(&self, action: &Action) -> Option<Markup> {
+        match action {
+            Action::Contain(_) | Action::Release(_) if matches!(self.outlets, Said::Waiting) => {
+                Some(html::empty("Asking what this would do…"))
+            }
+            Action::Release(it) => match self.stopping.get().and_then(|known| known.case(it.containment_id)) {
+                Some(case) => (case.released_by_index != 0).then(|| note(Tone::Open, "This containment is released already.")),
+                None => Some(self.stopping.show(|_| {
+                    note(
+                        Tone::Open,
+                        "The node lists no such containment for this tenant, so the console cannot show what a release would do.",
+                    )
+                })),
+            },
+            _ => None,
+        }
+    }
+
+    pub(super) fn show(&self, at: &Visit, action: &Action) -> Markup {
+        let change = self.change(at, action).unwrap_or_default();
+        let Some(target) = change.targets.first() else { return self.in_words(action) };
+        let tree = self.trail.tree(|id, run| match target.kind() {
+            TargetKind::Session => id == target.id,
+            TargetKind::Agent => run.agent == target.id,
+            _ => run.credentials.contains(&target.id),
+        });
+        let is_traced = traced_key(target).is_some();
+        let hit = html! {
+            @if let Action::Contain(it) = action { (self.containing(at, it, target)) } @else {
+                p { "The containment ends for " @for (place, it) in change.targets.iter().enumerate() { @if place > 0 { ", " } (at.named_target(it)) } ". "
+                    "Sessions below it may act again, also those that begin later. Other containments stay in force. " (self.stopping.basis()) }
+            }
+            @if is_traced {
+                (self.trail.trouble())
+                h3 { (self.trail.total(tree.len(), "session")) }
+                (self.stopping.sessions(at, &self.trail, &tree, "No session is in the log for it. Check the spelling."))
+            }
+        };
+        html! {
+            (self.outlets.panel("What each outlet will be told", |all| self.stopping.show(|known| forecast::forecast(all, &change, known.session(&target.id)))))
+            (panel("What is hit now", if is_traced { self.trail.basis() } else { html! {} }, hit))
+        }
+    }
+
+    fn containing(&self, at: &Visit, command: &v1::Contain, target: &v1::Target) -> Markup {
+        html! {
+            p { "The ledger will deny every event of " (at.named_target(target)) ", and of every session below it. " strong { "What begins below it later is hit too." } }
+            @if takes_identities(at, command) {
+                (note(Tone::Open, "Its credentials and agent instances are contained with it, in every other session too."))
+            } @else if let Some(run) = self.trail.runs.get(&target.id).filter(|it| target.kind() == TargetKind::Session && !it.credentials.is_empty()) {
+                p { "Other sessions can still use its credentials:" @for id in &run.credentials { " " (at.name(Dimension::Credential, id)) } }
+            }
+        }
+    }
+
+    fn in_words(&self, action: &Action) -> Markup {
+        let does = match action {
+            Action::SealSession(_) => {
+                "The ledger rejects every later event of the session, so its evidence is final. A seal cannot be undone, and stops no agent."
+            }
+            Action::OpenIncident(_) => {
+                "The incident gets the severity high. Its clock starts: 24 hours to contain and preserve, 72 to scope, classify and revoke."
+            }
+            _ => return html! {},
+        };
+        panel(
+            "What it does",
+            html! {},
+            html! { p { (does) } @if let Some(warning) = &self.warning { (note(Tone::Open, text(&html::sentence(warning)))) } },
+        )
+    }
+}
+
+/// The key that leads to exactly the sessions of a target.
+fn traced_key(target: &v1::Target) -> Option<(Dimension, &str)> {
+    key_of(target).filter(|_| matches!(target.kind(), TargetKind::Session | TargetKind::Agent | TargetKind::Credential))
+}
+
+fn takes_identities(at: &Visit, command: &v1::Contain) -> bool {
+    command.target.as_ref().is_some_and(|it| it.kind() == TargetKind::Session) && (command.with_identities || at.roles.apply_version < 2)
+}

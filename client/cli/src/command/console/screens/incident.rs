@@ -1,0 +1,300 @@
+//! Incident: what is going on, whether it is stopped, how far it got, and the buttons that stop it.
+
+mod effect;
+
+mod reach;
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Context as _, Result};
+use maud::{Markup, html};
+use proofline_proto::v1::{self, Dimension, TargetKind, command::Action};
+use proofline_verifier::{LogEntry, dimension_name};
+
+use self::effect::Effect;
+use crate::command::console::{
+    export,
+    frame::Page,
+    html::{self, HOUR_NS, Tone, happened, key_of, panel, table, text, time, words},
+    query::Query,
+    said::Said,
+    stopping::{Stopping, decide},
+    trail::{self, Trail, action_of, is_refused, session_of},
+    view::{Screen, View},
+    visit::Visit,
+};
+use crate::command::{findings::RuleWords, incident::incidents, outlet::outlets};
+
+const ACTIONS_SHOWN: usize = 20;
+/// Containments whose effects the page shows. Each of the others has a page of its own.
+const EFFECTS_MAX: usize = 3;
+
+#[derive(Default)]
+pub(super) struct Incident {
+    /// What the page is about: the session of an event, or what containments were asked to stop.
+    subjects: Vec<v1::Target>,
+    /// The entry that the link names, or that caused the containment. It is proven.
+    cause: Option<LogEntry>,
+    incidents: Said<Vec<v1::IncidentSummary>>,
+    stopping: Said<Stopping>,
+    outlets: Said<Vec<v1::OutletStatus>>,
+    effects: BTreeMap<u64, Said<Effect>>,
+    words: RuleWords,
+    trail: Trail,
+}
+
+impl Screen for Incident {
+    async fn load(view: &View<Self>) -> Result<()> {
+        let connection = view.connection();
+        tokio::join!(
+            view.fill(|it| &mut it.incidents, view.ask(incidents(&view.tenant, true, connection))),
+            view.fill(|it| &mut it.words, RuleWords::in_force(connection)),
+        );
+        let found = async {
+            let known = Stopping::ask(view, &[], true).await?;
+            let (subjects, cause) = subjects(view, &known).await?;
+            view.update(|it| (it.subjects, it.cause) = (subjects.clone(), cause));
+            known.about(view, &subjects).await
+        };
+        view.fill(|it| &mut it.stopping, view.ask(found)).await;
+        let traced = async {
+            let Some(question) = view.read(Self::question) else { return Ok(()) };
+            view.trace(|it| &mut it.trail, &question).await
+        };
+        tokio::join!(traced, effects(view), view.fill(|it| &mut it.outlets, view.ask(outlets(&view.tenant, connection)))).0?;
+        // The entries may have shown a credential that is contained.
+        effects(view).await;
+        Ok(())
+    }
+
+    async fn add(view: &View<Self>, entries: &[LogEntry]) -> Result<()> {
+        view.update(|it| (it.stopping.add(entries), it.trail.add(view, entries)));
+        if entries.iter().any(|it| it.event.is_none() || is_refused(it)) {
+            effects(view).await;
+        }
+        Ok(())
+    }
+
+    fn show(&self, at: &Visit) -> Page {
+        let (incident, question) = (self.incident(at), self.question());
+        let title = match (incident, self.subjects.first()) {
+            (Some(it), _) => format!("Incident: {}", it.title),
+            (None, Some(it)) => format!("Incident: {} {}", words(it.kind()), if it.id.is_empty() { &it.tenant_id } else { &it.id }),
+            (None, None) => "Incident".to_owned(),
+        };
+        let body = self.stopping.show(|_| {
+            html! {
+                div.lead data-key="lead" { (self.sentence(at)) }
+                (self.clock(at))
+                div data-key="state" { @for subject in &self.subjects { (self.stopping.state(at, subject, &self.trail, Tone::Bad)) } }
+                div.actions data-key="actions" {
+                    @if let Some(question) = &question { (export::button(at, question, "Export the evidence")) }
+                    (self.buttons(at))
+                }
+                @for (case, effect) in self.cases().into_iter().filter_map(|case| Some((case, self.effects.get(&case.containment_id)?))) {
+                    @let session = case.targets.first().and_then(|target| self.stopping.get()?.session(&target.id));
+                    (effect.panel(&format!("Since containment {}", case.containment_id), |it| it.show(at, case, session, &self.outlets)))
+                }
+                @if question.is_some() { (self.trail.trouble()) (self.below(at)) }
+            }
+        });
+        let mut lines = vec![at.line("containment list")];
+        lines.extend(incident.map(|_| at.line("incident list --closed")));
+        lines.extend(self.effects.keys().map(|id| at.line("containment effect").operand(id)));
+        lines.extend(question.iter().flat_map(|it| [trail::line(at.line("lineage"), it), export::line(at, it)]));
+        Page { title, body, lines }
+    }
+}
+
+/// Finds out what the address is about.
+async fn subjects(view: &View<Incident>, known: &Stopping) -> Result<(Vec<v1::Target>, Option<LogEntry>)> {
+    let cases: Vec<&v1::ContainmentSummary> = if let Some(index) = view.query.number("entry")? {
+        let entry = match view.proven(index).await {
+            Ok(proven) => proven.entry,
+            // A role for one tenant cannot read the entry of a kill switch for all. It follows its command.
+            Err(error) => {
+                let mut of_all = known.cases.iter().filter(|it| it.targets.iter().any(|target| target.tenant_id == "*"));
+                return Ok((
+                    of_all.find(|it| [it.cause_index + 1, it.released_by_index + 1].contains(&index)).ok_or(error)?.targets.clone(),
+                    None,
+                ));
+            }
+        };
+        match (&entry.body, action_of(&entry)) {
+            (v1::entry_core::Body::Containment(change), _) => {
+                vec![known.case(change.containment_id).context("the node does not list this containment for this tenant")?]
+            }
+            (_, Some(Action::Contain(it))) => return Ok((Vec::from_iter(it.target), Some(entry))),
+            _ => return Ok((vec![actor(view, &entry)?], Some(entry))),
+        }
+    } else if let Some(id) = view.query.number("containment")? {
+        vec![known.case(id).with_context(|| format!("the node lists no containment {id} for this tenant"))?]
+    } else if let Some(session) = view.query.get("session") {
+        return Ok((vec![view.target(TargetKind::Session, session)], None));
+    } else {
+        let id = view.query.needed("id")?;
+        let linked = view
+            .read(|it| it.incident(view).map(|found| found.containments.clone()))
+            .context("the node lists no such incident for this tenant")?;
+        known.cases.iter().filter(|it| it.incident_id == id || linked.contains(&it.containment_id)).collect()
+    };
+    let mut subjects = Vec::new();
+    for target in cases.iter().filter_map(|it| it.targets.first()) {
+        if !subjects.contains(target) {
+            subjects.push(target.clone());
+        }
+    }
+    // The page can do without its cause, which may be in a log that nobody serves.
+    let cause = if let Some(first) = cases.first() { view.proven(first.cause_index).await.ok().map(|it| it.entry) } else { None };
+    Ok((subjects, cause))
+}
+
+fn actor(at: &Visit, entry: &LogEntry) -> Result<v1::Target> {
+    let event =
+        entry.event.as_ref().filter(|it| it.tenant_id == at.tenant).context("the entry is no event or containment of this tenant")?;
+    let agent = || Some(at.target(TargetKind::Agent, &event.attribution.as_ref()?.agent.as_ref()?.agent_id));
+    entry
+        .session
+        .as_ref()
+        .map(|it| at.target(TargetKind::Session, &it.session_id))
+        .or_else(agent)
+        .context("the event names no session and no agent")
+}
+
+/// Continues the record of each containment from where it ends.
+async fn effects(view: &View<Incident>) {
+    let ids: Vec<u64> = view.read(|it| it.cases().iter().rev().take(EFFECTS_MAX).map(|case| case.containment_id).collect());
+    for id in ids {
+        let known = view.update(|it| it.effects.entry(id).or_default().get().cloned()).unwrap_or_default();
+        let effect = view.ask(known.continued(view, id)).await;
+        view.update(|it| it.effects.insert(id, effect));
+    }
+}
+
+impl Incident {
+    fn question(&self) -> Option<Query> {
+        let keys: BTreeSet<_> = self.subjects.iter().filter_map(key_of).collect();
+        let asked = keys.iter().fold(Query::default(), |asked, (dimension, value)| asked.and(dimension_name(*dimension), value));
+        // Nothing hangs below a server: the sessions that used it are found upwards.
+        (!keys.is_empty()).then(|| if asked.get("server").is_some() { asked } else { trail::below(asked) })
+    }
+
+    fn cases(&self) -> Vec<&v1::ContainmentSummary> {
+        let Some(known) = self.stopping.get() else { return Vec::new() };
+        let matters =
+            |case: &&v1::ContainmentSummary| case.released_by_index == 0 || case.targets.iter().any(|it| self.subjects.contains(it));
+        let over = self.subjects.iter().flat_map(|it| known.over(it, &self.trail)).filter(matters);
+        over.map(|it| (it.containment_id, it)).collect::<BTreeMap<_, _>>().into_values().collect()
+    }
+
+    fn incident(&self, at: &Visit) -> Option<&v1::IncidentSummary> {
+        let cases = self.cases();
+        self.incidents.get()?.iter().filter(|it| !it.steps.is_empty()).find(|it| match at.query.get("id") {
+            Some(id) => it.incident_id == id,
+            None => cases.iter().any(|case| it.containments.contains(&case.containment_id)),
+        })
+    }
+
+    /// The event that began it: the cause, or else the first with the gravest finding.
+    fn alarm(&self) -> Option<&LogEntry> {
+        let proven = self.trail.entries.values().filter(|it| it.event.is_some() && self.trail.is_proven(it.index.0));
+        self.cause
+            .as_ref()
+            .filter(|it| it.event.is_some())
+            .or_else(|| proven.min_by_key(|it| Reverse(finding(it).map(|found| found.severity))))
+    }
+
+    fn sentence(&self, at: &Visit) -> Markup {
+        let Some(alarm) = self.alarm() else {
+            return match self.subjects.first() {
+                Some(subject) => html! { "This is about " (at.named_target(subject)) "." },
+                None => html! { "No containment is linked to this incident yet." },
+            };
+        };
+        let by = alarm.event.as_ref().and_then(|it| it.attribution.clone()).unwrap_or_default();
+        html! {
+            @if let Some(found) = finding(alarm) { (html::severity(found.severity())) " " }
+            (at.name(Dimension::Agent, &by.agent.unwrap_or_default().agent_id)) ", acting for " (at.person(by.initiator.as_ref()))
+            @if let Some(found) = finding(alarm) {
+                ", matched the rule " (at.name(Dimension::Rule, &found.rule_id)) " at " (time(happened(alarm))) " with " (html::what(alarm)) ". "
+                strong { (text(self.words.of(&found.rule_id))) }
+            } @else { ", has acted since " (time(happened(alarm))) "." }
+            " " span.basis { "Proven: entry " (at.entry(alarm.index.0)) }
+        }
+    }
+
+    fn clock(&self, at: &Visit) -> Markup {
+        let incident = self.incident(at);
+        let opened = incident.and_then(|it| it.steps.first()).map(|it| it.at_unix_ns);
+        let Some(start) = opened.or_else(|| Some(self.alarm().or(self.cause.as_ref())?.committed_unix_ns)) else { return html! {} };
+        let stages = [
+            (24, "contain and preserve", v1::IncidentStage::Preserved),
+            (72, "scope, classify and revoke", v1::IncidentStage::CredentialsRevoked),
+        ];
+        html! {
+            p.clock data-key="clock" {
+                @for (hours, task, stage) in stages {
+                    @let is_done = incident.is_some_and(|it| it.steps.iter().any(|step| step.stage() == stage));
+                    span { (hours) " hours to " (task) ": " strong { @if is_done { "done" } @else { (html::due(start + hours * HOUR_NS)) } } }
+                }
+                @match incident {
+                    Some(it) => span { "Stage: " @if let Some(step) = it.steps.last() { strong { (words(step.stage())) } } " " (self.incidents.basis()) },
+                    None => span.muted { "Counted from that entry, until an incident is opened." },
+                }
+            }
+        }
+    }
+
+    /// Offers to contain the session, the agent and the credential of the event, unless they are contained.
+    fn buttons(&self, at: &Visit) -> Markup {
+        let by = self.alarm().and_then(|it| it.event.as_ref()?.attribution.clone()).unwrap_or_default();
+        let named = |kind, otherwise: String| {
+            self.subjects.iter().find(|it| it.kind() == kind).cloned().unwrap_or_else(|| at.target(kind, &otherwise))
+        };
+        let session = named(TargetKind::Session, self.alarm().map(session_of).unwrap_or_default().to_owned());
+        let credential =
+            by.credential.map(|it| it.credential_id).or_else(|| self.trail.runs.get(&session.id)?.credentials.first().cloned());
+        let offers = [
+            ("revoke", session, "Contain the session and all below"),
+            ("agent", named(TargetKind::Agent, by.agent.unwrap_or_default().agent_id), "Contain the agent"),
+            ("credential", named(TargetKind::Credential, credential.unwrap_or_default()), "Contain the credential"),
+        ];
+        let in_force: Vec<_> = self.cases().into_iter().filter(|it| it.released_by_index == 0).collect();
+        let is_held = |target| {
+            self.stopping.get().is_some_and(|known| known.cases.iter().any(|it| it.released_by_index == 0 && it.targets.contains(target)))
+        };
+        html! {
+            @for (deed, target, label) in &offers {
+                @if target.id.is_empty() || is_held(target) {
+                    button disabled title=(if target.id.is_empty() { "The events name none" } else { "It is contained already" }) { (label) }
+                } @else { (decide(at, deed, &target.id, label)) }
+            }
+            @for case in &in_force { (decide(at, "release", case.containment_id, format!("Release containment {}", case.containment_id))) }
+            @if let (None, Some(case), 2..) = (self.incident(at), in_force.first(), at.roles.apply_version) {
+                (decide(at, "incident", case.containment_id, "Open an incident"))
+            }
+        }
+    }
+
+    fn below(&self, at: &Visit) -> Markup {
+        let trail = &self.trail;
+        let tree =
+            trail.tree(|id, run| self.subjects.iter().any(|it| it.id == id) || !run.above.iter().any(|it| trail.runs.contains_key(it)));
+        let rows = html! { @for entry in trail.entries.values().rev().filter(|it| trail::is_action(it)).take(ACTIONS_SHOWN) { (trail.row(at, entry, true)) } };
+        html! {
+            div.columns data-key="below" {
+                (panel("How far it got", trail.basis(), reach::reach(at, trail)))
+                (panel("What runs below it", trail.basis(), self.stopping.sessions(at, trail, &tree, "No session is in the log for it.")))
+            }
+            (panel("The last 20 actions", trail.basis(),
+                table(&["Entry", "Time", "Session", "Action", "Verdict", "Outcome"], trail.none("No action is in the log for it."), rows)))
+        }
+    }
+}
+
+/// The gravest finding, apart from those that only say that a containment was in force.
+fn finding(of: &LogEntry) -> Option<&v1::Finding> {
+    let own = of.decision.as_ref()?.findings.iter().filter(|it| it.kind() != v1::FindingKind::BuiltIn || it.containment_id == 0);
+    own.min_by_key(|it| Reverse(it.severity))
+}

@@ -1,0 +1,130 @@
+//! What followed a containment: the answer of each receiver, and beside it what was carried out all the same.
+
+use std::collections::BTreeMap;
+
+use anyhow::Result;
+use maud::{Markup, html};
+use proofline_client::Link;
+use proofline_ledger::foretell;
+use proofline_proto::v1;
+use proofline_verifier::LogEntry;
+
+use crate::command::console::{
+    forecast,
+    html::{self, Tone, badge, note, table, text, words},
+    said::Said,
+    trail::is_refused,
+    visit::Visit,
+};
+use crate::describe::delay;
+
+const CARRIED_OUT_SHOWN: usize = 20;
+
+#[derive(Clone, Default)]
+pub(super) struct Effect {
+    /// The last entry that was read.
+    after_index: u64,
+    denied: u64,
+    allowed: u64,
+    rejected: u64,
+    /// By the entry that denied it, with the outcome that says so.
+    carried_out: BTreeMap<u64, (u64, v1::DeniedAction)>,
+    /// The newest result of each message, with the time since the containment.
+    deliveries: BTreeMap<(u64, u32, String), (v1::OutletDelivery, u64)>,
+}
+
+impl Effect {
+    pub(super) async fn continued(mut self, at: &Visit, containment_id: u64) -> Result<Self> {
+        loop {
+            let after_index = self.after_index;
+            let call = |link: Link| {
+                let request = v1::AfterContainmentRequest { tenant_id: at.tenant.clone(), containment_id, after_index, page_size: 0 };
+                async move { link.control_api().after_containment(request).await }
+            };
+            let page = at.connection().client.call(call).await?;
+            page.entries.into_iter().try_for_each(|entry| self.add(entry))?;
+            if page.next_after <= after_index {
+                return Ok(self);
+            }
+            self.after_index = page.next_after;
+        }
+    }
+
+    fn add(&mut self, after: v1::AfterEntry) -> Result<()> {
+        let entry = LogEntry::parse(&after.entry)?;
+        self.after_index = after.index;
+        match &entry.body {
+            v1::entry_core::Body::OutletDelivery(it) => {
+                drop(self.deliveries.insert((it.entry_index, it.ordinal, it.outlet_id.clone()), (it.clone(), after.delay_ns)))
+            }
+            v1::entry_core::Body::Rejection(_) => self.rejected += 1,
+            _ if is_refused(&entry) => self.denied += 1,
+            _ => self.allowed += 1,
+        }
+        if let Some(action) = after.carried_out {
+            self.carried_out.entry(action.intent_index).or_insert((after.index, action));
+        }
+        Ok(())
+    }
+
+    pub(super) fn show(
+        &self,
+        at: &Visit,
+        case: &v1::ContainmentSummary,
+        session: Option<&v1::SessionSummary>,
+        outlets: &Said<Vec<v1::OutletStatus>>,
+    ) -> Markup {
+        html! {
+            @if case.released_by_index != 0 { (note(Tone::Open, format!("Entry {} released this containment.", case.released_by_index))) }
+            div.columns {
+                div { h3 { "What each receiver answered" } (outlets.show(|all| self.answers(case, &session.cloned().unwrap_or_default(), all))) }
+                div { h3 { "What was carried out all the same" } (self.went_on(at)) }
+            }
+        }
+    }
+
+    fn answers(&self, case: &v1::ContainmentSummary, session: &v1::SessionSummary, outlets: &[v1::OutletStatus]) -> Markup {
+        let change = v1::Containment { action: case.action, targets: case.targets.clone(), ..Default::default() };
+        let rows = html! {
+            @for (status, outlet) in outlets.iter().filter_map(|it| Some((it, it.outlet.as_ref()?))) {
+                @let due = foretell(outlet, &change, session).iter().filter(|it| matches!(it, proofline_ledger::Said::Here(_))).count();
+                @let answers: Vec<_> = self.deliveries.values().filter(|(it, _)| it.outlet_id == outlet.outlet_id).collect();
+                tr data-key=(outlet.outlet_id) {
+                    td { (text(&outlet.outlet_id)) }
+                    td {
+                        @for (it, after_ns) in &answers {
+                            div { @if case.released_by_index != 0 && it.entry_index > case.released_by_index { "The release: " } (answer(it, *after_ns)) }
+                        }
+                        @if answers.len() < due { (badge(Tone::Open, "no answer yet")) " " (forecast::trouble(status)) }
+                        @else if answers.is_empty() { span.muted { "It gets no message." } }
+                    }
+                }
+            }
+        };
+        table(&["Outlet", "Answer"], "No outlet is registered, so no other system has heard of it.", rows)
+    }
+
+    fn went_on(&self, at: &Visit) -> Markup {
+        html! {
+            @if self.allowed > 0 { (note(Tone::Bad, format!("The ledger allowed {} under this containment.", html::count(self.allowed, "event")))) }
+            @if self.carried_out.is_empty() { p { "No collector has reported a denied action as carried out." } } @else {
+                (note(Tone::Bad, html! { strong { (html::count(self.carried_out.len(), "denied action")) " carried out. " } "Stop the agent where it runs." }))
+                ul {
+                    @for (outcome, it) in self.carried_out.values().take(CARRIED_OUT_SHOWN) { li { (at.entry(*outcome)) " " (text(&it.tool)) " " (text(&it.resource)) } }
+                }
+            }
+            p.muted { (html::count(self.denied, "event")) " denied" @if self.rejected > 0 { ", and " (self.rejected) " rejected after a seal" } "." }
+        }
+    }
+}
+
+fn answer(of: &v1::OutletDelivery, after_ns: u64) -> Markup {
+    html! {
+        @match of.result() {
+            v1::DeliveryResult::Delivered => (badge(Tone::Plain, "acknowledged")),
+            v1::DeliveryResult::DeadLetter => (badge(Tone::Bad, "failed, given up")),
+            other => (badge(Tone::Bad, format!("failing: {}", words(other)))),
+        }
+        @if of.http_status != 0 { " HTTP " (of.http_status) } " " (text(&of.error)) " after " (delay(after_ns))
+    }
+}

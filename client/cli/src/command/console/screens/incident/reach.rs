@@ -1,0 +1,56 @@
+//! How far an incident got, as counts by kind. The worst come first, and each kind opens.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use maud::{Markup, html};
+use proofline_proto::v1::{self, Dimension};
+use proofline_verifier::dimension_name;
+
+use crate::command::console::{
+    html::{self, Tone, badge, table, words},
+    query::Query,
+    trail::{self, Trail},
+    visit::Visit,
+};
+
+const NAMES_SHOWN: usize = 25;
+const KINDS: [Dimension; 6] =
+    [Dimension::Resource, Dimension::Credential, Dimension::Agent, Dimension::System, Dimension::Server, Dimension::Tool];
+
+pub(super) fn reach(at: &Visit, trail: &Trail) -> Markup {
+    if trail.reached.is_empty() {
+        return html::empty(trail.none("No event is in the log for it."));
+    }
+    html! { @for kind in KINDS { @if let Some(reached) = trail.reached.get(&kind) { (of_kind(at, trail, kind, reached)) } } }
+}
+
+fn of_kind(at: &Visit, trail: &Trail, kind: Dimension, reached: &BTreeMap<String, trail::Touch>) -> Markup {
+    let mut worst_first: Vec<_> = reached.iter().collect();
+    // Not by count: rows would change places while events come.
+    worst_first.sort_by_key(|(_, it)| Reverse((it.classification, it.allowed > 0)));
+    let rows = html! {
+        @for (name, it) in worst_first.iter().take(NAMES_SHOWN) {
+            tr data-key=(name) {
+                td { (at.name(kind, name)) @if it.classification != v1::Classification::Unspecified { " " small { (words(it.classification)) } } }
+                td { (html::number(it.allowed)) } td { (html::number(it.refused)) }
+            }
+        }
+    };
+    html! {
+        details data-key=(dimension_name(kind)) {
+            summary {
+                strong { (trail.total(reached.len(), dimension_name(kind))) }
+                @for (class, tone) in [(v1::Classification::Restricted, Tone::Bad), (v1::Classification::Confidential, Tone::Open)] {
+                    @let count = reached.values().filter(|it| it.classification == class).count();
+                    @if count > 0 { " " (badge(tone, format!("{} {}", html::number(count), words(class)))) }
+                }
+            }
+            (table(&["Name", "Allowed events", "Other events"], "", rows))
+            @if reached.len() > NAMES_SHOWN {
+                @let starts = trail.starts.iter().fold(Query::default(), |asked, key| asked.and(dimension_name(key.dimension), &key.value));
+                p { a href=(at.address("/lineage", &trail::below(starts))) { "See all in the lineage" } }
+            }
+        }
+    }
+}

@@ -1,0 +1,98 @@
+//! Lineage: what keys lead to, as a graph and as tables.
+
+mod graph;
+
+use anyhow::Result;
+use maud::{Markup, html};
+use proofline_verifier::{EntryKey, LogEntry, dimension_name};
+
+use crate::command::console::{
+    export,
+    frame::Page,
+    html::{self, panel, table},
+    query::Query,
+    trail::{self, KEYS, Trail},
+    view::{Screen, View},
+    visit::Visit,
+};
+
+const DIRECTIONS: [(&str, &str); 4] =
+    [("both", "both ways"), ("up", "up: on whose authority"), ("down", "down: what it touched"), ("none", "only its own entries")];
+
+#[derive(Default)]
+pub(super) struct Lineage {
+    trail: Trail,
+}
+
+/// The form sends a new key as the fields `of` and `id`.
+fn question(at: &Visit) -> Option<Query> {
+    let asked = at.query.without(&["of", "id", "view", "page", "keys", "slip", "tenant"]).and(at.query.text("of"), at.query.text("id"));
+    KEYS.iter().any(|name| asked.get(name).is_some()).then_some(asked)
+}
+
+impl Screen for Lineage {
+    async fn load(view: &View<Self>) -> Result<()> {
+        let Some(asked) = question(view) else { return Ok(()) };
+        view.trace(|it| &mut it.trail, &asked).await
+    }
+
+    async fn add(view: &View<Self>, entries: &[LogEntry]) -> Result<()> {
+        view.update(|it| it.trail.add(view, entries));
+        Ok(())
+    }
+
+    fn show(&self, at: &Visit) -> Page {
+        let (asked, trail) = (question(at), &self.trail);
+        let starts: Vec<_> = asked.iter().flat_map(|it| &it.0).filter(|(name, _)| KEYS.contains(&name.as_str())).cloned().collect();
+        let title = match starts.as_slice() {
+            [] => "Lineage".to_owned(),
+            [(kind, id)] => format!("Lineage of {kind} {id}"),
+            many => format!("Lineage of {} keys", many.len()),
+        };
+        let body = html! {
+            form.fields action="/lineage" {
+                (html::hidden(&Query(starts).and("tenant", &at.tenant)))
+                @if asked.is_none() { (at.select("Start from", "of", &KEYS.map(|name| (name, name)))) label.long { "Id" input name="id" required; } }
+                (at.select("Direction", "direction", &DIRECTIONS)) (at.field("Steps", "depth", "number", "8"))
+                (at.field("Recorded from (UTC)", "from", "datetime-local", "")) (at.field("As of (UTC)", "to", "datetime-local", ""))
+                (at.field("Purpose, recorded", "purpose", "text", trail::PURPOSE))
+                button.primary { "Trace" }
+            }
+            @if let Some(asked) = &asked {
+                (trail.trouble())
+                div.actions {
+                    (export::button(at, asked, "Export the evidence"))
+                    span { strong { (trail.total(trail.entries.len(), "entry")) } " · " (trail.total(trail.nodes.len(), "key")) }
+                    @if asked.text("direction") != "none" { span.muted { "The file has every entry below, also those about other people." } }
+                }
+                @if !trail.edges.is_empty() { (panel("Graph", trail.basis(), html! { (graph::draw(at, trail)) (self.steps(at)) })) }
+                (panel("Entries", trail.basis(), self.entries(at)))
+            } @else { p.muted { "Choose where to start. The answer comes with a proof that it leaves nothing out." } }
+        };
+        let lines = asked
+            .map_or_else(|| vec![at.line("lineage --session ID")], |it| vec![trail::line(at.line("lineage"), &it), export::line(at, &it)]);
+        Page { title, body, lines }
+    }
+}
+
+impl Lineage {
+    fn steps(&self, at: &Visit) -> Markup {
+        let (shown, links) = at.pages("keys", self.trail.edges.len());
+        let key = |it: &EntryKey| html! { td { span.muted { (dimension_name(it.dimension)) } " " (at.name(it.dimension, &it.value)) } };
+        let rows = html! { @for it in self.trail.edges.get(shown).unwrap_or_default() { tr { (key(&it.from)) (key(&it.to)) td { (at.entry(it.by.0)) } } } };
+        html! {
+            details id="steps" open[at.query.get("keys").is_some()] {
+                summary { "The same as a table: " (self.trail.total(self.trail.edges.len(), "step")) }
+                (links) (table(&["From", "To", "Shown by entry"], "", rows))
+            }
+        }
+    }
+
+    fn entries(&self, at: &Visit) -> Markup {
+        let (shown, links) = at.pages("page", self.trail.entries.len());
+        let rows =
+            html! { @for entry in self.trail.entries.values().skip(shown.start).take(shown.len()) { (self.trail.row(at, entry, true)) } };
+        let none = self.trail.none("No entry of this time carries exactly this id. Check the spelling and the tenant.");
+        html! { (links) (table(&["Entry", "Time", "Session", "What", "Verdict", "Outcome"], none, rows)) (links) }
+    }
+}

@@ -1,0 +1,150 @@
+//! Now: what needs somebody. The panels have a fixed height and grow at their ends, so a new row moves no other.
+
+use anyhow::Result;
+use maud::{Markup, html};
+use proofline_client::{Link, SILENCE_MAX_NS};
+use proofline_proto::v1::{self, Dimension, command::Action};
+use proofline_verifier::LogEntry;
+
+use super::{
+    approvals::Waiting,
+    cluster::{Heard, heard},
+    rules::InForce,
+};
+use crate::command::console::{
+    frame::Page,
+    html::{self, SECOND_NS, Tone, badge, table, text, time, words},
+    said::Said,
+    stopping::Stopping,
+    trail::{action_of, body, session_of},
+    view::{Screen, View},
+    visit::Visit,
+};
+use crate::command::{approval::now_ns, incident::incidents};
+
+/// Most calls have their outcome within this time.
+const UNRESOLVED_AFTER_S: u64 = 60;
+const ROWS_MAX: u32 = 100;
+
+#[derive(Default)]
+pub(super) struct Now {
+    incidents: Said<Vec<v1::IncidentSummary>>,
+    stopping: Said<Stopping>,
+    waiting: Said<Waiting>,
+    rules: Said<InForce>,
+    unresolved: Said<v1::ListUnresolvedResponse>,
+    collectors: Said<Vec<Heard>>,
+}
+
+impl Screen for Now {
+    async fn load(view: &View<Self>) -> Result<()> {
+        let before_unix_ns = now_ns() - UNRESOLVED_AFTER_S * SECOND_NS;
+        let unresolved = |link: Link| {
+            let request =
+                v1::ListUnresolvedRequest { tenant_id: view.tenant.clone(), page_size: ROWS_MAX, before_unix_ns, ..Default::default() };
+            async move { link.control_api().list_unresolved(request).await }
+        };
+        tokio::join!(
+            view.fill(|it| &mut it.incidents, view.ask(incidents(&view.tenant, false, view.connection()))),
+            view.fill(|it| &mut it.stopping, view.ask(Stopping::ask(view, &[], false))),
+            view.fill(|it| &mut it.waiting, view.ask(Waiting::ask(view))),
+            view.fill(|it| &mut it.rules, view.ask(InForce::ask(view))),
+            view.fill(|it| &mut it.unresolved, view.ask(view.connection().client.call(unresolved))),
+            view.fill(|it| &mut it.collectors, view.ask(heard(view))),
+        );
+        Ok(())
+    }
+
+    async fn add(view: &View<Self>, entries: &[LogEntry]) -> Result<()> {
+        view.update(|it| {
+            it.stopping.add(entries);
+            for entry in entries {
+                it.rules.grow(entry.index.0, |rules| rules.add(entry));
+                it.collectors.grow(entry.index.0, |all| all.iter_mut().for_each(|one| one.add(entry)));
+                if let (Some(v1::event::Body::ActionOutcome(said)), Said::By(_, list)) = (body(entry), &mut it.unresolved) {
+                    list.intents.retain(|open| open.event_id != said.intent_event_id || open.session_id != session_of(entry));
+                }
+            }
+        });
+        // The node works out the deadlines of an incident.
+        if entries.iter().any(|it| matches!(action_of(it), Some(Action::OpenIncident(_) | Action::AdvanceIncident(_)))) {
+            view.fill(|it| &mut it.incidents, view.ask(incidents(&view.tenant, false, view.connection()))).await;
+        }
+        Waiting::add(view, |it| &mut it.waiting, entries).await
+    }
+
+    fn show(&self, at: &Visit) -> Page {
+        let body = html! {
+            div.columns.fixed {
+                (self.incidents.panel("Open incidents", |it| open_incidents(at, it)))
+                (self.waiting.panel("Approvals waiting", |it| it.in_short(at)))
+                (self.stopping.panel("Containments", |it| containments(at, it)))
+                (self.rules.panel("Findings of the last 24 hours", |it| it.lately(at)))
+                (self.unresolved.panel("Allowed, without an outcome", |it| unresolved(at, it)))
+                (self.collectors.panel("Silent collectors", |it| silent(at, it)))
+            }
+        };
+        let mut lines = Vec::from(["incident list", "approval list", "containment list", "collector list"].map(|command| at.line(command)));
+        lines.push(at.line("unresolved").option("older-than", UNRESOLVED_AFTER_S));
+        lines.extend(self.rules.get().and_then(|it| it.line(at)));
+        Page { title: "Now".to_owned(), body, lines }
+    }
+}
+
+fn open_incidents(at: &Visit, incidents: &[v1::IncidentSummary]) -> Markup {
+    let mut oldest_first: Vec<_> = incidents.iter().filter(|it| !it.steps.is_empty()).collect();
+    oldest_first.sort_by_key(|it| it.steps.first().map(|step| step.index));
+    let rows = html! {
+        @for it in oldest_first {
+            tr data-key=(it.incident_id) {
+                td { a href=(at.link("/incident", "id", &it.incident_id)) { (text(&it.title)) } }
+                td { (html::severity(it.severity())) }
+                td { (words(it.next())) @if it.next_due_unix_ns > 0 { ", " (html::due(it.next_due_unix_ns)) } }
+            }
+        }
+    };
+    table(&["Incident", "Severity", "Next stage"], "The node lists no open incident.", rows)
+}
+
+fn containments(at: &Visit, of: &Stopping) -> Markup {
+    let (shown, links) = at.pages("page", of.cases.len());
+    let rows = html! {
+        @for it in of.cases.get(shown).unwrap_or_default() {
+            tr data-key=(it.containment_id) {
+                td.tight { a href=(at.link("/incident", "containment", it.containment_id)) { "No. " (it.containment_id) } }
+                td { @if let Some(target) = it.targets.first() { (at.named_target(target)) } }
+                td { @if it.released_by_index == 0 { (text(&it.reason)) } @else { (badge(Tone::Open, "released")) } }
+            }
+        }
+    };
+    html! { (links) (table(&["Containment", "Holds", "Reason"], "The node lists no containment in force.", rows)) }
+}
+
+fn unresolved(at: &Visit, list: &v1::ListUnresolvedResponse) -> Markup {
+    let rows = html! {
+        @for it in &list.intents {
+            tr data-key=(it.index) {
+                td { (at.entry(it.index)) " " (text(&it.tool)) }
+                td { (at.name(Dimension::Session, &it.session_id)) }
+                td { (time(it.committed_unix_ns)) }
+            }
+        }
+    };
+    html! {
+        @if list.next_after != 0 { p.muted { "The oldest " (ROWS_MAX) ". The command below lists all." } }
+        (table(&["Intent", "Session", "Since"], "The node lists no intent that has waited a minute for its outcome.", rows))
+    }
+}
+
+fn silent(at: &Visit, collectors: &[Heard]) -> Markup {
+    let rows = html! {
+        @for it in collectors.iter().filter(|it| now_ns().saturating_sub(it.count.last_unix_ns) > SILENCE_MAX_NS) {
+            tr data-key=(it.registration.collector_id) { td { (at.name(Dimension::Collector, &it.registration.collector_id)) } td { (it.last()) } }
+        }
+    };
+    let none = match collectors.len() {
+        0 => "The node lists no collector for this tenant, so nothing is recorded.".to_owned(),
+        _ => format!("The node has an entry of every collector from the last {}.", html::duration(SILENCE_MAX_NS)),
+    };
+    table(&["Collector", "Last entry"], &none, rows)
+}

@@ -1,0 +1,210 @@
+//! Rules: those in force, what each did lately, and the result of a simulation.
+
+use std::cmp::Reverse;
+
+use anyhow::{Context as _, Result, anyhow, ensure};
+use maud::{Markup, html};
+use proofline_client::Link;
+use proofline_ledger::{Mode, Rule, RuleSet};
+use proofline_proto::v1::{self, Dimension};
+use proofline_verifier::{LogEntry, escape_json};
+
+use crate::command::console::{
+    frame::Page,
+    html::{self, HOUR_NS, panel, table, text, text_or, time},
+    said::Said,
+    shell::Line,
+    view::{Screen, View},
+    visit::Visit,
+};
+use crate::command::{
+    approval::now_ns,
+    rules::{
+        pack,
+        simulate::{Form, simulate},
+    },
+};
+
+/// The rules in force, each with its findings in this tenant.
+pub(super) struct InForce {
+    set: Option<v1::RuleSetSummary>,
+    text: String,
+    rules: Vec<(Rule, v1::KeyCount)>,
+    /// Places of the rules that found something lately: the gravest first, then in the order in which the stream brought them.
+    lately: Vec<usize>,
+    since_unix_ns: u64,
+}
+
+impl InForce {
+    pub(super) async fn ask(at: &Visit) -> Result<Self> {
+        let found = at
+            .connection()
+            .client
+            .call(|link: Link| async move { link.control_api().get_rules(v1::GetRulesRequest::default()).await })
+            .await?;
+        let mut rules = Vec::new();
+        if let Some(set) = &found.rule_set {
+            let parsed = RuleSet::parse(&found.rules).ok().filter(|parsed| parsed.digest().0.as_slice() == set.digest);
+            rules.extend(parsed.context("the node sent rules with a wrong digest")?.rules().cloned());
+        }
+        rules.sort_by_key(|it| Reverse(it.severity));
+        let (keys, since_unix_ns) = (rules.iter().map(|it| at.key(Dimension::Rule, &it.id)).collect::<Vec<_>>(), now_ns() - 24 * HOUR_NS);
+        let counts = at.count(&keys, since_unix_ns).await?;
+        let lately = counts.iter().enumerate().filter(|(_, it)| it.recent > 0).map(|(place, _)| place).collect();
+        Ok(Self { set: found.rule_set, text: found.rules, rules: rules.into_iter().zip(counts).collect(), lately, since_unix_ns })
+    }
+
+    pub(super) fn add(&mut self, entry: &LogEntry) {
+        for finding in entry.decision.iter().flat_map(|it| &it.findings) {
+            let found =
+                self.rules.iter_mut().enumerate().find(|(_, (rule, count))| rule.id == finding.rule_id && count.last_index < entry.index.0);
+            let Some((place, (_, count))) = found else { continue };
+            self.lately.extend((count.recent == 0).then_some(place));
+            *count = v1::KeyCount {
+                entries: count.entries + 1,
+                recent: count.recent + 1,
+                last_index: entry.index.0,
+                last_unix_ns: entry.committed_unix_ns,
+            };
+        }
+    }
+
+    pub(super) fn lately(&self, at: &Visit) -> Markup {
+        let rows = html! {
+            @for (rule, count) in self.lately.iter().filter_map(|place| self.rules.get(*place)) {
+                tr data-key=(rule.id) { td { (html::severity(rule.severity)) " " (at.name(Dimension::Rule, &rule.id)) } (counted(at, count)) }
+            }
+        };
+        let none = if self.rules.is_empty() {
+            "The node lists no rules in force, so no rule can match."
+        } else {
+            "The node counts no finding of the rules in force."
+        };
+        table(&["Rule", "Times", "Newest"], none, rows)
+    }
+
+    /// The command that lists those findings.
+    pub(super) fn line(&self, at: &Visit) -> Option<Line> {
+        let line = at.line("lineage --depth 0").option("from", crate::describe::time(self.since_unix_ns));
+        let rules = self.lately.iter().filter_map(|place| self.rules.get(*place));
+        (!self.lately.is_empty()).then(|| rules.fold(line, |line, (rule, _)| line.option("rule", &rule.id)))
+    }
+}
+
+fn counted(at: &Visit, count: &v1::KeyCount) -> Markup {
+    html! {
+        td { (html::number(count.recent)) }
+        td { @if count.entries > 0 { a href=(at.link("/incident", "entry", count.last_index)) { (time(count.last_unix_ns)) } } @else { span.muted { "never" } } }
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Rules {
+    in_force: Said<InForce>,
+    simulation: Said<Form>,
+}
+
+impl Screen for Rules {
+    async fn load(view: &View<Self>) -> Result<()> {
+        view.fill(|it| &mut it.in_force, view.ask(InForce::ask(view))).await;
+        if let Some(file) = &view.slip.file {
+            view.fill(|it| &mut it.simulation, view.ask(simulation(view, file))).await;
+        }
+        Ok(())
+    }
+
+    async fn add(view: &View<Self>, entries: &[LogEntry]) -> Result<()> {
+        view.update(|it| entries.iter().for_each(|entry| it.in_force.grow(entry.index.0, |rules| rules.add(entry))));
+        Ok(())
+    }
+
+    fn show(&self, at: &Visit) -> Page {
+        let form = at.upload(
+            "A report of `proofline rules simulate`, or a Cedar file to simulate (needs a role for all tenants)",
+            "Show the result",
+        );
+        let body = html! {
+            @if let Some(file) = &at.slip.file { (self.result(at, file)) }
+            (self.in_force.panel("In force", |it| in_force(at, it)))
+            (panel("Simulation", html! {}, form))
+        };
+        let mut lines = vec![Line::new("rules show"), Line::new("rules simulate rules.cedar --out simulation.json")];
+        lines.extend(self.in_force.get().and_then(|it| it.line(at)));
+        Page { title: "Rules".to_owned(), body, lines }
+    }
+}
+
+fn as_text(file: &[u8]) -> Result<&str> {
+    Ok(std::str::from_utf8(file).context("the file is not UTF-8 text")?.trim_start_matches('\u{feff}'))
+}
+
+fn is_report(file: &[u8]) -> bool {
+    as_text(file).is_ok_and(|text| text.trim_start().starts_with('{'))
+}
+
+async fn simulation(at: &Visit, file: &[u8]) -> Result<Form> {
+    if is_report(file) {
+        let report: Form = serde_json::from_str(as_text(file)?).context("the file is not a simulation report")?;
+        ensure!(report.origin == at.connection().profile.origin, "the report is about another ledger, {}", report.origin);
+        return Ok(report);
+    }
+    let set = RuleSet::parse(as_text(file)?).map_err(|problems| anyhow!(pack::said("the file".as_ref(), &problems)))?;
+    Ok(simulate(&set, 0, None, at.connection()).await?.form)
+}
+
+fn in_force(at: &Visit, of: &InForce) -> Markup {
+    let rows = html! {
+        @for (rule, count) in &of.rules {
+            tr data-key=(rule.id) {
+                td { (at.name(Dimension::Rule, &rule.id)) div.muted { (text(&rule.description)) } }
+                td { (html::severity(rule.severity)) }
+                td { (rule.consequence.name().replace('_', " ")) @if rule.mode == Mode::Observe { " (observes only)" } }
+                (counted(at, count))
+            }
+        }
+    };
+    html! {
+        @if let Some(set) = &of.set {
+            dl {
+                dt { "Since" } dd { (time(set.activated_unix_ns)) ", entry " (set.activated_index) }
+                dt { "Activated by" } dd { (text_or(&set.activated_by.join(" and "), "operators whom an earlier log names")) }
+                dt { "Digest" } dd { code { (hex::encode(&set.digest)) } }
+            }
+        }
+        (table(&["Rule", "Severity", "When it matches", "Last 24 hours", "Newest finding"], "The node lists no rules in force.", rows))
+        @if !of.rules.is_empty() { details { summary { "The Cedar text" } pre { (escape_json(&of.text.replace("\r\n", "\n"))) } } }
+    }
+}
+
+impl Rules {
+    fn result(&self, at: &Visit, file: &[u8]) -> Markup {
+        let is_signed_for =
+            self.in_force.get().and_then(|it| it.set.as_ref()).is_some_and(|it| it.simulation_digest == blake3::hash(file).as_bytes());
+        let body = self.simulation.show(|found| {
+            let rows = html! {
+                @for (rule, it) in &found.rules {
+                    tr {
+                        @for cell in [rule, &it.kept, &it.added, &it.removed] { td { (text(cell)) } }
+                        td { @for index in it.examples.iter().filter_map(|index| index.parse().ok()) { (at.entry(index)) " " } }
+                    }
+                }
+            };
+            html! {
+                p {
+                    (text(&found.events)) " events from entry " (text(&found.from)) " to before " (text(&found.to)) ", each judged by itself. "
+                    @if is_signed_for { "The activation of the rules in force names this report." }
+                }
+                (table(&["Rule", "Same findings", "Added", "Removed", "First entries"], "The simulation lists no finding.", rows))
+            }
+        });
+        panel(
+            "Result of the simulation",
+            if is_report(file) {
+                html! { span.basis { "Word of the file" } }
+            } else {
+                self.simulation.basis()
+            },
+            body,
+        )
+    }
+}

@@ -1,0 +1,131 @@
+//! Session: its timeline with verdicts, outcomes and gaps, and the sessions below it.
+
+use std::collections::BTreeSet;
+
+use anyhow::Result;
+use maud::{Markup, html};
+use proofline_client::Link;
+use proofline_proto::logs;
+use proofline_proto::v1::{self, Dimension, TargetKind};
+use proofline_verifier::{LogEntry, Watched};
+
+use crate::command::console::{
+    export,
+    frame::Page,
+    html::{self, Tone, happened, panel, table, text, time},
+    query::Query,
+    said::Said,
+    stopping::{Stopping, decide},
+    trail::{self, Proof, Trail, is_refused, session_of},
+    view::{Screen, View},
+    visit::Visit,
+};
+use crate::command::{approval::now_ns, sealed};
+
+#[derive(Default)]
+pub(super) struct Session {
+    stopping: Said<Stopping>,
+    /// What came for it after its seal.
+    rejected: Option<String>,
+    trail: Trail,
+}
+
+fn question(at: &Visit) -> Query {
+    trail::below(Query::of("session", at.query.text("id"))).and("kind", "session")
+}
+
+impl Screen for Session {
+    async fn load(view: &View<Self>) -> Result<()> {
+        let id = view.query.needed("id")?;
+        view.fill(|it| &mut it.stopping, view.ask(Stopping::ask(view, &[view.target(TargetKind::Session, id)], false))).await;
+        if let Some(last) = view.read(|it| it.stopping.get()?.session(id).filter(|found| found.sealed).map(|found| found.last_index)) {
+            let call = |link: Link| {
+                let request =
+                    v1::ListSessionRequest { tenant_id: view.tenant.clone(), session_id: id.to_owned(), from_position: 0, page_size: 1 };
+                async move { link.audit_api().list_session(request).await }
+            };
+            let page = view.connection().client.of_log(logs::log_of(last)).call(call).await?;
+            view.update(|it| it.rejected = Some(sealed::rejected(&page.rejected, page.rejected_unknown)));
+        }
+        view.trace(|it| &mut it.trail, &question(view)).await
+    }
+
+    async fn add(view: &View<Self>, entries: &[LogEntry]) -> Result<()> {
+        view.update(|it| (it.stopping.add(entries), it.trail.add(view, entries)));
+        Ok(())
+    }
+
+    fn show(&self, at: &Visit) -> Page {
+        let (id, trail) = (at.query.text("id"), &self.trail);
+        let below = self.stopping.sessions(at, trail, &trail.tree(|of, _| of == id), "No session is in the log under this id.");
+        let body = html! {
+            div data-key="state" { (self.stopping.state(at, &at.target(TargetKind::Session, id), trail, Tone::Plain)) }
+            div.actions {
+                (export::button(at, &question(at), "Export the evidence"))
+                a.button href=(at.link("/lineage", "session", id)) { "Lineage" }
+                a.button href=(at.link("/incident", "session", id)) { "How far it got" }
+                (decide(at, "revoke", id, "Contain"))
+                @if self.rejected.is_none() { (decide(at, "seal", id, "Seal")) }
+            }
+            div.columns.fixed.low {
+                (self.stopping.panel("Summary", |it| self.summary(at, it.session(id))))
+                (panel("Sessions below it", trail.basis(), below))
+            }
+            (panel("Timeline", trail.basis(), self.timeline(at, id)))
+        };
+        let lines =
+            vec![at.line("session show").operand(id), trail::line(at.line("lineage"), &question(at)), export::line(at, &question(at))];
+        Page { title: format!("Session {id}"), body, lines }
+    }
+}
+
+impl Session {
+    fn summary(&self, at: &Visit, session: Option<&v1::SessionSummary>) -> Markup {
+        let Some(it) = session else { return html::empty("The node listed no such session. Check the spelling and the tenant.") };
+        html! {
+            dl {
+                dt { "Agent" } dd { (at.name(Dimension::Agent, &it.agent_id)) }
+                dt { "For" } dd { (at.person(it.initiator.as_ref())) " " span.muted { (text(it.initiator.as_ref().map_or("", |by| &by.issuer))) } }
+                @if !it.parent_session_id.is_empty() { dt { "Below" } dd { (at.name(Dimension::Session, &it.parent_session_id)) } }
+                dt { "Entries" } dd { (html::number(it.entries)) ", from " (at.entry(it.first_index)) " to " (at.entry(it.last_index)) }
+                dt { "Seal" } dd { @if let Some(rejected) = &self.rejected { "Sealed. Rejected since: " (rejected) } @else { "Not sealed: more may follow" } }
+            }
+        }
+    }
+
+    fn timeline(&self, at: &Visit, id: &str) -> Markup {
+        let own: Vec<_> = self.trail.entries.values().filter(|it| session_of(it) == id).collect();
+        let beside: BTreeSet<_> = own.iter().filter_map(|it| Some(self.trail.outcome_of(it)?.index)).collect();
+        // An outcome stands beside its intent. It has a row too if a rule found something in it.
+        let has_rule = |entry: &LogEntry| entry.decision.iter().flat_map(|it| &it.findings).any(|it| it.kind() != v1::FindingKind::BuiltIn);
+        let entries: Vec<_> = own.iter().copied().filter(|it| !beside.contains(&it.index) || has_rule(it)).collect();
+        let mut watched = Watched::default();
+        own.iter().for_each(|entry| watched.add(entry));
+        // Before the last page, a connector only seems to have fallen silent.
+        if matches!(self.trail.proof, Proof::Complete(_)) {
+            watched.read_at(now_ns());
+        }
+        let after = |unix_ns| entries.iter().rposition(|it| happened(it) <= unix_ns).unwrap_or(0);
+        let gaps: Vec<_> =
+            watched.gaps(&(at.tenant.clone(), id.to_owned())).into_iter().map(|gap| (after(gap.from_unix_ns), gap)).collect();
+        let (shown, links) = at.pages("page", entries.len());
+        let rows = html! {
+            @for (place, entry) in entries.iter().enumerate().skip(shown.start).take(shown.len()) {
+                (self.trail.row(at, entry, false))
+                @for (_, gap) in gaps.iter().filter(|(after, _)| *after == place) {
+                    tr.gap data-key={ "gap" (gap.from_unix_ns) } { td colspan="5" {
+                        strong { "Gap. " } "Nobody watched from " (time(gap.from_unix_ns)) @if let Some(to) = gap.to_unix_ns { " to " (time(to)) } @else { " on" } "."
+                    } }
+                }
+            }
+        };
+        let refused = own.iter().filter(|it| trail::is_action(it) && is_refused(it)).count();
+        html! {
+            (self.trail.trouble())
+            p { strong { (self.trail.total(own.len(), "entry")) } " · " (html::count(refused, "action")) " not allowed" @if !gaps.is_empty() { " · " (html::count(gaps.len(), "gap")) } }
+            (links)
+            (table(&["Entry", "Time", "What", "Verdict", "Outcome"], self.trail.none("No entry of the log belongs to this session."), rows))
+            (links)
+        }
+    }
+}

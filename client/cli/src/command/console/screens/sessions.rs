@@ -1,0 +1,156 @@
+//! Sessions: a filter, the newest that match it, and the export of those.
+
+use std::collections::BTreeSet;
+
+use anyhow::Result;
+use maud::{Markup, html};
+use proofline_proto::v1::{self, Dimension, TargetKind};
+use proofline_verifier::LogEntry;
+
+use super::search::principals;
+use crate::command::console::{
+    export,
+    frame::Page,
+    html::{self, Tone, badge, table, text_or, time, words},
+    query::Query,
+    said::Said,
+    stopping::Stopping,
+    trail::{self, Trail, session_of},
+    view::{Screen, View},
+    visit::Visit,
+};
+use crate::{arguments::VerdictName, command::session::newest::Cursor};
+
+/// Fewer than the keys that one question may start from, so that a page can be exported.
+const ROWS: usize = 50;
+const VERDICTS: [(&str, &str); 5] = [
+    ("", "any"),
+    ("deny", "denied"),
+    ("require-approval", "needed an approval"),
+    ("step-up", "needed a new sign-in"),
+    ("allow", "allowed"),
+];
+
+#[derive(Default)]
+pub(super) struct Sessions {
+    subjects: Vec<String>,
+    found: Said<Vec<v1::SessionOverview>>,
+    next: Option<Cursor>,
+    is_finished: bool,
+    stopping: Said<Stopping>,
+    /// How many events came since the list, and the newest.
+    news: Option<(u64, LogEntry)>,
+}
+
+impl Screen for Sessions {
+    async fn load(view: &View<Self>) -> Result<()> {
+        let (asked, client) = (&view.query, &view.connection().client);
+        let people = if let Some(typed) = asked.get("person") { principals(view, typed.trim()).await? } else { BTreeSet::new() };
+        let filter = v1::SessionFilter {
+            agent_id: asked.text("agent").to_owned(),
+            subjects: people.into_iter().map(|(_, subject)| subject).collect::<BTreeSet<_>>().into_iter().collect(),
+            tool: asked.text("tool").to_owned(),
+            resource: asked.text("resource").to_owned(),
+            verdict: asked.choice("verdict")?.map_or(0, |it: VerdictName| it.verdict().into()),
+            from_unix_ns: asked.time("from")?.unwrap_or_default(),
+            to_unix_ns: asked.time("to")?.unwrap_or_default(),
+        };
+        view.update(|it| it.subjects.clone_from(&filter.subjects));
+        let mut cursor = Some(asked.number("before")?.map_or(Cursor::start(client).await?, Cursor));
+        let (mut found, mut size) = (Vec::new(), None);
+        while let Some(from) = cursor.filter(|_| found.len() < ROWS) {
+            let (page, next) = from.page(&view.tenant, &filter, ROWS - found.len(), client).await?;
+            found.extend(page.sessions);
+            cursor = next;
+            view.update(|it| it.found = Said::By(view.word(*size.get_or_insert(page.size)), found.clone()));
+        }
+        view.update(|it| (it.next, it.is_finished) = (cursor, true));
+        let listed: Vec<_> = found.into_iter().filter_map(|it| it.session).collect();
+        view.fill(|it| &mut it.stopping, view.ask(Stopping::among(view, listed))).await;
+        Ok(())
+    }
+
+    async fn add(view: &View<Self>, entries: &[LogEntry]) -> Result<()> {
+        view.update(|it| {
+            it.stopping.add(entries);
+            let from = if let Said::By(word, _) = &it.found { word.size } else { 0 };
+            let events = || entries.iter().filter(|entry| entry.index.0 >= from && entry.event.is_some() && entry.session.is_some());
+            if let Some(newest) = events().next_back() {
+                it.news = Some((it.news.as_ref().map_or(0, |(count, _)| *count) + events().count() as u64, newest.clone()));
+            }
+        });
+        Ok(())
+    }
+
+    fn show(&self, at: &Visit) -> Page {
+        let body = html! {
+            form.fields action="/sessions" {
+                (html::hidden(&Query::of("tenant", &at.tenant)))
+                (at.field("Agent", "agent", "text", "")) (at.field("Person", "person", "text", ""))
+                (at.field("Tool", "tool", "text", "server/name")) (at.field("Resource", "resource", "text", ""))
+                (at.select("Verdict", "verdict", &VERDICTS))
+                (at.field("From (UTC)", "from", "datetime-local", "")) (at.field("To (UTC)", "to", "datetime-local", ""))
+                button.primary { "Filter" }
+            }
+            p.ticker {
+                @if let Some((count, newest)) = &self.news {
+                    a href=(at.again()) { (html::count(*count, "new event")) } " since this list. The newest is in "
+                    (at.name(Dimension::Session, session_of(newest))) ": " (html::what(newest)) " " (at.verdict(newest))
+                }
+            }
+            (self.found.panel("Newest first", |found| self.list(at, found)))
+        };
+        let line = at.line("session list --newest").options(&["agent", "tool", "resource", "verdict"], &at.query);
+        let line = self.subjects.iter().fold(line, |line, subject| line.option("person", subject));
+        let line =
+            line.option("happened-from", trail::time_option(&at.query, "from")).option("happened-to", trail::time_option(&at.query, "to"));
+        Page { title: "Sessions".to_owned(), body, lines: vec![line] }
+    }
+}
+
+impl Sessions {
+    fn list(&self, at: &Visit, found: &[v1::SessionOverview]) -> Markup {
+        let ids: BTreeSet<_> = found.iter().filter_map(|it| Some(&it.session.as_ref()?.session_id)).collect();
+        let question = ids.iter().fold(Query::of("direction", "none").and("depth", 0), |asked, id| asked.and("session", id));
+        let rows = html! { @for it in found { @if let Some(session) = &it.session { (self.row(at, it, session)) } } };
+        let none = if self.is_finished { "The node lists no session that matches. That is no proof: the lineage of an id is." } else { "" };
+        html! {
+            div.actions {
+                @if !self.is_finished { (badge(Tone::Open, format!("Unfinished: {} so far", html::count(ids.len(), "session")))) }
+                @else if !ids.is_empty() { (export::button(at, &question, &format!("Export this selection: {}", html::count(ids.len(), "session")))) }
+                @if let Some(next) = self.next {
+                    a href=(at.address("/sessions", &at.query.without(&["before", "view", "slip"]).and("before", next.0))) { "Older sessions" }
+                    span.muted { "The export covers this page only." }
+                }
+            }
+            (table(&["Session", "Began", "Who", "Why", "Outcome", "Record", "Seen by"], none, rows))
+        }
+    }
+
+    fn row(&self, at: &Visit, it: &v1::SessionOverview, session: &v1::SessionSummary) -> Markup {
+        let case =
+            self.stopping.get().and_then(|known| known.in_force(&at.target(TargetKind::Session, &session.session_id), &Trail::default()));
+        let some = if it.partial { "at least " } else { "" };
+        html! {
+            tr {
+                td { (at.name(Dimension::Session, &session.session_id)) }
+                td { (time(it.first_unix_ns)) }
+                td { (at.name(Dimension::Agent, &session.agent_id)) " for " (at.person(session.initiator.as_ref())) }
+                td { (text_or(&it.purpose, "not declared")) }
+                td {
+                    @if case.is_some() { (badge(Tone::Bad, "contained")) }
+                    @else if it.outcome == 0 { span.muted { "no end recorded" } } @else { (words(it.outcome())) }
+                    @if it.refused > 0 { " " (badge(Tone::Open, format!("{some}{} not allowed", it.refused))) }
+                }
+                td {
+                    (html::count(session.entries, "entry")) @if session.sealed { ", sealed" } @else { ", not sealed" }
+                    div.muted {
+                        @if it.unresolved > 0 { (some) (html::count(it.unresolved, "outcome")) " missing" }
+                        @else if it.partial { "read in part" } @else { "no outcome missing" }
+                    }
+                }
+                td { (it.vantages().map(|from| words(from).replace(" observed", "")).collect::<Vec<_>>().join(", ")) }
+            }
+        }
+    }
+}

@@ -1,0 +1,198 @@
+//! The routes. Every GET only reads; forms are posted, and lead to a page.
+
+use std::{
+    convert::Infallible,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use anyhow::{Context as _, Result, anyhow};
+use axum::{
+    Router,
+    body::Bytes,
+    extract::{Request, State},
+    http::{
+        StatusCode, Uri,
+        header::{CONTENT_DISPOSITION, CONTENT_TYPE},
+    },
+    middleware,
+    response::{
+        Html, IntoResponse as _, Redirect, Response, Sse,
+        sse::{Event, KeepAlive},
+    },
+    routing::{get, post},
+};
+use futures::stream;
+use multer::{Constraints, Multipart, SizeLimit};
+use tokio::{
+    net::TcpListener,
+    time::{sleep, timeout},
+};
+
+use super::{
+    export, frame,
+    gate::{self, Gate},
+    peer::Peer,
+    query::{Query, local},
+    said::Problem,
+    screens, sign,
+    view::OpenView,
+    visit::{Console, Slip, Visit, locked, random_id},
+};
+
+/// After this long a page is sent with what it has. The rest follows as updates, or behind a link.
+const FIRST_VIEW_AFTER: Duration = Duration::from_millis(400);
+const REST_WITHIN: Duration = Duration::from_secs(30);
+const UPDATE_EVERY: Duration = Duration::from_millis(250);
+const VIEWS_MAX: usize = 16;
+/// A node works on three answers for a reader at once, so a new page ends the unfinished ones that nobody has watched for this long.
+const ABANDONED_AFTER: Duration = Duration::from_secs(2);
+const FORGOTTEN_AFTER: Duration = Duration::from_hours(1);
+const UPLOAD_BYTES_MAX: u64 = 1 << 20;
+
+struct Site {
+    console: Arc<Console>,
+    views: Mutex<Vec<Arc<OpenView>>>,
+}
+
+type Shared = State<Arc<Site>>;
+
+pub(super) async fn serve(listener: TcpListener, gate: Gate, console: Console) -> Result<()> {
+    let fixed = |kind: &'static str, text: &'static str| get(move || async move { ([(CONTENT_TYPE, kind)], text) });
+    let routes = Router::new()
+        .route("/static/style.css", fixed("text/css; charset=utf-8", include_str!("static/style.css")))
+        .route("/static/live.js", fixed("text/javascript; charset=utf-8", include_str!("static/live.js")))
+        .route("/static/icon.svg", fixed("image/svg+xml", include_str!("static/icon.svg")))
+        .route("/live", get(live))
+        .route("/file", get(file).post(upload))
+        .route("/sign", post(signed))
+        .route("/export", post(exported))
+        .route("/", get(page))
+        .route("/{page}", get(page))
+        .layer(middleware::from_fn_with_state(Arc::new(gate), gate::guard))
+        .with_state(Arc::new(Site { console: Arc::new(console), views: Mutex::default() }));
+    Ok(axum::serve(listener, routes.into_make_service_with_connect_info::<Peer>()).await?)
+}
+
+impl Site {
+    fn visit(&self, uri: &Uri) -> Visit {
+        Visit::new(&self.console, uri.path(), Query::parse(uri.query().unwrap_or_default().as_bytes()))
+    }
+
+    fn view(&self, at: &Visit) -> Option<Arc<OpenView>> {
+        locked(&self.views).iter().find(|view| view.visit.view == at.query.text("view")).cloned()
+    }
+
+    fn keep(&self, view: OpenView) -> Arc<OpenView> {
+        let (view, mut views) = (Arc::new(view), locked(&self.views));
+        views.retain(|it| it.unwatched_for() < if it.status.borrow().is_loaded { FORGOTTEN_AFTER } else { ABANDONED_AFTER });
+        views.sort_by_cached_key(|it| it.unwatched_for());
+        views.truncate(VIEWS_MAX - 1);
+        views.push(Arc::clone(&view));
+        view
+    }
+}
+
+fn failed(at: &Visit, status: StatusCode, title: &str, error: anyhow::Error) -> Response {
+    (status, Html(frame::failure(at, title, error.into()).0)).into_response()
+}
+
+async fn page(State(site): Shared, uri: Uri) -> Response {
+    let (mut at, ours) = (site.visit(&uri), &site.console.connection.profile.origin);
+    if let Some(theirs) = at.query.get("ledger").filter(|theirs| theirs != ours) {
+        let error = anyhow!(
+            "the link is for the ledger {theirs}, and this console shows {ours}. Stop it, and start `proofline console` with a profile of the other ledger"
+        );
+        return failed(&site.visit(&Uri::default()), StatusCode::CONFLICT, "This console is of another ledger", error);
+    }
+    let Some(open) = screens::at(&at.path) else {
+        return failed(&at, StatusCode::NOT_FOUND, "No such page", anyhow!("the console has no page at this address"));
+    };
+    let (found, id) = (at.find_tenant().await, random_id());
+    // These two pages are of use without a tenant.
+    match if matches!(at.path.as_str(), "/cluster" | "/command") { id } else { found.and(id) } {
+        Ok(id) => at.view = id,
+        Err(error) => return failed(&at, StatusCode::SERVICE_UNAVAILABLE, "Nothing can be shown", error),
+    }
+    let (view, within) = match site.view(&at).filter(|view| view.visit.again() == at.again()) {
+        Some(view) => (view, REST_WITHIN),
+        None => (site.keep(open(at.clone())), FIRST_VIEW_AFTER),
+    };
+    at.view.clone_from(&view.visit.view);
+    drop(timeout(within, view.status.clone().wait_for(|it| it.is_loaded)).await);
+    Html(view.render(&at).0).into_response()
+}
+
+/// Sends the whole page again whenever it has changed.
+async fn live(State(site): Shared, uri: Uri) -> Response {
+    let asked = site.visit(&uri);
+    let Some(view) = site.view(&asked) else { return StatusCode::GONE.into_response() };
+    let (at, mut status) = (Visit { query: asked.query, slip: asked.slip, ..view.visit.clone() }, view.status.clone());
+    status.mark_changed();
+    let updates = stream::unfold((view.watch(), at, status, String::new()), |(watcher, at, mut status, sent)| async move {
+        loop {
+            sleep(if sent.is_empty() { Duration::ZERO } else { UPDATE_EVERY }).await;
+            status.changed().await.ok()?;
+            let page = watcher.0.render(&at).0;
+            if page != sent {
+                let event = Event::default().data(serde_json::Value::from(page.as_str()).to_string());
+                return Some((Ok::<_, Infallible>(event), (watcher, at, status, page)));
+            }
+        }
+    });
+    Sse::new(updates).keep_alive(KeepAlive::default()).into_response()
+}
+
+fn attachment(name: &str, bytes: Bytes) -> Response {
+    let name: String = name.chars().map(|it| if it.is_ascii_alphanumeric() || it == '.' { it } else { '-' }).collect();
+    ([(CONTENT_TYPE, "application/octet-stream".to_owned()), (CONTENT_DISPOSITION, format!("attachment; filename=\"{name}\""))], bytes)
+        .into_response()
+}
+
+async fn file(State(site): Shared, uri: Uri) -> Response {
+    let at = site.visit(&uri);
+    match at.slip.file.clone() {
+        Some(bytes) => attachment(&format!("{}.command", at.query.text("name")), bytes),
+        None => failed(&at, StatusCode::GONE, "The file is gone", anyhow!("the console no longer has this file: sign the command again")),
+    }
+}
+
+/// Leads to the page that a form has earned, or back to the form with what went wrong.
+fn onward(at: &Visit, done: Result<(String, Slip)>) -> Response {
+    let (address, slip) = done.unwrap_or_else(|error| {
+        let problem = Problem::from(error);
+        let typed = Query::of("reason", at.query.text("reason")).and("verdict", at.query.text("verdict"));
+        (local(at.query.text("back")).to_owned(), Slip { message: Some((problem.exit, problem.text)), typed, file: at.slip.file.clone() })
+    });
+    let (path, query) = address.split_once('?').unwrap_or((&address, ""));
+    match at.console.keep(slip) {
+        Ok(id) => Redirect::to(&format!("{path}?{}", Query::parse(query.as_bytes()).without(&["slip"]).and("slip", id))).into_response(),
+        Err(error) => failed(at, StatusCode::INTERNAL_SERVER_ERROR, "The result cannot be shown", error),
+    }
+}
+
+async fn signed(State(site): Shared, form: Bytes) -> Response {
+    let at = Visit::new(&site.console, "/", Query::parse(&form));
+    onward(&at, sign::submit(&at).await)
+}
+
+async fn exported(State(site): Shared, form: Bytes) -> Response {
+    let at = Visit::new(&site.console, "/", Query::parse(&form));
+    match export::file(&at).await {
+        Ok((name, bytes)) => attachment(&name, bytes.into()),
+        Err(error) => onward(&at, Err(error.context("nothing was exported"))),
+    }
+}
+
+/// Keeps a file for the page that sent it.
+async fn upload(State(site): Shared, request: Request) -> Response {
+    let (at, (parts, body)) = (site.visit(request.uri()), request.into_parts());
+    let read = async {
+        let boundary = multer::parse_boundary(parts.headers.get(CONTENT_TYPE).context("the form has no type")?.to_str()?)?;
+        let limit = Constraints::new().size_limit(SizeLimit::new().whole_stream(UPLOAD_BYTES_MAX));
+        let mut form = Multipart::with_constraints(body.into_data_stream(), boundary, limit);
+        let file = form.next_field().await?.context("the form has no file")?.bytes().await?;
+        anyhow::Ok((local(at.query.text("back")).to_owned(), Slip { file: Some(file), ..Slip::default() }))
+    };
+    onward(&at, read.await.context("the file was not read; it may have at most 1 MiB"))
+}

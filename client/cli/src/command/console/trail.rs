@@ -1,0 +1,350 @@
+//! The entries that keys lead to: verified page by page, then continued from the stream without a proof.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Result, ensure};
+use maud::{Markup, html};
+use proofline_proto::v1::{self, Dimension, Verdict, event::Body};
+use proofline_verifier::{DEPTH_MAX, EntryKey, EntryKeys, Extent, LineageEdge, LineageNode, LogEntry, rfc3339_of_nanoseconds};
+
+use super::{
+    html::{self, Tone, badge, happened, text, words},
+    query::Query,
+    said::Problem,
+    shell::Line,
+    view::{Screen, View},
+    visit::Visit,
+};
+use crate::{
+    arguments::{DirectionName, KeyArguments, ReachArguments, WindowEnd},
+    command::{lineage, question},
+    exit::Exit,
+};
+
+/// The fields of a question have the names of the options of `proofline lineage`.
+pub(super) const KEYS: [&str; 10] =
+    ["session", "agent", "principal", "resource", "tool", "server", "system", "credential", "collector", "rule"];
+pub(super) const PURPOSE: &str = "console";
+/// What one page holds in memory.
+const ENTRIES_MAX: usize = 50_000;
+
+/// Reads a question as the command line would.
+pub(super) fn arguments(tenant: &str, asked: &Query) -> Result<(KeyArguments, ReachArguments)> {
+    let [session, agent, principal, resource, tool, server, system, credential, collector, rule] = KEYS.map(|name| asked.all(name));
+    let tenant = Some(tenant.to_owned());
+    let depth = asked.number("depth")?.unwrap_or(8);
+    ensure!(depth <= DEPTH_MAX.into(), "a question follows at most {DEPTH_MAX} steps");
+    let reach = ReachArguments {
+        direction: asked.choice("direction")?.unwrap_or(DirectionName::Both),
+        depth: u32::try_from(depth)?,
+        kind: asked.choice("kind")?.into_iter().collect(),
+        from: asked.time("from")?.map(WindowEnd::UnixNs),
+        to: asked.time("to")?.map(WindowEnd::UnixNs),
+        purpose: asked.get("purpose").unwrap_or(PURPOSE).to_owned(),
+    };
+    Ok((KeyArguments { session, agent, principal, resource, tool, server, system, credential, collector, rule, tenant }, reach))
+}
+
+/// The question for everything below some keys.
+pub(super) fn below(keys: Query) -> Query {
+    keys.and("direction", "down").and("depth", DEPTH_MAX)
+}
+
+pub(super) fn time_option(asked: &Query, name: &str) -> String {
+    asked.time(name).ok().flatten().map(rfc3339_of_nanoseconds).unwrap_or_default()
+}
+
+/// Adds a question to a command.
+pub(super) fn line(command: Line, asked: &Query) -> Line {
+    let line = command.options(&KEYS, asked).options(&["direction", "depth", "kind"], asked);
+    line.option("from", time_option(asked, "from")).option("to", time_option(asked, "to"))
+}
+
+#[derive(Default)]
+pub(super) enum Proof {
+    #[default]
+    Unfinished,
+    /// The answer has every matching entry before this index.
+    Complete(u64),
+    Incomplete(u64, String),
+    Failed(Problem),
+}
+
+/// What the entries say about one session.
+#[derive(Default)]
+pub(super) struct Run {
+    pub(super) agent: String,
+    pub(super) initiator: Option<v1::Principal>,
+    /// Its parent, and the sessions that spawned it.
+    pub(super) above: BTreeSet<String>,
+    pub(super) credentials: BTreeSet<String>,
+    pub(super) events: u64,
+    /// Index and time of its last event.
+    pub(super) last: (u64, u64),
+    pub(super) has_ended: bool,
+}
+
+/// How a key was reached. The greater is the worse.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Touch {
+    pub(super) classification: v1::Classification,
+    pub(super) allowed: u64,
+    pub(super) refused: u64,
+}
+
+#[derive(Default)]
+pub(super) struct Trail {
+    pub(super) proof: Proof,
+    pub(super) entries: BTreeMap<u64, LogEntry>,
+    pub(super) starts: BTreeSet<EntryKey>,
+    pub(super) nodes: Vec<LineageNode>,
+    pub(super) edges: Vec<LineageEdge>,
+    pub(super) runs: BTreeMap<String, Run>,
+    pub(super) reached: BTreeMap<Dimension, BTreeMap<String, Touch>>,
+    /// The outcome of each intent, by session and event id.
+    outcomes: BTreeMap<(String, Vec<u8>), u64>,
+    unproven: BTreeSet<u64>,
+    /// Sessions whose later entries belong to the answer, as do those of sessions that begin below them.
+    followed: BTreeSet<String>,
+    question: v1::LineageQuestion,
+    node: String,
+}
+
+impl<S: Screen> View<S> {
+    /// Asks a question, and shows each page once it is verified.
+    pub(super) async fn trace(&self, part: fn(&mut S) -> &mut Trail, asked: &Query) -> Result<()> {
+        let (keys, reach) = arguments(&self.tenant, asked)?;
+        let question = question::of_keys(&keys, &reach)?;
+        let starts = question.starts.iter().filter_map(EntryKey::parse).collect();
+        self.update(|screen| *part(screen) = Trail { starts, question: question.clone(), ..Trail::default() });
+        let traced = lineage::trace(question, reach.purpose, self.connection(), |page, _| {
+            self.update(|screen| part(screen).add_page(&page.verified))
+        })
+        .await;
+        let proof = match traced {
+            Ok(it) if it.summary.extent == Extent::Complete => Proof::Complete(it.summary.question.to.0),
+            Ok(it) => {
+                Proof::Incomplete(it.summary.question.to.0, [it.extent().1].into_iter().chain(it.losses()).collect::<Vec<_>>().join("; "))
+            }
+            Err(error) => Proof::Failed(error.into()),
+        };
+        // Without a majority no question is recorded or answered. A node still lists a session.
+        let listed = if matches!(&proof, Proof::Failed(it) if it.exit == Exit::Unreachable) { keys.session } else { Vec::new() };
+        for session in listed {
+            let Ok(found) = self.connection().in_short().client.session(&self.session(&session)).await else { break };
+            let entries: Vec<_> = found.members.iter().filter_map(|it| LogEntry::parse(&it.entry).ok()).collect();
+            self.update(|screen| part(screen).add(self, &entries));
+        }
+        self.update(|screen| part(screen).proof = proof);
+        Ok(())
+    }
+}
+
+pub(super) fn body(of: &LogEntry) -> Option<&Body> {
+    of.event.as_ref()?.body.as_ref()
+}
+
+pub(super) fn action_of(entry: &LogEntry) -> Option<v1::command::Action> {
+    let v1::entry_core::Body::Command(signed) = &entry.body else { return None };
+    <v1::Command as prost::Message>::decode(signed.command.as_slice()).ok()?.action
+}
+
+pub(super) fn session_of(entry: &LogEntry) -> &str {
+    entry.session.as_ref().map_or("", |it| &it.session_id)
+}
+
+pub(super) fn is_action(entry: &LogEntry) -> bool {
+    let acts = matches!(
+        body(entry),
+        Some(
+            Body::ActionIntent(_)
+                | Body::DataAccess(_)
+                | Body::MemoryAccess(_)
+                | Body::CredentialUsed(_)
+                | Body::SubAgentSpawned(_)
+                | Body::HandedOff(_)
+        )
+    );
+    acts && entry.same_call_as().is_none()
+}
+
+pub(super) fn is_refused(entry: &LogEntry) -> bool {
+    entry.decision.as_ref().is_some_and(|it| it.verdict() != Verdict::Allow)
+}
+
+impl Trail {
+    fn add_page(&mut self, page: &proofline_verifier::VerifiedPage) -> Result<()> {
+        let more = html::number(ENTRIES_MAX);
+        ensure!(
+            self.entries.len() < ENTRIES_MAX,
+            "the answer has more than {more} entries. Ask for a shorter time, or use the command below"
+        );
+        page.found.iter().for_each(|found| self.insert(&found.entry, &EntryKeys::of(&found.entry)));
+        let read = page.nodes.iter().filter(|it| it.key.dimension == Dimension::Session && it.distance < self.question.depth);
+        self.followed.extend(read.map(|it| it.key.value.clone()));
+        self.nodes.extend_from_slice(&page.nodes);
+        self.edges.extend_from_slice(&page.edges);
+        Ok(())
+    }
+
+    /// Adds the entries of a stream that belong to the answer.
+    pub(super) fn add(&mut self, at: &Visit, entries: &[LogEntry]) {
+        let goes_down =
+            self.question.depth > 1 && matches!(self.question.direction(), v1::LineageDirection::Down | v1::LineageDirection::Both);
+        // A node's word never adds to the stretch that a proof covers.
+        let from = if let Proof::Complete(to) = self.proof { to } else { 0 };
+        let window = self.question.from_unix_ns..=self.question.to_unix_ns.wrapping_sub(1);
+        for entry in entries.iter().filter(|it| it.index.0 >= from && window.contains(&it.committed_unix_ns)) {
+            let keys = EntryKeys::of(entry);
+            let leads_here =
+                |key: &EntryKey| key.dimension == Dimension::Session || (goes_down && key.dimension == Dimension::ParentSession);
+            let belongs =
+                keys.carried.iter().any(|key| self.starts.contains(key) || (leads_here(key) && self.followed.contains(&key.value)));
+            if !belongs || self.entries.contains_key(&entry.index.0) {
+                continue;
+            }
+            if goes_down {
+                let sessions = keys.own_session.iter().chain(&keys.down).filter(|key| key.dimension == Dimension::Session);
+                self.followed.extend(sessions.map(|key| key.value.clone()));
+            }
+            if self.unproven.len() >= ENTRIES_MAX {
+                self.proof = Proof::Failed(anyhow::anyhow!("too many entries came since this page asked: ask again").into());
+                return;
+            }
+            self.node = at.word(0).node;
+            self.unproven.insert(entry.index.0);
+            self.insert(entry, &keys);
+        }
+    }
+
+    fn insert(&mut self, entry: &LogEntry, keys: &EntryKeys) {
+        let is_new = self.entries.insert(entry.index.0, entry.clone()).is_none();
+        let Some(event) = entry.event.as_ref().filter(|_| is_new) else { return };
+        let resources: Vec<&v1::Resource> = match &event.body {
+            Some(Body::ActionIntent(it)) => it.resources.iter().collect(),
+            Some(Body::ActionOutcome(it)) => it.accesses.iter().filter_map(|access| access.resource.as_ref()).collect(),
+            Some(Body::DataAccess(it)) => it.resource.iter().collect(),
+            _ => Vec::new(),
+        };
+        for key in &keys.carried {
+            let touch = self.reached.entry(key.dimension).or_default().entry(key.value.clone()).or_default();
+            *(if is_refused(entry) { &mut touch.refused } else { &mut touch.allowed }) += 1;
+            touch.classification =
+                resources.iter().filter(|it| it.uri == key.value).map(|it| it.classification()).fold(touch.classification, Ord::max);
+        }
+        let Some(session) = event.session.as_ref().filter(|it| !it.session_id.is_empty()) else { return };
+        match &event.body {
+            Some(Body::ActionOutcome(it)) => {
+                // A later report must not hide that an action succeeded.
+                let known = self.outcomes.entry((session.session_id.clone(), it.intent_event_id.clone())).or_insert(entry.index.0);
+                if it.status() == v1::OutcomeStatus::Succeeded {
+                    *known = entry.index.0;
+                }
+            }
+            Some(Body::SubAgentSpawned(it)) if !it.child_session_id.is_empty() => {
+                self.runs.entry(it.child_session_id.clone()).or_default().above.insert(session.session_id.clone());
+            }
+            _ => {}
+        }
+        let run = self.runs.entry(session.session_id.clone()).or_default();
+        run.events += 1;
+        run.above.extend(Some(session.parent_session_id.clone()).filter(|it| !it.is_empty()));
+        if let Some(by) = &event.attribution {
+            by.agent.iter().filter(|it| !it.agent_id.is_empty()).for_each(|it| run.agent.clone_from(&it.agent_id));
+            run.initiator = run.initiator.take().or_else(|| by.initiator.clone());
+            run.credentials.extend(by.credential.iter().map(|it| it.credential_id.clone()).filter(|it| !it.is_empty()));
+        }
+        if entry.index.0 > run.last.0 && !matches!(event.body, Some(Body::Annotation(_))) {
+            (run.last, run.has_ended) = ((entry.index.0, event.observed_unix_ns), matches!(event.body, Some(Body::RunEnded(_))));
+        }
+    }
+
+    pub(super) fn is_proven(&self, index: u64) -> bool {
+        !self.unproven.contains(&index)
+    }
+
+    pub(super) fn outcome_of(&self, intent: &LogEntry) -> Option<&LogEntry> {
+        let event = intent.event.as_ref().filter(|it| matches!(it.body, Some(Body::ActionIntent(_))))?;
+        self.entries.get(self.outcomes.get(&(session_of(intent).to_owned(), event.event_id.clone()))?)
+    }
+
+    /// Returns the chosen sessions and all below them, each with its depth, parents before their children.
+    pub(super) fn tree(&self, is_top: impl Fn(&str, &Run) -> bool) -> Vec<(usize, &str, &Run)> {
+        let mut children = BTreeMap::<&str, Vec<_>>::new();
+        for (id, run) in &self.runs {
+            run.above.iter().for_each(|above| children.entry(above).or_default().push((id.as_str(), run)));
+        }
+        let mut waiting: Vec<_> =
+            self.runs.iter().rev().filter(|(id, run)| is_top(id, run)).map(|(id, run)| (0, id.as_str(), run)).collect();
+        let (mut found, mut seen) = (Vec::new(), BTreeSet::new());
+        while let Some((depth, id, run)) = waiting.pop() {
+            if seen.insert(id) {
+                found.push((depth, id, run));
+                waiting.extend(children.get(id).into_iter().flatten().rev().map(|(id, run)| (depth + 1, *id, *run)));
+            }
+        }
+        found
+    }
+
+    /// Says a total, and that it may grow unless the answer is proven complete.
+    pub(super) fn total(&self, count: usize, thing: &str) -> String {
+        format!("{}{}", html::count(count, thing), if matches!(self.proof, Proof::Complete(_)) { "" } else { " so far" })
+    }
+
+    /// What an empty table says. Only a complete answer shows that there is nothing.
+    pub(super) fn none<'a>(&self, proven: &'a str) -> &'a str {
+        match self.proof {
+            Proof::Complete(_) => proven,
+            Proof::Unfinished => "Asking…",
+            Proof::Incomplete(..) | Proof::Failed(_) => "Not known.",
+        }
+    }
+
+    pub(super) fn basis(&self) -> Markup {
+        html! {
+            span.basis {
+                @match &self.proof {
+                    Proof::Unfinished => (badge(Tone::Open, format!("Unfinished: {} verified", html::count(self.entries.len(), "entry")))),
+                    Proof::Complete(to) => (badge(Tone::Proven, format!("Proven complete until entry {}", to.saturating_sub(1)))),
+                    Proof::Incomplete(to, _) => (badge(Tone::Open, format!("Verified until entry {}, but incomplete", to.saturating_sub(1)))),
+                    Proof::Failed(_) => (badge(Tone::Bad, "Not proven")),
+                }
+                @if let Some(last) = self.unproven.last() { " then word of " (html::node(&self.node)) ", until " (last) }
+            }
+        }
+    }
+
+    /// Says why the answer is not complete.
+    pub(super) fn trouble(&self) -> Markup {
+        html! {
+            @match &self.proof {
+                Proof::Incomplete(_, why) => (html::note(Tone::Open, html! { strong { "Incomplete. " } (text(&html::sentence(why))) })),
+                Proof::Failed(problem) => (problem),
+                Proof::Unfinished | Proof::Complete(_) => {}
+            }
+        }
+    }
+
+    /// An entry with its verdict, and the outcome beside an intent.
+    pub(super) fn row(&self, at: &Visit, entry: &LogEntry, names_session: bool) -> Markup {
+        let outcome =
+            self.outcome_of(entry).and_then(|it| if let Body::ActionOutcome(said) = body(it)? { Some((it.index.0, said)) } else { None });
+        let unproven = |index| html! { @if !self.is_proven(index) { " " small.muted { "unproven" } } };
+        html! {
+            tr.refused[is_refused(entry)] data-key=(entry.index) {
+                td.tight { (at.entry(entry.index.0)) (unproven(entry.index.0)) }
+                td { (html::time(happened(entry))) }
+                @if names_session { td { @if entry.session.is_some() { (at.name(Dimension::Session, session_of(entry))) } } }
+                td { (html::what(entry)) }
+                td { (at.verdict(entry)) }
+                td {
+                    @if let Some((index, said)) = outcome {
+                        @if is_refused(entry) && said.status() == v1::OutcomeStatus::Succeeded { (badge(Tone::Bad, "carried out all the same")) }
+                        @else { (words(said.status())) " " (text(&said.error_type)) }
+                        " " small { (at.entry(index)) } (unproven(index))
+                    } @else if matches!(body(entry), Some(Body::ActionIntent(_))) && !is_refused(entry) { span.muted { (if names_session { "–" } else { self.none("none recorded") }) } }
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,187 @@
+//! The answer behind an open page. It is asked for once, and grows from the tenant's entries while a browser watches.
+
+use std::{
+    ops::Deref,
+    sync::{Arc, Mutex},
+    time::{Duration, Instant},
+};
+
+use anyhow::{Result, bail};
+use maud::Markup;
+use proofline_client::Link;
+use proofline_proto::{logs, v1};
+use proofline_verifier::LogEntry;
+use tokio::{sync::watch, task::AbortHandle, time::sleep};
+
+use super::{
+    frame::{self, Live, Page, Status},
+    said::Problem,
+    visit::{Visit, locked},
+};
+
+const CHECKPOINT_EVERY: Duration = Duration::from_secs(5);
+const RECONNECT_AFTER: Duration = Duration::from_secs(1);
+
+/// One kind of page, as the answer that it has gathered so far.
+pub(super) trait Screen: Default + Send + 'static {
+    const IS_LIVE: bool = true;
+
+    /// Asks the ledger, and puts each part of the answer into the view as it comes.
+    fn load(view: &View<Self>) -> impl Future<Output = Result<()>> + Send;
+
+    /// Adds entries from the stream. The answer may cover the first ones already. Records of reading are never among them.
+    fn add(_view: &View<Self>, _entries: &[LogEntry]) -> impl Future<Output = Result<()>> + Send {
+        async { Ok(()) }
+    }
+
+    fn show(&self, at: &Visit) -> Page;
+}
+
+/// The side of a view that gathers the answer.
+pub(super) struct View<S> {
+    visit: Visit,
+    screen: Arc<Mutex<S>>,
+    status: watch::Sender<Status>,
+    watchers: watch::Receiver<usize>,
+}
+
+impl<S> Deref for View<S> {
+    type Target = Visit;
+
+    fn deref(&self) -> &Visit {
+        &self.visit
+    }
+}
+
+impl<S: Screen> View<S> {
+    pub(super) fn read<T>(&self, read: impl FnOnce(&S) -> T) -> T {
+        read(&locked(&self.screen))
+    }
+
+    pub(super) fn update<T>(&self, change: impl FnOnce(&mut S) -> T) -> T {
+        let result = change(&mut locked(&self.screen));
+        self.status.send_modify(|_| {});
+        result
+    }
+
+    /// Waits for one part of the answer, and shows it.
+    pub(super) async fn fill<T>(&self, part: fn(&mut S) -> &mut T, answer: impl Future<Output = T>) {
+        let answer = answer.await;
+        self.update(|screen| *part(screen) = answer);
+    }
+
+    async fn run(self) {
+        // Taken before the question, so that no entry falls between the answer and the stream.
+        let from = self.check_checkpoint().await;
+        let problem = S::load(&self).await.err().map(Problem::from);
+        let from = from.filter(|_| S::IS_LIVE && problem.is_none());
+        self.status.send_modify(|it| (it.is_loaded, it.problem) = (true, problem));
+        let checking = async {
+            loop {
+                sleep(CHECKPOINT_EVERY).await;
+                self.watched(true).await;
+                self.check_checkpoint().await;
+            }
+        };
+        tokio::join!(self.follow(from), checking);
+    }
+
+    async fn check_checkpoint(&self) -> Option<u64> {
+        let checked = self.connection().in_short().checked_checkpoint().await.map(|it| it.checkpoint).map_err(Problem::from);
+        let size = checked.as_ref().ok().map(|it| it.size.0);
+        self.status.send_modify(|it| it.checkpoint = Some(checked));
+        size
+    }
+
+    async fn watched(&self, is_watched: bool) {
+        // The sender lives as long as this task.
+        drop(self.watchers.clone().wait_for(|count| (*count > 0) == is_watched).await);
+    }
+
+    /// A node has few streams for each reader, so only a visible page holds one.
+    async fn follow(&self, from: Option<u64>) {
+        let Some(mut next) = from else { return };
+        loop {
+            self.watched(true).await;
+            let live = tokio::select! {
+                () = self.watched(false) => Live::Off,
+                ended = self.stream(&mut next) => ended.map_or_else(|error| Live::Broken(error.into()), |()| Live::Off),
+            };
+            let pause = if matches!(live, Live::Broken(_)) { RECONNECT_AFTER } else { Duration::ZERO };
+            self.status.send_modify(|it| it.live = live);
+            sleep(pause).await;
+        }
+    }
+
+    async fn stream(&self, next: &mut u64) -> Result<()> {
+        let (client, log, from_index) = (self.connection().in_short().client, logs::log_of(*next), *next);
+        let call = |link: Link| {
+            let request = v1::FollowTenantRequest { tenant_id: self.tenant.clone(), from_index };
+            async move { link.browse_api().follow_tenant(request).await }
+        };
+        let of_log = client.of_log(log);
+        let mut stream = of_log.call(call).await?;
+        self.status.send_modify(|it| it.live = Live::From(of_log.link().endpoint().to_owned()));
+        while let Some(message) = stream.message().await.map_err(|status| anyhow::anyhow!("{}", status.message()))? {
+            let entries = message.entries.iter().map(|exact| LogEntry::parse(exact)).collect::<Result<Vec<_>, _>>()?;
+            if !entries.is_empty() {
+                S::add(self, &entries).await?;
+            }
+            *next = message.next_index;
+        }
+        if client.learn_logs().await?.end(log).is_none_or(|end| *next < end.size) {
+            bail!("the node ended the stream");
+        }
+        *next = logs::first(log + 1);
+        Ok(())
+    }
+}
+
+/// The side of a view that the server holds. Dropping it stops the work.
+pub(super) struct OpenView {
+    pub(super) visit: Visit,
+    pub(super) status: watch::Receiver<Status>,
+    show: Box<dyn Fn(&Visit) -> Page + Send + Sync>,
+    watchers: watch::Sender<usize>,
+    left: Mutex<Instant>,
+    task: AbortHandle,
+}
+
+/// A browser that shows a view.
+pub(super) struct Watcher(pub(super) Arc<OpenView>);
+
+impl OpenView {
+    pub(super) fn of<S: Screen>(visit: Visit) -> Self {
+        let (screen, status, watchers) = (Arc::<Mutex<S>>::default(), watch::channel(Status::default()), watch::channel(0));
+        let view = View { visit: visit.clone(), screen: Arc::clone(&screen), status: status.0, watchers: watchers.1 };
+        let (task, show) = (tokio::spawn(view.run()).abort_handle(), Box::new(move |at: &Visit| locked(&screen).show(at)));
+        Self { visit, status: status.1, show, watchers: watchers.0, left: Mutex::new(Instant::now()), task }
+    }
+
+    pub(super) fn render(&self, at: &Visit) -> Markup {
+        let status = self.status.borrow().clone();
+        frame::page(at, &(self.show)(at), &status)
+    }
+
+    pub(super) fn watch(self: &Arc<Self>) -> Watcher {
+        self.watchers.send_modify(|count| *count += 1);
+        Watcher(Arc::clone(self))
+    }
+
+    pub(super) fn unwatched_for(&self) -> Duration {
+        if *self.watchers.borrow() > 0 { Duration::ZERO } else { locked(&self.left).elapsed() }
+    }
+}
+
+impl Drop for OpenView {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+impl Drop for Watcher {
+    fn drop(&mut self) {
+        *locked(&self.0.left) = Instant::now();
+        self.0.watchers.send_modify(|count| *count -= 1);
+    }
+}

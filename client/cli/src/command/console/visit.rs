@@ -1,0 +1,172 @@
+//! What every page starts from: the console, the tenant, and the fields of its address.
+
+use std::{
+    collections::{BTreeSet, VecDeque},
+    fmt,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context as _, Result};
+use bytes::Bytes;
+use proofline_client::{Link, ProvenEntry, SessionName};
+use proofline_proto::v1;
+use proofline_tools::Pseudonyms;
+
+use super::{query::Query, shell::Line};
+use crate::{arguments::SignerFile, command::collector::collectors, connection::Connection, exit::Exit};
+
+const ROLES_KEPT_FOR: Duration = Duration::from_mins(1);
+const SLIPS_MAX: usize = 32;
+
+pub(super) struct Console {
+    pub(super) connection: Connection,
+    pub(super) signer: Option<SignerFile>,
+    pub(super) pseudonyms: Vec<Pseudonyms>,
+    tenant: Option<String>,
+    roles: Mutex<Option<(Instant, Roles)>>,
+    slips: Mutex<VecDeque<(String, Slip)>>,
+}
+
+/// What the nodes say about the profile.
+#[derive(Clone, Default)]
+pub(super) struct Roles {
+    pub(super) tenants: BTreeSet<String>,
+    pub(super) apply_version: u32,
+}
+
+/// What a form leaves for the next page. The address carries only its id, so a link cannot put a message on a page.
+#[derive(Clone, Default)]
+pub(super) struct Slip {
+    pub(super) message: Option<(Exit, String)>,
+    /// What the person had typed, for another attempt.
+    pub(super) typed: Query,
+    pub(super) file: Option<Bytes>,
+}
+
+pub(super) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+pub(super) fn random_id() -> Result<String> {
+    let mut bytes = [0; 16];
+    getrandom::fill(&mut bytes)?;
+    Ok(hex::encode(bytes))
+}
+
+impl Console {
+    pub(super) fn new(connection: Connection, tenant: Option<String>, signer: Option<SignerFile>, pseudonyms: Vec<Pseudonyms>) -> Self {
+        Self { connection, signer, pseudonyms, tenant, roles: Mutex::default(), slips: Mutex::default() }
+    }
+
+    async fn roles(&self) -> Result<Roles> {
+        let known = locked(&self.roles).clone();
+        let roles = match known {
+            Some((asked, roles)) if asked.elapsed() < ROLES_KEPT_FOR && !roles.tenants.is_empty() => return Ok(roles),
+            Some((_, roles)) => self.ask_roles().await.unwrap_or(roles),
+            None => self.ask_roles().await?,
+        };
+        *locked(&self.roles) = Some((Instant::now(), roles.clone()));
+        Ok(roles)
+    }
+
+    async fn ask_roles(&self) -> Result<Roles> {
+        let connection = self.connection.in_short();
+        let own =
+            connection.client.call(|link: Link| async move { link.browse_api().get_own_roles(v1::GetOwnRolesRequest {}).await }).await?;
+        let mut tenants: BTreeSet<_> =
+            own.grants.into_iter().filter(|it| it.role() != v1::Role::Collector).map(|it| it.tenant_id).collect();
+        if tenants.remove("*") {
+            tenants.extend(collectors("*", &connection).await?.into_iter().filter_map(|it| Some(it.registration?.tenant_id)));
+        }
+        Ok(Roles { tenants, apply_version: own.apply_version })
+    }
+
+    /// Keeps a slip, and returns its id.
+    pub(super) fn keep(&self, slip: Slip) -> Result<String> {
+        let (id, mut slips) = (random_id()?, locked(&self.slips));
+        slips.push_front((id.clone(), slip));
+        slips.truncate(SLIPS_MAX);
+        Ok(id)
+    }
+}
+
+/// One request for one page.
+#[derive(Clone)]
+pub(super) struct Visit {
+    pub(super) console: Arc<Console>,
+    pub(super) path: String,
+    pub(super) query: Query,
+    pub(super) tenant: String,
+    pub(super) roles: Roles,
+    pub(super) slip: Slip,
+    /// The view that holds the answer.
+    pub(super) view: String,
+}
+
+impl Visit {
+    pub(super) fn new(console: &Arc<Console>, path: &str, query: Query) -> Self {
+        let slip = locked(&console.slips).iter().find(|(id, _)| id == query.text("slip")).map(|(_, slip)| slip.clone()).unwrap_or_default();
+        // The link about a kill switch for all tenants names "*".
+        let tenant = query.get("tenant").into_iter().chain(console.tenant.as_deref()).find(|it| *it != "*").unwrap_or_default().to_owned();
+        Self { console: Arc::clone(console), path: path.to_owned(), query, tenant, roles: Roles::default(), slip, view: String::new() }
+    }
+
+    /// Learns the roles, and takes their first tenant unless one is named.
+    pub(super) async fn find_tenant(&mut self) -> Result<()> {
+        let roles = self.console.roles().await;
+        self.roles = roles.as_ref().cloned().unwrap_or_default();
+        if self.tenant.is_empty() {
+            let none = "there is no tenant to show: your certificate has no role, or no collector is registered yet";
+            self.tenant = roles?.tenants.pop_first().context(none)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn connection(&self) -> &Connection {
+        &self.console.connection
+    }
+
+    /// Fetches an entry with its proof, under a checkpoint that continues the held one.
+    pub(super) async fn proven(&self, index: u64) -> Result<ProvenEntry> {
+        let connection = self.connection();
+        let proven = connection.client.proven_entry(&connection.policy()?, proofline_verifier::EntryIndex(index)).await?;
+        connection.compare(&proven.note).await?;
+        Ok(proven)
+    }
+
+    pub(super) fn session(&self, id: &str) -> SessionName {
+        SessionName { tenant_id: self.tenant.clone(), session_id: id.to_owned() }
+    }
+
+    pub(super) fn target(&self, kind: v1::TargetKind, id: &str) -> v1::Target {
+        v1::Target { kind: kind.into(), tenant_id: self.tenant.clone(), id: id.to_owned() }
+    }
+
+    /// Returns the address of a page of this tenant.
+    pub(super) fn address(&self, path: &str, query: &Query) -> String {
+        format!("{path}?{}", query.without(&["tenant"]).and("tenant", &self.tenant))
+    }
+
+    pub(super) fn link(&self, path: &str, name: &str, value: impl fmt::Display) -> String {
+        self.address(path, &Query::of(name, value))
+    }
+
+    /// Returns the address that asks the same question again.
+    pub(super) fn again(&self) -> String {
+        self.address(
+            &self.path,
+            &self.query.without(if self.slip.file.is_some() { &["view", "page", "keys"] } else { &["view", "page", "keys", "slip"] }),
+        )
+    }
+
+    /// Returns the address of another part of the same answer.
+    pub(super) fn part(&self, name: &str, number: usize) -> String {
+        self.address(&self.path, &self.query.without(&["view", name]).and("view", &self.view).and(name, number))
+    }
+
+    /// Begins a command about this tenant.
+    pub(super) fn line(&self, command: &'static str) -> Line {
+        Line::new(command).option("tenant", &self.tenant)
+    }
+}

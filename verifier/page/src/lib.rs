@@ -1,0 +1,67 @@
+//! What `page.js` calls: it copies each file into a slot, runs the verifier, and reads one JSON document.
+#![expect(unsafe_code, reason = "the functions are exported by name; there is no unsafe block")]
+
+use std::{cell::RefCell, collections::BTreeMap};
+
+use proofline_verifier::{ConsistencyProof, FileReport, HeldCheckpoint, HtmlReport, Integrity, Policy, escape, verify_cose_receipt};
+use serde_json::{Value, json};
+
+// In the order of `SLOTS` in `page.js`.
+const EVIDENCE: u32 = 0;
+const POLICY: u32 = 1;
+const CHECKPOINT: u32 = 2;
+const CONSISTENCY_PROOF: u32 = 3;
+const ENTRY: u32 = 4;
+const NAME: u32 = 5;
+
+thread_local! {
+    static SLOTS: RefCell<BTreeMap<u32, Vec<u8>>> = RefCell::default();
+    static ANSWER: RefCell<String> = RefCell::default();
+}
+
+/// Makes room for a file, and returns where to copy it.
+#[unsafe(no_mangle)]
+pub extern "C" fn slot(number: u32, length: usize) -> *mut u8 {
+    SLOTS.with_borrow_mut(|slots| {
+        let bytes = slots.entry(number).or_default();
+        bytes.resize(length, 0);
+        bytes.as_mut_ptr()
+    })
+}
+
+/// Verifies what the slots hold, and returns the length of the answer.
+#[unsafe(no_mangle)]
+pub extern "C" fn verify() -> usize {
+    ANSWER.set(check(SLOTS.take()).unwrap_or_else(|error| json!({ "error": escape(&error) })).to_string());
+    ANSWER.with_borrow(String::len)
+}
+
+/// Returns where the answer is.
+#[unsafe(no_mangle)]
+pub extern "C" fn answer() -> *const u8 {
+    ANSWER.with_borrow(|text| text.as_ptr())
+}
+
+fn check(mut slots: BTreeMap<u32, Vec<u8>>) -> Result<Value, String> {
+    let mut take = |number| slots.remove(&number);
+    let policy = Policy::parse(&take(POLICY).unwrap_or_default()).map_err(|error| format!("The policy cannot be read: {error}"))?;
+    let proof = take(CONSISTENCY_PROOF).map(|text| ConsistencyProof::parse(&text)).transpose();
+    let proof = proof.map_err(|error| format!("The consistency proof cannot be read: {error}"))?;
+    let held = match (take(CHECKPOINT), proof) {
+        (None, Some(_)) => return Err("A consistency proof needs the checkpoint that you kept.".to_owned()),
+        (checkpoint, proof) => checkpoint.map(|checkpoint| HeldCheckpoint { checkpoint, proof }),
+    };
+    let (file, evidence) = (String::from_utf8_lossy(&take(NAME).unwrap_or_default()).into_owned(), take(EVIDENCE).unwrap_or_default());
+    let mut page = HtmlReport::default();
+    let report = match take(ENTRY) {
+        Some(entry) => verify_cose_receipt(&evidence, Some(&entry), &policy, held.as_ref()),
+        None => page.verify(&file, &evidence, &policy, held.as_ref()),
+    };
+    let verdict = match report.integrity() {
+        Integrity::Verified => "Verified",
+        Integrity::ProvenWrong => "Proven wrong",
+        Integrity::Undecided => "Could not be decided",
+    };
+    let report = FileReport { file, report };
+    Ok(json!({ "verdict": verdict, "report": report.to_json(), "text": report.to_string(), "html": page.body() }))
+}
