@@ -132,6 +132,20 @@ test("the link about a rule's own containment leads to its proof, and an inciden
   await page.getByRole("heading", { name: "Incident: A foreign booking" }).waitFor();
 });
 
+test("a preview lists the sessions that the ledger then denies, and no others", async () => {
+  const top = agent("top");
+  const spawns = (session, named) => [top.event({ sub_agent_spawned: { child_session_id: session, child_agent_id: named } }), agent(session).asks("get_booking")];
+  await world.append([spawns("spawned", "support"), spawns("misnamed", "another"), top.event({ credential_used: { credential: { credential_id: "borrowed" } } })]);
+  for (const deed of ["credential&id=borrowed", "revoke&id=top"]) {
+    await page.show(`/decide?do=${deed}`);
+    assert.deepEqual(await panel(page, "What is hit now").locator("td:first-child a").allInnerTexts(), ["top", "spawned"]);
+  }
+  await sign(page, "a test");
+  await shows(page, /Not contained with it: .*credential borrowed/);
+  const first = Number(await world.append(["spawned", "misnamed"].map((session) => agent(session).asks("get_booking"))));
+  assert.deepEqual((await world.entries()).slice(first, first + 2).map((it) => it.decision.verdict), ["deny", "allow"]);
+});
+
 test("a release is a file that a second person reads, signs and submits", async () => {
   await page.show("/incident?containment=1");
   await page.getByRole("link", { name: "Release containment 1" }).click();
@@ -245,7 +259,7 @@ test("under a policy that does not trust the nodes, nothing is green", async () 
 test("a page stays live through a change of logs and the loss of its node, and shows a session without a majority", async () => {
   await page.show("/session?id=night");
   await world.sh(`proofline log end --reason drill ${REGISTRARS}`);
-  await world.append([agent("night").asks("in_the_next_log")]);
+  await world.append([agent("night").asks("in_the_next_log"), agent("morning").asks("cancel_booking")]);
   await shows(page, "in_the_next_log");
   const [{ nodes }, processes] = [JSON.parse(world.read("cluster.json")), world.read("processes").split("\n").map(Number)];
   const from = await page.getByText("Live from").innerText();
@@ -256,7 +270,7 @@ test("a page stays live through a change of logs and the loss of its node, and s
 
   const hurried = await (await world.console("rita", "--timeout", "3")).open();
   process.kill(processes[(asked + 1) % 3], "SIGKILL");
-  await hurried.show("/session?id=night-pay");
+  await hurried.show("/session?id=morning");
   await hurried.getByRole("row", { name: /unproven.*cancel_booking/ }).waitFor();
   assert.equal(await hurried.locator("main .proven").count(), 0);
   await inspect(hurried, "no-majority");

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { download, inspect, loaded, panel, shows } from "./browser.js";
-import { ISSUER, World, agent } from "./world.js";
+import { ISSUER, REGISTRARS, World, agent } from "./world.js";
 
 const HOSTILE = "-x'; touch pwned; echo \"$(touch pwned)`id`<img src=x onerror=alert(1)>\u202e!";
 const RITA = "--tenant acme --signer rita=keys/rita.key.pem";
@@ -74,7 +74,7 @@ test("a ledger with an incident", async (parent) => {
   await world.sh(`proofline incident open inc-7 --title 'Booking of another customer' --severity critical --containment 1 ${RITA}
     proofline session seal booking-903 --reason done ${RITA}`);
   await walk(parent, "full", [
-    ["now", "/", /Booking of another customer/, /transfer of airline/, /foreign-read/],
+    ["now", "/", /Booking of another customer/, /transfer of airline/, /critical foreign-read\s+1\s/],
     ["incident", "/incident?id=inc-7", /support, acting for Dana, matched the rule foreign-read/, /Stopped\. /, /1 denied action carried out/, /1 restricted/, /23 h \d+ min left/],
     ["sessions", "/sessions", /booking-903.*support for Omar\s+bookings\s+succeeded\s+4 entries, sealed\s+no outcome missing\s+gateway/s, /1 outcome missing/],
     ["session", "/session?id=booking-905", /Gap\. Nobody watched/, /refund crm:\/\/bookings\/7\s+allowed refunds\s+succeeded/, /↳.booking-905-pay/],
@@ -182,7 +182,7 @@ test("new events appear, the row under the pointer stays, and the page has asked
   await shows(page, "Not stopped.");
 });
 
-test("an approval appears by itself, and moves nothing else", async () => {
+test("an approval appears by itself and moves nothing else, as does the finding of a new rule", async () => {
   await page.show("/");
   const places = () => page.locator(".panel, tbody tr:first-child").evaluateAll((all) => all.slice(0, 8).map((it) => it.getBoundingClientRect().top));
   const before = await places();
@@ -194,6 +194,9 @@ test("an approval appears by itself, and moves nothing else", async () => {
   assert.equal(await page.getByRole("searchbox").inputValue(), "half a word");
   await world.sh(`proofline approval deny ${index} --reason no ${RITA}`);
   await shows(row, "no longer waits");
+  await world.sh(`sed -i 's/"refunds"/"newer-rule"/' rules.cedar; proofline rules activate rules.cedar --reason renamed ${REGISTRARS}`);
+  await world.append([agent("booking-912").does("refund")]);
+  await shows(panel(page, "Recent findings"), "newer-rule");
 });
 
 test("a long answer has pages and a folded graph, and a long list goes on", async () => {

@@ -55,6 +55,11 @@ impl Browse for Desk {
             return Err(malformed(Reason::Malformed, format!("ask for 1 to {KEYS_MAX} keys")));
         }
         log.check_keys(&caller, Rpc::CountKeys, &asked.keys)?;
+        // Keys are indexed up to a second after their entries. A count waits for that, as a question does.
+        if let Some(api) = log.live() {
+            let _waiting = api.asking.admit(&caller.to_string())?;
+            api.covered(&v1::LineageQuestion { starts: asked.keys.iter().take(1).cloned().collect(), ..Default::default() }).await?;
+        }
         log.reads_log(&caller, &purpose).await?;
         log.read(move |view| count_keys(&view.state.frozen(), &asked).map_err(fault)).await.map(Response::new)
     }

@@ -1,6 +1,6 @@
 //! Evidence to download. The commands make it, so it is recorded and verified as theirs is.
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 use maud::{Markup, html};
 
 use super::{
@@ -65,15 +65,14 @@ pub(super) async fn file(at: &Visit) -> Result<(String, Vec<u8>)> {
         };
         (format!("{name}.evidence.zip"), evidence::run(EvidenceCommand::Export(Box::new(arguments)), || Ok(connection.clone())).await?)
     };
-    if let Some(error) = answer.failure {
-        return Err(error);
-    }
-    // A file that verifies and lacks lost entries is all that there is, and says so itself.
-    let is_incomplete = answer.exit == Exit::Undecided && answer.json.pointer("/report/exit_code").is_some_and(|code| code == 0);
-    if answer.exit != Exit::Done && !is_incomplete {
-        bail!("THE FILE DOES NOT VERIFY. The command below keeps it as evidence against the ledger. {}", answer.text);
-    }
-    Ok((if is_incomplete { format!("incomplete-{name}") } else { name }, tokio::fs::read(path).await?))
+    // A file that does not verify is evidence against the ledger, so the person gets it too.
+    let warning = match answer.exit {
+        Exit::Done => "",
+        Exit::ProvenWrong => "PROVEN-WRONG-",
+        _ if answer.failure.is_none() && answer.json.pointer("/report/exit_code").is_some_and(|code| code == 0) => "INCOMPLETE-",
+        _ => "NOT-VERIFIED-",
+    };
+    Ok((format!("{warning}{name}"), tokio::fs::read(path).await?))
 }
 
 fn private_directory() -> std::io::Result<tempfile::TempDir> {

@@ -47,6 +47,8 @@ pub(super) enum Live {
     Off,
     From(String),
     Broken(Problem),
+    /// The page does not know where its answer ends, so it cannot continue it.
+    Never,
 }
 
 fn document(title: &str, body: Markup) -> Markup {
@@ -147,6 +149,7 @@ fn corner(at: &Visit, status: &Status) -> Markup {
                 @match &status.live {
                     Live::From(node) => { "Live from " (html::node(node)) }
                     Live::Broken(problem) => span title=(escape(&problem.text)) { (badge(Tone::Open, "Not live: reconnecting")) },
+                    Live::Never => (badge(Tone::Open, "Not live")),
                     Live::Off => { @if !status.is_loaded { "Asking…" } }
                 }
             }

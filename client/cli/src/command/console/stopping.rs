@@ -9,7 +9,7 @@ use super::{
     html::{self, Tone, badge, key_of, note, text, words},
     query::Query,
     said::Said,
-    trail::{Proof, Run, Trail},
+    trail::{Proof, Run, Trail, action_of, session_of},
     visit::Visit,
 };
 use crate::{command::containment::containments, exit::is_unknown_session};
@@ -59,7 +59,21 @@ impl Stopping {
         self.cases.iter().find(|it| it.containment_id == id)
     }
 
+    /// Tells whether a contained credential or instance may stop a session through entries that the page does not have.
+    fn may_hold(&self, subject: &v1::Target, trail: &Trail) -> bool {
+        let is_all_read =
+            matches!(trail.proof, Proof::Complete(_)) && trail.runs.get(&subject.id).is_none_or(|run| run.above().next().is_none());
+        let mut held = self.cases.iter().filter(|it| it.released_by_index == 0).flat_map(|it| &it.targets);
+        subject.kind() == TargetKind::Session
+            && !is_all_read
+            && held.any(|it| matches!(it.kind(), TargetKind::Credential | TargetKind::AgentInstance))
+    }
+
     fn add(&mut self, entry: &LogEntry) {
+        for session in self.sessions.iter_mut().filter(|it| it.session_id == session_of(entry) && it.last_index < entry.index.0) {
+            (session.entries, session.last_index) = (session.entries + 1, entry.index.0);
+            session.sealed |= matches!(action_of(entry), Some(v1::command::Action::SealSession(_)));
+        }
         let Body::Containment(change) = &entry.body else { return };
         match (self.cases.iter_mut().find(|it| it.containment_id == change.containment_id), change.change()) {
             (Some(case), Change::Released) => case.released_by_index = change.cause_index,
@@ -97,8 +111,8 @@ impl Stopping {
                 above.extend([(TargetKind::Session, &it.parent_session_id), (TargetKind::Agent, &it.agent_id)]);
             }
             if let Some(run) = trail.runs.get(id) {
-                above.extend(run.above.iter().map(|id| (TargetKind::Session, id)).chain([(TargetKind::Agent, &run.agent)]));
-                above.extend(run.credentials.iter().map(|id| (TargetKind::Credential, id)));
+                above.extend(run.above().map(|id| (TargetKind::Session, id)).chain([(TargetKind::Agent, &run.agent)]));
+                above.extend(run.identities.iter().map(|(kind, id)| (*kind, id)));
             }
             above.retain(|(of, id)| kind == TargetKind::Session && !line.contains(&(*of, id.as_str())));
             line.extend(above.into_iter().map(|(kind, id)| (kind, id.as_str())));
@@ -153,6 +167,13 @@ impl Said<Stopping> {
                     " (" (words(by.action())) ": " (text(&by.reason)) "). " (self.basis())
                 },
             ),
+            None if known.may_hold(subject, trail) => note(
+                otherwise,
+                html! {
+                    strong { "Not known to be stopped. " } "No containment names " (at.named_target(subject)) " or a session above it. "
+                    "A contained credential or instance may hold it: see its verdicts. " (self.basis())
+                },
+            ),
             None => {
                 note(otherwise, html! { strong { "Not stopped. " } "No containment holds " (at.named_target(subject)) ". " (self.basis()) })
             }
@@ -169,7 +190,7 @@ impl Said<Stopping> {
                     td { @if run.last.0 > 0 { (html::time(run.last.1)) } @else { span.muted { "none yet" } } }
                     td {
                         @match self.get().map(|it| it.in_force(&at.target(TargetKind::Session, id), trail)) {
-                            Some(Some(case)) => { "under containment " (case.containment_id) }
+                            Some(Some(case)) => { "containment " (case.containment_id) }
                             _ if run.has_ended => "ended",
                             Some(None) => (badge(Tone::Open, "may still act")),
                             None => span.muted { "not known" },
@@ -179,7 +200,7 @@ impl Said<Stopping> {
             }
         };
         html! {
-            (html::table(&["Session", "Who", "Last event", "State, by the node's word"], trail.none(none), rows))
+            (html::table(&["Session", "Who", "Last event", "The node says"], trail.none(none), rows))
             @if tree.len() > SESSIONS_SHOWN { p.muted { "The first " (SESSIONS_SHOWN) " of " (trail.total(tree.len(), "session")) "." } }
         }
     }

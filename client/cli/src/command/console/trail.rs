@@ -75,13 +75,45 @@ pub(super) enum Proof {
 pub(super) struct Run {
     pub(super) agent: String,
     pub(super) initiator: Option<v1::Principal>,
-    /// Its parent, and the sessions that spawned it.
-    pub(super) above: BTreeSet<String>,
+    parent: Option<String>,
+    /// The sessions that say they spawned it, each with the agent that it named.
+    spawners: BTreeSet<(String, String)>,
     pub(super) credentials: BTreeSet<String>,
-    pub(super) events: u64,
+    /// The credentials and instances that stop it when they are contained. An agent's own report binds none.
+    pub(super) identities: BTreeSet<(v1::TargetKind, String)>,
     /// Index and time of its last event.
     pub(super) last: (u64, u64),
     pub(super) has_ended: bool,
+}
+
+impl Run {
+    /// The sessions directly above it. As in the ledger, a spawn counts only for the agent that it names.
+    pub(super) fn above(&self) -> impl Iterator<Item = &String> {
+        let spawners = self.spawners.iter().filter(|(_, agent)| self.last.0 == 0 || *agent == self.agent);
+        self.parent.iter().chain(spawners.map(|(session, _)| session))
+    }
+
+    fn add(&mut self, index: u64, event: &v1::Event, keys: &EntryKeys) {
+        let named = |dimension| keys.carried.iter().filter(move |key| key.dimension == dimension).map(|key| key.value.clone());
+        let shown =
+            named(Dimension::Credential).filter(|id| !matches!(&event.body, Some(Body::CredentialRevoked(it)) if it.credential_id == *id));
+        let agent = event.attribution.as_ref().and_then(|by| by.agent.as_ref()).filter(|it| !it.agent_id.is_empty());
+        agent.iter().for_each(|it| self.agent.clone_from(&it.agent_id));
+        self.parent = self.parent.take().or_else(|| named(Dimension::ParentSession).next());
+        self.initiator = self.initiator.take().or_else(|| event.attribution.as_ref()?.initiator.clone());
+        self.credentials.extend(shown.clone());
+        if event.vantage() != v1::Vantage::SelfReported {
+            let instance = agent
+                .filter(|it| !it.instance_id.is_empty())
+                .map(|it| (v1::TargetKind::AgentInstance, format!("{}/{}", it.agent_id, it.instance_id)));
+            self.identities.extend(shown.map(|id| (v1::TargetKind::Credential, id)).chain(instance));
+        }
+        if index > self.last.0 {
+            // A connector may report that it stops watching after the run has ended.
+            self.has_ended = matches!((&event.body, self.has_ended), (Some(Body::RunEnded(_)), _) | (Some(Body::Annotation(_)), true));
+            self.last = (index, event.observed_unix_ns);
+        }
+    }
 }
 
 /// How a key was reached. The greater is the worse.
@@ -242,21 +274,15 @@ impl Trail {
                 }
             }
             Some(Body::SubAgentSpawned(it)) if !it.child_session_id.is_empty() => {
-                self.runs.entry(it.child_session_id.clone()).or_default().above.insert(session.session_id.clone());
+                self.runs
+                    .entry(it.child_session_id.clone())
+                    .or_default()
+                    .spawners
+                    .insert((session.session_id.clone(), it.child_agent_id.clone()));
             }
             _ => {}
         }
-        let run = self.runs.entry(session.session_id.clone()).or_default();
-        run.events += 1;
-        run.above.extend(Some(session.parent_session_id.clone()).filter(|it| !it.is_empty()));
-        if let Some(by) = &event.attribution {
-            by.agent.iter().filter(|it| !it.agent_id.is_empty()).for_each(|it| run.agent.clone_from(&it.agent_id));
-            run.initiator = run.initiator.take().or_else(|| by.initiator.clone());
-            run.credentials.extend(by.credential.iter().map(|it| it.credential_id.clone()).filter(|it| !it.is_empty()));
-        }
-        if entry.index.0 > run.last.0 && !matches!(event.body, Some(Body::Annotation(_))) {
-            (run.last, run.has_ended) = ((entry.index.0, event.observed_unix_ns), matches!(event.body, Some(Body::RunEnded(_))));
-        }
+        self.runs.entry(session.session_id.clone()).or_default().add(entry.index.0, event, keys);
     }
 
     pub(super) fn is_proven(&self, index: u64) -> bool {
@@ -272,7 +298,7 @@ impl Trail {
     pub(super) fn tree(&self, is_top: impl Fn(&str, &Run) -> bool) -> Vec<(usize, &str, &Run)> {
         let mut children = BTreeMap::<&str, Vec<_>>::new();
         for (id, run) in &self.runs {
-            run.above.iter().for_each(|above| children.entry(above).or_default().push((id.as_str(), run)));
+            run.above().for_each(|above| children.entry(above).or_default().push((id.as_str(), run)));
         }
         let mut waiting: Vec<_> =
             self.runs.iter().rev().filter(|(id, run)| is_top(id, run)).map(|(id, run)| (0, id.as_str(), run)).collect();

@@ -34,6 +34,11 @@ pub(super) trait Screen: Default + Send + 'static {
         async { Ok(()) }
     }
 
+    /// Updates what changes with time alone. It must not ask anything that the log records.
+    fn tick(_view: &View<Self>) -> impl Future<Output = ()> + Send {
+        async {}
+    }
+
     fn show(&self, at: &Visit) -> Page;
 }
 
@@ -71,16 +76,20 @@ impl<S: Screen> View<S> {
     }
 
     async fn run(self) {
+        // An alert may come before this node has published its entry. If this fails, each answer still says where it ends.
+        drop(self.connection().in_short().client.all_published().await);
         // Taken before the question, so that no entry falls between the answer and the stream.
         let from = self.check_checkpoint().await;
         let problem = S::load(&self).await.err().map(Problem::from);
         let from = from.filter(|_| S::IS_LIVE && problem.is_none());
-        self.status.send_modify(|it| (it.is_loaded, it.problem) = (true, problem));
+        let live = if S::IS_LIVE && from.is_none() { Live::Never } else { Live::Off };
+        self.status.send_modify(|it| (it.is_loaded, it.problem, it.live) = (true, problem, live));
         let checking = async {
             loop {
                 sleep(CHECKPOINT_EVERY).await;
                 self.watched(true).await;
                 self.check_checkpoint().await;
+                S::tick(&self).await;
             }
         };
         tokio::join!(self.follow(from), checking);

@@ -77,7 +77,7 @@ impl Console {
         let mut tenants: BTreeSet<_> =
             own.grants.into_iter().filter(|it| it.role() != v1::Role::Collector).map(|it| it.tenant_id).collect();
         if tenants.remove("*") {
-            tenants.extend(collectors("*", &connection).await?.into_iter().filter_map(|it| Some(it.registration?.tenant_id)));
+            tenants.extend(collectors("", &connection).await?.into_iter().filter_map(|it| Some(it.registration?.tenant_id)));
         }
         Ok(Roles { tenants, apply_version: own.apply_version })
     }

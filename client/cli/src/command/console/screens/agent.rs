@@ -150,10 +150,11 @@ impl Agent {
         };
         html! {
             p {
-                "Purposes: " (text_or(&of.purposes.iter().map(purpose).collect::<Vec<_>>().join(", "), "none named, so nothing is granted")) ". "
+                @match at.query.time("from") { Ok(Some(from)) => { "Since " (time(from)) ". " } _ => "Since the ledger began. " }
+                "Purposes in that time: " (text_or(&of.purposes.iter().map(purpose).collect::<Vec<_>>().join(", "), "none named, so nothing is granted")) ". "
                 @if of.any_tool { "They grant any tool. " } @if of.any_resource { "They grant any resource. " } (self.purposes.basis())
             }
-            (links) (table(&["Name", "Finding", "Allowed calls", "Last use"], self.trail.none("No allowed call of this agent is in the log."), rows))
+            (links) (table(&["Name", "Finding", "Allowed calls", "Last use"], self.trail.none("No allowed call of this agent is in that time."), rows))
         }
     }
 }

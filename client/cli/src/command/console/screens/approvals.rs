@@ -159,18 +159,28 @@ impl Approvals {
         let intent = asked.intent.clone().unwrap_or_default();
         html! {
             dl {
-                dt { "Tool" } dd { (text(&call.tool)) }
+                dt { "Tool" } dd { (text(&call.tool)) " " span.muted { "(" (html::words(intent.verb())) ")" } }
                 dt { "Arguments" }
                 dd { @if let Arguments::Seen(exact) = &call.arguments { pre { (escape_json(&laid_out(exact))) } } @else { (badge(Tone::Bad, "not shown")) } }
-                @for resource in &intent.resources { dt { "Resource" } dd { (at.name(Dimension::Resource, &resource.uri)) } }
+                @for resource in &intent.resources {
+                    dt { "Resource" }
+                    dd { (at.name(Dimension::Resource, &resource.uri)) @if resource.classification != 0 { " (" (html::words(resource.classification())) ")" } }
+                }
+                @if intent.requested_records > 0 { dt { "Records" } dd { (html::number(intent.requested_records)) } }
+                @if intent.egress != 0 { dt { "Egress" } dd { (html::words(intent.egress())) } }
+                @if !intent.declared_purpose.is_empty() { dt { "Purpose" } dd { (text(&intent.declared_purpose)) } }
                 @if intent.amount_minor > 0 { dt { "Amount" } dd { (html::count(intent.amount_minor, "minor unit")) } }
                 @for rule in &asked.rules { dt { "Rule" } dd { (at.name(Dimension::Rule, rule)) " " (text(self.words.of(rule))) } }
                 dt { "Asked" } dd { (time(asked.asked_unix_ns)) ", in entry " (at.entry(asked.intent_index)) }
                 dt { "Digest" }
                 dd {
                     code { (hex::encode(&asked.action_digest)) }
-                    @if asked.intent.is_some() { div.muted { "You sign this digest. The console computed it again from the call above." } }
+                    @if asked.intent.is_some() { div.muted { "You sign this digest. The console computed it again from the call." } }
                 }
+            }
+            details {
+                summary { "Every field of the call" }
+                pre { (escape_json(&format!("{:#}", proofline_forms::to_json("ActionIntent", &intent).unwrap_or_default()))) }
             }
         }
     }

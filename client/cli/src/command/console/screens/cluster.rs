@@ -15,6 +15,7 @@ use crate::command::console::{
     html::{self, HOUR_NS, SECOND_NS, Tone, badge, note, panel, table, text, text_or, time},
     said::{Problem, Said},
     shell::Line,
+    trail::action_of,
     view::{Screen, View},
     visit::Visit,
 };
@@ -35,10 +36,15 @@ pub(super) async fn heard(at: &Visit) -> Result<Vec<Heard>> {
 }
 
 impl Heard {
-    pub(super) fn add(&mut self, entry: &LogEntry) {
-        if matches!(&entry.body, v1::entry_core::Body::Event(it) if it.at.as_ref().is_some_and(|at| at.collector_id == self.registration.collector_id))
+    pub(super) fn add(all: &mut Vec<Self>, entry: &LogEntry) {
+        if let Some(v1::command::Action::RegisterCollector(registration)) = action_of(entry)
+            && all.iter().all(|it| it.registration.collector_id != registration.collector_id)
         {
-            self.count.last_unix_ns = self.count.last_unix_ns.max(entry.committed_unix_ns);
+            all.push(Self { registration, count: v1::KeyCount { last_unix_ns: entry.committed_unix_ns, ..Default::default() } });
+        }
+        let v1::entry_core::Body::Event(v1::RecordedEvent { at: Some(at), .. }) = &entry.body else { return };
+        for it in all.iter_mut().filter(|it| it.registration.collector_id == at.collector_id) {
+            it.count.last_unix_ns = it.count.last_unix_ns.max(entry.committed_unix_ns);
         }
     }
 

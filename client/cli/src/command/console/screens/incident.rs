@@ -70,6 +70,9 @@ impl Screen for Incident {
 
     async fn add(view: &View<Self>, entries: &[LogEntry]) -> Result<()> {
         view.update(|it| (it.stopping.add(entries), it.trail.add(view, entries)));
+        if entries.iter().any(changes_incident) {
+            view.fill(|it| &mut it.incidents, view.ask(incidents(&view.tenant, true, view.connection()))).await;
+        }
         if entries.iter().any(|it| it.event.is_none() || is_refused(it)) {
             effects(view).await;
         }
@@ -87,7 +90,13 @@ impl Screen for Incident {
             html! {
                 div.lead data-key="lead" { (self.sentence(at)) }
                 (self.clock(at))
-                div data-key="state" { @for subject in &self.subjects { (self.stopping.state(at, subject, &self.trail, Tone::Bad)) } }
+                div data-key="state" {
+                @let linked = incident.iter().flat_map(|it| &it.containments).filter_map(|id| self.stopping.get()?.case(*id)?.targets.first());
+                @for subject in self.subjects.iter().chain(linked.filter(|it| !self.subjects.contains(it))) {
+                    (self.stopping.state(at, subject, &self.trail, Tone::Bad))
+                }
+                (self.left_out(at))
+            }
                 div.actions data-key="actions" {
                     @if let Some(question) = &question { (export::button(at, question, "Export the evidence")) }
                     (self.buttons(at))
@@ -105,6 +114,11 @@ impl Screen for Incident {
         lines.extend(question.iter().flat_map(|it| [trail::line(at.line("lineage"), it), export::line(at, it)]));
         Page { title, body, lines }
     }
+}
+
+/// Only the node works out the deadlines and links of an incident, so such an entry calls for its list.
+pub(super) fn changes_incident(entry: &LogEntry) -> bool {
+    matches!(action_of(entry), Some(Action::OpenIncident(_) | Action::AdvanceIncident(_) | Action::Contain(_)))
 }
 
 /// Finds out what the address is about.
@@ -196,13 +210,18 @@ impl Incident {
         })
     }
 
-    /// The event that began it: the cause, or else the first with the gravest finding.
+    /// The event that began it: the cause, or else the first with the gravest finding in the day before the cause or the last event.
     fn alarm(&self) -> Option<&LogEntry> {
         let proven = self.trail.entries.values().filter(|it| it.event.is_some() && self.trail.is_proven(it.index.0));
+        let end = self.cause.as_ref().or_else(|| proven.clone().next_back())?.committed_unix_ns;
+        let recent = proven.filter(|it| (end.saturating_sub(24 * HOUR_NS)..=end).contains(&it.committed_unix_ns));
+        // Any event of a session says who acts in it. An agent or a credential serves many.
+        let is_of_sessions = self.subjects.iter().all(|it| it.kind() == TargetKind::Session);
+        let telling = recent.filter(|it| is_of_sessions || finding(it).is_some_and(|found| found.kind() != v1::FindingKind::BuiltIn));
         self.cause
             .as_ref()
             .filter(|it| it.event.is_some())
-            .or_else(|| proven.min_by_key(|it| Reverse(finding(it).map(|found| found.severity))))
+            .or_else(|| telling.min_by_key(|it| Reverse(finding(it).map(|found| found.severity))))
     }
 
     fn sentence(&self, at: &Visit) -> Markup {
@@ -219,7 +238,7 @@ impl Incident {
             @if let Some(found) = finding(alarm) {
                 ", matched the rule " (at.name(Dimension::Rule, &found.rule_id)) " at " (time(happened(alarm))) " with " (html::what(alarm)) ". "
                 strong { (text(self.words.of(&found.rule_id))) }
-            } @else { ", has acted since " (time(happened(alarm))) "." }
+            } @else { ", acted at " (time(happened(alarm))) "." }
             " " span.basis { "Proven: entry " (at.entry(alarm.index.0)) }
         }
     }
@@ -240,7 +259,24 @@ impl Incident {
                 }
                 @match incident {
                     Some(it) => span { "Stage: " @if let Some(step) = it.steps.last() { strong { (words(step.stage())) } } " " (self.incidents.basis()) },
-                    None => span.muted { "Counted from that entry, until an incident is opened." },
+                    None => span.muted { "Counted from " (time(start)) ": no incident is open." },
+                }
+            }
+        }
+    }
+
+    /// Names what a contained session was seen with, and what still works in other sessions.
+    fn left_out(&self, at: &Visit) -> Markup {
+        let is_free = |target: &v1::Target| self.stopping.get().is_some_and(|known| known.in_force(target, &self.trail).is_none());
+        html! {
+            @for case in self.cases().into_iter().filter(|it| it.released_by_index == 0) {
+                @let free: Vec<_> = case.in_use.iter().filter_map(|it| Some((it.target.as_ref().filter(|it| is_free(it))?, it.other_sessions))).collect();
+                @if case.incomplete || !free.is_empty() {
+                    (html::note(Tone::Open, html! {
+                        strong { "Not contained with it: " }
+                        @for (target, others) in free { (at.named_target(target)) ", seen in " (html::count(others, "other session")) ". " }
+                        @if case.incomplete { "It showed more credentials and instances than the ledger keeps." }
+                    }))
                 }
             }
         }
@@ -279,11 +315,10 @@ impl Incident {
 
     fn below(&self, at: &Visit) -> Markup {
         let trail = &self.trail;
-        let tree =
-            trail.tree(|id, run| self.subjects.iter().any(|it| it.id == id) || !run.above.iter().any(|it| trail.runs.contains_key(it)));
+        let tree = trail.tree(|id, run| self.subjects.iter().any(|it| it.id == id) || !run.above().any(|it| trail.runs.contains_key(it)));
         let rows = html! { @for entry in trail.entries.values().rev().filter(|it| trail::is_action(it)).take(ACTIONS_SHOWN) { (trail.row(at, entry, true)) } };
         html! {
-            div.columns data-key="below" {
+            div.columns.uneven data-key="below" {
                 (panel("How far it got", trail.basis(), reach::reach(at, trail)))
                 (panel("What runs below it", trail.basis(), self.stopping.sessions(at, trail, &tree, "No session is in the log for it.")))
             }

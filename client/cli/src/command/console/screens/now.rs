@@ -3,12 +3,13 @@
 use anyhow::Result;
 use maud::{Markup, html};
 use proofline_client::{Link, SILENCE_MAX_NS};
-use proofline_proto::v1::{self, Dimension, command::Action};
+use proofline_proto::v1::{self, Dimension};
 use proofline_verifier::LogEntry;
 
 use super::{
     approvals::Waiting,
     cluster::{Heard, heard},
+    incident::changes_incident,
     rules::InForce,
 };
 use crate::command::console::{
@@ -16,7 +17,6 @@ use crate::command::console::{
     html::{self, SECOND_NS, Tone, badge, table, text, time, words},
     said::Said,
     stopping::Stopping,
-    trail::{action_of, body, session_of},
     view::{Screen, View},
     visit::Visit,
 };
@@ -38,38 +38,36 @@ pub(super) struct Now {
 
 impl Screen for Now {
     async fn load(view: &View<Self>) -> Result<()> {
+        tokio::join!(
+            view.fill(|it| &mut it.incidents, view.ask(incidents(&view.tenant, false, view.connection()))),
+            view.fill(|it| &mut it.stopping, view.ask(Stopping::ask(view, &[], false))),
+            view.fill(|it| &mut it.waiting, view.ask(Waiting::ask(view))),
+            view.fill(|it| &mut it.rules, view.ask(InForce::ask(view))),
+            Self::tick(view),
+            view.fill(|it| &mut it.collectors, view.ask(heard(view))),
+        );
+        Ok(())
+    }
+
+    async fn tick(view: &View<Self>) {
         let before_unix_ns = now_ns() - UNRESOLVED_AFTER_S * SECOND_NS;
         let unresolved = |link: Link| {
             let request =
                 v1::ListUnresolvedRequest { tenant_id: view.tenant.clone(), page_size: ROWS_MAX, before_unix_ns, ..Default::default() };
             async move { link.control_api().list_unresolved(request).await }
         };
-        tokio::join!(
-            view.fill(|it| &mut it.incidents, view.ask(incidents(&view.tenant, false, view.connection()))),
-            view.fill(|it| &mut it.stopping, view.ask(Stopping::ask(view, &[], false))),
-            view.fill(|it| &mut it.waiting, view.ask(Waiting::ask(view))),
-            view.fill(|it| &mut it.rules, view.ask(InForce::ask(view))),
-            view.fill(|it| &mut it.unresolved, view.ask(view.connection().client.call(unresolved))),
-            view.fill(|it| &mut it.collectors, view.ask(heard(view))),
-        );
-        Ok(())
+        view.fill(|it| &mut it.unresolved, view.ask(view.connection().client.call(unresolved))).await;
     }
 
     async fn add(view: &View<Self>, entries: &[LogEntry]) -> Result<()> {
-        view.update(|it| {
-            it.stopping.add(entries);
-            for entry in entries {
-                it.rules.grow(entry.index.0, |rules| rules.add(entry));
-                it.collectors.grow(entry.index.0, |all| all.iter_mut().for_each(|one| one.add(entry)));
-                if let (Some(v1::event::Body::ActionOutcome(said)), Said::By(_, list)) = (body(entry), &mut it.unresolved) {
-                    list.intents.retain(|open| open.event_id != said.intent_event_id || open.session_id != session_of(entry));
-                }
-            }
-        });
-        // The node works out the deadlines of an incident.
-        if entries.iter().any(|it| matches!(action_of(it), Some(Action::OpenIncident(_) | Action::AdvanceIncident(_)))) {
+        if entries.iter().any(changes_incident) {
             view.fill(|it| &mut it.incidents, view.ask(incidents(&view.tenant, false, view.connection()))).await;
         }
+        view.update(|it| {
+            it.stopping.add(entries);
+            entries.iter().for_each(|entry| it.collectors.grow(entry.index.0, |all| Heard::add(all, entry)));
+        });
+        InForce::follow(view, |it| &mut it.rules, entries).await;
         Waiting::add(view, |it| &mut it.waiting, entries).await
     }
 
@@ -79,7 +77,7 @@ impl Screen for Now {
                 (self.incidents.panel("Open incidents", |it| open_incidents(at, it)))
                 (self.waiting.panel("Approvals waiting", |it| it.in_short(at)))
                 (self.stopping.panel("Containments", |it| containments(at, it)))
-                (self.rules.panel("Findings of the last 24 hours", |it| it.lately(at)))
+                (self.rules.panel("Recent findings", |it| it.lately(at)))
                 (self.unresolved.panel("Allowed, without an outcome", |it| unresolved(at, it)))
                 (self.collectors.panel("Silent collectors", |it| silent(at, it)))
             }
@@ -99,7 +97,7 @@ fn open_incidents(at: &Visit, incidents: &[v1::IncidentSummary]) -> Markup {
             tr data-key=(it.incident_id) {
                 td { a href=(at.link("/incident", "id", &it.incident_id)) { (text(&it.title)) } }
                 td { (html::severity(it.severity())) }
-                td { (words(it.next())) @if it.next_due_unix_ns > 0 { ", " (html::due(it.next_due_unix_ns)) } }
+                td { "to be marked as " (words(it.next())) @if it.next_due_unix_ns > 0 { ": " (html::due(it.next_due_unix_ns)) } }
             }
         }
     };

@@ -54,7 +54,21 @@ impl InForce {
         Ok(Self { set: found.rule_set, text: found.rules, rules: rules.into_iter().zip(counts).collect(), lately, since_unix_ns })
     }
 
-    pub(super) fn add(&mut self, entry: &LogEntry) {
+    /// Counts new findings. An activation belongs to no tenant: the first decision under other rules shows it.
+    pub(super) async fn follow<S: Screen>(view: &View<S>, part: fn(&mut S) -> &mut Said<Self>, entries: &[LogEntry]) {
+        let known = view.update(|screen| part(screen).get()?.set.clone()).unwrap_or_default();
+        let decided = || entries.iter().filter(|it| it.decision.is_some() && it.index.0 > known.activated_index);
+        if decided().flat_map(|it| &it.decision).any(|it| !it.rule_set_digest.is_empty() && it.rule_set_digest != known.digest) {
+            view.fill(part, view.ask(Self::ask(view))).await;
+        }
+        view.update(|screen| decided().for_each(|entry| part(screen).grow(entry.index.0, |rules| rules.add(entry))));
+    }
+
+    fn since(&self) -> String {
+        jiff::Timestamp::from_nanosecond(self.since_unix_ns.into()).unwrap_or_default().strftime("Since %d %b %H:%M").to_string()
+    }
+
+    fn add(&mut self, entry: &LogEntry) {
         for finding in entry.decision.iter().flat_map(|it| &it.findings) {
             let found =
                 self.rules.iter_mut().enumerate().find(|(_, (rule, count))| rule.id == finding.rule_id && count.last_index < entry.index.0);
@@ -78,9 +92,9 @@ impl InForce {
         let none = if self.rules.is_empty() {
             "The node lists no rules in force, so no rule can match."
         } else {
-            "The node counts no finding of the rules in force."
+            "The node counts no finding of the rules in force in the last day."
         };
-        table(&["Rule", "Times", "Newest"], none, rows)
+        table(&["Rule", &self.since(), "Newest"], none, rows)
     }
 
     /// The command that lists those findings.
@@ -114,15 +128,12 @@ impl Screen for Rules {
     }
 
     async fn add(view: &View<Self>, entries: &[LogEntry]) -> Result<()> {
-        view.update(|it| entries.iter().for_each(|entry| it.in_force.grow(entry.index.0, |rules| rules.add(entry))));
+        InForce::follow(view, |it| &mut it.in_force, entries).await;
         Ok(())
     }
 
     fn show(&self, at: &Visit) -> Page {
-        let form = at.upload(
-            "A report of `proofline rules simulate`, or a Cedar file to simulate (needs a role for all tenants)",
-            "Show the result",
-        );
+        let form = at.upload("A simulation report, or a Cedar file to simulate (needs a role for all tenants)", "Show the result");
         let body = html! {
             @if let Some(file) = &at.slip.file { (self.result(at, file)) }
             (self.in_force.panel("In force", |it| in_force(at, it)))
@@ -171,7 +182,7 @@ fn in_force(at: &Visit, of: &InForce) -> Markup {
                 dt { "Digest" } dd { code { (hex::encode(&set.digest)) } }
             }
         }
-        (table(&["Rule", "Severity", "When it matches", "Last 24 hours", "Newest finding"], "The node lists no rules in force.", rows))
+        (table(&["Rule", "Severity", "When it matches", &of.since(), "Newest finding"], "The node lists no rules in force.", rows))
         @if !of.rules.is_empty() { details { summary { "The Cedar text" } pre { (escape_json(&of.text.replace("\r\n", "\n"))) } } }
     }
 }

@@ -67,7 +67,7 @@ impl Screen for Session {
                 (decide(at, "revoke", id, "Contain"))
                 @if self.rejected.is_none() { (decide(at, "seal", id, "Seal")) }
             }
-            div.columns.fixed.low {
+            div.columns.uneven.fixed.low {
                 (self.stopping.panel("Summary", |it| self.summary(at, it.session(id))))
                 (panel("Sessions below it", trail.basis(), below))
             }
@@ -88,7 +88,8 @@ impl Session {
                 dt { "For" } dd { (at.person(it.initiator.as_ref())) " " span.muted { (text(it.initiator.as_ref().map_or("", |by| &by.issuer))) } }
                 @if !it.parent_session_id.is_empty() { dt { "Below" } dd { (at.name(Dimension::Session, &it.parent_session_id)) } }
                 dt { "Entries" } dd { (html::number(it.entries)) ", from " (at.entry(it.first_index)) " to " (at.entry(it.last_index)) }
-                dt { "Seal" } dd { @if let Some(rejected) = &self.rejected { "Sealed. Rejected since: " (rejected) } @else { "Not sealed: more may follow" } }
+                dt { "Seal" } dd { @if let Some(rejected) = &self.rejected { "Sealed. Rejected since: " (rejected) }
+                    @else if it.sealed { "Sealed" } @else { "Not sealed: more may follow" } }
             }
         }
     }

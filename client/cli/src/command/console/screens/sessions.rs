@@ -60,7 +60,7 @@ impl Screen for Sessions {
         let (mut found, mut size) = (Vec::new(), None);
         while let Some(from) = cursor.filter(|_| found.len() < ROWS) {
             let (page, next) = from.page(&view.tenant, &filter, ROWS - found.len(), client).await?;
-            found.extend(page.sessions);
+            page.sessions.into_iter().for_each(|part| join(&mut found, part));
             cursor = next;
             view.update(|it| it.found = Said::By(view.word(*size.get_or_insert(page.size)), found.clone()));
         }
@@ -108,6 +108,14 @@ impl Screen for Sessions {
     }
 }
 
+/// Adds a session, or its part in an earlier log to its row.
+fn join(found: &mut Vec<v1::SessionOverview>, part: v1::SessionOverview) {
+    let id = |it: &v1::SessionOverview| it.session.as_ref().map(|session| session.session_id.clone());
+    let Some(later) = found.iter_mut().find(|it| id(it) == id(&part)) else { return found.push(part) };
+    later.session.iter_mut().zip(part.session).for_each(|(whole, earlier)| whole.entries += earlier.entries);
+    (later.first_unix_ns, later.refused, later.partial) = (part.first_unix_ns, later.refused + part.refused, true);
+}
+
 impl Sessions {
     fn list(&self, at: &Visit, found: &[v1::SessionOverview]) -> Markup {
         let ids: BTreeSet<_> = found.iter().filter_map(|it| Some(&it.session.as_ref()?.session_id)).collect();
@@ -143,6 +151,8 @@ impl Sessions {
                     @if it.refused > 0 { " " (badge(Tone::Open, format!("{some}{} not allowed", it.refused))) }
                 }
                 td {
+                    @let log = proofline_proto::logs::log_of(session.last_index);
+                    @if log < at.connection().client.newest_log() { "Until the end of log " (log) ": " }
                     (html::count(session.entries, "entry")) @if session.sealed { ", sealed" } @else { ", not sealed" }
                     div.muted {
                         @if it.unresolved > 0 { (some) (html::count(it.unresolved, "outcome")) " missing" }

@@ -84,19 +84,35 @@ impl Effect {
     }
 
     fn answers(&self, case: &v1::ContainmentSummary, session: &v1::SessionSummary, outlets: &[v1::OutletStatus]) -> Markup {
-        let change = v1::Containment { action: case.action, targets: case.targets.clone(), ..Default::default() };
+        let release = (case.released_by_index != 0).then_some(v1::ContainmentChange::Released);
+        let change = |of: v1::ContainmentChange| v1::Containment {
+            change: of.into(),
+            action: case.action,
+            targets: case.targets.clone(),
+            ..Default::default()
+        };
+        let changes: Vec<_> = [v1::ContainmentChange::Began].into_iter().chain(release).map(change).collect();
+        let due = |outlet| {
+            changes.iter().flat_map(|it| foretell(outlet, it, session)).filter(|it| matches!(it, proofline_ledger::Said::Here(_))).count()
+        };
+        // An outlet may have been removed since. Under a kill switch for all tenants, an unlisted one is another tenant's.
+        let is_own = case.targets.iter().all(|it| it.tenant_id != "*");
+        let mut known: BTreeMap<_, _> = self.deliveries.keys().filter(|_| is_own).map(|(_, _, id)| (id, None)).collect();
+        known.extend(outlets.iter().filter_map(|status| status.outlet.as_ref().map(|it| (&it.outlet_id, Some((status, due(it)))))));
         let rows = html! {
-            @for (status, outlet) in outlets.iter().filter_map(|it| Some((it, it.outlet.as_ref()?))) {
-                @let due = foretell(outlet, &change, session).iter().filter(|it| matches!(it, proofline_ledger::Said::Here(_))).count();
-                @let answers: Vec<_> = self.deliveries.values().filter(|(it, _)| it.outlet_id == outlet.outlet_id).collect();
-                tr data-key=(outlet.outlet_id) {
-                    td { (text(&outlet.outlet_id)) }
+            @for (id, listed) in known {
+                @let answers: Vec<_> = self.deliveries.values().filter(|(it, _)| it.outlet_id == *id).collect();
+                tr data-key=(id) {
+                    td { (text(id)) }
                     td {
                         @for (it, after_ns) in &answers {
-                            div { @if case.released_by_index != 0 && it.entry_index > case.released_by_index { "The release: " } (answer(it, *after_ns)) }
+                            div { @if release.is_some() && it.entry_index > case.released_by_index { "The release: " } (answer(it, *after_ns)) }
                         }
-                        @if answers.len() < due { (badge(Tone::Open, "no answer yet")) " " (forecast::trouble(status)) }
-                        @else if answers.is_empty() { span.muted { "It gets no message." } }
+                        @if let Some((status, _)) = listed.filter(|(_, due)| answers.len() < *due) {
+                            (badge(Tone::Open, "no answer recorded")) " " (forecast::trouble(status))
+                            @if status.state_by_index > case.cause_index { "The outlet was registered or changed after the containment." }
+                            @if status.dropped > 0 { " It has dropped " (html::count(status.dropped, "message")) "." }
+                        } @else if answers.is_empty() { span.muted { "It gets no message." } }
                     }
                 }
             }
