@@ -70,6 +70,7 @@ pub use reads::completeness::{
 };
 pub use reads::listing::ContainmentEntry;
 pub use reads::log_proof::LogTree;
+pub use reads::newest::find_sessions;
 pub use reads::outlets::{OutletAt, Waiting};
 pub use reads::payloads::{CommittedPayload, Erasure, Retention, Standing, WrongPayload};
 pub use reads::session_proof::{SessionAt, SignedBatch, session_at, session_entries, session_path};

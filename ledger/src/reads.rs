@@ -3,6 +3,7 @@
 pub(crate) mod completeness;
 pub mod listing;
 pub(crate) mod log_proof;
+pub(crate) mod newest;
 pub mod outlets;
 pub mod payloads;
 pub(crate) mod session_proof;

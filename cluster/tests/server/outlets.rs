@@ -148,6 +148,7 @@ async fn a_revoked_session_is_told_to_the_identity_provider_and_the_log_says_so(
             "event_timestamp": at,
             "initiating_entity": "admin",
             "reason_admin": { "en": format!("reads the payroll (containment 1, entry {change})") },
+            "proofline_link": format!("http://127.0.0.1:7470/incident?ledger=proofline.local/agents&tenant=acme&entry={change}"),
         });
         let expected = json!({
             "iss": ISSUER, "aud": AUDIENCE, "iat": at, "jti": claims["jti"], "txn": "ctn-000000000001",

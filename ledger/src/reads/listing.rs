@@ -1,7 +1,6 @@
 //! Reads the registry page by page: sessions, agents, collectors, roles, and the commands that vouch for keys.
 
 mod deciding;
-mod newest;
 mod signatures;
 mod succession;
 mod waiting;
@@ -24,7 +23,6 @@ pub use deciding::{
     UnresolvedPage, UnresolvedQuery, approvals, asked_in, carried_out, facts, hold, holds, incidents, purposes, rejected, rule_sets,
     servers, tools, unresolved,
 };
-pub use newest::find_sessions;
 pub use signatures::signatures;
 pub use succession::{command_index, first_receipt, genesis, grants_of, is_unconfirmed, logs, registrar_keys};
 pub use waiting::over_by;

@@ -1,7 +1,7 @@
 //! What consoles call to look around. Nothing here comes with a proof.
 
 use futures::{StreamExt as _, TryStreamExt as _, stream::BoxStream};
-use proofline_ledger::{EntryIndex, count_keys, entry, listing};
+use proofline_ledger::{EntryIndex, count_keys, entry, find_sessions, listing};
 use proofline_proto::{
     Reason,
     v1::{self, Role, browse_server::Browse, entry_core::Body},
@@ -44,9 +44,7 @@ impl Browse for Desk {
         }
         let limit = page(asked.page_size)?;
         log.reads_log(&caller, &purpose).await?;
-        log.read(move |view| listing::find_sessions(&view.state.frozen(), &asked, limit, view.size()).map_err(fault))
-            .await
-            .map(Response::new)
+        log.read(move |view| find_sessions(&view.state.frozen(), &asked, limit, view.size()).map_err(fault)).await.map(Response::new)
     }
 
     async fn count_keys(&self, request: Request<v1::CountKeysRequest>) -> Result<Response<v1::CountKeysResponse>, Status> {

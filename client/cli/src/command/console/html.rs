@@ -10,7 +10,7 @@ use proofline_verifier::{LogEntry, dimension_name, escape};
 use super::{query::Query, visit::Visit};
 use crate::{command::approval::now_ns, describe::Described};
 
-const PAGE_ROWS: usize = 200;
+const PAGE_ROWS: usize = 100;
 pub(super) const SECOND_NS: u64 = 1_000_000_000;
 pub(super) const HOUR_NS: u64 = 3_600 * SECOND_NS;
 

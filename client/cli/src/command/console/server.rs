@@ -41,9 +41,9 @@ use super::{
 };
 
 /// After this long a page is sent with what it has. The rest follows as updates, or behind a link.
-const FIRST_VIEW_AFTER: Duration = Duration::from_millis(400);
+const FIRST_VIEW_AFTER: Duration = Duration::from_millis(200);
 const REST_WITHIN: Duration = Duration::from_secs(30);
-const UPDATE_EVERY: Duration = Duration::from_millis(250);
+const UPDATE_EVERY: Duration = Duration::from_millis(150);
 const VIEWS_MAX: usize = 16;
 /// A node works on three answers for a reader at once, so a new page ends the unfinished ones that nobody has watched for this long.
 const ABANDONED_AFTER: Duration = Duration::from_secs(2);
