@@ -113,6 +113,9 @@ async fn who_reads_the_log_and_who_changes_the_members_is_in_it() {
         tokio::time::sleep(Duration::from_millis(100)).await;
     };
     assert_eq!(purposes, ["", "ticket 7"], "one entry for each purpose, however many calls and nodes");
+    // The change is committed, but readers see only what a checkpoint covers.
+    let all = v1::GetCheckpointRequest { covering_all: true, ..Default::default() };
+    world.audit(leads, "auditor").get_checkpoint(all).await.unwrap();
     let changes = recorded(&world, leads, v1::AccessKind::Membership).await;
     let [asked] = changes.as_slice() else { panic!("{changes:?}") };
     assert_eq!(v1::ChangeMembershipRequest::decode(&asked.question[..]).unwrap(), change);
