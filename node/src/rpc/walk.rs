@@ -46,7 +46,7 @@ impl Reading {
     }
 }
 
-/// A walk through the log in order, at the pace of whoever reads it.
+/// A walk through the log in order, at the reader's pace.
 struct Walk {
     log: Reading,
     caller: Caller,
@@ -64,8 +64,8 @@ impl Walk {
         }
     }
 
-    /// Hands the entries out until the end, until nobody takes them, or until they are left untaken for a while: whoever does
-    /// not read holds its room no longer than that.
+    /// Sends entries until the end, or until the reader disconnects. A reader that takes nothing for `TAKEN_WITHIN`
+    /// loses its slot.
     async fn give(mut self, to: mpsc::Sender<Result<ReadEntriesResponse, Status>>, late: oneshot::Sender<Status>, _place: Room) {
         loop {
             let step = tokio::select! {

@@ -97,7 +97,7 @@ impl Session {
     fn timeline(&self, at: &Visit, id: &str) -> Markup {
         let own: Vec<_> = self.trail.entries.values().filter(|it| session_of(it) == id).collect();
         let beside: BTreeSet<_> = own.iter().filter_map(|it| Some(self.trail.outcome_of(it)?.index)).collect();
-        // An outcome stands beside its intent. It has a row too if a rule found something in it.
+        // An outcome is shown in the row of its intent. It also gets its own row if a rule found something in it.
         let has_rule = |entry: &LogEntry| entry.decision.iter().flat_map(|it| &it.findings).any(|it| it.kind() != v1::FindingKind::BuiltIn);
         let entries: Vec<_> = own.iter().copied().filter(|it| !beside.contains(&it.index) || has_rule(it)).collect();
         let mut watched = Watched::default();
