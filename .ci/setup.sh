@@ -9,6 +9,7 @@
 #   .ci/setup.sh bench     also what the side-by-side benchmarks need (etcd, PostgreSQL)
 #   .ci/setup.sh browser   also Chromium
 #   .ci/setup.sh package   also what packages are made with
+#   .ci/setup.sh outside   also Prometheus and rsyslog
 set -euo pipefail
 
 cache="${PROOFLINE_CACHE:-$HOME/.cache/proofline}"
@@ -19,6 +20,7 @@ case "${1:-}" in
   bench) packages+=(etcd-server etcd-client postgresql) ;;
   browser) packages+=(chromium fonts-dejavu-core openssl) ;;
   package) packages+=(binutils buildah desktop-file-utils dpkg-dev mmdebstrap) ;;
+  outside) packages+=(openssl prometheus rsyslog) ;;
 esac
 
 missing=()

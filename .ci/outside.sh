@@ -1,0 +1,22 @@
+#!/usr/bin/env bash
+# Lints, type-checks and runs one of the Python suites that try Proofline against other people's programs.
+#
+#   .ci/outside.sh PROGRAMS SUITE [ARGUMENTS OF PYTEST]
+#
+# PROGRAMS is the directory with the programs. SUITE is a directory in cluster/ with a requirements.txt.
+set -euo pipefail
+PROOFLINE_PROGRAMS="$(realpath "$1")"
+export PROOFLINE_PROGRAMS PYTHONDONTWRITEBYTECODE=1
+cd "$(dirname "$0")/../cluster/$2"
+tools="${PROOFLINE_CACHE:-$HOME/.cache/proofline}/python-suites/$(sha256sum requirements.txt | cut -c1-16)"
+if [ ! -e "$tools/installed" ]; then
+  echo "installing the Python packages of $PWD"
+  python3 -m venv --clear "$tools"
+  "$tools/bin/pip" install --quiet 'ruff==0.17.*' mypy pytest --requirement requirements.txt
+  touch "$tools/installed"
+fi
+export PATH="$tools/bin:$PATH"
+ruff check --no-cache .
+ruff format --no-cache --check .
+mypy --cache-dir "$tools/mypy" --strict --exclude '(^|/)(test_.*|conftest)\.py$' .
+pytest -q -p no:cacheprovider "${@:3}"
