@@ -42,11 +42,13 @@ pub enum ClockVerdict {
 pub struct ClockReading {
     verdict: ClockVerdict,
     at: Moment,
+    /// By how much the median of the voters' clocks was ahead of this one.
+    median_ns: Option<i128>,
 }
 
 impl Default for ClockReading {
     fn default() -> Self {
-        Self { verdict: ClockVerdict::default(), at: Moment::now() }
+        Self::judged(ClockVerdict::default())
     }
 }
 
@@ -54,7 +56,13 @@ impl ClockReading {
     /// Returns a verdict that was given just now.
     #[must_use]
     pub fn judged(verdict: ClockVerdict) -> Self {
-        Self { verdict, at: Moment::now() }
+        Self { verdict, at: Moment::now(), median_ns: None }
+    }
+
+    /// Returns by how much this clock was ahead of the median; `None` if too few voters answered.
+    #[expect(clippy::cast_precision_loss, reason = "a gauge")]
+    pub(crate) fn offset_s(&self) -> Option<f64> {
+        self.median_ns.map(|median| (-median) as f64 / 1e9)
     }
 
     /// Returns the verdict for this moment: a clock that was set since it was judged is not to be trusted.
@@ -123,7 +131,7 @@ pub async fn guard(peers: Peers, mut rounds: watch::Receiver<Round>, reading: wa
         offsets.extend(answers.iter().map(|(node, answer)| (*node, Measured { offset_ns: answer.offset_ns, at: answer.at })));
         offsets.retain(|node_id, measured: &mut Measured| voters.contains(node_id) && measured.at.elapsed() < FRESH_FOR);
         let seen: Vec<i128> = offsets.values().map(|measured| measured.offset_ns).collect();
-        reading.send_replace(ClockReading { verdict: judge(&seen, voters.len()), at });
+        reading.send_replace(ClockReading { verdict: judge(&seen, voters.len()), at, median_ns: median(&seen, voters.len()) });
     }
 }
 
@@ -157,8 +165,16 @@ pub async fn stand_aside(raft: Raft, aside: watch::Sender<bool>, mut reading: wa
 
 /// Judges the offsets of the other voters' clocks against this one, whose own offset is 0.
 fn judge(offsets: &[i128], voters: usize) -> ClockVerdict {
+    match median(offsets, voters) {
+        None => ClockVerdict::Unknown,
+        Some(median) if median.abs() <= DISAGREEMENT_MAX_NS => ClockVerdict::Agrees,
+        Some(_) => ClockVerdict::Disagrees,
+    }
+}
+
+fn median(offsets: &[i128], voters: usize) -> Option<i128> {
     if offsets.len() < voters / 2 {
-        return ClockVerdict::Unknown;
+        return None;
     }
     let mut all = offsets.to_vec();
     all.push(0);
@@ -166,7 +182,7 @@ fn judge(offsets: &[i128], voters: usize) -> ClockVerdict {
     let middle = all.len() / 2;
     let upper = all.get(middle).copied().unwrap_or(0);
     let lower = if all.len().is_multiple_of(2) { all.get(middle.saturating_sub(1)).copied().unwrap_or(0) } else { upper };
-    if i128::midpoint(lower, upper).abs() <= DISAGREEMENT_MAX_NS { ClockVerdict::Agrees } else { ClockVerdict::Disagrees }
+    Some(i128::midpoint(lower, upper))
 }
 
 #[cfg(test)]
@@ -178,7 +194,7 @@ mod tests {
     #[test]
     fn a_clock_that_was_set_since_it_was_judged_is_not_trusted() {
         let judged = Moment::now();
-        let reading = ClockReading { verdict: ClockVerdict::Agrees, at: judged };
+        let reading = ClockReading { verdict: ClockVerdict::Agrees, at: judged, median_ns: None };
         let after = |ran: u64, shown: i128| Moment { running: judged.running + Duration::from_secs(ran), wall_ns: judged.wall_ns + shown };
         assert_eq!(reading.at(after(9, 9_000_000_000)), ClockVerdict::Agrees);
         assert_eq!(reading.at(after(1, YEAR)), ClockVerdict::Disagrees);

@@ -6,10 +6,10 @@ mod answering;
 mod forwarding;
 mod readers;
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use ed25519_dalek::SigningKey;
-use proofline_ledger::{EntryIndex, TreeSize, entry, listing, outlets};
+use proofline_ledger::TreeSize;
 use proofline_proto::v1;
 use tokio::sync::watch;
 
@@ -17,7 +17,7 @@ pub(crate) use self::answering::{NoRoom, Room};
 pub use self::{ahead::Ahead, answering::Answering, forwarding::Forwarding, readers::Readers};
 use crate::{
     certificates::Certificates,
-    clock::ClockReading,
+    clock::{ClockReading, ClockVerdict},
     completeness::{Checker, Confirmed},
     cosigner::CosignerHandle,
     directories::Directories,
@@ -42,6 +42,8 @@ pub struct Context {
     pub origin: Arc<str>,
     /// From which commit this program was built; empty when the build did not know it.
     pub commit: &'static str,
+    /// Where this node keeps its data.
+    pub data_dir: Arc<std::path::Path>,
     /// The replicated state.
     pub state: StateStore,
     /// How far it was applied.
@@ -125,35 +127,18 @@ impl Context {
         self.progress.borrow().tree_size > TreeSize(0)
     }
 
-    /// Reads every gauge, and returns all metrics as OpenMetrics text.
-    #[must_use]
-    pub fn metrics_text(&self) -> String {
-        let metrics = &self.metrics;
-        let progress = *self.progress.borrow();
-        metrics.tree_size.set(progress.tree_size.leaves());
-        metrics.applied_log_index.set(progress.applied.map_or(0, |at| at.0));
-        metrics.checkpoint_size.set(self.published.borrow().as_ref().map_or(0, |published| published.size.leaves()));
-        metrics.inbox_depth.set(self.inbox.depth() as u64);
-        let confirmed = self.confirmed.borrow().size.max(progress.tree_size.start());
-        metrics.commitment_lag.set(progress.tree_size.0.saturating_sub(confirmed.0));
-        metrics.commitment_lag_seconds.set(self.seconds_behind(confirmed));
-        metrics.payload_room.set(self.payloads.vault().room().unwrap_or_default());
-        let waiting = outlets::all(&*self.state.view()).map(|all| all.iter().map(|it| it.pending).sum());
-        metrics.outlet_pending.set(waiting.unwrap_or_default());
-        metrics.term.set(self.raft.metrics().borrow().current_term);
+    /// Says why this node takes no writes, if it takes none. `/readyz`, gRPC health and `proofline_ready` all ask here.
+    pub(crate) fn readiness(&self) -> Result<(), &'static str> {
+        use Leadership::{Alone, Here, Nobody, Other, Rising};
+        if self.clock.borrow().now() == ClockVerdict::Disagrees {
+            return Err("this node's clock differs from the other voters'");
+        }
         let leadership = *self.leadership.borrow();
-        metrics.has_leader.set(u64::from(leadership != Leadership::Nobody));
-        metrics.can_commit.set(u64::from(matches!(leadership, Leadership::Here | Leadership::Other(_))));
-        metrics.unreached.set(self.neighbours.borrow().unreached.len() as u64);
-        self.certificates.own_end().into_iter().for_each(|(name, seconds)| metrics.certificate_ends(name, seconds));
-        metrics.text()
-    }
-
-    /// Returns by how much the newest entry is younger than the newest of `size`.
-    fn seconds_behind(&self, size: TreeSize) -> f64 {
-        let newest = self.progress.borrow().last_committed.0;
-        let covered = size.0.checked_sub(1).and_then(|last| listing::entry(&*self.state.view(), EntryIndex(last)).ok().flatten());
-        let covered = covered.as_deref().and_then(entry::parse).map_or(newest, |(_, core)| core.committed_unix_ns);
-        Duration::from_nanos(newest.saturating_sub(covered)).as_secs_f64()
+        match leadership {
+            Here | Other(_) if self.has_begun() => Ok(()),
+            Here | Other(_) => Err("the ledger has no genesis entry here yet"),
+            Alone => Err("this node is the leader, but no majority answers it: writes are refused"),
+            Nobody | Rising => Err("no leader is known"),
+        }
     }
 }

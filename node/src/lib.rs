@@ -25,6 +25,7 @@ pub mod elections;
 mod error;
 pub mod exit;
 pub mod failure;
+mod gauges;
 pub mod genesis;
 pub mod inbox;
 pub mod journal;

@@ -67,6 +67,8 @@ pub fn serve_clients(
     let routes = api.public().add_service(health_service).into_axum_router().layer(up_to_date);
     let serving = serve_public(socket, security, routes.into(), connections, shutdown.clone())?;
     Ok(async move {
+        // The library begins with SERVING.
+        health.set_service_status("", tonic_health::ServingStatus::NotServing).await;
         tokio::spawn(report_health(health, api, shutdown));
         serving.await;
     })
@@ -103,25 +105,31 @@ pub(crate) fn serve_public(
     })
 }
 
-/// A node is healthy while it knows a leader: it can then answer, or pass on, whatever it is asked.
+/// Keeps gRPC health equal to `/readyz`. Reads need no leader, so their services always serve.
 async fn report_health(health: tonic_health::server::HealthReporter, api: Api, shutdown: CancellationToken) {
-    use crate::leadership::Leadership::{Alone, Here, Nobody, Other, Rising};
     use tonic_health::ServingStatus::{NotServing, Serving};
-    let mut leadership = api.leadership.clone();
+    let (mut leadership, mut clock, mut progress) = (api.leadership.clone(), api.clock.clone(), api.progress.clone());
+    for service in ["proofline.v1.Audit", "proofline.v1.Browse", "proofline.v1.Logs"] {
+        health.set_service_status(service, Serving).await;
+    }
+    let mut reported = None;
     loop {
-        let status = match *leadership.borrow_and_update() {
-            Here | Other(_) => Serving,
-            Nobody | Rising | Alone => NotServing,
-        };
-        for service in ["", "proofline.v1.Ingest", "proofline.v1.Control", "proofline.v1.Payloads"] {
-            health.set_service_status(service, status).await;
+        let had_begun = api.has_begun();
+        let status = if api.readiness().is_ok() { Serving } else { NotServing };
+        // A watcher gets a message for each report.
+        if reported.replace(status) != Some(status) {
+            for service in ["", "proofline.v1.Ingest", "proofline.v1.Control", "proofline.v1.Payloads"] {
+                health.set_service_status(service, status).await;
+            }
         }
-        for service in ["proofline.v1.Audit", "proofline.v1.Browse", "proofline.v1.Logs"] {
-            health.set_service_status(service, Serving).await;
-        }
-        tokio::select! {
+        let changed = tokio::select! {
             () = shutdown.cancelled() => return,
-            changed = leadership.changed() => if changed.is_err() { return },
+            changed = leadership.changed() => changed,
+            changed = clock.changed() => changed,
+            changed = progress.changed(), if !had_begun => changed,
+        };
+        if changed.is_err() {
+            return;
         }
     }
 }

@@ -1,170 +1,155 @@
 //! What a node counts, in the OpenMetrics text format. No agent, session or collector is a label: their number is not bounded.
 
-use std::sync::atomic::AtomicU64;
+use std::{sync::atomic::AtomicU64, time::Duration};
 
 use prometheus_client::{
-    encoding::text::encode,
-    metrics::{counter::Counter, family::Family, gauge::Gauge},
-    registry::Registry,
+    encoding::text::{encode, encode_registry},
+    metrics::{
+        counter::Counter,
+        family::Family,
+        gauge::{ConstGauge, Gauge},
+        histogram::{Histogram, exponential_buckets},
+    },
+    registry::{Metric, Registry},
 };
 use proofline_proto::{
     peer::{ProposeResponse, propose_response},
     v1::DeliveryResult,
 };
-use tonic::Status;
+use tonic::{Code, Status};
+
+use crate::moment::unix_ns;
+
+/// What the name of every metric begins with.
+pub(crate) const PREFIX: &str = "proofline";
+
+const DELIVERY_RESULTS: [(DeliveryResult, &str); 5] = [
+    (DeliveryResult::Delivered, "delivered"),
+    (DeliveryResult::DeadLetter, "dead_letter"),
+    (DeliveryResult::Paused, "paused"),
+    (DeliveryResult::Disabled, "disabled"),
+    (DeliveryResult::Escalated, "escalated"),
+];
 
 /// The code of a gRPC answer.
 type ByCode = Family<[(&'static str, String); 1], Counter>;
 /// What became of a message.
 type ByResult = Family<[(&'static str, &'static str); 1], Counter>;
-/// A witness of the configuration, and what it answered.
-type ByWitness = Family<[(&'static str, String); 2], Counter>;
 
-/// Something for each of the node's certificates.
-type ByCertificate = Family<[(&'static str, &'static str); 1], Gauge>;
+/// How often each node, or each witness, did and did not cosign.
+#[derive(Debug)]
+pub(crate) struct Cosignatures {
+    label: &'static str,
+    counts: Family<[(&'static str, String); 2], Counter>,
+}
 
-/// The metrics of one node.
+impl Cosignatures {
+    fn add(&self, name: &str, has_cosigned: bool, times: u64) {
+        let result = if has_cosigned { "cosigned" } else { "not_cosigned" };
+        self.counts.get_or_create(&[(self.label, name.to_owned()), ("result", result.to_owned())]).inc_by(times);
+    }
+
+    pub(crate) fn count(&self, name: &str, has_cosigned: bool) {
+        self.add(name, has_cosigned, 1);
+    }
+
+    /// Shows both counts of a name from 0: Prometheus sees no increase in a series that begins at 1.
+    pub(crate) fn expect(&self, name: &str) {
+        self.add(name, true, 0);
+        self.add(name, false, 0);
+    }
+}
+
+/// What one node counts as it happens. The gauges that a scrape reads are in `gauges`.
 #[derive(Debug)]
 pub struct Metrics {
     registry: Registry,
     append_requests: ByCode,
+    append_duration: Histogram,
     events: Counter,
     outlet_deliveries: ByResult,
     outlet_attempts_failed: Counter,
     outlet_alarms: Counter,
-    witness_answers: ByWitness,
-    certificate_ends: ByCertificate,
+    pub(crate) nodes: Cosignatures,
+    pub(crate) witnesses: Cosignatures,
     /// Payloads that were refused because the disk has no room beyond the reserve.
     pub payloads_refused_full: Counter,
-    /// Bytes of payloads that the disk has room for.
-    pub payload_room: Gauge<u64, AtomicU64>,
-    /// Messages that wait to be delivered.
-    pub outlet_pending: Gauge<u64, AtomicU64>,
-    /// Entries in the log.
-    pub tree_size: Gauge<u64, AtomicU64>,
-    /// Entries that the newest published checkpoint covers.
-    pub checkpoint_size: Gauge<u64, AtomicU64>,
-    /// Last applied Raft entry.
-    pub applied_log_index: Gauge<u64, AtomicU64>,
-    /// Entries behind those that the newest confirmed state commitment covers.
-    pub commitment_lag: Gauge<u64, AtomicU64>,
-    /// By how much the newest entry is younger than the newest that the commitment covers.
-    pub commitment_lag_seconds: Gauge<f64, AtomicU64>,
     /// Keys that entries are found by.
     pub keys: Gauge<u64, AtomicU64>,
     /// How long the map of the last proposed commitment took.
     pub interval_seconds: Gauge<f64, AtomicU64>,
-    /// Raft term.
-    pub term: Gauge<u64, AtomicU64>,
-    /// 1 while a leader is known.
-    pub has_leader: Gauge<u64, AtomicU64>,
-    /// 1 while this node can have something committed: it leads and a majority answers, or another node leads.
-    pub can_commit: Gauge<u64, AtomicU64>,
-    /// Members that this node cannot call.
-    pub unreached: Gauge<u64, AtomicU64>,
-    /// Submissions that wait.
-    pub inbox_depth: Gauge<u64, AtomicU64>,
+}
+
+/// Registers a new metric and returns it.
+pub(crate) fn new<M: Metric + Clone + Default>(registry: &mut Registry, name: &str, help: &str) -> M {
+    let metric = M::default();
+    registry.register(name, help, metric.clone());
+    metric
 }
 
 impl Default for Metrics {
     fn default() -> Self {
-        let mut made = Self {
-            registry: Registry::with_prefix("proofline"),
-            append_requests: Family::default(),
-            events: Counter::default(),
-            outlet_deliveries: Family::default(),
-            outlet_attempts_failed: Counter::default(),
-            outlet_alarms: Counter::default(),
-            witness_answers: ByWitness::default(),
-            certificate_ends: ByCertificate::default(),
-            payloads_refused_full: Counter::default(),
-            payload_room: Gauge::default(),
-            outlet_pending: Gauge::default(),
-            tree_size: Gauge::default(),
-            checkpoint_size: Gauge::default(),
-            applied_log_index: Gauge::default(),
-            commitment_lag: Gauge::default(),
-            commitment_lag_seconds: Gauge::default(),
-            keys: Gauge::default(),
-            interval_seconds: Gauge::default(),
-            term: Gauge::default(),
-            has_leader: Gauge::default(),
-            can_commit: Gauge::default(),
-            unreached: Gauge::default(),
-            inbox_depth: Gauge::default(),
+        let mut registry = Registry::with_prefix(PREFIX);
+        let of = &mut registry;
+        of.register("start_time_seconds", "Unix time at which this node started", ConstGauge::new(unix_ns() / 1_000_000_000));
+        let append_duration = Histogram::new(exponential_buckets(0.001, 2.0, 15));
+        of.register("append_duration_seconds", "Time from the arrival of a batch to its acknowledgement", append_duration.clone());
+        let made = Self {
+            append_duration,
+            append_requests: new(of, "append_requests", "Batches answered, by gRPC code"),
+            events: new(of, "events_acknowledged", "Events in acknowledged batches"),
+            outlet_deliveries: new(of, "outlet_deliveries", "Results of messages that this node recorded, by result"),
+            outlet_attempts_failed: new(of, "outlet_attempts_failed", "Failed attempts that are repeated"),
+            outlet_alarms: new(
+                of,
+                "outlet_alarms",
+                "Messages given up, outlets paused or disabled, and faults that keep this node from sending",
+            ),
+            nodes: Cosignatures {
+                label: "cosigner",
+                counts: new(of, "cosignatures", "Answers of nodes to checkpoints, by node and result"),
+            },
+            witnesses: Cosignatures {
+                label: "witness",
+                counts: new(of, "witness_answers", "Answers of witnesses to checkpoints, by witness and result"),
+            },
+            payloads_refused_full: new(of, "payloads_refused_full", "Payloads that this node refused for lack of room on its disk"),
+            keys: new(of, "keys", "Keys by which entries can be found"),
+            interval_seconds: new(of, "commitment_seconds", "Time that the last proposed state commitment took to compute"),
+            registry,
         };
-        made.register();
+        for code in [Code::Ok, Code::ResourceExhausted, Code::Unavailable, Code::DeadlineExceeded] {
+            made.answered(code, 0);
+        }
+        for (_, name) in DELIVERY_RESULTS {
+            made.outlet_deliveries.get_or_create(&[("result", name)]).inc_by(0);
+        }
         made
     }
 }
 
 impl Metrics {
-    fn register(&mut self) {
-        let of = &mut self.registry;
-        of.register("append_requests", "Batches answered, by gRPC code", self.append_requests.clone());
-        of.register("events_acknowledged", "Events in acknowledged batches", self.events.clone());
-        of.register("outlet_deliveries", "Results of messages that this node recorded, by result", self.outlet_deliveries.clone());
-        of.register("outlet_attempts_failed", "Failed attempts that are repeated", self.outlet_attempts_failed.clone());
-        of.register("witness_answers", "Answers of witnesses to checkpoints, by witness and result", self.witness_answers.clone());
-        of.register(
-            "outlet_alarms",
-            "Messages given up, outlets paused or disabled, and faults that keep this node from sending",
-            self.outlet_alarms.clone(),
-        );
-        of.register("outlet_pending_messages", "Messages that wait to be delivered", self.outlet_pending.clone());
-        of.register("tree_size_entries", "Entries in the log", self.tree_size.clone());
-        of.register("checkpoint_size_entries", "Entries that the newest published checkpoint covers", self.checkpoint_size.clone());
-        of.register("commitment_lag_entries", "Entries after the newest confirmed state commitment", self.commitment_lag.clone());
-        of.register(
-            "commitment_lag_seconds",
-            "Time between the newest entry and the newest one that the state commitment covers",
-            self.commitment_lag_seconds.clone(),
-        );
-        of.register("keys", "Keys by which entries can be found", self.keys.clone());
-        of.register("commitment_seconds", "Time that the last proposed state commitment took to compute", self.interval_seconds.clone());
-        of.register("raft_applied_log_index", "Last applied Raft entry", self.applied_log_index.clone());
-        of.register("raft_term", "Raft term", self.term.clone());
-        of.register("raft_has_leader", "1 while a leader is known", self.has_leader.clone());
-        of.register(
-            "ready",
-            "1 while this node accepts writes: a leader is known, and if it is this node, a majority answers it",
-            self.can_commit.clone(),
-        );
-        of.register("members_unreached", "Members that this node cannot call", self.unreached.clone());
-        of.register(
-            "payloads_refused_full",
-            "Payloads that this node refused for lack of room on its disk",
-            self.payloads_refused_full.clone(),
-        );
-        of.register("payload_room_bytes", "Bytes that the disk has left for payloads, without the reserve", self.payload_room.clone());
-        of.register("certificate_ends_seconds", "Time until a certificate of this node expires", self.certificate_ends.clone());
-        of.register("inbox_depth_submissions", "Submissions that wait for the next group", self.inbox_depth.clone());
+    fn answered(&self, code: Code, times: u64) {
+        self.append_requests.get_or_create(&[("code", format!("{code:?}"))]).inc_by(times);
     }
 
     /// Counts a request of a collector that was refused before it got to the ledger.
     pub fn refused(&self, status: &Status) {
-        self.append_requests.get_or_create(&[("code", format!("{:?}", status.code()))]).inc();
+        self.answered(status.code(), 1);
     }
 
     /// Counts an answered batch.
-    pub fn appended(&self, settled: &Result<ProposeResponse, Status>) {
-        let code = settled.as_ref().map_or_else(|status| format!("{:?}", status.code()), |_| "Ok".to_owned());
-        self.append_requests.get_or_create(&[("code", code)]).inc();
+    pub fn appended(&self, settled: &Result<ProposeResponse, Status>, took: Duration) {
+        self.answered(settled.as_ref().map_or_else(Status::code, |_| Code::Ok), 1);
         if let Ok(ProposeResponse { outcome: Some(propose_response::Outcome::Appended(receipt)), .. }) = settled {
             self.events.inc_by(receipt.events.len() as u64);
+            self.append_duration.observe(took.as_secs_f64());
         }
     }
 
     /// Counts a result that was recorded, and raises the alarm when it is one for somebody to look at.
     pub fn outlet_delivery(&self, result: DeliveryResult) {
-        let name = match result {
-            DeliveryResult::Delivered => "delivered",
-            DeliveryResult::DeadLetter => "dead_letter",
-            DeliveryResult::Paused => "paused",
-            DeliveryResult::Disabled => "disabled",
-            DeliveryResult::Escalated => "escalated",
-            DeliveryResult::Unspecified => "unspecified",
-        };
+        let name = DELIVERY_RESULTS.iter().find(|(it, _)| *it == result).map_or("unspecified", |(_, name)| name);
         self.outlet_deliveries.get_or_create(&[("result", name)]).inc();
         if result != DeliveryResult::Delivered {
             self.outlet_alarm();
@@ -176,28 +161,16 @@ impl Metrics {
         self.outlet_attempts_failed.inc();
     }
 
-    /// Counts what a witness answered.
-    pub fn witness_answered(&self, witness: String, has_cosigned: bool) {
-        let result = if has_cosigned { "cosigned" } else { "not_cosigned" };
-        self.witness_answers.get_or_create(&[("witness", witness), ("result", result.to_owned())]).inc();
-    }
-
-    /// Sets in how many seconds a certificate of the node ends.
-    pub fn certificate_ends(&self, certificate: &'static str, seconds: i64) {
-        self.certificate_ends.get_or_create(&[("certificate", certificate)]).set(seconds);
-    }
-
     /// Counts something for somebody to look at.
     pub fn outlet_alarm(&self) {
         self.outlet_alarms.inc();
     }
 
-    /// Writes all of them as OpenMetrics text.
-    #[must_use]
-    pub fn text(&self) -> String {
+    /// Writes all of them, and the gauges of this scrape, as OpenMetrics text.
+    pub(crate) fn text(&self, gauges: &Registry) -> String {
         let mut text = String::new();
         // Writing to a string does not fail.
-        let _ = encode(&mut text, &self.registry);
+        let _ = encode_registry(&mut text, &self.registry).and_then(|()| encode(&mut text, gauges));
         text
     }
 }

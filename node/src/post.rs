@@ -1,6 +1,12 @@
-//! One POST over a connection of its own: bounded in time, redirects not followed, the answer read within bounds.
+//! One POST: bounded in time, redirects not followed, the answer read within bounds.
 
-use std::{io, path::Path, sync::Arc, time::Duration};
+use std::{
+    collections::HashMap,
+    io,
+    path::Path,
+    sync::{Arc, Mutex, PoisonError},
+    time::{Duration, Instant},
+};
 
 use bytes::Bytes;
 use http::{Method, Request, header};
@@ -20,6 +26,7 @@ use tokio::{
     net::{TcpStream, lookup_host},
 };
 use tokio_rustls::TlsConnector;
+use tokio_util::task::AbortOnDropHandle;
 
 /// What is read of an answer that explains itself.
 const ANSWER_BYTES_MAX: usize = 8 << 10;
@@ -27,6 +34,8 @@ const ANSWER_BYTES_MAX: usize = 8 << 10;
 const HEAD_BYTES_MAX: usize = 16 << 10;
 /// A receiver may ask for patience, not for silence.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(24 * 3_600);
+/// After a minute, a firewall may have forgotten a connection without a word.
+const IDLE_MAX: Duration = Duration::from_secs(50);
 const USER_AGENT: &str = concat!("proofline/", env!("CARGO_PKG_VERSION"));
 
 /// What is posted. Without a body it is a GET.
@@ -42,6 +51,14 @@ pub(crate) struct Message {
 pub(crate) struct Post {
     tls: Arc<ClientConfig>,
     timeout: Duration,
+    /// One open connection for each endpoint; `None` if each message gets its own.
+    kept: Option<Arc<Mutex<HashMap<String, Connection>>>>,
+}
+
+struct Connection {
+    sender: http1::SendRequest<Full<Bytes>>,
+    used: Instant,
+    _driver: AbortOnDropHandle<hyper::Result<()>>,
 }
 
 /// What a receiver answered.
@@ -91,10 +108,15 @@ impl Post {
             .map_err(|error| error.to_string())?
             .with_root_certificates(roots(trusted)?)
             .with_no_client_auth();
-        Ok(Self { tls: Arc::new(config), timeout })
+        Ok(Self { tls: Arc::new(config), timeout, kept: None })
     }
 
-    /// Sends one message, once. Of the answers with which status the body is read, `reads` tells.
+    /// Keeps connections open. A message may then arrive twice: if a kept connection breaks, it goes over a new one.
+    pub(crate) fn keeping_connections(self) -> Self {
+        Self { kept: Some(Arc::default()), ..self }
+    }
+
+    /// Sends one message. Of the answers with which status the body is read, `reads` tells.
     pub(crate) async fn send(&self, message: &Message, reads: fn(u16) -> bool) -> Result<Answer, NoAnswer> {
         let sent = tokio::time::timeout(self.timeout, self.connect_and_send(message, reads)).await;
         sent.unwrap_or(Err(NoAnswer::Timeout(self.timeout)))
@@ -107,24 +129,47 @@ impl Post {
 
     async fn connect_and_send(&self, message: &Message, reads: fn(u16) -> bool) -> Result<Answer, NoAnswer> {
         let to = Endpoint::parse(&message.endpoint).ok_or(NoAnswer::Endpoint)?;
+        let kept = || self.kept.as_ref().map(|kept| kept.lock().unwrap_or_else(PoisonError::into_inner));
+        let mut open = kept().and_then(|mut kept| kept.remove(&message.endpoint)).filter(|it| it.used.elapsed() < IDLE_MAX);
+        loop {
+            let (mut connection, is_new) = match open.take() {
+                Some(connection) => (connection, false),
+                None => (self.connect(&to).await?, true),
+            };
+            match exchange(&mut connection, &to, message, reads).await {
+                Ok(answer) => {
+                    if let Some(mut kept) = kept() {
+                        kept.insert(message.endpoint.clone(), connection);
+                    }
+                    return Ok(answer);
+                }
+                Err(error) if is_new => return Err(error),
+                Err(_) => (),
+            }
+        }
+    }
+
+    async fn connect(&self, to: &Endpoint<'_>) -> Result<Connection, NoAnswer> {
         let addresses = lookup_host((to.host, to.port)).await.map_err(NoAnswer::Connect)?;
         let stream = TcpStream::connect(addresses.collect::<Vec<_>>().as_slice()).await.map_err(NoAnswer::Connect)?;
+        stream.set_nodelay(true).map_err(NoAnswer::Connect)?;
         match to.scheme {
-            Scheme::HttpLoopback => exchange(stream, &to, message, reads).await,
+            Scheme::HttpLoopback => handshake(stream).await,
             Scheme::Https => {
                 let name = ServerName::try_from(to.host.to_owned()).map_err(|_| NoAnswer::Endpoint)?;
                 let connector = TlsConnector::from(Arc::clone(&self.tls));
-                exchange(connector.connect(name, stream).await.map_err(NoAnswer::Tls)?, &to, message, reads).await
+                handshake(connector.connect(name, stream).await.map_err(NoAnswer::Tls)?).await
             }
         }
     }
 }
 
-async fn exchange<S>(stream: S, to: &Endpoint<'_>, message: &Message, reads: fn(u16) -> bool) -> Result<Answer, NoAnswer>
-where
-    S: AsyncRead + AsyncWrite + Unpin,
-{
-    let (mut sender, connection) = http1::Builder::new().max_buf_size(HEAD_BYTES_MAX).handshake(TokioIo::new(stream)).await?;
+async fn handshake(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static) -> Result<Connection, NoAnswer> {
+    let (sender, driver) = http1::Builder::new().max_buf_size(HEAD_BYTES_MAX).handshake(TokioIo::new(stream)).await?;
+    Ok(Connection { sender, used: Instant::now(), _driver: AbortOnDropHandle::new(tokio::spawn(driver)) })
+}
+
+async fn exchange(over: &mut Connection, to: &Endpoint<'_>, message: &Message, reads: fn(u16) -> bool) -> Result<Answer, NoAnswer> {
     let path = if to.path.starts_with('/') { to.path.to_owned() } else { format!("/{}", to.path) };
     let mut request = Request::builder().method(if message.body.is_empty() { Method::GET } else { Method::POST }).uri(path);
     request = request.header(header::HOST, to.authority).header(header::USER_AGENT, USER_AGENT);
@@ -132,22 +177,13 @@ where
         request = request.header(*name, value);
     }
     let request = request.body(Full::new(Bytes::from(message.body.clone())))?;
-    let answered = async {
-        let response = sender.send_request(request).await?;
-        let status = response.status().as_u16();
-        let retry_after = response.headers().get(header::RETRY_AFTER).and_then(|value| value.to_str().ok()).and_then(retry_after);
-        let body = if reads(status) { read(response.into_body()).await } else { None };
-        Ok(Answer { status, retry_after, body })
-    };
-    // Ends with the answer; a connection that ends by itself has told the request so.
-    let driven = async {
-        drop(connection.await);
-        std::future::pending().await
-    };
-    tokio::select! {
-        answer = answered => answer,
-        never = driven => never,
-    }
+    over.sender.ready().await?;
+    let response = over.sender.send_request(request).await?;
+    let status = response.status().as_u16();
+    let retry_after = response.headers().get(header::RETRY_AFTER).and_then(|value| value.to_str().ok()).and_then(retry_after);
+    let body = if reads(status) { read(response.into_body()).await } else { None };
+    over.used = Instant::now();
+    Ok(Answer { status, retry_after, body })
 }
 
 async fn read(body: hyper::body::Incoming) -> Option<Bytes> {
@@ -188,5 +224,32 @@ mod tests {
         assert_eq!(retry_after("Wed, 21 Oct 2015 07:28:00 GMT"), Some(Duration::ZERO));
         assert_eq!(retry_after("Wed, 21 Oct 2499 07:28:00 GMT"), Some(RETRY_AFTER_MAX));
         assert_eq!((retry_after("-1"), retry_after("soon"), retry_after("")), (None, None, None));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::SocketAddr;
+
+    use axum::extract::ConnectInfo;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_kept_connection_is_used_again_until_the_server_closes_it() {
+        // Answers with the caller's port, and with the body of the request as its `Connection` header.
+        let port = async |ConnectInfo(from): ConnectInfo<SocketAddr>, body: String| ([(header::CONNECTION, body)], from.port().to_string());
+        let socket = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let endpoint = format!("http://{}/", socket.local_addr().unwrap());
+        let routes = axum::Router::new().fallback(port).into_make_service_with_connect_info::<SocketAddr>();
+        tokio::spawn(axum::serve(socket, routes).into_future());
+
+        let post = Post::new(None, Duration::from_secs(30)).unwrap().keeping_connections();
+        let mut ports = Vec::new();
+        for body in ["keep-alive", "close", "keep-alive", "keep-alive"] {
+            let message = Message { endpoint: endpoint.clone(), headers: Vec::new(), body: body.to_owned() };
+            ports.push(post.send(&message, |_| true).await.unwrap().body.unwrap());
+        }
+        assert!(ports[0] == ports[1] && ports[1] != ports[2] && ports[2] == ports[3], "{ports:?}");
     }
 }

@@ -27,6 +27,7 @@ use crate::{
     cosigner::{Cosignature, CosignerHandle},
     inbox::{Applied, Inbox, Submission},
     leadership::Leadership,
+    metrics::Metrics,
     peers::Peers,
     replica::Progress,
     signed_tree::SignedTree,
@@ -78,6 +79,8 @@ pub struct Publisher {
     pub witnesses: std::sync::Arc<Witnesses>,
     /// Where the note goes to be replicated.
     pub inbox: Inbox,
+    /// Counts who cosigns.
+    pub metrics: std::sync::Arc<Metrics>,
 }
 
 impl Publisher {
@@ -147,6 +150,7 @@ impl Publisher {
         let grace = before.grace(Instant::now());
         let answered = gather(asked, grace, |given| check(&cosigners_of(given)).is_ok()).await;
         for node in nodes {
+            self.metrics.nodes.count(&node.name, answered.get(&node.node_id).is_some_and(Result::is_ok));
             match answered.get(&node.node_id) {
                 Some(Ok(signature)) => signatures.push(signature.clone()),
                 Some(Err(reason)) => before.tell(node, reason, Instant::now()),

@@ -244,6 +244,7 @@ impl Node {
         let context = Context {
             origin: config.genesis.origin.as_str().into(),
             commit,
+            data_dir: config.data_dir.as_path().into(),
             state,
             progress,
             published: newest,

@@ -21,7 +21,6 @@ use tonic::{Code, Status};
 use crate::{
     access::{Caller, Rpc, Scope},
     archive::number_path,
-    clock::ClockVerdict,
     outlets,
     rpc::{Api, Desk, PURPOSE, Reading},
     store::StateDb,
@@ -141,7 +140,7 @@ impl Asked {
 }
 
 async fn metrics(State(api): State<Api>) -> Response {
-    ([(header::CONTENT_TYPE, "application/openmetrics-text; version=1.0.0; charset=utf-8")], api.metrics_text()).into_response()
+    ([(header::CONTENT_TYPE, "application/openmetrics-text; version=1.0.0; charset=utf-8")], crate::gauges::scrape(&api)).into_response()
 }
 
 async fn transmitter(State(api): State<Api>) -> Response {
@@ -170,18 +169,9 @@ async fn key_set(State(tiles): State<Tiles>) -> Response {
 }
 
 async fn ready(State(api): State<Api>) -> Response {
-    use crate::leadership::Leadership::{Alone, Here, Nobody, Other, Rising};
-    let leadership = *api.leadership.borrow();
-    if api.clock.borrow().now() == ClockVerdict::Disagrees {
-        return (StatusCode::SERVICE_UNAVAILABLE, "this node's clock differs from the other voters'\n").into_response();
-    }
-    match (leadership, api.has_begun()) {
-        (Here | Other(_), true) => (StatusCode::OK, "ready\n").into_response(),
-        (Here | Other(_), false) => (StatusCode::SERVICE_UNAVAILABLE, "the ledger has no genesis entry here yet\n").into_response(),
-        (Alone, _) => {
-            (StatusCode::SERVICE_UNAVAILABLE, "this node is the leader, but no majority answers it: writes are refused\n").into_response()
-        }
-        (Nobody | Rising, _) => (StatusCode::SERVICE_UNAVAILABLE, "no leader is known\n").into_response(),
+    match api.readiness() {
+        Ok(()) => (StatusCode::OK, "ready\n").into_response(),
+        Err(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")).into_response(),
     }
 }
 

@@ -157,7 +157,10 @@ impl Witnesses {
     /// When there are witnesses and no roots to check their certificates with.
     pub fn new(witnesses: Vec<Witness>, metrics: Arc<Metrics>) -> Result<Self, String> {
         let known = || Known { size: TreeSize(0), failures: 0, resting_until: Instant::now() };
-        let post = if witnesses.is_empty() { None } else { Some(Post::new(None, WITHIN)?) };
+        let post = if witnesses.is_empty() { None } else { Some(Post::new(None, WITHIN)?.keeping_connections()) };
+        for witness in &witnesses {
+            metrics.witnesses.expect(&witness.key.name().to_string());
+        }
         Ok(Self { asked: witnesses.into_iter().map(|it| (it, Mutex::new(known()))).collect(), post, metrics })
     }
 
@@ -244,7 +247,7 @@ impl Witnesses {
                 None
             }
         };
-        self.metrics.witness_answered(name, cosigned.is_some());
+        self.metrics.witnesses.count(&name, cosigned.is_some());
         *known.lock().unwrap_or_else(PoisonError::into_inner) = now;
         cosigned
     }

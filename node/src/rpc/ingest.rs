@@ -1,5 +1,7 @@
 //! What collectors call.
 
+use std::time::Instant;
+
 use futures::{Stream, StreamExt as _, future::Either};
 use proofline_ledger::{Lane, listing};
 use proofline_proto::{
@@ -41,9 +43,7 @@ impl Ingest for Api {
     async fn append(&self, request: Request<AppendRequest>) -> Result<Response<AppendResponse>, Status> {
         let caller = caller(&request)?;
         let item = self.batch(&caller, request.into_inner()).inspect_err(|status| self.metrics.refused(status))?;
-        let settled = self.submit(item).await;
-        self.metrics.appended(&settled);
-        receipt(settled).map(Response::new)
+        self.counted(item).await.map(Response::new)
     }
 
     async fn propose(&self, request: Request<ProposeRequest>) -> Result<Response<ProposeResponse>, Status> {
@@ -54,9 +54,7 @@ impl Ingest for Api {
         if !is_proposal {
             return Err(malformed(Reason::NotAProposal, "a proposal must be a batch of exactly one event, an action_intent"));
         }
-        let settled = self.submit(item).await;
-        self.metrics.appended(&settled);
-        proposed(receipt(settled)?).map(Response::new)
+        proposed(self.counted(item).await?).map(Response::new)
     }
 
     async fn await_approvals(&self, request: Request<AwaitApprovalsRequest>) -> Result<Response<AwaitApprovalsResponse>, Status> {
@@ -67,7 +65,12 @@ impl Ingest for Api {
     async fn append_stream(&self, request: Request<Streaming<AppendRequest>>) -> Result<Response<Receipts>, Status> {
         let caller = caller(&request)?;
         let api = self.clone();
-        let batches = request.into_inner().map(move |request| api.batch(&caller, request?));
+        // Answers come in the order of the batches, and the stream's window bounds how many wait.
+        let (arrived, arrivals) = std::sync::mpsc::channel();
+        let batches = request.into_inner().map(move |request| {
+            let _ = arrived.send(Instant::now());
+            api.batch(&caller, request?)
+        });
         let settled = match self.route().await.inspect_err(|status| self.metrics.refused(status))? {
             Route::Here => Either::Left(self.stream_here(batches)),
             Route::Node(leader) => {
@@ -77,7 +80,7 @@ impl Ingest for Api {
         };
         let metrics = std::sync::Arc::clone(&self.metrics);
         let receipts = settled.map(move |settled| {
-            metrics.appended(&settled);
+            metrics.appended(&settled, arrivals.try_recv().map(|at| at.elapsed()).unwrap_or_default());
             receipt(settled)
         });
         Ok(Response::new(Box::pin(receipts)))
@@ -116,6 +119,13 @@ fn proposed(receipt: AppendResponse) -> Result<ProposeResponse, Status> {
 }
 
 impl Api {
+    async fn counted(&self, batch: item::Item) -> Result<AppendResponse, Status> {
+        let arrived = Instant::now();
+        let settled = self.submit(batch).await;
+        self.metrics.appended(&settled, arrived.elapsed());
+        receipt(settled)
+    }
+
     fn batch(&self, caller: &Caller, request: AppendRequest) -> Result<item::Item, Status> {
         let batch = request.batch.ok_or_else(|| Status::invalid_argument("batch is missing"))?;
         self.check_begun()?;

@@ -71,6 +71,7 @@ pub(super) fn publishing(context: &Context) -> Publisher {
         peers: context.peers.clone(),
         cosigner: context.cosigner.clone(),
         witnesses: Arc::clone(&context.witnesses),
+        metrics: Arc::clone(&context.metrics),
         inbox: context.inbox.clone(),
     }
 }
