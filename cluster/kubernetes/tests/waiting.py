@@ -1,0 +1,20 @@
+"""Waits for conditions."""
+
+import time
+from collections.abc import Callable
+from typing import TypeVar
+
+T = TypeVar("T")
+
+DEADLINE_S = 120
+POLL_S = 0.1
+
+
+def until(what: str, condition: Callable[[], T | None]) -> T:
+    """Returns the first true result of the condition."""
+    deadline = time.monotonic() + DEADLINE_S
+    while not (result := condition()):
+        if time.monotonic() > deadline:
+            raise TimeoutError(f"waited {DEADLINE_S} s until {what}")
+        time.sleep(POLL_S)
+    return result
