@@ -128,7 +128,8 @@ impl Witness {
     /// [`NotCosigned`]; then nothing was signed and nothing is remembered.
     pub async fn add_checkpoint(&self, request: &[u8]) -> Result<String, NotCosigned> {
         let asked = Asked::parse(request)?;
-        let checkpoint = self.check_log(asked.note)?;
+        let signed = SignedNote::parse(asked.note).map_err(|_| NotCosigned::Malformed("the checkpoint is not a signed note"))?;
+        let checkpoint = self.check_log(&signed)?;
         if asked.old > checkpoint.head().size.0 {
             return Err(NotCosigned::Malformed("the old size is beyond the checkpoint's"));
         }
@@ -144,14 +145,14 @@ impl Witness {
         }
         verify_consistency(older, checkpoint.head(), &asked.proof)?;
         if checkpoint.head().size.0 == 0 && checkpoint.root != LogHash::empty() {
-            return Err(NotCosigned::Malformed("the root of a log without entries is not the hash of nothing"));
+            let (computed, expected) = (LogHash::empty().to_string(), checkpoint.root.to_string());
+            return Err(proofline_verifier::TreeError::RootMismatch { computed, expected }.into());
         }
-        let text = checkpoint.note_text();
+        let text = signed.text().to_owned();
         let unix_s = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).map_or(1, |since| since.as_secs().max(1));
         let signature = self.key.sign(&cosignature_signed_bytes(unix_s, &text)).to_bytes();
         let line = NoteSignature::of_cosigner(&self.name, unix_s, &signature);
-        let signatures = SignedNote::parse(asked.note).map_err(|_| NotCosigned::Malformed("the checkpoint is not a signed note"))?;
-        let of_log = signatures.signatures().iter().filter(|it| it.name == checkpoint.origin).cloned();
+        let of_log = signed.signatures().iter().filter(|it| it.name == checkpoint.origin).cloned();
         let note = SignedNote::new(text.clone(), of_log.chain([line.clone()]).collect());
         let note = note.map_err(|_| NotCosigned::Malformed("the checkpoint is not a signed note"))?;
         turn.keep(&checkpoint.origin, &note.encode())?;
@@ -180,8 +181,8 @@ impl Witness {
         Ok(())
     }
 
-    fn check_log(&self, note: &[u8]) -> Result<Checkpoint, NotCosigned> {
-        match self.logs.verify_checkpoint(note) {
+    fn check_log(&self, note: &SignedNote) -> Result<Checkpoint, NotCosigned> {
+        match self.logs.verify_extended(note) {
             Ok(it) => Ok(Checkpoint { origin: it.origin, size: it.size, root: it.root }),
             Err(TrustError::UnknownOrigin { origin } | TrustError::UnknownSuccessor { origin }) => Err(NotCosigned::UnknownLog(origin)),
             Err(TrustError::Checkpoint(_)) => Err(NotCosigned::Malformed("the checkpoint cannot be read")),

@@ -1,5 +1,7 @@
 //! The rows of the state tables, as they lie in the store.
 
+use std::collections::BTreeMap;
+
 use proofline_proto::v1;
 use prost::Message;
 
@@ -185,6 +187,9 @@ pub(crate) struct UsesRow {
     /// More was shown than is remembered.
     #[prost(bool, tag = "3")]
     pub(crate) incomplete: bool,
+    /// By credential, who issued it, if it is a token.
+    #[prost(btree_map = "string, string", tag = "4")]
+    pub(crate) issuers: BTreeMap<String, String>,
 }
 
 /// A row of [`Table::Spawns`].
@@ -245,6 +250,9 @@ pub(crate) struct CaseRow {
     /// What these were when it began.
     #[prost(message, repeated, tag = "10")]
     pub(crate) in_use: Vec<v1::IdentityInUse>,
+    /// Who issued the tokens among the targets.
+    #[prost(btree_map = "string, string", tag = "11")]
+    pub(crate) issuers: BTreeMap<String, String>,
 }
 
 /// A row of [`Table::Outlets`].

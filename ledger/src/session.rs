@@ -111,11 +111,17 @@ impl OpenSession {
         credentials.chain(self.uses.instances.iter().map(|id| (v1::TargetKind::AgentInstance, id.as_str())))
     }
 
+    /// Returns who issued the session's tokens, as the first event said that named an issuer.
+    pub(crate) fn issuers(&self) -> &std::collections::BTreeMap<String, String> {
+        &self.uses.issuers
+    }
+
     /// Remembers credentials and agent instances, while there is room, and returns those that were not known of the session.
     pub(crate) fn note_uses<'a, S: Store>(
         &mut self,
         writes: &mut Writes<'_, S>,
         shown: &'a [(v1::TargetKind, String)],
+        tokens: impl Iterator<Item = (&'a String, &'a String)>,
     ) -> Vec<&'a (v1::TargetKind, String)> {
         let mut added = Vec::new();
         let mut is_new = false;
@@ -132,6 +138,12 @@ impl OpenSession {
             } else {
                 is_new |= !self.uses.incomplete;
                 self.uses.incomplete = true;
+            }
+        }
+        for (id, issuer) in tokens {
+            if !self.uses.issuers.contains_key(id) && self.uses.credentials.contains(id) {
+                self.uses.issuers.insert(id.clone(), issuer.clone());
+                is_new = true;
             }
         }
         if is_new {

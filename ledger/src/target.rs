@@ -12,16 +12,8 @@ use crate::refusal::Refusal;
 
 /// Returns what an event shows of whom it was done as, and which a session may share with others.
 pub(crate) fn shown(event: &v1::Event, agent: &str) -> Vec<(TargetKind, String)> {
-    use v1::event::Body;
     let attribution = event.attribution.as_ref();
-    let named = match &event.body {
-        Some(Body::CredentialUsed(it)) => it.credential.as_ref(),
-        Some(Body::CredentialIssued(it)) => it.credential.as_ref(),
-        Some(Body::SubAgentSpawned(it)) => it.child_credential.as_ref(),
-        _ => None,
-    };
-    let credentials = attribution.and_then(|it| it.credential.as_ref()).into_iter().chain(named);
-    let credentials = credentials.map(|it| &it.credential_id).filter(|id| !id.is_empty());
+    let credentials = credentials(event).map(|it| &it.credential_id).filter(|id| !id.is_empty());
     let instance = attribution.and_then(|it| it.agent.as_ref()).map_or("", |agent| &agent.instance_id);
     let instance = Some(instance).filter(|instance| !instance.is_empty() && !agent.is_empty());
     let shown: BTreeSet<_> = credentials
@@ -29,6 +21,25 @@ pub(crate) fn shown(event: &v1::Event, agent: &str) -> Vec<(TargetKind, String)>
         .chain(instance.map(|instance| (TargetKind::AgentInstance, format!("{agent}/{instance}"))))
         .collect();
     shown.into_iter().collect()
+}
+
+fn credentials(event: &v1::Event) -> impl Iterator<Item = &v1::Credential> {
+    use v1::event::Body;
+    let named = match &event.body {
+        Some(Body::CredentialUsed(it)) => it.credential.as_ref(),
+        Some(Body::CredentialIssued(it)) => it.credential.as_ref(),
+        Some(Body::SubAgentSpawned(it)) => it.child_credential.as_ref(),
+        _ => None,
+    };
+    event.attribution.as_ref().and_then(|it| it.credential.as_ref()).into_iter().chain(named)
+}
+
+/// Returns id and issuer of the credentials in an event that may be JWTs. Apply version 1 remembers no issuer.
+pub(crate) fn tokens(event: &v1::Event, version: u32) -> impl Iterator<Item = (&String, &String)> {
+    use v1::CredentialKind::{ApiKey, CloudSts, None, WorkloadSvidX509};
+    credentials(event)
+        .filter(move |it| version >= 2 && !matches!(it.kind(), ApiKey | CloudSts | None | WorkloadSvidX509) && is_identifier(&it.issuer))
+        .map(|it| (&it.credential_id, &it.issuer))
 }
 
 pub(crate) fn servers(event: &v1::Event) -> impl Iterator<Item = (TargetKind, &str)> {

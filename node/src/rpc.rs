@@ -87,7 +87,11 @@ impl Api {
 /// Returns who calls, as the listener found out.
 fn caller<T>(request: &Request<T>) -> Result<Caller, Status> {
     let caller = request.extensions().get::<tls::Caller>().and_then(Caller::of);
-    caller.ok_or_else(|| Status::unauthenticated("the client certificate carries no SPIFFE id"))
+    caller.ok_or_else(|| {
+        Status::unauthenticated(
+            "the client certificate carries no SPIFFE id: it needs one with a path, and must not have keyCertSign or cRLSign",
+        )
+    })
 }
 
 impl From<Denied> for Status {

@@ -26,7 +26,7 @@ const LABEL: &str = "proofline/shared-keys/v1";
 /// By how much the clocks of the two nodes may differ.
 const OFF_NS_MAX: u64 = 60_000_000_000;
 /// What is handed on of the directory of outlet keys.
-const SUFFIXES: [&str; 2] = [".key.pem", ".token"];
+const SUFFIXES: [&str; 3] = [".key.pem", ".secret", ".token"];
 const FILES_MAX: usize = 1_024;
 const FILE_BYTES_MAX: u64 = 16 << 10;
 

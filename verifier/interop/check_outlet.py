@@ -36,8 +36,7 @@ def webhook(question):
     [jwk] = [key for key in question["keys"]["keys"] if key["kid"] == question["key_id"]]
     public = Ed25519PublicKey.from_public_bytes(base64.urlsafe_b64decode(jwk["x"] + "=="))
     signed = ".".join([headers["webhook-id"], headers["webhook-timestamp"], body]).encode()
-    version, signature = headers["webhook-signature"].split(",")
-    assert version == "v1a", version
+    signature = dict(one.split(",") for one in headers["webhook-signature"].split(" "))["v1a"]
     public.verify(base64.b64decode(signature), signed)
     return json.loads(body)
 

@@ -66,6 +66,17 @@ impl Checkpoint {
         })
     }
 
+    /// Parses the text of any log's checkpoint, and ignores its extension lines. Proofline's own have none.
+    ///
+    /// # Errors
+    /// [`CheckpointError`] when the first three lines are wrong, or an extension line is empty.
+    pub fn parse_extended(text: &str) -> Result<Self, CheckpointError> {
+        if text.contains("\n\n") || !text.ends_with('\n') {
+            return Err(CheckpointError::Form);
+        }
+        Self::parse_text(&text.split_inclusive('\n').take(3).collect::<String>())
+    }
+
     /// Reads what a signed note says. No signature is verified.
     ///
     /// # Errors

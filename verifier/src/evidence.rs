@@ -188,7 +188,8 @@ fn trust(report: &mut Report, note: &[u8], policy: &Policy, held: Option<&HeldCh
         if policy.ended(log_key.name()).is_some() {
             "the policy names the last checkpoint of this log, and this is that one or a proven prefix".to_owned()
         } else if policy.is_met_by(&met.iter().map(|it| it.name.as_str()).collect()) {
-            format!("{} of {} witnesses of the policy cosigned", met.len(), policy.witnesses().count())
+            let counted = format!("{} of {} witnesses of the policy cosigned", met.len(), policy.witnesses().count());
+            policy.warnings().fold(counted, |text, warning| format!("{text}; {warning}"))
         } else {
             "former nodes cosigned, and the policy proves this a prefix of their last checkpoint".to_owned()
         }

@@ -80,6 +80,18 @@ impl fmt::Display for KeyName {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct KeyId(pub [u8; 4]);
 
+impl KeyId {
+    fn of(name: &KeyName, type_byte: u8, public_key: &[u8]) -> Self {
+        let hash = Sha256::new().chain_update(name.as_str()).chain_update([b'\n', type_byte]).chain_update(public_key).finalize();
+        let [a, b, c, d, ..] = <[u8; 32]>::from(hash);
+        Self([a, b, c, d])
+    }
+
+    fn check(self, written: &str) -> Result<(), KeyError> {
+        if self.to_string() == written { Ok(()) } else { Err(KeyError::Id { written: written.to_owned(), computed: self }) }
+    }
+}
+
 impl fmt::Display for KeyId {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "{:08x}", u32::from_be_bytes(self.0))
@@ -134,10 +146,7 @@ impl VerifierKey {
     /// [`KeyError::Weak`].
     pub fn new(name: KeyName, signature_type: SignatureType, public_key: &[u8]) -> Result<Self, KeyError> {
         let key = parse_public_key(public_key).ok_or(KeyError::Weak)?;
-        let hash =
-            Sha256::new().chain_update(name.as_str()).chain_update([b'\n', signature_type.byte()]).chain_update(public_key).finalize();
-        let [a, b, c, d, ..] = <[u8; 32]>::from(hash);
-        Ok(Self { name, id: KeyId([a, b, c, d]), signature_type, key })
+        Ok(Self { id: KeyId::of(&name, signature_type.byte(), public_key), name, signature_type, key })
     }
 
     /// Parses a vkey: `name+id+base64(type || key)`.
@@ -145,12 +154,9 @@ impl VerifierKey {
     /// # Errors
     /// [`KeyError`].
     pub fn parse(vkey: &str) -> Result<Self, KeyError> {
-        let (name, rest) = vkey.split_once('+').ok_or(KeyError::Form)?;
-        let (id, encoded) = rest.split_once('+').ok_or(KeyError::Form)?;
-        let decoded = STANDARD.decode(encoded).map_err(|_| KeyError::Base64)?;
-        let (&type_byte, public_key) = decoded.split_first().ok_or(KeyError::Form)?;
-        let key = Self::new(KeyName::parse(name)?, SignatureType::from_byte(type_byte)?, public_key)?;
-        if key.id.to_string() == id { Ok(key) } else { Err(KeyError::Id { written: id.to_owned(), computed: key.id }) }
+        let (name, id, type_byte, public_key) = split(vkey)?;
+        let key = Self::new(name, SignatureType::from_byte(type_byte)?, &public_key)?;
+        key.id.check(id).map(|()| key)
     }
 
     /// Returns the name.
@@ -186,6 +192,25 @@ impl fmt::Display for VerifierKey {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let encoded = STANDARD.encode([&[self.signature_type.byte()][..], self.public_key()].concat());
         write!(out, "{}+{}+{encoded}", self.name, self.id)
+    }
+}
+
+/// Splits a vkey into name, id, type and public key.
+fn split(vkey: &str) -> Result<(KeyName, &str, u8, Vec<u8>), KeyError> {
+    let (name, rest) = vkey.split_once('+').ok_or(KeyError::Form)?;
+    let (id, encoded) = rest.split_once('+').ok_or(KeyError::Form)?;
+    let decoded = STANDARD.decode(encoded).map_err(|_| KeyError::Base64)?;
+    let (&type_byte, public_key) = decoded.split_first().ok_or(KeyError::Form)?;
+    Ok((KeyName::parse(name)?, id, type_byte, public_key.to_vec()))
+}
+
+/// Tells whether a vkey is that of an ML-DSA-44 cosigner: type 0x06, with 1,312 bytes.
+pub(crate) fn is_ml_dsa(vkey: &str) -> Result<bool, KeyError> {
+    match split(vkey)? {
+        (name, id, type_byte @ 0x06, public_key) if public_key.len() == 1_312 => {
+            KeyId::of(&name, type_byte, &public_key).check(id).map(|()| true)
+        }
+        _ => Ok(false),
     }
 }
 

@@ -170,6 +170,8 @@ pub struct PolicyDraft {
     witnesses: BTreeMap<String, PolicyKey>,
     /// Witness names in the order of their lines.
     witness_order: Vec<String>,
+    /// By name, the lines of witnesses whose cosignatures this version cannot check.
+    uncounted: BTreeMap<String, String>,
     groups: Vec<Group>,
     quorum: Option<Quorum>,
     former: Vec<FormerSet>,
@@ -261,7 +263,7 @@ impl PolicyDraft {
     }
 
     fn is_defined(&self, name: &str) -> bool {
-        self.witnesses.contains_key(name) || self.groups.iter().any(|group| group.name == name)
+        self.witnesses.contains_key(name) || self.uncounted.contains_key(name) || self.groups.iter().any(|group| group.name == name)
     }
 
     fn add_ended(&mut self, ended: EndedLog) -> Result<(), PolicyLineError> {
@@ -286,6 +288,10 @@ impl PolicyDraft {
             [first, ..] if first.starts_with('#') => Ok(()),
             ["log", key] => self.add_log(VerifierKey::parse(key)?, None),
             ["log", key, url] => self.add_log(VerifierKey::parse(key)?, Some(url)),
+            ["witness", name, key] | ["witness", name, key, _] if crate::key::is_ml_dsa(key)? => {
+                self.uncounted.insert(self.new_name(name)?, items.join(" "));
+                Ok(())
+            }
             ["witness", name, key] => self.add_witness(name, VerifierKey::parse(key)?, None),
             ["witness", name, key, url] => self.add_witness(name, VerifierKey::parse(key)?, Some(url)),
             ["group", name, threshold, members @ ..] => self.add_group(name, parse_threshold(threshold, members.len())?, members),
@@ -360,6 +366,7 @@ impl Policy {
         for (name, witness) in self.witnesses() {
             text.push_str(&format!("witness {name} {}{}\n", witness.key, tail(witness.url.as_deref())));
         }
+        text.extend(self.lines.uncounted.values().map(|line| format!("{line}\n")));
         for group in &self.lines.groups {
             text.push_str(&format!("group {} {} {}\n", group.name, group.threshold, group.members.join(" ")));
         }
@@ -382,6 +389,16 @@ impl Policy {
     /// Returns the witnesses by the names that they have in the policy, in the order of their lines.
     pub fn witnesses(&self) -> impl Iterator<Item = (&str, &PolicyKey)> {
         self.lines.witness_order.iter().filter_map(|name| Some((name.as_str(), self.lines.witnesses.get(name)?)))
+    }
+
+    /// Returns the names of the witnesses with ML-DSA-44 keys. This version cannot check them, so they never count for the quorum.
+    pub fn uncounted(&self) -> impl Iterator<Item = &str> {
+        self.lines.uncounted.keys().map(String::as_str)
+    }
+
+    /// Says what a reader should know about this policy, a sentence for each point.
+    pub fn warnings(&self) -> impl Iterator<Item = String> {
+        self.uncounted().map(|name| format!("witness {name:?} never counts: this release cannot check its ML-DSA-44 key"))
     }
 
     /// Returns which cosignatures a checkpoint needs.

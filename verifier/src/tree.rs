@@ -231,6 +231,19 @@ impl<H: TreeHash> Default for Frontier<H> {
 }
 
 impl<H: TreeHash> Frontier<H> {
+    /// Takes the leaves before `index` from the left siblings of its inclusion path. Nothing is verified: push leaves, and compare the
+    /// root with a trusted one.
+    ///
+    /// # Errors
+    /// [`TreeError`] when the path has the wrong length.
+    pub fn before(index: LeafIndex, size: TreeSize, path: &[H]) -> Result<Self, TreeError> {
+        fold_path(H::empty(), index, size, path)?;
+        let mut cursor = Cursor { node: index.0, last: size.0 - 1 };
+        let mut peaks: Vec<H> = path.iter().copied().filter(|_| matches!(cursor.climb(), Some(Side::Left))).collect();
+        peaks.reverse();
+        Ok(Self { size: TreeSize(index.0), peaks })
+    }
+
     /// Adds a leaf hash.
     pub fn push(&mut self, leaf: H) {
         let mut node = leaf;

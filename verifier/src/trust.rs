@@ -311,7 +311,18 @@ impl Policy {
     /// # Errors
     /// [`TrustError`].
     pub fn verify_checkpoint(&self, note: &[u8]) -> Result<VerifiedCheckpoint, TrustError> {
-        let unverified = UnverifiedCheckpoint::parse(note)?;
+        self.verify_parsed(UnverifiedCheckpoint::parse(note)?)
+    }
+
+    /// As [`Self::verify_checkpoint`], for witnesses of other logs: the text may have extension lines, which the signatures cover.
+    ///
+    /// # Errors
+    /// [`TrustError`] when the checkpoint is not trusted.
+    pub fn verify_extended(&self, note: &SignedNote) -> Result<VerifiedCheckpoint, TrustError> {
+        self.verify_parsed(UnverifiedCheckpoint { checkpoint: Checkpoint::parse_extended(note.text())?, note: note.clone() })
+    }
+
+    fn verify_parsed(&self, unverified: UnverifiedCheckpoint) -> Result<VerifiedCheckpoint, TrustError> {
         let log_key = unverified.verify_log(self)?.clone();
         let cosigners = unverified.verify_quorum(self)?;
         Ok(unverified.verified(self, log_key, cosigners))

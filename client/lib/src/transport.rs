@@ -30,8 +30,8 @@ const ALPN: &[u8] = b"h2";
 const CONNECT_FIRST: Duration = Duration::from_millis(900);
 const CONNECT_LEAST: Duration = Duration::from_millis(500);
 const CONNECT_LONGEST: Duration = Duration::from_secs(3);
-/// A connection whose other end is gone without a word is given up after these two.
-const KEEP_ALIVE_EVERY: Duration = Duration::from_secs(5);
+/// A connection whose other end is gone without a word is given up after these two. gRPC allows no pings less than 10 s apart.
+const KEEP_ALIVE_EVERY: Duration = Duration::from_secs(10);
 const KEEP_ALIVE_TIME: Duration = Duration::from_secs(5);
 /// Enough for a window of full batches without waiting for the receiver.
 const STREAM_WINDOW_BYTES: u32 = 8 << 20;

@@ -42,7 +42,7 @@ impl Memory {
 impl Turn<'_> {
     pub(super) fn newest(&self, origin: &KeyName) -> io::Result<Option<Checkpoint>> {
         let Some(note) = read(&self.path(origin))? else { return Ok(None) };
-        let parsed = SignedNote::parse(note.as_bytes()).ok().and_then(|note| Checkpoint::parse_text(note.text()).ok());
+        let parsed = SignedNote::parse(note.as_bytes()).ok().and_then(|note| Checkpoint::parse_extended(note.text()).ok());
         // A memory that cannot be read is none that may be taken for empty.
         parsed
             .map(Some)

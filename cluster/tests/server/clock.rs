@@ -8,8 +8,10 @@ use std::{
 use proofline_cluster::Tls;
 use proofline_proto::v1;
 use prost::Message as _;
+use tonic_health::pb::health_check_response::ServingStatus::NotServing;
 use tonic_types::StatusExt as _;
 
+use crate::discovery::health;
 use crate::world::{World, append_through, event, repeat_through};
 
 const RIGHT: &str = "+0";
@@ -63,12 +65,14 @@ async fn clocked(offsets: [&str; 3]) -> (World, crate::world::Collector, WallClo
     (world, gateway, clocks)
 }
 
-/// Waits until a node says that its clock is not to be trusted.
+/// Waits until a node says that its clock is not to be trusted, and gRPC health agrees.
 async fn distrusted(world: &World, place: usize) {
     let until = Instant::now() + WITHIN;
     loop {
         let answer = proofline_cluster::http::get(world.plan(), world.node(place), "/readyz").await;
-        if answer.is_ok_and(|answer| String::from_utf8_lossy(&answer.body).contains("clock")) {
+        if answer.is_ok_and(|answer| String::from_utf8_lossy(&answer.body).contains("clock"))
+            && health(world.channel(place, "admin"), "").await == NotServing
+        {
             return;
         }
         assert!(Instant::now() < until, "node {place} trusts its clock");

@@ -23,7 +23,7 @@ const SERVICES: [&str; 6] = [
     "proofline.v1.Payloads",
 ];
 
-async fn health(of: Channel, service: &str) -> ServingStatus {
+pub(crate) async fn health(of: Channel, service: &str) -> ServingStatus {
     let request = HealthCheckRequest { service: service.to_owned() };
     HealthClient::new(of).check(request).await.unwrap().into_inner().status()
 }

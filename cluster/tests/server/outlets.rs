@@ -348,8 +348,9 @@ async fn a_paused_stream_goes_on_when_it_is_resumed_and_a_missing_key_when_it_is
     std::fs::write(&token, "second\n").unwrap();
     let resume = v1::ResumeOutlet { outlet_id: "idp".to_owned(), reason: "a new token".to_owned() };
     world.command(&["alice"], Action::ResumeOutlet(resume)).await.unwrap();
-    let both = deliveries(&world, 0, |found| found.len() == 2).await;
-    assert_eq!((both[1].result(), both[1].entry_index, &both[1].jti), (v1::DeliveryResult::Delivered, change, &paused.jti));
+    // Between the two, the stream hears that it is enabled.
+    let last = deliveries(&world, 0, |found| found.len() == 3).await.remove(2);
+    assert_eq!((last.result(), last.entry_index, &last.jti), (v1::DeliveryResult::Delivered, change, &paused.jti));
 }
 
 #[tokio::test]

@@ -51,6 +51,10 @@ impl Log {
 
     fn note(&self, size: u64, root: LogHash) -> String {
         let text = Checkpoint { origin: self.name.name().clone(), size: TreeSize(size), root }.note_text();
+        self.signed(text)
+    }
+
+    fn signed(&self, text: String) -> String {
         let signature = NoteSignature::of_log(&self.name, &self.key.sign(text.as_bytes()).to_bytes());
         SignedNote::new(text, vec![signature]).unwrap().encode()
     }
@@ -132,6 +136,23 @@ async fn a_witness_cosigns_only_what_extends_what_it_cosigned() {
     let (again, _) = serve(&log.policy(), data.path()).await;
     assert_eq!(post(again, &request(0, &[], &note)).await, conflict);
     assert_eq!(post(again, &request(3, &[], &log.note(3, three()))).await.0, 200);
+}
+
+#[tokio::test]
+async fn a_witness_signs_extension_lines_and_knows_the_empty_tree() {
+    let (log, data) = (Log::new(ORIGIN, 1), tempfile::tempdir().unwrap());
+    let (at, witness) = serve(&log.policy(), data.path()).await;
+    assert_eq!(post(at, &request(0, &[], &log.note(0, leaf(0)))).await.0, 422);
+
+    let extended = |lines: &str| log.signed(format!("{ORIGIN}\n1\n{}\n{lines}", STANDARD.encode(leaf(0).as_bytes())));
+    let note = extended("one\ntwo\n");
+    assert_eq!(post(at, &request(0, &[], &extended("\ntwo\n"))).await.0, 400, "an empty extension line");
+    assert_eq!(post(at, &request(0, &[], &note.replace("\ntwo", "\nthree"))).await.0, 403, "the log did not sign that line");
+    let cosigned = format!("{note}{}", post(at, &request(0, &[], &note)).await.2);
+    let policy = Policy::parse(format!("log {}\nwitness w {}\nquorum w\n", log.name, witness.verifier_key()).as_bytes()).unwrap();
+    policy.verify_extended(&SignedNote::parse(cosigned.as_bytes()).unwrap()).unwrap();
+    assert!(policy.verify_checkpoint(cosigned.as_bytes()).is_err(), "evidence has no extension lines");
+    assert_eq!(post(at, &request(1, &[leaf(1)], &log.note(2, two()))).await.0, 200, "its memory reads them");
 }
 
 #[tokio::test]

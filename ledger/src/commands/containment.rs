@@ -7,7 +7,7 @@
 
 mod above;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proofline_proto::v1;
 use v1::{ContainmentChange, TargetKind};
@@ -30,7 +30,7 @@ use crate::session::Claim;
 use crate::sets::{self, Set, Touched};
 use crate::state::Ledger;
 use crate::store::{Store, StoreFault, Table};
-use crate::target::{check, is_short, servers, shown, target, target_key};
+use crate::target::{check, is_short, servers, shown, target, target_key, tokens};
 use crate::writes::Writes;
 
 commands! { |ledger, writes, given|
@@ -162,7 +162,7 @@ pub(crate) fn note<S: Store>(
         return Ok(());
     }
     if let Some(session) = ledger.sessions.find(writes, &key::scoped(claim.tenant, claim.id))? {
-        let new = session.note_uses(writes, &shown);
+        let new = session.note_uses(writes, &shown, tokens(event, ledger.log.version));
         if ledger.log.version >= 2 {
             let member = writes.member(claim.id);
             for (kind, id) in new {
@@ -171,7 +171,7 @@ pub(crate) fn note<S: Store>(
         }
     }
     for case in &cover.of_sessions {
-        extend(ledger, writes, *case, claim.tenant, &shown)?;
+        extend(ledger, writes, *case, event, &shown)?;
     }
     Ok(())
 }
@@ -245,7 +245,7 @@ fn begin<S: Store>(
 ) -> Result<u64, StoreFault> {
     let mut targets = vec![asked.clone()];
     let mut incomplete = false;
-    let mut in_use = Vec::new();
+    let (mut in_use, mut issuers) = (Vec::new(), BTreeMap::new());
     let is_of_session_alone = asked.kind() == TargetKind::Session && ledger.log.version >= 2 && !it.with_identities;
     if asked.kind() == TargetKind::Session
         && let Some(session) = ledger.sessions.find(writes, &key::scoped(&asked.tenant_id, &asked.id))?
@@ -256,6 +256,7 @@ fn begin<S: Store>(
             in_use = identities.map(|identity| used_by_others(writes, identity, &asked.id)).collect::<Result<_, _>>()?;
         } else {
             targets.extend(identities);
+            issuers.clone_from(session.issuers());
         }
     }
     ledger.log.containments += 1;
@@ -271,6 +272,7 @@ fn begin<S: Store>(
         incomplete,
         is_of_session_alone,
         in_use: in_use.clone(),
+        issuers,
     };
     let added = add_targets(ledger, writes, id, &mut case, targets)?;
     for place in listed(&case, State::Open, id) {
@@ -313,12 +315,12 @@ fn extend<S: Store>(
     ledger: &mut Ledger,
     writes: &mut Writes<'_, S>,
     id: u64,
-    tenant: &str,
+    event: &v1::Event,
     shown: &[(TargetKind, String)],
 ) -> Result<(), StoreFault> {
     let mut targets = Vec::new();
     for (kind, shown) in shown {
-        let target = target(*kind, tenant, shown);
+        let target = target(*kind, &event.tenant_id, shown);
         if !cases(writes, &target)?.contains(&id) {
             targets.push(target);
         }
@@ -331,6 +333,9 @@ fn extend<S: Store>(
     let Some(mut case) = case.filter(|case| !case.is_of_session_alone) else { return Ok(()) };
     let before = case.clone();
     let added = add_targets(ledger, writes, id, &mut case, targets)?;
+    for (token, issuer) in tokens(event, ledger.log.version).filter(|(token, _)| added.iter().any(|it| it.id == **token)) {
+        case.issuers.entry(token.clone()).or_insert_with(|| issuer.clone());
+    }
     if case != before {
         writes.put(Table::ContainmentCases, key, &case);
     }

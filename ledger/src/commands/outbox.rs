@@ -56,7 +56,9 @@ pub(crate) fn enqueue<S: Store>(
         for (ordinal, said) in (0..).zip(signals(&of, change, main, &about)) {
             let mut waiting = waiting.clone();
             match said {
-                Said::Here(signal) => {
+                Said::Here(mut signal) => {
+                    let token = signal.target.as_ref().filter(|_| signal.kind() == SignalKind::TokenClaimsChange);
+                    signal.token_issuer = token.and_then(|it| case.issuers.get(&it.id)).cloned().unwrap_or_default();
                     waiting.signal = Some(signal);
                     put(writes, &mut row, index, ordinal, &waiting);
                 }
@@ -95,9 +97,15 @@ pub(crate) fn put<S: Store>(writes: &mut Writes<'_, S>, of: &mut OutletRow, inde
     writes.put(Table::Outbox, key::outbox(of.id(), index, ordinal), row);
 }
 
-/// Puts a verification event, which says nothing but that the stream works, where its outlet will find it.
-pub(crate) fn put_verification<S: Store>(ledger: &Ledger, writes: &mut Writes<'_, S>, of: &mut OutletRow, index: EntryIndex) {
-    let signal = v1::Signal { kind: SignalKind::Verification.into(), ..v1::Signal::default() };
+/// Puts a message about the stream itself where its outlet will find it.
+pub(crate) fn put_about_stream<S: Store>(
+    ledger: &Ledger,
+    writes: &mut Writes<'_, S>,
+    of: &mut OutletRow,
+    kind: SignalKind,
+    index: EntryIndex,
+) {
+    let signal = v1::Signal { kind: kind.into(), ..v1::Signal::default() };
     let waiting = OutboxRow { committed_unix_ns: ledger.log.now().0, signal: Some(signal), ..OutboxRow::default() };
     put(writes, of, index, 0, &waiting);
 }
@@ -309,10 +317,11 @@ fn escalate_late<S: Store>(
 }
 
 /// When a message is passed on unless it was acknowledged; never, where its outlet has nowhere to pass it on to, for releases,
-/// and for verifications, which are about one stream.
+/// and for messages about the stream itself.
 pub(crate) fn escalation_due(outlet: &v1::Outlet, waiting: &OutboxRow) -> Option<UnixNanos> {
-    let is_verification = waiting.signal.as_ref().is_some_and(|it| it.kind() == SignalKind::Verification);
-    if outlet.escalate_to.is_empty() || waiting.escalated || is_verification || waiting.change() == ContainmentChange::Released {
+    let is_about_stream =
+        waiting.signal.as_ref().is_some_and(|it| matches!(it.kind(), SignalKind::Verification | SignalKind::StreamEnabled));
+    if outlet.escalate_to.is_empty() || waiting.escalated || is_about_stream || waiting.change() == ContainmentChange::Released {
         return None;
     }
     Some(UnixNanos(waiting.committed_unix_ns.saturating_add(u64::from(outlet.escalate_after_s) * 1_000_000_000)))

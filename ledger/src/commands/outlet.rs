@@ -31,7 +31,7 @@ commands! { |ledger, writes, given|
         remove(ledger, writes, it);
     [1 Registrar from 1] ResumeOutlet(it) of NoTenant, changes NoSigner =>
         resume(ledger, writes, it, given.index);
-    [1 Registrar from 1] VerifyOutlet(it) of NoTenant, changes NoSigner =>
+    [1 Registrar from 1, 2 if it.state.is_empty()] VerifyOutlet(it) of NoTenant, changes NoSigner =>
         verify(ledger, writes, it, given.index);
 }
 
@@ -52,13 +52,20 @@ fn register<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, it: Optio
         );
     }
     let mut row = OutletRow { outlet: Some(it.clone()), ..before.cloned().unwrap_or_default() };
-    activate(ledger, &mut row, index);
+    activate(ledger, writes, &mut row, index);
     writes.put(Table::Outlets, key::text(&it.outlet_id), &row);
     ledger.listeners = None;
     Ok(())
 }
 
-fn activate(ledger: &mut Ledger, row: &mut OutletRow, by: EntryIndex) {
+fn is_stream(row: &OutletRow) -> bool {
+    matches!(row.outlet.as_ref().and_then(|outlet| outlet.kind.as_ref()), Some(Kind::SharedSignals(_)))
+}
+
+fn activate<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, row: &mut OutletRow, by: EntryIndex) {
+    if ledger.log.version >= 2 && is_stream(row) && matches!(row.state(), v1::OutletState::Paused | v1::OutletState::Disabled) {
+        outbox::put_about_stream(ledger, writes, row, v1::SignalKind::StreamEnabled, by);
+    }
     row.set_state(v1::OutletState::Active);
     row.state_by = by.0;
     row.active_since_unix_ns = ledger.log.now().0;
@@ -91,7 +98,7 @@ fn resume<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, it: &v1::Re
     if row.state() == v1::OutletState::Active {
         return Err(Refusal::AlreadyDone { what: "outlet", name: id.to_owned(), state: "active" }.into());
     }
-    activate(ledger, &mut row, index);
+    activate(ledger, writes, &mut row, index);
     writes.put(Table::Outlets, key::text(id), &row);
     Ok(())
 }
@@ -100,11 +107,11 @@ fn resume<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, it: &v1::Re
 fn verify<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, it: &v1::VerifyOutlet, index: EntryIndex) -> Result<(), Halt> {
     let id = it.outlet_id.as_str();
     check_reason(&it.reason)?;
-    if it.state.is_empty() || it.state.len() > VERIFICATION_STATE_BYTES_MAX {
-        return Err(Refusal::Malformed("a verification has a state of 1 to 256 bytes, for its receiver to compare").into());
+    if it.state.len() > VERIFICATION_STATE_BYTES_MAX {
+        return Err(Refusal::Malformed("the state of a verification has at most 256 bytes").into());
     }
     let Some(mut row) = find(writes, id)? else { return Err(unknown(id).into()) };
-    if !matches!(row.outlet.as_ref().and_then(|outlet| outlet.kind.as_ref()), Some(Kind::SharedSignals(_))) {
+    if !is_stream(&row) {
         return Err(Refusal::Malformed("only a stream of Shared Signals is verified: a webhook has no such event").into());
     }
     if row.state() != v1::OutletState::Active {
@@ -115,7 +122,7 @@ fn verify<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, it: &v1::Ve
         let (what, limit) = ("messages that wait for the outlet before a verification", VERIFIED_BEHIND_MAX);
         return Err(Refusal::TooLarge { what, actual: row.pending + 1, limit }.into());
     }
-    outbox::put_verification(ledger, writes, &mut row, index);
+    outbox::put_about_stream(ledger, writes, &mut row, v1::SignalKind::Verification, index);
     writes.put(Table::Outlets, key::text(id), &row);
     ledger.outlet_generation += 1;
     Ok(())

@@ -445,7 +445,7 @@ fn a_verification_is_refused_where_nothing_would_be_sent() {
     let refused = |world: &mut World, action| world.command(&[ALICE], action).unwrap_err();
     assert!(matches!(refused(&mut world, verify("nobody", "x")), Refusal::UnknownSubject { .. }));
     assert!(matches!(refused(&mut world, verify("hook", "x")), Refusal::Malformed(_)), "webhooks have no such event");
-    assert!(matches!(refused(&mut world, verify("idp", "")), Refusal::Malformed(_)), "nothing to compare");
+    assert!(matches!(refused(&mut world, verify("idp", "")), Refusal::LaterVersion { needed: 2, .. }));
     assert!(matches!(refused(&mut world, verify("idp", &"x".repeat(257))), Refusal::Malformed(_)));
     assert!(matches!(world.command(&[RESPONDER], verify("idp", "x")).unwrap_err(), Refusal::OperatorLacksRole { .. }));
     let first = world.command(&[ALICE], verify("idp", &"x".repeat(256))).unwrap();

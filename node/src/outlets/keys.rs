@@ -1,6 +1,7 @@
 //! Keys and tokens of outlets: files on this node, read when they are used, so that a replaced file is in force at once.
 //!
-//! `<key id>.key.pem` is a private key (PKCS#8 PEM: RSA of 2048 to 4096 bits, or Ed25519), `<outlet id>.token` a bearer token.
+//! `<key id>.key.pem` is a private key (PKCS#8 PEM: RSA of 2048 to 4096 bits, or Ed25519), `<key id>.secret` a shared
+//! secret of a webhook, and `<outlet id>.token` a bearer token.
 //! Ids were checked where they entered the log: none of them leads out of the directory.
 
 use std::{fs, path::Path};
@@ -46,6 +47,13 @@ impl OutletKey {
     }
 }
 
+/// A key that signs for a webhook.
+pub(super) enum WebhookKey {
+    Ed25519(Box<SigningKey>),
+    /// Its receiver can forge messages with it.
+    Shared(ring::hmac::Key),
+}
+
 /// The directory.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct KeyDirectory<'a>(pub(super) &'a Path);
@@ -61,9 +69,19 @@ impl KeyDirectory<'_> {
         }
     }
 
-    pub(super) fn ed25519(&self, id: &str) -> Result<SigningKey, String> {
+    pub(super) fn of_webhook(&self, id: &str) -> Result<WebhookKey, String> {
+        let name = format!("{id}.secret");
+        if self.0.join(&name).exists() && !self.0.join(format!("{id}{KEY_SUFFIX}")).exists() {
+            let text = self.read(&name)?;
+            let encoded = text.trim_start_matches('\u{feff}').trim().strip_prefix("whsec_");
+            let secret =
+                encoded.and_then(|it| base64::prelude::BASE64_STANDARD_NO_PAD.decode(it.trim_end_matches('=')).ok()).map(Zeroizing::new);
+            let secret = secret.filter(|it| (24..=64).contains(&it.len()));
+            let secret = secret.ok_or_else(|| format!("{name} must hold whsec_ and the base64 of 24 to 64 bytes"))?;
+            return Ok(WebhookKey::Shared(ring::hmac::Key::new(ring::hmac::HMAC_SHA256, &secret)));
+        }
         match self.key(id)? {
-            OutletKey::Ed25519(key) => Ok(*key),
+            OutletKey::Ed25519(key) => Ok(WebhookKey::Ed25519(key)),
             OutletKey::Rsa(_) => Err(format!("key {id:?} is not an Ed25519 key")),
         }
     }

@@ -9,7 +9,7 @@ use thiserror::Error;
 
 use super::{
     OutletSettings, notice,
-    security_event::{self, Initiator},
+    security_event::{self, Initiator, OfStream},
     webhook,
 };
 use crate::post::Message;
@@ -46,14 +46,14 @@ impl Message {
                 Ok(Self { endpoint: stream.endpoint.clone(), headers, body })
             }
             Some(Kind::Webhook(it)) => {
-                let key = keys.ed25519(&it.key_id).map_err(NotSendable::Unable)?;
+                let key = keys.of_webhook(&it.key_id).map_err(NotSendable::Unable)?;
                 let body = match of.signal.kind() {
                     SignalKind::ApprovalWaits | SignalKind::Finding => notice::payload(origin, of, &event(store, of.entry)?),
                     _ => webhook::payload(origin, of, &change(store, of.entry)?),
                 };
                 let body = body.map_err(NotSendable::Unable)?;
                 let mut headers = vec![("content-type", "application/json".to_owned())];
-                headers.extend(webhook::headers(&key, &of.jti, unix_s, &body));
+                headers.extend(webhook::headers(&key, &outlet.outlet_id, &of.jti, unix_s, &body));
                 Ok(Self { endpoint: it.endpoint.clone(), headers, body })
             }
             None => Err(NotSendable::Unable("the outlet is of no kind".to_owned())),
@@ -63,12 +63,15 @@ impl Message {
 
 /// Says what a stream is told: a change of what is contained, or nothing but that it works.
 fn claims(store: &impl Store, origin: &str, outlet: &Outlet, stream: &SharedSignals, of: &Waiting) -> Result<String, NotSendable> {
-    let claims = if of.signal.kind() == SignalKind::Verification {
-        security_event::verification(stream, &outlet.outlet_id, of, &verification_state(store, of.entry)?)
-    } else {
-        let change = change(store, of.entry)?;
-        let by = initiator(store, EntryIndex(change.cause_index))?;
-        security_event::claims(origin, stream, of, &change, by)
+    let about_stream = |event: OfStream<'_>| security_event::about_stream(stream, &outlet.outlet_id, of, event);
+    let claims = match of.signal.kind() {
+        SignalKind::Verification => about_stream(OfStream::Verification { state: &verification_state(store, of.entry)? }),
+        SignalKind::StreamEnabled => about_stream(OfStream::Updated { status: "enabled" }),
+        _ => {
+            let change = change(store, of.entry)?;
+            let by = initiator(store, EntryIndex(change.cause_index))?;
+            security_event::claims(origin, stream, of, &change, by)
+        }
     };
     claims.map_err(NotSendable::Unable)
 }

@@ -84,7 +84,9 @@ fn again(error: impl Into<String>, not_before: Option<Duration>) -> Verdict {
 fn refused(answer: &Answer, key_failures: u32) -> Verdict {
     let refused = answer.body.as_deref().and_then(|body| serde_json::from_slice::<Refused>(body).ok());
     match refused.as_ref().map(|it| it.err.as_str()) {
-        Some(error @ ("invalid_request" | "invalid_issuer" | "invalid_audience")) => Verdict::DeadLetter { error: error.to_owned() },
+        Some(error @ ("invalid_request" | "invalid_issuer" | "invalid_audience" | "invalid_state")) => {
+            Verdict::DeadLetter { error: error.to_owned() }
+        }
         Some("invalid_key") if key_failures + 1 < KEY_ATTEMPTS => again("invalid_key", answer.retry_after),
         Some("invalid_key") => Verdict::DeadLetter { error: "invalid_key".to_owned() },
         Some(error @ ("authentication_failed" | "access_denied")) => Verdict::Pause { error: error.to_owned() },

@@ -53,6 +53,7 @@ enum Subject<'a> {
 #[serde(tag = "format", rename_all = "snake_case")]
 enum Member<'a> {
     IssSub { iss: &'a str, sub: &'a str },
+    JwtId { iss: &'a str, jti: &'a str },
     Opaque { id: String },
 }
 
@@ -82,9 +83,19 @@ struct Events<'a> {
 #[serde(untagged)]
 enum Said<'a> {
     Change(Caep<'a>),
-    /// Only that the stream works.
+    Stream(OfStream<'a>),
+}
+
+/// An event of the framework, about the stream itself.
+#[derive(Serialize)]
+#[serde(untagged)]
+pub(super) enum OfStream<'a> {
     Verification {
+        #[serde(skip_serializing_if = "str::is_empty")]
         state: &'a str,
+    },
+    Updated {
+        status: &'static str,
     },
 }
 
@@ -101,10 +112,9 @@ struct Reason {
     en: String,
 }
 
-/// What of a token has other values now, and which one it is.
+/// What of a token has other values now.
 #[derive(Serialize)]
-struct TokenClaims<'a> {
-    jti: &'a str,
+struct TokenClaims {
     scope: &'static str,
 }
 
@@ -114,7 +124,7 @@ struct Caep<'a> {
     initiating_entity: &'static str,
     reason_admin: Reason,
     #[serde(skip_serializing_if = "Option::is_none")]
-    claims: Option<TokenClaims<'a>>,
+    claims: Option<TokenClaims>,
     #[serde(skip_serializing_if = "Option::is_none")]
     credential_type: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -143,8 +153,12 @@ pub(super) fn claims(origin: &str, stream: &SharedSignals, of: &Waiting, change:
     serde_json::to_string(&claims).map_err(|error| error.to_string())
 }
 
-/// Returns the claims of a verification event of the framework (SSF 1.0): it is about the stream itself.
-pub(super) fn verification(stream: &SharedSignals, stream_id: &str, of: &Waiting, state: &str) -> Result<String, String> {
+/// Returns the claims of an event about the stream itself.
+pub(super) fn about_stream(stream: &SharedSignals, stream_id: &str, of: &Waiting, event: OfStream<'_>) -> Result<String, String> {
+    let name = match event {
+        OfStream::Verification { .. } => "verification",
+        OfStream::Updated { .. } => "stream-updated",
+    };
     let claims = Claims {
         iss: &stream.issuer,
         jti: &of.jti,
@@ -152,7 +166,7 @@ pub(super) fn verification(stream: &SharedSignals, stream_id: &str, of: &Waiting
         aud: &stream.audience,
         txn: None,
         sub_id: Subject::Simple(Member::Opaque { id: stream_id.to_owned() }),
-        events: Events { types: SSF_EVENT_TYPES, name: "verification", event: Said::Verification { state } },
+        events: Events { types: SSF_EVENT_TYPES, name, event: Said::Stream(event) },
     };
     serde_json::to_string(&claims).map_err(|error| error.to_string())
 }
@@ -181,17 +195,17 @@ fn events<'a>(
     };
     let (name, event) = match signal.kind() {
         SignalKind::SessionRevoked => ("session-revoked", bare),
-        // The token of that id is good for nothing while its session is suspended.
-        SignalKind::TokenClaimsChange => {
-            let claims = Some(TokenClaims { jti: &target.id, scope: "" });
-            ("token-claims-change", Caep { claims, ..bare })
+        SignalKind::TokenClaimsChange if !signal.token_issuer.is_empty() => {
+            ("token-claims-change", Caep { claims: Some(TokenClaims { scope: "" }), ..bare })
         }
-        SignalKind::CredentialChange => {
+        // Only the subject can name a token, and that takes its issuer.
+        SignalKind::TokenClaimsChange | SignalKind::CredentialChange => {
             let (credential_type, change_type) = (Some(CREDENTIAL_TYPE), Some("revoke"));
             ("credential-change", Caep { credential_type, change_type, friendly_name: Some(&target.id), ..bare })
         }
         SignalKind::ContainmentChange
         | SignalKind::Verification
+        | SignalKind::StreamEnabled
         | SignalKind::ApprovalWaits
         | SignalKind::Finding
         | SignalKind::Unspecified => {
@@ -207,6 +221,7 @@ fn subject<'a>(form: SubjectForm, signal: &'a Signal, target: &'a Target) -> Sub
         .then(|| Member::IssSub { iss: &signal.principal_issuer, sub: &signal.principal_subject });
     let is_of_session = !signal.session_id.is_empty();
     match (form, user) {
+        _ if !signal.token_issuer.is_empty() => Subject::Simple(Member::JwtId { iss: &signal.token_issuer, jti: &target.id }),
         // Nobody knows whose it is: it is named by its own id.
         _ if target.kind() == TargetKind::Credential && !is_of_session => Subject::Simple(opaque(&target.id)),
         (SubjectForm::Simple, Some(user)) => Subject::Simple(user),

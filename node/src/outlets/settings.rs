@@ -60,7 +60,7 @@ impl OutletSettings {
                 &stream.endpoint
             }
             Some(Kind::Webhook(webhook)) => {
-                keys.ed25519(&webhook.key_id)?;
+                keys.of_webhook(&webhook.key_id)?;
                 &webhook.endpoint
             }
             None => return Err("the outlet is of no kind".to_owned()),

@@ -16,12 +16,6 @@ struct Transmitter {
     jwks_uri: String,
     delivery_methods_supported: [&'static str; 1],
     default_subjects: &'static str,
-    authorization_schemes: [AuthorizationScheme; 1],
-}
-
-#[derive(Debug, Serialize)]
-struct AuthorizationScheme {
-    spec_urn: &'static str,
 }
 
 /// Returns the metadata as JSON, when this node is configured as an issuer.
@@ -34,7 +28,6 @@ pub fn transmitter(settings: &OutletSettings) -> Option<String> {
         issuer,
         delivery_methods_supported: ["urn:ietf:rfc:8935"],
         default_subjects: "ALL",
-        authorization_schemes: [AuthorizationScheme { spec_urn: "urn:ietf:rfc:6749" }],
     };
     serde_json::to_string(&transmitter).ok()
 }

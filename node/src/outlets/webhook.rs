@@ -1,11 +1,14 @@
-//! Standard Webhooks: the payload of a change, and its headers with an Ed25519 signature (`v1a`).
+//! Standard Webhooks: the payload of a change, and its signed headers.
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
-use ed25519_dalek::{Signer as _, SigningKey};
+use ed25519_dalek::Signer as _;
 use proofline_ledger::Waiting;
 use proofline_proto::console::incident_link;
 use proofline_proto::v1::{Containment, Target};
+use ring::{digest, hmac};
 use serde::Serialize;
+
+use super::keys::WebhookKey;
 
 /// What every payload is made of.
 #[derive(Serialize)]
@@ -86,11 +89,17 @@ pub(super) fn payload(origin: &str, of: &Waiting, change: &Containment) -> Resul
 }
 
 /// Returns the headers of one attempt. Receivers compare the time with their clock, so it is that of the attempt.
-pub(super) fn headers(key: &SigningKey, id: &str, unix_s: u64, payload: &str) -> [(&'static str, String); 3] {
-    let signature = key.sign(format!("{id}.{unix_s}.{payload}").as_bytes());
-    [
-        ("webhook-id", id.to_owned()),
-        ("webhook-timestamp", unix_s.to_string()),
-        ("webhook-signature", format!("v1a,{}", BASE64_STANDARD.encode(signature.to_bytes()))),
-    ]
+pub(super) fn headers(key: &WebhookKey, outlet_id: &str, id: &str, unix_s: u64, payload: &str) -> [(&'static str, String); 3] {
+    let content = format!("{id}.{unix_s}.{payload}");
+    let signatures = match key {
+        WebhookKey::Shared(secret) => format!("v1,{}", BASE64_STANDARD.encode(hmac::sign(secret, content.as_bytes()))),
+        WebhookKey::Ed25519(key) => {
+            // An endpoint id must not have a dot. No outlet id has a tilde, so two outlets never share one.
+            let for_endpoint = digest::digest(&digest::SHA256, format!("{}.{content}", outlet_id.replace('.', "~")).as_bytes());
+            let [first, second] =
+                [content.as_bytes(), for_endpoint.as_ref()].map(|signed| BASE64_STANDARD.encode(key.sign(signed).to_bytes()));
+            format!("v1a,{first} v2a,{second}")
+        }
+    };
+    [("webhook-id", id.to_owned()), ("webhook-timestamp", unix_s.to_string()), ("webhook-signature", signatures)]
 }

@@ -7,7 +7,7 @@ use std::{
 };
 
 use proofline_ledger::{Direction, OutletAt, StoreFault, UnixNanos, Waiting, limits::OUTBOX_MAX, outlets};
-use proofline_proto::v1::{DeliveryResult, OutletState};
+use proofline_proto::v1::{DeliveryResult, OutletState, SignalKind};
 
 use super::{
     Dispatcher,
@@ -119,7 +119,8 @@ impl Worker {
         }
         // What was never tried comes first: the receiver may be there for it, whatever it did to the others.
         let due = |of: &Waiting| self.tried.get(&of.jti).map(|tried| tried.due);
-        match waiting.into_iter().min_by_key(due) {
+        // A receiver learns that its stream is enabled before it gets what waited.
+        match waiting.into_iter().min_by_key(|it| (due(it), it.signal.kind() != SignalKind::StreamEnabled)) {
             None => Step::Wait(pause),
             Some(message) => match due(&message).map(|due| due.saturating_duration_since(now)).filter(|until| !until.is_zero()) {
                 Some(until) => Step::Wait(pause.min(until)),

@@ -29,6 +29,12 @@ pub enum SpiffeError {
     /// The URI is no SPIFFE id.
     #[error("{0:?} is not a SPIFFE id")]
     Malformed(String),
+    /// The id has no path.
+    #[error("the certificate names the whole trust domain {0}, but a workload's SPIFFE id needs a path")]
+    NoPath(String),
+    /// The certificate is an authority's.
+    #[error("the certificate has the key usage keyCertSign or cRLSign, which a workload's SPIFFE certificate must not have")]
+    Signing,
 }
 
 impl SpiffeId {
@@ -55,10 +61,17 @@ impl SpiffeId {
         let (_, certificate) = X509Certificate::from_der(certificate).map_err(|_| SpiffeError::Unparsable)?;
         let names = certificate.subject_alternative_name().map_err(|_| SpiffeError::Unparsable)?;
         let uris: Vec<&str> = names.iter().flat_map(|names| &names.value.general_names).filter_map(uri).collect();
-        match uris.as_slice() {
-            [one] => Self::parse(one),
-            others => Err(SpiffeError::NotOne { found: others.len() }),
+        let [uri] = uris.as_slice() else { return Err(SpiffeError::NotOne { found: uris.len() }) };
+        let id = Self::parse(uri)?;
+        // X509-SVID 5.2 asks for these two checks. rustls makes the third: that the certificate is not a CA.
+        if id.path().is_empty() {
+            return Err(SpiffeError::NoPath(id.text));
         }
+        let usage = certificate.key_usage().map_err(|_| SpiffeError::Unparsable)?;
+        if usage.is_some_and(|usage| usage.value.key_cert_sign() || usage.value.crl_sign()) {
+            return Err(SpiffeError::Signing);
+        }
+        Ok(id)
     }
 
     /// Names the node `name` of the same trust domain.

@@ -13,7 +13,8 @@ use super::{Credentials, CredentialsError, SpiffeError, SpiffeId};
 use crate::member::Member;
 
 const CONNECT_TIME: Duration = Duration::from_secs(1);
-/// A connection whose other end is gone without a word is given up after these two.
+/// A connection whose other end is gone without a word is given up after these two. Only nodes see these pings: a proxy has no
+/// certificate to end the TLS between them.
 const KEEP_ALIVE_EVERY: Duration = Duration::from_secs(2);
 const KEEP_ALIVE_TIME: Duration = Duration::from_secs(3);
 /// Enough for an append of the usual size without waiting for the receiver.

@@ -15,8 +15,8 @@ use super::SpiffeId;
 
 /// Accepts exactly one node: a certificate that leads to the peers' root and carries that node's SPIFFE id.
 ///
-/// The chain, the validity and the key usage are checked by rustls' own functions; only the comparison of the name is
-/// ours, because nodes are named by URI and not by host.
+/// rustls checks the chain, the validity and the extended key usage. We check the key usage and compare the name, because
+/// nodes are named by URI and not by host.
 #[derive(Debug)]
 pub(super) struct NodeVerifier {
     roots: Arc<RootCertStore>,

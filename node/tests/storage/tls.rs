@@ -265,3 +265,19 @@ async fn a_certificate_that_names_no_node_cannot_call_nodes() {
     let nameless = Issued { certificate: certificate.pem(), key: key.serialize_pem() };
     Transport::mutual(Files::new(&nameless, &peers).credentials()).unwrap_err();
 }
+
+#[test]
+fn a_whole_trust_domain_and_a_signing_certificate_name_nobody() {
+    use KeyUsagePurpose::{CrlSign, DigitalSignature, KeyCertSign};
+    let named = |id: &str, usage| {
+        let mut params = leaf(id, VALID);
+        params.key_usages = vec![DigitalSignature, usage];
+        let certificate = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
+        proofline_node::tls::SpiffeId::of_certificate(certificate.der()).map_or_else(|error| error.to_string(), |id| id.to_string())
+    };
+    assert_eq!(named(&node("alpha"), DigitalSignature), node("alpha"));
+    assert!(named("spiffe://example.org", DigitalSignature).contains("needs a path"));
+    for usage in [KeyCertSign, CrlSign] {
+        assert!(named(&node("alpha"), usage).contains("keyCertSign or cRLSign"));
+    }
+}

@@ -269,3 +269,19 @@ fn a_key_type_that_this_version_lacks_is_undecided_not_wrong() {
     assert!(matches!(&refused, PolicyError::Line { source: PolicyLineError::Key(KeyError::UnsupportedType(6)), .. }));
     assert_eq!(refused.outcome(), Outcome::NotChecked);
 }
+
+#[test]
+fn a_witness_with_an_ml_dsa_key_is_read_and_never_counts() {
+    let text = |needed: &str| {
+        let key = format!("pq.example+33497fc9+Bg{}=", "A".repeat(1_749));
+        format!("log {LOG_VKEY}\nwitness w1 {WITNESS_VKEY}\nwitness pq {key} https://pq.example/\ngroup g {needed} w1 pq\nquorum g\n")
+    };
+    let policy = Policy::parse(text("any").as_bytes()).unwrap();
+    assert_eq!((policy.encode(), policy.uncounted().collect::<Vec<_>>()), (text("any"), vec!["pq"]));
+    policy.verify_checkpoint(vector_checkpoint().as_bytes()).unwrap();
+
+    let cosigned = format!("{}\u{2014} pq.example M0l/yQAAAAAAAAAA\n", vector_checkpoint());
+    let needing = Policy::parse(text("all").as_bytes()).unwrap();
+    assert_eq!(needing.verify_checkpoint(cosigned.as_bytes()).unwrap_err().outcome(), Outcome::NotChecked);
+    assert!(Policy::parse(text("any").replace("pq.example+", "other.example+").as_bytes()).is_err(), "the key id is checked");
+}

@@ -34,6 +34,9 @@ fn every_inclusion_proof_verifies<H: TreeHash>(naive: Naive) {
             assert_eq!(includes::<H>(tree[index], index, size, root, &path), Ok(()), "leaf {index} of {size}");
             let folded = fold_path(H::from_bytes(tree[index]), LeafIndex(index as u64), TreeSize(size as u64), &typed::<H>(&path));
             assert_eq!(folded.unwrap().through_leaf.as_bytes(), &naive.root(&tree[..=index]), "prefix {index} of {size}");
+            let mut frontier = Frontier::before(LeafIndex(index as u64), TreeSize(size as u64), &typed::<H>(&path)).unwrap();
+            typed(&tree[index..]).into_iter().for_each(|leaf| frontier.push(leaf));
+            assert_eq!(frontier.root().as_bytes(), &root, "continued from {index} to {size}");
         }
     }
 }

@@ -35,15 +35,6 @@ async fn an_operator_has_a_stream_verified_and_the_receiver_finds_the_state_in_a
     assert_eq!(receiver.so_far("other"), 0, "one stream is verified, not all");
     let listed = cli(&world, &["outlet", "deliveries", "idp", "--tenant", TENANT]);
     assert_eq!(listed["deliveries"][0]["delivery"]["jti"], json!(delivery.jti));
-    // Without a state of the operator's there is a fresh one each time.
-    for _ in 0..2 {
-        cli(&world, &["outlet", "verify", "idp", "--reason", "again", "--signer", &signer]);
-    }
-    let states: std::collections::BTreeSet<String> = receiver.received("idp", 3).await[1..]
-        .iter()
-        .map(|got| outside::security_event(&keys, got, "RS256", AUDIENCE).1["events"].to_string())
-        .collect();
-    assert_eq!(states.len(), 2, "{states:?}");
 }
 
 #[tokio::test]
@@ -87,7 +78,10 @@ async fn the_metadata_of_the_transmitter_names_only_what_is_served() {
     let metadata: Value = serde_json::from_slice(&metadata.body).unwrap();
     let mut served = Vec::new();
     for (name, value) in metadata.as_object().unwrap() {
-        assert!(!name.ends_with("_endpoint"), "streams are registered and verified by operators: {name}");
+        assert!(
+            !name.ends_with("_endpoint") && name != "authorization_schemes",
+            "streams are registered and verified by operators: {name}"
+        );
         if let Some(path) = value.as_str().and_then(|url| url.strip_prefix(ISSUER)).filter(|path| !path.is_empty()) {
             let answer = proofline_cluster::http::get(world.plan(), world.node(0), path).await.unwrap();
             assert_eq!(answer.status, 200, "{name} {path}");

@@ -80,7 +80,7 @@ fn shown(form: SubjectForm, of: &Waiting) -> String {
 #[test]
 fn a_verification_is_about_the_stream_itself() {
     let of = Waiting { containment: 0, ..waiting(Signal { kind: SignalKind::Verification.into(), ..Default::default() }) };
-    let said = verification(&stream(SubjectForm::Complex), "idp", &of, "try-1 \"\u{e9}\"").unwrap();
+    let said = about_stream(&stream(SubjectForm::Complex), "idp", &of, OfStream::Verification { state: "try-1 \"\u{e9}\"" }).unwrap();
     let expected = r#"{"iss":"https://ledger.example.com/",
 "jti":"756e69717565206964656e7469666965",
 "iat":1763690000,
@@ -113,7 +113,12 @@ fn a_revoked_session_is_said_like_this() {
 #[test]
 fn credentials_are_said_like_this() {
     let token = target(TargetKind::Credential, "tok-7");
-    insta::assert_snapshot!("narrowed", shown(SubjectForm::Simple, &of_session(SignalKind::TokenClaimsChange, token.clone())));
+    let mut narrowed = of_session(SignalKind::TokenClaimsChange, token.clone());
+    let revoked = of_session(SignalKind::CredentialChange, token.clone());
+    assert_eq!(shown(SubjectForm::Simple, &narrowed), shown(SubjectForm::Simple, &revoked), "without an issuer");
+    narrowed.signal.token_issuer = "https://tokens.example.com/".to_owned();
+    assert_eq!(shown(SubjectForm::Simple, &narrowed), shown(SubjectForm::Complex, &narrowed));
+    insta::assert_snapshot!("narrowed", shown(SubjectForm::Simple, &narrowed));
     insta::assert_snapshot!(
         "revoked_with_its_session",
         shown(SubjectForm::Simple, &of_session(SignalKind::CredentialChange, token.clone()))

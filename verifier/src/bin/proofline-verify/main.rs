@@ -52,6 +52,7 @@ fn exit_code_of(error: &anyhow::Error) -> u8 {
 fn run(arguments: &Arguments) -> anyhow::Result<Integrity> {
     let policy = read(&arguments.policy).with_context(|| format!("policy {}", arguments.policy.display()))?;
     let policy = Policy::parse(&policy).with_context(|| format!("policy {}", arguments.policy.display()))?;
+    policy.warnings().try_for_each(|warning| writeln!(io::stderr(), "warning: {warning}"))?;
     let held = held_checkpoint(arguments)?;
     if let Some(path) = &arguments.report {
         check_replaceable(path)?;
