@@ -212,3 +212,16 @@ test("a long answer has pages and a folded graph, and a long list goes on", asyn
   await loaded(page);
   assert.deepEqual(await listed({ agent: "payments" }), ["booking-905-pay"], "behind more sessions than a node looks at for one page");
 });
+
+test("the first page counts accesses that nobody asked for", async (parent) => {
+  const access = (app_uid, uid) => JSON.stringify({ class_uid: 6003, time: Date.now(), actor: { app_uid, session: { uid: "seen" } }, resources: [{ uid }] });
+  const report = (...records) => world.json(`import ocsf - --collector crm --key crm.key.pem --tenant acme --issuer ${ISSUER}`, records.join("\n"));
+  await world.sh(`proofline keys generate crm.key.pem
+    proofline collector register crm --key crm.key.pem --spiffe-id spiffe://proofline.local/admin --tenant acme --vantage target-observed ${REGISTRARS}`);
+  await world.append([agent("seen").asks("get_booking")]);
+  await report(access("support", "crm://bookings/7"), access("support", "crm://bookings/8"), access("shadow", HOSTILE));
+  await walk(parent, "full", [["unasked", "/", /2 unasked of 3 .* 1 by unregistered agents/]]);
+  await report(access("shadow", "crm://bookings/9"));
+  await page.getByRole("link", { name: "Count again" }).click();
+  await shows(panel(page, "Accesses that nobody asked for"), "3 unasked");
+});

@@ -16,9 +16,11 @@ use clap::{Args, ValueEnum};
 
 pub(crate) use cluster::{CommandFileCommand, GenesisCommand, MembershipCommand};
 pub(crate) use evidence::{
-    ArchiveArguments, ArchiveCheckArguments, EntryArguments, ProveArguments, ReplayArguments, TailArguments, VerifyArguments,
+    ArchiveArguments, ArchiveCheckArguments, EntryArguments, FileFormat, ProveArguments, ReplayArguments, TailArguments, VerifyArguments,
 };
-pub(crate) use ingest::{AppendArguments, CollectorArguments, ImportCommand, LaneArguments, OtlpArguments, Subjects};
+pub(crate) use ingest::{
+    AppendArguments, CollectorArguments, ImportArguments, ImportCommand, LaneArguments, OcsfArguments, OtlpArguments, Subjects,
+};
 pub(crate) use joining::{AdmitArguments, JoinCommand, JoinPlace};
 pub(crate) use lineage::{
     BlastRadiusArguments, DirectionName, EvidenceArguments, EvidenceCommand, FILTERS, FilterArguments, KeyArguments, LineFormat,
@@ -26,7 +28,7 @@ pub(crate) use lineage::{
 };
 pub(crate) use proposing::{OutcomeArguments, PermitName, ProposeArguments};
 pub(crate) use registry::{PublicKey, SeverityName, SignerFile, Signing, VantageName, signer};
-pub(crate) use review::{ReviewCommand, WindowArguments};
+pub(crate) use review::{EXPLAINS_FOR_S, ReviewCommand, WindowArguments};
 pub(crate) use tool_map::ToolMapArguments;
 
 /// Where the help of each command lists the options that all commands have: last.

@@ -47,6 +47,7 @@ mod stopped;
 mod summary;
 mod tail;
 mod tool;
+mod unasked;
 mod upgrade;
 mod verify;
 
@@ -197,7 +198,7 @@ pub(crate) enum Command {
     Lineage(LineageArguments),
     /// Count what a session reached: systems, resources, sessions, agents
     BlastRadius(BlastRadiusArguments),
-    /// Explain an action, and review authority, access, coverage and collectors
+    /// Explain an action, and review authority, access, coverage, collectors and unasked accesses
     #[command(subcommand)]
     Review(ReviewCommand),
     /// Export the answer to a question as evidence that anyone can verify offline
@@ -219,7 +220,7 @@ pub(crate) enum Command {
     /// Show the nodes; exit code 7 if one does not answer
     #[command(after_help = "Example:\n  proofline status --output json")]
     Status,
-    /// Follow the log as it grows
+    /// Follow the log as it grows, or write it into files for a SIEM
     Tail(TailArguments),
     /// Copy the verified log into a directory as C2SP tlog-tiles; a later run adds the new entries
     Archive(ArchiveArguments),
@@ -279,7 +280,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<Answer> {
         Command::Append(it) => append::run(it, &connect()?).await,
         Command::Propose(it) => propose::run(it, &connect()?).await,
         Command::Outcome(it) => propose::outcome(it, &connect()?).await,
-        Command::Import(ImportCommand::Otlp(it)) => import::run(it, connect).await,
+        Command::Import(it) => import::run(it, connect).await,
         Command::Console(it) => console::run(it, connect).await,
         Command::Session(it) => session::run(it, &connect()?).await,
         Command::Entry(it) => entry::run(&it, &connect()?).await,

@@ -70,7 +70,9 @@ impl Connection {
 
     /// Reads the trust policy, with the planned changes of logs that were followed before.
     pub(crate) fn policy(&self) -> Result<Policy> {
-        Ok(self.held.remembered(&self.profile.load_policy()?)?)
+        let policy = self.profile.load_policy()?;
+        warn_of(&policy);
+        Ok(self.held.remembered(&policy)?)
     }
 
     /// Returns the policy for checking what was just fetched under a checkpoint, which may be of a new log.
@@ -169,6 +171,12 @@ impl Connection {
         self.warn_of_unproven(&checkpoint)?;
         Ok(Checked { note, checkpoint, comparison })
     }
+}
+
+/// Shows the warnings about a policy, once in a run.
+pub(crate) fn warn_of(policy: &Policy) {
+    static WARNED: Once = Once::new();
+    WARNED.call_once(|| policy.warnings().for_each(|warning| anstream::eprintln!("warning: {warning}")));
 }
 
 /// Names the file of held checkpoints that goes with a profile.

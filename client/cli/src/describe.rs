@@ -200,7 +200,7 @@ pub(crate) fn command_detail(of: &v1::SignedCommand) -> String {
 pub(crate) fn delivery(of: &v1::OutletDelivery) -> String {
     let status = if of.http_status == 0 { String::new() } else { format!(" status {}", of.http_status) };
     let error = if of.error.is_empty() { String::new() } else { format!(" {}", of.error) };
-    let what = if of.containment_id == 0 { "verification".to_owned() } else { format!("containment {}", of.containment_id) };
+    let what = if of.containment_id == 0 { format!("entry {}", of.entry_index) } else { format!("containment {}", of.containment_id) };
     format!("{what} to {}: {}{status}{error}, attempt {}", of.outlet_id, delivery_result(of.result()), of.attempts)
 }
 
@@ -271,6 +271,7 @@ pub(crate) fn action_detail(action: &Action) -> String {
         }
         Action::Release(it) => format!("release containment {}: {}", it.containment_id, it.reason),
         Action::RegisterOutlet(it) => it.outlet.as_ref().map_or_else(String::new, outlet),
+        Action::VerifyOutlet(it) if it.state.is_empty() => format!("verify outlet {}: {}", it.outlet_id, it.reason),
         Action::VerifyOutlet(it) => format!("verify outlet {} with state {:?}: {}", it.outlet_id, it.state, it.reason),
         Action::ActivateRules(it) => format!("activate rules ({} bytes): {}", it.rules.len(), it.reason),
         Action::ResolveApproval(it) => {

@@ -98,12 +98,17 @@ pub(crate) fn print_text(text: &str) -> io::Result<()> {
     output.flush()
 }
 
+/// Returns the first object with the members of the second, which replace those of the same name.
+pub(crate) fn merged(mut object: Value, more: Value) -> Value {
+    if let (Some(members), Value::Object(more)) = (object.as_object_mut(), more) {
+        members.extend(more);
+    }
+    object
+}
+
 /// Prints one document.
 pub(crate) fn print_json(schema: &str, object: &Value, layout: Layout) -> io::Result<()> {
-    let mut document = json!({ "schema": schema });
-    if let (Some(document), Some(members)) = (document.as_object_mut(), object.as_object()) {
-        document.extend(members.clone());
-    }
+    let document = merged(json!({ "schema": schema }), object.clone());
     let text = match layout {
         Layout::Pretty => serde_json::to_string_pretty(&document)?,
         Layout::Line => serde_json::to_string(&document)?,

@@ -52,6 +52,7 @@ mod profile;
 mod proposal;
 mod proposer;
 mod proven;
+mod proven_run;
 mod questions;
 mod refusal;
 mod registered;
@@ -98,9 +99,10 @@ pub use profile::{EndedLog, Endpoint, Profile, ProfileError, TlsFiles};
 pub use proposal::{Decided, Proposal, ProposeError, Proposed};
 pub use proposer::{Permit, Proposer};
 pub use proven::{ProofError, ProvenEntry};
+pub use proven_run::ProvenReader;
 pub use questions::{
-    AccessReview, Authority, Coverage, CredentialHeld, Declared, EpochNumbering, Explanation, LinkFound, LinkName, NotAnAction, Numbering,
-    SILENCE_MAX_NS, Use, authority_of, coverage_of, explain, numbering_of, review_access,
+    AccessReview, Authority, Coverage, CredentialHeld, Declared, EpochNumbering, Explained, Explanation, LinkFound, LinkName, NotAnAction,
+    Numbering, ReportedAccess, ReportedAccesses, SILENCE_MAX_NS, Use, authority_of, coverage_of, explain, numbering_of, review_access,
 };
 pub use refusal::Refusal;
 pub use registered::{PolicyOverTime, RegisteredError};

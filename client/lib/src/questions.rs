@@ -8,9 +8,11 @@ mod explanation;
 mod numbering;
 #[cfg(test)]
 mod tests;
+mod unasked;
 
 pub use access::{AccessReview, Declared, Use, review_access};
 pub use authority::{Authority, CredentialHeld, authority_of};
 pub use coverage::{Coverage, coverage_of};
 pub use explanation::{Explanation, LinkFound, LinkName, NotAnAction, explain};
 pub use numbering::{EpochNumbering, Numbering, SILENCE_MAX_NS, numbering_of};
+pub use unasked::{Explained, ReportedAccess, ReportedAccesses};

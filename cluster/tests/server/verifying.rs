@@ -6,7 +6,9 @@ use std::{
     process::{Command, Output},
 };
 
+use proofline_client::{Client, Profile, ProofError, ProvenReader, RetryPolicy};
 use proofline_cluster::Binaries;
+use proofline_verifier::{Checkpoint, EntryIndex, LogHash, TreeHash as _};
 
 const POLICY: &str = "two-of-three.policy";
 
@@ -39,5 +41,20 @@ fn the_command_line_says_of_every_file_what_the_verifier_says() {
         assert_eq!(String::from_utf8_lossy(&command_line.stdout), String::from_utf8_lossy(&verifier.stdout));
         assert_eq!((command_line.status.code(), verifier.status.code()), (Some(3), Some(3)));
         assert!(!verifier.stdout.is_empty());
+    }
+}
+
+#[tokio::test]
+async fn a_proven_reader_hands_out_nothing_that_its_checkpoint_does_not_cover() {
+    let world = crate::world::World::found(1, proofline_cluster::Tls::Mutual).await;
+    let last = crate::world::append_through(&world, &mut world.collector("gateway").await, &[0]).await;
+    world.published(0, last + 1).await;
+    let client = Client::connect(&Profile::load(&world.plan().profile("admin")).unwrap(), RetryPolicy::default()).unwrap();
+    let trusted = Checkpoint::parse_note(&client.checkpoint().await.unwrap()).unwrap();
+    let of_another_history = Checkpoint { root: LogHash::empty(), ..trusted.clone() };
+    for from in (0..trusted.size.0).map(EntryIndex) {
+        assert_eq!(ProvenReader::new(&client, from, trusted.clone()).next().await.unwrap().unwrap().first, from);
+        let refused = ProvenReader::new(&client, from, of_another_history.clone()).next().await;
+        assert!(matches!(refused, Err(ProofError::NotIncluded { .. })), "{refused:?}");
     }
 }

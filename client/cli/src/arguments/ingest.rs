@@ -37,6 +37,17 @@ Examples:
   proofline import otlp traces.jsonl.gz --collector gateway --key gateway.key.pem --tenant acme \\
       --issuer https://idp.acme.example --payloads ./payloads";
 
+const OCSF_HELP: &str = "\
+Each resource of an API Activity (class 6003) becomes a DataAccess, so the collector needs the vantage target-observed. docs/SIEM.md has \
+the table. Import the same source through the same lane: its journal remembers what was imported. The command refuses what Proofline \
+itself exported. It reports each unreadable record, imports the rest, and ends with exit code 1.
+
+Examples:
+  proofline import ocsf audit.jsonl --dry-run             # prints the events, appends nothing
+  proofline import ocsf audit.jsonl.gz --collector storage --key storage.key.pem --tenant acme \\
+      --issuer https://idp.acme.example --rename arn:aws:s3:::=s3://
+  proofline review unasked --tenant acme";
+
 /// Who signs events, and where the journals are.
 #[derive(Debug, Args)]
 pub(crate) struct CollectorArguments {
@@ -81,6 +92,9 @@ pub(crate) enum ImportCommand {
     /// Import OpenTelemetry traces and logs: OTLP as JSON or protobuf, plain or compressed
     #[command(after_help = OTLP_HELP)]
     Otlp(OtlpArguments),
+    /// Import the audit log of a system that agents act on: OCSF API Activity
+    #[command(after_help = OCSF_HELP)]
+    Ocsf(OcsfArguments),
 }
 
 #[derive(Debug, Args)]
@@ -88,17 +102,8 @@ pub(crate) struct OtlpArguments {
     /// Files of traces and logs, or - for standard input. Give all files of a trace together
     #[arg(required = true, value_name = "FILE")]
     pub(crate) files: Vec<PathBuf>,
-    /// Print the events as `proofline append` takes them, and append nothing; works offline
-    #[arg(long)]
-    pub(crate) dry_run: bool,
     #[command(flatten)]
-    pub(crate) lane: LaneArguments,
-    /// Tenant of the events
-    #[arg(long, env = "PROOFLINE_TENANT", required_unless_present = "dry_run")]
-    pub(crate) tenant: Option<String>,
-    /// Identity provider of the users in the traces
-    #[arg(long, value_name = "URI", required_unless_present = "dry_run")]
-    pub(crate) issuer: Option<String>,
+    pub(crate) common: ImportArguments,
     /// Where the spans were observed
     #[arg(long, value_enum, default_value = "self-reported")]
     pub(crate) vantage: VantageName,
@@ -107,13 +112,48 @@ pub(crate) struct OtlpArguments {
     /// Directory for messages, arguments and results, with their salts [default: they are dropped]
     #[arg(long, value_name = "DIR")]
     pub(crate) payloads: Option<PathBuf>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct OcsfArguments {
+    /// Files of OCSF events as JSON, plain or compressed, or - for standard input
+    #[arg(required = true, value_name = "FILE")]
+    pub(crate) files: Vec<PathBuf>,
+    /// Attribute that names the agent; repeat it to try several in order [default: ai_agent.uid, ai_agent.name, actor.app_uid, actor.app_name]
+    #[arg(long, value_name = "ATTRIBUTE")]
+    pub(crate) agent_from: Vec<String>,
+    /// Replace the beginning of resource names, so that they match the names that agents ask with; repeatable
+    #[arg(long, value_name = "OLD=NEW", value_parser = replacement)]
+    pub(crate) rename: Vec<(String, String)>,
+    #[command(flatten)]
+    pub(crate) common: ImportArguments,
+}
+
+fn replacement(text: &str) -> Result<(String, String), &'static str> {
+    text.split_once('=').map(|(old, new)| (old.to_owned(), new.to_owned())).ok_or("expected OLD=NEW, such as arn:aws:s3:::=s3://")
+}
+
+/// What every import takes.
+#[derive(Debug, Args)]
+pub(crate) struct ImportArguments {
+    /// Print the events as `proofline append` takes them, and append nothing; works offline
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    #[command(flatten)]
+    pub(crate) lane: LaneArguments,
+    /// Tenant of the events
+    #[arg(long, env = "PROOFLINE_TENANT", required_unless_present = "dry_run")]
+    pub(crate) tenant: Option<String>,
+    /// Identity provider of the users in the files
+    #[arg(long, value_name = "URI", required_unless_present = "dry_run")]
+    pub(crate) issuer: Option<String>,
     /// How user ids enter the log: as a keyed hash, or unchanged if they identify nobody by themselves
     #[arg(long, value_enum, default_value = "pseudonym")]
     pub(crate) subjects: Subjects,
     /// Key of the pseudonyms, created if missing [default: `pseudonym.key` in the directory of the journals]
     #[arg(long, value_name = "FILE")]
     pub(crate) pseudonym_key: Option<PathBuf>,
-    /// Import although this journal does not cover the lane's earlier batches; spans that are in the log are appended again
+    /// Import although this journal does not cover the lane's earlier batches; events that are in the log are appended again
     #[arg(long)]
     pub(crate) new_journal: bool,
 }

@@ -4,6 +4,9 @@ use clap::{Args, Subcommand};
 
 use super::WindowEnd;
 
+/// For how many seconds an intent explains accesses, by default.
+pub(crate) const EXPLAINS_FOR_S: u64 = 300;
+
 /// Why somebody asks, and over what stretch.
 #[derive(Debug, Args)]
 pub(crate) struct WindowArguments {
@@ -64,6 +67,23 @@ Example:
         /// Count only events from collectors of this tenant [default: all, which needs a role for all tenants]
         #[arg(long, value_name = "TENANT")]
         tenant: Option<String>,
+        #[command(flatten)]
+        window: WindowArguments,
+    },
+    /// List accesses that a target reported and that no allowed intent explains
+    #[command(after_help = "\
+An intent explains an access if it has the same credential or session, names the same resource, and came shortly before it. \
+`proofline import ocsf` brings in the reports of targets.
+
+Example:
+  proofline review unasked --tenant acme --from 2026-11-01T00:00:00Z")]
+    Unasked {
+        /// Tenant of the accesses
+        #[arg(long, env = "PROOFLINE_TENANT")]
+        tenant: String,
+        /// How long after an intent its access may happen
+        #[arg(long, value_name = "SECONDS", default_value_t = EXPLAINS_FOR_S)]
+        within: u64,
         #[command(flatten)]
         window: WindowArguments,
     },

@@ -1,25 +1,31 @@
-//! `proofline import otlp`
+//! `proofline import`
 
 mod dry_run;
+mod ocsf;
+mod reader;
 mod report;
+mod traces;
 
-use std::time::{Duration, Instant};
+use std::{
+    path::Path,
+    time::{Duration, Instant},
+};
 
 use anyhow::{Result, bail};
 use indicatif::ProgressBar;
-use proofline_client::{AppendError, Collector, SourceEvent, SourceKey};
-use proofline_traces::{Mapped, Own, Pseudonyms, Source, Trace};
+use proofline_client::{AppendError, Collector, SourceEvent};
+use proofline_traces::Pseudonyms;
 
-use self::report::Report;
+use self::{
+    reader::{Item, Reader, Whose},
+    report::Report,
+};
 use crate::{
-    arguments::{OtlpArguments, Subjects},
+    arguments::{ImportArguments, ImportCommand, Subjects},
     connection::Connection,
     exit::Exit,
     lane::tell_of_loss,
-    otlp::{
-        content::{PayloadStore, pseudonyms},
-        incoming::Incoming,
-    },
+    otlp::content::{PayloadStore, pseudonyms},
     output::Answer,
     progress,
 };
@@ -29,27 +35,43 @@ const BATCH_EVENTS: usize = 512;
 /// How long an event waits for others to be signed with it when the input pauses.
 const LINGER: Duration = Duration::from_millis(200);
 
-pub(super) async fn run(arguments: OtlpArguments, connect: impl Fn() -> Result<Connection>) -> Result<Answer> {
+pub(super) async fn run(command: ImportCommand, connect: impl Fn() -> Result<Connection>) -> Result<Answer> {
+    match command {
+        ImportCommand::Otlp(it) => import::<traces::Traces>(&it, &it.common, it.payloads.as_deref(), connect).await,
+        ImportCommand::Ocsf(it) => import::<ocsf::Activities>(&it, &it.common, None, connect).await,
+    }
+}
+
+async fn import<R: Reader>(
+    input: &R::Arguments,
+    arguments: &ImportArguments,
+    payloads: Option<&Path>,
+    connect: impl Fn() -> Result<Connection>,
+) -> Result<Answer> {
     if arguments.dry_run {
-        return dry_run::run(&arguments, connect().ok().as_ref()).await;
+        return dry_run::run::<R>(input, arguments, connect().ok().as_ref()).await;
     }
     let connection = connect()?;
     let since = Instant::now();
-    let mut import = Import::new(&arguments, &connection)?;
+    let mut import = Import::new(arguments, payloads, &connection)?;
+    let whose = whose(arguments, &connection)?;
     if !arguments.new_journal && import.collector.is_behind_its_lane().await? {
         bail!(
             "the ledger has batches of collector {:?}, lane {}, that the journal in {} does not cover: it is new, or an old copy, and their \
-             spans would be imported again. Give the directory of the earlier runs with --journals, or --new-journal to import all the same",
+             events would be imported again. Give the directory of the earlier runs with --journals, or --new-journal to import all the same",
             arguments.lane.named(&connection)?.id,
             arguments.lane.lane,
             arguments.lane.journals(&connection).display(),
         );
     }
+    let mut reader = R::open(input, whose, &import.progress).await?;
+    reader.check(&connection, &arguments.lane).await?;
     match import.collector.follow().await {
         Ok(followed) => import.report.appended.add(&followed),
         Err(error) => return Err(anyhow::Error::from(error).context("nothing was imported")),
     }
-    let ended = import.import_all(&arguments).await;
+    let ended = import.import_all(&mut reader).await;
+    import.report.read = reader.tally(import.report.appended.known);
     tell_of_loss(&import.collector);
     import.report.appended.add(&import.collector.take_untold());
     import.progress.finish_and_clear();
@@ -76,39 +98,28 @@ pub(super) async fn run(arguments: OtlpArguments, connect: impl Fn() -> Result<C
 /// An import under way.
 struct Import {
     collector: Collector,
-    source: Source,
     payloads: Option<PayloadStore>,
     batch: Vec<SourceEvent>,
     report: Report,
     progress: ProgressBar,
 }
 
-/// Puts together what stands for all events.
-fn source(arguments: &OtlpArguments, pseudonyms: Pseudonyms) -> Result<Source> {
-    Ok(Source {
-        tenant_id: arguments.tenant.clone().unwrap_or_default(),
-        issuer: arguments.issuer.clone().unwrap_or_default(),
-        vantage: arguments.vantage.into(),
-        pseudonyms,
-        tools: arguments.map.load()?,
-        own: Own::default(),
-    })
+fn whose(arguments: &ImportArguments, connection: &Connection) -> Result<Whose> {
+    let pseudonyms = match arguments.subjects {
+        Subjects::AsGiven => Pseudonyms::AsGiven,
+        Subjects::Pseudonym => {
+            let beside = || arguments.lane.journals(connection).join("pseudonym.key");
+            pseudonyms(&arguments.pseudonym_key.clone().unwrap_or_else(beside))?
+        }
+    };
+    Ok(Whose::of(arguments, pseudonyms))
 }
 
 impl Import {
-    fn new(arguments: &OtlpArguments, connection: &Connection) -> Result<Self> {
-        let collector = arguments.lane.open(connection)?;
-        let pseudonyms = match arguments.subjects {
-            Subjects::AsGiven => Pseudonyms::AsGiven,
-            Subjects::Pseudonym => {
-                let beside = || arguments.lane.journals(connection).join("pseudonym.key");
-                pseudonyms(&arguments.pseudonym_key.clone().unwrap_or_else(beside))?
-            }
-        };
+    fn new(arguments: &ImportArguments, payloads: Option<&Path>, connection: &Connection) -> Result<Self> {
         Ok(Self {
-            collector,
-            source: source(arguments, pseudonyms)?,
-            payloads: arguments.payloads.as_deref().map(PayloadStore::open).transpose()?,
+            collector: arguments.lane.open(connection)?,
+            payloads: payloads.map(PayloadStore::open).transpose()?,
             batch: Vec::new(),
             report: Report::default(),
             progress: progress::counter("events"),
@@ -116,9 +127,8 @@ impl Import {
     }
 
     /// On return: everything that could be read is in the log.
-    async fn import_all(&mut self, arguments: &OtlpArguments) -> Result<()> {
-        let mut incoming = Incoming::open(&arguments.files, &self.progress).await?;
-        let read = self.read_all(&mut incoming).await;
+    async fn import_all(&mut self, reader: &mut impl Reader) -> Result<()> {
+        let read = self.read_all(reader).await;
         if read.as_ref().err().is_some_and(|error| Exit::of(error) == Exit::Unreachable) {
             return read;
         }
@@ -127,19 +137,13 @@ impl Import {
         self.send().await?;
         self.progress.set_message("waiting for the last receipts");
         self.report.appended.add(&self.collector.flush().await?);
-        if !arguments.map.tools.is_empty() && self.report.appended.known > 0 {
-            anstream::eprintln!(
-                "note: {} events were in the log before, and stay as they were: a new --tools does not change them",
-                self.report.appended.known
-            );
-        }
         read
     }
 
-    async fn read_all(&mut self, incoming: &mut Incoming) -> Result<()> {
+    async fn read_all(&mut self, reader: &mut impl Reader) -> Result<()> {
         loop {
-            let trace = tokio::select! {
-                trace = incoming.next() => trace,
+            let items = tokio::select! {
+                items = reader.next() => items,
                 driven = self.collector.drive() => {
                     self.report.appended.add(&driven?);
                     continue;
@@ -149,26 +153,18 @@ impl Import {
                     continue;
                 }
             };
-            let is_last = trace.is_none();
-            if let Some(trace) = trace {
-                self.take(trace, incoming).await?;
-            }
-            self.report.tell(std::mem::take(&mut incoming.problems), &self.progress);
-            if is_last {
-                return Ok(());
-            }
+            self.report.tell(reader.take_problems(), &self.progress);
+            let Some(items) = items else { return Ok(()) };
+            self.take(items).await?;
         }
     }
 
-    async fn take(&mut self, trace: Trace, incoming: &mut Incoming) -> Result<()> {
-        let mapped = self.source.map(trace);
-        self.report.mapped += mapped.summary;
-        incoming.report(mapped.troubles);
-        let was_imported_by_first_release = mapped.events.iter().any(|it| self.collector.knows(&first_key(it)));
-        for event in mapped.events {
+    async fn take(&mut self, items: Vec<Item>) -> Result<()> {
+        let was_imported_by_first_release = items.iter().filter_map(|it| it.first_release).any(|it| self.collector.knows(&it.key));
+        for event in items {
             self.progress.inc(1);
-            let is_known = self.collector.knows(&key(&event))
-                || (was_imported_by_first_release && (!event.is_of_first_release || self.collector.knows(&first_key(&event))));
+            let first = event.first_release.filter(|_| was_imported_by_first_release);
+            let is_known = self.collector.knows(&event.key) || first.is_some_and(|it| !it.made_event || self.collector.knows(&it.key));
             if is_known {
                 // Known events get no new salts: what is in the log is opened with the first ones.
                 self.report.appended.known += 1;
@@ -179,14 +175,12 @@ impl Import {
         Ok(())
     }
 
-    async fn take_event(&mut self, mapped: Mapped) -> Result<()> {
-        let source = key(&mapped);
-        let Mapped { mut event, content, .. } = mapped;
+    async fn take_event(&mut self, Item { key, mut event, content, .. }: Item) -> Result<()> {
         if let Some(payloads) = self.payloads.as_mut().filter(|_| !content.is_empty()) {
             payloads.commit(&mut event, &content)?;
             self.report.committed += content.len() as u64;
         }
-        self.batch.push(SourceEvent::read_from(source, &event));
+        self.batch.push(SourceEvent::read_from(key, &event));
         if self.batch.len() >= BATCH_EVENTS { self.send().await } else { Ok(()) }
     }
 
@@ -198,14 +192,4 @@ impl Import {
         self.report.appended.add(&appended);
         Ok(())
     }
-}
-
-/// Names what an event was made of.
-fn key(of: &Mapped) -> SourceKey {
-    SourceKey::of("trace", &[&of.trace.0, &of.span.0, of.moment.name()])
-}
-
-/// Names it as the first release did, which read traces in another way: its events stay as they are, and none comes beside them.
-fn first_key(of: &Mapped) -> SourceKey {
-    SourceKey::of("otel", &[&of.trace.0, &of.span.0, of.moment.name()])
 }

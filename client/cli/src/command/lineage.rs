@@ -1,7 +1,6 @@
 //! `proofline lineage` and `proofline blast-radius`: what hangs together with a key, verified page by page.
 
 mod csv;
-mod ocsf;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,6 +21,7 @@ use crate::{
     connection::Connection,
     describe::{Described, EntryRow, entry_table},
     exit::Exit,
+    ocsf::export::Exported,
     output::{Answer, Layout, facts, line_width, print_json, print_text, table},
 };
 
@@ -142,7 +142,7 @@ pub(super) async fn trace(
     let request =
         v1::TraceLineageRequest { question: Some(question), kind: v1::AccessKind::Lineage.into(), purpose, page_entries: PAGE_ENTRIES };
     let mut answer = connection.client.trace(connection.policy()?, request).await?;
-    let mut asked = BTreeSet::new();
+    let (mut asked, mut origin) = (BTreeSet::new(), connection.profile.origin.clone());
     while let Some(traced) = answer.next().await? {
         let log = logs::note_size(&traced.page.checkpoint).map_or(0, logs::log_of);
         // The first part of each log fixes its window: only that one must be under the newest checkpoint.
@@ -151,7 +151,10 @@ pub(super) async fn trace(
         } else if traced.page.number == 0 {
             connection.compare(&traced.page.checkpoint).await?;
         }
-        each(&traced, &connection.profile.origin)?;
+        if traced.page.number == 0 {
+            origin = proofline_verifier::Checkpoint::parse_note(&traced.page.checkpoint)?.origin.to_string();
+        }
+        each(&traced, &origin)?;
     }
     let stretches = answer.stretches().iter().filter(|it| it.is_one_of_several()).cloned().collect();
     Ok(Traced { summary: answer.finish().context("the ledger's answer has no page")?, stretches })
@@ -189,7 +192,8 @@ fn show(one: &FoundEntry, described: &Described, origin: &str, shown: Shown, row
         Shown::Text => rows.push(described.entry_row()),
         Shown::Json => print_json(crate::describe::ENTRY_SCHEMA, &described.json()?, Layout::Line)?,
         Shown::Csv => print_text(&csv::line(one, described))?,
-        Shown::Ocsf => ocsf::events(one, described, origin).iter().try_for_each(|event| {
+        Shown::Ocsf if one.entry.event.is_none() => (),
+        Shown::Ocsf => Exported { entry: &one.entry, leaf: one.leaf, origin }.events().iter().try_for_each(|event| {
             let text = serde_json::to_string(event)?;
             print_text(&proofline_verifier::escape_json(&text))
         })?,

@@ -92,7 +92,8 @@ async fn policy(out: &Path, older: &[PathBuf], connection: &Connection) -> Resul
     bar.finish_and_clear();
     let PolicyOverTime { policy: found, vouched, .. } = found?;
     write_new(out, found.encode().as_bytes())?;
-    let (nodes, left_out) = (names(&found, |_| true), names(&present, |key| !holds(&found, key)));
+    let (nodes, mut left_out) = (names(&found, |_| true), names(&present, |key| !holds(&found, key)));
+    left_out.extend(present.uncounted().map(str::to_owned));
     let ended: Vec<_> = found.ended_logs(checkpoint.origin.as_str()).cloned().collect();
     let changed = if ended.is_empty() { "nodes" } else { "nodes and logs" };
     let by_registrars =

@@ -24,9 +24,9 @@ pub(crate) enum OutletCommand {
     /// Make a key file, to copy into the outlet keys directory of every node
     #[command(after_help = "Example:\n  proofline outlet key outlets/ssf-2026.key.pem --kind rsa")]
     Key {
-        /// New file, named <KEY_ID>.key.pem
+        /// New file, named <KEY_ID>.key.pem, or <KEY_ID>.secret for a shared secret
         file: PathBuf,
-        /// RSA (2048 bits) for RS256, Ed25519 for EdDSA and webhooks
+        /// RSA (2048 bits) for RS256, Ed25519 for EdDSA and webhooks, or a shared secret for a webhook whose receiver checks only HMAC
         #[arg(long, value_enum)]
         kind: KeyKind,
     },
@@ -60,12 +60,12 @@ pub(crate) enum OutletCommand {
     Resume(OutletChange),
     /// Send a Shared Signals verification event to test delivery
     #[command(
-        after_help = "Example:\n  proofline outlet verify idp --state try-1 --reason 'new receiver' --signer alice=alice.key.pem\n  proofline outlet deliveries idp --tenant acme"
+        after_help = "Example:\n  proofline outlet verify idp --reason 'new receiver' --signer alice=alice.key.pem\n  proofline outlet deliveries idp --tenant acme"
     )]
     Verify {
         /// Id of the outlet
         id: String,
-        /// Text that the event carries, at most 256 bytes [default: 32 random hex digits, shown by the entry]
+        /// Text that the receiver asked to get back, at most 256 bytes. A strict receiver refuses any other [default: none]
         #[arg(long)]
         state: Option<String>,
         /// Reason, recorded in the log
@@ -94,6 +94,7 @@ pub(crate) struct OutletChange {
 pub(crate) enum KeyKind {
     Rsa,
     Ed25519,
+    Secret,
 }
 
 #[derive(Debug, Subcommand)]
@@ -122,7 +123,7 @@ pub(crate) enum OutletRegistration {
         #[arg(long)]
         bearer: bool,
     },
-    /// A webhook as Standard Webhooks defines it, signed with Ed25519
+    /// A webhook as Standard Webhooks defines it
     #[command(
         after_help = "Examples:\n  proofline outlet register webhook on-call --tenant acme --endpoint https://pager.example/proofline --key-id hook-2026 \\
     --approvals --findings-from high --signer alice=alice.key.pem --sign-to on-call.command
@@ -151,7 +152,7 @@ pub(crate) struct OutletArguments {
     /// https URL to which messages are posted
     #[arg(long, value_name = "URL")]
     endpoint: String,
-    /// Signing key: the name of its file on the nodes, without .key.pem
+    /// Signing key: the name of its file on the nodes, without .key.pem or .secret
     #[arg(long)]
     key_id: String,
     /// Outlet that receives messages which are not acknowledged in time
@@ -251,8 +252,12 @@ pub(super) async fn run(command: OutletCommand, connect: impl Fn() -> Result<Con
             submit(Action::ResumeOutlet(v1::ResumeOutlet { outlet_id: it.id, reason: it.reason }), &it.signing, &connect()?).await
         }
         OutletCommand::Verify { id, state, reason, signing } => {
-            let state = state.map_or_else(fresh_state, Ok)?;
-            submit(Action::VerifyOutlet(v1::VerifyOutlet { outlet_id: id, state, reason }), &signing, &connect()?).await
+            let connection = connect()?;
+            let state = match state {
+                Some(state) => state,
+                None => default_state(&connection).await?,
+            };
+            submit(Action::VerifyOutlet(v1::VerifyOutlet { outlet_id: id, state, reason }), &signing, &connection).await
         }
         OutletCommand::Remove(it) => {
             submit(Action::RemoveOutlet(v1::RemoveOutlet { outlet_id: it.id, reason: it.reason }), &it.signing, &connect()?).await
@@ -260,20 +265,33 @@ pub(super) async fn run(command: OutletCommand, connect: impl Fn() -> Result<Con
     }
 }
 
-/// Something that nobody else has sent to the stream. It stands in the entry and comes back in the event.
-fn fresh_state() -> Result<String> {
+/// Returns no state, as the framework asks. Apply version 1 requires one, and gets a random one.
+async fn default_state(connection: &Connection) -> Result<String> {
+    let ask = |link: Link| async move { link.browse_api().get_own_roles(v1::GetOwnRolesRequest {}).await };
+    if connection.in_short().client.call(ask).await.is_ok_and(|own| own.apply_version >= 2) {
+        return Ok(String::new());
+    }
+    anstream::eprintln!("note: no node confirms apply version 2, so the event gets a random state, which a strict receiver refuses");
     let mut state = [0; 16];
     getrandom::fill(&mut state)?;
     Ok(hex::encode(state))
 }
 
 fn key(file: &Path, kind: KeyKind) -> Result<Answer> {
-    let id = file.file_name().and_then(|name| name.to_str()).and_then(|name| name.strip_suffix(".key.pem"));
-    let id = id.context("name the file <KEY_ID>.key.pem, so that the nodes find it")?;
+    let suffix = if kind == KeyKind::Secret { ".secret" } else { ".key.pem" };
+    let id = file.file_name().and_then(|name| name.to_str()).and_then(|name| name.strip_suffix(suffix));
+    let id = id.with_context(|| format!("name the file <KEY_ID>{suffix}, so that the nodes find it"))?;
     let public_key = match kind {
         KeyKind::Rsa => {
             write_pem(file, &generate_rsa_key()?)?;
             // Receivers read it where the nodes serve it.
+            String::new()
+        }
+        KeyKind::Secret => {
+            let mut secret = zeroize::Zeroizing::new([0; 32]);
+            getrandom::fill(secret.as_mut_slice())?;
+            write_pem(file, &zeroize::Zeroizing::new(format!("whsec_{}\n", BASE64_STANDARD.encode(secret.as_slice()))))?;
+            anstream::eprintln!("warning: anyone with this secret can forge messages. Give it to one receiver only, or use --kind ed25519");
             String::new()
         }
         KeyKind::Ed25519 => {
@@ -395,7 +413,7 @@ fn pending_row(of: &v1::PendingDelivery) -> [String; 4] {
 fn about(containment: u64, is_of_event: bool, entry: u64) -> String {
     match containment {
         0 if is_of_event => format!("event {entry}"),
-        0 => "verification".to_owned(),
+        0 => "the stream".to_owned(),
         containment => containment.to_string(),
     }
 }

@@ -12,7 +12,7 @@ use super::{
     collector,
     findings::Findings,
     lineage::{self, Traced},
-    purpose, question,
+    purpose, question, unasked,
 };
 use crate::{
     arguments::{DirectionName, KeyArguments, ReachArguments, ReviewCommand, WindowArguments, WindowEnd},
@@ -51,6 +51,7 @@ pub(super) async fn run(command: ReviewCommand, connection: &Connection) -> Resu
             let (entries, summary) = gather(question::of_window(&reach), purpose, connection).await?;
             Ok(coverage(&coverage_of(&entries), &summary))
         }
+        ReviewCommand::Unasked { tenant, within, window } => unasked::run(&tenant, within, window, connection).await,
         ReviewCommand::Collector { collector, silence, window } => {
             let keys = KeyArguments { collector: vec![collector], ..KeyArguments::default() };
             let (entries, summary) = of_keys(&keys, window, connection).await?;

@@ -1,5 +1,8 @@
 //! `proofline tail`
 
+mod feed;
+mod files;
+
 use anyhow::Result;
 use proofline_client::{EntryReader, Reading};
 use proofline_proto::logs;
@@ -20,6 +23,9 @@ const ENTRIES_SHOWN: u64 = 10;
 pub(super) async fn run(arguments: TailArguments, connection: &Connection, format: OutputFormat) -> Result<Answer> {
     if arguments.once {
         connection.catch_up().await;
+    }
+    if let Some(directory) = &arguments.files.out {
+        return feed::run(directory, &arguments, connection, format).await;
     }
     // Also where it is not needed to begin: a log that is not the one of before is not shown as if it were.
     let size = connection.checked_checkpoint().await?.checkpoint.size.0;

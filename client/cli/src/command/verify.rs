@@ -44,6 +44,7 @@ pub(super) fn run(arguments: &VerifyArguments, global: &Global) -> Result<Answer
 pub(super) fn policy(given: Option<&Path>, global: &Global) -> Result<Policy> {
     let path = policy_path(given, global)?;
     let policy = Policy::parse(&read(&path).with_context(|| path.display().to_string())?).with_context(|| path.display().to_string())?;
+    crate::connection::warn_of(&policy);
     match (given, &global.profile) {
         (None, Some(profile)) => Ok(held_beside(profile, global).remembered(&policy)?),
         _ => Ok(policy),

@@ -1,4 +1,4 @@
-//! From files to traces. A thread of its own reads: a pause in the input holds up nothing else.
+//! From files to traces.
 //!
 //! A trace is taken when the last document with a part of it was read. Files are therefore read twice: first to see where each
 //! trace ends, so that only open traces are in memory. What cannot be read twice, such as a pipe, gives a trace when the input has
@@ -6,9 +6,7 @@
 
 use std::{
     collections::{HashMap, VecDeque},
-    fmt,
     path::{Path, PathBuf},
-    thread,
     time::{Duration, Instant},
 };
 
@@ -17,51 +15,13 @@ use indicatif::ProgressBar;
 use proofline_traces::{Document, Place, Signals, Trace, TraceId, Traces, Trouble, read_json, read_protobuf};
 use tokio::sync::mpsc;
 
-use super::{
-    documents::{Content, Documents},
-    files,
-};
+use crate::input::{Content, Problem, Read, read};
 
-/// Documents that are read ahead. They may be long.
-const AHEAD: usize = 4;
 /// How long the input pauses before a trace counts as whole: exporters send every few seconds.
 const WHOLE_AFTER: Duration = Duration::from_secs(5);
 /// How long a span may wait for the one around it.
 const ORPHANED_AFTER: Duration = Duration::from_secs(60);
 const TICK: Duration = Duration::from_secs(1);
-
-/// Something of the input that gave no event, for the person who has to look at it.
-#[derive(Clone, Debug)]
-pub(crate) struct Problem {
-    pub(crate) file: String,
-    /// 0 for the whole file.
-    pub(crate) line: u64,
-    /// The span, when only it is wrong.
-    pub(crate) span: String,
-    pub(crate) reason: String,
-}
-
-impl fmt::Display for Problem {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let line = if self.line > 0 { format!(":{}", self.line) } else { String::new() };
-        let span = if self.span.is_empty() { String::new() } else { format!("span {}: ", self.span) };
-        write!(out, "{}{line}: {span}{}", self.file, self.reason)
-    }
-}
-
-/// What a thread sends of its files.
-enum Read {
-    Document {
-        number: u64,
-        place: Place,
-        document: Result<Document>,
-    },
-    /// A file has ended, or cannot be read any further.
-    End {
-        file: usize,
-        ended: Result<()>,
-    },
-}
 
 /// When a trace is taken.
 enum Taking {
@@ -74,7 +34,7 @@ enum Taking {
 /// Traces to come.
 pub(crate) struct Incoming {
     files: Vec<PathBuf>,
-    input: mpsc::Receiver<Read>,
+    input: mpsc::Receiver<Read<Document>>,
     traces: Traces,
     ready: VecDeque<Trace>,
     taking: Taking,
@@ -100,7 +60,7 @@ impl Incoming {
         };
         Ok(Self {
             files: files.to_owned(),
-            input: read(files)?,
+            input: read(files, parse)?,
             traces: Traces::default(),
             ready: VecDeque::new(),
             taking,
@@ -134,7 +94,7 @@ impl Incoming {
         }
     }
 
-    fn take(&mut self, read: Read) {
+    fn take(&mut self, read: Read<Document>) {
         match read {
             Read::Document { number, place, document } => {
                 match document {
@@ -198,8 +158,7 @@ impl Incoming {
     }
 
     fn name(&self, place: Place) -> String {
-        let path = self.files.get(place.file as usize);
-        path.map_or_else(String::new, |path| if path == Path::new("-") { "standard input".to_owned() } else { path.display().to_string() })
+        crate::input::name(&self.files, place.file as usize)
     }
 }
 
@@ -231,7 +190,7 @@ fn has(signals: Signals) -> String {
 /// Finds the last document of each trace.
 async fn ends(files: &[PathBuf], progress: &ProgressBar) -> Result<HashMap<u64, Vec<TraceId>>> {
     progress.set_message("looking where each trace ends");
-    let mut input = read(files)?;
+    let mut input = read(files, parse)?;
     let mut last: HashMap<TraceId, u64> = HashMap::new();
     while let Some(read) = input.recv().await {
         let Read::Document { number, document: Ok(document), .. } = read else { continue };
@@ -247,36 +206,9 @@ async fn ends(files: &[PathBuf], progress: &ProgressBar) -> Result<HashMap<u64, 
     Ok(ends)
 }
 
-fn read(files: &[PathBuf]) -> Result<mpsc::Receiver<Read>> {
-    let (sender, input) = mpsc::channel(AHEAD);
-    let files = files.to_owned();
-    // Not a task of the runtime: the end of the program does not wait for a read that may never return.
-    thread::Builder::new().name("input".to_owned()).spawn(move || {
-        let mut number = 0;
-        for (file, path) in files.iter().enumerate() {
-            let ended = read_file(path, file, &mut number, &sender);
-            if sender.blocking_send(Read::End { file, ended }).is_err() {
-                break;
-            }
-        }
-    })?;
-    Ok(input)
-}
-
-fn read_file(path: &Path, file: usize, number: &mut u64, sender: &mpsc::Sender<Read>) -> Result<()> {
-    let mut documents = Documents::of(files::open(path)?);
-    while let Some(document) = documents.next()? {
-        *number += 1;
-        let place = Place { file: u32::try_from(file)?, line: document.line };
-        let document = document.content.and_then(|content| {
-            Ok(match content {
-                Content::Json(text) => read_json(&text, place)?,
-                Content::Protobuf(bytes) => read_protobuf(&bytes, place)?,
-            })
-        });
-        if sender.blocking_send(Read::Document { number: *number, place, document }).is_err() {
-            break;
-        }
-    }
-    Ok(())
+fn parse(content: Content, place: Place) -> Result<Document> {
+    Ok(match content {
+        Content::Json(text) => read_json(&text, place)?,
+        Content::Protobuf(bytes) => read_protobuf(&bytes, place)?,
+    })
 }

@@ -50,7 +50,7 @@ fn effect(signal: &v1::Signal, form: v1::SubjectForm) -> Markup {
         "The identity provider will "
         @match (signal.kind(), target.kind()) {
             (SignalKind::CredentialChange, _) => { "revoke the credential " (text(&target.id)) }
-            (SignalKind::TokenClaimsChange, _) => { "empty the scope of the token " (text(&target.id)) }
+            (SignalKind::TokenClaimsChange, _) => { "empty the scope of the token " (text(&target.id)) ", or revoke it if the ledger does not know its issuer" }
             _ if form == v1::SubjectForm::Simple => strong { "end all sessions of " (text(person)) },
             (_, TargetKind::Session) => { "end the session " (text(&target.id)) }
             (_, TargetKind::Tenant) => strong { "end all sessions of the tenant " (text(&target.tenant_id)) },

@@ -1,11 +1,14 @@
 //! Now: what needs somebody. The panels have a fixed height and grow at their ends, so a new row moves no other.
 
+mod unasked;
+
 use anyhow::Result;
 use maud::{Markup, html};
 use proofline_client::{Link, SILENCE_MAX_NS};
 use proofline_proto::v1::{self, Dimension};
 use proofline_verifier::LogEntry;
 
+use self::unasked::Lately;
 use super::{
     approvals::Waiting,
     cluster::{Heard, heard},
@@ -34,6 +37,7 @@ pub(super) struct Now {
     rules: Said<InForce>,
     unresolved: Said<v1::ListUnresolvedResponse>,
     collectors: Said<Vec<Heard>>,
+    unasked: Said<Lately>,
 }
 
 impl Screen for Now {
@@ -45,6 +49,7 @@ impl Screen for Now {
             view.fill(|it| &mut it.rules, view.ask(InForce::ask(view))),
             Self::tick(view),
             view.fill(|it| &mut it.collectors, view.ask(heard(view))),
+            view.fill(|it| &mut it.unasked, view.ask(Lately::ask(view))),
         );
         Ok(())
     }
@@ -65,6 +70,7 @@ impl Screen for Now {
         }
         view.update(|it| {
             it.stopping.add(entries);
+            entries.iter().for_each(|entry| it.unasked.grow(entry.index.0, |lately| lately.add(entry)));
             entries.iter().for_each(|entry| it.collectors.grow(entry.index.0, |all| Heard::add(all, entry)));
         });
         InForce::follow(view, |it| &mut it.rules, entries).await;
@@ -81,10 +87,12 @@ impl Screen for Now {
                 (self.unresolved.panel("Allowed, without an outcome", |it| unresolved(at, it)))
                 (self.collectors.panel("Silent collectors", |it| silent(at, it)))
             }
+            (self.unasked.panel("Accesses that nobody asked for", |it| it.show(at)))
         };
         let mut lines = Vec::from(["incident list", "approval list", "containment list", "collector list"].map(|command| at.line(command)));
         lines.push(at.line("unresolved").option("older-than", UNRESOLVED_AFTER_S));
         lines.extend(self.rules.get().and_then(|it| it.line(at)));
+        lines.extend(self.unasked.get().and_then(|it| it.line(at)));
         Page { title: "Now".to_owned(), body, lines }
     }
 }

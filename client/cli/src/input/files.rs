@@ -1,4 +1,4 @@
-//! Opens a file of telemetry: unpacked, and as UTF-8 where it is text.
+//! Opens a file: unpacked, and as UTF-8 where it is text.
 
 use std::{
     fs::File,
@@ -21,7 +21,7 @@ const LAYERS_MAX: usize = 3;
 /// What is not read, by how it begins, and what to do.
 const FOREIGN: [(&[u8], &str); 8] = [
     (b"PK\x03\x04", "a ZIP archive: unpack it first"),
-    (b"PAR1", "Parquet, which is no OTLP"),
+    (b"PAR1", "Parquet: convert it to JSON first"),
     (&[0xfd, b'7', b'z', b'X', b'Z', 0], "packed with xz: unpack it first"),
     (b"BZh", "packed with bzip2: unpack it first"),
     (&[0x04, 0x22, 0x4d, 0x18], "packed with lz4: unpack it first"),

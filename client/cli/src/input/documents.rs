@@ -18,7 +18,7 @@ pub(super) struct Document {
     pub(super) content: Result<Content>,
 }
 
-pub(super) enum Content {
+pub(crate) enum Content {
     Json(String),
     Protobuf(Vec<u8>),
 }

@@ -1,0 +1,119 @@
+//! The count of unasked accesses. It takes recorded questions, so the page asks once, and only if a target's collector has written.
+
+use anyhow::Result;
+use maud::{Markup, html};
+use proofline_client::ReportedAccesses;
+use proofline_proto::v1::Dimension;
+use proofline_verifier::LogEntry;
+
+use crate::command::console::{
+    html::{self, SECOND_NS, Tone, badge, number, table, text, time},
+    shell::Line,
+    visit::Visit,
+};
+use crate::command::{
+    approval::now_ns,
+    unasked::{Actor, Reporters, Unasked},
+};
+use crate::{
+    arguments::{EXPLAINS_FOR_S, WindowArguments, WindowEnd},
+    describe,
+};
+
+/// The page takes the longest of these that has at most `ENTRIES_MAX` entries of the targets' collectors.
+const WINDOWS_S: [u64; 3] = [86_400, 3_600, 300];
+const ENTRIES_MAX: u64 = 20_000;
+/// The page follows the log only once every panel has its answer.
+const WITHIN: std::time::Duration = std::time::Duration::from_secs(10);
+const ROWS_MAX: usize = 10;
+
+enum Count {
+    NoTargets,
+    NoReports,
+    TooMany,
+    Of(Unasked),
+}
+
+pub(super) struct Lately {
+    count: Count,
+    window_ns: u64,
+    asked_ns: u64,
+    /// Accesses that were reported after the question.
+    later: usize,
+}
+
+impl Lately {
+    pub(super) async fn ask(at: &Visit) -> Result<Self> {
+        let reporters = Reporters::of(&at.tenant, at.connection()).await?;
+        let asked_ns = now_ns() / SECOND_NS * SECOND_NS;
+        let over = |window_s: u64, count| Self { count, window_ns: window_s * SECOND_NS, asked_ns, later: 0 };
+        if reporters.targets.is_empty() {
+            return Ok(over(0, Count::NoTargets));
+        }
+        for window_s in WINDOWS_S {
+            let since = asked_ns - window_s * SECOND_NS;
+            match at.count(&reporters.targets, since).await?.iter().map(|it| it.recent).sum() {
+                0 if window_s == WINDOWS_S[0] => return Ok(over(window_s, Count::NoReports)),
+                1..=ENTRIES_MAX => {
+                    let window =
+                        WindowArguments { from: Some(WindowEnd::UnixNs(since)), to: None, purpose: "console: unasked accesses".to_owned() };
+                    let found = Unasked::find(&at.tenant, &reporters, EXPLAINS_FOR_S, window, at.connection(), || ());
+                    let Ok(found) = tokio::time::timeout(WITHIN, found).await else { break };
+                    return Ok(over(window_s, Count::Of(found?)));
+                }
+                _ => (),
+            }
+        }
+        Ok(over(WINDOWS_S[0], Count::TooMany))
+    }
+
+    pub(super) fn add(&mut self, entry: &LogEntry) {
+        if !matches!(&self.count, Count::Of(found) if entry.index.0 < found.end()) {
+            let mut reported = ReportedAccesses::new(0);
+            reported.add(entry);
+            self.later += reported.all().len();
+        }
+    }
+
+    pub(super) fn line(&self, at: &Visit) -> Option<Line> {
+        (self.window_ns > 0).then(|| at.line("review unasked").option("from", describe::time(self.asked_ns - self.window_ns)))
+    }
+
+    pub(super) fn show(&self, at: &Visit) -> Markup {
+        let window = html::duration(self.window_ns);
+        html! {
+            @match &self.count {
+                Count::NoTargets => (html::empty("No collector reports for a target, so an agent that does not ask stays unseen.")),
+                Count::NoReports => (html::empty(&format!("The node has no report of a target from the last {window}."))),
+                Count::TooMany => (html::note(Tone::Open, "Not counted: there are too many entries for this page. The command below counts them.")),
+                Count::Of(found) => {
+                    p {
+                        strong { (number(found.accesses.len())) " unasked" } " of " (number(found.reported)) " that targets reported in the last "
+                        (window) "; " (number(found.of_unregistered())) " by unregistered agents. "
+                        @if found.accesses.len() > ROWS_MAX { "The command below lists all." }
+                    }
+                    @if let Some(gap) = found.gap() { (html::note(Tone::Open, format!("Incomplete: {gap}."))) }
+                    @if !found.accesses.is_empty() { (rows(at, found)) }
+                }
+            }
+            @if self.later > 0 { p { (number(self.later)) " reported since. " a href=(at.again()) { "Count again" } } }
+        }
+    }
+}
+
+fn rows(at: &Visit, found: &Unasked) -> Markup {
+    let rows = html! {
+        @for (actor, it) in found.accesses.iter().take(ROWS_MAX) {
+            tr {
+                td.tight { (at.entry(it.index.0)) }
+                td {
+                    @if *actor == Actor::Unnamed { "not named" } @else { (at.name(Dimension::Agent, &it.agent)) }
+                    @if *actor == Actor::Unregistered { " " (badge(Tone::Bad, "unregistered")) }
+                }
+                td { (text(&it.resource)) }
+                td { (time(it.unix_ns)) }
+            }
+        }
+    };
+    table(&["Entry", "Agent", "Resource", "Happened"], "", rows)
+}

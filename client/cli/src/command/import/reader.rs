@@ -1,0 +1,73 @@
+//! What an import needs of a format.
+
+use anyhow::Result;
+use indicatif::ProgressBar;
+use proofline_client::SourceKey;
+use proofline_proto::v1;
+use proofline_traces::{Content, Pseudonyms};
+use serde_json::Value;
+
+use crate::{
+    arguments::{ImportArguments, LaneArguments},
+    connection::Connection,
+    input::Problem,
+};
+
+/// Turns files into events.
+pub(super) trait Reader: Sized {
+    type Arguments;
+
+    async fn open(arguments: &Self::Arguments, whose: Whose, progress: &ProgressBar) -> Result<Self>;
+
+    /// Fails if the ledger would reject every event of this collector.
+    async fn check(&self, _connection: &Connection, _lane: &LaneArguments) -> Result<()> {
+        Ok(())
+    }
+
+    /// Returns the events of the next trace or record, or `None` at the end. Safe to drop at any time.
+    async fn next(&mut self) -> Option<Vec<Item>>;
+
+    fn take_problems(&mut self) -> Vec<Problem>;
+
+    /// Sums up what was read. `known` of its events were in the log before.
+    fn tally(&self, known: u64) -> Tally;
+}
+
+/// Whose the events are.
+pub(super) struct Whose {
+    pub(super) tenant_id: String,
+    pub(super) issuer: String,
+    pub(super) pseudonyms: Pseudonyms,
+}
+
+impl Whose {
+    pub(super) fn of(arguments: &ImportArguments, pseudonyms: Pseudonyms) -> Self {
+        // Only a dry run has no tenant. It takes the placeholder out again, and `proofline append` puts the tenant in.
+        let tenant_id = arguments.tenant.clone().unwrap_or_else(|| "tenant".to_owned());
+        Self { tenant_id, issuer: arguments.issuer.clone().unwrap_or_default(), pseudonyms }
+    }
+}
+
+pub(super) struct Item {
+    pub(super) key: SourceKey,
+    pub(super) event: v1::Event,
+    pub(super) content: Vec<Content>,
+    pub(super) first_release: Option<FirstRelease>,
+}
+
+/// What the first release made of the same input.
+#[derive(Clone, Copy)]
+pub(super) struct FirstRelease {
+    pub(super) key: SourceKey,
+    pub(super) made_event: bool,
+}
+
+/// A format's part of the report.
+#[derive(Default)]
+pub(super) struct Tally {
+    pub(super) is_empty: bool,
+    pub(super) rows: Vec<[String; 2]>,
+    pub(super) json: Value,
+    /// What a person may want to look into.
+    pub(super) notes: Vec<String>,
+}

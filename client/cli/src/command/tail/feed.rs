@@ -1,0 +1,153 @@
+//! `proofline tail --out`: from one trusted checkpoint to the next.
+
+use std::{
+    path::Path,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context as _, Result, ensure};
+use indicatif::ProgressBar;
+use proofline_client::{HeldError, ProvenReader};
+use proofline_proto::logs;
+use proofline_verifier::{Checkpoint, EntryIndex, LogEntry, LogHash, TreeHash as _, TrustError, escape, escape_json};
+use serde_json::json;
+
+use super::files::{Files, Rotation};
+use crate::{
+    arguments::{FileFormat, OutputFormat, TailArguments},
+    connection::Connection,
+    describe::{Described, ENTRY_SCHEMA},
+    exit::{self, Exit, WrongArguments},
+    ocsf::export::Exported,
+    output::{Answer, facts, in_one_line, merged},
+    progress,
+};
+
+const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// A node that is cut off has no news, and does not say so.
+const ASK_ALL_EVERY: Duration = Duration::from_secs(5);
+const WARN_EVERY: Duration = Duration::from_mins(1);
+
+struct Feed<'a> {
+    connection: &'a Connection,
+    directory: &'a Path,
+    files: Files,
+    next: u64,
+    progress: ProgressBar,
+}
+
+pub(super) async fn run(directory: &Path, arguments: &TailArguments, connection: &Connection, output: OutputFormat) -> Result<Answer> {
+    let wanted = &arguments.files;
+    let format = wanted.format.unwrap_or(if output == OutputFormat::Json { FileFormat::Json } else { FileFormat::Ocsf });
+    let rotation = Rotation { bytes: wanted.file_size, keep: wanted.keep.map_or(usize::MAX, |files| files as usize) };
+    let files = Files::open(directory, format, rotation).with_context(|| directory.display().to_string())?;
+    if wanted.format.is_some_and(|it| it != files.format) {
+        return Err(WrongArguments("the directory has files in the other format: leave out --format, or use another directory").into());
+    }
+    let next = files.resumes_at().or(arguments.from).unwrap_or(0);
+    anstream::eprintln!("{}", escape(&format!("writing into {}, from entry {next}", directory.display())));
+    let mut feed = Feed { connection, directory, files, next, progress: progress::counter("entries") };
+    feed.ask_all().await?;
+    let ended = if arguments.once { feed.advance().await } else { feed.follow().await };
+    let (written, next) = (feed.progress.position().to_string(), feed.next.to_string());
+    feed.progress.finish_and_clear();
+    ended?;
+    let json = json!({ "written": written, "next_index": next });
+    Ok(Answer::new("proofline.tail-files/v1", json, facts([("entries written", written), ("next entry", next)])))
+}
+
+impl Feed<'_> {
+    async fn follow(&mut self) -> Result<()> {
+        let (mut asked_all, mut warned) = (Instant::now(), None::<(Instant, &str)>);
+        loop {
+            let before = self.next;
+            match self.advance().await {
+                Ok(()) => (),
+                Err(error) if !may_pass(&error) => return Err(error),
+                Err(error) => {
+                    let kind = Exit::of(&error).name();
+                    if warned.is_none_or(|(at, of)| of != kind || at.elapsed() > WARN_EVERY) {
+                        warned = Some((Instant::now(), kind));
+                        let hint = exit::hint(&error).map(|hint| format!(" ({hint})")).unwrap_or_default();
+                        self.say(&format!("waiting at entry {}: {}{hint}", self.next, in_one_line(&error)));
+                    }
+                }
+            }
+            if self.next != before {
+                asked_all = Instant::now();
+            } else if asked_all.elapsed() > ASK_ALL_EVERY {
+                self.ask_all().await?;
+                asked_all = Instant::now();
+            }
+            tokio::time::sleep(LOOK_EVERY).await;
+        }
+    }
+
+    fn say(&self, text: &str) {
+        self.progress.suspend(|| anstream::eprintln!("{}", escape(text)));
+    }
+
+    /// Holds the newest checkpoint of any node. The client then leaves a node that shows an older one.
+    async fn ask_all(&self) -> Result<()> {
+        let short = self.connection.in_short();
+        let retry = proofline_client::RetryPolicy { within: Duration::from_secs(1), attempt: Duration::from_secs(1) };
+        let nodes = (0..short.client.links().len()).filter_map(|place| short.client.pinned(place));
+        let notes = futures::future::join_all(nodes.map(|node| async move { node.with_retry(retry).checkpoint().await })).await;
+        for note in notes.into_iter().flatten().filter(|note| logs::note_size(note) > Some(self.next)) {
+            short.compare(&note).await.or_else(|error| if may_pass(&error) { Ok(()) } else { Err(error) })?;
+        }
+        Ok(())
+    }
+
+    /// Writes everything up to the newest checkpoint. The policy, not a node, says where an earlier log ends.
+    async fn advance(&mut self) -> Result<()> {
+        let newest = self.connection.checked_checkpoint().await?.checkpoint;
+        ensure!(
+            self.next <= newest.size.0,
+            "the log ends at entry {}, before entry {}: check --from, and that the files are from this ledger",
+            newest.size,
+            self.next
+        );
+        for log in logs::log_of(self.next)..newest.log() {
+            let ended = self.connection.ended_logs()?.into_iter().find(|it| it.number() == log);
+            let ended =
+                ended.with_context(|| format!("the policy does not say where log {log} ends: run `proofline node policy --out FILE`"))?;
+            self.write_until(ended.last()).await?;
+            ended.end().lost_in_words().iter().for_each(|lost| self.say(lost));
+            self.next = logs::first(log + 1);
+        }
+        self.write_until(&newest.to_checkpoint()).await
+    }
+
+    async fn write_until(&mut self, trusted: &Checkpoint) -> Result<()> {
+        let mut reader = ProvenReader::new(&self.connection.client, EntryIndex(self.next), trusted.clone());
+        let place = || self.directory.display().to_string();
+        while self.next < trusted.size.0 {
+            let run =
+                reader.next().await?.with_context(|| format!("the nodes end the log at entry {}, before its checkpoint", self.next))?;
+            for exact in &run.entries {
+                let entry = LogEntry::parse_at(exact, EntryIndex(self.next));
+                let entry = entry.with_context(|| format!("this release cannot read entry {}: upgrade it", self.next))?;
+                let exported = Exported { entry: &entry, leaf: LogHash::leaf(exact), origin: trusted.origin.as_str() };
+                let documents = match self.files.format {
+                    FileFormat::Ocsf => exported.events(),
+                    FileFormat::Json => {
+                        vec![merged(merged(json!({ "schema": ENTRY_SCHEMA }), exported.stamp(0)), Described::new(exact)?.json()?)]
+                    }
+                };
+                let lines: Vec<_> = documents.iter().map(|it| format!("{}\n", escape_json(&it.to_string()))).collect();
+                let is_new = self.files.write(self.next, &exported.leaf.to_string(), &lines).with_context(place)?;
+                self.progress.inc(is_new.into());
+                self.next += 1;
+            }
+            self.files.sync().with_context(place)?;
+        }
+        Ok(())
+    }
+}
+
+/// Nodes come back, a witness cosigns a later checkpoint, and somebody renews the policy. A proven lie stays one.
+fn may_pass(error: &anyhow::Error) -> bool {
+    matches!(Exit::of(error), Exit::Unreachable | Exit::Undecided)
+        || matches!(error.downcast_ref(), Some(HeldError::Untrusted(TrustError::QuorumNotMet { .. })))
+}

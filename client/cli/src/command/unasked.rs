@@ -1,0 +1,194 @@
+//! `proofline review unasked`: one question for the targets' reports, and one for the intents that could explain them.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Result, ensure};
+use proofline_client::{Explained, ReportedAccess, ReportedAccesses};
+use proofline_proto::v1::{self, Dimension};
+use proofline_verifier::{EntryKey, Extent, LogEntry, STARTS_MAX};
+use serde_json::{Value, json};
+
+use super::{
+    agent::agents,
+    collector::collectors,
+    lineage::{self, Traced},
+    question,
+};
+use crate::{
+    arguments::{DirectionName, ReachArguments, WindowArguments, WindowEnd},
+    connection::Connection,
+    describe::{time, verdict},
+    exit::Exit,
+    output::{Answer, facts, table},
+    progress,
+};
+
+/// Whether the registry knows who acted. The list has this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Actor {
+    Unregistered,
+    Unnamed,
+    Registered,
+}
+
+pub(super) struct Unasked {
+    pub(super) reported: usize,
+    pub(super) accesses: Vec<(Actor, ReportedAccess)>,
+    answers: Vec<Traced>,
+}
+
+/// The collectors of a tenant, revoked ones too.
+pub(super) struct Reporters {
+    all: Vec<v1::Key>,
+    /// Those that may report for a target.
+    pub(super) targets: Vec<v1::Key>,
+}
+
+impl Reporters {
+    pub(super) async fn of(tenant: &str, connection: &Connection) -> Result<Self> {
+        let found: Vec<_> = collectors(tenant, connection).await?.into_iter().filter_map(|it| it.registration).collect();
+        let key = |it: &v1::RegisterCollector| v1::Key {
+            dimension: Dimension::Collector.into(),
+            tenant_id: String::new(),
+            value: it.collector_id.clone(),
+        };
+        let targets = found.iter().filter(|it| it.vantages().any(|from| from == v1::Vantage::TargetObserved));
+        Ok(Self { targets: targets.map(key).collect(), all: found.iter().map(key).collect() })
+    }
+}
+
+/// Hands over the verified entries of any number of keys.
+async fn ask(keys: &[v1::Key], window: &WindowArguments, connection: &Connection, mut each: impl FnMut(&LogEntry)) -> Result<Vec<Traced>> {
+    let (from, to) = (window.from, window.to);
+    let reach = ReachArguments { direction: DirectionName::Down, depth: 0, kind: Vec::new(), from, to, purpose: String::new() };
+    let mut answers = Vec::new();
+    for starts in keys.chunks(STARTS_MAX) {
+        let asked = v1::LineageQuestion { starts: starts.to_vec(), ..question::of_window(&reach) };
+        let answer = lineage::trace(asked, window.purpose.clone(), connection, |page, _| {
+            page.verified.found.iter().for_each(|one| each(&one.entry));
+            Ok(())
+        });
+        answers.push(answer.await?);
+    }
+    Ok(answers)
+}
+
+impl Unasked {
+    /// The window selects the reports. Their intents may be anywhere in the log. `read` is called for each entry.
+    pub(super) async fn find(
+        tenant: &str,
+        by: &Reporters,
+        within_s: u64,
+        window: WindowArguments,
+        connection: &Connection,
+        read: impl Fn(),
+    ) -> Result<Self> {
+        let mut reported = ReportedAccesses::new(within_s.saturating_mul(1_000_000_000));
+        let mut first_commit = u64::MAX;
+        let add = |entry: &LogEntry| {
+            read();
+            first_commit = first_commit.min(entry.committed_unix_ns);
+            reported.add(entry);
+        };
+        let mut answers = ask(&by.targets, &window, connection, add).await?;
+        if let Some(earliest) = reported.earliest_intent_ns() {
+            // The log records each question, so many keys are not asked for one by one.
+            let keys =
+                if reported.keys().len() <= STARTS_MAX { reported.keys().map(EntryKey::to_message).collect() } else { by.all.clone() };
+            let window = WindowArguments { from: Some(WindowEnd::UnixNs(earliest.min(first_commit))), to: None, ..window };
+            let compare = |entry: &LogEntry| {
+                read();
+                reported.compare(entry);
+            };
+            answers.extend(ask(&keys, &window, connection, compare).await?);
+        }
+        let known = agents(tenant, v1::AgentState::Unspecified, connection).await?;
+        let registered: BTreeSet<_> = known.iter().filter(|it| it.state() != v1::AgentState::Unregistered).map(|it| &it.agent_id).collect();
+        let actor = |agent: &String| match registered.contains(agent) {
+            true => Actor::Registered,
+            false if agent.is_empty() => Actor::Unnamed,
+            false => Actor::Unregistered,
+        };
+        let unasked = reported.all().iter().filter(|it| !matches!(it.explained, Explained::Allowed(_)));
+        let mut accesses: Vec<_> = unasked.map(|it| (actor(&it.agent), it.clone())).collect();
+        accesses.sort_by_key(|(actor, it)| (*actor, it.unix_ns, it.index));
+        Ok(Self { reported: reported.all().len(), accesses, answers })
+    }
+
+    pub(super) fn of_unregistered(&self) -> usize {
+        self.accesses.partition_point(|(actor, _)| *actor == Actor::Unregistered)
+    }
+
+    /// Says why the answer may lack reports or intents, if it may.
+    pub(super) fn gap(&self) -> Option<String> {
+        self.answers.iter().find(|it| it.summary.extent != Extent::Complete).map(|it| it.extent().1)
+    }
+
+    /// Returns the entry before which the reports end.
+    pub(super) fn end(&self) -> u64 {
+        self.answers.first().map_or(0, |it| it.summary.question.to.0)
+    }
+}
+
+pub(super) async fn run(tenant: &str, within_s: u64, window: WindowArguments, connection: &Connection) -> Result<Answer> {
+    let reporters = Reporters::of(tenant, connection).await?;
+    ensure!(
+        !reporters.targets.is_empty(),
+        "no collector of tenant {tenant:?} has the vantage target-observed, so no target reports accesses. See `proofline import ocsf --help`"
+    );
+    let progress = progress::counter("entries");
+    let found = Unasked::find(tenant, &reporters, within_s, window, connection, || progress.inc(1)).await;
+    progress.finish_and_clear();
+    let found = found?;
+    let [reported, unasked, unregistered] = [found.reported, found.accesses.len(), found.of_unregistered()].map(|it| it.to_string());
+    let (completeness, exit) = if found.gap().is_some() { ("incomplete", Exit::Undecided) } else { ("complete", Exit::Done) };
+    let json = json!({
+        "reported": reported, "unasked": unasked, "of_unregistered_agents": unregistered, "completeness": completeness,
+        "accesses": found.accesses.iter().map(json).collect::<Vec<_>>(),
+        "summaries": found.answers.iter().map(Traced::json).collect::<Vec<_>>(),
+    });
+    let why = found.gap().unwrap_or_else(|| "the answer has every report of the window, and every intent that could match".to_owned());
+    let sums = facts([
+        ("reported by targets", reported),
+        ("unasked", unasked),
+        ("of unregistered agents", unregistered),
+        ("completeness", format!("{completeness}: {why}")),
+    ]);
+    let rows = table(["ENTRY", "HAPPENED", "AGENT", "CREDENTIAL", "ACCESS", "RESULT", "INTENT"], found.accesses.iter().map(row));
+    let answer = Answer::new("proofline.unasked/v1", json, format!("{rows}\n{sums}").trim_start().to_owned()).ending(exit);
+    Ok(answer.resting_on("which collectors the tenant has and which agents are registered, which comes from the node"))
+}
+
+fn verb(of: &ReportedAccess) -> String {
+    of.verb.as_str_name().trim_start_matches("ACTION_VERB_").to_ascii_lowercase()
+}
+
+fn status(of: &ReportedAccess) -> String {
+    of.status.as_str_name().trim_start_matches("OUTCOME_STATUS_").to_ascii_lowercase()
+}
+
+fn row((actor, it): &(Actor, ReportedAccess)) -> [String; 7] {
+    let agent = match actor {
+        Actor::Unregistered => format!("{} (UNREGISTERED)", it.agent),
+        Actor::Unnamed => "not named".to_owned(),
+        Actor::Registered => it.agent.clone(),
+    };
+    let intent = match it.explained {
+        Explained::Refused(index, said) => format!("{} in entry {index}", verdict(said)),
+        Explained::No | Explained::Allowed(_) => "none".to_owned(),
+    };
+    let access = format!("{} {}", verb(it).trim_start_matches("resource_").replace("unspecified", "use"), it.resource);
+    [it.index.to_string(), time(it.unix_ns), agent, it.credential.clone(), access, status(it), intent]
+}
+
+fn json((actor, it): &(Actor, ReportedAccess)) -> Value {
+    let refused = match it.explained {
+        Explained::Refused(index, said) => json!({ "index": index.to_string(), "verdict": verdict(said) }),
+        Explained::No | Explained::Allowed(_) => Value::Null,
+    };
+    json!({
+        "index": it.index.to_string(), "happened_unix_ns": it.unix_ns.to_string(), "agent_id": it.agent, "registered": *actor == Actor::Registered,
+        "subject": it.subject, "credential_id": it.credential, "session_id": it.session, "resource": it.resource, "verb": verb(it),
+        "status": status(it), "refused_intent": refused,
+    })
+}

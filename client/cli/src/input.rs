@@ -1,0 +1,93 @@
+//! The files of an import: opened and unpacked ([`files`]), and cut into documents ([`documents`]). A thread of its own reads, so a pause
+//! in the input holds up nothing else.
+
+mod documents;
+mod files;
+
+use std::{
+    fmt,
+    path::{Path, PathBuf},
+    thread,
+};
+
+use anyhow::Result;
+use proofline_traces::Place;
+use tokio::sync::mpsc;
+
+pub(crate) use self::documents::Content;
+use self::documents::Documents;
+
+/// Documents that are read ahead. They may be long.
+const AHEAD: usize = 4;
+
+type Parse<D> = fn(Content, Place) -> Result<D>;
+
+/// Something of the input that gave no event, for the person who has to look at it.
+#[derive(Clone, Debug)]
+pub(crate) struct Problem {
+    pub(crate) file: String,
+    /// 0 for the whole file.
+    pub(crate) line: u64,
+    /// The span, when only it is wrong.
+    pub(crate) span: String,
+    pub(crate) reason: String,
+}
+
+impl fmt::Display for Problem {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let line = if self.line > 0 { format!(":{}", self.line) } else { String::new() };
+        let span = if self.span.is_empty() { String::new() } else { format!("span {}: ", self.span) };
+        write!(out, "{}{line}: {span}{}", self.file, self.reason)
+    }
+}
+
+/// What a thread sends of its files.
+pub(crate) enum Read<D> {
+    Document {
+        number: u64,
+        place: Place,
+        document: Result<D>,
+    },
+    /// A file has ended, or cannot be read any further.
+    End {
+        file: usize,
+        ended: Result<()>,
+    },
+}
+
+/// Names one of the files for a person.
+pub(crate) fn name(files: &[PathBuf], file: usize) -> String {
+    files
+        .get(file)
+        .map_or_else(String::new, |path| if path == Path::new("-") { "standard input".to_owned() } else { path.display().to_string() })
+}
+
+/// Begins to read and parse the documents of files.
+pub(crate) fn read<D: Send + 'static>(files: &[PathBuf], parse: Parse<D>) -> Result<mpsc::Receiver<Read<D>>> {
+    let (sender, input) = mpsc::channel(AHEAD);
+    let files = files.to_owned();
+    // Not a task of the runtime: the end of the program does not wait for a read that may never return.
+    thread::Builder::new().name("input".to_owned()).spawn(move || {
+        let mut number = 0;
+        for (file, path) in files.iter().enumerate() {
+            let ended = read_file(path, file, &mut number, parse, &sender);
+            if sender.blocking_send(Read::End { file, ended }).is_err() {
+                break;
+            }
+        }
+    })?;
+    Ok(input)
+}
+
+fn read_file<D>(path: &Path, file: usize, number: &mut u64, parse: Parse<D>, sender: &mpsc::Sender<Read<D>>) -> Result<()> {
+    let mut documents = Documents::of(files::open(path)?);
+    while let Some(document) = documents.next()? {
+        *number += 1;
+        let place = Place { file: u32::try_from(file)?, line: document.line };
+        let document = document.content.and_then(|content| parse(content, place));
+        if sender.blocking_send(Read::Document { number: *number, place, document }).is_err() {
+            break;
+        }
+    }
+    Ok(())
+}

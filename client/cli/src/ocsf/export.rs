@@ -1,0 +1,297 @@
+//! Entries as OCSF events. Every entry makes one, and each of its findings one more.
+
+use proofline_proto::{
+    logs,
+    v1::{self, ActionVerb, OutcomeStatus, Verdict, command::Action, entry_core::Body, event},
+};
+use proofline_verifier::{LogEntry, LogHash};
+use prost::Message as _;
+use serde_json::{Value, json};
+
+use super::schema::{API_ACTIVITY, MILLISECOND_NS, PRODUCT, prune};
+use crate::{
+    describe::{self, Described, verdict},
+    form,
+};
+
+const VERSION: &str = "1.8.0";
+
+/// Number, name and profiles.
+type Class = (u64, &'static str, &'static [&'static str]);
+const API: Class = (API_ACTIVITY, "API Activity", &["ai_operation", "security_control"]);
+const FINDING: Class = (2004, "Detection Finding", &["host", "security_control"]);
+const REMEDIATION: Class = (7001, "Remediation Activity", &[]);
+
+const OTHER: u64 = 99;
+const SUCCESS: u64 = 1;
+const FAILURE: u64 = 2;
+
+/// A verified entry.
+pub(crate) struct Exported<'a> {
+    pub(crate) entry: &'a LogEntry,
+    pub(crate) leaf: LogHash,
+    /// Of the entry's log.
+    pub(crate) origin: &'a str,
+}
+
+impl Exported<'_> {
+    /// Returns what names and dates one of the entry's lines. The JSON form of `tail --out` has the same members.
+    pub(crate) fn stamp(&self, line: usize) -> Value {
+        let LogEntry { index, committed_unix_ns, event, .. } = self.entry;
+        let happened = event.as_ref().map(|it| it.observed_unix_ns).filter(|it| *it > 0).unwrap_or(*committed_unix_ns);
+        let sequence = logs::within(index.0);
+        json!({
+            "time": happened / MILLISECOND_NS,
+            "metadata": {
+                "uid": format!("{}#{sequence}.{line}", self.origin),
+                "log_name": self.origin,
+                "sequence": sequence,
+                "logged_time": committed_unix_ns / MILLISECOND_NS,
+            },
+            "unmapped": { "entry_index": index.to_string(), "leaf": self.leaf.to_string() },
+        })
+    }
+
+    /// Returns the events. Their number and order must stay as they are: `tail --out` resumes by counting them.
+    pub(crate) fn events(&self) -> Vec<Value> {
+        let described = Described::of(self.entry);
+        let mut events = match (&self.entry.event, &self.entry.body) {
+            (Some(event), _) => self.of_event(event, &described),
+            (None, Body::Containment(change)) => vec![containment(change)],
+            (None, body) => vec![of_ledger(body, &described)],
+        };
+        for (line, event) in events.iter_mut().enumerate() {
+            add(event, self.stamp(line));
+            prune(event);
+        }
+        events
+    }
+
+    fn of_event(&self, event: &v1::Event, described: &Described) -> Vec<Value> {
+        let decision = self.entry.decision.clone().unwrap_or_default();
+        let collector = if let Body::Event(it) = &self.entry.body { collector(it.at.as_ref()) } else { "" };
+        let (common, source) = (common(event, &decision), json!({ "name": agent(event).agent_id, "svc_name": collector }));
+        let activity = with([
+            class(API, activity(event, described)),
+            common.clone(),
+            status(event, decision.verdict()),
+            json!({
+                "message": message(described),
+                "api": { "operation": described.kind(), "service": { "name": described.what() } },
+                "src_endpoint": source,
+            }),
+        ]);
+        let finding = |it: &v1::Finding| {
+            let own = json!({
+                "severity_id": it.severity() as i32,
+                "status_id": 1,
+                "is_alert": !matches!(it.kind(), v1::FindingKind::ObserveOnly | v1::FindingKind::Approved),
+                "finding_info": {
+                    "uid": format!("{}:{}", self.entry.index, it.rule_id),
+                    "title": it.rule_id,
+                    "types": [it.kind().as_str_name().trim_start_matches("FINDING_KIND_")],
+                    "analytic": { "uid": it.rule_id, "type_id": 1, "type": "Rule" },
+                    "created_time": self.entry.committed_unix_ns / MILLISECOND_NS,
+                },
+                "evidences": [{
+                    "actor": common.get("actor"),
+                    "src_endpoint": source,
+                    "data": { "entry_index": self.entry.index.to_string(), "leaf": self.leaf.to_string() },
+                }],
+            });
+            with([class(FINDING, (1, "Create")), common.clone(), own])
+        };
+        std::iter::once(activity).chain(decision.findings.iter().map(finding)).collect()
+    }
+}
+
+/// Merges objects at every depth. A later value replaces an earlier one.
+fn with<const N: usize>(parts: [Value; N]) -> Value {
+    let mut whole = json!({});
+    parts.into_iter().for_each(|part| add(&mut whole, part));
+    whole
+}
+
+fn add(whole: &mut Value, part: Value) {
+    match (whole, part) {
+        (Value::Object(whole), Value::Object(part)) => {
+            part.into_iter().for_each(|(name, it)| add(whole.entry(name).or_insert(Value::Null), it))
+        }
+        (whole, part) => *whole = part,
+    }
+}
+
+fn class((uid, name, profiles): Class, (activity_id, activity_name): (u64, &str)) -> Value {
+    json!({
+        "class_uid": uid, "class_name": name, "category_uid": uid / 1000,
+        "activity_id": activity_id, "activity_name": activity_name, "type_uid": uid * 100 + activity_id,
+        "severity_id": 1,
+        "metadata": { "version": VERSION, "profiles": profiles, "product": { "name": PRODUCT, "vendor_name": PRODUCT } },
+    })
+}
+
+fn message(of: &Described) -> String {
+    format!("{}: {}", of.kind(), of.what()).trim_end_matches([':', ' ']).to_owned()
+}
+
+fn collector(at: Option<&v1::BatchPosition>) -> &str {
+    at.map_or("", |it| &it.collector_id)
+}
+
+fn agent(of: &v1::Event) -> v1::Agent {
+    of.attribution.as_ref().and_then(|by| by.agent.clone()).unwrap_or_default()
+}
+
+fn action(of: Verdict) -> Value {
+    let (id, name) = match of {
+        Verdict::Unspecified => (0, "Unknown"),
+        Verdict::Allow => (1, "Allowed"),
+        Verdict::Deny => (2, "Denied"),
+        Verdict::RequireApproval | Verdict::StepUp => (OTHER, verdict(of)),
+    };
+    json!({ "action_id": id, "action": name })
+}
+
+/// What an event shares with its findings.
+fn common(event: &v1::Event, decision: &v1::Decision) -> Value {
+    let (by, session, agent) = (event.attribution.clone().unwrap_or_default(), event.session.clone().unwrap_or_default(), agent(event));
+    let initiator = by.initiator.unwrap_or_default();
+    let mut actor = json!({
+        "app_uid": agent.agent_id,
+        "app_name": agent.name,
+        "user": { "uid": initiator.subject, "domain": initiator.issuer },
+        "session": { "uid": session.session_id, "credential_uid": by.credential.map(|it| it.credential_id) },
+    });
+    // The class requires an actor.
+    if !prune(&mut actor) {
+        actor = json!({ "user": { "name": "unknown", "type_id": 0 } });
+    }
+    let own = json!({
+        "actor": actor,
+        "resources": resources(event).iter().map(|it| json!({ "uid": it.uri, "name": it.system })).collect::<Vec<_>>(),
+        "metadata": { "original_event_uid": hex::encode(&event.event_id), "tenant_uid": event.tenant_id },
+        "unmapped": {
+            "ai_agent": { "uid": agent.agent_id, "name": agent.name, "version": agent.version, "instance_uid": agent.instance_id },
+            "parent_session_id": session.parent_session_id,
+            "vantage": event.vantage().as_str_name().trim_start_matches("VANTAGE_"),
+            "same_call_as": (decision.same_call_as != 0).then(|| decision.same_call_as.to_string()),
+        },
+    });
+    with([own, action(decision.verdict())])
+}
+
+/// How it ended, as the event itself says. An intent has not ended, unless it was denied.
+fn status(of: &v1::Event, verdict: Verdict) -> Value {
+    let (status, detail) = match &of.body {
+        Some(event::Body::ActionOutcome(it)) => (it.status(), it.error_type.as_str()),
+        Some(event::Body::RunEnded(it)) => (it.status(), it.error_type.as_str()),
+        Some(event::Body::ModelCall(it)) => (it.status(), it.error_type.as_str()),
+        Some(event::Body::DataAccess(it)) => (it.status(), ""),
+        Some(event::Body::ActionIntent(_)) if verdict == Verdict::Deny => (OutcomeStatus::Denied, ""),
+        _ => (OutcomeStatus::Unspecified, ""),
+    };
+    let id = match status {
+        OutcomeStatus::Unspecified | OutcomeStatus::Unknown => return json!({ "status_id": 0 }),
+        OutcomeStatus::Succeeded => SUCCESS,
+        OutcomeStatus::Failed | OutcomeStatus::Denied | OutcomeStatus::Cancelled | OutcomeStatus::TimedOut => FAILURE,
+    };
+    json!({ "status_id": id, "status_code": status.as_str_name().trim_start_matches("OUTCOME_STATUS_"), "status_detail": detail })
+}
+
+fn resources(of: &v1::Event) -> Vec<&v1::Resource> {
+    match &of.body {
+        Some(event::Body::ActionIntent(it)) => it.resources.iter().collect(),
+        Some(event::Body::ActionOutcome(it)) => it.accesses.iter().filter_map(|access| access.resource.as_ref()).collect(),
+        Some(event::Body::DataAccess(it)) => it.resource.iter().collect(),
+        Some(event::Body::CredentialUsed(it)) => it.target.iter().collect(),
+        _ => Vec::new(),
+    }
+}
+
+fn activity(of: &v1::Event, described: &Described) -> (u64, &'static str) {
+    let verb = match &of.body {
+        Some(event::Body::ActionIntent(it)) => it.verb(),
+        Some(event::Body::DataAccess(it)) => it.verb(),
+        _ => ActionVerb::Unspecified,
+    };
+    match verb {
+        ActionVerb::Spawn => (1, "Create"),
+        ActionVerb::ResourceRead => (2, "Read"),
+        ActionVerb::ResourceWrite | ActionVerb::ConfigChange => (3, "Update"),
+        ActionVerb::ResourceDelete => (4, "Delete"),
+        _ => (OTHER, described.kind()),
+    }
+}
+
+fn containment(of: &v1::Containment) -> Value {
+    let is_release = of.change() == v1::ContainmentChange::Released;
+    let target = |it: &v1::Target| json!({ "kind": it.kind().as_str_name().trim_start_matches("TARGET_KIND_"), "uid": it.id });
+    let own = json!({
+        "severity_id": if is_release { 1 } else { 4 },
+        "status_id": SUCCESS,
+        "command_uid": of.containment_id.to_string(),
+        "message": describe::containment(of),
+        "metadata": { "tenant_uid": of.targets.first().map(|it| &it.tenant_id) },
+        "unmapped": {
+            "containment_action": describe::containment_action(of.action()),
+            "targets": of.targets.iter().map(target).collect::<Vec<_>>(),
+            "cause_index": of.cause_index.to_string(),
+            "incident_id": of.incident_id,
+        },
+    });
+    with([class(REMEDIATION, if is_release { (3, "Restore") } else { (1, "Isolate") }), own])
+}
+
+/// Everything else is an activity at the ledger's own API.
+fn of_ledger(body: &Body, described: &Described) -> Value {
+    let failed = |severity: v1::Severity, code: &str| json!({ "severity_id": severity as i32, "status_id": FAILURE, "status_code": code });
+    let from = |collector: &str| json!({ "src_endpoint": { "svc_name": collector } });
+    let own = match body {
+        Body::Command(signed) => command(signed),
+        Body::ErasureDeferred(it) => {
+            with([command(&it.command.clone().unwrap_or_default()), failed(v1::Severity::Low, "ERASURE_DEFERRED")])
+        }
+        Body::Rejection(it) => with([
+            failed(v1::Severity::Low, it.reason().as_str_name().trim_start_matches("REJECTION_REASON_")),
+            from(collector(it.at.as_ref())),
+            json!({ "status_detail": it.field, "actor": { "session": { "uid": it.session_id } }, "metadata": { "tenant_uid": it.tenant_id } }),
+        ]),
+        Body::Equivocation(it) => {
+            with([failed(v1::Severity::High, "EQUIVOCATION"), from(it.second.as_ref().map_or(PRODUCT, |it| &it.collector_id))])
+        }
+        Body::OutletDelivery(it) if it.result() != v1::DeliveryResult::Delivered => {
+            failed(v1::Severity::Medium, &describe::delivery_result(it.result()))
+        }
+        Body::AccessRecorded(it) => json!({ "actor": { "user": { "uid": it.reader } }, "unmapped": { "purpose": it.purpose } }),
+        Body::Genesis(it) if it.predecessor.as_ref().is_some_and(|before| before.loss().is_some()) => {
+            json!({ "severity_id": v1::Severity::High as i32, "status_detail": "the log before this one lost its majority, and may have lost entries" })
+        }
+        _ => json!({}),
+    };
+    let common = json!({
+        "status_id": SUCCESS,
+        "message": message(described),
+        "api": { "operation": described.kind(), "service": { "name": PRODUCT } },
+        "actor": { "app_name": PRODUCT },
+    });
+    with([class(API, (OTHER, described.kind())), action(Verdict::Unspecified), from(PRODUCT), common, own])
+}
+
+fn command(signed: &v1::SignedCommand) -> Value {
+    let command = v1::Command::decode(signed.command.as_slice()).unwrap_or_default();
+    let Some(given) = &command.action else { return json!({}) };
+    let name = form::to_json("Command", &command).ok().and_then(|it| it.as_object()?.keys().next().cloned());
+    let signers: Vec<_> = signed.signatures.iter().map(|it| &it.operator_id).collect();
+    let own = match given {
+        Action::ResolveApproval(it) => with([action(it.verdict()), json!({ "unmapped": { "intent_index": it.intent_index.to_string() } })]),
+        Action::WithdrawApproval(it) => json!({ "unmapped": { "intent_index": it.intent_index.to_string() } }),
+        _ => json!({}),
+    };
+    let common = json!({
+        "api": { "operation": name.as_deref().unwrap_or("command").replace('_', " ") },
+        "actor": { "user": { "uid": signers.first() } },
+        "metadata": { "tenant_uid": given.tenant_id().or(given.target().map(|it| it.tenant_id.as_str())) },
+        "unmapped": { "signers": signers, "session_id": given.session_id() },
+    });
+    with([common, own])
+}

@@ -1,0 +1,24 @@
+//! What export and import agree on.
+
+use serde_json::Value;
+
+pub(super) const PRODUCT: &str = "Proofline";
+pub(super) const API_ACTIVITY: u64 = 6003;
+pub(super) const MILLISECOND_NS: u64 = 1_000_000;
+
+/// Removes nulls and empty texts, lists and objects, which OCSF leaves out. Tells whether anything remains.
+pub(super) fn prune(value: &mut Value) -> bool {
+    match value {
+        Value::Null => false,
+        Value::Bool(_) | Value::Number(_) => true,
+        Value::String(text) => !text.is_empty(),
+        Value::Array(items) => {
+            items.retain_mut(prune);
+            !items.is_empty()
+        }
+        Value::Object(members) => {
+            members.retain(|_, member| prune(member));
+            !members.is_empty()
+        }
+    }
+}
