@@ -16,7 +16,7 @@ export PROOFLINE_VERSION := $(VERSION)$(if $(PROOFLINE_COMMIT), ($(PROOFLINE_COM
 # The programs that are shipped. They are chosen out of the workspace, not built by package: so the tests link the same libraries.
 PROGRAMS := --workspace --bin proofline --bin proofline-node --bin proofline-relay --bin proofline-cluster --bin proofline-verify --bin proofline-witness
 
-.PHONY: help setup build demo test check fmt clippy wasm browser bench-console alone python typescript released kills package package-test bench bench-core jepsen succession fuzz
+.PHONY: help setup build demo test check fmt clippy wasm browser outside bench-console alone python typescript released kills package package-test bench bench-core jepsen succession fuzz
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -49,6 +49,11 @@ browser: build wasm ## test the console and proofline-verify.html in Chromium
 	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh browser
 	PROOFLINE_CACHE=$(CACHE) .ci/browser.sh $(CARGO_TARGET_DIR)/debug
 
+outside: build ## try Proofline against other people's receivers, Prometheus, and as Kubernetes pods; needs root (SUITES=receivers)
+	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh outside
+	for suite in $(or $(SUITES),receivers monitoring kubernetes); do \
+		PROOFLINE_CACHE=$(CACHE) .ci/outside.sh $(CARGO_TARGET_DIR)/debug $$suite || exit 1; done
+
 bench-console: build ## time the first view of the console's screens on a million entries
 	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh browser
 	PROOFLINE_CACHE=$(CACHE) .ci/browser.sh $(CARGO_TARGET_DIR)/debug size.js
@@ -62,9 +67,9 @@ python: ## lint, type-check and test the Python package
 typescript: ## lint, type-check, test and pack the TypeScript package
 	@PROOFLINE_CACHE=$(CACHE) .ci/typescript.sh
 
-check: fmt python typescript ## what CI runs: format, lints, each package by itself, tests, browser tests, the package
+check: fmt python typescript ## what CI runs: format, lints, each package by itself, tests, browser tests, other people's programs, the package
 	.ci/beside-tests.sh clippy wasm alone
-	$(MAKE) --no-print-directory browser package-test
+	$(MAKE) --no-print-directory browser outside package-test
 
 released: build ## try what an earlier release left in a directory with today's programs (FROM=DIRECTORY)
 	PROOFLINE_RELEASED=$(realpath $(FROM)) cargo test --workspace --test released

@@ -20,7 +20,7 @@ case "${1:-}" in
   bench) packages+=(etcd-server etcd-client postgresql) ;;
   browser) packages+=(chromium fonts-dejavu-core openssl) ;;
   package) packages+=(binutils buildah desktop-file-utils dpkg-dev mmdebstrap) ;;
-  outside) packages+=(openssl prometheus rsyslog) ;;
+  outside) packages+=(ca-certificates curl openssl prometheus rsyslog strace) ;;
 esac
 
 missing=()

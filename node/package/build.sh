@@ -38,9 +38,12 @@ install -D -m 644 -t "$root/usr/lib/systemd/user" "$here/proofline-console.servi
 desktop-file-install --dir "$root/usr/share/applications" "$here/proofline-console.desktop"
 install -D -m 644 "$sources/client/cli/src/command/console/static/icon.svg" "$root/usr/share/icons/hicolor/scalable/apps/proofline.svg"
 install -D -m 644 -t "$root/usr/share/proofline" "$programs/proofline-verify.html"
+install -D -m 644 -t "$root/usr/share/proofline/monitoring" "$sources"/cluster/monitoring/{alerts.yml,dashboard.json,prometheus.yml}
+install -D -m 644 -t "$root/usr/share/proofline/kubernetes" "$sources"/cluster/kubernetes/*.yaml
 (cd "$programs" && sha256sum proofline-verify.html) >"$out/proofline-verify.html.sha256"
 # Pages link to each other and to a few other files, so all of them keep their places.
 for document in "$sources"/*.md "$sources"/{docs,jepsen}/*.md "$sources"/docs/images/*.png "$sources"/client/*/*.md \
+  "$sources"/cluster/receivers/{revoke-tokens.js,rsyslog.conf} \
   "$sources"/client/lib/examples/gateway.rs "$sources"/client/relay/openapi.yaml "$sources"/verifier/src/control/table.tsv; do
   install -D -m 644 "$document" "$root/usr/share/doc/proofline/${document#"$sources"/}"
 done
@@ -51,7 +54,7 @@ say "$out/$name.tar.gz"
 
 mkdir -p "$work/debian" "$root/DEBIAN"
 : >"$work/debian/control" # dpkg-shlibdeps wants to be called where a source package lies
-needs="$(cd "$work" && dpkg-shlibdeps -O "$root"/usr/bin/* 2>/dev/null | sed -n 's/^shlibs:Depends=//p'), passwd"
+needs="$(cd "$work" && dpkg-shlibdeps -O "$root"/usr/bin/* 2>/dev/null | sed -n 's/^shlibs:Depends=//p'), ca-certificates, passwd"
 cat >"$root/DEBIAN/control" <<CONTROL
 Package: proofline
 Version: $version
@@ -76,7 +79,7 @@ say "installing it into an empty root for the container image"
 packages="$(echo "$needs" | sed 's/([^)]*)//g; s/ //g')"
 # The hooks are run by a shell of their own, with the root as $1. Pages for people are left out, the licences are not.
 # shellcheck disable=SC2016
-DEB="$deb" mmdebstrap --quiet --variant=essential --include="$packages,ca-certificates" \
+DEB="$deb" mmdebstrap --quiet --variant=essential --include="$packages" \
   --dpkgopt='path-exclude=/usr/share/man/*' --dpkgopt='path-exclude=/usr/share/locale/*' \
   --dpkgopt='path-exclude=/usr/share/doc/*' --dpkgopt='path-include=/usr/share/doc/*/copyright' \
   --customize-hook='cp "$DEB" "$1/proofline.deb" && chroot "$1" dpkg --install /proofline.deb && rm "$1/proofline.deb"' \
