@@ -1,0 +1,198 @@
+# Alerts for Proofline clusters. MONITORING.md explains each one under "Alerts".
+# critical: wake somebody. warning: it can wait until the morning.
+groups:
+  - name: proofline-nodes
+    rules:
+      # A follower is ready as long as it knows a leader, so it must also reach a majority to count here.
+      - alert: ProoflineWritesRefused
+        expr: |
+          group by (cluster) (up{job="proofline"})
+          unless on (cluster) (proofline_ready == 1 and proofline_raft_voters_reached > proofline_raft_voters / 2)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.cluster }}: no node that Prometheus reaches accepts writes"
+          description: >-
+            Run `proofline status`, and bring back a missing node. If all nodes run, check the network, the peer certificates, the
+            clocks, and the latency of the disks. Delete nothing, and do not run `init`.
+          runbook: RUNBOOK.md#too-few-nodes-run
+
+      # The node that reaches most voters speaks for the cluster. A cluster of one has no spare voter by choice.
+      - alert: ProoflineNoSpareVoter
+        expr: max by (cluster) (proofline_raft_voters_reached - floor((proofline_raft_voters > 1) / 2)) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }}: the loss of one more node stops all writes"
+          description: Restart and upgrade nothing. Run `proofline status`, and bring back or replace the missing node.
+          runbook: MEMBERSHIP.md#replace-a-node
+
+      - alert: ProoflineNodeDown
+        expr: up{job="proofline"} == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }}: {{ $labels.instance }} does not answer Prometheus"
+          description: >-
+            Run `systemctl status proofline-node` there. If the node ended, look up its exit code before you restart it.
+            If it runs, Prometheus shows the error on its page of targets.
+          runbook: RUNBOOK.md#a-node-ended
+
+      - alert: ProoflineNodeNotReady
+        expr: proofline_ready == 0 and on (cluster) proofline_ready == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }}: {{ $labels.instance }} runs, but is not ready while others are"
+          description: "https://{{ $labels.instance }}/readyz says why."
+          runbook: MONITORING.md#health
+
+      # Nobody can call a node that is down, and that has an alert of its own.
+      - alert: ProoflineNodeCannotCall
+        expr: proofline_members_unreached > on (cluster) group_left () sum by (cluster) (1 - up{job="proofline"})
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }}: {{ $labels.instance }} cannot call {{ $value }} of the other nodes"
+          description: Run `proofline status` for the reason. Check names, firewalls and the peer certificate on that node.
+          runbook: DEPLOY.md#certificates
+
+      # Restarting three nodes one by one causes at most three elections.
+      - alert: ProoflineFrequentElections
+        expr: max by (cluster) (changes(proofline_raft_term[10m])) >= 5
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }}: elections keep interrupting writes"
+          description: Look for nodes that restart, a slow disk or network, and a removed node that still runs.
+          runbook: MONITORING.md#alerts
+
+      - alert: ProoflineNotScraped
+        expr: absent(up{job="proofline", cluster!=""})
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: Prometheus has Proofline's alerts, but no nodes for them
+          description: Name the scrape job `proofline`, and give its targets the label `cluster`.
+          runbook: MONITORING.md#set-up-prometheus
+
+  - name: proofline-log
+    rules:
+      # Under load the checkpoint is always behind the tree, so compare it with what the tree had a while ago.
+      - alert: ProoflineNothingPublished
+        expr: |
+          max by (cluster) (proofline_checkpoint_size_entries) < max by (cluster) (min_over_time(proofline_tree_size_entries[1m]))
+          and on (cluster) proofline_ready == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.cluster }}: new entries get no checkpoint, so nobody can read or prove them"
+          description: Too few nodes cosign. Search the leader's log for `a node did not cosign`, which gives name and reason.
+          runbook: MONITORING.md#who-does-not-cosign
+
+      # `for` is as long as the range, here and in the next two rules: one bad moment on a quiet cluster is then not enough.
+      - alert: ProoflineNodeDoesNotCosign
+        expr: |
+          sum by (cluster, cosigner) (rate(proofline_cosignatures_total{result="not_cosigned"}[5m])) > 0
+          unless sum by (cluster, cosigner) (rate(proofline_cosignatures_total{result="cosigned"}[5m])) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }}: {{ $labels.cosigner }} cosigns no checkpoint"
+          description: Restart no other node. Search the leader's log for `a node did not cosign`, which gives the reason.
+          runbook: MONITORING.md#who-does-not-cosign
+
+      - alert: ProoflineWitnessDoesNotCosign
+        expr: |
+          sum by (cluster, witness) (rate(proofline_witness_answers_total{result="not_cosigned"}[5m])) > 0
+          unless sum by (cluster, witness) (rate(proofline_witness_answers_total{result="cosigned"}[5m])) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }}: the witness {{ $labels.witness }} cosigns no checkpoint"
+          description: The leader's log gives the reason. If the witness has seen another tree or more entries, keep every disk as it is.
+          runbook: MEMBERSHIP.md#witnesses
+
+      - alert: ProoflineAppendsSlow
+        expr: histogram_quantile(0.9, sum by (cluster, le) (rate(proofline_append_duration_seconds_bucket[5m]))) > 0.5
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }}: one batch in ten takes about {{ $value | humanizeDuration }} or longer"
+          description: Check the latency of the disks and between the nodes. If the inbox stays full, send fewer and larger batches.
+          runbook: MONITORING.md#alerts
+
+      # No waiting: a collector whose quota is used up is told not to ask again until the next hour.
+      - alert: ProoflineCollectorsThrottled
+        expr: sum by (cluster) (rate(proofline_append_requests_total{code="ResourceExhausted"}[5m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }}: batches were refused for a used-up quota or a full inbox"
+          description: >-
+            The collector's error says which. QUOTA_EXCEEDED: look for a runaway agent, or register the collector with a higher limit.
+            INBOX_FULL: send fewer and larger batches.
+          runbook: MONITORING.md#alerts
+
+  - name: proofline-outlets
+    rules:
+      - alert: ProoflineOutletFailed
+        expr: sum by (cluster) (rate(proofline_outlet_alarms_total[10m])) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.cluster }}: an outlet failed, so a contained agent may still have access"
+          description: >-
+            Run `proofline outlet list --tenant '*'`, and do by hand at the receiver what was not delivered.
+            This alert ends by itself, even if nobody did.
+          runbook: OUTLETS.md#what-each-answer-does
+
+      # The minimum, because a node that is cut off still counts what the others have delivered since.
+      - alert: ProoflineOutletMessagesWait
+        expr: min by (cluster) (proofline_outlet_pending_messages and proofline_ready == 1) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.cluster }}: messages to outlets are not delivered ({{ $value }} waiting)"
+          description: Run `proofline outlet list --tenant '*'`. Repair the receiver, and resume the outlet if it is paused or disabled.
+          runbook: OUTLETS.md#what-each-answer-does
+
+  - name: proofline-machines
+    rules:
+      - alert: ProoflineClockDrifts
+        expr: abs(proofline_clock_offset_seconds) > 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }}: the clock of {{ $labels.instance }} is off by {{ $value | humanizeDuration }}"
+          description: Repair NTP on that machine. Beyond 5 s the node accepts no writes. It needs no restart.
+          runbook: RUNBOOK.md#clocks
+
+      - alert: ProoflineCertificateEndsSoon
+        expr: proofline_certificate_ends_seconds < 14 * 86400
+        for: 1m
+        labels: {severity: warning}
+        annotations: &certificate
+          summary: >-
+            {{ $labels.cluster }}: the {{ $labels.certificate }} certificate of {{ $labels.instance }}
+            {{ if gt $value 0.0 }}ends in {{ $value | humanizeDuration }}{{ else }}has ended{{ end }}
+          description: Renew it with `proofline-cluster certificates renew`, or replace its file. The node needs no restart.
+          runbook: DEPLOY.md#rotate-certificates
+
+      - alert: ProoflineCertificateEndsNow
+        expr: proofline_certificate_ends_seconds < 86400
+        for: 1m
+        labels: {severity: critical}
+        annotations: *certificate
+
+      - alert: ProoflineDiskLow
+        expr: proofline_disk_free_bytes < proofline_disk_size_bytes / 10 or proofline_disk_free_bytes < 2 * 1024^3
+        for: 5m
+        labels: {severity: warning}
+        annotations: &disk
+          summary: "{{ $labels.cluster }}: {{ $labels.instance }} has {{ $value | humanize1024 }}B left on its data disk"
+          description: Grow the disk, or make room outside the data directory. Delete nothing in it. The node ends when the disk is full.
+          runbook: RUNBOOK.md#disk
+
+      - alert: ProoflineDiskAlmostFull
+        expr: proofline_disk_free_bytes < 1024^3
+        for: 1m
+        labels: {severity: critical}
+        annotations: *disk
