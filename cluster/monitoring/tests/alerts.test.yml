@@ -1,0 +1,303 @@
+# For `promtool test rules`: thresholds, unshortened waiting times, and what must stay silent.
+# Each check lists all alerts that fire. A cluster is named after its condition. Series have one sample a minute.
+rule_files: [../alerts.yml]
+evaluation_interval: 1m
+
+tests:
+  - name: writes are refused without a ready node that reaches a majority
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="all-down", job="proofline"}', values: 0x20}
+      - {series: 'up{cluster="lone-follower", job="proofline"}', values: 1x20}
+      - {series: 'proofline_ready{cluster="lone-follower"}', values: 1x20}
+      - {series: 'proofline_raft_voters_reached{cluster="lone-follower"}', values: 1x20}
+      - {series: 'proofline_raft_voters{cluster="lone-follower"}', values: 3x20}
+      - {series: 'up{cluster="no-leader", job="proofline"}', values: 1x20}
+      - {series: 'proofline_ready{cluster="no-leader"}', values: 0x20}
+      - {series: 'proofline_raft_voters_reached{cluster="no-leader"}', values: 3x20}
+      - {series: 'proofline_raft_voters{cluster="no-leader"}', values: 3x20}
+      - {series: 'up{cluster="election", job="proofline"}', values: 1x20}
+      - {series: 'proofline_ready{cluster="election"}', values: 1 0 1x18}
+      - {series: 'proofline_raft_voters_reached{cluster="election"}', values: 3x20}
+      - {series: 'proofline_raft_voters{cluster="election"}', values: 3x20}
+    promql_expr_test:
+      - expr: &firing count by (alertname, cluster) (ALERTS{alertstate="firing", cluster!=""})
+        eval_time: 0m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 1m
+        exp_samples:
+          - {labels: '{alertname="ProoflineWritesRefused", cluster="all-down"}', value: 1}
+          - {labels: '{alertname="ProoflineWritesRefused", cluster="lone-follower"}', value: 1}
+          - {labels: '{alertname="ProoflineWritesRefused", cluster="no-leader"}', value: 1}
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="ProoflineWritesRefused", cluster="all-down"}', value: 1}
+          - {labels: '{alertname="ProoflineNodeDown", cluster="all-down"}', value: 1}
+          - {labels: '{alertname="ProoflineWritesRefused", cluster="lone-follower"}', value: 1}
+          - {labels: '{alertname="ProoflineWritesRefused", cluster="no-leader"}', value: 1}
+
+  - name: spare voters are counted for any size of cluster
+    interval: 1m
+    input_series:
+      - {series: 'proofline_raft_voters_reached{cluster="1-of-1"}', values: 1x20}
+      - {series: 'proofline_raft_voters{cluster="1-of-1"}', values: 1x20}
+      - {series: 'proofline_raft_voters_reached{cluster="2-of-2"}', values: 2x20}
+      - {series: 'proofline_raft_voters{cluster="2-of-2"}', values: 2x20}
+      - {series: 'proofline_raft_voters_reached{cluster="2-of-3"}', values: 2x20}
+      - {series: 'proofline_raft_voters{cluster="2-of-3"}', values: 3x20}
+      - {series: 'proofline_raft_voters_reached{cluster="3-of-4"}', values: 3x20}
+      - {series: 'proofline_raft_voters{cluster="3-of-4"}', values: 4x20}
+      - {series: 'proofline_raft_voters_reached{cluster="2-of-5"}', values: 2x20}
+      - {series: 'proofline_raft_voters{cluster="2-of-5"}', values: 5x20}
+      - {series: 'proofline_raft_voters_reached{cluster="3-of-5"}', values: 3x20}
+      - {series: 'proofline_raft_voters{cluster="3-of-5"}', values: 5x20}
+      - {series: 'proofline_raft_voters_reached{cluster="4-of-5"}', values: 4x20}
+      - {series: 'proofline_raft_voters{cluster="4-of-5"}', values: 5x20}
+      - {series: 'proofline_raft_voters_reached{cluster="one-link-cut", instance="a"}', values: 2x20}
+      - {series: 'proofline_raft_voters{cluster="one-link-cut", instance="a"}', values: 3x20}
+      - {series: 'proofline_raft_voters_reached{cluster="one-link-cut", instance="b"}', values: 3x20}
+      - {series: 'proofline_raft_voters{cluster="one-link-cut", instance="b"}', values: 3x20}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 4m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="ProoflineNoSpareVoter", cluster="2-of-2"}', value: 1}
+          - {labels: '{alertname="ProoflineNoSpareVoter", cluster="2-of-3"}', value: 1}
+          - {labels: '{alertname="ProoflineNoSpareVoter", cluster="3-of-4"}', value: 1}
+          - {labels: '{alertname="ProoflineNoSpareVoter", cluster="3-of-5"}', value: 1}
+
+  - name: a node is not blamed for failing to call one that is down
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="one-down", instance="a", job="proofline"}', values: 1x20}
+      - {series: 'up{cluster="one-down", instance="b", job="proofline"}', values: 0x20}
+      - {series: 'proofline_ready{cluster="one-down", instance="a"}', values: 1x20}
+      - {series: 'proofline_members_unreached{cluster="one-down", instance="a"}', values: 1x20}
+      - {series: 'proofline_raft_voters_reached{cluster="one-down", instance="a"}', values: 4x20}
+      - {series: 'proofline_raft_voters{cluster="one-down", instance="a"}', values: 5x20}
+      - {series: 'up{cluster="firewall", instance="a", job="proofline"}', values: 1x20}
+      - {series: 'up{cluster="firewall", instance="b", job="proofline"}', values: 1x20}
+      - {series: 'proofline_ready{cluster="firewall", instance="a"}', values: 1x20}
+      - {series: 'proofline_members_unreached{cluster="firewall", instance="a"}', values: 1x20}
+      - {series: 'proofline_raft_voters_reached{cluster="firewall", instance="a"}', values: 4x20}
+      - {series: 'proofline_raft_voters{cluster="firewall", instance="a"}', values: 5x20}
+      - {series: 'proofline_ready{cluster="firewall", instance="b"}', values: 0x20}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 1m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 2m
+        exp_samples:
+          - {labels: '{alertname="ProoflineNodeDown", cluster="one-down"}', value: 1}
+      - expr: *firing
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="ProoflineNodeDown", cluster="one-down"}', value: 1}
+          - {labels: '{alertname="ProoflineNodeCannotCall", cluster="firewall"}', value: 1}
+          - {labels: '{alertname="ProoflineNodeNotReady", cluster="firewall"}', value: 1}
+
+  - name: the elections of an upgrade are not too many
+    interval: 1m
+    input_series:
+      - {series: 'proofline_raft_term{cluster="upgrade", instance="a"}', values: 1 2 4 7x10}
+      - {series: 'proofline_raft_term{cluster="upgrade", instance="b"}', values: 1 2 4 7x10}
+      - {series: 'proofline_raft_term{cluster="unstable"}', values: 1+1x10}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 4m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="ProoflineFrequentElections", cluster="unstable"}', value: 1}
+
+  - name: a checkpoint may trail the tree, but not stand still behind it
+    interval: 1m
+    input_series:
+      - {series: 'proofline_tree_size_entries{cluster="busy"}', values: 100+100x9}
+      - {series: 'proofline_checkpoint_size_entries{cluster="busy"}', values: 90+100x9}
+      - {series: 'proofline_ready{cluster="busy"}', values: 1x9}
+      - {series: 'proofline_tree_size_entries{cluster="idle"}', values: 7x9}
+      - {series: 'proofline_checkpoint_size_entries{cluster="idle"}', values: 7x9}
+      - {series: 'proofline_ready{cluster="idle"}', values: 1x9}
+      - {series: 'proofline_tree_size_entries{cluster="new-log"}', values: 900 900 3x7}
+      - {series: 'proofline_checkpoint_size_entries{cluster="new-log"}', values: 900 900 3x7}
+      - {series: 'proofline_ready{cluster="new-log"}', values: 1x9}
+      - {series: 'proofline_tree_size_entries{cluster="stuck"}', values: 7 8x8}
+      - {series: 'proofline_checkpoint_size_entries{cluster="stuck"}', values: 7x9}
+      - {series: 'proofline_ready{cluster="stuck"}', values: 1x9}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 1m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 3m
+        exp_samples:
+          - {labels: '{alertname="ProoflineNothingPublished", cluster="stuck"}', value: 1}
+
+  - name: a node may miss some checkpoints
+    interval: 1m
+    input_series:
+      - {series: 'proofline_cosignatures_total{cluster="missed-one", cosigner="a", result="not_cosigned"}', values: 0 1x20}
+      - {series: 'proofline_cosignatures_total{cluster="missed-one", cosigner="a", result="cosigned"}', values: 5x20}
+      - {series: 'proofline_cosignatures_total{cluster="slow", cosigner="a", result="not_cosigned"}', values: 0+50x20}
+      - {series: 'proofline_cosignatures_total{cluster="slow", cosigner="a", result="cosigned"}', values: 0+1x20}
+      - {series: 'proofline_cosignatures_total{cluster="never", cosigner="a", result="not_cosigned"}', values: 0+1x20}
+      - {series: 'proofline_cosignatures_total{cluster="never", cosigner="a", result="cosigned"}', values: 5x20}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 5m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="ProoflineNodeDoesNotCosign", cluster="never"}', value: 1}
+
+  - name: a witness may miss some checkpoints
+    interval: 1m
+    input_series:
+      - {series: 'proofline_witness_answers_total{cluster="missed-one", witness="a", result="not_cosigned"}', values: 0 1x20}
+      - {series: 'proofline_witness_answers_total{cluster="missed-one", witness="a", result="cosigned"}', values: 5x20}
+      - {series: 'proofline_witness_answers_total{cluster="slow", witness="a", result="not_cosigned"}', values: 0+50x20}
+      - {series: 'proofline_witness_answers_total{cluster="slow", witness="a", result="cosigned"}', values: 0+1x20}
+      - {series: 'proofline_witness_answers_total{cluster="never", witness="a", result="not_cosigned"}', values: 0+1x20}
+      - {series: 'proofline_witness_answers_total{cluster="never", witness="a", result="cosigned"}', values: 5x20}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 5m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="ProoflineWitnessDoesNotCosign", cluster="never"}', value: 1}
+
+  - name: a few slow batches are no alert
+    interval: 1m
+    input_series:
+      - {series: 'proofline_append_duration_seconds_bucket{cluster="one-slow-batch", le="0.256"}', values: 0x20}
+      - {series: 'proofline_append_duration_seconds_bucket{cluster="one-slow-batch", le="1.024"}', values: 0 1x20}
+      - {series: 'proofline_append_duration_seconds_bucket{cluster="one-slow-batch", le="+Inf"}', values: 0 1x20}
+      - {series: 'proofline_append_duration_seconds_bucket{cluster="one-in-twenty", le="0.256"}', values: 0+19x20}
+      - {series: 'proofline_append_duration_seconds_bucket{cluster="one-in-twenty", le="1.024"}', values: 0+20x20}
+      - {series: 'proofline_append_duration_seconds_bucket{cluster="one-in-twenty", le="+Inf"}', values: 0+20x20}
+      - {series: 'proofline_append_duration_seconds_bucket{cluster="one-in-five", le="0.256"}', values: 0+4x20}
+      - {series: 'proofline_append_duration_seconds_bucket{cluster="one-in-five", le="1.024"}', values: 0+5x20}
+      - {series: 'proofline_append_duration_seconds_bucket{cluster="one-in-five", le="+Inf"}', values: 0+5x20}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 5m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="ProoflineAppendsSlow", cluster="one-in-five"}', value: 1}
+
+  - name: one refusal or alarm is enough, and a restart is neither
+    interval: 1m
+    input_series:
+      - {series: 'proofline_append_requests_total{cluster="quota", code="ResourceExhausted"}', values: 0 1x20}
+      - {series: 'proofline_append_requests_total{cluster="election", code="Unavailable"}', values: 0 9x20}
+      - {series: 'proofline_outlet_alarms_total{cluster="dead-letter"}', values: 0 1x20}
+      - {series: 'proofline_outlet_alarms_total{cluster="restart"}', values: 3 0x20}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 1m
+        exp_samples:
+          - {labels: '{alertname="ProoflineCollectorsThrottled", cluster="quota"}', value: 1}
+          - {labels: '{alertname="ProoflineOutletFailed", cluster="dead-letter"}', value: 1}
+      - expr: *firing
+        eval_time: 11m
+        exp_samples: []
+
+  - name: messages wait according to the nodes that are up to date
+    interval: 1m
+    input_series:
+      - {series: 'proofline_outlet_pending_messages{cluster="one-lags", instance="a"}', values: 0x9}
+      - {series: 'proofline_ready{cluster="one-lags", instance="a"}', values: 1x9}
+      - {series: 'proofline_outlet_pending_messages{cluster="one-lags", instance="b"}', values: 2x9}
+      - {series: 'proofline_ready{cluster="one-lags", instance="b"}', values: 1x9}
+      - {series: 'proofline_outlet_pending_messages{cluster="refused", instance="a"}', values: 2x9}
+      - {series: 'proofline_ready{cluster="refused", instance="a"}', values: 1x9}
+      - {series: 'proofline_outlet_pending_messages{cluster="refused", instance="b"}', values: 0x9}
+      - {series: 'proofline_ready{cluster="refused", instance="b"}', values: 0x9}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 4m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="ProoflineOutletMessagesWait", cluster="refused"}', value: 1}
+          - {labels: '{alertname="ProoflineNodeNotReady", cluster="refused"}', value: 1}
+
+  - name: a clock drifts in either direction
+    interval: 1m
+    input_series:
+      - {series: 'proofline_clock_offset_seconds{cluster="ahead"}', values: 1.1x9}
+      - {series: 'proofline_clock_offset_seconds{cluster="behind"}', values: -1.1x9}
+      - {series: 'proofline_clock_offset_seconds{cluster="close"}', values: 0.9x9}
+      - {series: 'proofline_clock_offset_seconds{cluster="unknown"}', values: NaN NaN NaN NaN NaN NaN}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 4m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="ProoflineClockDrifts", cluster="ahead"}', value: 1}
+          - {labels: '{alertname="ProoflineClockDrifts", cluster="behind"}', value: 1}
+
+  - name: a disk is low by share or by bytes
+    interval: 1m
+    input_series:
+      - {series: 'proofline_disk_free_bytes{cluster="110-of-1000-GB"}', values: 110e9x9}
+      - {series: 'proofline_disk_size_bytes{cluster="110-of-1000-GB"}', values: 1000e9x9}
+      - {series: 'proofline_disk_free_bytes{cluster="90-of-1000-GB"}', values: 90e9x9}
+      - {series: 'proofline_disk_size_bytes{cluster="90-of-1000-GB"}', values: 1000e9x9}
+      - {series: 'proofline_disk_free_bytes{cluster="2-of-5-GB"}', values: 2e9x9}
+      - {series: 'proofline_disk_size_bytes{cluster="2-of-5-GB"}', values: 5e9x9}
+      - {series: 'proofline_disk_free_bytes{cluster="1-of-5-GB"}', values: 1e9x9}
+      - {series: 'proofline_disk_size_bytes{cluster="1-of-5-GB"}', values: 5e9x9}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 1m
+        exp_samples:
+          - {labels: '{alertname="ProoflineDiskAlmostFull", cluster="1-of-5-GB"}', value: 1}
+      - expr: *firing
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="ProoflineDiskAlmostFull", cluster="1-of-5-GB"}', value: 1}
+          - {labels: '{alertname="ProoflineDiskLow", cluster="1-of-5-GB"}', value: 1}
+          - {labels: '{alertname="ProoflineDiskLow", cluster="2-of-5-GB"}', value: 1}
+          - {labels: '{alertname="ProoflineDiskLow", cluster="90-of-1000-GB"}', value: 1}
+
+  - name: a certificate wakes somebody only on its last day
+    interval: 1m
+    input_series:
+      - {series: 'proofline_certificate_ends_seconds{cluster="15-days", instance="a", certificate="peer"}', values: 1296000x9}
+      - {series: 'proofline_certificate_ends_seconds{cluster="13-days", instance="a", certificate="peer"}', values: 1123200x9}
+      - {series: 'proofline_certificate_ends_seconds{cluster="25-hours", instance="a", certificate="peer"}', values: 90000x9}
+      - {series: 'proofline_certificate_ends_seconds{cluster="ended", instance="a", certificate="peer"}', values: -60x9}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 1m
+        exp_samples:
+          - {labels: '{alertname="ProoflineCertificateEndsSoon", cluster="13-days"}', value: 1}
+          - {labels: '{alertname="ProoflineCertificateEndsSoon", cluster="25-hours"}', value: 1}
+          - {labels: '{alertname="ProoflineCertificateEndsSoon", cluster="ended"}', value: 1}
+          - {labels: '{alertname="ProoflineCertificateEndsNow", cluster="ended"}', value: 1}
+
+  - name: targets without the label of their cluster are noticed
+    interval: 1m
+    input_series:
+      - {series: 'up{job="proofline"}', values: 1x9}
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="ProoflineNotScraped", alertstate="firing"})
+        eval_time: 1m
+        exp_samples: [{labels: '{}', value: 1}]
