@@ -215,6 +215,10 @@ fn roots(trusted: Option<&Path>) -> Result<RootCertStore, String> {
 
 #[cfg(test)]
 mod tests {
+    use std::net::SocketAddr;
+
+    use axum::extract::ConnectInfo;
+
     use super::*;
 
     #[test]
@@ -225,15 +229,6 @@ mod tests {
         assert_eq!(retry_after("Wed, 21 Oct 2499 07:28:00 GMT"), Some(RETRY_AFTER_MAX));
         assert_eq!((retry_after("-1"), retry_after("soon"), retry_after("")), (None, None, None));
     }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::net::SocketAddr;
-
-    use axum::extract::ConnectInfo;
-
-    use super::*;
 
     #[tokio::test]
     async fn a_kept_connection_is_used_again_until_the_server_closes_it() {

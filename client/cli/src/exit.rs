@@ -163,7 +163,7 @@ fn operation_error(error: &anyhow::Error) -> Option<&dyn OperationError> {
 }
 
 /// Finds the call that failed, through the errors that carry one.
-fn call_error(error: &anyhow::Error) -> Option<&CallError> {
+pub(crate) fn call_error(error: &anyhow::Error) -> Option<&CallError> {
     operation_error(error)?.call()
 }
 

@@ -105,7 +105,7 @@ def test_rsyslog_gets_each_line_once_although_the_writer_is_killed(ledger, tmp_p
 
 
 def test_nothing_is_written_until_the_policy_trusts_a_checkpoint(ledger, tmp_path):
-    policy, out, log = next(ledger.root.rglob("*.policy")), tmp_path / "out", tmp_path / "log"
+    policy, out, log = ledger.root / "policy.txt", tmp_path / "out", tmp_path / "log"
     trusting = policy.read_text()
 
     def require(how_many, key):

@@ -38,7 +38,7 @@ def asks(name, session="run", tool="get"):
 
 def test_only_an_allowed_intent_for_that_access_explains_it(ledger):
     ledger.json(f"agent register support --business-owner a --technical-owner b --revocation-path {ISSUER} {ALICE}")
-    ledger.append(*map(asks, ["by-key", "by-session", "late", "early", "deleted", "other-key"]))
+    ledger.append(*map(asks, ["by-key", "by-session", "late", "early", "deleted", "other-key", "refused"]))
     refused = ledger.append(asks("refused", "second", "transfer"))
     records = lines(
         record("by-key", credential_uid="key"),
@@ -90,11 +90,15 @@ def test_other_forms_of_a_file_give_the_same_events(ledger, tmp_path):
     pretty = json.dumps([one], indent=2, sort_keys=True, ensure_ascii=False).replace("\n", "\r\n")
     others = [
         flattened(one),
+        flattened(one | {"resources": dict(enumerate(one["resources"]))}),
+        flattened(one | {"resources": {"uid": ["arn:aws:s3:::files/", "arn:aws:s3:::files/ü"], "name": ["a", "b"]}}),
         one | {"class_uid": "6003", "time": "2025-06-15T17:06:41.123+02:00", "ai_agent": None, "enrichments": [{"a": 1}]},
     ]
     for content in [pretty.encode("utf-8-sig"), pretty.encode("utf-16"), gzip.compress(lines(one, one, {"class_uid": 3002}).encode())]:
         assert dry_run(content) == clean
-    assert [dry_run(lines(it).encode()) for it in others] == [clean, clean]
+    assert [dry_run(lines(it).encode()) for it in others] == [clean] * 4
+    without_ids = [one | {"metadata": {}, "action_id": action, "by": agent} for action, agent in [(1, "a"), (2, "a"), (1, "b")]]
+    assert len(dry_run(lines(*without_ids).encode(), "--agent-from by").splitlines()) == 3
     assert '"agent_id":"not-an-agent"' in dry_run(lines(one).encode(), "--agent-from src_endpoint.name")
     by_url = one | {"resources": [], "http_request": {"url": {"url_string": "https://dana:secret@crm.example/a@b?token=secret"}}}
     assert '"uri":"https://crm.example/a@b"' in dry_run(lines(by_url).encode())
@@ -121,3 +125,9 @@ def test_what_proofline_exported_is_refused(ledger, tmp_path, form):
 def test_a_collector_that_is_no_target_imports_nothing(ledger):
     refused = ledger.run(f"proofline {IMPORT.replace('target', 'gateway')} -", lines(record("x")), code=1)
     assert "--vantage target-observed" in refused.stderr
+
+
+def test_a_rejected_report_makes_the_review_incomplete(ledger):
+    ledger.json(f"collector register narrow --key target.pem --spiffe-id spiffe://a/b --vantage target-observed --agent support {ALICE}")
+    ledger.run(f"proofline {IMPORT.replace('target ', 'narrow ')} -", lines(record("hidden", agent="shadow")), code=1)
+    assert "rejected 1 of the targets' events" in ledger.run("proofline review unasked", code=4).stdout

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use anyhow::{Result, ensure};
 use proofline_client::{Explained, ReportedAccess, ReportedAccesses};
 use proofline_proto::v1::{self, Dimension};
-use proofline_verifier::{EntryKey, Extent, LogEntry, STARTS_MAX};
+use proofline_verifier::{EntryIndex, EntryKey, Extent, LogEntry, STARTS_MAX};
 use serde_json::{Value, json};
 
 use super::{
@@ -35,6 +35,8 @@ pub(super) struct Unasked {
     pub(super) reported: usize,
     pub(super) accesses: Vec<(Actor, ReportedAccess)>,
     answers: Vec<Traced>,
+    /// Entries that record a rejection in place of a report.
+    rejected: Vec<EntryIndex>,
 }
 
 /// The collectors of a tenant, revoked ones too.
@@ -84,11 +86,12 @@ impl Unasked {
         read: impl Fn(),
     ) -> Result<Self> {
         let mut reported = ReportedAccesses::new(within_s.saturating_mul(1_000_000_000));
-        let mut first_commit = u64::MAX;
+        let (mut first_commit, mut rejected) = (u64::MAX, Vec::new());
         let add = |entry: &LogEntry| {
             read();
             first_commit = first_commit.min(entry.committed_unix_ns);
             reported.add(entry);
+            rejected.extend(matches!(entry.body, v1::entry_core::Body::Rejection(_)).then_some(entry.index));
         };
         let mut answers = ask(&by.targets, &window, connection, add).await?;
         if let Some(earliest) = reported.earliest_intent_ns() {
@@ -112,7 +115,7 @@ impl Unasked {
         let unasked = reported.all().iter().filter(|it| !matches!(it.explained, Explained::Allowed(_)));
         let mut accesses: Vec<_> = unasked.map(|it| (actor(&it.agent), it.clone())).collect();
         accesses.sort_by_key(|(actor, it)| (*actor, it.unix_ns, it.index));
-        Ok(Self { reported: reported.all().len(), accesses, answers })
+        Ok(Self { reported: reported.all().len(), accesses, answers, rejected })
     }
 
     pub(super) fn of_unregistered(&self) -> usize {
@@ -121,7 +124,10 @@ impl Unasked {
 
     /// Says why the answer may lack reports or intents, if it may.
     pub(super) fn gap(&self) -> Option<String> {
-        self.answers.iter().find(|it| it.summary.extent != Extent::Complete).map(|it| it.extent().1)
+        let rejected = |first| {
+            format!("the ledger rejected {} of the targets' events; `proofline entry {first}` shows the first", self.rejected.len())
+        };
+        self.answers.iter().find(|it| it.summary.extent != Extent::Complete).map(|it| it.extent().1).or(self.rejected.first().map(rejected))
     }
 
     /// Returns the entry before which the reports end.

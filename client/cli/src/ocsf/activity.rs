@@ -1,6 +1,6 @@
 //! Reads a target's API Activity as data accesses.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proofline_ledger::{limits::EVENT_BYTES_MAX, misformed};
 use proofline_proto::v1::{self, ActionVerb, OutcomeStatus, PrincipalKind};
@@ -64,8 +64,24 @@ impl Record {
         self.text(&[name])?.split('.').next()?.parse().ok()
     }
 
-    fn list(&self, name: &str) -> &[Value] {
-        self.get(name).and_then(Value::as_array).map_or(&[], Vec::as_slice)
+    /// Returns the first of these members that each object of a list has. A SIEM flattens a list to `list.0.uid`, `list[0].uid`,
+    /// or a column `list.uid` or `list{}.uid`.
+    fn each(&self, list: &str, members: &[&str]) -> Vec<String> {
+        if let Some(objects) = self.get(list) {
+            return one_or_many(objects).iter().filter_map(|it| members.iter().find_map(|member| text(it.get(member)?))).collect();
+        }
+        let mut found = BTreeMap::new();
+        for member in members {
+            for (name, values) in self.0.as_object().into_iter().flatten() {
+                let place = name.strip_prefix(list).and_then(|it| it.strip_suffix(member)?.strip_suffix('.'));
+                if let Some(place) = place.filter(|it| it.chars().all(|sign| sign.is_ascii_digit() || ".[]{}".contains(sign))) {
+                    for (row, value) in one_or_many(values).iter().enumerate().filter_map(|(row, it)| Some((row, text(it)?))) {
+                        found.entry((place, row)).or_insert(value);
+                    }
+                }
+            }
+        }
+        found.into_values().collect()
     }
 
     fn is_own(&self) -> bool {
@@ -80,13 +96,12 @@ impl Record {
 
     fn credential(&self) -> Option<String> {
         // A longer list says what the user has, not what was used.
-        let only = || if let [one] = self.list("actor.user.programmatic_credentials") { text(one.get("uid")?) } else { None };
+        let only = || Some(self.each("actor.user.programmatic_credentials", &["uid"])).filter(|it| it.len() == 1)?.pop();
         self.text(&CREDENTIAL).or_else(only)
     }
 
     fn resources(&self) -> Vec<String> {
-        let name = |it: &Value| ["uid", "name"].iter().find_map(|member| text(it.get(member)?));
-        let named: BTreeSet<String> = self.list("resources").iter().filter_map(name).collect();
+        let named = BTreeSet::from_iter(self.each("resources", &["uid", "name"]));
         if named.is_empty() {
             // A query may hold secrets, and the log forgets nothing.
             let url = self.text(&["http_request.url.url_string"]).and_then(|url| url.split(['?', '#']).next().map(without_user));
@@ -94,7 +109,10 @@ impl Record {
             return url.or_else(call).into_iter().collect();
         }
         // Stores list the bucket with the object.
-        let is_around = |outer: &String| named.range(format!("{outer}/")..format!("{outer}0")).next().is_some();
+        let is_around = |outer: &String| {
+            let stem = outer.strip_suffix('/').unwrap_or(outer);
+            named.range(format!("{stem}/")..format!("{stem}0")).any(|it| it != outer)
+        };
         named.iter().filter(|it| !is_around(it)).cloned().collect()
     }
 
@@ -121,18 +139,22 @@ impl Record {
         v1::DataAccess { resource: Some(resource), verb: verb.into(), status: status.into(), ..Default::default() }
     }
 
-    /// Names one access, whatever a pipeline added to the record and whatever options the import has.
-    fn event_id(&self, unix_ms: u64, resource: &str) -> Vec<u8> {
+    /// Names one access, whatever a pipeline added to the record. With an id, the options of the import do not matter either.
+    fn event_id(&self, unix_ms: u64, resource: &str, agent_from: &[String]) -> Vec<u8> {
         let [own, request] = [&["metadata.original_event_uid", "metadata.uid"][..], &["api.request.uid"]].map(|names| self.text(names));
         // The log shows this hash, so it covers a user's name only where no id tells two records apart.
-        let user = self.text(&USER).filter(|_| own.is_none() && request.is_none());
-        let who = [self.text(&AGENT), self.credential(), self.text(&["actor.session.uid"]), user];
-        let what =
-            ["metadata.product.name", "metadata.sequence", "api.operation", "activity_id", "status_id"].map(|name| self.text(&[name]));
+        let [user, agent] = [self.text(&USER), self.text(agent_from)].map(|it| it.filter(|_| own.is_none() && request.is_none()));
+        let who = [self.text(&AGENT), self.credential(), self.text(&["actor.session.uid"]), user, agent];
+        let what = ["metadata.product.name", "metadata.sequence", "api.operation", "activity_id", "action_id", "status_id"]
+            .map(|name| self.text(&[name]));
         let mut bits = [0; 10];
         blake3::Hasher::new().update(json!([own, request, who, what, resource]).to_string().as_bytes()).finalize_xof().fill(&mut bits);
         uuid::Builder::from_unix_timestamp_millis(unix_ms, &bits).into_uuid().as_bytes().to_vec()
     }
+}
+
+fn one_or_many(value: &Value) -> &[Value] {
+    value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)
 }
 
 fn text(value: &Value) -> Option<String> {
@@ -178,7 +200,7 @@ impl Mapping {
             ..Default::default()
         };
         let event = |resource: String| {
-            let event_id = record.event_id(unix_ms, &resource);
+            let event_id = record.event_id(unix_ms, &resource, &self.agent_from);
             let renamed = self.renamed.iter().find_map(|(old, new)| Some(format!("{new}{}", resource.strip_prefix(old)?)));
             let body = Some(v1::event::Body::DataAccess(record.access(renamed.unwrap_or(resource))));
             let event = v1::Event { event_id, body, ..common.clone() };

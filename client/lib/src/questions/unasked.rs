@@ -1,6 +1,9 @@
 //! Accesses that their targets reported, set against what agents asked to do.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use proofline_proto::v1::{self, ActionVerb, Dimension, event::Body};
 use proofline_verifier::{EntryIndex, EntryKey, LogEntry};
@@ -8,8 +11,8 @@ use proofline_verifier::{EntryIndex, EntryKey, LogEntry};
 /// By how much a target's clock may be behind the collector's.
 const SKEW_NS: u64 = 60_000_000_000;
 
-/// What the intents say about an access. A later variant outweighs an earlier one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+/// What the intents say about an access.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Explained {
     /// No intent matches.
     No,
@@ -43,6 +46,8 @@ pub struct ReportedAccess {
     pub status: v1::OutcomeStatus,
     /// What the intents say.
     pub explained: Explained,
+    /// How far the deciding intent is from the access: whether it came later, by how long, and its entry. The nearest wins.
+    distance: Option<(bool, u64, Reverse<EntryIndex>)>,
 }
 
 /// Give it the targets' entries first, each once. Then give it the entries of [`Self::keys`], in any order.
@@ -92,6 +97,7 @@ impl ReportedAccesses {
                 status: access.status(),
                 resource: access.resource.unwrap_or_default().uri,
                 explained: Explained::No,
+                distance: None,
             });
         }
     }
@@ -123,7 +129,11 @@ impl ReportedAccesses {
         let keys = keys(event, credential, event.session.iter().map(|it| it.session_id.as_str()));
         for (_, place) in keys.filter_map(|key| self.by_key.get(&key)).flat_map(|of_key| of_key.range(times.clone())) {
             if let Some(access) = self.accesses.get_mut(*place).filter(|access| is_about(intent, access)) {
-                access.explained = access.explained.max(said);
+                // The last verdict before the access counts, so an earlier ALLOW does not hide what happened after a DENY.
+                let distance = (asked > access.unix_ns, asked.abs_diff(access.unix_ns), Reverse(entry.index));
+                if access.distance.is_none_or(|nearest| distance < nearest) {
+                    (access.explained, access.distance) = (said, Some(distance));
+                }
             }
         }
     }

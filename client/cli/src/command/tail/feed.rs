@@ -7,7 +7,7 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 use indicatif::ProgressBar;
-use proofline_client::{HeldError, ProvenReader};
+use proofline_client::{HeldError, ProvenReader, Reason};
 use proofline_proto::logs;
 use proofline_verifier::{Checkpoint, EntryIndex, LogEntry, LogHash, TreeHash as _, TrustError, escape, escape_json};
 use serde_json::json;
@@ -27,6 +27,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(250);
 /// A node that is cut off has no news, and does not say so.
 const ASK_ALL_EVERY: Duration = Duration::from_secs(5);
 const WARN_EVERY: Duration = Duration::from_mins(1);
+const ELSEWHERE: &str = "check --from, and that the files are from this ledger";
 
 struct Feed<'a> {
     connection: &'a Connection,
@@ -87,14 +88,22 @@ impl Feed<'_> {
         self.progress.suspend(|| anstream::eprintln!("{}", escape(text)));
     }
 
-    /// Holds the newest checkpoint of any node. The client then leaves a node that shows an older one.
+    /// Turns to the node with the newest trusted checkpoint.
     async fn ask_all(&self) -> Result<()> {
         let short = self.connection.in_short();
         let retry = proofline_client::RetryPolicy { within: Duration::from_secs(1), attempt: Duration::from_secs(1) };
         let nodes = (0..short.client.links().len()).filter_map(|place| short.client.pinned(place));
-        let notes = futures::future::join_all(nodes.map(|node| async move { node.with_retry(retry).checkpoint().await })).await;
-        for note in notes.into_iter().flatten().filter(|note| logs::note_size(note) > Some(self.next)) {
-            short.compare(&note).await.or_else(|error| if may_pass(&error) { Ok(()) } else { Err(error) })?;
+        let ask = async |node: proofline_client::Client| Some((node.with_retry(retry).checkpoint().await.ok()?, node));
+        let mut notes: Vec<_> = futures::future::join_all(nodes.map(ask)).await.into_iter().flatten().collect();
+        notes.retain(|(note, _)| logs::note_size(note) > Some(self.next));
+        notes.sort_by_key(|(note, _)| logs::note_size(note));
+        for (note, node) in notes {
+            match short.compare(&note).await {
+                // Clones of a client share the choice of a node.
+                Ok(()) => drop(short.client.clone().asking_first(node.link().endpoint())),
+                Err(error) if may_pass(&error) => (),
+                Err(error) => return Err(error),
+            }
         }
         Ok(())
     }
@@ -102,16 +111,17 @@ impl Feed<'_> {
     /// Writes everything up to the newest checkpoint. The policy, not a node, says where an earlier log ends.
     async fn advance(&mut self) -> Result<()> {
         let newest = self.connection.checked_checkpoint().await?.checkpoint;
-        ensure!(
-            self.next <= newest.size.0,
-            "the log ends at entry {}, before entry {}: check --from, and that the files are from this ledger",
-            newest.size,
-            self.next
-        );
+        ensure!(self.next <= newest.size.0, "the log ends at entry {}, before entry {}: {ELSEWHERE}", newest.size, self.next);
         for log in logs::log_of(self.next)..newest.log() {
             let ended = self.connection.ended_logs()?.into_iter().find(|it| it.number() == log);
             let ended =
                 ended.with_context(|| format!("the policy does not say where log {log} ends: run `proofline node policy --out FILE`"))?;
+            let ends_at = ended.last().size;
+            ensure!(
+                self.next <= ends_at.0 || ended.end().is_loss(),
+                "log {log} ends at entry {ends_at}, before entry {}: {ELSEWHERE}",
+                self.next
+            );
             self.write_until(ended.last()).await?;
             ended.end().lost_in_words().iter().for_each(|lost| self.say(lost));
             self.next = logs::first(log + 1);
@@ -146,8 +156,10 @@ impl Feed<'_> {
     }
 }
 
-/// Nodes come back, a witness cosigns a later checkpoint, and somebody renews the policy. A proven lie stays one.
+/// Nodes come back or catch up, a witness cosigns a later checkpoint, and somebody renews the policy. A proven lie stays one.
 fn may_pass(error: &anyhow::Error) -> bool {
     matches!(Exit::of(error), Exit::Unreachable | Exit::Undecided)
+        || exit::call_error(error)
+            .is_some_and(|it| it.is_retryable() || it.refusal().is_some_and(|it| it.reason == Reason::BeyondCheckpoint))
         || matches!(error.downcast_ref(), Some(HeldError::Untrusted(TrustError::QuorumNotMet { .. })))
 }
