@@ -65,7 +65,8 @@ impl Batches {
 
     /// Signs the first batches of one among `lanes` lanes.
     pub(crate) fn sign_ahead(mut self, lanes: usize) -> Result<Self> {
-        let batches = BATCHES_AHEAD.min(EVENTS_AHEAD / self.events_each.max(1)) / lanes.max(1);
+        // One lane alone sends much less.
+        let batches = BATCHES_AHEAD.min(EVENTS_AHEAD / self.events_each.max(1)) / lanes.max(4);
         for _ in 0..batches {
             let batch = self.sign()?;
             self.ahead.push_back(batch);

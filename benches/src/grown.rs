@@ -13,6 +13,7 @@ use crate::{
     growing::fill,
     latency::Tally,
     load::{Bench, RunningCluster},
+    usage::memory_mib,
 };
 
 /// Events in a batch while growing.
@@ -117,10 +118,4 @@ async fn session_proofs(admin: &Client, entries: u64) -> Result<Tally> {
         tally.add(asked.elapsed(), 1);
     }
     Ok(tally)
-}
-
-pub(crate) fn memory_mib(process: u32) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap_or_default();
-    line.split_whitespace().next().and_then(|kib| kib.parse::<u64>().ok()).unwrap_or(0) / 1024
 }

@@ -14,6 +14,9 @@ pub(crate) struct Row {
     pub(crate) events_per_second: f64,
     pub(crate) p50_ms: f64,
     pub(crate) p99_ms: f64,
+    /// Processor time of all nodes for one event.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) processor_us: Option<f64>,
     /// What else distinguishes the row.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(crate) note: String,
@@ -63,7 +66,22 @@ impl Tally {
     pub(crate) fn row(&self, nodes: u64, batch: usize, in_flight: usize, over: Duration) -> Row {
         #[expect(clippy::cast_precision_loss, reason = "fewer than 2^52 events")]
         let events_per_second = self.events as f64 / over.as_secs_f64();
-        Row { nodes, batch, in_flight, events_per_second, p50_ms: self.p50_ms(), p99_ms: self.p99_ms(), note: String::new() }
+        Row {
+            nodes,
+            batch,
+            in_flight,
+            events_per_second,
+            p50_ms: self.p50_ms(),
+            p99_ms: self.p99_ms(),
+            processor_us: None,
+            note: String::new(),
+        }
+    }
+
+    /// Divides processor time among the events.
+    #[expect(clippy::cast_precision_loss, reason = "fewer than 2^52 events")]
+    pub(crate) fn micros_each(&self, used: Duration) -> Option<f64> {
+        (self.events > 0).then(|| used.as_secs_f64() * 1e6 / self.events as f64)
     }
 }
 

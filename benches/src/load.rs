@@ -3,7 +3,10 @@
 use std::{
     collections::VecDeque,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
     time::{Duration, Instant, SystemTime},
 };
 
@@ -19,6 +22,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use crate::{
     batches::{Batches, Breadth},
     latency::{Row, Tally},
+    usage::Span,
 };
 
 const WARM_UP: Duration = Duration::from_secs(2);
@@ -38,6 +42,19 @@ pub(crate) struct Scenario {
     pub(crate) breadth: Breadth,
     /// Events a second that are offered; none: as many as are taken.
     pub(crate) offered: Option<u64>,
+}
+
+impl Scenario {
+    pub(crate) const USUAL: Self = Self {
+        nodes: 3,
+        batch: 100,
+        in_flight: 64,
+        tls: Tls::Off,
+        rules: Rules::None,
+        commitments: Commitments::AsShipped,
+        breadth: Breadth::Narrow,
+        offered: None,
+    };
 }
 
 /// Whether rules decide on what is appended.
@@ -60,20 +77,13 @@ pub(crate) enum Commitments {
 /// Milliseconds between two commitments where there should be none: longer than what is measured.
 const NEVER_MS: u64 = 60_000;
 
-const PACK: &str = include_str!("../../client/rules/proofline.cedar");
+pub(crate) const PACK: &str = include_str!("../../client/rules/proofline.cedar");
 
 /// Where and how long to measure.
 #[derive(Clone, Debug)]
 pub(crate) struct Bench {
     data: PathBuf,
     pub(crate) over: Duration,
-}
-
-/// When a measurement begins and ends.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Span {
-    pub(crate) from: Instant,
-    pub(crate) to: Instant,
 }
 
 impl Bench {
@@ -97,22 +107,55 @@ impl Bench {
     }
 
     async fn cluster_with(&self, nodes: u64, tls: Tls, commitments: Commitments) -> Result<RunningCluster> {
+        let settings = |plan: &Plan| match commitments {
+            Commitments::AsShipped => Ok(()),
+            Commitments::Every(milliseconds) => plan.commit_every(milliseconds),
+            Commitments::None => plan.commit_every(NEVER_MS),
+        };
+        self.cluster_of(Binaries::beside_current()?, nodes, tls, settings).await
+    }
+
+    pub(crate) async fn cluster_of(
+        &self,
+        build: Binaries,
+        nodes: u64,
+        tls: Tls,
+        settings: impl Fn(&Plan) -> Result<()>,
+    ) -> Result<RunningCluster> {
         let directory = tempfile::tempdir_in(&self.data)?;
         let plan = Plan::create(&directory.path().join("cluster"), nodes, tls)?;
-        match commitments {
-            Commitments::AsShipped => (),
-            Commitments::Every(milliseconds) => plan.commit_every(milliseconds)?,
-            Commitments::None => plan.commit_every(NEVER_MS)?,
-        }
-        Ok(RunningCluster { cluster: Cluster::found(plan, Binaries::beside_current()?).await?, _directory: directory })
+        settings(&plan)?;
+        Ok(RunningCluster { cluster: Cluster::found(plan, build).await?, collectors: AtomicUsize::new(0), _directory: directory })
     }
 
     pub(crate) async fn run(&self, scenario: Scenario) -> Result<Row> {
         let running = self.cluster_with(scenario.nodes, scenario.tls, scenario.commitments).await?;
         let client = running.client("admin")?;
         if scenario.rules == Rules::Pack {
-            running.activate(&client).await?;
+            running.activate(&client, PACK).await?;
         }
+        let mut row = self.load(&running, scenario).await?;
+        if scenario.tls == Tls::Mutual {
+            "mutual TLS".clone_into(&mut row.note);
+        }
+        if scenario.rules == Rules::Pack {
+            "rules".clone_into(&mut row.note);
+        }
+        if scenario.breadth == Breadth::Wide {
+            row.note.push_str(if row.note.is_empty() { "wide" } else { ", wide" });
+        }
+        if scenario.commitments == Commitments::None {
+            row.note.push_str(if row.note.is_empty() { "no commitments" } else { ", no commitments" });
+        } else if scenario.nodes > 1 {
+            let (behind, caught_up) = running.catch_up(&client).await?;
+            eprintln!("state commitments: {behind} entries behind at the end, caught up {:.1} s later", caught_up.as_secs_f64());
+        }
+        Ok(row)
+    }
+
+    /// Puts the load of a scenario on a cluster that is set up.
+    pub(crate) async fn load(&self, running: &RunningCluster, scenario: Scenario) -> Result<Row> {
+        let client = running.client("admin")?;
         let lanes_needed = if scenario.batch == 1 { scenario.in_flight } else { scenario.in_flight.min(STREAMS_MAX) };
         let lanes = running.lanes(&client, lanes_needed).await?;
         let window = if scenario.offered.is_some() { 1 } else { scenario.in_flight / lanes.len() };
@@ -132,37 +175,28 @@ impl Bench {
                 tokio::spawn(if scenario.batch == 1 { Either::Left(load.unary()) } else { Either::Right(load.stream()) })
             })
             .collect();
+        let used = span.processor_time(&running.processes()).await;
         let mut total = Tally::new();
         for load in loads {
             total.merge(&load.await??);
         }
-        let mut row = total.row(scenario.nodes, scenario.batch, scenario.in_flight, self.over);
-        if scenario.tls == Tls::Mutual {
-            "mutual TLS".clone_into(&mut row.note);
-        }
-        if scenario.rules == Rules::Pack {
-            "rules".clone_into(&mut row.note);
-        }
-        if scenario.breadth == Breadth::Wide {
-            row.note.push_str(if row.note.is_empty() { "wide" } else { ", wide" });
-        }
-        if scenario.commitments == Commitments::None {
-            row.note.push_str(if row.note.is_empty() { "no commitments" } else { ", no commitments" });
-        } else if scenario.nodes > 1 {
-            let (behind, caught_up) = running.catch_up(&client).await?;
-            eprintln!("state commitments: {behind} entries behind at the end, caught up {:.1} s later", caught_up.as_secs_f64());
-        }
-        Ok(row)
+        Ok(Row { processor_us: total.micros_each(used), ..total.row(scenario.nodes, scenario.batch, scenario.in_flight, self.over) })
     }
 }
 
 /// A cluster and its directory; both go with it.
 pub(crate) struct RunningCluster {
     pub(crate) cluster: Cluster,
+    /// Registered so far.
+    collectors: AtomicUsize,
     _directory: tempfile::TempDir,
 }
 
 impl RunningCluster {
+    pub(crate) fn processes(&self) -> Vec<u32> {
+        (0..self.cluster.plan.nodes.len()).filter_map(|place| self.cluster.process_id(place)).collect()
+    }
+
     /// Connects as an identity, to the leader: a collector that was told where it is.
     pub(crate) fn client(&self, identity: &str) -> Result<Client> {
         Ok(Client::connect(&Profile::load(&self.cluster.plan.profile(identity))?, RetryPolicy::default())?)
@@ -189,8 +223,8 @@ impl RunningCluster {
     /// Registers as many collectors as `count` lanes need and opens the lanes, each collector on a connection of its own.
     pub(crate) async fn lanes(&self, admin: &Client, count: usize) -> Result<Vec<(Client, VolatileLane)>> {
         let mut lanes = Vec::with_capacity(count);
-        for number in 0..count.div_ceil(LANES) {
-            let name = format!("bench-{number}");
+        for _ in 0..count.div_ceil(LANES) {
+            let name = format!("bench-{}", self.collectors.fetch_add(1, Ordering::Relaxed));
             let key = Arc::new(self.register(admin, &name).await?);
             let client = self.at_leader(&name).await?;
             for lane in 0..LANES.min(count - lanes.len()) {
@@ -220,8 +254,8 @@ impl RunningCluster {
         }
     }
 
-    /// Puts the pack in force, and registers the server that the load's events name.
-    pub(crate) async fn activate(&self, admin: &Client) -> Result<()> {
+    /// Puts rules in force, and registers the server that the load's events name.
+    pub(crate) async fn activate(&self, admin: &Client, rules: &str) -> Result<()> {
         let server = v1::RegisterServer {
             tenant_id: TENANT.to_owned(),
             server_id: crate::events::SERVER.to_owned(),
@@ -230,7 +264,7 @@ impl RunningCluster {
         };
         self.govern(admin, &["alice"], v1::command::Action::RegisterServer(server)).await?;
         let activation = v1::ActivateRules {
-            rules: PACK.to_owned(),
+            rules: rules.to_owned(),
             engine: proofline_ledger::ENGINE.to_owned(),
             simulation_digest: vec![0; 32],
             denies_everything: false,

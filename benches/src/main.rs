@@ -1,15 +1,18 @@
 //! Measures Proofline over its public API, beside etcd and PostgreSQL on the same disk in the same run.
 
 mod batches;
+mod compare;
 mod conditions;
 mod etcd;
 mod events;
 mod growing;
 mod grown;
 mod hooks;
+mod immudb;
 mod latency;
 mod load;
 mod overload;
+mod peer;
 mod postgres;
 mod questions;
 mod relay;
@@ -17,6 +20,7 @@ mod report;
 mod revoke;
 mod telemetry;
 mod upkeep;
+mod usage;
 
 use std::{path::PathBuf, time::Duration};
 
@@ -57,6 +61,9 @@ enum Command {
         #[arg(long, default_value_t = 5)]
         seconds: u64,
     },
+    /// Measure this build in turns with other builds, etcd and immudb, and print the medians
+    #[command(after_help = "Example:\n  proofline-bench compare --etcd etcd --build ../before/target/release")]
+    Compare(compare::Comparison),
     /// Run one scenario
     Load {
         /// Number of nodes
@@ -175,6 +182,7 @@ enum Command {
 async fn main() -> Result<()> {
     match Cli::parse().command {
         Command::Run { data, out, seconds } => run(&Bench::new(data, Duration::from_secs(seconds))?, &out).await,
+        Command::Compare(comparison) => comparison.run().await,
         Command::Load { nodes, batch, in_flight, tls, rules, no_commitments, commit_every, wide, offered, data, seconds } => {
             let rules = if rules { Rules::Pack } else { Rules::None };
             let tls = if tls { Tls::Mutual } else { Tls::Off };
@@ -230,9 +238,7 @@ fn whole(rate: f64) -> u64 {
 
 /// The rows of the table, cheap ones first.
 fn scenarios() -> Vec<Scenario> {
-    let (rules, commitments) = (Rules::None, Commitments::AsShipped);
-    let usual =
-        Scenario { nodes: 3, batch: 100, in_flight: 64, tls: Tls::Off, rules, commitments, breadth: Breadth::Narrow, offered: None };
+    let usual = Scenario::USUAL;
     let shapes = [(1, 1), (1, 16), (1, 64), (1, 256), (100, 16), (100, 64), (1000, 8), (1000, 32)];
     let plain = [3, 1].into_iter().flat_map(|nodes| shapes.map(move |(batch, in_flight)| Scenario { nodes, batch, in_flight, ..usual }));
     let loaded = Scenario { tls: Tls::Mutual, ..usual };
@@ -251,7 +257,7 @@ async fn run(bench: &Bench, out: &std::path::Path) -> Result<()> {
     let revoked = revoke::measure(bench, whole(offered), 300).await?;
     report::print_revoked(&revoked);
     results.revoked = Some(revoked);
-    results.etcd = etcd::measure(bench).await?;
+    results.etcd = etcd::measure(bench, "etcd".as_ref(), &[1, 16, 64, 256]).await?;
     report::print_rows("etcd, one put per event", &results.etcd);
     results.postgres = postgres::measure(bench).await?;
     report::print_rows("PostgreSQL, one node", &results.postgres);

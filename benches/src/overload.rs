@@ -13,8 +13,8 @@ use tonic::Code;
 
 use crate::{
     batches::{Batches, Breadth},
-    grown::memory_mib,
-    load::{Bench, Commitments, Rules, RunningCluster, Scenario, Span},
+    load::{Bench, Commitments, Rules, RunningCluster, Scenario},
+    usage::{Span, memory_mib},
 };
 
 /// Events of a batch.

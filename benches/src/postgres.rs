@@ -13,10 +13,11 @@ use futures::SinkExt as _;
 use tokio_postgres::{Client, Config, NoTls};
 
 use crate::{
-    etcd::free_ports,
     events::Template,
     latency::{Row, Tally},
-    load::{Bench, Span},
+    load::Bench,
+    peer::free_ports,
+    usage::Span,
 };
 
 const TABLE: &str = "create table audit (id bigserial primary key, at timestamptz not null default now(), session text not null, event bytea not null); \

@@ -11,9 +11,10 @@ use proofline_verifier::{Integrity, Policy, verify};
 use crate::{
     events::Template,
     growing::fill,
-    grown::{memory_mib, wait_published},
+    grown::wait_published,
     latency::Tally,
     load::{Bench, RunningCluster},
+    usage::memory_mib,
 };
 
 /// Events in a batch while growing.
@@ -83,7 +84,7 @@ pub(crate) async fn grow_and_ask(bench: &Bench, running: &RunningCluster, of: Gr
 }
 
 /// Deals events out to the sessions in turn; those of the session that is exported come among them.
-async fn grow(client: &Client, mut lane: VolatileLane, of: Grown) -> Result<()> {
+pub(crate) async fn grow(client: &Client, mut lane: VolatileLane, of: Grown) -> Result<()> {
     let every = of.entries / of.exported.max(1);
     let exported = Template::of(EXPORTED, "agent-7", "file:///srv/app/exported.toml");
     let template = |number: u64| {

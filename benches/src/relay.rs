@@ -19,10 +19,10 @@ use serde_json::{Value, json};
 use tokio::net::TcpStream;
 
 use crate::{
-    grown::memory_mib,
     latency::{Row, Tally},
-    load::{Bench, Span},
+    load::Bench,
     telemetry,
+    usage::{Span, memory_mib},
 };
 
 /// One caller shows what the relay adds, many what it takes.

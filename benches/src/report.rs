@@ -23,7 +23,7 @@ pub(crate) fn print_conditions(of: &Conditions) {
     );
 }
 
-const HEAD: &str = "nodes  batch  in flight     events/s    p50 ms    p99 ms";
+const HEAD: &str = "nodes  batch  in flight     events/s    p50 ms    p99 ms  CPU µs/event";
 
 pub(crate) fn print_rows(title: &str, rows: &[Row]) {
     println!("\n{title}\n{HEAD}");
@@ -40,10 +40,17 @@ pub(crate) fn print_last(title: &str, rows: &[Row]) {
     }
 }
 
-fn print_row(row: &Row) {
+pub(crate) fn print_row(row: &Row) {
     println!(
-        "{:>5}  {:>5}  {:>9}  {:>11.0}  {:>8.2}  {:>8.2}  {}",
-        row.nodes, row.batch, row.in_flight, row.events_per_second, row.p50_ms, row.p99_ms, row.note
+        "{:>5}  {:>5}  {:>9}  {:>11.0}  {:>8.2}  {:>8.2}  {:>12}  {}",
+        row.nodes,
+        row.batch,
+        row.in_flight,
+        row.events_per_second,
+        row.p50_ms,
+        row.p99_ms,
+        row.processor_us.map(|it| format!("{it:.1}")).unwrap_or_default(),
+        row.note
     );
 }
 

@@ -37,7 +37,7 @@ pub(crate) struct Revoked {
 pub(crate) async fn measure(bench: &Bench, events_per_second: u64, sessions: u64) -> Result<Revoked> {
     let running = bench.cluster(3, Tls::Off).await?;
     let admin = running.client("admin")?;
-    running.activate(&admin).await?;
+    running.activate(&admin, crate::load::PACK).await?;
     let stop = CancellationToken::new();
     let mut loads = Vec::new();
     for (number, (client, lane)) in running.lanes(&admin, STREAMS).await?.into_iter().enumerate() {

@@ -1,0 +1,53 @@
+//! immudb with one synchronous replica on the same disk: a transaction for each batch.
+
+use std::{path::Path, process::Command};
+
+use anyhow::{Context as _, Result};
+use prost::Message;
+
+use crate::{
+    latency::Row,
+    load::Bench,
+    peer::{Caller, Pair, Servers, free_ports, when_ready},
+};
+
+/// As many transactions as it takes at once.
+const IN_FLIGHT: usize = 30;
+/// User and password of a new server.
+const ADMIN: &str = "immudb";
+
+#[derive(Clone, PartialEq, Message)]
+struct Set {
+    #[prost(message, repeated, tag = "1")]
+    pairs: Vec<Pair>,
+}
+
+pub(crate) async fn measure(bench: &Bench, program: &Path, batch: usize) -> Result<Row> {
+    let (mut servers, ports) = (Servers::new(bench)?, free_ports(2)?);
+    let primary = *ports.first().context("no port")?;
+    let of_replica = [
+        "is-replica",
+        "primary-host=127.0.0.1",
+        &format!("primary-port={primary}"),
+        &format!("primary-username={ADMIN}"),
+        &format!("primary-password={ADMIN}"),
+    ];
+    for (port, replication) in ports.iter().zip([&["sync-acks=1"][..], &of_replica]) {
+        servers.start(
+            Command::new(program)
+                .args(["--address=127.0.0.1", &format!("--port={port}"), "--replication-sync-enabled"])
+                .args(replication.iter().map(|option| format!("--replication-{option}")))
+                .args(["--metrics-server=false", "--pgsql-server=false", "--web-server=false", "--dir"])
+                .arg(servers.next_directory()),
+        )?;
+        // A replica that finds no primary waits a long time before it tries again.
+        when_ready(async || Caller::to(primary)?.call::<()>("/immudb.schema.ImmuService/Health", ()).await).await?;
+    }
+    let mut caller = Caller::to(primary)?;
+    // The request has the fields of a pair, and the answer begins as a string does.
+    let token: String = caller.call("/immudb.schema.ImmuService/Login", Pair { key: ADMIN.into(), value: ADMIN.into() }).await?;
+    caller.metadata.insert("authorization", token.parse()?);
+    let set = "/immudb.schema.ImmuService/Set";
+    when_ready(async || caller.call::<()>(set, Set { pairs: vec![Pair { key: "ready".into(), value: "yes".into() }] }).await).await?;
+    servers.load(bench, (&caller, set), (batch, IN_FLIGHT), |pairs| Set { pairs }).await
+}

@@ -1,0 +1,148 @@
+//! What the key-value stores that Proofline is compared with have in common: processes, gRPC calls, and the load.
+
+use std::{
+    net::{Ipv4Addr, TcpListener},
+    path::PathBuf,
+    process::{Child, Command, Stdio},
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context as _, Result};
+use hyper_util::rt::TokioIo;
+use proofline_client::Gathering;
+use prost::{Message, bytes::Bytes};
+use tokio::net::TcpStream;
+use tonic::{
+    metadata::MetadataMap,
+    transport::{Channel, Endpoint},
+};
+
+use crate::{
+    events::Template,
+    latency::{Row, Tally},
+    load::Bench,
+};
+
+const READY_WITHIN: Duration = Duration::from_secs(60);
+
+/// The first fields of etcd's `PutRequest`, and of immudb's `KeyValue`.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Pair {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub(crate) key: Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub(crate) value: Bytes,
+}
+
+#[derive(Clone)]
+pub(crate) struct Caller {
+    channel: Channel,
+    pub(crate) metadata: MetadataMap,
+}
+
+impl Caller {
+    pub(crate) fn to(port: u16) -> Result<Self> {
+        // As Proofline's own client connects: small calls that are made together leave together.
+        let connect = tower::service_fn(move |_| async move {
+            let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await?;
+            stream.set_nodelay(true)?;
+            std::io::Result::Ok(TokioIo::new(Gathering(stream)))
+        });
+        let channel = Endpoint::from_shared(format!("http://127.0.0.1:{port}"))?.connect_with_connector_lazy(connect);
+        Ok(Self { channel, metadata: MetadataMap::new() })
+    }
+
+    pub(crate) async fn call<A: Message + Default + 'static>(&self, path: &'static str, message: impl Message + 'static) -> Result<A> {
+        let mut client = tonic::client::Grpc::new(self.channel.clone());
+        client.ready().await?;
+        let request = tonic::Request::from_parts(self.metadata.clone(), tonic::Extensions::new(), message);
+        let answer = client.unary(request, http::uri::PathAndQuery::from_static(path), tonic_prost::ProstCodec::default());
+        Ok(answer.await.context(path)?.into_inner())
+    }
+}
+
+/// Processes and their directory; both go with it.
+pub(crate) struct Servers {
+    children: Vec<Child>,
+    directory: tempfile::TempDir,
+}
+
+impl Drop for Servers {
+    fn drop(&mut self) {
+        for child in &mut self.children {
+            // Already gone is fine.
+            let _ = child.kill();
+            let _ = child.wait();
+        }
+    }
+}
+
+impl Servers {
+    pub(crate) fn new(bench: &Bench) -> Result<Self> {
+        Ok(Self { children: Vec::new(), directory: tempfile::tempdir_in(bench.data())? })
+    }
+
+    /// Returns the data directory of the next server.
+    pub(crate) fn next_directory(&self) -> PathBuf {
+        self.directory.path().join(self.children.len().to_string())
+    }
+
+    pub(crate) fn start(&mut self, command: &mut Command) -> Result<()> {
+        let child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
+        self.children.push(child.with_context(|| format!("cannot start {}", command.get_program().display()))?);
+        Ok(())
+    }
+
+    /// Keeps calls in flight, each of which writes `batch` events under new keys.
+    pub(crate) async fn load<M: Message + 'static>(
+        &self,
+        bench: &Bench,
+        (caller, path): (&Caller, &'static str),
+        (batch, in_flight): (usize, usize),
+        request: fn(Vec<Pair>) -> M,
+    ) -> Result<Row> {
+        let span = bench.span();
+        let writer = |number: usize| {
+            let (caller, template) = (caller.clone(), Template::new(&format!("session-{number:03}-0")));
+            tokio::spawn(async move {
+                let mut tally = Tally::new();
+                let mut pairs = (0_u128..).map(|count| Pair {
+                    key: format!("{batch}x{in_flight}/{number:03}/{count:012}").into(),
+                    value: template.event((number as u128) << 64 | count),
+                });
+                loop {
+                    let (request, sent) = (request(pairs.by_ref().take(batch).collect()), Instant::now());
+                    caller.call::<()>(path, request).await?;
+                    match Instant::now() {
+                        now if now >= span.to => return anyhow::Ok(tally),
+                        now if now >= span.from => tally.add(now - sent, batch as u64),
+                        _ => (),
+                    }
+                }
+            })
+        };
+        let writers: Vec<_> = (0..in_flight).map(writer).collect();
+        let used = span.processor_time(&self.children.iter().map(Child::id).collect::<Vec<_>>()).await;
+        let mut total = Tally::new();
+        for writer in writers {
+            total.merge(&writer.await??);
+        }
+        Ok(Row { processor_us: total.micros_each(used), ..total.row(self.children.len() as u64, batch, in_flight, bench.over) })
+    }
+}
+
+/// Tries until servers that have just started answer.
+pub(crate) async fn when_ready<T>(attempt: impl AsyncFn() -> Result<T>) -> Result<T> {
+    let until = Instant::now() + READY_WITHIN;
+    loop {
+        match tokio::time::timeout_at(until.into(), attempt()).await.context("the servers do not answer")? {
+            Err(_) if Instant::now() + Duration::from_secs(1) < until => tokio::time::sleep(Duration::from_millis(100)).await,
+            result => return result,
+        }
+    }
+}
+
+pub(crate) fn free_ports(count: usize) -> Result<Vec<u16>> {
+    let held: Vec<TcpListener> = (0..count).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<Result<_, _>>()?;
+    held.iter().map(|listener| Ok(listener.local_addr()?.port())).collect()
+}
