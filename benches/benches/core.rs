@@ -206,6 +206,7 @@ fn signatures(criterion: &mut Criterion) {
         group.throughput(Throughput::Elements(count as u64));
         group.bench_function(format!("check {count} together"), |bench| bench.iter(|| black_box(signed::check_together(&claims[..count]))));
     }
+    group.bench_function("check 64 of one key together", |bench| bench.iter(|| black_box(signed::check_together(&[claims[0]; 64]))));
     group.finish();
 }
 

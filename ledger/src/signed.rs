@@ -1,6 +1,8 @@
 //! The fixed layouts that keys sign, and how signatures are checked: with `verify_strict`, and many at once where
 //! somebody else has done so already.
 
+mod combined;
+
 use std::cell::RefCell;
 use std::collections::HashMap;
 
@@ -204,10 +206,7 @@ pub fn check_together(claims: &[Claim<'_>]) -> Signed {
     let parsed = claims.iter().map(|claim| claim.parse().filter(|(key, _)| !key.is_weak()));
     let Some((keys, signatures)) = parsed.collect::<Option<(Vec<_>, Vec<_>)>>() else { return Signed::Forged };
     let messages: Vec<&[u8]> = claims.iter().map(|claim| claim.message).collect();
-    match ed25519_dalek::verify_batch(&messages, &signatures, &keys) {
-        Ok(()) => Signed::Authentic,
-        Err(_) => Signed::Forged,
-    }
+    if combined::holds(&messages, &signatures, &keys) { Signed::Authentic } else { Signed::Forged }
 }
 
 /// Tells whether a key may be registered: a canonical point that is not of small order.

@@ -74,13 +74,22 @@ impl Guard {
                 Some("unless") => Self::Not(Box::new(body)),
                 Some(_) | None => Self::Open,
             };
-            Self::And(Box::new(before), Box::new(body))
+            Self::and(before, body)
         })
     }
 
     /// Tells whether the rule may match, or err, over facts.
     pub(super) fn may_match(&self, facts: &Facts) -> bool {
         self.known(facts) != Known::False
+    }
+
+    /// Nests to the right, so that the first operand, which mostly decides, is one step away. The order stays.
+    fn and(left: Self, right: Self) -> Self {
+        match left {
+            Self::Always => right,
+            Self::And(first, rest) => Self::And(first, Box::new(Self::and(*rest, right))),
+            left => Self::And(Box::new(left), Box::new(right)),
+        }
     }
 
     fn read(json: &Json) -> Self {
@@ -95,7 +104,7 @@ impl Guard {
             operands.map_or(Self::Open, |(left, right)| join(left, right))
         };
         match operator.as_str() {
-            "&&" => both(Self::And),
+            "&&" => both(|left, right| Self::and(*left, *right)),
             "||" => both(Self::Or),
             "!" => side("arg").map_or(Self::Open, |it| Self::Not(Box::new(Self::read(it)))),
             "==" => compare(Self::Equal),

@@ -100,6 +100,9 @@ pub(super) fn report<S: Store>(
     let Some(Body::ActionIntent(intent)) = &event.body else { return Ok(None) };
     let tool = intent.tool.as_ref();
     let id = tool.map_or("", |tool| tool.call_id.as_str());
+    if id.is_empty() && intent.action_digest.len() != DIGEST_BYTES {
+        return Ok(None);
+    }
     let reporter = Reporter { vantage: event.vantage, protocol: sets::short(event.correlation.as_ref().map_or("", |it| &it.protocol)) };
     let open = |key: RowKey| -> Result<_, StoreFault> {
         let mut calls = Vec::new();
