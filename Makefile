@@ -16,7 +16,7 @@ export PROOFLINE_VERSION := $(VERSION)$(if $(PROOFLINE_COMMIT), ($(PROOFLINE_COM
 # The programs that are shipped. They are chosen out of the workspace, not built by package: so the tests link the same libraries.
 PROGRAMS := --workspace --bin proofline --bin proofline-node --bin proofline-relay --bin proofline-cluster --bin proofline-verify --bin proofline-witness
 
-.PHONY: help setup build demo test check fmt clippy wasm browser outside bench-console alone python typescript released kills package package-test bench bench-core jepsen succession fuzz
+.PHONY: help setup build demo test check fmt clippy wasm browser outside bench-console alone python typescript released kills package package-test bench bench-compare bench-core jepsen succession fuzz
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -111,3 +111,8 @@ bench: ## measure beside etcd and PostgreSQL (under 15 minutes), write bench-res
 	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh bench
 	cargo build --workspace --release --bin proofline-bench --bin proofline-node
 	$(CARGO_TARGET_DIR)/release/proofline-bench run
+
+bench-compare: ## measure in turns with etcd, or with what WITH names (docs/PERFORMANCE.md)
+	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh bench
+	cargo build --workspace --release --bin proofline-bench --bin proofline-node
+	$(CARGO_TARGET_DIR)/release/proofline-bench compare $(or $(WITH),--etcd etcd)

@@ -16,6 +16,7 @@ mod opening;
 mod recent;
 mod record;
 mod records;
+mod unsynced;
 mod writer;
 
 use std::{fmt::Debug, ops::RangeBounds, sync::Arc, thread::JoinHandle};
@@ -26,7 +27,7 @@ use openraft::{
     storage::{LogFlushed, RaftLogStorage},
 };
 
-pub use self::{error::JournalError, extent::LogExtent, record::RecordDamage, writer::FlushState};
+pub use self::{error::JournalError, extent::LogExtent, record::RecordDamage, unsynced::Unsynced, writer::FlushState};
 use self::{
     mark::HighWater,
     recent::{Recent, RecentWriter, payload_bytes},
@@ -46,6 +47,7 @@ pub struct Journal {
     // Kept so that the directory stays locked as long as somebody writes to it.
     dir: DataDir,
     committed: Option<LogId<u64>>,
+    unsynced: Unsynced,
 }
 
 /// What a directory shows of a journal, before it is opened.
@@ -97,8 +99,14 @@ impl Journal {
         let committed = opened.committed;
         let writer = Writer::new(opened, RecentWriter::new(recent.clone()), flush_state, failures);
         let reader = JournalReader { records: Arc::clone(&writer.records), recent, bounds: Arc::clone(&writer.bounds) };
+        let unsynced = Unsynced(writer.unsynced.subscribe());
         let (writer, thread) = writer.start()?;
-        Ok((Self { reader, writer, dir: dir.clone(), committed }, thread))
+        Ok((Self { reader, writer, dir: dir.clone(), committed, unsynced }, thread))
+    }
+
+    /// Returns what a commit must wait for before another node hears of it.
+    pub fn unsynced(&self) -> Unsynced {
+        self.unsynced.clone()
     }
 
     /// Returns a reader.
@@ -267,7 +275,8 @@ impl RaftLogStorage<TypeConfig> for Journal {
     ///
     /// Raft asks once, at the start. With the leadership it would go on as leader of the same term without an election, and
     /// answer linearizable reads from a state that has not caught up with what was acknowledged before the restart. As a
-    /// candidate of that term it must win a new term, and commit an entry of it, first.
+    /// candidate of that term it must win a new term, and commit an entry of it, first. That also keeps it from reusing the id of an
+    /// entry that it sent ahead and then lost.
     async fn read_vote(&mut self) -> Result<Option<Vote<u64>>, StorageError<u64>> {
         let vote = self.reader.bounds().vote;
         Ok(vote.map(|vote| match vote.leader_id.node_id == self.dir.identity().node_id {
@@ -277,6 +286,7 @@ impl RaftLogStorage<TypeConfig> for Journal {
     }
 
     async fn save_committed(&mut self, committed: Option<LogId<u64>>) -> Result<(), StorageError<u64>> {
+        self.unsynced.wait_for(committed).await.map_err(|error| writing(&error))?;
         self.committed = committed;
         let Some(committed) = committed else { return Ok(()) };
         self.writer.leave(Command::SaveCommitted(committed)).await.map_err(|error| writing(&error))
@@ -291,8 +301,12 @@ impl RaftLogStorage<TypeConfig> for Journal {
         I: IntoIterator<Item = Entry<TypeConfig>> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let entries = entries.into_iter().collect();
-        self.writer.run(Command::Append(entries)).await.map_err(|error| writing(&error))?;
+        let entries: Vec<_> = entries.into_iter().collect();
+        let written = match Unsynced::is_allowed(&entries, self.reader.bounds().vote, self.dir.identity().node_id) {
+            true => self.writer.append_ahead(entries).await,
+            false => self.writer.run(Command::Append(entries)).await,
+        };
+        written.map_err(|error| writing(&error))?;
         callback.log_io_completed(Ok(()));
         Ok(())
     }

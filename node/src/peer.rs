@@ -7,6 +7,7 @@
 //! here for Raft's part.
 
 pub mod convert;
+mod gated;
 mod inbound;
 mod network;
 mod reach;
@@ -17,6 +18,7 @@ use thiserror::Error;
 
 pub(crate) use self::reach::root_cause;
 pub use self::{
+    gated::Gated,
     inbound::{append_entries, arrivals, install_snapshot, request_vote},
     network::{MESSAGE_BYTES_MAX, PeerConnection, PeerNetwork, give_signs_of_life},
     transfer::TransferError,

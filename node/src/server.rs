@@ -42,7 +42,7 @@ use crate::{
     neighbours::{self, Round},
     outlets::Dispatcher,
     payloads::{Keeper, Payloads, Repair, Vault, VaultError},
-    peer::PeerNetwork,
+    peer::{Gated, PeerNetwork},
     peers::Peers,
     proposer::{self, Gates},
     published::{Published, watch_published},
@@ -150,6 +150,7 @@ impl Storage {
             .map_err(|error| NodeError::Raft(error.to_string()))?;
         let raft_leads = Leads::default();
         let network = PeerNetwork::new(secure.transport.clone(), raft_leads.clone(), directories.clone());
+        let network = Gated { network, unsynced: journal.unsynced() };
         let raft = Raft::new(config.node_id, Arc::new(raft_config), network, journal, machine)
             .await
             .map_err(|error| NodeError::Raft(error.to_string()))?;

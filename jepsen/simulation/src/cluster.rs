@@ -41,6 +41,10 @@ const STACK_BYTES: usize = 16 << 20;
 pub enum Planted {
     /// The log says that entries are on the disk before they are.
     AcknowledgedBeforeSync,
+    /// A leader counts its own copy of an entry while it still syncs it.
+    CommittedBeforeOwnSync,
+    /// A leader waits for that sync itself, but tells the followers of the commit before.
+    AnnouncedBeforeOwnSync,
     /// A vote is kept in memory only.
     VoteNotPersisted,
     /// Who installs a snapshot forgets which batches there were.

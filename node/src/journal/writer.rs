@@ -4,6 +4,8 @@
 //! disk: first the database's fsync, then the mark. (The mark in parallel could outlive a lost tail and stop a healthy
 //! node.) After the first failed write nothing is written any more, because nobody knows what the disk then holds: the
 //! thread reports the failure and ends, and `main` ends the process.
+//!
+//! A leader does not wait for the answer to its own append: see `unsynced`.
 
 use std::{
     sync::Arc,
@@ -12,7 +14,7 @@ use std::{
 
 use arc_swap::ArcSwap;
 use openraft::{Entry, LogId, Vote};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 
 use super::{
     JournalError,
@@ -47,6 +49,8 @@ pub(super) struct Bounds {
 
 pub(super) enum Command {
     Append(Vec<Entry<TypeConfig>>),
+    /// An append that says when readers see it.
+    AppendAhead(Vec<Entry<TypeConfig>>, oneshot::Sender<()>),
     SaveVote(Vote<u64>),
     SaveCommitted(LogId<u64>),
     Truncate(LogId<u64>),
@@ -71,6 +75,15 @@ impl WriterHandle {
         answer.await.map_err(|_| JournalError::Stopped)?
     }
 
+    /// On return: readers see the entry, and [`super::Unsynced`] names it until it is on the disk.
+    pub(super) async fn append_ahead(&self, entries: Vec<Entry<TypeConfig>>) -> Result<(), JournalError> {
+        let (shown, is_shown) = oneshot::channel();
+        tokio::select! {
+        Ok(()) = is_shown => Ok(()),
+        ended = self.run(Command::AppendAhead(entries, shown)) => ended,
+        }
+    }
+
     /// Leaves `command` with the thread without waiting for it; a failure is reported by the thread.
     pub(super) async fn leave(&self, command: Command) -> Result<(), JournalError> {
         let (done, _) = oneshot::channel();
@@ -85,6 +98,7 @@ pub(super) struct Writer {
     pub(super) bounds: Arc<ArcSwap<Bounds>>,
     pub(super) flush_state: FlushState,
     pub(super) failures: FailureReporter,
+    pub(super) unsynced: watch::Sender<Option<u64>>,
     state: State,
 }
 
@@ -114,7 +128,7 @@ impl Writer {
         let Opened { records, high_water, vote, purged, tip, sizes, committed: _ } = opened;
         let state = State { vote, purged, tip, sizes, removals: 0 };
         let bounds = Arc::new(ArcSwap::from_pointee(state.bounds()));
-        Self { records: Arc::new(records), high_water, recent, bounds, flush_state, failures, state }
+        Self { records: Arc::new(records), high_water, recent, bounds, flush_state, failures, unsynced: watch::Sender::new(None), state }
     }
 
     /// Starts the thread.
@@ -156,7 +170,8 @@ impl Writer {
 
     fn carry_out(&mut self, command: Command) -> Result<(), JournalError> {
         match command {
-            Command::Append(entries) => self.append(entries),
+            Command::Append(entries) => self.append(entries, None),
+            Command::AppendAhead(entries, shown) => self.append(entries, Some(shown)),
             Command::SaveVote(vote) => self.save_vote(vote),
             Command::SaveCommitted(committed) => self.records.save_committed(&committed),
             Command::Truncate(since) => self.truncate(&since),
@@ -166,7 +181,7 @@ impl Writer {
 
     /// On return: the entries and the mark over them are on the disk. A crash before leaves the mark lower than the log,
     /// which is the harmless order.
-    fn append(&mut self, entries: Vec<Entry<TypeConfig>>) -> Result<(), JournalError> {
+    fn append(&mut self, mut entries: Vec<Entry<TypeConfig>>, shown: Option<oneshot::Sender<()>>) -> Result<(), JournalError> {
         let mut tip = self.state.tip;
         let mut encoded = Vec::with_capacity(entries.len());
         for entry in &entries {
@@ -179,10 +194,19 @@ impl Writer {
             encoded.push((got, bytes));
         }
         let sizes: Vec<usize> = encoded.iter().map(|(_, bytes)| bytes.len()).collect();
+        if let Some(shown) = shown {
+            self.unsynced.send_replace(Some(self.state.tip.next_index()));
+            // The ring always keeps its newest entry, so no reader asks the database for it.
+            entries.drain(..).for_each(|entry| self.recent.push(entry));
+            self.state.tip = tip;
+            self.show();
+            let _raft_is_gone = shown.send(());
+        }
         self.records.append(encoded.into_iter())?;
         self.state.tip = tip;
         sizes.into_iter().for_each(|bytes| self.state.sizes.push(bytes));
         self.raise_mark()?;
+        self.unsynced.send_if_modified(|index| index.take().is_some());
         entries.into_iter().for_each(|entry| self.recent.push(entry));
         Ok(())
     }
@@ -315,6 +339,24 @@ mod tests {
         assert_eq!(ExitCode::from(&failures.failed().await), ExitCode::DiskFailed);
         let after = writer.run(append(0)).await.unwrap_err();
         assert!(matches!(after, JournalError::Stopped), "{after}");
+    }
+
+    #[tokio::test]
+    async fn a_commit_of_what_was_sent_ahead_passes_only_if_the_write_succeeds() {
+        for is_broken in [false, true] {
+            let (root, unsynced) = (tempfile::tempdir().unwrap(), watch::Sender::new(None));
+            let mut gate = crate::journal::Unsynced(unsynced.subscribe());
+            let (writer, _) = start(root.path(), |writer| {
+                writer.unsynced = unsynced;
+                if is_broken {
+                    writer.high_water.break_disk();
+                }
+            });
+            let log_id = LogId::new(CommittedLeaderId::new(1, 1), 0);
+            writer.append_ahead(vec![Entry { log_id, payload: EntryPayload::Blank }]).await.unwrap();
+            assert_eq!(gate.wait_for(Some(log_id)).await.is_err(), is_broken);
+            gate.wait_for(None).await.unwrap();
+        }
     }
 
     #[tokio::test]

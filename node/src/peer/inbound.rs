@@ -25,7 +25,7 @@ const ROOM_WITHIN: Duration = Duration::from_millis(100);
 /// Carries out a leader's append for the ledger `origin`.
 ///
 /// On success: the entries are on this node's disk, or, when it has more than it can apply, only those before them are: then it
-/// was a sign of life, and the leader sends them again. Signatures are checked meanwhile, so that applying need not wait.
+/// was a sign of life, and the leader sends them again. Unless they are few, signatures are checked meanwhile.
 ///
 /// # Errors
 /// [`PeerError`] when the message is malformed or Raft has stopped.

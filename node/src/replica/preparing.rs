@@ -8,6 +8,9 @@ use tokio::task::{self, JoinHandle};
 
 use super::Group;
 
+/// Less is left to the apply thread: waking another costs more than a signature or two.
+const WORTH_A_THREAD_BYTES: usize = 1_500;
+
 /// Asked once: the answer takes a dozen reads of the process's control groups, and this is asked for every append.
 static PROCESSORS: LazyLock<usize> = LazyLock::new(|| thread::available_parallelism().map_or(1, NonZeroUsize::get));
 
@@ -15,6 +18,9 @@ static PROCESSORS: LazyLock<usize> = LazyLock::new(|| thread::available_parallel
 /// prepared already cost nothing.
 pub(crate) fn start_preparing(groups: impl Iterator<Item = Group>, origin: &Arc<str>) -> Vec<JoinHandle<()>> {
     let groups: Vec<Group> = groups.filter(|group| !group.is_prepared()).collect();
+    if groups.iter().map(|it| it.bytes().len()).sum::<usize>() < WORTH_A_THREAD_BYTES {
+        return Vec::new();
+    }
     let share = groups.len().div_ceil(*PROCESSORS).max(1);
     groups.chunks(share).map(|share| prepare(share.to_vec(), Arc::clone(origin))).collect()
 }

@@ -204,7 +204,10 @@ impl Node {
         let raft = Raft::new(
             id,
             Arc::new(config),
-            PeerNetwork::new(Transport::Plaintext, leads.clone(), Directories::default()),
+            proofline_node::peer::Gated {
+                network: PeerNetwork::new(Transport::Plaintext, leads.clone(), Directories::default()),
+                unsynced: journal.unsynced(),
+            },
             journal,
             machine,
         )

@@ -108,6 +108,11 @@ impl Disk {
         }
     }
 
+    /// Tells whether an entry survives any crash, in the log or in a state.
+    pub(super) fn keeps(&self, log_id: &LogId<u64>) -> bool {
+        self.synced.holds(log_id) || self.flushed.applied >= Some(*log_id)
+    }
+
     /// On return: the state as it is stays.
     pub(super) fn flush(&mut self) {
         self.flushed = self.live.clone();

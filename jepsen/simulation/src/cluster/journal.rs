@@ -1,5 +1,5 @@
 //! The Raft log of a simulated node, under the contract of the real one: what is answered for is synced, except how far the log
-//! is known to be committed.
+//! is known to be committed, and the entry that a leader sends ahead.
 
 use std::{
     fmt::Debug,
@@ -12,11 +12,13 @@ use openraft::{
     AnyError, Entry, LogId, LogState, OptionalSend, RaftLogReader, StorageError, StorageIOError, Vote,
     storage::{LogFlushed, RaftLogStorage},
 };
-use proofline_node::replica::TypeConfig;
+use proofline_node::{journal::Unsynced, replica::TypeConfig};
+use tokio::sync::watch;
 
 use super::{
     Planted,
     disk::{Disk, Write},
+    node::crash,
     world::{Life, World, open},
 };
 
@@ -33,14 +35,36 @@ pub(super) struct SimulatedJournal {
     pub(super) world: Arc<World>,
     pub(super) life: Life,
     pub(super) disk: Arc<Mutex<Disk>>,
+    pub(super) unsynced: watch::Sender<Option<u64>>,
 }
 
 impl SimulatedJournal {
-    /// Writes, and waits until it is on the disk.
-    async fn write_through(&self, write: Write) -> Result<(), StorageError<u64>> {
+    pub(super) fn gate(&self, unless: Planted) -> Unsynced {
+        let is_open = self.world.planted == Some(unless);
+        Unsynced(if is_open { watch::channel(None).1 } else { self.unsynced.subscribe() })
+    }
+
+    /// Writes once the sync before has ended, as the journal's one thread does.
+    async fn write(&self, write: Write) -> Result<(), StorageError<u64>> {
+        self.unsynced.subscribe().wait_for(Option::is_none).await.map(drop).map_err(|_| dead())?;
         self.life.pass().await.map_err(|_| dead())?;
         open(&self.disk).write(write);
+        Ok(())
+    }
+
+    /// Writes, and waits until it is on the disk.
+    async fn write_through(&self, write: Write) -> Result<(), StorageError<u64>> {
+        self.write(write).await?;
         self.sync().await
+    }
+
+    /// Syncs while Raft goes on. A failure ends the node, as the journal's report does.
+    async fn sync_behind(self) {
+        if self.sync().await.is_err() && self.life.is_alive() {
+            crash(&self.world, self.life.node);
+        }
+        // Nothing of a dead life reaches anybody, and its tasks must end.
+        self.unsynced.send_replace(None);
     }
 
     async fn sync(&self) -> Result<(), StorageError<u64>> {
@@ -131,6 +155,7 @@ impl RaftLogStorage<TypeConfig> for SimulatedJournal {
     }
 
     async fn save_committed(&mut self, committed: Option<LogId<u64>>) -> Result<(), StorageError<u64>> {
+        self.gate(Planted::CommittedBeforeOwnSync).wait_for(committed).await.map_err(|_| dead())?;
         let Some(committed) = committed else { return Ok(()) };
         self.life.pass().await.map_err(|_| dead())?;
         open(&self.disk).write(Write::Committed(committed));
@@ -148,9 +173,13 @@ impl RaftLogStorage<TypeConfig> for SimulatedJournal {
     {
         let entries: Vec<_> = entries.into_iter().collect();
         self.world.shared().watch.appended(self.life.node, &entries);
+        let (vote, first) = (open(&self.disk).log.vote, entries.first().map(|entry| entry.log_id.index));
         if self.world.planted == Some(Planted::AcknowledgedBeforeSync) {
-            self.life.pass().await.map_err(|_| dead())?;
-            open(&self.disk).write(Write::Append(entries));
+            self.write(Write::Append(entries)).await?;
+        } else if Unsynced::is_allowed(&entries, vote, self.life.node) {
+            self.write(Write::Append(entries)).await?;
+            self.unsynced.send_replace(first);
+            tokio::spawn(self.clone().sync_behind());
         } else {
             self.write_through(Write::Append(entries)).await?;
         }

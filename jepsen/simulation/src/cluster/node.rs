@@ -9,6 +9,7 @@ use proofline_node::{
     elections::{self, Leads, Silence},
     inbox::{Answer, Lost, NotAdmitted, Submission, Ticket, inbox},
     leadership::{self, Leadership},
+    peer::Gated,
     proposer::{Gates, propose},
     replica::{ElectionSlice, Member, Raft, SnapshotEntries, raft_config},
 };
@@ -58,10 +59,11 @@ async fn start_on(world: &Arc<World>, node: u64) -> Result<(), String> {
     world.note(&format!("node {node} starts"));
     let (applied_sender, applied) = watch::channel(None);
     let machine = SimulatedMachine::open(world, &life, applied_sender)?;
-    let journal = SimulatedJournal { world: Arc::clone(world), life: life.clone(), disk };
+    let journal = SimulatedJournal { world: Arc::clone(world), life: life.clone(), disk, unsynced: watch::Sender::new(None) };
     let raft_leads = Leads::default();
     let electors = Voters { world: Arc::clone(world), life: life.clone() };
     let links = Links { world: Arc::clone(world), life: life.clone(), leads: raft_leads.clone() };
+    let links = Gated { network: links, unsynced: journal.gate(super::Planted::AnnouncedBeforeOwnSync) };
     let config = config(world, slice(world, node))?;
     let raft = Raft::new(node, Arc::new(config), links, journal, machine).await.map_err(|error| error.to_string())?;
     let silence = Silence::default();

@@ -45,6 +45,12 @@ fn a_log_that_acknowledges_before_it_syncs_is_found_within_ten_seeds() {
 }
 
 #[test]
+fn a_leader_that_applies_or_announces_before_its_own_sync_is_found() {
+    found_within(10, Planted::CommittedBeforeOwnSync);
+    found_within(50, Planted::AnnouncedBeforeOwnSync);
+}
+
+#[test]
 fn a_vote_that_is_not_persisted_is_found_within_ten_seeds() {
     found_within(10, Planted::VoteNotPersisted);
 }
