@@ -163,6 +163,7 @@ export class World {
     const child = spawn("proofline", ["console", "--no-browser", "--port", "0", "--profile", profile, ...more], options);
     this.#consoles.push(child);
     const [said] = await once(createInterface(child.stderr), "line");
+    child.stderr.pipe(process.stderr);
     const url = new URL(said.split("listens on ").at(-1));
     // What the menu entry runs. Returns what it hands to the browser.
     const menu = async () => /browser got: (.*)/.exec(await this.sh(`proofline console --port ${url.port} --profile ${profile} 2>&1`))[1];

@@ -58,7 +58,8 @@ pub fn main(version: &'static str) -> ExitCode {
 }
 
 fn run(arguments: Arguments) -> anyhow::Result<Exit> {
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    // The console runs commands on the workers, so they need the stack that the main thread has.
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().thread_stack_size(8 << 20).build()?;
     let format = arguments.global.output;
     let answer = runtime.block_on(command::run(arguments))?;
     answer.print(format)?;

@@ -49,7 +49,7 @@ impl Screen for Now {
             view.fill(|it| &mut it.rules, view.ask(InForce::ask(view))),
             Self::tick(view),
             view.fill(|it| &mut it.collectors, view.ask(heard(view))),
-            view.fill(|it| &mut it.unasked, view.ask(Lately::ask(view))),
+            view.fill(|it| &mut it.unasked, view.ask(Box::pin(Lately::ask(view)))),
         );
         Ok(())
     }
