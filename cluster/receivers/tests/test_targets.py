@@ -98,7 +98,7 @@ def test_other_forms_of_a_file_give_the_same_events(ledger, tmp_path):
         assert dry_run(content) == clean
     assert [dry_run(lines(it).encode()) for it in others] == [clean] * 4
     without_ids = [one | {"metadata": {}, "action_id": action, "by": agent} for action, agent in [(1, "a"), (2, "a"), (1, "b")]]
-    assert len(dry_run(lines(*without_ids).encode(), "--agent-from by").splitlines()) == 3
+    assert len(dry_run(lines(*without_ids).encode(), "--agent-from by").splitlines()) == 2, "no option tells records apart"
     assert '"agent_id":"not-an-agent"' in dry_run(lines(one).encode(), "--agent-from src_endpoint.name")
     by_url = one | {"resources": [], "http_request": {"url": {"url_string": "https://dana:secret@crm.example/a@b?token=secret"}}}
     assert '"uri":"https://crm.example/a@b"' in dry_run(lines(by_url).encode())

@@ -139,12 +139,12 @@ impl Record {
         v1::DataAccess { resource: Some(resource), verb: verb.into(), status: status.into(), ..Default::default() }
     }
 
-    /// Names one access, whatever a pipeline added to the record. With an id, the options of the import do not matter either.
-    fn event_id(&self, unix_ms: u64, resource: &str, agent_from: &[String]) -> Vec<u8> {
+    /// Names one access, whatever a pipeline added to the record. No option may count, or a second import would repeat it.
+    fn event_id(&self, unix_ms: u64, resource: &str) -> Vec<u8> {
         let [own, request] = [&["metadata.original_event_uid", "metadata.uid"][..], &["api.request.uid"]].map(|names| self.text(names));
         // The log shows this hash, so it covers a user's name only where no id tells two records apart.
-        let [user, agent] = [self.text(&USER), self.text(agent_from)].map(|it| it.filter(|_| own.is_none() && request.is_none()));
-        let who = [self.text(&AGENT), self.credential(), self.text(&["actor.session.uid"]), user, agent];
+        let user = self.text(&USER).filter(|_| own.is_none() && request.is_none());
+        let who = [self.text(&AGENT), self.credential(), self.text(&["actor.session.uid"]), user];
         let what = ["metadata.product.name", "metadata.sequence", "api.operation", "activity_id", "action_id", "status_id"]
             .map(|name| self.text(&[name]));
         let mut bits = [0; 10];
@@ -200,7 +200,7 @@ impl Mapping {
             ..Default::default()
         };
         let event = |resource: String| {
-            let event_id = record.event_id(unix_ms, &resource, &self.agent_from);
+            let event_id = record.event_id(unix_ms, &resource);
             let renamed = self.renamed.iter().find_map(|(old, new)| Some(format!("{new}{}", resource.strip_prefix(old)?)));
             let body = Some(v1::event::Body::DataAccess(record.access(renamed.unwrap_or(resource))));
             let event = v1::Event { event_id, body, ..common.clone() };
@@ -246,5 +246,35 @@ fn session(record: &Record, by: &v1::Attribution, unix_ms: u64) -> v1::SessionRe
         session_id: format!("ocsf-{:.24}", hash.to_hex().as_str()),
         aliases: named.map(|value| v1::Alias { kind: v1::AliasKind::IdpSid.into(), value }).into_iter().collect(),
         ..Default::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_record_without_an_id_is_the_same_access_whatever_names_its_agent() {
+        let event = |user: &str, agent_from: &[&str]| {
+            let mapping = Mapping {
+                tenant_id: "acme".to_owned(),
+                issuer: "https://idp.test".to_owned(),
+                pseudonyms: Pseudonyms::AsGiven,
+                agent_from: agent_from.iter().map(|it| (*it).to_owned()).collect(),
+                renamed: Vec::new(),
+            };
+            let record = json!({
+                "class_uid": API_ACTIVITY,
+                "time": 1_750_000_000_000_u64,
+                "actor": { "user": { "name": user } },
+                "src_endpoint": { "name": "support" },
+                "resources": [{ "uid": "s3://files/a" }],
+            });
+            mapping.events(record).unwrap().remove(0)
+        };
+        let (plain, named) = (event("dana", &[]), event("dana", &["src_endpoint.name"]));
+        assert_eq!(plain.event_id, named.event_id);
+        assert_ne!(plain.event_id, event("omar", &[]).event_id);
+        assert_eq!(named.attribution.unwrap().agent.unwrap().agent_id, "support");
     }
 }

@@ -88,7 +88,8 @@ impl Reader for Activities {
     }
 
     fn tally(&self, _: u64) -> Tally {
-        let note = "note: some records name no agent. If another attribute does, give it with --agent-from";
+        let note = "note: some records name no agent. If another attribute does, give it with --agent-from, and try that with \
+                    --dry-run first: a second import skips the records that were imported, so they stay without an agent";
         Tally {
             is_empty: self.activities == 0,
             rows: vec![
