@@ -48,7 +48,8 @@ pub(super) fn payload(origin: &str, of: &Waiting, (event, decision): &(Event, De
     let is_question = signal.kind() == SignalKind::ApprovalWaits;
     let resources = resources(event);
     let description = match signal.rule_description.as_str() {
-        "" => rule_description(&signal.rule_id).unwrap_or_default(),
+        // Only the ledger's own findings: a rule without words may have the id of a shipped rule, and mean something else.
+        "" if signal.rule_id.starts_with("built-in/") => rule_description(&signal.rule_id).unwrap_or_default(),
         own => own,
     };
     let answer_until = if is_question { to_the_second(of.committed.0.saturating_add(APPROVAL_WAITS_NS)) } else { String::new() };
@@ -212,5 +213,16 @@ mod tests {
         let text = text_of(&payload);
         assert!(text.contains(r#"approval grant 22 --tenant 'a'"'"'; rm -rf ~ #'"#), "{text}");
         assert!(!text.contains(['\u{1b}', '\n']), "{text}");
+    }
+
+    #[test]
+    fn only_a_finding_of_the_ledger_itself_gets_words_that_ship() {
+        for (id, has_words) in [("built-in/contained", true), ("D06-blast-radius", false)] {
+            let mut of = waiting(SignalKind::ApprovalWaits);
+            of.signal.rule_id = id.to_owned();
+            of.signal.rule_description.clear();
+            let text = text_of(&payload("log", &of, &refund("acme", "crm://customers/7")).unwrap());
+            assert_eq!(text.contains(rule_description(id).unwrap()), has_words, "{text}");
+        }
     }
 }

@@ -30,7 +30,8 @@ impl RuleWords {
 
     /// Returns what a finding means; nothing where nobody said it.
     pub(super) fn of(&self, rule_id: &str) -> &str {
-        let own = self.0.get(rule_id).map(String::as_str).filter(|words| !words.is_empty());
+        // A rule without words may have the id of a shipped rule, and mean something else.
+        let own = self.0.get(rule_id).map(String::as_str);
         own.or_else(|| rule_description(rule_id)).unwrap_or_default()
     }
 }
@@ -96,5 +97,13 @@ mod tests {
             ]
         );
         assert_eq!(Findings::default().table(&words), "");
+    }
+
+    #[test]
+    fn a_rule_without_words_does_not_get_those_of_a_shipped_rule() {
+        let own = r#"@id("D06-blast-radius") @containment("deny") @severity("high")
+            forbid(principal, action in Action::"intent", resource) when { context.hour < 6 };"#;
+        assert_eq!(RuleWords::of_set(&RuleSet::parse(own).unwrap()).of("D06-blast-radius"), "");
+        assert_ne!(RuleWords::default().of("D06-blast-radius"), "");
     }
 }

@@ -19,10 +19,9 @@ pub(super) fn show(id: &str, set: Option<&RuleSet>) -> Result<Answer> {
     if let Some((set, rule)) = set.and_then(|set| Some((set, set.rules().find(|rule| rule.id == id)?))) {
         let source = set.source(id).unwrap_or_default();
         let [_, matches, errs, severity, asi] = row(rule);
-        let description = if rule.description.is_empty() { rule_description(id).unwrap_or_default() } else { &rule.description };
         let mut text = facts([
             ("rule", id.to_owned()),
-            ("means", description.to_owned()),
+            ("means", rule.description.clone()),
             ("when it matches", matches),
             ("when it errs", errs),
             ("severity", severity),
@@ -70,5 +69,13 @@ mod tests {
         assert!(show("built-in/observed-time-gap", None).unwrap().text.contains("more than an hour apart"));
         assert!(show("D06-blast-radius", None).unwrap().text.contains("not in this set"));
         assert!(show("D06", None).unwrap_err().to_string().contains("no rule \"D06\""));
+    }
+
+    #[test]
+    fn a_rule_without_words_is_not_shown_with_those_of_a_shipped_rule() {
+        let own = r#"@id("D06-blast-radius") @containment("deny") @severity("high")
+            forbid(principal, action in Action::"intent", resource) when { context.hour < 6 };"#;
+        let shown = show("D06-blast-radius", Some(&RuleSet::parse(own).unwrap())).unwrap();
+        assert!(!shown.text.contains(rule_description("D06-blast-radius").unwrap()), "{}", shown.text);
     }
 }
