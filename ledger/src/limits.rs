@@ -88,7 +88,7 @@ pub const URL_BYTES_MAX: usize = 1_024;
 pub const OUTLET_ID_BYTES_MAX: usize = 64;
 /// Outlets that can be registered.
 pub const OUTLETS_MAX: usize = 64;
-/// Messages of one outlet that may wait. What comes beyond is counted, not kept.
+/// Messages of one outlet that may wait. What comes beyond is counted, not kept, except for one `stream-updated`.
 pub const OUTBOX_MAX: u64 = 4_096;
 /// Messages behind which a stream is not verified.
 pub const VERIFIED_BEHIND_MAX: u64 = 16;

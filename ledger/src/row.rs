@@ -279,6 +279,9 @@ pub(crate) struct OutletRow {
     /// Entry of its newest delivery, 0 before the first.
     #[prost(uint64, tag = "8")]
     pub(crate) last_index: u64,
+    /// A `stream-updated` is among the messages that wait. Never under apply version 1.
+    #[prost(bool, tag = "9")]
+    pub(crate) update_waits: bool,
 }
 
 /// A row of [`Table::Outbox`].

@@ -89,12 +89,22 @@ fn is_told(outlet: &v1::Outlet, main: &v1::Target) -> bool {
 }
 
 pub(crate) fn put<S: Store>(writes: &mut Writes<'_, S>, of: &mut OutletRow, index: EntryIndex, ordinal: u32, row: &OutboxRow) {
-    if of.pending >= OUTBOX_MAX {
+    if is_update(row) {
+        // It needs no room, because at most one waits: a second would say the same.
+        if of.update_waits {
+            return;
+        }
+        of.update_waits = true;
+    } else if of.pending >= OUTBOX_MAX {
         of.dropped += 1;
         return;
     }
     of.pending += 1;
     writes.put(Table::Outbox, key::outbox(of.id(), index, ordinal), row);
+}
+
+fn is_update(row: &OutboxRow) -> bool {
+    row.signal.as_ref().is_some_and(|it| it.kind() == SignalKind::StreamEnabled)
 }
 
 /// Puts a message about the stream itself where its outlet will find it.
@@ -112,7 +122,8 @@ pub(crate) fn put_about_stream<S: Store>(
 
 /// Forgets what waits for an outlet.
 pub(crate) fn forget<S: Store>(writes: &mut Writes<'_, S>, outlet: &str) -> Result<(), StoreFault> {
-    let limit = usize::try_from(OUTBOX_MAX).unwrap_or(usize::MAX);
+    // A `stream-updated` may wait beyond the limit.
+    let limit = usize::try_from(OUTBOX_MAX + 1).unwrap_or(usize::MAX);
     for key in writes.below(Table::Outbox, &key::text(outlet), limit)?.into_keys() {
         writes.remove(Table::Outbox, key);
     }
@@ -252,6 +263,7 @@ pub(crate) fn deliver<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>,
     match it.result() {
         DeliveryResult::Delivered | DeliveryResult::DeadLetter => {
             of.pending = of.pending.saturating_sub(1);
+            of.update_waits &= !is_update(&waiting);
             writes.remove(Table::Outbox, at);
         }
         DeliveryResult::Escalated => writes.put(Table::Outbox, at, &waiting),

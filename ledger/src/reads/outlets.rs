@@ -23,6 +23,8 @@ pub struct OutletAt {
     pub active_since: UnixNanos,
     /// Messages that wait.
     pub pending: u64,
+    /// Whether a `stream-updated` is among them.
+    pub update_waits: bool,
     /// Messages that found no room.
     pub dropped: u64,
     /// Changes about a subject that it cannot name.
@@ -70,6 +72,7 @@ fn standing(row: OutletRow) -> OutletAt {
         state_by: EntryIndex(row.state_by),
         active_since: UnixNanos(row.active_since_unix_ns),
         pending: row.pending,
+        update_waits: row.update_waits,
         dropped: row.dropped,
         not_addressable: row.not_addressable,
         last: Some(EntryIndex(row.last_index)).filter(|index| index.0 > 0),

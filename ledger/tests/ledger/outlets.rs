@@ -5,6 +5,7 @@ use v1::command::Action;
 use v1::outlet::Kind;
 use v1::{ContainmentAction, DeliveryResult, OutletState, SignalKind, SubjectForm, TargetKind};
 
+use crate::second_version::begun;
 use crate::world::*;
 
 const REGISTRARS: &[(&str, u8)] = &[ALICE, BOB];
@@ -393,6 +394,51 @@ fn what_finds_no_room_is_counted() {
         world.command(&[RESPONDER, SECOND_RESPONDER], Action::Release(release)).unwrap();
     }
     assert_eq!((standing(&world, "hook").pending, standing(&world, "hook").dropped), (4_096, 104));
+}
+
+/// Has the receiver of "idp" refuse a message, and a registrar resume the stream. Returns the entry of the command.
+fn pause_and_resume(world: &mut World, containment: u64, entry: u64) -> u64 {
+    deliver(world, delivery("idp", containment, entry, 0, DeliveryResult::Paused)).unwrap();
+    world.command(&[ALICE], resume("idp")).unwrap()
+}
+
+#[test]
+fn a_full_stream_hears_that_it_is_enabled_and_stays_bounded() {
+    let (mut world, _) = begun();
+    world.command(REGISTRARS, register(stream("idp", SubjectForm::Complex))).unwrap();
+    for n in 0..4_097 {
+        world.command(&[RESPONDER], revoke(&format!("s-{n}"))).unwrap();
+    }
+    let counts = |world: &World| {
+        let it = standing(world, "idp");
+        (it.pending, it.dropped, it.update_waits)
+    };
+    assert_eq!(counts(&world), (4_096, 1, false));
+    let oldest = waiting(&world, "idp").remove(0);
+    let resumed = pause_and_resume(&mut world, oldest.containment, oldest.entry.0);
+    let newest = outlets::waiting(&world.store, ORIGIN, &standing(&world, "idp").outlet, Direction::Descending, 1).unwrap().remove(0);
+    assert_eq!((newest.entry.0, newest.signal.kind()), (resumed, SignalKind::StreamEnabled));
+    assert_eq!(counts(&world), (4_097, 1, true));
+
+    pause_and_resume(&mut world, 0, resumed);
+    assert_eq!(counts(&world), (4_097, 1, true), "the one that waits is enough");
+    deliver(&mut world, delivery("idp", 0, resumed, 0, DeliveryResult::Delivered)).unwrap();
+    assert_eq!(counts(&world), (4_096, 1, false));
+    pause_and_resume(&mut world, oldest.containment, oldest.entry.0);
+    assert_eq!(counts(&world), (4_097, 1, true), "the next pause ends with a new one");
+
+    world.command(REGISTRARS, remove("idp")).unwrap();
+    world.command(REGISTRARS, register(stream("idp", SubjectForm::Complex))).unwrap();
+    assert!(waiting(&world, "idp").is_empty(), "it is forgotten with the others");
+}
+
+#[test]
+fn under_the_first_version_a_stream_hears_nothing_of_its_pause() {
+    let (mut world, _) = telling(vec![stream("idp", SubjectForm::Complex)]);
+    let change = world.command(&[RESPONDER], revoke("s")).unwrap() + 1;
+    pause_and_resume(&mut world, 1, change);
+    assert_eq!(told(&world, "idp"), [(SignalKind::SessionRevoked, "s".to_owned())]);
+    assert!(!standing(&world, "idp").update_waits);
 }
 
 #[test]

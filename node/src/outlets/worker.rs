@@ -91,9 +91,9 @@ impl Worker {
     fn window(&self, at: &OutletAt) -> Result<Vec<Waiting>, StoreFault> {
         let state = self.with.state.view();
         let from = |end, limit| outlets::waiting(&*state, &self.with.origin, &at.outlet, end, limit);
-        if !at.outlet.escalate_to.is_empty() {
-            // Any of them may have to go on to another outlet by now.
-            return from(Direction::Ascending, usize::try_from(OUTBOX_MAX).unwrap_or(usize::MAX));
+        if at.update_waits || !at.outlet.escalate_to.is_empty() {
+            // Any of them may be the `stream-updated`, which can wait beyond the limit, or have to go on to another outlet by now.
+            return from(Direction::Ascending, usize::try_from(OUTBOX_MAX + 1).unwrap_or(usize::MAX));
         }
         let mut found = from(Direction::Ascending, WINDOW)?;
         if found.len() == WINDOW {
@@ -119,7 +119,7 @@ impl Worker {
         }
         // What was never tried comes first: the receiver may be there for it, whatever it did to the others.
         let due = |of: &Waiting| self.tried.get(&of.jti).map(|tried| tried.due);
-        // A receiver learns that its stream is enabled before it gets what waited.
+        // A receiver learns that its stream is enabled before it gets what waited. If that fails, no revocation waits for it.
         match waiting.into_iter().min_by_key(|it| (due(it), it.signal.kind() != SignalKind::StreamEnabled)) {
             None => Step::Wait(pause),
             Some(message) => match due(&message).map(|due| due.saturating_duration_since(now)).filter(|until| !until.is_zero()) {
