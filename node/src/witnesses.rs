@@ -126,6 +126,13 @@ struct Known {
     resting_until: Instant,
 }
 
+impl Known {
+    /// A rest ends with its log. The witness has just agreed to the successor, whose first checkpoint may stay the only one for long.
+    fn rests(&self, size: TreeSize, now: Instant) -> bool {
+        self.resting_until > now && self.size.log() == size.log()
+    }
+}
+
 /// Asks witnesses.
 pub struct Witnesses {
     asked: Vec<(Witness, Mutex<Known>)>,
@@ -216,7 +223,7 @@ impl Witnesses {
     ) -> Option<NoteSignature> {
         let mut now = *known.lock().unwrap_or_else(PoisonError::into_inner);
         // The last checkpoint of a log has no later one that could make up for it.
-        if now.resting_until > Instant::now() && !is_last(state, tree) {
+        if now.rests(tree.size, Instant::now()) && !is_last(state, tree) {
             return None;
         }
         let name = witness.key.name().to_string();
@@ -240,7 +247,7 @@ impl Witnesses {
                 }
                 if matches!(error, NotCosigned::Ahead { .. }) {
                     // Asked anew next time: what it said was its word, and may have been a slip.
-                    now.size = TreeSize(0);
+                    now.size = tree.size.start();
                 }
                 now.resting_until = Instant::now() + PAUSE.saturating_mul(1 << now.failures.min(6)).min(PAUSE_MAX);
                 now.failures = now.failures.saturating_add(1);
@@ -360,6 +367,14 @@ mod tests {
 
     fn taken(lines: &str) -> bool {
         signature(&witness(1), &note(), Some(&Bytes::from(lines.to_owned()))).is_ok()
+    }
+
+    #[test]
+    fn a_witness_that_rests_is_asked_for_the_first_checkpoint_of_a_successor() {
+        let now = Instant::now();
+        let known = Known { size: TreeSize(7), failures: 1, resting_until: now + PAUSE };
+        assert!(known.rests(TreeSize(8), now) && !known.rests(TreeSize(8), now + PAUSE));
+        assert!(!known.rests(TreeSize(proofline_proto::logs::first(1) + 1), now));
     }
 
     #[test]
