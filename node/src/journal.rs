@@ -10,6 +10,7 @@
 
 mod error;
 mod extent;
+mod handle;
 mod layout;
 mod mark;
 mod opening;
@@ -29,10 +30,11 @@ use openraft::{
 
 pub use self::{error::JournalError, extent::LogExtent, record::RecordDamage, unsynced::Unsynced, writer::FlushState};
 use self::{
+    handle::{Command, WriterHandle},
     mark::HighWater,
     recent::{Recent, RecentWriter, payload_bytes},
     records::Records,
-    writer::{Bounds, Command, Writer, WriterHandle},
+    writer::{Bounds, Writer},
 };
 use crate::{data_dir::DataDir, failure::FailureReporter, raft_types::TypeConfig};
 
@@ -44,6 +46,7 @@ const APPEND_BYTES_MAX: usize = 4 << 20;
 pub struct Journal {
     reader: JournalReader,
     writer: WriterHandle,
+    recent: RecentWriter,
     // Kept so that the directory stays locked as long as somebody writes to it.
     dir: DataDir,
     committed: Option<LogId<u64>>,
@@ -97,11 +100,10 @@ impl Journal {
         let recent = Recent::new();
         let opened = opening::open(&dir.journal(), &dir.high_water())?;
         let committed = opened.committed;
-        let writer = Writer::new(opened, RecentWriter::new(recent.clone()), flush_state, failures);
-        let reader = JournalReader { records: Arc::clone(&writer.records), recent, bounds: Arc::clone(&writer.bounds) };
-        let unsynced = Unsynced(writer.unsynced.subscribe());
-        let (writer, thread) = writer.start()?;
-        Ok((Self { reader, writer, dir: dir.clone(), committed, unsynced }, thread))
+        let (thread, writer) = Writer::new(opened, flush_state, failures);
+        let reader = JournalReader { records: Arc::clone(&thread.records), recent: recent.clone(), bounds: Arc::clone(&thread.bounds) };
+        let (recent, unsynced) = (RecentWriter::new(recent), writer.unsynced());
+        Ok((Self { reader, writer, recent, dir: dir.clone(), committed, unsynced }, thread.start()?))
     }
 
     /// Returns what a commit must wait for before another node hears of it.
@@ -135,9 +137,35 @@ impl Journal {
             return Err(JournalError::StateBehind { applied, purged });
         }
         match applied {
-            Some(applied) if !self.reader.holds(&applied)? => self.writer.run(Command::Purge(applied)).await,
+            Some(applied) if !self.reader.holds(&applied)? => self.purge_through(applied).await,
             _ => Ok(()),
         }
+    }
+
+    async fn add(&mut self, entries: Vec<Entry<TypeConfig>>) -> Result<(), JournalError> {
+        self.writer.synced().await?;
+        let bounds = self.reader.bounds();
+        let may_go_ahead = Unsynced::is_allowed(&entries, bounds.vote, self.dir.identity().node_id);
+        match entries.first().filter(|entry| may_go_ahead && entry.log_id.index == bounds.next()) {
+            Some(entry) => self.writer.append_ahead(entry.clone())?,
+            None => self.writer.run(Command::Append(entries.clone())).await?,
+        }
+        // The ring always keeps its newest entry, so no reader asks the database for one that went ahead.
+        entries.into_iter().for_each(|entry| self.recent.push(entry));
+        Ok(())
+    }
+
+    async fn truncate_since(&mut self, since: LogId<u64>) -> Result<(), JournalError> {
+        self.writer.synced().await?;
+        self.recent.truncate(since.index);
+        self.writer.run(Command::Truncate(since)).await
+    }
+
+    async fn purge_through(&mut self, upto: LogId<u64>) -> Result<(), JournalError> {
+        self.writer.synced().await?;
+        // A purge may contradict the log, and take its end too. Purges are rare.
+        self.recent.clear();
+        self.writer.run(Command::Purge(upto)).await
     }
 }
 
@@ -164,7 +192,8 @@ impl JournalReader {
     async fn read(&self, from: u64, to: u64, bytes_max: usize) -> Result<Vec<Entry<TypeConfig>>, JournalError> {
         let bounds = self.bounds();
         let from = from.max(bounds.purged.map_or(0, |at| at.index.saturating_add(1)));
-        let to = to.min(bounds.last.map_or(0, |at| at.index.saturating_add(1)));
+        // A leader's newest entry may be in the ring alone.
+        let to = to.min(bounds.next().saturating_add(self.recent.entry(bounds.next()).is_some().into()));
         let mut batch = Reading { entries: Vec::new(), bytes: 0, bytes_max };
         let missing = (from..to).find(|index| match self.recent.entry(*index) {
             Some(entry) => !batch.take(Entry::clone(&entry)),
@@ -258,6 +287,7 @@ impl RaftLogStorage<TypeConfig> for Journal {
     type LogReader = JournalReader;
 
     async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, StorageError<u64>> {
+        self.writer.synced().await.map_err(|error| reading(&error))?;
         let Bounds { purged, last, .. } = self.reader.bounds();
         Ok(LogState { last_purged_log_id: purged, last_log_id: last })
     }
@@ -289,7 +319,7 @@ impl RaftLogStorage<TypeConfig> for Journal {
         self.unsynced.wait_for(committed).await.map_err(|error| writing(&error))?;
         self.committed = committed;
         let Some(committed) = committed else { return Ok(()) };
-        self.writer.leave(Command::SaveCommitted(committed)).await.map_err(|error| writing(&error))
+        self.writer.leave_committed(committed).map_err(|error| writing(&error))
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogId<u64>>, StorageError<u64>> {
@@ -301,22 +331,17 @@ impl RaftLogStorage<TypeConfig> for Journal {
         I: IntoIterator<Item = Entry<TypeConfig>> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let entries: Vec<_> = entries.into_iter().collect();
-        let written = match Unsynced::is_allowed(&entries, self.reader.bounds().vote, self.dir.identity().node_id) {
-            true => self.writer.append_ahead(entries).await,
-            false => self.writer.run(Command::Append(entries)).await,
-        };
-        written.map_err(|error| writing(&error))?;
+        self.add(entries.into_iter().collect()).await.map_err(|error| writing(&error))?;
         callback.log_io_completed(Ok(()));
         Ok(())
     }
 
     async fn truncate(&mut self, since: LogId<u64>) -> Result<(), StorageError<u64>> {
-        self.writer.run(Command::Truncate(since)).await.map_err(|error| writing(&error))
+        self.truncate_since(since).await.map_err(|error| writing(&error))
     }
 
     async fn purge(&mut self, upto: LogId<u64>) -> Result<(), StorageError<u64>> {
-        self.writer.run(Command::Purge(upto)).await.map_err(|error| writing(&error))
+        self.purge_through(upto).await.map_err(|error| writing(&error))
     }
 }
 

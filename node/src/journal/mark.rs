@@ -2,14 +2,14 @@
 //!
 //! A database that recovers from a damaged log tail comes back shorter and says nothing. A node that forgot entries or a
 //! vote may vote wrongly. So the last vote and the end of the log stand in a small file of their own, written after the
-//! log's fsync returned and before anybody hears of the write.
+//! log's fsync returned and before anybody hears of the write. The writer decides when the file is synced.
 //!
 //! ```text
 //! file  two slots of 4,096 bytes, written in turn
 //! slot  magic 8 | generation 8 | vote 1 + 17 | last log id 1 + 24 | chain hash 32 | checksum 32 | zeros
 //! ```
 //! Always true: the file has its full size from the start, so that a write never changes the file's metadata; the slot that is
-//! written is never the newest valid one, so that a torn write leaves the mark before it.
+//! written is never the newest durable one, so that a torn write leaves the mark before it.
 
 use std::{
     fs::{File, OpenOptions},
@@ -84,7 +84,10 @@ impl Slot {
 pub(super) struct HighWater {
     file: File,
     path: PathBuf,
+    /// Of the newest mark that is durable.
     generation: u64,
+    /// A newer one was written since.
+    is_ahead: bool,
 }
 
 impl HighWater {
@@ -107,19 +110,35 @@ impl HighWater {
             other => other.map_err(failed)?,
         };
         let (generation, mark) = newest(&file).map_err(failed)?.ok_or_else(|| JournalError::MarkDamaged { path: path.to_owned() })?;
-        Ok((Self { file, path: path.to_owned(), generation }, mark))
+        // A process that was killed may have left it unsynced.
+        file.sync_data().map_err(failed)?;
+        Ok((Self { file, path: path.to_owned(), generation, is_ahead: false }, mark))
     }
 
     /// Replaces the mark.
     ///
     /// On return: `mark` is durable. A crash inside leaves it or the one before.
     pub(super) fn write(&mut self, mark: &Mark) -> Result<(), JournalError> {
+        self.raise(mark)?;
+        self.sync()
+    }
+
+    /// Replaces the mark without waiting for the disk.
+    ///
+    /// On return: `mark` survives the end of the process. A power cut before [`Self::sync`] may leave the one that was synced last.
+    pub(super) fn raise(&mut self, mark: &Mark) -> Result<(), JournalError> {
         let generation = self.generation.saturating_add(1);
-        self.file
-            .write_all_at(&encode(generation, mark), Slot::of(generation).offset())
-            .and_then(|()| self.file.sync_data())
-            .map_err(|source| file_error("writing", &self.path, source))?;
-        self.generation = generation;
+        self.is_ahead = true;
+        let written = self.file.write_all_at(&encode(generation, mark), Slot::of(generation).offset());
+        written.map_err(|source| file_error("writing", &self.path, source))
+    }
+
+    /// On return: the newest mark is durable.
+    pub(super) fn sync(&mut self) -> Result<(), JournalError> {
+        if self.is_ahead {
+            self.file.sync_data().map_err(|source| file_error("writing", &self.path, source))?;
+            (self.generation, self.is_ahead) = (self.generation.saturating_add(1), false);
+        }
         Ok(())
     }
 }
@@ -238,6 +257,16 @@ mod tests {
         let world = World::with_marks(&[10, 11, 12]);
         world.damage(Slot::First);
         assert_eq!(world.read().unwrap(), mark(11));
+    }
+
+    #[test]
+    fn marks_that_are_not_synced_never_overwrite_the_one_that_is() {
+        let world = World::with_marks(&[10]);
+        let (mut file, _) = HighWater::open(&world.path).unwrap();
+        (11..=14).for_each(|index| file.raise(&mark(index)).unwrap());
+        assert_eq!(world.read().unwrap(), mark(14));
+        world.damage(Slot::Second);
+        assert_eq!(world.read().unwrap(), mark(10));
     }
 
     #[test]

@@ -77,13 +77,6 @@ impl RecentWriter {
         self.next = self.next.min(since);
     }
 
-    /// Forgets everything up to `upto`.
-    pub(super) fn purge(&mut self, upto: u64) {
-        let end = upto.saturating_add(1).min(self.next);
-        (self.oldest..end).for_each(|index| self.drop_entry(index));
-        self.oldest = self.oldest.max(end);
-    }
-
     pub(super) fn clear(&mut self) {
         self.truncate(0);
     }
@@ -156,16 +149,16 @@ mod tests {
     }
 
     #[test]
-    fn purged_entries_are_gone() {
+    fn a_ring_that_was_cleared_goes_on_where_the_log_does() {
         let (recent, mut writer) = filled((0..10).map(|index| entry(index, 1)));
-        writer.purge(3);
-        assert_eq!(held(&recent), (4..10).collect::<Vec<_>>());
+        writer.clear();
+        writer.push(entry(10, 1));
+        assert_eq!(held(&recent), vec![10]);
     }
 
     #[test]
     fn a_gap_empties_the_ring() {
         let (recent, mut writer) = filled((0..10).map(|index| entry(index, 1)));
-        writer.purge(20);
         writer.push(entry(21, 1));
         assert_eq!(held(&recent), vec![21]);
         assert_eq!(writer.bytes, 1);

@@ -11,6 +11,7 @@ use rocksdb::{
     ColumnFamily, ColumnFamilyDescriptor, DB, DBCompressionType, DBRecoveryMode, Direction, IteratorMode, Options, ReadOptions, WriteBatch,
     WriteOptions,
 };
+use rustix::fs::{Mode, OFlags};
 
 use super::{
     JournalError,
@@ -64,6 +65,8 @@ impl Records {
         options.set_recycle_log_file_num(0);
         options.set_max_total_wal_size(WAL_BYTES);
         options.set_max_open_files(64);
+        // Flushed records are hardly ever read, and would push the state out of the page cache.
+        options.set_use_direct_io_for_flush_and_compaction(takes_direct_writes(path));
         options.set_keep_log_file_num(4);
         options.set_max_log_file_size(NOTES_BYTES);
         let families = [RECORDS, META].map(|name| ColumnFamilyDescriptor::new(name, family_options()));
@@ -177,6 +180,13 @@ impl Records {
     fn family(&self, name: &str) -> Result<&ColumnFamily, JournalError> {
         self.db.cf_handle(name).ok_or_else(|| JournalError::Corrupted { reason: format!("the column family {name} is missing") })
     }
+}
+
+/// Tells whether the file system of `path` can write past the page cache. The file of the test never has a name.
+fn takes_direct_writes(path: &Path) -> bool {
+    let flags = OFlags::TMPFILE | OFlags::WRONLY | OFlags::DIRECT | OFlags::CLOEXEC;
+    let directory = if path.exists() { Some(path) } else { path.parent() };
+    directory.is_some_and(|directory| rustix::fs::open(directory, flags, Mode::empty()).is_ok())
 }
 
 fn family_options() -> Options {

@@ -1,27 +1,28 @@
-//! The journal's thread: the only writer of the database, the high-water file and the ring of recent entries.
+//! The journal's thread: the only writer of the database and the high-water file.
 //!
-//! One command at a time, in the order of arrival. A command is answered only after everything that it promises is on the
-//! disk: first the database's fsync, then the mark. (The mark in parallel could outlive a lost tail and stop a healthy
-//! node.) After the first failed write nothing is written any more, because nobody knows what the disk then holds: the
-//! thread reports the failure and ends, and `main` ends the process.
+//! One command at a time, in the order of arrival. A command is answered only after the database's fsync, and then the write of
+//! the mark. (The mark in parallel could outlive a lost tail and stop a healthy node.) After the first failed write nothing is
+//! written any more, because nobody knows what the disk then holds: the thread reports the failure and ends, and `main` ends the
+//! process.
 //!
+//! Two writes wait for a moment, so that many appends share them: the sync of the mark over an append, and the commit position.
 //! A leader does not wait for the answer to its own append: see `unsynced`.
 
 use std::{
-    sync::Arc,
+    sync::{Arc, mpsc::RecvTimeoutError},
     thread::{self, JoinHandle},
+    time::{Duration, Instant},
 };
 
 use arc_swap::ArcSwap;
 use openraft::{Entry, LogId, Vote};
-use tokio::sync::{mpsc, oneshot, watch};
 
 use super::{
     JournalError,
     extent::{LogExtent, RecordSizes},
+    handle::{self, Command, Request, Requests, WriterHandle},
     mark::{HighWater, Mark, Tip},
     opening::{Opened, tip_before},
-    recent::RecentWriter,
     record,
     records::{Purged, Records},
 };
@@ -30,8 +31,8 @@ use crate::{
     raft_types::TypeConfig,
 };
 
-/// Commands that may wait. Raft sends one at a time; readers do not come here.
-const WAITING_MAX: usize = 16;
+/// How long the mark may stay unsynced, and the commit position unwritten.
+const SETTLED_WITHIN: Duration = Duration::from_millis(10);
 
 /// Waits until the state holds everything up to an index, and makes it durable, so that the log up to there may go.
 pub type FlushState = Box<dyn Fn(u64) -> Result<(), String> + Send>;
@@ -47,58 +48,22 @@ pub(super) struct Bounds {
     pub(super) removals: u64,
 }
 
-pub(super) enum Command {
-    Append(Vec<Entry<TypeConfig>>),
-    /// An append that says when readers see it.
-    AppendAhead(Vec<Entry<TypeConfig>>, oneshot::Sender<()>),
-    SaveVote(Vote<u64>),
-    SaveCommitted(LogId<u64>),
-    Truncate(LogId<u64>),
-    Purge(LogId<u64>),
-}
-
-/// A command and where its answer goes.
-pub(super) struct Request {
-    command: Command,
-    done: oneshot::Sender<Result<(), JournalError>>,
-}
-
-/// Sends commands to the thread. The thread ends when the last sender is gone.
-#[derive(Clone, Debug)]
-pub(super) struct WriterHandle(mpsc::Sender<Request>);
-
-impl WriterHandle {
-    /// Has `command` carried out. On return: what it promises is on the disk.
-    pub(super) async fn run(&self, command: Command) -> Result<(), JournalError> {
-        let (done, answer) = oneshot::channel();
-        self.0.send(Request { command, done }).await.map_err(|_| JournalError::Stopped)?;
-        answer.await.map_err(|_| JournalError::Stopped)?
-    }
-
-    /// On return: readers see the entry, and [`super::Unsynced`] names it until it is on the disk.
-    pub(super) async fn append_ahead(&self, entries: Vec<Entry<TypeConfig>>) -> Result<(), JournalError> {
-        let (shown, is_shown) = oneshot::channel();
-        tokio::select! {
-        Ok(()) = is_shown => Ok(()),
-        ended = self.run(Command::AppendAhead(entries, shown)) => ended,
-        }
-    }
-
-    /// Leaves `command` with the thread without waiting for it; a failure is reported by the thread.
-    pub(super) async fn leave(&self, command: Command) -> Result<(), JournalError> {
-        let (done, _) = oneshot::channel();
-        self.0.send(Request { command, done }).await.map_err(|_| JournalError::Stopped)
+impl Bounds {
+    /// Returns the index behind the last entry on the disk.
+    pub(super) fn next(&self) -> u64 {
+        self.last.map_or(0, |at| at.index.saturating_add(1))
     }
 }
 
 pub(super) struct Writer {
     pub(super) records: Arc<Records>,
-    pub(super) high_water: HighWater,
-    pub(super) recent: RecentWriter,
     pub(super) bounds: Arc<ArcSwap<Bounds>>,
-    pub(super) flush_state: FlushState,
-    pub(super) failures: FailureReporter,
-    pub(super) unsynced: watch::Sender<Option<u64>>,
+    high_water: HighWater,
+    flush_state: FlushState,
+    failures: FailureReporter,
+    requests: Requests,
+    /// When the writes that wait are due.
+    settles_at: Option<Instant>,
     state: State,
 }
 
@@ -124,38 +89,43 @@ impl State {
 
 impl Writer {
     /// Takes over an opened journal.
-    pub(super) fn new(opened: Opened, recent: RecentWriter, flush_state: FlushState, failures: FailureReporter) -> Self {
+    pub(super) fn new(opened: Opened, flush_state: FlushState, failures: FailureReporter) -> (Self, WriterHandle) {
         let Opened { records, high_water, vote, purged, tip, sizes, committed: _ } = opened;
         let state = State { vote, purged, tip, sizes, removals: 0 };
         let bounds = Arc::new(ArcSwap::from_pointee(state.bounds()));
-        Self { records: Arc::new(records), high_water, recent, bounds, flush_state, failures, unsynced: watch::Sender::new(None), state }
+        let (handle, requests) = handle::channel();
+        (Self { records: Arc::new(records), bounds, high_water, flush_state, failures, requests, settles_at: None, state }, handle)
     }
 
     /// Starts the thread.
-    pub(super) fn start(self) -> Result<(WriterHandle, JoinHandle<()>), JournalError> {
-        let (sender, requests) = mpsc::channel(WAITING_MAX);
-        let thread = thread::Builder::new()
-            .name("journal".to_owned())
-            .spawn(move || self.serve(requests))
-            .map_err(|source| JournalError::Thread { source })?;
-        Ok((WriterHandle(sender), thread))
+    pub(super) fn start(mut self) -> Result<JoinHandle<()>, JournalError> {
+        let serve = move || while self.serve() {};
+        thread::Builder::new().name("journal".to_owned()).spawn(serve).map_err(|source| JournalError::Thread { source })
     }
 
-    fn serve(mut self, mut requests: mpsc::Receiver<Request>) {
-        while let Some(Request { command, done }) = requests.blocking_recv() {
-            let result = self.carry_out(command);
-            self.show();
-            let failure = result.as_ref().err().and_then(failure);
-            let ends = failure.is_some();
-            if let Some(failure) = failure {
-                self.failures.report(failure);
-            }
+    /// Carries out the next command, or what is due before it. Returns whether the thread goes on.
+    fn serve(&mut self) -> bool {
+        let next = match self.settles_at.map(|at| at.saturating_duration_since(Instant::now())) {
+            None => self.requests.next.recv().map_err(RecvTimeoutError::from),
+            Some(Duration::ZERO) => Err(RecvTimeoutError::Timeout),
+            Some(left) => self.requests.next.recv_timeout(left),
+        };
+        let is_dropped = matches!(next, Err(RecvTimeoutError::Disconnected));
+        let (result, done) = match next {
+            Ok(Request { command, done }) => (self.carry_out(command), done),
+            Err(_) => (self.settle(), None),
+        };
+        self.show();
+        let failure = result.as_ref().err().and_then(failure);
+        let ends = is_dropped || failure.is_some() || (result.is_err() && done.is_none());
+        if let Some(failure) = failure {
+            self.failures.report(failure);
+        }
+        if let Some(done) = done {
             // Nobody waits any more when the Raft task was dropped; what was written stays written.
             drop(done.send(result));
-            if ends {
-                return;
-            }
         }
+        !ends
     }
 
     fn show(&self) {
@@ -170,21 +140,34 @@ impl Writer {
 
     fn carry_out(&mut self, command: Command) -> Result<(), JournalError> {
         match command {
-            Command::Append(entries) => self.append(entries, None),
-            Command::AppendAhead(entries, shown) => self.append(entries, Some(shown)),
+            Command::Append(entries) => self.append(&entries),
             Command::SaveVote(vote) => self.save_vote(vote),
-            Command::SaveCommitted(committed) => self.records.save_committed(&committed),
             Command::Truncate(since) => self.truncate(&since),
-            Command::Purge(upto) => self.purge(&upto),
+            Command::Purge(upto) => self.settle().and_then(|()| self.purge(&upto)),
+            Command::Settle => {
+                self.settle_soon();
+                Ok(())
+            }
         }
     }
 
-    /// On return: the entries and the mark over them are on the disk. A crash before leaves the mark lower than the log,
-    /// which is the harmless order.
-    fn append(&mut self, mut entries: Vec<Entry<TypeConfig>>, shown: Option<oneshot::Sender<()>>) -> Result<(), JournalError> {
+    fn settle_soon(&mut self) {
+        self.settles_at.get_or_insert_with(|| Instant::now() + SETTLED_WITHIN);
+    }
+
+    /// On return: the mark is durable, and the commit position is written.
+    fn settle(&mut self) -> Result<(), JournalError> {
+        self.settles_at = None;
+        self.requests.committed.swap(None).map_or(Ok(()), |committed| self.records.save_committed(&committed))?;
+        self.high_water.sync()
+    }
+
+    /// On return: the entries are on the disk, and the mark over them is written. A crash before the mark is synced may leave it
+    /// lower than the log, which is the harmless order.
+    fn append(&mut self, entries: &[Entry<TypeConfig>]) -> Result<(), JournalError> {
         let mut tip = self.state.tip;
         let mut encoded = Vec::with_capacity(entries.len());
-        for entry in &entries {
+        for entry in entries {
             let (expected, got) = (tip.next_index(), entry.log_id.index);
             if got != expected {
                 return Err(JournalError::OutOfOrder { expected, got });
@@ -194,20 +177,14 @@ impl Writer {
             encoded.push((got, bytes));
         }
         let sizes: Vec<usize> = encoded.iter().map(|(_, bytes)| bytes.len()).collect();
-        if let Some(shown) = shown {
-            self.unsynced.send_replace(Some(self.state.tip.next_index()));
-            // The ring always keeps its newest entry, so no reader asks the database for it.
-            entries.drain(..).for_each(|entry| self.recent.push(entry));
-            self.state.tip = tip;
-            self.show();
-            let _raft_is_gone = shown.send(());
-        }
         self.records.append(encoded.into_iter())?;
         self.state.tip = tip;
         sizes.into_iter().for_each(|bytes| self.state.sizes.push(bytes));
-        self.raise_mark()?;
-        self.unsynced.send_if_modified(|index| index.take().is_some());
-        entries.into_iter().for_each(|entry| self.recent.push(entry));
+        self.high_water.raise(&self.state.mark())?;
+        self.settle_soon();
+        // Before the next entry may go ahead: readers expect at most one beyond the bounds.
+        self.show();
+        self.requests.unsynced.send_if_modified(|index| index.take().is_some());
         Ok(())
     }
 
@@ -231,7 +208,6 @@ impl Writer {
         self.state.sizes.drop_back(cut);
         self.tell_removal();
         self.raise_mark()?;
-        self.recent.truncate(since.index);
         self.records.truncate(since.index)
     }
 
@@ -255,7 +231,6 @@ impl Writer {
             self.state.tip = Tip { log_id: Some(purged.log_id), chain: purged.chain };
         }
         self.tell_removal();
-        self.recent.purge(upto.index);
         self.records.purge(&purged)?;
         if takes_all { self.raise_mark() } else { Ok(()) }
     }
@@ -313,16 +288,17 @@ mod tests {
         data_dir::{DataDir, Identity},
         exit::ExitCode,
         failure::{self, FailureWatch},
-        journal::{opening, recent::Recent},
+        journal::opening,
     };
 
     fn start(root: &std::path::Path, adjust: impl FnOnce(&mut Writer)) -> (WriterHandle, FailureWatch) {
         let dir = DataDir::open(root, Identity { origin: "example.org/log".to_owned(), node_id: 1 }).unwrap();
         let (reporter, failures) = failure::channel();
         let opened = opening::open(&dir.journal(), &dir.high_water()).unwrap();
-        let mut writer = Writer::new(opened, RecentWriter::new(Recent::new()), Box::new(|_| Ok(())), reporter);
+        let (mut writer, handle) = Writer::new(opened, Box::new(|_| Ok(())), reporter);
         adjust(&mut writer);
-        (writer.start().unwrap().0, failures)
+        writer.start().unwrap();
+        (handle, failures)
     }
 
     fn append(index: u64) -> Command {
@@ -344,18 +320,42 @@ mod tests {
     #[tokio::test]
     async fn a_commit_of_what_was_sent_ahead_passes_only_if_the_write_succeeds() {
         for is_broken in [false, true] {
-            let (root, unsynced) = (tempfile::tempdir().unwrap(), watch::Sender::new(None));
-            let mut gate = crate::journal::Unsynced(unsynced.subscribe());
+            let root = tempfile::tempdir().unwrap();
             let (writer, _) = start(root.path(), |writer| {
-                writer.unsynced = unsynced;
                 if is_broken {
                     writer.high_water.break_disk();
                 }
             });
             let log_id = LogId::new(CommittedLeaderId::new(1, 1), 0);
-            writer.append_ahead(vec![Entry { log_id, payload: EntryPayload::Blank }]).await.unwrap();
+            writer.append_ahead(Entry { log_id, payload: EntryPayload::Blank }).unwrap();
+            let mut gate = writer.unsynced();
             assert_eq!(gate.wait_for(Some(log_id)).await.is_err(), is_broken);
             gate.wait_for(None).await.unwrap();
+        }
+    }
+
+    #[tokio::test]
+    async fn the_mark_covers_an_append_when_it_is_answered() {
+        let root = tempfile::tempdir().unwrap();
+        let (writer, _) = start(root.path(), |_| ());
+        for index in 0..20 {
+            writer.run(append(index)).await.unwrap();
+            let (_, mark) = HighWater::open(&root.path().join("high-water")).unwrap();
+            assert_eq!(mark.tip.next_index(), index + 1);
+        }
+    }
+
+    #[test]
+    fn the_newest_commit_position_is_written_without_another_command() {
+        let root = tempfile::tempdir().unwrap();
+        let opened = opening::open(&root.path().join("journal"), &root.path().join("high-water")).unwrap();
+        let (mut writer, handle) = Writer::new(opened, Box::new(|_| Ok(())), failure::channel().0);
+        for newest in [3, 9] {
+            let log_id = |index| LogId::new(CommittedLeaderId::new(1, 1), index);
+            (newest - 2..=newest).for_each(|index| handle.leave_committed(log_id(index)).unwrap());
+            // One turn for the command that wakes it, and one for what is due.
+            assert!(writer.serve() && writer.settles_at.is_some() && writer.serve());
+            assert_eq!(writer.records.committed().unwrap(), Some(log_id(newest)));
         }
     }
 
