@@ -6,6 +6,7 @@
 //! What it does not do: it serves no port. The `Peer` service of this node answers more than Raft, and calls the functions
 //! here for Raft's part.
 
+mod appending;
 pub mod convert;
 mod gated;
 mod inbound;

@@ -25,3 +25,9 @@ pub use crate::{
     member::Member,
     raft_types::{Group, Outcomes, Raft, TypeConfig},
 };
+
+/// Resolves when Raft's task has ended. Unlike the other metrics, these change only with the leader or the members.
+pub fn stopped(raft: &Raft) -> impl Future<Output = ()> + use<> {
+    let mut seen = raft.server_metrics();
+    async move { while seen.changed().await.is_ok() {} }
+}

@@ -219,9 +219,14 @@ fn nothing<T>() -> Result<Response<T>, Status> {
 
 #[tonic::async_trait]
 impl Peer for OnlyStatus {
+    type AppendStreamStream = futures::stream::Empty<Result<peer::AppendEntriesResponse, Status>>;
     type ProposeStreamStream = futures::stream::Empty<Result<peer::ProposeResponse, Status>>;
 
     async fn append_entries(&self, _: Request<peer::AppendEntriesRequest>) -> Result<Response<peer::AppendEntriesResponse>, Status> {
+        nothing()
+    }
+
+    async fn append_stream(&self, _: Request<Streaming<peer::AppendEntriesRequest>>) -> Result<Response<Self::AppendStreamStream>, Status> {
         nothing()
     }
 

@@ -10,7 +10,9 @@ use proofline_proto::peer::peer_client::PeerClient;
 use tonic::{Status, transport::Channel};
 
 use super::{
-    PeerError, convert,
+    PeerError,
+    appending::{Addressee, Appending},
+    convert,
     reach::{Reach, root_cause},
     transfer,
 };
@@ -57,12 +59,13 @@ impl RaftNetworkFactory<TypeConfig> for PeerNetwork {
             directories: self.directories.clone(),
             reach: Arc::clone(reach),
             is_asked: false,
+            appending: Appending::Closed,
         }
     }
 }
 
 /// Raft's connection to one node. It connects when it is used, and again when it broke.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub struct PeerConnection {
     target: u64,
     channel: Result<Channel, AddressError>,
@@ -71,20 +74,27 @@ pub struct PeerConnection {
     reach: Arc<Reach>,
     /// A call began and did not end: whoever made it waits no longer.
     is_asked: bool,
+    appending: Appending,
 }
 
 impl PeerConnection {
+    /// Returns another connection to the same node, over the same channel.
+    fn beside(&self) -> Self {
+        let (channel, leads, directories) = (self.channel.clone(), self.leads.clone(), self.directories.clone());
+        Self { channel, leads, directories, reach: Arc::clone(&self.reach), appending: Appending::Closed, ..*self }
+    }
+
     fn client(&self) -> Result<PeerClient<Channel>, Unreachable> {
         let channel = self.channel.as_ref().map_err(Unreachable::new)?;
         Ok(PeerClient::new(channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX).max_encoding_message_size(MESSAGE_BYTES_MAX))
     }
 
-    async fn append(&self, rpc: AppendEntriesRequest<TypeConfig>) -> Result<AppendEntriesResponse<u64>, NotAppended> {
+    async fn append(&mut self, rpc: AppendEntriesRequest<TypeConfig>) -> Result<AppendEntriesResponse<u64>, NotAppended> {
         let request = convert::append_request(rpc).map_err(NotAppended::Unusable)?;
-        let mut client = self.client().map_err(NotAppended::Address)?;
-        let request = self.directories.request(self.target, request);
-        let response = client.append_entries(request).await.map_err(NotAppended::Unreached)?;
-        convert::parse_append_response(response.into_inner()).map_err(NotAppended::Unusable)
+        let to = Addressee { client: self.client().map_err(NotAppended::Address)?, node: self.target, directories: &self.directories };
+        let (response, next) = std::mem::take(&mut self.appending).send(request, to).await.map_err(NotAppended::Unreached)?;
+        self.appending = next;
+        convert::parse_append_response(response).map_err(NotAppended::Unusable)
     }
 }
 
@@ -161,7 +171,7 @@ impl RaftNetwork<TypeConfig> for PeerConnection {
             transfer::sending::send(client, vote, snapshot, option.hard_ttl(), |chunks| self.directories.request(self.target, chunks));
         tokio::select! {
             sent = sending => sent.inspect_err(|error| self.reach.snapshot_failed(error)),
-            higher = give_signs_of_life(self.clone(), vote, &self.leads) => Ok(SnapshotResponse::new(higher)),
+            higher = give_signs_of_life(self.beside(), vote, &self.leads) => Ok(SnapshotResponse::new(higher)),
             closed = cancel => Err(closed.into()),
         }
     }

@@ -1,6 +1,6 @@
 //! What the other nodes call: Raft, submissions on their way to the leader, cosignatures, status.
 
-use std::{pin::Pin, time::Duration};
+use std::{pin::Pin, sync::Arc, time::Duration};
 
 use futures::{Stream, StreamExt as _};
 use openraft::ServerState;
@@ -32,7 +32,7 @@ use crate::{
     failure::Failure,
     peer::{self, PeerError},
     peers::Standing,
-    replica::Member,
+    replica::{Member, stopped},
     signed_tree::SignedTree,
     store::StateDb,
     tls,
@@ -55,7 +55,10 @@ impl PeerRpc {
     }
 
     fn check_caller<T>(&self, request: &Request<T>, about: About) -> Result<(), Status> {
-        let caller = request.extensions().get::<tls::Caller>();
+        self.check(request.extensions().get(), about)
+    }
+
+    fn check(&self, caller: Option<&tls::Caller>, about: About) -> Result<(), Status> {
         let identity = match caller.map(|caller| (caller.channel, &caller.identity)) {
             Some((tls::Channel::Plaintext, _)) => return Ok(()),
             Some((tls::Channel::Tls, Some(identity))) => identity,
@@ -84,6 +87,10 @@ impl PeerRpc {
         ))
     }
 
+    async fn append(&self, request: AppendEntriesRequest) -> Result<AppendEntriesResponse, Status> {
+        peer::append_entries(&self.0.raft, &self.0.newest_origin(), request).await.map_err(|error| peer_status(&error))
+    }
+
     /// Returns which member shows a checkpoint, 0 when it is none: by its certificate, or as it says itself where there is no TLS.
     fn sender(&self, request: &Request<PublishedCheckpoint>) -> u64 {
         let identity = request.extensions().get::<tls::Caller>().and_then(|caller| caller.identity.as_ref());
@@ -102,17 +109,35 @@ enum About {
     Service,
 }
 
-type Settled = Pin<Box<dyn Stream<Item = Result<ProposeResponse, Status>> + Send>>;
+type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+type Settled = Answers<ProposeResponse>;
 
 #[tonic::async_trait]
 impl Peer for PeerRpc {
+    type AppendStreamStream = Answers<AppendEntriesResponse>;
     type ProposeStreamStream = Settled;
 
     async fn append_entries(&self, request: Request<AppendEntriesRequest>) -> Result<Response<AppendEntriesResponse>, Status> {
         self.check_caller(&request, About::Raft)?;
         self.check_meant(&request)?;
-        let response = peer::append_entries(&self.0.raft, &self.0.newest_origin(), request.into_inner()).await;
-        response.map(Response::new).map_err(|error| peer_status(&error))
+        self.append(request.into_inner()).await.map(Response::new)
+    }
+
+    async fn append_stream(&self, request: Request<Streaming<AppendEntriesRequest>>) -> Result<Response<Self::AppendStreamStream>, Status> {
+        self.check_caller(&request, About::Raft)?;
+        self.check_meant(&request)?;
+        let call = Arc::new((self.clone(), request.extensions().get::<tls::Caller>().cloned()));
+        // An open stream would keep this node from shutting down.
+        let answers = request.into_inner().take_until(stopped(&self.0.raft)).then(move |request| {
+            let call = Arc::clone(&call);
+            async move {
+                let (rpc, caller) = &*call;
+                // The caller may have been removed since the stream began.
+                rpc.check(caller.as_ref(), About::Raft)?;
+                rpc.append(request?).await
+            }
+        });
+        Ok(Response::new(Box::pin(answers)))
     }
 
     async fn request_vote(&self, request: Request<VoteRequest>) -> Result<Response<VoteResponse>, Status> {

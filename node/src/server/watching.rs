@@ -5,31 +5,21 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     failure::{Failure, FailureReporter},
-    replica::Raft,
+    replica::{Raft, stopped},
 };
 
 /// A Raft that stopped by itself met a storage error, and the journal or the state has said which; if not, this does.
 pub(super) async fn raft(raft: Raft, failures: FailureReporter, shutdown: CancellationToken) {
-    let mut metrics = raft.metrics();
-    loop {
-        let stopped = metrics.borrow_and_update().running_state.clone();
-        if let Err(fatal) = stopped {
-            if !shutdown.is_cancelled() {
-                failures.report(Failure::DiskFailed { action: "running Raft", reason: fatal.to_string() });
-            }
-            return;
-        }
-        tokio::select! {
-            () = shutdown.cancelled() => return,
-            changed = metrics.changed() => if changed.is_err() {
-                // Raft is gone without a word: its task panicked, on something that cannot be.
-                if !shutdown.is_cancelled() {
-                    failures.report(Failure::DiskFailed { action: "running Raft", reason: "its task ended in the middle".to_owned() });
-                }
-                return;
-            },
-        }
+    shutdown.run_until_cancelled(stopped(&raft)).await;
+    if shutdown.is_cancelled() {
+        return;
     }
+    let reason = match &raft.metrics().borrow().running_state {
+        Err(fatal) => fatal.to_string(),
+        // Raft is gone without a word: its task panicked, on something that cannot be.
+        Ok(()) => "its task ended in the middle".to_owned(),
+    };
+    failures.report(Failure::DiskFailed { action: "running Raft", reason });
 }
 
 /// A node that knows of damage must not go on: it would answer errors, lead, and hand the damage on in snapshots.

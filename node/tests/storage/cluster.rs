@@ -1,8 +1,18 @@
 //! Nodes that talk to each other over real connections.
 
-use std::{collections::BTreeMap, num::NonZeroU64, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    num::NonZeroU64,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
 
 use bytes::Bytes;
+use futures::{FutureExt as _, StreamExt as _, stream::BoxStream};
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use openraft::{RaftNetwork as _, RaftNetworkFactory as _, ServerState, Snapshot, Vote, network::RPCOption, storage::RaftLogStorage as _};
 use proofline_ledger::RecentKeys;
 use proofline_node::{
@@ -29,7 +39,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::world::{ORIGIN, dir};
+use crate::world::{ORIGIN, dir, entry, log_id};
 
 const PATIENCE: Option<Duration> = Some(Duration::from_secs(20));
 
@@ -41,6 +51,7 @@ pub(crate) struct Node {
     pub(crate) states: broadcast::Sender<StateAt>,
     pub(crate) keys: RecentKeys,
     pub(crate) member: Member,
+    appends: Arc<Appends>,
     threads: Vec<std::thread::JoinHandle<()>>,
     server: Option<JoinHandle<()>>,
     leads: Leads,
@@ -61,6 +72,23 @@ struct Service {
     raft: Raft,
     origin: Arc<str>,
     snapshots: Snapshots,
+    appends: Arc<Appends>,
+}
+
+/// How appends came to a node.
+#[derive(Default)]
+struct Appends {
+    /// As the first release.
+    knows_no_streams: AtomicBool,
+    streams: AtomicUsize,
+    calls: AtomicUsize,
+}
+
+impl Appends {
+    /// Returns how many streams and how many single calls were begun.
+    fn begun(&self) -> (usize, usize) {
+        (self.streams.load(Ordering::SeqCst), self.calls.load(Ordering::SeqCst))
+    }
 }
 
 /// What a node does with snapshots that come.
@@ -81,8 +109,27 @@ impl Peer for Service {
         &self,
         request: Request<message::AppendEntriesRequest>,
     ) -> Result<Response<message::AppendEntriesResponse>, Status> {
+        self.appends.calls.fetch_add(1, Ordering::SeqCst);
         let answer = peer::append_entries(&self.raft, &self.origin, request.into_inner()).await;
         answer.map(Response::new).map_err(status)
+    }
+
+    type AppendStreamStream = BoxStream<'static, Result<message::AppendEntriesResponse, Status>>;
+
+    async fn append_stream(
+        &self,
+        request: Request<Streaming<message::AppendEntriesRequest>>,
+    ) -> Result<Response<Self::AppendStreamStream>, Status> {
+        self.appends.streams.fetch_add(1, Ordering::SeqCst);
+        if self.appends.knows_no_streams.load(Ordering::SeqCst) {
+            return Err(Status::unimplemented(""));
+        }
+        let (raft, origin) = (self.raft.clone(), Arc::clone(&self.origin));
+        let answers = request.into_inner().take_until(replica::stopped(&raft)).then(move |request| {
+            let (raft, origin) = (raft.clone(), Arc::clone(&origin));
+            async move { peer::append_entries(&raft, &origin, request?).await.map_err(status) }
+        });
+        Ok(Response::new(answers.boxed()))
     }
 
     async fn request_vote(&self, request: Request<message::VoteRequest>) -> Result<Response<message::VoteResponse>, Status> {
@@ -219,7 +266,8 @@ impl Node {
         let asking = leads.clone().keep_asking(raft.clone(), id, stands_aside.clone(), never());
         let standing = elections::stand(raft.clone(), electors, slice, elections::any_lot, stands_aside, Silence::default(), never());
         let standing = vec![tokio::spawn(asking), tokio::spawn(standing)];
-        let service = PeerServer::new(Service { raft: raft.clone(), origin: Arc::from(ORIGIN), snapshots })
+        let appends = Arc::<Appends>::default();
+        let service = PeerServer::new(Service { raft: raft.clone(), origin: Arc::from(ORIGIN), snapshots, appends: Arc::clone(&appends) })
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX);
         let accepted = incoming(listener, Security::Plaintext, Room::of(64)).unwrap();
@@ -227,7 +275,7 @@ impl Node {
             tonic::transport::Server::builder().add_service(service).serve_with_incoming(accepted).await.unwrap();
         });
         let threads = vec![apply, journal_thread];
-        Self { raft, store, progress, states, keys, member, threads, server: Some(server), leads, standing, root: Some(root), id }
+        Self { raft, store, progress, states, keys, member, appends, threads, server: Some(server), leads, standing, root: Some(root), id }
     }
 
     /// Stops the node; its directory stays.
@@ -292,6 +340,41 @@ async fn three_nodes_agree_on_what_was_written() {
         node.applied(leader.last_applied()).await;
         assert_eq!(node.store.view().position().unwrap(), leader.store.view().position().unwrap());
     }
+}
+
+async fn connection_to(node: &Node) -> impl openraft::RaftNetwork<replica::TypeConfig> {
+    PeerNetwork::new(Transport::Plaintext, Leads::default(), Directories::default()).new_client(node.id, &node.member).await
+}
+
+/// Appends the entry `index` as the leader of term 1.
+async fn append(over: &mut impl openraft::RaftNetwork<replica::TypeConfig>, index: u64) -> AppendEntriesResponse<u64> {
+    let prev_log_id = index.checked_sub(1).map(|before| log_id(1, before));
+    let request =
+        AppendEntriesRequest { vote: Vote::new_committed(1, 1), prev_log_id, entries: vec![entry(1, index)], leader_commit: None };
+    over.append_entries(request, RPCOption::new(PATIENCE.unwrap())).await.unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn appends_share_one_stream_unless_the_node_knows_none() {
+    for (knows_no_streams, begun) in [(false, (1, 0)), (true, (1, 5))] {
+        let node = Node::start(2).await;
+        node.appends.knows_no_streams.store(knows_no_streams, Ordering::SeqCst);
+        let mut connection = connection_to(&node).await;
+        for index in 0..5 {
+            assert_eq!(append(&mut connection, index).await, AppendEntriesResponse::Success);
+        }
+        assert_eq!(node.appends.begun(), begun);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_answer_to_an_append_that_was_given_up_is_not_taken_for_a_later_one() {
+    let node = Node::start(2).await;
+    let mut connection = connection_to(&node).await;
+    append(&mut connection, 0).await;
+    // Raft gives up after its timeout. This append would succeed, and the next one must not.
+    while append(&mut connection, 1).now_or_never().is_some() {}
+    assert_eq!(append(&mut connection, 7).await, AppendEntriesResponse::Conflict);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
