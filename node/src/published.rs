@@ -76,7 +76,9 @@ pub async fn follow_published(
     shutdown: CancellationToken,
 ) -> Result<(), Diverged> {
     let mut seen = None;
+    let version = |of: &Progress| (of.installed, of.checkpoint_generation);
     loop {
+        let read_at = version(&progress.borrow_and_update());
         let view = state.view();
         let note = listing::checkpoint(&*view)?;
         if note != seen {
@@ -90,7 +92,7 @@ pub async fn follow_published(
         drop(view);
         tokio::select! {
             () = shutdown.cancelled() => return Ok(()),
-            changed = progress.changed() => if changed.is_err() { return Ok(()) },
+            changed = progress.wait_for(|now| version(now) != read_at) => if changed.is_err() { return Ok(()) },
         }
     }
 }

@@ -157,7 +157,7 @@ pub(crate) fn release_with_a_key() -> Release {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_old_node_follows_and_leads_among_new_ones_and_is_then_upgraded() {
+async fn one_old_node_follows_and_leads_among_new_ones_and_nodes_go_up_and_back() {
     let release = release_with_a_key();
     let (old, new) = (release.program("proofline"), today("proofline"));
     let plan = Plan::create(&release.path("cluster"), 3, Tls::Mutual).unwrap();
@@ -186,6 +186,14 @@ async fn one_old_node_follows_and_leads_among_new_ones_and_is_then_upgraded() {
     mixed.append(&old, "another");
     let status = mixed.done(&new, "status");
     assert_eq!(status["state"], "ok", "{status}");
+
+    // Until the log is raised there is a way back, also for a directory that today's node wrote from the start.
+    mixed.cluster.stop_all().await.unwrap();
+    (0..3).for_each(|place| mixed.cluster.start_program(place, node.to_str().unwrap(), &[]).unwrap());
+    mixed.cluster.start_all().await.unwrap();
+    mixed.append(&old, "back");
+    mixed.done(&old, "prove --session s --out back.session-evidence");
+    mixed.done(&old, "replay");
     mixed.cluster.stop_all().await.unwrap();
 }
 

@@ -183,7 +183,7 @@ impl Applier {
     }
 
     fn apply(&mut self, entry: &Entry<TypeConfig>) -> Result<Outcomes, ApplyError> {
-        let (changes, outcomes, membership) = match &entry.payload {
+        let (mut changes, outcomes, membership) = match &entry.payload {
             EntryPayload::Blank => (Changes::default(), Vec::new(), None),
             EntryPayload::Membership(membership) => {
                 let membership = StoredMembership::new(Some(entry.log_id), membership.clone());
@@ -208,8 +208,8 @@ impl Applier {
             }
         };
         self.writer.written_under(self.ledger.apply_version())?;
-        self.writer.commit(&changes, &entry.log_id, membership.as_ref())?;
         self.tally.iter_mut().for_each(|tally| tally.note(&changes));
+        self.writer.commit(&mut changes, &entry.log_id, membership.as_ref())?;
         self.ledger.recycle(changes);
         self.ledger.take_keys().into_iter().for_each(|found| self.keys.push(found));
         if self.progress.borrow().tree_size != self.ledger.tree_size() {
@@ -221,7 +221,10 @@ impl Applier {
             (true, false) => tracing::info!("the last entry of the log is written"),
             _ => (),
         }
-        self.progress.send_modify(|progress| *progress = progress.after(&self.ledger, entry.log_id.index));
+        self.progress.send_modify(|progress| {
+            *progress = progress.after(&self.ledger, entry.log_id.index);
+            progress.checkpoint_generation += u64::from(outcomes.contains(&Outcome::Published));
+        });
         self.succeed_if_ended()?;
         Ok(Outcomes::new(outcomes))
     }

@@ -37,6 +37,8 @@ pub struct Progress {
     pub outlet_generation: u64,
     /// Rises with every answer to a request for an approval, in this process.
     pub approval_generation: u64,
+    /// Rises with every checkpoint that is published, in this process.
+    pub checkpoint_generation: u64,
     /// Erasures so far.
     pub erasures: u64,
     /// Whether the log waits for its last state commitment.
@@ -67,6 +69,7 @@ impl Progress {
             containment_generation: 0,
             outlet_generation: 0,
             approval_generation: 0,
+            checkpoint_generation: 0,
             erasures: ledger.erasures(),
             is_ending: ledger.is_ending(),
         }

@@ -162,6 +162,7 @@ mod tests {
             containment_generation: 0,
             outlet_generation: 0,
             approval_generation: 0,
+            checkpoint_generation: 0,
             erasures: 0,
             is_ending: false,
         }

@@ -1,18 +1,23 @@
+mod gathered;
+mod options;
 mod sweeping;
 
-use std::{path::Path, sync::Arc};
+use std::{
+    path::Path,
+    sync::{Arc, Mutex},
+};
 
 use arc_swap::ArcSwapOption;
 use openraft::{LogId, StoredMembership};
-use proofline_ledger::{Change, Changes, Direction, KeyRange, Lookups, Row, Store, StoreFault, Table, limits::APPLY_VERSION, listing};
+use proofline_ledger::{Change, Changes, Direction, KeyRange, Row, Store, StoreFault, Table, limits::APPLY_VERSION, listing};
 use proofline_ledger::{Sweep, WritableStore};
 use rocksdb::{
-    BlockBasedOptions, Cache, ColumnFamily, ColumnFamilyDescriptor, DB, DBCompressionType, FlushOptions, IteratorMode, Options,
-    ReadOptions, WriteBatch, WriteOptions, checkpoint::Checkpoint,
+    Cache, ColumnFamily, ColumnFamilyDescriptor, DB, FlushOptions, IteratorMode, Options, ReadOptions, WriteBatch, WriteOptions,
+    checkpoint::Checkpoint,
 };
 use tokio::sync::watch;
 
-use self::sweeping::swept;
+use self::{gathered::Gathered, sweeping::swept};
 use super::{
     Position, StoreError,
     directory::Directory,
@@ -24,19 +29,14 @@ use crate::{damage::is_damage, member::Member};
 const POSITION: &str = "position";
 /// Blocks, indexes and filters in memory, over all databases of this process.
 const CACHE_BYTES: usize = 48 << 20;
-/// Unflushed rows in memory, over all tables.
-const WRITE_BUFFERS_BYTES: usize = 64 << 20;
-const BLOCK_BYTES: usize = 16 << 10;
-const OPEN_FILES_MAX: i32 = 512;
 /// Files of a snapshot that are open while it is checked. The default opens all of them.
 const CHECKED_FILES_MAX: i32 = 64;
-/// Of the database's own notes, per file.
-const NOTES_BYTES: usize = 8 << 20;
 /// Where everything is read.
 const READ_AHEAD_BYTES: usize = 2 << 20;
-const FILTER_BITS_PER_KEY: f64 = 10.0;
 /// What a row takes in a batch beside its key and value: its kind, its column family and two lengths.
 const ROW_FRAME_BYTES: usize = 12;
+/// Room for the position behind the rows of a batch. Without it RocksDB copies the whole batch.
+const POSITION_BYTES: usize = 128;
 /// Behind every key of a table that begins with a hash or a depth.
 const BEHIND_ALL: [u8; 64] = [u8::MAX; 64];
 
@@ -76,6 +76,7 @@ pub struct Successor {
 pub struct StateDb {
     db: DB,
     unlogged: WriteOptions,
+    gathered: Mutex<Gathered>,
     /// Readers never see it change: the next log gets another database.
     successor: Option<Successor>,
     /// What compactions drop, while a sweep is under way.
@@ -100,23 +101,15 @@ impl StateDb {
         caches: &Caches,
         open: impl FnOnce(&Options, &Path, Vec<ColumnFamilyDescriptor>) -> Result<DB, rocksdb::Error>,
     ) -> Result<Self, StoreError> {
-        let mut options = Options::default();
-        options.create_if_missing(true);
-        options.create_missing_column_families(true);
-        options.set_atomic_flush(true);
-        options.set_db_write_buffer_size(WRITE_BUFFERS_BYTES);
-        options.set_max_background_jobs(2);
-        options.set_max_open_files(OPEN_FILES_MAX);
-        options.set_keep_log_file_num(4);
-        options.set_max_log_file_size(NOTES_BYTES);
         let sweep = Arc::default();
-        let families = Table::ALL.into_iter().map(|table| (table.name(), swept(table, &sweep, family_options(caches, table.lookups()))));
-        let families = families.chain([(POSITION, family_options(caches, Lookups::Present))]);
+        let families = Table::ALL.into_iter().map(|table| (table.name(), swept(table, &sweep, options::of_table(&caches.blocks, table))));
+        let families = families.chain([(POSITION, options::of_table(&caches.blocks, Table::Head))]);
         let families = families.map(|(name, options)| ColumnFamilyDescriptor::new(name, options));
-        let db = open(&options, directory.path(), families.collect()).map_err(|error| StoreError::database("opening", error))?;
+        let db =
+            open(&options::of_database(), directory.path(), families.collect()).map_err(|error| StoreError::database("opening", error))?;
         let mut unlogged = WriteOptions::default();
         unlogged.disable_wal(true);
-        let opened = Self { db, unlogged, successor: None, sweep, damage: caches.damage.clone(), directory };
+        let opened = Self { db, unlogged, gathered: Mutex::default(), successor: None, sweep, damage: caches.damage.clone(), directory };
         match opened.apply_version()? {
             later if later > APPLY_VERSION => Err(StoreError::LaterVersion(later)),
             _ => opened.identified(),
@@ -154,23 +147,27 @@ impl StateDb {
         listing::apply_version(self).map_err(|fault| StoreError::Corrupted { reason: fault.to_string() })
     }
 
-    /// Commits what one Raft entry changed together with its place in the log, as a whole.
+    /// Commits what one Raft entry changed together with its place in the log, as a whole. May take the rows out of
+    /// `changes`.
     ///
     /// On return: readers see it. It is not durable; the Raft log is.
     pub(super) fn commit(
         &self,
-        changes: &Changes,
+        changes: &mut Changes,
         applied: &LogId<u64>,
         membership: Option<&StoredMembership<u64, Member>>,
     ) -> Result<(), StoreError> {
-        let mut batch = self.batch(changes)?;
+        if membership.is_none() && Gathered::takes(changes) {
+            return self.gather(changes, applied);
+        }
+        let mut batch = self.batch_of(changes)?;
         let family = self.family(POSITION)?;
         batch.put_cf(family, APPLIED, encode_applied(applied));
         if let Some(membership) = membership {
             let row = serde_json::to_vec(membership).map_err(|_| StoreError::PositionDamaged { what: "membership" })?;
             batch.put_cf(family, MEMBERSHIP, row);
         }
-        self.db.write_opt(batch, &self.unlogged).map_err(|error| StoreError::database("writing", error))
+        self.write_batch(batch)
     }
 
     /// Writes rows of the tables that this node makes for itself, as a whole.
@@ -181,8 +178,7 @@ impl StateDb {
     /// [`StoreError`] when the database fails.
     pub fn write_own(&self, changes: Changes) -> Result<(), StoreError> {
         debug_assert!(changes.rows.iter().all(|row| Table::OF_ONE_NODE.contains(&row.table)), "what is replicated is written by apply");
-        let batch = self.batch(&changes)?;
-        self.db.write_opt(batch, &self.unlogged).map_err(|error| StoreError::database("writing", error))
+        self.write_batch(self.batch_of(&changes)?)
     }
 
     /// Forgets the tables that this node makes for itself.
@@ -204,20 +200,41 @@ impl StateDb {
         for table in tables {
             batch.delete_range_cf(self.family(table.name())?, &[][..], &BEHIND_ALL[..]);
         }
-        self.db.write_opt(batch, &self.unlogged).map_err(|error| StoreError::database("writing", error))
+        self.write_batch(batch)
     }
 
-    fn batch(&self, changes: &Changes) -> Result<WriteBatch, StoreError> {
+    /// Empties tables and frees their room, in a database that nobody else reads yet and that no restart finds.
+    pub(super) fn empty(&self, tables: impl IntoIterator<Item = Table>) -> Result<(), StoreError> {
+        let tables: Vec<Table> = tables.into_iter().collect();
+        for table in &tables {
+            // Whole files go at once, whatever their size. The tombstones cover the few that are left.
+            let gone = self.db.delete_file_in_range_cf(self.family(table.name())?, &[][..], &BEHIND_ALL[..]);
+            gone.map_err(|error| StoreError::database("freeing files of", error))?;
+        }
+        self.forget(&tables)
+    }
+
+    /// Writes behind everything that was applied, so that no flush holds the one without the other.
+    fn write_batch(&self, batch: WriteBatch) -> Result<(), StoreError> {
+        self.settled()?.write_opt(batch, &self.unlogged).map_err(|error| StoreError::database("writing", error))
+    }
+
+    fn batch_of(&self, changes: &Changes) -> Result<WriteBatch, StoreError> {
         let row_bytes = |row: &Change| row.key.len() + row.value.as_ref().map_or(0, Vec::len) + ROW_FRAME_BYTES;
-        let mut batch = WriteBatch::with_capacity_bytes(changes.rows.iter().map(row_bytes).sum());
+        let rows = changes.rows.iter().map(|row| (row.table, row.key.as_slice(), row.value.as_deref()));
+        self.batch(rows, changes.rows.iter().map(row_bytes).sum())
+    }
+
+    fn batch<'a>(&self, rows: impl Iterator<Item = (Table, &'a [u8], Option<&'a [u8]>)>, bytes: usize) -> Result<WriteBatch, StoreError> {
+        let mut batch = WriteBatch::with_capacity_bytes(bytes + POSITION_BYTES);
         let mut of = None;
-        for Change { table, key, value } in &changes.rows {
+        for (table, key, value) in rows {
             // The rows of a table mostly stand together.
             let family = match of {
-                Some((last, family)) if last == *table => family,
+                Some((last, family)) if last == table => family,
                 Some(_) | None => self.family(table.name())?,
             };
-            of = Some((*table, family));
+            of = Some((table, family));
             match value {
                 Some(value) => batch.put_cf(family, key, value),
                 None => batch.delete_cf(family, key),
@@ -229,7 +246,7 @@ impl StateDb {
     /// Returns the state as it is now, and as it stays for who holds the answer.
     #[must_use]
     pub fn frozen(&self) -> Frozen<'_> {
-        Frozen { of: self, snapshot: self.db.snapshot() }
+        Frozen { of: self, snapshot: self.settled().map(DB::snapshot) }
     }
 
     /// Returns how far the Raft log was applied.
@@ -237,7 +254,7 @@ impl StateDb {
     /// # Errors
     /// [`StoreError`] when the position cannot be read.
     pub fn position(&self) -> Result<Position, StoreError> {
-        position_in(&self.db)
+        position_in(self.settled()?)
     }
 
     pub(super) fn flush_durably(&self) -> Result<(), StoreError> {
@@ -245,12 +262,12 @@ impl StateDb {
         let families = names.map(|name| self.family(name)).collect::<Result<Vec<_>, _>>()?;
         let mut options = FlushOptions::default();
         options.set_wait(true);
-        self.db.flush_cfs_opt(&families, &options).map_err(|error| StoreError::database("flushing", error))
+        self.settled()?.flush_cfs_opt(&families, &options).map_err(|error| StoreError::database("flushing", error))
     }
 
     /// Links the state as it is now into the new directory `path`: one consistent position over all tables.
     pub(super) fn checkpoint(&self, path: &Path) -> Result<(), StoreError> {
-        Checkpoint::new(&self.db)
+        Checkpoint::new(self.settled()?)
             .and_then(|checkpoint| checkpoint.create_checkpoint(path))
             .map_err(|error| StoreError::database("snapshotting", error))
     }
@@ -265,7 +282,7 @@ impl StateDb {
     }
 
     fn table(&self, table: Table) -> Result<&ColumnFamily, StoreFault> {
-        self.family(table.name()).map_err(|error| StoreFault::Unreadable { table, reason: error.to_string() })
+        self.family(table.name()).map_err(|error| fault(table, &error))
     }
 
     /// Says what an error of a read means. Damage is announced, whoever reads: a node that knows of it must not go on.
@@ -296,49 +313,55 @@ impl StateDb {
 /// The state at one moment: nothing that is written later shows in it.
 pub struct Frozen<'a> {
     of: &'a StateDb,
-    snapshot: rocksdb::Snapshot<'a>,
+    snapshot: Result<rocksdb::Snapshot<'a>, StoreError>,
+}
+
+impl Frozen<'_> {
+    fn snapshot(&self, table: Table) -> Result<&rocksdb::Snapshot<'_>, StoreFault> {
+        self.snapshot.as_ref().map_err(|error| fault(table, error))
+    }
 }
 
 impl Store for Frozen<'_> {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, StoreFault> {
-        self.snapshot.get_cf(self.of.table(table)?, key).map_err(|error| self.of.unreadable(table, error))
+        self.snapshot(table)?.get_cf(self.of.table(table)?, key).map_err(|error| self.of.unreadable(table, error))
     }
 
     fn scan(&self, table: Table, range: KeyRange<'_>, direction: Direction, limit: usize) -> Result<Vec<Row>, StoreFault> {
         let Some((reading, mode)) = reading(range, direction) else { return Ok(Vec::new()) };
-        self.of.collect(table, self.snapshot.iterator_cf_opt(self.of.table(table)?, reading, mode).take(limit))
+        self.of.collect(table, self.snapshot(table)?.iterator_cf_opt(self.of.table(table)?, reading, mode).take(limit))
     }
 }
 
 impl Store for StateDb {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, StoreFault> {
+        if let Some(row) = self.gathered().row(table, key) {
+            return Ok(row.clone());
+        }
         self.db.get_cf(self.table(table)?, key).map_err(|error| self.unreadable(table, error))
     }
 
     fn scan(&self, table: Table, range: KeyRange<'_>, direction: Direction, limit: usize) -> Result<Vec<Row>, StoreFault> {
         let Some((reading, mode)) = reading(range, direction) else { return Ok(Vec::new()) };
-        self.collect(table, self.db.iterator_cf_opt(self.table(table)?, reading, mode).take(limit))
+        let is_behind = self.gathered().has_rows_of(table);
+        let db = if is_behind { self.settled().map_err(|error| fault(table, &error))? } else { &self.db };
+        self.collect(table, db.iterator_cf_opt(self.table(table)?, reading, mode).take(limit))
     }
 }
 
 /// For a database that nobody else reads yet. Nothing is durable before a flush.
 impl WritableStore for StateDb {
     fn write(&mut self, changes: Changes) -> Result<(), StoreFault> {
-        let batch = self.batch(&changes).map_err(|error| StoreFault::Unreadable { table: Table::Head, reason: error.to_string() })?;
-        self.db.write_opt(batch, &self.unlogged).map_err(|error| self.unreadable(Table::Head, error))
+        self.batch_of(&changes).and_then(|batch| self.write_batch(batch)).map_err(|error| fault(Table::Head, &error))
     }
 
     fn leave_log(&mut self) -> Result<(), StoreFault> {
-        let range = KeyRange { from: &[], to: &BEHIND_ALL };
-        for table in Table::ALL.into_iter().filter(|table| table.is_left()) {
-            // Whole files go at once, whatever their size. The tombstone covers the few that are left.
-            let family = self.table(table)?;
-            let gone = self.db.delete_file_in_range_cf(family, range.from, range.to);
-            let gone = gone.and_then(|()| self.db.delete_range_cf_opt(family, range.from, range.to, &self.unlogged));
-            gone.map_err(|error| self.unreadable(table, error))?;
-        }
-        Ok(())
+        self.empty(Table::ALL.into_iter().filter(|table| table.is_left())).map_err(|error| fault(Table::Head, &error))
     }
+}
+
+fn fault(table: Table, error: &StoreError) -> StoreFault {
+    StoreFault::Unreadable { table, reason: error.to_string() }
 }
 
 /// How to walk a range; `None` when it is empty.
@@ -394,24 +417,6 @@ fn position_in(db: &DB) -> Result<Position, StoreError> {
 
 fn family_of<'a>(db: &'a DB, name: &str) -> Result<&'a ColumnFamily, StoreError> {
     db.cf_handle(name).ok_or_else(|| StoreError::Corrupted { reason: format!("the column family {name} is missing") })
-}
-
-fn family_options(caches: &Caches, lookups: Lookups) -> Options {
-    let mut blocks = BlockBasedOptions::default();
-    blocks.set_block_cache(&caches.blocks);
-    blocks.set_block_size(BLOCK_BYTES);
-    blocks.set_cache_index_and_filter_blocks(true);
-    blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
-    match lookups {
-        Lookups::Absent => blocks.set_bloom_filter(FILTER_BITS_PER_KEY, false),
-        Lookups::Present => {}
-    }
-    let mut options = Options::default();
-    options.set_block_based_table_factory(&blocks);
-    options.set_compression_type(DBCompressionType::Lz4);
-    options.set_write_buffer_size(WRITE_BUFFERS_BYTES);
-    options.set_level_compaction_dynamic_level_bytes(true);
-    options
 }
 
 impl std::fmt::Debug for StateDb {

@@ -1,8 +1,7 @@
 use std::sync::Arc;
 
 use openraft::{LogId, SnapshotMeta, StoredMembership};
-use proofline_ledger::Changes;
-use proofline_ledger::WritableStore as _;
+use proofline_ledger::{Changes, Table, WritableStore as _};
 
 use super::{SnapshotFiles, StateDb, StateStore, StoreError, StoredSnapshot, directory::Directory, pointer::Pointer};
 use crate::member::Member;
@@ -26,7 +25,7 @@ impl StateWriter {
         self.store.view()
     }
 
-    /// Commits what one Raft entry changed, as a whole.
+    /// Commits what one Raft entry changed, as a whole. May take the rows out of `changes`.
     ///
     /// On return: readers see it. It is not durable; the Raft log is.
     ///
@@ -34,7 +33,7 @@ impl StateWriter {
     /// [`StoreError`] when the database fails.
     pub fn commit(
         &self,
-        changes: &Changes,
+        changes: &mut Changes,
         applied: &LogId<u64>,
         membership: Option<&StoredMembership<u64, Member>>,
     ) -> Result<(), StoreError> {
@@ -90,7 +89,7 @@ impl StateWriter {
         let live = Arc::new(live);
         let database = StateDb::open(Arc::clone(&live), &self.store.caches)?;
         // What the sender made for itself nobody vouches for; durably gone before this state can be found by a restart.
-        database.forget_own()?;
+        database.empty(Table::OF_ONE_NODE)?;
         database.flush_durably()?;
         let apply_version = Some(database.apply_version()?).filter(|version| *version > 1).max(self.pointer.apply_version);
         self.point(Pointer { database: number, snapshot: Some(number), apply_version })?;

@@ -31,7 +31,7 @@ fn own_root(store: &StateStore) -> LogHash {
 
 fn replicate(writer: &StateWriter, progress: &watch::Sender<Progress>, at: u64, note: Vec<u8>) {
     let change = Change { table: Table::Checkpoint, key: Vec::new(), value: Some(note) };
-    writer.commit(&Changes { rows: vec![change] }, &log_id(1, at), None).unwrap();
+    writer.commit(&mut Changes { rows: vec![change] }, &log_id(1, at), None).unwrap();
     progress.send_replace(Progress {
         applied: Some(LogIndex(at)),
         apply_version: 1,
@@ -43,6 +43,7 @@ fn replicate(writer: &StateWriter, progress: &watch::Sender<Progress>, at: u64, 
         containment_generation: 0,
         outlet_generation: 0,
         approval_generation: 0,
+        checkpoint_generation: at,
         erasures: 0,
         is_ending: false,
     });
@@ -63,6 +64,7 @@ async fn a_note_that_cannot_be_read_is_passed_over_and_one_of_another_tree_ends_
         containment_generation: 0,
         outlet_generation: 0,
         approval_generation: 0,
+        checkpoint_generation: 0,
         erasures: 0,
         is_ending: false,
     });

@@ -221,9 +221,9 @@ impl Node {
         node
     }
 
-    fn commit(&mut self, changes: Changes) {
+    fn commit(&mut self, mut changes: Changes) {
         self.writes += 1;
-        self.writer.commit(&changes, &log_id(1, self.writes), None).unwrap();
+        self.writer.commit(&mut changes, &log_id(1, self.writes), None).unwrap();
     }
 
     fn put(&mut self, table: Table, key: Vec<u8>, value: Vec<u8>) {
@@ -254,6 +254,7 @@ impl Node {
             containment_generation: 0,
             outlet_generation: 0,
             approval_generation: 0,
+            checkpoint_generation: 0,
             erasures: 0,
             is_ending: false,
         };

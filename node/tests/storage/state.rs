@@ -3,13 +3,14 @@
 use std::fs;
 
 use openraft::{Entry, EntryPayload, Membership, RaftSnapshotBuilder as _, storage::RaftStateMachine as _};
-use proofline_ledger::{Change, Changes, Direction, KeyRange, Row, Store as _, StoreFault, Table};
+use proofline_ledger::{Change, Changes, Direction, KeyRange, MapStore, Row, Store as _, StoreFault, Table};
 use proofline_node::{
     exit::ExitCode,
     failure,
     replica::{Machine, TypeConfig},
     store::{StateStore, StateWriter, StoreError},
 };
+use proptest::prelude::*;
 
 use crate::world::{ORIGIN, World, log_id};
 
@@ -49,7 +50,7 @@ fn names_in(world: &World) -> Vec<String> {
 fn a_commit_is_read_back_with_its_position() {
     let world = World::new();
     let (store, writer) = open(&world);
-    writer.commit(&rows(&[(b"key", b"value")]), &log_id(1, 7), None).unwrap();
+    writer.commit(&mut rows(&[(b"key", b"value")]), &log_id(1, 7), None).unwrap();
     assert_eq!(store.view().get(Table::Entries, b"key").unwrap(), Some(b"value".to_vec()));
     assert_eq!(store.view().get(Table::Statements, b"key").unwrap(), None);
     assert_eq!(store.view().position().unwrap().applied, Some(log_id(1, 7)));
@@ -59,7 +60,7 @@ fn a_commit_is_read_back_with_its_position() {
 fn a_scan_walks_its_range_both_ways_and_stops_at_its_limit() {
     let world = World::new();
     let (store, writer) = open(&world);
-    writer.commit(&rows(&[(b"a", b"1"), (b"b", b"2"), (b"c", b"3"), (b"d", b"4")]), &log_id(1, 1), None).unwrap();
+    writer.commit(&mut rows(&[(b"a", b"1"), (b"b", b"2"), (b"c", b"3"), (b"d", b"4")]), &log_id(1, 1), None).unwrap();
     let scan = |range: KeyRange<'_>, direction, limit| -> Vec<Vec<u8>> {
         let rows = store.view().scan(Table::Entries, range, direction, limit).unwrap();
         rows.into_iter().map(|Row { key, .. }| key).collect()
@@ -71,15 +72,70 @@ fn a_scan_walks_its_range_both_ways_and_stops_at_its_limit() {
     assert!(scan(KeyRange { from: b"d", to: b"a" }, Direction::Ascending, 9).is_empty());
 }
 
+/// What happens to a state. Few keys and tables, so that rows are written again and removed.
+#[derive(Clone, Debug)]
+enum Step {
+    /// Rows by table and key, and whether the group is one of thousands of rows.
+    Commit(std::collections::BTreeMap<(Table, u8), Option<u8>>, bool),
+    Scan(Table),
+    Freeze,
+    Reopen,
+}
+
+const TABLES: [Table; 3] = [Table::Entries, Table::Lanes, Table::Intents];
+const KEYS: std::ops::Range<u8> = 0..6;
+
+fn step() -> impl Strategy<Value = Step> {
+    let table = || prop::sample::select(&TABLES[..]);
+    let rows = prop::collection::btree_map((table(), KEYS), prop::option::weighted(0.7, any::<u8>()), 0..5);
+    let commit = (rows, prop::bool::weighted(0.15)).prop_map(|(rows, is_large)| Step::Commit(rows, is_large));
+    prop_oneof![12 => commit, 2 => table().prop_map(Step::Scan), 1 => Just(Step::Freeze), 1 => Just(Step::Reopen)]
+}
+
+fn all(of: &impl proofline_ledger::Store, table: Table) -> Vec<Row> {
+    of.scan(table, KeyRange { from: &[], to: &[0xff] }, Direction::Ascending, usize::MAX).unwrap()
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 6, rng_seed: prop::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+    #[test]
+    fn every_way_of_reading_sees_every_commit(steps in prop::collection::vec(step(), 40)) {
+        let (world, mut model, mut applied) = (World::new(), MapStore::default(), None);
+        let (mut store, mut writer) = open(&world);
+        for (index, step) in (1..).zip(steps) {
+            match step {
+                Step::Commit(rows, is_large) => {
+                    let rows = rows.into_iter().map(|((table, key), value)| Change { table, key: vec![key], value: value.map(|it| vec![it]) });
+                    let filler = (0..2_000_u16).map(|n| Change { table: Table::Members, key: n.to_be_bytes().to_vec(), value: Some(Vec::new()) });
+                    let mut changes = Changes { rows: rows.chain(filler.filter(|_| is_large)).collect() };
+                    model.commit(changes.clone());
+                    writer.commit(&mut changes, applied.insert(log_id(1, index)), None).unwrap();
+                }
+                Step::Scan(table) => prop_assert_eq!(all(&*store.view(), table), all(&model, table)),
+                Step::Freeze => prop_assert_eq!(TABLES.map(|it| all(&store.view().frozen(), it)), TABLES.map(|it| all(&model, it))),
+                Step::Reopen => {
+                    drop((store, writer));
+                    (store, writer) = open(&world);
+                    prop_assert_eq!(store.view().position().unwrap().applied, applied);
+                }
+            }
+            for (table, key) in TABLES.into_iter().flat_map(|table| KEYS.map(move |key| (table, key))) {
+                prop_assert_eq!(store.view().get(table, &[key]).unwrap(), model.get(table, &[key]).unwrap());
+            }
+        }
+    }
+}
+
 #[test]
 fn what_was_flushed_survives_and_what_was_not_is_missing_as_a_whole() {
     let world = World::new();
     let copy = world.root.path().join("copy");
     {
         let (store, writer) = open(&world);
-        writer.commit(&rows(&[(b"a", b"1")]), &log_id(1, 1), None).unwrap();
+        writer.commit(&mut rows(&[(b"a", b"1")]), &log_id(1, 1), None).unwrap();
         store.flush_durably().unwrap();
-        writer.commit(&rows(&[(b"b", b"2")]), &log_id(1, 2), None).unwrap();
+        writer.commit(&mut rows(&[(b"b", b"2")]), &log_id(1, 2), None).unwrap();
         // The power fails: what the disk holds now is what the next start finds.
         copy_directory(&world.dir().state(), &copy);
     }
@@ -95,10 +151,10 @@ fn what_was_flushed_survives_and_what_was_not_is_missing_as_a_whole() {
 fn the_log_may_go_only_when_the_snapshot_in_its_place_is_installed() {
     let (from, to) = (World::new(), World::new());
     let (store, writer) = open(&from);
-    writer.commit(&rows(&[(b"key", b"value")]), &log_id(2, 12), None).unwrap();
+    writer.commit(&mut rows(&[(b"key", b"value")]), &log_id(2, 12), None).unwrap();
     let snapshot = store.build_snapshot().unwrap();
     let (reader, mut receiver) = open(&to);
-    receiver.commit(&rows(&[(b"key", b"older")]), &log_id(1, 5), None).unwrap();
+    receiver.commit(&mut rows(&[(b"key", b"older")]), &log_id(1, 5), None).unwrap();
     reader.flush_through(5).unwrap();
     let (said, says) = std::sync::mpsc::channel();
     let waiting = std::thread::spawn(move || said.send(reader.flush_through(12)).unwrap());
@@ -115,7 +171,7 @@ fn damage_that_a_reader_finds_is_announced_and_does_not_go_out_in_a_snapshot() {
     {
         let (store, writer) = open(&world);
         for index in 0..2_000_u64 {
-            writer.commit(&rows(&[(&index.to_be_bytes(), &[7; 300])]), &log_id(1, index), None).unwrap();
+            writer.commit(&mut rows(&[(&index.to_be_bytes(), &[7; 300])]), &log_id(1, index), None).unwrap();
         }
         store.flush_durably().unwrap();
         store.build_snapshot().unwrap().files.verify().unwrap();
@@ -151,7 +207,7 @@ fn a_snapshot_made_while_entries_are_applied_holds_exactly_what_it_says() {
     let applying = std::thread::spawn(move || {
         let mut index = 0_u64;
         while stopped.try_recv().is_err() {
-            writer.commit(&rows(&[(&index.to_be_bytes(), b"row")]), &log_id(1, index), None).unwrap();
+            writer.commit(&mut rows(&[(&index.to_be_bytes(), b"row")]), &log_id(1, index), None).unwrap();
             index += 1;
         }
     });

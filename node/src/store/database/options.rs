@@ -1,0 +1,72 @@
+//! How RocksDB is tuned for the state. Files say themselves how they were written, so every release opens them.
+
+use proofline_ledger::{Lookups, Table};
+use rocksdb::{BlockBasedIndexType, BlockBasedOptions, Cache, DBCompactionStyle, DBCompressionType, Options, UniversalCompactOptions};
+
+/// Unflushed rows in memory, over all tables.
+const WRITE_BUFFERS_BYTES: usize = 64 << 20;
+const BLOCK_BYTES: usize = 16 << 10;
+const OPEN_FILES_MAX: i32 = 512;
+/// Of the database's own notes, per file.
+const NOTES_BYTES: usize = 8 << 20;
+const FILTER_BITS_PER_KEY: f64 = 10.0;
+
+/// Tables that grow with the log, at scattered keys. In levels, each compaction would rewrite their old rows again.
+const TIERED: [Table; 5] = [Table::Statements, Table::SessionLeaves, Table::Intents, Table::KeyBlocks, Table::KeyHashes];
+/// Sorted runs of such a table at which some are merged, and how many at least. A key that is not there is looked for in each.
+const RUNS_MAX: i32 = 12;
+const RUNS_MERGED_MIN: i32 = 4;
+/// By how much a run may be larger than all newer ones together, and still be merged with them.
+const RUNS_ALIKE_PERCENT: i32 = 30;
+/// Tables of hashes, which do not compress.
+const OF_HASHES: [Table; 4] = [Table::LogTiles, Table::LogHashes, Table::SessionChunks, Table::KeyHashes];
+
+pub(super) fn of_database() -> Options {
+    let mut options = Options::default();
+    options.create_if_missing(true);
+    options.create_missing_column_families(true);
+    options.set_atomic_flush(true);
+    options.set_db_write_buffer_size(WRITE_BUFFERS_BYTES);
+    options.set_max_background_jobs(2);
+    options.set_max_open_files(OPEN_FILES_MAX);
+    options.set_keep_log_file_num(4);
+    options.set_max_log_file_size(NOTES_BYTES);
+    options
+}
+
+pub(super) fn of_table(cache: &Cache, table: Table) -> Options {
+    let mut blocks = BlockBasedOptions::default();
+    blocks.set_block_cache(cache);
+    blocks.set_block_size(BLOCK_BYTES);
+    blocks.set_cache_index_and_filter_blocks(true);
+    match table.lookups() {
+        Lookups::Absent => blocks.set_bloom_filter(FILTER_BITS_PER_KEY, false),
+        Lookups::Present => {}
+    }
+    let mut options = Options::default();
+    match TIERED.contains(&table) {
+        true => in_tiers(&mut options, &mut blocks),
+        false => blocks.set_pin_l0_filter_and_index_blocks_in_cache(true),
+    }
+    options.set_block_based_table_factory(&blocks);
+    options.set_compression_type(if OF_HASHES.contains(&table) { DBCompressionType::None } else { DBCompressionType::Lz4 });
+    options.set_write_buffer_size(WRITE_BUFFERS_BYTES);
+    options.set_level_compaction_dynamic_level_bytes(true);
+    options
+}
+
+fn in_tiers(options: &mut Options, blocks: &mut BlockBasedOptions) {
+    // A run may be one large file, whose whole index and filter must not have to be in memory.
+    blocks.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
+    blocks.set_partition_filters(true);
+    let mut tiers = UniversalCompactOptions::default();
+    tiers.set_min_merge_width(RUNS_MERGED_MIN);
+    tiers.set_size_ratio(RUNS_ALIKE_PERCENT);
+    // Rows are written once, so merging everything frees room only after a table was forgotten.
+    tiers.set_max_size_amplification_percent(400);
+    options.set_compaction_style(DBCompactionStyle::Universal);
+    options.set_universal_compaction_options(&tiers);
+    options.set_level_zero_file_num_compaction_trigger(RUNS_MAX);
+    options.set_level_zero_slowdown_writes_trigger(3 * RUNS_MAX);
+    options.set_level_zero_stop_writes_trigger(4 * RUNS_MAX);
+}
