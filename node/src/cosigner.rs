@@ -249,7 +249,10 @@ impl Cosigner {
                 if reply.is_closed() {
                     continue;
                 }
-                let answer = signer.answer(tree);
+                // It reads entries and syncs a file: milliseconds in which an async thread would hold up every append.
+                let signing = tokio::task::spawn_blocking(move || (signer.answer(tree), signer));
+                let Ok((answer, after)) = signing.await else { return };
+                signer = after;
                 if let Err(error @ (NotCosigned::OtherRoot { .. } | NotCosigned::Inconsistent { .. })) = &answer {
                     tracing::error!(%error, "refused to cosign: this node and the leader do not agree on the log");
                 }

@@ -154,6 +154,8 @@ pub struct Inbox {
 pub struct Outbox {
     batches: mpsc::Receiver<Waiting>,
     commands: mpsc::Receiver<Waiting>,
+    /// The last group held more than one submission.
+    is_busy: bool,
 }
 
 /// Makes an inbox.
@@ -162,7 +164,7 @@ pub fn inbox() -> (Inbox, Outbox) {
     let (batches, waiting_batches) = mpsc::channel(BATCHES_MAX);
     let (commands, waiting_commands) = mpsc::channel(COMMANDS_MAX);
     let bytes = Arc::new(Semaphore::new(BYTES_MAX));
-    (Inbox { batches, commands, bytes }, Outbox { batches: waiting_batches, commands: waiting_commands })
+    (Inbox { batches, commands, bytes }, Outbox { batches: waiting_batches, commands: waiting_commands, is_busy: false })
 }
 
 impl Inbox {
@@ -233,7 +235,8 @@ impl Outbox {
         };
         let mut group = Gathered::default();
         group.push(first);
-        // Callers that the last group answered come again at once: a few turns of the runtime let them into this one.
+        // Callers that the last group answered come again at once: a few turns of the runtime let them into this one. A lone caller
+        // would only wait for them.
         let mut turns = 0;
         while group.bytes < GROUP_BYTES_MAX && turns < TURNS_WITHOUT_NEWS {
             match self.commands.try_recv().or_else(|_| self.batches.try_recv()) {
@@ -241,12 +244,14 @@ impl Outbox {
                     group.push(next);
                     turns = 0;
                 }
+                Err(_) if !self.is_busy => break,
                 Err(_) => {
                     tokio::task::yield_now().await;
                     turns += 1;
                 }
             }
         }
+        self.is_busy = group.items.len() > 1;
         Some(group)
     }
 
