@@ -21,8 +21,9 @@ pub(crate) fn is_identifier(text: &str) -> bool {
 }
 
 fn has_control(text: &str) -> bool {
-    // Nearly every name is ASCII, where a control character is a byte.
-    if text.is_ascii() { text.bytes().any(|byte| byte.is_ascii_control()) } else { text.chars().any(char::is_control) }
+    // Nearly every name is printable ASCII, which a loop without an early end finds out in vector registers.
+    let is_plain = text.bytes().fold(true, |is_plain, byte| is_plain & matches!(byte, b' '..=b'~'));
+    !is_plain && text.chars().any(char::is_control)
 }
 
 /// Tells whether a text may name a key of a log or of a node: as the verifier and C2SP have it, so that what is registered

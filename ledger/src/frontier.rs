@@ -74,11 +74,24 @@ impl<H: TreeHash> Frontier<H> {
     /// `completed(height, number, root)` for every full subtree that they close, lowest first; subtrees of a height are numbered
     /// from the left.
     pub fn extend(&mut self, leaves: Vec<Hash>, completed: impl FnMut(u32, u64, Hash)) {
-        self.grow(leaves, completed);
+        match leaves[..] {
+            [leaf] => self.push_numbered(leaf, completed),
+            _ => drop(self.grow(leaves, completed)),
+        }
+    }
+
+    /// One leaf has nothing to be hashed beside, and the levels would cost more than its hashes.
+    fn push_numbered(&mut self, leaf: Hash, mut completed: impl FnMut(u32, u64, Hash)) {
+        let place = self.size;
+        self.push(leaf, |height, root| completed(height, place >> height, root));
     }
 
     /// Adds leaf hashes as [`Self::extend`] does, and returns the root of the tree after each of them.
-    pub fn extend_with_roots(&mut self, leaves: Vec<Hash>, completed: impl FnMut(u32, u64, Hash)) -> Vec<Hash> {
+    pub fn extend_with_roots(&mut self, leaves: Vec<Hash>, mut completed: impl FnMut(u32, u64, Hash)) -> Vec<Hash> {
+        if let [leaf] = leaves[..] {
+            self.push_numbered(leaf, &mut completed);
+            return vec![self.root()];
+        }
         let before = Self { size: self.size, peaks: self.peaks.clone(), hash: PhantomData };
         let levels = self.grow(leaves, completed);
         let mut roots = vec![None; usize::try_from(self.size - before.size).unwrap_or_default()];

@@ -129,7 +129,10 @@ impl TreeHash for ContentHash {
 impl ContentHash {
     /// Hashes the exact bytes of several leaves: as [`TreeHash::leaf`] hashes each, side by side.
     pub(crate) fn leaves(of: &[impl AsRef<[u8]>]) -> Vec<Hash> {
-        LEAVES.texts(of)
+        match of {
+            [one] => vec![Self::leaf(one.as_ref())],
+            _ => LEAVES.texts(of),
+        }
     }
 }
 

@@ -1,12 +1,14 @@
-//! The fixed layouts that keys sign, and how signatures are checked: with `verify_strict`, and many at once where
+//! The fixed layouts that keys sign, and how signatures are checked: as by `verify_strict`, and many at once where
 //! somebody else has done so already.
 
 mod combined;
 
 use std::cell::RefCell;
 use std::collections::HashMap;
+use std::sync::LazyLock;
 
-use ed25519_dalek::{Signature, VerifyingKey};
+use curve25519_dalek::constants::EIGHT_TORSION;
+use ed25519_dalek::{Signature, Verifier as _, VerifyingKey};
 use proofline_proto::v1;
 
 use crate::hash::Hash;
@@ -146,19 +148,25 @@ pub struct Claim<'a> {
 }
 
 impl Claim<'_> {
-    /// Checks the signature with `verify_strict`. A pure function of the claim.
+    /// Checks the signature as `verify_strict` does. A pure function of the claim.
     #[must_use]
     pub fn check(&self) -> Signed {
-        match self.parse() {
-            Some((key, signature)) if key.verify_strict(self.message, &signature).is_ok() => Signed::Authentic,
+        // `verify` passes only the canonical encoding of R, so its bytes tell whether it has small order. `verify_strict` takes a
+        // square root for that: a fifth of the check.
+        let holds = |(key, signature): &(VerifyingKey, Signature)| key.verify(self.message, signature).is_ok();
+        match self.parse().filter(holds) {
+            Some((_, signature)) if !OF_SMALL_ORDER.contains(signature.r_bytes()) => Signed::Authentic,
             _ => Signed::Forged,
         }
     }
 
+    /// `None` for a weak key too.
     fn parse(&self) -> Option<(VerifyingKey, Signature)> {
         Some((decompressed(self.public_key.try_into().ok()?)?, Signature::from_slice(self.signature).ok()?))
     }
 }
+
+static OF_SMALL_ORDER: LazyLock<[[u8; 32]; 8]> = LazyLock::new(|| EIGHT_TORSION.map(|point| point.compress().0));
 
 /// Keys whose points are kept; past this they are computed again.
 const KEYS_MAX: usize = 1_024;
@@ -167,13 +175,13 @@ thread_local! {
     static KEYS: RefCell<HashMap<[u8; 32], VerifyingKey>> = RefCell::default();
 }
 
-/// Returns the point that a key encodes: a square root, which takes a seventh of a check and is the same for each batch of a collector.
+/// Returns the point that a key encodes, unless it is weak. That takes a fifth of a check, and is the same for each batch of a collector.
 fn decompressed(bytes: &[u8; 32]) -> Option<VerifyingKey> {
     KEYS.with_borrow_mut(|keys| {
         if let Some(key) = keys.get(bytes) {
             return Some(*key);
         }
-        let key = VerifyingKey::from_bytes(bytes).ok()?;
+        let key = VerifyingKey::from_bytes(bytes).ok().filter(|key| !key.is_weak())?;
         if keys.len() >= KEYS_MAX {
             keys.clear();
         }
@@ -182,7 +190,7 @@ fn decompressed(bytes: &[u8; 32]) -> Option<VerifyingKey> {
     })
 }
 
-/// Checks one Ed25519 signature with `verify_strict`. A pure function of its arguments.
+/// Checks one Ed25519 signature as `verify_strict` does. A pure function of its arguments.
 #[must_use]
 pub fn check(public_key: &[u8], message: &[u8], signature: &[u8]) -> Signed {
     Claim { public_key, message, signature }.check()
@@ -203,7 +211,7 @@ pub fn check_together(claims: &[Claim<'_>]) -> Signed {
     if claims.len() < TOGETHER_MIN {
         return Signed::Forged;
     }
-    let parsed = claims.iter().map(|claim| claim.parse().filter(|(key, _)| !key.is_weak()));
+    let parsed = claims.iter().map(Claim::parse);
     let Some((keys, signatures)) = parsed.collect::<Option<(Vec<_>, Vec<_>)>>() else { return Signed::Forged };
     let messages: Vec<&[u8]> = claims.iter().map(|claim| claim.message).collect();
     if combined::holds(&messages, &signatures, &keys) { Signed::Authentic } else { Signed::Forged }
@@ -249,6 +257,29 @@ mod tests {
     fn together(made: &[Made]) -> Signed {
         let claims = made.iter().map(|of| Claim { public_key: &of.public_key, message: &of.message, signature: &of.signature });
         check_together(&claims.collect::<Vec<_>>())
+    }
+
+    #[test]
+    fn a_check_agrees_with_the_strict_one_of_the_library_on_points_of_small_order() {
+        use curve25519_dalek::{EdwardsPoint, Scalar};
+        use sha2::{Digest as _, Sha512};
+        let point = |of: u8, torsion: usize| (EdwardsPoint::mul_base(&of.into()) + EIGHT_TORSION[torsion]).compress().0;
+        let (mut passed, mut only_lax) = (0, std::collections::BTreeSet::new());
+        // A secret or a nonce of zero leaves a point of small order.
+        for (secret, nonce) in [(7, 9), (7, 0), (0, 9)] {
+            for (of_key, of_r, message) in (0..8).flat_map(|key| (0..8).flat_map(move |r| (0..8).map(move |message| (key, r, [message])))) {
+                let (public_key, r) = (point(secret, of_key), point(nonce, of_r));
+                let k = Scalar::from_bytes_mod_order_wide(&Sha512::digest([&r[..], &public_key, &message].concat()).into());
+                let signature = Signature::from_components(r, (Scalar::from(nonce) + k * Scalar::from(secret)).to_bytes());
+                let key = VerifyingKey::from_bytes(&public_key).unwrap();
+                let is_strict = key.verify_strict(&message, &signature).is_ok();
+                assert_eq!(check(&public_key, &message, &signature.to_bytes()) == Signed::Authentic, is_strict, "{key:?} {signature:?}");
+                passed += usize::from(is_strict);
+                only_lax.extend((nonce == 0 && key.verify(&message, &signature).is_ok()).then_some(r));
+            }
+        }
+        assert!(passed > 8);
+        assert_eq!(only_lax.len(), 8, "each point of small order was the R of a signature that `verify` passes");
     }
 
     #[test]

@@ -1,7 +1,5 @@
 //! What can be contained, by its names in events and in commands.
 
-use std::collections::BTreeSet;
-
 use proofline_proto::v1;
 use v1::{ContainmentAction, TargetKind};
 
@@ -16,11 +14,12 @@ pub(crate) fn shown(event: &v1::Event, agent: &str) -> Vec<(TargetKind, String)>
     let credentials = credentials(event).map(|it| &it.credential_id).filter(|id| !id.is_empty());
     let instance = attribution.and_then(|it| it.agent.as_ref()).map_or("", |agent| &agent.instance_id);
     let instance = Some(instance).filter(|instance| !instance.is_empty() && !agent.is_empty());
-    let shown: BTreeSet<_> = credentials
-        .map(|id| (TargetKind::Credential, id.clone()))
-        .chain(instance.map(|instance| (TargetKind::AgentInstance, format!("{agent}/{instance}"))))
-        .collect();
-    shown.into_iter().collect()
+    let mut shown = Vec::new();
+    credentials.for_each(|id| shown.push((TargetKind::Credential, id.clone())));
+    shown.extend(instance.map(|instance| (TargetKind::AgentInstance, format!("{agent}/{instance}"))));
+    shown.sort_unstable();
+    shown.dedup();
+    shown
 }
 
 fn credentials(event: &v1::Event) -> impl Iterator<Item = &v1::Credential> {

@@ -2,11 +2,13 @@
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
+use std::hash::BuildHasher as _;
 
 use foldhash::HashMap;
 use foldhash::fast::RandomState;
 use indexmap::IndexMap;
+use indexmap::map::RawEntryApiV1 as _;
+use indexmap::map::raw_entry_v1::RawEntryMut;
 use prost::Message;
 
 use crate::hash::Member;
@@ -109,36 +111,8 @@ impl Memory {
     }
 }
 
-/// The rows that the entry under way changed, by their keys one behind the other.
-#[derive(Debug, Default)]
-struct OfEntry {
-    keys: Vec<u8>,
-    rows: Vec<(Table, Range<usize>)>,
-}
-
-impl OfEntry {
-    fn push(&mut self, table: Table, key: &[u8]) {
-        let from = self.keys.len();
-        self.keys.extend_from_slice(key);
-        self.rows.push((table, from..self.keys.len()));
-    }
-
-    /// Returns each row once, in the order of tables and keys.
-    fn sorted(&mut self) -> impl Iterator<Item = (Table, &[u8])> {
-        let Self { keys, rows } = self;
-        let keys = keys.as_slice();
-        debug_assert!(rows.iter().all(|(_, range)| range.end <= keys.len()), "a row without its key would give another state digest");
-        let key = |range: &Range<usize>| keys.get(range.clone()).unwrap_or_default();
-        rows.sort_unstable_by(|(table, one), (other_table, other)| (table, key(one)).cmp(&(other_table, key(other))));
-        rows.dedup_by(|(table, one), (other_table, other)| table == other_table && key(one) == key(other));
-        rows.iter().map(move |(table, range)| (*table, keys.get(range.clone()).unwrap_or_default()))
-    }
-
-    fn clear(&mut self) {
-        self.keys.clear();
-        self.rows.clear();
-    }
-}
+/// The rows that the entry under way changed, by their places among the staged ones.
+type OfEntry = Vec<(Table, usize)>;
 
 impl HeldRows {
     fn trim(&mut self) {
@@ -196,17 +170,23 @@ impl<'a, S: Store> Writes<'a, S> {
         &self.staged[table as usize]
     }
 
+    /// Returns the place of the row among those of its table.
     #[allow(clippy::indexing_slicing, reason = "there is one place for each table")]
-    fn stage(&mut self, table: Table, key: &[u8], value: Option<Vec<u8>>) {
+    fn stage(&mut self, table: Table, key: &[u8], value: Option<Vec<u8>>) -> usize {
         let rows = &mut self.staged[table as usize];
-        if let Some(staged) = rows.get_mut(key) {
-            *staged = value;
-            return;
+        let hash = rows.hasher().hash_one(key);
+        let found = rows.raw_entry_mut_v1().from_key_hashed_nocheck(hash, key);
+        let place = found.index();
+        match found {
+            RawEntryMut::Occupied(mut staged) => drop(staged.insert(value)),
+            RawEntryMut::Vacant(room) => {
+                room.insert_hashed_nocheck(hash, key.to_vec(), value);
+                if table == Table::Members {
+                    self.members.insert(key.to_vec());
+                }
+            }
         }
-        if table == Table::Members {
-            self.members.insert(key.to_vec());
-        }
-        rows.insert(key.to_vec(), value);
+        place
     }
 
     pub(crate) fn store(&self) -> &'a S {
@@ -297,10 +277,10 @@ impl<'a, S: Store> Writes<'a, S> {
     }
 
     fn write(&mut self, table: Table, key: &[u8], value: Option<Vec<u8>>) {
+        let place = self.stage(table, key, value);
         if table.is_digested() {
-            self.of_entry.push(table, key);
+            self.of_entry.push((table, place));
         }
-        self.stage(table, key, value);
     }
 
     /// Writes a row that the entries alone determine, once, and that no apply looks up before it is committed.
@@ -315,27 +295,22 @@ impl<'a, S: Store> Writes<'a, S> {
     }
 
     /// Adds the entry's sorted write set to `written`, as the state digest covers it, and starts the next entry's.
-    #[allow(clippy::indexing_slicing, reason = "there is one place for each table")]
     pub(crate) fn end_entry(&mut self, written: &mut Vec<u8>) {
-        for (table, key) in self.of_entry.sorted() {
+        let staged = &*self.staged;
+        let row = |(table, place): &(Table, usize)| staged.get(*table as usize).and_then(|rows| rows.get_index(*place));
+        debug_assert!(self.of_entry.iter().all(|it| row(it).is_some()), "what an entry wrote is staged until it is committed");
+        self.of_entry.sort_unstable_by(|one, other| one.0.cmp(&other.0).then_with(|| row(one).cmp(&row(other))));
+        self.of_entry.dedup();
+        for (table, (key, value)) in self.of_entry.drain(..).filter_map(|it| Some((it.0, row(&it)?))) {
             written.push(table as u8);
             push(written, key);
-            match self.staged[table as usize].get(key) {
-                Some(Some(value)) => {
-                    written.push(1);
-                    push(written, value);
-                }
-                removed => {
-                    debug_assert!(removed.is_some(), "what an entry wrote is staged until it is committed");
-                    written.push(0);
-                }
-            }
+            written.push(value.is_some().into());
+            value.iter().for_each(|value| push(written, value));
         }
-        self.of_entry.clear();
     }
 
     pub(crate) fn finish(self) -> Changes {
-        debug_assert!(self.of_entry.rows.is_empty(), "every digested write belongs to an entry");
+        debug_assert!(self.of_entry.is_empty(), "every digested write belongs to an entry");
         let held = self.held.into_inner();
         let mut changes = self.added;
         changes.reserve(self.staged.iter().map(IndexMap::len).sum());
