@@ -22,6 +22,7 @@ use crate::{
 /// Events in a batch, and batches in flight.
 const SHAPES: [(usize, usize); 3] = [(1, 1), (1, 64), (100, 64)];
 const ENTRIES_PER_SESSION: u64 = 50;
+const SESSIONS_AT_ONCE: u64 = 1_000;
 
 #[derive(Debug, Args)]
 pub(crate) struct Comparison {
@@ -101,7 +102,8 @@ impl Comparison {
             let running = bench.cluster(3, Tls::Off).await?;
             let admin = running.client("admin")?;
             let (client, lane) = running.lanes(&admin, 1).await?.pop().context("no lane")?;
-            grow(&client, lane, Grown { entries, sessions: entries / ENTRIES_PER_SESSION, exported: 1 }).await?;
+            let sessions = entries / ENTRIES_PER_SESSION;
+            grow(&client, lane, Grown { entries, sessions, at_once: sessions.min(SESSIONS_AT_ONCE), exported: 1 }).await?;
             running.catch_up(&admin).await?;
             running.activate(&admin, rules).await?;
             systems.push((format!("this build at {entries} entries"), System::Grown(Box::new(running))));

@@ -210,7 +210,7 @@ async fn main() -> Result<()> {
             Ok(())
         }
         Command::Questions { entries, sessions, exported, data } => {
-            let world = questions::Grown { entries, sessions, exported };
+            let world = questions::Grown { entries, sessions, at_once: sessions, exported };
             questions::measure(&Bench::new(data, Duration::from_secs(5))?, world).await?.print();
             Ok(())
         }

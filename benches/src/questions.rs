@@ -35,6 +35,8 @@ const EXPORTED: &str = "session-exported";
 pub(crate) struct Grown {
     pub(crate) entries: u64,
     pub(crate) sessions: u64,
+    /// Sessions that go on at one time. When they have their share of the entries, the next ones begin.
+    pub(crate) at_once: u64,
     pub(crate) exported: u64,
 }
 
@@ -83,7 +85,7 @@ pub(crate) async fn grow_and_ask(bench: &Bench, running: &RunningCluster, of: Gr
     Ok(Questions { of, session_proof, page, pages, exported_within, verified_within, evidence_bytes, memory_before_mib, memory_after_mib })
 }
 
-/// Deals events out to the sessions in turn; those of the session that is exported come among them.
+/// Deals events out to the sessions that go on, in turn; those of the session that is exported come among them.
 pub(crate) async fn grow(client: &Client, mut lane: VolatileLane, of: Grown) -> Result<()> {
     let every = of.entries / of.exported.max(1);
     let exported = Template::of(EXPORTED, "agent-7", "file:///srv/app/exported.toml");
@@ -97,7 +99,8 @@ pub(crate) async fn grow(client: &Client, mut lane: VolatileLane, of: Grown) -> 
         let event = |number: u64| {
             // Those of the exported session come between the turns of the others.
             let turn = number - number.div_ceil(every);
-            let place = usize::try_from(turn).unwrap_or_default() % templates.len().max(1);
+            let first = turn / (of.entries.div_ceil(of.sessions) * of.at_once) * of.at_once;
+            let place = usize::try_from((first + turn % of.at_once) % of.sessions).unwrap_or_default();
             let of_session = if number.is_multiple_of(every) { Some(&exported) } else { templates.get(place) };
             of_session.map(|template| template.event(u128::from(number)))
         };

@@ -27,7 +27,7 @@ const EVERY: Duration = Duration::from_millis(50);
 pub(crate) async fn measure(bench: &Bench, entries: u64) -> Result<()> {
     let mut running = bench.cluster(3, Tls::Mutual).await?;
     let (admin, shell) = (running.client("admin")?, Shell(running.cluster.plan.root.clone()));
-    grow_and_ask(bench, &running, Grown { entries, sessions: 20_000, exported: 10_000.min(entries / 100) }).await?.print();
+    grow_and_ask(bench, &running, Grown { entries, sessions: 20_000, at_once: 20_000, exported: 10_000.min(entries / 100) }).await?.print();
     let name = LaneName { origin: ORIGIN.to_owned(), collector_id: "steady".to_owned(), lane: 0 };
     let signer = LaneSigner::new(name, Arc::new(running.register(&admin, "steady").await?));
     let mut load = Load { collector: Collector::open(running.client("steady")?, signer, &shell.0.join("steady"))?, sent: 0, failed: 0 };
