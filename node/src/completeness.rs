@@ -251,7 +251,8 @@ impl Indexer {
             }
         }
         let covered = self.published.borrow().as_ref().map_or(TreeSize(0), |published| published.size);
-        if work.write_covered(covered)? {
+        let (is_written, work) = work.write_covered(covered).await?;
+        if is_written {
             self.answers.send_replace(());
         }
         Ok(work)

@@ -2,8 +2,8 @@
 //!
 //! Holds the entries, the vote and how far the log is committed, in a database and a high-water file of its own. A node
 //! answers "I have it" on the strength of this journal, so always true: what was acknowledged is on the disk when the
-//! acknowledgement leaves; a journal that lost or changed anything is refused at the next start; after a failed write
-//! nothing is written any more.
+//! acknowledgement leaves; a journal that changed anything, or lost what its mark covers, is refused at the next start; after a
+//! failed write nothing is written any more.
 //!
 //! What it does not do: it does not look into a group, and it never repairs. A node whose journal is refused rejoins the cluster
 //! as a new one.

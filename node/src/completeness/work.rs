@@ -163,12 +163,15 @@ impl Work {
     ///
     /// On return: questions by key are answered from it. A crash takes all of it away or nothing. Tells whether there was something
     /// to write.
-    pub(super) fn write_covered(&mut self, covered: TreeSize) -> Result<bool, Untrue> {
+    pub(super) async fn write_covered(mut self, covered: TreeSize) -> Result<(bool, Self), Untrue> {
         let servable = self.confirmed.filter(|of| of.size == self.index.size() && of.index.0 < covered.0);
-        let Some(of) = servable.filter(|of| self.written != Some(of.index)) else { return Ok(false) };
-        self.state.write_own(self.index.take_changes(Some(of.index)))?;
-        self.written = Some(of.index);
-        Ok(true)
+        let Some(of) = servable.filter(|of| self.written != Some(of.index)) else { return Ok((false, self)) };
+        let blocking = tokio::task::spawn_blocking(move || {
+            self.state.write_own(self.index.take_changes(Some(of.index)))?;
+            self.written = Some(of.index);
+            Ok((true, self))
+        });
+        blocking.await.map_err(|_| Untrue::Interrupted)?
     }
 
     /// Tells whether a commitment of `size` may follow, when a checkpoint of `covered` entries is the newest.

@@ -45,11 +45,15 @@ pub(super) fn open(records_path: &Path, mark_path: &Path) -> Result<Opened, Jour
     if !Records::exist(records_path) && !mark_path.exists() {
         HighWater::create(mark_path)?;
     }
-    let (high_water, mark) = HighWater::open(mark_path)?;
+    let (mut high_water, mark) = HighWater::open(mark_path)?;
     let records = Records::open(records_path)?;
     let (vote, committed, purged) = (records.vote()?, records.committed()?, records.purged()?);
     let (tip, sizes) = verify(&records, purged, &mark)?;
     check_vote(vote, &mark)?;
+    // A power cut may have left the mark behind entries that were acknowledged. Opening the database has synced them.
+    if tip.next_index() > mark.tip.next_index() {
+        high_water.write(&Mark { vote, tip })?;
+    }
     Ok(Opened { records, high_water, vote, committed, purged, tip, sizes })
 }
 

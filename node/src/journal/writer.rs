@@ -31,8 +31,8 @@ use crate::{
     raft_types::TypeConfig,
 };
 
-/// How long the mark may stay unsynced, and the commit position unwritten.
-const SETTLED_WITHIN: Duration = Duration::from_millis(10);
+/// How long the mark stays unsynced, and the commit position unwritten. A command that is under way then ends first.
+const SETTLED_AFTER: Duration = Duration::from_millis(10);
 
 /// Waits until the state holds everything up to an index, and makes it durable, so that the log up to there may go.
 pub type FlushState = Box<dyn Fn(u64) -> Result<(), String> + Send>;
@@ -152,7 +152,7 @@ impl Writer {
     }
 
     fn settle_soon(&mut self) {
-        self.settles_at.get_or_insert_with(|| Instant::now() + SETTLED_WITHIN);
+        self.settles_at.get_or_insert_with(|| Instant::now() + SETTLED_AFTER);
     }
 
     /// On return: the mark is durable, and the commit position is written.

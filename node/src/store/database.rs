@@ -2,10 +2,7 @@ mod gathered;
 mod options;
 mod sweeping;
 
-use std::{
-    path::Path,
-    sync::{Arc, Mutex},
-};
+use std::{path::Path, sync::Arc};
 
 use arc_swap::ArcSwapOption;
 use openraft::{LogId, StoredMembership};
@@ -17,7 +14,10 @@ use rocksdb::{
 };
 use tokio::sync::watch;
 
-use self::{gathered::Gathered, sweeping::swept};
+use self::{
+    gathered::{Gathered, Layers},
+    sweeping::swept,
+};
 use super::{
     Position, StoreError,
     directory::Directory,
@@ -76,7 +76,7 @@ pub struct Successor {
 pub struct StateDb {
     db: DB,
     unlogged: WriteOptions,
-    gathered: Mutex<Gathered>,
+    gathered: Gathered,
     /// Readers never see it change: the next log gets another database.
     successor: Option<Successor>,
     /// What compactions drop, while a sweep is under way.
@@ -109,7 +109,7 @@ impl StateDb {
             open(&options::of_database(), directory.path(), families.collect()).map_err(|error| StoreError::database("opening", error))?;
         let mut unlogged = WriteOptions::default();
         unlogged.disable_wal(true);
-        let opened = Self { db, unlogged, gathered: Mutex::default(), successor: None, sweep, damage: caches.damage.clone(), directory };
+        let opened = Self { db, unlogged, gathered: Gathered::default(), successor: None, sweep, damage: caches.damage.clone(), directory };
         match opened.apply_version()? {
             later if later > APPLY_VERSION => Err(StoreError::LaterVersion(later)),
             _ => opened.identified(),
@@ -246,7 +246,9 @@ impl StateDb {
     /// Returns the state as it is now, and as it stays for who holds the answer.
     #[must_use]
     pub fn frozen(&self) -> Frozen<'_> {
-        Frozen { of: self, snapshot: self.settled().map(DB::snapshot) }
+        // Under the lock, so that the database is not ahead of the layers.
+        let layers = self.gathered.layers();
+        Frozen { of: self, snapshot: self.db.snapshot(), layers: layers.clone() }
     }
 
     /// Returns how far the Raft log was applied.
@@ -254,7 +256,9 @@ impl StateDb {
     /// # Errors
     /// [`StoreError`] when the position cannot be read.
     pub fn position(&self) -> Result<Position, StoreError> {
-        position_in(self.settled()?)
+        let gathered = self.gathered.layers().applied();
+        let written = position_in(&self.db)?;
+        Ok(Position { applied: written.applied.max(gathered), ..written })
     }
 
     pub(super) fn flush_durably(&self) -> Result<(), StoreError> {
@@ -313,39 +317,39 @@ impl StateDb {
 /// The state at one moment: nothing that is written later shows in it.
 pub struct Frozen<'a> {
     of: &'a StateDb,
-    snapshot: Result<rocksdb::Snapshot<'a>, StoreError>,
-}
-
-impl Frozen<'_> {
-    fn snapshot(&self, table: Table) -> Result<&rocksdb::Snapshot<'_>, StoreFault> {
-        self.snapshot.as_ref().map_err(|error| fault(table, error))
-    }
+    snapshot: rocksdb::Snapshot<'a>,
+    layers: Layers,
 }
 
 impl Store for Frozen<'_> {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, StoreFault> {
-        self.snapshot(table)?.get_cf(self.of.table(table)?, key).map_err(|error| self.of.unreadable(table, error))
+        match self.layers.row(table, key) {
+            Some(row) => Ok(row),
+            None => self.snapshot.get_cf(self.of.table(table)?, key).map_err(|error| self.of.unreadable(table, error)),
+        }
     }
 
     fn scan(&self, table: Table, range: KeyRange<'_>, direction: Direction, limit: usize) -> Result<Vec<Row>, StoreFault> {
         let Some((reading, mode)) = reading(range, direction) else { return Ok(Vec::new()) };
-        self.of.collect(table, self.snapshot(table)?.iterator_cf_opt(self.of.table(table)?, reading, mode).take(limit))
+        let below = |limit| self.of.collect(table, self.snapshot.iterator_cf_opt(self.of.table(table)?, reading, mode).take(limit));
+        self.layers.scan((table, range, direction, limit), below)
     }
 }
 
 impl Store for StateDb {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, StoreFault> {
-        if let Some(row) = self.gathered().row(table, key) {
-            return Ok(row.clone());
+        if let Some(row) = self.gathered.layers().row(table, key) {
+            return Ok(row);
         }
         self.db.get_cf(self.table(table)?, key).map_err(|error| self.unreadable(table, error))
     }
 
     fn scan(&self, table: Table, range: KeyRange<'_>, direction: Direction, limit: usize) -> Result<Vec<Row>, StoreFault> {
+        if self.gathered.layers().have_rows_of(table) {
+            return self.frozen().scan(table, range, direction, limit);
+        }
         let Some((reading, mode)) = reading(range, direction) else { return Ok(Vec::new()) };
-        let is_behind = self.gathered().has_rows_of(table);
-        let db = if is_behind { self.settled().map_err(|error| fault(table, &error))? } else { &self.db };
-        self.collect(table, db.iterator_cf_opt(self.table(table)?, reading, mode).take(limit))
+        self.collect(table, self.db.iterator_cf_opt(self.table(table)?, reading, mode).take(limit))
     }
 }
 

@@ -270,6 +270,19 @@ async fn a_lost_vote_is_refused() {
 }
 
 #[tokio::test]
+async fn a_mark_that_a_power_cut_left_behind_is_raised_at_the_start() {
+    let world = with_ten_entries().await;
+    let (mark, database) = (fs::read(world.dir().high_water()).unwrap(), world.root.path().join("copy"));
+    copy_directory(&world.dir().journal(), &database);
+    world.run(async |journal| append(journal, 1, 10..13).await).await;
+    fs::write(world.dir().high_water(), mark).unwrap();
+    assert_eq!(world.run(async |journal| last(journal).await).await, Some(log_id(1, 12)));
+    fs::remove_dir_all(world.dir().journal()).unwrap();
+    fs::rename(&database, world.dir().journal()).unwrap();
+    assert_eq!(refusal(&world).1, ExitCode::StorageRegressed);
+}
+
+#[tokio::test]
 async fn the_committed_log_id_survives_an_orderly_restart() {
     let world = with_ten_entries().await;
     world.run(async |journal| journal.save_committed(Some(log_id(1, 8))).await.unwrap()).await;

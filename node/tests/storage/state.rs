@@ -77,9 +77,9 @@ fn a_scan_walks_its_range_both_ways_and_stops_at_its_limit() {
 enum Step {
     /// Rows by table and key, and whether the group is one of thousands of rows.
     Commit(std::collections::BTreeMap<(Table, u8), Option<u8>>, bool),
-    Scan(Table),
+    /// Somebody holds the state as it is, until the next one does.
     Freeze,
-    Reopen,
+    Flush,
 }
 
 const TABLES: [Table; 3] = [Table::Entries, Table::Lanes, Table::Intents];
@@ -89,20 +89,30 @@ fn step() -> impl Strategy<Value = Step> {
     let table = || prop::sample::select(&TABLES[..]);
     let rows = prop::collection::btree_map((table(), KEYS), prop::option::weighted(0.7, any::<u8>()), 0..5);
     let commit = (rows, prop::bool::weighted(0.15)).prop_map(|(rows, is_large)| Step::Commit(rows, is_large));
-    prop_oneof![12 => commit, 2 => table().prop_map(Step::Scan), 1 => Just(Step::Freeze), 1 => Just(Step::Reopen)]
+    prop_oneof![12 => commit, 4 => Just(Step::Freeze), 1 => Just(Step::Flush)]
 }
 
-fn all(of: &impl proofline_ledger::Store, table: Table) -> Vec<Row> {
-    of.scan(table, KeyRange { from: &[], to: &[0xff] }, Direction::Ascending, usize::MAX).unwrap()
+/// Reads every row by its key, and scans with each small limit in both directions.
+fn everything(of: &impl proofline_ledger::Store) -> (Vec<Option<Vec<u8>>>, Vec<Vec<Row>>) {
+    let (mut rows, mut scans) = (Vec::new(), Vec::new());
+    for table in TABLES {
+        rows.extend(KEYS.map(|key| of.get(table, &[key]).unwrap()));
+        for (direction, limit) in [1, 2, usize::MAX].into_iter().flat_map(|it| [(Direction::Ascending, it), (Direction::Descending, it)]) {
+            scans.push(of.scan(table, KeyRange { from: &[1], to: &[KEYS.end - 1] }, direction, limit).unwrap());
+        }
+    }
+    (rows, scans)
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 6, rng_seed: prop::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 8, rng_seed: prop::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
 
     #[test]
-    fn every_way_of_reading_sees_every_commit(steps in prop::collection::vec(step(), 40)) {
+    fn every_way_of_reading_sees_every_commit(steps in prop::collection::vec(step(), 60)) {
         let (world, mut model, mut applied) = (World::new(), MapStore::default(), None);
-        let (mut store, mut writer) = open(&world);
+        let (store, writer) = open(&world);
+        let state = store.view();
+        let mut frozen = (state.frozen(), everything(&model));
         for (index, step) in (1..).zip(steps) {
             match step {
                 Step::Commit(rows, is_large) => {
@@ -112,18 +122,17 @@ proptest! {
                     model.commit(changes.clone());
                     writer.commit(&mut changes, applied.insert(log_id(1, index)), None).unwrap();
                 }
-                Step::Scan(table) => prop_assert_eq!(all(&*store.view(), table), all(&model, table)),
-                Step::Freeze => prop_assert_eq!(TABLES.map(|it| all(&store.view().frozen(), it)), TABLES.map(|it| all(&model, it))),
-                Step::Reopen => {
-                    drop((store, writer));
-                    (store, writer) = open(&world);
-                    prop_assert_eq!(store.view().position().unwrap().applied, applied);
-                }
+                Step::Freeze => frozen = (state.frozen(), everything(&model)),
+                Step::Flush => store.flush_durably().unwrap(),
             }
-            for (table, key) in TABLES.into_iter().flat_map(|table| KEYS.map(move |key| (table, key))) {
-                prop_assert_eq!(store.view().get(table, &[key]).unwrap(), model.get(table, &[key]).unwrap());
-            }
+            prop_assert_eq!(everything(&*state), everything(&model));
+            prop_assert_eq!(&everything(&frozen.0), &frozen.1);
+            prop_assert_eq!(state.position().unwrap().applied, applied);
         }
+        drop(frozen);
+        drop((state, store, writer));
+        let reopened = open(&world).0.view();
+        prop_assert_eq!((everything(&*reopened), reopened.position().unwrap().applied), (everything(&model), applied));
     }
 }
 

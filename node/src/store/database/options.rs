@@ -27,7 +27,8 @@ pub(super) fn of_database() -> Options {
     options.create_missing_column_families(true);
     options.set_atomic_flush(true);
     options.set_db_write_buffer_size(WRITE_BUFFERS_BYTES);
-    options.set_max_background_jobs(2);
+    // One flush, and up to three compactions when files pile up: the merge of a whole table must not stall the others.
+    options.set_max_background_jobs(4);
     options.set_max_open_files(OPEN_FILES_MAX);
     options.set_keep_log_file_num(4);
     options.set_max_log_file_size(NOTES_BYTES);
@@ -66,6 +67,9 @@ fn in_tiers(options: &mut Options, blocks: &mut BlockBasedOptions) {
     tiers.set_max_size_amplification_percent(400);
     options.set_compaction_style(DBCompactionStyle::Universal);
     options.set_universal_compaction_options(&tiers);
+    // The defaults would rewrite each table once a month.
+    options.set_periodic_compaction_seconds(0);
+    options.set_ttl(0);
     options.set_level_zero_file_num_compaction_trigger(RUNS_MAX);
     options.set_level_zero_slowdown_writes_trigger(3 * RUNS_MAX);
     options.set_level_zero_stop_writes_trigger(4 * RUNS_MAX);
