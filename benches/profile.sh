@@ -7,7 +7,7 @@ batch="${1:?how many events a batch has}"
 bench="${CARGO_TARGET_DIR:-target}/release/proofline-bench"
 work="$(mktemp -d)"
 trap 'rm -rf "$work"' EXIT
-"$bench" load --nodes 3 --batch "$batch" --in-flight 64 --seconds 6 --data "$work/data" > "$work/load" 2>&1 &
+"$bench" load --rules --nodes 3 --batch "$batch" --in-flight 64 --seconds 6 --data "$work/data" > "$work/load" 2>&1 &
 load=$!
 # Past the start and the warm-up of two seconds.
 perf record -F 499 -g -a -D 3500 -o "$work/perf" -- sleep 6.5 > "$work/record" 2>&1
@@ -15,14 +15,14 @@ wait "$load"
 tail -n 2 "$work/load"
 report() { perf report -i "$work/perf" --no-children -g none "$@" 2> /dev/null | grep -E '^ +[0-9]'; }
 echo "by thread"
-report --sort comm | head -n 4
+report --sort comm | sed -n 1,6p
 echo "by what it is"
-report --comm tokio-rt-worker,apply,journal --sort sym | awk '
+report --comm tokio-rt-worker,apply,journal,rocksdb:high,rocksdb:low --sort sym | awk '
   function kind(s) {
     if (s ~ /curve25519|ed25519|sha512|subtle/) return "Ed25519"
-    if (s ~ /rocksdb/) return "RocksDB"
+    if (s ~ /rocksdb|LZ4|XXH/) return "RocksDB"
     if (s ~ /\[k\]/) return "kernel"
-    if (s ~ /mi_|malloc|calloc|realloc|cfree/) return "allocator"
+    if (s ~ /_rjem|tcache|malloc|calloc|realloc|cfree/) return "allocator"
     if (s ~ /__mem/) return "copying and comparing bytes"
     if (s ~ /blake3|sha256|frontier/) return "hashes and trees"
     if (s ~ /prost|proofline_proto|Message/) return "protobuf"
