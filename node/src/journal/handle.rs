@@ -32,7 +32,7 @@ pub(super) struct Request {
 pub(super) struct WriterHandle {
     requests: mpsc::SyncSender<Request>,
     committed: Arc<ArcSwapOption<LogId<u64>>>,
-    /// Weak, so that whoever waits for a sync learns when the thread has ended.
+    /// Weak, so that a wait for a sync fails once the thread has ended.
     ahead: Weak<watch::Sender<Option<u64>>>,
     unsynced: Unsynced,
 }
