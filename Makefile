@@ -16,7 +16,7 @@ export PROOFLINE_VERSION := $(VERSION)$(if $(PROOFLINE_COMMIT), ($(PROOFLINE_COM
 # The programs that are shipped. They are chosen out of the workspace, not built by package: so the tests link the same libraries.
 PROGRAMS := --workspace --bin proofline --bin proofline-node --bin proofline-relay --bin proofline-cluster --bin proofline-verify --bin proofline-witness
 
-.PHONY: help setup build demo test check fmt clippy wasm browser outside bench-console alone python typescript released kills package package-test bench bench-compare bench-core jepsen succession fuzz
+.PHONY: help setup build build-tests demo test check fmt clippy wasm browser outside bench-console alone python typescript released kills package package-test bench bench-compare bench-core jepsen succession fuzz
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -30,10 +30,12 @@ build: setup ## build the programs
 demo: build ## three nodes, an agent incident, proofs verified offline, a forgery rejected
 	$(CARGO_TARGET_DIR)/debug/proofline-cluster demo
 
+build-tests: setup
+	cargo build $(PROGRAMS) --bin proofline-node-planted --examples --tests --test released $(TIMINGS)
+
 # Half of the tests wait for clusters most of the time.
 test: export RUST_TEST_THREADS ?= $(shell expr 2 '*' $$(nproc))
-test: setup ## all tests: pure ones first, then real clusters
-	cargo build --workspace --bins --tests
+test: build-tests ## all tests: pure ones first, then real clusters
 	cargo test --workspace --no-fail-fast
 
 fmt: ## check the formatting
@@ -67,9 +69,8 @@ python: ## lint, type-check and test the Python package
 typescript: ## lint, type-check, test and pack the TypeScript package
 	@PROOFLINE_CACHE=$(CACHE) .ci/typescript.sh
 
-check: fmt python typescript ## what CI runs: format, lints, each package by itself, tests, browser tests, other people's programs, the package
-	.ci/beside-tests.sh clippy wasm alone
-	$(MAKE) --no-print-directory browser outside package-test
+check: setup ## what CI runs: format, lints, each package by itself, tests, browser tests, other people's programs, the package
+	.ci/check.sh
 
 released: build ## try what an earlier release left in a directory with today's programs (FROM=DIRECTORY)
 	PROOFLINE_RELEASED=$(realpath $(FROM)) cargo test --workspace --test released

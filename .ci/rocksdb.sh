@@ -18,7 +18,7 @@ crate_directory() { # NAME: where cargo keeps the sources of a dependency
 
 rm -rf "$work"
 mkdir -p "$work/units" "$work/lib"
-cargo metadata --locked --format-version 1 --manifest-path "$here/Cargo.toml" >"$work/metadata.json"
+cargo metadata --locked --format-version 1 --filter-platform "$(rustc --print host-tuple)" --manifest-path "$here/Cargo.toml" >"$work/metadata.json"
 crate="$(crate_directory librocksdb-sys)"
 lz4="$(crate_directory lz4-sys)/liblz4/lib"
 

@@ -94,6 +94,8 @@ struct Package {
     /// Where its manifest lies.
     directory: PathBuf,
     uses: BTreeSet<(String, bool, bool)>,
+    /// The main files of programs that are not compiled a second time for unit tests.
+    untested: Vec<PathBuf>,
 }
 
 fn packages() -> Vec<Package> {
@@ -110,6 +112,13 @@ fn packages() -> Vec<Package> {
                 .iter()
                 .filter(|it| it["kind"] != "build")
                 .map(|it| (it["name"].as_str().unwrap().to_owned(), it["kind"] == "dev", it["optional"] == true))
+                .collect(),
+            untested: package["targets"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .filter(|it| it["kind"][0] == "bin" && it["test"] == false)
+                .map(|it| it["src_path"].as_str().unwrap().into())
                 .collect(),
         })
         .collect()
@@ -333,6 +342,20 @@ fn every_package_has_its_assertions_on_in_development() {
     for Package { name, .. } in packages() {
         let line = profile.lines().find(|line| line.starts_with(&format!("{name} = ")));
         assert!(line.is_some_and(|line| line.contains("debug-assertions = true")), "{name} is not named in the profile");
+    }
+}
+
+#[test]
+fn no_unit_test_is_in_a_program_whose_tests_do_not_run() {
+    let sources = sources();
+    for main in packages().into_iter().flat_map(|package| package.untested) {
+        let text = fs::read_to_string(&main).unwrap();
+        let modules = text.lines().filter_map(|line| line.strip_prefix("mod ")?.strip_suffix(';'));
+        let parts: Vec<PathBuf> = modules.map(|name| main.with_file_name(name)).chain([main.with_extension("")]).collect();
+        for path in sources.iter().filter(|path| parts.iter().any(|part| path.with_extension("").starts_with(part))) {
+            let has_tests = fs::read_to_string(path).unwrap().contains("#[cfg(test)]");
+            assert!(!has_tests, "the tests in {} never run: remove `test = false` from its program", path.display());
+        }
     }
 }
 

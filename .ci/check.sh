@@ -1,0 +1,43 @@
+#!/usr/bin/env bash
+# Runs what `make check` names, in three rounds. Tests often wait for clusters, so each round compiles for the next one in the
+# processor time that its tests leave. Only one suite runs at a time: their time limits must hold on a slow machine too.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+log="$(mktemp)"
+spare=""
+trap 'rm -f "$log"; [ -z "$spare" ] || kill -- "-$spare" 2>/dev/null' EXIT
+
+# Cargo locks the target directory, so what is built already must not be asked for again.
+make=(make --no-print-directory --assume-old=setup)
+built=(--assume-old=build --assume-old=wasm)
+
+begin_in_spare_time() { # TARGET...
+  set -m # a process group of its own, which the trap can end
+  chrt --idle 0 "${make[@]}" "$@" >"$log" 2>&1 </dev/null &
+  spare=$!
+  set +m
+}
+
+finish() {
+  tail --lines +1 --follow --pid "$spare" "$log"
+  wait "$spare"
+  spare=""
+}
+
+begin_in_spare_time build wasm
+"${make[@]}" fmt python typescript
+finish
+
+begin_in_spare_time build-tests
+"${make[@]}" "${built[@]}" browser outside package-test
+finish
+
+# Cargo keeps its lock until the first test runs.
+exec 3< <("${make[@]}" --assume-old=build-tests test)
+tests=$!
+while IFS= read -r line <&3; do
+  printf '%s\n' "$line"
+  if [ -z "$spare" ] && [[ "$line" == "running "* ]]; then begin_in_spare_time clippy alone; fi
+done
+wait "$tests"
+finish
