@@ -31,7 +31,7 @@ demo: build ## three nodes, an agent incident, proofs verified offline, a forger
 	$(CARGO_TARGET_DIR)/debug/proofline-cluster demo
 
 build-tests: setup
-	cargo build $(PROGRAMS) --bin proofline-node-planted --examples --tests --test released $(TIMINGS)
+	cargo build $(PROGRAMS) --bin proofline-bench --bin proofline-node-planted --examples --tests --test released $(TIMINGS)
 
 # Half of the tests wait for clusters most of the time.
 test: export RUST_TEST_THREADS ?= $(shell expr 2 '*' $$(nproc))
@@ -72,7 +72,7 @@ typescript: ## lint, type-check, test and pack the TypeScript package
 check: setup ## what CI runs: format, lints, each package by itself, tests, browser tests, other people's programs, the package
 	.ci/check.sh
 
-released: build ## try what an earlier release left in a directory with today's programs (FROM=DIRECTORY)
+released: build-tests ## try what an earlier release left in a directory with today's programs (FROM=DIRECTORY)
 	PROOFLINE_RELEASED=$(realpath $(FROM)) cargo test --workspace --test released
 
 kills: build ## kill the relay, its agents and nodes for ten minutes (KILLS_S=600)

@@ -32,12 +32,12 @@ begin_in_spare_time build-tests
 "${make[@]}" "${built[@]}" browser outside package-test
 finish
 
-# Cargo keeps its lock until the first test runs.
+# Cargo keeps its lock until the first test runs. What is left over at the end should be clippy, which uses every processor.
 exec 3< <("${make[@]}" --assume-old=build-tests test)
 tests=$!
 while IFS= read -r line <&3; do
   printf '%s\n' "$line"
-  if [ -z "$spare" ] && [[ "$line" == "running "* ]]; then begin_in_spare_time clippy alone; fi
+  if [ -z "$spare" ] && [[ "$line" == "running "* ]]; then begin_in_spare_time alone clippy; fi
 done
 wait "$tests"
 finish
