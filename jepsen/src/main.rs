@@ -3,6 +3,7 @@
 mod arguments;
 
 use std::{
+    io::{ErrorKind, Write as _},
     path::Path,
     process::ExitCode,
     time::{Instant, SystemTime, UNIX_EPOCH},
@@ -48,7 +49,9 @@ fn main() -> ExitCode {
 
 fn show(chosen: &Chosen) -> Result<ExitCode> {
     let schedule = Schedule::draw(chosen.seed, chosen.length(), &chosen.faults()?, chosen.nodes);
-    println!("{}", serde_json::to_string_pretty(&schedule)?);
+    // The schedule is long, and `head` may close the pipe before its end.
+    writeln!(std::io::stdout(), "{}", serde_json::to_string_pretty(&schedule)?)
+        .or_else(|error| if error.kind() == ErrorKind::BrokenPipe { Ok(()) } else { Err(error) })?;
     Ok(ExitCode::SUCCESS)
 }
 
