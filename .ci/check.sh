@@ -40,4 +40,5 @@ while IFS= read -r line <&3; do
   if [ -z "$spare" ] && [[ "$line" == "running "* ]]; then begin_in_spare_time alone clippy; fi
 done
 wait "$tests"
+[ -n "$spare" ] || { echo "check: no test ran" >&2; exit 1; }
 finish
