@@ -1,5 +1,11 @@
 //! Compiles the contract with protox, so that no system protoc is needed.
+
+#[path = "build/canonical.rs"]
+mod canonical;
+
 use std::{env, error::Error, path::PathBuf};
+
+use prost_types::DescriptorProto;
 
 /// Fields that mean the same in every command that has them: name, type, and how one is borrowed.
 const SHARED_FIELDS: [(&str, &str, &str); 7] = [
@@ -40,13 +46,13 @@ fn main() -> Result<(), Box<dyn Error>> {
 
     let messages: Vec<_> =
         descriptors.file.iter().filter(|file| file.package() == "proofline.v1").flat_map(|file| &file.message_type).collect();
-    let message = |name: &str| messages.iter().find(|it| it.name() == name).ok_or_else(|| format!("there is no message {name}"));
     let mut commands = Vec::new();
-    for member in &message("Command")?.field {
-        let of = message(member.type_name().trim_start_matches(".proofline.v1."))?;
+    for member in &message(&messages, "Command")?.field {
+        let of = message(&messages, canonical::type_name(member))?;
         commands.push(Command { name: of.name(), fields: of.field.iter().map(|it| it.name()).collect() });
     }
     std::fs::write(out.join("commands.rs"), dispatch(&commands) + &accessors(&commands))?;
+    std::fs::write(out.join("canonical.rs"), canonical::refills(&messages, "Event")? + &canonical::writing(message(&messages, "Facts")?)?)?;
 
     let grpc = env::var_os("CARGO_FEATURE_GRPC").is_some();
     tonic_prost_build::configure()
@@ -64,6 +70,10 @@ fn main() -> Result<(), Box<dyn Error>> {
         .bytes(".proofline.peer.v1.SnapshotChunk.bytes")
         .compile_fds(descriptors)?;
     Ok(())
+}
+
+fn message<'a>(messages: &[&'a DescriptorProto], name: &str) -> Result<&'a DescriptorProto, String> {
+    messages.iter().copied().find(|it| it.name() == name).ok_or_else(|| format!("there is no message {name}"))
 }
 
 /// Writes the one match over all commands, so that no crate needs a list of them only to dispatch.

@@ -91,33 +91,39 @@ impl Ledger {
     /// # Errors
     /// [`StoreFault`] when the local store fails. The replica must stop: its memory may be ahead of its store.
     pub fn apply(&mut self, store: &impl Store, group: &PreparedGroup) -> Result<Applied, StoreFault> {
-        rules::on_deep_stack(|| self.apply_group(store, group))
+        let outcomes = self.apply_in_place(store, group)?;
+        let checkpoint = group.items.iter().zip(&outcomes).rev().find_map(|of| match of {
+            (PreparedItem::Checkpoint(note), Outcome::Published) => Some(note.to_vec()),
+            _ => None,
+        });
+        Ok(Applied { changes: self.written().collect(), outcomes, checkpoint })
     }
 
-    fn apply_group(&mut self, store: &impl Store, group: &PreparedGroup) -> Result<Applied, StoreFault> {
+    /// Applies one group as [`Self::apply`] does, and returns its outcomes. The rows to commit are not copied: [`Self::written`] lends them.
+    ///
+    /// # Errors
+    /// As [`Self::apply`].
+    pub fn apply_in_place(&mut self, store: &impl Store, group: &PreparedGroup) -> Result<Vec<Outcome>, StoreFault> {
         let mut memory = std::mem::take(&mut self.memory);
-        let applied = self.apply_items(store, group, &mut memory);
+        let outcomes = rules::on_deep_stack(|| self.apply_items(store, group, &mut memory));
         self.memory = memory;
-        applied
+        outcomes
     }
 
-    fn apply_items(&mut self, store: &impl Store, group: &PreparedGroup, memory: &mut Memory) -> Result<Applied, StoreFault> {
+    fn apply_items(&mut self, store: &impl Store, group: &PreparedGroup, memory: &mut Memory) -> Result<Vec<Outcome>, StoreFault> {
         let mut writes = Writes::new(store, memory);
         let mut outcomes = Vec::with_capacity(group.items.len());
-        let mut checkpoint = None;
         self.sessions.trim();
         for item in &group.items {
             let outcome = self.apply_item(&mut writes, group.proposed, item)?;
-            if let (PreparedItem::Checkpoint(note), Outcome::Published) = (item, &outcome) {
-                checkpoint = Some(note.to_vec());
-            }
             outcomes.push(outcome);
             self.complete_many(&mut writes);
         }
         self.log.complete(&mut writes, &mut self.sessions);
         self.sessions.save(&mut writes);
         self.log.save(&mut writes);
-        Ok(Applied { changes: writes.finish(), outcomes, checkpoint })
+        writes.finish();
+        Ok(outcomes)
     }
 
     /// Finds the outcome of one item. What it changed of what is contained is recorded behind it, also when it is refused.
@@ -189,7 +195,7 @@ impl Ledger {
         if cosigned <= nodes.len() / 2 {
             return Err(Refusal::CheckpointNotCosigned { cosigned, nodes: nodes.len() }.into());
         }
-        writes.put_bytes(Table::Checkpoint, key::SINGLE, note.to_vec());
+        writes.put_bytes(Table::Checkpoint, key::SINGLE, note);
         Ok(Outcome::Published)
     }
 }

@@ -6,13 +6,14 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use foldhash::{HashMap, HashMapExt as _};
+use foldhash::{HashMap, HashMapExt as _, fast::RandomState};
+use indexmap::IndexMap;
 use proofline_proto::v1::{self, Dimension};
 use prost::bytes::Bytes;
 
 use crate::entry::{self, damaged};
-use crate::entry_keys::{Carrier, Value, carried_by};
-use crate::hash::{Hash, map_keys, spell_map_key};
+use crate::entry_keys::{Carrier, Value, carried_by, carried_by_event};
+use crate::hash::{Hash, is_spelled, map_keys, spell_map_key};
 use crate::ids::{EntryIndex, TreeSize};
 use crate::store::{Store, StoreFault};
 
@@ -28,7 +29,9 @@ const LOOK_ENTRIES: u64 = 16;
 const WAITING_BYTES_MAX: usize = 12 << 20;
 /// What a key takes beside its letters, and what an apply takes beside its keys.
 const KEY_BYTES: usize = 96;
-const APPLY_BYTES: usize = 192;
+const APPLY_BYTES: usize = 320;
+/// No fewer than there are.
+const DIMENSIONS: usize = 16;
 
 /// Which of consecutive entries carry which keys. A key is held as the bytes that its place in the map is the hash of.
 #[derive(Clone, Debug, Default)]
@@ -36,7 +39,9 @@ pub struct Carried {
     first: TreeSize,
     end: TreeSize,
     /// By key: how far behind `first` the entries are that carry it, which rises.
-    lists: HashMap<Box<[u8]>, Vec<u32>>,
+    lists: IndexMap<Box<[u8]>, Vec<u32>, RandomState>,
+    /// By dimension: the list that was added to last. Neighbours in the log share most of their keys.
+    last: [usize; DIMENSIONS],
     spelled: Vec<u8>,
     postings: usize,
     bytes: usize,
@@ -49,28 +54,46 @@ impl Carried {
 
     /// Takes note of what entry `core` carries, which follows those before.
     pub(crate) fn add(&mut self, core: &v1::EntryCore, event: Option<&v1::Event>) {
-        if self.first == self.end {
-            (self.first, self.end) = (TreeSize(core.index), TreeSize(core.index));
-        }
-        let behind = u32::try_from(core.index.saturating_sub(self.first.0)).unwrap_or(u32::MAX);
+        let behind = self.enter(EntryIndex(core.index));
         carried_by(core, event, |dimension, tenant, value| self.post(dimension, tenant, value, behind));
-        self.end = TreeSize(core.index + 1);
+    }
+
+    /// The same for the entry of an event, from its parts.
+    pub(crate) fn add_event(&mut self, index: EntryIndex, event: &v1::Event, collector: &str, findings: &[v1::Finding]) {
+        let behind = self.enter(index);
+        carried_by_event(event, collector, findings, |dimension, tenant, value| self.post(dimension, tenant, value, behind));
+    }
+
+    /// Returns how far behind the first entry this one is.
+    fn enter(&mut self, index: EntryIndex) -> u32 {
+        if self.first == self.end {
+            self.first = TreeSize(index.0);
+        }
+        self.end = TreeSize(index.0 + 1);
+        u32::try_from(index.0.saturating_sub(self.first.0)).unwrap_or(u32::MAX)
     }
 
     fn post(&mut self, dimension: Dimension, tenant: &str, value: Value<'_>, behind: u32) {
+        let is_it = |place: &usize| self.lists.get_index(*place).is_some_and(|(key, _)| is_spelled(dimension, tenant, value.pieces(), key));
+        let place = self.last.get(dimension as usize).copied().filter(is_it).unwrap_or_else(|| self.list_of(dimension, tenant, value));
+        // An entry may name a key more than once.
+        if let Some((_, list)) = self.lists.get_index_mut(place).filter(|(_, list)| list.last() != Some(&behind)) {
+            list.push(behind);
+            self.postings += 1;
+            self.bytes += size_of::<u32>();
+        }
+    }
+
+    /// Returns the place of a key's list, which it makes if need be.
+    fn list_of(&mut self, dimension: Dimension, tenant: &str, value: Value<'_>) -> usize {
         self.spelled.clear();
         spell_map_key(dimension, tenant, value.pieces(), &mut self.spelled);
-        match self.lists.get_mut(self.spelled.as_slice()) {
-            // An entry may name a key more than once.
-            Some(list) if list.last() == Some(&behind) => return,
-            Some(list) => list.push(behind),
-            None => {
-                self.bytes += KEY_BYTES + self.spelled.len();
-                self.lists.insert(self.spelled.as_slice().into(), vec![behind]);
-            }
-        }
-        self.postings += 1;
-        self.bytes += size_of::<u32>();
+        let place = self.lists.get_index_of(self.spelled.as_slice()).unwrap_or_else(|| {
+            self.bytes += KEY_BYTES + self.spelled.len();
+            self.lists.insert_full(self.spelled.as_slice().into(), Vec::new()).0
+        });
+        self.last.get_mut(dimension as usize).into_iter().for_each(|last| *last = place);
+        place
     }
 
     /// Takes what was found of the entries that came since, if any, and goes on behind them.

@@ -86,17 +86,30 @@ pub(crate) fn carried_by(core: &v1::EntryCore, event: Option<&v1::Event>, mut ea
     }
     match (event, &core.body) {
         (Some(event), body) => {
-            event_keys(event, |dimension, value| found(dimension, &event.tenant_id, value));
-            if let Some(Body::Event(recorded)) = body {
-                found(Dimension::Collector, "", collector(recorded.at.as_ref()));
-            }
-            for finding in core.decision.iter().flat_map(|decision| &decision.findings) {
-                found(Dimension::Rule, &event.tenant_id, finding.rule_id.as_str().into());
-            }
+            let at = if let Some(Body::Event(recorded)) = body { recorded.at.as_ref() } else { None };
+            let findings = core.decision.as_ref().map_or(&[][..], |decision| &decision.findings);
+            carried_by_event(event, at.map_or("", |at| &at.collector_id), findings, found);
         }
         (None, Some(body)) => other_keys(body, found),
         (None, None) => (),
     }
+}
+
+/// The same for the entry of an event, from its parts. The session of the entry is the event's.
+pub(crate) fn carried_by_event(
+    event: &v1::Event,
+    collector: &str,
+    findings: &[v1::Finding],
+    mut each: impl FnMut(Dimension, &str, Value<'_>),
+) {
+    let mut found = |dimension, tenant: &str, value: Value<'_>| {
+        if !value.is_empty() {
+            each(dimension, tenant, value);
+        }
+    };
+    event_keys(event, |dimension, value| found(dimension, &event.tenant_id, value));
+    found(Dimension::Collector, "", collector.into());
+    findings.iter().for_each(|finding| found(Dimension::Rule, &event.tenant_id, finding.rule_id.as_str().into()));
 }
 
 fn collector(at: Option<&v1::BatchPosition>) -> Value<'_> {

@@ -4,4 +4,5 @@ pub(crate) mod batch;
 pub(crate) mod decision;
 pub(crate) mod facts;
 pub(crate) mod notices;
-pub(crate) mod quota;
+mod quota;
+pub(crate) mod reading;

@@ -2,11 +2,10 @@
 
 use prost::Message;
 
-use crate::key::RowKey;
 use crate::limits::{ID_BYTES_MAX, SESSION_LIST_MAX};
 use crate::row;
 use crate::store::{Store, StoreFault, Table};
-use crate::writes::Writes;
+use crate::writes::{Found, Writes};
 
 /// A row of [`Table::SessionCounts`]: what nearly every event of a session changes.
 #[derive(Clone, PartialEq, Message)]
@@ -208,8 +207,8 @@ pub(crate) struct KnownTraits {
 
 impl KnownTraits {
     #[cfg(test)]
-    pub(crate) fn of_row(row: Vec<u8>) -> Self {
-        Self { row, ..Self::default() }
+    pub(crate) fn of_row(row: Vec<u8>) -> Box<Self> {
+        Box::new(Self { row, ..Self::default() })
     }
 
     /// Returns about how much memory they take.
@@ -219,39 +218,45 @@ impl KnownTraits {
         size_of::<Self>() + 2 * self.row.len() + TEXT_BYTES * texts
     }
 
-    /// Returns the traits as the row under `key` has them; these, where it is still the same row.
-    pub(crate) fn of<S: Store>(self, writes: &Writes<'_, S>, key: &[u8]) -> Result<Self, StoreFault> {
-        writes.look(Table::SessionTraits, key, |row| {
+    /// Makes them the traits that a row has, unless they are.
+    pub(crate) fn read<S: Store>(&mut self, writes: &Writes<'_, S>, found: Found) -> Result<(), StoreFault> {
+        writes.see(found, |key, row| {
             // A row that is missing reads like one of nothing but defaults.
             let row = row.unwrap_or_default();
-            if row == self.row {
-                return Ok(self);
+            if row != self.row {
+                *self = Self { traits: row::decode(Table::SessionTraits, key, row)?, row: row.to_vec() };
             }
-            Ok(Self { traits: row::decode(Table::SessionTraits, key, row)?, row: row.to_vec() })
+            Ok(())
         })
+    }
+
+    /// Writes the row, if they changed since they were read. `room` is for its bytes.
+    pub(crate) fn write<S: Store>(&mut self, writes: &mut Writes<'_, S>, key: &[u8], room: &mut Vec<u8>) {
+        room.clear();
+        self.traits.encode_raw(room);
+        if *room != self.row {
+            writes.put_bytes(Table::SessionTraits, key, &room);
+            self.row.clone_from(room);
+        }
     }
 }
 
 /// A row that may be missing, and is written only when it changed.
 #[derive(Debug)]
 pub(crate) struct Held<T> {
-    table: Table,
-    key: RowKey,
+    found: Found,
     pub(crate) now: T,
 }
 
 impl<T: Message + Default> Held<T> {
-    pub(crate) fn read<S: Store>(writes: &Writes<'_, S>, table: Table, key: RowKey) -> Result<Self, StoreFault> {
-        let now = writes.read(table, &key)?.unwrap_or_default();
-        Ok(Self { table, key, now })
+    #[inline]
+    pub(crate) fn read<S: Store>(writes: &Writes<'_, S>, table: Table, key: &[u8]) -> Result<Self, StoreFault> {
+        let mut held = Self { found: writes.find(table, key)?, now: T::default() };
+        let merged = writes.see(held.found, |_, row| held.now.merge(row.unwrap_or_default()));
+        merged.map(|()| held).map_err(|_| StoreFault::Damaged { table, key: key.to_vec() })
     }
 
-    pub(crate) fn write<S: Store>(self, writes: &mut Writes<'_, S>) -> Result<(), StoreFault> {
-        let now = self.now.encode_to_vec();
-        // A row that is missing reads like one of nothing but defaults.
-        if writes.look(self.table, &self.key, |before| Ok(before.unwrap_or_default() != now))? {
-            writes.put_bytes(self.table, self.key, now);
-        }
-        Ok(())
+    pub(crate) fn write<S: Store>(&self, writes: &mut Writes<'_, S>) {
+        writes.update(self.found, &self.now);
     }
 }

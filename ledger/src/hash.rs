@@ -69,7 +69,9 @@ impl TreeHash for LogHash {
     }
 
     fn node(left: &Hash, right: &Hash) -> Hash {
-        Hash(Sha256::new().chain_update([1]).chain_update(left.0).chain_update(right.0).finalize().into())
+        let mut input = [1; 65];
+        input[1..].copy_from_slice([left.0, right.0].as_flattened());
+        Hash(Sha256::digest(input).into())
     }
 
     fn empty() -> Hash {
@@ -84,6 +86,8 @@ pub enum ContentHash {}
 static LEAVES: LazyLock<SideBySide> = LazyLock::new(|| SideBySide::new(&LEAF));
 static NODES: LazyLock<SideBySide> = LazyLock::new(|| SideBySide::new(&NODE));
 static MANY_FACTS: LazyLock<SideBySide> = LazyLock::new(|| SideBySide::new(&FACTS));
+static STATES: LazyLock<SideBySide> = LazyLock::new(|| SideBySide::new(&STATE));
+static KEY_ENTRIES: LazyLock<SideBySide> = LazyLock::new(|| SideBySide::new(&KEY_ENTRY));
 static MANY_KEYS: LazyLock<SideBySide> = LazyLock::new(|| SideBySide::new(&MAP_KEY));
 static LEAF: LazyLock<ContextKey> = LazyLock::new(|| hash_derive_key_context("proofline/v1 tree leaf"));
 static NODE: LazyLock<ContextKey> = LazyLock::new(|| hash_derive_key_context("proofline/v1 tree node"));
@@ -109,11 +113,11 @@ fn keyed(context: &ContextKey, parts: &[&[u8]]) -> Hash {
 
 impl TreeHash for ContentHash {
     fn leaf(data: &[u8]) -> Hash {
-        keyed(&LEAF, &[data])
+        LEAVES.one(data)
     }
 
     fn node(left: &Hash, right: &Hash) -> Hash {
-        keyed(&NODE, &[&left.0, &right.0])
+        NODES.one([left.0, right.0].as_flattened())
     }
 
     fn nodes(children: &[Hash]) -> Vec<Hash> {
@@ -181,10 +185,20 @@ pub(crate) fn reading_digest(reader: &str, purpose: &str) -> Hash {
     of_texts(&READING, &[reader.as_bytes(), purpose.as_bytes()])
 }
 
-/// Digests the state behind an entry: the digest before it, its leaf, and what it wrote.
+/// What [`state_digest`] puts before the writes of an entry.
+pub(crate) const STATE_HEAD_BYTES: usize = 80;
+
+/// Digests the state behind an entry: the digest before it, its leaf, and what it wrote. `written` begins with room for the rest.
 #[must_use]
-pub(crate) fn state_digest(before: &Hash, index: EntryIndex, leaf: &Hash, next_session: u64, written: &[u8]) -> Hash {
-    keyed(&STATE, &[&before.0, &index.0.to_be_bytes(), &leaf.0, &next_session.to_be_bytes(), written])
+pub(crate) fn state_digest(before: &Hash, index: EntryIndex, leaf: &Hash, next_session: u64, written: &mut [u8]) -> Hash {
+    debug_assert!(written.len() >= STATE_HEAD_BYTES, "the digest would not cover the entry");
+    if let Some(head) = written.first_chunk_mut::<STATE_HEAD_BYTES>() {
+        head[..32].copy_from_slice(&before.0);
+        head[32..40].copy_from_slice(&index.0.to_be_bytes());
+        head[40..72].copy_from_slice(&leaf.0);
+        head[72..].copy_from_slice(&next_session.to_be_bytes());
+    }
+    STATES.one(written)
 }
 
 /// Hashes a key: its place in the map. Values are no longer than an event.
@@ -197,12 +211,27 @@ pub(crate) fn map_key(dimension: Dimension, tenant: &str, value: &str) -> Hash {
 
 /// Writes what the hash of a key is over, the value in pieces.
 pub(crate) fn spell_map_key(dimension: Dimension, tenant: &str, value: &[&str], spelled: &mut Vec<u8>) {
+    map_key_parts(dimension, tenant, value, |part| {
+        spelled.extend_from_slice(part);
+        true
+    });
+}
+
+/// Tells whether [`spell_map_key`] writes these bytes.
+#[inline]
+pub(crate) fn is_spelled(dimension: Dimension, tenant: &str, value: &[&str], mut spelled: &[u8]) -> bool {
+    map_key_parts(dimension, tenant, value, |part| spelled.strip_prefix(part).map(|rest| spelled = rest).is_some()) && spelled.is_empty()
+}
+
+/// Shows the parts of a key to `goes_on` while it says so, and tells whether it did to the end.
+#[inline(always)]
+fn map_key_parts(dimension: Dimension, tenant: &str, value: &[&str], mut goes_on: impl FnMut(&[u8]) -> bool) -> bool {
     let length = |bytes: usize| u16::try_from(bytes).unwrap_or(u16::MAX).to_be_bytes();
-    spelled.push(u8::try_from(i32::from(dimension)).unwrap_or_default());
-    spelled.extend_from_slice(&length(tenant.len()));
-    spelled.extend_from_slice(tenant.as_bytes());
-    spelled.extend_from_slice(&length(value.iter().map(|piece| piece.len()).sum()));
-    value.iter().for_each(|piece| spelled.extend_from_slice(piece.as_bytes()));
+    goes_on(&[u8::try_from(i32::from(dimension)).unwrap_or_default()])
+        && goes_on(&length(tenant.len()))
+        && goes_on(tenant.as_bytes())
+        && goes_on(&length(value.iter().map(|piece| piece.len()).sum()))
+        && value.iter().all(|piece| piece.is_empty() || goes_on(piece.as_bytes()))
 }
 
 /// Hashes keys that are written as [`spell_map_key`] writes them.
@@ -213,7 +242,7 @@ pub(crate) fn map_keys(spelled: &[impl AsRef<[u8]>]) -> Vec<Hash> {
 /// Hashes one index of a key's list.
 #[must_use]
 pub(crate) fn key_entry(index: u64) -> Hash {
-    keyed(&KEY_ENTRY, &[&index.to_be_bytes()])
+    KEY_ENTRIES.one(&index.to_be_bytes())
 }
 
 /// Hashes what the map says of a key.

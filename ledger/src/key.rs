@@ -28,6 +28,7 @@ pub(crate) fn join(pieces: &[&[u8]]) -> RowKey {
 }
 
 /// The length of a text, as it stands before it. Identifiers are at most ID_BYTES_MAX long where they enter.
+#[inline]
 pub(crate) fn length(text: &str) -> [u8; 2] {
     u16::try_from(text.len()).unwrap_or(u16::MAX).to_be_bytes()
 }

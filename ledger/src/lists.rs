@@ -73,7 +73,7 @@ impl Place<'_> {
 
     /// Lists a row here.
     pub(crate) fn enter<S: Store>(&self, writes: &mut Writes<'_, S>, row_key: &[u8]) {
-        writes.put_bytes(Table::Listed, self.key(), row_key.to_vec());
+        writes.put_bytes(Table::Listed, self.key(), row_key);
     }
 
     /// Lists it here no longer.

@@ -1,19 +1,18 @@
 //! The log itself: gives each entry its index, its place in the trees, and its share of the state digest.
 //!
-//! What an entry says is known when it is appended. Its bytes and its hashes are made with those of all others that were appended
+//! What an entry says is known when it is appended. Its hashes are made with those of all others that were appended
 //! since: BLAKE3 hashes many side by side in little more than the time of one, and no decision waits for a hash.
 
-use std::borrow::Cow;
-use std::ops::Range;
+mod encoding;
 
 use proofline_proto::{logs, v1};
-use prost::Message;
-use prost::encoding::{WireType, encode_key, encode_varint};
 
+pub(crate) use self::encoding::Recorded;
+use self::encoding::{Layout, Position};
 use crate::carried::Carried;
 use crate::entry::{self, damaged};
 use crate::frontier::Frontier;
-use crate::hash::{ContentHash, Hash, LogHash, TreeHash, facts_digests, state_digest};
+use crate::hash::{ContentHash, Hash, LogHash, STATE_HEAD_BYTES, TreeHash, facts_digests, state_digest};
 use crate::ids::{EntryIndex, TreeSize, UnixNanos};
 use crate::key;
 use crate::limits::RECENT_ENTRIES_INHERITED;
@@ -28,9 +27,6 @@ pub(crate) const TILE_HASHES: u64 = 256;
 const _: () = assert!(logs::SPAN.is_multiple_of(TILE_HASHES), "every log begins at the edge of a tile");
 /// Bytes of room that are kept from one completion to the next.
 const ROOM_BYTES_MAX: usize = 1 << 20;
-
-/// What the encoding of an entry takes beside its core: two keys, the length of the core, a root and its length.
-const FRAME_BYTES: usize = 40;
 
 /// What the log knows of itself between two applies.
 #[derive(Clone, Debug)]
@@ -63,18 +59,20 @@ pub(crate) struct Log {
     digest: Hash,
     now: UnixNanos,
     appended: Vec<Appended>,
-    /// The writes of the entries that were appended, one behind the other.
+    /// The entries that were appended, one behind the other, with zeros for the hashes that they wait for.
+    entries: Vec<u8>,
+    /// What the state digest covers of each, in the same way.
     written: Vec<u8>,
-    /// Their exact facts, too.
+    /// Their exact facts.
     facts: Vec<u8>,
     /// Which keys entries carry, for who asks for that.
     pub(crate) keys: Option<Carried>,
 }
 
-/// An entry that has its index, without its bytes and hashes.
+/// An entry that has its index, without its hashes.
 #[derive(Clone, Debug)]
 struct Appended {
-    core: v1::EntryCore,
+    layout: Layout,
     /// Where its facts end.
     facts: usize,
     session: Option<Slot>,
@@ -83,26 +81,17 @@ struct Appended {
     written: usize,
 }
 
-/// An entry before it has a place.
+/// An entry that is no event, before it has a place.
 pub(crate) struct Draft<'a> {
-    /// The event that the body has the exact bytes of.
-    pub(crate) event: Option<&'a v1::Event>,
     pub(crate) body: v1::entry_core::Body,
-    pub(crate) decision: Option<Decided<'a>>,
     pub(crate) session: Option<InSession<'a>>,
 }
 
 impl Draft<'_> {
-    /// An entry that is no event, and of no session.
+    /// An entry of no session.
     pub(crate) fn of(body: v1::entry_core::Body) -> Self {
-        Self { event: None, body, decision: None, session: None }
+        Self { body, session: None }
     }
-}
-
-/// A decision without the digest of its facts, and the facts.
-pub(crate) struct Decided<'a> {
-    pub(crate) decision: v1::Decision,
-    pub(crate) facts: &'a v1::Facts,
 }
 
 /// The session that an entry belongs to, from `Sessions::grow`.
@@ -137,6 +126,7 @@ impl Log {
             digest: digest.unwrap_or_default(),
             now: UnixNanos(head.last_unix_ns),
             appended: Vec::new(),
+            entries: Vec::new(),
             written: Vec::new(),
             facts: Vec::new(),
             keys: None,
@@ -188,32 +178,47 @@ impl Log {
         self.now = self.now.max(proposed);
     }
 
-    /// Appends one entry. It can be read once [`Self::complete`] made its bytes.
+    /// Appends one entry. It is written once [`Self::complete`] made its hashes.
     pub(crate) fn append<S: Store>(&mut self, writes: &mut Writes<'_, S>, draft: Draft<'_>) -> EntryIndex {
         let index = self.next();
-        let decision = draft.decision.map(|of| {
-            of.facts.encode_raw(&mut self.facts);
-            of.decision
-        });
         let (session, slot) = draft.session.map(|of| of.enter(index)).unzip();
-        let core = v1::EntryCore { index: index.0, committed_unix_ns: self.now.0, session, decision, body: Some(draft.body) };
+        let session = session.map(Position::into_message);
+        let core = v1::EntryCore { index: index.0, committed_unix_ns: self.now.0, session, decision: None, body: Some(draft.body) };
         if let Some(keys) = &mut self.keys {
-            keys.add(&core, draft.event);
+            keys.add(&core, None);
         }
-        writes.end_entry(&mut self.written);
-        let (facts, written) = (self.facts.len(), self.written.len());
-        self.appended.push(Appended { core, facts, session: slot, next_session: self.next_session, written });
+        let layout = encoding::other(&mut self.entries, &core);
+        self.end_entry(writes, layout, slot);
         index
     }
 
-    /// Returns what an entry says, complete or not.
-    pub(crate) fn core<S: Store>(&self, writes: &Writes<'_, S>, index: EntryIndex) -> Result<Option<Cow<'_, v1::EntryCore>>, StoreFault> {
-        let at = index.0.checked_sub(self.first + self.tree.size()).and_then(|at| usize::try_from(at).ok());
-        if let Some(of) = at.and_then(|at| self.appended.get(at)) {
-            return Ok(Some(Cow::Borrowed(&of.core)));
+    /// Appends the entry of an event, as [`Self::append`] does another.
+    pub(crate) fn append_event<S: Store>(&mut self, writes: &mut Writes<'_, S>, of: &Recorded<'_>, session: Option<InSession<'_>>) {
+        let index = self.next();
+        let (session, slot) = session.map(|of| of.enter(index)).unzip();
+        if let Some(keys) = &mut self.keys {
+            keys.add_event(index, of.event, &of.statement.collector_id, &of.decision.findings);
         }
-        let Some(exact) = writes.bytes(Table::Entries, &key::entry(index))? else { return Ok(None) };
-        entry::parse(&exact).map(|(_, core)| Some(Cow::Owned(core))).ok_or_else(|| damaged(index))
+        of.facts.write_to(&mut self.facts);
+        let layout = encoding::event(&mut self.entries, (index, self.now), session.as_ref(), of);
+        self.end_entry(writes, layout, slot);
+    }
+
+    fn end_entry<S: Store>(&mut self, writes: &mut Writes<'_, S>, layout: Layout, session: Option<Slot>) {
+        self.written.extend_from_slice(&[0; STATE_HEAD_BYTES]);
+        writes.end_entry(&mut self.written);
+        let (facts, written) = (self.facts.len(), self.written.len());
+        self.appended.push(Appended { layout, facts, session, next_session: self.next_session, written });
+    }
+
+    /// Returns what an entry says. Until it is complete, the digest of its facts is zeros.
+    pub(crate) fn core<S: Store>(&self, writes: &Writes<'_, S>, index: EntryIndex) -> Result<Option<v1::EntryCore>, StoreFault> {
+        let parsed = |exact: &[u8]| entry::parse(exact).map(|(_, core)| core).ok_or_else(|| damaged(index));
+        let at = index.0.checked_sub(self.first + self.tree.size()).and_then(|at| usize::try_from(at).ok());
+        match at.and_then(|at| self.appended.get(at)) {
+            Some(of) => parsed(of.layout.entry(&self.entries)).map(Some),
+            None => writes.look(Table::Entries, &key::entry(index), |exact| exact.map(parsed).transpose()),
+        }
     }
 
     /// Returns how many entries were appended and not completed.
@@ -221,30 +226,26 @@ impl Log {
         self.appended.len()
     }
 
-    /// Makes the bytes, the leaves and the digests of what was appended.
+    /// Makes the leaves and the digests of what was appended, and writes the entries.
     pub(crate) fn complete<S: Store>(&mut self, writes: &mut Writes<'_, S>, sessions: &mut Sessions) {
         let mut appended = std::mem::take(&mut self.appended);
         let digests = facts_digests(&between(&self.facts, appended.iter().map(|of| of.facts)));
-        for (of, digest) in appended.iter_mut().zip(digests) {
-            of.core.decision.iter_mut().for_each(|decision| decision.facts_digest = digest.0.to_vec());
-        }
-        let entries: Vec<Unfinished> = appended.iter().map(|of| Unfinished::new(&of.core)).collect();
-        let leaves = ContentHash::leaves(&entries);
-        let places = appended.iter().zip(leaves).map(|(of, leaf)| (of.session, EntryIndex(of.core.index), leaf));
-        let roots = sessions.extend(writes, places);
+        appended.iter().zip(digests).for_each(|(of, digest)| of.layout.set_facts_digest(&mut self.entries, &digest));
+        let leaves = ContentHash::leaves(&appended.iter().map(|of| of.layout.core(&self.entries)).collect::<Vec<_>>());
+        let indexes = || (self.first + self.tree.size()..).map(EntryIndex);
+        let roots =
+            sessions.extend(writes, appended.iter().zip(indexes()).zip(leaves).map(|((of, index), leaf)| (of.session, index, leaf)));
         let mut began = 0;
-        for ((of, entry), root) in appended.iter().zip(entries).zip(roots) {
-            let (index, entry) = (EntryIndex(of.core.index), entry.finish(root));
-            let leaf = LogHash::leaf(&entry);
+        for ((of, index), root) in appended.iter().zip(indexes()).zip(roots) {
+            root.iter().for_each(|root| of.layout.set_session_root(&mut self.entries, root));
+            let entry = of.layout.entry(&self.entries);
+            let leaf = LogHash::leaf(entry);
             writes.put_bytes(Table::Entries, key::entry(index), entry);
             self.grow(writes, leaf);
-            let written = self.written.get(began..of.written);
-            debug_assert!(written.is_some(), "an entry without its writes would have another state digest");
+            let written = self.written.get_mut(std::mem::replace(&mut began, of.written)..of.written);
             self.digest = state_digest(&self.digest, index, &leaf, of.next_session, written.unwrap_or_default());
-            began = of.written;
         }
-        empty(&mut self.written);
-        empty(&mut self.facts);
+        [&mut self.entries, &mut self.written, &mut self.facts].into_iter().for_each(empty);
         appended.clear();
         self.appended = appended;
     }
@@ -255,7 +256,7 @@ impl Log {
         self.tree.push(leaf, |height, root| {
             if let (Ok(level @ 1..), 0) = (u8::try_from(height / 8), height % 8) {
                 let number = (size >> height) - 1;
-                writes.add(Table::LogHashes, key::log_hash(level, number), root.0.to_vec());
+                writes.add(Table::LogHashes, key::log_hash(level, number), root.0);
             }
         });
         if size.is_multiple_of(TILE_HASHES) {
@@ -288,47 +289,10 @@ impl Log {
     }
 }
 
-/// The encoding of a [`v1::Entry`] up to its session root, so that what an entry says is laid down once.
-struct Unfinished {
-    bytes: Vec<u8>,
-    core: Range<usize>,
-}
-
-impl Unfinished {
-    fn new(core: &v1::EntryCore) -> Self {
-        let length = core.encoded_len();
-        let mut bytes = Vec::with_capacity(length + FRAME_BYTES);
-        encode_key(1, WireType::LengthDelimited, &mut bytes);
-        encode_varint(length as u64, &mut bytes);
-        let begin = bytes.len();
-        core.encode_raw(&mut bytes);
-        Self { core: begin..bytes.len(), bytes }
-    }
-
-    fn finish(self, session_root: Option<Hash>) -> Vec<u8> {
-        let mut bytes = self.bytes;
-        if let Some(root) = session_root {
-            encode_key(2, WireType::LengthDelimited, &mut bytes);
-            encode_varint(root.0.len() as u64, &mut bytes);
-            bytes.extend_from_slice(&root.0);
-        }
-        bytes
-    }
-}
-
-impl AsRef<[u8]> for Unfinished {
-    fn as_ref(&self) -> &[u8] {
-        let core = self.bytes.get(self.core.clone());
-        debug_assert!(core.is_some(), "an entry without its core would have another leaf in its session");
-        core.unwrap_or_default()
-    }
-}
-
-impl InSession<'_> {
-    fn enter(self, index: EntryIndex) -> (v1::SessionPosition, Slot) {
+impl<'a> InSession<'a> {
+    fn enter(self, index: EntryIndex) -> (Position<'a>, Slot) {
         let (position, slot) = self.session.enter(index);
-        let (tenant_id, session_id, continues) = (self.tenant.to_owned(), self.id.to_owned(), self.session.earlier.take());
-        (v1::SessionPosition { tenant_id, session_id, position: position.0, continues }, slot)
+        (Position { tenant: self.tenant, session: self.id, position: position.0, continues: self.session.earlier.take() }, slot)
     }
 }
 
@@ -364,25 +328,4 @@ pub(crate) fn leaf_hashes(store: &impl Store, from: EntryIndex, to: EntryIndex) 
         return Err(damaged(from));
     }
     Ok(rows.iter().map(|row| LogHash::leaf(&row.value)).collect())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_entry_is_encoded_as_its_message_is() {
-        for (length, root) in [(0, None), (1, Some(Hash([7; 32]))), (200, None), (20_000, Some(Hash::ZERO))] {
-            let core = v1::EntryCore {
-                index: length as u64,
-                body: Some(v1::entry_core::Body::Genesis(v1::Genesis { origin: "o".repeat(length), ..Default::default() })),
-                ..Default::default()
-            };
-            let session_root = root.map(|root: Hash| root.0.to_vec()).unwrap_or_default();
-            let unfinished = Unfinished::new(&core);
-            assert_eq!(unfinished.as_ref(), core.encode_to_vec());
-            let entry = v1::Entry { core: core.encode_to_vec().into(), session_root };
-            assert_eq!(unfinished.finish(root), entry.encode_to_vec());
-        }
-    }
 }

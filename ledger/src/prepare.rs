@@ -14,7 +14,7 @@ use crate::hash::{ContentHash, Hash, TreeHash, batch_digest};
 use crate::ids::{Epoch, Lane, Sequence, UnixNanos};
 use crate::limits::{
     ACCESS_QUESTION_BYTES_MAX, ACCESS_TEXT_BYTES_MAX, BATCH_BYTES_MAX, BATCH_EVENTS_MAX, COMMAND_BYTES_MAX, DELIVERY_ERROR_BYTES_MAX,
-    EVENT_BYTES_MAX, LANES_MAX, SIGNER_ID_BYTES_MAX,
+    LANES_MAX, SIGNER_ID_BYTES_MAX,
 };
 use crate::question::check_question;
 use crate::refusal::Refusal;
@@ -307,27 +307,6 @@ impl PreparedEvent {
 
     fn of(exact: Bytes, leaf: Hash) -> Self {
         Self { leaf, bytes: exact.len() as u64, exact: Ok(exact), sealed_session: String::new() }
-    }
-
-    /// Reads an event that is well-formed in itself, or says why it is none. `encoded` is room.
-    pub(crate) fn read(&self, encoded: &mut Vec<u8>) -> Result<v1::Event, Rejected> {
-        let exact = self.exact.as_ref().map_err(|rejected| *rejected)?;
-        if exact.len() > EVENT_BYTES_MAX {
-            return Err(v1::RejectionReason::Oversize.into());
-        }
-        if exact.is_empty() {
-            return Err(Rejected::encoding());
-        }
-        let event = v1::Event::decode(&**exact).map_err(|_| Rejected::encoding())?;
-        crate::event::check_lists(&event)?;
-        // Protobuf has many encodings of one message; the ledger takes exactly one, and no unknown fields.
-        encoded.clear();
-        event.encode_raw(encoded);
-        if *encoded != *exact {
-            return Err(Rejected::encoding());
-        }
-        crate::event::check(&event)?;
-        Ok(event)
     }
 }
 

@@ -13,6 +13,7 @@ mod statement;
 use std::collections::{BTreeMap, BTreeSet};
 
 use cedar_policy::{Authorizer, Context, Decision, Entities, EntityId, EntityTypeName, EntityUid, Policy, PolicyId, PolicySet, Request};
+use foldhash::HashMap;
 use proofline_proto::v1;
 
 pub use annotations::{Consequence, Mode, Rule};
@@ -47,7 +48,7 @@ pub struct RuleSet {
     digest: Hash,
     rules: BTreeMap<String, Rule>,
     candidates: Vec<Candidate>,
-    by_action: BTreeMap<&'static str, OfAction>,
+    by_action: HashMap<&'static str, OfAction>,
     groups: Entities,
     agent: EntityTypeName,
     session: EntityTypeName,
@@ -112,7 +113,7 @@ impl RuleSet {
     fn build(text: &str) -> Result<Self, Vec<RuleProblem>> {
         let checked = check::check(text)?;
         let digest = rule_set_digest(ENGINE, &SCHEMA, text);
-        let mut by_action = BTreeMap::new();
+        let mut by_action = HashMap::default();
         for (action, _) in ACTIONS {
             let uid = checked.action(action)?;
             let applies = |(_, (policy, _)): &(usize, &(Policy, Rule))| check::applies(policy, &uid, &checked.groups);

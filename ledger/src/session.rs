@@ -189,13 +189,13 @@ impl OpenSession {
     fn extend<S: Store>(&mut self, writes: &mut Writes<'_, S>, entries: &[(EntryIndex, Hash)]) -> Vec<Hash> {
         let ordinal = SessionOrdinal(self.binding.ordinal);
         for (position, (index, leaf)) in (self.tree.size()..).zip(entries) {
-            let value = [&index.0.to_be_bytes()[..], &leaf.0].concat();
+            let value = key::join(&[&index.0.to_be_bytes(), &leaf.0]);
             writes.add(Table::SessionLeaves, key::session_leaf(ordinal, Position(position)), value);
         }
         let leaves = entries.iter().map(|(_, leaf)| *leaf).collect();
         let roots = self.tree.extend_with_roots(leaves, |height, number, root| {
             if 1 << height == SESSION_CHUNK_LEAVES {
-                writes.add(Table::SessionChunks, key::session_chunk(ordinal, number), root.0.to_vec());
+                writes.add(Table::SessionChunks, key::session_chunk(ordinal, number), root.0);
             }
         });
         self.entered = 0;
@@ -211,7 +211,7 @@ impl OpenSession {
             last_index: self.last.0,
             sealed_at: self.sealed_at,
         };
-        let key = key::session_head(SessionOrdinal(self.binding.ordinal)).to_vec();
+        let key = key::session_head(SessionOrdinal(self.binding.ordinal));
         writes.put(Table::SessionHeads, key, &head);
     }
 }
@@ -273,22 +273,19 @@ impl Sessions {
     }
 
     /// Keeps what is known of the traits of the session in a slot, where that is little.
-    pub(crate) fn keep_traits(&mut self, slot: Slot, known: KnownTraits) {
+    pub(crate) fn keep_traits(&mut self, slot: Slot, known: Box<KnownTraits>) {
         let Some(session) = self.open.get_mut(slot.0) else { return };
         let bytes = known.bytes();
-        if bytes > TRAITS_OF_ONE_MAX {
-            session.traits = None;
-            return;
+        if bytes <= TRAITS_OF_ONE_MAX {
+            self.traits_bytes += bytes;
+            session.traits = Some(known);
         }
-        self.traits_bytes += bytes;
-        **session.traits.get_or_insert_default() = known;
     }
 
     /// Takes what is known of the traits of the session in a slot, to be given back.
-    pub(crate) fn take_traits(&mut self, slot: Slot) -> KnownTraits {
-        let held = self.open.get_mut(slot.0).and_then(|session| session.traits.as_deref_mut());
+    pub(crate) fn take_traits(&mut self, slot: Slot) -> Box<KnownTraits> {
         // What is not held was not counted.
-        let Some(known) = held.map(std::mem::take) else { return KnownTraits::default() };
+        let Some(known) = self.open.get_mut(slot.0).and_then(|session| session.traits.take()) else { return Box::default() };
         self.traits_bytes = self.traits_bytes.saturating_sub(known.bytes());
         known
     }

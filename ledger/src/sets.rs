@@ -1,6 +1,6 @@
 //! What a session or an agent has touched: exact sets on disk, a row for each member, bounded in number.
 
-use std::fmt::Write as _;
+use std::borrow::Cow;
 
 use crate::hash::Member;
 use crate::ids::EntryIndex;
@@ -135,7 +135,7 @@ pub(crate) fn note_read<S: Store>(writes: &mut Writes<'_, S>, scope: &[u8], uri:
     let key = row_key(Set::SessionReads, scope, writes.member(uri));
     let is_first = turn_at(writes, &key)?.is_none_or(|known| known == OWN_WRITE);
     if is_first {
-        writes.put_bytes(Table::Members, key, turn.to_be_bytes().to_vec());
+        writes.put_bytes(Table::Members, key, turn.to_be_bytes());
     }
     Ok(is_first)
 }
@@ -144,7 +144,7 @@ pub(crate) fn note_read<S: Store>(writes: &mut Writes<'_, S>, scope: &[u8], uri:
 pub(crate) fn note_shown<S: Store>(writes: &mut Writes<'_, S>, scope: &[u8], uri: &str) -> Result<(), StoreFault> {
     let key = row_key(Set::SessionReads, scope, writes.member(uri));
     if turn_at(writes, &key)?.is_none() {
-        writes.put_bytes(Table::Members, key, OWN_WRITE.to_be_bytes().to_vec());
+        writes.put_bytes(Table::Members, key, OWN_WRITE.to_be_bytes());
     }
     Ok(())
 }
@@ -156,12 +156,22 @@ pub(crate) fn calls<S: Store>(writes: &Writes<'_, S>, scope: &[u8], name: &str) 
 
 /// The key of a row about a name that may be long.
 pub(crate) fn named<S: Store>(writes: &Writes<'_, S>, tenant: &str, name: &str) -> RowKey {
-    key::join(&[&key::length(tenant), tenant.as_bytes(), &writes.member(name).0])
+    of_member(tenant, writes.member(name))
+}
+
+/// The same by the digest of the name.
+pub(crate) fn of_member(tenant: &str, member: Member) -> RowKey {
+    key::join(&[&key::length(tenant), tenant.as_bytes(), &member.0])
 }
 
 /// Returns a name that is short enough to be kept in a row that is written often: itself, or its digest.
 pub(crate) fn short(name: &str) -> String {
-    if name.len() <= ID_BYTES_MAX { name.to_owned() } else { format!("blake3:{}", blake3::hash(name.as_bytes()).to_hex()) }
+    shortened(name).into_owned()
+}
+
+/// The same, to be compared.
+pub(crate) fn shortened(name: &str) -> Cow<'_, str> {
+    if name.len() <= ID_BYTES_MAX { name.into() } else { format!("blake3:{}", blake3::hash(name.as_bytes()).to_hex()).into() }
 }
 
 /// Digits of the length of a name, and what parts two of them.
@@ -170,8 +180,7 @@ const LENGTH_DIGITS: usize = 8;
 /// Joins two names so that no other two give the same.
 pub(crate) fn joined(one: &str, other: &str) -> String {
     let mut joined = String::with_capacity(one.len() + other.len() + LENGTH_DIGITS);
-    // Writing to a string cannot fail.
-    write!(joined, "{}", one.len()).unwrap_or_default();
+    joined.push_str(itoa::Buffer::new().format(one.len()));
     joined.push(':');
     joined.push_str(one);
     joined.push('/');

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use proofline_proto::v1;
 
 use crate::carried::Carried;
+use crate::events::reading::Contents;
 use crate::hash::Hash;
 use crate::ids::{EntryIndex, TreeSize, UnixNanos};
 use crate::listener::Listener;
 use crate::log::Log;
 use crate::rules::RuleSet;
 use crate::session::Sessions;
-use crate::store::{Changes, Store};
+use crate::store::{ChangeRef, Changes, Store};
 use crate::writes::{Memory, Writes};
 
 /// Entries that are completed at once. Sixteen hashes go side by side, and those of a session's roots come from several entries.
@@ -43,6 +44,7 @@ pub struct Ledger {
 /// What is made for every event, and whose memory the next one uses again.
 #[derive(Debug, Default)]
 pub(crate) struct Room {
+    pub(crate) events: Contents,
     pub(crate) facts: Option<Box<v1::Facts>>,
     pub(crate) row: Vec<u8>,
 }
@@ -66,9 +68,14 @@ impl Ledger {
         self.log.keys.as_mut().and_then(Carried::take)
     }
 
-    /// Takes back the memory of changes that were committed, for the next apply.
+    /// Frees changes that were committed. [`Self::apply_in_place`] spares making them.
     pub fn recycle(&mut self, changes: Changes) {
-        self.memory.recycle(changes);
+        drop(changes);
+    }
+
+    /// Returns what the last apply wrote, by table and key. No key occurs twice.
+    pub fn written(&self) -> impl Iterator<Item = ChangeRef<'_>> + Clone {
+        self.memory.written()
     }
 
     /// Returns the name of the log, empty before genesis.

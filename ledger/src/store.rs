@@ -354,6 +354,23 @@ pub struct Changes {
     pub rows: Vec<Change>,
 }
 
+/// A [`Change`] that is borrowed: table, key and value.
+pub type ChangeRef<'a> = (Table, &'a [u8], Option<&'a [u8]>);
+
+impl Changes {
+    /// Returns the rows, borrowed.
+    pub fn iter(&self) -> impl Iterator<Item = ChangeRef<'_>> + Clone {
+        self.rows.iter().map(|row| (row.table, row.key.as_slice(), row.value.as_deref()))
+    }
+}
+
+impl<'a> FromIterator<ChangeRef<'a>> for Changes {
+    fn from_iter<I: IntoIterator<Item = ChangeRef<'a>>>(rows: I) -> Self {
+        let owned = |(table, key, value): ChangeRef<'_>| Change { table, key: key.to_vec(), value: value.map(<[u8]>::to_vec) };
+        Self { rows: rows.into_iter().map(owned).collect() }
+    }
+}
+
 /// An ordered map in memory.
 #[derive(Clone, Debug, Default)]
 pub struct MapStore {

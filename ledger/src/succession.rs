@@ -116,7 +116,8 @@ impl Ledger {
             self.recover(&mut writes, &order, loss)?;
         }
         self.begin_successor(&mut writes, end, predecessor)?;
-        let mut changes = writes.finish();
+        writes.finish();
+        let mut changes: Changes = memory.written().collect();
         changes.rows.extend(inheritance.into_picked());
         Ok(changes)
     }

@@ -1,192 +1,42 @@
 //! The writes of one apply, readable before they are committed, and the part of them that each entry's digest covers.
 
+mod memory;
+
+use std::any::Any;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::hash::BuildHasher as _;
+use std::sync::Arc;
 
-use foldhash::HashMap;
-use foldhash::fast::RandomState;
-use indexmap::IndexMap;
-use indexmap::map::RawEntryApiV1 as _;
-use indexmap::map::raw_entry_v1::RawEntryMut;
 use prost::Message;
 
+pub(crate) use self::memory::Memory;
 use crate::hash::Member;
 use crate::key;
 use crate::row;
-use crate::store::{Change, Changes, Direction, KeyRange, Store, StoreFault, Table};
+use crate::row_map::Place;
+use crate::store::{Direction, KeyRange, Store, StoreFault, Table};
 
-/// Rows of one table by key; `None` is a row that is not there.
-type Rows = HashMap<Vec<u8>, Option<Vec<u8>>>;
-/// The same in the order in which they came: keys of most tables rise.
-type Staged = IndexMap<Vec<u8>, Option<Vec<u8>>, RandomState>;
-
-/// Bytes of rows that are held in memory between applies; past this they are read again.
-const HELD_BYTES_MAX: usize = 64 << 20;
-/// What a row that is held takes beside its key and value.
-const HELD_ROW_BYTES: usize = 96;
-
-/// Names whose digests are remembered; past this the memory of them begins again.
-const NAMES_MAX: usize = 8_192;
-/// Longer ones are digested each time.
-const NAME_BYTES_MAX: usize = 256;
-
-/// Room for rows that is kept from one apply to the next; what a larger group took is given back.
-const ROOM_MAX: usize = 65_536;
-
-/// The rows that nearly every batch reads again, as the store has them: registrations and heads of lanes, not content.
-#[derive(Debug)]
-pub(crate) struct HeldRows {
-    tables: [Rows; Table::ALL.len()],
-    bytes: usize,
-}
-
-impl Default for HeldRows {
-    fn default() -> Self {
-        Self { tables: std::array::from_fn(|_| Rows::default()), bytes: 0 }
-    }
-}
-
-/// What lasts from one apply to the next: rows that are read again, and the room in which rows were staged. Room is
-/// memory alone: the next group needs as much, and pages that are given back come again one fault at a time.
-#[derive(Debug)]
-pub(crate) struct Memory {
-    held: HeldRows,
-    staged: [Staged; Table::ALL.len()],
-    of_entry: OfEntry,
-    spare: Vec<Change>,
-    names: Names,
-}
-
-/// Digests of names that came lately: the same few tools, resources and servers come again and again, and a look costs a tenth of a
-/// digest.
-#[derive(Debug, Default)]
-struct Names(HashMap<Box<str>, Member>);
-
-impl Names {
-    fn member(&mut self, name: &str) -> Member {
-        if let Some(known) = self.0.get(name) {
-            return *known;
-        }
-        let member = Member::of(name);
-        if name.len() <= NAME_BYTES_MAX {
-            if self.0.len() >= NAMES_MAX {
-                self.0.clear();
-            }
-            self.0.insert(name.into(), member);
-        }
-        member
-    }
-}
-
-impl Default for Memory {
-    fn default() -> Self {
-        Self {
-            held: HeldRows::default(),
-            staged: std::array::from_fn(|_| Staged::default()),
-            of_entry: OfEntry::default(),
-            spare: Vec::new(),
-            names: Names::default(),
-        }
-    }
-}
-
-impl Memory {
-    /// Bounds the memory.
-    pub(crate) fn trim(&mut self) {
-        self.held.trim();
-        self.staged.iter_mut().filter(|rows| rows.capacity() > ROOM_MAX).for_each(|rows| *rows = Staged::default());
-        // An apply that failed may have left rows that were never committed.
-        self.staged.iter_mut().for_each(IndexMap::clear);
-        self.of_entry.clear();
-    }
-
-    /// Takes the room of changes that were committed.
-    pub(crate) fn recycle(&mut self, changes: Changes) {
-        let mut rows = changes.rows;
-        rows.clear();
-        if rows.capacity() <= ROOM_MAX {
-            self.spare = rows;
-        }
-    }
-}
-
-/// The rows that the entry under way changed, by their places among the staged ones.
-type OfEntry = Vec<(Table, usize)>;
-
-impl HeldRows {
-    fn trim(&mut self) {
-        if self.bytes > HELD_BYTES_MAX {
-            *self = Self::default();
-        }
-    }
-
-    /// Holds a row as the store has it.
-    fn hold(&mut self, table: Table, key: &[u8], value: &Option<Vec<u8>>) {
-        let Some(rows) = self.of(table) else { return };
-        let before = match rows.get_mut(key) {
-            Some(before) => {
-                let bytes = before.as_ref().map_or(0, Vec::len);
-                before.clone_from(value);
-                bytes
-            }
-            None => {
-                rows.insert(key.to_vec(), value.clone());
-                self.bytes += key.len() + HELD_ROW_BYTES;
-                0
-            }
-        };
-        self.bytes = self.bytes + value.as_ref().map_or(0, Vec::len) - before;
-    }
-
-    fn of(&mut self, table: Table) -> Option<&mut Rows> {
-        self.tables.get_mut(table as usize).filter(|_| table.is_held())
-    }
-}
+/// A row that was [found](Writes::find), whether it is there or not. Valid until the apply ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Found(Table, Place);
 
 /// Reads through to the store; holds everything written since the apply began.
 pub(crate) struct Writes<'a, S> {
     store: &'a S,
-    held: RefCell<&'a mut HeldRows>,
-    staged: &'a mut [Staged; Table::ALL.len()],
-    of_entry: &'a mut OfEntry,
-    /// Rows that nobody looks up before they are committed.
-    added: Vec<Change>,
-    names: RefCell<&'a mut Names>,
-    /// Keys of [`Table::Members`] that are staged, in their order.
+    /// Reading fills it too.
+    memory: RefCell<&'a mut Memory>,
+    /// The rows that the entry under way changed.
+    of_entry: Vec<Found>,
+    /// Keys of [`Table::Members`] that were written, in their order.
     members: BTreeSet<Vec<u8>>,
+    /// Room for a row.
+    encoded: Vec<u8>,
 }
 
 impl<'a, S: Store> Writes<'a, S> {
     pub(crate) fn new(store: &'a S, memory: &'a mut Memory) -> Self {
-        memory.trim();
-        let Memory { held, staged, of_entry, spare, names } = memory;
-        let (held, names, added) = (RefCell::new(held), RefCell::new(names), std::mem::take(spare));
-        Self { store, held, staged, of_entry, added, names, members: BTreeSet::new() }
-    }
-
-    #[allow(clippy::indexing_slicing, reason = "there is one place for each table")]
-    fn staged(&self, table: Table) -> &Staged {
-        &self.staged[table as usize]
-    }
-
-    /// Returns the place of the row among those of its table.
-    #[allow(clippy::indexing_slicing, reason = "there is one place for each table")]
-    fn stage(&mut self, table: Table, key: &[u8], value: Option<Vec<u8>>) -> usize {
-        let rows = &mut self.staged[table as usize];
-        let hash = rows.hasher().hash_one(key);
-        let found = rows.raw_entry_mut_v1().from_key_hashed_nocheck(hash, key);
-        let place = found.index();
-        match found {
-            RawEntryMut::Occupied(mut staged) => drop(staged.insert(value)),
-            RawEntryMut::Vacant(room) => {
-                room.insert_hashed_nocheck(hash, key.to_vec(), value);
-                if table == Table::Members {
-                    self.members.insert(key.to_vec());
-                }
-            }
-        }
-        place
+        memory.begin();
+        Self { store, memory: RefCell::new(memory), of_entry: Vec::new(), members: BTreeSet::new(), encoded: Vec::new() }
     }
 
     pub(crate) fn store(&self) -> &'a S {
@@ -209,23 +59,58 @@ impl<'a, S: Store> Writes<'a, S> {
     }
 
     /// Shows the value under `key` to `see`, where it lies. `see` looks nothing up itself.
+    #[inline]
     pub(crate) fn look<T>(
         &self,
         table: Table,
         key: &[u8],
         see: impl FnOnce(Option<&[u8]>) -> Result<T, StoreFault>,
     ) -> Result<T, StoreFault> {
-        if let Some(staged) = self.staged(table).get(key) {
-            return see(staged.as_deref());
+        let known = self.memory.borrow().of(table).map.find(key);
+        let found = match known {
+            Some(place) => Found(table, place),
+            None if table.is_held() => self.load(table, key)?,
+            None => return see(self.store.get(table, key)?.as_deref()),
+        };
+        self.see(found, |_, value| see(value))
+    }
+
+    /// Brings the row under `key` into memory, so that it can be read and written without another search.
+    #[inline]
+    pub(crate) fn find(&self, table: Table, key: &[u8]) -> Result<Found, StoreFault> {
+        let known = self.memory.borrow().of(table).map.find(key);
+        known.map_or_else(|| self.load(table, key), |place| Ok(Found(table, place)))
+    }
+
+    #[cold]
+    fn load(&self, table: Table, key: &[u8]) -> Result<Found, StoreFault> {
+        let value = self.store.get(table, key)?;
+        Ok(Found(table, self.memory.borrow_mut().of_mut(table).map.put(key, value.as_deref())))
+    }
+
+    /// Shows key and value of a row to `see`, which looks nothing up itself.
+    #[inline]
+    pub(crate) fn see<T>(&self, Found(table, place): Found, see: impl FnOnce(&[u8], Option<&[u8]>) -> T) -> T {
+        let memory = self.memory.borrow();
+        let rows = &memory.of(table).map;
+        see(rows.key(place), rows.value(place))
+    }
+
+    /// Decodes a row.
+    #[inline]
+    pub(crate) fn decode<T: Message + Default>(&self, found: Found) -> Result<Option<T>, StoreFault> {
+        self.see(found, |key, value| value.map(|value| row::decode(found.0, key, value)).transpose())
+    }
+
+    /// Returns a row of a held table that many events read and few change. It is decoded once.
+    pub(crate) fn shared<T: Message + Default + Any>(&self, found: Found) -> Result<Option<Arc<T>>, StoreFault> {
+        let Found(table, place) = found;
+        debug_assert!(table.is_held(), "places of other tables are given out again");
+        if let Some(known) = self.memory.borrow().of(table).decoded(place) {
+            return Ok(Some(known));
         }
-        let mut held = self.held.borrow_mut();
-        let Some(rows) = held.of(table) else { return see(self.store.get(table, key)?.as_deref()) };
-        if let Some(row) = rows.get(key) {
-            return see(row.as_deref());
-        }
-        let row = self.store.get(table, key)?;
-        held.hold(table, key, &row);
-        see(row.as_deref())
+        let row = self.decode(found)?.map(Arc::new);
+        Ok(row.inspect(|row| self.memory.borrow_mut().of_mut(table).keep_decoded(place, Arc::clone(row))))
     }
 
     /// Returns every row of a small table, as the writes so far leave it, in key order.
@@ -239,9 +124,9 @@ impl<'a, S: Store> Writes<'a, S> {
         let range = KeyRange { from: prefix, to: &key::behind(prefix) };
         let committed = self.store.scan(table, range, Direction::Ascending, limit)?;
         let mut rows: BTreeMap<_, _> = committed.into_iter().map(|row| (row.key, row.value)).collect();
-        for (key, value) in self.staged(table).iter().filter(|(key, _)| key.starts_with(prefix)) {
+        for (key, value) in self.memory.borrow().of(table).written().filter(|(key, _)| key.starts_with(prefix)) {
             match value {
-                Some(value) => rows.insert(key.clone(), value.clone()),
+                Some(value) => rows.insert(key.to_vec(), value.to_vec()),
                 None => rows.remove(key),
             };
         }
@@ -258,17 +143,30 @@ impl<'a, S: Store> Writes<'a, S> {
 
     /// Returns the keys of a small table that were removed since the apply began.
     pub(crate) fn removed(&self, table: Table) -> BTreeSet<Vec<u8>> {
-        let rows = self.staged(table).iter().filter(|(_, value)| value.is_none());
-        rows.map(|(key, _)| key.clone()).collect()
+        self.memory.borrow().of(table).written().filter(|(_, value)| value.is_none()).map(|(key, _)| key.to_vec()).collect()
     }
 
     /// Writes a row. It is part of the state digest where that covers the table.
     pub(crate) fn put(&mut self, table: Table, key: impl AsRef<[u8]>, row: &impl Message) {
-        self.put_bytes(table, key, row.encode_to_vec());
+        self.encoded.clear();
+        row.encode_raw(&mut self.encoded);
+        let place = self.memory.get_mut().of_mut(table).map.put(key.as_ref(), Some(&self.encoded));
+        self.note(Found(table, place));
     }
 
-    pub(crate) fn put_bytes(&mut self, table: Table, key: impl AsRef<[u8]>, value: Vec<u8>) {
-        self.write(table, key.as_ref(), Some(value));
+    pub(crate) fn put_bytes(&mut self, table: Table, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) {
+        self.write(table, key.as_ref(), Some(value.as_ref()));
+    }
+
+    /// Writes a row unless it is that already. A row that is missing reads like one of nothing but defaults.
+    pub(crate) fn update(&mut self, found: Found, row: &impl Message) {
+        self.encoded.clear();
+        row.encode_raw(&mut self.encoded);
+        let rows = &mut self.memory.get_mut().of_mut(found.0).map;
+        if rows.value(found.1).unwrap_or_default() != self.encoded {
+            rows.set(found.1, Some(&self.encoded));
+            self.note(found);
+        }
     }
 
     /// Removes a row. That is part of the state digest where that covers the table.
@@ -276,59 +174,59 @@ impl<'a, S: Store> Writes<'a, S> {
         self.write(table, key.as_ref(), None);
     }
 
-    fn write(&mut self, table: Table, key: &[u8], value: Option<Vec<u8>>) {
-        let place = self.stage(table, key, value);
+    fn write(&mut self, table: Table, key: &[u8], value: Option<&[u8]>) {
+        let place = self.memory.get_mut().of_mut(table).map.put(key, value);
+        self.note(Found(table, place));
+    }
+
+    fn note(&mut self, found: Found) {
+        let Found(table, place) = found;
+        let rows = self.memory.get_mut().of_mut(table);
+        rows.note_written(place);
+        if table == Table::Members {
+            self.members.insert(rows.map.key(place).to_vec());
+        }
         if table.is_digested() {
-            self.of_entry.push((table, place));
+            self.of_entry.push(found);
         }
     }
 
     /// Writes a row that the entries alone determine, once, and that no apply looks up before it is committed.
-    pub(crate) fn add(&mut self, table: Table, key: impl AsRef<[u8]>, value: Vec<u8>) {
+    pub(crate) fn add(&mut self, table: Table, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) {
         debug_assert!(!table.is_digested(), "what is digested belongs to an entry");
-        self.added.push(Change { table, key: key.as_ref().to_vec(), value: Some(value) });
+        let rows = self.memory.get_mut().of_mut(table);
+        let place = rows.map.push(key.as_ref(), Some(value.as_ref()));
+        rows.note_written(place);
     }
 
     /// Returns the digest of a name, which is known where the name came lately.
     pub(crate) fn member(&self, name: &str) -> Member {
-        self.names.borrow_mut().member(name)
+        self.memory.borrow_mut().names.member(name)
     }
 
     /// Adds the entry's sorted write set to `written`, as the state digest covers it, and starts the next entry's.
     pub(crate) fn end_entry(&mut self, written: &mut Vec<u8>) {
-        let staged = &*self.staged;
-        let row = |(table, place): &(Table, usize)| staged.get(*table as usize).and_then(|rows| rows.get_index(*place));
-        debug_assert!(self.of_entry.iter().all(|it| row(it).is_some()), "what an entry wrote is staged until it is committed");
-        self.of_entry.sort_unstable_by(|one, other| one.0.cmp(&other.0).then_with(|| row(one).cmp(&row(other))));
+        let memory = &**self.memory.get_mut();
+        let key = |Found(table, place): &Found| memory.of(*table).map.key(*place);
+        self.of_entry.sort_unstable_by(|one, other| one.0.cmp(&other.0).then_with(|| key(one).cmp(key(other))));
         self.of_entry.dedup();
-        for (table, (key, value)) in self.of_entry.drain(..).filter_map(|it| Some((it.0, row(&it)?))) {
-            written.push(table as u8);
-            push(written, key);
+        for found in self.of_entry.drain(..) {
+            let value = memory.of(found.0).map.value(found.1);
+            written.push(found.0 as u8);
+            push(written, key(&found));
             written.push(value.is_some().into());
             value.iter().for_each(|value| push(written, value));
         }
     }
 
-    pub(crate) fn finish(self) -> Changes {
+    /// Ends the apply. What it [wrote](Memory::written) is to be committed before the next one.
+    pub(crate) fn finish(self) {
         debug_assert!(self.of_entry.is_empty(), "every digested write belongs to an entry");
-        let held = self.held.into_inner();
-        let mut changes = self.added;
-        changes.reserve(self.staged.iter().map(IndexMap::len).sum());
-        for (table, rows) in Table::ALL.into_iter().zip(self.staged) {
-            if held.of(table).is_some() {
-                rows.iter().for_each(|(key, value)| held.hold(table, key, value));
-            }
-            let first = changes.len();
-            changes.extend(rows.drain(..).map(|(key, value)| Change { table, key, value }));
-            // In the order of keys a store's sorted memory finds the place of each row beside the last one's.
-            if let Some(of_table) = changes.get_mut(first..) {
-                of_table.sort_unstable_by(|one: &Change, other| one.key.cmp(&other.key));
-            }
-        }
-        Changes { rows: changes }
+        self.memory.into_inner().finish();
     }
 }
 
+#[inline]
 fn push(written: &mut Vec<u8>, bytes: &[u8]) {
     written.extend_from_slice(&(bytes.len() as u64).to_be_bytes());
     written.extend_from_slice(bytes);

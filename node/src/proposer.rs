@@ -97,8 +97,8 @@ async fn answer(written: Written, replies: Vec<Reply>, mut leadership: watch::Re
     match written {
         Ok(Ok(written)) => {
             let log_index = LogIndex(written.log_id.index);
-            for (reply, outcome) in replies.into_iter().zip(written.data.as_slice()) {
-                reply.resolve(Ok(Applied { log_index, outcome: outcome.clone() }));
+            for (reply, outcome) in replies.into_iter().zip(written.data.into_vec()) {
+                reply.resolve(Ok(Applied { log_index, outcome }));
             }
         }
         // Raft answers so before it appends, but also when it loses the lead with the entry on its way.

@@ -3,6 +3,8 @@
 //! Nothing here decides anything. What the messages mean, and which of their bytes are hashed and signed, is in
 //! `docs/FORMATS.md`; the sources of the types are the `.proto` files of this crate.
 
+#[doc(hidden)]
+pub mod canonical;
 pub mod console;
 pub mod logs;
 mod reason;
@@ -12,6 +14,7 @@ mod reason;
 #[rustfmt::skip]
 mod generated {
     include!(concat!(env!("OUT_DIR"), "/commands.rs"));
+    include!(concat!(env!("OUT_DIR"), "/canonical.rs"));
 
     pub mod proofline {
         pub mod v1 {

@@ -25,7 +25,7 @@ pub(crate) fn record<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, 
             let at = at.as_slice().try_into().map(u64::from_be_bytes);
             return Ok(at.map(EntryIndex).map_err(|_| StoreFault::Damaged { table: Table::CommandNonces, key: hour })?);
         }
-        writes.put_bytes(Table::CommandNonces, hour, ledger.log.next().0.to_be_bytes().to_vec());
+        writes.put_bytes(Table::CommandNonces, hour, ledger.log.next().0.to_be_bytes());
     }
     Ok(ledger.log.append(writes, Draft::of(Body::AccessRecorded(it.clone()))))
 }

@@ -85,7 +85,7 @@ pub(crate) fn deferred_by<S: Store>(
     if !matches!(action, Action::EraseSubject(_)) {
         return Ok(None);
     }
-    Ok(match ledger.log.core(writes, at)?.as_ref().and_then(|core| core.body.as_ref()) {
+    Ok(match ledger.log.core(writes, at)?.and_then(|core| core.body) {
         Some(Body::ErasureDeferred(it)) => Some(Refusal::ErasureDeferred { hold: it.hold_id, recorded: at }),
         _ => None,
     })

@@ -30,7 +30,7 @@ pub(crate) fn remember<S: Store>(
     now: UnixNanos,
 ) -> Result<(), StoreFault> {
     forget_expired(writes, now)?;
-    writes.put_bytes(Table::CommandNonces, row_key(of), index.0.to_be_bytes().to_vec());
+    writes.put_bytes(Table::CommandNonces, row_key(of), index.0.to_be_bytes());
     Ok(())
 }
 

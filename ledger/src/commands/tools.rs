@@ -25,7 +25,7 @@ const DIGEST_BYTES: usize = 32;
 fn pin<S: Store>(writes: &mut Writes<'_, S>, it: &v1::PinTool) -> Result<(), Halt> {
     check(it)?;
     let key = sets::named(writes, &it.tenant_id, &sets::joined(&it.server_id, &it.tool_name));
-    let mut row = Held::<ToolRow>::read(writes, Table::ToolDefinitions, key)?;
+    let mut row = Held::<ToolRow>::read(writes, Table::ToolDefinitions, &key)?;
     let mut pinned = if it.beside_others { row.now.good() } else { Vec::new() };
     if !pinned.contains(&it.definition_sha256) {
         pinned.push(it.definition_sha256.clone());
@@ -39,7 +39,7 @@ fn pin<S: Store>(writes: &mut Writes<'_, S>, it: &v1::PinTool) -> Result<(), Hal
     }
     row.now.pinned = pinned;
     row.now.call(&it.server_id, &it.tool_name);
-    row.write(writes)?;
+    row.write(writes);
     Ok(())
 }
 

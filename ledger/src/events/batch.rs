@@ -1,6 +1,7 @@
 //! Collector chains: each signed batch is taken once, in its place, whatever is retried, replayed or forked.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use proofline_proto::v1;
 use prost::bytes::Bytes;
@@ -19,10 +20,11 @@ use crate::hash::Hash;
 use crate::ids::{EntryIndex, Epoch, Sequence};
 use crate::key::{self, RowKey};
 use crate::limits::OPENINGS_KEPT;
-use crate::log::{Decided, Draft, InSession};
+use crate::log::{Draft, InSession, Recorded};
 use crate::prepare::{PreparedBatch, PreparedEvent, PreparedOpenLane};
 use crate::refusal::Refusal;
 use crate::row::{CollectorRow, LaneRow, OpeningRow, QuotaRow, StatementRow};
+use crate::rules::RuleSet;
 use crate::session::{Claim, NextSession, Slot};
 use crate::state::Ledger;
 use crate::store::{Store, StoreFault, Table};
@@ -30,7 +32,8 @@ use crate::writes::Writes;
 
 /// Takes a batch, or answers why not. A batch that was taken before gets its first receipt again.
 pub(crate) fn apply<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, batch: &PreparedBatch) -> Result<v1::AppendResponse, Halt> {
-    let Some(collector) = collector(writes, &batch.statement.collector_id)? else {
+    let row = collector(writes, &batch.statement.collector_id)?;
+    let Some(collector) = Registered::of(row.as_deref()) else {
         return Err(Refusal::UnknownCollector(batch.statement.collector_id.clone()).into());
     };
     let lane_key = key::lane(&batch.statement.collector_id, batch.lane);
@@ -43,26 +46,29 @@ pub(crate) fn apply<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, b
         };
     }
     check_key(&collector, &batch.statement.public_key)?;
-    let hour = quota::reserve(ledger, writes, &collector.registration, batch.events.len())?;
-    let contents = read(batch);
-    let quota = hour.admit(ledger, writes, &contents)?;
-    let taking = Taking { batch, collector: &collector, quota, lane, lane_key };
-    Ok(taking.take(ledger, writes, &contents)?)
+    let hour = quota::reserve(ledger, writes, collector.registration, batch.events.len())?;
+    let mut room = std::mem::take(&mut ledger.room.events);
+    let contents = room.read(&batch.events);
+    let quota = hour.admit(ledger, writes, contents)?;
+    let receipt = Taking { batch, collector, quota, lane, lane_key }.take(ledger, writes, contents)?;
+    room.trim();
+    ledger.room.events = room;
+    Ok(receipt)
 }
 
-fn read(batch: &PreparedBatch) -> Vec<Content> {
-    let mut encoded = Vec::new();
-    batch.events.iter().map(|event| event.read(&mut encoded)).collect()
-}
-
-struct Registered {
-    registration: v1::RegisterCollector,
+struct Registered<'a> {
+    registration: &'a v1::RegisterCollector,
     revoked_at: Option<u64>,
 }
 
-fn collector<S: Store>(writes: &Writes<'_, S>, id: &str) -> Result<Option<Registered>, StoreFault> {
-    let row = writes.read::<CollectorRow>(Table::Collectors, &key::text(id))?;
-    Ok(row.and_then(|row| row.registration.map(|registration| Registered { registration, revoked_at: row.revoked_at })))
+impl<'a> Registered<'a> {
+    fn of(row: Option<&'a CollectorRow>) -> Option<Self> {
+        Some(Self { registration: row?.registration.as_ref()?, revoked_at: row?.revoked_at })
+    }
+}
+
+fn collector<S: Store>(writes: &Writes<'_, S>, id: &str) -> Result<Option<Arc<CollectorRow>>, StoreFault> {
+    writes.shared(writes.find(Table::Collectors, &key::text(id))?)
 }
 
 fn held_position<S: Store>(writes: &Writes<'_, S>, batch: &PreparedBatch) -> Result<Option<StatementRow>, StoreFault> {
@@ -73,7 +79,7 @@ fn statement_key(batch: &PreparedBatch) -> RowKey {
     key::statement(&batch.statement.collector_id, batch.lane, batch.epoch, batch.sequence)
 }
 
-fn check_key(collector: &Registered, public_key: &[u8]) -> Result<(), Refusal> {
+fn check_key(collector: &Registered<'_>, public_key: &[u8]) -> Result<(), Refusal> {
     let name = &collector.registration.collector_id;
     match collector.revoked_at {
         Some(at) => Err(Refusal::CollectorRevoked { collector: name.clone(), at: EntryIndex(at) }),
@@ -119,7 +125,7 @@ struct Admitted<'a> {
 /// A batch that is next in its lane.
 struct Taking<'a> {
     batch: &'a PreparedBatch,
-    collector: &'a Registered,
+    collector: Registered<'a>,
     quota: QuotaRow,
     lane: LaneRow,
     lane_key: RowKey,
@@ -170,7 +176,7 @@ impl Taking<'_> {
             (Ok(event), Ok(exact)) => (event, exact),
             (Err(reason), _) | (_, Err(reason)) => return Ok(Err(*reason)),
         };
-        if let Err(reason) = check_scope(&self.collector.registration, event) {
+        if let Err(reason) = check_scope(self.collector.registration, event) {
             return Ok(Err(reason.into()));
         }
         let Some(claim) = Claim::of(event) else { return Ok(Ok(Admitted { event, exact, session: None })) };
@@ -189,7 +195,7 @@ impl Taking<'_> {
     fn may_write_for_agent_of<S: Store>(&self, ledger: &mut Ledger, writes: &Writes<'_, S>, claim: Claim<'_>) -> Result<bool, StoreFault> {
         let session = ledger.sessions.find(writes, &key::scoped(claim.tenant, claim.id))?;
         let agent = session.map_or("", |session| session.agent());
-        Ok(is_agent_in_scope(&self.collector.registration, agent))
+        Ok(is_agent_in_scope(self.collector.registration, agent))
     }
 
     fn append<S: Store>(
@@ -199,13 +205,12 @@ impl Taking<'_> {
         offset: usize,
         admitted: Admitted<'_>,
     ) -> Result<v1::EventReceipt, StoreFault> {
-        let at = self.place(offset);
         let Admitted { event, exact, session } = admitted;
         let agent = agent_of(ledger, admitted);
         let cover = containment::cover(ledger, writes, event, &agent)?;
         containment::note(ledger, writes, event, &agent, &cover)?;
         if let Some(v1::event::Body::SubAgentSpawned(spawned)) = &event.body
-            && is_agent_in_scope(&self.collector.registration, &spawned.child_agent_id)
+            && is_agent_in_scope(self.collector.registration, &spawned.child_agent_id)
         {
             containment::note_spawn(writes, event, spawned)?;
         }
@@ -216,24 +221,19 @@ impl Taking<'_> {
             kept.push((ledger.log.next(), (*observed.facts).clone()));
         }
         notices::enqueue(ledger, writes, event, &agent, &decision)?;
-        decision::note_agent(ledger, writes, &observed.scope, &agent)?;
+        decision::note_agent(ledger, writes, observed.agent_row);
         let contained = if cover.is_empty() { facts::Contained::No } else { facts::Contained::Yes };
         let facts = observed.settle(ledger, writes, &decision, contained)?;
         containment::note_covered(writes, &cover, ledger.log.next());
         let grown = session.and_then(|slot| ledger.sessions.grow_at(slot));
         let session = Claim::of(event).zip(grown).map(|(claim, session)| InSession { tenant: claim.tenant, id: claim.id, session });
-        let receipt = v1::EventReceipt {
-            verdict: decision.verdict,
-            session_position: session.as_ref().map_or(0, |of| of.session.size()),
-            rejection: 0,
-            findings: decision.findings.clone(),
-            action_digest: decision.action_digest.clone(),
-            field: String::new(),
-        };
-        let body = Body::Event(v1::RecordedEvent { at: Some(at), event: exact.clone() });
-        ledger.log.append(writes, Draft { event: Some(event), body, decision: Some(Decided { decision, facts: &facts }), session });
+        let session_position = session.as_ref().map_or(0, |of| of.session.size());
+        let (statement, rule_set) = (&self.batch.statement, ledger.rules.as_ref().map(RuleSet::digest));
+        let recorded = Recorded { event, exact, statement, offset: place_in_batch(offset), decision: &decision, facts: &facts, rule_set };
+        ledger.log.append_event(writes, &recorded, session);
         ledger.room.facts = Some(facts);
-        Ok(receipt)
+        let v1::Decision { verdict, findings, action_digest, .. } = decision;
+        Ok(v1::EventReceipt { verdict, session_position, rejection: 0, findings, action_digest, field: String::new() })
     }
 
     /// Records that an event is rejected, and why. From the second apply version on the entry says what is wrong with it, or which sealed
@@ -276,7 +276,7 @@ impl Taking<'_> {
             lane: of.lane,
             epoch: of.epoch,
             sequence: of.sequence,
-            offset: u32::try_from(offset).unwrap_or(u32::MAX),
+            offset: place_in_batch(offset),
             count: of.event_count,
         }
     }
@@ -293,6 +293,10 @@ impl Taking<'_> {
         // Not digested: the signature is evidence beside the log, everything else follows from the entries.
         writes.put(Table::Statements, key, &row);
     }
+}
+
+fn place_in_batch(offset: usize) -> u32 {
+    u32::try_from(offset).unwrap_or(u32::MAX)
 }
 
 fn check_scope(of: &v1::RegisterCollector, event: &v1::Event) -> Result<(), v1::RejectionReason> {
@@ -355,7 +359,7 @@ fn record_equivocation<S: Store>(
         return index.map(EntryIndex).map_err(|_| StoreFault::Damaged { table: Table::Equivocations, key: key.to_vec() });
     }
     let index = ledger.log.next();
-    writes.put_bytes(Table::Equivocations, key, index.0.to_be_bytes().to_vec());
+    writes.put_bytes(Table::Equivocations, key, index.0.to_be_bytes());
     let body = v1::Equivocation { second: Some(batch.statement.clone()), first_digest: held.digest.clone() };
     Ok(ledger.log.append(writes, Draft::of(Body::Equivocation(body))))
 }
@@ -369,7 +373,7 @@ fn first_receipt<S: Store>(
 ) -> Result<v1::AppendResponse, StoreFault> {
     let mut events = Vec::with_capacity(batch.events.len());
     for index in (first.0..).take(batch.statement.event_count as usize).map(EntryIndex) {
-        let receipt = ledger.log.core(writes, index)?.and_then(|core| receipt_of(core.into_owned()));
+        let receipt = ledger.log.core(writes, index)?.and_then(receipt_of);
         events.push(receipt.ok_or_else(|| damaged(index))?);
     }
     Ok(v1::AppendResponse { epoch: batch.epoch.0, sequence: batch.sequence.0, first_index: first.0, events })
@@ -382,7 +386,8 @@ pub(crate) fn open_lane<S: Store>(
     writes: &mut Writes<'_, S>,
     open: &PreparedOpenLane,
 ) -> Result<v1::OpenLaneResponse, Halt> {
-    let Some(collector) = collector(writes, open.collector())? else {
+    let row = collector(writes, open.collector())?;
+    let Some(collector) = Registered::of(row.as_deref()) else {
         return Err(Refusal::UnknownCollector(open.collector().to_owned()).into());
     };
     check_key(&collector, &open.request.public_key)?;
@@ -391,7 +396,7 @@ pub(crate) fn open_lane<S: Store>(
     if let Some(answer) = first_answer(writes, open, Epoch(lane.epoch))? {
         return Ok(answer);
     }
-    let quota = quota::reserve_opening(ledger, writes, &collector.registration)?;
+    let quota = quota::reserve_opening(ledger, writes, collector.registration)?;
     let last = lane.last.clone().unwrap_or_else(|| v1::LaneHead { digest: Hash::ZERO.0.to_vec(), ..Default::default() });
     let answer = v1::OpenLaneResponse { epoch: lane.epoch + 1, last: Some(last) };
     writes.put(Table::Lanes, lane_key, &LaneRow { epoch: answer.epoch, sequence: 0, closed: false, last: lane.last });

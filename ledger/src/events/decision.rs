@@ -16,7 +16,7 @@ use crate::rules::{Because, Consequence, Fired, Mode, Rule};
 use crate::state::Ledger;
 use crate::store::{Store, StoreFault, Table};
 use crate::target;
-use crate::writes::Writes;
+use crate::writes::{Found, Writes};
 
 /// Decides on an event that is recorded next. `agent` is the event's, or the one that its session is bound to; `cover` is
 /// what of containments covers the event. What a rule contains is contained for the very next event.
@@ -38,9 +38,9 @@ pub(crate) fn decide<S: Store>(
     Ok(v1::Decision {
         verdict: deciding.verdict.into(),
         findings: deciding.findings,
-        // Made with those of other events, when the entry is completed.
+        // The log writes both into the entry.
         facts_digest: Vec::new(),
-        rule_set_digest: ledger.rules.as_ref().map(|rules| rules.digest().0.to_vec()).unwrap_or_default(),
+        rule_set_digest: Vec::new(),
         action_digest: ruled.map(|digest| digest.0.to_vec()).unwrap_or_default(),
         same_call_as: observed.first.as_ref().map_or(0, |first| first.index.0),
     })
@@ -270,17 +270,14 @@ fn built_in(rule: &str, severity: v1::Severity) -> v1::Finding {
     v1::Finding { rule_id: rule.to_owned(), severity: severity.into(), kind: FindingKind::BuiltIn.into(), containment_id: 0 }
 }
 
-/// Records an agent that is seen for the first time as UNREGISTERED; `key` is its row's.
-pub(crate) fn note_agent<S: Store>(ledger: &Ledger, writes: &mut Writes<'_, S>, key: &[u8], agent: &str) -> Result<(), StoreFault> {
-    if agent.is_empty() || writes.has(Table::Agents, key)? {
-        return Ok(());
-    }
+/// Records an agent that is seen for the first time as UNREGISTERED.
+pub(crate) fn note_agent<S: Store>(ledger: &Ledger, writes: &mut Writes<'_, S>, agent: Option<Found>) {
+    let Some(found) = agent.filter(|found| writes.see(*found, |_, row| row.is_none())) else { return };
     let row = AgentRow {
         state: v1::AgentState::Unregistered.into(),
         first_seen_index: ledger.log.next().0,
         first_seen_unix_ns: ledger.log.now().0,
         registration: None,
     };
-    writes.put(Table::Agents, key, &row);
-    Ok(())
+    writes.update(found, &row);
 }

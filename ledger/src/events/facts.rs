@@ -10,7 +10,6 @@ mod touching;
 
 use proofline_proto::v1;
 use prost::Message as _;
-use smallvec::SmallVec;
 use v1::event::Body;
 
 use calls::{First, Intended};
@@ -27,7 +26,7 @@ use crate::session::Slot;
 use crate::sets::{self, Granted, Set};
 use crate::state::Ledger;
 use crate::store::{Store, StoreFault, Table};
-use crate::writes::Writes;
+use crate::writes::{Found, Writes};
 
 const HOUR_NS: u64 = 3_600 * SECOND_NS;
 const SECOND_NS: u64 = 1_000_000_000;
@@ -41,11 +40,13 @@ pub(crate) struct Observed<'a> {
     agent: Option<Held<AgentCounts>>,
     /// How the agent stands, if there is one. Rules read its name in the facts.
     pub(crate) agent_state: Option<v1::AgentState>,
+    /// Its row in the registry.
+    pub(crate) agent_row: Option<Found>,
     is_intent: bool,
     amount: u64,
     learns: Vec<(Set, Member)>,
     /// The agent within its tenant.
-    pub(crate) scope: RowKey,
+    scope: RowKey,
     has_failed: bool,
     ends_turn: bool,
     resolves: Option<EntryIndex>,
@@ -76,19 +77,19 @@ pub(crate) fn observe<'a, S: Store>(
     of_outcome(&mut facts, event, intended.as_ref());
     let mut session = SessionState::open(ledger, writes, event, agent, session)?;
     let scope = key::scoped(&event.tenant_id, agent);
-    let mut agent_row = None;
-    if !agent.is_empty() {
-        agent_row = Some(AgentCounts::open(writes, scope.clone(), now)?);
-    }
+    let mut counts = (!agent.is_empty()).then(|| AgentCounts::open(writes, &scope, now)).transpose()?;
+    let agent_row = (!agent.is_empty()).then(|| writes.find(Table::Agents, &scope)).transpose()?;
+    let tool = (!facts.tool.is_empty()).then(|| writes.member(&sets::joined(&facts.server, &facts.tool)));
     let mut touching = touching::Touching {
         writes,
         event,
         act: &act,
         agent,
         scope: &scope,
+        tool,
         now,
         session: session.as_mut(),
-        row: agent_row.as_mut(),
+        row: counts.as_mut(),
         learns: Vec::new(),
         room: MEMBERS_PER_EVENT_MAX,
     };
@@ -99,7 +100,8 @@ pub(crate) fn observe<'a, S: Store>(
     touching.credential(&mut facts)?;
     let learns = touching.learns;
     authority::purpose(writes, event, &act, &mut facts, now)?;
-    let agent_state = authority::agent(writes, event, agent, &scope, session.as_ref().map_or(&[], |it| &it.above), &mut facts)?;
+    let above = session.as_ref().map_or(&[][..], |it| &it.above);
+    let agent_state = agent_row.map(|row| authority::agent(writes, event, row, above, &mut facts)).transpose()?;
     match &mut session {
         Some(session) => session.count(writes, event, &act, &mut facts)?,
         None => {
@@ -107,14 +109,15 @@ pub(crate) fn observe<'a, S: Store>(
             facts.session_tags.clear();
         }
     }
-    if let Some(row) = &mut agent_row {
+    if let Some(row) = &mut counts {
         row.now.count(&act, &learns, &mut facts);
     }
     Ok(Observed {
         facts,
         event,
         session,
-        agent: agent_row,
+        agent: counts,
+        agent_row,
         agent_state,
         is_intent: act.is_intent,
         amount: act.amount,
@@ -173,19 +176,19 @@ impl Observed<'_> {
         if self.is_intent {
             let granted = if is_allowed { Granted::Yes } else { Granted::No };
             let key = sets::intent(&self.event.tenant_id, &self.facts.session, &self.event.event_id, granted);
-            writes.put_bytes(Table::Intents, key, index.0.to_be_bytes().to_vec());
+            writes.put_bytes(Table::Intents, key, index.0.to_be_bytes());
             if is_allowed && is_new {
-                writes.put_bytes(Table::Unresolved, sets::unresolved(&self.event.tenant_id, index), self.now.0.to_be_bytes().to_vec());
+                writes.put_bytes(Table::Unresolved, sets::unresolved(&self.event.tenant_id, index), self.now.0.to_be_bytes());
             }
         }
         if let Some(intent) = self.resolves {
             writes.remove(Table::Unresolved, sets::unresolved(&self.event.tenant_id, intent));
         }
         if let Some(session) = self.session {
-            session.write(ledger, writes)?;
+            session.write(ledger, writes);
         }
-        if let Some(row) = self.agent {
-            row.write(writes)?;
+        if let Some(row) = &self.agent {
+            row.write(writes);
         }
         Ok(self.facts)
     }
@@ -242,15 +245,14 @@ fn intent_in<S: Store>(
 ) -> Result<Option<(v1::Decision, v1::ActionIntent)>, StoreFault> {
     let Some(core) = ledger.log.core(writes, index)? else { return Ok(None) };
     let Some(v1::entry_core::Body::Event(recorded)) = &core.body else { return Err(damaged(index)) };
-    match v1::Event::decode(recorded.event.clone()).map_err(|_| damaged(index))?.body {
-        Some(Body::ActionIntent(action)) => Ok(Some((core.decision.clone().unwrap_or_default(), action))),
+    match v1::Event::decode(&*recorded.event).map_err(|_| damaged(index))?.body {
+        Some(Body::ActionIntent(action)) => Ok(Some((core.decision.unwrap_or_default(), action))),
         _ => Err(damaged(index)),
     }
 }
 
 fn first_report<S: Store>(ledger: &Ledger, writes: &mut Writes<'_, S>, event: &v1::Event) -> Result<Option<First>, StoreFault> {
-    let Some(session) = &event.session else { return Ok(None) };
-    calls::report(ledger, writes, event, &key::scoped(&event.tenant_id, &session.session_id))
+    event.session.as_ref().map_or(Ok(None), |session| calls::report(ledger, writes, event, &session.session_id))
 }
 
 /// Tells whether decisions know of an intent. Each node sweeps the settled intents of earlier logs at its own pace, so they must count as
@@ -284,10 +286,15 @@ fn intent_at<S: Store>(
 /// Returns facts that say nothing, in the room of earlier ones: their texts are of nearly the same lengths.
 fn room(ledger: &mut Ledger) -> Box<v1::Facts> {
     let mut facts = ledger.room.facts.take().unwrap_or_default();
-    let lists = (std::mem::take(&mut facts.session_tool_names), std::mem::take(&mut facts.session_tags));
+    let kept = lists(&mut facts).map(std::mem::take);
     facts.clear();
-    (facts.session_tool_names, facts.session_tags) = lists;
+    lists(&mut facts).into_iter().zip(kept).for_each(|(list, kept)| *list = kept);
     facts
+}
+
+/// The lists that each event writes over.
+fn lists(of: &mut v1::Facts) -> [&mut Vec<String>; 6] {
+    [&mut of.resources, &mut of.systems, &mut of.tags, &mut of.regions, &mut of.session_tool_names, &mut of.session_tags]
 }
 
 fn of_event(facts: &mut v1::Facts, event: &v1::Event, act: &Act<'_>, agent: &str, now: UnixNanos) {
@@ -303,10 +310,10 @@ fn of_event(facts: &mut v1::Facts, event: &v1::Event, act: &Act<'_>, agent: &str
     facts.server.push_str(act.server);
     facts.status.push_str(act::status_name(act.status));
     facts.error_type.push_str(act.error_type);
-    facts.resources = distinct(act.resources.iter().map(|it| it.uri.as_str()));
-    facts.systems = distinct(act.resources.iter().map(|it| it.system.as_str()));
-    facts.tags = distinct(act.resources.iter().flat_map(|it| it.tags.iter().map(String::as_str)));
-    facts.regions = distinct(act.resources.iter().map(|it| it.region.as_str()));
+    distinct(&mut facts.resources, act.resources.iter().map(|it| it.uri.as_str()));
+    distinct(&mut facts.systems, act.resources.iter().map(|it| it.system.as_str()));
+    distinct(&mut facts.tags, act.resources.iter().flat_map(|it| it.tags.iter().map(String::as_str)));
+    distinct(&mut facts.regions, act.resources.iter().map(|it| it.region.as_str()));
     facts.environment.push_str(act::environment_name(most_exposed));
     facts.classification = number(act.resources.iter().map(|it| it.classification).max().unwrap_or_default());
     facts.egress = act.egress;
@@ -335,7 +342,7 @@ fn of_outcome(facts: &mut v1::Facts, event: &v1::Event, intended: Option<&Intend
 }
 
 impl AgentCounts {
-    fn open<S: Store>(writes: &Writes<'_, S>, scope: RowKey, now: UnixNanos) -> Result<Held<Self>, StoreFault> {
+    fn open<S: Store>(writes: &Writes<'_, S>, scope: &[u8], now: UnixNanos) -> Result<Held<Self>, StoreFault> {
         let mut row = Held::<Self>::read(writes, Table::AgentCounts, scope)?;
         let hour = now.0 / HOUR_NS;
         if row.now.hour != hour {
@@ -357,11 +364,21 @@ impl AgentCounts {
     }
 }
 
-fn distinct<'a>(names: impl Iterator<Item = &'a str>) -> Vec<String> {
-    let mut found: SmallVec<[&str; 8]> = names.filter(|name| !name.is_empty()).collect();
-    found.sort_unstable();
-    found.dedup();
-    found.into_iter().map(str::to_owned).collect()
+/// Makes a list that of some names: sorted, and each once.
+fn distinct<'a>(list: &mut Vec<String>, names: impl Iterator<Item = &'a str>) {
+    let mut count = 0;
+    for name in names.filter(|name| !name.is_empty()) {
+        match list.get_mut(count) {
+            Some(room) => name.clone_into(room),
+            None => list.push(name.to_owned()),
+        }
+        count += 1;
+    }
+    list.truncate(count);
+    if count > 1 {
+        list.sort_unstable();
+        list.dedup();
+    }
 }
 
 /// Adds to a counter, which stops where sums of it in a rule could overflow.

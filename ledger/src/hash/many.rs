@@ -15,7 +15,10 @@ const CHUNK_END: u8 = 1 << 1;
 const ROOT: u8 = 1 << 3;
 const DERIVE_KEY_MATERIAL: u8 = 1 << 6;
 
-const BLOCK: usize = 64;
+const BLOCK_LENGTH: u8 = 64;
+const BLOCK: usize = BLOCK_LENGTH as usize;
+/// Inputs that the widest registers take.
+const LANES: usize = 16;
 /// What is longer is a tree of its own, which the library hashes side by side by itself.
 const CHUNK: usize = 16 * BLOCK;
 
@@ -31,65 +34,88 @@ impl SideBySide {
         Self { key: *key, words: words_from_le_bytes_32(key), platform: Platform::detect() }
     }
 
+    /// Hashes one input, without the hasher's buffer and stack.
+    #[inline]
+    pub(super) fn one(&self, input: &[u8]) -> Hash {
+        if input.len() > CHUNK {
+            return super::keyed(&self.key, &[input]);
+        }
+        let (blocks, rest) = input.split_at(blocks_before_last(input) * BLOCK);
+        let (mut words, mut start) = (self.words, CHUNK_START);
+        for block in blocks.as_chunks().0 {
+            self.platform.compress_in_place(&mut words, block, BLOCK_LENGTH, 0, DERIVE_KEY_MATERIAL | std::mem::take(&mut start));
+        }
+        self.last(words, rest, start)
+    }
+
     /// Hashes inputs of one block, each made of two halves.
     pub(super) fn blocks(&self, inputs: &[[Hash; 2]]) -> Vec<Hash> {
-        let blocks: Vec<[u8; BLOCK]> = inputs.iter().map(block).collect();
-        self.full::<BLOCK>(&blocks.iter().collect::<Vec<_>>(), CHUNK_END | ROOT)
+        let mut hashes = Vec::with_capacity(inputs.len());
+        let mut blocks = [[0; BLOCK]; LANES];
+        for pairs in inputs.chunks(LANES) {
+            for (block, [left, right]) in blocks.iter_mut().zip(pairs) {
+                block[..32].copy_from_slice(&left.0);
+                block[32..].copy_from_slice(&right.0);
+            }
+            hashes.extend(self.full(&blocks.each_ref(), pairs.len(), CHUNK_END | ROOT).iter().take(pairs.len()).copied().map(Hash));
+        }
+        hashes
     }
 
     /// Hashes inputs of any length.
     pub(super) fn texts(&self, inputs: &[impl AsRef<[u8]>]) -> Vec<Hash> {
         let mut hashes = vec![Hash::ZERO; inputs.len()];
+        let mut waiting: Vec<(&[u8], &mut Hash)> = inputs.iter().map(AsRef::as_ref).zip(&mut hashes).collect();
         // Those of one number of blocks before the last one go side by side.
-        let mut by_blocks: [Vec<usize>; CHUNK / BLOCK] = Default::default();
-        for (at, (input, hash)) in inputs.iter().zip(&mut hashes).enumerate() {
-            let input = input.as_ref();
-            match by_blocks.get_mut(input.len().saturating_sub(1) / BLOCK) {
-                Some(alike) => alike.push(at),
-                None => *hash = super::keyed(&self.key, &[input]),
-            }
-        }
-        for (blocks, alike) in by_blocks.iter().enumerate().filter(|(_, alike)| !alike.is_empty()) {
-            let of: Vec<&[u8]> = alike.iter().filter_map(|at| inputs.get(*at)).map(AsRef::as_ref).collect();
-            for (at, hash) in alike.iter().zip(self.of_blocks(blocks, &of)) {
-                if let Some(place) = hashes.get_mut(*at) {
-                    *place = hash;
-                }
-            }
+        waiting.sort_unstable_by_key(|(input, _)| blocks_before_last(input));
+        for alike in waiting.chunk_by_mut(|one, other| blocks_before_last(one.0) == blocks_before_last(other.0)) {
+            alike.chunks_mut(LANES).for_each(|lanes| self.alike(lanes));
         }
         hashes
     }
 
-    /// Hashes inputs that have `blocks` full blocks before their last one.
-    fn of_blocks(&self, blocks: usize, inputs: &[&[u8]]) -> Vec<Hash> {
+    /// Hashes some inputs that have as many blocks.
+    fn alike(&self, lanes: &mut [(&[u8], &mut Hash)]) {
         macro_rules! side_by_side {
             ($($count:literal)*) => {
-                match blocks {
-                    $($count => self.beginnings::<{ $count * BLOCK }>(inputs),)*
-                    _ => vec![Hash(self.key); inputs.len()],
+                match lanes {
+                    $([(first, _), _, ..] if blocks_before_last(first) == $count => self.behind::<{ $count * BLOCK }>(lanes),)*
+                    _ => lanes.iter_mut().for_each(|(input, hash)| **hash = self.one(input)),
                 }
             };
         }
-        let begun = side_by_side!(1 2 3 4 5 6 7 8 9 10 11 12 13 14 15);
-        let start = if blocks == 0 { CHUNK_START } else { 0 };
-        begun.iter().zip(inputs).map(|(begun, input)| self.last(begun, input.get(blocks * BLOCK..).unwrap_or_default(), start)).collect()
+        side_by_side!(1 2 3 4 5 6 7 8 9 10 11 12 13 14 15);
     }
 
-    /// Compresses the first `N` bytes of each input, which go on behind them.
-    fn beginnings<const N: usize>(&self, inputs: &[&[u8]]) -> Vec<Hash> {
-        self.full::<N>(&inputs.iter().filter_map(|input| input.first_chunk()).collect::<Vec<_>>(), 0)
+    /// Hashes inputs whose last block begins behind `N` bytes.
+    fn behind<const N: usize>(&self, lanes: &mut [(&[u8], &mut Hash)]) {
+        let beginnings = std::array::from_fn(|lane| lanes.get(lane).and_then(|(input, _)| input.first_chunk()).unwrap_or(&[0; N]));
+        for (begun, (input, hash)) in self.full(&beginnings, lanes.len(), 0).iter().zip(lanes) {
+            **hash = self.last(words_from_le_bytes_32(begun), input.get(N..).unwrap_or_default(), 0);
+        }
     }
 
-    fn full<const N: usize>(&self, inputs: &[&[u8; N]], end: u8) -> Vec<Hash> {
-        let mut out = vec![0; inputs.len() * 32];
-        self.platform.hash_many(inputs, &self.words, 0, IncrementCounter::No, DERIVE_KEY_MATERIAL, CHUNK_START, end, &mut out);
-        let (hashes, _) = out.as_chunks();
-        hashes.iter().copied().map(Hash).collect()
+    /// Compresses the first `count` inputs.
+    fn full<const N: usize>(&self, inputs: &[&[u8; N]; LANES], count: usize, end: u8) -> [[u8; 32]; LANES] {
+        // The library has code for 16, 8 and 4 inputs. It would hash what is left over one by one, so idle lanes are cheaper.
+        let inputs = inputs.get(..if count > 1 { count.next_power_of_two().max(4) } else { count }).unwrap_or(inputs);
+        let mut out = [[0; 32]; LANES];
+        self.platform.hash_many(
+            inputs,
+            &self.words,
+            0,
+            IncrementCounter::No,
+            DERIVE_KEY_MATERIAL,
+            CHUNK_START,
+            end,
+            out.as_flattened_mut(),
+        );
+        out
     }
 
-    fn last(&self, begun: &Hash, rest: &[u8], start: u8) -> Hash {
+    #[inline]
+    fn last(&self, mut words: [u32; 8], rest: &[u8], start: u8) -> Hash {
         let mut block = [0; BLOCK];
-        let mut words = words_from_le_bytes_32(&begun.0);
         block.iter_mut().zip(rest).for_each(|(place, byte)| *place = *byte);
         let length = u8::try_from(rest.len()).unwrap_or_default();
         self.platform.compress_in_place(&mut words, &block, length, 0, DERIVE_KEY_MATERIAL | start | CHUNK_END | ROOT);
@@ -97,12 +123,8 @@ impl SideBySide {
     }
 }
 
-fn block([left, right]: &[Hash; 2]) -> [u8; BLOCK] {
-    let mut block = [0; BLOCK];
-    let (first, second) = block.split_at_mut(32);
-    first.copy_from_slice(&left.0);
-    second.copy_from_slice(&right.0);
-    block
+fn blocks_before_last(input: &[u8]) -> usize {
+    input.len().saturating_sub(1) / BLOCK
 }
 
 #[cfg(test)]
@@ -124,13 +146,14 @@ mod tests {
         let texts: Vec<_> = (0..=CHUNK + 2 * BLOCK).map(text).collect();
         let alone: Vec<_> = texts.iter().map(|text| keyed(&KEY, &[text])).collect();
         assert_eq!(SideBySide::new(&KEY).texts(&texts), alone);
+        assert_eq!(texts.iter().map(|text| SideBySide::new(&KEY).one(text)).collect::<Vec<_>>(), alone);
     }
 
     #[test]
     fn leaves_and_nodes_side_by_side_are_those_of_the_tree() {
         let leaves: Vec<_> = (0..100).map(|number| ContentHash::leaf(&text(300 + number))).collect();
         assert_eq!(ContentHash::leaves(&(0..100).map(|number| text(300 + number)).collect::<Vec<_>>()), leaves);
-        let nodes: Vec<_> = leaves.chunks(2).map(|pair| ContentHash::node(&pair[0], &pair[1])).collect();
+        let nodes: Vec<_> = leaves.chunks(2).map(|pair| keyed(&crate::hash::NODE, &[&pair[0].0, &pair[1].0])).collect();
         assert_eq!(ContentHash::nodes(&leaves), nodes);
     }
 

@@ -43,6 +43,7 @@ impl std::fmt::Debug for Attribute {
 
 impl Attribute {
     /// Reads the attribute.
+    #[inline]
     pub(super) fn read<'a>(&self, facts: &'a Facts) -> Reading<'a> {
         match self.read {
             Read::Bool(read) => Reading::Bool(read(facts)),

@@ -10,51 +10,41 @@ use serde_json::Value as Json;
 
 use super::attributes::{ATTRIBUTES, Attribute, Reading};
 
-/// What is known of an expression over some facts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Known {
-    True,
-    False,
-    /// The engine must say: it may be either, or err.
-    Open,
-}
-
-impl From<bool> for Known {
-    fn from(is_true: bool) -> Self {
-        if is_true { Self::True } else { Self::False }
-    }
-}
-
-impl std::ops::Not for Known {
-    type Output = Self;
-
-    fn not(self) -> Self {
-        match self {
-            Self::True => Self::False,
-            Self::False => Self::True,
-            Self::Open => Self::Open,
-        }
-    }
-}
-
-/// The conditions of a rule, as far as they are understood.
+/// The conditions of a rule, as far as they are understood: tests, each of which says what comes next.
 #[derive(Debug)]
-pub(super) enum Guard {
-    And(Box<Guard>, Box<Guard>),
-    Or(Box<Guard>, Box<Guard>),
-    Not(Box<Guard>),
+pub(super) struct Guard {
+    steps: Vec<Step>,
+    first: Next,
+}
+
+#[derive(Debug)]
+struct Step {
+    test: Test,
+    if_true: Next,
+    if_false: Next,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Next {
+    Step(usize),
+    /// The engine must say: the conditions may be true, or err.
+    Engine,
+    /// They are false.
+    RuledOut,
+}
+
+#[derive(Debug)]
+enum Test {
     Flag(Operand),
     Equal(Operand, Operand),
     Less(Operand, Operand),
     LessOrEqual(Operand, Operand),
     Contains(Operand, Operand),
-    Always,
-    Open,
 }
 
 /// One side of a comparison.
 #[derive(Debug)]
-pub(super) enum Operand {
+enum Operand {
     Fact(&'static Attribute),
     Bool(bool),
     Long(i64),
@@ -65,94 +55,84 @@ pub(super) enum Operand {
 impl Guard {
     /// Reads the conditions of a policy.
     pub(super) fn of(policy: &Policy) -> Self {
-        let Ok(json) = policy.to_json() else { return Self::Open };
-        let Some(conditions) = json.get("conditions").and_then(Json::as_array) else { return Self::Open };
-        conditions.iter().fold(Self::Always, |before, condition| {
-            let body = condition.get("body").map_or(Self::Open, Self::read);
-            let body = match condition.get("kind").and_then(Json::as_str) {
-                Some("when") => body,
-                Some("unless") => Self::Not(Box::new(body)),
-                Some(_) | None => Self::Open,
+        let mut guard = Self { steps: Vec::new(), first: Next::Engine };
+        let json = policy.to_json().unwrap_or_default();
+        // From the last to the first: a step names those that follow it.
+        for condition in json.get("conditions").and_then(Json::as_array).into_iter().flatten().rev() {
+            guard.first = match condition.get("kind").and_then(Json::as_str) {
+                Some("when") => guard.add(condition.get("body"), guard.first, Next::RuledOut),
+                Some("unless") => guard.add(condition.get("body"), Next::RuledOut, guard.first),
+                Some(_) | None => Next::Engine,
             };
-            Self::and(before, body)
-        })
+        }
+        guard
+    }
+
+    /// Adds the steps of an expression, and returns the first. As in the engine, the right side counts only where the left lets it.
+    fn add(&mut self, json: Option<&Json>, if_true: Next, if_false: Next) -> Next {
+        let Some(json) = json else { return Next::Engine };
+        let Some((operator, of)) = json.as_object().filter(|it| it.len() == 1).and_then(|it| it.iter().next()) else { return Next::Engine };
+        let (left, right) = (of.get("left"), of.get("right"));
+        let compare = |test: fn(Operand, Operand) -> Test| Some(test(Operand::read(left?)?, Operand::read(right?)?));
+        let test = match operator.as_str() {
+            "&&" | "||" => {
+                let right = self.add(right, if_true, if_false);
+                return if operator == "&&" { self.add(left, right, if_false) } else { self.add(left, if_true, right) };
+            }
+            "!" => return self.add(of.get("arg"), if_false, if_true),
+            "==" | "!=" => compare(Test::Equal),
+            "<" => compare(Test::Less),
+            "<=" => compare(Test::LessOrEqual),
+            ">" => compare(|left, right| Test::Less(right, left)),
+            ">=" => compare(|left, right| Test::LessOrEqual(right, left)),
+            "contains" => compare(Test::Contains),
+            _ => Operand::read(json).map(Test::Flag),
+        };
+        let Some(test) = test else { return Next::Engine };
+        let (if_true, if_false) = if operator == "!=" { (if_false, if_true) } else { (if_true, if_false) };
+        self.steps.push(Step { test, if_true, if_false });
+        Next::Step(self.steps.len() - 1)
     }
 
     /// Tells whether the rule may match, or err, over facts.
+    #[inline]
     pub(super) fn may_match(&self, facts: &Facts) -> bool {
-        self.known(facts) != Known::False
-    }
-
-    /// Nests to the right, so that the first operand, which mostly decides, is one step away. The order stays.
-    fn and(left: Self, right: Self) -> Self {
-        match left {
-            Self::Always => right,
-            Self::And(first, rest) => Self::And(first, Box::new(Self::and(*rest, right))),
-            left => Self::And(Box::new(left), Box::new(right)),
+        let mut next = self.first;
+        while let Next::Step(at) = next
+            && let Some(step) = self.steps.get(at)
+        {
+            next = step.test.holds(facts).map_or(Next::Engine, |holds| if holds { step.if_true } else { step.if_false });
         }
+        !matches!(next, Next::RuledOut)
     }
+}
 
-    fn read(json: &Json) -> Self {
-        let Some((operator, of)) = json.as_object().filter(|it| it.len() == 1).and_then(|it| it.iter().next()) else { return Self::Open };
-        let side = |name: &str| of.get(name);
-        let both = |join: fn(Box<Self>, Box<Self>) -> Self| match (side("left"), side("right")) {
-            (Some(left), Some(right)) => join(Box::new(Self::read(left)), Box::new(Self::read(right))),
-            _ => Self::Open,
-        };
-        let compare = |join: fn(Operand, Operand) -> Self| {
-            let operands = side("left").and_then(Operand::read).zip(side("right").and_then(Operand::read));
-            operands.map_or(Self::Open, |(left, right)| join(left, right))
-        };
-        match operator.as_str() {
-            "&&" => both(|left, right| Self::and(*left, *right)),
-            "||" => both(Self::Or),
-            "!" => side("arg").map_or(Self::Open, |it| Self::Not(Box::new(Self::read(it)))),
-            "==" => compare(Self::Equal),
-            "!=" => Self::Not(Box::new(compare(Self::Equal))),
-            "<" => compare(Self::Less),
-            "<=" => compare(Self::LessOrEqual),
-            ">" => compare(|left, right| Self::Less(right, left)),
-            ">=" => compare(|left, right| Self::LessOrEqual(right, left)),
-            "contains" => compare(Self::Contains),
-            _ => Operand::read(json).map_or(Self::Open, Self::Flag),
-        }
-    }
-
-    fn known(&self, facts: &Facts) -> Known {
+impl Test {
+    /// `None` where the engine must say.
+    #[inline]
+    fn holds(&self, facts: &Facts) -> Option<bool> {
         match self {
-            Self::Always => Known::True,
-            Self::Open => Known::Open,
-            // As the engine does: what stands on the right is looked at only when the left lets it.
-            Self::And(left, right) => match left.known(facts) {
-                Known::True => right.known(facts),
-                decided => decided,
-            },
-            Self::Or(left, right) => match left.known(facts) {
-                Known::False => right.known(facts),
-                decided => decided,
-            },
-            Self::Not(of) => !of.known(facts),
             Self::Flag(of) => match of.value(facts) {
-                Reading::Bool(flag) => flag.into(),
-                Reading::Long(_) | Reading::Text(_) | Reading::Set(_) => Known::Open,
+                Reading::Bool(flag) => Some(flag),
+                Reading::Long(_) | Reading::Text(_) | Reading::Set(_) => None,
             },
             Self::Equal(left, right) => match (left.value(facts), right.value(facts)) {
-                (Reading::Bool(left), Reading::Bool(right)) => (left == right).into(),
-                (Reading::Long(left), Reading::Long(right)) => (left == right).into(),
-                (Reading::Text(left), Reading::Text(right)) => (left == right).into(),
-                _ => Known::Open,
+                (Reading::Bool(left), Reading::Bool(right)) => Some(left == right),
+                (Reading::Long(left), Reading::Long(right)) => Some(left == right),
+                (Reading::Text(left), Reading::Text(right)) => Some(left == right),
+                _ => None,
             },
             Self::Less(left, right) => match (left.value(facts), right.value(facts)) {
-                (Reading::Long(left), Reading::Long(right)) => (left < right).into(),
-                _ => Known::Open,
+                (Reading::Long(left), Reading::Long(right)) => Some(left < right),
+                _ => None,
             },
             Self::LessOrEqual(left, right) => match (left.value(facts), right.value(facts)) {
-                (Reading::Long(left), Reading::Long(right)) => (left <= right).into(),
-                _ => Known::Open,
+                (Reading::Long(left), Reading::Long(right)) => Some(left <= right),
+                _ => None,
             },
             Self::Contains(set, member) => match (set.value(facts), member.value(facts)) {
-                (Reading::Set(set), Reading::Text(member)) => set.iter().any(|it| it == member).into(),
-                _ => Known::Open,
+                (Reading::Set(set), Reading::Text(member)) => Some(set.iter().any(|it| it == member)),
+                _ => None,
             },
         }
     }
@@ -181,6 +161,7 @@ impl Operand {
         }
     }
 
+    #[inline]
     fn value<'a>(&'a self, facts: &'a Facts) -> Reading<'a> {
         match self {
             Self::Fact(attribute) => attribute.read(facts),

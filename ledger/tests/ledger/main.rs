@@ -8,6 +8,7 @@
     unreachable_pub
 )]
 
+mod canonical;
 mod chains;
 mod checkpoints;
 mod commands;

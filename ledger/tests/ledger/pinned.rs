@@ -6,8 +6,8 @@ use proptest::strategy::{Strategy as _, ValueTree as _};
 use proptest::test_runner::TestRunner;
 use v1::event::Body;
 
-use crate::replays::{live, step};
-use crate::world::{Collector, World, event, unattributed};
+use crate::replays::{Script, step};
+use crate::world::{ALICE, BOB, Collector, World, event, unattributed};
 
 /// Steps of the story.
 const STEPS: usize = 600;
@@ -49,12 +49,18 @@ fn told(number: u8, session: Option<&str>) -> v1::Event {
     v1::Event { event_id: vec![number; 16], body: Some(Body::DataAccess(read)), ..event }
 }
 
-#[test]
-fn a_story_leaves_what_it_always_left() {
+/// Tells the story under an apply version.
+fn story(version: u32) -> (u64, String, String) {
     let steps = proptest::collection::vec(step(), STEPS).new_tree(&mut TestRunner::deterministic()).unwrap().current();
-    let (mut world, _) = live(&steps);
+    let mut script = Script::new();
+    if version > 1 {
+        let raise = v1::RaiseApplyVersion { to: version, reason: String::new() };
+        script.world.command(&[ALICE, BOB], v1::command::Action::RaiseApplyVersion(raise)).unwrap();
+    }
+    steps.iter().for_each(|step| script.carry_out(step));
+    let mut world = script.world;
     let mut collector = Collector::new("gateway-pinned", 77);
-    world.command(&[crate::world::ALICE], collector.registration()).unwrap();
+    world.command(&[ALICE], collector.registration()).unwrap();
     collector.open(&mut world).unwrap();
     // A name that is longer than keys that are built in place.
     let long = "s".repeat(250);
@@ -64,9 +70,22 @@ fn a_story_leaves_what_it_always_left() {
         let receipt = collector.append(&mut world, events.collect()).unwrap();
         assert!(receipt.events.iter().all(|event| event.rejection == 0), "{receipt:?}");
     }
-    // Taken from the version before facts, keys and traits were made in room that is used again. Whoever changes the steps of the
-    // story takes them anew from the version before; whoever changes them otherwise needs another apply version.
+    left(&world)
+}
+
+// Whoever changes the steps of the story takes these values anew from the commit before. Whoever changes them otherwise needs another
+// apply version.
+
+#[test]
+fn a_story_leaves_what_it_always_left() {
     let root = "9aa33ab477557931ba2fea6c308efd32c3135d09ebb08762330daec17981f8c9";
     let digest = "c80015a56512b1dfea9eeeb3b6555cbddc8efa1effab4f9e7c0f77b02f537b23";
-    assert_eq!(left(&world), (529, root.to_owned(), digest.to_owned()));
+    assert_eq!(story(1), (529, root.to_owned(), digest.to_owned()));
+}
+
+#[test]
+fn under_the_second_version_too() {
+    let root = "e4cd88795fffbedcce97d0410893dd5d71aafb130ed0ac4d166de00e2e30ec73";
+    let digest = "8999f2287d2620103561c4d97bba9398cbd94e2d3c147fd0f6d8d665300ffed3";
+    assert_eq!(story(2), (526, root.to_owned(), digest.to_owned()));
 }

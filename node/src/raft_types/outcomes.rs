@@ -1,5 +1,3 @@
-use std::sync::Arc;
-
 use proofline_ledger::Outcome;
 use serde::{Deserialize, Serialize};
 
@@ -9,15 +7,15 @@ use serde::{Deserialize, Serialize};
 /// these answers never cross a wire, so nothing of them is serialised.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Outcomes {
-    #[serde(skip, default = "nothing")]
-    of_items: Arc<[Outcome]>,
+    #[serde(skip)]
+    of_items: Vec<Outcome>,
 }
 
 impl Outcomes {
     /// Takes the outcomes of one group.
     #[must_use]
     pub fn new(outcomes: Vec<Outcome>) -> Self {
-        Self { of_items: outcomes.into() }
+        Self { of_items: outcomes }
     }
 
     /// Returns the outcomes, in the order of the group's items.
@@ -25,8 +23,10 @@ impl Outcomes {
     pub fn as_slice(&self) -> &[Outcome] {
         &self.of_items
     }
-}
 
-fn nothing() -> Arc<[Outcome]> {
-    Arc::from([])
+    /// The same, for whoever passes them on.
+    #[must_use]
+    pub fn into_vec(self) -> Vec<Outcome> {
+        self.of_items
+    }
 }

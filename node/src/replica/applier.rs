@@ -10,13 +10,13 @@ use std::{
     thread::{self, JoinHandle},
 };
 
-use openraft::{Entry, EntryPayload, SnapshotMeta, StoredMembership};
-use proofline_ledger::{Changes, Ledger, Outcome, RecentKeys, Refusal, StoreFault, TreeSize};
+use openraft::{Entry, EntryPayload, LogId, SnapshotMeta, StoredMembership};
 use proofline_ledger::{Ending, NoSuccessor, Tally};
+use proofline_ledger::{Ledger, Outcome, RecentKeys, Refusal, StoreFault, TreeSize};
 use thiserror::Error;
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 
-use super::{Member, Outcomes, Progress, StateAt, TypeConfig};
+use super::{Group, Member, Outcomes, Progress, StateAt, TypeConfig};
 use crate::{
     failure::{Failure, FailureReporter},
     store::{SnapshotFiles, StateDb, StateWriter, StoreError, StoredSnapshot},
@@ -183,34 +183,13 @@ impl Applier {
     }
 
     fn apply(&mut self, entry: &Entry<TypeConfig>) -> Result<Outcomes, ApplyError> {
-        let (mut changes, outcomes, membership) = match &entry.payload {
-            EntryPayload::Blank => (Changes::default(), Vec::new(), None),
+        let outcomes = match &entry.payload {
+            EntryPayload::Blank => self.pass(entry, None)?,
             EntryPayload::Membership(membership) => {
-                let membership = StoredMembership::new(Some(entry.log_id), membership.clone());
-                (Changes::default(), Vec::new(), Some(membership))
+                self.pass(entry, Some(&StoredMembership::new(Some(entry.log_id), membership.clone())))?
             }
-            EntryPayload::Normal(group) => {
-                let state = self.writer.database();
-                let prepared = group.prepared(&state.origin(&self.origin));
-                let applied = self.ledger.apply(&*state, &prepared)?;
-                group.release_prepared();
-                if applied.outcomes.iter().any(|outcome| matches!(outcome, Outcome::Refused(Refusal::Forged { .. }))) {
-                    // Whoever leads checks signatures before it proposes: this one is broken, or lies.
-                    let (leader, log_index) = (entry.log_id.leader_id.node_id, entry.log_id.index);
-                    match state.successor() {
-                        None => tracing::error!(leader, log_index, "the leader proposed what nobody signed; it was refused here"),
-                        Some(_) => {
-                            tracing::warn!(leader, log_index, "refused what is not signed for this log; usual right after a change of logs")
-                        }
-                    }
-                }
-                (applied.changes, applied.outcomes, None)
-            }
+            EntryPayload::Normal(group) => self.apply_group(group, &entry.log_id)?,
         };
-        self.writer.written_under(self.ledger.apply_version())?;
-        self.tally.iter_mut().for_each(|tally| tally.note(&changes));
-        self.writer.commit(&mut changes, &entry.log_id, membership.as_ref())?;
-        self.ledger.recycle(changes);
         self.ledger.take_keys().into_iter().for_each(|found| self.keys.push(found));
         if self.progress.borrow().tree_size != self.ledger.tree_size() {
             // Nobody may listen.
@@ -227,6 +206,29 @@ impl Applier {
         });
         self.succeed_if_ended()?;
         Ok(Outcomes::new(outcomes))
+    }
+
+    /// Moves the state past one of Raft's own entries, which has no outcomes.
+    fn pass(&self, entry: &Entry<TypeConfig>, membership: Option<&StoredMembership<u64, Member>>) -> Result<Vec<Outcome>, StoreError> {
+        self.writer.commit(std::iter::empty(), &entry.log_id, membership).map(|()| Vec::new())
+    }
+
+    fn apply_group(&mut self, group: &Group, log_id: &LogId<u64>) -> Result<Vec<Outcome>, ApplyError> {
+        let state = self.writer.database();
+        let outcomes = self.ledger.apply_in_place(&*state, &group.prepared(&state.origin(&self.origin)))?;
+        group.release_prepared();
+        if outcomes.iter().any(|outcome| matches!(outcome, Outcome::Refused(Refusal::Forged { .. }))) {
+            // Whoever leads checks signatures before it proposes: this one is broken, or lies.
+            let (leader, log_index) = (log_id.leader_id.node_id, log_id.index);
+            match state.successor() {
+                None => tracing::error!(leader, log_index, "the leader proposed what nobody signed; it was refused here"),
+                Some(_) => tracing::warn!(leader, log_index, "refused what is not signed for this log; usual right after a change of logs"),
+            }
+        }
+        self.writer.written_under(self.ledger.apply_version())?;
+        self.tally.iter_mut().for_each(|tally| tally.note(&self.ledger.written().collect()));
+        self.writer.commit(self.ledger.written(), log_id, None)?;
+        Ok(outcomes)
     }
 
     fn install(&mut self, meta: &SnapshotMeta<u64, Member>, files: &SnapshotFiles) -> Result<(), ApplyError> {

@@ -6,7 +6,7 @@ use std::{path::Path, sync::Arc};
 
 use arc_swap::ArcSwapOption;
 use openraft::{LogId, StoredMembership};
-use proofline_ledger::{Change, Changes, Direction, KeyRange, Row, Store, StoreFault, Table, limits::APPLY_VERSION, listing};
+use proofline_ledger::{ChangeRef, Changes, Direction, KeyRange, Row, Store, StoreFault, Table, limits::APPLY_VERSION, listing};
 use proofline_ledger::{Sweep, WritableStore};
 use rocksdb::{
     Cache, ColumnFamily, ColumnFamilyDescriptor, DB, FlushOptions, IteratorMode, Options, ReadOptions, WriteBatch, WriteOptions,
@@ -147,20 +147,19 @@ impl StateDb {
         listing::apply_version(self).map_err(|fault| StoreError::Corrupted { reason: fault.to_string() })
     }
 
-    /// Commits what one Raft entry changed together with its place in the log, as a whole. May take the rows out of
-    /// `changes`.
+    /// Commits what one Raft entry changed together with its place in the log, as a whole.
     ///
     /// On return: readers see it. It is not durable; the Raft log is.
-    pub(super) fn commit(
+    pub(super) fn commit<'a>(
         &self,
-        changes: &mut Changes,
+        rows: impl Iterator<Item = ChangeRef<'a>> + Clone,
         applied: &LogId<u64>,
         membership: Option<&StoredMembership<u64, Member>>,
     ) -> Result<(), StoreError> {
-        if membership.is_none() && Gathered::takes(changes) {
-            return self.gather(changes, applied);
+        if membership.is_none() && Gathered::takes(rows.clone()) {
+            return self.gather(rows, applied);
         }
-        let mut batch = self.batch_of(changes)?;
+        let mut batch = self.batch_of(rows)?;
         let family = self.family(POSITION)?;
         batch.put_cf(family, APPLIED, encode_applied(applied));
         if let Some(membership) = membership {
@@ -178,7 +177,7 @@ impl StateDb {
     /// [`StoreError`] when the database fails.
     pub fn write_own(&self, changes: Changes) -> Result<(), StoreError> {
         debug_assert!(changes.rows.iter().all(|row| Table::OF_ONE_NODE.contains(&row.table)), "what is replicated is written by apply");
-        self.write_batch(self.batch_of(&changes)?)
+        self.write_batch(self.batch_of(changes.iter())?)
     }
 
     /// Forgets the tables that this node makes for itself.
@@ -219,13 +218,11 @@ impl StateDb {
         self.settled()?.write_opt(batch, &self.unlogged).map_err(|error| StoreError::database("writing", error))
     }
 
-    fn batch_of(&self, changes: &Changes) -> Result<WriteBatch, StoreError> {
-        let row_bytes = |row: &Change| row.key.len() + row.value.as_ref().map_or(0, Vec::len) + ROW_FRAME_BYTES;
-        let rows = changes.rows.iter().map(|row| (row.table, row.key.as_slice(), row.value.as_deref()));
-        self.batch(rows, changes.rows.iter().map(row_bytes).sum())
+    fn batch_of<'a>(&self, rows: impl Iterator<Item = ChangeRef<'a>> + Clone) -> Result<WriteBatch, StoreError> {
+        self.batch(rows.clone(), rows.map(row_bytes).sum())
     }
 
-    fn batch<'a>(&self, rows: impl Iterator<Item = (Table, &'a [u8], Option<&'a [u8]>)>, bytes: usize) -> Result<WriteBatch, StoreError> {
+    fn batch<'a>(&self, rows: impl Iterator<Item = ChangeRef<'a>>, bytes: usize) -> Result<WriteBatch, StoreError> {
         let mut batch = WriteBatch::with_capacity_bytes(bytes + POSITION_BYTES);
         let mut of = None;
         for (table, key, value) in rows {
@@ -356,12 +353,17 @@ impl Store for StateDb {
 /// For a database that nobody else reads yet. Nothing is durable before a flush.
 impl WritableStore for StateDb {
     fn write(&mut self, changes: Changes) -> Result<(), StoreFault> {
-        self.batch_of(&changes).and_then(|batch| self.write_batch(batch)).map_err(|error| fault(Table::Head, &error))
+        self.batch_of(changes.iter()).and_then(|batch| self.write_batch(batch)).map_err(|error| fault(Table::Head, &error))
     }
 
     fn leave_log(&mut self) -> Result<(), StoreFault> {
         self.empty(Table::ALL.into_iter().filter(|table| table.is_left())).map_err(|error| fault(Table::Head, &error))
     }
+}
+
+/// Returns what a row takes in a batch.
+fn row_bytes((_, key, value): ChangeRef<'_>) -> usize {
+    key.len() + value.map_or(0, <[u8]>::len) + ROW_FRAME_BYTES
 }
 
 fn fault(table: Table, error: &StoreError) -> StoreFault {

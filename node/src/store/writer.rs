@@ -1,7 +1,7 @@
 use std::sync::Arc;
 
 use openraft::{LogId, SnapshotMeta, StoredMembership};
-use proofline_ledger::{Changes, Table, WritableStore as _};
+use proofline_ledger::{ChangeRef, Changes, Table, WritableStore as _};
 
 use super::{SnapshotFiles, StateDb, StateStore, StoreError, StoredSnapshot, directory::Directory, pointer::Pointer};
 use crate::member::Member;
@@ -25,19 +25,19 @@ impl StateWriter {
         self.store.view()
     }
 
-    /// Commits what one Raft entry changed, as a whole. May take the rows out of `changes`.
+    /// Commits what one Raft entry changed, as a whole.
     ///
     /// On return: readers see it. It is not durable; the Raft log is.
     ///
     /// # Errors
     /// [`StoreError`] when the database fails.
-    pub fn commit(
+    pub fn commit<'a>(
         &self,
-        changes: &mut Changes,
+        rows: impl Iterator<Item = ChangeRef<'a>> + Clone,
         applied: &LogId<u64>,
         membership: Option<&StoredMembership<u64, Member>>,
     ) -> Result<(), StoreError> {
-        self.store.view().commit(changes, applied, membership)
+        self.store.view().commit(rows, applied, membership)
     }
 
     /// Says by which rules the state is written from now on.

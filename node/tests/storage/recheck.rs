@@ -221,9 +221,9 @@ impl Node {
         node
     }
 
-    fn commit(&mut self, mut changes: Changes) {
+    fn commit(&mut self, changes: Changes) {
         self.writes += 1;
-        self.writer.commit(&mut changes, &log_id(1, self.writes), None).unwrap();
+        self.writer.commit(changes.iter(), &log_id(1, self.writes), None).unwrap();
     }
 
     fn put(&mut self, table: Table, key: Vec<u8>, value: Vec<u8>) {

@@ -50,7 +50,7 @@ fn names_in(world: &World) -> Vec<String> {
 fn a_commit_is_read_back_with_its_position() {
     let world = World::new();
     let (store, writer) = open(&world);
-    writer.commit(&mut rows(&[(b"key", b"value")]), &log_id(1, 7), None).unwrap();
+    writer.commit(rows(&[(b"key", b"value")]).iter(), &log_id(1, 7), None).unwrap();
     assert_eq!(store.view().get(Table::Entries, b"key").unwrap(), Some(b"value".to_vec()));
     assert_eq!(store.view().get(Table::Statements, b"key").unwrap(), None);
     assert_eq!(store.view().position().unwrap().applied, Some(log_id(1, 7)));
@@ -60,7 +60,7 @@ fn a_commit_is_read_back_with_its_position() {
 fn a_scan_walks_its_range_both_ways_and_stops_at_its_limit() {
     let world = World::new();
     let (store, writer) = open(&world);
-    writer.commit(&mut rows(&[(b"a", b"1"), (b"b", b"2"), (b"c", b"3"), (b"d", b"4")]), &log_id(1, 1), None).unwrap();
+    writer.commit(rows(&[(b"a", b"1"), (b"b", b"2"), (b"c", b"3"), (b"d", b"4")]).iter(), &log_id(1, 1), None).unwrap();
     let scan = |range: KeyRange<'_>, direction, limit| -> Vec<Vec<u8>> {
         let rows = store.view().scan(Table::Entries, range, direction, limit).unwrap();
         rows.into_iter().map(|Row { key, .. }| key).collect()
@@ -118,9 +118,9 @@ proptest! {
                 Step::Commit(rows, is_large) => {
                     let rows = rows.into_iter().map(|((table, key), value)| Change { table, key: vec![key], value: value.map(|it| vec![it]) });
                     let filler = (0..2_000_u16).map(|n| Change { table: Table::Members, key: n.to_be_bytes().to_vec(), value: Some(Vec::new()) });
-                    let mut changes = Changes { rows: rows.chain(filler.filter(|_| is_large)).collect() };
+                    let changes = Changes { rows: rows.chain(filler.filter(|_| is_large)).collect() };
                     model.commit(changes.clone());
-                    writer.commit(&mut changes, applied.insert(log_id(1, index)), None).unwrap();
+                    writer.commit(changes.iter(), applied.insert(log_id(1, index)), None).unwrap();
                 }
                 Step::Freeze => frozen = (state.frozen(), everything(&model)),
                 Step::Flush => store.flush_durably().unwrap(),
@@ -142,9 +142,9 @@ fn what_was_flushed_survives_and_what_was_not_is_missing_as_a_whole() {
     let copy = world.root.path().join("copy");
     {
         let (store, writer) = open(&world);
-        writer.commit(&mut rows(&[(b"a", b"1")]), &log_id(1, 1), None).unwrap();
+        writer.commit(rows(&[(b"a", b"1")]).iter(), &log_id(1, 1), None).unwrap();
         store.flush_durably().unwrap();
-        writer.commit(&mut rows(&[(b"b", b"2")]), &log_id(1, 2), None).unwrap();
+        writer.commit(rows(&[(b"b", b"2")]).iter(), &log_id(1, 2), None).unwrap();
         // The power fails: what the disk holds now is what the next start finds.
         copy_directory(&world.dir().state(), &copy);
     }
@@ -160,10 +160,10 @@ fn what_was_flushed_survives_and_what_was_not_is_missing_as_a_whole() {
 fn the_log_may_go_only_when_the_snapshot_in_its_place_is_installed() {
     let (from, to) = (World::new(), World::new());
     let (store, writer) = open(&from);
-    writer.commit(&mut rows(&[(b"key", b"value")]), &log_id(2, 12), None).unwrap();
+    writer.commit(rows(&[(b"key", b"value")]).iter(), &log_id(2, 12), None).unwrap();
     let snapshot = store.build_snapshot().unwrap();
     let (reader, mut receiver) = open(&to);
-    receiver.commit(&mut rows(&[(b"key", b"older")]), &log_id(1, 5), None).unwrap();
+    receiver.commit(rows(&[(b"key", b"older")]).iter(), &log_id(1, 5), None).unwrap();
     reader.flush_through(5).unwrap();
     let (said, says) = std::sync::mpsc::channel();
     let waiting = std::thread::spawn(move || said.send(reader.flush_through(12)).unwrap());
@@ -180,7 +180,7 @@ fn damage_that_a_reader_finds_is_announced_and_does_not_go_out_in_a_snapshot() {
     {
         let (store, writer) = open(&world);
         for index in 0..2_000_u64 {
-            writer.commit(&mut rows(&[(&index.to_be_bytes(), &[7; 300])]), &log_id(1, index), None).unwrap();
+            writer.commit(rows(&[(&index.to_be_bytes(), &[7; 300])]).iter(), &log_id(1, index), None).unwrap();
         }
         store.flush_durably().unwrap();
         store.build_snapshot().unwrap().files.verify().unwrap();
@@ -216,7 +216,7 @@ fn a_snapshot_made_while_entries_are_applied_holds_exactly_what_it_says() {
     let applying = std::thread::spawn(move || {
         let mut index = 0_u64;
         while stopped.try_recv().is_err() {
-            writer.commit(&mut rows(&[(&index.to_be_bytes(), b"row")]), &log_id(1, index), None).unwrap();
+            writer.commit(rows(&[(&index.to_be_bytes(), b"row")]).iter(), &log_id(1, index), None).unwrap();
             index += 1;
         }
     });

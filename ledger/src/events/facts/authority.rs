@@ -8,7 +8,7 @@ use crate::ids::UnixNanos;
 use crate::key;
 use crate::row::{AgentRow, SessionRow};
 use crate::store::{Store, StoreFault, Table};
-use crate::writes::Writes;
+use crate::writes::{Found, Writes};
 
 /// Compares an event with the purpose that it names. What is not declared is not exceeded.
 pub(super) fn purpose<S: Store>(
@@ -44,23 +44,18 @@ fn covers(allowed: &str, uri: &str) -> bool {
     allowed.strip_suffix('*').map_or(allowed == uri, |beginning| uri.starts_with(beginning))
 }
 
-/// Says what is registered of the agent, whose row is under `scope`, and returns its state, if there is an agent. Who owns the agent of a
-/// session above owns what it spawned.
+/// Says what is registered of the agent, and returns its state. Who owns the agent of a session above owns what it spawned.
 pub(super) fn agent<S: Store>(
     writes: &Writes<'_, S>,
     event: &v1::Event,
-    agent: &str,
-    scope: &[u8],
+    found: Found,
     above: &[Above],
     facts: &mut v1::Facts,
-) -> Result<Option<v1::AgentState>, StoreFault> {
-    if agent.is_empty() {
-        return Ok(None);
-    }
-    let row = writes.read::<AgentRow>(Table::Agents, scope)?;
-    let state = row.as_ref().map(AgentRow::state).unwrap_or_default();
+) -> Result<v1::AgentState, StoreFault> {
+    let row = writes.shared::<AgentRow>(found)?;
+    let state = row.as_deref().map(AgentRow::state).unwrap_or_default();
     act::agent_state_name(state).clone_into(&mut facts.agent_state);
-    facts.owned = row.as_ref().is_some_and(AgentRow::is_owned);
+    facts.owned = row.as_deref().is_some_and(AgentRow::is_owned);
     for session in above.iter().take_while(|it| it.is_vouched) {
         if facts.owned {
             break;
@@ -69,5 +64,5 @@ pub(super) fn agent<S: Store>(
         let key = key::scoped(&event.tenant_id, &bound.agent_id);
         facts.owned = writes.read::<AgentRow>(Table::Agents, &key)?.as_ref().is_some_and(AgentRow::is_owned);
     }
-    Ok(Some(state))
+    Ok(state)
 }

@@ -10,7 +10,7 @@ use v1::event::Body;
 
 use super::{SECOND_NS, intent_in};
 use crate::ids::EntryIndex;
-use crate::key::RowKey;
+use crate::key::{self, RowKey};
 use crate::sets;
 use crate::state::Ledger;
 use crate::store::{Store, StoreFault, Table};
@@ -90,12 +90,12 @@ impl Intended {
     }
 }
 
-/// Finds the first report of the call that an intent tells of, and remembers this one. `scope` is its session.
+/// Finds the first report of the call that an intent tells of, and remembers this one.
 pub(super) fn report<S: Store>(
     ledger: &Ledger,
     writes: &mut Writes<'_, S>,
     event: &v1::Event,
-    scope: &[u8],
+    session: &str,
 ) -> Result<Option<First>, StoreFault> {
     let Some(Body::ActionIntent(intent)) = &event.body else { return Ok(None) };
     let tool = intent.tool.as_ref();
@@ -111,7 +111,7 @@ pub(super) fn report<S: Store>(
         }
         Ok((key, CallsRow { calls }))
     };
-    let [of_id, of_content] = keys(writes, scope, intent).map(|key| key.map(open).transpose());
+    let [of_id, of_content] = keys(writes, &key::scoped(&event.tenant_id, session), intent).map(|key| key.map(open).transpose());
     let (of_id, of_content) = (of_id?, of_content?);
     // Who is not remembered could report without end.
     let is_new_to = |it: &CallSeen| it.reporters.len() < REPORTERS_MAX && !it.reporters.contains(&reporter);
@@ -135,7 +135,7 @@ pub(super) fn report<S: Store>(
     };
     for (key, mut row) in [of_id, of_content].into_iter().flatten() {
         row.note(&seen);
-        writes.put_bytes(Table::Members, key, row.encode_to_vec());
+        writes.put(Table::Members, key, &row);
     }
     Ok(first)
 }

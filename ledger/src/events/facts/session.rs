@@ -1,7 +1,6 @@
 //! What is known of one session, and of those above it.
 
 use proofline_proto::v1;
-use prost::Message as _;
 use v1::event::Body;
 
 use super::{SECOND_NS, add, touching};
@@ -23,12 +22,10 @@ use crate::writes::Writes;
 pub(super) struct SessionState {
     pub(super) key: RowKey,
     pub(super) counts: Held<SessionCounts>,
-    pub(super) traits: SessionTraits,
+    pub(super) known: Box<KnownTraits>,
     pub(super) above: Vec<Above>,
     pub(super) now: UnixNanos,
     slot: Slot,
-    /// The row of the traits.
-    row: Vec<u8>,
 }
 
 #[derive(Debug)]
@@ -53,8 +50,10 @@ impl SessionState {
     ) -> Result<Option<Self>, StoreFault> {
         let Some((claim, slot)) = Claim::of(event).zip(slot) else { return Ok(None) };
         let key = key::scoped(claim.tenant, claim.id);
-        let KnownTraits { mut traits, row } = ledger.sessions.take_traits(slot).of(writes, &key)?;
-        let counts = Held::<SessionCounts>::read(writes, Table::SessionCounts, key.clone())?;
+        let mut known = ledger.sessions.take_traits(slot);
+        known.read(writes, writes.find(Table::SessionTraits, &key)?)?;
+        let traits = &mut known.traits;
+        let counts = Held::<SessionCounts>::read(writes, Table::SessionCounts, &key)?;
         let was_alone = traits.above.is_empty();
         if was_alone {
             // A spawn may be recorded when what it spawned is long under way.
@@ -64,22 +63,14 @@ impl SessionState {
         if was_alone && !above.is_empty() {
             touching::reach_from_below(writes, &key, &above)?;
         }
-        Ok(Some(Self { key, counts, traits, above, now: ledger.log.now(), slot, row }))
+        Ok(Some(Self { key, counts, known, above, now: ledger.log.now(), slot }))
     }
 
     /// Writes the rows that changed.
-    pub(super) fn write<S: Store>(self, ledger: &mut Ledger, writes: &mut Writes<'_, S>) -> Result<(), StoreFault> {
-        let Self { key, counts, traits, slot, mut row, .. } = self;
-        counts.write(writes)?;
-        let now = &mut ledger.room.row;
-        now.clear();
-        traits.encode_raw(now);
-        if *now != row {
-            writes.put_bytes(Table::SessionTraits, key, now.clone());
-            row.clone_from(now);
-        }
-        ledger.sessions.keep_traits(slot, KnownTraits { traits, row });
-        Ok(())
+    pub(super) fn write<S: Store>(mut self, ledger: &mut Ledger, writes: &mut Writes<'_, S>) {
+        self.counts.write(writes);
+        self.known.write(writes, &self.key, &mut ledger.room.row);
+        ledger.sessions.keep_traits(self.slot, self.known);
     }
 
     pub(super) fn count<S: Store>(
@@ -91,8 +82,8 @@ impl SessionState {
     ) -> Result<(), StoreFault> {
         self.turn(writes, act, facts)?;
         self.refusals(facts);
-        facts.session_tool_names.clone_from(&self.traits.tools);
-        facts.session_tags.clone_from(&self.traits.tags);
+        facts.session_tool_names.clone_from(&self.known.traits.tools);
+        facts.session_tags.clone_from(&self.known.traits.tags);
         self.note(writes, event, act, facts)?;
         if act.is_again {
             self.tell(facts);
@@ -122,9 +113,9 @@ impl SessionState {
         if act.has_read() && facts.classification > counts.classification {
             counts.classification = facts.classification;
             for above in self.above.iter().take_while(|it| it.is_vouched) {
-                let mut row = Held::<SessionCounts>::read(writes, Table::SessionCounts, above.key.clone())?;
+                let mut row = Held::<SessionCounts>::read(writes, Table::SessionCounts, &above.key)?;
                 row.now.classification = row.now.classification.max(facts.classification);
-                row.write(writes)?;
+                row.write(writes);
             }
         }
         self.tell(facts);
@@ -149,13 +140,13 @@ impl SessionState {
     }
 
     fn refusals(&self, facts: &mut v1::Facts) {
-        if self.traits.refusals.is_empty() {
+        if self.known.traits.refusals.is_empty() {
             return;
         }
         let resources: Vec<String> = facts.resources.iter().map(|uri| sets::short(uri)).collect();
         let tool = sets::short(&facts.tool);
         let is_here = |it: &RefusedTool| it.resource.is_empty() && resources.is_empty() || resources.contains(&it.resource);
-        let here = || self.traits.refusals.iter().filter(|it| is_here(it));
+        let here = || self.known.traits.refusals.iter().filter(|it| is_here(it));
         let by_this_tool = || here().filter(|it| it.tool == tool);
         facts.refusals_here = by_this_tool().fold(0, |sum, it| add(sum, it.times));
         facts.failures_here = by_this_tool().fold(0, |sum, it| add(sum, it.failures));
@@ -170,7 +161,7 @@ impl SessionState {
         act: &Act<'_>,
         facts: &v1::Facts,
     ) -> Result<(), StoreFault> {
-        let traits = &mut self.traits;
+        let traits = &mut self.known.traits;
         if traits.purpose.is_empty() && !facts.purpose.is_empty() {
             traits.purpose = sets::short(&facts.purpose);
         }
@@ -197,9 +188,9 @@ impl SessionState {
         if !traits.tainted && (act.has_read_untrusted() || facts.memory_tainted) {
             traits.tainted = true;
             for above in self.above.iter().take_while(|it| it.is_vouched) {
-                let mut row = Held::<SessionTraits>::read(writes, Table::SessionTraits, above.key.clone())?;
+                let mut row = Held::<SessionTraits>::read(writes, Table::SessionTraits, &above.key)?;
                 row.now.tainted = true;
-                row.write(writes)?;
+                row.write(writes);
             }
         }
         // Whoever can say that somebody authenticated is the identity provider, not the agent.
@@ -215,7 +206,7 @@ impl SessionState {
     }
 
     fn tell(&self, facts: &mut v1::Facts) {
-        let (counts, traits) = (&self.counts.now, &self.traits);
+        let (counts, traits) = (&self.counts.now, &self.known.traits);
         facts.session_calls = counts.calls;
         facts.session_tools = traits.tools.len() as u64;
         facts.session_servers = traits.servers.len() as u64;
@@ -246,7 +237,7 @@ impl SessionState {
         facts.reads_here = reads_here.unwrap_or_default();
         facts.tainted = traits.tainted || self.above.iter().any(|it| it.tainted);
         facts.session_purpose.clone_from(&traits.purpose);
-        facts.purpose_changed = !facts.purpose.is_empty() && sets::short(&facts.purpose) != traits.purpose;
+        facts.purpose_changed = !facts.purpose.is_empty() && *sets::shortened(&facts.purpose) != traits.purpose;
         facts.step_up_acr.clone_from(&traits.step_up_acr);
         if traits.stepped_up_unix_ns != 0 {
             facts.step_up_age_s = self.now.0.saturating_sub(traits.stepped_up_unix_ns) / SECOND_NS;
@@ -256,7 +247,7 @@ impl SessionState {
     pub(super) fn refuse(&mut self, refused: &RefusedTool, tool: &str, resources: &[String]) {
         let none = [String::new()];
         for resource in if resources.is_empty() { &none } else { resources } {
-            let refusals = &mut self.traits.refusals;
+            let refusals = &mut self.known.traits.refusals;
             let (tool, resource) = (sets::short(tool), sets::short(resource));
             if let Some(known) = refusals.iter_mut().find(|it| it.tool == tool && it.resource == resource) {
                 known.times = add(known.times, refused.times);

@@ -23,6 +23,8 @@ pub(super) struct Touching<'w, 's, 'e, S> {
     pub(super) agent: &'e str,
     /// The agent within its tenant.
     pub(super) scope: &'e [u8],
+    /// The tool that is called, with its server.
+    pub(super) tool: Option<Member>,
     pub(super) now: UnixNanos,
     pub(super) session: Option<&'e mut SessionState>,
     pub(super) row: Option<&'e mut Held<AgentCounts>>,
@@ -44,8 +46,7 @@ impl<S: Store> Touching<'_, '_, '_, S> {
         for system in &facts.systems {
             self.reach(Set::SessionSystems, self.writes.member(system))?;
         }
-        if !facts.tool.is_empty() {
-            let member = self.writes.member(&sets::joined(&facts.server, &facts.tool));
+        if let Some(member) = self.tool {
             facts.first_seen_tool = self.is_first(Set::AgentTools, member)?;
         }
         if !facts.server.is_empty() {
@@ -112,7 +113,7 @@ impl<S: Store> Touching<'_, '_, '_, S> {
             }
             facts.foreign_owner |= initiator.is_some_and(|it| it != owner);
             if let Some(session) = &mut self.session {
-                let first = &mut session.traits.owner;
+                let first = &mut session.known.traits.owner;
                 if first.is_empty() {
                     first.clone_from(&owner);
                 }
@@ -127,22 +128,22 @@ impl<S: Store> Touching<'_, '_, '_, S> {
         let Some(Body::MemoryAccess(it)) = &self.event.body else { return Ok(()) };
         // A search names no record: whatever tainted the store may come back.
         let key = sets::named(self.writes, &self.event.tenant_id, &sets::joined(&it.store_id, &it.record_id));
-        let mut row = Held::<MemoryRow>::read(self.writes, Table::MemoryRecords, key)?;
+        let mut row = Held::<MemoryRow>::read(self.writes, Table::MemoryRecords, &key)?;
         facts.memory_tainted = row.now.tainted;
         facts.memory_foreign = !row.now.agent.is_empty() && row.now.agent != self.agent;
         if matches!(it.verb(), v1::MemoryVerb::Create | v1::MemoryVerb::Update | v1::MemoryVerb::Upsert) {
-            let above_tainted = |session: &SessionState| session.traits.tainted || session.above.iter().any(|it| it.tainted);
+            let above_tainted = |session: &SessionState| session.known.traits.tainted || session.above.iter().any(|it| it.tainted);
             row.now = MemoryRow { agent: self.agent.to_owned(), tainted: self.session.as_deref().is_some_and(above_tainted) };
             // What a session writes into a record itself does not taint it.
             facts.memory_tainted = false;
             if row.now.tainted && !it.record_id.is_empty() {
                 let key = sets::named(self.writes, &self.event.tenant_id, &sets::joined(&it.store_id, ""));
-                let mut store = Held::<MemoryRow>::read(self.writes, Table::MemoryRecords, key)?;
+                let mut store = Held::<MemoryRow>::read(self.writes, Table::MemoryRecords, &key)?;
                 store.now = row.now.clone();
-                store.write(self.writes)?;
+                store.write(self.writes);
             }
         }
-        row.write(self.writes)?;
+        row.write(self.writes);
         Ok(())
     }
 
@@ -151,8 +152,8 @@ impl<S: Store> Touching<'_, '_, '_, S> {
         let tenant = &self.event.tenant_id;
         if !self.act.server.is_empty() {
             let key = key::scoped(tenant, self.act.server);
-            match self.writes.read::<ServerRow>(Table::Servers, &key)? {
-                Some(row) => facts.server_known = row.registration.is_some_and(|it| it.approved),
+            match self.writes.shared::<ServerRow>(self.writes.find(Table::Servers, &key)?)? {
+                Some(row) => facts.server_known = row.registration.as_ref().is_some_and(|it| it.approved),
                 None => {
                     let row = ServerRow { registration: None, first_seen_unix_ns: self.now.0 };
                     self.writes.put(Table::Servers, key, &row);
@@ -166,24 +167,26 @@ impl<S: Store> Touching<'_, '_, '_, S> {
         if name.is_empty() {
             return Ok(());
         }
-        let key = sets::named(self.writes, tenant, &sets::joined(self.act.server, name));
-        let mut row = Held::<ToolRow>::read(self.writes, Table::ToolDefinitions, key)?;
+        let member = self.tool.unwrap_or_else(|| self.writes.member(&sets::joined(self.act.server, name)));
+        let found = self.writes.find(Table::ToolDefinitions, &sets::of_member(tenant, member))?;
+        let known = self.writes.shared::<ToolRow>(found)?;
         // A call that names no definition is one of the newest that was seen; what an agent reports of itself teaches nothing.
-        if definition.is_empty() || definition.len() > 32 || self.event.vantage() == v1::Vantage::SelfReported {
-            let asked = if definition.is_empty() { &row.now.newest } else { definition };
-            facts.tool_drift = row.now.drifts(asked);
+        let teaches = !definition.is_empty() && definition.len() <= 32 && self.event.vantage() != v1::Vantage::SelfReported;
+        if !teaches || known.as_ref().is_some_and(|row| !row.first.is_empty() && row.newest == definition) {
+            facts.tool_drift = known.is_some_and(|row| row.drifts(if definition.is_empty() { &row.newest } else { definition }));
             return Ok(());
         }
-        if row.now.first.is_empty() {
-            row.now.first = definition.to_vec();
-            row.now.call(self.act.server, name);
+        let mut row = known.as_deref().cloned().unwrap_or_default();
+        if row.first.is_empty() {
+            row.first = definition.to_vec();
+            row.call(self.act.server, name);
         }
-        if row.now.newest != definition {
-            row.now.newest = definition.to_vec();
-            row.now.newest_unix_ns = self.now.0;
+        if row.newest != definition {
+            row.newest = definition.to_vec();
+            row.newest_unix_ns = self.now.0;
         }
-        facts.tool_drift = row.now.drifts(definition);
-        row.write(self.writes)?;
+        facts.tool_drift = row.drifts(definition);
+        self.writes.update(found, &row);
         Ok(())
     }
 
@@ -198,9 +201,9 @@ impl<S: Store> Touching<'_, '_, '_, S> {
             self.spawn(it, facts);
         }
         let Some(credential) = self.event.attribution.as_ref().and_then(|it| it.credential.as_ref()) else { return Ok(()) };
-        facts.credential_kind = act::credential_kind_name(credential.kind()).to_owned();
+        act::credential_kind_name(credential.kind()).clone_into(&mut facts.credential_kind);
         facts.credential_audience.clone_from(&credential.audience);
-        facts.credential_scopes = super::distinct(credential.scopes.iter().map(String::as_str));
+        super::distinct(&mut facts.credential_scopes, credential.scopes.iter().map(String::as_str));
         facts.human_credential = credential.kind() == v1::CredentialKind::HumanDelegated;
         let first_seen = self.seen(credential, facts)?;
         let began = if credential.not_before_unix_ns == 0 { first_seen } else { credential.not_before_unix_ns };
@@ -215,12 +218,12 @@ impl<S: Store> Touching<'_, '_, '_, S> {
     fn issue(&mut self, id: &str) -> Result<(), StoreFault> {
         let Some(session) = self.event.session.as_ref().filter(|_| !id.is_empty()) else { return Ok(()) };
         let mut row =
-            Held::<CredentialRow>::read(self.writes, Table::CredentialsSeen, sets::named(self.writes, &self.event.tenant_id, id))?;
+            Held::<CredentialRow>::read(self.writes, Table::CredentialsSeen, &sets::named(self.writes, &self.event.tenant_id, id))?;
         // Whom a credential was issued to is said once, by whoever issues it.
         if row.now.first_seen_unix_ns == 0 {
             row.now = CredentialRow { session: session.session_id.clone(), first_seen_unix_ns: self.now.0 };
         }
-        row.write(self.writes)?;
+        row.write(self.writes);
         Ok(())
     }
 
@@ -230,14 +233,14 @@ impl<S: Store> Touching<'_, '_, '_, S> {
             return Ok(self.now.0);
         }
         let key = sets::named(self.writes, &self.event.tenant_id, &credential.credential_id);
-        let mut row = Held::<CredentialRow>::read(self.writes, Table::CredentialsSeen, key)?;
+        let mut row = Held::<CredentialRow>::read(self.writes, Table::CredentialsSeen, &key)?;
         let teaches = self.event.vantage() != v1::Vantage::SelfReported && !facts.session.is_empty();
         if row.now.first_seen_unix_ns == 0 && teaches {
             row.now = CredentialRow { session: facts.session.clone(), first_seen_unix_ns: self.now.0 };
         }
         let first_seen = if row.now.first_seen_unix_ns == 0 { self.now.0 } else { row.now.first_seen_unix_ns };
         let issued_to = row.now.session.clone();
-        row.write(self.writes)?;
+        row.write(self.writes);
         let member = self.writes.member(&credential.credential_id);
         self.is_first(Set::AgentCredentials, member)?;
         if let Some(session) = &mut self.session {
@@ -291,7 +294,7 @@ fn spread<S: Store>(
             return Ok(None);
         }
         room -= 1;
-        let mut counts = Held::<SessionCounts>::read(writes, Table::SessionCounts, session.key.clone())?;
+        let mut counts = Held::<SessionCounts>::read(writes, Table::SessionCounts, &session.key)?;
         let (_, reach) = counts.now.of(set);
         if *reach >= SESSION_SET_MAX {
             counts.now.overflow = true;
@@ -299,7 +302,7 @@ fn spread<S: Store>(
             *reach = add(*reach, 1);
             sets::touch(writes, set, &session.key, member, Touched::Below);
         }
-        counts.write(writes)?;
+        counts.write(writes);
     }
     Ok(Some(room))
 }

@@ -11,12 +11,11 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use foldhash::HashMap;
 use openraft::LogId;
-use proofline_ledger::{Change, Changes, Direction, KeyRange, Row, StoreFault, Table};
+use proofline_ledger::{ChangeRef, Direction, KeyRange, Row, RowMap, StoreFault, Table};
 use rocksdb::DB;
 
-use super::{APPLIED, POSITION, ROW_FRAME_BYTES, StateDb, StoreError, encode_applied};
+use super::{APPLIED, POSITION, StateDb, StoreError, encode_applied, row_bytes};
 
 /// Bytes that were gathered, and layers, at which they are written.
 const BYTES_MAX: usize = 2 << 20;
@@ -31,37 +30,41 @@ pub(super) struct Gathered {
     layers: Mutex<Layers>,
     /// Held while layers are written, so that they go in order.
     writing: Mutex<()>,
+    /// Emptied maps of a layer that was written, for the next one: new ones would grow page by page.
+    spare: Mutex<Option<Box<Tables>>>,
 }
 
 /// Oldest first. A clone never changes: once somebody shares the newest layer, apply begins another.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Layers(Vec<Arc<Layer>>);
 
+type Tables = [RowMap; Table::ALL.len()];
+
 /// The rows of consecutive Raft entries. `None` is a row that was removed.
 #[derive(Debug)]
 struct Layer {
-    tables: [HashMap<Vec<u8>, Option<Vec<u8>>>; Table::ALL.len()],
+    tables: Box<Tables>,
     applied: LogId<u64>,
     bytes: usize,
 }
 
 #[allow(clippy::indexing_slicing, reason = "there is one place for each table")]
 impl Layer {
-    fn of(&self, table: Table) -> &HashMap<Vec<u8>, Option<Vec<u8>>> {
+    fn of(&self, table: Table) -> &RowMap {
         &self.tables[table as usize]
     }
 
-    fn add(&mut self, changes: &mut Changes, applied: LogId<u64>) {
-        for Change { table, key, value } in changes.rows.drain(..) {
-            self.bytes += key.len() + value.as_ref().map_or(0, Vec::len) + ROW_FRAME_BYTES;
+    fn add<'a>(&mut self, rows: impl Iterator<Item = ChangeRef<'a>>, applied: LogId<u64>) {
+        for row @ (table, key, value) in rows {
+            self.bytes += row_bytes(row);
             self.tables[table as usize].insert(key, value);
         }
         self.applied = applied;
     }
 
-    fn sorted(&self) -> impl Iterator<Item = (Table, &[u8], Option<&[u8]>)> {
+    fn sorted(&self) -> impl Iterator<Item = ChangeRef<'_>> {
         Table::ALL.into_iter().flat_map(|table| {
-            let mut rows: Vec<_> = self.of(table).iter().map(|(key, value)| (table, key.as_slice(), value.as_deref())).collect();
+            let mut rows: Vec<_> = self.of(table).iter().map(|(key, value)| (table, key, value)).collect();
             rows.sort_unstable_by_key(|(_, key, _)| *key);
             rows
         })
@@ -71,7 +74,7 @@ impl Layer {
 impl Layers {
     /// Returns the newest form of a row, if any layer has one.
     pub(super) fn row(&self, table: Table, key: &[u8]) -> Option<Option<Vec<u8>>> {
-        self.0.iter().rev().find_map(|layer| layer.of(table).get(key)).cloned()
+        self.0.iter().rev().find_map(|layer| layer.of(table).get(key)).map(|value| value.map(<[u8]>::to_vec))
     }
 
     pub(super) fn have_rows_of(&self, table: Table) -> bool {
@@ -84,15 +87,15 @@ impl Layers {
         (table, range, direction, limit): (Table, KeyRange<'_>, Direction, usize),
         below: impl FnOnce(usize) -> Result<Vec<Row>, StoreFault>,
     ) -> Result<Vec<Row>, StoreFault> {
-        let rows = self.0.iter().flat_map(|layer| layer.of(table));
-        let above: Vec<_> = rows.filter(|(key, _)| (range.from..range.to).contains(&key.as_slice())).collect();
+        let rows = self.0.iter().flat_map(|layer| layer.of(table).iter());
+        let above: Vec<_> = rows.filter(|(key, _)| (range.from..range.to).contains(key)).collect();
         // Each removal may hide one of the database's rows.
         let below = below(limit.saturating_add(above.iter().filter(|(_, value)| value.is_none()).count()))?;
         if above.is_empty() {
             return Ok(below);
         }
         let mut merged: BTreeMap<&[u8], Option<&[u8]>> = below.iter().map(|row| (&row.key[..], Some(&row.value[..]))).collect();
-        merged.extend(above.into_iter().map(|(key, value)| (key.as_slice(), value.as_deref())));
+        merged.extend(above);
         let row = |(key, value): (&[u8], Option<&[u8]>)| Some(Row { value: value?.to_vec(), key: key.to_vec() });
         Ok(match direction {
             Direction::Ascending => merged.into_iter().filter_map(row).take(limit).collect(),
@@ -105,12 +108,12 @@ impl Layers {
         self.0.last().map(|layer| layer.applied)
     }
 
-    fn add(&mut self, changes: &mut Changes, applied: LogId<u64>) {
+    fn add<'a>(&mut self, rows: impl Iterator<Item = ChangeRef<'a>>, applied: LogId<u64>, room: impl FnOnce() -> Box<Tables>) {
         if let Some(newest) = self.0.last_mut().and_then(Arc::get_mut) {
-            return newest.add(changes, applied);
+            return newest.add(rows, applied);
         }
-        let mut layer = Layer { tables: std::array::from_fn(|_| HashMap::default()), applied, bytes: 0 };
-        layer.add(changes, applied);
+        let mut layer = Layer { tables: room(), applied, bytes: 0 };
+        layer.add(rows, applied);
         self.0.push(Arc::new(layer));
     }
 
@@ -120,20 +123,34 @@ impl Layers {
 }
 
 impl Gathered {
-    pub(super) fn takes(changes: &Changes) -> bool {
-        changes.rows.len() < GROUP_ROWS_MAX
+    pub(super) fn takes<'a>(rows: impl Iterator<Item = ChangeRef<'a>>) -> bool {
+        rows.count() < GROUP_ROWS_MAX
     }
 
     pub(super) fn layers(&self) -> MutexGuard<'_, Layers> {
         self.layers.lock().unwrap_or_else(PoisonError::into_inner)
     }
+
+    fn room(&self) -> Box<Tables> {
+        let spare = self.spare.lock().unwrap_or_else(PoisonError::into_inner).take();
+        spare.unwrap_or_else(|| Box::new(std::array::from_fn(|_| RowMap::default())))
+    }
+
+    /// Takes a layer away that was written, and keeps its room unless a reader still has it.
+    fn retire(&self, layer: Arc<Layer>) {
+        self.layers().0.retain(|other| !Arc::ptr_eq(other, &layer));
+        if let Some(Layer { mut tables, .. }) = Arc::into_inner(layer) {
+            tables.iter_mut().for_each(RowMap::clear);
+            *self.spare.lock().unwrap_or_else(PoisonError::into_inner) = Some(tables);
+        }
+    }
 }
 
 impl StateDb {
-    /// Takes the rows out of `changes`. On return: readers see them.
-    pub(super) fn gather(&self, changes: &mut Changes, applied: &LogId<u64>) -> Result<(), StoreError> {
+    /// On return: readers see the rows.
+    pub(super) fn gather<'a>(&self, rows: impl Iterator<Item = ChangeRef<'a>>, applied: &LogId<u64>) -> Result<(), StoreError> {
         let mut layers = self.gathered.layers();
-        layers.add(changes, *applied);
+        layers.add(rows, *applied, || self.gathered.room());
         let are_due = layers.are_due();
         drop(layers);
         if are_due { self.settled().map(drop) } else { Ok(()) }
@@ -147,7 +164,7 @@ impl StateDb {
             let mut batch = self.batch(layer.sorted(), layer.bytes)?;
             batch.put_cf(self.family(POSITION)?, APPLIED, encode_applied(&layer.applied));
             self.db.write_opt(batch, &self.unlogged).map_err(|error| StoreError::database("writing", error))?;
-            self.gathered.layers().0.retain(|other| !Arc::ptr_eq(other, &layer));
+            self.gathered.retire(layer);
         }
         Ok(&self.db)
     }

@@ -1,0 +1,185 @@
+//! Rows of one table in one block of memory: adding a row allocates nothing, and all are freed at once.
+
+use std::hash::BuildHasher as _;
+
+use foldhash::fast::RandomState;
+use hashbrown::HashTable;
+use hashbrown::hash_table::Entry;
+
+/// Bytes of room that an emptied map keeps.
+const ROOM_BYTES_MAX: usize = 4 << 20;
+
+/// Values by key, in the order in which the keys came. A value of `None` says that the row is not there.
+#[derive(Debug, Default)]
+pub struct RowMap {
+    /// Each key, and its value right behind it. A row that outgrows its room moves to the end.
+    bytes: Vec<u8>,
+    rows: Vec<Extent>,
+    index: HashTable<Place>,
+    hasher: RandomState,
+}
+
+/// Names a row of a map until the map is emptied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct Place(usize);
+
+/// Where a row lies in the bytes.
+#[derive(Clone, Copy, Debug)]
+struct Extent {
+    key: usize,
+    value: usize,
+    /// `None` for a row that is not there.
+    end: Option<usize>,
+    room_end: usize,
+}
+
+#[allow(clippy::indexing_slicing, reason = "extents are made only here, of bytes that are there")]
+impl Extent {
+    fn append(bytes: &mut Vec<u8>, key: &[u8], value: Option<&[u8]>) -> Self {
+        let begin = bytes.len();
+        bytes.extend_from_slice(key);
+        bytes.extend_from_slice(value.unwrap_or_default());
+        Self { key: begin, value: begin + key.len(), end: value.map(|_| bytes.len()), room_end: bytes.len() }
+    }
+
+    #[inline]
+    fn key(self, bytes: &[u8]) -> &[u8] {
+        &bytes[self.key..self.value]
+    }
+
+    #[inline]
+    fn value(self, bytes: &[u8]) -> Option<&[u8]> {
+        self.end.map(|end| &bytes[self.value..end])
+    }
+
+    fn set(&mut self, bytes: &mut Vec<u8>, value: Option<&[u8]>) {
+        let new = value.unwrap_or_default();
+        if self.value + new.len() > self.room_end {
+            let key = bytes.len();
+            bytes.extend_from_within(self.key..self.value);
+            (self.key, self.value) = (key, bytes.len());
+            // What grew once grows again, and must not move each time.
+            self.room_end = self.value + new.len() + new.len() / 2;
+            bytes.resize(self.room_end, 0);
+        }
+        bytes[self.value..self.value + new.len()].copy_from_slice(new);
+        self.end = value.map(|value| self.value + value.len());
+    }
+}
+
+#[allow(clippy::indexing_slicing, reason = "places are made only here, of rows that are there")]
+impl RowMap {
+    /// Returns the value under `key`, if the map knows the key.
+    #[must_use]
+    pub fn get(&self, key: &[u8]) -> Option<Option<&[u8]>> {
+        self.find(key).map(|place| self.value(place))
+    }
+
+    /// Sets the value under `key`.
+    pub fn insert(&mut self, key: &[u8], value: Option<&[u8]>) {
+        self.put(key, value);
+    }
+
+    /// Returns keys and values.
+    pub fn iter(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
+        self.rows.iter().map(|row| (row.key(&self.bytes), row.value(&self.bytes)))
+    }
+
+    /// Tells whether the map knows no key.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.rows.is_empty()
+    }
+
+    /// Returns about how much memory the rows take.
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes.len() + self.rows.len() * (size_of::<Extent>() + 2 * size_of::<Place>())
+    }
+
+    #[inline]
+    pub(crate) fn find(&self, key: &[u8]) -> Option<Place> {
+        self.index.find(self.hasher.hash_one(key), |place| self.key(*place) == key).copied()
+    }
+
+    #[inline]
+    pub(crate) fn key(&self, place: Place) -> &[u8] {
+        self.rows[place.0].key(&self.bytes)
+    }
+
+    #[inline]
+    pub(crate) fn value(&self, place: Place) -> Option<&[u8]> {
+        self.rows[place.0].value(&self.bytes)
+    }
+
+    pub(crate) fn set(&mut self, place: Place, value: Option<&[u8]>) {
+        self.rows[place.0].set(&mut self.bytes, value);
+    }
+
+    pub(crate) fn put(&mut self, key: &[u8], value: Option<&[u8]>) -> Place {
+        let Self { bytes, rows, index, hasher } = self;
+        let key_at = |place: &Place| rows[place.0].key(bytes);
+        match index.entry(hasher.hash_one(key), |place| key_at(place) == key, |place| hasher.hash_one(key_at(place))) {
+            Entry::Occupied(found) => {
+                let place = *found.get();
+                self.set(place, value);
+                place
+            }
+            Entry::Vacant(room) => {
+                room.insert(Place(rows.len()));
+                self.push(key, value)
+            }
+        }
+    }
+
+    /// Adds a row that is not found by its key.
+    pub(crate) fn push(&mut self, key: &[u8], value: Option<&[u8]>) -> Place {
+        self.rows.push(Extent::append(&mut self.bytes, key, value));
+        Place(self.rows.len() - 1)
+    }
+
+    /// Forgets all rows. Their room stays unless it is unusually large: pages that are given back return one fault at a time.
+    pub fn clear(&mut self) {
+        if self.bytes() > ROOM_BYTES_MAX {
+            *self = Self::default();
+        }
+        self.bytes.clear();
+        self.rows.clear();
+        self.index.clear();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn it_holds_what_an_ordinary_map_holds_while_values_grow_shrink_and_go(
+            steps in prop::collection::vec((prop::collection::vec(0..3_u8, 0..3), any::<Option<Vec<u8>>>(), 0..60), 0..200),
+        ) {
+            let (mut map, mut model) = (RowMap::default(), BTreeMap::new());
+            for (key, value, lot) in &steps {
+                if *lot == 0 {
+                    map.clear();
+                    model.clear();
+                }
+                prop_assert_eq!(map.get(key), model.get(key.as_slice()).copied());
+                map.insert(key, value.as_deref());
+                model.insert(key.as_slice(), value.as_deref());
+                prop_assert_eq!(map.iter().count(), model.len());
+                prop_assert_eq!(&map.iter().collect::<BTreeMap<_, _>>(), &model);
+            }
+        }
+    }
+
+    #[test]
+    fn a_row_that_grows_a_byte_at_a_time_leaves_little_behind() {
+        let mut map = RowMap::default();
+        (0..4_000).for_each(|length| map.insert(b"key", Some(&vec![7; length])));
+        assert!(map.bytes() < 5 * 4_000, "{}", map.bytes());
+    }
+}
