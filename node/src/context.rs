@@ -5,6 +5,7 @@ mod ahead;
 mod answering;
 mod forwarding;
 mod readers;
+mod waiters;
 
 use std::sync::Arc;
 
@@ -14,7 +15,7 @@ use proofline_proto::v1;
 use tokio::sync::watch;
 
 pub(crate) use self::answering::{NoRoom, Room};
-pub use self::{ahead::Ahead, answering::Answering, forwarding::Forwarding, readers::Readers};
+pub use self::{ahead::Ahead, answering::Answering, forwarding::Forwarding, readers::Readers, waiters::Waiters};
 use crate::{
     certificates::Certificates,
     clock::{ClockReading, ClockVerdict},
@@ -72,6 +73,8 @@ pub struct Context {
     pub metrics: Arc<Metrics>,
     /// Room for streams on their way to the leader.
     pub forwarding: Forwarding,
+    /// Whether callers here wait for applies.
+    pub waiters: Waiters,
     /// Keys of outlets, and how patient to be with them.
     pub outlets: Arc<OutletSettings>,
     /// Which state commitments this node found to be true.

@@ -1,11 +1,32 @@
 //! Appends to one node over a call that stays open. A call of its own costs an append more than all the rest of its way.
+//!
+//! Raft follows each commit with an empty append that only tells of it, and the next entries wait for the answer. So that append
+//! is held back for a moment, and dropped if entries come, which tell of the commit too.
+//!
+//! Always true: Raft gets an answer that the node did not give only if the node gave the same one a moment ago, under the same vote.
 
-use proofline_proto::peer::{AppendEntriesRequest, AppendEntriesResponse, peer_client::PeerClient};
-use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
+
+use futures::{Stream, StreamExt as _, stream};
+use proofline_proto::peer::{
+    AppendEntriesRequest, AppendEntriesResponse, LogId, Vote, append_entries_response::Result as Answer, log_entry::Payload,
+    peer_client::PeerClient,
+};
+use tokio::{sync::mpsc, time::Instant};
 use tonic::{Code, Status, Streaming, transport::Channel};
 
 use crate::directories::Directories;
+
+/// How long news of a commit waits for entries. The timer rounds it up to the next millisecond.
+const HELD_FOR: Duration = Duration::from_millis(1);
+/// How long the answer to entries stands for the next one. Raft takes each answer for a sign of life.
+const ANSWER_STANDS_FOR: Duration = Duration::from_millis(5);
 
 /// How the next append goes to a node. Whoever sends takes the value, so an append that fails or is given up closes its stream:
 /// no answer can be taken for that of a later one.
@@ -15,7 +36,7 @@ pub(super) enum Appending {
     #[default]
     Closed,
     /// The last append was answered on this stream.
-    Open(mpsc::Sender<AppendEntriesRequest>, Box<Streaming<AppendEntriesResponse>>),
+    Open(Box<Open<Streaming<AppendEntriesResponse>>>),
     /// The node runs the first release. An upgrade breaks a call, and the next append asks again.
     Singly,
 }
@@ -31,11 +52,7 @@ impl Appending {
     /// Returns the answer, and how the next append goes.
     pub(super) async fn send(self, request: AppendEntriesRequest, to: Addressee<'_>) -> Result<(AppendEntriesResponse, Self), Status> {
         match self {
-            Self::Open(requests, answers) => {
-                // If the stream has ended, its answers say why.
-                drop(requests.send(request).await);
-                Self::answered(requests, answers).await
-            }
+            Self::Open(mut open) => Ok((open.send(request).await?, Self::Open(open))),
             // Raft makes a connection for each check of its lead, and sends one heartbeat over it.
             Self::Closed if !request.entries.is_empty() => Self::open(request, to).await,
             Self::Closed | Self::Singly => Ok((to.call(request).await?, self)),
@@ -43,26 +60,180 @@ impl Appending {
     }
 
     async fn open(first: AppendEntriesRequest, mut to: Addressee<'_>) -> Result<(AppendEntriesResponse, Self), Status> {
-        let (requests, sent) = mpsc::channel(1);
-        drop(requests.send(first.clone()).await);
-        match to.client.append_stream(to.directories.request(to.node, ReceiverStream::new(sent))).await {
-            Ok(answers) => Self::answered(requests, Box::new(answers.into_inner())).await,
+        let (requests, sent) = requests();
+        requests.send(Request::Now(first.clone())).await;
+        match to.client.append_stream(to.directories.request(to.node, sent)).await {
+            Ok(answers) => {
+                let mut open = Box::new(Open { requests, answers: answers.into_inner(), confirmed: None });
+                Ok((open.answer().await?, Self::Open(open)))
+            }
             Err(status) if status.code() == Code::Unimplemented => Ok((to.call(first).await?, Self::Singly)),
             Err(status) => Err(status),
         }
-    }
-
-    async fn answered(
-        requests: mpsc::Sender<AppendEntriesRequest>,
-        mut answers: Box<Streaming<AppendEntriesResponse>>,
-    ) -> Result<(AppendEntriesResponse, Self), Status> {
-        let answer = answers.message().await?.ok_or_else(|| Status::unavailable("the node is shutting down"))?;
-        Ok((answer, Self::Open(requests, answers)))
     }
 }
 
 impl Addressee<'_> {
     async fn call(mut self, request: AppendEntriesRequest) -> Result<AppendEntriesResponse, Status> {
         Ok(self.client.append_entries(self.directories.request(self.node, request)).await?.into_inner())
+    }
+}
+
+/// A stream of appends, and the stream `A` of their answers.
+#[derive(Debug)]
+pub(super) struct Open<A> {
+    requests: Requests,
+    answers: A,
+    /// The last answer, if it lets news of a commit wait.
+    confirmed: Option<Confirmed>,
+}
+
+/// The node said that its log ends with `last`.
+#[derive(Debug)]
+struct Confirmed {
+    vote: Option<Vote>,
+    last: Option<LogId>,
+    at: Instant,
+    answer: AppendEntriesResponse,
+}
+
+impl<A: Stream<Item = Result<AppendEntriesResponse, Status>> + Unpin> Open<A> {
+    async fn send(&mut self, request: AppendEntriesRequest) -> Result<AppendEntriesResponse, Status> {
+        let is_same = |it: &&Confirmed| (it.vote, it.last) == (request.vote, request.previous) && it.at.elapsed() < ANSWER_STANDS_FOR;
+        if let Some(answer) = self.confirmed.as_ref().filter(is_same).map(|it| it.answer).filter(|_| request.entries.is_empty()) {
+            self.requests.send(Request::Held(request)).await;
+            return Ok(answer);
+        }
+        // A change of the membership may close this stream as soon as it is committed.
+        let are_groups = request.entries.iter().all(|entry| matches!(entry.payload, Some(Payload::Group(_))));
+        let (vote, last) = (request.vote, request.entries.last().and_then(|entry| entry.log_id));
+        self.requests.send(Request::Now(request)).await;
+        let answer = self.answer().await?;
+        let may_wait = are_groups && last.is_some() && answer.commit_may_wait && matches!(answer.result, Some(Answer::Success(_)));
+        self.confirmed = may_wait.then(|| Confirmed { vote, last, at: Instant::now(), answer });
+        Ok(answer)
+    }
+
+    /// Returns the answer to the last request. Those to held requests come before it, and it says all that they do.
+    async fn answer(&mut self) -> Result<AppendEntriesResponse, Status> {
+        loop {
+            let answer = self.answers.next().await.ok_or_else(|| Status::unavailable("the node is shutting down"))??;
+            if self.requests.unawaited.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |count| count.checked_sub(1)).is_err() {
+                return Ok(answer);
+            }
+        }
+    }
+}
+
+#[derive(Debug)]
+enum Request {
+    Now(AppendEntriesRequest),
+    /// Nobody waits for its answer, and the next request replaces it.
+    Held(AppendEntriesRequest),
+}
+
+#[derive(Debug)]
+struct Requests {
+    sender: mpsc::Sender<Request>,
+    /// Held requests that were sent after all, and whose answers are not read yet.
+    unawaited: Arc<AtomicUsize>,
+}
+
+impl Requests {
+    async fn send(&self, request: Request) {
+        // If the stream has ended, its answers say why.
+        drop(self.sender.send(request).await);
+    }
+}
+
+/// Returns where requests go, and what is sent of them.
+fn requests() -> (Requests, impl Stream<Item = AppendEntriesRequest> + Send + 'static) {
+    let ((sender, receiver), unawaited) = (mpsc::channel(2), Arc::<AtomicUsize>::default());
+    let sent = stream::unfold((receiver, Arc::clone(&unawaited)), async |(mut receiver, unawaited)| {
+        let mut next = receiver.recv().await?;
+        loop {
+            match next {
+                Request::Now(request) => return Some((request, (receiver, unawaited))),
+                Request::Held(request) => {
+                    next = tokio::time::timeout(HELD_FOR, receiver.recv()).await.ok().flatten().unwrap_or_else(|| {
+                        unawaited.fetch_add(1, Ordering::SeqCst);
+                        Request::Now(request)
+                    });
+                }
+            }
+        }
+    });
+    (Requests { sender, unawaited }, sent)
+}
+
+#[cfg(test)]
+mod tests {
+    use proofline_proto::peer::{LogEntry, append_entries_response::Success};
+    use tokio_stream::wrappers::UnboundedReceiverStream;
+
+    use super::*;
+
+    type Answers = UnboundedReceiverStream<Result<AppendEntriesResponse, Status>>;
+
+    fn id(index: u64) -> Option<LogId> {
+        Some(LogId { index, ..Default::default() })
+    }
+
+    fn commit(index: u64) -> AppendEntriesRequest {
+        AppendEntriesRequest { previous: id(index), leader_commit: id(index), ..Default::default() }
+    }
+
+    fn entries(index: u64) -> AppendEntriesRequest {
+        let entry = LogEntry { log_id: id(index), payload: Some(Payload::Group(vec![1].into())) };
+        AppendEntriesRequest { entries: vec![entry], ..commit(index - 1) }
+    }
+
+    /// Opens a stream to a node that takes only part of entry 9, and returns what the node gets.
+    fn open(commit_may_wait: bool) -> (Open<Answers>, mpsc::UnboundedReceiver<AppendEntriesRequest>) {
+        let ((requests, sent), (answer, answers), (tell, got)) = (requests(), mpsc::unbounded_channel(), mpsc::unbounded_channel());
+        tokio::spawn(sent.for_each(move |request| {
+            let result = if request == entries(9) { id(8).map(Answer::Partial) } else { Some(Answer::Success(Success {})) };
+            answer.send(Ok(AppendEntriesResponse { result, commit_may_wait })).unwrap();
+            tell.send(request).unwrap();
+            async {}
+        }));
+        (Open { requests, answers: UnboundedReceiverStream::new(answers), confirmed: None }, got)
+    }
+
+    fn so_far(got: &mut mpsc::UnboundedReceiver<AppendEntriesRequest>) -> Vec<AppendEntriesRequest> {
+        std::iter::from_fn(|| got.try_recv().ok()).collect()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn entries_replace_news_of_a_commit_and_without_them_it_is_sent() {
+        let (mut open, mut got) = open(true);
+        for request in [entries(7), commit(7), entries(8), commit(8)] {
+            open.send(request).await.unwrap();
+        }
+        assert_eq!(so_far(&mut got), [entries(7), entries(8)]);
+        assert_eq!(got.recv().await, Some(commit(8)));
+        let answer = open.send(entries(9)).await.unwrap();
+        assert_eq!(answer.result, id(8).map(Answer::Partial), "the success of the commit must not pass for that of the entry");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn nothing_is_answered_for_a_node_that_it_did_not_just_say() {
+        let other_vote = AppendEntriesRequest { vote: Some(Vote { term: 2, ..Default::default() }), ..commit(7) };
+        let of_raft = AppendEntriesRequest { entries: vec![LogEntry { log_id: id(7), payload: None }], ..entries(7) };
+        for (may_wait, first, pause, second) in [
+            (false, entries(7), Duration::ZERO, commit(7)),
+            (true, entries(7), ANSWER_STANDS_FOR, commit(7)),
+            (true, entries(7), Duration::ZERO, commit(8)),
+            (true, entries(7), Duration::ZERO, other_vote),
+            (true, entries(9), Duration::ZERO, commit(9)),
+            (true, commit(7), Duration::ZERO, commit(7)),
+            (true, of_raft, Duration::ZERO, commit(7)),
+        ] {
+            let (mut open, mut got) = open(may_wait);
+            open.send(first.clone()).await.unwrap();
+            tokio::time::advance(pause).await;
+            open.send(second.clone()).await.unwrap();
+            assert_eq!(so_far(&mut got), [first, second]);
+        }
     }
 }

@@ -81,7 +81,7 @@ pub(super) fn append_response(response: AppendEntriesResponse<u64>) -> Result<pe
         AppendEntriesResponse::Conflict => AppendResult::Conflict(Conflict {}),
         AppendEntriesResponse::HigherVote(higher) => AppendResult::HigherVote(vote(higher)),
     };
-    Ok(peer::AppendEntriesResponse { result: Some(result) })
+    Ok(peer::AppendEntriesResponse { result: Some(result), commit_may_wait: false })
 }
 
 /// Reads the answer to an append.

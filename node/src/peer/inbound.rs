@@ -12,7 +12,7 @@ use tonic::Status;
 use super::{PeerError, convert, transfer};
 use crate::{
     elections,
-    replica::{Raft, TypeConfig, start_preparing},
+    replica::{Group, Raft, TypeConfig, start_preparing},
 };
 
 /// Log that may be committed and not yet applied before a node takes more. Raft reads all that is committed at once and queues it for
@@ -25,7 +25,7 @@ const ROOM_WITHIN: Duration = Duration::from_millis(100);
 /// Carries out a leader's append for the ledger `origin`.
 ///
 /// On success: the entries are on this node's disk, or, when it has more than it can apply, only those before them are: then it
-/// was a sign of life, and the leader sends them again. Unless they are few, signatures are checked meanwhile.
+/// was a sign of life, and the leader sends them again. Unless they are few, signatures are checked next.
 ///
 /// # Errors
 /// [`PeerError`] when the message is malformed or Raft has stopped.
@@ -44,13 +44,22 @@ pub async fn append_entries(
         EntryPayload::Normal(group) => Some(group.clone()),
         EntryPayload::Blank | EntryPayload::Membership(_) => None,
     });
-    // Nobody waits for it here: who applies a group finds it prepared, or waits then.
-    drop(start_preparing(groups, origin));
+    let groups: Vec<_> = groups.collect();
     let response = match raft.append_entries(request).await? {
         AppendEntriesResponse::Success if is_put_off => AppendEntriesResponse::PartialSuccess(previous),
         response => response,
     };
+    if !groups.is_empty() && matches!(response, AppendEntriesResponse::Success) {
+        tokio::spawn(prepare_behind_the_answer(groups, Arc::clone(origin)));
+    }
     convert::append_response(response)
+}
+
+/// The leader waits for the fsync and the answer, so these get the processors first. Nobody waits for this task: who applies a
+/// group finds it prepared, or waits then.
+async fn prepare_behind_the_answer(groups: Vec<Group>, origin: Arc<str>) {
+    tokio::task::yield_now().await;
+    drop(start_preparing(groups.into_iter(), &origin));
 }
 
 /// Waits a while until little of the log is left to be applied, and tells whether it came to that. What is not committed does not

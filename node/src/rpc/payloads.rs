@@ -273,6 +273,7 @@ impl Api {
 
     /// Waits a while for an entry that this node is about to apply.
     async fn applied_through(&self, index: u64) -> Result<(), Status> {
+        self.waiters.note();
         let mut progress = self.progress.clone();
         let applied = progress.wait_for(|seen| seen.tree_size > TreeSize(index));
         match tokio::time::timeout(APPLIED_WITHIN, applied).await {

@@ -88,7 +88,8 @@ impl PeerRpc {
     }
 
     async fn append(&self, request: AppendEntriesRequest) -> Result<AppendEntriesResponse, Status> {
-        peer::append_entries(&self.0.raft, &self.0.newest_origin(), request).await.map_err(|error| peer_status(&error))
+        let answer = peer::append_entries(&self.0.raft, &self.0.newest_origin(), request).await.map_err(|error| peer_status(&error))?;
+        Ok(AppendEntriesResponse { commit_may_wait: !self.0.waiters.are_expected(), ..answer })
     }
 
     /// Returns which member shows a checkpoint, 0 when it is none: by its certificate, or as it says itself where there is no TLS.

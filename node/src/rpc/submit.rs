@@ -53,6 +53,7 @@ impl Api {
         match self.route().await? {
             Route::Here => self.submit_here(item).await,
             Route::Node(leader) => {
+                self.waiters.note();
                 let asked = Asked::of(&item);
                 let answer = self.peers.propose(leader, ProposeRequest { item: Some(Item { item: Some(item) }) }).await;
                 self.applied(leader, answer.map_err(|status| passed_on(leader, status))?, asked).await
@@ -188,7 +189,8 @@ impl Api {
     {
         let (sender, requests) = mpsc::channel(1);
         let (refuse, refused) = mpsc::channel(1);
-        tokio::spawn(self.forwarding.clone().pass_on(batches, sender, refuse));
+        let waiters = self.waiters.clone();
+        tokio::spawn(self.forwarding.clone().pass_on(batches.inspect(move |_| waiters.note()), sender, refuse));
         let answers: Streaming<ProposeResponse> =
             self.peers.propose_stream(leader, ReceiverStream::new(requests)).await.map_err(|status| passed_on(leader, status))?;
         let api = self.clone();

@@ -1,0 +1,41 @@
+//! Whether callers at this node wait until it has applied an entry. If so, the leader must tell it of each commit at once.
+
+use std::{
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+
+use tokio::time::Instant;
+
+/// How long after a caller the next one is expected.
+const EXPECTED_FOR: Duration = Duration::from_secs(60);
+
+/// When the last such caller came. Clones share it.
+#[derive(Clone, Debug, Default)]
+pub struct Waiters(Arc<Mutex<Option<Instant>>>);
+
+impl Waiters {
+    pub(crate) fn note(&self) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+    }
+
+    pub(crate) fn are_expected(&self) -> bool {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).is_some_and(|last| last.elapsed() < EXPECTED_FOR)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn callers_are_expected_for_a_while_after_the_last_one() {
+        let waiters = Waiters::default();
+        assert!(!waiters.are_expected());
+        waiters.clone().note();
+        tokio::time::advance(EXPECTED_FOR / 2).await;
+        assert!(waiters.are_expected());
+        tokio::time::advance(EXPECTED_FOR / 2).await;
+        assert!(!waiters.are_expected());
+    }
+}
