@@ -26,12 +26,15 @@ pub(crate) enum Breadth {
     Narrow,
     /// 100 agents, 1,000 sessions, 5,000 resources, each event of a batch about others.
     Wide,
+    /// As narrow, but notes instead of calls: signatures, hashes and proofs with the least around them.
+    Bare,
 }
 
 impl Breadth {
     fn templates(self, number: usize, lanes: usize) -> Vec<Template> {
         match self {
             Self::Narrow => (0..SESSIONS_PER_LANE).map(|n| Template::new(&format!("session-{number:03}-{n}"))).collect(),
+            Self::Bare => (0..SESSIONS_PER_LANE).map(|n| Template::bare(&format!("session-{number:03}-{n}"))).collect(),
             Self::Wide => (number..RESOURCES)
                 .step_by(lanes.max(1))
                 .map(|resource| {
@@ -92,7 +95,7 @@ impl Batches {
         let base = (self.number as u128) << 64 | self.count << 16;
         let count = usize::try_from(self.count).unwrap_or(0);
         let (from, step) = match self.breadth {
-            Breadth::Narrow => (count, 0),
+            Breadth::Narrow | Breadth::Bare => (count, 0),
             Breadth::Wide => (count * self.events_each, 1),
         };
         let template = |n: usize| self.templates.get((from + n * step) % self.templates.len());

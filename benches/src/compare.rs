@@ -11,6 +11,7 @@ use proofline_cluster::{Binaries, Tls};
 use proofline_ledger::limits::APPLY_VERSION;
 
 use crate::{
+    batches::Breadth,
     conditions, etcd, immudb,
     latency::Row,
     load::{Bench, PACK, RunningCluster, Scenario},
@@ -41,6 +42,9 @@ pub(crate) struct Comparison {
     /// Also measure this build on a ledger that has grown to so many entries, 50 in each session
     #[arg(long, value_parser = clap::value_parser!(u64).range(ENTRIES_PER_SESSION..))]
     entries: Option<u64>,
+    /// Also measure the floor: this build without rules, and with notes that it only records and proves
+    #[arg(long)]
+    floor: bool,
     /// Rules in force [default: the shipped pack]
     #[arg(long, value_name = "FILE")]
     rules: Option<PathBuf>,
@@ -58,6 +62,7 @@ pub(crate) struct Comparison {
 enum System<'a> {
     /// A new cluster in each round, under an apply version.
     Fresh(Binaries, u32),
+    Floor,
     Grown(Box<RunningCluster>),
     Etcd(&'a Path),
     Immudb(&'a Path),
@@ -91,6 +96,7 @@ impl Comparison {
 
     async fn systems(&self, bench: &Bench, rules: &str) -> Result<Vec<(String, System<'_>)>> {
         let mut systems = vec![("this build".to_owned(), System::Fresh(Binaries::beside_current()?, APPLY_VERSION))];
+        systems.extend(self.floor.then(|| ("this build, notes without rules".to_owned(), System::Floor)));
         for (builds, version) in [(&self.build, APPLY_VERSION), (&self.build_v1, 1)] {
             let system =
                 |it: &PathBuf| (format!("{}, apply version {version}", it.display()), System::Fresh(Binaries::in_directory(it), version));
@@ -118,10 +124,11 @@ impl System<'_> {
             Self::Fresh(build, version) => {
                 let running = bench.cluster_of(build.clone(), 3, Tls::Off, |plan| plan.begin_under(*version)).await?;
                 running.activate(&running.client("admin")?, rules).await?;
-                shapes(bench, &running).await
+                shapes(bench, &running, Breadth::Narrow).await
             }
+            Self::Floor => shapes(bench, &bench.cluster(3, Tls::Off).await?, Breadth::Bare).await,
             Self::Grown(running) => {
-                let rows = shapes(bench, running).await?;
+                let rows = shapes(bench, running, Breadth::Narrow).await?;
                 // It stays, and must not work during the next system's turn.
                 running.catch_up(&running.client("admin")?).await.map(|_| rows)
             }
@@ -131,10 +138,10 @@ impl System<'_> {
     }
 }
 
-async fn shapes(bench: &Bench, running: &RunningCluster) -> Result<Vec<Row>> {
+async fn shapes(bench: &Bench, running: &RunningCluster, breadth: Breadth) -> Result<Vec<Row>> {
     let mut rows = Vec::new();
     for (batch, in_flight) in SHAPES {
-        rows.push(bench.load(running, Scenario { batch, in_flight, ..Scenario::USUAL }).await?);
+        rows.push(bench.load(running, Scenario { batch, in_flight, breadth, ..Scenario::USUAL }).await?);
     }
     Ok(rows)
 }

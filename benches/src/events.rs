@@ -24,9 +24,24 @@ impl Template {
         Self::of(session, "agent-7", "file:///srv/app/config.toml")
     }
 
+    /// Makes the template of a note in a session: as long as the others, with nothing in it to decide or to remember.
+    pub(crate) fn bare(session: &str) -> Self {
+        let usual = Self::new(session);
+        let note = |value: String| {
+            let body = Some(v1::event::Body::Annotation(v1::Annotation { key: "note".to_owned(), value }));
+            v1::Event { payloads: Vec::new(), body, ..Self::intent(session, "agent-7", "") }.encode_to_vec()
+        };
+        let filled = (0..usual.len()).map(|length| note("n".repeat(length))).find(|it| it.len() >= usual.len());
+        filled.map_or(usual, |encoded| Self { encoded })
+    }
+
     /// Makes the template of what an agent does to a resource in a session.
     pub(crate) fn of(session: &str, agent: &str, resource: &str) -> Self {
-        let event = v1::Event {
+        Self { encoded: Self::intent(session, agent, resource).encode_to_vec() }
+    }
+
+    fn intent(session: &str, agent: &str, resource: &str) -> v1::Event {
+        v1::Event {
             event_id: vec![0xff; 16],
             tenant_id: TENANT.to_owned(),
             observed_unix_ns: now(),
@@ -49,8 +64,7 @@ impl Template {
                 declared_purpose: "fix the failing build of the payments service, ticket PAY-4812".to_owned(),
                 ..Default::default()
             })),
-        };
-        Self { encoded: event.encode_to_vec() }
+        }
     }
 
     /// Returns the event numbered `number`.
