@@ -81,7 +81,7 @@ pub const RULE_DEPTH_MAX: usize = 32;
 /// The newest apply version that this build knows; it knows all before it.
 pub const APPLY_VERSION: u32 = 2;
 /// The newest one that will not change any more. What is beyond it is a draft, for development clusters alone.
-pub const APPLY_VERSION_FINAL: u32 = 1;
+pub const APPLY_VERSION_FINAL: u32 = 2;
 /// Longest URL of an outlet, in bytes.
 pub const URL_BYTES_MAX: usize = 1_024;
 /// Longest id of an outlet or of its key, in bytes: they are names of files.

@@ -101,7 +101,7 @@ pub struct Planning {
     /// New directory for the order
     #[arg(long, value_name = "DIR")]
     pub out: PathBuf,
-    /// Continue although this raises the log to an apply version that may still change
-    #[arg(long)]
+    /// Has no effect: the apply version of a successor is final
+    #[arg(long, hide = true)]
     pub draft: bool,
 }

@@ -11,11 +11,7 @@ mod survivor;
 
 use std::{collections::BTreeSet, fs, io, path::Path, time::Duration};
 
-use proofline_ledger::{
-    Ending, Hash, TreeSize, cosigners,
-    limits::{APPLY_VERSION_FINAL, REASON_BYTES_MAX},
-    listing,
-};
+use proofline_ledger::{Ending, Hash, TreeSize, cosigners, limits::REASON_BYTES_MAX, listing};
 use proofline_proto::{logs, v1};
 use prost::Message as _;
 use serde::{Deserialize, Serialize};
@@ -68,10 +64,6 @@ pub async fn plan(config: &Config, asked: &Planning) -> Result<String, NodeError
     let mut survivor = Survivor::of(config).await?;
     check_newest(&survivor, config, asked).await?;
     let whole = survivor.rebuild(u64::MAX).await?;
-    let version = listing::apply_version(&*whole.state())?;
-    if version.max(APPLY_VERSION_FINAL) < 2 && !asked.draft {
-        return refuse("a successor needs apply version 2, which may still change: later releases may not open it. To go on, give --draft");
-    }
     let known = Known::gather(config, asked, backup.as_ref().map(Backup::archive), &whole.state(), whole.committed).await?;
     let (continued_to, size) = whole.end_within(known.kept);
     let set_aside = whole.entries_from(size)?;

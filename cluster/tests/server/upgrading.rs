@@ -53,9 +53,9 @@ async fn a_log_is_raised_by_two_registrars_once_every_member_knows_the_version()
     world.cluster.start_all().await.unwrap();
 
     let signers = ["alice", "bob"].map(|name| format!("{name}={}", world.plan().operator_key(name).display()));
-    let upgrade = ["upgrade", "--to", "2", "--signer", &signers[0], "--signer", &signers[1]];
-    expect(&run(&world, &upgrade), 2, "--draft");
-    expect(&run(&world, &[&upgrade[..], &["--draft"]].concat()), 0, "proven in the tree");
+    let upgrade = ["upgrade", "--signer", &signers[0], "--signer", &signers[1]];
+    expect(&run(&world, &[&upgrade[..], &["--to", "3"]].concat()), 2, "--draft");
+    expect(&run(&world, &upgrade), 0, "proven in the tree");
     expect(&run(&world, &["status"]), 0, "apply version   2\n");
     let again = world.command(&["alice", "bob"], raise(2)).await.unwrap_err();
     assert_eq!(reason(&again), "ALREADY_DONE");

@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path};
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use proofline_client::{Existing, policy_of, write_file};
 use proofline_ledger::{check_genesis, limits::APPLY_VERSION_FINAL};
 use proofline_proto::v1;
@@ -24,6 +24,8 @@ use crate::{
 struct Plan {
     origin: String,
     log_public_key: String,
+    /// For nodes of a release that does not know the newest one.
+    apply_version: Option<u32>,
     operators: Vec<Operator>,
     nodes: Vec<Node>,
     #[serde(default)]
@@ -111,10 +113,15 @@ fn genesis(plan: Plan) -> Result<v1::Genesis> {
         Ok(v1::NodeKey { node_id: it.id, name: it.name, public_key })
     };
     let grant = |it: Grant| v1::RoleGrant { spiffe_id: it.spiffe_id, role: it.role.of_contract().into(), tenant_id: it.tenant };
+    let apply_version = plan.apply_version.unwrap_or(APPLY_VERSION_FINAL);
+    ensure!(
+        (1..=APPLY_VERSION_FINAL).contains(&apply_version),
+        "apply_version is {apply_version}: give 1 to {APPLY_VERSION_FINAL}, or leave it out"
+    );
     Ok(v1::Genesis {
         origin: plan.origin,
         predecessor: None,
-        apply_version: APPLY_VERSION_FINAL,
+        apply_version,
         log_public_key: public_key(&plan.log_public_key).context("log_public_key")?,
         operators: plan.operators.into_iter().map(operator).collect::<Result<_>>()?,
         nodes: plan.nodes.into_iter().map(node).collect::<Result<_>>()?,

@@ -176,7 +176,7 @@ async fn a_survivor_gets_a_new_peer_root_and_grows_back_to_three() {
         node.kill().await.unwrap();
     }
 
-    site.done("proofline-node recover plan --config node-1/node.toml --profile alice/profile.toml --reason fire --out plan --draft").await;
+    site.done("proofline-node recover plan --config node-1/node.toml --profile alice/profile.toml --reason fire --out plan").await;
     assert!(site.done(&format!("proofline log sign plan/order {BOTH}")).await.contains("2, 3"));
     site.done("proofline-cluster certificates new-peer-root --survivor node-1 --out node-1").await;
     site.done("proofline-node recover begin --config node-1/node.toml --plan plan").await;

@@ -37,10 +37,20 @@ fn create_of(plan: &str) -> Result<(v1::Genesis, String)> {
 #[test]
 fn a_plan_becomes_a_genesis_that_the_ledger_takes_and_the_policy_of_its_auditors() {
     let (genesis, policy) = create_of(&plan()).unwrap();
-    assert_eq!((genesis.operators.len(), genesis.nodes.len(), genesis.grants.len(), genesis.apply_version), (3, 3, 1, 1));
+    assert_eq!((genesis.operators.len(), genesis.nodes.len(), genesis.grants.len(), genesis.apply_version), (3, 3, 1, 2));
     check_genesis(&genesis).unwrap();
     let policy = proofline_verifier::Policy::parse(policy.as_bytes()).unwrap();
     assert_eq!(policy.witnesses().count(), 3);
+}
+
+#[test]
+fn a_plan_may_name_any_final_apply_version() {
+    let under = |version: u32| create_of(&format!("apply_version = {version}\n{}", plan()));
+    assert_eq!(under(1).unwrap().0.apply_version, 1);
+    for unknown in [0, APPLY_VERSION_FINAL + 1] {
+        let error = format!("{:#}", under(unknown).unwrap_err());
+        assert!(error.contains(&format!("apply_version is {unknown}: give 1 to")), "{error}");
+    }
 }
 
 #[test]
