@@ -21,7 +21,7 @@ use crate::fact_rows::{AgentCounts, Held, RefusedTool};
 use crate::hash::Member;
 use crate::ids::{EntryIndex, UnixNanos};
 use crate::key::{self, RowKey};
-use crate::limits::{COUNT_MAX, MEMBERS_PER_EVENT_MAX};
+use crate::limits::{COUNT_MAX, ID_BYTES_MAX, MEMBERS_PER_EVENT_MAX};
 use crate::session::Slot;
 use crate::sets::{self, Granted, Set};
 use crate::state::Ledger;
@@ -369,7 +369,9 @@ fn distinct<'a>(list: &mut Vec<String>, names: impl Iterator<Item = &'a str>) {
     let mut count = 0;
     for name in names.filter(|name| !name.is_empty()) {
         match list.get_mut(count) {
-            Some(room) => name.clone_into(room),
+            Some(room) if room.capacity() <= ID_BYTES_MAX => name.clone_into(room),
+            // A long name must not keep its room: a list has thousands of places.
+            Some(room) => *room = name.to_owned(),
             None => list.push(name.to_owned()),
         }
         count += 1;
@@ -397,4 +399,19 @@ fn hour(unix_ns: u64) -> u64 {
 /// The first of January 1970 was a Thursday, the fourth day of the week.
 fn weekday(unix_ns: u64) -> u64 {
     (unix_ns / HOUR_NS / 24 + 3) % 7 + 1
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_list_keeps_neither_names_nor_large_room_of_the_one_before() {
+        let mut list = vec!["z".repeat(40_000), "y".to_owned(), "x".to_owned(), "w".to_owned()];
+        distinct(&mut list, ["b", "", "a", "b"].into_iter());
+        assert_eq!(list, ["a", "b"]);
+        distinct(&mut list, ["c", &"d".repeat(40_000)].into_iter());
+        distinct(&mut list, ["c", "d"].into_iter());
+        assert!(list.iter().all(|name| name.capacity() <= ID_BYTES_MAX));
+    }
 }

@@ -18,6 +18,7 @@ use proofline_proto::peer::{
     AppendEntriesRequest, AppendEntriesResponse, LogId, Vote, append_entries_response::Result as Answer, log_entry::Payload,
     peer_client::PeerClient,
 };
+use prost::Message as _;
 use tokio::{sync::mpsc, time::Instant};
 use tonic::{Code, Status, Streaming, transport::Channel};
 
@@ -27,6 +28,8 @@ use crate::directories::Directories;
 const HELD_FOR: Duration = Duration::from_millis(1);
 /// How long the answer to entries stands for the next one. Raft takes each answer for a sign of life.
 const ANSWER_STANDS_FOR: Duration = Duration::from_millis(5);
+/// A larger append may wait at the node until it has applied what came before, so the news goes ahead of it.
+const REPLACING_BYTES_MAX: usize = 1 << 20;
 
 /// How the next append goes to a node. Whoever sends takes the value, so an append that fails or is given up closes its stream:
 /// no answer can be taken for that of a later one.
@@ -151,19 +154,22 @@ fn requests() -> (Requests, impl Stream<Item = AppendEntriesRequest> + Send + 's
     let ((sender, receiver), unawaited) = (mpsc::channel(2), Arc::<AtomicUsize>::default());
     let sent = stream::unfold((receiver, Arc::clone(&unawaited)), async |(mut receiver, unawaited)| {
         let mut next = receiver.recv().await?;
-        loop {
-            match next {
-                Request::Now(request) => return Some((request, (receiver, unawaited))),
-                Request::Held(request) => {
-                    next = tokio::time::timeout(HELD_FOR, receiver.recv()).await.ok().flatten().unwrap_or_else(|| {
-                        unawaited.fetch_add(1, Ordering::SeqCst);
-                        Request::Now(request)
-                    });
-                }
+        let due = loop {
+            let held = match next {
+                Request::Now(request) => break [None, Some(request)],
+                Request::Held(request) => request,
+            };
+            match tokio::time::timeout(HELD_FOR, receiver.recv()).await.ok().flatten() {
+                Some(Request::Now(large)) if large.encoded_len() > REPLACING_BYTES_MAX => break [Some(held), Some(large)],
+                Some(newer) => next = newer,
+                None => break [Some(held), None],
             }
-        }
+        };
+        let [held, _] = &due;
+        unawaited.fetch_add(held.is_some().into(), Ordering::SeqCst);
+        Some((stream::iter(due.into_iter().flatten()), (receiver, unawaited)))
     });
-    (Requests { sender, unawaited }, sent)
+    (Requests { sender, unawaited }, sent.flatten())
 }
 
 #[cfg(test)]
@@ -214,6 +220,18 @@ mod tests {
         assert_eq!(got.recv().await, Some(commit(8)));
         let answer = open.send(entries(9)).await.unwrap();
         assert_eq!(answer.result, id(8).map(Answer::Partial), "the success of the commit must not pass for that of the entry");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn news_of_a_commit_goes_ahead_of_a_large_append() {
+        let (mut open, mut got) = open(true);
+        let entry = LogEntry { log_id: id(8), payload: Some(Payload::Group(vec![1; REPLACING_BYTES_MAX].into())) };
+        let requests = [entries(7), commit(7), AppendEntriesRequest { entries: vec![entry], ..commit(7) }];
+        for request in &requests {
+            open.send(request.clone()).await.unwrap();
+        }
+        assert!(so_far(&mut got) == requests);
+        assert_eq!(open.send(entries(9)).await.unwrap().result, id(8).map(Answer::Partial));
     }
 
     #[tokio::test(start_paused = true)]
