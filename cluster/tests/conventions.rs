@@ -162,6 +162,7 @@ const LEDGER_FLOORS: [&[&str]; 7] = [
     &[
         "act",
         "carried",
+        "contents",
         "endpoint",
         "entry",
         "entry_keys",
@@ -178,6 +179,7 @@ const LEDGER_FLOORS: [&[&str]; 7] = [
         "question",
         "refusal",
         "row",
+        "row_map",
         "rules",
         "set_proof",
         "signed",

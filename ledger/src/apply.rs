@@ -1,6 +1,6 @@
 //! The replicated state machine.
 //!
-//! [`Ledger::apply`] is the only mutation of replicated state. It reads no clock, no file and no random number, and its
+//! [`Ledger::apply_in_place`] is the only mutation of replicated state. It reads no clock, no file and no random number, and its
 //! outcome does not depend on how submissions were grouped: the same submissions in the same order, at the same times,
 //! give the same entries, the same trees and the same state digest.
 

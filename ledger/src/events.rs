@@ -5,4 +5,3 @@ pub(crate) mod decision;
 pub(crate) mod facts;
 pub(crate) mod notices;
 mod quota;
-pub(crate) mod reading;

@@ -9,6 +9,7 @@ mod act;
 mod apply;
 mod carried;
 mod commands;
+mod contents;
 mod endpoint;
 pub mod entry;
 mod entry_keys;

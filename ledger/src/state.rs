@@ -5,7 +5,7 @@ use std::sync::Arc;
 use proofline_proto::v1;
 
 use crate::carried::Carried;
-use crate::events::reading::Contents;
+use crate::contents::Contents;
 use crate::hash::Hash;
 use crate::ids::{EntryIndex, TreeSize, UnixNanos};
 use crate::listener::Listener;

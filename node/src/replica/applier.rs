@@ -1,4 +1,4 @@
-//! The apply thread: the only caller of [`Ledger::apply`] and the only writer of the state.
+//! The apply thread: the only caller of [`Ledger::apply_in_place`] and the only writer of the state.
 //!
 //! One command at a time, in the order of arrival: the order of the log. Each Raft entry is one batch in the state. After the
 //! first error nothing is applied any more, because the ledger in memory may be ahead of the state: the thread reports the

@@ -21,7 +21,7 @@ pub(crate) struct Contents {
 
 impl Contents {
     /// Returns each event if it is well-formed in itself, or why it is not.
-    pub(super) fn read(&mut self, batch: &[PreparedEvent]) -> &[Content] {
+    pub(crate) fn read(&mut self, batch: &[PreparedEvent]) -> &[Content] {
         self.events.resize_with(batch.len().max(self.events.len()), || Ok(v1::Event::default()));
         for (content, prepared) in self.events.iter_mut().zip(batch) {
             let exact = prepared.exact.as_deref().map_err(|rejected| *rejected);
@@ -37,7 +37,7 @@ impl Contents {
     }
 
     /// Bounds the memory.
-    pub(super) fn trim(&mut self) {
+    pub(crate) fn trim(&mut self) {
         if self.read_bytes > READ_BYTES_MAX {
             *self = Self::default();
         }
