@@ -218,7 +218,7 @@ impl KnownTraits {
         size_of::<Self>() + 2 * self.row.len() + TEXT_BYTES * texts
     }
 
-    /// Makes them the traits that a row has, unless they are.
+    /// Decodes the traits from a row, unless the row is unchanged.
     pub(crate) fn read<S: Store>(&mut self, writes: &Writes<'_, S>, found: Found) -> Result<(), StoreFault> {
         writes.see(found, |key, row| {
             // A row that is missing reads like one of nothing but defaults.

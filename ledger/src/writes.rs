@@ -158,7 +158,7 @@ impl<'a, S: Store> Writes<'a, S> {
         self.write(table, key.as_ref(), Some(value.as_ref()));
     }
 
-    /// Writes a row unless it is that already. A row that is missing reads like one of nothing but defaults.
+    /// Writes a row if it changed. A row that is missing reads like one of nothing but defaults.
     pub(crate) fn update(&mut self, found: Found, row: &impl Message) {
         self.encoded.clear();
         row.encode_raw(&mut self.encoded);

@@ -364,7 +364,7 @@ impl AgentCounts {
     }
 }
 
-/// Makes a list that of some names: sorted, and each once.
+/// Overwrites `list` with the names that are not empty, sorted and without duplicates.
 fn distinct<'a>(list: &mut Vec<String>, names: impl Iterator<Item = &'a str>) {
     let mut count = 0;
     for name in names.filter(|name| !name.is_empty()) {

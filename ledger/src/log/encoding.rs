@@ -1,7 +1,6 @@
-//! Lays an entry down once, with zeros where its two hashes go.
+//! Encodes an entry once, with zeros in place of its two hashes.
 //!
-//! The entry of an event is written from what the apply has at hand, without a message in between. A test compares it with the
-//! message.
+//! For an event, this module writes the fields directly and builds no `EntryCore`. A test compares the bytes with prost's.
 
 use std::ops::Range;
 

@@ -24,7 +24,7 @@ impl Outcomes {
         &self.of_items
     }
 
-    /// The same, for whoever passes them on.
+    /// Returns the outcomes by value, so that the proposer need not clone them.
     #[must_use]
     pub fn into_vec(self) -> Vec<Outcome> {
         self.of_items
