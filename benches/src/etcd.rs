@@ -8,7 +8,7 @@ use prost::Message;
 use crate::{
     latency::Row,
     load::Bench,
-    peer::{Caller, Servers, free_ports, when_ready},
+    peer::{Caller, Servers, when_ready},
 };
 
 /// The used part of `StatusResponse`.
@@ -27,7 +27,8 @@ struct Header {
 }
 
 pub(crate) async fn measure(bench: &Bench, program: &Path, in_flight: &[usize]) -> Result<Vec<Row>> {
-    let (mut servers, ports) = (Servers::new(bench)?, free_ports(6)?);
+    let mut servers = Servers::new(bench)?;
+    let ports = servers.ports(6)?;
     let (clients, peers) = ports.split_at(3);
     let members: Vec<String> = peers.iter().enumerate().map(|(n, port)| format!("n{n}=http://127.0.0.1:{port}")).collect();
     for (number, (client, peer)) in clients.iter().zip(peers).enumerate() {

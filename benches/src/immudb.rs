@@ -8,7 +8,7 @@ use prost::Message;
 use crate::{
     latency::Row,
     load::Bench,
-    peer::{Caller, Pair, Servers, free_ports, when_ready},
+    peer::{Caller, Pair, Servers, when_ready},
 };
 
 /// As many transactions as it takes at once.
@@ -23,7 +23,8 @@ struct Set {
 }
 
 pub(crate) async fn measure(bench: &Bench, program: &Path, batch: usize) -> Result<Row> {
-    let (mut servers, ports) = (Servers::new(bench)?, free_ports(2)?);
+    let mut servers = Servers::new(bench)?;
+    let ports = servers.ports(2)?;
     let primary = *ports.first().context("no port")?;
     let of_replica = [
         "is-replica",

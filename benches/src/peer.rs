@@ -1,7 +1,7 @@
 //! What the key-value stores that Proofline is compared with have in common: processes, gRPC calls, and the load.
 
 use std::{
-    net::{Ipv4Addr, TcpListener},
+    net::Ipv4Addr,
     path::PathBuf,
     process::{Child, Command, Stdio},
     time::{Duration, Instant},
@@ -10,6 +10,7 @@ use std::{
 use anyhow::{Context as _, Result};
 use hyper_util::rt::TokioIo;
 use proofline_client::Gathering;
+use proofline_cluster::Port;
 use prost::{Message, bytes::Bytes};
 use tokio::net::TcpStream;
 use tonic::{
@@ -61,9 +62,10 @@ impl Caller {
     }
 }
 
-/// Processes and their directory; both go with it.
+/// Processes, their ports and their directory; all go with it.
 pub(crate) struct Servers {
     children: Vec<Child>,
+    held: Vec<Port>,
     directory: tempfile::TempDir,
 }
 
@@ -79,7 +81,14 @@ impl Drop for Servers {
 
 impl Servers {
     pub(crate) fn new(bench: &Bench) -> Result<Self> {
-        Ok(Self { children: Vec::new(), directory: tempfile::tempdir_in(bench.data())? })
+        Ok(Self { children: Vec::new(), held: Vec::new(), directory: tempfile::tempdir_in(bench.data())? })
+    }
+
+    /// Returns free ports for the servers.
+    pub(crate) fn ports(&mut self, count: usize) -> Result<Vec<u16>> {
+        let ports = (0..count).map(|_| Port::any()).collect::<Result<Vec<_>>>()?;
+        self.held.extend_from_slice(&ports);
+        Ok(ports.iter().map(|port| port.address().port()).collect())
     }
 
     /// Returns the data directory of the next server.
@@ -140,9 +149,4 @@ pub(crate) async fn when_ready<T>(attempt: impl AsyncFn() -> Result<T>) -> Resul
             result => return result,
         }
     }
-}
-
-pub(crate) fn free_ports(count: usize) -> Result<Vec<u16>> {
-    let held: Vec<TcpListener> = (0..count).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<Result<_, _>>()?;
-    held.iter().map(|listener| Ok(listener.local_addr()?.port())).collect()
 }

@@ -10,13 +10,13 @@ use std::{
 
 use anyhow::{Context as _, Result, bail, ensure};
 use futures::SinkExt as _;
+use proofline_cluster::Port;
 use tokio_postgres::{Client, Config, NoTls};
 
 use crate::{
     events::Template,
     latency::{Row, Tally},
     load::Bench,
-    peer::free_ports,
     usage::Span,
 };
 
@@ -74,7 +74,8 @@ impl Postgres {
             .current_dir("/")
             .output()?;
         ensure!(made.status.success(), "initdb: {}", String::from_utf8_lossy(&made.stderr));
-        let port = *free_ports(1)?.first().context("no free port")?;
+        let held = Port::any()?;
+        let port = held.address().port();
         let child = as_postgres(&bin.join("postgres"))
             .arg("-D")
             .arg(&database)

@@ -7,10 +7,12 @@
 pub mod authority;
 pub mod http;
 mod plan;
+mod port;
 mod processes;
 mod relay;
 pub mod witness;
 
 pub use plan::{ISSUER, OPERATORS, ORIGIN, OutletKeyKind, Plan, PlannedNode, TENANT, TRUST_DOMAIN, Tls, spiffe};
+pub use port::Port;
 pub use processes::{Binaries, Cluster, NodeProcess, terminate};
-pub use relay::{PlannedRelay, RelaySettings, usual_or_any};
+pub use relay::{PlannedRelay, RelaySettings};

@@ -9,7 +9,7 @@ use std::{
 
 use anyhow::{Context as _, Result, bail};
 use proofline_client::{Client, Profile, RetryPolicy};
-use proofline_cluster::{Binaries, Cluster, OutletKeyKind, Plan, PlannedRelay, RelaySettings, Tls, terminate, usual_or_any};
+use proofline_cluster::{Binaries, Cluster, OutletKeyKind, Plan, PlannedRelay, RelaySettings, Tls, terminate};
 use proofline_proto::v1;
 
 /// The ids of the processes, one a line, in the order of the nodes.
@@ -42,10 +42,12 @@ pub(crate) async fn up(root: &Path, nodes: u64, tls: Tls, apply_version: u32) ->
     let plan = cluster.plan.clone();
     let ids: Vec<String> = cluster.detach().iter().map(ToString::to_string).collect();
     fs::write(plan.root.join(PROCESSES), ids.join("\n"))?;
-    let relay = match PlannedRelay::of(&plan) {
+    // A relay may have outlived its nodes, and would keep its successor from the port and the journal.
+    stop(|| recorded(&plan, RELAY_PROCESS))?;
+    let relay = match PlannedRelay::again(&plan, |had| eprintln!("{had} is taken, so the relay moves to another port"))? {
         Some(relay) => relay,
         None => {
-            let settings = RelaySettings { address: usual_or_any(), lines: "tools = [\"claude-code\"]", ..Default::default() };
+            let settings = RelaySettings { is_usual: true, lines: "tools = [\"claude-code\"]", ..Default::default() };
             PlannedRelay::add(&plan, settings).await?
         }
     };

@@ -2,13 +2,8 @@
 
 use std::{
     fs,
-    net::{Ipv4Addr, SocketAddr, TcpListener},
-    os::{
-        linux::net::SocketAddrExt as _,
-        unix::net::{self, UnixDatagram},
-    },
+    net::SocketAddr,
     path::{Path, PathBuf},
-    sync::Arc,
 };
 
 use anyhow::{Context as _, Result, bail};
@@ -19,7 +14,10 @@ use proofline_proto::v1;
 use prost::Message as _;
 use serde::{Deserialize, Serialize};
 
-use crate::authority::{Authority, Validity, write};
+use crate::{
+    authority::{Authority, Validity, write},
+    port::Port,
+};
 
 /// Name of the log of a development cluster.
 pub const ORIGIN: &str = "proofline.local/agents";
@@ -84,7 +82,7 @@ pub struct Plan {
     pub lost: Vec<u64>,
     /// Their ports, where this plan found them.
     #[serde(skip)]
-    ports: Vec<Arc<UnixDatagram>>,
+    ports: Vec<Port>,
 }
 
 /// The operators that stand in the genesis of a development cluster, and what they may sign.
@@ -425,49 +423,17 @@ fn public(key: &SigningKey) -> Vec<u8> {
     key.verifying_key().to_bytes().to_vec()
 }
 
-/// Where ports are looked for: below those from which systems take one for each outgoing connection (Linux from 32768, others
-/// from 49152), because a node binds its ports some time after they were found free.
-const PORTS: std::ops::Range<u16> = 12_000..32_000;
-
-/// Picks free ports, beginning at a random one. No other plan picks them while what is returned beside the nodes is held, also
-/// while their nodes do not run. Somebody else may still take them before a node binds them: then the node says so and ends.
-fn plan_nodes(count: u64) -> Result<(Vec<PlannedNode>, Vec<Arc<UnixDatagram>>)> {
-    let mut random = [0; 2];
-    getrandom::fill(&mut random).map_err(|error| anyhow::anyhow!("the system gives no randomness: {error}"))?;
-    let begin = usize::from(u16::from_ne_bytes(random)) % PORTS.len();
-    let mut ports = PORTS.cycle().skip(begin).take(PORTS.len());
+/// Plans nodes at free ports, which stay theirs while what is returned beside them is held.
+fn plan_nodes(count: u64) -> Result<(Vec<PlannedNode>, Vec<Port>)> {
     let mut held = Vec::new();
     let mut free = || -> Result<SocketAddr> {
-        let (address, port) = ports.find_map(reserve).with_context(|| format!("no port of {PORTS:?} is free"))?;
-        held.push(Arc::new(port));
+        let port = Port::any()?;
+        let address = port.address();
+        held.push(port);
         Ok(address)
     };
     let nodes = (1..=count)
         .map(|node_id| Ok(PlannedNode { node_id, name: format!("node-{node_id}"), peer: free()?, client: free()?, tiles: free()? }))
         .collect::<Result<_>>()?;
     Ok((nodes, held))
-}
-
-/// Takes a port on which nobody listens and that no other plan has: a plan holds a name for each of its ports, which the system
-/// gives once and takes back when its holder is gone, however it ended.
-fn reserve(port: u16) -> Option<(SocketAddr, UnixDatagram)> {
-    let name = net::SocketAddr::from_abstract_name(format!("proofline-cluster/{port}")).ok()?;
-    let held = UnixDatagram::bind_addr(&name).ok()?;
-    let free = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).ok()?;
-    Some((free.local_addr().ok()?, held))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn ports_of_nodes_that_do_not_run_belong_to_their_plan() {
-        // Below those that plans look through, so that none of them takes it in the end.
-        let (address, held) = (11_000..PORTS.start).find_map(reserve).unwrap();
-        assert!(TcpListener::bind(address).is_ok(), "nobody listens");
-        assert!(reserve(address.port()).is_none(), "and nobody else gets it");
-        drop(held);
-        assert!(reserve(address.port()).is_some(), "until it is given back");
-    }
 }

@@ -2,30 +2,43 @@
 
 use std::{
     fs::{self, File},
-    net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener},
+    net::{IpAddr, Ipv4Addr, SocketAddr},
     os::unix::process::CommandExt as _,
-    path::PathBuf,
+    path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     time::{Duration, Instant, SystemTime},
 };
 
 use anyhow::{Context as _, Result, ensure};
-use proofline_client::{Client, Profile, RetryPolicy, Signatory, generate_key, read_key, sign_command, write_file, write_key};
+use proofline_client::{Client, Existing, Profile, RetryPolicy, Signatory, generate_key, read_key, sign_command, write_file, write_key};
 use proofline_proto::v1::{self, command::Action};
+use serde::Deserialize;
 use tokio::net::TcpStream;
 
 use crate::{
     plan::{ORIGIN, Plan, TENANT, spiffe},
+    port::Port,
     processes::Binaries,
 };
 
 /// Name of the collector and of its files.
 const RELAY: &str = "relay";
+const CONFIG: &str = "relay.toml";
 /// Where callers look for a relay.
 const USUAL: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 7460);
-/// Any free port.
-const ANYWHERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 const READY_WITHIN: Duration = Duration::from_secs(20);
+
+/// The used part of a relay's configuration.
+#[derive(Deserialize)]
+struct Config {
+    #[serde(default)]
+    listen: Listen,
+}
+
+#[derive(Default, Deserialize)]
+struct Listen {
+    http: Option<SocketAddr>,
+}
 
 /// What a relay is to be.
 #[derive(Clone, Copy, Debug)]
@@ -34,15 +47,15 @@ pub struct RelaySettings<'a> {
     pub name: &'a str,
     /// What it sees agents from.
     pub vantage: v1::Vantage,
-    /// Where it listens; port 0 stands for any that is free.
-    pub address: SocketAddr,
+    /// Whether it listens at the usual address, if that is free. Otherwise it takes any port.
+    pub is_usual: bool,
     /// More of its tenant's configuration.
     pub lines: &'a str,
 }
 
 impl Default for RelaySettings<'_> {
     fn default() -> Self {
-        Self { name: RELAY, vantage: v1::Vantage::SelfReported, address: ANYWHERE, lines: "" }
+        Self { name: RELAY, vantage: v1::Vantage::SelfReported, is_usual: false, lines: "" }
     }
 }
 
@@ -55,15 +68,38 @@ pub struct PlannedRelay {
     pub address: SocketAddr,
     /// File with the token of its one caller, who may name every agent and every person.
     pub token: PathBuf,
+    _port: Port,
 }
 
 impl PlannedRelay {
-    /// Finds the relay of a cluster; `None` where there is none.
-    #[must_use]
-    pub fn of(plan: &Plan) -> Option<Self> {
+    /// Finds the stopped relay of a cluster; `None` where there is none. If its address is taken, it is moved to a free port, and
+    /// `moved` gets the address that it had.
+    ///
+    /// # Errors
+    /// When its configuration cannot be read or written.
+    pub fn again(plan: &Plan, moved: impl FnOnce(SocketAddr)) -> Result<Option<Self>> {
         let directory = plan.root.join(RELAY);
-        let address = fs::read_to_string(directory.join("address")).ok()?.trim().parse().ok()?;
-        Some(Self { config: directory.join("relay.toml"), address, token: directory.join("token") })
+        let path = directory.join(CONFIG);
+        if !path.exists() {
+            return Ok(None);
+        }
+        // People edit the configuration, so it alone says where the relay listens.
+        let text = fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
+        let had = toml::from_str::<Config>(&text).with_context(|| format!("cannot read {}", path.display()))?.listen.http.unwrap_or(USUAL);
+        if let Some(port) = Port::at(had) {
+            return Self::at(&directory, port).map(Some);
+        }
+        let (port, written) = (Port::any()?, format!("\"{had}\""));
+        ensure!(text.contains(&written), "{had} is taken: give the relay another address as `listen.http` in {}", path.display());
+        write_file(&path, text.replace(&written, &format!("\"{}\"", port.address())).as_bytes(), Existing::Replaced)?;
+        moved(had);
+        Self::at(&directory, port).map(Some)
+    }
+
+    /// Notes the address in a file of its own, for scripts.
+    fn at(directory: &Path, port: Port) -> Result<Self> {
+        fs::write(directory.join("address"), port.address().to_string())?;
+        Ok(Self { config: directory.join(CONFIG), address: port.address(), token: directory.join("token"), _port: port })
     }
 
     /// Registers a collector with a running cluster, and writes what its relay needs. The configuration ends with its one caller.
@@ -71,7 +107,7 @@ impl PlannedRelay {
     /// # Errors
     /// When a file cannot be written, or the cluster does not take the registration.
     pub async fn add(plan: &Plan, settings: RelaySettings<'_>) -> Result<Self> {
-        let RelaySettings { name, vantage, address, lines } = settings;
+        let RelaySettings { name, vantage, is_usual, lines } = settings;
         let directory = plan.root.join(name);
         fs::create_dir_all(&directory)?;
         let profile = plan.add_client(name)?;
@@ -96,14 +132,11 @@ impl PlannedRelay {
         client.submit(sign_command(ORIGIN, Action::RegisterCollector(registration), expires, by)?).await?;
         client.submit(sign_command(ORIGIN, Action::GrantRole(v1::GrantRole { grant: Some(role) }), expires, by)?).await?;
 
-        let relay = Self {
-            config: directory.join("relay.toml"),
-            address: TcpListener::bind(address)?.local_addr()?,
-            token: directory.join("token"),
-        };
+        let usual = if is_usual { Port::at(USUAL) } else { None };
+        let relay = Self::at(&directory, usual.map_or_else(Port::any, Ok)?)?;
         let mut token = [0; 32];
         getrandom::fill(&mut token).context("the system gives no randomness")?;
-        write_file(&relay.token, hex::encode(token).as_bytes(), proofline_client::Existing::Replaced)?;
+        write_file(&relay.token, hex::encode(token).as_bytes(), Existing::Replaced)?;
         fs::set_permissions(&relay.token, std::os::unix::fs::PermissionsExt::from_mode(0o600))?;
         let vantage = vantage.as_str_name().trim_start_matches("VANTAGE_").replace('_', "-").to_ascii_lowercase();
         let config = format!(
@@ -112,7 +145,6 @@ impl PlannedRelay {
             relay.address
         );
         fs::write(&relay.config, config)?;
-        fs::write(directory.join("address"), relay.address.to_string())?;
         Ok(relay)
     }
 
@@ -134,10 +166,4 @@ impl PlannedRelay {
         }
         Ok(child)
     }
-}
-
-/// Returns the usual address if nobody listens there.
-#[must_use]
-pub fn usual_or_any() -> SocketAddr {
-    if TcpListener::bind(USUAL).is_ok() { USUAL } else { ANYWHERE }
 }

@@ -9,7 +9,7 @@ use std::{
 };
 
 use proofline_client::{Client, Profile, RetryPolicy};
-use proofline_cluster::{PlannedNode, TENANT, Tls, authority::Validity, spiffe};
+use proofline_cluster::{PlannedNode, Port, TENANT, Tls, authority::Validity, spiffe};
 use proofline_node::{
     replica::Member,
     tls::{Credentials, TlsFiles, Transport},
@@ -176,7 +176,8 @@ async fn members(world: &World) -> Vec<u64> {
 #[tokio::test]
 async fn a_mistyped_address_changes_nothing() {
     let world = World::found(1, Tls::Off).await;
-    let nobody = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().to_string();
+    let unused = Port::any().unwrap();
+    let nobody = unused.address().to_string();
     let known = world.node(0).peer.to_string();
     let moved = member(1, "127.0.0.1:1", "");
     for (wrong, code, why) in [

@@ -3,12 +3,13 @@
 use std::{
     ffi::OsStr,
     fs,
+    net::{SocketAddr, TcpListener},
     path::{Path, PathBuf},
     process::Stdio,
     time::Duration,
 };
 
-use proofline_cluster::Binaries;
+use proofline_cluster::{Binaries, Port};
 use tempfile::TempDir;
 use tokio::{
     io::{AsyncBufReadExt as _, BufReader},
@@ -27,6 +28,10 @@ fn processes_of(directory: &Path) -> Vec<u32> {
     };
     let all = fs::read_dir("/proc").unwrap().filter_map(|entry| entry.unwrap().file_name().to_str()?.parse().ok());
     all.filter(is_of).collect()
+}
+
+fn printed<'a>(said: &'a str, part: &str) -> &'a str {
+    said.lines().find(|line| line.contains(part)).expect("the command is printed")
 }
 
 /// Where the program keeps what is temporary, and its cluster. Whatever still runs there ends with it.
@@ -70,12 +75,27 @@ impl Place {
         texts.into()
     }
 
+    /// Starts one node with its relay, and pastes the printed command that records an event. Returns what `up` said.
+    async fn up_and_record(&self) -> String {
+        let (code, said) = self.run(&["up", "--nodes", "1"]).await;
+        assert_eq!(code, Some(0), "{said}");
+        self.record(&said).await;
+        said
+    }
+
+    async fn record(&self, said: &str) {
+        let (recorded, _) = self.typed(printed(said, "curl ")).await;
+        assert!(recorded.starts_with("{\"ids\":[\""), "{recorded}");
+    }
+
+    fn relay_address(&self) -> SocketAddr {
+        fs::read_to_string(self.cluster().join("relay/address")).unwrap().parse().unwrap()
+    }
+
     /// Pastes the commands that `up` printed: one records a first event, one puts the shipped rules in force.
     async fn type_what_is_printed(&self, said: &str) {
-        let printed = |part: &str| said.lines().find(|line| line.contains(part)).expect("the command is printed");
-        let (recorded, _) = self.typed(printed("curl ")).await;
-        assert!(recorded.starts_with("{\"ids\":[\""), "{recorded}");
-        let (_, told) = self.typed(printed("rules activate")).await;
+        self.record(said).await;
+        let (_, told) = self.typed(printed(said, "rules activate")).await;
         assert!(told.contains("events judged"), "{told}");
         let profile = self.cluster().join("clients/admin.toml");
         let (rules, _) = self.typed(&format!("proofline --profile '{}' rules show", profile.display())).await;
@@ -211,4 +231,45 @@ async fn a_node_that_died_is_named_and_the_cluster_called_degraded() {
     assert!(line.contains("does not answer") && said.contains("may lose 0 more"), "{said}");
     assert_eq!(said.matches("does not answer").count(), 1, "the other two do: {said}");
     place.expect(&["down"], 0, &["2 nodes stopped"]).await;
+}
+
+#[tokio::test]
+async fn clusters_that_start_at_once_each_get_a_relay_of_their_own() {
+    let places = [(); 3].map(|()| Place::new());
+    futures::future::join_all(places.iter().map(Place::up_and_record)).await;
+    let addresses: std::collections::BTreeSet<_> = places.iter().map(Place::relay_address).collect();
+    assert_eq!(addresses.len(), places.len(), "{addresses:?}");
+}
+
+#[tokio::test]
+async fn a_relay_starts_again_where_it_is_configured_and_moves_if_that_is_taken() {
+    let place = Place::new();
+    place.up_and_record().await;
+    place.expect(&["down"], 0, &[]).await;
+
+    let (chosen, config) = (Port::any().unwrap().address(), place.cluster().join("relay/relay.toml"));
+    fs::write(&config, fs::read_to_string(&config).unwrap().replace(&place.relay_address().to_string(), &chosen.to_string())).unwrap();
+    place.up_and_record().await;
+    assert_eq!(place.relay_address(), chosen);
+    place.expect(&["down"], 0, &[]).await;
+
+    let _stranger = TcpListener::bind(chosen).unwrap();
+    let said = place.up_and_record().await;
+    assert!(said.contains(&format!("{chosen} is taken")) && place.relay_address() != chosen, "{said}");
+}
+
+#[tokio::test]
+async fn a_relay_that_outlived_its_nodes_is_replaced_and_not_left_behind() {
+    let place = Place::new();
+    place.up_and_record().await;
+    // `down` stops what this file names.
+    let (recorded, aside) = (place.cluster().join("relay-process"), place.root.path().join("aside"));
+    fs::rename(&recorded, &aside).unwrap();
+    place.expect(&["down"], 0, &["1 nodes stopped"]).await;
+    fs::rename(&aside, &recorded).unwrap();
+    assert_eq!(processes_of(&place.cluster()).len(), 1, "the relay runs on");
+
+    place.up_and_record().await;
+    place.expect(&["down"], 0, &["1 nodes stopped"]).await;
+    assert_eq!(processes_of(&place.cluster()), [0_u32; 0]);
 }

@@ -1,6 +1,8 @@
 //! A stream is tried out: an operator has a verification event sent, and sees what became of it.
 
-use std::{net::TcpListener, time::Instant};
+use std::time::Instant;
+
+use proofline_cluster::Port;
 
 use super::*;
 
@@ -41,8 +43,8 @@ async fn an_operator_has_a_stream_verified_and_the_receiver_finds_the_state_in_a
 async fn a_verification_waits_for_a_receiver_that_is_down_and_delays_nobody_else() {
     let world = found(1, "").await;
     let receiver = Receiver::start(world.plan(), |_, _| Reply::status(202)).await;
-    // Nobody listens where somebody did.
-    let down = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let unused = Port::any().unwrap();
+    let down = unused.address().port();
     register(&world, stream("down", format!("https://localhost:{down}/down"), v1::SigningAlgorithm::Eddsa)).await;
     register(&world, stream("up", receiver.url("up"), v1::SigningAlgorithm::Eddsa)).await;
     let verify = |id: &str| {

@@ -160,8 +160,10 @@ async fn servers_and_tools_are_recorded_once_until_they_change() {
 #[tokio::test]
 async fn without_a_relay_that_may_record_it_no_call_goes_through() {
     let (gate, by, told) = relay(OUTSIDE).await;
-    // Nobody listens where somebody did before.
-    let left = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
+    // Bound, so that no other test gets the port, but nobody listens.
+    let unused = tokio::net::TcpSocket::new_v4().unwrap();
+    unused.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let left = unused.local_addr().unwrap();
     for (by, expected) in [(by, "self-reported"), (speaker(&format!("http://{left}")), "does not answer")] {
         let Passage::Answer(answer) = decide(&gate, &by, &call(1, "search")).await else { panic!("it went through") };
         assert!(answer["result"]["content"][0]["text"].as_str().unwrap().contains(expected), "{answer}");
