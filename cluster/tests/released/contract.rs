@@ -1,11 +1,12 @@
 //! Messages, calls and command lines: nothing that was there is gone, or means something else.
 
-use std::{collections::BTreeMap, fs, process::Command};
+use std::{collections::BTreeMap, fs, path::Path, process::Command};
 
+use ed25519_dalek::SigningKey;
 use prost::Message as _;
 use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorSet};
 
-use crate::{left, say, today};
+use crate::{Release, left, say, today};
 
 /// Every field, value and method by name, with what must stay as it is.
 fn parts(set: &FileDescriptorSet) -> BTreeMap<String, String> {
@@ -79,4 +80,31 @@ fn every_command_takes_the_flags_that_it_took_and_asks_for_no_more() {
         let more: Vec<_> = required(now).into_iter().filter(|word| !required(usage).contains(word)).collect();
         assert!(more.is_empty(), "{words} now asks for {more:?}");
     }
+}
+
+#[test]
+fn a_plan_that_names_apply_version_1_gives_the_genesis_and_the_policy_that_it_gave() {
+    let release = Release::unpack(&["programs"]);
+    let [log, alice, bob, node] = [1, 2, 3, 4].map(|seed| hex::encode(SigningKey::from_bytes(&[seed; 32]).verifying_key().as_bytes()));
+    let plan = format!(
+        r#"origin = "ledger.example/agents"
+        log_public_key = "{log}"
+        operators = [
+            {{ id = "alice", public_key = "{alice}", roles = ["registrar"] }},
+            {{ id = "bob", public_key = "{bob}", roles = ["registrar", "responder"] }},
+        ]
+        nodes = [{{ id = 1, name = "ledger.example/node-1", public_key = "{node}" }}]
+        grants = [{{ spiffe_id = "spiffe://ledger.example/admin", role = "operator", tenant = "*" }}]"#
+    );
+    let made_by = |program: &Path, plan: &str| {
+        let directory = tempfile::tempdir().unwrap();
+        fs::write(directory.path().join("plan"), plan).unwrap();
+        let arguments = ["genesis", "create", "plan", "--out", "genesis", "--policy", "policy"];
+        let said = say(Command::new(program).args(arguments).current_dir(directory.path()));
+        assert_eq!(said.code, Some(0), "{}", said.err);
+        ["genesis", "policy"].map(|name| fs::read(directory.path().join(name)).unwrap())
+    };
+    let old = made_by(&release.program("proofline"), &plan);
+    assert_eq!(made_by(&today("proofline"), &format!("apply_version = 1\n{plan}")), old);
+    assert_ne!(made_by(&today("proofline"), &plan), old, "without the key, the ledger begins under a later version");
 }
