@@ -59,6 +59,9 @@ pub(crate) async fn up(root: &Path, nodes: u64, tls: Tls, apply_version: u32) ->
     }
     print_line!("\nNext:\n  export PROOFLINE_PROFILE={}\n  proofline status", quoted(&plan.profile("admin")));
     print_line!("\nYour agents report to the relay at http://{}. Their first event:\n  {}", relay.address, first_event(&relay));
+    if !relay.is_usual() {
+        print_line!("\nThat is not the default address, so hooks and guards need:\n  export PROOFLINE_RELAY=http://{}", relay.address);
+    }
     let endpoint = format!("http://{}/otlp/$(cat {})", relay.address, quoted(&relay.token));
     print_line!("\nOr they export OpenTelemetry, with nothing else to set:\n  export OTEL_EXPORTER_OTLP_ENDPOINT=\"{endpoint}\"");
     print_line!("\nTo put the shipped rules in force, those for coding agents among them:\n  {}", activation(&plan));

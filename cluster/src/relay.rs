@@ -148,6 +148,12 @@ impl PlannedRelay {
         Ok(relay)
     }
 
+    /// Tells whether callers find it without being told its address.
+    #[must_use]
+    pub fn is_usual(&self) -> bool {
+        self.address == USUAL
+    }
+
     /// Starts the relay, and waits until it listens. It goes on when this process ends.
     ///
     /// # Errors

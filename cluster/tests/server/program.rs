@@ -256,6 +256,7 @@ async fn a_relay_starts_again_where_it_is_configured_and_moves_if_that_is_taken(
     let _stranger = TcpListener::bind(chosen).unwrap();
     let said = place.up_and_record().await;
     assert!(said.contains(&format!("{chosen} is taken")) && place.relay_address() != chosen, "{said}");
+    assert!(said.contains(&format!("export PROOFLINE_RELAY=http://{}\n", place.relay_address())), "{said}");
 }
 
 #[tokio::test]
