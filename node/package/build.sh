@@ -14,7 +14,9 @@ here="$(cd "$(dirname "$0")" && pwd)"
 sources="$(cd "$here/../.." && pwd)"
 architecture="$(dpkg --print-architecture)"
 name="proofline-$version-linux-$(uname -m)"
-deb="$out/proofline_${version}_$architecture.deb"
+# To dpkg, 0.3.0-dev is a revision of 0.3.0, and newer than it. A tilde sorts before the release.
+debian_version="${version/-/\~}"
+deb="$out/proofline_${debian_version}_$architecture.deb"
 image="$out/$name-image.tar"
 
 work="$(mktemp -d)"
@@ -57,7 +59,7 @@ mkdir -p "$work/debian" "$root/DEBIAN"
 needs="$(cd "$work" && dpkg-shlibdeps -O "$root"/usr/bin/* 2>/dev/null | sed -n 's/^shlibs:Depends=//p'), ca-certificates, passwd"
 cat >"$root/DEBIAN/control" <<CONTROL
 Package: proofline
-Version: $version
+Version: $debian_version
 Architecture: $architecture
 Maintainer: The Proofline authors <maintainers@proofline.invalid>
 Section: database
