@@ -87,3 +87,4 @@ pub use state::Ledger;
 pub use store::{Change, ChangeRef, Changes, Direction, KeyRange, Lookups, MapStore, Row, Store, StoreFault, Table, WritableStore};
 pub use subject::Subject;
 pub use succession::{Ending, Inheritance, NoSuccessor, Sweep, Tally, close_log};
+pub use target::event_targets;

@@ -8,6 +8,18 @@ use crate::key;
 use crate::limits::REASON_BYTES_MAX;
 use crate::refusal::Refusal;
 
+/// Returns the targets whose containment covers an event whatever its session: all tenants, its tenant, its agent, and the credentials,
+/// instance and MCP server that it names. `agent` is the event's, or else its session's.
+#[must_use]
+pub fn event_targets(event: &v1::Event, agent: &str) -> Vec<v1::Target> {
+    let tenant = event.tenant_id.as_str();
+    let mut targets = vec![target(TargetKind::Tenant, "*", ""), target(TargetKind::Tenant, tenant, "")];
+    targets.extend((!agent.is_empty()).then(|| target(TargetKind::Agent, tenant, agent)));
+    targets.extend(shown(event, agent).iter().map(|(kind, id)| target(*kind, tenant, id)));
+    targets.extend(server(event).map(|id| target(TargetKind::Server, tenant, id)));
+    targets
+}
+
 /// Returns what an event shows of whom it was done as, and which a session may share with others.
 pub(crate) fn shown(event: &v1::Event, agent: &str) -> Vec<(TargetKind, String)> {
     let attribution = event.attribution.as_ref();
@@ -39,10 +51,6 @@ pub(crate) fn tokens(event: &v1::Event, version: u32) -> impl Iterator<Item = (&
     credentials(event)
         .filter(move |it| version >= 2 && !matches!(it.kind(), ApiKey | CloudSts | None | WorkloadSvidX509) && is_identifier(&it.issuer))
         .map(|it| (&it.credential_id, &it.issuer))
-}
-
-pub(crate) fn servers(event: &v1::Event) -> impl Iterator<Item = (TargetKind, &str)> {
-    server(event).map(|id| (TargetKind::Server, id)).into_iter()
 }
 
 /// Returns the MCP server that an event is about.

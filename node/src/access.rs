@@ -96,6 +96,8 @@ pub enum Rpc {
     ListGrants,
     /// `Control.ListContainments`
     ListContainments,
+    /// `Control.GetContainmentStatus`
+    GetContainmentStatus,
     /// `Control.WatchContainment`
     WatchContainment,
     /// `Control.ListOutlets`
@@ -118,6 +120,8 @@ pub enum Rpc {
     CountKeys,
     /// `Browse.FollowTenant`
     FollowTenant,
+    /// `Browse.ListLaneEvents`
+    ListLaneEvents,
     /// `Payloads.PutPayload`
     PutPayload,
     /// `Payloads.GetPayload`
@@ -143,7 +147,7 @@ pub enum Needs {
 
 impl Rpc {
     /// Every procedure, in the order of the contract.
-    pub const ALL: [Self; 56] = [
+    pub const ALL: [Self; 58] = [
         Self::OpenLane,
         Self::Append,
         Self::Propose,
@@ -184,6 +188,7 @@ impl Rpc {
         Self::ListOperators,
         Self::ListGrants,
         Self::ListContainments,
+        Self::GetContainmentStatus,
         Self::WatchContainment,
         Self::ListOutlets,
         Self::ListDeliveries,
@@ -195,6 +200,7 @@ impl Rpc {
         Self::FindSessions,
         Self::CountKeys,
         Self::FollowTenant,
+        Self::ListLaneEvents,
         Self::PutPayload,
         Self::GetPayload,
         Self::GetErasure,
@@ -212,6 +218,7 @@ impl Rpc {
             | Self::AwaitApprovals
             | Self::AppendStream
             | Self::GetCollectorHead
+            | Self::ListLaneEvents
             | Self::PutPayload => Needs::ThatCollector,
             Self::GetCheckpoint
             | Self::WatchCheckpoints
@@ -240,7 +247,9 @@ impl Rpc {
             | Self::BeginBackup
             | Self::ReadSignatures => Needs::AnyOf(&[Role::Auditor]),
             Self::SubmitCommand | Self::PutCertificates => Needs::AnyOf(&[Role::Operator, Role::Responder]),
-            Self::WatchContainment => Needs::AnyOf(&[Role::Collector, Role::Auditor, Role::Responder, Role::Operator]),
+            Self::GetContainmentStatus | Self::WatchContainment => {
+                Needs::AnyOf(&[Role::Collector, Role::Auditor, Role::Responder, Role::Operator])
+            }
             Self::ListAgents
             | Self::ListCollectors
             | Self::ClusterStatus

@@ -41,9 +41,9 @@ mod role;
 mod rules;
 mod sealed;
 mod session;
+mod session_state;
 mod signing;
 mod status;
-mod stopped;
 mod summary;
 mod tail;
 mod tool;
@@ -293,7 +293,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<Answer> {
         Command::Status => status::run(&connect()?).await,
         Command::Tail(it) => tail::run(it, &connect()?, global.output).await,
         Command::Archive(it) => archive::run(&it, &connect()?).await,
-        Command::Backup(it) => backup::run(&it, &connect()?).await,
+        Command::Backup(it) => backup::run(&it, &global, connect).await,
         Command::ArchiveCheck(it) => archive::check(&it, &global),
         Command::Replay(it) => replay::run(&it, &global, connect).await,
     };

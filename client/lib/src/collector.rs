@@ -10,6 +10,7 @@
 mod delivery;
 mod draft;
 mod following;
+mod ownership;
 mod pipeline;
 mod proposing;
 mod signing;
@@ -28,14 +29,17 @@ use crate::{
     client::Client,
     fault::Fault,
     journal::{Journal, JournalError, ReadTo, Standing, Submission},
-    lane::{ChainPosition, EVENT_BYTES_MAX, Epoch, LaneSigner, Sequence},
+    lane::{ChainPosition, EVENT_BYTES_MAX, Epoch, LaneSigner},
     source::SourceEvent,
 };
 use draft::Draft;
 use following::Moving;
+use ownership::Ownership;
 use pipeline::Pipeline;
 
+pub use ownership::JournalBacklog;
 pub use proposing::Allowed;
+pub(crate) use proposing::unix_s;
 
 /// Batches of a pipeline that may wait for their receipts.
 const WINDOW: usize = 32;
@@ -94,6 +98,7 @@ pub struct Collector {
     moving: Option<Moving>,
     asked_for_logs: Option<tokio::time::Instant>,
     lost_sources: usize,
+    ownership: Ownership,
 }
 
 impl Collector {
@@ -118,6 +123,7 @@ impl Collector {
             moving: None,
             asked_for_logs: None,
             lost_sources: 0,
+            ownership: Ownership::Any,
         })
     }
 
@@ -169,22 +175,17 @@ impl Collector {
         Appended { receipts: told(receipts), earlier: told(earlier), known: 0 }
     }
 
-    /// Tells whether the ledger has batches of this lane behind everything that the journal knows of: it is new, or a copy from
-    /// before, and does not recognise the sources in them.
+    /// Makes the journal usable again after a failed write, as on a full disk, and gives back the space that its history takes.
     ///
     /// # Errors
-    /// [`CallError`].
-    pub async fn is_behind_its_lane(&self) -> Result<bool, CallError> {
-        let name = self.signer.name();
-        let call = |link: crate::Link| {
-            let request = v1::GetCollectorHeadRequest { collector_id: name.collector_id.clone(), lane: name.lane };
-            async move { link.ingest_api().get_collector_head(request).await }
-        };
-        let Some(last) = self.client.call(call).await?.last else { return Ok(false) };
-        let state = self.journal.state();
-        let signed = state.waiting().map(|(_, waiting)| (Epoch(waiting.batch.epoch), Sequence(waiting.batch.sequence)));
-        let known = signed.chain(state.acknowledged()).chain([(state.epoch(), Sequence(0))]).max();
-        Ok(known.is_none_or(|known| known < (Epoch(last.epoch), Sequence(last.sequence))))
+    /// [`JournalError`], while the disk still takes no writes.
+    pub fn repair_journal(&mut self) -> Result<(), JournalError> {
+        self.journal.repair()?;
+        self.journal.tidy()
+    }
+
+    pub(crate) fn repair_failed_journal(&mut self) -> Result<(), JournalError> {
+        self.journal.repair()
     }
 
     /// Settles what a process before this one left unanswered, and opens the lane. [`Self::append`] does it by itself; after
@@ -209,7 +210,9 @@ impl Collector {
             self.pipeline = None;
             self.chain = Chain::Unopened;
             self.journal.sync().await?;
+            self.check_before_opening().await?;
             let position = self.open_lane().await?;
+            self.check_opened(&position)?;
             match self.go_on_at(&position, &mut earlier).await {
                 // That log has ended meanwhile.
                 Err(AppendError::Call(CallError::Refused(_))) if self.client.known_logs().successor() != position.successor() => (),

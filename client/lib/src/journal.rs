@@ -268,6 +268,17 @@ impl Journal {
         self.compact_from(COMPACT_FROM_BYTES)
     }
 
+    /// Makes a journal usable again after a failed write, by rewriting it from memory. Does nothing to a sound one.
+    ///
+    /// Memory has every record, the failed one included, and nothing was sent that it lacks. So the result is as if that write had succeeded.
+    pub(crate) fn repair(&mut self) -> Result<(), JournalError> {
+        if self.health != Health::Failed {
+            return Ok(());
+        }
+        remove_if_there(&self.directory.join(COMPACTED))?;
+        self.compact()
+    }
+
     /// Leaves a journal that is quickly read.
     pub(crate) fn tidy(&mut self) -> Result<(), JournalError> {
         self.compact_from(TIDY_FROM_BYTES)
@@ -281,11 +292,11 @@ impl Journal {
     /// Writes what is still needed into a new file and puts it in the place of the journal.
     ///
     /// A crash leaves the old journal, perhaps with an unfinished file beside it, or the new one. A failure leaves it open
-    /// which of the two is in place: the journal is not used any further.
+    /// which of the two is in place: the journal is not used until it is repaired.
     ///
     /// It runs to its end on the calling thread: a caller that stopped waiting half way would go on with the replaced file.
     fn compact(&mut self) -> Result<(), JournalError> {
-        let before = std::mem::replace(&mut self.health, Health::Failed);
+        self.health = Health::Failed;
         let (path, fresh) = (self.directory.join(JOURNAL), self.directory.join(COMPACTED));
         let mut file = File::options().read(true).append(true).create_new(true).open(&fresh).map_err(at(&fresh))?;
         for record in self.state.snapshot() {
@@ -298,7 +309,7 @@ impl Journal {
         self.bytes = file.metadata().map_err(at(&path))?.len();
         self.file = Arc::new(file);
         // What was not synced before is in the new file, which is.
-        self.health = if before == Health::Failed { Health::Failed } else { Health::Sound };
+        self.health = Health::Sound;
         Ok(())
     }
 }

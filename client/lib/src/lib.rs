@@ -31,6 +31,7 @@ mod certificate;
 mod client;
 mod collector;
 mod command;
+mod containment;
 mod entries;
 mod error_kind;
 mod evidence_export;
@@ -43,6 +44,7 @@ mod journal;
 mod key;
 mod known_logs;
 mod lane;
+mod lane_events;
 mod lineage;
 mod locked;
 mod log_set;
@@ -62,6 +64,7 @@ mod source;
 mod tile;
 mod tile_archive;
 mod transport;
+mod truncation;
 mod trusting;
 mod whole_file;
 
@@ -69,11 +72,11 @@ mod whole_file;
 pub use proofline_proto::Reason;
 
 pub use append_error::AppendError;
-pub use backup::{Backup, BackupError};
+pub use backup::{Backup, BackupCheck, BackupError, BackupReport, BackupUpdateError};
 pub use call::{CallError, RetryPolicy};
 pub use certificate::{OwnCertificate, RenewalError};
 pub use client::{Client, Link, LogChannel, LogMetadata};
-pub use collector::{Allowed, Appended, Collector};
+pub use collector::{Allowed, Appended, Collector, JournalBacklog};
 pub use command::{CommandError, Committed, Signatory, sign_command};
 pub use entries::{EntryReader, EntryRun, Reading};
 pub use error_kind::{ErrorKind, OperationError};
@@ -92,6 +95,7 @@ pub use lane::{
     BATCH_BYTES_MAX, BATCH_EVENTS_MAX, ChainPosition, EVENT_BYTES_MAX, Epoch, LANES, LaneError, LaneName, LaneSigner, Sequence,
     VolatileLane,
 };
+pub use lane_events::{LaneCursor, LaneEventReader};
 pub use lineage::{Lineage, LineageError, TracedPage};
 pub use membership::MembershipError;
 pub use payload::{PayloadError, PayloadRead, commit_to};
@@ -111,4 +115,5 @@ pub use slow::Slow;
 pub use source::{SourceEvent, SourceKey};
 pub use tile_archive::{ArchiveFinding, Archived, TileArchive, TileArchiveError};
 pub use transport::TlsError;
+pub use truncation::{ExceededLimit, exceeded_limit, truncate_event};
 pub use whole_file::{Existing, write_file};

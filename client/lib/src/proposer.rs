@@ -14,7 +14,7 @@ use std::{
 use proofline_proto::v1::{self, ApprovalState, OutcomeStatus};
 use tokio::{
     runtime::Handle,
-    sync::{MappedMutexGuard, MutexGuard, Semaphore, oneshot},
+    sync::{MappedMutexGuard, MutexGuard, Semaphore, oneshot, watch},
     task::JoinSet,
     time::{Instant, timeout_at},
 };
@@ -23,7 +23,7 @@ use crate::{
     append_error::AppendError,
     call::{CallError, RetryPolicy},
     client::Client,
-    collector::Collector,
+    collector::{Collector, unix_s},
     journal::{JournalError, Submission},
     lane::{LANES, LaneSigner},
     proposal::{Decided, Proposal, ProposeError, Proposed},
@@ -83,7 +83,7 @@ impl Proposer {
     pub fn open(client: &Client, signer: &LaneSigner, directory: &Path, lanes: usize) -> Result<Self, ProposeError> {
         Self::take(client, signer, directory, lanes, |collector| {
             // Another process is to report, and needs the lane for it.
-            (!collector.awaits_a_report()).then(Vec::new)
+            (!collector.awaits_a_report()).then(|| (collector, Vec::new()))
         })
         .map(|(proposer, _)| proposer)
     }
@@ -99,16 +99,37 @@ impl Proposer {
         directory: &Path,
         lanes: usize,
     ) -> Result<(Self, Vec<(v1::Event, Permit)>), ProposeError> {
-        Self::take(client, signer, directory, lanes, |collector| Some(collector.take_up()))
+        Self::take(client, signer, directory, lanes, |mut collector| {
+            let left = collector.take_up(unix_s());
+            Some((collector, left))
+        })
     }
 
-    /// Opens lanes; `left` says what of one is to be reported on from here, and nothing where it is to be left alone.
+    /// As [`Self::resume`], for a process that must first make sure that `directory` is no stale copy: no lane is opened until
+    /// `is_granted` is true. It also returns the intents whose time for a report is over, since the caller may have stored their outcomes.
+    ///
+    /// # Errors
+    /// As for [`Self::open`].
+    pub fn resume_once_granted(
+        client: &Client,
+        signer: &LaneSigner,
+        directory: &Path,
+        lanes: usize,
+        is_granted: &watch::Receiver<bool>,
+    ) -> Result<(Self, Vec<(v1::Event, Permit)>), ProposeError> {
+        Self::take(client, signer, directory, lanes, |mut collector| {
+            let left = collector.take_up(0);
+            Some((collector.once_granted(is_granted.clone()), left))
+        })
+    }
+
+    /// Opens lanes. `adopt` returns a lane with the intents that this process is to report on, or `None` to leave it alone.
     fn take(
         client: &Client,
         signer: &LaneSigner,
         directory: &Path,
         lanes: usize,
-        left: impl Fn(&mut Collector) -> Option<Vec<(Submission, v1::Event)>>,
+        adopt: impl Fn(Collector) -> Option<(Collector, Vec<(Submission, v1::Event)>)>,
     ) -> Result<(Self, Vec<(v1::Event, Permit)>), ProposeError> {
         let client = client.with_retry(RETRY);
         let (mut idle, mut owing, mut permits) = (Vec::new(), Vec::new(), Vec::new());
@@ -118,12 +139,12 @@ impl Proposer {
             if has_enough && !path.is_dir() {
                 continue;
             }
-            let mut collector = match Collector::open(client.clone(), signer.on_lane(number), &path) {
+            let collector = match Collector::open(client.clone(), signer.on_lane(number), &path) {
                 Ok(collector) => collector,
                 Err(JournalError::InUse { .. }) => continue,
                 Err(error) => return Err(AppendError::from(error).into()),
             };
-            let Some(left) = left(&mut collector) else { continue };
+            let Some((collector, left)) = adopt(collector) else { continue };
             let owes = collector.owes();
             if has_enough && left.is_empty() && !owes {
                 continue;
@@ -303,7 +324,9 @@ impl Lane {
     }
 
     async fn collector(&self) -> Result<MappedMutexGuard<'_, Collector>, AppendError> {
-        MutexGuard::try_map(self.0.lock().await, Option::as_mut).map_err(|_| AppendError::NotOpen)
+        let mut collector = MutexGuard::try_map(self.0.lock().await, Option::as_mut).map_err(|_| AppendError::NotOpen)?;
+        collector.repair_failed_journal()?;
+        Ok(collector)
     }
 
     /// Tries until the log has all that it is owed: an outcome, and what waits. Tells what came of the first try.
@@ -313,6 +336,12 @@ impl Lane {
             let tried = self.try_to_pay(&mut outcome).await;
             let is_over = match &tried {
                 Ok(()) => true,
+                Err(AppendError::Journal(error @ (JournalError::File { .. } | JournalError::Failed))) => {
+                    tracing::warn!(%error, "a lane waits for its disk");
+                    // No backoff: the lane takes no proposal until this succeeds, and a retry costs the ledger nothing.
+                    pause = PAUSE_MIN;
+                    false
+                }
                 Err(error) => {
                     tracing::warn!(%error, "a lane is not settled");
                     // What the journal has is for the next process.

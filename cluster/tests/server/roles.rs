@@ -48,6 +48,7 @@ const DOORS: &str = "
     FindSessions         -      -     -        -        t *     t *       - -
     CountKeys            -      -     -        -        t *     t *       - -
     FollowTenant         -      -     -        -        t *     t *       - -
+    ListLaneEvents       -      -     *        -        - -     - -       - -
     PutPayload           -      -     *        -        - -     - -       - -
     GetCheckpoint        *      *     *        *        * *     * *       * *
     WatchCheckpoints     *      *     *        *        * *     * *       * *
@@ -64,6 +65,7 @@ const DOORS: &str = "
     GetRegistrations     -      -     -        -        t *     - -       - -
     GetPayload           -      -     -        -        t *     - -       - -
     AfterContainment     -      -     -        -        t *     t *       - -
+    GetContainmentStatus -      -     -        t        t *     t *       t *
     WatchContainment     -      -     -        t        t *     t *       t *
     SubmitCommand        -      -     -        -        - -     t *       t *
     ListAgents           -      -     -        -        t *     t *       t *
@@ -96,7 +98,8 @@ const DOORS: &str = "
 ";
 
 /// What is asked for only in the name of a collector.
-const OF_COLLECTORS: [&str; 7] = ["OpenLane", "Append", "Propose", "AwaitApprovals", "AppendStream", "GetCollectorHead", "PutPayload"];
+const OF_COLLECTORS: [&str; 8] =
+    ["OpenLane", "Append", "Propose", "AwaitApprovals", "AppendStream", "GetCollectorHead", "ListLaneEvents", "PutPayload"];
 
 /// What a call is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -153,8 +156,10 @@ async fn in_the_name_of_a_collector(world: &World, identity: &str) -> Vec<Called
     let approvals = v1::AwaitApprovalsRequest { collector_id: id(), ..Default::default() };
     let put = v1::PutPayloadRequest { collector_id: id(), digest: vec![0; 32], ..Default::default() };
     let head = v1::GetCollectorHeadRequest { collector_id: id(), lane: 0 };
+    let lane = v1::ListLaneEventsRequest { collector_id: id(), ..Default::default() };
     let about = About::Tenant;
     vec![
+        called("ListLaneEvents", about, "Ok", BrowseClient::new(world.channel(0, identity)).list_lane_events(lane).await),
         called("OpenLane", about, "InvalidArgument MALFORMED", ingest.open_lane(v1::OpenLaneRequest { open: Some(open) }).await),
         called("Append", about, "InvalidArgument MALFORMED", ingest.append(append.clone()).await),
         called("Propose", about, "InvalidArgument NOT_A_PROPOSAL", ingest.propose(propose).await),
@@ -247,6 +252,8 @@ async fn about_the_state_of(world: &World, identity: &str, tenant: &str) -> Vec<
     let deliveries = v1::ListDeliveriesRequest { tenant_id: of(), containment_id: 1, ..Default::default() };
     let after = v1::AfterContainmentRequest { tenant_id: of(), containment_id: 1, ..Default::default() };
     let watch = v1::WatchContainmentRequest { tenant_id: of(), from_index: 0 };
+    let subjects = vec![v1::Target { kind: v1::TargetKind::Session.into(), tenant_id: of(), id: "s".to_owned() }];
+    let status = v1::GetContainmentStatusRequest { tenant_id: of(), subjects, min_size: 0 };
     let erasure = v1::GetErasureRequest { tenant_id: of(), subject: "u-1".to_owned(), ..Default::default() };
     let seal = v1::SealSession { tenant_id: of(), session_id: "s".to_owned(), reason: "a test".to_owned() };
     let command = v1::Command { action: Some(Action::SealSession(seal)) }.encode_to_vec();
@@ -292,6 +299,7 @@ async fn about_the_state_of(world: &World, identity: &str, tenant: &str) -> Vec<
         called("ListOutlets", about, "Ok", control.list_outlets(v1::ListOutletsRequest { tenant_id: of(), ..Default::default() }).await),
         called("ListDeliveries", about, none, control.list_deliveries(deliveries).await),
         called("AfterContainment", about, none, control.after_containment(after).await),
+        called("GetContainmentStatus", about, "Ok", control.get_containment_status(status).await),
         called("WatchContainment", about, "Ok", control.watch_containment(watch).await),
         called("SubmitCommand", about, "PermissionDenied SIGNATURE_DOES_NOT_VERIFY", control.submit_command(command).await),
         called("GetErasure", about, of_subject, payloads.get_erasure(erasure).await),

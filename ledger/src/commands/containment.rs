@@ -6,14 +6,16 @@
 //! comes to be seen with. Under apply version 1 they always were.
 
 mod above;
+mod cover;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use proofline_proto::v1;
 use v1::{ContainmentChange, TargetKind};
 
-use self::above::above;
 pub(crate) use self::above::note_spawn;
+use self::cover::cases;
+pub(crate) use self::cover::{Cover, cover, cover_of_subject};
 use crate::commands::incidents;
 use crate::commands::outbox;
 use crate::commands::owner::Owner::{self, OfContainment};
@@ -21,7 +23,7 @@ use crate::commands::spec::commands;
 use crate::halt::Halt;
 use crate::ids::EntryIndex;
 use crate::key;
-use crate::limits::{CONTAINMENT_CASES_MAX, CONTAINMENT_TARGETS_MAX, ENTRY_BYTES_MAX, ID_BYTES_MAX, REASON_BYTES_MAX, SESSIONS_ABOVE_MAX};
+use crate::limits::{CONTAINMENT_CASES_MAX, CONTAINMENT_TARGETS_MAX, ENTRY_BYTES_MAX, ID_BYTES_MAX, REASON_BYTES_MAX};
 use crate::lists::{self, List, Place, State};
 use crate::log::{Draft, InSession};
 use crate::refusal::Refusal;
@@ -30,7 +32,7 @@ use crate::session::Claim;
 use crate::sets::{self, Set, Touched};
 use crate::state::Ledger;
 use crate::store::{Store, StoreFault, Table};
-use crate::target::{check, is_short, servers, shown, target, target_key, tokens};
+use crate::target::{check, is_short, shown, target, target_key, tokens};
 use crate::writes::Writes;
 
 commands! { |ledger, writes, given|
@@ -44,82 +46,6 @@ commands! { |ledger, writes, given|
 const ENTRY_TARGETS_MAX: usize = 64;
 /// Other sessions with a credential or an instance are counted up to here.
 const OTHER_SESSIONS_MAX: usize = 1_000;
-
-/// The containments that cover an event.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Cover {
-    /// The one that began first.
-    pub(crate) first: Option<u64>,
-    /// All of them.
-    all: BTreeSet<u64>,
-    /// More sessions are above the event than are looked at: nobody knows whether one of them is contained.
-    pub(crate) is_too_wide: bool,
-    /// Those of the event's session and of the sessions above it.
-    of_sessions: BTreeSet<u64>,
-}
-
-/// Finds what covers an event, before the event itself changes anything.
-pub(crate) fn cover<S: Store>(ledger: &mut Ledger, writes: &Writes<'_, S>, event: &v1::Event, agent: &str) -> Result<Cover, StoreFault> {
-    let mut cover = Cover::default();
-    if ledger.log.contained == 0 {
-        return Ok(cover);
-    }
-    let tenant = event.tenant_id.as_str();
-    for tenant in ["*", tenant] {
-        cover.add(cases_of(writes, TargetKind::Tenant, tenant, "")?);
-    }
-    cover.add(cases_of(writes, TargetKind::Agent, tenant, agent)?);
-    for (kind, id) in shown(event, agent).iter().map(|(kind, id)| (*kind, id.as_str())).chain(servers(event)) {
-        cover.add(cases_of(writes, kind, tenant, id)?);
-    }
-    let Some(claim) = Claim::of(event) else { return Ok(cover) };
-    let above = above(&mut ledger.sessions, writes, claim)?;
-    cover.is_too_wide = above.len() > SESSIONS_ABOVE_MAX;
-    for id in above {
-        cover_by_session(ledger, writes, tenant, &id, &mut cover)?;
-    }
-    Ok(cover)
-}
-
-/// Adds what holds a session of the event or above it, its agent, or what it was seen with.
-fn cover_by_session<S: Store>(
-    ledger: &mut Ledger,
-    writes: &Writes<'_, S>,
-    tenant: &str,
-    id: &str,
-    cover: &mut Cover,
-) -> Result<(), StoreFault> {
-    let cases = cases(writes, &target(TargetKind::Session, tenant, id))?;
-    cover.of_sessions.extend(&cases);
-    cover.add(cases);
-    let Some(session) = ledger.sessions.find(writes, &key::scoped(tenant, id))? else { return Ok(()) };
-    cover.add(cases_of(writes, TargetKind::Agent, tenant, session.agent())?);
-    let shared = match session.shared(ledger.generation) {
-        Some(known) => known,
-        None => {
-            let mut found = Vec::new();
-            for (kind, shared) in session.uses() {
-                found.extend(cases_of(writes, kind, tenant, shared)?);
-            }
-            session.keep_shared(ledger.generation, found.clone());
-            found
-        }
-    };
-    cover.add(shared);
-    Ok(())
-}
-
-impl Cover {
-    /// Whether nothing stops the event.
-    pub(crate) fn is_empty(&self) -> bool {
-        self.first.is_none() && !self.is_too_wide
-    }
-
-    fn add(&mut self, cases: Vec<u64>) {
-        self.all.extend(cases);
-        self.first = self.all.first().copied();
-    }
-}
 
 /// Takes note of an event that becomes entry `index`, for whoever asks what happened after a containment.
 pub(crate) fn note_covered<S: Store>(writes: &mut Writes<'_, S>, cover: &Cover, index: EntryIndex) {
@@ -174,18 +100,6 @@ pub(crate) fn note<S: Store>(
         extend(ledger, writes, *case, event, &shown)?;
     }
     Ok(())
-}
-
-fn cases_of<S: Store>(writes: &Writes<'_, S>, kind: TargetKind, tenant: &str, id: &str) -> Result<Vec<u64>, StoreFault> {
-    if id.is_empty() && kind != TargetKind::Tenant {
-        return Ok(Vec::new());
-    }
-    cases(writes, &target(kind, tenant, id))
-}
-
-/// Returns the containments that hold a target itself.
-fn cases<S: Store>(writes: &Writes<'_, S>, target: &v1::Target) -> Result<Vec<u64>, StoreFault> {
-    Ok(writes.read::<TargetRow>(Table::Contained, &target_key(target))?.map(|row| row.cases).unwrap_or_default())
 }
 
 /// Carries out a responder's command, which becomes entry `cause`.

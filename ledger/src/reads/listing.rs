@@ -1,6 +1,8 @@
 //! Reads the registry page by page: sessions, agents, collectors, roles, and the commands that vouch for keys.
 
+mod containment;
 mod deciding;
+mod lanes;
 mod signatures;
 mod succession;
 mod waiting;
@@ -13,16 +15,17 @@ use crate::hash::{Hash, LogHash};
 use crate::ids::{EntryIndex, Lane, TreeSize, UnixNanos};
 use crate::key::{self, RowKey};
 use crate::limits::LOOKED_AT_MAX;
-use crate::lists::{self, List, Wanted};
 use crate::reads::session_proof::{SessionAt, covered};
-use crate::row::{self, AgentRow, CaseRow, CollectorRow, HeadRow, LaneRow, OperatorRow, SessionRow, decode};
+use crate::row::{self, AgentRow, CollectorRow, HeadRow, LaneRow, OperatorRow, SessionRow, decode};
 use crate::store::{Direction, KeyRange, Row, Store, StoreFault, Table};
 
 pub use crate::entry::{entries, entry};
+pub use containment::{ContainmentEntry, containment_changes, containment_statuses, containments};
 pub use deciding::{
     UnresolvedPage, UnresolvedQuery, approvals, asked_in, carried_out, facts, hold, holds, incidents, purposes, rejected, rule_sets,
     servers, tools, unresolved,
 };
+pub use lanes::lane_events;
 pub use signatures::signatures;
 pub use succession::{command_index, first_receipt, genesis, grants_of, is_unconfirmed, logs, registrar_keys};
 pub use waiting::over_by;
@@ -356,65 +359,4 @@ fn next_key(mut key: RowKey) -> RowKey {
 fn scoped_id(tenant: &str, row: &Row) -> String {
     let id = row.key.get(tenant.len() + 4..).unwrap_or_default();
     String::from_utf8_lossy(id).into_owned()
-}
-
-/// A change of what is contained, as it stands in the log.
-#[derive(Clone, Debug, PartialEq)]
-pub struct ContainmentEntry {
-    /// Its entry.
-    pub index: EntryIndex,
-    /// When it was committed.
-    pub committed: UnixNanos,
-    /// What changed.
-    pub containment: v1::Containment,
-}
-
-/// Returns the changes of what is contained in the entries `from..to`, at most `limit` of them.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
-pub fn containment_changes(
-    store: &impl Store,
-    from: EntryIndex,
-    to: EntryIndex,
-    limit: usize,
-) -> Result<Vec<ContainmentEntry>, StoreFault> {
-    let range = KeyRange { from: &key::entry(from), to: &key::entry(to) };
-    let rows = store.scan(Table::ContainmentLog, range, Direction::Ascending, limit)?;
-    rows.into_iter().map(|row| containment_change(store, row.key)).collect()
-}
-
-fn containment_change(store: &impl Store, key: Vec<u8>) -> Result<ContainmentEntry, StoreFault> {
-    let core = store.get(Table::Entries, &key)?.and_then(|entry| entry::parse(&entry)).map(|(_, core)| core);
-    match core.map(|core| (core.index, core.committed_unix_ns, core.body)) {
-        Some((index, committed, Some(v1::entry_core::Body::Containment(containment)))) => {
-            Ok(ContainmentEntry { index: EntryIndex(index), committed: UnixNanos(committed), containment })
-        }
-        Some(_) | None => Err(StoreFault::Damaged { table: Table::ContainmentLog, key }),
-    }
-}
-
-/// Returns containments of a tenant, and those of everybody, by their number, from behind `after` on, at most `limit` of them;
-/// with the tenant `*`, all there are.
-///
-/// # Errors
-/// [`StoreFault`] when the store fails.
-pub fn containments(
-    store: &impl Store,
-    tenant: &str,
-    wanted: Wanted,
-    after: u64,
-    limit: usize,
-) -> Result<Vec<v1::ContainmentSummary>, StoreFault> {
-    let found = match tenant {
-        "*" => lists::page(store, List::ContainmentsOfAll, &["*"], wanted, after, limit)?,
-        _ => lists::page(store, List::Containments, &["*", tenant], wanted, after, limit)?,
-    };
-    found.into_iter().map(|(id, _)| containment(store, id)).collect()
-}
-
-fn containment(store: &impl Store, id: u64) -> Result<v1::ContainmentSummary, StoreFault> {
-    let damaged = || StoreFault::Damaged { table: Table::ContainmentCases, key: id.to_be_bytes().to_vec() };
-    let case: CaseRow = row::read(store, Table::ContainmentCases, &id.to_be_bytes())?.ok_or_else(damaged)?;
-    Ok(case.summary(id))
 }

@@ -1,4 +1,4 @@
-//! What consoles call to look around. Nothing here comes with a proof.
+//! The `Browse` service. Nothing here comes with a proof.
 
 use futures::{StreamExt as _, TryStreamExt as _, stream::BoxStream};
 use proofline_ledger::{EntryIndex, count_keys, entry, find_sessions, listing};
@@ -11,10 +11,10 @@ use tonic::{Request, Response, Status};
 use super::{
     Desk, caller,
     readers::reader,
-    reading::{View, fault, page, tenant},
+    reading::{View, blocking, fault, page, tenant},
     status::malformed,
 };
-use crate::access::{Caller, Rpc, Scope};
+use crate::access::{Caller, Rpc, Scope, check_collector};
 
 const KEYS_MAX: usize = 1_000;
 const SUBJECTS_MAX: usize = 64;
@@ -72,6 +72,14 @@ impl Browse for Desk {
             async move { log.read(move |view| of_tenant(view, &chunk, &tenant_id)).await }
         });
         Ok(Response::new(own.boxed()))
+    }
+
+    async fn list_lane_events(&self, request: Request<v1::ListLaneEventsRequest>) -> Result<Response<v1::ListLaneEventsResponse>, Status> {
+        let (log, caller, request) = (self.open_for(&request).await?, caller(&request)?, request.into_inner());
+        check_collector(&log.registry(), &caller, &request.collector_id)?;
+        // Like a lane's head, this shows what is applied: a collector must learn of batches that no checkpoint covers yet.
+        let state = log.view()?.state;
+        blocking(move || listing::lane_events(&state.frozen(), &request).map_err(fault)).await.map(Response::new)
     }
 }
 

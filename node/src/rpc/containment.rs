@@ -12,7 +12,10 @@ use futures::{Stream, StreamExt as _, stream};
 use proofline_ledger::{ContainmentEntry, EntryIndex, Wanted, listing};
 use proofline_proto::{
     Reason,
-    v1::{ListContainmentsRequest, ListContainmentsResponse, WatchContainmentRequest, WatchContainmentResponse},
+    v1::{
+        GetContainmentStatusRequest, GetContainmentStatusResponse, ListContainmentsRequest, ListContainmentsResponse,
+        WatchContainmentRequest, WatchContainmentResponse,
+    },
 };
 use tokio::sync::watch;
 use tonic::Status;
@@ -20,7 +23,7 @@ use tonic::Status;
 use super::{
     Api,
     reading::page,
-    status::{again, beyond_log, no_leader},
+    status::{again, beyond_log, malformed, no_leader},
 };
 use crate::{
     access::{Caller, Rpc, Scope},
@@ -35,6 +38,8 @@ const HEARTBEAT: Duration = Duration::from_secs(5);
 const CHANGES_MAX: usize = 256;
 /// Containments on a page: each may hold 256 targets.
 const PAGE_MAX: usize = 100;
+/// Subjects of one request for their status.
+const SUBJECTS_MAX: usize = 1_000;
 
 pub(super) type Changes = Pin<Box<dyn Stream<Item = Result<WatchContainmentResponse, Status>> + Send>>;
 
@@ -47,6 +52,20 @@ impl Api {
         let containments = self.read_applied(read).await?;
         let next_after = containments.last().filter(|_| containments.len() == limit).map_or(0, |it| it.containment_id);
         Ok(ListContainmentsResponse { containments, next_after })
+    }
+
+    pub(super) async fn containment_statuses(
+        &self,
+        caller: &Caller,
+        request: GetContainmentStatusRequest,
+    ) -> Result<GetContainmentStatusResponse, Status> {
+        self.check_role(caller, Rpc::GetContainmentStatus, Scope::Tenant(&request.tenant_id))?;
+        if !(1..=SUBJECTS_MAX).contains(&request.subjects.len()) {
+            return Err(malformed(Reason::Malformed, format!("ask for 1 to {SUBJECTS_MAX} subjects")));
+        }
+        reached(self.progress.clone(), request.min_size).await?;
+        let read = move |applied: &StateDb| listing::containment_statuses(&applied.frozen(), &request.tenant_id, &request.subjects);
+        Ok(GetContainmentStatusResponse { statuses: self.read_applied(read).await? })
     }
 
     pub(super) async fn watch(&self, caller: Caller, asked: WatchContainmentRequest) -> Result<Changes, Status> {

@@ -5,13 +5,14 @@ use proofline_proto::{
     peer::{item, propose_response},
     v1::{
         AfterContainmentRequest, AfterContainmentResponse, AgentState, ChangeMembershipRequest, ChangeMembershipResponse,
-        ClusterStatusRequest, ClusterStatusResponse, GetCertificatesRequest, GetCertificatesResponse, GetRulesRequest, GetRulesResponse,
-        ListAgentsRequest, ListAgentsResponse, ListApprovalsRequest, ListApprovalsResponse, ListCollectorsRequest, ListCollectorsResponse,
-        ListContainmentsRequest, ListContainmentsResponse, ListDeliveriesRequest, ListDeliveriesResponse, ListGrantsRequest,
-        ListGrantsResponse, ListHoldsRequest, ListHoldsResponse, ListIncidentsRequest, ListIncidentsResponse, ListOperatorsRequest,
-        ListOperatorsResponse, ListOutletsRequest, ListOutletsResponse, ListPurposesRequest, ListPurposesResponse, ListServersRequest,
-        ListServersResponse, ListToolsRequest, ListToolsResponse, ListUnresolvedRequest, ListUnresolvedResponse, PutCertificatesRequest,
-        PutCertificatesResponse, SubmitCommandRequest, SubmitCommandResponse, WatchContainmentRequest, control_server::Control,
+        ClusterStatusRequest, ClusterStatusResponse, GetCertificatesRequest, GetCertificatesResponse, GetContainmentStatusRequest,
+        GetContainmentStatusResponse, GetRulesRequest, GetRulesResponse, ListAgentsRequest, ListAgentsResponse, ListApprovalsRequest,
+        ListApprovalsResponse, ListCollectorsRequest, ListCollectorsResponse, ListContainmentsRequest, ListContainmentsResponse,
+        ListDeliveriesRequest, ListDeliveriesResponse, ListGrantsRequest, ListGrantsResponse, ListHoldsRequest, ListHoldsResponse,
+        ListIncidentsRequest, ListIncidentsResponse, ListOperatorsRequest, ListOperatorsResponse, ListOutletsRequest, ListOutletsResponse,
+        ListPurposesRequest, ListPurposesResponse, ListServersRequest, ListServersResponse, ListToolsRequest, ListToolsResponse,
+        ListUnresolvedRequest, ListUnresolvedResponse, PutCertificatesRequest, PutCertificatesResponse, SubmitCommandRequest,
+        SubmitCommandResponse, WatchContainmentRequest, control_server::Control,
     },
 };
 use tonic::{Request, Response, Status};
@@ -74,6 +75,14 @@ impl Control for Api {
     async fn list_containments(&self, request: Request<ListContainmentsRequest>) -> Result<Response<ListContainmentsResponse>, Status> {
         let caller = caller(&request)?;
         self.containments(&caller, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn get_containment_status(
+        &self,
+        request: Request<GetContainmentStatusRequest>,
+    ) -> Result<Response<GetContainmentStatusResponse>, Status> {
+        let caller = caller(&request)?;
+        self.containment_statuses(&caller, request.into_inner()).await.map(Response::new)
     }
 
     async fn watch_containment(&self, request: Request<WatchContainmentRequest>) -> Result<Response<Changes>, Status> {

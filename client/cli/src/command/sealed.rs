@@ -7,7 +7,7 @@ use proofline_ledger::entry;
 use proofline_proto::v1::entry_core::Body;
 use proofline_verifier::EntryIndex;
 
-use super::stopped::Stopped;
+use super::session_state::ContainmentState;
 use crate::{connection::Connection, describe};
 
 /// Within this time of its last event a session counts as active.
@@ -36,7 +36,11 @@ pub(super) fn rejected(entries: &[u64], is_unknown: bool) -> String {
 pub(super) async fn doubt(session: &SessionName, connection: &Connection) -> Option<String> {
     connection.catch_up().await;
     let summary = connection.client.session_summary(session).await.ok().filter(|it| !it.sealed)?;
-    let is_stopped = Stopped::over(&summary, connection).await.ok()?.is_stopped(&summary);
+    let is_stopped = match ContainmentState::of_session(&summary, connection).await.ok()? {
+        ContainmentState::NotContained => false,
+        ContainmentState::Contained(_) | ContainmentState::TooWide => true,
+        ContainmentState::Unknown => return None,
+    };
     let (_, last) = entry::parse(&connection.client.entry(EntryIndex(summary.last_index)).await.ok()?)?;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).ok()?;
     let quiet = now.saturating_sub(Duration::from_nanos(last.committed_unix_ns));

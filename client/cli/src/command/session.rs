@@ -10,7 +10,7 @@ use proofline_proto::v1::{self, command::Action};
 use proofline_verifier::{TreeSize, escape};
 use serde_json::json;
 
-use super::{absence, entry::entries_in_words, findings::Findings, sealed, signing::submit, stopped::Stopped};
+use super::{absence, entry::entries_in_words, findings::Findings, sealed, session_state::ContainmentState, signing::submit};
 use crate::{
     arguments::Signing,
     connection::Connection,
@@ -94,8 +94,8 @@ async fn list(tenant: &str, limit: usize, filter: Option<v1::SessionFilter>, log
     };
     let is_whole = found.len() <= limit;
     found.truncate(limit);
-    let stopped = Stopped::among(&found, tenant, connection).await?;
-    let json = found.iter().map(|it| stopped.json(it)).collect::<Result<Vec<_>>>()?;
+    let states = ContainmentState::of_sessions(&found, tenant, connection).await?;
+    let json = found.iter().zip(&states).map(|(session, state)| state.json(session)).collect::<Result<Vec<_>>>()?;
     let covered = Some(covered).filter(|size| size.0 > 0);
     let mut beside =
         covered.map_or_else(String::new, |size| format!("as of the newest checkpoint, which covers {}", entries_in_words(size)));
@@ -106,7 +106,7 @@ async fn list(tenant: &str, limit: usize, filter: Option<v1::SessionFilter>, log
     if !is_whole {
         beside.push_str(&format!("\nTHERE ARE MORE: only {limit} are listed; raise --limit"));
     }
-    let rows = found.iter().map(|it| row(it, stopped.state(it)));
+    let rows = found.iter().zip(&states).map(|(session, state)| row(session, state.label(session)));
     let json = json!({ "sessions": json, "is_whole": is_whole, "checkpoint_size": covered.map(|size| size.to_string()) });
     Ok(Answer::new("proofline.sessions/v1", json, lines(HEADINGS, SHARES, rows, line_width())).beside(beside.trim_start().to_owned()))
 }
@@ -129,7 +129,7 @@ async fn show(of: SessionSelector, connection: &Connection) -> Result<Answer> {
     connection.catch_up().await;
     let found = connection.client.session(&name).await;
     let SessionView { summary, members, size, rejected, rejected_unknown } = absence::named(found, &name, connection).await?;
-    let stopped = Stopped::over(&summary, connection).await?;
+    let state = ContainmentState::of_session(&summary, connection).await?;
     let entries = members.iter().map(|member| Described::new(&member.entry)).collect::<Result<Vec<_>, _>>()?;
     let (watched, watch) = watch::of_session(&(summary.tenant_id.clone(), summary.session_id.clone()), &members)?;
     let mut known = vec![
@@ -139,7 +139,7 @@ async fn show(of: SessionSelector, connection: &Connection) -> Result<Answer> {
         ("initiator", summary.initiator.as_ref().map(principal).unwrap_or_default()),
         ("parent", summary.parent_session_id.clone()),
         ("entries", summary.entries.to_string()),
-        ("state", stopped.state(&summary)),
+        ("state", state.label(&summary)),
         ("as of", as_of(size, connection)),
     ];
     let open_during = logs::log_of(summary.first_index)..if summary.sealed { logs::log_of(summary.last_index) } else { u32::MAX };
@@ -155,7 +155,7 @@ async fn show(of: SessionSelector, connection: &Connection) -> Result<Answer> {
     entries.iter().for_each(|entry| findings.add(entry.findings()));
     text.push_str(&findings.in_words(connection).await);
     let entries = entries.iter().map(Described::json).collect::<Result<Vec<_>, _>>()?;
-    let session = stopped.json(&summary)?;
+    let session = state.json(&summary)?;
     let rejected: Vec<_> = rejected.iter().map(ToString::to_string).collect();
     let json = json!({
         "session": session,

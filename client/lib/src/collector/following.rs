@@ -130,7 +130,7 @@ impl Collector {
             .into())
     }
 
-    fn log(&self) -> u32 {
+    pub(super) fn log(&self) -> u32 {
         self.journal.state().successor().map_or(0, logs::number)
     }
 

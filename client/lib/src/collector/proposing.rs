@@ -17,6 +17,7 @@ use crate::{
     journal::{Purpose, Submission},
     lane::EVENT_BYTES_MAX,
     proposal::{Decided, Proposal, ProposeError, Proposed, observed_now},
+    truncation::truncate_event,
 };
 
 /// How long a node may take for its verdict until the next one is asked, too.
@@ -98,7 +99,7 @@ impl Collector {
         Ok((submission, receipt))
     }
 
-    /// Reports what came of an action that was allowed. On return: it is in the log.
+    /// Reports what came of an action that was allowed, [truncated](crate::truncate_event) if need be. On return: it is in the log.
     ///
     /// # Errors
     /// [`AppendError`]. What is in the journal by then is sent with the next call, or by the next process.
@@ -126,10 +127,9 @@ impl Collector {
         self.journal.state().allowed().any(|(_, allowed)| allowed.told_until_unix_s > now)
     }
 
-    /// Returns the intents whose outcomes another process was to report, and has time left for: this one reports on them now.
-    pub(crate) fn take_up(&mut self) -> Vec<(Submission, v1::Event)> {
-        let now = unix_s();
-        let open = self.journal.state().allowed().filter(|(_, allowed)| allowed.told_until_unix_s > now);
+    /// Returns the intents whose outcomes another process was to report after `due_after_unix_s`: this one reports on them now.
+    pub(crate) fn take_up(&mut self, due_after_unix_s: u64) -> Vec<(Submission, v1::Event)> {
+        let open = self.journal.state().allowed().filter(|(_, allowed)| allowed.told_until_unix_s > due_after_unix_s);
         let open: Vec<_> = open.filter_map(|(of, allowed)| Some((of, v1::Event::decode(allowed.event.clone()).ok()?))).collect();
         self.permitted.extend(open.iter().map(|(submission, _)| *submission));
         open
@@ -198,13 +198,17 @@ impl Collector {
     /// Makes the event that reports on an intent; nothing when that was done.
     fn outcome(&self, of: Submission, outcome: v1::ActionOutcome) -> Option<Draft> {
         let intent = v1::Event::decode(self.journal.state().allowed_at(of)?.event.clone()).ok()?;
-        let body = Body::ActionOutcome(v1::ActionOutcome { intent_event_id: intent.event_id.clone(), ..outcome });
-        let event = v1::Event { body: Some(body), payloads: Vec::new(), ..intent };
-        Some(Draft::alone(&observed_now(event), Purpose::Resolve(of)))
+        Some(Draft::alone(&outcome_event(intent, outcome), Purpose::Resolve(of)))
     }
 }
 
-fn unix_s() -> u64 {
+/// Makes the event that reports on an intent. The action has run, so a report that is too large is truncated and not refused.
+pub(super) fn outcome_event(intent: v1::Event, outcome: v1::ActionOutcome) -> v1::Event {
+    let body = Body::ActionOutcome(v1::ActionOutcome { intent_event_id: intent.event_id.clone(), ..outcome });
+    truncate_event(observed_now(v1::Event { body: Some(body), payloads: Vec::new(), ..intent }))
+}
+
+pub(crate) fn unix_s() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_secs())
 }
 

@@ -1,5 +1,7 @@
 //! Is it stopped? The answer is green only if a complete proof has the containment and no release of it.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use anyhow::Result;
 use maud::{Markup, html};
 use proofline_proto::v1::{self, ContainmentChange as Change, Dimension, TargetKind, entry_core::Body};
@@ -10,44 +12,47 @@ use super::{
     query::Query,
     said::Said,
     trail::{Proof, Run, Trail, action_of, session_of},
+    view::{Screen, View},
     visit::Visit,
 };
-use crate::{command::containment::containments, exit::is_unknown_session};
+use crate::{
+    command::{containment::containments, session_state::ContainmentState},
+    exit::is_unknown_session,
+};
 
 const SESSIONS_SHOWN: usize = 50;
 
-/// The containments of a tenant, and the sessions that a page is about with all above them.
+/// The containments of a tenant, and the state that a node reports for each subject of a page.
 #[derive(Clone, Default)]
 pub(super) struct Stopping {
     pub(super) cases: Vec<v1::ContainmentSummary>,
     sessions: Vec<v1::SessionSummary>,
+    states: BTreeMap<(TargetKind, String), ContainmentState>,
 }
 
 impl Stopping {
     pub(super) async fn ask(at: &Visit, subjects: &[v1::Target], released: bool) -> Result<Self> {
-        Self { cases: containments(&at.tenant, released, at.connection()).await?, sessions: Vec::new() }.about(at, subjects).await
+        Self { cases: containments(&at.tenant, released, at.connection()).await?, ..Self::default() }.about(at, subjects).await
     }
 
     pub(super) async fn among(at: &Visit, sessions: Vec<v1::SessionSummary>) -> Result<Self> {
-        let parents: Vec<_> = sessions.iter().map(|it| at.target(TargetKind::Session, &it.parent_session_id)).collect();
-        Self { cases: containments(&at.tenant, false, at.connection()).await?, sessions }.about(at, &parents).await
+        let subjects: Vec<_> = sessions.iter().map(|it| at.target(TargetKind::Session, &it.session_id)).collect();
+        Self { cases: containments(&at.tenant, false, at.connection()).await?, sessions, ..Self::default() }.about(at, &subjects).await
     }
 
     pub(super) async fn about(mut self, at: &Visit, subjects: &[v1::Target]) -> Result<Self> {
-        let mut waiting: Vec<_> = subjects.iter().filter(|it| it.kind() == TargetKind::Session).map(|it| it.id.clone()).collect();
-        while let Some(id) = waiting.pop() {
-            if id.is_empty() || self.session(&id).is_some() {
+        for subject in subjects.iter().filter(|it| it.kind() == TargetKind::Session && !it.id.is_empty()) {
+            if self.session(&subject.id).is_some() {
                 continue;
             }
-            match at.connection().client.session_summary(&at.session(&id)).await.map_err(anyhow::Error::from) {
-                Ok(found) => {
-                    waiting.push(found.parent_session_id.clone());
-                    self.sessions.push(v1::SessionSummary { session_id: id, ..found });
-                }
+            match at.connection().client.session_summary(&at.session(&subject.id)).await.map_err(anyhow::Error::from) {
+                Ok(found) => self.sessions.push(v1::SessionSummary { session_id: subject.id.clone(), ..found }),
                 Err(error) if is_unknown_session(&error) => {}
                 Err(error) => return Err(error),
             }
         }
+        let states = ContainmentState::of(subjects, &at.tenant, 0, at.connection()).await?;
+        self.states.extend(subjects.iter().map(key).zip(states));
         Ok(self)
     }
 
@@ -59,14 +64,32 @@ impl Stopping {
         self.cases.iter().find(|it| it.containment_id == id)
     }
 
-    /// Tells whether a contained credential or instance may stop a session through entries that the page does not have.
-    fn may_hold(&self, subject: &v1::Target, trail: &Trail) -> bool {
-        let is_all_read =
-            matches!(trail.proof, Proof::Complete(_)) && trail.runs.get(&subject.id).is_none_or(|run| run.above().next().is_none());
-        let mut held = self.cases.iter().filter(|it| it.released_by_index == 0).flat_map(|it| &it.targets);
-        subject.kind() == TargetKind::Session
-            && !is_all_read
-            && held.any(|it| matches!(it.kind(), TargetKind::Credential | TargetKind::AgentInstance))
+    /// Returns what the node said last about a subject.
+    pub(super) fn state_of(&self, subject: &v1::Target) -> &ContainmentState {
+        match self.states.get(&key(subject)) {
+            Some(state) if *state != ContainmentState::Unknown => state,
+            _ if self.in_force().next().is_none() => &ContainmentState::NotContained,
+            _ => &ContainmentState::Unknown,
+        }
+    }
+
+    fn in_force(&self) -> impl Iterator<Item = &v1::ContainmentSummary> {
+        self.cases.iter().filter(|it| it.released_by_index == 0)
+    }
+
+    /// Returns what to ask the node about: the page's subjects, the sessions in its entries, and what contained sessions were seen with.
+    fn subjects(&self, at: &Visit, trail: Option<&Trail>) -> Vec<v1::Target> {
+        if self.in_force().next().is_none() {
+            return Vec::new();
+        }
+        let sessions = trail.into_iter().flat_map(|trail| trail.runs.keys()).map(|id| (TargetKind::Session, id.clone()));
+        let identities = self.in_force().flat_map(|case| &case.in_use).filter_map(|it| it.target.as_ref()).map(key);
+        let all: BTreeSet<_> = self.states.keys().cloned().chain(sessions).chain(identities).collect();
+        all.iter().map(|(kind, id)| at.target(*kind, id)).collect()
+    }
+
+    fn forget_states(&mut self) {
+        self.states.values_mut().for_each(|state| *state = ContainmentState::Unknown);
     }
 
     fn add(&mut self, entry: &LogEntry) {
@@ -75,6 +98,7 @@ impl Stopping {
             session.sealed |= matches!(action_of(entry), Some(v1::command::Action::SealSession(_)));
         }
         let Body::Containment(change) = &entry.body else { return };
+        self.forget_states();
         match (self.cases.iter_mut().find(|it| it.containment_id == change.containment_id), change.change()) {
             (Some(case), Change::Released) => case.released_by_index = change.cause_index,
             (Some(case), _) => {
@@ -100,28 +124,30 @@ impl Stopping {
             (None, _) => {}
         }
     }
+}
 
-    /// Returns the containments over a subject, or over something that it hangs on. Released ones are among them.
-    pub(super) fn over(&self, subject: &v1::Target, trail: &Trail) -> Vec<&v1::ContainmentSummary> {
-        let (mut line, mut next) = (vec![(subject.kind(), subject.id.as_str()), (TargetKind::Tenant, "")], 0);
-        while let Some((kind, id)) = line.get(next).copied() {
-            next += 1;
-            let mut above = Vec::new();
-            if let Some(it) = self.session(id) {
-                above.extend([(TargetKind::Session, &it.parent_session_id), (TargetKind::Agent, &it.agent_id)]);
-            }
-            if let Some(run) = trail.runs.get(id) {
-                above.extend(run.above().map(|id| (TargetKind::Session, id)).chain([(TargetKind::Agent, &run.agent)]));
-                above.extend(run.identities.iter().map(|(kind, id)| (*kind, id)));
-            }
-            above.retain(|(of, id)| kind == TargetKind::Session && !line.contains(&(*of, id.as_str())));
-            line.extend(above.into_iter().map(|(kind, id)| (kind, id.as_str())));
-        }
-        self.cases.iter().filter(|case| case.targets.iter().any(|it| line.contains(&(it.kind(), it.id.as_str())))).collect()
-    }
+fn key(target: &v1::Target) -> (TargetKind, String) {
+    (target.kind(), target.id.clone())
+}
 
-    pub(super) fn in_force(&self, subject: &v1::Target, trail: &Trail) -> Option<&v1::ContainmentSummary> {
-        self.over(subject, trail).into_iter().find(|it| it.released_by_index == 0)
+impl<S: Screen> View<S> {
+    /// Adds entries from the stream, and asks the node again for the state of everything on the page, which any of them may have changed.
+    /// `parts` also gives the trail, if the page lists its sessions.
+    pub(super) async fn update_stopping(&self, parts: fn(&mut S) -> (&mut Said<Stopping>, Option<&Trail>), entries: &[LogEntry]) {
+        let subjects = self.update(|screen| {
+            let (stopping, trail) = parts(screen);
+            stopping.add(entries);
+            stopping.get().map_or_else(Vec::new, |known| known.subjects(self, trail))
+        });
+        let min_size = entries.last().map_or(0, |entry| entry.index.0 + 1);
+        let states = ContainmentState::of(&subjects, &self.tenant, min_size, &self.connection().in_short()).await;
+        self.update(|screen| {
+            parts(screen).0.grow(0, |known| match states {
+                Ok(states) => known.states.extend(subjects.iter().map(key).zip(states)),
+                // The page then says that it does not know, and asks again with the next entry.
+                Err(_) => known.forget_states(),
+            })
+        });
     }
 }
 
@@ -158,25 +184,26 @@ impl Said<Stopping> {
                 },
             );
         }
-        self.show(|known| match known.in_force(subject, trail) {
-            Some(by) => note(
-                Tone::Open,
-                html! {
-                    strong { "Stopped, but not proven on this page. " } (case(by.containment_id)) " holds "
-                    @if let Some(target) = by.targets.first() { (at.named_target(target)) }
-                    " (" (words(by.action())) ": " (text(&by.reason)) "). " (self.basis())
-                },
-            ),
-            None if known.may_hold(subject, trail) => note(
-                otherwise,
-                html! {
-                    strong { "Not known to be stopped. " } "No containment names " (at.named_target(subject)) " or a session above it. "
-                    "A contained credential or instance may hold it: see its verdicts. " (self.basis())
-                },
-            ),
-            None => {
-                note(otherwise, html! { strong { "Not stopped. " } "No containment holds " (at.named_target(subject)) ". " (self.basis()) })
-            }
+        self.show(|known| {
+            let (state, named) = (known.state_of(subject), at.named_target(subject));
+            let (tone, text) = match (state, state.main()) {
+                (_, Some(main)) => {
+                    let by = known.case(main.containment_id).and_then(|by| Some((by.targets.first()?, &by.reason)));
+                    let text = html! {
+                        strong { "Stopped, but not proven on this page. " } (case(main.containment_id))
+                        @if let Some((target, reason)) = by { " holds " (at.named_target(target)) " (" (words(main.action())) ": " (text(reason)) ")" } ". "
+                    };
+                    (Tone::Open, text)
+                }
+                (ContainmentState::NotContained, None) => (otherwise, html! { strong { "Not stopped. " } "No containment holds " (named) ". " }),
+                (ContainmentState::TooWide, None) => {
+                    (Tone::Open, html! { strong { "Blocked. " } "The ledger denies every event of " (named) ": it has too many ancestors to check. " })
+                }
+                (ContainmentState::Unknown | ContainmentState::Contained(_), None) => {
+                    (Tone::Open, html! { strong { "Unknown. " } "No node has said whether a containment covers " (named) ". Nodes before 0.3.0 cannot. " })
+                }
+            };
+            note(tone, html! { (text) (self.basis()) })
         })
     }
 
@@ -189,11 +216,13 @@ impl Said<Stopping> {
                     td { (at.name(Dimension::Agent, &run.agent)) " for " (at.person(run.initiator.as_ref())) }
                     td { @if run.last.0 > 0 { (html::time(run.last.1)) } @else { span.muted { "none yet" } } }
                     td {
-                        @match self.get().map(|it| it.in_force(&at.target(TargetKind::Session, id), trail)) {
-                            Some(Some(case)) => { "containment " (case.containment_id) }
+                        @let state = self.get().map_or(&ContainmentState::Unknown, |it| it.state_of(&at.target(TargetKind::Session, id)));
+                        @match (state, state.main()) {
+                            (_, Some(main)) => { "containment " (main.containment_id) }
                             _ if run.has_ended => "ended",
-                            Some(None) => (badge(Tone::Open, "may still act")),
-                            None => span.muted { "not known" },
+                            (ContainmentState::NotContained, None) => (badge(Tone::Open, "may still act")),
+                            (ContainmentState::TooWide, None) => "blocked",
+                            (ContainmentState::Unknown | ContainmentState::Contained(_), None) => span.muted { "not known" },
                         }
                     }
                 }

@@ -79,8 +79,6 @@ pub(super) struct Run {
     /// The sessions that say they spawned it, each with the agent that it named.
     spawners: BTreeSet<(String, String)>,
     pub(super) credentials: BTreeSet<String>,
-    /// The credentials and instances that stop it when they are contained. An agent's own report binds none.
-    pub(super) identities: BTreeSet<(v1::TargetKind, String)>,
     /// Index and time of its last event.
     pub(super) last: (u64, u64),
     pub(super) has_ended: bool,
@@ -101,13 +99,7 @@ impl Run {
         agent.iter().for_each(|it| self.agent.clone_from(&it.agent_id));
         self.parent = self.parent.take().or_else(|| named(Dimension::ParentSession).next());
         self.initiator = self.initiator.take().or_else(|| event.attribution.as_ref()?.initiator.clone());
-        self.credentials.extend(shown.clone());
-        if event.vantage() != v1::Vantage::SelfReported {
-            let instance = agent
-                .filter(|it| !it.instance_id.is_empty())
-                .map(|it| (v1::TargetKind::AgentInstance, format!("{}/{}", it.agent_id, it.instance_id)));
-            self.identities.extend(shown.map(|id| (v1::TargetKind::Credential, id)).chain(instance));
-        }
+        self.credentials.extend(shown);
         if index > self.last.0 {
             // A connector may report that it stops watching after the run has ended.
             self.has_ended = matches!((&event.body, self.has_ended), (Some(Body::RunEnded(_)), _) | (Some(Body::Annotation(_)), true));

@@ -32,7 +32,7 @@ impl Screen for Agent {
     async fn load(view: &View<Self>) -> Result<()> {
         view.fill(|it| &mut it.agents, view.ask(agents(&view.tenant, v1::AgentState::Unspecified, view.connection()))).await;
         let Some(id) = view.query.get("id") else { return Ok(()) };
-        view.fill(|it| &mut it.stopping, view.ask(Stopping::ask(view, &[], false))).await;
+        view.fill(|it| &mut it.stopping, view.ask(Stopping::ask(view, &[view.target(TargetKind::Agent, id)], false))).await;
         view.fill(|it| &mut it.purposes, view.ask(declared(&view.tenant, view.connection()))).await;
         view.trace(
             |it| &mut it.trail,
@@ -42,7 +42,8 @@ impl Screen for Agent {
     }
 
     async fn add(view: &View<Self>, entries: &[LogEntry]) -> Result<()> {
-        view.update(|it| (it.stopping.add(entries), it.trail.add(view, entries)));
+        view.update(|it| it.trail.add(view, entries));
+        view.update_stopping(|it| (&mut it.stopping, None), entries).await;
         Ok(())
     }
 

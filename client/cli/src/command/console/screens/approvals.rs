@@ -124,7 +124,8 @@ impl Screen for Approvals {
     }
 
     async fn add(view: &View<Self>, entries: &[LogEntry]) -> Result<()> {
-        view.update(|it| (it.stopping.add(entries), it.trail.add(view, entries)));
+        view.update(|it| it.trail.add(view, entries));
+        view.update_stopping(|it| (&mut it.stopping, None), entries).await;
         Waiting::add(view, |it| &mut it.waiting, entries).await
     }
 

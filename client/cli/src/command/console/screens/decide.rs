@@ -86,7 +86,8 @@ impl Screen for Decide {
     }
 
     async fn add(view: &View<Self>, entries: &[LogEntry]) -> Result<()> {
-        view.update(|it| (it.preview.stopping.add(entries), it.preview.trail.add(view, entries)));
+        view.update(|it| it.preview.trail.add(view, entries));
+        view.update_stopping(Preview::parts, entries).await;
         Ok(())
     }
 
@@ -142,7 +143,14 @@ impl Preview {
             view.trace(|it| &mut it.preview().trail, &trail::below(Query::of(dimension_name(dimension), value)).and("kind", "session"))
                 .await
         };
-        tokio::join!(traced, view.fill(|it| &mut it.preview().outlets, view.ask(outlets(&view.tenant, view.connection())))).0
+        tokio::join!(traced, view.fill(|it| &mut it.preview().outlets, view.ask(outlets(&view.tenant, view.connection())))).0?;
+        view.update_stopping(Self::parts, &[]).await;
+        Ok(())
+    }
+
+    fn parts<S: Previewing>(screen: &mut S) -> (&mut Said<Stopping>, Option<&Trail>) {
+        let preview = screen.preview();
+        (&mut preview.stopping, Some(&preview.trail))
     }
 
     /// The change that the ledger would record.

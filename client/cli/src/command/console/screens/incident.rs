@@ -63,13 +63,13 @@ impl Screen for Incident {
             view.trace(|it| &mut it.trail, &question).await
         };
         tokio::join!(traced, effects(view), view.fill(|it| &mut it.outlets, view.ask(outlets(&view.tenant, connection)))).0?;
-        // The entries may have shown a credential that is contained.
-        effects(view).await;
+        view.update_stopping(|it| (&mut it.stopping, Some(&it.trail)), &[]).await;
         Ok(())
     }
 
     async fn add(view: &View<Self>, entries: &[LogEntry]) -> Result<()> {
-        view.update(|it| (it.stopping.add(entries), it.trail.add(view, entries)));
+        view.update(|it| it.trail.add(view, entries));
+        view.update_stopping(|it| (&mut it.stopping, Some(&it.trail)), entries).await;
         if entries.iter().any(changes_incident) {
             view.fill(|it| &mut it.incidents, view.ask(incidents(&view.tenant, true, view.connection()))).await;
         }
@@ -196,10 +196,13 @@ impl Incident {
 
     fn cases(&self) -> Vec<&v1::ContainmentSummary> {
         let Some(known) = self.stopping.get() else { return Vec::new() };
-        let matters =
-            |case: &&v1::ContainmentSummary| case.released_by_index == 0 || case.targets.iter().any(|it| self.subjects.contains(it));
-        let over = self.subjects.iter().flat_map(|it| known.over(it, &self.trail)).filter(matters);
-        over.map(|it| (it.containment_id, it)).collect::<BTreeMap<_, _>>().into_values().collect()
+        let covering =
+            self.subjects.iter().flat_map(|it| known.state_of(it).covering()).map(|it| it.containment_id).collect::<BTreeSet<_>>();
+        // Those that name a subject stay on the page after their release.
+        let matters = |case: &&v1::ContainmentSummary| {
+            covering.contains(&case.containment_id) || case.targets.iter().any(|it| self.subjects.contains(it))
+        };
+        known.cases.iter().filter(matters).collect()
     }
 
     fn incident(&self, at: &Visit) -> Option<&v1::IncidentSummary> {
@@ -267,7 +270,7 @@ impl Incident {
 
     /// Names what a contained session was seen with, and what still works in other sessions.
     fn left_out(&self, at: &Visit) -> Markup {
-        let is_free = |target: &v1::Target| self.stopping.get().is_some_and(|known| known.in_force(target, &self.trail).is_none());
+        let is_free = |target: &v1::Target| self.stopping.get().is_some_and(|known| known.state_of(target).main().is_none());
         html! {
             @for case in self.cases().into_iter().filter(|it| it.released_by_index == 0) {
                 @let free: Vec<_> = case.in_use.iter().filter_map(|it| Some((it.target.as_ref().filter(|it| is_free(it))?, it.other_sessions))).collect();

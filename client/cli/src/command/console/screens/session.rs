@@ -47,11 +47,14 @@ impl Screen for Session {
             let page = view.connection().client.of_log(logs::log_of(last)).call(call).await?;
             view.update(|it| it.rejected = Some(sealed::rejected(&page.rejected, page.rejected_unknown)));
         }
-        view.trace(|it| &mut it.trail, &question(view)).await
+        view.trace(|it| &mut it.trail, &question(view)).await?;
+        view.update_stopping(|it| (&mut it.stopping, Some(&it.trail)), &[]).await;
+        Ok(())
     }
 
     async fn add(view: &View<Self>, entries: &[LogEntry]) -> Result<()> {
-        view.update(|it| (it.stopping.add(entries), it.trail.add(view, entries)));
+        view.update(|it| it.trail.add(view, entries));
+        view.update_stopping(|it| (&mut it.stopping, Some(&it.trail)), entries).await;
         Ok(())
     }
 

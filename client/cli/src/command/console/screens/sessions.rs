@@ -15,11 +15,14 @@ use crate::command::console::{
     query::Query,
     said::Said,
     stopping::Stopping,
-    trail::{self, Trail, session_of},
+    trail::{self, session_of},
     view::{Screen, View},
     visit::Visit,
 };
-use crate::{arguments::VerdictName, command::session::newest::Cursor};
+use crate::{
+    arguments::VerdictName,
+    command::{session::newest::Cursor, session_state::ContainmentState},
+};
 
 /// Fewer than the keys that one question may start from, so that a page can be exported.
 const ROWS: usize = 50;
@@ -72,13 +75,13 @@ impl Screen for Sessions {
 
     async fn add(view: &View<Self>, entries: &[LogEntry]) -> Result<()> {
         view.update(|it| {
-            it.stopping.add(entries);
             let from = if let Said::By(word, _) = &it.found { word.size } else { 0 };
             let events = || entries.iter().filter(|entry| entry.index.0 >= from && entry.event.is_some() && entry.session.is_some());
             if let Some(newest) = events().next_back() {
                 it.news = Some((it.news.as_ref().map_or(0, |(count, _)| *count) + events().count() as u64, newest.clone()));
             }
         });
+        view.update_stopping(|it| (&mut it.stopping, None), entries).await;
         Ok(())
     }
 
@@ -136,8 +139,7 @@ impl Sessions {
     }
 
     fn row(&self, at: &Visit, it: &v1::SessionOverview, session: &v1::SessionSummary) -> Markup {
-        let case =
-            self.stopping.get().and_then(|known| known.in_force(&at.target(TargetKind::Session, &session.session_id), &Trail::default()));
+        let state = self.stopping.get().map(|known| known.state_of(&at.target(TargetKind::Session, &session.session_id)));
         let some = if it.partial { "at least " } else { "" };
         html! {
             tr {
@@ -146,8 +148,9 @@ impl Sessions {
                 td { (at.name(Dimension::Agent, &session.agent_id)) " for " (at.person(session.initiator.as_ref())) }
                 td { (text_or(&it.purpose, "not declared")) }
                 td {
-                    @if case.is_some() { (badge(Tone::Bad, "contained")) }
+                    @if matches!(state, Some(ContainmentState::Contained(_) | ContainmentState::TooWide)) { (badge(Tone::Bad, "contained")) }
                     @else if it.outcome == 0 { span.muted { "no end recorded" } } @else { (words(it.outcome())) }
+                    @if state.is_none_or(|state| *state == ContainmentState::Unknown) { " " span.muted { "containment unknown" } }
                     @if it.refused > 0 { " " (badge(Tone::Open, format!("{some}{} not allowed", it.refused))) }
                 }
                 td {

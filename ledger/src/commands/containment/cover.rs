@@ -1,0 +1,123 @@
+//! Which containments cover an event or a session.
+//!
+//! This is the only implementation of that rule. Apply calls it for verdicts, and nodes call it for the status that they report to the
+//! CLI, the console and relays.
+
+use std::collections::BTreeSet;
+
+use proofline_proto::v1::{self, TargetKind};
+
+use super::above::above;
+use crate::key;
+use crate::limits::SESSIONS_ABOVE_MAX;
+use crate::row::TargetRow;
+use crate::session::{Claim, Sessions};
+use crate::state::Ledger;
+use crate::store::{Store, StoreFault, Table};
+use crate::target::{event_targets, target, target_key};
+use crate::writes::Writes;
+
+/// The containments that cover an event.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Cover {
+    /// The one that began first.
+    pub(crate) first: Option<u64>,
+    /// All of them.
+    pub(crate) all: BTreeSet<u64>,
+    /// The session has more ancestors than are visited, so one of them may be contained.
+    pub(crate) is_too_wide: bool,
+    /// Those of the event's session and of its ancestors.
+    pub(super) of_sessions: BTreeSet<u64>,
+    /// The event's session, then its ancestors.
+    pub(crate) sessions: Vec<String>,
+}
+
+impl Cover {
+    /// Whether nothing stops the event.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.first.is_none() && !self.is_too_wide
+    }
+
+    fn add(&mut self, cases: Vec<u64>) {
+        self.all.extend(cases);
+        self.first = self.all.first().copied();
+    }
+}
+
+/// Finds what covers an event, before the event itself changes anything.
+pub(crate) fn cover<S: Store>(ledger: &mut Ledger, writes: &Writes<'_, S>, event: &v1::Event, agent: &str) -> Result<Cover, StoreFault> {
+    if ledger.log.contained == 0 {
+        return Ok(Cover::default());
+    }
+    Lookup { sessions: &mut ledger.sessions, generation: ledger.generation, writes }.event(event, agent)
+}
+
+/// Finds what would cover an event that names nothing but `subject`. `sessions` must be a cache of this one state.
+pub(crate) fn cover_of_subject<S: Store>(
+    sessions: &mut Sessions,
+    writes: &Writes<'_, S>,
+    subject: &v1::Target,
+) -> Result<Cover, StoreFault> {
+    let mut event = v1::Event { tenant_id: subject.tenant_id.clone(), ..Default::default() };
+    let mut agent = "";
+    match subject.kind() {
+        TargetKind::Session => event.session = Some(v1::SessionRef { session_id: subject.id.clone(), ..Default::default() }),
+        TargetKind::AgentInstance => agent = subject.id.split_once('/').map_or("", |(agent, _)| agent),
+        TargetKind::Agent | TargetKind::Credential | TargetKind::Server | TargetKind::Tenant | TargetKind::Unspecified => {}
+    }
+    let mut cover = Lookup { sessions, generation: 0, writes }.event(&event, agent)?;
+    cover.add(cases(writes, subject)?);
+    Ok(cover)
+}
+
+/// Returns the containments that name a target itself.
+pub(super) fn cases<S: Store>(writes: &Writes<'_, S>, target: &v1::Target) -> Result<Vec<u64>, StoreFault> {
+    Ok(writes.read::<TargetRow>(Table::Contained, &target_key(target))?.map(|row| row.cases).unwrap_or_default())
+}
+
+struct Lookup<'a, 'w, S> {
+    sessions: &'a mut Sessions,
+    /// Results that a session has cached under another generation are stale.
+    generation: u64,
+    writes: &'a Writes<'w, S>,
+}
+
+impl<S: Store> Lookup<'_, '_, S> {
+    fn event(mut self, event: &v1::Event, agent: &str) -> Result<Cover, StoreFault> {
+        let mut cover = Cover::default();
+        for target in event_targets(event, agent) {
+            cover.add(cases(self.writes, &target)?);
+        }
+        let Some(claim) = Claim::of(event) else { return Ok(cover) };
+        let sessions = above(self.sessions, self.writes, claim)?;
+        cover.is_too_wide = sessions.len() > SESSIONS_ABOVE_MAX;
+        for id in &sessions {
+            self.session(claim.tenant, id, &mut cover)?;
+        }
+        Ok(Cover { sessions, ..cover })
+    }
+
+    /// Adds the containments of one session, of its agent, and of the credentials and instances that it was seen with.
+    fn session(&mut self, tenant: &str, id: &str, cover: &mut Cover) -> Result<(), StoreFault> {
+        let writes = self.writes;
+        let cases_of = |kind, id: &str| if id.is_empty() { Ok(Vec::new()) } else { cases(writes, &target(kind, tenant, id)) };
+        let own = cases_of(TargetKind::Session, id)?;
+        cover.of_sessions.extend(&own);
+        cover.add(own);
+        let Some(session) = self.sessions.find(writes, &key::scoped(tenant, id))? else { return Ok(()) };
+        cover.add(cases_of(TargetKind::Agent, session.agent())?);
+        let shared = match session.shared(self.generation) {
+            Some(known) => known,
+            None => {
+                let mut found = Vec::new();
+                for (kind, shared) in session.uses() {
+                    found.extend(cases_of(kind, shared)?);
+                }
+                session.keep_shared(self.generation, found.clone());
+                found
+            }
+        };
+        cover.add(shared);
+        Ok(())
+    }
+}
