@@ -51,6 +51,22 @@ impl Finding {
     }
 }
 
+/// How far something that the relay took has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Durability {
+    OnDisk,
+    InLog,
+}
+
+impl Durability {
+    pub(crate) const fn status(self) -> StatusCode {
+        match self {
+            Self::OnDisk => StatusCode::ACCEPTED,
+            Self::InLog => StatusCode::OK,
+        }
+    }
+}
+
 /// Why a request came to nothing, for programs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -70,6 +86,7 @@ pub(crate) enum Word {
     LedgerAway,
     IssuerAway,
     JournalFull,
+    StaleDirectory,
 }
 
 impl Word {
@@ -82,7 +99,7 @@ impl Word {
             Self::NotFound | Self::UnknownId => StatusCode::NOT_FOUND,
             Self::IdReused | Self::AlreadyReported | Self::NotAllowed => StatusCode::CONFLICT,
             Self::Rejected => StatusCode::UNPROCESSABLE_ENTITY,
-            Self::LedgerAway | Self::IssuerAway => StatusCode::SERVICE_UNAVAILABLE,
+            Self::LedgerAway | Self::IssuerAway | Self::StaleDirectory => StatusCode::SERVICE_UNAVAILABLE,
             Self::JournalFull => StatusCode::INSUFFICIENT_STORAGE,
         }
     }
@@ -112,6 +129,10 @@ impl Problem {
 
     pub(crate) fn invalid(field: impl Into<String>, message: impl Into<String>) -> Self {
         Self { field: Some(field.into()), ..Self::new(Word::Invalid, message) }
+    }
+
+    pub(crate) fn too_large(field: impl Into<String>, message: impl Into<String>) -> Self {
+        Self { field: Some(field.into()), ..Self::new(Word::TooLarge, message) }
     }
 
     pub(crate) fn not_yours(field: &str, message: String) -> Self {

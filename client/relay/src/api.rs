@@ -1,10 +1,6 @@
 //! The routes, and what guards them.
 
-use std::{
-    convert::Infallible,
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::{collections::HashMap, convert::Infallible, sync::Arc, time::Duration};
 
 use axum::{
     Extension, Router,
@@ -16,21 +12,22 @@ use axum::{
 };
 use futures::{Stream, StreamExt as _, stream};
 use proofline_proto::v1;
+use prost::Message as _;
 use serde::Deserialize;
 use serde_json::json;
 
 use crate::{
     Relay,
-    answer::{Problem, Word, response as answer},
+    answer::{Durability, Problem, Word, response as answer},
     caller::{Caller, Origin},
-    event::{Prepared, happened, request_id},
+    containment::watch,
+    event::{fingerprint, happened, now_s, request_id},
     hooks, mcp,
     metrics::OPEN_METRICS,
     otlp,
+    records::Write,
     request::{self, Happened, Outcome, Question, read},
     serve::Hosts,
-    spool::Health,
-    stopped::watch,
     tenant::Tenant,
 };
 
@@ -176,8 +173,8 @@ async fn report(
     let reporting = async {
         let (caller, tenant) = relay.caller(&headers, origin)?;
         let outcome: Outcome = read(&body)?;
-        tenant.report(&id, &caller, outcome, wait == 1).await?;
-        Ok(answer(if wait == 1 { StatusCode::OK } else { StatusCode::ACCEPTED }, &json!({ "id": id })))
+        let stored = tenant.report(&id, &caller, outcome, wait == 1).await?;
+        Ok(answer(stored.status(), &json!({ "id": id })))
     };
     reporting.await.unwrap_or_else(Problem::plain)
 }
@@ -202,8 +199,8 @@ async fn record(
         if !(1..=EVENTS_MAX).contains(&events.len()) {
             return Err(Problem::invalid("events", format!("1 to {EVENTS_MAX}")));
         }
-        let ids = tenant.happened(&events, &caller, wait == 1).await?;
-        Ok(answer(if wait == 1 { StatusCode::OK } else { StatusCode::ACCEPTED }, &json!({ "ids": ids })))
+        let (ids, stored) = tenant.happened(&events, &caller, wait == 1).await?;
+        Ok(answer(stored.status(), &json!({ "ids": ids })))
     };
     recording.await.unwrap_or_else(Problem::plain)
 }
@@ -218,37 +215,63 @@ fn lines(body: &[u8]) -> Result<Vec<Happened>, Problem> {
 
 impl Tenant {
     /// Records events, all or none. What has a known id is not recorded again.
-    pub(crate) async fn happened(&self, events: &[Happened], caller: &Caller, wait: bool) -> Result<Vec<String>, Problem> {
-        let (mut ids, mut new, mut remembered) = (Vec::new(), Vec::<Prepared>::new(), Vec::new());
+    pub(crate) async fn happened(&self, events: &[Happened], caller: &Caller, wait: bool) -> Result<(Vec<String>, Durability), Problem> {
+        let (mut ids, mut new, mut writes, mut bytes) = (Vec::new(), Vec::new(), Vec::new(), 0);
+        let mut of_request = HashMap::new();
         for (place, of) in events.iter().enumerate() {
             let at = |problem: Problem| Problem { message: format!("event {place}: {}", problem.message), ..problem };
             let id = request::id(of.id.as_deref()).map_err(at)?;
             let (event, prepared) = happened(of, &id, caller, &self.config).map_err(at)?;
-            let key = format!("event:{}", request_id(caller, &id));
-            let fingerprint = crate::event::fingerprint(&event).to_vec();
-            let known = if of.id.is_some() { self.records.remembered(&key).ok().flatten() } else { None };
+            self.check_payload_quota(&event).map_err(at)?;
+            let (key, fingerprint) = (format!("event:{}", request_id(caller, &id)), fingerprint(&event).to_vec());
+            let known = match of_request.insert(key.clone(), fingerprint.clone()) {
+                None if of.id.is_some() => self.records.remembered(&key)?,
+                earlier => earlier,
+            };
             match known {
                 Some(known) if known == fingerprint => {}
                 Some(_) => return Err(at(Problem::reused(&id))),
                 None => {
-                    new.push(prepared);
-                    remembered.extend(of.id.is_some().then_some((key, fingerprint)));
+                    let row = prepared.encode_to_vec();
+                    bytes += row.len();
+                    // A retry may overtake its first attempt, so the writer looks at the id again.
+                    writes.push(if of.id.is_some() {
+                        Write::EventOnce { event: row, key, fingerprint, at_s: now_s() }
+                    } else {
+                        Write::Event(row)
+                    });
+                    new.push(event);
                 }
             }
             ids.push(id);
         }
         if !new.is_empty() {
-            self.record(&new, remembered).await?;
+            self.check_intake(bytes)?;
+            self.records.write(writes).await?;
+            self.note_queued(&new);
         }
-        if wait {
-            for (place, (of, id)) in events.iter().zip(&ids).enumerate() {
-                self.progress.passed(&of.session).await;
-                if let Some(problem) = self.progress.rejected(&request_id(caller, id)) {
-                    return Err(Problem { message: format!("event {place}: {}", problem.message), ..problem });
-                }
+        let newest = *self.records.newest().borrow();
+        if !wait || !self.progress.reached(newest).await {
+            return Ok((ids, Durability::OnDisk));
+        }
+        for (place, id) in ids.iter().enumerate() {
+            if let Some(problem) = self.progress.rejected(&request_id(caller, id)) {
+                return Err(Problem { message: format!("event {place}: {}", problem.message), ..problem });
             }
         }
-        Ok(ids)
+        Ok((ids, Durability::InLog))
+    }
+
+    /// The ledger would never take an event whose payloads exceed the quota of a whole hour.
+    fn check_payload_quota(&self, event: &v1::Event) -> Result<(), Problem> {
+        let bytes: u64 = event.payloads.iter().map(|payload| payload.size_bytes).sum();
+        match self.progress.payload_quota() {
+            Some(quota) if bytes > quota => Err(Problem::too_large(
+                "payloads",
+                format!("the payloads have {bytes} bytes, and the collector's quota is {quota} an hour"),
+            )),
+            _ => Ok(()),
+        }
     }
 }
 
@@ -320,23 +343,7 @@ async fn metrics(State(relay): Shared) -> Response<Body> {
 }
 
 async fn health(State(relay): Shared) -> Response<Body> {
-    let (mut waiting, mut unnamed, mut away) = (0, 0, None);
-    let mut is_full = false;
-    for tenant in relay.tenants.values() {
-        waiting += tenant.unsettled();
-        unnamed += tenant.telemetry.counts.unnamed.load(Ordering::Relaxed);
-        is_full |= tenant.records.is_full();
-        if let Health::Away(since) = tenant.progress.health() {
-            away = away.max(Some(since.elapsed().as_secs()));
-        }
-    }
-    let knows_stopped = relay.tenants.values().all(|tenant| tenant.stopped.is_known());
-    let status = if is_full { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::OK };
-    let mut said = json!({ "ledger": "ok", "waiting": waiting, "unnamed": unnamed, "knows_stopped": knows_stopped });
-    if let (Some(away_s), Some(said)) = (away, said.as_object_mut()) {
-        said.extend([("ledger".to_owned(), "away".into()), ("away_s".to_owned(), away_s.into())]);
-    }
-    answer(status, &said)
+    relay.health()
 }
 
 #[cfg(test)]

@@ -8,11 +8,14 @@ mod phrase;
 mod remembered;
 
 use std::{
-    sync::{Arc, PoisonError},
+    slice,
+    sync::{Arc, PoisonError, atomic::Ordering},
     time::Duration,
 };
 
-use proofline_client::{CallError, Permit, Proposal, ProposeError, Proposed};
+use proofline_client::{
+    AppendError, CallError, Decided, EVENT_BYTES_MAX, Permit, Proposal, ProposeError, Proposed, exceeded_limit, truncate_event,
+};
 use proofline_proto::v1::{self, ApprovalState, event::Body};
 use proofline_tools::{Call, Pseudonyms, Reading};
 use prost::Message as _;
@@ -21,13 +24,15 @@ use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use self::remembered::Remembered;
+pub(crate) use self::remembered::stored_outcome;
 use crate::{
-    answer::{Answer, Problem, Word},
+    answer::{Answer, Durability, Problem, Word},
     caller::Caller,
-    event::{Asked, Prepared, fingerprint, now_ns, question, request_id},
+    event::{Asked, fingerprint, now_ns, now_s, question, request_id},
+    fault::Fault,
     questions::{Leave, Open, Pending, Run, Stage, Waits},
+    records::Write,
     request::{self, Outcome, Question},
-    spool::Health,
     tenant::Tenant,
 };
 
@@ -121,17 +126,31 @@ impl Tenant {
     /// Asks once, behind everything that happened before in the session.
     async fn propose(self: &Arc<Self>, of: Pending, until: Instant) -> Result<Stage, Problem> {
         let session = of.event.session.as_ref().map_or("", |it| it.session_id.as_str());
-        if !self.is_worth_a_try() || timeout_at(until, self.progress.passed(session)).await.is_err() {
+        // A call whose outcome could not be recorded must not run.
+        self.check_recording()?;
+        if !self.is_worth_a_try() || timeout_at(until, self.progress.passed(session)).await != Ok(true) {
             return self.unasked(of).await;
         }
         let proposal = self.proposal(&of, until.saturating_duration_since(Instant::now()))?;
         let proposed = self.proposer.propose(&proposal).await;
-        self.progress.heard(!matches!(&proposed, Err(error) if error.is_retryable()));
+        match &proposed {
+            Ok(proposed) => {
+                self.progress.note_reachable();
+                self.progress.note_entry(decided(proposed).index);
+                if decided(proposed).receipt.findings.iter().any(|finding| finding.containment_id != 0) {
+                    self.containments.observe_denial(session);
+                }
+            }
+            Err(error) if error.is_retryable() => self.progress.note_unreachable(),
+            Err(_) => {}
+        }
+        self.observe(slice::from_ref(&of.event));
         match proposed {
             Ok(Proposed::Allowed(permit)) => {
                 let answer = phrase::allowed(&of.id, permit.decided());
                 let record = Remembered::new(of.fingerprint, answer.clone());
-                self.records.remember_soon(of.key, record.encode(), now_s()).await;
+                // After a crash the lane's journal has it too.
+                self.records.write_soon(vec![record.write(of.key)]).await;
                 Ok(Stage::Runs(answer, self.run(Leave::Permit(permit), of.call)))
             }
             Ok(Proposed::Denied(decided)) => {
@@ -149,9 +168,10 @@ impl Tenant {
             // Once the person has signed in, the same question gets another answer.
             Ok(Proposed::StepUpNeeded(decided)) => Ok(Stage::Again(phrase::step_up(&of.id, &decided, &self.config.sign_in))),
             Ok(Proposed::Rejected(decided)) => Err(Problem::rejected(decided.index, &decided.receipt)),
-            Err(ProposeError::Append(proofline_client::AppendError::EventTooLarge { bytes, .. })) => {
-                Err(Problem { error: Word::TooLarge, ..Problem::invalid("arguments", format!("the question has {bytes} bytes")) })
+            Err(ProposeError::Append(AppendError::EventTooLarge { bytes, .. })) => {
+                Err(Problem::too_large("arguments", format!("the event has {bytes} bytes, and the limit is {EVENT_BYTES_MAX}")))
             }
+            Err(ProposeError::Append(AppendError::Journal(error))) => Err(Fault::from(error).into()),
             Err(error) => {
                 tracing::warn!(%error, tenant = self.id, "a question has no verdict");
                 self.unasked(of).await
@@ -177,12 +197,16 @@ impl Tenant {
     async fn unasked(&self, of: Pending) -> Result<Stage, Problem> {
         let Some(Body::ActionIntent(intent)) = &of.event.body else { return Err(Problem::away("no question")) };
         let tool = intent.tool.as_ref().map_or("", |tool| tool.name.as_str());
-        let agent = of.event.attribution.as_ref().and_then(|by| by.agent.as_ref()).map_or("", |agent| agent.agent_id.as_str());
-        let session = of.event.session.clone().unwrap_or_default();
-        let is_let_through = self.config.when_away.iter().any(|pattern| fits(pattern, tool));
-        if !is_let_through || !self.stopped.lets_through(&session, agent) {
-            return Err(Problem::away("no verdict in time: do not run the call"));
+        if !self.config.when_away.iter().any(|pattern| fits(pattern, tool)) {
+            let cause = self.progress.fault().map_or_else(String::new, |fault| format!(" ({fault})"));
+            return Err(Problem::away(format!("no verdict in time: do not run the call{cause}")));
         }
+        if !self.containments.rules_out(&of.event) {
+            return Err(Problem::away(
+                "no verdict in time, and the relay cannot rule out that the session is contained: do not run the call",
+            ));
+        }
+        self.check_intake(2 * of.event.encoded_len())?;
         let intent = event_of(&of.event, |_| of.event.body.clone());
         let decision = event_of(&of.event, |_| {
             Some(Body::PolicyDecision(v1::PolicyDecision {
@@ -195,25 +219,8 @@ impl Tenant {
         });
         let answer = phrase::unavailable(&of.id);
         let record = Remembered::new(of.fingerprint, answer.clone());
-        self.take(&[intent.clone(), decision], vec![(of.key, record.encode())]).await?;
+        self.enqueue(&[intent.clone(), decision], vec![record.write(of.key)]).await?;
         Ok(Stage::Runs(answer, self.run(Leave::Unasked(Box::new(intent)), of.call)))
-    }
-
-    /// Takes events of the relay's own.
-    async fn take(&self, events: &[v1::Event], remembered: Vec<(String, Vec<u8>)>) -> Result<(), Problem> {
-        let prepare = |event: &v1::Event| Prepared {
-            event: event.encode_to_vec().into(),
-            contents: Vec::new(),
-            session: event.session.as_ref().map_or_else(String::new, |it| it.session_id.clone()),
-        };
-        self.record(&events.iter().map(prepare).collect::<Vec<_>>(), remembered).await
-    }
-
-    /// Puts events on the disk, from where they go to the ledger.
-    pub(crate) async fn record(&self, events: &[Prepared], remembered: Vec<(String, Vec<u8>)>) -> Result<(), Problem> {
-        self.records.take(events, remembered, now_s()).await?;
-        self.progress.note(events, *self.records.newest().borrow());
-        Ok(())
     }
 
     /// Waits until somebody has answered what an entry asks.
@@ -236,8 +243,7 @@ impl Tenant {
 
     /// Once callers do not wait for the ledger any more, one at a time still tries it.
     fn is_worth_a_try(&self) -> bool {
-        let Health::Away(since) = self.progress.health() else { return true };
-        if since.elapsed() < PATIENCE {
+        if self.progress.unreachable_for().is_none_or(|away| away < PATIENCE) {
             return true;
         }
         let mut tried = self.questions.tried.lock().unwrap_or_else(PoisonError::into_inner);
@@ -248,39 +254,46 @@ impl Tenant {
         is_due
     }
 
-    /// Says what came of a call. On return: that is on the disk, and with `wait` in the log.
-    pub(crate) async fn report(self: &Arc<Self>, id: &str, caller: &Caller, of: Outcome, wait: bool) -> Result<(), Problem> {
+    /// Says what came of a call. On return: that is on the disk. With `wait` it tries once to get it into the log.
+    ///
+    /// An outcome is taken even if the queue is full or the disk is down to its reserve, which is kept for this.
+    pub(crate) async fn report(self: &Arc<Self>, id: &str, caller: &Caller, of: Outcome, wait: bool) -> Result<Durability, Problem> {
         let key = request_id(caller, id);
         let digest = remembered::digest(&of);
         let open = match self.known(&key, None)? {
             Known::Open(open) => open,
-            Known::Over(remembered) => return remembered.judge_outcome(&digest),
+            Known::Over(remembered) => return remembered.judge_outcome(&digest).map(|()| Durability::OnDisk),
             Known::Nothing => return Err(Problem::unknown_id(id)),
         };
         let mut stage = Arc::clone(&open.stage).lock_owned().await;
         let Stage::Runs(answer, run) = &*stage else {
+            // A retry may have waited for its first attempt.
+            if let Some(remembered) = Remembered::read(&self.records, &key)?.filter(|it| it.answer.go) {
+                return remembered.judge_outcome(&digest).map(|()| Durability::OnDisk);
+            }
             return Err(Problem::new(Word::NotAllowed, "the call was not allowed, so it cannot have an outcome"));
         };
         let (answer, outcome) = (answer.clone(), self.outcome(&of, run.call.as_ref()));
         let record = Remembered { outcome: Some((digest, outcome.encode_to_vec())), ..Remembered::new(open.fingerprint, answer.clone()) };
         if let Leave::Unasked(intent) = &run.leave {
             let happened = event_of(intent, |id| Some(Body::ActionOutcome(v1::ActionOutcome { intent_event_id: id, ..outcome })));
-            self.take(&[happened], vec![(key.clone(), record.encode())]).await?;
+            self.enqueue(&[happened], vec![record.write(key.clone())]).await?;
             *stage = Stage::Over(answer);
             self.forget(&key);
-            return Ok(());
+            return Ok(Durability::OnDisk);
         }
         self.records.remember(key.clone(), record.encode(), now_s()).await?;
+        self.forget(&key);
         if let Stage::Runs(_, run) = std::mem::replace(&mut *stage, Stage::Over(answer))
             && let Leave::Permit(permit) = run.leave
         {
+            // After a failure the lane keeps trying.
             let reporting = tokio::spawn(permit.report(outcome));
-            if wait {
-                drop(reporting.await);
+            if wait && matches!(reporting.await, Ok(Ok(()))) {
+                return Ok(Durability::InLog);
             }
         }
-        self.forget(&key);
-        Ok(())
+        Ok(Durability::OnDisk)
     }
 
     fn outcome(&self, of: &Outcome, call: Option<&(String, String, Value)>) -> v1::ActionOutcome {
@@ -290,7 +303,7 @@ impl Tenant {
             Reading::new(&self.tools, "", &issuer).happen(&Call { server, tool, arguments }, of.result.as_ref())
         });
         let shown = shown.unwrap_or_default();
-        v1::ActionOutcome {
+        let outcome = v1::ActionOutcome {
             status: status.into(),
             error_type: of.error_type.clone(),
             records: of.records.max(shown.records),
@@ -300,24 +313,30 @@ impl Tenant {
             accesses: shown.accesses,
             amount_minor: of.amount_minor.max(shown.amount_minor),
             ..Default::default()
-        }
+        };
+        // Truncated before it is stored. The lane does so again if session and attribution take it over the limit.
+        let event = v1::Event { body: Some(Body::ActionOutcome(outcome.clone())), ..Default::default() };
+        let Some(limit) = exceeded_limit(&event) else { return outcome };
+        tracing::warn!(tenant = self.id, "an outcome is recorded truncated: {limit}");
+        self.progress.counters.cut.fetch_add(1, Ordering::Relaxed);
+        if let Some(Body::ActionOutcome(truncated)) = truncate_event(event).body { truncated } else { outcome }
     }
 
     /// Goes on with calls that were allowed when the relay ended.
-    pub(crate) fn resume(self: &Arc<Self>, left: Vec<(v1::Event, Permit)>) {
+    pub(crate) fn resume(self: &Arc<Self>, left: Vec<(v1::Event, Permit)>) -> anyhow::Result<()> {
         for (event, permit) in left {
-            let key = event.correlation.as_ref().map_or_else(String::new, |it| it.request_id.clone());
-            let remembered = self.records.remembered(&key).ok().flatten().and_then(|record| Remembered::decode(&record));
-            if let Some((_, outcome)) = remembered.as_ref().and_then(|it| it.outcome.as_ref()) {
-                let outcome = v1::ActionOutcome::decode(outcome.as_slice()).unwrap_or_default();
+            if let Some(outcome) = stored_outcome(&self.records, &event)? {
                 tokio::spawn(permit.report(outcome));
                 continue;
             }
+            let key = event.correlation.as_ref().map_or_else(String::new, |it| it.request_id.clone());
+            let remembered = Remembered::read(&self.records, &key)?;
             let id = key.split_once('/').map_or("", |(_, id)| id);
             let answer = remembered.map_or_else(|| phrase::allowed(id, permit.decided()), |it| it.answer);
             let run = self.run(Leave::Permit(permit), None);
             self.begin(&key, fingerprint(&event), Stage::Runs(answer, run));
         }
+        Ok(())
     }
 
     /// Reports UNKNOWN where nobody says what came of a call, and lets go of what is old.
@@ -340,18 +359,26 @@ impl Tenant {
                 }
                 let unknown = v1::ActionOutcome { status: v1::OutcomeStatus::Unknown.into(), ..Default::default() };
                 let Some(answer) = stage.answer().ok() else { continue };
-                let Stage::Runs(_, run) = std::mem::replace(&mut *stage, Stage::Over(answer)) else { continue };
-                match run.leave {
-                    Leave::Permit(permit) => drop(tokio::spawn(permit.report(unknown))),
-                    Leave::Unasked(intent) => {
-                        let outcome = |id| Some(Body::ActionOutcome(v1::ActionOutcome { intent_event_id: id, ..unknown }));
-                        // With a full journal nobody hears of it: the intent stays without an outcome.
-                        let _ = self.take(&[event_of(&intent, outcome)], Vec::new()).await;
+                if let Stage::Runs(_, run) = &*stage
+                    && let Leave::Unasked(intent) = &run.leave
+                {
+                    let outcome = |id| Some(Body::ActionOutcome(v1::ActionOutcome { intent_event_id: id, ..unknown.clone() }));
+                    if self.enqueue(&[event_of(intent, outcome)], Vec::new()).await.is_err() {
+                        // The next tick tries again.
+                        continue;
                     }
+                }
+                if let Stage::Runs(_, run) = std::mem::replace(&mut *stage, Stage::Over(answer))
+                    && let Leave::Permit(permit) = run.leave
+                {
+                    tokio::spawn(permit.report(unknown));
                 }
                 self.forget(&key);
             }
-            self.records.forget(now_s().saturating_sub(self.config.ids_kept_s)).await;
+            // Until its lane can be opened, a stored answer is the only durable copy of an outcome.
+            let is_delivering = *self.is_admitted.borrow() && self.progress.fault().is_none() && self.progress.unreachable_for().is_none();
+            let forget = is_delivering.then(|| Write::Forget(now_s().saturating_sub(self.config.ids_kept_s)));
+            self.records.write_soon(forget.into_iter().collect()).await;
         }
     }
 
@@ -360,8 +387,7 @@ impl Tenant {
         if let Some(open) = self.questions.open.lock().unwrap_or_else(PoisonError::into_inner).get(key) {
             return Ok(Known::Open(Arc::clone(open)));
         }
-        let record = self.records.remembered(key).map_err(|error| Problem::away(format!("the relay cannot read its disk: {error}")))?;
-        let Some(remembered) = record.and_then(|record| Remembered::decode(&record)) else { return Ok(Known::Nothing) };
+        let Some(remembered) = Remembered::read(&self.records, key)? else { return Ok(Known::Nothing) };
         if fingerprint.is_some_and(|fingerprint| remembered.fingerprint != fingerprint) {
             return Err(Problem::reused(key.split_once('/').map_or(key, |(_, id)| id)));
         }
@@ -413,6 +439,11 @@ fn fits(pattern: &str, tool: &str) -> bool {
     pattern.strip_suffix('*').map_or(pattern == tool, |beginning| tool.starts_with(beginning))
 }
 
-fn now_s() -> u64 {
-    now_ns() / 1_000_000_000
+fn decided(proposed: &Proposed<Permit>) -> &Decided {
+    match proposed {
+        Proposed::Allowed(permit) => permit.decided(),
+        Proposed::Denied(decided) | Proposed::ApprovalNeeded(decided) | Proposed::StepUpNeeded(decided) | Proposed::Rejected(decided) => {
+            decided
+        }
+    }
 }

@@ -1,13 +1,10 @@
 //! Content that events commit to, and that the ledger keeps outside of the log.
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
-use proofline_client::commit_to;
+use proofline_client::{CallError, Client, commit_to};
 use proofline_proto::v1;
 
-use crate::{
-    answer::{Problem, Word},
-    request::Payload,
-};
+use crate::{answer::Problem, request::Payload};
 
 const CONTENT_BYTES_MAX: usize = 1 << 20;
 const PAYLOADS_MAX: usize = 16;
@@ -33,7 +30,7 @@ pub(crate) fn commit(payloads: &[Payload]) -> Result<(Vec<v1::Commitment>, Vec<C
         let (content, media_type) = read(payload)?;
         if content.len() > CONTENT_BYTES_MAX {
             let message = format!("{:?} has {} bytes, and the limit is {CONTENT_BYTES_MAX}", payload.name, content.len());
-            return Err(Problem { error: Word::TooLarge, ..Problem::invalid("payloads", message) });
+            return Err(Problem::too_large("payloads", message));
         }
         let mut salt = [0; 32];
         getrandom::fill(&mut salt).map_err(|error| Problem::away(format!("the system has no random numbers: {error}")))?;
@@ -43,6 +40,21 @@ pub(crate) fn commit(payloads: &[Payload]) -> Result<(Vec<v1::Commitment>, Vec<C
         committed.0.push(commitment);
     }
     Ok(committed)
+}
+
+/// Hands the contents of the event in entry `index` to the ledger. Repeating it is harmless.
+///
+/// # Errors
+/// When a retry may help. A content that the ledger refuses for good, as after an erasure, is logged and dropped.
+pub(crate) async fn upload(client: &Client, collector_id: &str, index: u64, contents: &[Content]) -> Result<(), CallError> {
+    for Content { digest, salt, content } in contents.iter().cloned() {
+        match client.put_payload(v1::PutPayloadRequest { collector_id: collector_id.to_owned(), index, digest, salt, content }).await {
+            Ok(_) => {}
+            Err(error) if error.is_retryable() => return Err(error),
+            Err(error) => tracing::warn!(%error, index, "the ledger does not store a payload"),
+        }
+    }
+    Ok(())
 }
 
 fn read(payload: &Payload) -> Result<(Vec<u8>, &'static str), Problem> {

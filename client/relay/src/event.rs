@@ -2,6 +2,7 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use proofline_client::{ExceededLimit, exceeded_limit};
 use proofline_ledger::misformed;
 use proofline_proto::v1::{self, event::Body};
 use proofline_tools::{Call, Pseudonyms, Reading, ToolMap};
@@ -10,7 +11,7 @@ use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
 use crate::{
-    answer::Problem,
+    answer::{Problem, Word},
     caller::Caller,
     config::TenantConfig,
     content::{Content, commit},
@@ -29,6 +30,14 @@ pub(crate) struct Prepared {
     pub(crate) contents: Vec<Content>,
     #[prost(string, tag = "3")]
     pub(crate) session: String,
+}
+
+impl Prepared {
+    /// An event without payloads.
+    pub(crate) fn new(event: &v1::Event) -> Self {
+        let session = event.session.as_ref().map_or_else(String::new, |it| it.session_id.clone());
+        Self { event: event.encode_to_vec().into(), contents: Vec::new(), session }
+    }
 }
 
 /// The intent of a question, and the exact text of its arguments.
@@ -116,8 +125,14 @@ pub(crate) fn happened(of: &Happened, id: &str, caller: &Caller, tenant: &Tenant
         payloads,
         body: Some(body),
     };
-    check(&event)?;
-    Ok((event.clone(), Prepared { event: event.encode_to_vec().into(), contents, session: of.session.clone() }))
+    // These repeat what a tool or a server sent, which must not be able to hide by padding. They are truncated on delivery.
+    if matches!(event.body, Some(Body::ActionOutcome(_) | Body::ToolDefined(_) | Body::McpConnected(_))) {
+        check_form(&event)?;
+    } else {
+        check(&event)?;
+    }
+    let prepared = Prepared { contents, ..Prepared::new(&event) };
+    Ok((event, prepared))
 }
 
 fn session(id: &str, parent: &str) -> v1::SessionRef {
@@ -136,8 +151,21 @@ pub(crate) fn now_ns() -> u64 {
     u64::try_from(now.as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// The ledger would record it as rejected, for ever.
-fn check(event: &v1::Event) -> Result<(), Problem> {
+pub(crate) fn now_s() -> u64 {
+    now_ns() / 1_000_000_000
+}
+
+/// Refuses an event that the ledger would reject for its form or its size.
+pub(crate) fn check(event: &v1::Event) -> Result<(), Problem> {
+    check_form(event)?;
+    match exceeded_limit(event) {
+        None => Ok(()),
+        Some(ref limit @ ExceededLimit::Values { ref field, .. }) => Err(Problem::too_large(field, limit.to_string())),
+        Some(limit) => Err(Problem::new(Word::TooLarge, format!("{limit}: send long content as a payload"))),
+    }
+}
+
+fn check_form(event: &v1::Event) -> Result<(), Problem> {
     let named = v1::Event { event_id: vec![0; 16], ..event.clone() };
     match misformed(&named) {
         None => Ok(()),

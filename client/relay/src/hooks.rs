@@ -176,7 +176,7 @@ async fn after(agent: CodingAgent, call: Heard, caller: &Caller, tenant: &Arc<Te
         amount_minor: 0,
         result: Some(call.tool_response).filter(|it| !it.is_null()),
     };
-    tenant.report(&id, caller, outcome, false).await
+    tenant.report(&id, caller, outcome, false).await.map(drop)
 }
 
 /// Tells the model, and the person who reads along, why a call does not run and what helps.

@@ -14,34 +14,45 @@ mod api;
 mod asking;
 mod caller;
 mod config;
+mod containment;
 mod content;
+mod directory;
 mod event;
+mod fault;
+mod forwarder;
+mod health;
 mod hooks;
 mod identity;
 mod mcp;
 mod metrics;
 mod otlp;
+mod progress;
 mod questions;
 mod records;
+mod recovery;
 mod remote;
 mod request;
 mod serve;
 mod sign_in;
-mod spool;
-mod stopped;
+mod staleness;
 mod telemetry;
 mod tenant;
 mod watching;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
+use futures::future::join_all;
 use tokio_util::sync::CancellationToken;
 
 pub use config::{Config, ConfigError};
 pub use hooks::{CodingAgent, HookArguments, SetupArguments, hook, setup};
 pub use mcp::{McpArguments, mcp};
+pub use recovery::recover;
 use tenant::Tenant;
+
+/// How long the start waits to hear whether the data directory is current. Without an answer the relay serves, and finds out later.
+const ADMISSION_WITHIN: Duration = Duration::from_secs(2);
 
 /// What all requests are answered from.
 struct Relay {
@@ -51,20 +62,21 @@ struct Relay {
     mcp: mcp::Servers,
 }
 
-/// Runs the relay until it is told to stop, or until another process takes its lanes over.
+/// Runs the relay until it is told to stop, or until its data directory turns out to be stale.
 ///
 /// # Errors
-/// When a listener, a journal or a key cannot be used, and when another process uses a registration of this relay.
+/// When a listener, a journal or a key cannot be used, and when another relay has written under a registration of this one.
 pub async fn run(config: Config, stop: CancellationToken) -> Result<()> {
     let mut tenants = BTreeMap::new();
     for of in &config.tenants {
-        tenants.insert(of.id.clone(), Tenant::open(of, &config.data_dir, &stop)?);
+        tenants.insert(of.id.clone(), Tenant::open(of, &config.data_dir, &stop).with_context(|| format!("tenant {:?}", of.id))?);
     }
     let (identities, mcp) = (identity::Identities::new(&config.identities)?, mcp::Servers::new(&config.mcp_servers)?);
     let relay = Arc::new(Relay { callers: caller::Callers::new(&config.callers)?, tenants, identities, mcp });
-    let served = serve::run(&config.listen, api::routes(Arc::clone(&relay)), stop.clone()).await;
+    let admissions = relay.tenants.values().map(|tenant| tokio::time::timeout(ADMISSION_WITHIN, tenant.admission()));
+    let is_stale = join_all(admissions).await.contains(&Ok(false));
+    let mut ended = if is_stale { Ok(()) } else { serve::run(&config.listen, api::routes(Arc::clone(&relay)), stop.clone()).await };
     stop.cancel();
-    let mut ended = served;
     for tenant in relay.tenants.values() {
         ended = ended.and(tenant.close().await);
     }

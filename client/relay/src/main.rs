@@ -7,7 +7,7 @@ use std::{
 
 use anyhow::Result;
 use clap::{Parser, Subcommand};
-use proofline_relay::{Config, HookArguments, McpArguments, SetupArguments, hook, mcp, run, setup};
+use proofline_relay::{Config, HookArguments, McpArguments, SetupArguments, hook, mcp, recover, run, setup};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 use tracing_subscriber::EnvFilter;
@@ -35,6 +35,16 @@ enum Command {
         #[arg(long, value_name = "FILE", env = "PROOFLINE_RELAY_CONFIG", default_value = "/etc/proofline/relay.toml")]
         config: PathBuf,
     },
+    /// Take over with a data directory that is out of date, and keep only the events that the ledger lacks
+    ///
+    /// For a relay that was restored from a snapshot or a backup, and refuses to start. Stop every relay that uses the same registration
+    /// first: afterwards this directory is the current one. The ledger must be reachable.
+    #[command(after_help = "Example:\n  sudo -u proofline-relay proofline-relay recover --config /etc/proofline-relay/relay.toml")]
+    Recover {
+        /// Configuration file, see docs/RELAY.md
+        #[arg(long, value_name = "FILE", env = "PROOFLINE_RELAY_CONFIG", default_value = "/etc/proofline/relay.toml")]
+        config: PathBuf,
+    },
     /// Print the hook settings for a coding agent, and what they do not cover
     #[command(after_help = "Example:\n  proofline-relay setup codex --token-file dana.token >> ~/.codex/config.toml")]
     Setup(SetupArguments),
@@ -53,6 +63,7 @@ fn main() -> ExitCode {
     let ended = match Arguments::parse().command {
         Command::Run { config } => serve(&config).map(|()| ExitCode::SUCCESS),
         Command::Check { config } => check(&config).map(|()| ExitCode::SUCCESS),
+        Command::Recover { config } => take_over(&config).map(|()| ExitCode::SUCCESS),
         Command::Setup(of) => setup(&of).map(|()| ExitCode::SUCCESS),
         Command::Hook(of) => Ok(answer(&of)),
         Command::Mcp(of) => pass_on(of),
@@ -82,6 +93,12 @@ fn check(config: &Path) -> Result<()> {
     let config = Config::load(config)?;
     println!("{} tenants, {} callers, listening at {}", config.tenants.len(), config.callers.len(), config.listen.http);
     Ok(())
+}
+
+#[tokio::main]
+async fn take_over(config: &Path) -> Result<()> {
+    log();
+    recover(&Config::load(config)?).await
 }
 
 /// The agent waits for it: neither threads nor a log.

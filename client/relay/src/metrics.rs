@@ -1,4 +1,4 @@
-//! What the relay counts, in the OpenMetrics text format. Tenants are the only label: the configuration bounds their number.
+//! What the relay counts, in the OpenMetrics text format. The labels are tenants and causes, so their number is bounded.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -8,7 +8,7 @@ use prometheus_client::{
     registry::Registry,
 };
 
-use crate::{Relay, spool::Health};
+use crate::{Relay, fault::Cause};
 
 pub(crate) const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
@@ -27,18 +27,37 @@ impl Relay {
         let bytes = gauge("waiting_bytes", "Bytes on the disk that wait for the ledger");
         let unnamed = gauge("unnamed_calls", "Calls in telemetry that wait for the span that names their agent");
         let watched = gauge("watched_sessions", "Sessions that telemetry is watching");
+        let unchecked = gauge("unchecked_sessions", "Recent sessions for which containment cannot be ruled out without the ledger");
         let away = gauge("ledger_away_seconds", "Since when the ledger has not answered");
-        let metrics = Family::<[(&'static str, String); 1], Counter>::default();
-        registry.register("otlp_metrics_dropped", "Messages of metrics that were taken and dropped", metrics.clone());
+        let mut counter = |name: &str, help: &str| {
+            let family = Family::<[(&'static str, String); 1], Counter>::default();
+            registry.register(name, help, family.clone());
+            family
+        };
+        let metrics = counter("otlp_metrics_dropped", "Messages of metrics that were taken and dropped");
+        let cut = counter("cut_events", "Events that were truncated to fit the ledger's limits");
+        let rejected = counter("rejected_events", "Queued events that the ledger recorded as rejections");
+        let conflicts = counter("lane_conflicts", "Times that another process with the same registration opened the relay's lane");
+        let problems = Family::<[(&'static str, String); 2], Gauge>::default();
+        registry.register("problem", "1 while this cause keeps the relay from taking or delivering events", problems.clone());
         for tenant in self.tenants.values() {
             let of = [("tenant", tenant.id.clone())];
-            let away_s = if let Health::Away(since) = tenant.progress.health() { since.elapsed().as_secs() } else { 0 };
+            let away_s = tenant.progress.unreachable_for().map_or(0, |away| away.as_secs());
+            let (faults, counters) = (tenant.faults(), &tenant.progress.counters);
+            for cause in Cause::ALL {
+                let labels = [("tenant", tenant.id.clone()), ("cause", cause.name().to_owned())];
+                problems.get_or_create(&labels).set(faults.iter().any(|fault| fault.cause == cause).into());
+            }
+            for (family, counted) in [(&cut, &counters.cut), (&rejected, &counters.rejected), (&conflicts, &counters.lane_conflicts)] {
+                family.get_or_create(&of).inc_by(counted.load(Ordering::Relaxed));
+            }
             let counts = &tenant.telemetry.counts;
             let count = |of: &std::sync::atomic::AtomicUsize| of.load(Ordering::Relaxed) as u64;
-            waiting.get_or_create(&of).set(tenant.unsettled());
+            waiting.get_or_create(&of).set(tenant.records.waiting_events());
             bytes.get_or_create(&of).set(tenant.records.waiting_bytes());
             unnamed.get_or_create(&of).set(count(&counts.unnamed));
             watched.get_or_create(&of).set(count(&counts.watched));
+            unchecked.get_or_create(&of).set(tenant.containments.unchecked_sessions() as u64);
             away.get_or_create(&of).set(away_s);
             metrics.get_or_create(&of).inc_by(counts.metrics.load(Ordering::Relaxed));
         }

@@ -136,6 +136,7 @@ async fn take(relay: &Relay, signal: Signal, shown: Option<&str>, origin: Origin
     if signal == Signal::Metrics {
         return tenant.telemetry.hear_metrics(&caller, form, &body).await.map(|()| Refused::default());
     }
+    tenant.check_recording()?;
     tenant.telemetry.hear(&caller, form, body, &tenant.records).await
 }
 
@@ -160,7 +161,7 @@ fn refusal(problem: &Problem, form: Form) -> Response<Body> {
         Word::UnknownCaller => StatusCode::UNAUTHORIZED,
         Word::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
         // The only ones that an exporter sends again.
-        Word::JournalFull | Word::LedgerAway => StatusCode::SERVICE_UNAVAILABLE,
+        Word::JournalFull | Word::LedgerAway | Word::StaleDirectory => StatusCode::SERVICE_UNAVAILABLE,
         _ => StatusCode::BAD_REQUEST,
     };
     let said = match form {

@@ -13,7 +13,7 @@ use serde_json::json;
 use crate::{
     answer::{Problem, Word, response},
     caller::Caller,
-    event::{Prepared, correlation, now_ns, request_id},
+    event::{check, correlation, now_ns, request_id},
     identity::Identities,
     request::SignIn,
     tenant::Tenant,
@@ -55,9 +55,10 @@ impl Tenant {
             body: Some(Happening::StepUpCleared(signed_in.event)),
             ..Default::default()
         };
-        let prepared = Prepared { event: event.encode_to_vec().into(), contents: Vec::new(), session: session.clone() };
-        self.record(&[prepared], Vec::new()).await?;
-        let is_logged = tokio::time::timeout(LOGGED_WITHIN, self.progress.passed(&session)).await.is_ok();
+        check(&event)?;
+        self.check_intake(event.encoded_len())?;
+        self.enqueue(&[event], Vec::new()).await?;
+        let is_logged = tokio::time::timeout(LOGGED_WITHIN, self.progress.passed(&session)).await == Ok(true);
         match self.progress.rejected(&request_id(caller, &id.to_string())) {
             Some(problem) => Err(problem),
             None => Ok(response(StatusCode::ACCEPTED, &json!({ "id": id.to_string(), "logged": is_logged }))),

@@ -22,16 +22,16 @@ use proofline_traces::{
 };
 use prost::Message as _;
 use tokio::sync::mpsc;
-use tokio_util::sync::CancellationToken;
 
 use crate::{
     addresses::Addresses,
-    answer::{Problem, Word},
+    answer::Problem,
     caller::{Caller, has},
     config::{TenantConfig, tools},
-    event::{PROTOCOL, Prepared, now_ns},
+    event::{PROTOCOL, Prepared, now_s},
+    fault::Fault,
+    progress::Progress,
     records::{self, Records, Write},
-    spool::Progress,
     watching::{self, Kept, Said, Watching},
 };
 
@@ -127,7 +127,6 @@ pub(crate) struct Teller {
     config: TenantConfig,
     addresses: Addresses,
     records: Arc<Records>,
-    progress: Progress,
 }
 
 /// A caller whose telemetry is heard.
@@ -180,7 +179,7 @@ impl Heard {
 
 impl Telemetry {
     /// Goes on with what is on the disk.
-    pub(crate) fn open(config: &TenantConfig, directory: &Path, records: &Arc<Records>, progress: &Progress) -> Result<(Self, Teller)> {
+    pub(crate) fn open(config: &TenantConfig, directory: &Path, records: &Arc<Records>) -> Result<(Self, Teller)> {
         let (sender, arrived) = mpsc::channel(QUEUE);
         let counts = Arc::new(Counts::default());
         let mut teller = Teller {
@@ -191,7 +190,6 @@ impl Telemetry {
             config: config.clone(),
             addresses: Addresses::open(&directory.join("pseudonym.key"))?,
             records: Arc::clone(records),
-            progress: progress.clone(),
         };
         let records::Telemetry { documents, marks, watches } = records.telemetry()?;
         let next = documents.last().map_or(1, |(number, _)| number + 1);
@@ -244,9 +242,9 @@ impl Telemetry {
             self.note(caller, from, Told::Nothing).await;
             return Ok(refused);
         }
-        if records.is_full() {
-            return Err(Problem::new(Word::JournalFull, "too much telemetry waits for the ledger: try again later"));
-        }
+        records.check_disk(heard.body.len())?;
+        // One document may be larger than a small queue.
+        records.check_queue(1)?;
         let number = self.next.fetch_add(1, Ordering::Relaxed);
         records.write(vec![Write::Document(number, heard.encode_to_vec())]).await?;
         self.note(caller, from, Told::Spans(number, Heard { body: Bytes::new(), ..heard }, spans)).await;
@@ -254,22 +252,30 @@ impl Telemetry {
     }
 }
 
+/// Queues the events of all telemetry on the disk now, without waiting for further spans.
+pub(crate) async fn drain(config: &TenantConfig, directory: &Path, records: &Arc<Records>) -> Result<()> {
+    let (_, mut teller) = Telemetry::open(config, directory, records)?;
+    for (caller, speaker) in &mut teller.speakers {
+        let mut has_more = true;
+        while has_more {
+            let taken = speaker.live.take(&speaker.source, now_s(), Patience { others_s: 0, agent_s: 0, link_s: 0 }, true);
+            has_more = taken.has_more;
+            Batch::new(caller, taken, Vec::new(), Vec::new(), &teller.addresses).write(records).await?;
+        }
+    }
+    Ok(())
+}
+
 impl Teller {
-    /// Runs until it is stopped. The next start records what is left.
-    pub(crate) async fn run(mut self, stop: CancellationToken) {
+    /// Queues events as they become due, passes them to `queued`, and never returns. The next start records what is left.
+    pub(crate) async fn run(mut self, progress: Arc<Progress>, queued: impl Fn(&[v1::Event])) {
         let mut ticks = tokio::time::interval(LOOK_EVERY);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let telling = async {
-            loop {
-                tokio::select! {
-                    Some(arrived) = self.arrived.recv() => self.take(arrived),
-                    _ = ticks.tick() => if self.tell().await { ticks.reset_immediately() },
-                }
+        loop {
+            tokio::select! {
+                Some(arrived) = self.arrived.recv() => self.take(arrived),
+                _ = ticks.tick() => if self.tell(&progress, &queued).await { ticks.reset_immediately() },
             }
-        };
-        tokio::select! {
-            () = telling => (),
-            () = stop.cancelled() => (),
         }
     }
 
@@ -301,7 +307,7 @@ impl Teller {
     }
 
     /// Tells what is due, and returns whether there is more of it.
-    async fn tell(&mut self) -> bool {
+    async fn tell(&mut self, progress: &Progress, queued: &impl Fn(&[v1::Event])) -> bool {
         let patience = Patience { others_s: OTHERS_S.min(self.config.agent_within_s), agent_s: self.config.agent_within_s, link_s: LINK_S };
         // Half of the room is for events.
         let (now, is_tight) = (now_s(), self.records.is_half_full());
@@ -315,11 +321,16 @@ impl Teller {
             let taken = taken.unwrap_or_default();
             has_more |= taken.has_more;
             taken.events.iter().for_each(|it| watching.see(&it.event, it.instance, now));
-            let is_refused = |session: &str| self.progress.rejected(&watch_id(caller, session)).is_some();
+            let is_refused = |session: &str| progress.rejected(&watch_id(caller, session)).is_some();
             let (said, kept) = watching.tell(caller, now, self.config.silent_after_s, is_refused);
             watched += watching.len();
             let words = said.into_iter().map(|said| word(said, caller, &self.config)).collect();
-            write(caller, taken, words, kept, &self.addresses, &self.records, &self.progress).await;
+            let batch = Batch::new(caller, taken, words, kept, &self.addresses);
+            while let Err(fault) = batch.write(&self.records).await {
+                tracing::warn!(caller, "telemetry waits for the disk: {fault}");
+                tokio::time::sleep(PAUSE).await;
+            }
+            queued(&batch.events);
         }
         self.counts.unnamed.store(unnamed, Ordering::Relaxed);
         self.counts.watched.store(watched, Ordering::Relaxed);
@@ -348,30 +359,26 @@ fn word(of: Said, caller: &str, config: &TenantConfig) -> v1::Event {
     }
 }
 
-/// Hands events over, until the disk has them.
-async fn write(
-    caller: &str,
+/// Events of one caller's telemetry, with the notes that they were made.
+struct Batch<'a> {
+    caller: &'a str,
+    events: Vec<v1::Event>,
     taken: Taken,
-    words: Vec<v1::Event>,
     kept: Vec<Kept>,
-    addresses: &Addresses,
-    records: &Records,
-    progress: &Progress,
-) {
-    for trouble in &taken.troubles {
-        tracing::warn!(caller, span = trouble.span, "cannot record telemetry: {}", trouble.fault);
-    }
-    let mut events = Vec::with_capacity(taken.events.len());
-    for event in taken.events.into_iter().map(|it| it.event).chain(words) {
-        match addresses.hide(event) {
-            Ok(event) => {
-                let session = event.session.as_ref().map_or_else(String::new, |it| it.session_id.clone());
-                events.push(Prepared { event: event.encode_to_vec().into(), contents: Vec::new(), session });
-            }
-            Err(error) => tracing::warn!(caller, "cannot record telemetry: {error:#}"),
+}
+
+impl<'a> Batch<'a> {
+    fn new(caller: &'a str, mut taken: Taken, words: Vec<v1::Event>, kept: Vec<Kept>, addresses: &Addresses) -> Self {
+        for trouble in &taken.troubles {
+            tracing::warn!(caller, span = trouble.span, "cannot record telemetry: {}", trouble.fault);
         }
+        let events = std::mem::take(&mut taken.events).into_iter().map(|it| it.event).chain(words);
+        let hide = |event| addresses.hide(event).inspect_err(|error| tracing::warn!(caller, "cannot record telemetry: {error:#}")).ok();
+        Self { caller, events: events.filter_map(hide).collect(), taken, kept }
     }
-    let writes = || {
+
+    async fn write(&self, records: &Records) -> Result<(), Fault> {
+        let Self { caller, events, taken, kept } = self;
         let marks = taken.marks.iter().map(|mark| {
             let (key, value) = mark.to_bytes();
             Write::Mark(joined(caller, &key), value)
@@ -380,19 +387,12 @@ async fn write(
             let [from, to] = [0, u8::MAX].map(|fill| joined(caller, &[&trace.0[..], &[fill; 9]].concat()));
             Write::Unmark(from, to)
         };
-        let events = Write::Events(events.iter().map(prost::Message::encode_to_vec).collect());
+        let events = events.iter().map(|event| Write::event(&Prepared::new(event)));
         let done = taken.traces.iter().map(unmark).chain(taken.documents.iter().map(|number| Write::Told(*number)));
         let watches = kept.iter().map(|(key, value)| Write::Watch(joined(caller, key), value.clone()));
-        std::iter::once(events).chain(marks).chain(watches).chain(done).collect::<Vec<_>>()
-    };
-    if events.is_empty() && kept.is_empty() && taken.documents.is_empty() && taken.marks.is_empty() && taken.traces.is_empty() {
-        return;
+        let writes: Vec<_> = events.chain(marks).chain(watches).chain(done).collect();
+        if writes.is_empty() { Ok(()) } else { records.write(writes).await }
     }
-    while let Err(problem) = records.write(writes()).await {
-        tracing::warn!(caller, "telemetry waits for the disk: {}", problem.message);
-        tokio::time::sleep(PAUSE).await;
-    }
-    progress.note(&events, *records.newest().borrow());
 }
 
 /// Puts a caller in front of a key.
@@ -404,8 +404,4 @@ fn parted(key: &[u8]) -> Option<(&[u8], &[u8])> {
     let at = key.iter().position(|byte| *byte == 0)?;
     let (caller, rest) = key.split_at(at);
     Some((caller, rest.split_first()?.1))
-}
-
-fn now_s() -> u64 {
-    now_ns() / 1_000_000_000
 }

@@ -1,35 +1,37 @@
 //! One tenant: its registration, and everything that works for it.
 
 use std::{
-    fs,
-    os::unix::fs::DirBuilderExt as _,
-    path::{Path, PathBuf},
+    path::Path,
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
 
-use anyhow::{Context as _, Result, bail, ensure};
-use proofline_client::{Client, Collector, LaneName, LaneSigner, Profile, Proposer, RetryPolicy, read_key};
+use anyhow::{Context as _, Result};
+use proofline_client::{Client, Proposer};
 use proofline_proto::v1;
 use proofline_tools::ToolMap;
-use serde::Deserialize;
-use tokio::task::JoinHandle;
+use tokio::{sync::watch, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
     config::{TenantConfig, tools},
+    containment::Containments,
+    directory::TenantDirectory,
+    event::Prepared,
+    fault::{Cause, Fault},
+    forwarder::Forwarder,
     identity::IdentityTeam,
+    progress::Progress,
     questions::Questions,
-    records::Records,
-    spool::{Forwarder, Progress},
-    stopped::Stopped,
+    records::{Records, Write},
+    staleness::StalenessCheck,
     telemetry::Telemetry,
 };
 
 /// How long the end waits for what is under way.
 const CLOSED_WITHIN: Duration = Duration::from_secs(10);
-const MIB: u64 = 1 << 20;
-const OWNER_ONLY: u32 = 0o700;
+/// How long a relay that was taken over stays to say so: callers, health checks and one scrape of the metrics get the cause.
+const STALE_LINGERS: Duration = Duration::from_secs(15);
 
 /// A tenant that the relay serves.
 #[derive(Debug)]
@@ -42,83 +44,110 @@ pub(crate) struct Tenant {
     pub(crate) collector_id: String,
     pub(crate) proposer: Proposer,
     pub(crate) records: Arc<Records>,
-    pub(crate) progress: Progress,
-    pub(crate) stopped: Stopped,
+    pub(crate) progress: Arc<Progress>,
+    pub(crate) containments: Arc<Containments>,
     pub(crate) questions: Questions,
     pub(crate) identity_team: Option<IdentityTeam>,
     pub(crate) telemetry: Telemetry,
-    forwarding: Mutex<Option<JoinHandle<Result<()>>>>,
-}
-
-/// What a profile says of the collector whose it is.
-#[derive(Deserialize)]
-struct Own {
-    collector: Option<Named>,
-}
-
-#[derive(Deserialize)]
-struct Named {
-    id: String,
-    key: PathBuf,
-    tenant: Option<String>,
+    /// Whether the ledger has confirmed that the directory is current.
+    pub(crate) is_admitted: watch::Receiver<bool>,
+    forwarding: Mutex<Option<JoinHandle<Option<Fault>>>>,
 }
 
 impl Tenant {
-    /// Opens journals and lanes, and begins to send what is left. `stop` ends it, and is told when it has to end.
+    /// Opens the journals, and begins to send what is left. `stop` ends it, and is cancelled when it has to end.
     pub(crate) fn open(config: &TenantConfig, data_dir: &Path, stop: &CancellationToken) -> Result<Arc<Self>> {
-        let place = || format!("tenant {:?}", config.id);
-        let own = own(config).with_context(place)?;
-        let profile = Profile::load(&config.profile).with_context(place)?;
-        let client = Client::connect(&profile, RetryPolicy::default()).with_context(place)?;
-        let key = Arc::new(read_key(&own.key).with_context(place)?);
-        let signer = LaneSigner::new(LaneName { origin: profile.origin.clone(), collector_id: own.id.clone(), lane: 0 }, key);
-
-        let directory = data_dir.join(file_name(&config.id));
-        fs::DirBuilder::new().recursive(true).mode(OWNER_ONLY).create(&directory).with_context(|| directory.display().to_string())?;
-        let lanes = directory.join("lanes");
-        let collector = Collector::open(client.clone(), signer.clone(), &lanes.join("lane-0")).with_context(place)?;
-        let waiting_max = config.journal_max_mib.saturating_mul(MIB);
-        let records = Arc::new(Records::open(&directory.join("records.redb"), waiting_max, collector.read_to().position)?);
-        let (forwarder, progress) = Forwarder::new(collector, own.id.clone(), client.clone(), Arc::clone(&records));
-        let (proposer, left) = Proposer::resume(&client, &signer, &lanes, config.lanes).with_context(place)?;
-        let tools = tools(config).with_context(place)?;
-        let (telemetry, teller) = Telemetry::open(config, &directory, &records, &progress).with_context(place)?;
+        let directory = TenantDirectory::open(config, data_dir)?;
+        let collector = directory.open_lane(0)?;
+        let records = directory.open_records(&collector)?;
+        let staleness = StalenessCheck::prepare(&directory, &collector, &records)?;
+        let (client, signer) = (&directory.client, &directory.signer);
+        let forwarder = Forwarder::new(collector, client.clone(), Arc::clone(&records), staleness)?;
+        let (progress, is_admitted, containments) = (forwarder.progress(), forwarder.is_admitted(), Arc::default());
+        let (proposer, left) = Proposer::resume_once_granted(client, signer, &directory.lanes(), config.lanes, &is_admitted)?;
+        let (telemetry, teller) = Telemetry::open(config, &directory.path, &records)?;
 
         let tenant = Arc::new(Self {
             id: config.id.clone(),
             vantage: config.vantage,
-            tools,
+            tools: tools(config)?,
             config: config.clone(),
-            client,
-            collector_id: own.id,
+            client: client.clone(),
+            collector_id: signer.name().collector_id.clone(),
             proposer,
             records,
             progress,
-            stopped: Stopped::default(),
+            containments,
             questions: Questions::default(),
             telemetry,
-            identity_team: config.identity_team.as_ref().map(IdentityTeam::new).transpose().with_context(place)?,
+            identity_team: config.identity_team.as_ref().map(IdentityTeam::new).transpose()?,
+            is_admitted,
             forwarding: Mutex::default(),
         });
-        tenant.resume(left);
-        tokio::spawn(tenant.stopped.clone().follow(tenant.id.clone(), tenant.client.clone(), stop.clone()));
+        tenant.resume(left)?;
+        tokio::spawn(stop.clone().run_until_cancelled_owned(Arc::clone(&tenant).follow_containments()));
         tokio::spawn(Arc::clone(&tenant).look_after_questions(stop.clone()));
-        tokio::spawn(teller.run(stop.clone()));
-        let ends = stop.clone();
+        let noting = Arc::clone(&tenant);
+        let teller = teller.run(Arc::clone(&tenant.progress), move |events| noting.note_queued(events));
+        tokio::spawn(stop.clone().run_until_cancelled_owned(teller));
+        let stop = stop.clone();
         let forwarding = tokio::spawn(async move {
-            let ended = forwarder.run(ends.clone()).await;
-            if ended.is_err() {
-                ends.cancel();
-            }
-            ended
+            let stale = stop.run_until_cancelled(forwarder.run()).await?;
+            stop.run_until_cancelled(tokio::time::sleep(STALE_LINGERS)).await;
+            stop.cancel();
+            Some(stale)
         });
         *tenant.forwarding.lock().unwrap_or_else(PoisonError::into_inner) = Some(forwarding);
         Ok(tenant)
     }
 
-    /// Counts the events that the ledger does not have yet.
-    pub(crate) fn unsettled(&self) -> u64 {
-        self.records.newest().borrow().saturating_sub(*self.progress.settled.borrow())
+    async fn follow_containments(self: Arc<Self>) {
+        let Self { id, client, progress, containments, .. } = &*self;
+        let refreshing = async {
+            if !self.config.when_away.is_empty() {
+                containments.refresh(id, client, progress, self.records.newest()).await;
+            }
+        };
+        tokio::join!(containments.follow(id, client, progress), refreshing);
+    }
+
+    /// Waits until the ledger has said whether the directory is current, and returns that.
+    pub(crate) async fn admission(&self) -> bool {
+        self.is_admitted.clone().wait_for(|is_admitted| *is_admitted).await.is_ok()
+    }
+
+    /// Checks that the relay could record the outcome of a call that it allows now.
+    pub(crate) fn check_recording(&self) -> Result<(), Fault> {
+        self.records.check_disk(0)?;
+        let is_own = |fault: &Fault| matches!(fault.cause, Cause::StaleDirectory | Cause::DiskFull | Cause::DiskError);
+        self.progress.fault().filter(is_own).map_or(Ok(()), Err)
+    }
+
+    /// Checks that the relay can take `bytes` of new events.
+    pub(crate) fn check_intake(&self, bytes: usize) -> Result<(), Fault> {
+        self.check_recording()?;
+        self.records.check_disk(bytes)?;
+        self.records.check_queue(bytes)
+    }
+
+    /// Queues events without payloads, in one write with `more`. On return: all of it is on the disk.
+    pub(crate) async fn enqueue(&self, events: &[v1::Event], more: Vec<Write>) -> Result<(), Fault> {
+        self.records.write(events.iter().map(|event| Write::event(&Prepared::new(event))).chain(more).collect()).await?;
+        self.note_queued(events);
+        Ok(())
+    }
+
+    /// Takes note of events that are on the disk now.
+    pub(crate) fn note_queued(&self, events: &[v1::Event]) {
+        self.progress.note_queued(events, *self.records.newest().borrow());
+        self.observe(events);
+    }
+
+    /// Takes note of events that may change which sessions are contained.
+    pub(crate) fn observe(&self, events: &[v1::Event]) {
+        if !self.config.when_away.is_empty() {
+            self.containments.observe(events);
+        }
     }
 
     /// Ends what is under way; what is left stays on the disk for the next start.
@@ -127,44 +156,16 @@ impl Tenant {
     /// Why the tenant had to end by itself.
     pub(crate) async fn close(&self) -> Result<()> {
         let forwarding = self.forwarding.lock().unwrap_or_else(PoisonError::into_inner).take();
-        let ended = match forwarding {
-            Some(forwarding) => forwarding.await.unwrap_or_else(|error| Err(error.into())),
-            None => Ok(()),
-        };
+        if let Some(forwarding) = forwarding
+            && let Some(stale) = forwarding.await?
+        {
+            // The lanes are another relay's now.
+            return Err(stale).with_context(|| format!("tenant {:?}", self.id));
+        }
         // Lanes with calls that still run stay as they are: the next start goes on with them.
-        if tokio::time::timeout(CLOSED_WITHIN, self.proposer.clone().close()).await.is_err() {
+        if !matches!(tokio::time::timeout(CLOSED_WITHIN, self.proposer.clone().close()).await, Ok(Ok(()))) {
             tracing::warn!(tenant = self.id, "some events are not in the ledger yet; the next start sends them");
         }
-        ended.with_context(|| format!("tenant {:?}", self.id))
-    }
-}
-
-fn own(config: &TenantConfig) -> Result<Named> {
-    let place = || config.profile.display().to_string();
-    let text = fs::read_to_string(&config.profile).with_context(place)?;
-    let own: Own = toml::from_str(&text).with_context(place)?;
-    let Some(own) = own.collector else {
-        bail!("{} is not the profile of a collector: it has no [collector] table. `proofline join collector` requests one", place());
-    };
-    ensure!(own.tenant.as_ref().is_none_or(|tenant| *tenant == config.id), "collector {:?} is registered for another tenant", own.id);
-    Ok(Named { key: config.profile.parent().unwrap_or(Path::new("")).join(&own.key), ..own })
-}
-
-/// Returns the name of a directory for a tenant: any two have different ones.
-fn file_name(tenant: &str) -> String {
-    let plain = |it: u8| it.is_ascii_alphanumeric() || it == b'-' || it == b'_';
-    tenant.bytes().map(|it| if plain(it) { char::from(it).to_string() } else { format!("%{it:02x}") }).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn tenants_have_directories_of_their_own() {
-        assert_eq!(
-            (file_name("acme-1"), file_name("../acme"), file_name("%")),
-            ("acme-1".to_owned(), "%2e%2e%2facme".to_owned(), "%25".to_owned())
-        );
+        Ok(())
     }
 }

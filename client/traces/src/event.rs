@@ -133,7 +133,9 @@ impl Source {
                 events.leave_out(span);
             }
             let made: Vec<_> = parts.into_iter().map(|part| self.event(span, part, &of_first_release)).collect();
-            match made.iter().find_map(|it| checks::fault(&it.event)) {
+            // The sender of live telemetry was acknowledged long ago and cannot send less: the relay truncates such an event.
+            let too_long = |event| if trace.is_live { None } else { checks::size_fault(event) };
+            match made.iter().find_map(|it| too_long(&it.event).or_else(|| checks::form_fault(&it.event))) {
                 Some(fault) => events.troubles.push(Trouble { place: span.place, span: span.shown(), fault }),
                 None => events.events.extend(made),
             }

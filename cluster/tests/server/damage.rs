@@ -227,10 +227,10 @@ async fn a_wiped_data_directory_is_not_started_again() {
 }
 
 /// A file system of its own, removed with the test.
-struct SmallDisk(PathBuf);
+pub(crate) struct SmallDisk(PathBuf);
 
 impl SmallDisk {
-    fn mount(at: &Path, megabytes: u32) -> Self {
+    pub(crate) fn mount(at: &Path, megabytes: u32) -> Self {
         fs::create_dir_all(at).unwrap();
         let options = format!("size={megabytes}m");
         let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", &options, "tmpfs"]).arg(at).status().unwrap();

@@ -1,26 +1,33 @@
 //! The relay beside a real cluster: what callers send by plain HTTP is asked, recorded and settled.
 
+mod containment;
+mod copies;
+mod full_disk;
 mod gateway;
 mod hooks;
 mod kills;
+mod limits;
 mod mcp;
 mod signing_in;
 mod telemetry;
 
 use std::{
     fs,
+    net::SocketAddr,
     process::Child,
     time::{Duration, Instant},
 };
 
-use proofline_cluster::{Binaries, PlannedRelay, RelaySettings, TENANT};
+use proofline_cluster::{Binaries, PlannedRelay, RelaySettings, TENANT, Tls};
+use proofline_proto::v1;
+use prost::Message as _;
 use serde_json::{Value, json};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpStream, UnixStream},
 };
 
-use crate::{containment::leader, rules::Governed};
+use crate::{containment::leader, rules::Governed, world::World};
 
 const RULES: &str = r#"
 @id("no-drop") @containment("deny") @severity("high")
@@ -64,18 +71,67 @@ async fn start(relay: &PlannedRelay) -> Running {
     Running(relay.start(&Binaries::beside_current().unwrap()).await.unwrap())
 }
 
+/// Sends a request line with its headers, and returns the head and the body of the response.
+async fn http(address: SocketAddr, head: &str, body: &str) -> (String, String) {
+    let mut stream = TcpStream::connect(address).await.unwrap();
+    stream.write_all(format!("{head}Content-Length: {}\r\nConnection: close\r\n\r\n{body}", body.len()).as_bytes()).await.unwrap();
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer).await.unwrap();
+    let (head, body) = answer.split_once("\r\n\r\n").unwrap();
+    (head.to_owned(), body.to_owned())
+}
+
+async fn call(relay: &PlannedRelay, method: &str, path: &str, body: &Value, headers: &str) -> (u16, Value) {
+    let token = fs::read_to_string(&relay.token).unwrap();
+    let own = if headers.contains("Authorization") { String::new() } else { format!("Authorization: Bearer {token}\r\n") };
+    let host = if headers.contains("Host") { "" } else { "Host: localhost\r\n" };
+    let (head, body) = http(relay.address, &format!("{method} {path} HTTP/1.1\r\n{host}{own}{headers}"), &body.to_string()).await;
+    (head.split(' ').nth(1).unwrap().parse().unwrap(), serde_json::from_str(&body).unwrap_or(Value::Null))
+}
+
+/// An event that can be found in the log by its name.
+fn model_call(name: &str) -> Value {
+    json!({ "session": "run-1", "model_call": { "provider": "example", "request_model": name } })
+}
+
+fn model_calls(names: &[&str]) -> Value {
+    json!({ "events": names.iter().map(|name| model_call(name)).collect::<Vec<_>>() })
+}
+
 impl Relayed {
     async fn found(lines: &str) -> Self {
-        let governed = governed().await;
+        Self::beside(governed().await, lines).await
+    }
+
+    /// One node without rules, which is quicker to found, and to make unreachable.
+    async fn with_one_node(lines: &str) -> Self {
+        let world = World::committing_every(200, 1, Tls::Mutual).await;
+        Self::beside(Governed { rules: world.plan().root.join("rules.cedar"), world }, lines).await
+    }
+
+    async fn beside(governed: Governed, lines: &str) -> Self {
         let relay = PlannedRelay::add(governed.world.plan(), RelaySettings { lines, ..Default::default() }).await.unwrap();
         let process = start(&relay).await;
         Self { governed, relay, process }
     }
 
-    async fn restart(&mut self) {
+    fn kill(&mut self) {
         self.process.0.kill().unwrap();
         self.process.0.wait().unwrap();
+    }
+
+    async fn restart(&mut self) {
+        self.kill();
         self.process = start(&self.relay).await;
+    }
+
+    fn kill_node(&mut self) {
+        self.governed.world.cluster.kill(0).unwrap();
+    }
+
+    async fn start_node(&mut self) {
+        self.governed.world.cluster.start(0).unwrap();
+        self.governed.world.cluster.ready(0).await.unwrap();
     }
 
     async fn call(&self, method: &str, path: &str, body: &Value) -> (u16, Value) {
@@ -83,21 +139,59 @@ impl Relayed {
     }
 
     async fn call_as(&self, method: &str, path: &str, body: &Value, headers: &str) -> (u16, Value) {
-        let token = fs::read_to_string(&self.relay.token).unwrap();
-        let (body, own) = (
-            body.to_string(),
-            if headers.contains("Authorization") { String::new() } else { format!("Authorization: Bearer {token}\r\n") },
-        );
-        let host = if headers.contains("Host") { "" } else { "Host: localhost\r\n" };
-        let request =
-            format!("{method} {path} HTTP/1.1\r\n{host}{own}{headers}Content-Length: {}\r\nConnection: close\r\n\r\n{body}", body.len());
-        let mut stream = TcpStream::connect(self.relay.address).await.unwrap();
-        stream.write_all(request.as_bytes()).await.unwrap();
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).await.unwrap();
-        let (head, body) = answer.split_once("\r\n\r\n").unwrap();
-        let status = head.split(' ').nth(1).unwrap().parse().unwrap();
-        (status, serde_json::from_str(body).unwrap_or(Value::Null))
+        call(&self.relay, method, path, body, headers).await
+    }
+
+    /// Waits until the status and the body of `/v1/health` are as wanted, and returns the body.
+    async fn health_until(&self, is_so: impl Fn(u16, &Value) -> bool) -> Value {
+        let until = Instant::now() + WITHIN;
+        loop {
+            let (status, health) = self.call("GET", "/v1/health", &Value::Null).await;
+            if is_so(status, &health) {
+                return health;
+            }
+            assert!(Instant::now() < until, "{status}: {health}");
+            tokio::time::sleep(LOOK_AGAIN).await;
+        }
+    }
+
+    async fn delivered(&self) -> Value {
+        self.health_until(|_, health| health["waiting"] == 0 && health["problems"] == json!([])).await
+    }
+
+    /// Returns the value of the tenant's metric. `labels` are those after the tenant.
+    async fn metric(&self, name: &str, labels: &str) -> u64 {
+        let (_, text) = http(self.relay.address, "GET /metrics HTTP/1.1\r\nHost: localhost\r\n", "").await;
+        let series = format!("proofline_relay_{name}{{tenant=\"{TENANT}\"{labels}}} ");
+        text.lines().find_map(|line| line.strip_prefix(&series)).unwrap_or_else(|| panic!("no {series} in {text}")).parse().unwrap()
+    }
+
+    /// Returns every event in the log. Fails if it holds a rejection.
+    async fn logged(&self) -> Vec<v1::Event> {
+        let mut audit = self.governed.world.audit(0, "auditor");
+        audit.get_checkpoint(v1::GetCheckpointRequest { covering_all: true, ..Default::default() }).await.unwrap();
+        let (mut chunks, mut events) = (audit.read_entries(v1::ReadEntriesRequest::default()).await.unwrap().into_inner(), Vec::new());
+        while let Some(chunk) = chunks.message().await.unwrap() {
+            for entry in chunk.entries {
+                match proofline_ledger::entry::parse(&entry).unwrap().1.body.unwrap() {
+                    v1::entry_core::Body::Event(recorded) => events.push(v1::Event::decode(recorded.event).unwrap()),
+                    v1::entry_core::Body::Rejection(rejection) => panic!("{rejection:?}"),
+                    _ => {}
+                }
+            }
+        }
+        events
+    }
+
+    /// Returns the names of the [`model_call`]s in the log, in its order.
+    async fn logged_models(&self) -> Vec<String> {
+        let model = |event: v1::Event| if let Some(v1::event::Body::ModelCall(it)) = event.body { Some(it.request_model) } else { None };
+        self.logged().await.into_iter().filter_map(model).collect()
+    }
+
+    async fn logged_outcomes(&self) -> Vec<v1::ActionOutcome> {
+        let outcome = |event: v1::Event| if let Some(v1::event::Body::ActionOutcome(it)) = event.body { Some(it) } else { None };
+        self.logged().await.into_iter().filter_map(outcome).collect()
     }
 
     async fn ask(&self, id: &str, tool: &str) -> (u16, Value) {
@@ -167,11 +261,7 @@ async fn without_the_ledger_events_are_taken_and_only_chosen_tools_run() {
     let mut relayed = Relayed::found("when_away = [\"read_*\"]").await;
     let event = |id: &str| json!({ "events": [{ "id": id, "session": "run-2", "model_call": { "provider": "x" } }] });
     assert_eq!(relayed.call("POST", "/v1/events?wait=1", &event("1")).await.0, 200);
-    let until = Instant::now() + WITHIN;
-    while relayed.call("GET", "/v1/health", &Value::Null).await.1["knows_stopped"] != true {
-        assert!(Instant::now() < until, "the relay does not hear what is stopped");
-        tokio::time::sleep(LOOK_AGAIN).await;
-    }
+    relayed.health_until(|_, health| health["knows_stopped"] == true).await;
     let led = leader(&relayed.governed.world).await;
     let others: Vec<usize> = (0..3).filter(|place| *place != led).collect();
     for place in &others {

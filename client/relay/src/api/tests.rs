@@ -92,6 +92,12 @@ fn each_member_and_word_is_described() {
 }
 
 #[test]
+fn each_cause_of_a_problem_is_described() {
+    let described = &contract()["components"]["schemas"]["Health"]["properties"]["problems"]["items"]["properties"]["cause"]["enum"];
+    assert_eq!(*described, json!(crate::fault::Cause::ALL.map(crate::fault::Cause::name)));
+}
+
+#[test]
 fn what_is_described_of_an_event_is_none_of_its_body() {
     let whole = json!({
         "id": "e", "session": "s", "parent_session": "p", "agent": "a", "subject": "u", "observed": "2026-03-02T12:00:00Z", "payloads": [],

@@ -7,11 +7,10 @@ use std::{
 
 use proofline_proto::v1;
 
-use super::now_s;
 use crate::{
     answer::{Answer, Problem, Verdict},
     caller::Caller,
-    event::{now_ns, question, request_id},
+    event::{now_ns, now_s, question, request_id},
     questions::Stage,
     request::{self, Question},
     tenant::Tenant,

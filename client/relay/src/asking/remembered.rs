@@ -1,11 +1,16 @@
 //! What is kept on the disk under a caller's id.
 
+use proofline_proto::v1;
+use prost::Message as _;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 use crate::{
     answer::{Answer, Problem, Word},
+    event::now_s,
+    fault::{Cause, Fault},
     questions::Waits,
+    records::{Records, Write},
     request::Outcome,
 };
 
@@ -32,8 +37,12 @@ impl Remembered {
         serde_json::to_vec(self).unwrap_or_default()
     }
 
-    pub(super) fn decode(record: &[u8]) -> Option<Self> {
-        serde_json::from_slice(record).ok()
+    pub(super) fn write(&self, key: String) -> Write {
+        Write::Remember { key, record: self.encode(), at_s: now_s() }
+    }
+
+    pub(super) fn read(records: &Records, key: &str) -> Result<Option<Self>, Fault> {
+        records.remembered(key)?.map(|record| serde_json::from_slice(&record).map_err(|error| unreadable(key, &error))).transpose()
     }
 
     /// Judges a report on a call that is over: the same one again is fine.
@@ -46,6 +55,17 @@ impl Remembered {
             None => conflict(Word::NotAllowed, "the call was not allowed, so it cannot have an outcome"),
         }
     }
+}
+
+/// Returns the outcome that a caller reported for the question which became `event`.
+pub(crate) fn stored_outcome(records: &Records, event: &v1::Event) -> Result<Option<v1::ActionOutcome>, Fault> {
+    let Some(key) = event.correlation.as_ref().map(|it| it.request_id.as_str()) else { return Ok(None) };
+    let Some((_, outcome)) = Remembered::read(records, key)?.and_then(|remembered| remembered.outcome) else { return Ok(None) };
+    v1::ActionOutcome::decode(outcome.as_slice()).map(Some).map_err(|error| unreadable(key, &error))
+}
+
+fn unreadable(key: &str, error: &dyn std::error::Error) -> Fault {
+    Fault::new(Cause::DiskError, format!("the stored answer to {key:?} is damaged: {error}"))
 }
 
 /// Digests what a caller reports.

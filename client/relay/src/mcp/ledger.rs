@@ -75,7 +75,7 @@ impl Ledger {
         match self {
             Self::Here(tenant, caller) => {
                 let outcome: Outcome = of_json(outcome)?;
-                tenant.report(question, caller, outcome, false).await.map_err(said)
+                tenant.report(question, caller, outcome, false).await.map(drop).map_err(said)
             }
             Self::Beyond(beyond) => beyond.post(&format!("/v1/ask/{question}/outcome"), &outcome).await.map(drop),
         }

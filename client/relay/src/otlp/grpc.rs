@@ -44,7 +44,7 @@ pub(super) fn routes() -> Router<Arc<Relay>> {
 pub(super) const fn code(of: Word) -> i32 {
     match of {
         Word::UnknownCaller => 16,
-        Word::JournalFull | Word::LedgerAway => 14,
+        Word::JournalFull | Word::LedgerAway | Word::StaleDirectory => 14,
         Word::TooLarge => 11,
         _ => 3,
     }

@@ -11,12 +11,14 @@ use crate::fault::Fault;
 
 const SHOWN_CHARACTERS: usize = 40;
 
-/// Returns what is wrong with an event.
-pub(super) fn fault(event: &v1::Event) -> Option<Fault> {
+/// Returns a fault if an event is too long.
+pub(super) fn size_fault(event: &v1::Event) -> Option<Fault> {
     let bytes = event.encoded_len();
-    if bytes > EVENT_BYTES_MAX {
-        return Some(Fault::LongEvent { bytes, max: EVENT_BYTES_MAX });
-    }
+    (bytes > EVENT_BYTES_MAX).then_some(Fault::LongEvent { bytes, max: EVENT_BYTES_MAX })
+}
+
+/// Returns what is wrong with the form of an event.
+pub(super) fn form_fault(event: &v1::Event) -> Option<Fault> {
     let part = misformed(event)?;
     Some(ids(event).find_map(|(what, id)| fault_of_id(what, id)).unwrap_or(Fault::Event(part)))
 }

@@ -14,7 +14,7 @@ use super::{Relayed, Running};
 
 const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";
 
-fn span(id: u64, within: u64, attributes: &[(&str, &str)]) -> Value {
+pub(super) fn span(id: u64, within: u64, attributes: &[(&str, &str)]) -> Value {
     json!({
         "traceId": TRACE,
         "spanId": format!("{id:016x}"),
@@ -26,7 +26,7 @@ fn span(id: u64, within: u64, attributes: &[(&str, &str)]) -> Value {
     })
 }
 
-async fn export(relayed: &Relayed, spans: &[Value]) -> (u16, Value) {
+pub(super) async fn export(relayed: &Relayed, spans: &[Value]) -> (u16, Value) {
     let token = fs::read_to_string(&relayed.relay.token).unwrap();
     let document = json!({ "resourceSpans": [{ "scopeSpans": [{ "spans": spans }] }] });
     // The endpoint alone says who speaks.

@@ -1,0 +1,279 @@
+//! Delivers the queue to the ledger: in order, each event once, over all restarts.
+//!
+//! The lane's journal stores the queue position up to which events were signed, in the same write as the batch. So a crash between any two
+//! steps neither loses an event nor sends one twice. No event can block the queue: what exceeds a limit of the ledger is truncated here.
+//! Every failure is retried, except a stale directory.
+
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+use proofline_client::{AppendError, Appended, Client, Collector, Epoch, Link, exceeded_limit, truncate_event};
+use proofline_ledger::limits::{EVENTS_PER_HOUR_DEFAULT, PAYLOAD_BYTES_PER_HOUR_DEFAULT, SESSIONS_PER_HOUR_DEFAULT};
+use proofline_proto::v1;
+use prost::Message as _;
+use tokio::sync::watch;
+
+use crate::{
+    content,
+    event::Prepared,
+    fault::{Cause, Fault},
+    progress::Progress,
+    records::{BatchLimit, Records, Write},
+    staleness::StalenessCheck,
+};
+
+/// The contract allows larger batches; these are soon signed.
+pub(crate) const BATCH_MAX: BatchLimit = BatchLimit { events: 1_000, event_bytes: 3 << 20, payload_bytes: 64 << 20 };
+/// A batch takes at most this part of an hourly quota. The ledger refuses a batch whole, and questions use the same quota.
+const QUOTA_PARTS: u64 = 10;
+/// Below this much free space the journal is compacted before each batch.
+const LOW_DISK_BYTES: u64 = 32 << 20;
+const RETRY_MIN: Duration = Duration::from_secs(1);
+/// After a refusal. Each retry may open the lane, which is an entry in the log.
+const RETRY_MAX: Duration = Duration::from_secs(30);
+/// How often an idle relay looks whether another one has taken over.
+const POLL_EVERY: Duration = Duration::from_secs(10);
+/// Conflicts in a row after which the other process wins, even if the lane's head does not show its batches.
+const CONFLICTS_MAX: u32 = 3;
+
+pub(crate) struct Forwarder {
+    collector: Collector,
+    collector_id: String,
+    client: Client,
+    records: Arc<Records>,
+    progress: Arc<Progress>,
+    settled: watch::Sender<u64>,
+    /// Becomes true once the directory is known to be current. Until then no other lane is opened.
+    is_admitted: watch::Sender<bool>,
+    staleness: StalenessCheck,
+    /// The journal's epoch when the process started.
+    first_epoch: Epoch,
+    /// This process has signed a batch, so copies of the directory are stale.
+    has_claimed: bool,
+    /// The newest batch, until its payloads are uploaded.
+    in_flight: Vec<(u64, Prepared)>,
+    limit: BatchLimit,
+    /// The queue position of the last event that was counted as truncated.
+    counted: u64,
+}
+
+enum Failure {
+    /// Another process has opened the lane.
+    Conflict,
+    Fault(Fault),
+}
+
+impl<E: Into<Fault>> From<E> for Failure {
+    fn from(error: E) -> Self {
+        Self::Fault(error.into())
+    }
+}
+
+impl Failure {
+    fn of(error: AppendError) -> Self {
+        if matches!(error, AppendError::TakenOver { .. }) { Self::Conflict } else { error.into() }
+    }
+}
+
+impl Forwarder {
+    pub(crate) fn new(collector: Collector, client: Client, records: Arc<Records>, staleness: StalenessCheck) -> Result<Self, Fault> {
+        let (settled, seen) = watch::channel(0);
+        Ok(Self {
+            collector_id: staleness.collector_id().to_owned(),
+            in_flight: records.last_until(collector.read_to().position, BATCH_MAX.events)?,
+            first_epoch: collector.epoch(),
+            collector: collector.exclusive(),
+            client,
+            records,
+            progress: Arc::new(Progress::new(seen)),
+            settled,
+            is_admitted: watch::Sender::new(false),
+            staleness,
+            has_claimed: false,
+            limit: BATCH_MAX,
+            counted: 0,
+        })
+    }
+
+    pub(crate) fn progress(&self) -> Arc<Progress> {
+        Arc::clone(&self.progress)
+    }
+
+    pub(crate) fn is_admitted(&self) -> watch::Receiver<bool> {
+        self.is_admitted.subscribe()
+    }
+
+    /// Delivers until the directory turns out to be stale, and returns that fault.
+    pub(crate) async fn run(mut self) -> Fault {
+        let (mut pause, mut conflicts) = (RETRY_MIN, 0);
+        loop {
+            let fault = match self.step(conflicts).await {
+                Ok(()) => {
+                    (pause, conflicts) = (RETRY_MIN, 0);
+                    continue;
+                }
+                Err(Failure::Fault(fault)) => fault,
+                Err(Failure::Conflict) => {
+                    conflicts += 1;
+                    self.progress.counters.lane_conflicts.fetch_add(1, Ordering::Relaxed);
+                    if conflicts < CONFLICTS_MAX && self.collector.is_behind_its_lane().await != Ok(true) {
+                        tracing::warn!(collector = self.collector_id, "another process opened the relay's lane and sent nothing");
+                        // Two clones that retry in step would fence each other every time.
+                        tokio::time::sleep(Duration::from_millis(100 + u64::from(uuid::Uuid::now_v7().as_bytes()[15]) * 3)).await;
+                        continue;
+                    }
+                    Fault::stale_directory(&self.collector_id)
+                }
+            };
+            self.progress.set_fault(Some(fault.clone()));
+            match fault.cause {
+                Cause::StaleDirectory => return fault,
+                Cause::LedgerUnreachable => self.progress.note_unreachable(),
+                Cause::QuotaExceeded | Cause::LedgerRefuses => self.progress.note_reachable(),
+                Cause::DiskFull | Cause::DiskError | Cause::QueueFull => {}
+            }
+            tracing::warn!(collector = self.collector_id, cause = fault.cause.name(), "events wait: {fault}");
+            tokio::time::sleep(pause).await;
+            pause = if matches!(fault.cause, Cause::QuotaExceeded | Cause::LedgerRefuses) { RETRY_MAX.min(pause * 2) } else { RETRY_MIN };
+        }
+    }
+
+    /// Finishes whatever the last step left, then sends one batch or waits for events.
+    async fn step(&mut self, conflicts: u32) -> Result<(), Failure> {
+        let (free, fault) = (self.records.free_bytes().unwrap_or(u64::MAX), self.progress.fault());
+        let has_failed = fault.is_some();
+        if has_failed || free < LOW_DISK_BYTES {
+            self.collector.repair_journal()?;
+            // The relay takes events again from here on, even if the next call waits for the ledger.
+            self.progress.set_fault(fault.filter(|fault| !fault.cause.stops_intake()));
+        }
+        if has_failed || !self.has_claimed {
+            self.read_quotas().await?;
+        }
+        if conflicts > 0 || !*self.is_admitted.borrow() {
+            self.open_lane().await?;
+        }
+        let flushed = self.collector.flush().await.map_err(Failure::of)?;
+        self.finish(&flushed).await?;
+        if !self.has_claimed {
+            self.collector.claim_lane().await.map_err(Failure::of)?;
+            self.has_claimed = true;
+        }
+
+        let mut newest = self.records.newest();
+        newest.mark_unchanged();
+        // The batch must fit into the journal, and once more while that is compacted.
+        let event_bytes = self.limit.event_bytes.min(usize::try_from(free / 4).unwrap_or(usize::MAX));
+        let mut batch = self.records.after(self.collector.read_to().position, BatchLimit { event_bytes, ..self.limit })?;
+        let Some(position) = batch.last().map(|(position, _)| *position) else {
+            self.progress.set_fault(None);
+            if has_failed || tokio::time::timeout(POLL_EVERY, newest.changed()).await.is_err() {
+                self.poll().await?;
+            }
+            return Ok(());
+        };
+        for (position, event) in &mut batch {
+            // A batch that could not be signed is read again, and must not be counted again.
+            if self.fit(event) && *position > self.counted {
+                self.counted = *position;
+                self.progress.counters.cut.fetch_add(1, Ordering::Relaxed);
+                tracing::warn!(session = event.session, "an event exceeds a limit of the ledger, and is recorded truncated");
+            }
+        }
+        let events = batch.iter().map(|(_, event)| event.event.clone()).collect();
+        self.in_flight = batch;
+        let appended = self.collector.append_read(events, position).await.map_err(Failure::of)?;
+        self.progress.note_reachable();
+        self.progress.set_fault(None);
+        self.finish(&appended).await
+    }
+
+    /// Opens the lane, unless the directory is stale, and settles what was signed before.
+    async fn open_lane(&mut self) -> Result<(), Failure> {
+        if !*self.is_admitted.borrow() {
+            self.staleness.run(&self.client).await?;
+        }
+        self.has_claimed = false;
+        let recovered = self.collector.recover().await;
+        // Questions need not wait for an old batch that the ledger refuses.
+        if recovered.is_ok() || self.collector.epoch() != self.first_epoch {
+            self.is_admitted.send_replace(true);
+        }
+        self.finish(&recovered.map_err(Failure::of)?).await
+    }
+
+    /// Completes the newest batch, which the ledger has: uploads its payloads, and takes it out of the queue.
+    async fn finish(&mut self, appended: &Appended) -> Result<(), Failure> {
+        let read = self.collector.read_to();
+        // A batch that was never signed is read again.
+        self.in_flight.retain(|(position, _)| *position <= read.position);
+        let mut receipts = appended.receipts.iter().chain(&appended.earlier);
+        if let Some(receipt) = receipts.find(|receipt| !receipt.events.is_empty() && receipt.events.len() == self.in_flight.len()) {
+            self.progress.note_rejected(&self.in_flight, receipt);
+        }
+        if let Some(last_index) = read.last_index {
+            self.progress.note_entry(last_index);
+            for ((_, event), index) in self.in_flight.iter().rev().zip((0..=last_index).rev()) {
+                content::upload(&self.client, &self.collector_id, index, &event.contents).await?;
+            }
+        }
+        self.in_flight.clear();
+        if read.position > *self.settled.borrow() {
+            self.records.write_soon(vec![Write::Settled(read.position)]).await;
+            self.progress.note_settled(read.position);
+            self.settled.send_replace(read.position);
+        }
+        Ok(())
+    }
+
+    /// Truncates an event that exceeds the ledger's limits or the collector's whole quota. Returns whether it did.
+    fn fit(&self, queued: &mut Prepared) -> bool {
+        // What cannot be decoded is left to the ledger, which records a rejection.
+        let Ok(mut event) = v1::Event::decode(queued.event.clone()) else { return false };
+        let payload_bytes = event.payloads.iter().map(|payload| payload.size_bytes).sum::<u64>();
+        if self.progress.payload_quota().is_some_and(|quota| payload_bytes > quota) {
+            queued.contents.clear();
+            for payload in &mut event.payloads {
+                payload.name = format!("{}[cut from {} bytes]", payload.name, std::mem::take(&mut payload.size_bytes));
+            }
+        } else if exceeded_limit(&event).is_none() {
+            return false;
+        }
+        queued.event = truncate_event(event).encode_to_vec().into();
+        true
+    }
+
+    /// Sizes batches so that the ledger can take them under the collector's quotas.
+    async fn read_quotas(&mut self) -> Result<(), Failure> {
+        let call = |link: Link| {
+            let request = v1::GetCollectorHeadRequest { collector_id: self.collector_id.clone(), lane: 0 };
+            async move { link.ingest_api().get_collector_head(request).await }
+        };
+        let head = self.client.call(call).await?;
+        self.progress.note_reachable();
+        // Nodes of the first release do not send it.
+        let Some(registration) = head.registration else { return Ok(()) };
+        let quota = |registered, default| if registered == 0 { default } else { registered };
+        let part = |quota: u64, max: usize| usize::try_from(quota / QUOTA_PARTS).map_or(max, |part| part.clamp(1, max));
+        let events = quota(registration.events_per_hour, EVENTS_PER_HOUR_DEFAULT);
+        let sessions = quota(registration.sessions_per_hour, SESSIONS_PER_HOUR_DEFAULT);
+        let payload_bytes = quota(registration.payload_bytes_per_hour, PAYLOAD_BYTES_PER_HOUR_DEFAULT);
+        self.limit.events = part(events.min(sessions.saturating_mul(QUOTA_PARTS)), BATCH_MAX.events);
+        self.limit.payload_bytes = part(payload_bytes, BATCH_MAX.payload_bytes);
+        self.progress.set_payload_quota(payload_bytes);
+        Ok(())
+    }
+
+    /// Looks whether another relay has taken over, and whether the log has a successor: a relay that knows of one takes no verdict from
+    /// lost machines that come back.
+    async fn poll(&mut self) -> Result<(), Failure> {
+        if self.collector.is_behind_its_lane().await? {
+            self.progress.counters.lane_conflicts.fetch_add(1, Ordering::Relaxed);
+            return Err(Fault::stale_directory(&self.collector_id).into());
+        }
+        self.client.learn_logs().await?;
+        self.read_quotas().await
+    }
+}

@@ -1,0 +1,81 @@
+//! `/v1/health`: whether the relay takes events and delivers them, and if not, why.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use axum::{
+    body::Body,
+    http::{Response, StatusCode},
+};
+use serde::Serialize;
+
+use crate::{
+    Relay,
+    answer::response,
+    fault::{Cause, Fault},
+    progress::Counters,
+    tenant::Tenant,
+};
+
+/// The queue counts as full when it has no room for one event of the largest size.
+const ROOM_BYTES: usize = proofline_client::EVENT_BYTES_MAX;
+
+#[derive(Serialize)]
+struct Health<'a> {
+    ledger: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    away_s: Option<u64>,
+    waiting: u64,
+    unnamed: usize,
+    knows_stopped: bool,
+    cut: u64,
+    rejected: u64,
+    lane_conflicts: u64,
+    problems: Vec<TenantProblem<'a>>,
+}
+
+#[derive(Serialize)]
+struct TenantProblem<'a> {
+    tenant: &'a str,
+    cause: &'static str,
+    message: &'a str,
+}
+
+impl Relay {
+    pub(crate) fn health(&self) -> Response<Body> {
+        let tenants = || self.tenants.values();
+        let faults: Vec<_> = tenants().flat_map(|tenant| tenant.faults().into_iter().map(|fault| (tenant.id.as_str(), fault))).collect();
+        let away_s = tenants().filter_map(|tenant| tenant.progress.unreachable_for()).max().map(|away| away.as_secs());
+        let is_refusing = faults.iter().any(|(_, fault)| matches!(fault.cause, Cause::QuotaExceeded | Cause::LedgerRefuses));
+        let sum = |counter: fn(&Counters) -> &AtomicU64| tenants().map(|it| counter(&it.progress.counters).load(Ordering::Relaxed)).sum();
+        let health = Health {
+            ledger: match (away_s, is_refusing) {
+                (Some(_), _) => "away",
+                (None, true) => "refusing",
+                (None, false) => "ok",
+            },
+            away_s,
+            waiting: tenants().map(|tenant| tenant.records.waiting_events()).sum(),
+            unnamed: tenants().map(|tenant| tenant.telemetry.counts.unnamed.load(Ordering::Relaxed)).sum(),
+            knows_stopped: tenants().all(|tenant| tenant.containments.is_known()),
+            cut: sum(|counters| &counters.cut),
+            rejected: sum(|counters| &counters.rejected),
+            lane_conflicts: sum(|counters| &counters.lane_conflicts),
+            problems: faults.iter().map(|(tenant, it)| TenantProblem { tenant, cause: it.cause.name(), message: &it.message }).collect(),
+        };
+        let is_taking = !faults.iter().any(|(_, fault)| fault.cause.stops_intake());
+        response(if is_taking { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }, &health)
+    }
+}
+
+impl Tenant {
+    /// Returns what is wrong now, one fault for each cause.
+    pub(crate) fn faults(&self) -> Vec<Fault> {
+        let away = self.progress.unreachable_for();
+        let unreachable =
+            away.map(|away| Fault::new(Cause::LedgerUnreachable, format!("the ledger has not answered for {} s", away.as_secs())));
+        // A question may have been answered since the last attempt to deliver.
+        let delivery = self.progress.fault().filter(|fault| fault.cause != Cause::LedgerUnreachable || away.is_some());
+        let found = [self.records.check_disk(0).err(), self.records.check_queue(ROOM_BYTES).err(), delivery, unreachable];
+        Cause::ALL.iter().filter_map(|cause| found.iter().flatten().find(|fault| fault.cause == *cause).cloned()).collect()
+    }
+}

@@ -1,0 +1,164 @@
+//! The thread that writes the database, opens it again after a failure, and compacts it when the disk is nearly full.
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use redb::{Durability, ReadableTable as _, WriteTransaction};
+use tokio::sync::{mpsc, oneshot, watch};
+
+use super::{
+    RESERVE_BYTES, Write,
+    database::{AGES, Backlog, DOCUMENTS, Database, EVENTS, MARKS, REMEMBERED, WATCHES},
+};
+use crate::fault::Fault;
+
+/// Orders of one commit.
+const TOGETHER: usize = 1_024;
+/// Forgotten in one step, so that nobody waits for long.
+const FORGOTTEN_AT_ONCE: usize = 10_000;
+/// Opening after a failure reads the whole file.
+const REOPEN_EVERY: Duration = Duration::from_millis(250);
+
+pub(super) struct Order {
+    pub(super) writes: Vec<Write>,
+    /// Told when it is on the disk; without it, it may be a little later.
+    pub(super) done: Option<oneshot::Sender<Result<(), Fault>>>,
+}
+
+pub(super) struct Writer {
+    database: Arc<Database>,
+    newest: watch::Sender<u64>,
+    /// The greatest [`Write::Settled`] so far. Every commit applies it, since a failure rolls back the ones that were not durable.
+    settled: u64,
+    reopened: Option<Instant>,
+    /// Something has waited since the last compaction, so the file may have free pages.
+    may_shrink: bool,
+}
+
+impl Writer {
+    pub(super) fn new(database: Arc<Database>, newest: watch::Sender<u64>) -> Self {
+        Self { database, newest, settled: 0, reopened: None, may_shrink: true }
+    }
+
+    pub(super) fn run(mut self, mut queue: mpsc::Receiver<Order>) {
+        let mut orders = Vec::new();
+        while queue.blocking_recv_many(&mut orders, TOGETHER) > 0 {
+            for write in orders.iter().flat_map(|order| &order.writes) {
+                if let Write::Settled(position) = write {
+                    self.settled = self.settled.max(*position);
+                }
+            }
+            let written = self.recover().and_then(|()| self.commit(&orders));
+            for done in orders.drain(..).filter_map(|order| order.done) {
+                // The caller may have stopped waiting.
+                let _ = done.send(written.clone());
+            }
+            if written.is_ok() {
+                self.shrink_if_needed();
+            }
+        }
+    }
+
+    fn recover(&mut self) -> Result<(), Fault> {
+        let Some(failure) = self.database.failure() else { return Ok(()) };
+        if self.reopened.is_some_and(|at| at.elapsed() < REOPEN_EVERY) {
+            return Err(failure);
+        }
+        let reopened = self.database.reopen();
+        self.reopened = Some(Instant::now());
+        // A commit that failed at its very end may be there after all.
+        self.announce(reopened?);
+        tracing::info!(%failure, "the relay writes to its disk again");
+        Ok(())
+    }
+
+    fn commit(&self, orders: &[Order]) -> Result<(), Fault> {
+        let mut newest = *self.newest.borrow();
+        let committed = self.database.write(|transaction, backlog| {
+            if orders.iter().all(|order| order.done.is_none()) {
+                transaction.set_durability(Durability::None)?;
+            }
+            let writes = orders.iter().flat_map(|order| &order.writes);
+            apply(transaction, writes.chain([&Write::Settled(self.settled)]), &mut newest, backlog)
+        });
+        committed.inspect_err(|fault| tracing::error!(%fault, "a write failed"))?;
+        self.announce(newest);
+        Ok(())
+    }
+
+    fn announce(&self, position: u64) {
+        self.newest.send_if_modified(|newest| std::mem::replace(newest, position.max(*newest)) < position);
+    }
+
+    /// If the queue itself filled the disk, the file keeps that space after delivery, and nobody else would free it.
+    fn shrink_if_needed(&mut self) {
+        if self.database.backlog().events > 0 {
+            self.may_shrink = true;
+        } else if self.may_shrink && self.database.free_bytes().is_some_and(|free| free < 4 * RESERVE_BYTES) {
+            match self.database.compact() {
+                Ok(()) => self.may_shrink = false,
+                Err(fault) => tracing::warn!(%fault, "the queue's file cannot be compacted"),
+            }
+        }
+    }
+}
+
+fn apply<'a>(
+    transaction: &WriteTransaction,
+    writes: impl Iterator<Item = &'a Write>,
+    newest: &mut u64,
+    backlog: &mut Backlog,
+) -> Result<(), redb::Error> {
+    let mut events = transaction.open_table(EVENTS)?;
+    let mut remembered = transaction.open_table(REMEMBERED)?;
+    let mut ages = transaction.open_table(AGES)?;
+    let mut documents = transaction.open_table(DOCUMENTS)?;
+    let mut marks = transaction.open_table(MARKS)?;
+    let mut watches = transaction.open_table(WATCHES)?;
+    for write in writes {
+        match write {
+            Write::EventOnce { key, .. } if remembered.get(key.as_str())?.is_some() => {}
+            Write::Event(event) | Write::EventOnce { event, .. } => {
+                *newest += 1;
+                backlog.events += 1;
+                backlog.bytes += event.len() as u64;
+                events.insert(*newest, event.as_slice())?;
+                if let Write::EventOnce { key, fingerprint, at_s, .. } = write {
+                    remembered.insert(key.as_str(), fingerprint.as_slice())?;
+                    ages.insert((*at_s, key.as_str()), ())?;
+                }
+            }
+            Write::Remember { key, record, at_s } => {
+                remembered.insert(key.as_str(), record.as_slice())?;
+                ages.insert((*at_s, key.as_str()), ())?;
+            }
+            Write::Settled(last) | Write::Delivered(last) => {
+                let first = if matches!(write, Write::Delivered(_)) { *last } else { 0 };
+                for row in events.extract_if(first..=*last, |_, _| true)? {
+                    backlog.events -= 1;
+                    backlog.bytes -= row?.1.value().len() as u64;
+                }
+            }
+            Write::Document(number, document) => {
+                backlog.bytes += document.len() as u64;
+                documents.insert(*number, document.as_slice())?;
+            }
+            Write::Told(number) => backlog.bytes -= documents.remove(*number)?.map_or(0, |document| document.value().len() as u64),
+            Write::Mark(key, value) => drop(marks.insert(key.as_slice(), value.as_slice())?),
+            Write::Watch(key, Some(value)) => drop(watches.insert(key.as_slice(), value.as_slice())?),
+            Write::Watch(key, None) => drop(watches.remove(key.as_slice())?),
+            Write::Unmark(from, to) => marks.retain_in(from.as_slice()..=to.as_slice(), |_, _| false)?,
+            Write::Forget(before_s) => {
+                let old = ages.range(..(*before_s, ""))?.take(FORGOTTEN_AT_ONCE);
+                let old: Vec<_> = old.map(|age| age.map(|(key, _)| (key.value().0, key.value().1.to_owned()))).collect::<Result<_, _>>()?;
+                for (at_s, key) in old {
+                    ages.remove((at_s, key.as_str()))?;
+                    remembered.remove(key.as_str())?;
+                }
+            }
+        }
+    }
+    Ok(())
+}

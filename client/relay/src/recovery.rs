@@ -1,0 +1,176 @@
+//! `proofline-relay recover`: makes a stale data directory the current one, so that each of its events reaches the log once.
+//!
+//! It fences the lanes, asks the ledger what they recorded after the journals end, and keeps in the queue only what the log lacks. Then it
+//! replaces the journals with new ones. A run that is interrupted at any step can be repeated.
+
+use std::{
+    collections::{HashMap, HashSet},
+    fs,
+    time::Duration,
+};
+
+use anyhow::{Context as _, Result, bail};
+use proofline_client::{Client, JournalBacklog, LaneEventReader, LaneName};
+use proofline_proto::v1::{self, event::Body};
+use prost::Message as _;
+
+use crate::{
+    asking::stored_outcome,
+    config::{Config, TenantConfig},
+    content,
+    directory::TenantDirectory,
+    event::Prepared,
+    forwarder::BATCH_MAX,
+    records::{Records, Write},
+    telemetry,
+};
+
+/// How often to ask again while the answering node has not applied a lane's last batch.
+const CATCH_UP_TRIES: u32 = 100;
+const CATCH_UP_PAUSE: Duration = Duration::from_millis(100);
+
+/// Recovers every tenant's directory, and prints what it found. The relay must be stopped.
+///
+/// # Errors
+/// When the directory is in use, or the ledger cannot say which events it has.
+pub async fn recover(config: &Config) -> Result<()> {
+    for tenant in &config.tenants {
+        let directory = TenantDirectory::open(tenant, &config.data_dir)?;
+        let (delivered, waiting) = recover_tenant(tenant, &directory).await.with_context(|| format!("tenant {:?}", tenant.id))?;
+        println!("tenant {}: events that were in the log already: {delivered}; events that wait for delivery: {waiting}", tenant.id);
+    }
+    println!("Start the relay now. Every other copy of {} is out of date.", config.data_dir.display());
+    Ok(())
+}
+
+/// Returns how many events were dropped because the log has them, and how many stay.
+async fn recover_tenant(config: &TenantConfig, directory: &TenantDirectory) -> Result<(usize, u64)> {
+    let collector = directory.open_lane(0).context("stop the relay first")?;
+    let records = directory.open_records(&collector)?;
+    // The events of a span have the same ids wherever they are made.
+    telemetry::drain(config, &directory.path, &records).await?;
+
+    let (queue_backlog, question_lanes) = (collector.backlog(), directory.question_lanes()?);
+    let mut undelivered = Undelivered::default();
+    let mut writes = undelivered.add_queue(&records, &queue_backlog, collector.read_to().position)?;
+    for (_, backlog) in &question_lanes {
+        undelivered.add_outcomes(&records, backlog)?;
+    }
+
+    let (client, mut delivered) = (&directory.client, 0);
+    for (lane, backlog) in [(directory.signer.name().clone(), queue_backlog)].iter().chain(&question_lanes) {
+        let newest = directory.signer.on_lane(lane.lane).open(client).await?.last();
+        let mut reader = LaneEventReader::new(client, lane, backlog.acknowledged);
+        for tries in 0.. {
+            let unlisted = "cannot list the events that the ledger has; every node needs release 0.3.0 or later";
+            while let Some(page) = reader.next_page().await.context(unlisted)? {
+                for event in page {
+                    delivered += usize::from(undelivered.strike(&event, client, lane, &records, &mut writes).await?);
+                }
+            }
+            match tries {
+                _ if reader.last_batch() >= newest => break,
+                CATCH_UP_TRIES => bail!("no node lists the newest batch of {lane}: try again"),
+                _ => tokio::time::sleep(CATCH_UP_PAUSE).await,
+            }
+        }
+    }
+    writes.extend(undelivered.outcomes.values().map(|outcome| Write::event(&Prepared::new(outcome))));
+    records.write(writes).await?;
+
+    // Until the journals are gone the directory is still stale, and a second run finds the outcomes in the queue.
+    drop(collector);
+    let (lanes, retired) = (directory.lanes(), directory.path.join("lanes.stale"));
+    let context = || format!("cannot replace {}", lanes.display());
+    if retired.exists() {
+        fs::remove_dir_all(&retired).with_context(context)?;
+    }
+    fs::rename(&lanes, &retired).and_then(|()| fs::File::open(&directory.path)?.sync_all()).with_context(context)?;
+    fs::remove_dir_all(&retired).with_context(context)?;
+    directory.open_lane(0)?.claim_lane().await?;
+    Ok((delivered, records.waiting_events()))
+}
+
+/// What the directory would still send.
+#[derive(Default)]
+struct Undelivered {
+    /// Queue positions by event id.
+    queued: HashMap<Vec<u8>, u64>,
+    /// Queue positions of outcomes, by the id of their intent: another copy may have reported on the same intent with an event of its own.
+    queued_outcomes: HashMap<Vec<u8>, u64>,
+    /// Outcomes that the lanes for questions owe, by the id of their intent.
+    outcomes: HashMap<Vec<u8>, v1::Event>,
+}
+
+impl Undelivered {
+    /// Reads the queue. Returns the removals of the events for which the journal has a receipt.
+    fn add_queue(&mut self, records: &Records, backlog: &JournalBacklog, signed_to: u64) -> Result<Vec<Write>> {
+        let unacknowledged = backlog.unacknowledged.iter().map(|event| Ok(v1::Event::decode(event.clone())?.event_id));
+        let unacknowledged = unacknowledged.collect::<Result<HashSet<_>>>()?;
+        let (mut acknowledged, mut after) = (Vec::new(), 0);
+        loop {
+            let batch = records.after(after, BATCH_MAX)?;
+            let Some((last, _)) = batch.last() else { return Ok(acknowledged) };
+            after = *last;
+            for (position, queued) in batch {
+                let event = v1::Event::decode(queued.event)?;
+                if position <= signed_to && !unacknowledged.contains(&event.event_id) {
+                    acknowledged.push(Write::Delivered(position));
+                    continue;
+                }
+                self.queued_outcomes.extend(intent_of(&event).map(|intent| (intent.to_vec(), position)));
+                self.queued.insert(event.event_id, position);
+            }
+        }
+    }
+
+    fn add_outcomes(&mut self, records: &Records, backlog: &JournalBacklog) -> Result<()> {
+        let mut outcomes = backlog.unacknowledged.iter().map(|event| v1::Event::decode(event.clone())).collect::<Result<Vec<_>, _>>()?;
+        for mut event in backlog.missing_outcomes.iter().cloned() {
+            let stored = stored_outcome(records, &event)?;
+            if let (Some(Body::ActionOutcome(outcome)), Some(stored)) = (&mut event.body, stored) {
+                *outcome = v1::ActionOutcome { intent_event_id: std::mem::take(&mut outcome.intent_event_id), ..stored };
+            }
+            outcomes.push(event);
+        }
+        for outcome in outcomes {
+            if let Some(intent) = intent_of(&outcome).filter(|intent| !self.queued_outcomes.contains_key(*intent)) {
+                self.outcomes.insert(intent.to_vec(), outcome);
+            }
+        }
+        Ok(())
+    }
+
+    /// Strikes off an event that the log has. Returns whether the directory would have sent it again.
+    async fn strike(
+        &mut self,
+        logged: &v1::LaneEvent,
+        client: &Client,
+        lane: &LaneName,
+        records: &Records,
+        writes: &mut Vec<Write>,
+    ) -> Result<bool> {
+        if let Some(position) = self.queued.remove(&logged.event_id) {
+            self.queued_outcomes.remove(&logged.intent_event_id);
+            // The other relay may have ended between the event and its payloads.
+            for (_, queued) in records.last_until(position, 1)? {
+                content::upload(client, &lane.collector_id, logged.index, &queued.contents).await?;
+            }
+            writes.push(Write::Delivered(position));
+            return Ok(true);
+        }
+        // Callers may report twice on an intent of their own, which goes through lane 0. The lanes for questions allow one outcome.
+        if let Some(position) = self.queued_outcomes.get(&logged.intent_event_id).filter(|_| lane.lane > 0) {
+            writes.push(Write::Delivered(*position));
+            return Ok(true);
+        }
+        Ok(self.outcomes.remove(&logged.intent_event_id).is_some())
+    }
+}
+
+fn intent_of(event: &v1::Event) -> Option<&[u8]> {
+    match &event.body {
+        Some(Body::ActionOutcome(outcome)) if !outcome.intent_event_id.is_empty() => Some(&outcome.intent_event_id),
+        _ => None,
+    }
+}

@@ -1,0 +1,159 @@
+//! A copy of a relay's directory never sends an event twice, and never evicts a relay that has gone on.
+
+use std::{
+    fs,
+    path::PathBuf,
+    process::{Command, Output},
+    time::Instant,
+};
+
+use proofline_cluster::{Binaries, PlannedRelay, Port};
+use proofline_proto::v1::OutcomeStatus;
+use serde_json::{Value, json};
+
+use super::{LOOK_AGAIN, Relayed, WITHIN, call, model_calls, start};
+
+/// The relay's directory as a snapshot of its machine has it, with an address of its own.
+struct Snapshot {
+    relay: PlannedRelay,
+    _port: Port,
+}
+
+impl Snapshot {
+    fn take(relayed: &Relayed) -> Self {
+        let original = relayed.relay.config.parent().unwrap();
+        let (directory, port): (PathBuf, _) = (original.with_file_name("snapshot"), Port::any().unwrap());
+        assert!(Command::new("cp").arg("-a").arg(original).arg(&directory).status().unwrap().success());
+        let mut relay = relayed.relay.clone();
+        (relay.config, relay.address) = (directory.join("relay.toml"), port.address());
+        let config = fs::read_to_string(&relay.config).unwrap().replace(&relayed.relay.address.to_string(), &relay.address.to_string());
+        fs::write(&relay.config, config).unwrap();
+        Self { relay, _port: port }
+    }
+}
+
+fn relay_command(relay: &PlannedRelay, command: &str) -> Output {
+    let program = Binaries::beside_current().unwrap().path("proofline-relay");
+    Command::new("timeout").arg("90").arg(program).args([command, "--config"]).arg(&relay.config).output().unwrap()
+}
+
+fn assert_refuses_to_start(relay: &PlannedRelay) {
+    let output = relay_command(relay, "run");
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(1), "{said}");
+    assert!(said.contains("is out of date") && said.contains("proofline-relay recover"), "{said}");
+}
+
+fn recover(relay: &PlannedRelay) -> String {
+    let output = relay_command(relay, "recover");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_old_copy_is_refused_and_after_recovery_delivers_what_only_it_has() {
+    let mut relayed = Relayed::with_one_node("").await;
+    assert_eq!(relayed.call("POST", "/v1/events?wait=1", &model_calls(&["before"])).await.0, 200);
+    for id in ["reported", "abandoned"] {
+        assert_eq!(relayed.ask(id, "search").await.1["go"], true);
+    }
+    relayed.kill_node();
+    for names in [&["a"][..], &["b", "c"], &["d"]] {
+        assert_eq!(relayed.call("POST", "/v1/events", &model_calls(names)).await.0, 202);
+    }
+    relayed.kill();
+    let snapshot = Snapshot::take(&relayed);
+    relayed.start_node().await;
+    relayed.restart().await;
+    assert_eq!(relayed.call("POST", "/v1/ask/reported/outcome?wait=1", &json!({ "status": "succeeded" })).await.0, 200);
+    relayed.delivered().await;
+
+    // Beside the original, which is not disturbed.
+    assert_refuses_to_start(&snapshot.relay);
+    assert_eq!(relayed.call("POST", "/v1/events?wait=1", &model_calls(&["e"])).await.0, 200);
+    assert_eq!(relayed.delivered().await["lane_conflicts"], 0);
+
+    // In its place, and at first without the ledger, so that it takes an event.
+    relayed.kill();
+    relayed.kill_node();
+    let mut copy = start(&snapshot.relay).await;
+    assert_eq!(call(&snapshot.relay, "POST", "/v1/events", &model_calls(&["only-in-the-copy"]), "").await.0, 202);
+    relayed.start_node().await;
+    let original = std::mem::replace(&mut relayed.relay, snapshot.relay.clone());
+    relayed.health_until(|status, health| status == 503 && health["problems"][0]["cause"] == "stale_directory").await;
+    assert_eq!(relayed.metric("problem", ",cause=\"stale_directory\"").await, 1);
+    let (status, refused) = relayed.ask("late", "search").await;
+    assert_eq!((status, &refused["go"], &refused["error"]), (503, &false.into(), &"stale_directory".into()), "{refused}");
+    assert_eq!(relayed.call("POST", "/v1/events", &model_calls(&["refused"])).await.0, 503);
+    assert!(!relay_command(&snapshot.relay, "recover").status.success(), "the directory is in use");
+    proofline_cluster::terminate(copy.0.id()).unwrap();
+    assert_eq!(copy.0.wait().unwrap().code(), Some(1));
+
+    let said = recover(&snapshot.relay);
+    assert!(said.contains("in the log already: 5; events that wait for delivery: 2"), "{said}");
+    assert!(recover(&snapshot.relay).contains("in the log already: 0; events that wait for delivery: 2"), "it can be repeated");
+    relayed.restart().await;
+    relayed.delivered().await;
+    assert_eq!(relayed.logged_models().await, ["before", "a", "b", "c", "d", "e", "only-in-the-copy"]);
+    let outcomes: Vec<_> = relayed.logged_outcomes().await.iter().map(|it| it.status()).collect();
+    assert_eq!((outcomes, relayed.unresolved()), (vec![OutcomeStatus::Succeeded, OutcomeStatus::Unknown], 0));
+    assert_refuses_to_start(&original);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn of_two_clones_that_race_for_the_same_backlog_exactly_one_goes_on() {
+    let mut relayed = Relayed::with_one_node("").await;
+    assert_eq!(relayed.call("POST", "/v1/events?wait=1", &model_calls(&["before"])).await.0, 200);
+    relayed.kill_node();
+    for name in ["a", "b", "c"] {
+        assert_eq!(relayed.call("POST", "/v1/events", &model_calls(&[name])).await.0, 202);
+    }
+    relayed.kill();
+    let snapshot = Snapshot::take(&relayed);
+    let (_clone, ()) = tokio::join!(start(&snapshot.relay), relayed.restart());
+    relayed.start_node().await;
+
+    let until = Instant::now() + WITHIN;
+    let (winner, loser) = 'race: loop {
+        for (one, other) in [(&relayed.relay, &snapshot.relay), (&snapshot.relay, &relayed.relay)] {
+            if call(other, "GET", "/v1/health", &Value::Null, "").await.1["problems"][0]["cause"] == "stale_directory" {
+                break 'race (one.clone(), other.clone());
+            }
+        }
+        assert!(Instant::now() < until, "both clones go on");
+        tokio::time::sleep(LOOK_AGAIN).await;
+    };
+    assert_eq!(call(&loser, "POST", "/v1/events", &model_calls(&["refused"]), "").await.0, 503);
+    assert_eq!(call(&winner, "POST", "/v1/events?wait=1", &model_calls(&["d"]), "").await.0, 200);
+    assert_eq!(relayed.logged_models().await, ["before", "a", "b", "c", "d"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_is_refused_when_the_original_has_only_reported_an_outcome_since() {
+    let relayed = Relayed::with_one_node("").await;
+    assert_eq!(relayed.call("POST", "/v1/events?wait=1", &model_calls(&["before"])).await.0, 200);
+    assert_eq!(relayed.ask("a", "search").await.1["go"], true);
+    // A confirmed write, after which the files are at rest.
+    assert_eq!(relayed.call("POST", "/v1/events?wait=1", &model_calls(&["last"])).await.0, 200);
+    let snapshot = Snapshot::take(&relayed);
+    assert_eq!(relayed.call("POST", "/v1/ask/a/outcome?wait=1", &json!({ "status": "failed" })).await.0, 200);
+    assert_refuses_to_start(&snapshot.relay);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_queue_that_was_copied_before_its_first_contact_with_the_ledger_is_sent_once() {
+    let mut relayed = Relayed::with_one_node("").await;
+    assert_eq!(relayed.call("POST", "/v1/events?wait=1", &model_calls(&["before"])).await.0, 200);
+    relayed.kill();
+    relayed.kill_node();
+    fs::remove_dir_all(relayed.relay.config.with_file_name("data")).unwrap();
+    relayed.restart().await;
+    assert_eq!(relayed.call("POST", "/v1/events", &model_calls(&["a"])).await.0, 202);
+    relayed.kill();
+    let snapshot = Snapshot::take(&relayed);
+    relayed.start_node().await;
+    relayed.restart().await;
+    relayed.delivered().await;
+    assert_refuses_to_start(&snapshot.relay);
+    assert_eq!(relayed.logged_models().await, ["before", "a"], "a new directory continues the lane");
+}

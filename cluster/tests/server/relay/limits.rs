@@ -1,0 +1,85 @@
+//! No event that exceeds a limit of the ledger blocks the relay's queue or vanishes: it is refused before the answer, or truncated.
+
+use std::fs;
+
+use proofline_client::read_key;
+use proofline_cluster::{TENANT, spiffe};
+use proofline_proto::v1::{self, command::Action};
+use serde_json::json;
+
+use super::{
+    Relayed, model_call, model_calls,
+    telemetry::{export, span},
+};
+use crate::containment::command_through;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn oversized_events_are_refused_and_oversized_reports_are_truncated() {
+    let relayed = Relayed::with_one_node("agent_within_s = 0").await;
+    let long = json!({ "session": "long-1", "annotation": { "key": "note", "value": "x".repeat(61_000) } });
+    let (status, refused) = relayed.call("POST", "/v1/events", &json!({ "events": [model_call("refused-with-it"), long] })).await;
+    assert_eq!((status, &refused["error"], &refused["retry"]), (413, &"too_large".into(), &false.into()), "{refused}");
+    assert!(refused["message"].as_str().unwrap().starts_with("event 1: the event has 61"), "{refused}");
+    assert!(refused["message"].as_str().unwrap().contains("60000"), "{refused}");
+    let many = json!({ "session": "long-1", "model_call": { "finish_reasons": vec!["stop"; 65] } });
+    let (status, refused) = relayed.call("POST", "/v1/events", &json!({ "events": [many] })).await;
+    assert_eq!((status, &refused["field"]), (413, &"model_call.finish_reasons".into()), "{refused}");
+    let (status, refused) = relayed.call("POST", "/v1/ask", &json!({ "session": "s", "tool": "t", "call_id": "c".repeat(61_000) })).await;
+    assert_eq!((status, &refused["go"]), (413, &false.into()), "{refused}");
+
+    let traceback = "Traceback\n".repeat(7_000);
+    assert_eq!(relayed.ask("a", "search").await.1["go"], true);
+    let outcome = json!({ "status": "failed", "error_type": traceback });
+    assert_eq!(relayed.call("POST", "/v1/ask/a/outcome?wait=1", &outcome).await.0, 200);
+    let accesses = [json!({ "resource": { "uri": "crm://7" }, "verb": "resource_read" })];
+    let own = json!({ "session": "own", "action_outcome": { "status": "timed_out", "error_type": traceback, "accesses": accesses } });
+    assert_eq!(relayed.call("POST", "/v1/events", &json!({ "events": [own, model_call("after")] })).await.0, 202);
+    let (provider, model) = ("p".repeat(70_000), ("gen_ai.request.model", "from-telemetry"));
+    let chat = span(1, 0, &[("gen_ai.operation.name", "chat"), model, ("gen_ai.provider.name", &provider)]);
+    assert_eq!(export(&relayed, &[chat]).await, (200, json!({})));
+
+    relayed.health_until(|_, health| health["cut"] == 3 && health["waiting"] == 0).await;
+    assert_eq!(relayed.metric("cut_events_total", "").await, 3);
+    assert_eq!(relayed.logged_models().await, ["after", "from-telemetry"]);
+    let outcomes = relayed.logged_outcomes().await;
+    let statuses: Vec<_> = outcomes.iter().map(v1::ActionOutcome::status).collect();
+    assert_eq!(statuses, [v1::OutcomeStatus::Failed, v1::OutcomeStatus::TimedOut]);
+    assert!(outcomes.iter().all(|it| it.error_type.starts_with("Traceback") && it.error_type.ends_with("[cut from 70000 bytes]")));
+    assert_eq!(outcomes[1].accesses[0].resource.as_ref().unwrap().uri, "crm://7");
+    assert_eq!(relayed.unresolved(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backlog_beyond_the_hourly_quota_is_delivered_as_far_as_it_allows() {
+    let mut relayed = Relayed::with_one_node("").await;
+    relayed.kill();
+    let profile = relayed.governed.world.plan().profile("relay");
+    let key = read_key(&profile.with_file_name("relay.signing-key.pem")).unwrap();
+    let registration = v1::RegisterCollector {
+        collector_id: "small".to_owned(),
+        public_key: key.verifying_key().to_bytes().to_vec(),
+        spiffe_id: spiffe("relay"),
+        tenant_id: TENANT.to_owned(),
+        agents: vec!["*".to_owned()],
+        vantages: vec![v1::Vantage::SelfReported.into()],
+        events_per_hour: 50,
+        payload_bytes_per_hour: 1_000,
+        ..Default::default()
+    };
+    command_through(&relayed.governed.world, &["alice"], Action::RegisterCollector(registration)).await;
+    fs::write(&profile, fs::read_to_string(&profile).unwrap().replace("id = \"relay\"", "id = \"small\"")).unwrap();
+    fs::remove_dir_all(relayed.relay.config.with_file_name("data")).unwrap();
+    relayed.restart().await;
+    assert_eq!(relayed.call("POST", "/v1/events?wait=1", &model_calls(&["first"])).await.0, 200);
+
+    let mut heavy = model_call("heavy");
+    heavy["payloads"] = json!([{ "name": "prompt", "text": "x".repeat(1_001) }]);
+    let (status, refused) = relayed.call("POST", "/v1/events", &json!({ "events": [heavy] })).await;
+    assert_eq!((status, &refused["field"]), (413, &"payloads".into()), "{refused}");
+    // More than two hours' worth, in case the hour ends during the test.
+    assert_eq!(relayed.call("POST", "/v1/events", &model_calls(&["backlog"; 150])).await.0, 202);
+    let health = relayed.health_until(|_, health| health["problems"][0]["cause"] == "quota_exceeded").await;
+    assert_eq!(health["ledger"], "refusing");
+    assert_eq!(relayed.metric("problem", ",cause=\"quota_exceeded\"").await, 1);
+    assert!(relayed.logged_models().await.len() > 40, "{health}");
+}
