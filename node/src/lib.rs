@@ -54,6 +54,7 @@ pub mod serve_log;
 pub mod server;
 pub mod shared_keys;
 pub mod signed_tree;
+mod sst;
 pub mod store;
 mod succession;
 mod superseded;

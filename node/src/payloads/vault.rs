@@ -10,22 +10,27 @@ use std::{
 
 use proofline_ledger::{CommittedPayload, EntryIndex, Standing, Store, payloads};
 use prost::Message;
-use rocksdb::{ColumnFamily, ColumnFamilyDescriptor, DB, DBCompressionType, Direction, IteratorMode, Options, WriteBatch, WriteOptions};
+use rocksdb::{
+    Cache, ColumnFamily, ColumnFamilyDescriptor, DB, DBCompressionType, Direction, IteratorMode, Options, WriteBatch, WriteOptions,
+};
 use zeroize::{Zeroize as _, Zeroizing};
 
 use super::{
     Reserve, VaultError,
     keys::{KeyFiles, KeyId, SubjectKey},
     rows::{
-        ARRIVALS, ArrivalRow, FAMILIES, PAYLOADS, PLACES, PlaceRow, PlainRow, TOTALS, TotalsRow, entry_of, payload_key, place_key,
+        ARRIVALS, ArrivalRow, ERASED, FAMILIES, PAYLOADS, PLACES, PlaceRow, PlainRow, TOTALS, TotalsRow, entry_of, payload_key, place_key,
         seal_context, subject_id, tenant_prefix,
     },
 };
+use crate::sst::{self, Filter};
 
 /// The database's directory.
 const DATABASE: &str = "db";
 /// Unflushed rows in memory, over all families.
 const WRITE_BUFFERS_BYTES: usize = 16 << 20;
+/// Blocks in memory, over all families.
+const CACHE_BYTES: usize = 16 << 20;
 const OPEN_FILES_MAX: i32 = 128;
 /// What one compaction reads, and so what it writes beside that until it is done: less than any usual reserve.
 const COMPACTION_BYTES_MAX: u64 = 256 << 20;
@@ -90,9 +95,10 @@ impl Vault {
         options.create_if_missing(true);
         options.create_missing_column_families(true);
         options.set_db_write_buffer_size(WRITE_BUFFERS_BYTES);
-        options.set_max_open_files(OPEN_FILES_MAX);
+        sst::limit_open_files(&mut options, OPEN_FILES_MAX);
         options.set_keep_log_file_num(4);
-        let families = FAMILIES.map(|name| ColumnFamilyDescriptor::new(name, family_options(name)));
+        let cache = Cache::new_lru_cache(CACHE_BYTES);
+        let families = FAMILIES.map(|name| ColumnFamilyDescriptor::new(name, family_options(&cache, name)));
         let db =
             DB::open_cf_descriptors(&options, root.join(DATABASE), families).map_err(|error| VaultError::database("opening", error))?;
         let mut synced = WriteOptions::default();
@@ -288,8 +294,11 @@ impl Vault {
     }
 }
 
-fn family_options(name: &str) -> Options {
+fn family_options(cache: &Cache, name: &str) -> Options {
     let mut options = Options::default();
+    // Each new payload is looked up in these two first, and is usually in neither.
+    let filter = if [PLACES, ERASED].contains(&name) { Filter::Bloom } else { Filter::None };
+    options.set_block_based_table_factory(&sst::block_options(cache, filter));
     options.set_periodic_compaction_seconds(REWRITTEN_WITHIN_S);
     options.set_max_compaction_bytes(COMPACTION_BYTES_MAX);
     let [slowed_down, stopped] = WAITING_FILES;

@@ -6,6 +6,7 @@ mod completeness;
 mod journal_damage;
 mod journal_model;
 mod journal_readers;
+mod lookups;
 mod payloads;
 mod published;
 mod raft_suite;

@@ -1,7 +1,9 @@
 //! How RocksDB is tuned for the state. Files say themselves how they were written, so every release opens them.
 
 use proofline_ledger::{Lookups, Table};
-use rocksdb::{BlockBasedIndexType, BlockBasedOptions, Cache, DBCompactionStyle, DBCompressionType, Options, UniversalCompactOptions};
+use rocksdb::{Cache, DBCompactionStyle, DBCompressionType, Options, UniversalCompactOptions};
+
+use crate::sst::{self, Filter};
 
 /// Unflushed rows in memory, over all tables.
 const WRITE_BUFFERS_BYTES: usize = 64 << 20;
@@ -9,7 +11,6 @@ const BLOCK_BYTES: usize = 16 << 10;
 const OPEN_FILES_MAX: i32 = 512;
 /// Of the database's own notes, per file.
 const NOTES_BYTES: usize = 8 << 20;
-const FILTER_BITS_PER_KEY: f64 = 10.0;
 
 /// Tables that grow with the log, at scattered keys. In levels, each compaction would rewrite their old rows again.
 const TIERED: [Table; 5] = [Table::Statements, Table::SessionLeaves, Table::Intents, Table::KeyBlocks, Table::KeyHashes];
@@ -29,25 +30,22 @@ pub(super) fn of_database() -> Options {
     options.set_db_write_buffer_size(WRITE_BUFFERS_BYTES);
     // One flush, and up to three compactions when files pile up: the merge of a whole table must not stall the others.
     options.set_max_background_jobs(4);
-    options.set_max_open_files(OPEN_FILES_MAX);
+    sst::limit_open_files(&mut options, OPEN_FILES_MAX);
     options.set_keep_log_file_num(4);
     options.set_max_log_file_size(NOTES_BYTES);
     options
 }
 
 pub(super) fn of_table(cache: &Cache, table: Table) -> Options {
-    let mut blocks = BlockBasedOptions::default();
-    blocks.set_block_cache(cache);
+    let filter = match table.lookups() {
+        Lookups::Absent => Filter::Bloom,
+        Lookups::Present => Filter::None,
+    };
+    let mut blocks = sst::block_options(cache, filter);
     blocks.set_block_size(BLOCK_BYTES);
-    blocks.set_cache_index_and_filter_blocks(true);
-    match table.lookups() {
-        Lookups::Absent => blocks.set_bloom_filter(FILTER_BITS_PER_KEY, false),
-        Lookups::Present => {}
-    }
     let mut options = Options::default();
-    match TIERED.contains(&table) {
-        true => in_tiers(&mut options, &mut blocks),
-        false => blocks.set_pin_l0_filter_and_index_blocks_in_cache(true),
+    if TIERED.contains(&table) {
+        in_tiers(&mut options);
     }
     options.set_block_based_table_factory(&blocks);
     options.set_compression_type(if OF_HASHES.contains(&table) { DBCompressionType::None } else { DBCompressionType::Lz4 });
@@ -56,10 +54,7 @@ pub(super) fn of_table(cache: &Cache, table: Table) -> Options {
     options
 }
 
-fn in_tiers(options: &mut Options, blocks: &mut BlockBasedOptions) {
-    // A run may be one large file, whose whole index and filter must not have to be in memory.
-    blocks.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
-    blocks.set_partition_filters(true);
+fn in_tiers(options: &mut Options) {
     let mut tiers = UniversalCompactOptions::default();
     tiers.set_min_merge_width(RUNS_MERGED_MIN);
     tiers.set_size_ratio(RUNS_ALIKE_PERCENT);
