@@ -132,7 +132,7 @@ impl System<'_> {
                 // It stays, and must not work during the next system's turn.
                 running.catch_up(&running.client("admin")?).await.map(|_| rows)
             }
-            Self::Etcd(program) => etcd::measure(bench, program, &[1, 64, 256]).await,
+            Self::Etcd(program) => etcd::measure(bench, program, &[(1, 1), (1, 64), (1, 256), (100, 16), (100, 64)]).await,
             Self::Immudb(program) => Ok(vec![immudb::measure(bench, program, 100).await?]),
         }
     }

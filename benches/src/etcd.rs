@@ -1,4 +1,4 @@
-//! A three-node etcd on the same disk: one put per event, at its leader.
+//! A three-node etcd on the same disk: one put per event, alone or in transactions, at its leader.
 
 use std::{path::Path, process::Command};
 
@@ -8,7 +8,7 @@ use prost::Message;
 use crate::{
     latency::Row,
     load::Bench,
-    peer::{Caller, Servers, when_ready},
+    peer::{Caller, Pair, Servers, when_ready},
 };
 
 /// The used part of `StatusResponse`.
@@ -26,7 +26,22 @@ struct Header {
     member_id: u64,
 }
 
-pub(crate) async fn measure(bench: &Bench, program: &Path, in_flight: &[usize]) -> Result<Vec<Row>> {
+/// The used part of `TxnRequest`: without conditions, these operations always run.
+#[derive(Clone, PartialEq, Message)]
+struct Transaction {
+    #[prost(message, repeated, tag = "2")]
+    success: Vec<Operation>,
+}
+
+/// The used part of `RequestOp`.
+#[derive(Clone, PartialEq, Message)]
+struct Operation {
+    #[prost(message, optional, tag = "2")]
+    put: Option<Pair>,
+}
+
+/// Measures one row for each shape: puts in a call, and calls in flight.
+pub(crate) async fn measure(bench: &Bench, program: &Path, shapes: &[(usize, usize)]) -> Result<Vec<Row>> {
     let mut servers = Servers::new(bench)?;
     let ports = servers.ports(6)?;
     let (clients, peers) = ports.split_at(3);
@@ -44,10 +59,17 @@ pub(crate) async fn measure(bench: &Bench, program: &Path, in_flight: &[usize]) 
     }
     let leader = when_ready(async || leader(clients).await).await?;
     let mut rows = Vec::new();
-    for in_flight in in_flight {
-        rows.push(servers.load(bench, (&leader, "/etcdserverpb.KV/Put"), (1, *in_flight), |mut one| one.pop().unwrap_or_default()).await?);
+    for &shape in shapes {
+        rows.push(match shape {
+            (1, _) => servers.load(bench, (&leader, "/etcdserverpb.KV/Put"), shape, |mut one| one.pop().unwrap_or_default()).await?,
+            _ => servers.load(bench, (&leader, "/etcdserverpb.KV/Txn"), shape, transaction).await?,
+        });
     }
     Ok(rows)
+}
+
+fn transaction(puts: Vec<Pair>) -> Transaction {
+    Transaction { success: puts.into_iter().map(|put| Operation { put: Some(put) }).collect() }
 }
 
 async fn leader(ports: &[u16]) -> Result<Caller> {

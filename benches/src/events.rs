@@ -40,7 +40,8 @@ impl Template {
         Self { encoded: Self::intent(session, agent, resource).encode_to_vec() }
     }
 
-    fn intent(session: &str, agent: &str, resource: &str) -> v1::Event {
+    /// Returns the event from which templates are made.
+    pub(crate) fn intent(session: &str, agent: &str, resource: &str) -> v1::Event {
         v1::Event {
             event_id: vec![0xff; 16],
             tenant_id: TENANT.to_owned(),

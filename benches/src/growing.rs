@@ -24,6 +24,7 @@ pub(crate) async fn fill(
     let (mut under_way, mut done) = (VecDeque::new(), 0);
     let mut count = |receipt: v1::AppendResponse| {
         ensure!(receipt.events.iter().all(|event| event.rejection == 0), "an event was rejected");
+        ensure!(receipt.events.iter().all(|event| event.verdict() != v1::Verdict::Deny), "an event was denied");
         done += receipt.events.len() as u64;
         progress(done);
         Ok(())

@@ -197,6 +197,16 @@ impl RunningCluster {
         (0..self.cluster.plan.nodes.len()).filter_map(|place| self.cluster.process_id(place)).collect()
     }
 
+    /// Stops all nodes, and starts those of another build on their directories.
+    pub(crate) async fn restart_as(&mut self, build: &Binaries) -> Result<()> {
+        let program = build.path("proofline-node");
+        self.cluster.stop_all().await?;
+        for place in 0..self.cluster.plan.nodes.len() {
+            self.cluster.start_program(place, program.to_str().context("the path of the build is not UTF-8")?, &[])?;
+        }
+        self.cluster.start_all().await
+    }
+
     /// Connects as an identity, to the leader: a collector that was told where it is.
     pub(crate) fn client(&self, identity: &str) -> Result<Client> {
         Ok(Client::connect(&Profile::load(&self.cluster.plan.profile(identity))?, RetryPolicy::default())?)

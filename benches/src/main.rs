@@ -21,6 +21,7 @@ mod revoke;
 mod telemetry;
 mod upkeep;
 mod usage;
+mod varied;
 
 use std::{path::PathBuf, time::Duration};
 
@@ -151,6 +152,8 @@ enum Command {
         #[arg(long, default_value = "target/bench-data", value_name = "DIR")]
         data: PathBuf,
     },
+    /// Grow a ledger with varied sessions, agents, people and resources, and compare the last rate with that at 100,000 entries
+    Varied(varied::VariedLoad),
     /// Run `questions`; then replace a node, back up, end the log and restore, and measure appends meanwhile
     Upkeep {
         /// Number of entries
@@ -214,6 +217,7 @@ async fn main() -> Result<()> {
             questions::measure(&Bench::new(data, Duration::from_secs(5))?, world).await?.print();
             Ok(())
         }
+        Command::Varied(load) => load.run().await,
         Command::Upkeep { entries, data } => upkeep::measure(&Bench::new(data, Duration::from_secs(10))?, entries).await,
         Command::Relay { data, seconds } => {
             relay::measure(&Bench::new(data, Duration::from_secs(seconds))?).await?.print();
@@ -257,8 +261,8 @@ async fn run(bench: &Bench, out: &std::path::Path) -> Result<()> {
     let revoked = revoke::measure(bench, whole(offered), 300).await?;
     report::print_revoked(&revoked);
     results.revoked = Some(revoked);
-    results.etcd = etcd::measure(bench, "etcd".as_ref(), &[1, 16, 64, 256]).await?;
-    report::print_rows("etcd, one put per event", &results.etcd);
+    results.etcd = etcd::measure(bench, "etcd".as_ref(), &[(1, 1), (1, 16), (1, 64), (1, 256), (100, 16), (100, 64)]).await?;
+    report::print_rows("etcd, one put per event; a batch is a transaction", &results.etcd);
     results.postgres = postgres::measure(bench).await?;
     report::print_rows("PostgreSQL, one node", &results.postgres);
     let grown = grown::measure(bench, 1_000_000).await?;

@@ -81,7 +81,8 @@ pub(crate) fn print_ratios(of: &Results) {
         rows.iter().find(|row| row.nodes == 3 && row.batch == 1 && row.in_flight == in_flight).map_or(0.0, |row| row.events_per_second)
     };
     println!("\nbatches of 100, three nodes:          {:.0} events/s", best(&three));
-    println!("  against etcd's best:                {:.1} times", best(&three) / best(&of.etcd).max(1.0));
+    let transactions: Vec<Row> = of.etcd.iter().filter(|row| row.batch == 100).cloned().collect();
+    println!("  against etcd's transactions of 100: {:.2} times", best(&three) / best(&transactions).max(1.0));
     let with_rules = of.append.iter().find(|row| row.note == "rules").map_or(0.0, |row| row.events_per_second);
     let without = three.iter().find(|row| row.in_flight == 64).map_or(0.0, |row| row.events_per_second);
     println!("  with rules, at 64 in flight:        {:.0} events/s, {:.2} of without", with_rules, with_rules / without.max(1.0));

@@ -12,12 +12,16 @@ pub(crate) struct Span {
 impl Span {
     /// Waits for the end, and returns the processor time that the processes used in the span, in the kernel too.
     pub(crate) async fn processor_time(self, processes: &[u32]) -> Duration {
-        let used = || processes.iter().filter_map(|process| processor_time(*process)).sum::<Duration>();
         tokio::time::sleep_until(self.from.into()).await;
-        let before = used();
+        let before = total_processor_time(processes);
         tokio::time::sleep_until(self.to.into()).await;
-        used().saturating_sub(before)
+        total_processor_time(processes).saturating_sub(before)
     }
+}
+
+/// Returns the processor time that the processes have used so far, in the kernel too.
+pub(crate) fn total_processor_time(processes: &[u32]) -> Duration {
+    processes.iter().filter_map(|process| processor_time(*process)).sum()
 }
 
 fn processor_time(process: u32) -> Option<Duration> {

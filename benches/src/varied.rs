@@ -1,0 +1,158 @@
+//! The varied load: does an event cost more as the ledger grows, when most events bring keys that it has not seen?
+//!
+//! Sessions of 25 calls with their outcomes, 200 agents, 3,000 people, and resources drawn from 100,000. The shipped rules are in
+//! force. The load never pauses, so each stretch pays for the compactions of those before it.
+
+use std::{
+    path::PathBuf,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context as _, Result};
+use clap::Args;
+use proofline_cluster::{Binaries, Tls};
+use proofline_proto::v1::{self, event::Body};
+use prost::{Message as _, bytes::Bytes};
+
+use crate::{
+    conditions,
+    events::Template,
+    growing::fill,
+    load::{Bench, PACK},
+    report,
+    usage::{peak_mib, total_processor_time},
+};
+
+const CALLS_PER_SESSION: u64 = 25;
+const SESSIONS_AT_ONCE: u64 = 200;
+const AGENTS: u64 = 200;
+const PEOPLE: u64 = 3_000;
+const RESOURCES: u64 = 100_000;
+/// With their outcomes, 100 events.
+const CALLS_PER_BATCH: u64 = 50;
+/// The stretch that the last one is compared with.
+const BASELINE: [u64; 2] = [50_000, 150_000];
+/// Entries in each later stretch.
+const STRETCH: u64 = 500_000;
+
+#[derive(Debug, Args)]
+pub(crate) struct VariedLoad {
+    /// Number of entries
+    #[arg(long, default_value_t = 3_000_000, value_parser = clap::value_parser!(u64).range(2 * STRETCH..))]
+    entries: u64,
+    /// Let the proofline-node in this directory write the ledger, and upgrade to this build for the last stretch
+    #[arg(long, value_name = "DIR")]
+    written_by: Option<PathBuf>,
+    /// Directory for the databases; a million entries need about 3 GiB
+    #[arg(long, default_value = "target/bench-data", value_name = "DIR")]
+    data: PathBuf,
+}
+
+/// A moment of the run.
+#[derive(Clone, Copy)]
+struct Mark {
+    entries: u64,
+    at: Instant,
+    processor_time: Duration,
+}
+
+/// What was measured between two marks.
+struct Stretch {
+    events_per_second: f64,
+    processor_us: f64,
+}
+
+impl VariedLoad {
+    pub(crate) async fn run(&self) -> Result<()> {
+        let bench = Bench::new(self.data.clone(), Duration::ZERO)?;
+        report::print_conditions(&conditions::measure(bench.data())?);
+        let this_build = Binaries::beside_current()?;
+        let first_build = self.written_by.as_deref().map_or_else(|| this_build.clone(), Binaries::in_directory);
+        let mut running = bench.cluster_of(first_build, 3, Tls::Off, |_| Ok(())).await?;
+        let admin = running.client("admin")?;
+        running.activate(&admin, PACK).await?;
+
+        let last = self.entries - STRETCH;
+        let ends: Vec<u64> = BASELINE.into_iter().chain((1..).map(|n| n * STRETCH).take_while(|end| *end < last)).chain([last]).collect();
+        let phases = if self.written_by.is_some() { vec![(0, last), (last, self.entries)] } else { vec![(0, self.entries)] };
+        let (mut ends, mut stretches) = (ends.into_iter().chain([self.entries]).peekable(), Vec::new());
+        println!("\nvaried load, three nodes, batches of 100, rules in force\n           entries   events/s  CPU µs/event");
+        for (from, to) in phases {
+            if from > 0 {
+                println!("upgrading to this build");
+                running.restart_as(&this_build).await?;
+            }
+            let (client, mut lane) = running.lanes(&admin, 1).await?.pop().context("no lane")?;
+            let batches = (from.div_ceil(2 * CALLS_PER_BATCH)..to.div_ceil(2 * CALLS_PER_BATCH)).map(|batch| {
+                let events = (batch * CALLS_PER_BATCH..(batch + 1) * CALLS_PER_BATCH).flat_map(call).collect();
+                Ok(v1::AppendRequest { batch: Some(lane.sign(events)?) })
+            });
+            let processes = running.processes();
+            let mark = |entries| Mark { entries, at: Instant::now(), processor_time: total_processor_time(&processes) };
+            let mut since = mark(from);
+            let measure = |done| {
+                if ends.next_if(|end| from + done >= *end).is_some() {
+                    let now = mark(from + done);
+                    stretches.push(Stretch::printed(since, now));
+                    since = now;
+                }
+            };
+            fill(&client, batches, measure).await?;
+        }
+
+        let (baseline, last) = stretches.get(1).zip(stretches.last()).context("too few stretches")?;
+        println!(
+            "the last stretch has {:.0} % of the rate at 100,000 entries; by processor time, {:.0} %",
+            100.0 * last.events_per_second / baseline.events_per_second,
+            100.0 * baseline.processor_us / last.processor_us
+        );
+        let (behind, caught_up) = running.catch_up(&admin).await?;
+        println!("state commitments: {behind} entries behind at the end, caught up {:.1} s later", caught_up.as_secs_f64());
+        println!("the nodes held at most {:?} MiB", running.processes().into_iter().map(peak_mib).collect::<Vec<_>>());
+        Ok(())
+    }
+}
+
+impl Stretch {
+    fn printed(from: Mark, to: Mark) -> Self {
+        let events = (to.entries - from.entries) as f64;
+        let events_per_second = events / (to.at - from.at).as_secs_f64();
+        let processor_us = to.processor_time.saturating_sub(from.processor_time).as_secs_f64() * 1e6 / events;
+        println!("{:>8} to {:>8}  {events_per_second:>7.0}  {processor_us:>12.1}", from.entries, to.entries);
+        Self { events_per_second, processor_us }
+    }
+}
+
+/// Returns the intent and the outcome of the call with this number. Ids are scattered, as random ones are.
+fn call(number: u64) -> [Bytes; 2] {
+    let session = number / (CALLS_PER_SESSION * SESSIONS_AT_ONCE) * SESSIONS_AT_ONCE + number % SESSIONS_AT_ONCE;
+    let (agent, person) = (scatter(session, 1) % AGENTS, scatter(session, 2) % PEOPLE);
+    let resource = format!("file:///srv/app/{:05}.toml", scatter(number, 3) % RESOURCES);
+    let id = |salt| [scatter(number, salt).to_be_bytes(), number.to_be_bytes()].concat();
+
+    let mut intent = Template::intent(&format!("session-{:016x}", scatter(session, 4)), &format!("agent-{agent}"), &resource);
+    intent.event_id = id(5);
+    if let Some(initiator) = intent.attribution.as_mut().and_then(|attribution| attribution.initiator.as_mut()) {
+        initiator.subject = format!("person-{person}");
+    }
+    if let Some(correlation) = &mut intent.correlation {
+        correlation.trace_id = scatter(session, 6).to_be_bytes().repeat(2);
+        correlation.span_id = scatter(number, 7).to_be_bytes().to_vec();
+    }
+    for arguments in &mut intent.payloads {
+        arguments.digest = (8..12).flat_map(|salt| scatter(number, salt).to_be_bytes()).collect();
+    }
+    let encoded = intent.encode_to_vec();
+    let status = v1::OutcomeStatus::Succeeded.into();
+    let body = Body::ActionOutcome(v1::ActionOutcome { intent_event_id: id(5), status, records: 1, ..Default::default() });
+    let outcome = v1::Event { event_id: id(12), payloads: Vec::new(), body: Some(body), ..intent };
+    [encoded.into(), outcome.encode_to_vec().into()]
+}
+
+/// The output function of SplitMix64: every run sends the same load.
+fn scatter(number: u64, salt: u64) -> u64 {
+    let mut bits = (number << 4 | salt).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    bits = (bits ^ bits >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    bits = (bits ^ bits >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
+    bits ^ bits >> 31
+}
