@@ -34,7 +34,7 @@ pub(crate) use tool_map::ToolMapArguments;
 /// Where the help of each command lists the options that all commands have: last.
 const CONNECTION: &str = "Connection and output";
 
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub(crate) struct Global {
     /// Profile (TOML): names the log, its nodes, the policy, and your certificate
     #[arg(long, global = true, env = "PROOFLINE_PROFILE", value_name = "FILE", help_heading = CONNECTION)]

@@ -3,9 +3,9 @@
 use std::{io, process::ExitCode};
 
 use proofline_client::{
-    AppendError, BackupError, CallError, CommandError, ErrorKind, EvidenceExportError, ExportError, Fault, HeldError, JournalError,
-    KeyFileError, LineageError, MembershipError, OperationError, PayloadError, ProfileError, ProofError, ProposeError, Reason, Refusal,
-    RegisteredError, TileArchiveError,
+    AppendError, BackupError, BackupUpdateError, CallError, CommandError, ErrorKind, EvidenceExportError, ExportError, Fault, HeldError,
+    JournalError, KeyFileError, LineageError, MembershipError, OperationError, PayloadError, ProfileError, ProofError, ProposeError,
+    Reason, Refusal, RegisteredError, TileArchiveError,
 };
 use proofline_ledger::Divergence;
 use proofline_verifier::{KeyError, Outcome, PolicyError, PolicyLineError, Refusal as _, TrustError};
@@ -137,7 +137,7 @@ fn policy_error(error: &anyhow::Error) -> Option<&PolicyError> {
 type Find = fn(&anyhow::Error) -> Option<&dyn OperationError>;
 
 /// The errors of the client library that a command may end with.
-const OPERATION_ERRORS: [Find; 14] = [
+const OPERATION_ERRORS: [Find; 15] = [
     find::<AppendError>,
     find::<CallError>,
     find::<CommandError>,
@@ -152,6 +152,7 @@ const OPERATION_ERRORS: [Find; 14] = [
     find::<RegisteredError>,
     find::<TileArchiveError>,
     find::<BackupError>,
+    find::<BackupUpdateError>,
 ];
 
 fn find<T: OperationError + Send + Sync + 'static>(error: &anyhow::Error) -> Option<&dyn OperationError> {

@@ -4,9 +4,22 @@ use proofline_verifier::{Outcome, Refusal as _};
 use tonic::Code;
 
 use crate::{
-    append_error::AppendError, backup::BackupError, call::CallError, command::CommandError, evidence_export::EvidenceExportError,
-    export::ExportError, fault::Fault, held::HeldError, lane::LaneError, lineage::LineageError, membership::MembershipError,
-    payload::PayloadError, proposal::ProposeError, proven::ProofError, registered::RegisteredError, tile_archive::TileArchiveError,
+    append_error::AppendError,
+    backup::{BackupError, BackupUpdateError},
+    call::CallError,
+    command::CommandError,
+    evidence_export::EvidenceExportError,
+    export::ExportError,
+    fault::Fault,
+    held::HeldError,
+    lane::LaneError,
+    lineage::LineageError,
+    membership::MembershipError,
+    payload::PayloadError,
+    proposal::ProposeError,
+    proven::ProofError,
+    registered::RegisteredError,
+    tile_archive::TileArchiveError,
 };
 
 /// What an error comes to.
@@ -71,6 +84,21 @@ impl OperationError for AppendError {
             Self::Call(call) | Self::Lane(LaneError::Call(call)) => Some(call),
             _ => None,
         }
+    }
+}
+
+impl OperationError for BackupUpdateError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Backup(error) => error.kind(),
+            Self::Untrusted { source, .. } => ErrorKind::of(source.outcome()),
+            Self::Unrepaired { source, .. } if source.kind() == ErrorKind::ProvenWrong => ErrorKind::ProvenWrong,
+            Self::UnknownEnd(_) | Self::ShortLog(_) | Self::LaterLog { .. } | Self::Unrepaired { .. } => ErrorKind::Failed,
+        }
+    }
+
+    fn call(&self) -> Option<&CallError> {
+        if let Self::Backup(error) = self { error.call() } else { None }
     }
 }
 

@@ -1,6 +1,6 @@
 //! The log as C2SP tlog-tiles: names of tiles, and the tiles that entries make.
 
-use proofline_verifier::{Frontier, LogHash, TreeHash as _, TreeSize};
+use proofline_verifier::{Frontier, LogHash, TreeHash as _, TreeHead, TreeSize, parse_hash};
 
 /// Hashes in a full tile, entries in a full bundle.
 pub(crate) const WIDTH: u64 = 256;
@@ -36,7 +36,7 @@ pub(crate) struct TileFile {
 }
 
 /// A tile that is not full yet, at one level.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Edge {
     number: u64,
     hashes: Vec<LogHash>,
@@ -50,18 +50,43 @@ impl Edge {
 }
 
 /// Makes tiles of entries, in the order of the log.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct TileTree {
-    frontier: Frontier<LogHash>,
+    size: u64,
     levels: Vec<Edge>,
 }
 
+/// Returns the number and the width of the last tile at each level of a tree. A width of 0 means that it has not begun.
+fn last_tiles(size: TreeSize) -> impl Iterator<Item = (u64, u64)> {
+    std::iter::successors(Some(size.0), |hashes| Some(hashes / WIDTH)).take_while(|hashes| *hashes > 0).map(|it| (it / WIDTH, it % WIDTH))
+}
+
 impl TileTree {
+    /// Returns the paths of the tiles that are not full at a size, lowest level first.
+    pub(crate) fn partial_paths(size: TreeSize) -> impl Iterator<Item = String> {
+        last_tiles(size).enumerate().filter(|(_, (_, width))| *width > 0).map(|(level, (number, width))| tile_path(level, number, width))
+    }
+
+    /// Returns the tree of the full bundles under `head`, if the contents of its [partial tiles](Self::partial_paths) lead to its root.
+    pub(crate) fn resume(head: TreeHead<LogHash>, partial: &[Vec<u8>]) -> Option<Self> {
+        let (mut tree, mut partial) = (Self { size: head.size.0, levels: Vec::new() }, partial.iter());
+        for (number, width) in last_tiles(head.size) {
+            let content = if width == 0 { &[][..] } else { partial.next()? };
+            let hashes: Vec<LogHash> = content.chunks(32).map(parse_hash).collect::<Result<_, _>>().ok()?;
+            tree.levels.push((hashes.len() as u64 == width).then_some(Edge { number, hashes })?);
+        }
+        if tree.root() != head.root {
+            return None;
+        }
+        tree.size -= tree.size % WIDTH;
+        tree.levels.first_mut()?.hashes.clear();
+        Some(tree)
+    }
+
     /// Adds an entry, and returns the tiles that it fills, lowest level first.
     pub(crate) fn push(&mut self, entry: &[u8]) -> Vec<TileFile> {
-        let leaf = LogHash::leaf(entry);
-        self.frontier.push(leaf);
-        let (mut full, mut hash) = (Vec::new(), leaf);
+        self.size += 1;
+        let (mut full, mut hash) = (Vec::new(), LogHash::leaf(entry));
         for level in 0.. {
             if self.levels.len() == level {
                 self.levels.push(Edge::default());
@@ -84,11 +109,15 @@ impl TileTree {
     }
 
     pub(crate) fn size(&self) -> TreeSize {
-        self.frontier.size()
+        TreeSize(self.size)
     }
 
     pub(crate) fn root(&self) -> LogHash {
-        self.frontier.root()
+        // What lies below a level is its last, incomplete subtree.
+        let edges = self.levels.iter().filter(|edge| !edge.hashes.is_empty());
+        edges
+            .fold(None, |below: Option<LogHash>, edge| Some(root_of(&[&edge.hashes[..], below.as_slice()].concat())))
+            .unwrap_or_else(|| root_of(&[]))
     }
 }
 
@@ -138,6 +167,28 @@ mod tests {
         assert_eq!((at("tile/0/"), at("tile/1/"), at("tile/2/")), (273, 1, 0));
         let partial: Vec<String> = tree.partial().into_iter().map(|file| file.path).collect();
         assert_eq!(partial, ["tile/0/273.p/112", "tile/1/001.p/17", "tile/2/000.p/1"]);
+    }
+
+    #[test]
+    fn a_tree_resumes_from_its_partial_tiles_and_from_no_others() {
+        let (mut tree, mut frontier) = (TileTree::default(), Frontier::default());
+        for number in 1..=65_793_u32 {
+            tree.push(&number.to_be_bytes());
+            frontier.push(LogHash::leaf(&number.to_be_bytes()));
+            if ![1, 255, 256, 257, 1_000, 65_536, 65_537, 65_792, 65_793].contains(&number) {
+                continue;
+            }
+            let head = TreeHead { size: frontier.size(), root: frontier.root() };
+            let (paths, mut tiles): (Vec<_>, Vec<_>) = tree.partial().into_iter().map(|file| (file.path, file.bytes)).unzip();
+            assert_eq!((tree.root(), paths), (head.root, TileTree::partial_paths(head.size).collect()), "{number}");
+            let mut resumed = TileTree::resume(head, &tiles).unwrap();
+            for again in number - number % 256 + 1..=number {
+                resumed.push(&again.to_be_bytes());
+            }
+            assert_eq!((resumed.size(), resumed.partial()), (head.size, tree.partial()), "{number}");
+            tiles.last_mut().unwrap()[5] ^= 1;
+            assert!(TileTree::resume(head, &tiles).is_none(), "{number}");
+        }
     }
 
     #[test]

@@ -182,19 +182,33 @@ impl TileArchive {
     ///
     /// # Errors
     /// [`TileArchiveError::File`] when a file cannot be read.
-    pub fn check(&self, checkpoint: &VerifiedCheckpoint, mut progress: impl FnMut(u64)) -> Result<ArchiveFinding, TileArchiveError> {
+    pub fn check(&self, checkpoint: &VerifiedCheckpoint, progress: impl FnMut(u64)) -> Result<ArchiveFinding, TileArchiveError> {
+        Ok(self.check_against(&checkpoint.to_checkpoint(), None, progress)?.0)
+    }
+
+    /// As [`Self::check`]; the entries must also lead to an `earlier` root. Also returns how many files were read.
+    pub(crate) fn check_against(
+        &self,
+        checkpoint: &Checkpoint,
+        earlier: Option<TreeHead<LogHash>>,
+        mut progress: impl FnMut(u64),
+    ) -> Result<(ArchiveFinding, u64), TileArchiveError> {
         let mut check = Check { archive: self, unseen: self.list()?, files: 1, altered: None, missing: None };
         for file in [CHECKPOINT, LOCK] {
             check.unseen.remove(file);
         }
-        check.unseen.retain(|file| checkpoint.log() > 0 || !successors::is_of_another_log(file));
-        let mut tree = TileTree::default();
+        check.unseen.retain(|file| logs::log_of(checkpoint.size.0) > 0 || !successors::is_of_another_log(file));
+        let (mut tree, mut other_root) = (TileTree::default(), None);
         for (number, width) in bundles(checkpoint.size) {
             let path = bundle_path(number, width);
-            let Some(bytes) = check.see(&path)? else { return Ok(ArchiveFinding::Missing(path)) };
-            let Some(entries) = unbundle(&bytes, width) else { return Ok(ArchiveFinding::Altered(path)) };
-            let full: Vec<_> = entries.iter().flat_map(|entry| tree.push(entry)).collect();
-            full.iter().try_for_each(|file| check.compare(file, &path))?;
+            let Some(bytes) = check.see(&path)? else { return Ok((ArchiveFinding::Missing(path), check.files)) };
+            let Some(entries) = unbundle(&bytes, width) else { return Ok((ArchiveFinding::Altered(path), check.files)) };
+            for entry in entries {
+                tree.push(entry).iter().try_for_each(|file| check.compare(file, &path))?;
+                if let Some(earlier) = earlier.filter(|earlier| earlier.size == tree.size() && earlier.root != tree.root()) {
+                    other_root = Some((tree.root(), earlier.root));
+                }
+            }
             if width < WIDTH {
                 tree.partial().iter().filter(|file| file.path.starts_with("tile/0/")).try_for_each(|file| check.compare(file, &path))?;
             }
@@ -202,7 +216,8 @@ impl TileArchive {
         }
         let above = tree.partial().into_iter().filter(|file| !file.path.starts_with("tile/0/"));
         above.into_iter().try_for_each(|file| check.compare(&file, CHECKPOINT))?;
-        Ok(check.finding(tree.root(), checkpoint.root))
+        let ((computed, expected), files) = (other_root.unwrap_or((tree.root(), checkpoint.root)), check.files);
+        Ok((check.finding(computed, expected), files))
     }
 
     /// Keeps other runs out for as long as the file is open.
@@ -273,7 +288,7 @@ impl TileArchive {
     }
 
     /// Removes partial tiles of smaller sizes, and what interrupted runs left.
-    fn remove_stale(&self, partial: &BTreeSet<String>) -> Result<(), TileArchiveError> {
+    pub(crate) fn remove_stale(&self, partial: &BTreeSet<String>) -> Result<(), TileArchiveError> {
         let is_stale = |path: &&String| path.ends_with(PART) || (path.contains(".p/") && !partial.contains(*path));
         let ours = self.list()?;
         let is_ours = |path: &&String| path.starts_with("tile/") || path.starts_with(".checkpoint.");
@@ -305,7 +320,7 @@ fn has_no_locks(error: &io::Error) -> bool {
 }
 
 /// Numbers and widths of the bundles of a log of this size.
-fn bundles(size: TreeSize) -> impl Iterator<Item = (u64, u64)> {
+pub(crate) fn bundles(size: TreeSize) -> impl Iterator<Item = (u64, u64)> {
     let size = size.within_log();
     (0..size.0.div_ceil(WIDTH)).map(move |number| (number, WIDTH.min(size.0 - number * WIDTH)))
 }

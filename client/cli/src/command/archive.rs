@@ -60,7 +60,7 @@ pub(super) async fn run(arguments: &ArchiveArguments, connection: &Connection) -
     Ok(Answer::new("proofline.archive/v1", json, text))
 }
 
-pub(super) async fn extend(archive: &TileArchive, to: &VerifiedCheckpoint, note: &[u8], connection: &Connection) -> Result<Archived> {
+async fn extend(archive: &TileArchive, to: &VerifiedCheckpoint, note: &[u8], connection: &Connection) -> Result<Archived> {
     let bar = progress::bar(to.size.within_log().0, "entries");
     let archived = archive.of_log(to.log()).extend(&connection.client, to, note, |entries| bar.inc(entries)).await;
     bar.finish_and_clear();
@@ -68,10 +68,19 @@ pub(super) async fn extend(archive: &TileArchive, to: &VerifiedCheckpoint, note:
 }
 
 /// Brings an ended log up to its end. Once it is there, nobody has to serve that log any more.
-pub(super) async fn finish(archive: &TileArchive, ended: &EndedLog, connection: &Connection) -> Result<Archived> {
+async fn finish(archive: &TileArchive, ended: &EndedLog, connection: &Connection) -> Result<Archived> {
     let (log, is_last) = (ended.number(), |note: &[u8]| Checkpoint::parse_note(note).is_ok_and(|it| &it == ended.last()));
-    if archive.of_log(log).checkpoint().is_ok_and(|note| is_last(&note)) {
-        return Ok(Archived { kept: ended.last().size.within_log().0, fetched: 0 });
+    if let Some(note) = archive.of_log(log).checkpoint().ok().filter(|note| is_last(note)) {
+        match find(archive, &[connection.policy()?.verify_checkpoint(&note)?])?.0 {
+            ArchiveFinding::Whole { .. } | ArchiveFinding::Superfluous(_) => {
+                return Ok(Archived { kept: ended.last().size.within_log().0, fetched: 0 });
+            }
+            ArchiveFinding::Altered(file) => return Err(TileArchiveError::Differs { file }.into()),
+            ArchiveFinding::OtherRoot(computed) => {
+                return Err(TileArchiveError::OtherRoot { size: ended.last().size, computed, expected: ended.last().root }.into());
+            }
+            ArchiveFinding::Missing(_) => {}
+        }
     }
     let note = connection.client.of_log(log).checkpoint().await?;
     let checkpoint = connection.policy()?.verify_checkpoint(&note)?;

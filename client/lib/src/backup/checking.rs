@@ -44,6 +44,12 @@ fn core_of(entry: Bytes) -> Option<v1::EntryCore> {
     v1::EntryCore::decode(v1::Entry::decode(entry).ok()?.core).ok()
 }
 
+/// Returns the genesis, which is the first of the registrations of a log.
+pub(super) fn genesis_of(registrations: &[v1::IndexedEntry]) -> Option<v1::Genesis> {
+    let Body::Genesis(genesis) = core_of(registrations.first()?.entry.clone())?.body? else { return None };
+    Some(genesis)
+}
+
 impl Checking {
     pub(super) fn of_log(log: u32) -> Self {
         Self {
@@ -60,8 +66,7 @@ impl Checking {
     }
 
     pub(super) fn genesis(&self) -> Option<v1::Genesis> {
-        let Body::Genesis(genesis) = core_of(self.registrations.first()?.entry.clone())?.body? else { return None };
-        Some(genesis)
+        genesis_of(&self.registrations)
     }
 
     fn register(&mut self, found: v1::IndexedEntry) -> Result<(), String> {

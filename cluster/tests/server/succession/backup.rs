@@ -1,18 +1,23 @@
 //! Backups over several logs, and damaged ones. The fault harness makes them under load.
 
+mod repair;
+
 use std::fs;
 
 use proofline_cluster::{TENANT, Tls};
 use proofline_proto::logs;
+use serde_json::json;
 
+use self::repair::{Damage, append, backup};
 use super::{REGISTRARS, collector, end_log, events, loss::recover, signer, typed};
 use crate::{archive::expect, world::World};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_damaged_backup_is_refused_by_a_restore_and_mended_by_the_next_run() {
+async fn a_damaged_backup_is_refused_by_a_restore_and_repaired_by_the_next_run() {
     let mut world = World::committing_every(200, 1, Tls::Mutual).await;
     let mut gateway = collector(&world, &signer(&world, "gateway").await);
     gateway.append(events("s", 1)).await.unwrap();
+    append(&world, "bulk", 520).await;
     expect(&typed(&world, "gateway", "backup refused"), 6, "AUDITOR");
     expect(&typed(&world, "auditor", "backup backup"), 0, "verified");
     end_log(&world);
@@ -30,6 +35,21 @@ async fn a_damaged_backup_is_refused_by_a_restore_and_mended_by_the_next_run() {
     fs::write(&page, prost::Message::encode_to_vec(&changed)).unwrap();
     expect(&plan("node-2", "backup"), 1, "cannot restore");
     expect(&typed(&world, "auditor", "backup backup"), 0, "verified");
+    // In the ended log, from which every restore begins.
+    for (file, damage, finding, exit_code) in [
+        ("archive/tile/entries/000", Damage::Bit(500), "damaged", 3),
+        ("archive/tile/entries/000", Damage::Removed, "missing", 4),
+        ("genesis.bin", Damage::Removed, "missing", 4),
+        ("signatures/0/0/000000", Damage::Bit(200), "damaged", 3),
+    ] {
+        let path = world.plan().root.join("backup").join(file);
+        let intact = fs::read(&path).unwrap();
+        damage.apply(&path);
+        assert_eq!(backup(&world, " --check", exit_code)[finding], json!([file]));
+        assert_eq!(backup(&world, "", 0)["repaired"], json!([file]));
+        assert!(fs::read(&path).unwrap() == intact, "{file}");
+    }
+    assert_eq!(backup(&world, " --check", 0)["logs"], "2");
     expect(&plan("node-2", "backup"), 0, "");
 
     world.cluster.kill(0).unwrap();
@@ -44,4 +64,7 @@ async fn a_damaged_backup_is_refused_by_a_restore_and_mended_by_the_next_run() {
     let verified = typed(&world, "auditor", "verify s.zip --policy all.policy --output json");
     expect(&verified, 0, "batch-signatures");
     assert!(!String::from_utf8_lossy(&verified.stdout).contains("signatures-missing"));
+    let continued = backup(&world, "", 0);
+    assert!(continued["origin"].as_str().unwrap().contains("/log-2-") && continued["repaired"] == json!([]), "{continued}");
+    assert_eq!(backup(&world, " --check", 0)["logs"], "3");
 }

@@ -135,6 +135,8 @@ async fn every_reading_command_follows_a_planned_change_with_the_first_policy() 
 
     audit(&world, "archive-check tiles", UNDECIDED, "the log has ended");
     audit(&world, "archive tiles", DONE, "as planned");
+    fs::remove_dir_all(world.plan().root.join("tiles/tile")).unwrap();
+    audit(&world, "archive tiles", DONE, "as planned");
     audit(&world, "archive-check tiles", DONE, "VERIFIED");
     let replayed: serde_json::Value = serde_json::from_str(&audit(&world, "replay --archive tiles --output json", DONE, "")).unwrap();
     let entries: usize = replayed["entries"].as_str().unwrap().parse().unwrap();
