@@ -77,6 +77,15 @@ groups:
 
   - name: proofline-log
     rules:
+      # Each node of a pair that differs reports the other, so the metric cannot name the culprit.
+      - alert: ProoflineNodesDiverged
+        expr: max by (cluster) (proofline_members_diverged) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.cluster }}: nodes hold different states at the same Raft index"
+          description: Run `proofline status`, which names them. Stop the node that differs from the majority, and keep its directory.
+          runbook: RUNBOOK.md#nodes-differ
+
       # Under load the checkpoint is always behind the tree, so compare it with what the tree had a while ago.
       - alert: ProoflineNothingPublished
         expr: |

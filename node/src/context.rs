@@ -31,7 +31,7 @@ use crate::{
     payloads::Payloads,
     peers::Peers,
     published::Published,
-    replica::{Progress, Raft},
+    replica::{Progress, Raft, StateHistory},
     store::StateStore,
 };
 use crate::{log_keys::LogKeys, witnesses::Witnesses};
@@ -49,6 +49,8 @@ pub struct Context {
     pub state: StateStore,
     /// How far it was applied.
     pub progress: watch::Receiver<Progress>,
+    /// Its states after the most recent Raft entries.
+    pub history: watch::Receiver<StateHistory>,
     /// The newest published checkpoint.
     pub published: watch::Receiver<Option<Published>>,
     /// Who leads.

@@ -80,6 +80,7 @@ fn of_cluster(node: &Context, gauges: &mut Registry) {
             ("raft_voters", "Members that vote", voters.len() as u64),
             ("raft_voters_reached", "Voters that answer this node, itself included", reached as u64),
             ("members_unreached", "Members that this node cannot call", round.unreached.len() as u64),
+            ("members_diverged", "Members whose state differs from this node's at the same Raft index", round.diverged.len() as u64),
         ],
     );
     let offset = node.clock.borrow().offset_s().unwrap_or(f64::NAN);

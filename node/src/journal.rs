@@ -27,6 +27,7 @@ use openraft::{
     AnyError, Entry, LogId, LogState, OptionalSend, RaftLogReader, StorageError, StorageIOError, Vote,
     storage::{LogFlushed, RaftLogStorage},
 };
+use tokio::sync::watch;
 
 pub use self::{error::JournalError, extent::LogExtent, record::RecordDamage, unsynced::Unsynced, writer::FlushState};
 use self::{
@@ -51,6 +52,7 @@ pub struct Journal {
     dir: DataDir,
     committed: Option<LogId<u64>>,
     unsynced: Unsynced,
+    vote: watch::Sender<Option<Vote<u64>>>,
 }
 
 /// What a directory shows of a journal, before it is opened.
@@ -103,12 +105,18 @@ impl Journal {
         let (thread, writer) = Writer::new(opened, flush_state, failures);
         let reader = JournalReader { records: Arc::clone(&thread.records), recent: recent.clone(), bounds: Arc::clone(&thread.bounds) };
         let (recent, unsynced) = (RecentWriter::new(recent), writer.unsynced());
-        Ok((Self { reader, writer, recent, dir: dir.clone(), committed, unsynced }, thread.start()?))
+        let vote = watch::Sender::new(reader.bounds().vote);
+        Ok((Self { reader, writer, recent, dir: dir.clone(), committed, unsynced, vote }, thread.start()?))
     }
 
     /// Returns what a commit must wait for before another node hears of it.
     pub fn unsynced(&self) -> Unsynced {
         self.unsynced.clone()
+    }
+
+    /// Returns the newest vote. It changes before any entry does that was written under an older one.
+    pub fn vote(&self) -> watch::Receiver<Option<Vote<u64>>> {
+        self.vote.subscribe()
     }
 
     /// Returns a reader.
@@ -297,6 +305,7 @@ impl RaftLogStorage<TypeConfig> for Journal {
     }
 
     async fn save_vote(&mut self, vote: &Vote<u64>) -> Result<(), StorageError<u64>> {
+        self.vote.send_replace(Some(*vote));
         let saved = self.writer.run(Command::SaveVote(*vote)).await;
         saved.map_err(|error| StorageIOError::write_vote(AnyError::new(&error)).into())
     }

@@ -1,8 +1,10 @@
 //! How the other members are: every node asks each of them once a second.
 //!
-//! From the answers a node learns what their clocks show, which directories are theirs, and who cannot call whom. A node that can be
-//! called and cannot call others follows and votes like any other, but it can never lead, and its own log is the last one that
-//! anybody reads: so all of them say it.
+//! From the answers a node learns what their clocks show, which directories are theirs, whose state differs from its own, and who
+//! cannot call whom. A node that can be called and cannot call others follows and votes like any other, but it can never lead, and its
+//! own log is the last one that anybody reads: so all of them say it.
+
+mod divergence;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,16 +12,20 @@ use std::{
     time::{Duration, Instant},
 };
 
-use proofline_proto::{peer::GetStatusResponse, v1::Unreached};
+use proofline_proto::{
+    peer::GetStatusResponse,
+    v1::{Divergence, Unreached},
+};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use self::divergence::DivergenceDetector;
 use crate::{
     directories::Directories,
     moment::{Moment, unix_ns},
     peer::root_cause,
     peers::Peers,
-    replica::Progress,
+    replica::{Progress, StateHistory},
 };
 
 const PERIOD: Duration = Duration::from_secs(1);
@@ -34,6 +40,8 @@ pub struct Round {
     pub(crate) answers: Arc<BTreeMap<u64, Answer>>,
     /// Members that did not answer twice in a row, and why.
     pub(crate) unreached: Arc<Vec<Unreached>>,
+    /// Members whose state differs from this node's.
+    pub(crate) diverged: Arc<Vec<Divergence>>,
 }
 
 /// What a member said.
@@ -47,7 +55,7 @@ pub(crate) struct Answer {
 
 impl Default for Round {
     fn default() -> Self {
-        Self { begun: Moment::now(), answers: Arc::default(), unreached: Arc::default() }
+        Self { begun: Moment::now(), answers: Arc::default(), unreached: Arc::default(), diverged: Arc::default() }
     }
 }
 
@@ -56,12 +64,13 @@ pub async fn ask(
     peers: Peers,
     directories: Directories,
     progress: watch::Receiver<Progress>,
+    history: watch::Receiver<StateHistory>,
     rounds: watch::Sender<Round>,
     shutdown: CancellationToken,
 ) {
     let mut ticks = tokio::time::interval(PERIOD);
     let mut failed_before = BTreeSet::new();
-    let mut told = Told::default();
+    let (mut told, mut detector) = (Told::default(), DivergenceDetector::default());
     loop {
         tokio::select! {
             () = shutdown.cancelled() => return,
@@ -76,6 +85,8 @@ pub async fn ask(
             }
         }
         let members = peers.members();
+        detector.retain(|node| members.contains_key(&node));
+        let diverged = Arc::new(compare_states(&mut detector, &answers, &history));
         let ids = members.into_keys().map(|node| (node, answers.get(&node).and_then(directory)));
         // Nobody is a member before Raft has said who is: nothing is forgotten for that.
         if ids.len() > 0
@@ -88,8 +99,29 @@ pub async fn ask(
         told.tell(peers.node_id(), &answers, &unreached);
         told.tell_old(&answers, progress.borrow().apply_version);
         failed_before = failed.into_keys().collect();
-        rounds.send_replace(Round { begun, answers: Arc::new(answers), unreached: Arc::new(unreached) });
+        rounds.send_replace(Round { begun, answers: Arc::new(answers), unreached: Arc::new(unreached), diverged });
     }
+}
+
+/// Returns the members whose state differs from this node's, and logs each of them once.
+fn compare_states(
+    detector: &mut DivergenceDetector,
+    answers: &BTreeMap<u64, Answer>,
+    history: &watch::Receiver<StateHistory>,
+) -> Vec<Divergence> {
+    let known = detector.diverged();
+    for (node, status) in answers.iter().filter_map(|(node, answer)| Some((node, answer.said.status.as_ref()?))) {
+        detector.observe(*node, status, &history.borrow());
+    }
+    let diverged = detector.diverged();
+    for new in diverged.iter().filter(|it| !known.contains(it)) {
+        tracing::error!(
+            node = new.node_id,
+            log_index = new.applied_log_index,
+            "a member's state differs from this node's; run `proofline status`"
+        );
+    }
+    diverged
 }
 
 /// Returns the directory of a member that has some of the log: one without may have lost its disk.

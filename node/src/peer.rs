@@ -13,6 +13,7 @@ mod inbound;
 mod network;
 mod reach;
 mod transfer;
+mod validation;
 
 use openraft::error::{Fatal, RaftError};
 use thiserror::Error;
@@ -23,6 +24,7 @@ pub use self::{
     inbound::{append_entries, arrivals, install_snapshot, request_vote},
     network::{MESSAGE_BYTES_MAX, PeerConnection, PeerNetwork, give_signs_of_life},
     transfer::TransferError,
+    validation::InvalidLog,
 };
 
 /// Why a peer's call could not be carried out.
@@ -34,6 +36,9 @@ pub enum PeerError {
     /// The membership in the message cannot be read.
     #[error("malformed membership: {0}")]
     MalformedMembership(#[from] serde_json::Error),
+    /// The message has entries that its sender did not have as the leader.
+    #[error("{0}; a deposed leader of release 0.2.0 or older sends this: upgrade that node")]
+    InvalidLog(#[from] InvalidLog),
     /// Raft has stopped on this node.
     #[error("Raft has stopped: {0}")]
     Stopped(Box<Fatal<u64>>),

@@ -5,6 +5,7 @@
 
 mod applier;
 mod config;
+mod history;
 mod machine;
 mod preparing;
 mod progress;
@@ -12,10 +13,12 @@ mod recovery;
 mod tidying;
 
 pub(crate) use self::config::{ELECTION_MAX, HEARTBEAT};
+pub(crate) use self::history::Comparison;
 pub(crate) use self::preparing::start_preparing;
 pub use self::{
     applier::{ApplyError, Tallying},
     config::{ElectionSlice, SnapshotEntries, raft_config},
+    history::StateHistory,
     machine::{Machine, SnapshotBuilder},
     progress::{Applies, LogIndex, Progress, StateAt},
     recovery::{RecoveryError, recover},

@@ -150,7 +150,7 @@ impl Storage {
             .map_err(|error| NodeError::Raft(error.to_string()))?;
         let raft_leads = Leads::default();
         let network = PeerNetwork::new(secure.transport.clone(), raft_leads.clone(), directories.clone());
-        let network = Gated { network, unsynced: journal.unsynced() };
+        let network = Gated { network, unsynced: journal.unsynced(), vote: journal.vote() };
         let raft = Raft::new(config.node_id, Arc::new(raft_config), network, journal, machine)
             .await
             .map_err(|error| NodeError::Raft(error.to_string()))?;
@@ -248,6 +248,7 @@ impl Node {
             data_dir: config.data_dir.as_path().into(),
             state,
             progress,
+            history: applies.history.clone(),
             published: newest,
             leadership: leads,
             clock,
@@ -352,7 +353,8 @@ impl Standing {
     fn begin(self, config: &Config, context: &Context, raft_leads: Leads, tasks: &TaskTracker, core: &CancellationToken) {
         let Self { leadership, reading, rounds, silence } = self;
         tasks.spawn(leadership::follow(context.raft.clone(), config.node_id, silence.clone(), leadership, core.clone()));
-        tasks.spawn(neighbours::ask(context.peers.clone(), context.directories.clone(), context.progress.clone(), rounds, core.clone()));
+        let (progress, history) = (context.progress.clone(), context.history.clone());
+        tasks.spawn(neighbours::ask(context.peers.clone(), context.directories.clone(), progress, history, rounds, core.clone()));
         tasks.spawn(clock::guard(context.peers.clone(), context.neighbours.clone(), reading, core.clone()));
         let (aside, stands_aside) = watch::channel(false);
         tasks.spawn(clock::stand_aside(context.raft.clone(), aside, context.clock.clone(), core.clone()));

@@ -102,6 +102,21 @@ tests:
           - {labels: '{alertname="ProoflineNodeCannotCall", cluster="firewall"}', value: 1}
           - {labels: '{alertname="ProoflineNodeNotReady", cluster="firewall"}', value: 1}
 
+  - name: one report of a divergence is enough, at once
+    interval: 1m
+    input_series:
+      - {series: 'proofline_members_diverged{cluster="agree", instance="a"}', values: 0x5}
+      - {series: 'proofline_members_diverged{cluster="differ", instance="a"}', values: 0x5}
+      - {series: 'proofline_members_diverged{cluster="differ", instance="b"}', values: 0 1x4}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 0m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 1m
+        exp_samples:
+          - {labels: '{alertname="ProoflineNodesDiverged", cluster="differ"}', value: 1}
+
   - name: the elections of an upgrade are not too many
     interval: 1m
     input_series:

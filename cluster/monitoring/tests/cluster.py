@@ -39,15 +39,17 @@ class Node:
         self._running = ExitStack()
         self.set_clock(0)
 
-    def start(self) -> None:
+    def start(self, planted_bug: str | None = None) -> None:
         environment = [
             f"LD_PRELOAD={next(Path('/usr/lib').glob('*/faketime/libfaketimeMT.so.1'))}",
             f"FAKETIME_TIMESTAMP_FILE={self._clock}",
             "FAKETIME_CACHE_DURATION=1",
             "FAKETIME_DONT_FAKE_MONOTONIC=1",
             f"SSL_CERT_FILE={self._cluster.roots}",
+            *([f"PROOFLINE_PLANTED_BUG={planted_bug}"] if planted_bug else []),
         ]
-        command = [*self._cluster.launcher, "env", *environment, str(program("proofline-node")), "run", f"--config={self.configuration}"]
+        node = program("proofline-node-planted" if planted_bug else "proofline-node")
+        command = [*self._cluster.launcher, "env", *environment, str(node), "run", f"--config={self.configuration}"]
         self.process = self._running.enter_context(running(*command, log=self._log))
 
     def kill(self) -> None:

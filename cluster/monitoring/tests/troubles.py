@@ -1,5 +1,6 @@
 """Real troubles. Each is caused before its `yield` and repaired after it, and yields whom its alerts must name."""
 
+import shutil
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import dataclass
@@ -130,6 +131,22 @@ def a_new_node_is_registered_and_a_dead_one_not_retired(cluster: Cluster, _: Pro
     with cluster.traffic(), killed(cluster.followers()[0]):
         yield WHOLE_CLUSTER
     cluster.proofline(f"node retire 4 --reason 'never joined' {REGISTRARS}")
+
+
+@fires("ProoflineNodesDiverged")
+def each_node_dates_entries_by_its_own_clock(cluster: Cluster, _: Prometheus) -> Iterator[Culprits]:
+    # Nothing repairs this, so the whole cluster goes back to a copy afterwards.
+    directories = [cluster.root / node.name for node in cluster.nodes]
+    with killed(*cluster.nodes):
+        for node, directory in zip(cluster.nodes, directories, strict=True):
+            shutil.copytree(directory, directory.with_suffix(".copy"))
+            node.start(planted_bug="time-of-local-clock")
+        with cluster.traffic():
+            yield WHOLE_CLUSTER
+        for node, directory in zip(cluster.nodes, directories, strict=True):
+            node.kill()
+            shutil.rmtree(directory)
+            directory.with_suffix(".copy").rename(directory)
 
 
 @fires("ProoflineWritesRefused")

@@ -30,7 +30,7 @@ use std::{io, thread};
 use thiserror::Error;
 
 pub use campaign::{Summary, simulate_all};
-pub use knobs::{Knobs, SimulatedFault};
+pub use knobs::{Knobs, SimulatedFault, Topology};
 pub use world::Counts;
 
 /// Deep, because rules are evaluated on this thread.
@@ -53,6 +53,12 @@ pub enum Planted {
     CutBeforeInstalled,
     /// A leader says nothing else to a node that it sends a snapshot to.
     SilentWhileSending,
+    /// A deposed leader keeps sending under its old vote, and the receiver takes it, as in releases up to 0.2.0.
+    DeposedLeaderSends,
+    /// Only the sender's check of that is missing: an old release leads nodes of this one.
+    SenderUnchecked,
+    /// Only the receiver's check is missing. That alone does no harm.
+    ReceiverUnchecked,
 }
 
 /// What a run came to.

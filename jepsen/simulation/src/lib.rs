@@ -15,4 +15,4 @@ pub mod history;
 pub mod random;
 pub mod workload;
 
-pub use cluster::{Counts, Knobs, Planted, SimulatedFault, SimulatedRun, SimulationError, Summary, simulate, simulate_all};
+pub use cluster::{Counts, Knobs, Planted, SimulatedFault, SimulatedRun, SimulationError, Summary, Topology, simulate, simulate_all};

@@ -63,7 +63,11 @@ pub fn append_request(request: AppendEntriesRequest<TypeConfig>) -> Result<peer:
     })
 }
 
-pub(super) fn parse_append_request(request: peer::AppendEntriesRequest) -> Result<AppendEntriesRequest<TypeConfig>, PeerError> {
+/// Reads an append.
+///
+/// # Errors
+/// [`PeerError`] when it is not what a node sends.
+pub fn parse_append_request(request: peer::AppendEntriesRequest) -> Result<AppendEntriesRequest<TypeConfig>, PeerError> {
     Ok(AppendEntriesRequest {
         vote: parse_vote(request.vote)?,
         prev_log_id: request.previous.map(parse_log_id),
@@ -72,7 +76,11 @@ pub(super) fn parse_append_request(request: peer::AppendEntriesRequest) -> Resul
     })
 }
 
-pub(super) fn append_response(response: AppendEntriesResponse<u64>) -> Result<peer::AppendEntriesResponse, PeerError> {
+/// Writes the answer to an append.
+///
+/// # Errors
+/// [`PeerError`] when the message has no form for it.
+pub fn append_response(response: AppendEntriesResponse<u64>) -> Result<peer::AppendEntriesResponse, PeerError> {
     use peer::append_entries_response::{Conflict, Success};
     let result = match response {
         AppendEntriesResponse::Success => AppendResult::Success(Success {}),

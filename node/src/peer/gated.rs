@@ -1,4 +1,10 @@
-//! No other node hears of a commit before this node has synced the entry.
+//! What Raft may send. No other node hears of a commit before this node has synced the entry, and nothing is sent under a vote
+//! that this node has given up.
+//!
+//! openraft 0.9.25 leaves the replication tasks of a deposed leader running. Such a task may read the journal after the next leader
+//! has rewritten it, and send those entries after one of its own: the receiver's log would then end like the new leader's and differ
+//! before that, which Raft never checks again. A task reads before it calls the network, and Raft saves the newer vote before it
+//! changes the log. So if the vote is still the task's here, what it read is its own log.
 
 use openraft::{
     OptionalSend, RaftNetwork, RaftNetworkFactory, Snapshot, Vote,
@@ -6,6 +12,7 @@ use openraft::{
     network::{Backoff, RPCOption},
     raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse},
 };
+use tokio::sync::watch;
 
 use crate::{journal::Unsynced, member::Member, raft_types::TypeConfig};
 
@@ -18,13 +25,22 @@ pub struct Gated<N> {
     pub network: N,
     /// Of this node's journal.
     pub unsynced: Unsynced,
+    /// The newest vote that the journal was given.
+    pub vote: watch::Receiver<Option<Vote<u64>>>,
+}
+
+impl<N> Gated<N> {
+    /// Returns this node's vote if it is for a later leader than `vote`. As an answer, it ends the task that sends.
+    fn superseding(&self, vote: Vote<u64>) -> Option<Vote<u64>> {
+        self.vote.borrow().filter(|own| own.leader_id > vote.leader_id)
+    }
 }
 
 impl<F: RaftNetworkFactory<TypeConfig>> RaftNetworkFactory<TypeConfig> for Gated<F> {
     type Network = Gated<F::Network>;
 
     async fn new_client(&mut self, target: u64, member: &Member) -> Self::Network {
-        Gated { network: self.network.new_client(target, member).await, unsynced: self.unsynced.clone() }
+        Gated { network: self.network.new_client(target, member).await, unsynced: self.unsynced.clone(), vote: self.vote.clone() }
     }
 }
 
@@ -34,6 +50,9 @@ impl<N: RaftNetwork<TypeConfig>> RaftNetwork<TypeConfig> for Gated<N> {
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<u64>, Failed> {
+        if let Some(higher) = self.superseding(rpc.vote) {
+            return Ok(AppendEntriesResponse::HigherVote(higher));
+        }
         // The wait counts towards Raft's append timeout. If that passes, the next heartbeat carries the commit.
         self.unsynced.wait_for(rpc.leader_commit).await.map_err(|error| Unreachable::new(&error))?;
         self.network.append_entries(rpc, option).await
@@ -50,6 +69,9 @@ impl<N: RaftNetwork<TypeConfig>> RaftNetwork<TypeConfig> for Gated<N> {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<u64>, StreamingError<TypeConfig, Fatal<u64>>> {
+        if let Some(higher) = self.superseding(vote) {
+            return Ok(SnapshotResponse::new(higher));
+        }
         self.network.full_snapshot(vote, snapshot, cancel, option).await
     }
 

@@ -9,7 +9,10 @@ use openraft::{
 use proofline_proto::peer;
 use tonic::Status;
 
-use super::{PeerError, convert, transfer};
+use super::{
+    PeerError, convert, transfer,
+    validation::{validate_append, validate_last_entry},
+};
 use crate::{
     elections,
     replica::{Group, Raft, TypeConfig, start_preparing},
@@ -28,13 +31,15 @@ const ROOM_WITHIN: Duration = Duration::from_millis(100);
 /// was a sign of life, and the leader sends them again. Unless they are few, signatures are checked next.
 ///
 /// # Errors
-/// [`PeerError`] when the message is malformed or Raft has stopped.
+/// [`PeerError`] when the message is malformed or not from its sender's log, or Raft has stopped.
 pub async fn append_entries(
     raft: &Raft,
     origin: &Arc<str>,
     request: peer::AppendEntriesRequest,
 ) -> Result<peer::AppendEntriesResponse, PeerError> {
     let mut request = convert::parse_append_request(request)?;
+    validate_append(&request)
+        .inspect_err(|error| tracing::warn!(%error, vote = %request.vote, "rejected an append of a deposed leader"))?;
     let previous = request.prev_log_id;
     let is_put_off = previous.is_some() && !has_room(raft, &request).await;
     if is_put_off {
@@ -112,6 +117,7 @@ pub async fn install_snapshot(
     if higher > vote {
         return Ok(peer::InstallSnapshotResponse { vote: Some(convert::vote(higher)) });
     }
+    validate_last_entry(vote, meta.last_log_id).inspect_err(|error| tracing::warn!(%error, "rejected a snapshot of a deposed leader"))?;
     let files = raft.begin_receiving_snapshot().await?;
     let files = transfer::receive(chunks, *files, header.files).await?;
     // Raft would take a snapshot that cannot be installed for a broken disk, and stop.

@@ -16,7 +16,7 @@ use proofline_ledger::{Ledger, Outcome, RecentKeys, Refusal, StoreFault, TreeSiz
 use thiserror::Error;
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 
-use super::{Group, Member, Outcomes, Progress, StateAt, TypeConfig};
+use super::{Group, LogIndex, Member, Outcomes, Progress, StateAt, StateHistory, TypeConfig};
 use crate::{
     failure::{Failure, FailureReporter},
     store::{SnapshotFiles, StateDb, StateWriter, StoreError, StoredSnapshot},
@@ -110,6 +110,7 @@ pub(super) struct Applier {
     progress: watch::Sender<Progress>,
     states: broadcast::Sender<StateAt>,
     keys: RecentKeys,
+    history: watch::Sender<StateHistory>,
     failures: FailureReporter,
 }
 
@@ -122,7 +123,9 @@ impl Applier {
         let applied = database.position()?.applied.map(|at| at.index);
         let (progress, _) = watch::channel(Progress::opened(&ledger, applied));
         let (states, _) = broadcast::channel(STATES_MAX);
-        let mut applier = Self { writer, ledger, origin, tally: None, progress, states, keys: RecentKeys::default(), failures };
+        let (keys, history) = (RecentKeys::default(), watch::Sender::default());
+        let mut applier = Self { writer, ledger, origin, tally: None, progress, states, keys, history, failures };
+        applier.record_state(applied);
         applier.succeed_if_ended()?;
         Ok(applier)
     }
@@ -137,6 +140,10 @@ impl Applier {
 
     pub(super) fn keys(&self) -> RecentKeys {
         self.keys.clone()
+    }
+
+    pub(super) fn history(&self) -> watch::Receiver<StateHistory> {
+        self.history.subscribe()
     }
 
     /// Starts the thread.
@@ -190,6 +197,7 @@ impl Applier {
             }
             EntryPayload::Normal(group) => self.apply_group(group, &entry.log_id)?,
         };
+        self.record_state(Some(entry.log_id.index));
         self.ledger.take_keys().into_iter().for_each(|found| self.keys.push(found));
         if self.progress.borrow().tree_size != self.ledger.tree_size() {
             // Nobody may listen.
@@ -206,6 +214,12 @@ impl Applier {
         });
         self.succeed_if_ended()?;
         Ok(Outcomes::new(outcomes))
+    }
+
+    fn record_state(&self, applied: Option<u64>) {
+        let Some(index) = applied else { return };
+        let state = StateAt { size: self.ledger.tree_size(), digest: self.ledger.state_digest() };
+        self.history.send_modify(|history| history.push(LogIndex(index), state));
     }
 
     /// Moves the state past one of Raft's own entries, which has no outcomes.
@@ -264,7 +278,9 @@ impl Applier {
         (self.ledger, self.tally) = (opened(&state)?, None);
         drop(self.states.send(StateAt { size: self.ledger.tree_size(), digest: self.ledger.state_digest() }));
         let installed = self.progress.borrow().installed + 1;
-        self.progress.send_replace(Progress { installed, ..Progress::opened(&self.ledger, state.position()?.applied.map(|at| at.index)) });
+        let applied = state.position()?.applied.map(|at| at.index);
+        self.record_state(applied);
+        self.progress.send_replace(Progress { installed, ..Progress::opened(&self.ledger, applied) });
         Ok(())
     }
 }

@@ -14,7 +14,7 @@ use tokio::{
 
 use super::Tallying;
 use super::{
-    Applies, ApplyError, Member, Outcomes, Progress, StateAt, TypeConfig,
+    Applies, ApplyError, Member, Outcomes, Progress, StateAt, StateHistory, TypeConfig,
     applier::{Applier, ApplierHandle, Command},
     start_preparing,
 };
@@ -34,6 +34,7 @@ pub struct Machine {
     progress: watch::Receiver<Progress>,
     states: broadcast::Sender<StateAt>,
     keys: RecentKeys,
+    history: watch::Receiver<StateHistory>,
     origin: Arc<str>,
 }
 
@@ -57,9 +58,9 @@ impl Machine {
     ) -> Result<(Self, JoinHandle<()>), ApplyError> {
         let origin: Arc<str> = Arc::from(origin);
         let applier = Applier::new(writer, Arc::clone(&origin), failures)?;
-        let (progress, states, keys) = (applier.progress(), applier.states(), applier.keys());
+        let (progress, states, keys, history) = (applier.progress(), applier.states(), applier.keys(), applier.history());
         let (applier, thread) = applier.start()?;
-        Ok((Self { store, applier, progress, states, keys, origin }, thread))
+        Ok((Self { store, applier, progress, states, keys, history, origin }, thread))
     }
 
     /// Returns how far this node has applied, now and as it changes.
@@ -71,7 +72,7 @@ impl Machine {
     /// Returns what applies tell from now on.
     #[must_use]
     pub fn applies(&self) -> Applies {
-        Applies { states: self.states.subscribe(), keys: self.keys.clone() }
+        Applies { states: self.states.subscribe(), keys: self.keys.clone(), history: self.history.clone() }
     }
 
     /// Returns the means to get ready for the end of the log.

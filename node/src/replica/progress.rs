@@ -1,7 +1,9 @@
 use std::fmt;
 
 use proofline_ledger::{Hash, Ledger, RecentKeys, TreeSize, UnixNanos};
-use tokio::sync::broadcast;
+use tokio::sync::{broadcast, watch};
+
+use super::StateHistory;
 
 /// Place of an entry in the Raft log. Never an entry index: one Raft entry carries many entries, or none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -52,6 +54,8 @@ pub struct Applies {
     pub states: broadcast::Receiver<StateAt>,
     /// Which keys the entries carry, while there is room.
     pub keys: RecentKeys,
+    /// The states after the most recent Raft entries.
+    pub history: watch::Receiver<StateHistory>,
 }
 
 impl Progress {

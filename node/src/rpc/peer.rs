@@ -258,7 +258,9 @@ fn submission(request: ProposeRequest) -> Result<item::Item, Status> {
 
 fn peer_status(error: &PeerError) -> Status {
     match error {
-        PeerError::Malformed(_) | PeerError::MalformedMembership(_) => Status::invalid_argument(error.to_string()),
+        PeerError::Malformed(_) | PeerError::MalformedMembership(_) | PeerError::InvalidLog(_) => {
+            Status::invalid_argument(error.to_string())
+        }
         PeerError::Stopped(_) => again(Reason::RaftStopped, error.to_string()),
         PeerError::Transfer(_) => Status::data_loss(error.to_string()),
     }
@@ -291,6 +293,9 @@ impl Api {
             let seen = metrics.borrow();
             (seen.state, seen.last_applied.map_or(0, |at| at.index))
         };
+        // Raft's own figure is read a moment apart from the state.
+        let exact = self.history.borrow().index_of(head.size);
+        let round = self.neighbours.borrow().clone();
         Ok(NodeStatus {
             node_id,
             name: member.name,
@@ -301,7 +306,8 @@ impl Api {
             tree_size: head.size.0,
             log_root: head.root.0.to_vec(),
             state_digest: head.state_digest.0.to_vec(),
-            applied_log_index: applied,
+            applied_log_index: exact.map_or(applied, |index| index.0),
+            applied_log_index_exact: exact.is_some(),
             checkpoint_size: self.published.borrow().as_ref().map_or(0, |published| published.size.0),
             commitment_size: self.confirmed.borrow().size.0,
             answered_size: answered.map_or(0, |of| of.size.0),
@@ -310,7 +316,8 @@ impl Api {
             commit: self.commit.to_owned(),
             payloads: Some(self.payloads.progress()),
             apply_version_known: APPLY_VERSION,
-            unreached: self.neighbours.borrow().unreached.to_vec(),
+            unreached: round.unreached.to_vec(),
+            diverged: round.diverged.to_vec(),
             ended_logs: self.state.ended().before(head.size.log()).into_iter().collect(),
             ending: self.certificates.ending(),
         })

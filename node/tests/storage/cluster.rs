@@ -232,7 +232,7 @@ impl Node {
         let (machine, apply) = Machine::start(store.clone(), writer, ORIGIN, failures.clone()).unwrap();
         let (progress, states) = (machine.progress(), broadcast::Sender::new(64));
         // Passed on, so that a test can listen when it is ready.
-        let Applies { states: mut made, keys } = machine.applies();
+        let Applies { states: mut made, keys, .. } = machine.applies();
         let passed = states.clone();
         tokio::spawn(async move {
             while let Ok(state) = made.recv().await {
@@ -254,6 +254,7 @@ impl Node {
             proofline_node::peer::Gated {
                 network: PeerNetwork::new(Transport::Plaintext, leads.clone(), Directories::default()),
                 unsynced: journal.unsynced(),
+                vote: journal.vote(),
             },
             journal,
             machine,

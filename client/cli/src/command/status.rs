@@ -1,8 +1,10 @@
 //! `proofline status`
 
+mod divergence;
+
 use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::{SystemTime, UNIX_EPOCH},
+    collections::BTreeSet,
+    time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 use anyhow::Result;
@@ -11,6 +13,7 @@ use proofline_proto::{logs, v1};
 use proofline_verifier::escape;
 use serde_json::json;
 
+use self::divergence::Divergence;
 use super::log::{UNCONFIRMED, is_unconfirmed};
 use crate::{
     connection::{Connection, ends_in},
@@ -19,10 +22,18 @@ use crate::{
     output::{Answer, facts, table},
 };
 
+/// Far longer than a node takes to publish the index of what it has applied.
+const RECHECK_AFTER: Duration = Duration::from_millis(500);
+
 pub(super) async fn run(connection: &Connection) -> Result<Answer> {
     let call = |link: Link| async move { link.control_api().cluster_status(v1::ClusterStatusRequest {}).await };
-    let status = connection.client.call(call).await?;
-    let health = Health::of(&status);
+    let mut status = connection.client.call(call).await?;
+    let mut earlier = Vec::new();
+    if Divergence::needs_recheck(&status.nodes) {
+        tokio::time::sleep(RECHECK_AFTER).await;
+        earlier = std::mem::replace(&mut status, connection.client.call(call).await?).nodes;
+    }
+    let health = Health::of(&status, &earlier);
     let leader = status.nodes.iter().find(|node| node.node_id == status.leader_id).map_or("none", |node| node.name.as_str());
     let mut text = facts([
         ("origin", status.origin.clone()),
@@ -50,13 +61,16 @@ pub(super) async fn run(connection: &Connection) -> Result<Answer> {
         members.insert("unconfirmed".to_owned(), true.into());
         text.push_str(UNCONFIRMED);
     }
+    if let (Some(members), Health::Diverged(divergence)) = (json.as_object_mut(), &health) {
+        members.insert("diverged".to_owned(), divergence.to_json());
+    }
     let exit = if unconfirmed && health == Health::Whole { Exit::Degraded } else { health.exit() };
     Ok(Answer::new("proofline.status/v1", json, text).ending(exit))
 }
 
 /// Says what is wrong with the cluster, the gravest first.
 pub(super) fn troubles(status: &v1::ClusterStatusResponse, now_s: u64) -> Vec<String> {
-    let health = Some(Health::of(status)).filter(|health| *health != Health::Whole).map(|health| health.in_words());
+    let health = Some(Health::of(status, &[])).filter(|health| *health != Health::Whole).map(|health| health.in_words());
     health.into_iter().chain(unreached(&status.nodes)).chain(Ending::of(&status.nodes, now_s).iter().map(Ending::in_words)).collect()
 }
 
@@ -159,18 +173,14 @@ enum Health {
     /// Fewer than a majority answer, whatever the node that was asked still believes.
     NoQuorum(Vec<String>),
     Missing(Vec<String>),
-    /// Two nodes of one size have different roots or states: one of them is wrong.
-    Diverged(u64),
+    Diverged(Divergence),
 }
 
 impl Health {
-    fn of(status: &v1::ClusterStatusResponse) -> Self {
-        let mut seen: BTreeMap<u64, (&[u8], &[u8])> = BTreeMap::new();
-        for node in status.nodes.iter().filter(|node| node.error.is_empty() && !node.log_root.is_empty()) {
-            let state = (node.log_root.as_slice(), node.state_digest.as_slice());
-            if seen.insert(node.tree_size, state).is_some_and(|before| before != state) {
-                return Self::Diverged(node.tree_size);
-            }
+    /// `earlier` is what the nodes said a moment before, if they were asked twice.
+    fn of(status: &v1::ClusterStatusResponse, earlier: &[v1::NodeStatus]) -> Self {
+        if let Some(divergence) = Divergence::find(&status.nodes, earlier) {
+            return Self::Diverged(divergence);
         }
         let missing: Vec<_> = status.nodes.iter().filter(|node| !node.error.is_empty()).map(|node| node.name.clone()).collect();
         match status.leader_id {
@@ -197,7 +207,7 @@ impl Health {
             Self::NoLeader => "NO LEADER: writes are refused".to_owned(),
             Self::NoQuorum(nodes) => format!("NO QUORUM: writes are refused; no answer from {}", nodes.join(", ")),
             Self::Missing(nodes) => format!("DEGRADED: no answer from {}", nodes.join(", ")),
-            Self::Diverged(size) => format!("DIVERGED: nodes with {} entries hold different logs or states", count(*size)),
+            Self::Diverged(divergence) => format!("DIVERGED: {divergence}"),
         }
     }
 
@@ -217,11 +227,18 @@ mod tests {
 
     fn node(size: u64, root: u8, error: &str) -> v1::NodeStatus {
         let name = format!("node-{root}");
-        v1::NodeStatus { name, tree_size: size, log_root: vec![root; 32], error: error.to_owned(), ..Default::default() }
+        v1::NodeStatus {
+            node_id: root.into(),
+            name,
+            tree_size: size,
+            log_root: vec![root; 32],
+            error: error.to_owned(),
+            ..Default::default()
+        }
     }
 
     fn health(nodes: Vec<v1::NodeStatus>) -> Health {
-        Health::of(&v1::ClusterStatusResponse { leader_id: 1, nodes, ..Default::default() })
+        Health::of(&v1::ClusterStatusResponse { leader_id: 1, nodes, ..Default::default() }, &[])
     }
 
     #[test]
@@ -232,7 +249,7 @@ mod tests {
     #[test]
     fn two_roots_of_one_size_are_proof_that_a_node_is_wrong() {
         let health = health(vec![node(7, 1, ""), node(7, 2, ""), node(7, 1, "unreachable")]);
-        assert_eq!((health.clone(), health.exit()), (Health::Diverged(7), Exit::ProvenWrong));
+        assert_eq!((health.as_str(), health.exit()), ("diverged", Exit::ProvenWrong));
     }
 
     #[test]

@@ -50,6 +50,7 @@ impl Counts {
         self.installs += other.installs;
         self.purges += other.purges;
         self.messages += other.messages;
+        self.rejected_appends += other.rejected_appends;
         self.terms += other.terms;
         self.entries += other.entries;
         self.operations += other.operations;
@@ -68,6 +69,7 @@ impl fmt::Display for Summary {
             installs,
             purges,
             messages,
+            rejected_appends,
             terms,
             entries,
             operations,
@@ -86,6 +88,7 @@ impl fmt::Display for Summary {
             ("snapshots installed", installs),
             ("purges of the log", purges),
             ("messages", messages),
+            ("appends rejected as invalid", rejected_appends),
             ("operations", operations),
             ("acknowledged appends", acknowledged),
             ("ledger entries", entries),

@@ -36,6 +36,7 @@ pub(super) struct SimulatedJournal {
     pub(super) life: Life,
     pub(super) disk: Arc<Mutex<Disk>>,
     pub(super) unsynced: watch::Sender<Option<u64>>,
+    pub(super) vote: watch::Sender<Option<Vote<u64>>>,
 }
 
 impl SimulatedJournal {
@@ -117,7 +118,9 @@ impl RaftLogReader<TypeConfig> for SimulatedJournal {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry<TypeConfig>>, StorageError<u64>> {
-        Ok(self.read(start, end, APPEND_ENTRIES_MAX))
+        // As the journal: nothing after a gap.
+        let entries = self.read(start, end, APPEND_ENTRIES_MAX);
+        Ok(if entries.first().is_some_and(|first| first.log_id.index == start) { entries } else { Vec::new() })
     }
 }
 
@@ -134,6 +137,9 @@ impl RaftLogStorage<TypeConfig> for SimulatedJournal {
     }
 
     async fn save_vote(&mut self, vote: &Vote<u64>) -> Result<(), StorageError<u64>> {
+        if !matches!(self.world.planted, Some(Planted::DeposedLeaderSends | Planted::SenderUnchecked)) {
+            self.vote.send_replace(Some(*vote));
+        }
         if self.world.planted == Some(Planted::VoteNotPersisted) {
             self.life.pass().await.map_err(|_| dead())?;
             open(&self.disk).pretend(&Write::Vote(*vote));
@@ -172,7 +178,9 @@ impl RaftLogStorage<TypeConfig> for SimulatedJournal {
         I::IntoIter: OptionalSend,
     {
         let entries: Vec<_> = entries.into_iter().collect();
-        self.world.shared().watch.appended(self.life.node, &entries);
+        self.life.pass().await.map_err(|_| dead())?;
+        let previous = open(&self.disk).log.last();
+        self.world.shared().watch.appended(self.life.node, previous, &entries);
         let (vote, first) = (open(&self.disk).log.vote, entries.first().map(|entry| entry.log_id.index));
         if self.world.planted == Some(Planted::AcknowledgedBeforeSync) {
             self.write(Write::Append(entries)).await?;

@@ -23,6 +23,32 @@ pub enum SimulatedFault {
     Deaf,
     /// A clock is set.
     ClockSet,
+    /// The leader and another node lose the others, and a moment later each other. They come back one after the other.
+    Split,
+}
+
+/// The members of a cluster. Voters have the lowest ids.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Topology {
+    /// Three voters: an entry on two nodes is committed.
+    Three,
+    /// Five voters: an entry on two nodes can still be replaced.
+    Five,
+    /// Three voters and a learner, whose copy of an entry counts for nothing.
+    ThreeAndLearner,
+}
+
+impl Topology {
+    pub(super) fn voters(self) -> u64 {
+        match self {
+            Self::Three | Self::ThreeAndLearner => 3,
+            Self::Five => 5,
+        }
+    }
+
+    pub(super) fn nodes(self) -> u64 {
+        self.voters() + u64::from(self == Self::ThreeAndLearner)
+    }
 }
 
 const FAULTS: [SimulatedFault; 9] = [
@@ -40,8 +66,12 @@ const FAULTS: [SimulatedFault; 9] = [
 /// What decides a run beside the order of its lots. Each seed draws its own, so that runs differ in kind and not only in detail.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Knobs {
-    /// Nodes: 3 or 5.
-    pub nodes: u64,
+    /// The members.
+    pub topology: Topology,
+    /// Whether a call over a cut link fails at once, as behind a firewall that rejects, or times out.
+    pub cuts_reject: bool,
+    /// Pauses after a failed append that end up to half a second late, as on a starved thread.
+    pub long_backoff: PerMille,
     /// Messages that get lost.
     pub lost: PerMille,
     /// Messages that arrive twice.
@@ -87,8 +117,15 @@ impl Knobs {
         if faults.is_empty() {
             faults.push(SimulatedFault::Crash);
         }
+        // A split needs a majority that is left alone until it has elected a leader and written, so it gets seeds of its own.
+        let splits = lot.below(4) == 0;
+        if splits {
+            faults = vec![SimulatedFault::Split];
+        }
         Self {
-            nodes: if lot.below(4) == 0 { 5 } else { 3 },
+            topology: lot.one_of(&[Topology::Three, Topology::Five, Topology::ThreeAndLearner]).copied().unwrap_or(Topology::Three),
+            cuts_reject: lot.below(4) > 0,
+            long_backoff: sometimes(lot, 1_000),
             lost: sometimes(lot, 50),
             twice: sometimes(lot, 50),
             late: sometimes(lot, 80),
@@ -96,7 +133,7 @@ impl Knobs {
             delay_us_max: lot.between(200, 20_000),
             sync_us_max: lot.between(100, 10_000),
             slow_sync: sometimes(lot, 30),
-            failed_sync: sometimes(lot, 3),
+            failed_sync: if splits { PerMille(0) } else { sometimes(lot, 3) },
             flush: PerMille(u16::try_from(lot.between(5, 60)).unwrap_or(5)),
             snapshot_entries: lot.between(10, 50),
             fault_every_ms: lot.between(200, 1_500),

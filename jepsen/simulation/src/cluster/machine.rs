@@ -85,9 +85,10 @@ impl SimulatedMachine {
         };
         let line = format!("node {} applies {log_id}: {} entries, {}", self.life.node, behind.size, behind.digest);
         self.world.note(&line);
-        let copies = self.world.nodes().filter(|node| open(&self.world.disk(*node)).keeps(&log_id)).count() as u64;
-        if copies * 2 <= self.world.knobs.nodes {
-            self.world.find(format!("node {} applies {log_id}, which only {copies} nodes have synced", self.life.node));
+        let voters = self.world.knobs.topology.voters();
+        let copies = (1..=voters).filter(|node| open(&self.world.disk(*node)).keeps(&log_id)).count() as u64;
+        if copies * 2 <= voters {
+            self.world.find(format!("node {} applies {log_id}, which only {copies} voters have synced", self.life.node));
         }
         self.world.shared().watch.applied(self.life.node, after, behind);
         self.applied.send_replace(Some(log_id.index));

@@ -105,6 +105,9 @@ pub(super) async fn call(world: &Arc<World>, life: &Life, to: u64, message: Mess
         return Some(Reply::Refused("the connection broke".to_owned()));
     }
     let from = life.node;
+    if world.knobs.cuts_reject && world.is_cut(from, to) {
+        return Some(Reply::Refused("the connection was refused".to_owned()));
+    }
     if world.network_lot(|knobs| knobs.twice) {
         // The second one may come much later, and nobody waits for what it brings.
         tokio::spawn(deliver(Arc::clone(world), from, to, message.clone(), None));
@@ -160,8 +163,14 @@ async fn carry_out(world: &Arc<World>, node: &Running, message: Message) -> Resu
     match message {
         Message::Append(bytes) => {
             let request = messages::AppendEntriesRequest::decode(bytes.as_slice()).map_err(|error| error.to_string())?;
-            let response = peer::append_entries(&node.raft, &Arc::from(ORIGIN), request).await.map_err(said)?;
-            Ok(Reply::Append(response.encode_to_vec()))
+            let response = match world.planted {
+                Some(Planted::DeposedLeaderSends | Planted::ReceiverUnchecked) => append_unchecked(&node.raft, request).await,
+                _ => peer::append_entries(&node.raft, &Arc::from(ORIGIN), request).await,
+            };
+            if matches!(response, Err(PeerError::InvalidLog(_))) {
+                world.shared().counts.rejected_appends += 1;
+            }
+            Ok(Reply::Append(response.map_err(said)?.encode_to_vec()))
         }
         Message::Vote(bytes) => {
             let request = messages::VoteRequest::decode(bytes.as_slice()).map_err(|error| error.to_string())?;
@@ -173,6 +182,10 @@ async fn carry_out(world: &Arc<World>, node: &Running, message: Message) -> Resu
             Err(lost) => Err(lost),
         })),
     }
+}
+
+async fn append_unchecked(raft: &Raft, request: messages::AppendEntriesRequest) -> Result<messages::AppendEntriesResponse, PeerError> {
+    convert::append_response(raft.append_entries(convert::parse_append_request(request)?).await?)
 }
 
 /// As `peer::install_snapshot` does it with files.
@@ -256,7 +269,11 @@ impl RaftNetwork<TypeConfig> for Link {
     }
 
     fn backoff(&self) -> Backoff {
-        Backoff::new(std::iter::repeat(BACKOFF))
+        let world = Arc::clone(&self.world);
+        Backoff::new(std::iter::repeat_with(move || {
+            let late_ms = if world.network_lot(|knobs| knobs.long_backoff) { world.network_between(0, 500) } else { 0 };
+            BACKOFF + Duration::from_millis(late_ms)
+        }))
     }
 }
 

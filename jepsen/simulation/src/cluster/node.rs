@@ -59,11 +59,17 @@ async fn start_on(world: &Arc<World>, node: u64) -> Result<(), String> {
     world.note(&format!("node {node} starts"));
     let (applied_sender, applied) = watch::channel(None);
     let machine = SimulatedMachine::open(world, &life, applied_sender)?;
-    let journal = SimulatedJournal { world: Arc::clone(world), life: life.clone(), disk, unsynced: watch::Sender::new(None) };
+    let journal = SimulatedJournal {
+        world: Arc::clone(world),
+        life: life.clone(),
+        disk,
+        unsynced: watch::Sender::new(None),
+        vote: watch::Sender::new(None),
+    };
     let raft_leads = Leads::default();
     let electors = Voters { world: Arc::clone(world), life: life.clone() };
     let links = Links { world: Arc::clone(world), life: life.clone(), leads: raft_leads.clone() };
-    let links = Gated { network: links, unsynced: journal.gate(super::Planted::AnnouncedBeforeOwnSync) };
+    let links = Gated { network: links, unsynced: journal.gate(super::Planted::AnnouncedBeforeOwnSync), vote: journal.vote.subscribe() };
     let config = config(world, slice(world, node))?;
     let raft = Raft::new(node, Arc::new(config), links, journal, machine).await.map_err(|error| error.to_string())?;
     let silence = Silence::default();
@@ -91,15 +97,16 @@ async fn start_on(world: &Arc<World>, node: u64) -> Result<(), String> {
     world.shared().running.insert(node, running);
     world.mark(Mark::Started { node: NodeId(node) });
     tokio::spawn(observe(Arc::clone(world), raft.clone(), life));
-    if is_new {
+    if is_new && node <= world.knobs.topology.voters() {
         // Every founder founds with the same members; whoever comes second finds it done.
-        drop(raft.initialize(members(world)).await);
+        let voters: BTreeMap<_, _> = (1..=world.knobs.topology.voters()).map(|node| (node, member(node))).collect();
+        drop(raft.initialize(voters).await);
     }
     Ok(())
 }
 
 fn slice(world: &World, node: u64) -> ElectionSlice {
-    ElectionSlice { place: node.saturating_sub(1), nodes: NonZeroU64::new(world.knobs.nodes).unwrap_or(NonZeroU64::MIN) }
+    ElectionSlice { place: node.saturating_sub(1), nodes: NonZeroU64::new(world.knobs.topology.nodes()).unwrap_or(NonZeroU64::MIN) }
 }
 
 /// The real tuning, but for shorter logs, and for the election timeout: the library draws one of its own lot from the range, so
@@ -117,13 +124,22 @@ fn config(world: &World, slice: ElectionSlice) -> Result<Config, String> {
     config.validate().map_err(|error| error.to_string())
 }
 
-fn members(world: &World) -> BTreeMap<u64, Member> {
-    let member = |node: u64| Member {
-        name: format!("proofline.test/node-{node}"),
-        peer_address: format!("node-{node}:1"),
-        client_address: format!("node-{node}:2"),
-    };
-    world.nodes().map(|node| (node, member(node))).collect()
+fn member(node: u64) -> Member {
+    Member { name: format!("proofline.test/node-{node}"), peer_address: format!("node-{node}:1"), client_address: format!("node-{node}:2") }
+}
+
+/// Has each node that is no voter added as a learner, by whoever leads, until that is committed.
+pub(super) async fn add_learners(world: Arc<World>) {
+    for learner in world.nodes().filter(|node| *node > world.knobs.topology.voters()) {
+        loop {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            let Some(leader) = world.leader().and_then(|leader| world.running(leader)) else { continue };
+            let adding = leader.raft.add_learner(learner, member(learner), false);
+            if matches!(tokio::time::timeout(LEADER_WITHIN, adding).await, Ok(Ok(_))) {
+                break;
+            }
+        }
+    }
 }
 
 /// Follows what Raft says of itself, and ends the node when Raft ends.

@@ -8,7 +8,7 @@ use prost::bytes::Bytes;
 use super::{
     Planted, SimulatedRun,
     faults::{break_it, heal},
-    node::start,
+    node::{add_learners, start},
     work::Work,
     world::{EPOCH_NS, ORIGIN, TENANT, World, open},
 };
@@ -45,6 +45,7 @@ pub(super) async fn run(seed: u64, planted: Option<Planted>, keeps: bool) -> Sim
     for node in world.nodes() {
         start(&world, node).await;
     }
+    tokio::spawn(add_learners(Arc::clone(&world)));
     let work = Work::begin(&world);
     break_it(&world).await;
     heal(&world).await;
@@ -91,7 +92,7 @@ fn is_answered(world: &World) -> bool {
 /// Returns the size that all nodes have, when they have the same state.
 fn agreed(world: &World) -> Option<u64> {
     let live: Vec<u64> = world.shared().running.keys().copied().collect();
-    let expected = world.knobs.nodes - u64::from(world.knobs.leaves_one);
+    let expected = world.knobs.topology.nodes() - u64::from(world.knobs.leaves_one);
     let state = |node: &u64| {
         let disk = world.disk(*node);
         let disk = open(&disk);

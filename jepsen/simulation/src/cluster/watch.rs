@@ -23,7 +23,8 @@ pub(super) struct Behind {
 #[derive(Debug, Default)]
 pub(super) struct Watch {
     leaders: BTreeMap<(u64, u64), u64>,
-    contents: BTreeMap<(u64, u64, u64), String>,
+    /// By log id: the content, and the id of the entry before it.
+    contents: BTreeMap<(u64, u64, u64), (String, Option<LogId<u64>>)>,
     behind: BTreeMap<u64, Behind>,
     votes: BTreeMap<u64, Vote<u64>>,
     findings: Vec<String>,
@@ -57,14 +58,21 @@ impl Watch {
         }
     }
 
-    /// Log matching: what stands under one log id is the same everywhere.
-    pub(super) fn appended(&mut self, node: u64, entries: &[Entry<TypeConfig>]) {
+    /// Log matching: what stands under one log id is the same everywhere, and so is the entry before it.
+    pub(super) fn appended(&mut self, node: u64, mut previous: Option<LogId<u64>>, entries: &[Entry<TypeConfig>]) {
         for entry in entries {
             let content = content(entry);
-            let known = self.contents.entry(key(&entry.log_id)).or_insert_with(|| content.clone());
-            if *known != content {
+            let (known, known_previous) = self.contents.entry(key(&entry.log_id)).or_insert_with(|| (content.clone(), previous)).clone();
+            if known != content {
                 self.find(format!("log matching: node {node} has another entry {}", entry.log_id));
             }
+            if known_previous != previous {
+                self.find(format!(
+                    "log matching: node {node} has {} after {previous:?}, another node after {known_previous:?}",
+                    entry.log_id
+                ));
+            }
+            previous = Some(entry.log_id);
         }
     }
 

@@ -80,7 +80,7 @@ async fn pause(lot: &mut Random, from_ms: u64, to_ms: u64) {
 }
 
 fn any_node(world: &World, lot: &mut Random) -> u64 {
-    lot.between(1, world.knobs.nodes)
+    lot.between(1, world.knobs.topology.nodes())
 }
 
 /// Proposes the genesis until the ledger has begun.

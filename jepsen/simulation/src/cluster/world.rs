@@ -99,6 +99,8 @@ pub struct Counts {
     pub purges: u64,
     /// Messages between nodes.
     pub messages: u64,
+    /// Appends that the receiver rejected as not from their sender's log.
+    pub rejected_appends: u64,
     /// Terms that had a leader.
     pub terms: u64,
     /// Entries of the ledger.
@@ -158,11 +160,11 @@ impl World {
             operations: Vec::new(),
             marks: Vec::new(),
             snapshots: BTreeMap::new(),
-            clocks_off: (1..=knobs.nodes).map(|node| (node, offset(&mut lot))).collect(),
+            clocks_off: (1..=knobs.topology.nodes()).map(|node| (node, offset(&mut lot))).collect(),
             is_broken: true,
             last: 0,
         };
-        let disks = (1..=knobs.nodes).map(|node| (node, Arc::default())).collect();
+        let disks = (1..=knobs.topology.nodes()).map(|node| (node, Arc::default())).collect();
         Self { seed, knobs, planted, began: Instant::now(), shared: Mutex::new(shared), disks }
     }
 
@@ -175,7 +177,7 @@ impl World {
     }
 
     pub(super) fn nodes(&self) -> impl Iterator<Item = u64> + use<> {
-        1..=self.knobs.nodes
+        1..=self.knobs.topology.nodes()
     }
 
     pub(super) fn now_ns(&self) -> u64 {

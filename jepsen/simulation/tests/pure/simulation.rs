@@ -1,6 +1,6 @@
 //! The simulation: nothing is found in the real code, everything planted is, and a seed decides everything.
 
-use proofline_simulation::{Planted, SimulationError, simulate, simulate_all};
+use proofline_simulation::{Knobs, Planted, SimulatedFault, SimulationError, Topology, simulate, simulate_all};
 
 /// The fast tier.
 const SEEDS: u64 = 100;
@@ -14,6 +14,10 @@ fn a_hundred_seeds_keep_every_promise_and_five_of_them_run_the_same_twice() {
     // A campaign in which nothing happens proves nothing.
     let counts = [seen.crashes, seen.partitions, seen.stalls, seen.failed_syncs, seen.installs, seen.purges, seen.lost_writes];
     assert!(counts.iter().all(|count| *count > 10), "{summary}");
+    assert_eq!(seen.rejected_appends, 0, "receivers reject nothing that a correct leader sends");
+    for topology in [Topology::Three, Topology::Five, Topology::ThreeAndLearner] {
+        assert!((0..SEEDS).filter(|seed| Knobs::draw(*seed).topology == topology).count() > 10, "{topology:?}");
+    }
     assert!(seen.terms > 3 * SEEDS && seen.acknowledged > 50 * SEEDS, "{summary}");
 }
 
@@ -37,6 +41,29 @@ fn found_within(seeds: u64, planted: Planted) {
     let first = (0..seeds).find(finds);
     println!("{planted:?}: found by seed {first:?}");
     assert!(first.is_some(), "{planted:?} was not found within {seeds} seeds");
+}
+
+/// Finds a seed in which logs diverge without both checks of a deposed leader's appends, and runs it again with one or both.
+fn either_check_stops_a_deposed_leader(topology: Topology) {
+    let can_happen = |knobs: Knobs| knobs.topology == topology && knobs.cuts_reject && knobs.faults.contains(&SimulatedFault::Split);
+    let run = |seed, planted| simulate(seed, planted, false).unwrap();
+    let diverges = |seed: &u64| run(*seed, Some(Planted::DeposedLeaderSends)).found.iter().any(|it| it.starts_with("log matching"));
+    let seed = (0..).filter(|seed| can_happen(Knobs::draw(*seed))).take(20).find(diverges).expect("not found within twenty seeds");
+    println!("{topology:?}: found by seed {seed}");
+    for (planted, is_rejected) in [(None, false), (Some(Planted::ReceiverUnchecked), false), (Some(Planted::SenderUnchecked), true)] {
+        let run = run(seed, planted);
+        assert_eq!((run.found, run.counts.rejected_appends > 0), (Vec::new(), is_rejected), "seed {seed}, {planted:?}");
+    }
+}
+
+#[test]
+fn a_deposed_leader_that_keeps_sending_is_found_among_five_voters() {
+    either_check_stops_a_deposed_leader(Topology::Five);
+}
+
+#[test]
+fn a_deposed_leader_that_keeps_sending_is_found_at_a_learner() {
+    either_check_stops_a_deposed_leader(Topology::ThreeAndLearner);
 }
 
 #[test]

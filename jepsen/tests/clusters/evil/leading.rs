@@ -40,8 +40,12 @@ async fn a_leader_that_does_not_apply_a_revocation_is_contradicted_by_every_foll
     // The word of one node; nobody cosigns it.
     world.append(EVIL, "run-1", &["pay"]).expect(0, "ALLOW");
     world.logged(HONEST, "this node and the leader do not agree on the log").await;
-    world.ask(HONEST, &["status"]).expect(3, "DIVERGED");
+    world.ask(HONEST, &["status"]).expect(3, "DIVERGED: node-1 differs from node-2, node-3");
     world.append(HONEST, "run-1", &["pay again"]).expect(5, "acknowledged what is not in this node's log");
+    // The followers' own comparison needs no answer of the liar any more.
+    world.has_metric(HONEST, "proofline_members_diverged 1").await;
+    world.cluster.kill(EVIL).unwrap();
+    world.ask(HONEST, &["status", "-o", "json"]).expect(3, r#""state": "diverged""#);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -233,13 +233,31 @@ impl World {
         }
     }
 
+    /// Waits until a node's metrics have this line.
+    pub(crate) async fn has_metric(&self, place: usize, line: &str) {
+        let until = Instant::now() + PATIENCE;
+        loop {
+            let text = String::from_utf8(http::get(self.plan(), self.node(place), "/metrics").await.unwrap().body).unwrap();
+            if text.lines().any(|it| it == line) {
+                return;
+            }
+            assert!(Instant::now() < until, "node {place} has no {line:?}:\n{text}");
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    }
+
     /// Checks that none of these was said by a node that is honest.
     pub(crate) fn accuses_nobody(&self) {
         for place in 0..3 {
             let log = self.log(place);
-            for accusation in
-                ["nobody signed", "do not agree on the log", "is not in this node's log", "diverged", "differs from the published"]
-            {
+            for accusation in [
+                "nobody signed",
+                "do not agree on the log",
+                "is not in this node's log",
+                "diverged",
+                "state differs",
+                "differs from the published",
+            ] {
                 assert!(!log.contains(accusation), "node {place} says {accusation:?}:\n{log}");
             }
         }
