@@ -1,6 +1,6 @@
-//! A GET over HTTP/1.1 to a node's tile listener: enough for readiness, metrics and tiles.
+//! One request over HTTP/1.1: enough for a node's readiness, metrics and tiles, and for a relay.
 
-use std::sync::Arc;
+use std::{net::SocketAddr, sync::Arc};
 
 use anyhow::{Context as _, Result};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject as _};
@@ -40,8 +40,9 @@ pub async fn get(plan: &Plan, node: &PlannedNode, path: &str) -> Result<Response
 /// As [`get`], and when the client has no certificate.
 pub async fn get_as(plan: &Plan, node: &PlannedNode, path: &str, client: Option<&str>) -> Result<Response> {
     let stream = TcpStream::connect(node.tiles).await?;
+    let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
     match plan.tls {
-        Tls::Off => exchange(stream, path).await,
+        Tls::Off => exchange(stream, &request).await,
         Tls::Mutual => {
             let mut roots = RootCertStore::empty();
             roots.add(CertificateDer::from_pem_file(plan.root.join("tls/clients-root.pem"))?)?;
@@ -56,13 +57,22 @@ pub async fn get_as(plan: &Plan, node: &PlannedNode, path: &str, client: Option<
                 None => config.with_no_client_auth(),
             };
             let name = ServerName::try_from("localhost")?;
-            exchange(TlsConnector::from(Arc::new(config)).connect(name, stream).await?, path).await
+            exchange(TlsConnector::from(Arc::new(config)).connect(name, stream).await?, &request).await
         }
     }
 }
 
-async fn exchange(mut stream: impl AsyncRead + AsyncWrite + Unpin, path: &str) -> Result<Response> {
-    stream.write_all(format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").as_bytes()).await?;
+/// Calls a relay with a caller's token.
+///
+/// # Errors
+/// When the relay cannot be reached or does not speak HTTP.
+pub async fn call(relay: SocketAddr, method: &str, path: &str, token: &str, body: &str) -> Result<Response> {
+    let headers = format!("Host: localhost\r\nConnection: close\r\nAuthorization: Bearer {token}\r\nContent-Length: {}", body.len());
+    exchange(TcpStream::connect(relay).await?, &format!("{method} {path} HTTP/1.1\r\n{headers}\r\n\r\n{body}")).await
+}
+
+async fn exchange(mut stream: impl AsyncRead + AsyncWrite + Unpin, request: &str) -> Result<Response> {
+    stream.write_all(request.as_bytes()).await?;
     let mut bytes = Vec::new();
     // A peer that closes without a TLS goodbye after its answer has still answered.
     let read = stream.read_to_end(&mut bytes).await;

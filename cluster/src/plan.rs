@@ -373,7 +373,11 @@ impl Plan {
         write(&self.config(node), text)
     }
 
-    fn write_profiles(&self) -> Result<()> {
+    /// Writes the profiles of `admin` and `auditor`, with every node that the plan has now.
+    ///
+    /// # Errors
+    /// When the files cannot be written.
+    pub fn write_profiles(&self) -> Result<()> {
         fs::create_dir_all(self.root.join("clients"))?;
         ["admin", "auditor"].iter().try_for_each(|identity| self.write_profile(identity))
     }

@@ -18,6 +18,7 @@ use proofline_jepsen::{
     about = "Injects faults into a cluster of real processes, and checks whether it kept its promises",
     after_help = "Examples:\n  \
         proofline-jepsen run --seed 7 --for 5m                       # every fault\n  \
+        proofline-jepsen run --seed 7 --for 15m --nodes 5            # five voters; or three and a --learner\n  \
         proofline-jepsen run --seed 7 --for 60s --faults process,isolate-leader\n  \
         proofline-jepsen schedule --seed 7 --for 5m                  # prints the faults and their times\n  \
         proofline-jepsen planted --bug cascade-one-level             # runs nodes with a planted bug: is it detected?\n  \
@@ -76,12 +77,15 @@ pub(crate) struct Chosen {
     /// Duration of the faults: 90s, 5m, 1h
     #[arg(long = "for", value_name = "DURATION", default_value = "60s", value_parser = duration)]
     length: Duration,
-    /// Comma-separated faults, or groups of them: all, network, process, disk, clock, corruption, membership, none
+    /// Comma-separated faults, or groups of them: all, network, process, disk, clock, corruption, membership, relay, none
     #[arg(long, value_name = "LIST", default_value = "all", value_delimiter = ',')]
     faults: Vec<String>,
-    /// Number of nodes
+    /// Number of voters
     #[arg(long, default_value_t = 3)]
-    pub(crate) nodes: usize,
+    nodes: usize,
+    /// Add a member that stays a learner
+    #[arg(long)]
+    learner: bool,
 }
 
 #[derive(Debug, Args)]
@@ -151,6 +155,11 @@ pub(crate) struct SimulateArguments {
 }
 
 impl Chosen {
+    /// Returns the number of nodes, with the learner.
+    pub(crate) fn nodes(&self) -> usize {
+        self.nodes + usize::from(self.learner)
+    }
+
     pub(crate) fn length(&self) -> Duration {
         self.length
     }
@@ -186,7 +195,8 @@ impl RunArguments {
             seed: self.chosen.seed,
             length: self.chosen.length(),
             faults: self.chosen.faults()?,
-            nodes: self.chosen.nodes,
+            nodes: self.chosen.nodes(),
+            learners: self.chosen.learner.into(),
             disk_mebibytes: self.disk_mib,
             snapshot_entries: self.snapshot_entries,
             planted: self.planted.clone(),

@@ -9,6 +9,7 @@ mod disk;
 mod membership;
 mod network;
 mod process;
+mod relay;
 mod tails;
 mod upgrading;
 
@@ -18,6 +19,7 @@ use anyhow::Result;
 
 pub use corruption::{Damage, FileClass};
 pub use network::NetworkLane;
+pub use relay::RelayLane;
 
 use crate::{
     history::{Evidence, Installed, NodeId},
@@ -91,13 +93,16 @@ pub struct NodeLane<'a> {
 impl NodeLane<'_> {
     /// Returns at which places a fault is aimed; none when it does not fit.
     pub async fn targets(&self, planned: &Planned) -> Vec<Place> {
-        let places = self.fleet.places();
+        let (places, voters) = (self.fleet.places(), self.fleet.voters());
+        // A node that is replaced is followed by a voter, so what destroys a node spares the learners.
+        let voter = Place(planned.place.0.checked_rem(voters.len()).unwrap_or(0));
         match planned.fault {
             Fault::KillLeader | Fault::PauseLeader | Fault::RemoveLeader => {
                 self.observer.view().await.and_then(|view| Some(view.leader()?.1)).into_iter().collect()
             }
             Fault::KillAll | Fault::PowerLossAll | Fault::RollingRestart | Fault::Upgrade | Fault::Helix => places,
-            Fault::LostTails => majority_behind(&places, planned.place),
+            Fault::LostTails => majority_behind(&voters, voter),
+            Fault::BitFlip | Fault::Truncate | Fault::OldCopy | Fault::Delete | Fault::ReplaceNode | Fault::InitAgain => vec![voter],
             Fault::PowerLossTwo => places.into_iter().filter(|place| *place != planned.place).collect(),
             _ => vec![planned.place],
         }
@@ -141,6 +146,7 @@ impl NodeLane<'_> {
             | Fault::DeafLeader
             | Fault::DeafLeaderBriefly
             | Fault::MuteLeader
+            | Fault::Split
             | Fault::Bridge
             | Fault::Ring
             | Fault::Flap
@@ -151,6 +157,9 @@ impl NodeLane<'_> {
             | Fault::AlteredPackets
             | Fault::CannotCall
             | Fault::CutClients => Ok(Seen::skipped("a fault of the network")),
+            Fault::RelayOversized | Fault::RelayOldCopy | Fault::RelayClone | Fault::RelayDiskFull | Fault::RelayPowerLoss => {
+                Ok(Seen::skipped("a fault of the relay"))
+            }
         }
     }
 

@@ -18,6 +18,7 @@ pub mod nodes;
 pub mod offline;
 pub mod planted;
 pub mod program;
+pub mod relay;
 pub mod run;
 pub mod schedule;
 pub mod spans;

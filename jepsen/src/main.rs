@@ -48,7 +48,7 @@ fn main() -> ExitCode {
 }
 
 fn show(chosen: &Chosen) -> Result<ExitCode> {
-    let schedule = Schedule::draw(chosen.seed, chosen.length(), &chosen.faults()?, chosen.nodes);
+    let schedule = Schedule::draw(chosen.seed, chosen.length(), &chosen.faults()?, chosen.nodes());
     // The schedule is long, and `head` may close the pipe before its end.
     writeln!(std::io::stdout(), "{}", serde_json::to_string_pretty(&schedule)?)
         .or_else(|error| if error.kind() == ErrorKind::BrokenPipe { Ok(()) } else { Err(error) })?;

@@ -3,6 +3,7 @@
 mod clock;
 mod disk;
 mod fleet;
+mod learners;
 mod observer;
 mod process;
 mod replacement;

@@ -21,7 +21,7 @@ pub use verdict::{Ruling, Verdict};
 use crate::{
     checks::{Bounds, Case, FinalState, judge, second_opinion},
     export,
-    faults::{NetworkLane, NodeLane},
+    faults::{NetworkLane, NodeLane, RelayLane},
     history::{History, Mark, NodeId, Recorder, RunHeader},
     network::{Namespace, Port, SwitchControl},
     nodes::{Fleet, FleetPlan, Observer, WallClocks},
@@ -46,8 +46,10 @@ pub struct RunOrder {
     pub length: Duration,
     /// Which.
     pub faults: Vec<Fault>,
-    /// Nodes.
+    /// Nodes, with the learners.
     pub nodes: usize,
+    /// How many of them are learners.
+    pub learners: usize,
     /// Room on each disk.
     pub disk_mebibytes: u64,
     /// Raft entries after which a node makes a snapshot.
@@ -80,20 +82,24 @@ pub struct Ground {
 pub async fn run(order: &RunOrder, ground: Ground) -> Result<Verdict> {
     let schedule = Schedule::draw(order.seed, order.length, &order.faults, order.nodes);
     write_json(&ground.directory.join("schedule.json"), &schedule)?;
-    let nodes = (1..=order.nodes as u64).map(NodeId).collect();
-    let header = RunHeader::now(order.seed, ORIGIN, TENANT, nodes, schedule.distinct(), env!("CARGO_PKG_VERSION"));
+    let voters = (1..=order.nodes.saturating_sub(order.learners) as u64).map(NodeId).collect();
+    let header = RunHeader::now(order.seed, ORIGIN, TENANT, voters, schedule.distinct(), env!("CARGO_PKG_VERSION"));
     let history = ground.directory.join("history.jsonl");
     let recorder = Recorder::create(&history, header)?;
     let mut fleet = prepare(order, &ground.name, &ground.directory, ground.namespaces, &recorder)?;
     eprintln!("founding a cluster of {} nodes, run {}", order.nodes, ground.name);
     fleet.found().await?;
     let observer = Observer::of(&fleet.plan.profile("admin"), order.nodes)?;
+    fleet.add_learners(&observer, &ground.control).await?;
+    let has_relay = !schedule.lane(Lane::Relay).is_empty();
+    let mut relay = if has_relay { Some(RelayLane::start(&fleet, &ground.name, order.seed).await?) } else { None };
 
     let work = WorkloadConfig::of_plan(&fleet.plan, order.seed, "run", Shape::USUAL)?;
     let work = workload::start(work, recorder.clone()).await.context("no work for the cluster")?;
 
-    let broken = break_it(&schedule, order, &mut fleet, &observer, &ground.control, &recorder).await;
-    let recovered_ms = recover(&mut fleet, &observer, &ground.control, work).await;
+    let broken = break_it(&schedule, order, &mut fleet, relay.as_mut(), &observer, &ground.control).await;
+    let recovered_ms = recover(&mut fleet, relay.as_mut(), &observer, &ground.control, work).await;
+    let relay_failures = relay.map(|relay| relay.failures).unwrap_or_default();
     stop_all(&mut fleet).await?;
     recorder.finish().await.context("the history is not whole")?;
     let history = History::read(&history)?.by_tenant();
@@ -105,7 +111,7 @@ pub async fn run(order: &RunOrder, ground: Ground) -> Result<Verdict> {
     fs::write(ground.directory.join("report.txt"), report.to_string())?;
     export::write_all(&case, &ground.directory.join("export"))?;
     let trouble = broken.err().into_iter().chain(recovered_ms.err()).map(|error| format!("{error:#}")).collect();
-    let verdict = Verdict::of(order, &case.history, measures, &fleet.surprises, trouble, (&report, opinion));
+    let verdict = Verdict::of(order, &case.history, measures, (&fleet.surprises, relay_failures), trouble, (&report, opinion));
     write_json(&ground.directory.join("verdict.json"), &verdict)?;
     Ok(verdict)
 }
@@ -130,6 +136,7 @@ fn prepare(order: &RunOrder, name: &str, directory: &Path, namespaces: Vec<Names
     let plan = FleetPlan {
         run: name,
         directory,
+        learners: order.learners,
         disk_mebibytes: order.disk_mebibytes,
         snapshot_entries: order.snapshot_entries,
         clocks: if wants_clocks { WallClocks::Own } else { WallClocks::Machine },
@@ -142,14 +149,14 @@ fn prepare(order: &RunOrder, name: &str, directory: &Path, namespaces: Vec<Names
     Fleet::prepare(plan, namespaces, recorder.clone())
 }
 
-/// Both lanes inject their faults; the run goes on when both are through.
+/// The lanes inject their faults; the run goes on when all are through.
 async fn break_it(
     schedule: &Schedule,
     order: &RunOrder,
     fleet: &mut Fleet,
+    relay: Option<&mut RelayLane>,
     observer: &Observer,
     control: &SwitchControl,
-    recorder: &Recorder,
 ) -> Result<()> {
     let began = Instant::now();
     let network = NetworkLane {
@@ -158,17 +165,26 @@ async fn break_it(
         nodes: (0..order.nodes).map(Port).collect(),
         clients: Port(order.nodes),
     };
-    let pace = lanes::Pace { began, length: order.length, recorder: recorder.clone() };
+    let pace = lanes::Pace { began, length: order.length, recorder: fleet.recorder().clone() };
     let nodes = NodeLane { fleet, observer: observer.clone() };
-    let (over_network, over_nodes) =
-        tokio::join!(lanes::network(network, schedule.lane(Lane::Network), &pace), lanes::nodes(nodes, schedule.lane(Lane::Nodes), &pace));
-    over_network.and(over_nodes)
+    let (over_network, over_nodes, over_relay) = tokio::join!(
+        lanes::network(network, schedule.lane(Lane::Network), &pace),
+        lanes::nodes(nodes, schedule.lane(Lane::Nodes), &pace),
+        lanes::relay(relay, schedule.lane(Lane::Relay), &pace),
+    );
+    over_network.and(over_nodes).and(over_relay)
 }
 
 /// Takes every fault away, lets the work go on for a while, ends it, and waits until all nodes are the same.
 ///
 /// Returns how many milliseconds after the heal all nodes had the same state for the first time, under work.
-async fn recover(fleet: &mut Fleet, observer: &Observer, control: &SwitchControl, work: Workloads) -> Result<u64> {
+async fn recover(
+    fleet: &mut Fleet,
+    relay: Option<&mut RelayLane>,
+    observer: &Observer,
+    control: &SwitchControl,
+    work: Workloads,
+) -> Result<u64> {
     control.clear()?;
     NodeLane { fleet, observer: observer.clone() }.recover().await?;
     let (recorder, nodes, healed) = (fleet.recorder().clone(), fleet.nodes(), Instant::now());
@@ -180,9 +196,13 @@ async fn recover(fleet: &mut Fleet, observer: &Observer, control: &SwitchControl
     };
     let (caught_up, held) = tokio::join!(caught_up, fleet.hold(WORKS_ON));
     held?;
+    if let Some(relay) = relay {
+        relay.finish().await;
+    }
     work.stop().await;
     let size = observer.agreed(&nodes, AGREED_WITHIN).await.context("the healed nodes do not agree")?;
     recorder.mark(Mark::Recovered { size }).await;
+    fleet.check_learners(observer).await?;
     workload::read_everything(&fleet.plan.profile("auditor"), &nodes, READ_WITHIN, &recorder).await?;
     caught_up.context("the healed nodes did not catch up while they worked")
 }

@@ -30,6 +30,8 @@ pub enum FaultGroup {
     Corruption,
     /// Members that come, go and lag
     Membership,
+    /// Mishaps of a relay among the clients; it runs only with one of these
+    Relay,
 }
 
 /// Faults of different lanes come at the same time, those of one lane one after the other.
@@ -40,6 +42,8 @@ pub enum Lane {
     Network,
     /// Processes, disks, clocks and members.
     Nodes,
+    /// The relay.
+    Relay,
 }
 
 /// One fault of a schedule.
@@ -100,6 +104,7 @@ impl FaultGroup {
             | Fault::DeafLeader
             | Fault::DeafLeaderBriefly
             | Fault::MuteLeader
+            | Fault::Split
             | Fault::Bridge
             | Fault::Ring
             | Fault::Flap
@@ -110,6 +115,7 @@ impl FaultGroup {
             | Fault::AlteredPackets
             | Fault::CannotCall
             | Fault::CutClients => Self::Network,
+            Fault::RelayOversized | Fault::RelayOldCopy | Fault::RelayClone | Fault::RelayDiskFull | Fault::RelayPowerLoss => Self::Relay,
         }
     }
 
@@ -125,7 +131,16 @@ impl Lane {
     /// Returns which lane injects a fault.
     #[must_use]
     pub fn of(fault: Fault) -> Self {
-        if FaultGroup::of(fault) == FaultGroup::Network { Self::Network } else { Self::Nodes }
+        match FaultGroup::of(fault) {
+            FaultGroup::Network => Self::Network,
+            FaultGroup::Relay => Self::Relay,
+            FaultGroup::All
+            | FaultGroup::Process
+            | FaultGroup::Disk
+            | FaultGroup::Clock
+            | FaultGroup::Corruption
+            | FaultGroup::Membership => Self::Nodes,
+        }
     }
 }
 
@@ -139,6 +154,7 @@ fn lasts_ms(fault: Fault) -> (u64, u64) {
         Fault::LostTails => (4_000, 7_000),
         Fault::OldCopy | Fault::BitFlip | Fault::Truncate | Fault::Delete | Fault::Helix => (3_000, 6_000),
         Fault::ReplaceNode | Fault::RollingRestart | Fault::Upgrade => (500, 2_000),
+        Fault::RelayOversized | Fault::RelayOldCopy | Fault::RelayPowerLoss => (1_000, 3_000),
         Fault::InitAgain => (2_000, 4_000),
         Fault::CannotCall => (12_000, 20_000),
         Fault::RemoveLeader => (1_000, 4_000),
@@ -155,7 +171,7 @@ impl Schedule {
     #[must_use]
     pub fn draw(seed: u64, length: Duration, faults: &[Fault], places: usize) -> Self {
         let mut drawn = Vec::new();
-        for lane in [Lane::Network, Lane::Nodes] {
+        for lane in [Lane::Network, Lane::Nodes, Lane::Relay] {
             let of_lane: Vec<Fault> = faults.iter().copied().filter(|fault| Lane::of(*fault) == lane && *fault != Fault::Helix).collect();
             drawn.extend(draw_lane(seed, lane, length, &of_lane, places));
         }
@@ -184,7 +200,12 @@ impl Schedule {
 }
 
 fn draw_lane(seed: u64, lane: Lane, length: Duration, faults: &[Fault], places: usize) -> Vec<Planned> {
-    let mut random = Random::of(seed, if lane == Lane::Network { "schedule of the network" } else { "schedule of the nodes" });
+    let purpose = match lane {
+        Lane::Network => "schedule of the network",
+        Lane::Nodes => "schedule of the nodes",
+        Lane::Relay => "schedule of the relay",
+    };
+    let mut random = Random::of(seed, purpose);
     let (mut at, mut drawn, mut round) = (QUIET, Vec::new(), Vec::new());
     loop {
         if round.is_empty() {
@@ -227,7 +248,7 @@ mod tests {
     #[test]
     fn faults_of_one_lane_do_not_overlap_and_all_end_in_time() {
         let schedule = drawn(7, &[FaultGroup::All]);
-        for lane in [Lane::Network, Lane::Nodes] {
+        for lane in [Lane::Network, Lane::Nodes, Lane::Relay] {
             let faults = schedule.lane(lane);
             assert!(faults.len() > 10);
             assert!(faults.windows(2).all(|pair| pair[0].fault == Fault::Helix || pair[0].at + pair[0].duration < pair[1].at));

@@ -22,6 +22,7 @@ mod parallel;
 mod predicate;
 pub(crate) mod reading;
 mod reads;
+mod relay;
 mod remains;
 mod safety;
 mod second_opinion;

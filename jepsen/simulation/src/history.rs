@@ -13,7 +13,7 @@ mod recorder;
 mod value;
 
 pub use fault::{Evidence, Fault, FaultId, FaultRecord, Installed, Mark, Marked};
-pub use operation::{Action, Answer, Observation, Observed, Operation, Outcome};
+pub use operation::{Action, Answer, Observation, Observed, Operation, Outcome, RELAY_COLLECTOR, RelayEvent};
 pub use reader::{History, HistoryError};
 pub use recorder::{Actor, AwayOperation, OpenFault, OpenOperation, Recorder, RunHeader, Written};
 pub use value::{

@@ -233,26 +233,27 @@ impl NodeLane<'_> {
     /// must stop or serve truly. Whoever stopped at once has promised nothing since: it gets its whole disk back as it was.
     pub(super) async fn damage_each_elsewhere(&mut self, planned: &Planned) -> Result<Seen> {
         let mut random = Random::of(planned.lot, "helix");
-        let mut places = self.fleet.places();
-        random.shuffle(&mut places);
+        let (places, mut damaged) = (self.fleet.places(), self.fleet.voters());
+        random.shuffle(&mut damaged);
         let regions = [FileClass::JournalLog, FileClass::StateManifest, FileClass::HighWater];
+        damaged.truncate(regions.len());
         for place in &places {
             self.fleet.at(*place)?.expected.extend(NOTICED);
             self.fleet.kill(*place).await?;
         }
         let mut bytes = 0;
-        for (place, class) in places.iter().zip(regions) {
+        for (place, class) in damaged.iter().zip(regions) {
             self.keep_copy(*place)?;
             let root = self.fleet.at(*place)?.disk.path().to_owned();
             let path = class.find(&root).with_context(|| format!("no file of the class {class:?}"))?;
             bytes += Damage::BitFlip.apply(&path, &mut random)?;
         }
-        let served: Vec<usize> = places.iter().map(|place| self.fleet.times_served(*place)).collect();
+        let served: Vec<usize> = damaged.iter().map(|place| self.fleet.times_served(*place)).collect();
         for place in &places {
             self.fleet.start(*place).await?;
         }
         self.fleet.hold(planned.duration).await?;
-        let stopped = self.restore_stopped(&places, &served).await?;
+        let stopped = self.restore_stopped(&damaged, &served).await?;
         for place in &stopped {
             self.fleet.start(*place).await?;
         }

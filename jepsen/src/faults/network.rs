@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use anyhow::Result;
+use proofline_proto::v1::NodeRole;
 use tokio::time::{Instant, sleep};
 
 use super::Seen;
@@ -50,6 +51,14 @@ impl NetworkLane {
                 let leads = view.leader().map(|(_, place)| node_at(place)).filter(|leads| Some(*leads) != last);
                 last.into_iter().chain(leads).collect()
             }
+            // The leader, and a learner if there is one: with it, the leader has no majority among three voters either.
+            Fault::Split => {
+                let Some((_, leader)) = view.as_ref().and_then(ClusterView::leader) else { return Vec::new() };
+                let others =
+                    (0..self.nodes.len()).map(|step| Place((planned.place.0 + step) % self.nodes.len())).filter(|it| *it != leader);
+                let is_voter = |node| view.as_ref().zip(node).and_then(|(view, node)| view.role(node)) != Some(NodeRole::Learner);
+                [node_at(leader)].into_iter().chain(others.map(node_at).min_by_key(|(_, node)| is_voter(*node))).collect()
+            }
             Fault::Isolate | Fault::Bridge | Fault::Flap | Fault::CutClients => vec![node_at(planned.place)],
             _ => (0..self.nodes.len()).map(|place| node_at(Place(place))).collect(),
         }
@@ -65,6 +74,7 @@ impl NetworkLane {
         let counted = self.control.counts()?;
         match planned.fault {
             Fault::CannotCall => self.cannot_call(planned.duration, target, targets.get(1).map(|place| place.port())).await?,
+            Fault::Split => self.split(planned, targets).await?,
             _ => self.install(planned, target).await?,
         }
         let did = self.since(&counted)?;
@@ -122,6 +132,18 @@ impl NetworkLane {
         sleep(gone).await;
         self.control.set(&away, Conditions::default())?;
         sleep(duration.saturating_sub(gone)).await;
+        Ok(())
+    }
+
+    /// Leaves entries on a minority that the next leader replaces: some on both of its nodes, and the last on the leader alone.
+    async fn split(&self, planned: &Planned, pair: &[Place]) -> Result<()> {
+        let is_of_pair = |port: Port| pair.iter().any(|place| place.port() == port);
+        let isolated = pair.iter().flat_map(|place| Partition::Isolate(place.port()).links(&self.nodes));
+        let (between, around): (Vec<_>, Vec<_>) = isolated.partition(|link| is_of_pair(link.from) && is_of_pair(link.to));
+        self.control.set(&around, Conditions::cut())?;
+        sleep(Duration::from_millis(Random::of(planned.lot, "split").between(0, 150))).await;
+        self.control.set(&between, Conditions::cut())?;
+        sleep(planned.duration).await;
         Ok(())
     }
 

@@ -52,33 +52,45 @@ impl NodeLane<'_> {
         Ok(Seen::counted(counts, restarted.story))
     }
 
-    /// One node lags. The disk of another is lost, and somebody prepares it again under its old id. The third, which alone has what the
-    /// two acknowledged meanwhile, is down: the first two must not go on without it.
+    /// The disk of a voter is lost, and somebody prepares it again under its old id. Half of the other voters lag. The rest, which alone
+    /// have what was acknowledged meanwhile, are down: the cluster must not go on without them.
     pub(super) async fn prepare_again(&mut self, planned: &Planned, place: Place) -> Result<Seen> {
-        let others: Vec<Place> = self.fleet.places().into_iter().filter(|other| *other != place).collect();
-        let [lagging, down] = others.as_slice() else { return Ok(Seen::skipped("it takes three nodes")) };
+        let others: Vec<Place> = self.fleet.voters().into_iter().filter(|other| *other != place).collect();
+        let (lagging, down) = others.split_at(others.len() / 2);
+        if lagging.is_empty() {
+            return Ok(Seen::skipped("it takes three voters"));
+        }
         if others.iter().any(|other| !self.fleet.runs(*other)) {
             return Ok(Seen::skipped("not all of them run"));
         }
-        self.fleet.kill(*lagging).await?;
+        for other in lagging {
+            self.fleet.kill(*other).await?;
+        }
         self.fleet.hold(planned.duration).await?;
         self.fleet.kill(place).await?;
-        self.fleet.kill(*down).await?;
+        for other in down {
+            self.fleet.kill(*other).await?;
+        }
         let directory = self.fleet.data_of(place)?;
         let station = self.fleet.at(place)?;
         station.disk.wipe(&directory)?;
         station.expected.push(REFUSED);
         self.fleet.initialise(place, Beginning::Joiner)?;
         self.fleet.start(place).await?;
-        self.fleet.start(*lagging).await?;
+        for other in lagging {
+            self.fleet.start(*other).await?;
+        }
         let until = Instant::now() + SHOWN_WITHIN;
         while self.fleet.runs(place) && Instant::now() < until {
             self.fleet.hold(LOOK_AGAIN).await?;
         }
         let refused = u64::from(self.fleet.at(place)?.last_code == Some(REFUSED));
-        self.fleet.start(*down).await?;
-        self.fleet.ready(*lagging).await?;
-        self.fleet.ready(*down).await?;
+        for other in down {
+            self.fleet.start(*other).await?;
+        }
+        for other in &others {
+            self.fleet.ready(*other).await?;
+        }
         let replaced = self.replace_node(place).await?;
         Ok(Seen::counted([("refused", refused)], replaced.story))
     }

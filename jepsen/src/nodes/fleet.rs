@@ -1,6 +1,7 @@
 //! All nodes of a run, and what became of their processes.
 
 mod logs;
+mod preparation;
 
 use std::{
     fs,
@@ -10,10 +11,12 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, bail};
-use proofline_cluster::{Binaries, Plan, PlannedNode, Tls};
+use proofline_cluster::{Binaries, Plan, PlannedNode};
+use proofline_proto::v1;
 use proofline_verifier::Policy;
 use tokio::time::Instant;
 
+pub use self::preparation::{FleetPlan, WallClocks};
 use super::{Clock, Disk, NodeProcess, Place, replacement::Replacing};
 use crate::{
     history::{Mark, NodeId, Recorder},
@@ -36,38 +39,6 @@ const LOOK_AGAIN: Duration = Duration::from_millis(50);
 const MEASURE_EVERY: Duration = Duration::from_secs(2);
 /// Exit codes after which a node is started again, as docs/RUNBOOK.md says: the disk failed, and has room again.
 const MAY_START_AGAIN: [i32; 1] = [13];
-
-/// Whether nodes have wall clocks that can be set.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum WallClocks {
-    /// The machine's.
-    Machine,
-    /// Each its own.
-    Own,
-}
-
-/// What a fleet is made of.
-#[derive(Debug)]
-pub struct FleetPlan<'a> {
-    /// Name of the run, which its processes carry.
-    pub run: &'a str,
-    /// Directory of the run.
-    pub directory: &'a Path,
-    /// Room on each disk.
-    pub disk_mebibytes: u64,
-    /// Raft entries after which a node makes a snapshot.
-    pub snapshot_entries: u64,
-    /// Whose time nodes go by.
-    pub clocks: WallClocks,
-    /// Where the programs are.
-    pub binaries: Binaries,
-    /// A bug that the nodes have.
-    pub planted: Option<&'a str>,
-    /// Directory of an earlier release, with whose programs the nodes begin.
-    pub earlier: Option<&'a Path>,
-    /// Apply version under which the ledger begins.
-    pub apply_version: u32,
-}
 
 /// How a node begins its life.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -122,6 +93,10 @@ pub struct Fleet {
     pub surprises: Vec<Surprise>,
     /// The policies of the members that there were, one after the other.
     pub policies: Vec<Policy>,
+    /// How many of the places have voters.
+    pub(super) voters: usize,
+    /// Cosigner keys of the nodes at the other places, until they are registered.
+    pub(super) learner_keys: Vec<v1::NodeKey>,
     pub(super) next_id: u64,
     recorder: Recorder,
     run: String,
@@ -134,67 +109,16 @@ pub struct Fleet {
 }
 
 impl Fleet {
-    /// Makes keys, certificates, configurations and disks for nodes in `namespaces`. Nothing runs yet.
-    ///
-    /// # Errors
-    /// When files or disks cannot be made.
-    pub fn prepare(of: FleetPlan<'_>, namespaces: Vec<Namespace>, recorder: Recorder) -> Result<Self> {
-        let nodes: Vec<PlannedNode> = (0..namespaces.len()).map(|place| planned(Place(place), place as u64 + 1)).collect();
-        let plan = Plan::create_at(&of.directory.join("cluster"), nodes, Tls::Mutual)?;
-        plan.begin_under(of.apply_version)?;
-        for directory in ["logs", "disks", "clocks"] {
-            fs::create_dir_all(of.directory.join(directory))?;
-        }
-        let mut fleet = Self {
-            next_id: namespaces.len() as u64 + 1,
-            stations: Vec::new(),
-            surprises: Vec::new(),
-            policies: vec![Policy::parse(&fs::read(plan.policy())?)?],
-            recorder,
-            run: of.run.to_owned(),
-            directory: of.directory.to_owned(),
-            binaries: of.binaries,
-            planted: of.planted.map(str::to_owned),
-            earlier: of.earlier.map(Binaries::in_directory),
-            measured: Instant::now(),
-            snapshot_entries: of.snapshot_entries,
-            plan,
-        };
-        for (place, namespace) in namespaces.into_iter().enumerate() {
-            let station = fleet.station(Place(place), namespace, of.disk_mebibytes, of.clocks)?;
-            fleet.stations.push(station);
-        }
-        Ok(fleet)
-    }
-
-    fn station(&self, place: Place, namespace: Namespace, mebibytes: u64, clocks: WallClocks) -> Result<Station> {
-        let node = self.plan.nodes.get(place.0).context("a place without a node")?.clone();
-        let image = self.directory.join("disks").join(format!("place-{}.img", place.0));
-        let disk = Disk::create(&image, &self.plan.root.join(&node.name), mebibytes)?;
-        let clock = match clocks {
-            WallClocks::Machine => None,
-            WallClocks::Own => Some(Clock::right(&self.directory.join("clocks").join(place.0.to_string()))?),
-        };
-        let station =
-            Station { place, node, disk, clock, namespace, process: None, expected: Vec::new(), replacing: None, last_code: None };
-        self.configure(&station.node)?;
-        Ok(station)
-    }
-
-    pub(super) fn configure(&self, node: &PlannedNode) -> Result<()> {
-        self.plan.configure(node, &format!("snapshot_entries = {}", self.snapshot_entries))
-    }
-
-    /// Founds the cluster, and waits until every node knows a leader.
+    /// Founds the cluster, and waits until every voter knows a leader.
     ///
     /// # Errors
     /// When a node does not come up.
     pub async fn found(&mut self) -> Result<()> {
-        for place in self.places() {
+        for place in self.voters() {
             self.initialise(place, Beginning::Founder)?;
             self.start(place).await?;
         }
-        for place in self.places() {
+        for place in self.voters() {
             self.ready(place).await?;
         }
         Ok(())

@@ -63,6 +63,12 @@ impl ClusterView {
         Some(NodeId(node.node_id))
     }
 
+    /// Returns which role a member says it has.
+    #[must_use]
+    pub fn role(&self, node: NodeId) -> Option<v1::NodeRole> {
+        self.status.nodes.iter().find(|it| it.node_id == node.0).map(v1::NodeStatus::role)
+    }
+
     /// Returns the last Raft entry that anybody applied who answered.
     #[must_use]
     pub fn applied(&self) -> u64 {
@@ -93,6 +99,7 @@ impl ClusterView {
         let first = self.status.nodes.first()?;
         let is_same = |node: &v1::NodeStatus| {
             node.error.is_empty()
+                && node.diverged.is_empty()
                 && (node.tree_size, &node.log_root, &node.state_digest) == (first.tree_size, &first.log_root, &first.state_digest)
         };
         (members == wanted && self.status.nodes.iter().all(is_same)).then_some(first.tree_size)

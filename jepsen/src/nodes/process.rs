@@ -1,4 +1,4 @@
-//! One process of a node.
+//! One process of a node, or of the relay.
 
 use std::{
     fs::File,
@@ -58,12 +58,20 @@ impl NodeProcess {
     ///
     /// # Errors
     /// [`ProcessError`].
-    pub fn start(name: &str, namespace: &Namespace, run: &str, log: &Path, mut command: Command) -> Result<Self, ProcessError> {
+    pub fn start(name: &str, namespace: &Namespace, run: &str, log: &Path, command: Command) -> Result<Self, ProcessError> {
+        namespace.inside(|| Self::start_here(name, run, log, command))?
+    }
+
+    /// Starts a program in the namespace of the calling thread.
+    ///
+    /// # Errors
+    /// [`ProcessError`].
+    pub fn start_here(name: &str, run: &str, log: &Path, mut command: Command) -> Result<Self, ProcessError> {
         let failed = |source| ProcessError::System { what: "start", name: name.to_owned(), source };
         let log = File::options().create(true).append(true).open(log).map_err(failed)?;
         let errors = log.try_clone().map_err(failed)?;
         command.env(RUN_VARIABLE, run).stdin(Stdio::null()).stdout(log).stderr(errors);
-        let child = namespace.inside(move || command.spawn())?.map_err(failed)?;
+        let child = command.spawn().map_err(failed)?;
         Ok(Self { name: name.to_owned(), child })
     }
 

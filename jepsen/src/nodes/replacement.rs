@@ -59,6 +59,11 @@ enum Registered {
 }
 
 impl Station {
+    pub(super) fn member(&self) -> v1::Member {
+        let PlannedNode { node_id, name, peer, client, .. } = &self.node;
+        v1::Member { node_id: *node_id, peer_address: peer.to_string(), client_address: client.to_string(), name: name.clone() }
+    }
+
     /// Tells whether the node that is there does not come back.
     pub(super) fn is_given_up(&self) -> bool {
         matches!(self.replacing, Some(Replacing { step: Step::Retire(_), .. }))
@@ -170,12 +175,7 @@ impl Fleet {
 
     async fn join(&mut self, place: Place, leaving: Vec<u64>, observer: &Observer) -> Result<()> {
         let node = self.at(place)?.node.clone();
-        let member = v1::Member {
-            node_id: node.node_id,
-            peer_address: node.peer.to_string(),
-            client_address: node.client.to_string(),
-            name: node.name,
-        };
+        let member = self.at(place)?.member();
         observer.change_members(v1::ChangeMembershipRequest { add: vec![member], ..Default::default() }, CATCH_UP).await?;
         observer.change_members(v1::ChangeMembershipRequest { remove: leaving, ..Default::default() }, CATCH_UP).await?;
         self.ready(place).await?;
@@ -199,9 +199,9 @@ impl Fleet {
         Ok(key)
     }
 
-    /// Gives auditors a policy that holds for the whole run: the keys of all nodes that ever were, and a majority of the places.
+    /// Gives auditors a policy that holds for the whole run: the keys of all nodes that ever were, and a majority of the voters.
     /// What they saw is judged by the policies of the members that there were.
-    fn write_policy(&mut self) -> Result<()> {
+    pub(super) fn write_policy(&mut self) -> Result<()> {
         let genesis = v1::Genesis::decode(fs::read(self.plan.root.join("genesis.bin"))?.as_slice())?;
         let log = VerifierKey::new(KeyName::parse(&genesis.origin)?, SignatureType::Ed25519, &genesis.log_public_key)?;
         let key_of = |node_id: u64| -> Result<VerifierKey> {
@@ -210,7 +210,7 @@ impl Fleet {
             let name = KeyName::parse(&format!("{TRUST_DOMAIN}/{name}"))?;
             Ok(VerifierKey::new(name, SignatureType::CosignatureV1, key.as_bytes())?)
         };
-        let threshold = Threshold::Of(self.stations.len() / 2 + 1);
+        let threshold = Threshold::Of(self.voters / 2 + 1);
         let members = self.plan.nodes.iter().map(|node| key_of(node.node_id)).collect::<Result<Vec<_>>>()?;
         let all = (1..self.next_id).map(key_of).collect::<Result<Vec<_>>>()?;
         self.policies.push(Policy::of_cluster(log.clone(), members, threshold)?);

@@ -6,13 +6,15 @@ use anyhow::Result;
 use tokio::time::{Instant, sleep_until};
 
 use crate::{
-    faults::{NetworkLane, NodeLane, Seen},
+    faults::{NetworkLane, NodeLane, RelayLane, Seen},
     history::{Fault, NodeId, Recorder},
     nodes::Place,
     schedule::Planned,
 };
 
-/// By which clock both lanes go, and where they record.
+const RELAY_REST_MIN: Duration = Duration::from_millis(500);
+
+/// By which clock all lanes go, and where they record.
 pub(super) struct Pace {
     pub(super) began: Instant,
     pub(super) length: Duration,
@@ -107,6 +109,33 @@ async fn over_nodes(lane: &mut NodeLane<'_>, planned: &Planned, pace: &Pace) -> 
     pace.say(planned, &names(&nodes), &seen.summary());
     fault.end(seen.installed, seen.evidence.clone()).await;
     lane.recover().await?;
+    Ok(seen)
+}
+
+/// The relay has work between its faults, too.
+pub(super) async fn relay(lane: Option<&mut RelayLane>, planned: Vec<Planned>, pace: &Pace) -> Result<()> {
+    let Some(lane) = lane else { return Ok(()) };
+    let mut progress = Progress::default();
+    for fault in &planned {
+        // Also a lane that is late has some.
+        lane.work((pace.began + fault.at).saturating_duration_since(Instant::now()).max(RELAY_REST_MIN)).await?;
+        if progress.wants(fault, pace) {
+            progress.note(fault, &over_relay(lane, fault, pace).await?);
+        } else {
+            break;
+        }
+    }
+    for fault in progress.second_tries(&planned) {
+        over_relay(lane, &fault, pace).await?;
+    }
+    lane.work((pace.began + pace.length).saturating_duration_since(Instant::now())).await
+}
+
+async fn over_relay(lane: &mut RelayLane, planned: &Planned, pace: &Pace) -> Result<Seen> {
+    let fault = pace.recorder.fault(planned.fault, &[], &format!("{planned:?}")).await;
+    let seen = lane.inject(planned).await?;
+    pace.say(planned, "relay", &seen.summary());
+    fault.end(seen.installed, seen.evidence.clone()).await;
     Ok(seen)
 }
 

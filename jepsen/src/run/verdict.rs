@@ -68,19 +68,20 @@ impl Verdict {
         order: &RunOrder,
         history: &History,
         measures: Measures,
-        surprises: &[Surprise],
+        (surprises, relay_failures): (&[Surprise], Vec<String>),
         trouble: Vec<String>,
         (report, opinion): (&Report, SecondOpinion),
     ) -> Self {
         let checks: BTreeMap<String, String> =
             report.judgements.iter().map(|(predicate, judgement)| (predicate.to_string(), word(judgement).to_owned())).collect();
-        let is_broken = !surprises.is_empty() || !report.violated().is_empty() || !opinion.refuted.is_empty();
+        let is_broken = !surprises.is_empty() || !relay_failures.is_empty() || !report.violated().is_empty() || !opinion.refuted.is_empty();
         let ruling = match (is_broken, trouble.is_empty() && report.passes()) {
             (true, _) => Ruling::Broken,
             (false, true) => Ruling::Holds,
             (false, false) => Ruling::Unknown,
         };
         let mut reasons = trouble;
+        reasons.extend(relay_failures);
         reasons.extend(surprises.iter().map(|it| format!("no fault explains how node {} ended ({}): {}", it.node, it.how, it.said)));
         reasons.extend(opinion.refuted.iter().map(|lane| format!("the second checker finds no order for the operations of {lane:?}")));
         let not_true = report.judgements.iter().filter(|(_, judgement)| !judgement.is_true());

@@ -5,6 +5,7 @@ use super::{
     anomaly::{Anomaly, Found},
     majority,
     reading::Reading,
+    relay::Deliveries,
     safety::healed,
 };
 use crate::history::{Action, Answer, Installed, Mark, Moment, Operation, Outcome};
@@ -146,7 +147,10 @@ pub(super) fn not_vacuous(reading: &Reading<'_>) -> Judgement {
         found.open("no revocation was acknowledged");
     }
     let is_unknown = |it: &&Operation| matches!(it.outcome, Outcome::Info { .. });
-    if !scheduled.is_empty() && !reading.operations().iter().any(|it| is_unknown(&it)) {
+    if scheduled.iter().any(|fault| fault.is_of_relay()) {
+        Deliveries::of(reading).check_not_vacuous(&mut found);
+    }
+    if scheduled.iter().any(|fault| !fault.is_of_relay()) && !reading.operations().iter().any(|it| is_unknown(&it)) {
         found.open("faults were scheduled, and no operation ended without a definite answer");
     }
     let was_read = reading.operations().iter().any(|it| matches!(it.answer(), Some(Answer::Entries(_)))) && reading.runs().next().is_some();

@@ -4,7 +4,7 @@ use proofline_proto::v1::{self, command::Action, entry_core::Body as Recorded};
 use proofline_verifier::{ContentHash, TreeHash as _};
 use prost::{Message, bytes::Bytes};
 
-use crate::history::{BatchId, Digest, EventId, LaneId, Nonce, Ruling};
+use crate::history::{BatchId, Digest, EventId, LaneId, Nonce, RELAY_COLLECTOR, Ruling};
 
 /// One entry.
 #[derive(Clone, Debug)]
@@ -79,7 +79,7 @@ pub enum Body {
     Command {
         /// Its nonce.
         nonce: Nonce,
-        /// Whether it registers a collector.
+        /// Whether it registers a collector other than the relay.
         registers: bool,
     },
     /// A lane was opened.
@@ -173,7 +173,9 @@ fn body(of: Recorded, ruling: Ruling) -> Option<Body> {
                     Body::Revoke { nonce, session: it.target?.id }
                 }
                 Action::Release(it) => Body::Release { nonce, containment: it.containment_id },
-                other => Body::Command { nonce, registers: matches!(other, Action::RegisterCollector(_)) },
+                other => {
+                    Body::Command { nonce, registers: matches!(other, Action::RegisterCollector(it) if it.collector_id != RELAY_COLLECTOR) }
+                }
             }
         }
         Recorded::LaneOpened(it) => {

@@ -15,7 +15,7 @@ type Spans = Vec<(Moment, Moment)>;
 pub(super) fn untouched(reading: &Reading<'_>) -> Spans {
     let history = &reading.case.history;
     let mut nodes = lives(reading);
-    for fault in &history.faults {
+    for fault in history.faults.iter().filter(|fault| !fault.fault.is_of_relay()) {
         let touches_all = fault.targets.is_empty() || touches_every_link(fault);
         // Whoever led when a node could not call the others was gone for a moment only.
         let for_long = if fault.fault == Fault::CannotCall { 1 } else { usize::MAX };

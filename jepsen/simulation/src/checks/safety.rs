@@ -9,6 +9,7 @@ use super::{
     anomaly::{Anomaly, Found},
     entry::Body,
     reading::{Batch, Reading, Replayed, Request},
+    relay::{Deliveries, is_from_relay},
 };
 use crate::history::{Action, Answer, LaneId, Mark, Moment, NodeId, Operation, Outcome, Receipt, Ruling};
 
@@ -52,6 +53,7 @@ pub(super) fn nothing_lost(reading: &Reading<'_>) -> Judgement {
             check_request(reading, &mut found, request, operation);
         }
     }
+    Deliveries::of(reading).check_nothing_lost(&mut found);
     found.judgement()
 }
 
@@ -115,6 +117,7 @@ pub(super) fn nothing_invented(reading: &Reading<'_>) -> Judgement {
         }
     }
     check_refused(reading, &mut found);
+    Deliveries::of(reading).check_nothing_invented(&mut found);
     check_observed_after_sent(reading, &mut found);
     found.judgement()
 }
@@ -122,6 +125,7 @@ pub(super) fn nothing_invented(reading: &Reading<'_>) -> Judgement {
 fn check_origin(reading: &Reading<'_>, found: &mut Found, index: u64, body: &Body) {
     let phantom = |detail: &str| Anomaly::new("phantom-entry", detail).at(index);
     match body {
+        _ if is_from_relay(body) => {}
         Body::Event { offset, id, digest, .. } => {
             let sent = reading.batch_at(index).and_then(|sent| sent.events.get(*offset as usize));
             match sent {
@@ -209,6 +213,7 @@ pub(super) fn at_most_once(reading: &Reading<'_>) -> Judgement {
             Body::Rejected { .. } | Body::Closed { .. } | Body::Containment { .. } | Body::Other => {}
         }
     }
+    Deliveries::of(reading).check_at_most_once(&mut found);
     check_second_batches(reading, &mut found, |lane, epoch| accused.contains_key(&(lane, epoch)));
     let differs = |one: &Operation, other: &Operation| {
         Anomaly::new("retry-got-another-answer", "two tries of the same request were answered differently").by([one.id, other.id])

@@ -26,6 +26,8 @@ pub enum Fault {
     DeafLeaderBriefly,
     /// Nobody hears the leader, and it hears everybody
     MuteLeader,
+    /// The leader and another node lose the others, and up to 150 ms later each other
+    Split,
     /// Two nodes hear each other only through the third
     Bridge,
     /// Each node is heard by the next one only
@@ -58,7 +60,7 @@ pub enum Fault {
     PauseLeader,
     /// A node loses power: what is not on its disk is gone
     PowerLoss,
-    /// Two nodes lose power at once
+    /// All nodes but one lose power at once: two of three
     PowerLossTwo,
     /// All nodes lose power at once
     PowerLossAll,
@@ -86,13 +88,13 @@ pub enum Fault {
     Delete,
     /// The Raft logs of a majority lose their ends, while all nodes are down
     LostTails,
-    /// Each node is damaged in another part; comes last
+    /// Three voters are damaged, each in another part; comes last
     Helix,
     /// The leader leaves the cluster while it lives, and another node joins in its place
     RemoveLeader,
     /// A node loses its disk, and another one joins in its place
     ReplaceNode,
-    /// A node loses its disk, and is prepared again under its old id, while another lags and the third is down
+    /// A node loses its disk, and is prepared again under its old id, while half of the other voters lag and the rest are down
     InitAgain,
     /// A node is away until the others have cut their logs, and gets a snapshot
     SnapshotInstall,
@@ -100,9 +102,25 @@ pub enum Fault {
     RollingRestart,
     /// The same, and then the apply version is raised; with --from an earlier release is replaced by today's on the way
     Upgrade,
+    /// The relay is sent an event and an outcome that exceed the ledger's limits
+    RelayOversized,
+    /// The relay is started from a copy of its directory, whose waiting events were delivered since
+    RelayOldCopy,
+    /// A second relay is started from such a copy, beside the first
+    RelayClone,
+    /// The disk of the relay is full
+    RelayDiskFull,
+    /// The relay loses power while events wait
+    RelayPowerLoss,
 }
 
 impl Fault {
+    /// Tells whether it is done to the relay, and to no node.
+    #[must_use]
+    pub const fn is_of_relay(self) -> bool {
+        matches!(self, Self::RelayOversized | Self::RelayOldCopy | Self::RelayClone | Self::RelayDiskFull | Self::RelayPowerLoss)
+    }
+
     /// Tells whether the leader must change by it, so that a run with it must have seen that.
     #[must_use]
     pub const fn changes_leader(self) -> bool {

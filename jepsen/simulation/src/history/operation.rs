@@ -6,7 +6,24 @@ use super::value::{
     BatchId, CheckpointSeen, Digest, EventSent, LaneHead, LaneId, Moment, NodeId, Nonce, OperationId, Process, Receipt, Run, Way,
 };
 
-/// What was asked of a node.
+/// The collector as which a run's relay is registered.
+pub const RELAY_COLLECTOR: &str = "relay";
+
+/// The kind of an event that is sent through the relay.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum RelayEvent {
+    /// A model call.
+    ModelCall,
+    /// An annotation.
+    Annotation,
+    /// The request to run a tool.
+    Intent,
+    /// The report that the tool failed.
+    Outcome,
+}
+
+/// What was asked of a node, or of the relay.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "f", rename_all = "kebab-case")]
 pub enum Action {
@@ -101,6 +118,13 @@ pub enum Action {
     },
     /// Ask a node what the cluster is like.
     Status,
+    /// Send events to the relay, in one request.
+    Relay {
+        /// Their kind.
+        event: RelayEvent,
+        /// The session of each. No session has two events of a kind.
+        sessions: Vec<String>,
+    },
 }
 
 /// What a node answered.
@@ -169,6 +193,8 @@ pub enum Answer {
         /// Entries, as far as each node that answered has applied them, and its state digest.
         sizes: Vec<(NodeId, u64, Digest)>,
     },
+    /// The relay has the events on its disk, or allows the tool.
+    Relayed,
     /// A stream ended; what it brought are its observations.
     Ended {
         /// How.

@@ -40,7 +40,7 @@ pub struct RunHeader {
     pub origin: String,
     /// The tenant that the workloads write for.
     pub tenant: String,
-    /// Nodes at the beginning.
+    /// Voters at the beginning.
     pub nodes: Vec<NodeId>,
     /// Faults that the schedule holds: each must be seen, or the run proves nothing.
     pub scheduled: Vec<Fault>,
