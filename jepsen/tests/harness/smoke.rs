@@ -7,8 +7,8 @@ use std::{
 
 use crate::alone;
 
-/// Faults of processes, disks, files and the network, few enough to come within a minute.
-const FAULTS: &str = "kill-leader,pause,power-loss,bit-flip,isolate-leader,slow-network";
+/// Faults of processes, disks, files, the network and the relay, few enough to come within a minute.
+const FAULTS: &str = "kill-leader,pause,power-loss,bit-flip,isolate-leader,slow-network,relay-oversized,relay-old-copy,relay-disk-full";
 
 #[test]
 fn a_cluster_keeps_its_promises_through_a_minute_of_faults() {
