@@ -26,13 +26,12 @@ use crate::{
     metrics::OPEN_METRICS,
     otlp,
     records::Write,
+    report_body::{BODY_BYTES_MAX, ReportBody},
     request::{self, Happened, Outcome, Question, read},
     serve::Hosts,
     tenant::Tenant,
 };
 
-/// Sixteen payloads of a mebibyte, in base64.
-const BODY_BYTES_MAX: usize = 24 << 20;
 const EVENTS_MAX: usize = 1_000;
 const SAID_BYTES_MAX: usize = 1 << 10;
 const PAUSE: Duration = Duration::from_secs(1);
@@ -87,7 +86,9 @@ async fn explained(response: Response<Body>) -> Response<Body> {
         return response;
     }
     let word = match response.status() {
-        StatusCode::PAYLOAD_TOO_LARGE => Word::TooLarge,
+        StatusCode::PAYLOAD_TOO_LARGE => {
+            return Problem::new(Word::TooLarge, format!("the body has more than {BODY_BYTES_MAX} bytes")).no_go();
+        }
         StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED => Word::NotFound,
         _ => Word::Invalid,
     };
@@ -168,11 +169,13 @@ async fn report(
     headers: HeaderMap,
     Path(id): Path<String>,
     Query(WaitOrNot { wait }): Query<WaitOrNot>,
-    body: Bytes,
+    body: Body,
 ) -> Response<Body> {
     let reporting = async {
         let (caller, tenant) = relay.caller(&headers, origin)?;
-        let outcome: Outcome = read(&body)?;
+        let body = ReportBody::read(body).await?;
+        let mut outcome: Outcome = read(&body.json)?;
+        outcome.note_cuts(&body, "result");
         let stored = tenant.report(&id, &caller, outcome, wait == 1).await?;
         Ok(answer(stored.status(), &json!({ "id": id })))
     };

@@ -14,7 +14,7 @@ use std::{
 };
 
 use proofline_client::{
-    AppendError, CallError, Decided, EVENT_BYTES_MAX, Permit, Proposal, ProposeError, Proposed, exceeded_limit, truncate_event,
+    AppendError, CallError, Decided, EVENT_BYTES_MAX, Permit, Proposal, ProposeError, Proposed, Reason, exceeded_limit, truncate_event,
 };
 use proofline_proto::v1::{self, ApprovalState, event::Body};
 use proofline_tools::{Call, Pseudonyms, Reading};
@@ -142,6 +142,8 @@ impl Tenant {
                 }
             }
             Err(error) if error.is_retryable() => self.progress.note_unreachable(),
+            // Two clones of a running machine that only ask would never meet on lane 0.
+            Err(error) if is_lane_conflict(error) => self.progress.lane_conflict.notify_one(),
             Err(_) => {}
         }
         self.observe(slice::from_ref(&of.event));
@@ -316,8 +318,10 @@ impl Tenant {
         };
         // Truncated before it is stored. The lane does so again if session and attribution take it over the limit.
         let event = v1::Event { body: Some(Body::ActionOutcome(outcome.clone())), ..Default::default() };
-        let Some(limit) = exceeded_limit(&event) else { return outcome };
-        tracing::warn!(tenant = self.id, "an outcome is recorded truncated: {limit}");
+        if !of.is_cut && exceeded_limit(&event).is_none() {
+            return outcome;
+        }
+        tracing::warn!(tenant = self.id, "an outcome is too large, and is recorded truncated");
         self.progress.counters.cut.fetch_add(1, Ordering::Relaxed);
         if let Some(Body::ActionOutcome(truncated)) = truncate_event(event).body { truncated } else { outcome }
     }
@@ -437,6 +441,14 @@ fn event_of(of: &v1::Event, body: impl FnOnce(Vec<u8>) -> Option<Body>) -> v1::E
 
 fn fits(pattern: &str, tool: &str) -> bool {
     pattern.strip_suffix('*').map_or(pattern == tool, |beginning| tool.starts_with(beginning))
+}
+
+fn is_lane_conflict(error: &ProposeError) -> bool {
+    match error {
+        ProposeError::Append(AppendError::TakenOver { .. }) => true,
+        ProposeError::Append(AppendError::Call(CallError::Refused(refusal))) => refusal.reason == Reason::Equivocation,
+        _ => false,
+    }
 }
 
 fn decided(proposed: &Proposed<Permit>) -> &Decided {

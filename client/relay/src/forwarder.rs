@@ -60,7 +60,7 @@ pub(crate) struct Forwarder {
 }
 
 enum Failure {
-    /// Another process has opened the lane.
+    /// Another process has used one of the relay's lanes.
     Conflict,
     Fault(Fault),
 }
@@ -119,7 +119,7 @@ impl Forwarder {
                     conflicts += 1;
                     self.progress.counters.lane_conflicts.fetch_add(1, Ordering::Relaxed);
                     if conflicts < CONFLICTS_MAX && self.collector.is_behind_its_lane().await != Ok(true) {
-                        tracing::warn!(collector = self.collector_id, "another process opened the relay's lane and sent nothing");
+                        tracing::warn!(collector = self.collector_id, "another process used a lane of this relay, which takes it back");
                         // Two clones that retry in step would fence each other every time.
                         tokio::time::sleep(Duration::from_millis(100 + u64::from(uuid::Uuid::now_v7().as_bytes()[15]) * 3)).await;
                         continue;
@@ -160,6 +160,8 @@ impl Forwarder {
         if !self.has_claimed {
             self.collector.claim_lane().await.map_err(Failure::of)?;
             self.has_claimed = true;
+            self.progress.set_fault(None);
+            return Ok(());
         }
 
         let mut newest = self.records.newest();
@@ -169,10 +171,12 @@ impl Forwarder {
         let mut batch = self.records.after(self.collector.read_to().position, BatchLimit { event_bytes, ..self.limit })?;
         let Some(position) = batch.last().map(|(position, _)| *position) else {
             self.progress.set_fault(None);
-            if has_failed || tokio::time::timeout(POLL_EVERY, newest.changed()).await.is_err() {
-                self.poll().await?;
-            }
-            return Ok(());
+            let progress = self.progress();
+            return tokio::select! {
+                _ = newest.changed() => Ok(()),
+                () = progress.lane_conflict.notified() => Err(Failure::Conflict),
+                () = tokio::time::sleep(if has_failed { Duration::ZERO } else { POLL_EVERY }) => self.poll().await,
+            };
         };
         for (position, event) in &mut batch {
             // A batch that could not be signed is read again, and must not be counted again.

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use axum::{
     Extension, Router,
-    body::{Body, Bytes},
+    body::Body,
     extract::{Path, State},
     http::{HeaderMap, Response, StatusCode, header},
     routing::post,
@@ -29,6 +29,7 @@ use crate::{
     Relay,
     answer::{Answer, Problem, Verdict, Word, response},
     caller::{Caller, Origin},
+    report_body::{BODY_BYTES_MAX, ReportBody},
     request::{Outcome, Question, read},
     tenant::Tenant,
 };
@@ -48,23 +49,23 @@ async fn by_header(
     Extension(origin): Extension<Origin>,
     Path(agent): Path<String>,
     headers: HeaderMap,
-    body: Bytes,
+    body: Body,
 ) -> Response<Body> {
     let shown = headers.get(header::AUTHORIZATION).map(|value| value.to_str().unwrap_or_default());
-    answer(&relay, &agent, shown, origin, &body).await
+    answer(&relay, &agent, shown, origin, body).await
 }
 
 async fn by_path(
     State(relay): State<Arc<Relay>>,
     Extension(origin): Extension<Origin>,
     Path((token, agent)): Path<(String, String)>,
-    body: Bytes,
+    body: Body,
 ) -> Response<Body> {
-    answer(&relay, &agent, Some(&format!("Bearer {token}")), origin, &body).await
+    answer(&relay, &agent, Some(&format!("Bearer {token}")), origin, body).await
 }
 
-async fn answer(relay: &Relay, agent: &str, shown: Option<&str>, origin: Origin, body: &[u8]) -> Response<Body> {
-    let (agent, moment, call) = match heard(agent, body) {
+async fn answer(relay: &Relay, agent: &str, shown: Option<&str>, origin: Origin, body: Body) -> Response<Body> {
+    let ((agent, moment, call), body) = match ReportBody::read(body).await.and_then(|body| Ok((heard(agent, &body.json)?, body))) {
         Ok(heard) => heard,
         Err(problem) => return problem.no_go(),
     };
@@ -72,6 +73,12 @@ async fn answer(relay: &Relay, agent: &str, shown: Option<&str>, origin: Origin,
         Moment::Before => {
             let asking = async {
                 let (caller, tenant) = relay.caller_with(shown, origin)?;
+                if body.is_cut() {
+                    return Err(Problem::new(
+                        Word::TooLarge,
+                        format!("the call has more than {BODY_BYTES_MAX} bytes, and cannot be judged"),
+                    ));
+                }
                 before(agent, call, &caller, &tenant).await
             };
             let said = match asking.await {
@@ -85,7 +92,7 @@ async fn answer(relay: &Relay, agent: &str, shown: Option<&str>, origin: Origin,
         Moment::After => {
             let reporting = async {
                 let (caller, tenant) = relay.caller_with(shown, origin)?;
-                after(agent, call, &caller, &tenant).await
+                after(agent, call, &body, &caller, &tenant).await
             };
             match reporting.await {
                 Ok(()) => response(StatusCode::OK, &json!({})),
@@ -163,10 +170,10 @@ async fn before(agent: CodingAgent, call: Heard, caller: &Caller, tenant: &Arc<T
 
 /// Reports what came of a call. Without an id it is the oldest that runs of those with the same session, tool and arguments: which of
 /// several equal ones has ended makes no difference.
-async fn after(agent: CodingAgent, call: Heard, caller: &Caller, tenant: &Arc<Tenant>) -> Result<(), Problem> {
+async fn after(agent: CodingAgent, call: Heard, body: &ReportBody, caller: &Caller, tenant: &Arc<Tenant>) -> Result<(), Problem> {
     let names = Names::of(agent, &call);
     let id = names.call.or_else(|| tenant.oldest_run(&names.action, caller)).ok_or_else(|| Problem::unknown_id(&names.action))?;
-    let outcome = Outcome {
+    let mut outcome = Outcome {
         status: agent.status(&call),
         error_type: String::new(),
         records: 0,
@@ -175,7 +182,9 @@ async fn after(agent: CodingAgent, call: Heard, caller: &Caller, tenant: &Arc<Te
         duration_ms: 0,
         amount_minor: 0,
         result: Some(call.tool_response).filter(|it| !it.is_null()),
+        is_cut: false,
     };
+    outcome.note_cuts(body, "tool_response");
     tenant.report(&id, caller, outcome, false).await.map(drop)
 }
 

@@ -31,6 +31,7 @@ mod questions;
 mod records;
 mod recovery;
 mod remote;
+mod report_body;
 mod request;
 mod serve;
 mod sign_in;

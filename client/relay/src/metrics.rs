@@ -37,7 +37,7 @@ impl Relay {
         let metrics = counter("otlp_metrics_dropped", "Messages of metrics that were taken and dropped");
         let cut = counter("cut_events", "Events that were truncated to fit the ledger's limits");
         let rejected = counter("rejected_events", "Queued events that the ledger recorded as rejections");
-        let conflicts = counter("lane_conflicts", "Times that another process with the same registration opened the relay's lane");
+        let conflicts = counter("lane_conflicts", "Times that another process with the same registration used a lane of the relay");
         let problems = Family::<[(&'static str, String); 2], Gauge>::default();
         registry.register("problem", "1 while this cause keeps the relay from taking or delivering events", problems.clone());
         for tenant in self.tenants.values() {

@@ -11,7 +11,7 @@ use std::{
 
 use proofline_proto::v1;
 use prost::Message as _;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use crate::{answer::Problem, event::Prepared, fault::Fault};
 
@@ -26,6 +26,8 @@ pub(crate) struct Progress {
     /// The log has at least this many entries.
     log_size: AtomicU64,
     pub(crate) counters: Counters,
+    /// Notified when another process has used a lane for questions. The forwarder then settles on lane 0 which of the two goes on.
+    pub(crate) lane_conflict: Notify,
 }
 
 /// Counted since the process started.
@@ -35,7 +37,7 @@ pub(crate) struct Counters {
     pub(crate) cut: AtomicU64,
     /// Events of the queue that the ledger recorded as rejections.
     pub(crate) rejected: AtomicU64,
-    /// How often another process opened the queue's lane.
+    /// How often another process has used one of the relay's lanes.
     pub(crate) lane_conflicts: AtomicU64,
 }
 
@@ -53,7 +55,7 @@ struct State {
 
 impl Progress {
     pub(crate) fn new(settled: watch::Receiver<u64>) -> Self {
-        Self { settled, state: Mutex::default(), log_size: AtomicU64::new(0), counters: Counters::default() }
+        Self { settled, state: Mutex::default(), log_size: AtomicU64::new(0), counters: Counters::default(), lane_conflict: Notify::new() }
     }
 
     /// Takes note of events that are on the disk, so that questions of their sessions come after them.

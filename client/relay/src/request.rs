@@ -6,7 +6,7 @@ use proofline_proto::v1;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::{Map, Value};
 
-use crate::answer::Problem;
+use crate::{answer::Problem, report_body::ReportBody};
 
 const ID_BYTES_MAX: usize = 128;
 
@@ -66,6 +66,20 @@ pub(crate) struct Outcome {
     #[serde(default)]
     pub(crate) amount_minor: u64,
     pub(crate) result: Option<Value>,
+    /// Part of the request was too large to be read.
+    #[serde(skip)]
+    pub(crate) is_cut: bool,
+}
+
+impl Outcome {
+    /// Takes note of what was cut from the body, in which `result` is the member with the tool's result. The log keeps no result, so
+    /// `error_type` carries its mark: resources that the tool map would have found in it are missing.
+    pub(crate) fn note_cuts(&mut self, body: &ReportBody, result: &str) {
+        self.is_cut = body.has_cut(result) || body.has_cut("error_type");
+        if let Some(Value::String(mark)) = self.result.take_if(|_| body.has_cut(result)) {
+            self.error_type = format!("result {mark} {}", self.error_type).trim_end().to_owned();
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]

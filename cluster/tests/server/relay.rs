@@ -1,5 +1,6 @@
 //! The relay beside a real cluster: what callers send by plain HTTP is asked, recorded and settled.
 
+mod acceptance;
 mod containment;
 mod copies;
 mod full_disk;

@@ -1,4 +1,5 @@
 mod double;
+mod ownership;
 mod proposing;
 
 use std::{sync::Arc, time::Duration};

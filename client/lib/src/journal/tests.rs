@@ -321,3 +321,16 @@ fn sources_beyond_the_head_or_the_end_are_forgotten_also_after_a_compaction() {
         }
     }
 }
+
+#[test]
+fn a_repair_keeps_the_record_whose_write_failed() {
+    let world = World::new();
+    let mut journal = world.open().unwrap();
+    journal.file = Arc::new(File::options().append(true).open("/dev/full").unwrap());
+    assert!(matches!(journal.signed(Submission(0), batch(1, "a"), &[], Purpose::Record), Err(JournalError::File { .. })));
+    assert!(matches!(journal.acknowledged(Submission(0), receipt(1)), Err(JournalError::Failed)));
+    journal.repair().unwrap();
+    journal.signed(Submission(1), batch(2, "b"), &[], Purpose::Record).unwrap();
+    drop(journal);
+    assert_eq!(world.open().unwrap().state().waiting_count(), 2);
+}

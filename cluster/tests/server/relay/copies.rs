@@ -4,11 +4,13 @@ use std::{
     fs,
     path::PathBuf,
     process::{Command, Output},
+    sync::Arc,
     time::Instant,
 };
 
-use proofline_cluster::{Binaries, PlannedRelay, Port};
-use proofline_proto::v1::OutcomeStatus;
+use proofline_client::{Client, LaneName, LaneSigner, Profile, RetryPolicy, read_key};
+use proofline_cluster::{Binaries, ORIGIN, PlannedRelay, Port};
+use proofline_proto::v1::{GetCollectorHeadRequest, OutcomeStatus};
 use serde_json::{Value, json};
 
 use super::{LOOK_AGAIN, Relayed, WITHIN, call, model_calls, start};
@@ -156,4 +158,30 @@ async fn a_queue_that_was_copied_before_its_first_contact_with_the_ledger_is_sen
     relayed.delivered().await;
     assert_refuses_to_start(&snapshot.relay);
     assert_eq!(relayed.logged_models().await, ["before", "a"], "a new directory continues the lane");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_conflict_on_a_lane_for_questions_makes_every_other_copy_stale() {
+    let relayed = Relayed::with_one_node("lanes = 1").await;
+    assert_eq!(relayed.ask("a", "search").await.1["go"], true);
+    assert_eq!(relayed.call("POST", "/v1/events?wait=1", &model_calls(&["before"])).await.0, 200);
+    let profile = relayed.governed.world.plan().profile("relay");
+    let client = Client::connect(&Profile::load(&profile).unwrap(), RetryPolicy::default()).unwrap();
+    let key = Arc::new(read_key(&profile.with_file_name("relay.signing-key.pem")).unwrap());
+    let queue_head = async || {
+        let request = GetCollectorHeadRequest { collector_id: "relay".to_owned(), lane: 0 };
+        client.ingest_api().get_collector_head(request).await.unwrap().into_inner().last
+    };
+    let before = queue_head().await;
+    // What a clone of the running machine does when it is asked.
+    LaneSigner::new(LaneName { origin: ORIGIN.to_owned(), collector_id: "relay".to_owned(), lane: 63 }, key).open(&client).await.unwrap();
+
+    assert_eq!(relayed.ask("b", "search").await.1["go"], false);
+    let until = Instant::now() + WITHIN;
+    while queue_head().await == before {
+        assert!(Instant::now() < until, "the relay does not claim its queue's lane");
+        tokio::time::sleep(LOOK_AGAIN).await;
+    }
+    assert_eq!(relayed.delivered().await["lane_conflicts"], 1);
+    assert_eq!(relayed.ask("c", "search").await.1["go"], true);
 }
