@@ -16,7 +16,7 @@ export PROOFLINE_VERSION := $(VERSION)$(if $(PROOFLINE_COMMIT), ($(PROOFLINE_COM
 # The programs that are shipped. They are chosen out of the workspace, not built by package: so the tests link the same libraries.
 PROGRAMS := --workspace --bin proofline --bin proofline-node --bin proofline-relay --bin proofline-cluster --bin proofline-verify --bin proofline-witness
 
-.PHONY: help setup build build-tests demo test check fmt clippy wasm browser outside bench-console alone python typescript released kills package package-test bench bench-compare bench-core jepsen succession fuzz
+.PHONY: help setup build build-tests demo test check fmt clippy wasm browser acceptance outside frameworks lint-outside bench-console alone python typescript released kills package package-test bench bench-compare bench-core jepsen succession fuzz
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -35,8 +35,8 @@ build-tests: setup
 
 # Half of the tests wait for clusters most of the time.
 test: export RUST_TEST_THREADS ?= $(shell expr 2 '*' $$(nproc))
-test: build-tests ## all tests: pure ones first, then real clusters
-	cargo test --workspace --no-fail-fast
+test: build-tests ## all quick tests: pure ones first, then real clusters
+	cargo test --workspace --no-fail-fast -- --skip acceptance::
 
 fmt: ## check the formatting
 	cargo fmt --all --check
@@ -51,10 +51,20 @@ browser: build wasm ## test the console and proofline-verify.html in Chromium
 	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh browser
 	PROOFLINE_CACHE=$(CACHE) .ci/browser.sh $(CARGO_TARGET_DIR)/debug
 
+acceptance: build-tests outside frameworks ## the suites that are long or install other people's programs; needs root
+	cargo test --workspace --no-fail-fast acceptance::
+
+frameworks: ## test the Python package in agents of real frameworks
+	PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=client/python/src "$$(client/traces/tests/frameworks/environment.sh)" \
+		-m pytest -q -p no:cacheprovider client/python/tests/frameworks
+
 outside: build ## try Proofline against other people's receivers, Prometheus, and as Kubernetes pods; needs root (SUITES=receivers)
 	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh outside
 	for suite in $(or $(SUITES),receivers monitoring kubernetes); do \
 		PROOFLINE_CACHE=$(CACHE) .ci/outside.sh $(CARGO_TARGET_DIR)/debug $$suite || exit 1; done
+
+lint-outside: ## lint the code of those suites without running them
+	@PROOFLINE_CACHE=$(CACHE) .ci/lint-outside.sh
 
 bench-console: build ## time the first view of the console's screens on a million entries
 	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh browser
@@ -69,10 +79,10 @@ python: ## lint, type-check and test the Python package
 typescript: ## lint, type-check, test and pack the TypeScript package
 	@PROOFLINE_CACHE=$(CACHE) .ci/typescript.sh
 
-check: setup ## what CI runs: format, lints, each package by itself, tests, browser tests, other people's programs, the package
+check: setup ## what CI runs: format, lints, each package by itself, tests, browser tests, the package
 	.ci/check.sh
 
-released: build-tests ## try what an earlier release left in a directory with today's programs (FROM=DIRECTORY)
+released: build-tests ## try what the releases left in a directory with today's programs (FROM=DIRECTORY)
 	PROOFLINE_RELEASED=$(realpath $(FROM)) cargo test --workspace --test released
 
 kills: build ## kill the relay, its agents and nodes for ten minutes (KILLS_S=600)

@@ -25,11 +25,11 @@ finish() {
 }
 
 begin_in_spare_time build wasm
-"${make[@]}" fmt python typescript
+"${make[@]}" fmt python typescript lint-outside
 finish
 
 begin_in_spare_time build-tests
-"${make[@]}" "${built[@]}" browser outside package-test
+"${make[@]}" "${built[@]}" browser package-test
 finish
 
 # Cargo keeps its lock until the first test runs. What is left over at the end should be clippy, which uses every processor.

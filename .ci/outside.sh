@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Lints, type-checks and runs one of the Python suites that try Proofline against other people's programs.
+# Type-checks and runs one of the Python suites that try Proofline against other people's programs.
 #
 #   .ci/outside.sh PROGRAMS SUITE [ARGUMENTS OF PYTEST]
 #
@@ -12,11 +12,9 @@ tools="${PROOFLINE_CACHE:-$HOME/.cache/proofline}/python-suites/$(sha256sum requ
 if [ ! -e "$tools/installed" ]; then
   echo "installing the Python packages of $PWD"
   python3 -m venv --clear "$tools"
-  "$tools/bin/pip" install --quiet 'ruff==0.17.*' mypy pytest --requirement requirements.txt
+  "$tools/bin/pip" install --quiet mypy pytest --requirement requirements.txt
   touch "$tools/installed"
 fi
 export PATH="$tools/bin:$PATH"
-ruff check --no-cache .
-ruff format --no-cache --check .
 mypy --cache-dir "$tools/mypy" --strict --exclude '(^|/)(test_.*|conftest)\.py$' .
 pytest -q -p no:cacheprovider "${@:3}"

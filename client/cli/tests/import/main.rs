@@ -1,7 +1,7 @@
 //! `proofline import otlp --dry-run` as people call it: on files of every form, and on traces that real frameworks write.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing)]
 
-mod frameworks;
+mod acceptance;
 
 use std::{
     fs,

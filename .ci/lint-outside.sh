@@ -1,0 +1,17 @@
+#!/usr/bin/env bash
+# Lints the suites that outside.sh runs, and type-checks the receiver that is shipped with them.
+set -euo pipefail
+cd "$(dirname "$0")/../cluster"
+ruff="$(../.ci/python-tools.sh)/ruff"
+"$ruff" check --no-cache receivers monitoring kubernetes
+"$ruff" format --no-cache --check receivers monitoring kubernetes
+
+cd receivers
+tools="$(../../.ci/npm-tools.sh)"
+work="$(mktemp -d)"
+trap 'rm -rf "$work"' EXIT
+cp -r . "$work"
+ln -s "$tools/node_modules" "$work/node_modules"
+cd "$work"
+node_modules/.bin/eslint --max-warnings 0 .
+node_modules/.bin/tsc
