@@ -20,7 +20,19 @@ const RUNS_MERGED_MIN: i32 = 4;
 /// By how much a run may be larger than all newer ones together, and still be merged with them.
 const RUNS_ALIKE_PERCENT: i32 = 30;
 /// Tables of hashes, which do not compress.
-const OF_HASHES: [Table; 4] = [Table::LogTiles, Table::LogHashes, Table::SessionChunks, Table::KeyHashes];
+const OF_HASHES: [Table; 6] = [Table::LogTiles, Table::LogHashes, Table::SessionChunks, Table::KeyHashes, Table::KeyHeads, Table::KeyMap];
+
+/// Tables that most events read and write at scattered keys. Tiers would make each of those lookups search many runs.
+const RANDOM_ACCESS: [Table; 4] = [Table::Members, Table::SubjectTies, Table::KeyHeads, Table::KeyMap];
+/// A lookup reads a whole block for one row.
+const RANDOM_ACCESS_BLOCK_BYTES: usize = 4 << 10;
+/// Every fourth flush rewrites the whole first level of such a table, so that level is small. The default is 256 MiB.
+const FIRST_LEVEL_BYTES: u64 = 16 << 20;
+/// Files are larger by this factor in each lower level, so that a large table still has few of them.
+const FILE_GROWTH: i32 = 4;
+/// Tables in which each call looks for keys that are new, and the share of a write buffer for a Bloom filter over it: 262 kB.
+const MEMTABLE_FILTERED: [Table; 2] = [Table::Members, Table::Intents];
+const MEMTABLE_FILTER_RATIO: f64 = 0.004;
 
 pub(super) fn of_database() -> Options {
     let mut options = Options::default();
@@ -46,6 +58,19 @@ pub(super) fn of_table(cache: &Cache, table: Table) -> Options {
     let mut options = Options::default();
     if TIERED.contains(&table) {
         in_tiers(&mut options);
+    } else {
+        // Every lookup asks the few small files of level 0.
+        blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
+    }
+    if RANDOM_ACCESS.contains(&table) {
+        blocks.set_block_size(RANDOM_ACCESS_BLOCK_BYTES);
+        options.set_max_bytes_for_level_base(FIRST_LEVEL_BYTES);
+        options.set_target_file_size_base(FIRST_LEVEL_BYTES / 2);
+        options.set_target_file_size_multiplier(FILE_GROWTH);
+    }
+    if MEMTABLE_FILTERED.contains(&table) {
+        options.set_memtable_whole_key_filtering(true);
+        options.set_memtable_prefix_bloom_ratio(MEMTABLE_FILTER_RATIO);
     }
     options.set_block_based_table_factory(&blocks);
     options.set_compression_type(if OF_HASHES.contains(&table) { DBCompressionType::None } else { DBCompressionType::Lz4 });
