@@ -5,8 +5,9 @@ use std::{collections::BTreeMap, fs, path::Path, process::Command};
 use ed25519_dalek::SigningKey;
 use prost::Message as _;
 use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorSet};
+use serde_json::Value;
 
-use crate::{Release, left, say, today};
+use crate::{Version, say, today};
 
 /// Every field, value and method by name, with what must stay as it is.
 fn parts(set: &FileDescriptorSet) -> BTreeMap<String, String> {
@@ -42,9 +43,9 @@ fn add_enum(parts: &mut BTreeMap<String, String>, scope: &str, values: &EnumDesc
     }
 }
 
-#[test]
-fn no_part_of_the_api_is_gone_or_means_something_else() {
-    let old = parts(&FileDescriptorSet::decode(fs::read(left("api.binpb")).unwrap().as_slice()).unwrap());
+for_each_release!(no_part_of_the_api_is_gone_or_means_something_else);
+fn no_part_of_the_api_is_gone_or_means_something_else(version: Version) {
+    let old = parts(&FileDescriptorSet::decode(fs::read(version.file("api.binpb")).unwrap().as_slice()).unwrap());
     let new = parts(&FileDescriptorSet::decode(proofline_proto::DESCRIPTORS).unwrap());
     assert!(old.len() > 800, "the old descriptors are read: {}", old.len());
     // What nodes say to each other is tried with nodes of both releases.
@@ -65,12 +66,13 @@ fn required(usage: &str) -> Vec<String> {
 
 #[test]
 fn every_command_takes_the_flags_that_it_took_and_asks_for_no_more() {
-    let lines = fs::read_to_string(left("command-lines.txt")).unwrap();
-    assert!(lines.lines().count() > 100);
-    for line in lines.lines() {
+    let files = [Version::V0_1, Version::V0_2].map(|version| fs::read_to_string(version.file("command-lines.txt")).unwrap());
+    assert!(files.iter().all(|lines| lines.lines().count() > 100));
+    let mut helps = BTreeMap::new();
+    for line in files.iter().flat_map(|lines| lines.lines()) {
         let [words, flags, usage] = line.split(" :: ").collect::<Vec<_>>()[..] else { panic!("{line}") };
         let (program, commands) = words.split_once(' ').unwrap_or((words, ""));
-        let help = say(Command::new(today(program)).args(commands.split_whitespace()).arg("--help"));
+        let help = helps.entry(words).or_insert_with(|| say(Command::new(today(program)).args(commands.split_whitespace()).arg("--help")));
         assert_eq!(help.code, Some(0), "{words}: {}", help.err);
         let known: Vec<&str> = help.out.split(|it: char| !it.is_ascii_alphanumeric() && it != '-').collect();
         for flag in flags.split_whitespace() {
@@ -84,7 +86,6 @@ fn every_command_takes_the_flags_that_it_took_and_asks_for_no_more() {
 
 #[test]
 fn a_plan_that_names_apply_version_1_gives_the_genesis_and_the_policy_that_it_gave() {
-    let release = Release::unpack(&["programs"]);
     let [log, alice, bob, node] = [1, 2, 3, 4].map(|seed| hex::encode(SigningKey::from_bytes(&[seed; 32]).verifying_key().as_bytes()));
     let plan = format!(
         r#"origin = "ledger.example/agents"
@@ -104,7 +105,44 @@ fn a_plan_that_names_apply_version_1_gives_the_genesis_and_the_policy_that_it_ga
         assert_eq!(said.code, Some(0), "{}", said.err);
         ["genesis", "policy"].map(|name| fs::read(directory.path().join(name)).unwrap())
     };
-    let old = made_by(&release.program("proofline"), &plan);
+    let old = made_by(&Version::V0_1.program("proofline"), &plan);
     assert_eq!(made_by(&today("proofline"), &format!("apply_version = 1\n{plan}")), old);
     assert_ne!(made_by(&today("proofline"), &plan), old, "without the key, the ledger begins under a later version");
+    let old = made_by(&Version::V0_2.program("proofline"), &plan);
+    assert_eq!(made_by(&today("proofline"), &format!("apply_version = 2\n{plan}")), old);
+}
+
+/// Returns the JSON paths at which an OpenAPI document lacks a route, member, status or value of an older one, or requires more.
+fn breaking_changes(path: &str, old: &Value, new: &Value) -> Vec<String> {
+    // A schema of a request is closed, or open to the bodies of events; one of an answer says nothing of other members.
+    let required = |schema: &Value| schema["required"].as_array().cloned().unwrap_or_default();
+    let requires_more = old.get("additionalProperties").is_some() && required(new).iter().any(|name| !required(old).contains(name));
+    match (old, new) {
+        _ if requires_more => vec![format!("{path}.required")],
+        (Value::Object(old), Value::Object(_)) => old
+            .iter()
+            .filter(|(name, value)| !(["description", "summary"].contains(&name.as_str()) && value.is_string()))
+            .flat_map(|(name, value)| breaking_changes(&format!("{path}.{name}"), value, &new[name]))
+            .collect(),
+        (Value::Array(old), Value::Array(new)) => {
+            let is_gone = |old: &&Value| !new.iter().any(|new| breaking_changes(path, old, new).is_empty());
+            old.iter().filter(is_gone).map(|gone| format!("{path}[{gone}]")).collect()
+        }
+        _ if old == new => Vec::new(),
+        _ => vec![path.to_owned()],
+    }
+}
+
+#[test]
+fn the_relay_takes_every_request_that_it_took_and_answers_with_no_less() {
+    let read = |path: &Path| serde_saphyr::from_str::<Value>(&fs::read_to_string(path).unwrap()).unwrap();
+    let old = read(&Version::V0_2.file("openapi.yaml"));
+    // The relay's own tests compare this file with its code.
+    let mut new = read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../client/relay/openapi.yaml"));
+    assert_eq!(breaking_changes("", &old, &new), [""; 0]);
+
+    new["paths"].as_object_mut().unwrap().remove("/v1/events");
+    new["components"]["schemas"]["Question"]["required"].as_array_mut().unwrap().push("agent".into());
+    new["components"]["schemas"]["Word"]["enum"].as_array_mut().unwrap().remove(0);
+    assert_eq!(breaking_changes("", &old, &new).len(), 3);
 }

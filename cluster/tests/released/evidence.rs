@@ -2,43 +2,66 @@
 
 use std::{path::Path, process::Command};
 
-use crate::{Release, Said, lacks, left, say, today};
+use proofline_verifier::Policy;
 
-const FILES: [&str; 6] =
-    ["run-42.evidence.zip", "run-45.evidence.zip", "run-42.session-evidence", "1.tlog-proof", "1.cose-receipt", "erased.jsonl"];
+use crate::{Said, Version, assert_says_as_much, say, today};
 
-fn assert_says_as_much(old: &Said, new: &Said, what: &str) {
-    assert_eq!(old.code, new.code, "{what}: {new:?}");
-    let (old, new) = (old.json(), new.json());
-    assert!(!old.is_empty() && old.len() == new.len(), "{what}");
-    for (old, new) in old.iter().zip(&new) {
-        assert_eq!(lacks(old, new, &[]), [""; 0], "{what}");
+/// Each file with a policy for it, and whether that verifies it.
+fn files(version: Version) -> &'static [(&'static str, &'static str, bool)] {
+    match version {
+        Version::V0_1 => &[
+            ("run-42.evidence.zip", "policy.txt", true),
+            ("run-45.evidence.zip", "policy.txt", true),
+            ("run-42.session-evidence", "policy.txt", true),
+            ("1.tlog-proof", "policy.txt", true),
+            ("1.cose-receipt", "policy.txt", true),
+            // A content and its salt are no evidence.
+            ("erased.jsonl", "policy.txt", false),
+        ],
+        Version::V0_2 => &[
+            ("run-42.evidence.zip", "policy.txt", true),
+            ("run-42.evidence.zip", "policy-log-0.txt", true),
+            ("two-logs.evidence.zip", "policy.txt", true),
+        ],
     }
 }
 
-fn verify(program: &Path, file: &str) -> Said {
+fn verify(version: Version, program: &Path, file: &str, policy: &str) -> Said {
     let mut command = Command::new(program);
-    command.arg(left(file)).arg("--policy").arg(left("policy.txt")).args(["--output", "json"]);
+    command.arg(version.file(file)).arg("--policy").arg(version.file(policy)).args(["--output", "json"]);
     if file.ends_with(".cose-receipt") {
-        command.arg("--entry").arg(left("1.entry")).arg("--consistent-with").arg(left("1.checkpoint"));
+        command.arg("--entry").arg(version.file("1.entry")).arg("--consistent-with").arg(version.file("1.checkpoint"));
     }
     say(&mut command)
 }
 
-#[test]
-fn every_file_of_evidence_gets_the_same_verdict() {
-    let release = Release::unpack(&["programs"]);
-    for file in FILES {
-        let old = verify(&release.program("proofline-verify"), file);
-        assert_eq!(old.code == Some(0), file != "erased.jsonl", "{file} is evidence, a content and its salt are not: {old:?}");
-        assert_says_as_much(&old, &verify(&today("proofline-verify"), file), file);
+for_each_release!(every_file_of_evidence_gets_the_same_verdict);
+fn every_file_of_evidence_gets_the_same_verdict(version: Version) {
+    for (file, policy, is_verified) in files(version) {
+        let old = verify(version, &version.program("proofline-verify"), file, policy);
+        assert_eq!(old.code == Some(0), *is_verified, "{file}, {policy}: {old:?}");
+        assert_says_as_much(&old, &verify(version, &today("proofline-verify"), file, policy), file);
     }
 }
 
 #[test]
-fn an_archive_is_checked_and_replayed_as_before() {
-    let release = Release::unpack(&["programs", "archive"]);
-    let (archive, policy) = (release.path("archive"), left("policy.txt"));
+fn a_kept_checkpoint_is_still_trusted() {
+    for (version, note, policy) in
+        [(Version::V0_1, "last.checkpoint", "policy.txt"), (Version::V0_2, "log-0.checkpoint", "policy-log-0.txt")]
+    {
+        let read = |name| std::fs::read(version.file(name)).unwrap();
+        Policy::parse(&read(policy)).unwrap().verify_checkpoint(&read(note)).unwrap();
+    }
+}
+
+for_each_release!(an_archive_is_checked_and_replayed_as_before);
+fn an_archive_is_checked_and_replayed_as_before(version: Version) {
+    let (packed, archive) = match version {
+        Version::V0_1 => ("archive", "archive"),
+        Version::V0_2 => ("backup", "backup/archive"),
+    };
+    let release = version.unpack(&[packed]);
+    let (archive, policy) = (release.path(archive), version.file("policy.txt"));
     let check =
         |program: &Path| say(Command::new(program).arg("archive-check").arg(&archive).arg("--policy").arg(&policy).args(["-o", "json"]));
     let replay = |program: &Path| {

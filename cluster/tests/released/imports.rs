@@ -1,17 +1,18 @@
-//! Traces that an earlier release imported are recognised, although they are read in another way today.
+//! Traces that release 0.1.0 imported are recognised, although they are read in another way today.
 
 use std::{collections::BTreeSet, fs, path::Path};
 
 use proofline_cluster::{Plan, Tls};
 
 use crate::{
+    Version,
     mixed::{Mixed, release_with_a_key},
     today,
 };
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_of_an_imported_trace_comes_in_again() {
-    let release = release_with_a_key();
+    let release = release_with_a_key(Version::V0_1);
     let plan = Plan::create(&release.path("cluster"), 3, Tls::Off).unwrap();
     let old = release.program("proofline");
     let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("../client/traces/src/fixtures");

@@ -1,65 +1,140 @@
 //! The two promises of every release: what an earlier one wrote opens, whole, and its programs work with today's.
 //!
-//! `PROOFLINE_RELEASED` names a directory with what that release left: its programs, data and evidence (`make released`).
+//! `PROOFLINE_RELEASED` names a directory with what the releases left: their programs, data and evidence (`make released`).
+//! Those of 0.1.0 are at its top, and those of each later release in a folder named after its commit.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing, unreachable_pub)]
 
+/// Makes two tests of a function that takes a [`Version`].
+macro_rules! for_each_release {
+    (async $test:ident) => {
+        mod $test {
+            #[tokio::test(flavor = "multi_thread")]
+            async fn v0_1() {
+                super::$test(crate::Version::V0_1).await;
+            }
+
+            #[tokio::test(flavor = "multi_thread")]
+            async fn v0_2() {
+                super::$test(crate::Version::V0_2).await;
+            }
+        }
+    };
+    ($test:ident) => {
+        mod $test {
+            #[test]
+            fn v0_1() {
+                super::$test(crate::Version::V0_1);
+            }
+
+            #[test]
+            fn v0_2() {
+                super::$test(crate::Version::V0_2);
+            }
+        }
+    };
+}
+
+mod backup;
 mod contract;
 mod evidence;
 mod imports;
 mod mixed;
+mod packages;
+mod relay;
+mod rules;
 mod stored;
 
 use std::{
+    fs,
     os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
     process::Command,
+    sync::OnceLock,
 };
 
 use proofline_cluster::Binaries;
 use serde_json::Value;
 use tempfile::TempDir;
 
+/// A release.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Version {
+    V0_1,
+    V0_2,
+}
+
+impl Version {
+    /// A file that the release left.
+    pub(crate) fn file(self, name: &str) -> PathBuf {
+        let directory = std::env::var_os("PROOFLINE_RELEASED").expect("PROOFLINE_RELEASED names what the releases left");
+        let folder = match self {
+            Self::V0_1 => "",
+            Self::V0_2 => "7fd4103",
+        };
+        let file = Path::new(&directory).join(folder).join(name);
+        assert!(file.exists(), "{} is not there", file.display());
+        file
+    }
+
+    /// The newest apply version that it knows.
+    pub(crate) fn apply_version(self) -> u32 {
+        match self {
+            Self::V0_1 => 1,
+            Self::V0_2 => 2,
+        }
+    }
+
+    /// The directory of its programs, which are unpacked once for all tests.
+    pub(crate) fn programs(self) -> &'static Path {
+        static UNPACKED: [OnceLock<PathBuf>; 2] = [const { OnceLock::new() }; 2];
+        UNPACKED[self as usize].get_or_init(|| {
+            let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("released-{self:?}"));
+            fs::create_dir_all(&directory).unwrap();
+            self.extract("programs", &directory);
+            directory.join("programs")
+        })
+    }
+
+    pub(crate) fn program(self, name: &str) -> PathBuf {
+        self.programs().join(name)
+    }
+
+    pub(crate) fn unpack(self, archives: &[&str]) -> Release {
+        let root = tempfile::tempdir().unwrap();
+        archives.iter().for_each(|archive| self.extract(archive, root.path()));
+        Release { version: self, root }
+    }
+
+    fn extract(self, archive: &str, directory: &Path) {
+        let (file, mut tar) = (self.file(&format!("{archive}.tar.zst")), Command::new("tar"));
+        tar.args(["--extract", "--zstd", "--no-same-owner", "--file"]).arg(&file).arg("--directory").arg(directory);
+        assert!(tar.status().unwrap().success(), "{} cannot be unpacked", file.display());
+    }
+}
+
 /// What an earlier release left, unpacked for one test.
 pub(crate) struct Release {
+    pub(crate) version: Version,
     root: TempDir,
 }
 
 impl Release {
-    pub(crate) fn unpack(archives: &[&str]) -> Self {
-        let root = tempfile::tempdir().unwrap();
-        for archive in archives {
-            let file = left(&format!("{archive}.tar.zst"));
-            let mut tar = Command::new("tar");
-            tar.args(["--extract", "--zstd", "--no-same-owner", "--file"]).arg(&file).arg("--directory").arg(root.path());
-            assert!(tar.status().unwrap().success(), "{} cannot be unpacked", file.display());
-        }
-        Self { root }
-    }
-
     pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.root.path().join(name)
     }
 
     /// A program of that release.
     pub(crate) fn program(&self, name: &str) -> PathBuf {
-        self.path("programs").join(name)
+        self.version.program(name)
     }
 
     /// The key of its collector, as a file that only its owner reads.
     pub(crate) fn collector_key(&self) -> PathBuf {
         let key = self.path("gateway.key.pem");
-        std::fs::copy(left("gateway.key.pem"), &key).unwrap();
-        std::fs::set_permissions(&key, std::fs::Permissions::from_mode(0o600)).unwrap();
+        fs::copy(self.version.file("gateway.key.pem"), &key).unwrap();
+        fs::set_permissions(&key, fs::Permissions::from_mode(0o600)).unwrap();
         key
     }
-}
-
-/// A file that the release left.
-pub(crate) fn left(name: &str) -> PathBuf {
-    let directory = std::env::var_os("PROOFLINE_RELEASED").expect("PROOFLINE_RELEASED names what an earlier release left");
-    let file = Path::new(&directory).join(name);
-    assert!(file.exists(), "{} is not there", file.display());
-    file
 }
 
 /// A program of today.
@@ -88,6 +163,25 @@ pub(crate) fn say(command: &mut Command) -> Said {
     let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).unwrap();
     Said { code: output.status.code(), out: text(output.stdout), err: text(output.stderr) }
+}
+
+/// Runs a program that is to succeed.
+#[track_caller]
+pub(crate) fn succeed(command: &mut Command) -> Said {
+    let said = say(command);
+    assert_eq!(said.code, Some(0), "{command:?}: {}{}", said.out, said.err);
+    said
+}
+
+/// Asserts that a program of today ends as the old one did, and says at least what that said.
+#[track_caller]
+pub(crate) fn assert_says_as_much(old: &Said, new: &Said, what: &str) {
+    assert_eq!(old.code, new.code, "{what}: {new:?}");
+    let (old, new) = (old.json(), new.json());
+    assert!(!old.is_empty() && old.len() == new.len(), "{what}");
+    for (old, new) in old.iter().zip(&new) {
+        assert_eq!(lacks(old, new, &[]), [""; 0], "{what}");
+    }
 }
 
 /// Returns where `new` lacks something that `old` says. More fields are allowed, other values are not.

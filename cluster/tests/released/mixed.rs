@@ -14,7 +14,7 @@ use std::{
 use proofline_cluster::{Binaries, Cluster, Plan, Tls, http, spiffe};
 use serde_json::Value;
 
-use crate::{Release, Said, say, today};
+use crate::{Release, Said, Version, say, today};
 
 /// Where the node of the earlier release stands.
 const OLD: usize = 2;
@@ -32,10 +32,12 @@ impl Mixed {
 
     pub(crate) fn run(&self, program: &Path, line: &str) -> Said {
         let plan = &self.cluster.plan;
-        let signer = |operator: &str| format!("{operator}={}", plan.operator_key(operator).display());
-        let line = line.replace("ALICE", &signer("alice")).replace("BOB", &signer("bob")).replace("RITA", &signer("rita"));
+        let word = |word: &str| match word {
+            "ALICE" | "BOB" | "RITA" => format!("{}={}", word.to_lowercase(), plan.operator_key(&word.to_lowercase()).display()),
+            _ => word.to_owned(),
+        };
         let mut command = Command::new(program);
-        command.args(line.split(' ')).args(["--output", "json"]).current_dir(self.release.path(""));
+        command.args(line.split(' ').map(word)).args(["--output", "json"]).current_dir(self.release.path(""));
         command.env("PROOFLINE_PROFILE", plan.profile("admin")).env("PROOFLINE_TENANT", "acme");
         command.env("PROOFLINE_COLLECTOR", "gateway").env("PROOFLINE_COLLECTOR_KEY", self.release.path("new.key.pem"));
         say(&mut command)
@@ -72,7 +74,7 @@ impl Mixed {
 
     /// Takes the others away until the old node has asked for votes. What it asks for next is the highest term.
     async fn let_the_old_one_lead(&mut self) {
-        for _ in 0..10 {
+        for _ in 0..30 {
             if self.leader() == OLD {
                 return;
             }
@@ -148,20 +150,20 @@ impl Mixed {
     }
 }
 
-/// Unpacks the programs, and has the old command line make a key for the collector.
-pub(crate) fn release_with_a_key() -> Release {
-    let release = Release::unpack(&["programs"]);
+/// Has the old command line make a key for the collector.
+pub(crate) fn release_with_a_key(version: Version) -> Release {
+    let release = version.unpack(&[]);
     let made = say(Command::new(release.program("proofline")).args(["keys", "generate"]).arg(release.path("new.key.pem")));
     assert_eq!(made.code, Some(0), "{}", made.err);
     release
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn one_old_node_follows_and_leads_among_new_ones_and_nodes_go_up_and_back() {
-    let release = release_with_a_key();
+for_each_release!(async one_old_node_follows_and_leads_among_new_ones_and_nodes_go_up_and_back);
+async fn one_old_node_follows_and_leads_among_new_ones_and_nodes_go_up_and_back(version: Version) {
+    let release = release_with_a_key(version);
     let (old, new) = (release.program("proofline"), today("proofline"));
     let plan = Plan::create(&release.path("cluster"), 3, Tls::Mutual).unwrap();
-    plan.begin_under(1).unwrap();
+    plan.begin_under(version.apply_version()).unwrap();
     let node = release.program("proofline-node");
     let mut mixed = Mixed::found(plan, release, Some(&node)).await;
     mixed.append(&old, "s");
@@ -197,11 +199,11 @@ async fn one_old_node_follows_and_leads_among_new_ones_and_nodes_go_up_and_back(
     mixed.cluster.stop_all().await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn an_old_witness_cosigns_for_new_nodes() {
-    let release = release_with_a_key();
+for_each_release!(async an_old_witness_cosigns_for_new_nodes);
+async fn an_old_witness_cosigns_for_new_nodes(version: Version) {
+    let release = release_with_a_key(version);
     let plan = Plan::create(&release.path("cluster"), 3, Tls::Off).unwrap();
-    plan.begin_under(1).unwrap();
+    plan.begin_under(version.apply_version()).unwrap();
     let witness = Witness::start(&release.program("proofline-witness"), &plan, &release);
     for node in &plan.nodes {
         let path = plan.config(node);
@@ -228,7 +230,7 @@ fn append_meanwhile(mixed: &Mixed, program: &Path, enough: &AtomicBool) -> u64 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_old_nodes_are_upgraded_under_load_and_then_the_log_is_raised() {
-    let release = release_with_a_key();
+    let release = release_with_a_key(Version::V0_1);
     let new = today("proofline");
     let plan = Plan::create(&release.path("cluster"), 3, Tls::Mutual).unwrap();
     plan.begin_under(1).unwrap();
@@ -276,7 +278,7 @@ async fn three_old_nodes_are_upgraded_under_load_and_then_the_log_is_raised() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_old_node_that_cannot_call_keeps_nobody_from_leading() {
-    let release = release_with_a_key();
+    let release = release_with_a_key(Version::V0_1);
     let plan = Plan::create(&release.path("cluster"), 3, Tls::Mutual).unwrap();
     plan.begin_under(1).unwrap();
     let name = &plan.nodes[OLD].name;
@@ -301,7 +303,7 @@ async fn an_old_node_that_cannot_call_keeps_nobody_from_leading() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_old_journal_goes_on_in_a_successor_and_the_old_program_is_told_why_it_cannot() {
-    let release = release_with_a_key();
+    let release = release_with_a_key(Version::V0_1);
     let plan = Plan::create(&release.path("cluster"), 1, Tls::Off).unwrap();
     let (old, new) = (release.program("proofline"), today("proofline"));
     let mixed = Mixed::found(plan, release, None).await;
