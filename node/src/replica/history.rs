@@ -111,7 +111,7 @@ mod tests {
 
     #[test]
     fn both_states_of_a_change_of_logs_are_right_at_its_index_and_only_there() {
-        let (old, new) = (state(5, 1), state(logs::start(1) + 1, 2));
+        let (old, new) = (state(5, 1), state(logs::first(1) + 1, 2));
         let whole = history(&[(10, old), (11, old), (11, new), (12, new), (13, new)]);
         assert_eq!(
             [(11, old), (11, new), (12, old)].map(|(index, other)| whole.compare_at(LogIndex(index), other)),

@@ -114,6 +114,6 @@ mod tests {
 
     #[test]
     fn a_change_of_logs_is_no_divergence() {
-        assert_eq!(Divergence::find(&[node(1, 40, 26), node(2, 40, logs::start(1) + 1)], &[]), None);
+        assert_eq!(Divergence::find(&[node(1, 40, 26), node(2, 40, logs::first(1) + 1)], &[]), None);
     }
 }
