@@ -28,17 +28,18 @@ const SESSIONS_AT_ONCE: u64 = 200;
 const AGENTS: u64 = 200;
 const PEOPLE: u64 = 3_000;
 const RESOURCES: u64 = 100_000;
-/// With their outcomes, 100 events.
-const CALLS_PER_BATCH: u64 = 50;
+const BATCH_EVENTS: u64 = 100;
+/// Each call has an intent and an outcome.
+const CALLS_PER_BATCH: u64 = BATCH_EVENTS / 2;
 /// The stretch that the last one is compared with.
 const BASELINE: [u64; 2] = [50_000, 150_000];
-/// Entries in each later stretch.
-const STRETCH: u64 = 500_000;
+/// Each later stretch is this part of the whole run.
+const STRETCHES: u64 = 6;
 
 #[derive(Debug, Args)]
 pub(crate) struct VariedLoad {
     /// Number of entries
-    #[arg(long, default_value_t = 3_000_000, value_parser = clap::value_parser!(u64).range(2 * STRETCH..))]
+    #[arg(long, default_value_t = 3_000_000, value_parser = clap::value_parser!(u64).range(200_000..))]
     entries: u64,
     /// Let the proofline-node in this directory write the ledger, and upgrade to this build for the last stretch
     #[arg(long, value_name = "DIR")]
@@ -72,10 +73,11 @@ impl VariedLoad {
         let admin = running.client("admin")?;
         running.activate(&admin, PACK).await?;
 
-        let last = self.entries - STRETCH;
-        let ends: Vec<u64> = BASELINE.into_iter().chain((1..).map(|n| n * STRETCH).take_while(|end| *end < last)).chain([last]).collect();
-        let phases = if self.written_by.is_some() { vec![(0, last), (last, self.entries)] } else { vec![(0, self.entries)] };
-        let (mut ends, mut stretches) = (ends.into_iter().chain([self.entries]).peekable(), Vec::new());
+        let stretch = (self.entries / STRETCHES).next_multiple_of(BATCH_EVENTS);
+        let (last, entries) = ((STRETCHES - 1) * stretch, STRETCHES * stretch);
+        let ends = BASELINE.into_iter().chain((1..=STRETCHES).map(|n| n * stretch).filter(|end| *end > BASELINE[1]));
+        let phases = if self.written_by.is_some() { vec![(0, last), (last, entries)] } else { vec![(0, entries)] };
+        let (mut ends, mut stretches) = (ends.peekable(), Vec::new());
         println!("\nvaried load, three nodes, batches of 100, rules in force\n           entries   events/s  CPU µs/event");
         for (from, to) in phases {
             if from > 0 {
@@ -83,7 +85,7 @@ impl VariedLoad {
                 running.restart_as(&this_build).await?;
             }
             let (client, mut lane) = running.lanes(&admin, 1).await?.pop().context("no lane")?;
-            let batches = (from.div_ceil(2 * CALLS_PER_BATCH)..to.div_ceil(2 * CALLS_PER_BATCH)).map(|batch| {
+            let batches = (from / BATCH_EVENTS..to / BATCH_EVENTS).map(|batch| {
                 let events = (batch * CALLS_PER_BATCH..(batch + 1) * CALLS_PER_BATCH).flat_map(call).collect();
                 Ok(v1::AppendRequest { batch: Some(lane.sign(events)?) })
             });
