@@ -10,6 +10,7 @@
 mod delivery;
 mod draft;
 mod following;
+mod foreign_outcomes;
 mod ownership;
 mod pipeline;
 mod proposing;
@@ -37,6 +38,7 @@ use following::Moving;
 use ownership::Ownership;
 use pipeline::Pipeline;
 
+pub use foreign_outcomes::is_outcome_redundant;
 pub use ownership::JournalBacklog;
 pub use proposing::Allowed;
 pub(crate) use proposing::unix_s;
@@ -99,6 +101,8 @@ pub struct Collector {
     asked_for_logs: Option<tokio::time::Instant>,
     lost_sources: usize,
     ownership: Ownership,
+    /// Allowed intents for which a copy of the journal has logged UNKNOWN or CANCELLED, and whose callers may still report.
+    given_up_elsewhere: BTreeSet<Submission>,
 }
 
 impl Collector {
@@ -124,6 +128,7 @@ impl Collector {
             asked_for_logs: None,
             lost_sources: 0,
             ownership: Ownership::Any,
+            given_up_elsewhere: BTreeSet::new(),
         })
     }
 
@@ -222,12 +227,15 @@ impl Collector {
     }
 
     async fn go_on_at(&mut self, position: &ChainPosition, receipts: &mut Vec<v1::AppendResponse>) -> Result<(), AppendError> {
+        let log = self.log();
         if position.successor() == self.journal.state().successor() {
             self.begin_epoch(position)?;
             self.settle_signed(receipts).await?;
         } else {
             self.leave_log(position, receipts).await?;
         }
+        // Boxed, so that this rare path does not enlarge the future of every append.
+        Box::pin(self.drop_foreign_outcomes(log, position)).await?;
         self.chain = Chain::Open(position.clone());
         self.send_waiting(receipts).await
     }

@@ -25,7 +25,7 @@ use thiserror::Error;
 
 pub(crate) use state::{Standing, State, Waiting};
 pub use steps::ReadTo;
-use steps::{Acknowledged, Founded, Kept, Moved, Opened, Orphaned, Place, Record, Signed, Step};
+use steps::{Acknowledged, Founded, Kept, Moved, Opened, Orphaned, Place, Record, Signed, Step, Superseded};
 pub(crate) use steps::{Purpose, Submission};
 
 use crate::{
@@ -218,6 +218,12 @@ impl Journal {
         self.append(Step::Orphaned(Orphaned { submission: submission.0 }))?;
         self.health = Health::Unsynced;
         self.sync().await
+    }
+
+    /// Drops an allowed intent, or an orphaned outcome, because the log has that outcome already. Not synced: the next batch is, and until
+    /// then a crash leads to the same finding again.
+    pub(crate) fn superseded(&mut self, submission: Submission) -> Result<(), JournalError> {
+        self.append(Step::Superseded(Superseded { submission: submission.0 }))
     }
 
     fn found(&mut self, lane: &LaneName) -> Result<(), JournalError> {

@@ -1,12 +1,19 @@
 //! Reads back which events a collector's own lane has recorded, across successor logs.
 
-use proofline_proto::v1;
+use std::time::Duration;
+
+use proofline_proto::{Reason, v1};
+use tokio::time::{Instant, sleep};
+use tonic::Code;
 
 use crate::{
     call::CallError,
     client::{Client, Link},
+    fault::Fault,
     lane::{Epoch, LaneName, Sequence},
 };
+
+const CATCH_UP_PAUSE: Duration = Duration::from_millis(100);
 
 /// A position in a lane: after this batch of this log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,6 +36,20 @@ pub struct LaneEventReader {
     lane: LaneName,
     cursor: LaneCursor,
     last_batch: (Epoch, Sequence),
+}
+
+impl Client {
+    /// Returns epoch and sequence of a lane's newest batch, as far as the answering node has applied the log; zeros before the first.
+    ///
+    /// # Errors
+    /// [`CallError`].
+    pub async fn newest_batch(&self, lane: &LaneName) -> Result<(Epoch, Sequence), CallError> {
+        let call = |link: Link| {
+            let request = v1::GetCollectorHeadRequest { collector_id: lane.collector_id.clone(), lane: lane.lane };
+            async move { link.ingest_api().get_collector_head(request).await }
+        };
+        Ok(self.call(call).await?.last.map_or(LaneCursor::START.batch, |last| (Epoch(last.epoch), Sequence(last.sequence))))
+    }
 }
 
 impl LaneEventReader {
@@ -62,9 +83,32 @@ impl LaneEventReader {
         Ok(Some(page.events))
     }
 
-    /// Returns epoch and sequence of the last batch that was read, or those of the first cursor.
+    /// As [`Self::next_page`], but `None` only once the batch `last` was read: it waits for a node that is behind.
+    ///
+    /// # Errors
+    /// [`CallError`].
+    pub async fn next_page_until(&mut self, last: (Epoch, Sequence)) -> Result<Option<Vec<v1::LaneEvent>>, CallError> {
+        let (began, within, mut attempts) = (Instant::now(), self.client.retry().within, 0);
+        let mut is_applied = false;
+        loop {
+            attempts += 1;
+            let page = self.next_page().await?;
+            // A batch that the node has applied and does not list is in a log before the first cursor.
+            if page.is_some() || self.last_batch >= last || is_applied {
+                return Ok(page);
+            }
+            is_applied = self.client.newest_batch(&self.lane).await? >= last;
+            if began.elapsed() >= within {
+                let last = Box::new(Fault::Connection(format!("the node does not list batch {} of epoch {}", last.1, last.0)));
+                return Err(CallError::GaveUp { within, attempts, endpoint: self.client.link().endpoint().to_owned(), last });
+            }
+            sleep(CATCH_UP_PAUSE).await;
+        }
+    }
+
+    /// Tells whether an error means that the list cannot be had: the node is too old, or no server keeps the ended log.
     #[must_use]
-    pub fn last_batch(&self) -> (Epoch, Sequence) {
-        self.last_batch
+    pub fn is_unlistable(error: &CallError) -> bool {
+        error.refusal().is_some_and(|refusal| refusal.code == Code::Unimplemented || refusal.reason == Reason::LogNotHere)
     }
 }

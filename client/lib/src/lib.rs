@@ -76,7 +76,7 @@ pub use backup::{Backup, BackupCheck, BackupError, BackupReport, BackupUpdateErr
 pub use call::{CallError, RetryPolicy};
 pub use certificate::{OwnCertificate, RenewalError};
 pub use client::{Client, Link, LogChannel, LogMetadata};
-pub use collector::{Allowed, Appended, Collector, JournalBacklog};
+pub use collector::{Allowed, Appended, Collector, JournalBacklog, is_outcome_redundant};
 pub use command::{CommandError, Committed, Signatory, sign_command};
 pub use entries::{EntryReader, EntryRun, Reading};
 pub use error_kind::{ErrorKind, OperationError};

@@ -6,11 +6,10 @@
 use std::{
     collections::{HashMap, HashSet},
     fs,
-    time::Duration,
 };
 
-use anyhow::{Context as _, Result, bail};
-use proofline_client::{Client, JournalBacklog, LaneEventReader, LaneName};
+use anyhow::{Context as _, Result};
+use proofline_client::{Client, JournalBacklog, LaneEventReader, LaneName, is_outcome_redundant};
 use proofline_proto::v1::{self, event::Body};
 use prost::Message as _;
 
@@ -24,10 +23,6 @@ use crate::{
     records::{Records, Write},
     telemetry,
 };
-
-/// How often to ask again while the answering node has not applied a lane's last batch.
-const CATCH_UP_TRIES: u32 = 100;
-const CATCH_UP_PAUSE: Duration = Duration::from_millis(100);
 
 /// Recovers every tenant's directory, and prints what it found. The relay must be stopped.
 ///
@@ -61,17 +56,10 @@ async fn recover_tenant(config: &TenantConfig, directory: &TenantDirectory) -> R
     for (lane, backlog) in [(directory.signer.name().clone(), queue_backlog)].iter().chain(&question_lanes) {
         let newest = directory.signer.on_lane(lane.lane).open(client).await?.last();
         let mut reader = LaneEventReader::new(client, lane, backlog.acknowledged);
-        for tries in 0.. {
-            let unlisted = "cannot list the events that the ledger has; every node needs release 0.3.0 or later";
-            while let Some(page) = reader.next_page().await.context(unlisted)? {
-                for event in page {
-                    delivered += usize::from(undelivered.strike(&event, client, lane, &records, &mut writes).await?);
-                }
-            }
-            match tries {
-                _ if reader.last_batch() >= newest => break,
-                CATCH_UP_TRIES => bail!("no node lists the newest batch of {lane}: try again"),
-                _ => tokio::time::sleep(CATCH_UP_PAUSE).await,
+        let unlisted = "cannot list the events that the ledger has; every node needs release 0.3.0 or later";
+        while let Some(page) = reader.next_page_until(newest).await.context(unlisted)? {
+            for event in page {
+                delivered += usize::from(undelivered.strike(&event, client, lane, &records, &mut writes).await?);
             }
         }
     }
@@ -97,7 +85,7 @@ struct Undelivered {
     /// Queue positions by event id.
     queued: HashMap<Vec<u8>, u64>,
     /// Queue positions of outcomes, by the id of their intent: another copy may have reported on the same intent with an event of its own.
-    queued_outcomes: HashMap<Vec<u8>, u64>,
+    queued_outcomes: HashMap<Vec<u8>, (u64, v1::OutcomeStatus)>,
     /// Outcomes that the lanes for questions owe, by the id of their intent.
     outcomes: HashMap<Vec<u8>, v1::Event>,
 }
@@ -118,7 +106,7 @@ impl Undelivered {
                     acknowledged.push(Write::Delivered(position));
                     continue;
                 }
-                self.queued_outcomes.extend(intent_of(&event).map(|intent| (intent.to_vec(), position)));
+                self.queued_outcomes.extend(outcome_of(&event).map(|it| (it.intent_event_id.clone(), (position, it.status()))));
                 self.queued.insert(event.event_id, position);
             }
         }
@@ -134,8 +122,10 @@ impl Undelivered {
             outcomes.push(event);
         }
         for outcome in outcomes {
-            if let Some(intent) = intent_of(&outcome).filter(|intent| !self.queued_outcomes.contains_key(*intent)) {
-                self.outcomes.insert(intent.to_vec(), outcome);
+            if let Some(intent) =
+                outcome_of(&outcome).map(|it| &it.intent_event_id).filter(|intent| !self.queued_outcomes.contains_key(*intent))
+            {
+                self.outcomes.insert(intent.clone(), outcome);
             }
         }
         Ok(())
@@ -160,17 +150,21 @@ impl Undelivered {
             return Ok(true);
         }
         // Callers may report twice on an intent of their own, which goes through lane 0. The lanes for questions allow one outcome.
-        if let Some(position) = self.queued_outcomes.get(&logged.intent_event_id).filter(|_| lane.lane > 0) {
+        let is_redundant = |status| is_outcome_redundant(status, logged.status());
+        if let Some((position, _)) =
+            self.queued_outcomes.get(&logged.intent_event_id).filter(|(_, status)| lane.lane > 0 && is_redundant(*status))
+        {
             writes.push(Write::Delivered(*position));
             return Ok(true);
         }
-        Ok(self.outcomes.remove(&logged.intent_event_id).is_some())
+        let owed = self.outcomes.get(&logged.intent_event_id).and_then(outcome_of);
+        Ok(owed.is_some_and(|owed| is_redundant(owed.status())) && self.outcomes.remove(&logged.intent_event_id).is_some())
     }
 }
 
-fn intent_of(event: &v1::Event) -> Option<&[u8]> {
+fn outcome_of(event: &v1::Event) -> Option<&v1::ActionOutcome> {
     match &event.body {
-        Some(Body::ActionOutcome(outcome)) if !outcome.intent_event_id.is_empty() => Some(&outcome.intent_event_id),
+        Some(Body::ActionOutcome(outcome)) if !outcome.intent_event_id.is_empty() => Some(outcome),
         _ => None,
     }
 }

@@ -5,7 +5,7 @@
 
 use anyhow::Result;
 use futures::future::try_join_all;
-use proofline_client::{CallError, Client, Collector, Epoch, LaneCursor, LaneEventReader, LaneName, Link, Sequence};
+use proofline_client::{CallError, Client, Collector, Epoch, LaneCursor, LaneEventReader, LaneName, Sequence};
 use proofline_proto::v1;
 use prost::Message as _;
 
@@ -49,7 +49,7 @@ impl StalenessCheck {
     /// The queue is delivered in order, so its first event tells.
     async fn is_queue_in_log(&self, client: &Client) -> Result<bool, CallError> {
         let Some(first) = &self.first_unsigned_event else { return Ok(false) };
-        if newest_batch(client, &self.queue_lane).await? == LaneCursor::START.batch {
+        if client.newest_batch(&self.queue_lane).await? == LaneCursor::START.batch {
             return Ok(false);
         }
         let mut reader = LaneEventReader::new(client, &self.queue_lane, LaneCursor::START);
@@ -58,7 +58,7 @@ impl StalenessCheck {
                 Ok(Some(page)) if page.iter().any(|event| event.event_id == *first) => return Ok(true),
                 Ok(Some(_)) => {}
                 Ok(None) => return Ok(false),
-                Err(error) if is_unlistable(&error) => return Ok(true),
+                Err(error) if LaneEventReader::is_unlistable(&error) => return Ok(true),
                 Err(error) => return Err(error),
             }
         }
@@ -68,7 +68,7 @@ impl StalenessCheck {
 /// An intent is sent while its journal is being synced, so after a power cut the ledger may have one that the journal lacks. Anything more,
 /// or an outcome, came from another directory.
 async fn has_foreign_batches(client: &Client, lane: &LaneName, signed: LaneCursor) -> Result<bool, CallError> {
-    let newest = newest_batch(client, lane).await?;
+    let newest = client.newest_batch(lane).await?;
     if newest <= signed.batch {
         return Ok(false);
     }
@@ -77,7 +77,7 @@ async fn has_foreign_batches(client: &Client, lane: &LaneName, signed: LaneCurso
         match reader.next_page().await {
             Ok(Some(page)) => unknown.extend(page),
             Ok(None) => return Ok(unknown.iter().any(|event| !event.intent_event_id.is_empty())),
-            Err(error) if is_unlistable(&error) => {
+            Err(error) if LaneEventReader::is_unlistable(&error) => {
                 let (epoch, sequence) = signed.batch;
                 return Ok(newest != (epoch, Sequence(sequence.0 + 1)) && newest != (Epoch(epoch.0 + 1), Sequence(1)));
             }
@@ -85,19 +85,4 @@ async fn has_foreign_batches(client: &Client, lane: &LaneName, signed: LaneCurso
         }
     }
     Ok(true)
-}
-
-async fn newest_batch(client: &Client, lane: &LaneName) -> Result<(Epoch, Sequence), CallError> {
-    let call = |link: Link| {
-        let request = v1::GetCollectorHeadRequest { collector_id: lane.collector_id.clone(), lane: lane.lane };
-        async move { link.ingest_api().get_collector_head(request).await }
-    };
-    Ok(client.call(call).await?.last.map_or(LaneCursor::START.batch, |last| (Epoch(last.epoch), Sequence(last.sequence))))
-}
-
-/// The node is too old to list a lane's events, or no server keeps the ended log that has them.
-fn is_unlistable(error: &CallError) -> bool {
-    error
-        .refusal()
-        .is_some_and(|refusal| refusal.code == tonic::Code::Unimplemented || refusal.reason == proofline_client::Reason::LogNotHere)
 }

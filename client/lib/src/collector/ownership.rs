@@ -12,7 +12,6 @@ use super::{Collector, Draft, proposing::outcome_event};
 use crate::{
     append_error::AppendError,
     call::CallError,
-    client::Link,
     journal::Purpose,
     lane::{ChainPosition, Epoch, Sequence},
     lane_events::LaneCursor,
@@ -74,13 +73,7 @@ impl Collector {
     /// # Errors
     /// [`CallError`].
     pub async fn is_behind_its_lane(&self) -> Result<bool, CallError> {
-        let name = self.signer.name();
-        let call = |link: Link| {
-            let request = v1::GetCollectorHeadRequest { collector_id: name.collector_id.clone(), lane: name.lane };
-            async move { link.ingest_api().get_collector_head(request).await }
-        };
-        let last = self.client.call(call).await?.last;
-        Ok(last.is_some_and(|last| self.newest_known() < (Epoch(last.epoch), Sequence(last.sequence))))
+        Ok(self.newest_known() < self.client.newest_batch(self.signer.name()).await?)
     }
 
     /// Returns what the journal still owes the ledger.

@@ -9,7 +9,7 @@ use proofline_proto::v1::{self, event::Body};
 use prost::Message as _;
 use tokio::time::Instant;
 
-use super::{Chain, Collector, Draft, delivery::check_receipt};
+use super::{Chain, Collector, Draft, delivery::check_receipt, foreign_outcomes::is_placeholder};
 use crate::{
     append_error::AppendError,
     call::CallError,
@@ -140,6 +140,9 @@ impl Collector {
         // Behind batches that are under way there is a place at once, also while no node answers.
         if self.pipeline.is_some() || !self.is_under_way() {
             self.clear_the_way().await?;
+        }
+        if self.given_up_elsewhere.remove(&submission) && is_placeholder(outcome.status()) {
+            self.journal.superseded(submission)?;
         }
         if let Some(draft) = self.outcome(submission, outcome.clone()) {
             self.sign(draft).await?;

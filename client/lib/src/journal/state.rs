@@ -123,6 +123,7 @@ impl State {
             (Step::Orphaned(it), Some(_)) => self.orphan(Submission(it.submission))?,
             (Step::Kept(it), Some(_)) => self.keep(it)?,
             (Step::Moved(it), Some(_)) => self.move_on(it)?,
+            (Step::Superseded(it), Some(_)) => self.supersede(Submission(it.submission))?,
         }
         Ok(())
     }
@@ -206,6 +207,15 @@ impl State {
         } else {
             waiting.standing = Standing::Orphaned;
         }
+        Ok(())
+    }
+
+    fn supersede(&mut self, submission: Submission) -> Result<(), &'static str> {
+        if self.waiting.get(&submission).is_some_and(|waiting| waiting.standing == Standing::Signed) {
+            return Err("a batch is dropped that the ledger may have");
+        }
+        self.waiting.remove(&submission);
+        self.allowed.remove(&submission);
         Ok(())
     }
 

@@ -26,7 +26,7 @@ pub(crate) enum Purpose {
 /// One record.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Record {
-    #[prost(oneof = "Step", tags = "1, 2, 3, 4, 5, 6, 7")]
+    #[prost(oneof = "Step", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
     pub(crate) step: Option<Step>,
 }
 
@@ -47,6 +47,8 @@ pub(crate) enum Step {
     Kept(Kept),
     #[prost(message, tag = "7")]
     Moved(Moved),
+    #[prost(message, tag = "8")]
+    Superseded(Superseded),
 }
 
 /// Whose journal this is. First record of every journal.
@@ -151,6 +153,13 @@ pub(crate) struct Allowed {
 /// The ledger can no longer take a batch that it never took.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Orphaned {
+    #[prost(uint64, tag = "1")]
+    pub(crate) submission: u64,
+}
+
+/// A copy of the journal has put the outcome into the log that an allowed intent, or an orphaned batch, still owed.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Superseded {
     #[prost(uint64, tag = "1")]
     pub(crate) submission: u64,
 }

@@ -20,6 +20,8 @@ const TOGETHER: usize = 1_024;
 const FORGOTTEN_AT_ONCE: usize = 10_000;
 /// Opening after a failure reads the whole file.
 const REOPEN_EVERY: Duration = Duration::from_millis(250);
+/// A compaction that fails makes the database unusable until it is opened again.
+const COMPACT_AGAIN_AFTER: Duration = Duration::from_secs(30);
 
 pub(super) struct Order {
     pub(super) writes: Vec<Write>,
@@ -33,13 +35,13 @@ pub(super) struct Writer {
     /// The greatest [`Write::Settled`] so far. Every commit applies it, since a failure rolls back the ones that were not durable.
     settled: u64,
     reopened: Option<Instant>,
-    /// Something has waited since the last compaction, so the file may have free pages.
-    may_shrink: bool,
+    /// From when on to compact on a full disk. `None`: no event has waited since the last compaction, so the file has no pages to free.
+    compact_from: Option<Instant>,
 }
 
 impl Writer {
     pub(super) fn new(database: Arc<Database>, newest: watch::Sender<u64>) -> Self {
-        Self { database, newest, settled: 0, reopened: None, may_shrink: true }
+        Self { database, newest, settled: 0, reopened: None, compact_from: Some(Instant::now()) }
     }
 
     pub(super) fn run(mut self, mut queue: mpsc::Receiver<Order>) {
@@ -70,7 +72,7 @@ impl Writer {
         self.reopened = Some(Instant::now());
         // A commit that failed at its very end may be there after all.
         self.announce(reopened?);
-        tracing::info!(%failure, "the relay writes to its disk again");
+        tracing::info!(%failure, "the queue's file is open again after a failure");
         Ok(())
     }
 
@@ -95,12 +97,14 @@ impl Writer {
     /// If the queue itself filled the disk, the file keeps that space after delivery, and nobody else would free it.
     fn shrink_if_needed(&mut self) {
         if self.database.backlog().events > 0 {
-            self.may_shrink = true;
-        } else if self.may_shrink && self.database.free_bytes().is_some_and(|free| free < 4 * RESERVE_BYTES) {
-            match self.database.compact() {
-                Ok(()) => self.may_shrink = false,
-                Err(fault) => tracing::warn!(%fault, "the queue's file cannot be compacted"),
-            }
+            self.compact_from.get_or_insert_with(Instant::now);
+        } else if self.compact_from.is_some_and(|from| from <= Instant::now())
+            && self.database.free_bytes().is_some_and(|free| free < 4 * RESERVE_BYTES)
+        {
+            self.compact_from = self.database.compact().err().map(|fault| {
+                tracing::warn!(%fault, "the queue's file cannot be compacted");
+                Instant::now() + COMPACT_AGAIN_AFTER
+            });
         }
     }
 }

@@ -185,3 +185,30 @@ async fn a_conflict_on_a_lane_for_questions_makes_every_other_copy_stale() {
     assert_eq!(relayed.delivered().await["lane_conflicts"], 1);
     assert_eq!(relayed.ask("c", "search").await.1["go"], true);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_relays_that_overlap_report_on_an_intent_once() {
+    let relayed = Relayed::with_one_node("lanes = 1").await;
+    for id in ["same", "given-up", "reported-late"] {
+        assert_eq!(relayed.ask(id, "search").await.1["go"], true);
+    }
+    assert_eq!(relayed.call("POST", "/v1/events?wait=1", &model_calls(&["before"])).await.0, 200);
+    // The copy is current, so it takes over. Until the original notices, both have the same three calls.
+    let snapshot = Snapshot::take(&relayed);
+    let _clone = start(&snapshot.relay).await;
+    assert_eq!(call(&snapshot.relay, "POST", "/v1/events?wait=1", &model_calls(&["taken-over"]), "").await.0, 200);
+    let report = async |relay: &PlannedRelay, id: &str, status: &str| {
+        let (code, said) = call(relay, "POST", &format!("/v1/ask/{id}/outcome?wait=1"), &json!({ "status": status }), "").await;
+        assert!(matches!(code, 200 | 202), "{said}");
+    };
+    for (id, status) in [("same", "failed"), ("given-up", "cancelled"), ("reported-late", "unknown")] {
+        report(&relayed.relay, id, status).await;
+    }
+    relayed.until("the original's outcomes are in the log", |it| it.unresolved() == 0).await;
+    for (id, status) in [("same", "failed"), ("given-up", "unknown"), ("reported-late", "succeeded")] {
+        report(&snapshot.relay, id, status).await;
+    }
+    let mut outcomes: Vec<_> = relayed.logged_outcomes().await.iter().map(|it| it.status()).collect();
+    outcomes.sort_unstable();
+    assert_eq!(outcomes, [OutcomeStatus::Succeeded, OutcomeStatus::Failed, OutcomeStatus::Cancelled, OutcomeStatus::Unknown]);
+}

@@ -39,9 +39,9 @@ fn lane_event(store: &impl Store, index: EntryIndex) -> Result<Option<v1::LaneEv
     let (_, core) = entry::entry(store, index)?.as_deref().and_then(entry::parse).ok_or_else(|| damaged(index))?;
     let Some(Body::Event(recorded)) = core.body else { return Ok(None) };
     let event = v1::Event::decode(recorded.event).map_err(|_| damaged(index))?;
-    let intent_event_id = match event.body {
-        Some(v1::event::Body::ActionOutcome(outcome)) => outcome.intent_event_id,
-        _ => Vec::new(),
+    let (intent_event_id, status) = match event.body {
+        Some(v1::event::Body::ActionOutcome(outcome)) => (outcome.intent_event_id, outcome.status),
+        _ => (Vec::new(), 0),
     };
-    Ok(Some(v1::LaneEvent { index: index.0, event_id: event.event_id, intent_event_id }))
+    Ok(Some(v1::LaneEvent { index: index.0, event_id: event.event_id, intent_event_id, status }))
 }
