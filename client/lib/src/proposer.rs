@@ -7,7 +7,10 @@
 use std::{
     collections::VecDeque,
     path::Path,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicU64, Ordering},
+    },
     time::Duration,
 };
 
@@ -53,7 +56,14 @@ struct Lanes {
 
 /// One lane, until it is closed.
 #[derive(Debug)]
-struct Lane(tokio::sync::Mutex<Option<Collector>>);
+struct Lane {
+    collector: tokio::sync::Mutex<Option<Collector>>,
+    /// Outcomes that were reported and are not in the log yet.
+    waiting_outcomes: AtomicU64,
+}
+
+/// Receives the result of the first attempt to deliver an outcome.
+type FirstTry = oneshot::Sender<Result<(), AppendError>>;
 
 /// A lane for one proposal. It is free again when this is dropped.
 struct Turn {
@@ -149,14 +159,15 @@ impl Proposer {
             if has_enough && left.is_empty() && !owes {
                 continue;
             }
+            let outcomes = collector.backlog().unacknowledged.len() as u64;
             let lane = Lane::of(collector);
             permits.extend(left.into_iter().map(|(submission, event)| {
                 let permit = Permit::resumed(Arc::clone(&lane), number, submission, &event);
                 (event, permit)
             }));
-            if owes { &mut owing } else { &mut idle }.push(lane);
+            if owes { owing.push((lane, outcomes)) } else { idle.push(lane) }
         }
-        let all: Vec<_> = idle.iter().chain(&owing).cloned().collect();
+        let all: Vec<_> = idle.iter().chain(owing.iter().map(|(lane, _)| lane)).cloned().collect();
         if all.is_empty() {
             return Err(ProposeError::NoLaneFree(Duration::ZERO));
         }
@@ -165,8 +176,8 @@ impl Proposer {
         for lane in idle {
             drop(Turn { lane, of: Arc::clone(&lanes) });
         }
-        for lane in owing {
-            Turn { lane, of: Arc::clone(&lanes) }.settle();
+        for (lane, outcomes) in owing {
+            Turn { lane, of: Arc::clone(&lanes) }.settle(outcomes);
         }
         Ok((Self(lanes), permits))
     }
@@ -191,6 +202,12 @@ impl Proposer {
         }
     }
 
+    /// Returns how many outcomes were reported and are not in the log yet.
+    #[must_use]
+    pub fn waiting_outcomes(&self) -> u64 {
+        self.0.all.iter().map(|lane| lane.waiting_outcomes.load(Ordering::SeqCst)).sum()
+    }
+
     /// Ends every lane in order, once what is under way on it is in the log. What was allowed and has no outcome by now is UNKNOWN.
     ///
     /// # Errors
@@ -199,7 +216,7 @@ impl Proposer {
         let mut closing = JoinSet::new();
         for lane in self.0.all.iter().map(Arc::clone) {
             closing.spawn(async move {
-                let collector = lane.0.lock().await.take();
+                let collector = lane.collector.lock().await.take();
                 match collector {
                     Some(collector) => collector.close().await.map(drop),
                     None => Ok(()),
@@ -230,7 +247,7 @@ async fn ask(lanes: Arc<Lanes>, proposal: Proposal, until: Instant) -> Result<Pr
             silence: Some(OutcomeStatus::Cancelled),
         })),
         Err(error) => {
-            turn.settle();
+            turn.settle(0);
             Err(error)
         }
     }
@@ -298,10 +315,13 @@ impl Lanes {
 }
 
 impl Turn {
-    /// Gives the lane back when the log has all that it is owed.
-    fn settle(self) {
+    /// Gives the lane back when the log has all that it is owed, of which `outcomes` are outcomes from an earlier process.
+    fn settle(self, outcomes: u64) {
+        self.lane.waiting_outcomes.fetch_add(outcomes, Ordering::SeqCst);
         tokio::spawn(async move {
-            self.lane.pay(None, None).await;
+            if self.lane.pay(None, None).await {
+                self.lane.waiting_outcomes.fetch_sub(outcomes, Ordering::SeqCst);
+            }
             drop(self);
         });
     }
@@ -316,24 +336,37 @@ impl Drop for Turn {
 
 impl Lane {
     fn of(collector: Collector) -> Arc<Self> {
-        Arc::new(Self(tokio::sync::Mutex::new(Some(collector))))
+        Arc::new(Self { collector: tokio::sync::Mutex::new(Some(collector)), waiting_outcomes: AtomicU64::new(0) })
     }
 
     fn is_ready(&self) -> bool {
-        self.0.try_lock().is_ok_and(|collector| collector.as_ref().is_some_and(Collector::is_ready))
+        self.collector.try_lock().is_ok_and(|collector| collector.as_ref().is_some_and(Collector::is_ready))
     }
 
     async fn collector(&self) -> Result<MappedMutexGuard<'_, Collector>, AppendError> {
-        let mut collector = MutexGuard::try_map(self.0.lock().await, Option::as_mut).map_err(|_| AppendError::NotOpen)?;
+        let mut collector = MutexGuard::try_map(self.collector.lock().await, Option::as_mut).map_err(|_| AppendError::NotOpen)?;
         collector.repair_failed_journal()?;
         Ok(collector)
     }
 
-    /// Tries until the log has all that it is owed: an outcome, and what waits. Tells what came of the first try.
-    async fn pay(&self, mut outcome: Option<(Submission, v1::ActionOutcome)>, mut told: Option<oneshot::Sender<Result<(), AppendError>>>) {
+    /// Delivers an outcome in the background. It counts as waiting from now until the log has it.
+    fn deliver(self: &Arc<Self>, runtime: &Handle, outcome: (Submission, v1::ActionOutcome), told: Option<FirstTry>) {
+        self.waiting_outcomes.fetch_add(1, Ordering::SeqCst);
+        let lane = Arc::clone(self);
+        runtime.spawn(async move {
+            if lane.pay(Some(outcome), told).await {
+                lane.waiting_outcomes.fetch_sub(1, Ordering::SeqCst);
+            }
+        });
+    }
+
+    /// Tries until the log has all that it is owed: an outcome, and what waits. Tells what came of the first try. Returns false if it
+    /// leaves something to the next process.
+    async fn pay(&self, mut outcome: Option<(Submission, v1::ActionOutcome)>, mut told: Option<FirstTry>) -> bool {
         let mut pause = PAUSE_MIN;
         loop {
             let tried = self.try_to_pay(&mut outcome).await;
+            let is_paid = tried.is_ok();
             let is_over = match &tried {
                 Ok(()) => true,
                 Err(AppendError::Journal(error @ (JournalError::File { .. } | JournalError::Failed))) => {
@@ -353,7 +386,7 @@ impl Lane {
                 drop(told.send(tried));
             }
             if is_over {
-                return;
+                return is_paid;
             }
             tokio::time::sleep(pause).await;
             pause = (pause * 2).min(PAUSE_MAX);
@@ -387,9 +420,16 @@ impl Permit {
     pub async fn report(mut self, outcome: v1::ActionOutcome) -> Result<(), AppendError> {
         self.silence = None;
         let (tell, told) = oneshot::channel();
-        let (lane, owed) = (Arc::clone(&self.lane), (self.submission, outcome));
-        tokio::spawn(async move { lane.pay(Some(owed), Some(tell)).await });
+        self.lane.deliver(&Handle::current(), (self.submission, outcome), Some(tell));
         told.await.unwrap_or(Err(AppendError::NotOpen))
+    }
+
+    /// As [`Self::report`], without waiting. [`Proposer::waiting_outcomes`] counts the outcome until the log has it.
+    ///
+    /// To be called within a Tokio runtime.
+    pub fn report_in_background(mut self, outcome: v1::ActionOutcome) {
+        self.silence = None;
+        self.lane.deliver(&Handle::current(), (self.submission, outcome), None);
     }
 
     /// The permit of an intent that was allowed before this process began. Its entry is not known any more.
@@ -411,9 +451,7 @@ impl Drop for Permit {
         let Some(status) = self.silence else { return };
         // Without a runtime the process is about to end: then the next one reports it.
         if let Ok(runtime) = Handle::try_current() {
-            let (lane, outcome) = (Arc::clone(&self.lane), v1::ActionOutcome { status: status.into(), ..Default::default() });
-            let owed = (self.submission, outcome);
-            runtime.spawn(async move { lane.pay(Some(owed), None).await });
+            self.lane.deliver(&runtime, (self.submission, v1::ActionOutcome { status: status.into(), ..Default::default() }), None);
         }
     }
 }

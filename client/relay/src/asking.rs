@@ -290,8 +290,9 @@ impl Tenant {
             && let Leave::Permit(permit) = run.leave
         {
             // After a failure the lane keeps trying.
-            let reporting = tokio::spawn(permit.report(outcome));
-            if wait && matches!(reporting.await, Ok(Ok(()))) {
+            if !wait {
+                permit.report_in_background(outcome);
+            } else if permit.report(outcome).await.is_ok() {
                 return Ok(Durability::InLog);
             }
         }
@@ -330,7 +331,7 @@ impl Tenant {
     pub(crate) fn resume(self: &Arc<Self>, left: Vec<(v1::Event, Permit)>) -> anyhow::Result<()> {
         for (event, permit) in left {
             if let Some(outcome) = stored_outcome(&self.records, &event)? {
-                tokio::spawn(permit.report(outcome));
+                permit.report_in_background(outcome);
                 continue;
             }
             let key = event.correlation.as_ref().map_or_else(String::new, |it| it.request_id.clone());
@@ -375,7 +376,7 @@ impl Tenant {
                 if let Stage::Runs(_, run) = std::mem::replace(&mut *stage, Stage::Over(answer))
                     && let Leave::Permit(permit) = run.leave
                 {
-                    tokio::spawn(permit.report(unknown));
+                    permit.report_in_background(unknown);
                 }
                 self.forget(&key);
             }

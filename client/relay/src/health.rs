@@ -54,7 +54,7 @@ impl Relay {
                 (None, false) => "ok",
             },
             away_s,
-            waiting: tenants().map(|tenant| tenant.records.waiting_events()).sum(),
+            waiting: tenants().map(|tenant| tenant.waiting_events()).sum(),
             unnamed: tenants().map(|tenant| tenant.telemetry.counts.unnamed.load(Ordering::Relaxed)).sum(),
             knows_stopped: tenants().all(|tenant| tenant.containments.is_known()),
             cut: sum(|counters| &counters.cut),
@@ -68,6 +68,11 @@ impl Relay {
 }
 
 impl Tenant {
+    /// Returns how many acknowledged events the log does not have yet: those in the queue, and the outcomes of allowed calls.
+    pub(crate) fn waiting_events(&self) -> u64 {
+        self.records.waiting_events() + self.proposer.waiting_outcomes()
+    }
+
     /// Returns what is wrong now, one fault for each cause.
     pub(crate) fn faults(&self) -> Vec<Fault> {
         let away = self.progress.unreachable_for();

@@ -53,7 +53,7 @@ impl Relay {
             }
             let counts = &tenant.telemetry.counts;
             let count = |of: &std::sync::atomic::AtomicUsize| of.load(Ordering::Relaxed) as u64;
-            waiting.get_or_create(&of).set(tenant.records.waiting_events());
+            waiting.get_or_create(&of).set(tenant.waiting_events());
             bytes.get_or_create(&of).set(tenant.records.waiting_bytes());
             unnamed.get_or_create(&of).set(count(&counts.unnamed));
             watched.get_or_create(&of).set(count(&counts.watched));

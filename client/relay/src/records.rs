@@ -192,7 +192,7 @@ impl Records {
         self.database.read(|read| {
             let documents = read.open_table(DOCUMENTS)?;
             let documents = documents.iter()?.map(|it| it.map(|(number, document)| (number.value(), document.value().to_vec())));
-            let all = |table| -> Result<Vec<(Vec<u8>, Vec<u8>)>, redb::Error> {
+            let all = |table| -> Result<Vec<_>, redb::Error> {
                 let pairs = read.open_table::<&[u8], &[u8]>(table)?;
                 let pairs = pairs.iter()?.map(|it| it.map(|(key, value)| (key.value().to_vec(), value.value().to_vec())));
                 Ok(pairs.collect::<Result<_, _>>()?)

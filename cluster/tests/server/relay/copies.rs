@@ -142,6 +142,25 @@ async fn a_copy_is_refused_when_the_original_has_only_reported_an_outcome_since(
     assert_refuses_to_start(&snapshot.relay);
 }
 
+/// An operator empties a directory once nothing waits in it.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_acknowledged_outcome_counts_as_waiting_until_the_log_has_it() {
+    let mut relayed = Relayed::with_one_node("").await;
+    assert_eq!(relayed.ask("a", "search").await.1["go"], true);
+    relayed.delivered().await;
+    relayed.kill_node();
+    assert_eq!(relayed.call("POST", "/v1/ask/a/outcome", &json!({ "status": "failed" })).await.0, 202);
+    for when in ["before a restart", "after a restart"] {
+        assert_eq!(relayed.call("GET", "/v1/health", &Value::Null).await.1["waiting"], 1, "{when}");
+        assert_eq!(relayed.metric("waiting_events", "").await, 1, "{when}");
+        relayed.restart().await;
+    }
+    relayed.start_node().await;
+    relayed.delivered().await;
+    relayed.kill();
+    assert_eq!(relayed.logged_outcomes().await.iter().map(|it| it.status()).collect::<Vec<_>>(), [OutcomeStatus::Failed]);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_queue_that_was_copied_before_its_first_contact_with_the_ledger_is_sent_once() {
     let mut relayed = Relayed::with_one_node("").await;
