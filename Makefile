@@ -16,7 +16,7 @@ export PROOFLINE_VERSION := $(VERSION)$(if $(PROOFLINE_COMMIT), ($(PROOFLINE_COM
 # The programs that are shipped. They are chosen out of the workspace, not built by package: so the tests link the same libraries.
 PROGRAMS := --workspace --bin proofline --bin proofline-node --bin proofline-relay --bin proofline-cluster --bin proofline-verify --bin proofline-witness
 
-.PHONY: help setup build build-tests demo test check fmt clippy wasm browser acceptance outside frameworks lint-outside bench-console alone python typescript released kills package package-test bench bench-compare bench-core jepsen succession fuzz
+.PHONY: help setup build build-tests demo test check fmt clippy wasm browser acceptance outside frameworks lint-outside bench-console alone python typescript released kills package package-test bench bench-compare bench-core jepsen jepsen-long succession fuzz
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -51,14 +51,14 @@ browser: build wasm ## test the console and proofline-verify.html in Chromium
 	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh browser
 	PROOFLINE_CACHE=$(CACHE) .ci/browser.sh $(CARGO_TARGET_DIR)/debug
 
-acceptance: build-tests outside frameworks ## the suites that are long or install other people's programs; needs root
-	cargo test --workspace --no-fail-fast acceptance::
+acceptance: outside frameworks jepsen-long ## the suites that are long or install other people's programs; needs root
 
-frameworks: ## test the Python package in agents of real frameworks
+frameworks: build-tests ## test the Python package, the relay and the import with agents of real frameworks
+	cargo test --workspace --no-fail-fast acceptance::
 	PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=client/python/src "$$(client/traces/tests/frameworks/environment.sh)" \
 		-m pytest -q -p no:cacheprovider client/python/tests/frameworks
 
-outside: build ## try Proofline against other people's receivers, Prometheus, and as Kubernetes pods; needs root (SUITES=receivers)
+outside: build-tests ## try Proofline against other people's receivers, Prometheus, and as Kubernetes pods; needs root (SUITES=receivers)
 	@PROOFLINE_CACHE=$(CACHE) .ci/setup.sh outside
 	for suite in $(or $(SUITES),receivers monitoring kubernetes); do \
 		PROOFLINE_CACHE=$(CACHE) .ci/outside.sh $(CARGO_TARGET_DIR)/debug $$suite || exit 1; done
@@ -102,6 +102,11 @@ package-test: build wasm ## install the development build as a package into an e
 jepsen: setup ## break a cluster of real processes for five minutes, needs root (SEED=1)
 	cargo build $(PROGRAMS) --bin proofline-jepsen
 	$(CARGO_TARGET_DIR)/debug/proofline-jepsen run --for 5m --seed $(or $(SEED),1)
+
+jepsen-long: setup ## break five voters for 15 minutes, then three voters with a learner; needs root and a quiet machine
+	cargo build $(PROGRAMS) --bin proofline-jepsen
+	$(CARGO_TARGET_DIR)/debug/proofline-jepsen run --seed 7 --for 15m --nodes 5
+	$(CARGO_TARGET_DIR)/debug/proofline-jepsen run --seed 9 --for 150s --learner --faults network,process,relay
 
 succession: setup ## end logs under kill -9 and after a lost majority, then with planted bugs (SEED=1)
 	cargo build $(PROGRAMS) --bin proofline-jepsen --bin proofline-node-planted
