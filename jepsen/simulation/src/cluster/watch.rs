@@ -19,12 +19,15 @@ pub(super) struct Behind {
     pub(super) answers: String,
 }
 
+/// The content of an entry, and the id of the entry before it.
+type SeenEntry = (String, Option<LogId<u64>>);
+
 /// What was seen so far.
 #[derive(Debug, Default)]
 pub(super) struct Watch {
     leaders: BTreeMap<(u64, u64), u64>,
-    /// By log id: the content, and the id of the entry before it.
-    contents: BTreeMap<(u64, u64, u64), (String, Option<LogId<u64>>)>,
+    /// By log id.
+    contents: BTreeMap<(u64, u64, u64), SeenEntry>,
     behind: BTreeMap<u64, Behind>,
     votes: BTreeMap<u64, Vote<u64>>,
     findings: Vec<String>,
