@@ -137,6 +137,10 @@ def a_new_node_is_registered_and_a_dead_one_not_retired(cluster: Cluster, _: Pro
 def each_node_dates_entries_by_its_own_clock(cluster: Cluster, _: Prometheus) -> Iterator[Culprits]:
     # Nothing repairs this, so the whole cluster goes back to a copy afterwards.
     directories = [cluster.root / node.name for node in cluster.nodes]
+    # After a crash the bug would change replayed entries, and a node stops if its tree differs from a published one.
+    for node in cluster.nodes:
+        node.process.terminate()
+        node.process.wait()
     with killed(*cluster.nodes):
         for node, directory in zip(cluster.nodes, directories, strict=True):
             shutil.copytree(directory, directory.with_suffix(".copy"))

@@ -48,7 +48,8 @@ fn either_check_stops_a_deposed_leader(topology: Topology) {
     let can_happen = |knobs: Knobs| knobs.topology == topology && knobs.cuts_reject && knobs.faults.contains(&SimulatedFault::Split);
     let run = |seed, planted| simulate(seed, planted, false).unwrap();
     let diverges = |seed: &u64| run(*seed, Some(Planted::DeposedLeaderSends)).found.iter().any(|it| it.starts_with("log matching"));
-    let seed = (0..).filter(|seed| can_happen(Knobs::draw(*seed))).take(20).find(diverges).expect("not found within twenty seeds");
+    let seed = (0..).filter(|seed| can_happen(Knobs::draw(*seed))).take(20).find(diverges);
+    let seed = seed.unwrap_or_else(|| panic!("{topology:?}: not found within twenty seeds"));
     println!("{topology:?}: found by seed {seed}");
     for (planted, is_rejected) in [(None, false), (Some(Planted::ReceiverUnchecked), false), (Some(Planted::SenderUnchecked), true)] {
         let run = run(seed, planted);
