@@ -54,7 +54,7 @@ browser: build wasm ## test the console and proofline-verify.html in Chromium
 acceptance: outside frameworks jepsen-long ## the suites that are long or install other people's programs; needs root
 
 frameworks: build-tests ## test the Python package, the relay and the import with agents of real frameworks
-	cargo test --workspace --no-fail-fast acceptance::
+	cargo test --workspace --no-fail-fast -- acceptance::
 	PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=client/python/src "$$(client/traces/tests/frameworks/environment.sh)" \
 		-m pytest -q -p no:cacheprovider client/python/tests/frameworks
 
