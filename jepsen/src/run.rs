@@ -149,7 +149,7 @@ fn prepare(order: &RunOrder, name: &str, directory: &Path, namespaces: Vec<Names
     Fleet::prepare(plan, namespaces, recorder.clone())
 }
 
-/// The lanes inject their faults; the run goes on when all are through.
+/// Injects the faults of every lane, and returns when all lanes have finished.
 async fn break_it(
     schedule: &Schedule,
     order: &RunOrder,

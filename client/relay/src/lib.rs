@@ -63,7 +63,7 @@ struct Relay {
     mcp: mcp::Servers,
 }
 
-/// Runs the relay until it is told to stop, or until its data directory turns out to be stale.
+/// Runs the relay until shutdown, or until its data directory is found to be stale.
 ///
 /// # Errors
 /// When a listener, a journal or a key cannot be used, and when another relay has written under a registration of this one.

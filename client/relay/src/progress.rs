@@ -26,7 +26,7 @@ pub(crate) struct Progress {
     /// The log has at least this many entries.
     log_size: AtomicU64,
     pub(crate) counters: Counters,
-    /// Notified when another process has used a lane for questions. The forwarder then settles on lane 0 which of the two goes on.
+    /// Notified when another process has used a lane for questions. The forwarder then uses lane 0 to decide which one continues.
     pub(crate) lane_conflict: Notify,
 }
 

@@ -111,7 +111,7 @@ impl Backup {
     /// What is damaged or missing is repaired. `progress` hears how many entries of a log are done, and how many it has.
     ///
     /// # Errors
-    /// [`BackupUpdateError`]. If an ended log cannot be repaired, the later logs are extended all the same.
+    /// [`BackupUpdateError`]. If an ended log cannot be repaired, the later logs are still extended.
     pub async fn update(
         &self,
         client: &Client,

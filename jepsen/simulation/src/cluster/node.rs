@@ -128,7 +128,7 @@ fn member(node: u64) -> Member {
     Member { name: format!("proofline.test/node-{node}"), peer_address: format!("node-{node}:1"), client_address: format!("node-{node}:2") }
 }
 
-/// Has each node that is no voter added as a learner, by whoever leads, until that is committed.
+/// Asks the current leader to add each non-voter as a learner, and retries until that is committed.
 pub(super) async fn add_learners(world: Arc<World>) {
     for learner in world.nodes().filter(|node| *node > world.knobs.topology.voters()) {
         loop {

@@ -36,7 +36,7 @@ pub fn containment_statuses(store: &impl Store, tenant: &str, subjects: &[v1::Ta
     subjects.iter().map(status).collect()
 }
 
-/// A change of what is contained, as it stands in the log.
+/// A containment change, as recorded in the log.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ContainmentEntry {
     /// Its entry.
