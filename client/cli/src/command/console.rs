@@ -1,7 +1,7 @@
-//! `proofline console`: the answers of the commands as pages, on loopback, with the person's own profile.
+//! `proofline console`: serves the ledger as web pages on loopback, using the user's own profile.
 //!
-//! A request passes the [`gate`], and [`server`] opens a [`view`] of one of the [`screens`]. The view asks the ledger once and then
-//! follows the tenant's entries. Browsers get finished HTML, first as a page and then as updates.
+//! A request passes the [`gate`], then [`server`] opens a [`view`] of one of the [`screens`]. The view queries the ledger once and then
+//! follows the tenant's entry stream. Browsers get rendered HTML, first as a page and then as updates.
 
 mod export;
 mod forecast;
@@ -71,7 +71,7 @@ pub(crate) struct ConsoleArguments {
 
 pub(super) async fn run(arguments: ConsoleArguments, connect: impl FnOnce() -> Result<Connection>) -> Result<Answer> {
     let (directory, port, connection) = (arguments.open_dir.clone().unwrap_or_else(launch::directory), arguments.port, connect());
-    // The menu entry may know no profile, while the service has one.
+    // The desktop menu entry may have no profile, while the running service has one.
     if let Some(file) = Launch::running(&directory, port, connection.as_ref().ok().map(|it| it.profile.path.as_path()))? {
         launch::show(&file, port, !arguments.no_browser);
         return Ok(Answer::printed());

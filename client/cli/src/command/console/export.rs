@@ -1,4 +1,4 @@
-//! Evidence to download. The commands make it, so it is recorded and verified as theirs is.
+//! Evidence downloads. They are recorded and verified in the same way as the CLI's exports.
 
 use anyhow::Result;
 use maud::{Markup, html};
@@ -16,23 +16,23 @@ use crate::{
     exit::Exit,
 };
 
-/// A button that exports the answer to a question, or with the field `index` the proof of one entry.
-pub(super) fn button(at: &Visit, asked: &Query, label: &str) -> Markup {
+/// A button that exports the result of a lineage query, or the proof of one entry if the query has the field `index`.
+pub(super) fn button(at: &Visit, query: &Query, label: &str) -> Markup {
     // Encoded as one field, because browsers change the line breaks in a field.
-    let fields = Query::of("question", asked).and("tenant", &at.tenant).and("back", at.part("page", 0));
-    html! { form method="post" action="/export" data-key=(asked) { (html::hidden(&fields)) button { (label) } } }
+    let fields = Query::of("question", query).and("tenant", &at.tenant).and("back", at.part("page", 0));
+    html! { form method="post" action="/export" data-key=(query) { (html::hidden(&fields)) button { (label) } } }
 }
 
-pub(super) fn line(at: &Visit, asked: &Query) -> Line {
-    trail::line(at.line("evidence export"), asked).option("out", "answer.evidence.zip")
+pub(super) fn line(at: &Visit, query: &Query) -> Line {
+    trail::line(at.line("evidence export"), query).option("out", "answer.evidence.zip")
 }
 
 /// Returns the name and the content of the file.
 pub(super) async fn file(at: &Visit) -> Result<(String, Vec<u8>)> {
-    let (asked, directory) = (Query::parse(at.query.text("question").as_bytes()), private_directory()?);
+    let (query, directory) = (Query::parse(at.query.text("question").as_bytes()), private_directory()?);
     let (path, connection) = (directory.path().join("evidence"), at.connection());
     let (out, force) = (path.clone(), false);
-    let (name, answer) = if let Some(index) = asked.number("index")? {
+    let (name, answer) = if let Some(index) = query.number("index")? {
         let arguments = ProveArguments {
             index: Some(index),
             receipt: None,
@@ -47,7 +47,7 @@ pub(super) async fn file(at: &Visit) -> Result<(String, Vec<u8>)> {
         };
         (format!("{index}.tlog-proof"), prove::run(arguments, connection).await?)
     } else {
-        let (keys, reach) = trail::arguments(&at.tenant, &asked)?;
+        let (keys, reach) = trail::arguments(&at.tenant, &query)?;
         let arguments = EvidenceArguments {
             keys,
             window: false,
@@ -59,13 +59,13 @@ pub(super) async fn file(at: &Visit) -> Result<(String, Vec<u8>)> {
             empty_is_fine: true,
             consistent_with: None,
         };
-        let name = match KEYS.map(|name| asked.all(name)).concat().as_slice() {
+        let name = match KEYS.map(|name| query.all(name)).concat().as_slice() {
             [one] => one.chars().take(80).collect(),
             _ => "selection".to_owned(),
         };
         (format!("{name}.evidence.zip"), evidence::run(EvidenceCommand::Export(Box::new(arguments)), || Ok(connection.clone())).await?)
     };
-    // A file that does not verify is evidence against the ledger, so the person gets it too.
+    // A file that does not verify is evidence against the ledger, so the user gets it too.
     let warning = match answer.exit {
         Exit::Done => "",
         Exit::ProvenWrong => "PROVEN-WRONG-",

@@ -1,4 +1,4 @@
-//! What each outlet will be told of a containment. The ledger's own code chooses the messages.
+//! Predicts the messages that each outlet will get for a containment, using the ledger's own routing code.
 
 use maud::{Markup, html};
 use proofline_ledger::{Said, foretell};
@@ -61,11 +61,11 @@ fn effect(signal: &v1::Signal, form: v1::SubjectForm) -> Markup {
     }
 }
 
-/// Says what keeps an outlet from sending.
-pub(super) fn trouble(of: &v1::OutletStatus) -> Markup {
+/// Renders the problems that keep an outlet from sending.
+pub(super) fn trouble(status: &v1::OutletStatus) -> Markup {
     html! {
-        @if of.state() != v1::OutletState::Active { (badge(Tone::Bad, format!("{}: messages wait", words(of.state())))) " " }
-        @for node in of.nodes.iter().filter(|it| !it.problem.is_empty()) {
+        @if status.state() != v1::OutletState::Active { (badge(Tone::Bad, format!("{}: messages wait", words(status.state())))) " " }
+        @for node in status.nodes.iter().filter(|it| !it.problem.is_empty()) {
             div { (badge(Tone::Open, format!("node {}", node.node_id))) " " (text(&node.problem)) }
         }
     }

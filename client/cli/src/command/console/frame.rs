@@ -1,4 +1,4 @@
-//! What surrounds every screen: navigation, search, the state of the ledger, and the commands.
+//! The page layout around every screen: navigation, search, ledger status and the equivalent commands.
 
 use maud::{DOCTYPE, Markup, html};
 use proofline_verifier::{VerifiedCheckpoint, escape};
@@ -23,16 +23,16 @@ const MENU: [(&str, &str); 8] = [
     ("/command", "Sign a file"),
 ];
 
-/// What a screen shows.
+/// The rendered content of a screen.
 #[derive(Default)]
 pub(super) struct Page {
     pub(super) title: String,
     pub(super) body: Markup,
-    /// The commands that give the same answer.
+    /// The CLI commands that give the same result.
     pub(super) lines: Vec<Line>,
 }
 
-/// How far a view has come.
+/// The loading, checkpoint and streaming status of a view.
 #[derive(Clone, Default)]
 pub(super) struct Status {
     pub(super) is_loaded: bool,
@@ -47,7 +47,7 @@ pub(super) enum Live {
     Off,
     From(String),
     Broken(Problem),
-    /// The page does not know where its answer ends, so it cannot continue it.
+    /// The page does not know at which index its data ends, so it cannot stream from there.
     Never,
 }
 
@@ -68,7 +68,7 @@ fn document(title: &str, body: Markup) -> Markup {
     }
 }
 
-/// All that a browser without a session sees.
+/// The only page that a browser without a session gets.
 pub(super) fn closed(port: u16) -> Markup {
     let line = Line::new("console").option("port", if port == proofline_proto::console::PORT { String::new() } else { port.to_string() });
     let body = html! {

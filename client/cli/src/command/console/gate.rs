@@ -1,4 +1,4 @@
-//! Who gets in: this account's browser, at the console's own address, with a session that a one-time token opened.
+//! Authentication: admits only this account's browser, at the console's own address, with a session opened by a one-time token.
 
 use std::{
     sync::{Arc, Mutex},
@@ -39,7 +39,7 @@ const HEADERS: [(&str, &str); 7] = [
     ("cache-control", "no-store"),
 ];
 
-/// Keeps secrets as hashes, which compare in constant time.
+/// Stores secrets as hashes, which compare in constant time.
 pub(super) struct Gate {
     launch: Launch,
     token: Mutex<blake3::Hash>,
@@ -107,7 +107,7 @@ impl Gate {
         *token = new_token(&self.launch)?;
         let session = random_id()?;
         locked(&self.sessions).push((blake3::hash(session.as_bytes()), SystemTime::now() + SESSION_LASTS));
-        // The file's POST came without cookies, so the next request says which page is wanted.
+        // The POST from the launch file has no cookies, so the redirect target is read from the next request.
         Ok(([(SET_COOKIE, self.cookie("session", &session, SESSION_LASTS.as_secs()))], Redirect::to("/opened")).into_response())
     }
 
@@ -118,7 +118,7 @@ impl Gate {
         sessions.iter().any(|(session, _)| *session == given)
     }
 
-    /// Says how to open a session. The browser remembers the page that it asked for.
+    /// Responds with instructions for opening a session. A cookie remembers the requested page.
     fn closed(&self, request: &Request) -> Response {
         let is_page = request.method() == Method::GET && header(request, "accept").is_some_and(|it| it.starts_with("text/html"));
         let wanted = is_page.then(|| [(SET_COOKIE, self.cookie("wanted", &hex::encode(request.uri().to_string()), WANTED_FOR_S))]);
@@ -137,7 +137,7 @@ impl Gate {
 
     fn sent(&self, request: &Request, name: &str) -> String {
         let name = format!("proofline-{name}-{}=", self.launch.port);
-        // Cookies of other local servers come along, in any encoding.
+        // Cookies of other local servers are sent too, in any encoding.
         let all = String::from_utf8_lossy(request.headers().get("cookie").map_or(&[], HeaderValue::as_bytes));
         all.split(';').find_map(|cookie| cookie.trim().strip_prefix(&name)).unwrap_or_default().to_owned()
     }

@@ -1,4 +1,4 @@
-//! The pieces that pages are made of. Text from the ledger goes through [`text`], so it cannot hide or reverse what is around it.
+//! HTML components. Text from the ledger goes through [`text`], so it cannot hide or reverse the text around it.
 
 use std::ops::Range;
 
@@ -34,38 +34,38 @@ impl Render for Tone {
     }
 }
 
-pub(super) fn text(of: &str) -> Markup {
-    html! { bdi { (escape(of)) } }
+pub(super) fn text(value: &str) -> Markup {
+    html! { bdi { (escape(value)) } }
 }
 
-pub(super) fn text_or(of: &str, absent: &str) -> Markup {
-    if of.is_empty() {
+pub(super) fn text_or(value: &str, absent: &str) -> Markup {
+    if value.is_empty() {
         html! { span.muted { (absent) } }
     } else {
-        text(of)
+        text(value)
     }
 }
 
-/// Gives a message of the command line a capital and a full stop.
-pub(super) fn sentence(of: &str) -> String {
-    let mut sentence = of.trim().trim_end_matches('.').to_owned() + ".";
-    let is_word = of.split([' ', ':']).next().is_some_and(|first| !of.get(first.len()..).unwrap_or_default().starts_with("://"));
+/// Capitalizes a CLI message and ends it with a full stop.
+pub(super) fn sentence(message: &str) -> String {
+    let mut sentence = message.trim().trim_end_matches('.').to_owned() + ".";
+    let is_word = message.split([' ', ':']).next().is_some_and(|first| !message.get(first.len()..).unwrap_or_default().starts_with("://"));
     sentence.get_mut(..1).filter(|_| is_word).into_iter().for_each(str::make_ascii_uppercase);
     sentence
 }
 
 /// Turns the name of an enum value into words: `TimedOut` becomes "timed out".
-pub(super) fn words(of: impl std::fmt::Debug) -> String {
+pub(super) fn words(value: impl std::fmt::Debug) -> String {
     let spaced = |it: char| it.is_uppercase().then_some(' ').into_iter().chain([it.to_ascii_lowercase()]);
-    format!("{of:?}").chars().flat_map(spaced).skip(1).collect()
+    format!("{value:?}").chars().flat_map(spaced).skip(1).collect()
 }
 
-pub(super) fn number(of: impl TryInto<u64>) -> String {
-    indicatif::HumanCount(of.try_into().unwrap_or(u64::MAX)).to_string()
+pub(super) fn number(value: impl TryInto<u64>) -> String {
+    indicatif::HumanCount(value.try_into().unwrap_or(u64::MAX)).to_string()
 }
 
-pub(super) fn count(of: impl TryInto<u64>, thing: &str) -> String {
-    match (number(of).as_str(), thing) {
+pub(super) fn count(value: impl TryInto<u64>, thing: &str) -> String {
+    match (number(value).as_str(), thing) {
         ("1", _) => format!("1 {thing}"),
         (many, "entry") => format!("{many} entries"),
         (many, _) => format!("{many} {thing}s"),
@@ -107,20 +107,20 @@ pub(super) fn empty(message: &str) -> Markup {
     html! { p.muted { (message) } }
 }
 
-pub(super) fn severity(of: Severity) -> Markup {
+pub(super) fn severity(level: Severity) -> Markup {
     badge(
-        if of >= Severity::High {
+        if level >= Severity::High {
             Tone::Bad
-        } else if of == Severity::Medium {
+        } else if level == Severity::Medium {
             Tone::Open
         } else {
             Tone::Plain
         },
-        words(of),
+        words(level),
     )
 }
 
-/// One answer under its title, with what it rests on.
+/// A titled panel, with a label that says whether its content is verified.
 pub(super) fn panel(title: &str, basis: Markup, body: Markup) -> Markup {
     html! {
         section.panel data-key=(title) aria-label=(title) {
@@ -164,23 +164,23 @@ impl Visit {
         }
     }
 
-    pub(super) fn person(&self, of: Option<&v1::Principal>) -> Markup {
-        let Some(of) = of.filter(|it| !it.subject.is_empty()) else { return text_or("", "nobody named") };
-        let key = if of.issuer.is_empty() { of.subject.clone() } else { format!("{} {}", of.issuer, of.subject) };
-        html! { a href=(self.address_of(Dimension::Principal, &key)) { (text(&of.subject)) } }
+    pub(super) fn person(&self, principal: Option<&v1::Principal>) -> Markup {
+        let Some(principal) = principal.filter(|it| !it.subject.is_empty()) else { return text_or("", "nobody named") };
+        let key = if principal.issuer.is_empty() { principal.subject.clone() } else { format!("{} {}", principal.issuer, principal.subject) };
+        html! { a href=(self.address_of(Dimension::Principal, &key)) { (text(&principal.subject)) } }
     }
 
-    pub(super) fn named_target(&self, of: &v1::Target) -> Markup {
-        match key_of(of) {
-            Some((dimension, value)) => html! { (words(of.kind())) " " a href=(self.address_of(dimension, value)) { (text(&of.id)) } },
-            None if of.tenant_id == "*" => html! { "every agent of every tenant" },
-            None => html! { "every agent of " (text(&of.tenant_id)) },
+    pub(super) fn named_target(&self, target: &v1::Target) -> Markup {
+        match key_of(target) {
+            Some((dimension, value)) => html! { (words(target.kind())) " " a href=(self.address_of(dimension, value)) { (text(&target.id)) } },
+            None if target.tenant_id == "*" => html! { "every agent of every tenant" },
+            None => html! { "every agent of " (text(&target.tenant_id)) },
         }
     }
 
-    /// The verdict on an event, and the rules that spoke.
-    pub(super) fn verdict(&self, of: &LogEntry) -> Markup {
-        let Some(decision) = &of.decision else { return html! {} };
+    /// The verdict on an event, and the rules that matched.
+    pub(super) fn verdict(&self, entry: &LogEntry) -> Markup {
+        let Some(decision) = &entry.decision else { return html! {} };
         html! {
             @match decision.verdict() {
                 Verdict::Allow | Verdict::Unspecified => span.muted { "allowed" },
@@ -189,7 +189,7 @@ impl Visit {
                 Verdict::StepUp => (badge(Tone::Open, "needs a new sign-in")),
             }
             @for finding in &decision.findings { " " small { (self.name(Dimension::Rule, &finding.rule_id)) } }
-            @if let Some(first) = of.same_call_as() { " " small { "the call of entry " (self.entry(first.0)) } }
+            @if let Some(first) = entry.same_call_as() { " " small { "the call of entry " (self.entry(first.0)) } }
         }
     }
 
@@ -202,7 +202,7 @@ impl Visit {
         html! { label { (label) select name=(name) { @for (value, shown) in choices { option value=(value) selected[*value == chosen] { (shown) } } } } }
     }
 
-    /// A form that brings a file to this page.
+    /// A form that uploads a file to this page.
     pub(super) fn upload(&self, label: &str, button: &str) -> Markup {
         html! {
             form.fields method="post" enctype="multipart/form-data" action=(self.link("/file", "back", self.again())) {
@@ -212,7 +212,7 @@ impl Visit {
         }
     }
 
-    /// Returns which of `total` rows the field `name` asks for, and links to the others.
+    /// Paginates `total` rows by the query parameter `name`. Returns the visible range and the pagination links.
     pub(super) fn pages(&self, name: &str, total: usize) -> (Range<usize>, Markup) {
         let last = total.saturating_sub(1) / PAGE_ROWS;
         let page = self.query.text(name).parse().unwrap_or(0).min(last);
@@ -231,17 +231,17 @@ impl Visit {
     }
 }
 
-/// What an entry records, in a few words.
-pub(super) fn what(of: &LogEntry) -> Markup {
-    let described = Described::of(of);
-    text(&if matches!(of.body, v1::entry_core::Body::Containment(_)) { described.what() } else { described.action() })
+/// A short description of an entry.
+pub(super) fn what(entry: &LogEntry) -> Markup {
+    let described = Described::of(entry);
+    text(&if matches!(entry.body, v1::entry_core::Body::Containment(_)) { described.what() } else { described.action() })
 }
 
-pub(super) fn happened(of: &LogEntry) -> u64 {
-    of.event.as_ref().map_or(of.committed_unix_ns, |event| event.observed_unix_ns)
+pub(super) fn happened(entry: &LogEntry) -> u64 {
+    entry.event.as_ref().map_or(entry.committed_unix_ns, |event| event.observed_unix_ns)
 }
 
-/// Returns the key under which the entries about a target are found. A tenant has none.
+/// Returns the lineage key of a target. A tenant has none.
 pub(super) fn key_of(target: &v1::Target) -> Option<(Dimension, &str)> {
     match target.kind() {
         TargetKind::Session => Some((Dimension::Session, &target.id)),

@@ -1,4 +1,4 @@
-//! The file that opens a session. The browser gets its path, so the token is never among the arguments of a process.
+//! The launch file that opens a session. The browser gets its path, so the token never appears in a process's arguments.
 
 use std::{
     env,
@@ -31,7 +31,7 @@ fn path(directory: &Path, port: u16, ending: &str) -> PathBuf {
 }
 
 impl Launch {
-    /// Returns the file of a console that runs on this port already.
+    /// Returns the launch file of a console that already runs on this port.
     pub(super) fn running(directory: &Path, port: u16, profile: Option<&Path>) -> Result<Option<PathBuf>> {
         let lock = path(directory, port, "lock");
         if !File::open(&lock).is_ok_and(|file| file.try_lock_shared().is_err()) {
@@ -75,12 +75,12 @@ impl Launch {
 
 impl Drop for Launch {
     fn drop(&mut self) {
-        // A file that stays behind has a token that no console accepts.
+        // A leftover file is harmless: no console accepts its token.
         drop(fs::remove_file(&self.file));
     }
 }
 
-/// Says where the console is, and hands the file to the browser.
+/// Prints the console's address and opens the launch file in the browser.
 pub(super) fn show(file: &Path, port: u16, starts_browser: bool) {
     anstream::eprintln!(
         "the console listens on http://127.0.0.1:{port}\nto open a session, open this file in a browser: {}",

@@ -1,4 +1,4 @@
-//! Which account is at the other end of a connection. Browsers send a cookie to every port of a host, so the cookie may reach a
+//! Checks which account owns the other end of a connection. Browsers send a cookie to every port of a host, so the cookie may leak to a
 //! server of another account.
 
 use std::{fs, net::SocketAddr};
@@ -18,7 +18,8 @@ impl Connected<IncomingStream<'_, TcpListener>> for Peer {
             let table = fs::read_to_string("/proc/net/tcp").ok()?;
             Some(owner(&table, &ours, &theirs)? == owner(&table, &theirs, &ours)?)
         };
-        // The table is no snapshot: a reading may skip a row while other sockets come and go. Other systems have no such table.
+        // The table is not a snapshot: a read may skip a row while other sockets open and close, so retry. Other systems have no such
+        // table.
         Self { is_own_account: !cfg!(target_os = "linux") || (0..3).find_map(|_| owners()).unwrap_or(false) }
     }
 }

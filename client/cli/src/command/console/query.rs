@@ -1,4 +1,4 @@
-//! The fields of an address or a form.
+//! The parameters of a URL query string or a form.
 
 use std::fmt;
 
@@ -48,12 +48,12 @@ impl Query {
         self.get(name).map(|text| text.trim().parse().map_err(|_| anyhow!("the field \"{name}\" must be a whole number"))).transpose()
     }
 
-    /// Reads a word as the command line spells it.
+    /// Parses an enum value as the command line spells it.
     pub(super) fn choice<T: ValueEnum>(&self, name: &str) -> Result<Option<T>> {
         self.get(name).map(|text| T::from_str(text, true).map_err(|_| anyhow!("the field \"{name}\" has an unknown value"))).transpose()
     }
 
-    /// Reads a time in nanoseconds. One without a zone is in UTC.
+    /// Parses a time into Unix nanoseconds. A time without a zone is in UTC.
     pub(super) fn time(&self, name: &str) -> Result<Option<u64>> {
         let parse = |text: &str| {
             let time = text.parse::<Timestamp>().or_else(|_| TimeZone::UTC.to_timestamp(text.parse::<DateTime>()?));
@@ -71,7 +71,7 @@ impl fmt::Display for Query {
     }
 }
 
-/// Returns the address if it stays on the console, else that of the first page.
+/// Returns the address if it is a local path, else `/`. Prevents open redirects.
 pub(super) fn local(address: &str) -> &str {
     let page = address.split('?').next().and_then(|path| path.strip_prefix('/'));
     let stays = page.is_some_and(|name| name.bytes().all(|it| it.is_ascii_lowercase())) && address.bytes().all(|it| it.is_ascii_graphic());

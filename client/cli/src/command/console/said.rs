@@ -1,4 +1,4 @@
-//! Answers without a proof. Each keeps the node that gave it, and how far that node had come.
+//! Unverified responses. Each records the node that sent it and that node's log size.
 
 use anyhow::{Context as _, Result};
 use maud::{Markup, Render, html};
@@ -39,7 +39,7 @@ impl Render for Problem {
     }
 }
 
-/// On whose word an answer rests.
+/// The node that reported an unverified response, and its log size at the time.
 #[derive(Clone)]
 pub(super) struct Word {
     pub(super) node: String,
@@ -65,7 +65,7 @@ impl<T> Said<T> {
         if let Self::By(_, answer) = self { Some(answer) } else { None }
     }
 
-    /// Adds what the stream says up to an entry.
+    /// Applies a change from the entry stream, and advances the reported size past `index`.
     pub(super) fn grow(&mut self, index: u64, change: impl FnOnce(&mut T)) {
         if let Self::By(word, answer) = self {
             word.size = word.size.max(index + 1);
@@ -95,7 +95,7 @@ impl Visit {
         Word { node: self.connection().client.link().endpoint().to_owned(), size }
     }
 
-    /// Most lists do not say how far they reach. They reach at least as far as the checkpoint that the node had before.
+    /// Most list responses carry no log size. They cover at least the checkpoint that the node had before the request.
     pub(super) async fn ask<T, E: Into<anyhow::Error>>(&self, question: impl Future<Output = Result<T, E>>) -> Said<T> {
         let asked = async {
             let before = self.published().await?;

@@ -1,4 +1,4 @@
-//! The screens, by their paths.
+//! Routes each path to its screen.
 
 mod agent;
 mod approvals;

@@ -1,4 +1,4 @@
-//! The routes. Every GET only reads; forms are posted, and lead to a page.
+//! The HTTP routes. Every GET is read-only; forms are posted and redirect to a page.
 
 use std::{
     convert::Infallible,
@@ -40,12 +40,12 @@ use super::{
     visit::{Console, Slip, Visit, locked, random_id},
 };
 
-/// After this long a page is sent with what it has. The rest follows as updates, or behind a link.
+/// After this long a page is sent partly loaded. The rest follows as updates, or through a link.
 const FIRST_VIEW_AFTER: Duration = Duration::from_millis(200);
 const REST_WITHIN: Duration = Duration::from_secs(30);
 const UPDATE_EVERY: Duration = Duration::from_millis(150);
 const VIEWS_MAX: usize = 16;
-/// A node works on three answers for a reader at once, so a new page ends the unfinished ones that nobody has watched for this long.
+/// A node runs three concurrent queries per reader, so a new page cancels the unfinished views that have been unwatched for this long.
 const ABANDONED_AFTER: Duration = Duration::from_secs(2);
 const FORGOTTEN_AFTER: Duration = Duration::from_hours(1);
 const UPLOAD_BYTES_MAX: u64 = 1 << 20;
@@ -157,7 +157,7 @@ async fn file(State(site): Shared, uri: Uri) -> Response {
     }
 }
 
-/// Leads to the page that a form has earned, or back to the form with what went wrong.
+/// Redirects to the result of a form, or back to the form with the error.
 fn onward(at: &Visit, done: Result<(String, Slip)>) -> Response {
     let (address, slip) = done.unwrap_or_else(|error| {
         let problem = Problem::from(error);
@@ -184,7 +184,7 @@ async fn exported(State(site): Shared, form: Bytes) -> Response {
     }
 }
 
-/// Keeps a file for the page that sent it.
+/// Stores an uploaded file for the page that sent it.
 async fn upload(State(site): Shared, request: Request) -> Response {
     let (at, (parts, body)) = (site.visit(request.uri()), request.into_parts());
     let read = async {

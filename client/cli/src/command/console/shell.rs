@@ -1,4 +1,4 @@
-//! Commands for people to paste. In bash and zsh, each value stays one argument and never becomes an option.
+//! Shell commands to paste. In bash and zsh, each value stays one argument and never becomes an option.
 
 use std::fmt;
 

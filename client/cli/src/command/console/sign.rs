@@ -1,4 +1,4 @@
-//! The form that signs, and what it does. The key is opened for one signature, with the passphrase of that form.
+//! The signing form and its handler. The key is decrypted for one signature, with the passphrase from that form.
 
 use std::{
     fs,
@@ -33,7 +33,7 @@ use crate::{
 const FILE_LIFE: Duration = Duration::from_hours(8);
 pub(super) const ANSWER_HOLDS_MINUTES: u64 = 30;
 
-/// Opening a key takes much memory, on purpose.
+/// Serializes key decryption, which is memory-hard on purpose.
 static OPENING: Mutex<()> = Mutex::new(());
 
 fn signer(at: &Visit) -> Result<&SignerFile> {
@@ -72,7 +72,7 @@ pub(super) fn form(at: &Visit, action: Option<&Action>, beside: Markup, button: 
     }
 }
 
-/// Signs what a form carries, and submits it if that was the last signature. Returns the page that shows the result.
+/// Signs a form's command, and submits it if that was the last signature needed. Returns the page that shows the result.
 pub(super) async fn submit(at: &Visit) -> Result<(String, Slip)> {
     let command = signed(at).await.context("nothing was signed")?;
     if !command.is_signed_by_enough() {
@@ -109,7 +109,7 @@ async fn signed(at: &Visit) -> Result<CommandFile> {
     CommandFile::new(sign_command(logs.newest_origin(), action, SystemTime::now() + life, &[by])?)
 }
 
-/// Completes the command of a form with what the person typed.
+/// Completes a form's command with the user's input.
 fn action(form: &Query) -> Result<Action> {
     let command: v1::Command = decode_canonical("Command", &hex::decode(form.needed("command")?)?)?;
     let reason = form.text("reason").trim().to_owned();

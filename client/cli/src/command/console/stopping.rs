@@ -1,4 +1,4 @@
-//! Is it stopped? The answer is green only if a complete proof has the containment and no release of it.
+//! Containment state. It is shown in green only if a complete proof has the containment and no release of it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -64,7 +64,7 @@ impl Stopping {
         self.cases.iter().find(|it| it.containment_id == id)
     }
 
-    /// Returns what the node said last about a subject.
+    /// Returns the state that the node last reported for a subject.
     pub(super) fn state_of(&self, subject: &v1::Target) -> &ContainmentState {
         match self.states.get(&key(subject)) {
             Some(state) if *state != ContainmentState::Unknown => state,
@@ -77,7 +77,7 @@ impl Stopping {
         self.cases.iter().filter(|it| it.released_by_index == 0)
     }
 
-    /// Returns what to ask the node about: the page's subjects, the sessions in its entries, and what contained sessions were seen with.
+    /// Returns the targets to query: the page's subjects, the sessions in its entries, and the identities that contained sessions used.
     fn subjects(&self, at: &Visit, trail: Option<&Trail>) -> Vec<v1::Target> {
         if self.in_force().next().is_none() {
             return Vec::new();
@@ -131,8 +131,8 @@ fn key(target: &v1::Target) -> (TargetKind, String) {
 }
 
 impl<S: Screen> View<S> {
-    /// Adds entries from the stream, and asks the node again for the state of everything on the page, which any of them may have changed.
-    /// `parts` also gives the trail, if the page lists its sessions.
+    /// Applies entries from the stream and refetches the state of every subject, which any entry may have changed. `parts` also returns the
+    /// lineage, if the page lists its sessions.
     pub(super) async fn update_stopping(&self, parts: fn(&mut S) -> (&mut Said<Stopping>, Option<&Trail>), entries: &[LogEntry]) {
         let subjects = self.update(|screen| {
             let (stopping, trail) = parts(screen);
@@ -144,7 +144,7 @@ impl<S: Screen> View<S> {
         self.update(|screen| {
             parts(screen).0.grow(0, |known| match states {
                 Ok(states) => known.states.extend(subjects.iter().map(key).zip(states)),
-                // The page then says that it does not know, and asks again with the next entry.
+                // The page then shows the state as unknown, and retries on the next entry.
                 Err(_) => known.forget_states(),
             })
         });
@@ -154,7 +154,7 @@ impl<S: Screen> View<S> {
 /// Returns the entry that contains a subject, and the end of the proof that nothing released it.
 fn proven<'a>(subject: &v1::Target, trail: &'a Trail) -> Option<(u64, &'a v1::Containment, u64)> {
     let (Proof::Complete(to), (dimension, value)) = (&trail.proof, key_of(subject)?) else { return None };
-    // Only the list of a start is certain to be read whole.
+    // Only the entry list of a start key is certain to be read in full.
     trail.starts.iter().find(|it| it.dimension == dimension && it.value == value)?;
     let changes: Vec<_> = trail
         .entries
@@ -172,7 +172,7 @@ impl Said<Stopping> {
         entries.iter().for_each(|entry| self.grow(entry.index.0, |it| it.add(entry)));
     }
 
-    /// Says whether a subject is stopped. `otherwise` is the tone if it is not.
+    /// Renders a subject's containment state. `otherwise` is the tone if it is not contained.
     pub(super) fn state(&self, at: &Visit, subject: &v1::Target, trail: &Trail, otherwise: Tone) -> Markup {
         let case = |id: u64| html! { a href=(at.link("/incident", "containment", id)) { "Containment " (id) } };
         if let Some((index, change, until)) = proven(subject, trail) {

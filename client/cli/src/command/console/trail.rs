@@ -1,4 +1,4 @@
-//! The entries that keys lead to: verified page by page, then continued from the stream without a proof.
+//! The result of a lineage query: verified page by page, then extended from the stream without a proof.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,62 +21,62 @@ use crate::{
     exit::Exit,
 };
 
-/// The fields of a question have the names of the options of `proofline lineage`.
+/// The query parameters have the names of the options of `proofline lineage`.
 pub(super) const KEYS: [&str; 10] =
     ["session", "agent", "principal", "resource", "tool", "server", "system", "credential", "collector", "rule"];
 pub(super) const PURPOSE: &str = "console";
-/// What one page holds in memory.
+/// The most entries that one page holds in memory.
 const ENTRIES_MAX: usize = 50_000;
 
-/// Reads a question as the command line would.
-pub(super) fn arguments(tenant: &str, asked: &Query) -> Result<(KeyArguments, ReachArguments)> {
-    let [session, agent, principal, resource, tool, server, system, credential, collector, rule] = KEYS.map(|name| asked.all(name));
+/// Parses a lineage query as the command line would.
+pub(super) fn arguments(tenant: &str, query: &Query) -> Result<(KeyArguments, ReachArguments)> {
+    let [session, agent, principal, resource, tool, server, system, credential, collector, rule] = KEYS.map(|name| query.all(name));
     let tenant = Some(tenant.to_owned());
-    let depth = asked.number("depth")?.unwrap_or(8);
+    let depth = query.number("depth")?.unwrap_or(8);
     ensure!(depth <= DEPTH_MAX.into(), "a question follows at most {DEPTH_MAX} steps");
     let reach = ReachArguments {
-        direction: asked.choice("direction")?.unwrap_or(DirectionName::Both),
+        direction: query.choice("direction")?.unwrap_or(DirectionName::Both),
         depth: u32::try_from(depth)?,
-        kind: asked.choice("kind")?.into_iter().collect(),
-        from: asked.time("from")?.map(WindowEnd::UnixNs),
-        to: asked.time("to")?.map(WindowEnd::UnixNs),
-        purpose: asked.get("purpose").unwrap_or(PURPOSE).to_owned(),
+        kind: query.choice("kind")?.into_iter().collect(),
+        from: query.time("from")?.map(WindowEnd::UnixNs),
+        to: query.time("to")?.map(WindowEnd::UnixNs),
+        purpose: query.get("purpose").unwrap_or(PURPOSE).to_owned(),
     };
     Ok((KeyArguments { session, agent, principal, resource, tool, server, system, credential, collector, rule, tenant }, reach))
 }
 
-/// The question for everything below some keys.
+/// The query for all descendants of some keys.
 pub(super) fn below(keys: Query) -> Query {
     keys.and("direction", "down").and("depth", DEPTH_MAX)
 }
 
-pub(super) fn time_option(asked: &Query, name: &str) -> String {
-    asked.time(name).ok().flatten().map(rfc3339_of_nanoseconds).unwrap_or_default()
+pub(super) fn time_option(query: &Query, name: &str) -> String {
+    query.time(name).ok().flatten().map(rfc3339_of_nanoseconds).unwrap_or_default()
 }
 
-/// Adds a question to a command.
-pub(super) fn line(command: Line, asked: &Query) -> Line {
-    let line = command.options(&KEYS, asked).options(&["direction", "depth", "kind"], asked);
-    line.option("from", time_option(asked, "from")).option("to", time_option(asked, "to"))
+/// Adds a lineage query's options to a command.
+pub(super) fn line(command: Line, query: &Query) -> Line {
+    let line = command.options(&KEYS, query).options(&["direction", "depth", "kind"], query);
+    line.option("from", time_option(query, "from")).option("to", time_option(query, "to"))
 }
 
 #[derive(Default)]
 pub(super) enum Proof {
     #[default]
     Unfinished,
-    /// The answer has every matching entry before this index.
+    /// The result has every matching entry before this index.
     Complete(u64),
     Incomplete(u64, String),
     Failed(Problem),
 }
 
-/// What the entries say about one session.
+/// One session, as reconstructed from its entries.
 #[derive(Default)]
 pub(super) struct Run {
     pub(super) agent: String,
     pub(super) initiator: Option<v1::Principal>,
     parent: Option<String>,
-    /// The sessions that say they spawned it, each with the agent that it named.
+    /// The sessions that claim to have spawned it, each with the agent that it named.
     spawners: BTreeSet<(String, String)>,
     pub(super) credentials: BTreeSet<String>,
     /// Index and time of its last event.
@@ -85,7 +85,7 @@ pub(super) struct Run {
 }
 
 impl Run {
-    /// The sessions directly above it. As in the ledger, a spawn counts only for the agent that it names.
+    /// The direct ancestors. As in the ledger, a spawn counts only for the agent that it names.
     pub(super) fn above(&self) -> impl Iterator<Item = &String> {
         let spawners = self.spawners.iter().filter(|(_, agent)| self.last.0 == 0 || *agent == self.agent);
         self.parent.iter().chain(spawners.map(|(session, _)| session))
@@ -108,7 +108,7 @@ impl Run {
     }
 }
 
-/// How a key was reached. The greater is the worse.
+/// Event counts and the highest classification of a key. Orders by severity.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Touch {
     pub(super) classification: v1::Classification,
@@ -128,16 +128,16 @@ pub(super) struct Trail {
     /// The outcome of each intent, by session and event id.
     outcomes: BTreeMap<(String, Vec<u8>), u64>,
     unproven: BTreeSet<u64>,
-    /// Sessions whose later entries belong to the answer, as do those of sessions that begin below them.
+    /// Sessions whose later entries belong to the result, as do those of their new descendants.
     followed: BTreeSet<String>,
     question: v1::LineageQuestion,
     node: String,
 }
 
 impl<S: Screen> View<S> {
-    /// Asks a question, and shows each page once it is verified.
-    pub(super) async fn trace(&self, part: fn(&mut S) -> &mut Trail, asked: &Query) -> Result<()> {
-        let (keys, reach) = arguments(&self.tenant, asked)?;
+    /// Runs a lineage query, and shows each page once it is verified.
+    pub(super) async fn trace(&self, part: fn(&mut S) -> &mut Trail, query: &Query) -> Result<()> {
+        let (keys, reach) = arguments(&self.tenant, query)?;
         let question = question::of_keys(&keys, &reach)?;
         let starts = question.starts.iter().filter_map(EntryKey::parse).collect();
         self.update(|screen| *part(screen) = Trail { starts, question: question.clone(), ..Trail::default() });
@@ -152,7 +152,7 @@ impl<S: Screen> View<S> {
             }
             Err(error) => Proof::Failed(error.into()),
         };
-        // Without a majority no question is recorded or answered. A node still lists a session.
+        // Without a quorum no query is recorded or answered, but a node still lists a session.
         let listed = if matches!(&proof, Proof::Failed(it) if it.exit == Exit::Unreachable) { keys.session } else { Vec::new() };
         for session in listed {
             let Ok(found) = self.connection().in_short().client.session(&self.session(&session)).await else { break };
@@ -164,8 +164,8 @@ impl<S: Screen> View<S> {
     }
 }
 
-pub(super) fn body(of: &LogEntry) -> Option<&Body> {
-    of.event.as_ref()?.body.as_ref()
+pub(super) fn body(entry: &LogEntry) -> Option<&Body> {
+    entry.event.as_ref()?.body.as_ref()
 }
 
 pub(super) fn action_of(entry: &LogEntry) -> Option<v1::command::Action> {
@@ -211,11 +211,11 @@ impl Trail {
         Ok(())
     }
 
-    /// Adds the entries of a stream that belong to the answer.
+    /// Adds the streamed entries that belong to the result.
     pub(super) fn add(&mut self, at: &Visit, entries: &[LogEntry]) {
         let goes_down =
             self.question.depth > 1 && matches!(self.question.direction(), v1::LineageDirection::Down | v1::LineageDirection::Both);
-        // A node's word never adds to the stretch that a proof covers.
+        // Unverified entries are never added to the range that a proof covers.
         let from = if let Proof::Complete(to) = self.proof { to } else { 0 };
         let window = self.question.from_unix_ns..=self.question.to_unix_ns.wrapping_sub(1);
         for entry in entries.iter().filter(|it| it.index.0 >= from && window.contains(&it.committed_unix_ns)) {
@@ -304,12 +304,12 @@ impl Trail {
         found
     }
 
-    /// Says a total, and that it may grow unless the answer is proven complete.
+    /// Formats a total, marked as partial unless the result is verified complete.
     pub(super) fn total(&self, count: usize, thing: &str) -> String {
         format!("{}{}", html::count(count, thing), if matches!(self.proof, Proof::Complete(_)) { "" } else { " so far" })
     }
 
-    /// What an empty table says. Only a complete answer shows that there is nothing.
+    /// The text of an empty table. Only a complete result shows that there is nothing.
     pub(super) fn none<'a>(&self, proven: &'a str) -> &'a str {
         match self.proof {
             Proof::Complete(_) => proven,
@@ -332,7 +332,7 @@ impl Trail {
         }
     }
 
-    /// Says why the answer is not complete.
+    /// Renders the reason why the result is incomplete.
     pub(super) fn trouble(&self) -> Markup {
         html! {
             @match &self.proof {

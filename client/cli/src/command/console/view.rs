@@ -1,4 +1,4 @@
-//! The answer behind an open page. It is asked for once, and grows from the tenant's entries while a browser watches.
+//! The state behind an open page. It is loaded once, then updated from the tenant's entry stream while a browser watches.
 
 use std::{
     ops::Deref,
@@ -22,19 +22,19 @@ use super::{
 const CHECKPOINT_EVERY: Duration = Duration::from_secs(5);
 const RECONNECT_AFTER: Duration = Duration::from_secs(1);
 
-/// One kind of page, as the answer that it has gathered so far.
+/// One kind of page, as the data that it has loaded so far.
 pub(super) trait Screen: Default + Send + 'static {
     const IS_LIVE: bool = true;
 
-    /// Asks the ledger, and puts each part of the answer into the view as it comes.
+    /// Queries the ledger, and stores each response in the view as it arrives.
     fn load(view: &View<Self>) -> impl Future<Output = Result<()>> + Send;
 
-    /// Adds entries from the stream. The answer may cover the first ones already. Records of reading are never among them.
+    /// Applies entries from the stream. The loaded data may already cover the first ones. Read-audit entries are never among them.
     fn add(_view: &View<Self>, _entries: &[LogEntry]) -> impl Future<Output = Result<()>> + Send {
         async { Ok(()) }
     }
 
-    /// Updates what changes with time alone. It must not ask anything that the log records.
+    /// Updates what changes with time alone. It must not make a request that the log records.
     fn tick(_view: &View<Self>) -> impl Future<Output = ()> + Send {
         async {}
     }
@@ -42,7 +42,7 @@ pub(super) trait Screen: Default + Send + 'static {
     fn show(&self, at: &Visit) -> Page;
 }
 
-/// The side of a view that gathers the answer.
+/// The side of a view that loads its data.
 pub(super) struct View<S> {
     visit: Visit,
     screen: Arc<Mutex<S>>,
@@ -69,16 +69,16 @@ impl<S: Screen> View<S> {
         result
     }
 
-    /// Waits for one part of the answer, and shows it.
+    /// Awaits one response and stores it in the screen.
     pub(super) async fn fill<T>(&self, part: fn(&mut S) -> &mut T, answer: impl Future<Output = T>) {
         let answer = answer.await;
         self.update(|screen| *part(screen) = answer);
     }
 
     async fn run(self) {
-        // An alert may come before this node has published its entry. If this fails, each answer still says where it ends.
+        // An alert may arrive before this node has published its entry. If this fails, each response still says where it ends.
         drop(self.connection().in_short().client.all_published().await);
-        // Taken before the question, so that no entry falls between the answer and the stream.
+        // Taken before the query, so that no entry falls between the result and the stream.
         let from = self.check_checkpoint().await;
         let problem = S::load(&self).await.err().map(Problem::from);
         let from = from.filter(|_| S::IS_LIVE && problem.is_none());
@@ -107,7 +107,7 @@ impl<S: Screen> View<S> {
         drop(self.watchers.clone().wait_for(|count| (*count > 0) == is_watched).await);
     }
 
-    /// A node has few streams for each reader, so only a visible page holds one.
+    /// A node allows few streams per reader, so only a visible page holds one.
     async fn follow(&self, from: Option<u64>) {
         let Some(mut next) = from else { return };
         loop {
@@ -146,7 +146,7 @@ impl<S: Screen> View<S> {
     }
 }
 
-/// The side of a view that the server holds. Dropping it stops the work.
+/// The side of a view that the server holds. Dropping it cancels the loading task.
 pub(super) struct OpenView {
     pub(super) visit: Visit,
     pub(super) status: watch::Receiver<Status>,

@@ -1,4 +1,4 @@
-//! What every page starts from: the console, the tenant, and the fields of its address.
+//! The console's shared state, and the context of one request: tenant, path and query parameters.
 
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -28,18 +28,18 @@ pub(super) struct Console {
     slips: Mutex<VecDeque<(String, Slip)>>,
 }
 
-/// What the nodes say about the profile.
+/// The profile's roles, as the nodes report them.
 #[derive(Clone, Default)]
 pub(super) struct Roles {
     pub(super) tenants: BTreeSet<String>,
     pub(super) apply_version: u32,
 }
 
-/// What a form leaves for the next page. The address carries only its id, so a link cannot put a message on a page.
+/// Data that a form passes to the next page. The URL carries only its id, so a link cannot inject a message.
 #[derive(Clone, Default)]
 pub(super) struct Slip {
     pub(super) message: Option<(Exit, String)>,
-    /// What the person had typed, for another attempt.
+    /// The user's input, to refill the form for a retry.
     pub(super) typed: Query,
     pub(super) file: Option<Bytes>,
 }
@@ -82,7 +82,7 @@ impl Console {
         Ok(Roles { tenants, apply_version: own.apply_version })
     }
 
-    /// Keeps a slip, and returns its id.
+    /// Stores a flash, and returns its id.
     pub(super) fn keep(&self, slip: Slip) -> Result<String> {
         let (id, mut slips) = (random_id()?, locked(&self.slips));
         slips.push_front((id.clone(), slip));
@@ -91,7 +91,7 @@ impl Console {
     }
 }
 
-/// One request for one page.
+/// The context of one page request.
 #[derive(Clone)]
 pub(super) struct Visit {
     pub(super) console: Arc<Console>,
@@ -100,7 +100,7 @@ pub(super) struct Visit {
     pub(super) tenant: String,
     pub(super) roles: Roles,
     pub(super) slip: Slip,
-    /// The view that holds the answer.
+    /// The id of the view that holds the page's data.
     pub(super) view: String,
 }
 
@@ -112,7 +112,7 @@ impl Visit {
         Self { console: Arc::clone(console), path: path.to_owned(), query, tenant, roles: Roles::default(), slip, view: String::new() }
     }
 
-    /// Learns the roles, and takes their first tenant unless one is named.
+    /// Loads the roles, and selects their first tenant unless one is named.
     pub(super) async fn find_tenant(&mut self) -> Result<()> {
         let roles = self.console.roles().await;
         self.roles = roles.as_ref().cloned().unwrap_or_default();
@@ -127,7 +127,7 @@ impl Visit {
         &self.console.connection
     }
 
-    /// Fetches an entry with its proof, under a checkpoint that continues the held one.
+    /// Fetches an entry with its proof, under a checkpoint that is consistent with the stored one.
     pub(super) async fn proven(&self, index: u64) -> Result<ProvenEntry> {
         let connection = self.connection();
         let proven = connection.client.proven_entry(&connection.policy()?, proofline_verifier::EntryIndex(index)).await?;
@@ -152,7 +152,7 @@ impl Visit {
         self.address(path, &Query::of(name, value))
     }
 
-    /// Returns the address that asks the same question again.
+    /// Returns the address that reloads this page's data.
     pub(super) fn again(&self) -> String {
         self.address(
             &self.path,
@@ -160,12 +160,12 @@ impl Visit {
         )
     }
 
-    /// Returns the address of another part of the same answer.
+    /// Returns the address of another page of the same result.
     pub(super) fn part(&self, name: &str, number: usize) -> String {
         self.address(&self.path, &self.query.without(&["view", name]).and("view", &self.view).and(name, number))
     }
 
-    /// Begins a command about this tenant.
+    /// Starts a command line for this tenant.
     pub(super) fn line(&self, command: &'static str) -> Line {
         Line::new(command).option("tenant", &self.tenant)
     }

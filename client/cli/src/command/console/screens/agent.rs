@@ -1,4 +1,4 @@
-//! Agents: the list, and of one agent its owners, its stage, and what it used against what it was granted.
+//! Agents: the list, and one agent's owners, lifecycle stage and access review.
 
 use std::collections::BTreeSet;
 
@@ -77,18 +77,18 @@ impl Screen for Agent {
     }
 }
 
-fn stage(of: &v1::AgentSummary) -> Markup {
+fn stage(agent: &v1::AgentSummary) -> Markup {
     badge(
-        if matches!(of.state(), v1::AgentState::Unregistered | v1::AgentState::Suspended) { Tone::Open } else { Tone::Plain },
-        words(of.state()),
+        if matches!(agent.state(), v1::AgentState::Unregistered | v1::AgentState::Suspended) { Tone::Open } else { Tone::Plain },
+        words(agent.state()),
     )
 }
 
-fn first_seen(at: &Visit, of: &v1::AgentSummary) -> Markup {
-    if of.first_seen_unix_ns == 0 {
+fn first_seen(at: &Visit, agent: &v1::AgentSummary) -> Markup {
+    if agent.first_seen_unix_ns == 0 {
         text_or("", "never")
     } else {
-        html! { (time(of.first_seen_unix_ns)) ", entry " (at.entry(of.first_seen_index)) }
+        html! { (time(agent.first_seen_unix_ns)) ", entry " (at.entry(agent.first_seen_index)) }
     }
 }
 
@@ -120,11 +120,11 @@ fn registration(at: &Visit, agent: Option<&v1::AgentSummary>) -> Markup {
 }
 
 impl Agent {
-    fn review(&self, at: &Visit, of: &AccessReview) -> Markup {
+    fn review(&self, at: &Visit, review: &AccessReview) -> Markup {
         let mut all = Vec::new();
         let kinds = [
-            ("tool", &of.tools, &of.tools_not_granted, &of.tools_not_used),
-            ("resource", &of.resources, &of.resources_not_granted, &of.resources_not_used),
+            ("tool", &review.tools, &review.tools_not_granted, &review.tools_not_used),
+            ("resource", &review.resources, &review.resources_not_granted, &review.resources_not_used),
         ];
         for (kind, used, not_granted, not_used) in kinds {
             let beyond: BTreeSet<_> = not_granted.iter().collect();
@@ -136,7 +136,7 @@ impl Agent {
                     .map(|(name, it)| (kind, name, Some(it), Tone::Plain, "used and granted")),
             );
         }
-        all.extend(of.credentials_not_used.iter().map(|id| ("credential", id, None, Tone::Open, self.trail.none("issued, not used"))));
+        all.extend(review.credentials_not_used.iter().map(|id| ("credential", id, None, Tone::Open, self.trail.none("issued, not used"))));
         let (shown, links) = at.pages("page", all.len());
         let rows = html! {
             @for (kind, name, used, tone, finding) in all.get(shown).unwrap_or_default() {
@@ -152,8 +152,8 @@ impl Agent {
         html! {
             p {
                 @match at.query.time("from") { Ok(Some(from)) => { "Since " (time(from)) ". " } _ => "Since the ledger began. " }
-                "Purposes in that time: " (text_or(&of.purposes.iter().map(purpose).collect::<Vec<_>>().join(", "), "none named, so nothing is granted")) ". "
-                @if of.any_tool { "They grant any tool. " } @if of.any_resource { "They grant any resource. " } (self.purposes.basis())
+                "Purposes in that time: " (text_or(&review.purposes.iter().map(purpose).collect::<Vec<_>>().join(", "), "none named, so nothing is granted")) ". "
+                @if review.any_tool { "They grant any tool. " } @if review.any_resource { "They grant any resource. " } (self.purposes.basis())
             }
             (links) (table(&["Name", "Finding", "Allowed calls", "Last use"], self.trail.none("No allowed call of this agent is in that time."), rows))
         }

@@ -1,4 +1,4 @@
-//! Approvals: the calls that wait, and one of them with the form that answers it.
+//! Approvals: the pending requests, and one request with the form that approves or denies it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,7 +29,7 @@ use crate::command::{
 
 const EARLIER_SHOWN: usize = 10;
 
-/// Requests by their intents. One that is answered meanwhile keeps its row.
+/// Approval requests by intent index. A request that is resolved while the page is open keeps its row.
 #[derive(Default)]
 pub(super) struct Waiting(BTreeMap<u64, v1::Approval>);
 
@@ -45,7 +45,7 @@ impl Waiting {
         ))
     }
 
-    /// Looks up the requests that new entries begin or may end. Only the ledger knows whether an intent repeats an earlier request.
+    /// Refetches the requests that new entries open or may resolve. Only the ledger knows whether an intent repeats an earlier request.
     pub(super) async fn add<S: Screen>(view: &View<S>, part: fn(&mut S) -> &mut Said<Self>, entries: &[LogEntry]) -> Result<()> {
         let touched = view.update(|screen| part(screen).get().map(|it| it.touched(entries))).unwrap_or_default();
         let mut found = Vec::new();
@@ -106,16 +106,16 @@ impl Screen for Approvals {
             return Ok(());
         };
         let one = async {
-            let asked = approval::asked_in(intent, &view.tenant, true, view.connection()).await?;
-            asked
+            let request = approval::asked_in(intent, &view.tenant, true, view.connection()).await?;
+            request
                 .map(|it| Waiting([(intent, it)].into()))
                 .with_context(|| format!("the node lists no request for entry {intent} of this tenant"))
         };
         view.fill(|it| &mut it.waiting, view.ask(one)).await;
-        let Some(asked) = view.read(|it| it.waiting.get()?.0.get(&intent).cloned()) else { return Ok(()) };
-        let (call, words) = (Call::read(&asked, view.connection()).await?, RuleWords::in_force(view.connection()).await);
-        let session = asked.session_id.clone();
-        view.update(|it| (it.chosen, it.words) = (Some((asked, call)), words));
+        let Some(request) = view.read(|it| it.waiting.get()?.0.get(&intent).cloned()) else { return Ok(()) };
+        let (call, words) = (Call::read(&request, view.connection()).await?, RuleWords::in_force(view.connection()).await);
+        let session = request.session_id.clone();
+        view.update(|it| (it.chosen, it.words) = (Some((request, call)), words));
         view.fill(|it| &mut it.stopping, view.ask(Stopping::ask(view, &[view.target(TargetKind::Session, &session)], false))).await;
         if session.is_empty() {
             return Ok(());
@@ -130,34 +130,34 @@ impl Screen for Approvals {
     }
 
     fn show(&self, at: &Visit) -> Page {
-        let Some((asked, call)) = &self.chosen else {
+        let Some((request, call)) = &self.chosen else {
             let body = self.waiting.panel("Calls that wait", |it| it.in_short(at));
             return Page { title: "Approvals".to_owned(), body, lines: vec![at.line("approval list")] };
         };
-        let now = self.waiting.get().and_then(|it| it.0.get(&asked.intent_index)).unwrap_or(asked);
+        let now = self.waiting.get().and_then(|it| it.0.get(&request.intent_index)).unwrap_or(request);
         let answer = if waits(now) {
-            form(at, asked, call)
+            form(at, request, call)
         } else {
             note(Tone::Plain, format!("This call no longer waits: {}.", approval::state(now)))
         };
         let body = html! {
-            p.lead { (at.name(Dimension::Agent, &asked.agent_id)) " asks to call " strong { (text(&call.tool)) } " for " (at.person(asked.requester.as_ref())) "." }
-            div.columns { (self.waiting.panel("The exact call", |_| self.call(at, asked, call))) (panel("Your answer", html! {}, answer)) }
-            @if !asked.session_id.is_empty() { (self.session(at, &asked.session_id)) }
+            p.lead { (at.name(Dimension::Agent, &request.agent_id)) " asks to call " strong { (text(&call.tool)) } " for " (at.person(request.requester.as_ref())) "." }
+            div.columns { (self.waiting.panel("The exact call", |_| self.call(at, request, call))) (panel("Your answer", html! {}, answer)) }
+            @if !request.session_id.is_empty() { (self.session(at, &request.session_id)) }
         };
-        let line = |command| at.line(command).operand(asked.intent_index);
+        let line = |command| at.line(command).operand(request.intent_index);
         let lines = vec![
             line("approval show"),
             line("approval grant").option("reason", "REASON"),
             line("approval deny").option("reason", "REASON"),
         ];
-        Page { title: format!("Approval of entry {}", asked.intent_index), body, lines }
+        Page { title: format!("Approval of entry {}", request.intent_index), body, lines }
     }
 }
 
 impl Approvals {
-    fn call(&self, at: &Visit, asked: &v1::Approval, call: &Call) -> Markup {
-        let intent = asked.intent.clone().unwrap_or_default();
+    fn call(&self, at: &Visit, request: &v1::Approval, call: &Call) -> Markup {
+        let intent = request.intent.clone().unwrap_or_default();
         html! {
             dl {
                 dt { "Tool" } dd { (text(&call.tool)) " " span.muted { "(" (html::words(intent.verb())) ")" } }
@@ -171,12 +171,12 @@ impl Approvals {
                 @if intent.egress != 0 { dt { "Egress" } dd { (html::words(intent.egress())) } }
                 @if !intent.declared_purpose.is_empty() { dt { "Purpose" } dd { (text(&intent.declared_purpose)) } }
                 @if intent.amount_minor > 0 { dt { "Amount" } dd { (html::count(intent.amount_minor, "minor unit")) } }
-                @for rule in &asked.rules { dt { "Rule" } dd { (at.name(Dimension::Rule, rule)) " " (text(self.words.of(rule))) } }
-                dt { "Asked" } dd { (time(asked.asked_unix_ns)) ", in entry " (at.entry(asked.intent_index)) }
+                @for rule in &request.rules { dt { "Rule" } dd { (at.name(Dimension::Rule, rule)) " " (text(self.words.of(rule))) } }
+                dt { "Asked" } dd { (time(request.asked_unix_ns)) ", in entry " (at.entry(request.intent_index)) }
                 dt { "Digest" }
                 dd {
-                    code { (hex::encode(&asked.action_digest)) }
-                    @if asked.intent.is_some() { div.muted { "You sign this digest. The console computed it again from the call." } }
+                    code { (hex::encode(&request.action_digest)) }
+                    @if request.intent.is_some() { div.muted { "You sign this digest. The console computed it again from the call." } }
                 }
             }
             details {
@@ -199,14 +199,14 @@ impl Approvals {
     }
 }
 
-/// Indents JSON, unless parsing would change it: a name that comes twice, or a number that is rounded.
+/// Pretty-prints JSON, unless parsing would change it (a duplicate key, or a rounded number).
 fn laid_out(exact: &str) -> String {
     let json = serde_json::from_str::<serde_json::Value>(exact).ok().filter(|json| format!("{json}") == exact);
     json.map_or_else(|| exact.to_owned(), |json| format!("{json:#}"))
 }
 
-fn form(at: &Visit, asked: &v1::Approval, call: &Call) -> Markup {
-    let v1::Approval { tenant_id, session_id, intent_index, action_digest, .. } = asked.clone();
+fn form(at: &Visit, request: &v1::Approval, call: &Call) -> Markup {
+    let v1::Approval { tenant_id, session_id, intent_index, action_digest, .. } = request.clone();
     let action = Action::ResolveApproval(v1::ResolveApproval { tenant_id, session_id, intent_index, action_digest, ..Default::default() });
     let beside = html! {
         fieldset {

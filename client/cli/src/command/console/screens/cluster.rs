@@ -1,4 +1,4 @@
-//! Cluster: nodes, checkpoints, witnesses, outlets and quotas. A role for one tenant sees all but the nodes' own status.
+//! Cluster: nodes, checkpoints, witnesses, outlets and quotas. A role for one tenant sees everything except node status.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,7 @@ use crate::command::console::{
 };
 use crate::command::{approval::now_ns, collector::collectors, outlet, status};
 
-/// A collector, with its entries in the hour that its quota counts.
+/// A collector, with its entry count in the current quota hour.
 pub(super) struct Heard {
     pub(super) registration: v1::RegisterCollector,
     pub(super) count: v1::KeyCount,
@@ -147,11 +147,11 @@ impl Cluster {
     }
 }
 
-fn nodes(of: &v1::ClusterStatusResponse, now_s: u64) -> Markup {
-    let rows = html! { @for node in &of.nodes { tr { @for cell in status::row(node) { td { (text(&cell)) } } } } };
+fn nodes(cluster: &v1::ClusterStatusResponse, now_s: u64) -> Markup {
+    let rows = html! { @for node in &cluster.nodes { tr { @for cell in status::row(node) { td { (text(&cell)) } } } } };
     html! {
-        @for trouble in status::troubles(of, now_s) { (note(Tone::Bad, text(&trouble))) }
-        p { (of.failure_tolerance) " of " (html::count(of.nodes.len(), "node")) " may still fail. Term " (of.term) ", apply version " (text(&status::version(of))) "." }
+        @for trouble in status::troubles(cluster, now_s) { (note(Tone::Bad, text(&trouble))) }
+        p { (cluster.failure_tolerance) " of " (html::count(cluster.nodes.len(), "node")) " may still fail. Term " (cluster.term) ", apply version " (text(&status::version(cluster))) "." }
         (table(&["Node", "Role", "Address", "Entries", "Checkpoint", "Raft log", "Clock", "Version", "Error"], "", rows))
     }
 }

@@ -1,4 +1,4 @@
-//! The preview of a command: what it hits, what each outlet will be told, and the form that signs it.
+//! The preview of a command: affected sessions, outlet messages, and the form that signs it.
 
 use anyhow::{Result, bail};
 use maud::{Markup, html};
@@ -25,7 +25,7 @@ pub(super) struct Decide {
     preview: Preview,
 }
 
-/// What a command would do to the ledger as it is now.
+/// The effect that a command would have on the current ledger state.
 #[derive(Default)]
 pub(super) struct Preview {
     stopping: Said<Stopping>,
@@ -175,7 +175,7 @@ impl Preview {
         Some(v1::Containment { change: change.into(), action, targets, ..Default::default() })
     }
 
-    /// Says why there is no form yet, or none at all. A long list of sessions never delays a containment.
+    /// Returns the reason why the form cannot be shown, yet or at all. Loading a long list of sessions never delays a containment.
     pub(super) fn blocks(&self, action: &Action) -> Option<Markup> {
         match action {
             Action::Contain(_) | Action::Release(_) if matches!(self.outlets, Said::Waiting) => {
@@ -249,7 +249,7 @@ impl Preview {
     }
 }
 
-/// The key that leads to exactly the sessions of a target.
+/// The lineage key that leads to exactly the sessions of a target.
 fn traced_key(target: &v1::Target) -> Option<(Dimension, &str)> {
     key_of(target).filter(|_| matches!(target.kind(), TargetKind::Session | TargetKind::Agent | TargetKind::Credential))
 }

@@ -101,20 +101,20 @@ impl Entry {
     }
 }
 
-fn proof(of: &ProvenEntry) -> Markup {
+fn proof(proven: &ProvenEntry) -> Markup {
     html! {
         dl {
-            dt { "Leaf hash" } dd { code { (LogHash::leaf(&of.exact)) } }
-            dt { "Tree" } dd { (entries_in_words(of.checkpoint.size)) }
-            dt { "Root" } dd { code { (of.checkpoint.root) } }
-            dt { "Cosigned by" } dd { (text_or(&cosigners(&of.checkpoint), "nobody; your policy accepts that")) }
+            dt { "Leaf hash" } dd { code { (LogHash::leaf(&proven.exact)) } }
+            dt { "Tree" } dd { (entries_in_words(proven.checkpoint.size)) }
+            dt { "Root" } dd { code { (proven.checkpoint.root) } }
+            dt { "Cosigned by" } dd { (text_or(&cosigners(&proven.checkpoint), "nobody; your policy accepts that")) }
         }
-        details { summary { "The signed checkpoint" } pre { (escape_json(&String::from_utf8_lossy(&of.note))) } }
-        details { summary { "The entry's " (html::count(of.exact.len(), "byte")) } pre { (hex::encode(&of.exact)) } }
+        details { summary { "The signed checkpoint" } pre { (escape_json(&String::from_utf8_lossy(&proven.note))) } }
+        details { summary { "The entry's " (html::count(proven.exact.len(), "byte")) } pre { (hex::encode(&proven.exact)) } }
     }
 }
 
-/// Lists each value under its path.
+/// Flattens JSON into pairs of path and value.
 fn flatten(path: &str, json: &serde_json::Value, fields: &mut Vec<(String, String)>) {
     use serde_json::Value;
     match json {

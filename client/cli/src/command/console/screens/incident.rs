@@ -1,4 +1,4 @@
-//! Incident: what is going on, whether it is stopped, how far it got, and the buttons that stop it.
+//! Incident: the triggering event, containment state, blast radius, and the buttons that contain it.
 
 mod effect;
 
@@ -32,9 +32,9 @@ const EFFECTS_MAX: usize = 3;
 
 #[derive(Default)]
 pub(super) struct Incident {
-    /// What the page is about: the session of an event, or what containments were asked to stop.
+    /// The subjects of the page: the session of an event, or the targets of containments.
     subjects: Vec<v1::Target>,
-    /// The entry that the link names, or that caused the containment. It is proven.
+    /// The verified entry that the link names, or that caused the containment.
     cause: Option<LogEntry>,
     incidents: Said<Vec<v1::IncidentSummary>>,
     stopping: Said<Stopping>,
@@ -116,17 +116,17 @@ impl Screen for Incident {
     }
 }
 
-/// Only the node works out the deadlines and links of an incident, so such an entry calls for its list.
+/// Returns whether the incident list must be refetched: only the node computes an incident's deadlines and links.
 pub(super) fn changes_incident(entry: &LogEntry) -> bool {
     matches!(action_of(entry), Some(Action::OpenIncident(_) | Action::AdvanceIncident(_) | Action::Contain(_)))
 }
 
-/// Finds out what the address is about.
+/// Resolves the page's URL to its subjects and causing entry.
 async fn subjects(view: &View<Incident>, known: &Stopping) -> Result<(Vec<v1::Target>, Option<LogEntry>)> {
     let cases: Vec<&v1::ContainmentSummary> = if let Some(index) = view.query.number("entry")? {
         let entry = match view.proven(index).await {
             Ok(proven) => proven.entry,
-            // A role for one tenant cannot read the entry of a kill switch for all. It follows its command.
+            // A role for one tenant cannot read the entry of a kill switch for all tenants. That entry directly follows its command.
             Err(error) => {
                 let mut of_all = known.cases.iter().filter(|it| it.targets.iter().any(|target| target.tenant_id == "*"));
                 return Ok((
@@ -159,7 +159,7 @@ async fn subjects(view: &View<Incident>, known: &Stopping) -> Result<(Vec<v1::Ta
             subjects.push(target.clone());
         }
     }
-    // The page can do without its cause, which may be in a log that nobody serves.
+    // The cause is optional: it may be in a log that no node serves.
     let cause = if let Some(first) = cases.first() { view.proven(first.cause_index).await.ok().map(|it| it.entry) } else { None };
     Ok((subjects, cause))
 }
@@ -176,7 +176,7 @@ fn actor(at: &Visit, entry: &LogEntry) -> Result<v1::Target> {
         .context("the event names no session and no agent")
 }
 
-/// Continues the record of each containment from where it ends.
+/// Fetches the new entries that followed each containment.
 async fn effects(view: &View<Incident>) {
     let ids: Vec<u64> = view.read(|it| it.cases().iter().rev().take(EFFECTS_MAX).map(|case| case.containment_id).collect());
     for id in ids {
@@ -190,7 +190,7 @@ impl Incident {
     fn question(&self) -> Option<Query> {
         let keys: BTreeSet<_> = self.subjects.iter().filter_map(key_of).collect();
         let asked = keys.iter().fold(Query::default(), |asked, (dimension, value)| asked.and(dimension_name(*dimension), value));
-        // Nothing hangs below a server: the sessions that used it are found upwards.
+        // A server has no descendants: the sessions that used it are found upwards.
         (!keys.is_empty()).then(|| if asked.get("server").is_some() { asked } else { trail::below(asked) })
     }
 
@@ -198,7 +198,7 @@ impl Incident {
         let Some(known) = self.stopping.get() else { return Vec::new() };
         let covering =
             self.subjects.iter().flat_map(|it| known.state_of(it).covering()).map(|it| it.containment_id).collect::<BTreeSet<_>>();
-        // Those that name a subject stay on the page after their release.
+        // Containments that name a subject stay on the page after their release.
         let matters = |case: &&v1::ContainmentSummary| {
             covering.contains(&case.containment_id) || case.targets.iter().any(|it| self.subjects.contains(it))
         };
@@ -213,12 +213,12 @@ impl Incident {
         })
     }
 
-    /// The event that began it: the cause, or else the first with the gravest finding in the day before the cause or the last event.
+    /// The triggering event: the cause, or else the first event with the most severe finding in the day before the cause or the last event.
     fn alarm(&self) -> Option<&LogEntry> {
         let proven = self.trail.entries.values().filter(|it| it.event.is_some() && self.trail.is_proven(it.index.0));
         let end = self.cause.as_ref().or_else(|| proven.clone().next_back())?.committed_unix_ns;
         let recent = proven.filter(|it| (end.saturating_sub(24 * HOUR_NS)..=end).contains(&it.committed_unix_ns));
-        // Any event of a session says who acts in it. An agent or a credential serves many.
+        // Any event of a session identifies its actor. An agent or a credential serves many.
         let is_of_sessions = self.subjects.iter().all(|it| it.kind() == TargetKind::Session);
         let telling = recent.filter(|it| is_of_sessions || finding(it).is_some_and(|found| found.kind() != v1::FindingKind::BuiltIn));
         self.cause
@@ -268,7 +268,7 @@ impl Incident {
         }
     }
 
-    /// Names what a contained session was seen with, and what still works in other sessions.
+    /// Lists the credentials and instances that a contained session used and that still work in other sessions.
     fn left_out(&self, at: &Visit) -> Markup {
         let is_free = |target: &v1::Target| self.stopping.get().is_some_and(|known| known.state_of(target).main().is_none());
         html! {
@@ -331,8 +331,8 @@ impl Incident {
     }
 }
 
-/// The gravest finding, apart from those that only say that a containment was in force.
-fn finding(of: &LogEntry) -> Option<&v1::Finding> {
-    let own = of.decision.as_ref()?.findings.iter().filter(|it| it.kind() != v1::FindingKind::BuiltIn || it.containment_id == 0);
+/// The most severe finding, ignoring those that only report a containment in force.
+fn finding(entry: &LogEntry) -> Option<&v1::Finding> {
+    let own = entry.decision.as_ref()?.findings.iter().filter(|it| it.kind() != v1::FindingKind::BuiltIn || it.containment_id == 0);
     own.min_by_key(|it| Reverse(it.severity))
 }

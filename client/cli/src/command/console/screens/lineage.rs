@@ -1,4 +1,4 @@
-//! Lineage: what keys lead to, as a graph and as tables.
+//! Lineage: the result of a lineage query, as a graph and as tables.
 
 mod graph;
 

@@ -1,4 +1,4 @@
-//! Now: what needs somebody. The panels have a fixed height and grow at their ends, so a new row moves no other.
+//! Now: what needs attention. The panels have a fixed height and append rows, so a new row moves no other.
 
 mod unasked;
 
@@ -112,10 +112,10 @@ fn open_incidents(at: &Visit, incidents: &[v1::IncidentSummary]) -> Markup {
     table(&["Incident", "Severity", "Next stage"], "The node lists no open incident.", rows)
 }
 
-fn containments(at: &Visit, of: &Stopping) -> Markup {
-    let (shown, links) = at.pages("page", of.cases.len());
+fn containments(at: &Visit, index: &Stopping) -> Markup {
+    let (shown, links) = at.pages("page", index.cases.len());
     let rows = html! {
-        @for it in of.cases.get(shown).unwrap_or_default() {
+        @for it in index.cases.get(shown).unwrap_or_default() {
             tr data-key=(it.containment_id) {
                 td.tight { a href=(at.link("/incident", "containment", it.containment_id)) { "No. " (it.containment_id) } }
                 td { @if let Some(target) = it.targets.first() { (at.named_target(target)) } }

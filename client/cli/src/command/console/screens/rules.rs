@@ -1,4 +1,4 @@
-//! Rules: those in force, what each did lately, and the result of a simulation.
+//! Rules: the active rules, their recent findings, and the result of a simulation.
 
 use std::cmp::Reverse;
 
@@ -25,12 +25,12 @@ use crate::command::{
     },
 };
 
-/// The rules in force, each with its findings in this tenant.
+/// The active rules, each with its finding count in this tenant.
 pub(super) struct InForce {
     set: Option<v1::RuleSetSummary>,
     text: String,
     rules: Vec<(Rule, v1::KeyCount)>,
-    /// Places of the rules that found something lately: the gravest first, then in the order in which the stream brought them.
+    /// Positions of the rules with recent findings: the most severe first, then in stream order.
     lately: Vec<usize>,
     since_unix_ns: u64,
 }
@@ -54,7 +54,7 @@ impl InForce {
         Ok(Self { set: found.rule_set, text: found.rules, rules: rules.into_iter().zip(counts).collect(), lately, since_unix_ns })
     }
 
-    /// Counts new findings. An activation belongs to no tenant: the first decision under other rules shows it.
+    /// Counts new findings. An activation belongs to no tenant, so it is detected by the first decision under another rule set.
     pub(super) async fn follow<S: Screen>(view: &View<S>, part: fn(&mut S) -> &mut Said<Self>, entries: &[LogEntry]) {
         let known = view.update(|screen| part(screen).get()?.set.clone()).unwrap_or_default();
         let decided = || entries.iter().filter(|it| it.decision.is_some() && it.index.0 > known.activated_index);
@@ -163,9 +163,9 @@ async fn simulation(at: &Visit, file: &[u8]) -> Result<Form> {
     Ok(simulate(&set, 0, None, at.connection()).await?.form)
 }
 
-fn in_force(at: &Visit, of: &InForce) -> Markup {
+fn in_force(at: &Visit, active: &InForce) -> Markup {
     let rows = html! {
-        @for (rule, count) in &of.rules {
+        @for (rule, count) in &active.rules {
             tr data-key=(rule.id) {
                 td { (at.name(Dimension::Rule, &rule.id)) div.muted { (text(&rule.description)) } }
                 td { (html::severity(rule.severity)) }
@@ -175,15 +175,15 @@ fn in_force(at: &Visit, of: &InForce) -> Markup {
         }
     };
     html! {
-        @if let Some(set) = &of.set {
+        @if let Some(set) = &active.set {
             dl {
                 dt { "Since" } dd { (time(set.activated_unix_ns)) ", entry " (set.activated_index) }
                 dt { "Activated by" } dd { (text_or(&set.activated_by.join(" and "), "operators whom an earlier log names")) }
                 dt { "Digest" } dd { code { (hex::encode(&set.digest)) } }
             }
         }
-        (table(&["Rule", "Severity", "When it matches", &of.since(), "Newest finding"], "The node lists no rules in force.", rows))
-        @if !of.rules.is_empty() { details { summary { "The Cedar text" } pre { (escape_json(&of.text.replace("\r\n", "\n"))) } } }
+        (table(&["Rule", "Severity", "When it matches", &active.since(), "Newest finding"], "The node lists no rules in force.", rows))
+        @if !active.rules.is_empty() { details { summary { "The Cedar text" } pre { (escape_json(&active.text.replace("\r\n", "\n"))) } } }
     }
 }
 

@@ -1,4 +1,4 @@
-//! The search box: tries a text as every kind of id. It finds exact keys only, so it never says that there is nothing.
+//! Search: tries a text as every kind of id. It finds exact keys only, so it never claims that nothing exists.
 
 use std::collections::BTreeSet;
 
@@ -29,7 +29,7 @@ const KINDS: [Dimension; 9] = [
     Dimension::Credential,
     Dimension::Rule,
 ];
-/// The ledger has no list of issuers. They are taken from this many sessions by id, and from the newest ones.
+/// The ledger has no list of issuers. They are sampled from this many sessions by id, and from the newest ones.
 const SESSIONS_SAMPLED: usize = 1_000;
 const NEWEST_SAMPLED: usize = 20;
 const ISSUERS_MAX: usize = 8;
@@ -107,7 +107,7 @@ impl Found {
         self.tried.iter().filter(|(_, count)| count.entries > 0)
     }
 
-    /// Asks about the keys that have entries, or about all if none has.
+    /// The lineage query for the keys that have entries, or for all keys if none has.
     fn question(&self) -> Query {
         let keys: Vec<_> = self.tried.iter().filter(|(key, _)| key.dimension() != Dimension::ParentSession).collect();
         let is_missed = keys.iter().all(|(_, count)| count.entries == 0);

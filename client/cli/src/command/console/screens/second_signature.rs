@@ -1,4 +1,4 @@
-//! A command file: the first person downloads it here, and the second reads, signs and submits it.
+//! A command file: the first signer downloads it here, and the second reads, signs and submits it.
 
 use anyhow::Result;
 use maud::{Markup, html};
@@ -63,7 +63,7 @@ impl Screen for SecondSignature {
     }
 }
 
-/// A preview looks at the tenant of the page, so it fits no command for another one.
+/// A preview covers the page's tenant, so it is not shown for another tenant's command.
 fn is_of_tenant(at: &Visit, action: &v1::command::Action) -> bool {
     !matches!(owner_of(action), Owner::Tenant(tenant) if tenant != at.tenant)
 }

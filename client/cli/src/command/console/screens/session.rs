@@ -1,4 +1,4 @@
-//! Session: its timeline with verdicts, outcomes and gaps, and the sessions below it.
+//! Session: its timeline with verdicts, outcomes and gaps, and its sub-agent sessions.
 
 use std::collections::BTreeSet;
 
@@ -25,7 +25,7 @@ use crate::command::{approval::now_ns, sealed};
 #[derive(Default)]
 pub(super) struct Session {
     stopping: Said<Stopping>,
-    /// What came for it after its seal.
+    /// The events that were rejected after the seal.
     rejected: Option<String>,
     trail: Trail,
 }
@@ -105,7 +105,7 @@ impl Session {
         let entries: Vec<_> = own.iter().copied().filter(|it| !beside.contains(&it.index) || has_rule(it)).collect();
         let mut watched = Watched::default();
         own.iter().for_each(|entry| watched.add(entry));
-        // Before the last page, a connector only seems to have fallen silent.
+        // Until the last page is read, an apparent silence of a connector is not a gap.
         if matches!(self.trail.proof, Proof::Complete(_)) {
             watched.read_at(now_ns());
         }

@@ -1,4 +1,4 @@
-//! Sessions: a filter, the newest that match it, and the export of those.
+//! Sessions: a filter, the newest matching sessions, and their export.
 
 use std::collections::BTreeSet;
 
@@ -24,7 +24,7 @@ use crate::{
     command::{session::newest::Cursor, session_state::ContainmentState},
 };
 
-/// Fewer than the keys that one question may start from, so that a page can be exported.
+/// Below the limit on a query's start keys, so that a page can be exported.
 const ROWS: usize = 50;
 const VERDICTS: [(&str, &str); 5] = [
     ("", "any"),
@@ -41,7 +41,7 @@ pub(super) struct Sessions {
     next: Option<Cursor>,
     is_finished: bool,
     stopping: Said<Stopping>,
-    /// How many events came since the list, and the newest.
+    /// The number of events since the list was loaded, and the newest of them.
     news: Option<(u64, LogEntry)>,
 }
 
@@ -138,31 +138,31 @@ impl Sessions {
         }
     }
 
-    fn row(&self, at: &Visit, it: &v1::SessionOverview, session: &v1::SessionSummary) -> Markup {
+    fn row(&self, at: &Visit, overview: &v1::SessionOverview, session: &v1::SessionSummary) -> Markup {
         let state = self.stopping.get().map(|known| known.state_of(&at.target(TargetKind::Session, &session.session_id)));
-        let some = if it.partial { "at least " } else { "" };
+        let some = if overview.partial { "at least " } else { "" };
         html! {
             tr {
                 td { (at.name(Dimension::Session, &session.session_id)) }
-                td { (time(it.first_unix_ns)) }
+                td { (time(overview.first_unix_ns)) }
                 td { (at.name(Dimension::Agent, &session.agent_id)) " for " (at.person(session.initiator.as_ref())) }
-                td { (text_or(&it.purpose, "not declared")) }
+                td { (text_or(&overview.purpose, "not declared")) }
                 td {
                     @if matches!(state, Some(ContainmentState::Contained(_) | ContainmentState::TooWide)) { (badge(Tone::Bad, "contained")) }
-                    @else if it.outcome == 0 { span.muted { "no end recorded" } } @else { (words(it.outcome())) }
+                    @else if overview.outcome == 0 { span.muted { "no end recorded" } } @else { (words(overview.outcome())) }
                     @if state.is_none_or(|state| *state == ContainmentState::Unknown) { " " span.muted { "containment unknown" } }
-                    @if it.refused > 0 { " " (badge(Tone::Open, format!("{some}{} not allowed", it.refused))) }
+                    @if overview.refused > 0 { " " (badge(Tone::Open, format!("{some}{} not allowed", overview.refused))) }
                 }
                 td {
                     @let log = proofline_proto::logs::log_of(session.last_index);
                     @if log < at.connection().client.newest_log() { "Until the end of log " (log) ": " }
                     (html::count(session.entries, "entry")) @if session.sealed { ", sealed" } @else { ", not sealed" }
                     div.muted {
-                        @if it.unresolved > 0 { (some) (html::count(it.unresolved, "outcome")) " missing" }
-                        @else if it.partial { "read in part" } @else { "no outcome missing" }
+                        @if overview.unresolved > 0 { (some) (html::count(overview.unresolved, "outcome")) " missing" }
+                        @else if overview.partial { "read in part" } @else { "no outcome missing" }
                     }
                 }
-                td { (it.vantages().map(|from| words(from).replace(" observed", "")).collect::<Vec<_>>().join(", ")) }
+                td { (overview.vantages().map(|from| words(from).replace(" observed", "")).collect::<Vec<_>>().join(", ")) }
             }
         }
     }

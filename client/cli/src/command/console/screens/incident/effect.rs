@@ -1,4 +1,4 @@
-//! What followed a containment: the answer of each receiver, and beside it what was carried out all the same.
+//! The effect of a containment: each outlet's delivery result, and the actions that ran despite the block.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +27,7 @@ pub(super) struct Effect {
     denied: u64,
     allowed: u64,
     rejected: u64,
-    /// By the entry that denied it, with the outcome that says so.
+    /// Denied actions that ran anyway, by intent index, with the index of the outcome that reports it.
     carried_out: BTreeMap<u64, (u64, v1::DeniedAction)>,
     /// The newest result of each message, with the time since the containment.
     deliveries: BTreeMap<(u64, u32, String), (v1::OutletDelivery, u64)>,
@@ -134,13 +134,13 @@ impl Effect {
     }
 }
 
-fn answer(of: &v1::OutletDelivery, after_ns: u64) -> Markup {
+fn answer(delivery: &v1::OutletDelivery, after_ns: u64) -> Markup {
     html! {
-        @match of.result() {
+        @match delivery.result() {
             v1::DeliveryResult::Delivered => (badge(Tone::Plain, "acknowledged")),
             v1::DeliveryResult::DeadLetter => (badge(Tone::Bad, "failed, given up")),
             other => (badge(Tone::Bad, format!("failing: {}", words(other)))),
         }
-        @if of.http_status != 0 { " HTTP " (of.http_status) } " " (text(&of.error)) " after " (delay(after_ns))
+        @if delivery.http_status != 0 { " HTTP " (delivery.http_status) } " " (text(&delivery.error)) " after " (delay(after_ns))
     }
 }

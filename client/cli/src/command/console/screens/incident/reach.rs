@@ -1,4 +1,4 @@
-//! How far an incident got, as counts by kind. The worst come first, and each kind opens.
+//! The blast radius of an incident, as expandable counts by kind, most sensitive first.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -27,7 +27,7 @@ pub(super) fn reach(at: &Visit, trail: &Trail) -> Markup {
 
 fn of_kind(at: &Visit, trail: &Trail, kind: Dimension, reached: &BTreeMap<String, trail::Touch>) -> Markup {
     let mut worst_first: Vec<_> = reached.iter().collect();
-    // Not by count: rows would change places while events come.
+    // Not by count: rows would reorder as events arrive.
     worst_first.sort_by_key(|(_, it)| Reverse((it.classification, it.allowed > 0)));
     let rows = html! {
         @for (name, it) in worst_first.iter().take(NAMES_SHOWN) {

@@ -1,4 +1,4 @@
-//! The graph of an answer in three columns: who, in which sessions, touched what. The same answer always gives the same picture.
+//! The lineage graph in three columns: actors, sessions and targets. The layout is deterministic.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,15 +24,15 @@ struct Shape<'a> {
     y: usize,
 }
 
-fn column(of: Dimension) -> usize {
-    match of {
+fn column(dimension: Dimension) -> usize {
+    match dimension {
         Dimension::Session | Dimension::ParentSession => 1,
         Dimension::Resource | Dimension::Tool | Dimension::Server | Dimension::System => 2,
         _ => 0,
     }
 }
 
-/// Keys keep the order in which the answer reached them, so the starts come first.
+/// Keys keep the order in which the query reached them, so the start keys come first.
 fn lay_out(trail: &Trail) -> Vec<Shape<'_>> {
     let (mut kinds, mut seen) = (BTreeMap::<_, Vec<_>>::new(), BTreeSet::new());
     for key in trail.nodes.iter().map(|it| &it.key).filter(|key| seen.insert(*key)) {
@@ -70,20 +70,20 @@ pub(super) fn draw(at: &Visit, trail: &Trail) -> Markup {
     }
 }
 
-fn shape(at: &Visit, it: &Shape<'_>, first: &EntryKey, is_start: bool) -> Markup {
+fn shape(at: &Visit, shape: &Shape<'_>, first: &EntryKey, is_start: bool) -> Markup {
     let kind = dimension_name(first.dimension);
-    let (address, name) = match it.keys.len() {
+    let (address, name) = match shape.keys.len() {
         1 => (at.address_of(first.dimension, &first.value), escape(&first.value)),
         count => (at.part("keys", 0) + "#steps", format!("{} more {kind}s, folded", html::number(count))),
     };
     // Ids differ at their ends.
     let cut = name.chars().count().saturating_sub(LABEL_CHARACTERS);
     html! {
-        a.start[is_start].folded[it.keys.len() > 1] href=(address) {
+        a.start[is_start].folded[shape.keys.len() > 1] href=(address) {
             title { (kind) " " (name) }
-            rect x=(it.x) y=(it.y) width=(WIDTH) height=(HEIGHT) rx="6" {}
-            text.kind x=(it.x + 10) y=(it.y + 14) { (kind) }
-            text x=(it.x + 10) y=(it.y + 30) { @if cut > 0 { "…" } (name.chars().skip(cut).collect::<String>()) }
+            rect x=(shape.x) y=(shape.y) width=(WIDTH) height=(HEIGHT) rx="6" {}
+            text.kind x=(shape.x + 10) y=(shape.y + 14) { (kind) }
+            text x=(shape.x + 10) y=(shape.y + 30) { @if cut > 0 { "…" } (name.chars().skip(cut).collect::<String>()) }
         }
     }
 }

@@ -1,4 +1,5 @@
-//! The count of unasked accesses. It takes recorded questions, so the page asks once, and only if a target's collector has written.
+//! The count of accesses that had no authorization request. It needs queries that the log records, so the page runs them once, and only if
+//! a target's collector has written.
 
 use anyhow::Result;
 use maud::{Markup, html};
@@ -20,10 +21,10 @@ use crate::{
     describe,
 };
 
-/// The page takes the longest of these that has at most `ENTRIES_MAX` entries of the targets' collectors.
+/// The page uses the longest of these windows that has at most `ENTRIES_MAX` entries from the targets' collectors.
 const WINDOWS_S: [u64; 3] = [86_400, 3_600, 300];
 const ENTRIES_MAX: u64 = 20_000;
-/// The page follows the log only once every panel has its answer.
+/// The query's timeout. The page starts streaming only after every panel has loaded.
 const WITHIN: std::time::Duration = std::time::Duration::from_secs(10);
 const ROWS_MAX: usize = 10;
 
@@ -38,7 +39,7 @@ pub(super) struct Lately {
     count: Count,
     window_ns: u64,
     asked_ns: u64,
-    /// Accesses that were reported after the question.
+    /// Accesses that were reported after the query.
     later: usize,
 }
 
