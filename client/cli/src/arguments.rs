@@ -1,4 +1,4 @@
-//! What was typed. Groups with commands that operators sign declare their arguments in `command/`, beside what they do.
+//! Command-line arguments. Signed commands declare theirs in `command/`, next to their code.
 
 mod cluster;
 mod evidence;
@@ -31,12 +31,12 @@ pub(crate) use registry::{PublicKey, SeverityName, SignerFile, Signing, VantageN
 pub(crate) use review::{EXPLAINS_FOR_S, ReviewCommand, WindowArguments};
 pub(crate) use tool_map::ToolMapArguments;
 
-/// Where the help of each command lists the options that all commands have: last.
+/// Help heading of the global options.
 const CONNECTION: &str = "Connection and output";
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Global {
-    /// Profile (TOML): names the log, its nodes, the policy, and your certificate
+    /// Profile (TOML): names the log, its nodes, the trust policy, and your certificate
     #[arg(long, global = true, env = "PROOFLINE_PROFILE", value_name = "FILE", help_heading = CONNECTION)]
     pub(crate) profile: Option<PathBuf>,
 
@@ -56,11 +56,11 @@ pub(crate) struct Global {
     #[arg(long, global = true, env = "PROOFLINE_HELD", value_name = "FILE", help_heading = CONNECTION)]
     pub(crate) held: Option<PathBuf>,
 
-    /// Ask only this node of the profile: host or host:port of its endpoint
+    /// Use only this node of the profile: host or host:port of its endpoint
     #[arg(long, global = true, value_name = "NODE", help_heading = CONNECTION)]
     pub(crate) node: Option<String>,
 
-    /// Seconds to keep trying when nodes do not answer
+    /// Seconds to keep retrying when nodes do not respond
     #[arg(long, global = true, value_name = "SECONDS", default_value = "30", value_parser = seconds, help_heading = CONNECTION)]
     pub(crate) timeout: Duration,
 }

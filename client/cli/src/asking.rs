@@ -1,4 +1,4 @@
-//! What a person is asked on a terminal.
+//! Terminal prompts.
 
 use std::{
     io::{self, BufRead as _, IsTerminal as _, Write as _},
@@ -10,10 +10,10 @@ use ed25519_dalek::SigningKey;
 use proofline_client::{KeyFileError, read_key_with};
 use proofline_joining::passphrase;
 
-/// Asks for a yes.
+/// Prompts for a confirmation.
 ///
 /// # Errors
-/// When nobody is there; `instead` says which flag does without.
+/// Standard input is not a terminal. `instead` names the flag that skips the prompt.
 pub(crate) fn agrees(question: &str, instead: &str) -> Result<bool> {
     ensure!(io::stdin().is_terminal(), "no terminal to ask on: {instead}");
     anstream::eprint!("{question} [y/N] ");

@@ -1,4 +1,4 @@
-//! The commands, each from its arguments to its answer.
+//! The commands, and their dispatch.
 
 mod absence;
 mod admit;
@@ -109,7 +109,7 @@ pub(crate) enum Command {
     /// Register, revoke and list agents
     #[command(subcommand)]
     Agent(agent::AgentCommand),
-    /// Register and revoke operators; takes two signers
+    /// Register and revoke the signing keys of operators; takes two registrars
     #[command(subcommand)]
     Operator(operator::OperatorCommand),
     /// Grant and revoke roles of client certificates
@@ -157,13 +157,13 @@ pub(crate) enum Command {
     /// List tools, and approve their definitions
     #[command(subcommand)]
     Tool(tool::ToolCommand),
-    /// Register and retire the keys of nodes (two signers), and write the new policy file
+    /// Register and retire the keys of nodes (two registrars), and write the new trust policy
     #[command(subcommand)]
     Node(node::NodeCommand),
     /// Add nodes to the cluster and remove them
     #[command(subcommand)]
     Membership(MembershipCommand),
-    /// List the logs, end one so that a successor goes on, and confirm a recovery
+    /// List the logs, end one so that a successor continues, and confirm a recovery
     #[command(subcommand)]
     Log(log::LogCommand),
     /// Enable the log features of a new release, once every node runs it; takes two registrars
@@ -172,7 +172,7 @@ pub(crate) enum Command {
         Example:\n  proofline upgrade --reason 'release 0.2' --signer alice=alice.key.pem --signer bob=bob.key.pem"
     )]
     Upgrade(upgrade::UpgradeArguments),
-    /// Show, sign and submit command files that need a second operator
+    /// Show, sign and submit command files that need a second signature
     #[command(subcommand, name = "command")]
     Signed(CommandFileCommand),
     /// Make and show the genesis file, the first entry of a new ledger
@@ -180,7 +180,7 @@ pub(crate) enum Command {
     Genesis(GenesisCommand),
     /// Append events from a file of JSON
     Append(AppendArguments),
-    /// Ask for a verdict before an action, and run it if it is allowed
+    /// Request authorization for an action, and run it if it is allowed
     Propose(ProposeArguments),
     /// Report the outcome of an action that `propose` allowed but did not run
     Outcome(OutcomeArguments),
@@ -201,7 +201,7 @@ pub(crate) enum Command {
     /// Explain an action, and review authority, access, coverage, collectors and unasked accesses
     #[command(subcommand)]
     Review(ReviewCommand),
-    /// Export the answer to a question as evidence that anyone can verify offline
+    /// Export the result of a query as evidence that anyone can verify offline
     #[command(subcommand)]
     Evidence(EvidenceCommand),
     /// Write the proof of an entry or a session, for offline verification
@@ -217,7 +217,7 @@ pub(crate) enum Command {
         #[arg(long, value_name = "FILE")]
         out: Option<PathBuf>,
     },
-    /// Show the nodes; exit code 7 if one does not answer
+    /// Show the nodes; exit code 7 if one does not respond
     #[command(after_help = "Example:\n  proofline status --output json")]
     Status,
     /// Follow the log as it grows, or write it into files for a SIEM

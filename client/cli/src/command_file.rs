@@ -1,7 +1,7 @@
-//! A command on its way from one operator to the next: readable, and worth only what its signed bytes say.
+//! A command file, passed from one signer to the next. Only its signed bytes count.
 //!
-//! Always true: what is shown is decoded from the bytes that are signed, every signature in it verifies, and the description
-//! for people in the file is the one that these bytes give. It says nothing of who is an operator: the ledger does.
+//! Invariants: the display is decoded from the signed bytes, every signature verifies, and the file's description matches those bytes. Only
+//! the ledger knows whether a signer is registered.
 
 use std::{fs, path::Path};
 
@@ -50,7 +50,7 @@ impl CommandFile {
         let signed = text("signed_command").context("signed_command is missing")?;
         let signed = hex::decode(signed).context("signed_command is not hex")?;
         let command = Self::new(decode_canonical("SignedCommand", &signed)?)?;
-        // Somebody may have read the file and not us: nothing in it may say otherwise.
+        // A person may read the file directly, so its description must match the signed bytes.
         if command.document() != document {
             bail!("the description in the file does not match its command: do not sign it");
         }
@@ -62,7 +62,7 @@ impl CommandFile {
         self.write(path, Existing::Kept)
     }
 
-    /// Puts this in the place of the file, in one step.
+    /// Replaces the file atomically.
     pub(crate) fn replace(&self, path: &Path) -> Result<()> {
         self.write(path, Existing::Replaced)
     }
@@ -110,7 +110,7 @@ impl CommandFile {
         self.signed
     }
 
-    /// Tells whether as many have signed as the command needs, whoever they are.
+    /// Returns whether the command has enough signatures, without checking whose they are.
     pub(crate) fn is_signed_by_enough(&self) -> bool {
         self.signed.signatures.len() >= command_authority(&self.action).1
     }
@@ -119,7 +119,7 @@ impl CommandFile {
         self.signed.signatures.iter().map(|it| it.operator_id.as_str()).collect()
     }
 
-    /// Everything that the file says, but for its schema.
+    /// Returns the content of the file, without its schema.
     pub(crate) fn json(&self) -> Value {
         let command = v1::Command { action: Some(self.action.clone()) };
         json!({

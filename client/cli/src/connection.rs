@@ -1,4 +1,4 @@
-//! What most commands begin with: the profile, the connection, the policy.
+//! The profile, the connection and the trust policy that most commands need.
 
 mod answered;
 mod certificate;
@@ -20,9 +20,9 @@ use self::answered::Answered;
 pub(crate) use self::certificate::{ends_in, look_after_certificate};
 use crate::{arguments::Global, exit::WrongArguments, own};
 
-/// How long a node may know less than is held before it is said.
+/// Time that a node may lag behind the held checkpoint before that is an error.
 const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(3);
-/// How long is asked for what an answer can do without.
+/// Timeout for optional lookups.
 const SHORT: Duration = Duration::from_secs(3);
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
 
@@ -61,26 +61,26 @@ impl Connection {
         Ok(Self { profile, client, held: held_beside(path, global), warned: Arc::new(Once::new()), _answered: Arc::new(answered) })
     }
 
-    /// The same ledger for what is told beside an answer: it is not waited for long.
+    /// Returns the same connection with a short timeout, for optional lookups.
     pub(crate) fn in_short(&self) -> Self {
         let within = SHORT.min(self.client.retry().within);
         let client = self.client.with_retry(RetryPolicy { within, attempt: self.client.retry().attempt.min(within) });
         Self { client, ..self.clone() }
     }
 
-    /// Reads the trust policy, with the planned changes of logs that were followed before.
+    /// Reads the trust policy, with the planned log changes that were followed before.
     pub(crate) fn policy(&self) -> Result<Policy> {
         let policy = self.profile.load_policy()?;
         warn_of(&policy);
         Ok(self.held.remembered(&policy)?)
     }
 
-    /// Returns the policy for checking what was just fetched under a checkpoint, which may be of a new log.
+    /// Returns the trust policy for a checkpoint that was just fetched, which may belong to a new log.
     pub(crate) async fn policy_for(&self, note: &[u8]) -> Result<Policy> {
         Ok(self.client.policy_for(&self.policy()?, note).await)
     }
 
-    /// Returns the ended logs that the policy pins, oldest first.
+    /// Returns the ended logs that the trust policy pins, oldest first.
     pub(crate) fn ended_logs(&self) -> Result<Vec<EndedLog>> {
         Ok(self.policy()?.ended_logs(&self.profile.origin).cloned().collect())
     }
@@ -103,15 +103,14 @@ impl Connection {
         self.profile.path.parent().unwrap_or(Path::new("")).join(name)
     }
 
-    /// Waits until what was written before this command can be read. An answer that may be without it is given all the same, after
-    /// a word on that: without a majority, too, somebody may have to look.
+    /// Waits until earlier writes are readable. On failure it only warns: reads must also work without a majority.
     pub(crate) async fn catch_up(&self) {
         if let Err(error) = self.in_short().client.all_published().await {
             anstream::eprintln!("{}", escape(&format!("the newest entries may be missing: {error}")));
         }
     }
 
-    /// Reads a list to its end, a page at a time. `take` parts an answer into its rows and where the next page begins.
+    /// Reads all pages of a list. `take` splits a response into its rows and the cursor of the next page.
     pub(crate) async fn every<P, T, A, F, Fut>(&self, ask: F, take: impl Fn(P) -> (Vec<T>, A)) -> Result<Vec<T>, CallError>
     where
         A: Clone + Default + PartialEq,
@@ -129,7 +128,7 @@ impl Connection {
         }
     }
 
-    /// Compares the checkpoint of an answer with the one that is held. A node that was just behind catches up meanwhile.
+    /// Compares a checkpoint with the held one. Retries briefly, so that a lagging node can catch up.
     pub(crate) async fn compare(&self, note: &[u8]) -> Result<()> {
         let (policy, until) = (self.policy()?, Instant::now() + CAUGHT_UP_WITHIN);
         loop {
@@ -140,7 +139,7 @@ impl Connection {
         }
     }
 
-    /// The same for an answer that should say all there is: an older checkpoint than the one that is held is an error.
+    /// Like `compare`, for a result that must be current: a checkpoint older than the held one is an error.
     pub(crate) async fn compare_newest(&self, note: &[u8]) -> Result<()> {
         self.warn_of_unproven(&self.held.compare_newest(&self.client, &self.policy()?, note).await?)
     }
@@ -173,7 +172,7 @@ impl Connection {
     }
 }
 
-/// Shows the warnings about a policy, once in a run.
+/// Prints the warnings about a trust policy, once per run.
 pub(crate) fn warn_of(policy: &Policy) {
     static WARNED: Once = Once::new();
     WARNED.call_once(|| policy.warnings().for_each(|warning| anstream::eprintln!("warning: {warning}")));
@@ -184,7 +183,7 @@ pub(crate) fn held_beside(profile: &Path, global: &Global) -> HeldCheckpoints {
     HeldCheckpoints::at(&global.held.clone().unwrap_or_else(|| profile.with_extension("held.json")))
 }
 
-/// For whoever waits in front of a terminal, or reads its output later.
+/// Formats the notice that a call is still being retried.
 fn still_trying(slow: &Slow) -> String {
     let Slow { waited, within, last } = slow;
     let left = within.saturating_sub(*waited).as_secs();

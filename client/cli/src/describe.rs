@@ -1,4 +1,4 @@
-//! Entries in words: one line for people, the whole content for scripts.
+//! Formats entries: one line for people, the whole content for scripts.
 
 mod entry_table;
 
@@ -38,7 +38,7 @@ impl Described {
         Ok(Self { index: EntryIndex(core.index), core, event, session_root: entry.session_root })
     }
 
-    /// Takes an entry that is decoded already, to put it in words. Its place in a session is left out.
+    /// Wraps an entry that is already decoded. Its session position is omitted.
     pub(crate) fn of(entry: &proofline_verifier::LogEntry) -> Self {
         let core = v1::EntryCore {
             index: entry.index.0,
@@ -58,7 +58,7 @@ impl Described {
         time(self.core.committed_unix_ns)
     }
 
-    /// Name of what the entry records.
+    /// Returns the kind of the entry.
     pub(crate) fn kind(&self) -> &'static str {
         match (&self.core.body, &self.event) {
             (_, Some(event)) => event.body.as_ref().map_or("empty event", event_kind),
@@ -86,7 +86,7 @@ impl Described {
         text
     }
 
-    /// Who acted, for whom.
+    /// Returns the agent and its initiator.
     pub(crate) fn actor(&self) -> String {
         let Some(by) = self.event.as_ref().and_then(|event| event.attribution.as_ref()) else { return String::new() };
         let agent = by.agent.as_ref().map_or("?", |agent| agent.agent_id.as_str());
@@ -94,7 +94,7 @@ impl Described {
         format!("{agent} for {initiator}")
     }
 
-    /// What happened, in a few words.
+    /// Returns a short description.
     pub(crate) fn what(&self) -> String {
         match (&self.core.body, self.event.as_ref().and_then(|event| event.body.as_ref())) {
             (_, Some(body)) => event_detail(body),
@@ -129,7 +129,7 @@ pub(crate) fn time(unix_ns: u64) -> String {
     }
 }
 
-/// A time that passed, for people: milliseconds up to ten seconds, then seconds.
+/// Formats a duration: milliseconds up to ten seconds, then seconds.
 pub(crate) fn delay(of_ns: u64) -> String {
     match of_ns / 1_000_000 {
         ms @ 0..10_000 => format!("{ms} ms"),
@@ -137,8 +137,8 @@ pub(crate) fn delay(of_ns: u64) -> String {
     }
 }
 
-pub(crate) fn verdict(of: v1::Verdict) -> &'static str {
-    match of {
+pub(crate) fn verdict(verdict: v1::Verdict) -> &'static str {
+    match verdict {
         v1::Verdict::Unspecified => "-",
         v1::Verdict::Allow => "ALLOW",
         v1::Verdict::Deny => "DENY",
@@ -191,46 +191,46 @@ fn body_detail(body: &Body) -> String {
     }
 }
 
-pub(crate) fn command_detail(of: &v1::SignedCommand) -> String {
-    let command = v1::Command::decode(of.command.as_slice()).ok();
+pub(crate) fn command_detail(signed: &v1::SignedCommand) -> String {
+    let command = v1::Command::decode(signed.command.as_slice()).ok();
     command.and_then(|command| command.action).map_or_else(String::new, |action| action_detail(&action))
 }
 
-/// Says in one line what became of a message.
-pub(crate) fn delivery(of: &v1::OutletDelivery) -> String {
-    let status = if of.http_status == 0 { String::new() } else { format!(" status {}", of.http_status) };
-    let error = if of.error.is_empty() { String::new() } else { format!(" {}", of.error) };
-    let what = if of.containment_id == 0 { format!("entry {}", of.entry_index) } else { format!("containment {}", of.containment_id) };
-    format!("{what} to {}: {}{status}{error}, attempt {}", of.outlet_id, delivery_result(of.result()), of.attempts)
+/// Describes a delivery in one line.
+pub(crate) fn delivery(delivery: &v1::OutletDelivery) -> String {
+    let status = if delivery.http_status == 0 { String::new() } else { format!(" status {}", delivery.http_status) };
+    let error = if delivery.error.is_empty() { String::new() } else { format!(" {}", delivery.error) };
+    let what = if delivery.containment_id == 0 { format!("entry {}", delivery.entry_index) } else { format!("containment {}", delivery.containment_id) };
+    format!("{what} to {}: {}{status}{error}, attempt {}", delivery.outlet_id, delivery_result(delivery.result()), delivery.attempts)
 }
 
-pub(crate) fn delivery_result(of: v1::DeliveryResult) -> String {
-    of.as_str_name().trim_start_matches("DELIVERY_RESULT_").to_owned()
+pub(crate) fn delivery_result(result: v1::DeliveryResult) -> String {
+    result.as_str_name().trim_start_matches("DELIVERY_RESULT_").to_owned()
 }
 
-/// Says in one line what changed.
-pub(crate) fn containment(of: &v1::Containment) -> String {
-    let change = of.change().as_str_name().trim_start_matches("CONTAINMENT_CHANGE_").to_ascii_lowercase();
-    let targets: Vec<_> = of.targets.iter().map(target).collect();
-    format!("containment {} {change}: {} {} ({})", of.containment_id, containment_action(of.action()), targets.join(", "), of.reason)
+/// Describes a containment change in one line.
+pub(crate) fn containment(containment: &v1::Containment) -> String {
+    let change = containment.change().as_str_name().trim_start_matches("CONTAINMENT_CHANGE_").to_ascii_lowercase();
+    let targets: Vec<_> = containment.targets.iter().map(target).collect();
+    format!("containment {} {change}: {} {} ({})", containment.containment_id, containment_action(containment.action()), targets.join(", "), containment.reason)
 }
 
-pub(crate) fn containment_action(of: v1::ContainmentAction) -> String {
-    of.as_str_name().trim_start_matches("CONTAINMENT_ACTION_").to_owned()
+pub(crate) fn containment_action(action: v1::ContainmentAction) -> String {
+    action.as_str_name().trim_start_matches("CONTAINMENT_ACTION_").to_owned()
 }
 
-pub(crate) fn target(of: &v1::Target) -> String {
-    let kind = of.kind().as_str_name().trim_start_matches("TARGET_KIND_").to_ascii_lowercase().replace('_', " ");
-    if of.id.is_empty() { format!("{kind} {}", of.tenant_id) } else { format!("{kind} {}/{}", of.tenant_id, of.id) }
+pub(crate) fn target(target: &v1::Target) -> String {
+    let kind = target.kind().as_str_name().trim_start_matches("TARGET_KIND_").to_ascii_lowercase().replace('_', " ");
+    if target.id.is_empty() { format!("{kind} {}", target.tenant_id) } else { format!("{kind} {}/{}", target.tenant_id, target.id) }
 }
 
 fn lane(at: Option<&v1::BatchPosition>) -> String {
     at.map_or_else(String::new, |at| format!("{}/{} epoch {}", at.collector_id, at.lane, at.epoch))
 }
 
-/// Says in one line what an outlet is and where it leads: two persons sign for that.
-fn outlet(of: &v1::Outlet) -> String {
-    let what = match &of.kind {
+/// Describes an outlet and its destination in one line, for its two signers.
+fn outlet(outlet: &v1::Outlet) -> String {
+    let what = match &outlet.kind {
         Some(v1::outlet::Kind::SharedSignals(it)) => {
             format!("stream to {} for {} with key {} as {}", it.endpoint, it.audience, it.key_id, it.issuer)
         }
@@ -238,18 +238,18 @@ fn outlet(of: &v1::Outlet) -> String {
         None => "nothing".to_owned(),
     };
     let escalates =
-        if of.escalate_to.is_empty() { String::new() } else { format!(", after {} s to {}", of.escalate_after_s, of.escalate_to) };
-    let only = if of.escalations_only { ", escalations only" } else { "" };
-    let approvals = if of.approvals { ", approvals too" } else { "" };
-    let findings = match of.findings_from() {
+        if outlet.escalate_to.is_empty() { String::new() } else { format!(", after {} s to {}", outlet.escalate_after_s, outlet.escalate_to) };
+    let only = if outlet.escalations_only { ", escalations only" } else { "" };
+    let approvals = if outlet.approvals { ", approvals too" } else { "" };
+    let findings = match outlet.findings_from() {
         v1::Severity::Unspecified => String::new(),
         from => format!(", findings from {} too", from.as_str_name().trim_start_matches("SEVERITY_").to_ascii_lowercase()),
     };
-    format!("register outlet {} of {}: {what}{escalates}{only}{approvals}{findings}", of.outlet_id, of.tenant_id)
+    format!("register outlet {} of {}: {what}{escalates}{only}{approvals}{findings}", outlet.outlet_id, outlet.tenant_id)
 }
 
-pub(crate) fn incident_stage(of: v1::IncidentStage) -> String {
-    of.as_str_name().trim_start_matches("INCIDENT_STAGE_").to_ascii_lowercase().replace('_', " ")
+pub(crate) fn incident_stage(stage: v1::IncidentStage) -> String {
+    stage.as_str_name().trim_start_matches("INCIDENT_STAGE_").to_ascii_lowercase().replace('_', " ")
 }
 
 fn taking_in(containments: &[u64]) -> String {
@@ -257,8 +257,7 @@ fn taking_in(containments: &[u64]) -> String {
     if ids.is_empty() { String::new() } else { format!(" (with containment {})", ids.join(", ")) }
 }
 
-/// What a command does, in a few words: its own ones, where its names do not say it. A file with a command that waits for a signature has
-/// them, and is refused by a release that has others: they stay.
+/// Describes a command in one line. This text must not change: command files contain it, and a release with other wording rejects them.
 pub(crate) fn action_detail(action: &Action) -> String {
     match action {
         Action::RegisterOperator(it) => format!("register operator {}", it.operator.as_ref().map_or("", |it| &it.operator_id)),

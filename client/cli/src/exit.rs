@@ -1,4 +1,4 @@
-//! How the program ends: one table of exit codes, and what to do about an error.
+//! Exit codes, and hints for errors.
 
 use std::{io, process::ExitCode};
 
@@ -14,7 +14,7 @@ use tonic::Code;
 
 const HINT_IN_USE: &str = "wait for the other process, or use another --lane";
 
-/// What the exit code says. The numbers are documented and never change their meaning.
+/// The exit code. The numbers are documented and never change their meaning.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Exit {
     /// Done.
@@ -27,31 +27,31 @@ pub(crate) enum Exit {
     ProvenWrong,
     /// Nothing is proven either way.
     Undecided,
-    /// No node answers, or there is no quorum.
+    /// No node responds, or there is no quorum.
     Unreachable,
     /// Not allowed, or not known.
     Denied,
     /// The cluster works, but something is missing.
     Degraded,
-    /// Somebody has to approve the action first.
+    /// The action needs an approval first.
     ApprovalNeeded,
-    /// The person has to sign in anew first.
+    /// The person has to sign in again first.
     SignInNeeded,
-    /// That of a command that was run.
+    /// The exit code of a child process.
     OfCommand(u8),
 }
 
-/// Arguments that are well formed and ask for nothing that can be done.
+/// Arguments that parse but cannot be used.
 #[derive(Debug, Error)]
 #[error("{0}")]
 pub(crate) struct WrongArguments(pub(crate) &'static str);
 
-/// Nothing has the name that was typed.
+/// Nothing has the given name.
 #[derive(Debug, Error)]
 #[error("{what}")]
 pub(crate) struct NothingThere {
     pub(crate) what: String,
-    /// What may have been meant; holds nothing unescaped.
+    /// A suggestion, already escaped.
     pub(crate) hint: String,
 }
 
@@ -88,7 +88,7 @@ impl Exit {
         }
     }
 
-    /// Sorts an error.
+    /// Classifies an error.
     pub(crate) fn of(error: &anyhow::Error) -> Self {
         if let Some(error) = operation_error(error) {
             return error.kind().into();
@@ -180,13 +180,13 @@ pub(crate) fn code(error: &anyhow::Error) -> &'static str {
     }
 }
 
-/// Tells whether the ledger knows no session of the name that it was asked about.
+/// Returns whether the error is about an unknown session.
 pub(crate) fn is_unknown_session(error: &anyhow::Error) -> bool {
     let refusal = call_error(error).and_then(CallError::refusal);
     refusal.is_some_and(|it| matches!(it.reason, Reason::UnknownSession | Reason::UnknownSubject))
 }
 
-/// Says what to do about an error, where that is known.
+/// Returns the hint for an error, if there is one.
 pub(crate) fn hint(error: &anyhow::Error) -> Option<&str> {
     if let Some(NothingThere { hint, .. }) = error.downcast_ref() {
         return Some(hint.as_str());
@@ -213,13 +213,13 @@ pub(crate) fn hint(error: &anyhow::Error) -> Option<&str> {
     }
     if let Some(HeldError::Undecided { .. }) = error.downcast_ref::<HeldError>() {
         return Some(
-            "was the policy changed? Run `proofline checkpoint` with the old policy, then with the new one: the held checkpoint must satisfy both. \
+            "was the trust policy changed? Run `proofline checkpoint` with the old policy, then with the new one: the held checkpoint must satisfy both. \
              If the old policy can no longer be satisfied, move the held file away: nothing then proves that the log has only grown since",
         );
     }
     if let Some(HeldError::Rewritten { .. }) = error.downcast_ref::<HeldError>() {
         return Some(
-            "do not rely on this ledger, and tell its operators (\"Two histories\" in docs/RUNBOOK.md). Keep the held file and the one next to it: \
+            "do not rely on this ledger, and tell its administrators (\"Two histories\" in docs/RUNBOOK.md). Keep the held file and the one next to it: \
              together they prove that two histories were signed",
         );
     }
@@ -293,13 +293,13 @@ fn hint_of_reason(reason: Reason) -> Option<&'static str> {
     match reason {
         Reason::UnknownCollector => Some("register it with `proofline collector register`, or check the spelling"),
         Reason::KeyNotRegistered => Some("register this key with `proofline collector register`, or use the registered one"),
-        Reason::CollectorRevoked => Some("an operator can register the collector again"),
+        Reason::CollectorRevoked => Some("a registrar can register the collector again"),
         Reason::QuotaExceeded => Some("wait for the next hour, or set a larger quota with `proofline collector register`"),
         Reason::BeyondQuota => Some("set a larger quota with `proofline collector register`, then try again: the journal keeps the batch"),
         Reason::SignatureDoesNotVerify => {
             Some("check that it was signed for this log (`origin` in the profile) with the right key, and not changed since")
         }
-        Reason::ApproverIsRequester => Some("another responder must approve it"),
+        Reason::ApproverIsRequester => Some("another person with a responder key must approve it"),
         Reason::ApproverWithoutSubject => Some(
             "two registrars can add the operator's subject at the identity provider: `proofline operator register ID --subject SUBJECT`",
         ),
@@ -314,17 +314,17 @@ fn hint_of_reason(reason: Reason) -> Option<&'static str> {
             Some("to link it to an incident, give its number as --containment to `proofline incident open` or `advance`")
         }
         Reason::SecondOperatorNeeded => Some(
-            "give --signer twice, or write the command to a file with --sign-to and have another operator run `proofline command sign`",
+            "give --signer twice, or write the command to a file with --sign-to and have the second signer run `proofline command sign`",
         ),
         Reason::UnknownOperator => Some("check the operator and their key with `proofline operator list`"),
-        Reason::OperatorLacksRole => Some("registrations need a registrar; seals, containments and releases need a responder"),
+        Reason::OperatorLacksRole => Some("registrations need a registrar key; seals, containments and releases need a responder key"),
         Reason::BeyondCheckpoint => {
             Some("the entry does not exist, or no checkpoint covers it yet: check the number, and try again in a moment")
         }
         Reason::BeyondCommitment => Some("not provable yet: retry in a second, or omit --to to wait for it"),
-        Reason::CommitmentBehind => Some("use a longer --timeout, or --to N to accept an answer that ends before entry N"),
+        Reason::CommitmentBehind => Some("use a longer --timeout, or --to N to accept a result that ends before entry N"),
         Reason::ClockNotTrusted => Some("correct the clocks with NTP, or start the missing nodes: `proofline status` shows which"),
-        Reason::ErasureDeferred => Some("find the hold with `proofline hold list`, let two responders release it, then erase again"),
+        Reason::ErasureDeferred => Some("find the hold with `proofline hold list`, release it with two responder keys, then erase again"),
         Reason::PayloadsNotRepaired => {
             Some("start the nodes that do not answer, or allow more time with --within; --lose-payloads continues without the payloads")
         }
@@ -347,7 +347,7 @@ fn hint_of_reason(reason: Reason) -> Option<&'static str> {
 
 fn hint_of_code(code: Code) -> Option<&'static str> {
     match code {
-        Code::PermissionDenied => Some("use a profile with the right role, or have an operator grant it: `proofline role grant`"),
+        Code::PermissionDenied => Some("use a profile whose certificate has the right role, or have a registrar grant it: `proofline role grant`"),
         Code::Unauthenticated => Some("the node requires a client certificate: check [tls] in the profile"),
         Code::NotFound => Some("check the spelling and the tenant; something written just now may take a second to appear"),
         _ => None,

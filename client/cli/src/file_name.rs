@@ -1,9 +1,9 @@
 //! File names for identifiers, which may hold what a file name may not.
 
-/// Longest name that stands for itself; file systems take 255 bytes.
+/// Longest name that is not hashed; file systems allow 255 bytes.
 const READABLE_BYTES_MAX: usize = 120;
 
-/// Returns a name that is one file in its directory, and of no other identifier.
+/// Returns a file name that stays in its directory and is unique to the identifier.
 pub(crate) fn file_name(identifier: &str) -> String {
     let mut name = String::with_capacity(identifier.len());
     for byte in identifier.bytes() {

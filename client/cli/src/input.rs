@@ -1,5 +1,5 @@
-//! The files of an import: opened and unpacked ([`files`]), and cut into documents ([`documents`]). A thread of its own reads, so a pause
-//! in the input holds up nothing else.
+//! Input files of an import: opened and decompressed ([`files`]), and split into documents ([`documents`]). A separate thread reads, so
+//! stalled input blocks nothing else.
 
 mod documents;
 mod files;
@@ -22,7 +22,7 @@ const AHEAD: usize = 4;
 
 type Parse<D> = fn(Content, Place) -> Result<D>;
 
-/// Something of the input that gave no event, for the person who has to look at it.
+/// A part of the input that produced no event.
 #[derive(Clone, Debug)]
 pub(crate) struct Problem {
     pub(crate) file: String,
@@ -41,7 +41,7 @@ impl fmt::Display for Problem {
     }
 }
 
-/// What a thread sends of its files.
+/// A message from the reader thread.
 pub(crate) enum Read<D> {
     Document {
         number: u64,

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 /// Schema of a line.
 pub(crate) const KEPT_SCHEMA: &str = "proofline.payload/v1";
 
-/// One commitment's other half.
+/// The content and salt that open a commitment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct KeptPayload {
     pub(crate) digest: Vec<u8>,

@@ -1,4 +1,4 @@
-//! The chains that a command appends to: key, journals, collector.
+//! Opens the lanes that a command appends to: key, journals, collector.
 
 use std::{path::PathBuf, sync::Arc};
 
@@ -20,7 +20,7 @@ impl CollectorArguments {
         self.journals.clone().unwrap_or_else(|| connection.beside_profile("journals"))
     }
 
-    /// Returns the collector that is meant: that of the flags, else the one whose profile it is.
+    /// Returns the collector of the flags, else the profile's.
     pub(crate) fn named(&self, connection: &Connection) -> Result<Named> {
         let own = Own::of(&connection.profile.path).collector;
         let id = self.collector.clone().or_else(|| own.as_ref().map(|own| own.id.clone()));
@@ -69,7 +69,7 @@ impl LaneArguments {
     }
 }
 
-/// Says that a collector found acknowledged events to be lost.
+/// Warns if the collector found that acknowledged events were lost.
 pub(crate) fn tell_of_loss(collector: &Collector) {
     let lost = collector.lost_sources();
     if lost > 0 {

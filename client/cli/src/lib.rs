@@ -32,7 +32,7 @@ use tracing_subscriber::EnvFilter;
 use crate::output::in_one_line;
 use crate::{arguments::OutputFormat, command::Arguments, exit::Exit};
 
-/// Does what the arguments of this process say. `version` is what `--version` prints.
+/// Runs the command line of this process. `version` is what `--version` prints.
 #[must_use]
 pub fn main(version: &'static str) -> ExitCode {
     let parsed = Arguments::command().version(version).try_get_matches();
@@ -49,7 +49,7 @@ pub fn main(version: &'static str) -> ExitCode {
         Err(error) => {
             report(&error);
             if format == OutputFormat::Json {
-                // Nowhere is left to report that it could not be printed.
+                // A failure to print cannot be reported anywhere.
                 let _ = output::print_error(exit::code(&error), &in_one_line(&error), exit::hint(&error));
             }
             Exit::of(&error).into()
@@ -69,12 +69,12 @@ fn run(arguments: Arguments) -> anyhow::Result<Exit> {
     Ok(answer.exit)
 }
 
-/// Whoever reads our output has seen enough.
+/// The reader of our output has exited.
 fn is_closed_pipe(error: &anyhow::Error) -> bool {
     error.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == io::ErrorKind::BrokenPipe)
 }
 
-/// Says in one line what went wrong, and in a second one what to do.
+/// Prints the error in one line, and its hint in a second.
 fn report(error: &anyhow::Error) {
     anstream::eprintln!("\u{1b}[1;31merror:\u{1b}[0m {}", escape(&in_one_line(error)));
     if let Some(hint) = exit::hint(error) {

@@ -1,4 +1,4 @@
-//! What goes to standard output: tables for people, versioned JSON for scripts. Safe for terminals in either form.
+//! Standard output: tables for people, versioned JSON for scripts. Both are safe for terminals.
 
 mod lines;
 
@@ -11,23 +11,23 @@ use serde_json::{Value, json};
 pub(crate) use self::lines::lines;
 use crate::{arguments::OutputFormat, exit::Exit};
 
-/// Columns of a line that nobody reads on a terminal.
+/// Line width without a terminal.
 const WIDTH_WITHOUT_TERMINAL: usize = 100;
 
-/// What a command found: the same for people and for scripts.
+/// The result of a command, as text and as JSON.
 #[derive(Debug)]
 pub(crate) struct Answer {
     /// Name and version of the JSON form.
     pub(crate) schema: &'static str,
-    /// An object; `schema` is added to it. Null when everything was printed on the way.
+    /// An object; `schema` is added to it. Null if the command streamed its output.
     pub(crate) json: Value,
     /// For people.
     pub(crate) text: String,
-    /// For people, too, and not among the lines that somebody counts.
+    /// A note for standard error, so that it does not count as a row.
     pub(crate) beside: String,
-    /// How the program ends.
+    /// The exit code.
     pub(crate) exit: Exit,
-    /// What ended the command after a part of it was done.
+    /// The error that ended a partly completed command.
     pub(crate) failure: Option<anyhow::Error>,
 }
 
@@ -36,7 +36,7 @@ impl Answer {
         Self { schema, json, text, beside: String::new(), exit: Exit::Done, failure: None }
     }
 
-    /// Says more on standard error.
+    /// Adds a note for standard error.
     pub(crate) fn beside(self, beside: String) -> Self {
         Self { beside, ..self }
     }
@@ -50,7 +50,7 @@ impl Answer {
         Self { exit: Exit::of(&error), failure: Some(error), ..self }
     }
 
-    /// Says what the answer rests on that nothing proves.
+    /// Names the unverified data that the result depends on.
     pub(crate) fn resting_on(mut self, word: &str) -> Self {
         self.text.push_str("not proven: ");
         self.text.push_str(word);
@@ -61,13 +61,13 @@ impl Answer {
         self
     }
 
-    /// Prints the answer in the wished form.
+    /// Prints the result in the given format.
     pub(crate) fn print(&self, format: OutputFormat) -> io::Result<()> {
         match format {
             OutputFormat::Json if self.json.is_null() => Ok(()),
             OutputFormat::Table => {
                 print_text(&self.text)?;
-                // An empty list is an answer; beside the rows, so that whoever counts lines counts none.
+                // Report an empty list on standard error, so that counting lines gives 0.
                 let is_empty_list = self.text.is_empty() && !self.json.is_null() && self.failure.is_none();
                 let empty = is_empty_list.then_some("nothing to list");
                 let beside = empty.into_iter().chain(Some(&*self.beside).filter(|it| !it.is_empty()));
@@ -116,7 +116,7 @@ pub(crate) fn print_json(schema: &str, object: &Value, layout: Layout) -> io::Re
     print_text(&escape_json(&text))
 }
 
-/// The error and what it came from, each once: many errors say already what they came from.
+/// Formats an error with its causes, each once: many errors already include their source.
 pub(crate) fn in_one_line(error: &anyhow::Error) -> String {
     let mut line = String::new();
     for cause in error.chain().map(|cause| cause.to_string().lines().collect::<Vec<_>>().join(" ")) {

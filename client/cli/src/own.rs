@@ -1,4 +1,4 @@
-//! What a profile says of whose it is: keys and names that commands need not be told again.
+//! The identity in a profile: names and keys that commands use by default.
 
 use std::{
     env, fs,
@@ -7,10 +7,10 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-/// Name of the profile that is taken when nobody names one.
+/// File name of the default profile.
 pub(crate) const PROFILE: &str = "profile.toml";
 
-/// Whose profile it is.
+/// The identity in a profile.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Own {
     /// A collector's.
@@ -27,16 +27,16 @@ pub(crate) struct Named {
     pub(crate) id: String,
     /// Relative to the profile.
     pub(crate) key: PathBuf,
-    /// Whose events the collector sends.
+    /// The collector's tenant.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) tenant: Option<String>,
-    /// Where it sees them from.
+    /// The collector's vantage.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) vantage: Option<String>,
 }
 
 impl Own {
-    /// Reads what a profile says; one that cannot be read is refused elsewhere.
+    /// Reads the identity of a profile.
     pub(crate) fn of(profile: &Path) -> Self {
         let read = fs::read_to_string(profile).ok().and_then(|text| toml::from_str::<Self>(&text).ok()).unwrap_or_default();
         let beside = |named: Named| Named { key: profile.parent().unwrap_or(Path::new("")).join(&named.key), ..named };
@@ -44,13 +44,13 @@ impl Own {
     }
 }
 
-/// Returns the directory of what belongs to the person who calls.
+/// Returns the user's configuration directory.
 pub(crate) fn directory() -> PathBuf {
     let home = || env::var_os("HOME").map(|home| PathBuf::from(home).join(".config"));
     env::var_os("XDG_CONFIG_HOME").map(PathBuf::from).or_else(home).unwrap_or_default().join("proofline")
 }
 
-/// Returns the profile that is taken when nobody names one, if it is there.
+/// Returns the default profile, if it exists.
 pub(crate) fn profile() -> Option<PathBuf> {
     Some(directory().join(PROFILE)).filter(|path| path.is_file())
 }

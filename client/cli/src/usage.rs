@@ -1,4 +1,4 @@
-//! Arguments that cannot be used: what is said about them, to people and to scripts.
+//! Usage errors, for people and for scripts.
 
 use std::env;
 
@@ -10,7 +10,7 @@ use clap::{
 
 use crate::{arguments::OutputFormat, command::Arguments, exit::Exit, output::print_error};
 
-/// Prints what clap has to say: the help, the version, or what is wrong. Nowhere is left to report that it could not be printed.
+/// Prints clap's help, version or error. A failure to print cannot be reported anywhere.
 pub(crate) fn report(mut error: clap::Error) -> Exit {
     if !error.use_stderr() {
         let _ = error.print();
@@ -52,7 +52,7 @@ fn is_called(argument: &Arg, name: &str) -> bool {
     }
 }
 
-/// Finds the wished format among words that are not valid arguments together.
+/// Finds the output format in a command line that does not parse.
 fn format(words: &[String], variable: Option<String>) -> Option<OutputFormat> {
     let mut words = words.iter().map(String::as_str).take_while(|word| *word != "--");
     let mut format = variable;

@@ -1,4 +1,4 @@
-//! Arguments of commands about nodes, about the cluster as a whole, and about commands that two persons sign.
+//! Arguments of the commands for nodes, the cluster and command files.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -55,12 +55,12 @@ pub(crate) enum CommandFileCommand {
         /// File that --sign-to wrote
         file: PathBuf,
     },
-    /// Show a command, and sign it as another operator; works offline
+    /// Show a command, and add your signature; works offline
     #[command(after_help = "Example:\n  proofline command sign node-4.command --signer bob=bob.key.pem")]
     Sign {
         /// File that --sign-to wrote; your signature is added to it
         file: PathBuf,
-        /// Operator and key file
+        /// Operator id and signing key file
         #[arg(long, value_name = "OPERATOR=KEYFILE", value_parser = signer)]
         signer: SignerFile,
         /// Sign without a confirmation
@@ -84,19 +84,19 @@ The plan is a TOML file with public keys only; `proofline keys show FILE` prints
   [[operators]]                                # at least two registrars, held by different people
   id         = \"alice\"
   public_key = \"3d40...\"
-  roles      = [\"registrar\"]                   # registrar, responder
+  roles      = [\"registrar\"]                   # role of the signing key: registrar, responder
 
   [[nodes]]                                    # the first nodes
   id         = 1
-  name       = \"ledger.example/node-1\"         # name on its cosignatures, as in policy files
+  name       = \"ledger.example/node-1\"         # name on its cosignatures, as in trust policies
   public_key = \"071d...\"
 
   [[grants]]                                   # the first client certificates
   spiffe_id  = \"spiffe://ledger.example/admin\"
-  role       = \"operator\"                      # operator, responder, auditor
+  role       = \"operator\"                      # role of the certificate: operator, responder, auditor
   tenant     = \"*\"                             # * for all tenants
 
-  [[grants]]                                   # an operator cannot read entries
+  [[grants]]                                   # the role operator cannot read entries
   spiffe_id  = \"spiffe://ledger.example/admin\"
   role       = \"auditor\"
   tenant     = \"*\"
@@ -107,15 +107,15 @@ Example:
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum GenesisCommand {
-    /// Make the genesis file of a new ledger, and the policy file for its auditors
+    /// Make the genesis file of a new ledger, and the trust policy for its auditors
     #[command(after_help = GENESIS_HELP)]
     Create {
-        /// Plan (TOML): operators, nodes and client certificates
+        /// Plan (TOML): signing keys of operators, nodes, and roles of client certificates
         plan: PathBuf,
         /// New genesis file
         #[arg(long, value_name = "FILE")]
         out: PathBuf,
-        /// New policy file for auditors: it requires the log key and a majority of the nodes
+        /// New trust policy file for auditors: it requires the log key and a majority of the nodes
         #[arg(long, value_name = "FILE")]
         policy: Option<PathBuf>,
     },

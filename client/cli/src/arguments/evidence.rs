@@ -63,7 +63,7 @@ pub(crate) struct VerifyArguments {
     /// Evidence files of any kind
     #[arg(required = true, value_name = "FILE")]
     pub(crate) files: Vec<PathBuf>,
-    /// Policy file [default: the profile's]
+    /// Trust policy file [default: the profile's]
     #[arg(long, value_name = "FILE")]
     pub(crate) policy: Option<PathBuf>,
     /// Exact bytes of the entry: a COSE receipt does not contain it
@@ -144,7 +144,7 @@ Example:
 
 The files are `checkpoint`, `tile/<L>/<N>[.p/<W>]` and `tile/entries/<N>[.p/<W>]` (C2SP tlog-tiles). The command verifies
 every tile, and writes the checkpoint last. `proofline replay --archive` needs nothing else. A successor log N goes to `log/N`.
-An archive has no collector signatures, facts of decisions, payloads or policy file.
+An archive has no collector signatures, facts of decisions, payloads or trust policy.
 Entries say what agents did: serve `tile/entries` to auditors only.")]
 pub(crate) struct ArchiveArguments {
     /// Directory of the archive, created if missing
@@ -166,7 +166,7 @@ pub(crate) struct ArchiveCheckArguments {
     /// Check only this log [default: all]
     #[arg(long, value_name = "N")]
     pub(crate) log: Option<u32>,
-    /// Policy file [default: the profile's]
+    /// Trust policy file [default: the profile's]
     #[arg(long, value_name = "FILE")]
     pub(crate) policy: Option<PathBuf>,
 }
@@ -180,7 +180,7 @@ pub(crate) struct ReplayArguments {
     /// Read this archive instead of the ledger; works offline
     #[arg(long, value_name = "DIRECTORY")]
     pub(crate) archive: Option<PathBuf>,
-    /// Policy file for the archive's checkpoint [default: the profile's]
+    /// Trust policy file for the archive's checkpoint [default: the profile's]
     #[arg(long, value_name = "FILE", requires = "archive")]
     pub(crate) policy: Option<PathBuf>,
 }

@@ -6,7 +6,7 @@ use clap::{Args, Subcommand, ValueEnum};
 
 use super::{ToolMapArguments, VantageName};
 
-/// Where help lists who signs events.
+/// Help heading of the collector options.
 const COLLECTOR: &str = "Collector";
 
 const APPEND_HELP: &str = "\
@@ -48,7 +48,7 @@ Examples:
       --issuer https://idp.acme.example --rename arn:aws:s3:::=s3://
   proofline review unasked --tenant acme";
 
-/// Who signs events, and where the journals are.
+/// The collector that signs events, and the directory of its journals.
 #[derive(Debug, Args)]
 pub(crate) struct CollectorArguments {
     /// Collector id, as registered [default: the profile's]
@@ -62,7 +62,7 @@ pub(crate) struct CollectorArguments {
     pub(crate) journals: Option<PathBuf>,
 }
 
-/// Which chain events are appended to.
+/// The collector and lane to append to.
 #[derive(Debug, Args)]
 pub(crate) struct LaneArguments {
     #[command(flatten)]
@@ -133,7 +133,7 @@ fn replacement(text: &str) -> Result<(String, String), &'static str> {
     text.split_once('=').map(|(old, new)| (old.to_owned(), new.to_owned())).ok_or("expected OLD=NEW, such as arn:aws:s3:::=s3://")
 }
 
-/// What every import takes.
+/// Options that all imports share.
 #[derive(Debug, Args)]
 pub(crate) struct ImportArguments {
     /// Print the events as `proofline append` takes them, and append nothing; works offline
@@ -147,7 +147,7 @@ pub(crate) struct ImportArguments {
     /// Identity provider of the users in the files
     #[arg(long, value_name = "URI", required_unless_present = "dry_run")]
     pub(crate) issuer: Option<String>,
-    /// How user ids enter the log: as a keyed hash, or unchanged if they identify nobody by themselves
+    /// How user ids enter the log: as a keyed hash, or unchanged if they are already opaque
     #[arg(long, value_enum, default_value = "pseudonym")]
     pub(crate) subjects: Subjects,
     /// Key of the pseudonyms, created if missing [default: `pseudonym.key` in the directory of the journals]
@@ -161,8 +161,8 @@ pub(crate) struct ImportArguments {
 /// How a user's id becomes a subject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Subjects {
-    // As a keyed hash: the id may name a person. (Texts of values would double the length of the help.)
+    // A keyed hash, because the id may name a person. Not a doc comment: help for values would double the length of the help.
     Pseudonym,
-    // As it is: the id is opaque already.
+    // Unchanged, because the id is already opaque.
     AsGiven,
 }

@@ -1,4 +1,4 @@
-//! Arguments of those who join, and of those who let them.
+//! Arguments of `join` and `admit`.
 
 use std::path::PathBuf;
 
@@ -27,13 +27,14 @@ pub(crate) enum JoinCommand {
         /// Your name in the ledger [default: the account's]
         #[arg(env = "USER")]
         name: String,
-        /// Role that you need, repeatable [default: auditor; with --signs all three, for every tenant]
+        /// Role of your certificate, which decides what you may call, repeatable [default: auditor; with --signs all three, for every
+        /// tenant]
         #[arg(long = "role", value_enum)]
         roles: Vec<RoleName>,
         /// Tenant whose records you need [default: with --signs all tenants]
         #[arg(long, env = "PROOFLINE_TENANT")]
         tenant: Option<String>,
-        /// Operator role of your signing key, repeatable
+        /// Role of your signing key, which decides what you may sign, repeatable
         #[arg(long, value_enum)]
         signs: Vec<SignsName>,
         /// Your subject at the identity provider, as in events: without it you cannot approve actions of agents
@@ -108,7 +109,7 @@ pub(crate) enum JoinCommand {
     },
 }
 
-/// Where keys and requests go.
+/// Paths for keys and requests.
 #[derive(Debug, Args)]
 pub(crate) struct JoinPlace {
     /// Directory for keys, profile and configuration [default: ~/.config/proofline; for a node /var/lib/proofline]

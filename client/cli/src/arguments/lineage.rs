@@ -5,11 +5,11 @@ use std::{path::PathBuf, str::FromStr};
 use clap::{Args, Subcommand, ValueEnum};
 use proofline_proto::v1::{Dimension, LineageDirection, Verdict};
 
-/// Where help lists how far a question goes, and what is shown of the answer: after the keys that it starts from.
+/// Help heading of the options that limit a query. It follows the start keys.
 const SCOPE: &str = "Scope";
 pub(crate) const FILTERS: &str = "Filters";
 
-/// Keys to begin with; each may be given several times.
+/// Start keys of a query; each is repeatable.
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct KeyArguments {
     /// Start from a session; each of these keys is repeatable
@@ -47,7 +47,7 @@ pub(crate) struct KeyArguments {
     pub(crate) tenant: Option<String>,
 }
 
-/// Where and when.
+/// Direction, depth and window of a query.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct ReachArguments {
     /// On whose authority it acted (up), what it touched (down), or both
@@ -65,12 +65,12 @@ pub(crate) struct ReachArguments {
     /// Stop before this entry index or time [default: the end of the log now; waits until that is provable]
     #[arg(long, value_name = "INDEX|TIME", help_heading = SCOPE)]
     pub(crate) to: Option<WindowEnd>,
-    /// Why you ask: recorded in the log with your identity
+    /// Purpose of the query: recorded in the log with your identity
     #[arg(long, value_name = "TEXT", default_value = "")]
     pub(crate) purpose: String,
 }
 
-/// Which entries are shown of those that were read. An answer is proven whole, with those that are not.
+/// Filters on the entries that are shown. The proof covers the whole result, including hidden entries.
 #[derive(Debug, Args)]
 pub(crate) struct FilterArguments {
     /// Show only entries with this verdict
@@ -86,8 +86,8 @@ pub(crate) struct FilterArguments {
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The command verifies every page against the policy of the profile, and rejects an answer that leaves something out. \
-The log records who asked. Exit code 4: the answer was cut short, or its completeness cannot be proven.
+The command verifies every page against the trust policy of the profile, and rejects a result that leaves something out. \
+The log records each query. Exit code 4: the result was cut short, or its completeness cannot be proven.
 
 Examples:
   proofline lineage --session run-42 --tenant acme
@@ -112,7 +112,7 @@ pub(crate) struct BlastRadiusArguments {
     /// Session id
     #[arg(value_name = "SESSION", required_unless_present = "named")]
     session: Option<String>,
-    /// The same, as other commands take it
+    /// Session id, as an option
     #[arg(long = "session", value_name = "SESSION", conflicts_with = "session", hide = true)]
     named: Option<String>,
     /// Tenant of the session
@@ -121,13 +121,13 @@ pub(crate) struct BlastRadiusArguments {
     /// Stop before this entry index or time [default: the end of the log now; waits until that is provable]
     #[arg(long, value_name = "INDEX|TIME")]
     pub(crate) to: Option<WindowEnd>,
-    /// Why you ask: recorded in the log with your identity
+    /// Purpose of the query: recorded in the log with your identity
     #[arg(long, value_name = "TEXT", default_value = "")]
     pub(crate) purpose: String,
 }
 
 impl BlastRadiusArguments {
-    /// The keys to begin with: one session.
+    /// Returns the start keys: one session.
     pub(crate) fn keys(&self) -> KeyArguments {
         let session = self.session.iter().chain(&self.named).cloned().collect();
         KeyArguments { session, tenant: Some(self.tenant.clone()), ..KeyArguments::default() }
@@ -136,7 +136,7 @@ impl BlastRadiusArguments {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum EvidenceCommand {
-    /// Write the answer to a question to a file that anyone can verify offline
+    /// Write the result of a query to a file that anyone can verify offline
     Export(Box<EvidenceArguments>),
     /// List the controls that --control takes
     #[command(after_help = "Example:\n  proofline evidence controls")]
@@ -166,7 +166,7 @@ pub(crate) struct EvidenceArguments {
     /// File to write
     #[arg(long, value_name = "FILE")]
     pub(crate) out: PathBuf,
-    /// Include the payloads that the ledger keeps; the log records each reading
+    /// Include the payloads that the ledger keeps; the log records each read
     #[arg(long)]
     pub(crate) payloads: bool,
     /// Replace an existing file
@@ -253,7 +253,7 @@ pub(crate) enum LineFormat {
     Csv,
 }
 
-/// An end of a window.
+/// A bound of a window.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum WindowEnd {
     Index(u64),
@@ -271,7 +271,7 @@ impl FromStr for WindowEnd {
     }
 }
 
-/// Takes a time as RFC 3339 writes it, in nanoseconds since the Unix epoch.
+/// Parses an RFC 3339 time into nanoseconds since the Unix epoch.
 pub(crate) fn unix_ns(text: &str) -> Result<u64, String> {
     let time: Option<jiff::Timestamp> = text.parse().ok();
     let unix_ns = time.and_then(|time| u64::try_from(time.as_nanosecond()).ok()).filter(|unix_ns| *unix_ns > 0);

@@ -1,4 +1,4 @@
-//! Arguments of those who ask before they act.
+//! Arguments of `propose` and `outcome`.
 
 use std::{ffi::OsString, fmt, str::FromStr, time::Duration};
 
@@ -108,12 +108,12 @@ impl FromStr for PermitName {
     }
 }
 
-/// What came of an action.
+/// Outcome of an action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum StatusName {
     Succeeded,
     Failed,
-    // It was not done.
+    // The action did not run.
     Cancelled,
     TimedOut,
     Unknown,

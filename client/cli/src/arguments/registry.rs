@@ -5,17 +5,17 @@ use std::path::PathBuf;
 use clap::{Args, ValueEnum};
 use proofline_proto::v1;
 
-/// Where help lists who signs a command.
+/// Help heading of the signing options.
 const SIGNING: &str = "Signing";
 
-/// Who signs a command, and where it goes then.
+/// The signers of a command, and whether to submit it or write it to a file.
 #[derive(Debug, Args)]
 pub(crate) struct Signing {
-    /// Operator and key file; repeat it for a second signature [default: the profile's]
+    /// Operator id and signing key file; repeat it for a second signature [default: the profile's]
     #[arg(long = "signer", value_name = "OPERATOR=KEYFILE", value_parser = signer, help_heading = SIGNING)]
     pub(crate) signers: Vec<SignerFile>,
 
-    /// Write the signed command to this file instead of submitting it, so that another operator can sign it
+    /// Write the signed command to this file instead of submitting it, so that a second person can sign it
     #[arg(long, value_name = "FILE", help_heading = SIGNING)]
     pub(crate) sign_to: Option<PathBuf>,
 
@@ -46,7 +46,7 @@ pub(crate) fn signer(text: &str) -> Result<SignerFile, String> {
     }
 }
 
-/// A public key, by itself or as half of a key file.
+/// A public key, given in hex or as a key file.
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
 pub(crate) struct PublicKey {

@@ -1,13 +1,13 @@
-//! Arguments of reviews: what verified entries say about one action, a session, an agent, a collector, a stretch of time.
+//! Arguments of `review`.
 
 use clap::{Args, Subcommand};
 
 use super::WindowEnd;
 
-/// For how many seconds an intent explains accesses, by default.
+/// Default time after an intent within which it explains an access.
 pub(crate) const EXPLAINS_FOR_S: u64 = 300;
 
-/// Why somebody asks, and over what stretch.
+/// Window and purpose of a query.
 #[derive(Debug, Args)]
 pub(crate) struct WindowArguments {
     /// Start at this entry index, or at this time of commit (RFC 3339)
@@ -16,7 +16,7 @@ pub(crate) struct WindowArguments {
     /// Stop before this entry index or time [default: the end of the log now; waits until that is provable]
     #[arg(long, value_name = "INDEX|TIME")]
     pub(crate) to: Option<WindowEnd>,
-    /// Why you ask: recorded in the log with your identity
+    /// Purpose of the query: recorded in the log with your identity
     #[arg(long, value_name = "TEXT", default_value = "")]
     pub(crate) purpose: String,
 }
@@ -31,7 +31,7 @@ pub(crate) enum ReviewCommand {
         /// Stop before this entry index or time [default: the end of the log now; waits until that is provable]
         #[arg(long, value_name = "INDEX|TIME")]
         to: Option<WindowEnd>,
-        /// Why you ask: recorded in the log with your identity
+        /// Purpose of the query: recorded in the log with your identity
         #[arg(long, value_name = "TEXT", default_value = "")]
         purpose: String,
     },

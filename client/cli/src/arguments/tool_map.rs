@@ -1,4 +1,4 @@
-//! Which tool maps a command reads.
+//! The tool maps that a command reads.
 
 use std::{fs, path::PathBuf};
 

@@ -1,4 +1,4 @@
-//! Nothing is an answer, and the answer to a misspelled question, too: what may have been meant.
+//! Explains empty results, and suggests names for misspelled ones.
 
 use std::time::Duration;
 
@@ -13,10 +13,10 @@ use crate::{
     exit::{NothingThere, is_unknown_session},
 };
 
-/// How long the names that there are may take to come.
+/// Timeout for listing the known names.
 const WITHIN: Duration = Duration::from_secs(3);
 
-/// Says why a question has no entry for an answer, as far as that can be found out.
+/// Explains why a query has no results, if a cause can be found.
 pub(super) async fn reason(question: &v1::LineageQuestion, purpose: &str, connection: &Connection) -> Result<Option<String>> {
     if question.starts.is_empty() {
         return Ok(None);
@@ -26,8 +26,8 @@ pub(super) async fn reason(question: &v1::LineageQuestion, purpose: &str, connec
         let outside = lineage::trace(whole, purpose.to_owned(), connection, |_, _| Ok(())).await?.summary.entries;
         if outside > 0 {
             let entries = match outside {
-                1 => "1 entry of the same question was".to_owned(),
-                _ => format!("{outside} entries of the same question were"),
+                1 => "1 entry of the same query was".to_owned(),
+                _ => format!("{outside} entries of the same query were"),
             };
             return Ok(Some(format!("the window counts by time of commit; {entries} committed outside it.")));
         }
@@ -40,7 +40,7 @@ pub(super) async fn reason(question: &v1::LineageQuestion, purpose: &str, connec
     Ok(None)
 }
 
-/// Adds to an error that a session is unknown which one may have been meant.
+/// Adds a spelling suggestion to an unknown-session error.
 pub(super) async fn named<T>(found: Result<T, impl Into<anyhow::Error>>, session: &SessionName, connection: &Connection) -> Result<T> {
     let error = match found {
         Ok(found) => return Ok(found),
@@ -59,13 +59,13 @@ pub(super) async fn named<T>(found: Result<T, impl Into<anyhow::Error>>, session
     })
 }
 
-/// Asks whether the name was meant that is nearest to the one of a key.
+/// Suggests the known name that is closest to the key's.
 async fn meant(key: &EntryKey, connection: &Connection) -> Option<String> {
     let known = tokio::time::timeout(WITHIN, known(key, connection)).await.ok()?.ok()?;
     nearest(&key.value, known).map(|id| format!("did you mean \"{}\"?", escape(&id)))
 }
 
-/// Lists what there is of the same kind: sessions and agents alone have lists.
+/// Lists the known names of the key's kind. Only sessions and agents can be listed.
 async fn known(key: &EntryKey, connection: &Connection) -> Result<Vec<String>, CallError> {
     match key.dimension {
         Dimension::Session => sessions(&key.tenant_id, connection).await,
@@ -82,15 +82,15 @@ async fn sessions(tenant: &str, connection: &Connection) -> Result<Vec<String>, 
     Ok(sessions.into_iter().map(|it| it.session_id).collect())
 }
 
-/// Returns the known name that is nearest to what was typed; nothing where none is near, or where the name itself is known.
+/// Returns the closest known name; `None` if none is close, or if the name itself is known.
 fn nearest(typed: &str, known: Vec<String>) -> Option<String> {
     let (edits, name) = known.into_iter().map(|name| (edits(typed, &name), name)).min()?;
     (edits > 0 && edits * 3 <= typed.chars().count()).then_some(name)
 }
 
-/// Counts the characters to add, remove or replace that make one name of another.
+/// Returns the Levenshtein distance.
 fn edits(one: &str, other: &str) -> usize {
-    // The distances from what was read of `one` to each beginning of `other`.
+    // The distances from the prefix of `one` read so far to each prefix of `other`.
     let mut row: Vec<usize> = (0..=other.chars().count()).collect();
     for (read, character) in one.chars().enumerate() {
         let mut next = vec![read + 1];

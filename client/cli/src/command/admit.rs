@@ -1,4 +1,4 @@
-//! `proofline admit`: lets people, collectors and nodes in, with their certificates and registrations.
+//! `proofline admit`: issues certificates and registrations for people, collectors and nodes.
 
 mod commands;
 mod founding;
@@ -29,11 +29,11 @@ pub(super) struct Asked {
     pub(super) request: Request,
 }
 
-/// What became of a request.
+/// The result of one request.
 pub(super) enum Outcome {
     /// The answer is written.
     Admitted { answer: PathBuf, fingerprint: Fingerprint },
-    /// It is to go to somebody else first.
+    /// The request needs another person's signature first.
     Waits { whom: &'static str },
 }
 
@@ -55,19 +55,19 @@ pub(super) async fn run(arguments: AdmitArguments, connect: impl Fn() -> Result<
 }
 
 /// Signs certificates that are missing, if the roots are here.
-fn certify(asked: &mut [Asked], arguments: &AdmitArguments) -> Result<()> {
+fn certify(files: &mut [Asked], arguments: &AdmitArguments) -> Result<()> {
     let is_missing = |it: &Asked| it.request.certificates.is_none();
-    if !asked.iter().any(is_missing) {
+    if !files.iter().any(is_missing) {
         return Ok(());
     }
     let Some(roots) = &arguments.roots else {
         bail!(
             "{} has no certificates yet: give the directory of the root keys as --roots, or have their keeper run `proofline-cluster certificates sign`",
-            asked.iter().find(|it| is_missing(it)).map(|it| it.path.display().to_string()).unwrap_or_default()
+            files.iter().find(|it| is_missing(it)).map(|it| it.path.display().to_string()).unwrap_or_default()
         );
     };
     let keeper = Keeper::open(roots, || Ok(passphrase("the roots")?.to_string()))?;
-    for it in asked.iter_mut().filter(|it| is_missing(it)) {
+    for it in files.iter_mut().filter(|it| is_missing(it)) {
         keeper.sign(&mut it.request, arguments.days).with_context(|| it.path.display().to_string())?;
         it.request.write(&it.path, Existing::Replaced)?;
     }
@@ -75,16 +75,16 @@ fn certify(asked: &mut [Asked], arguments: &AdmitArguments) -> Result<()> {
 }
 
 /// Writes the answer beside the request.
-pub(super) fn write_answer(asked: &Asked, answer: &Given) -> Result<Outcome> {
-    let path = asked.path.with_file_name(format!("{}.answer", asked.request.name));
+pub(super) fn write_answer(file: &Asked, answer: &Given) -> Result<Outcome> {
+    let path = file.path.with_file_name(format!("{}.answer", file.request.name));
     let fingerprint = answer.write(&path)?;
     Ok(Outcome::Admitted { answer: path, fingerprint })
 }
 
-/// Begins an answer from what everybody gets.
-pub(super) fn answer(asked: &Asked, origin: &str, policy: &str, endpoints: &[String]) -> Result<Given> {
-    let certificates = asked.request.certificates.clone().context("the request has no certificates")?;
-    let Request { name, wants, .. } = &asked.request;
+/// Builds the part of an answer that all requesters get.
+pub(super) fn answer(file: &Asked, origin: &str, policy: &str, endpoints: &[String]) -> Result<Given> {
+    let certificates = file.request.certificates.clone().context("the request has no certificates")?;
+    let Request { name, wants, .. } = &file.request;
     Ok(Given::new(name.clone(), wants.clone(), origin.to_owned(), policy.to_owned(), endpoints.to_vec(), certificates))
 }
 
@@ -111,7 +111,7 @@ fn told(asked: &[Asked], outcomes: &[Outcome]) -> Answer {
     Answer::new("proofline.admitted/v1", json!({ "requests": json.collect::<Vec<_>>() }), text).ending(Exit::Done)
 }
 
-/// Reads the policy that everybody gets.
+/// Reads the trust policy that all requesters get.
 fn policy(path: &Path) -> Result<String> {
     fs::read_to_string(path).with_context(|| path.display().to_string())
 }
@@ -124,10 +124,10 @@ pub(super) fn addresses(wants: &Wanted) -> Option<(String, String)> {
     Some((format!("{host}:{peer_port}"), format!("{host}:{client_port}")))
 }
 
-/// Tells whether there is a request that the peers' root is for.
-pub(super) fn ensure_no_name_twice(asked: &[Asked]) -> Result<()> {
-    for (at, it) in asked.iter().enumerate() {
-        let is_twice = asked.iter().take(at).any(|other| other.request.name == it.request.name);
+/// Fails if two requests have the same name.
+pub(super) fn ensure_no_name_twice(files: &[Asked]) -> Result<()> {
+    for (at, it) in files.iter().enumerate() {
+        let is_twice = files.iter().take(at).any(|other| other.request.name == it.request.name);
         ensure!(!is_twice, "two requests have the same name: {}", it.request.name);
     }
     Ok(())

@@ -16,7 +16,7 @@ use crate::{
 
 const PAGE_SIZE: u32 = 500;
 const HEADINGS: [&str; 7] = ["AGENT", "STATE", "FIRST SEEN", "BUSINESS OWNER", "TECHNICAL OWNER", "REVOCATION", "REVISION"];
-/// Other commands take the id of an agent: it is cut last.
+/// Column shares. Other commands take the agent id, so it is truncated last.
 const SHARES: [usize; 7] = [16, 16, 16, 2, 2, 1, 1];
 
 #[derive(Debug, Subcommand)]
@@ -144,19 +144,19 @@ pub(super) async fn run(command: AgentCommand, connection: &Connection) -> Resul
     }
 }
 
-async fn register(it: AgentRegistration, connection: &Connection) -> Result<Answer> {
+async fn register(arguments: AgentRegistration, connection: &Connection) -> Result<Answer> {
     let deployment =
-        v1::Deployment { repository: it.repository, revision: it.revision, image_digest: it.image_digest, pipeline_run: it.pipeline_run };
+        v1::Deployment { repository: arguments.repository, revision: arguments.revision, image_digest: arguments.image_digest, pipeline_run: arguments.pipeline_run };
     let action = Action::RegisterAgent(v1::RegisterAgent {
-        tenant_id: it.tenant,
-        agent_id: it.id,
-        name: it.name,
-        business_owner: it.business_owner,
-        technical_owner: it.technical_owner,
-        revocation_paths: it.revocation_paths,
+        tenant_id: arguments.tenant,
+        agent_id: arguments.id,
+        name: arguments.name,
+        business_owner: arguments.business_owner,
+        technical_owner: arguments.technical_owner,
+        revocation_paths: arguments.revocation_paths,
         deployment: Some(deployment).filter(|it| *it != v1::Deployment::default()),
     });
-    submit(action, &it.signing, connection).await
+    submit(action, &arguments.signing, connection).await
 }
 
 pub(super) async fn list(tenant: &str, state: Option<AgentStateName>, connection: &Connection) -> Result<Answer> {
@@ -166,7 +166,7 @@ pub(super) async fn list(tenant: &str, state: Option<AgentStateName>, connection
     Ok(Answer::new("proofline.agents/v1", json!({ "agents": json }), text))
 }
 
-/// Every agent of a tenant in a state; in any, when none is named.
+/// Lists the agents of a tenant in a state; `Unspecified` means any.
 pub(super) async fn agents(tenant: &str, state: v1::AgentState, connection: &Connection) -> Result<Vec<v1::AgentSummary>, CallError> {
     let ask = |link: Link, after_agent_id| {
         let request = v1::ListAgentsRequest { tenant_id: tenant.to_owned(), state: state.into(), after_agent_id, page_size: PAGE_SIZE };
@@ -175,16 +175,16 @@ pub(super) async fn agents(tenant: &str, state: v1::AgentState, connection: &Con
     connection.every(ask, |page| (page.agents, page.next_after)).await
 }
 
-fn row(of: v1::AgentSummary) -> [String; 7] {
-    let state = of.state().as_str_name().trim_start_matches("AGENT_STATE_").to_ascii_lowercase();
-    let seen = if of.first_seen_unix_ns == 0 { String::new() } else { describe::time(of.first_seen_unix_ns) };
+fn row(agent: v1::AgentSummary) -> [String; 7] {
+    let state = agent.state().as_str_name().trim_start_matches("AGENT_STATE_").to_ascii_lowercase();
+    let seen = if agent.first_seen_unix_ns == 0 { String::new() } else { describe::time(agent.first_seen_unix_ns) };
     [
-        of.agent_id,
+        agent.agent_id,
         state,
         seen,
-        of.business_owner,
-        of.technical_owner,
-        of.revocation_paths.join(" "),
-        of.deployment.map(|it| it.revision).unwrap_or_default(),
+        agent.business_owner,
+        agent.technical_owner,
+        agent.revocation_paths.join(" "),
+        agent.deployment.map(|it| it.revision).unwrap_or_default(),
     ]
 }

@@ -26,7 +26,7 @@ use crate::{
     output::{Answer, table},
 };
 
-/// Events that are signed together.
+/// Events per batch.
 const BATCH_EVENTS: usize = 256;
 
 pub(super) async fn run(mut arguments: AppendArguments, connection: &Connection) -> Result<Answer> {
@@ -40,7 +40,7 @@ pub(super) async fn run(mut arguments: AppendArguments, connection: &Connection)
     let ended = appending.append_all(&arguments, &mut collector).await;
     tell_of_loss(&collector);
     appending.take(&collector.take_untold())?;
-    // What stands in the log is told also when the rest could not be read or sent.
+    // Report the committed events even if the rest could not be read or sent.
     let Err(error) = ended else {
         let answer = appending.answer();
         return Ok(match collector.close().await {
@@ -57,7 +57,7 @@ pub(super) async fn run(mut arguments: AppendArguments, connection: &Connection)
     Ok(appending.answer().failing(error.context(how_far)))
 }
 
-/// Looks at every line of a file before any of them is sent: half a file in the log is hard to go on from.
+/// Validates every line before any is sent: a half-appended file is hard to resume.
 fn check(arguments: &AppendArguments, scope: &Scope) -> Result<()> {
     if is_standard_input(&arguments.file) || !arguments.file.is_file() {
         return Ok(());
@@ -85,7 +85,7 @@ fn events(path: &Path) -> Result<JsonValues<Box<dyn BufRead>>> {
     Ok(JsonValues::new(reader, TEXT_BYTES_MAX))
 }
 
-/// The ledger would record it as rejected, without a word on what is wrong.
+/// The ledger would record a rejection without saying what is wrong.
 fn check_form(event: SourceEvent) -> Result<()> {
     match misformed(&v1::Event::decode(event.event)?) {
         None => Ok(()),
@@ -93,7 +93,7 @@ fn check_form(event: SourceEvent) -> Result<()> {
     }
 }
 
-/// What the collector may append, where a node said so: the ledger would record the rest as rejected, for ever.
+/// The collector's registration, if a node returned it. Checked locally because the ledger records rejections permanently.
 #[derive(Default)]
 struct Scope(Option<v1::RegisterCollector>);
 
@@ -104,7 +104,7 @@ impl Scope {
             let request = request.clone();
             async move { link.ingest_api().get_collector_head(request).await }
         };
-        // Whatever keeps it from being known is said of the append, too.
+        // If this call fails, the append fails with the same error.
         Self(connection.in_short().client.call(call).await.ok().and_then(|head| head.registration))
     }
 
@@ -131,7 +131,7 @@ impl Scope {
     }
 }
 
-/// An event, with what the flags and the clock add to it.
+/// Parses an event, and fills in defaults from the flags and the clock.
 fn read(json: &Value, arguments: &AppendArguments, scope: &Scope) -> Result<SourceEvent> {
     let mut event: v1::Event = form::from_json("Event", json)?;
     if event.tenant_id.is_empty() {
@@ -153,23 +153,23 @@ fn read(json: &Value, arguments: &AppendArguments, scope: &Scope) -> Result<Sour
     Ok(SourceEvent::read_from(source, &event))
 }
 
-/// Receipts as they come, event by event.
+/// The receipts of an append so far.
 #[derive(Default)]
 struct Appending {
     scope: Scope,
     summary: Summary,
     rows: Vec<[String; 4]>,
     receipts: Vec<Value>,
-    /// Of events that had waited in the journal since an earlier run.
+    /// Receipts of events that an earlier run left in the journal.
     earlier: Vec<Value>,
-    /// The last line of which all before it are in the log.
+    /// The last line up to which all events are in the log.
     taken: u64,
-    /// Lines of the call that did not end.
+    /// Lines of the call in flight.
     under_way: Vec<(u64, SourceKey)>,
 }
 
 impl Appending {
-    /// On return: every line is in the log. What was read before a line that cannot be read is in the log, too, or in the journal.
+    /// On success every line is in the log. Events before an unreadable line are in the log or in the journal.
     async fn append_all(&mut self, arguments: &AppendArguments, collector: &mut Collector) -> Result<()> {
         let mut events = events(&arguments.file)?;
         loop {
@@ -193,7 +193,7 @@ impl Appending {
         }
     }
 
-    /// Appends events with the numbers of their lines; without any, what waits in the journal.
+    /// Appends events, given with their line numbers. With no events, flushes the journal.
     async fn append(&mut self, some: Vec<(u64, SourceEvent)>, collector: &mut Collector) -> Result<()> {
         self.under_way = some.iter().filter_map(|(number, event)| Some((*number, event.source?))).collect();
         let last = some.last().map(|(number, _)| *number);
@@ -203,7 +203,7 @@ impl Appending {
         self.take(&appended)
     }
 
-    /// Says up to which line events are in the log or in the journal, and what waits there.
+    /// Describes up to which line events are in the log or in the journal.
     fn how_far(&self, collector: &Collector) -> String {
         let signed = self.under_way.iter().take_while(|(_, source)| collector.knows(source)).last();
         let taken = signed.map_or(self.taken, |(number, _)| *number);
@@ -220,7 +220,7 @@ impl Appending {
         }
     }
 
-    /// What could not be written may be in the journal all the same, or not.
+    /// After a failed write, events may or may not be in the journal.
     fn how_far_with_a_broken_journal(&self) -> String {
         let taken = match self.taken {
             0 => "none of the events is in the log yet".to_owned(),
@@ -242,7 +242,7 @@ impl Appending {
         Ok(())
     }
 
-    /// A rejected event is in the log as a rejection; the sender is to know that it does not stand there as an event.
+    /// A rejected event is recorded only as a rejection, so the output must point it out.
     fn answer(self) -> Answer {
         let mut text = table(["ENTRY", "SESSION POSITION", "VERDICT", "FINDINGS"], self.rows);
         let rejected = self.summary.rejected();
@@ -255,14 +255,14 @@ impl Appending {
     }
 }
 
-fn row(index: u64, of: &v1::EventReceipt) -> [String; 4] {
-    let (position, verdict) = match of.rejection() {
-        v1::RejectionReason::Unspecified => (of.session_position.to_string(), crate::describe::verdict(of.verdict()).to_owned()),
+fn row(index: u64, receipt: &v1::EventReceipt) -> [String; 4] {
+    let (position, verdict) = match receipt.rejection() {
+        v1::RejectionReason::Unspecified => (receipt.session_position.to_string(), crate::describe::verdict(receipt.verdict()).to_owned()),
         reason => {
             let reason = reason.as_str_name().trim_start_matches("REJECTION_REASON_").to_ascii_lowercase();
             ("-".to_owned(), format!("rejected: {reason}"))
         }
     };
-    let findings: Vec<_> = of.findings.iter().map(|finding| finding.rule_id.as_str()).collect();
+    let findings: Vec<_> = receipt.findings.iter().map(|finding| finding.rule_id.as_str()).collect();
     [index.to_string(), position, verdict, findings.join(" ")]
 }

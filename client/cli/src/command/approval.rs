@@ -21,30 +21,30 @@ use crate::{
 };
 
 const PAGE_SIZE: u32 = 1_000;
-/// Calls of a list whose arguments are read: each reading is an entry.
+/// Limit of calls per list whose arguments are read: each read adds a log entry.
 pub(super) const READ_MAX: usize = 50;
-/// What of a call fits into a list.
+/// Characters of a call that a list shows.
 const CALL_CHARACTERS: usize = 100;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ApprovalCommand {
-    /// List the actions that wait for an approval
+    /// List pending approval requests
     #[command(after_help = "Example:\n  proofline approval list --tenant acme")]
     List {
         /// Tenant
         #[arg(long, env = "PROOFLINE_TENANT")]
         tenant: String,
-        /// Also list answered requests
+        /// Also list resolved requests
         #[arg(long)]
         answered: bool,
-        /// Also list requests that nobody waits for: imported calls, expired requests, finished actions
+        /// Also list stale requests: imported calls, expired requests, finished actions
         #[arg(long)]
         all: bool,
     },
     /// Show one action with its arguments in clear text; the log records that you read them
     #[command(after_help = "Example:\n  proofline approval show 4711 --tenant acme")]
     Show {
-        /// Number of the request, as in `approval list`
+        /// Number of the approval request, as in `approval list`
         intent: u64,
         /// Tenant
         #[arg(long, env = "PROOFLINE_TENANT")]
@@ -58,12 +58,12 @@ pub(crate) enum ApprovalCommand {
     /// Deny this action
     #[command(after_help = "Example:\n  proofline approval deny 4711 --tenant acme --reason 'not ours' --signer rita=rita.key.pem")]
     Deny(AnswerArguments),
-    /// Withdraw an unused approval; the agent must then ask again
+    /// Withdraw an unused approval; the agent must then request it again
     #[command(
         after_help = "Example:\n  proofline approval withdraw 4711 --tenant acme --reason 'wrong customer' --signer rita=rita.key.pem"
     )]
     Withdraw {
-        /// Number of the request, as in `approval list --answered`
+        /// Number of the approval request, as in `approval list --answered`
         intent: u64,
         /// Tenant
         #[arg(long, env = "PROOFLINE_TENANT")]
@@ -78,7 +78,7 @@ pub(crate) enum ApprovalCommand {
 
 #[derive(Debug, Args)]
 pub(crate) struct AnswerArguments {
-    /// Number of the request, as in `approval list`
+    /// Number of the approval request, as in `approval list`
     intent: u64,
     /// Tenant
     #[arg(long, env = "PROOFLINE_TENANT")]
@@ -86,7 +86,7 @@ pub(crate) struct AnswerArguments {
     /// Reason, recorded in the log
     #[arg(long)]
     reason: String,
-    /// Minutes that the answer is valid, at most 1,440
+    /// Minutes that the decision is valid, at most 1,440
     #[arg(long, value_name = "MINUTES", default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=1440))]
     holds_for: u64,
     #[command(flatten)]
@@ -124,7 +124,7 @@ pub(super) async fn run(command: ApprovalCommand, connection: &Connection) -> Re
     }
 }
 
-/// Lists questions. Scripts get all that nobody answered, each with whether somebody waits; people those alone, unless they want `all`.
+/// Lists approval requests. JSON has all unresolved ones, each with a `live` flag; the table has only the live ones unless `all` is set.
 async fn list(tenant: &str, answered: bool, all: bool, connection: &Connection) -> Result<Answer> {
     let (mut json, mut rows, mut read, mut moot) = (Vec::new(), Vec::new(), 0, Vec::new());
     for asked in approvals(tenant, answered, connection).await? {
@@ -145,25 +145,25 @@ async fn list(tenant: &str, answered: bool, all: bool, connection: &Connection) 
     Ok(if all { answer } else { answer.beside(left_out(&moot)) })
 }
 
-/// Why nobody waits for an answer that was never given.
+/// Why an unresolved approval request is no longer pending.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Moot {
-    /// The event had happened long before the ledger heard of it: it was imported.
+    /// The event happened long before it was recorded: it was imported.
     Past,
-    /// Nobody answered within a day.
+    /// It was not resolved within a day.
     Lapsed,
-    /// The action was carried out or given up, or its run or session is over, as this entry says.
+    /// This entry shows that the action ran or was abandoned, or that its run or session ended.
     Over(u64),
 }
 
 impl Moot {
-    fn of(asked: &v1::Approval, now_ns: u64) -> Option<Self> {
+    fn of(request: &v1::Approval, now_ns: u64) -> Option<Self> {
         // Nodes of earlier releases do not say when the event happened.
-        let is_past = asked.observed_unix_ns != 0 && asked.asked_unix_ns.saturating_sub(asked.observed_unix_ns) > APPROVAL_WAITS_NS;
-        match (asked.verdict(), asked.over_by_index) {
+        let is_past = request.observed_unix_ns != 0 && request.asked_unix_ns.saturating_sub(request.observed_unix_ns) > APPROVAL_WAITS_NS;
+        match (request.verdict(), request.over_by_index) {
             (v1::Verdict::Unspecified, _) if is_past => Some(Self::Past),
             (v1::Verdict::Unspecified, index @ 1..) => Some(Self::Over(index)),
-            (v1::Verdict::Unspecified, 0) if now_ns.saturating_sub(asked.asked_unix_ns) > APPROVAL_WAITS_NS => Some(Self::Lapsed),
+            (v1::Verdict::Unspecified, 0) if now_ns.saturating_sub(request.asked_unix_ns) > APPROVAL_WAITS_NS => Some(Self::Lapsed),
             _ => None,
         }
     }
@@ -173,7 +173,7 @@ pub(super) fn now_ns() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| u64::try_from(since.as_nanos()).unwrap_or(u64::MAX))
 }
 
-/// Says how many questions a list leaves out, and why.
+/// Describes how many approval requests a list omits, and why.
 fn left_out(moot: &[Moot]) -> String {
     let count = |wanted: Moot| moot.iter().filter(|it| **it == wanted).count();
     let (past, lapsed) = (count(Moot::Past), count(Moot::Lapsed));
@@ -207,11 +207,11 @@ async fn show(intent: u64, tenant: &str, connection: &Connection) -> Result<Answ
     Ok(Answer::new("proofline.approval/v1", json, text))
 }
 
-fn json_of(asked: &v1::Approval, call: &Call) -> Result<serde_json::Value> {
-    let mut json = form::to_json("Approval", asked)?;
+fn json_of(request: &v1::Approval, call: &Call) -> Result<serde_json::Value> {
+    let mut json = form::to_json("Approval", request)?;
     if let Some(members) = json.as_object_mut() {
         members.insert("call".to_owned(), call.json());
-        members.insert("live".to_owned(), json!(waits(asked)));
+        members.insert("live".to_owned(), json!(waits(request)));
     }
     Ok(json)
 }
@@ -236,44 +236,44 @@ async fn page(tenant: &str, answered: bool, after: u64, page_size: u32, connecti
     Ok(connection.client.call(call).await?)
 }
 
-/// Returns what one intent asks: the first behind the one before it, if that is it.
+/// Returns the approval request of one intent, by reading a page of one that starts at it.
 pub(super) async fn asked_in(intent: u64, tenant: &str, answered: bool, connection: &Connection) -> Result<Option<v1::Approval>> {
     let found = page(tenant, answered, intent.saturating_sub(1), 1, connection).await?.approvals;
     Ok(found.into_iter().find(|asked| asked.intent_index == intent))
 }
 
-pub(super) fn waits(asked: &v1::Approval) -> bool {
-    asked.verdict() == v1::Verdict::Unspecified && Moot::of(asked, now_ns()).is_none()
+pub(super) fn waits(request: &v1::Approval) -> bool {
+    request.verdict() == v1::Verdict::Unspecified && Moot::of(request, now_ns()).is_none()
 }
 
-pub(super) fn state(of: &v1::Approval) -> String {
-    match (of.verdict(), of.used_by_index) {
-        (v1::Verdict::Unspecified, _) => match Moot::of(of, now_ns()) {
+pub(super) fn state(request: &v1::Approval) -> String {
+    match (request.verdict(), request.used_by_index) {
+        (v1::Verdict::Unspecified, _) => match Moot::of(request, now_ns()) {
             None => "waits".to_owned(),
             Some(Moot::Past) => "imported".to_owned(),
             Some(Moot::Lapsed) => "expired".to_owned(),
             Some(Moot::Over(index)) => format!("over by entry {index}"),
         },
-        _ if of.withdrawn_index != 0 => format!("withdrawn by entry {}", of.withdrawn_index),
-        (verdict, 0) => format!("{} until {}", describe::verdict(verdict), describe::time(of.expires_unix_ns)),
+        _ if request.withdrawn_index != 0 => format!("withdrawn by entry {}", request.withdrawn_index),
+        (verdict, 0) => format!("{} until {}", describe::verdict(verdict), describe::time(request.expires_unix_ns)),
         (_, index) => format!("used by entry {index}"),
     }
 }
 
-fn row(of: v1::Approval, call: String) -> [String; 8] {
-    let state = state(&of);
-    let requester = of.requester.map(|it| it.subject).unwrap_or_default();
-    let asked = describe::time(of.asked_unix_ns);
-    [of.intent_index.to_string(), asked, of.session_id, of.agent_id, requester, of.rules.join(" "), state, call]
+fn row(request: v1::Approval, call: String) -> [String; 8] {
+    let state = state(&request);
+    let requester = request.requester.map(|it| it.subject).unwrap_or_default();
+    let asked = describe::time(request.asked_unix_ns);
+    [request.intent_index.to_string(), asked, request.session_id, request.agent_id, requester, request.rules.join(" "), state, call]
 }
 
-async fn answer(it: AnswerArguments, verdict: v1::Verdict, connection: &Connection) -> Result<Answer> {
-    let asked = asked_in(it.intent, &it.tenant, false, connection).await?;
-    let asked = asked.with_context(|| format!("entry {} of tenant {} does not wait for an approval", it.intent, it.tenant))?;
-    // Before it is signed: who approves is to know what.
+async fn answer(arguments: AnswerArguments, verdict: v1::Verdict, connection: &Connection) -> Result<Answer> {
+    let asked = asked_in(arguments.intent, &arguments.tenant, false, connection).await?;
+    let asked = asked.with_context(|| format!("entry {} of tenant {} does not wait for an approval", arguments.intent, arguments.tenant))?;
+    // Show the call before signing, so that the approver knows what they approve.
     let call = Call::read(&asked, connection).await?;
-    anstream::eprintln!("{} {}: {call}", if verdict == v1::Verdict::Allow { "lets through" } else { "refuses" }, it.intent);
-    let expires = SystemTime::now() + Duration::from_secs(it.holds_for * 60);
+    anstream::eprintln!("{} {}: {call}", if verdict == v1::Verdict::Allow { "lets through" } else { "refuses" }, arguments.intent);
+    let expires = SystemTime::now() + Duration::from_secs(arguments.holds_for * 60);
     let approval = v1::ResolveApproval {
         tenant_id: asked.tenant_id,
         session_id: asked.session_id,
@@ -281,20 +281,20 @@ async fn answer(it: AnswerArguments, verdict: v1::Verdict, connection: &Connecti
         action_digest: asked.action_digest,
         verdict: verdict.into(),
         expires_unix_ns: u64::try_from(expires.duration_since(UNIX_EPOCH)?.as_nanos())?,
-        reason: it.reason,
+        reason: arguments.reason,
     };
-    submit(Action::ResolveApproval(approval), &it.signing, connection).await
+    submit(Action::ResolveApproval(approval), &arguments.signing, connection).await
 }
 
-/// Lists what was allowed and of which nobody said what came of it.
-pub(super) async fn unresolved(it: UnresolvedArguments, connection: &Connection) -> Result<Answer> {
+/// Lists allowed intents without an outcome.
+pub(super) async fn unresolved(arguments: UnresolvedArguments, connection: &Connection) -> Result<Answer> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH)?;
-    let before = now.saturating_sub(Duration::from_secs(it.older_than));
-    let before_unix_ns = if it.older_than == 0 { 0 } else { u64::try_from(before.as_nanos())? };
+    let before = now.saturating_sub(Duration::from_secs(arguments.older_than));
+    let before_unix_ns = if arguments.older_than == 0 { 0 } else { u64::try_from(before.as_nanos())? };
     let mut found: Vec<v1::UnresolvedIntent> = Vec::new();
     let (mut after_index, mut after_tenant_id) = (0, String::new());
     loop {
-        let (tenant_id, page_size) = (it.tenant.clone(), PAGE_SIZE);
+        let (tenant_id, page_size) = (arguments.tenant.clone(), PAGE_SIZE);
         let request = v1::ListUnresolvedRequest { tenant_id, after_index, page_size, before_unix_ns, after_tenant_id };
         let call = |link: Link| {
             let request = request.clone();

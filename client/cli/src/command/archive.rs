@@ -17,8 +17,8 @@ use crate::{
     progress,
 };
 
-pub(super) const EVERY_END: &str = "the policy does not name the end of every earlier log: derive one with `proofline node policy`";
-const NOT_IN_IT: &str = "signatures of collectors over batches, facts of decisions, payloads, the policy file";
+pub(super) const EVERY_END: &str = "the trust policy does not name the end of every earlier log: derive one with `proofline node policy`";
+const NOT_IN_IT: &str = "signatures of collectors over batches, facts of decisions, payloads, the trust policy";
 
 pub(super) async fn run(arguments: &ArchiveArguments, connection: &Connection) -> Result<Answer> {
     let Checked { note, checkpoint, .. } = connection.checked_checkpoint().await?;
@@ -35,7 +35,7 @@ pub(super) async fn run(arguments: &ArchiveArguments, connection: &Connection) -
         runs.push((checkpoint.to_checkpoint(), extend(&archive, &checkpoint, &note, connection).await?));
     }
     let archived = Archived { kept: runs.iter().map(|(_, it)| it.kept).sum(), fetched: runs.iter().map(|(_, it)| it.fetched).sum() };
-    let (checkpoint, _) = runs.last().context("the policy names no such log")?;
+    let (checkpoint, _) = runs.last().context("the trust policy names no such log")?;
     let entries = archived.kept + archived.fetched;
     let directory = arguments.directory.display().to_string();
     let rows = [
@@ -67,7 +67,7 @@ async fn extend(archive: &TileArchive, to: &VerifiedCheckpoint, note: &[u8], con
     Ok(archived?)
 }
 
-/// Brings an ended log up to its end. Once it is there, nobody has to serve that log any more.
+/// Archives an ended log up to its end. After that, no node has to serve it.
 async fn finish(archive: &TileArchive, ended: &EndedLog, connection: &Connection) -> Result<Archived> {
     let (log, is_last) = (ended.number(), |note: &[u8]| Checkpoint::parse_note(note).is_ok_and(|it| &it == ended.last()));
     if let Some(note) = archive.of_log(log).checkpoint().ok().filter(|note| is_last(note)) {
@@ -91,7 +91,7 @@ async fn finish(archive: &TileArchive, ended: &EndedLog, connection: &Connection
     extend(archive, &checkpoint, &note, connection).await
 }
 
-/// Returns the trusted checkpoint of one log of an archive, or of every log that the archive or the policy has.
+/// Returns the trusted checkpoint of one log of an archive, or of every log in the archive or the trust policy.
 pub(super) fn checkpoints(archive: &TileArchive, policy: &Policy, only: Option<u32>) -> Result<Vec<VerifiedCheckpoint>> {
     let read = |log| -> Result<VerifiedCheckpoint> {
         let missing = || TileArchiveError::Missing { file: in_log(log, "checkpoint") };
@@ -115,7 +115,7 @@ fn in_log(log: u32, file: &str) -> String {
     if log == 0 { file.to_owned() } else { format!("log/{log}/{file}") }
 }
 
-/// Checks log after log, up to the first that is not whole; returns that one, or the last.
+/// Checks the logs in order; returns the first that is not intact, or the last.
 fn find<'a>(archive: &TileArchive, all: &'a [VerifiedCheckpoint]) -> Result<(ArchiveFinding, &'a VerifiedCheckpoint)> {
     let mut whole = 0;
     for checkpoint in all {
@@ -136,7 +136,7 @@ fn find<'a>(archive: &TileArchive, all: &'a [VerifiedCheckpoint]) -> Result<(Arc
     Ok((ArchiveFinding::Whole { files: whole }, all.last().context("the archive has no log")?))
 }
 
-/// Nothing but files is read.
+/// Works offline.
 pub(super) fn check(arguments: &ArchiveCheckArguments, global: &Global) -> Result<Answer> {
     let policy = verify::policy(arguments.policy.as_deref(), global)?;
     let archive = TileArchive::at(&arguments.directory);

@@ -18,7 +18,7 @@ use crate::{
     own, progress,
 };
 
-/// Files that the text names. JSON has all.
+/// Limit of files that the text names. JSON has all.
 const NAMED_MAX: usize = 10;
 
 #[derive(Debug, Args)]
@@ -83,7 +83,7 @@ async fn update(arguments: &BackupArguments, connection: &Connection) -> Result<
         ("fetched", format!("{fetched_entries} entries, and {fetched_signature_bytes} bytes of signatures and facts")),
         ("checked", format!("{files} files exist with the right size; reread {reread} of {old}; wrote {}", HumanBytes(written_bytes))),
         ("repaired", named(&repaired)),
-        ("not in it", "payloads, private keys, certificates, the policy file".to_owned()),
+        ("not in it", "payloads, private keys, certificates, the trust policy".to_owned()),
     ];
     let json = json!({
         "directory": directory,
@@ -102,7 +102,7 @@ async fn update(arguments: &BackupArguments, connection: &Connection) -> Result<
     Ok(Answer::new("proofline.backup/v1", json, facts(rows)))
 }
 
-/// Nothing but files is read.
+/// Works offline.
 fn check(arguments: &BackupArguments, global: &Global) -> Result<Answer> {
     let directory = arguments.directory.display().to_string();
     ensure!(arguments.directory.is_dir(), "{directory} is not a directory: name the one that `proofline backup` wrote");
@@ -120,7 +120,7 @@ fn check(arguments: &BackupArguments, global: &Global) -> Result<Answer> {
     } else if !found.missing.is_empty() {
         (format!("INCOMPLETE: {repair}"), Exit::Undecided)
     } else if let Some((log, error)) = found.untrusted {
-        return Err(error).with_context(|| format!("every file is intact, but the policy does not trust the checkpoint of log {log}"));
+        return Err(error).with_context(|| format!("every file is intact, but the trust policy does not accept the checkpoint of log {log}"));
     } else if has_policy {
         ("VERIFIED: every file is intact, and the policy trusts every checkpoint".to_owned(), Exit::Done)
     } else {

@@ -42,7 +42,7 @@ pub(super) async fn run(out: Option<&Path>, connection: &Connection) -> Result<A
     Ok(Answer::new("proofline.checkpoint/v1", json, facts(rows)).ending(exit))
 }
 
-/// Says how each earlier log ended, and what was lost of it.
+/// Describes how each earlier log ended, and which entries were lost.
 pub(super) fn ended_rows(all: &[EndedLog]) -> Vec<(&'static str, String)> {
     let mut rows = Vec::new();
     for ended in all {
@@ -53,7 +53,7 @@ pub(super) fn ended_rows(all: &[EndedLog]) -> Vec<(&'static str, String)> {
     rows
 }
 
-/// Adds the same to a JSON answer, if there are earlier logs.
+/// Adds the ended logs to JSON output, if there are any.
 pub(super) fn add_ended(json: &mut serde_json::Value, all: &[EndedLog]) {
     let one = |ended: &EndedLog| {
         let (last, lost) = (ended.last(), ended.end().lost());

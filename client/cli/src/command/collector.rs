@@ -40,7 +40,7 @@ pub(crate) enum CollectorCommand {
         #[arg(long, value_name = "TENANT")]
         tenant: Option<String>,
     },
-    /// Show the newest batch of a lane; only the collector itself may ask
+    /// Show the newest batch of a lane; needs the collector's own certificate
     #[command(after_help = "Example:\n  proofline collector head gateway --lane 0")]
     Head {
         /// Collector id
@@ -94,22 +94,22 @@ pub(super) async fn run(command: CollectorCommand, connection: &Connection) -> R
     }
 }
 
-async fn register(it: CollectorRegistration, connection: &Connection) -> Result<Answer> {
+async fn register(arguments: CollectorRegistration, connection: &Connection) -> Result<Answer> {
     let action = Action::RegisterCollector(v1::RegisterCollector {
-        public_key: it.public_key.load()?,
-        collector_id: it.id,
-        spiffe_id: it.spiffe_id,
-        tenant_id: it.tenant,
-        agents: it.agents,
-        vantages: it.vantages.into_iter().map(|name| v1::Vantage::from(name).into()).collect(),
-        events_per_hour: it.events_per_hour,
-        sessions_per_hour: it.sessions_per_hour,
-        payload_bytes_per_hour: it.payload_bytes_per_hour,
+        public_key: arguments.public_key.load()?,
+        collector_id: arguments.id,
+        spiffe_id: arguments.spiffe_id,
+        tenant_id: arguments.tenant,
+        agents: arguments.agents,
+        vantages: arguments.vantages.into_iter().map(|name| v1::Vantage::from(name).into()).collect(),
+        events_per_hour: arguments.events_per_hour,
+        sessions_per_hour: arguments.sessions_per_hour,
+        payload_bytes_per_hour: arguments.payload_bytes_per_hour,
     });
-    submit(action, &it.signing, connection).await
+    submit(action, &arguments.signing, connection).await
 }
 
-/// Every collector of a tenant; of all tenants, when none is named.
+/// Lists the collectors of a tenant; of all tenants if `tenant` is empty.
 pub(super) async fn collectors(tenant: &str, connection: &Connection) -> Result<Vec<v1::CollectorSummary>, CallError> {
     let ask = |link: Link, after_collector_id| {
         let request = v1::ListCollectorsRequest { after_collector_id, page_size: PAGE_SIZE, tenant_id: tenant.to_owned() };
@@ -129,11 +129,11 @@ pub(super) async fn list(tenant: &str, connection: &Connection) -> Result<Answer
 
 const HEADINGS: [&str; 6] = ["COLLECTOR", "TENANT", "IDENTITY", "AGENTS", "PUBLIC KEY", "STATE"];
 
-fn row(of: &v1::CollectorSummary) -> [String; 6] {
-    let registration = of.registration.clone().unwrap_or_default();
+fn row(collector: &v1::CollectorSummary) -> [String; 6] {
+    let registration = collector.registration.clone().unwrap_or_default();
     let key: String = hex::encode(&registration.public_key).chars().take(16).collect();
-    let state = match of.revoked_at_index {
-        0 => format!("registered at {}", of.valid_from_index),
+    let state = match collector.revoked_at_index {
+        0 => format!("registered at {}", collector.valid_from_index),
         at => format!("revoked at {at}"),
     };
     [registration.collector_id, registration.tenant_id, registration.spiffe_id, registration.agents.join(" "), key, state]

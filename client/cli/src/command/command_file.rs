@@ -44,7 +44,7 @@ pub(super) async fn run(command: CommandFileCommand, connect: impl FnOnce() -> R
     }
 }
 
-/// Shows what is to be signed, and asks.
+/// Shows the command and prompts for a confirmation.
 fn confirm(command: &CommandFile, signer: &SignerFile) -> Result<()> {
     ensure!(io::stdin().is_terminal(), "no terminal to confirm on: check the command with `proofline command show`, then give --yes");
     anstream::eprint!("{}\nSign this as {}? [y/N] ", command.text(), proofline_verifier::escape(&signer.operator_id));

@@ -21,10 +21,10 @@ use crate::{
 };
 
 const PAGE_SIZE: u32 = 100;
-/// Before a stream that broke off is taken up again.
+/// Delay before a broken stream is reopened.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// What to stop, and how.
+/// The target of a containment, and its action.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ContainCommand {
     /// Stop a session and every session below it, until you have looked into it
@@ -78,7 +78,7 @@ pub(crate) struct TargetArguments {
     why: Why,
 }
 
-/// Whose it is, why, and who signs.
+/// Tenant, reason and signers of a containment.
 #[derive(Debug, Args)]
 pub(crate) struct Why {
     /// Tenant
@@ -125,7 +125,7 @@ pub(crate) enum ContainmentCommand {
         #[arg(long, env = "PROOFLINE_TENANT")]
         tenant: String,
     },
-    /// Release a containment; takes two responders
+    /// Release a containment; takes two responder keys
     #[command(
         after_help = "Example:\n  proofline containment release 7 --tenant acme --reason 'false alarm' --signer rita=rita.key.pem --signer sam=sam.key.pem"
     )]
@@ -147,7 +147,7 @@ pub(crate) enum ContainmentCommand {
 }
 
 impl ContainCommand {
-    /// Returns the command to sign, and who signs it.
+    /// Returns the command to sign, and its signers.
     fn into_parts(self) -> (v1::Contain, Signing) {
         use v1::{ContainmentAction as Do, TargetKind as Kind};
         let with_identities = matches!(&self, Self::Suspend(it) | Self::Revoke(it) if it.with_identities);
@@ -169,7 +169,7 @@ pub(super) async fn contain(command: ContainCommand, connection: &Connection) ->
     let (contain, signing) = command.into_parts();
     let tenant = contain.target.as_ref().map_or_else(String::new, |target| target.tenant_id.clone());
     let answer = match submit(Action::Contain(contain.clone()), &signing, connection).await {
-        // Under the first apply version a session is always contained with them.
+        // Apply version 1 always contains a session with its identities.
         Err(error) if contain.with_identities && refused_as(&error) == Some(Reason::LaterApplyVersion) => {
             submit(Action::Contain(v1::Contain { with_identities: false, ..contain }), &signing, connection).await?
         }
@@ -178,9 +178,9 @@ pub(super) async fn contain(command: ContainCommand, connection: &Connection) ->
     if answer.exit != Exit::Done {
         return Ok(answer);
     }
-    // It is in force: what is said beside that must not keep it from being told.
+    // The containment is in force: optional lookups must not delay reporting it.
     let connection = &connection.in_short();
-    // The number is what a release will ask for, and the targets are what a responder wants to see now.
+    // Show the number, which a release needs, and the targets.
     let committed = answer.json.get("index").and_then(|index| index.as_str()?.parse::<u64>().ok());
     let began = match committed {
         Some(index) => {
@@ -208,7 +208,7 @@ pub(super) async fn contain(command: ContainCommand, connection: &Connection) ->
     Ok(Answer::new("proofline.containment/v1", json!({ "containment": json, "proven": proven, "checkpoint_size": size }), text))
 }
 
-/// Says when the log has nothing that bears the name of a target; nothing where nobody can tell, or may.
+/// Warns if the log does not know the target; `None` if that cannot be checked.
 async fn doubt(target: &v1::Target, connection: &Connection) -> Option<&'static str> {
     let v1::Target { tenant_id, id, .. } = target;
     match target.kind() {
@@ -220,7 +220,7 @@ async fn doubt(target: &v1::Target, connection: &Connection) -> Option<&'static 
         }
         v1::TargetKind::Agent | v1::TargetKind::AgentInstance => {
             let agents = agent::agents(tenant_id, v1::AgentState::Unspecified, connection).await.ok()?;
-            // The name of an agent may hold a slash itself; behind one follows an instance.
+            // An agent id may itself contain a slash; the instance id follows another.
             let is_it = |name: &str| id.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
             (!agents.iter().any(|it| is_it(&it.agent_id)))
                 .then_some("no agent with this id is registered, or in the log yet. Check that it is spelled right\n")
@@ -233,7 +233,7 @@ async fn doubt(target: &v1::Target, connection: &Connection) -> Option<&'static 
     }
 }
 
-/// Says when the incident that a containment names was not opened: it is tied to one that will be, too.
+/// Warns if the containment names an incident that is not open yet. It is linked once that is opened.
 async fn doubt_of_incident(id: &str, tenant: &str, connection: &Connection) -> Option<String> {
     if id.is_empty() || tenant == "*" {
         return None;
@@ -258,8 +258,8 @@ pub(super) async fn run(command: ContainmentCommand, connection: &Connection, fo
     }
 }
 
-/// Lifts a containment if it is the tenant's, and says what it was over: a number is easily mistaken for another. Others may
-/// be over the same.
+/// Releases a containment of the tenant, and prints its targets because numbers are easily confused. Other containments may cover the same
+/// targets.
 async fn release(release: v1::Release, tenant: &str, signing: &Signing, connection: &Connection) -> Result<Answer> {
     let id = release.containment_id;
     check_owner(id, tenant, &connection.in_short()).await?;
@@ -279,7 +279,7 @@ async fn release(release: v1::Release, tenant: &str, signing: &Signing, connecti
     Ok(Answer::new(answer.schema, json, text))
 }
 
-/// Names what the session was seen with and what goes on to work elsewhere.
+/// Lists the identities that the session used and that remain usable elsewhere.
 fn in_use(identities: &[v1::IdentityInUse]) -> String {
     if identities.is_empty() {
         return String::new();
@@ -318,7 +318,7 @@ async fn check_owner(id: u64, tenant: &str, connection: &Connection) -> Result<(
         Ok(Some(it)) if it.targets.iter().all(|target| target.tenant_id == tenant) => Ok(()),
         Ok(Some(_)) => bail!("containment {id} covers all tenants, so nothing was released: give --tenant '*'"),
         Ok(None) => bail!("no answering node knows containment {id} of tenant {tenant}, so nothing was released"),
-        // Whoever may give the command need not be allowed to read the list, and a command is signed without a node, too.
+        // The signer may lack the role to read the list, and signing also works offline.
         Err(error) => {
             anstream::eprintln!("{}", escape(&format!("could not check whether containment {id} belongs to tenant {tenant}: {error}")));
             Ok(())
@@ -326,7 +326,7 @@ async fn check_owner(id: u64, tenant: &str, connection: &Connection) -> Result<(
     }
 }
 
-/// Looks a containment up at one node after the other: the first may be behind.
+/// Looks a containment up on each node in turn: the first may lag.
 async fn known_anywhere(id: u64, tenant: &str, connection: &Connection) -> Result<Option<v1::ContainmentSummary>, CallError> {
     let first = containment(id, tenant, &connection.client).await?;
     if first.is_some() {
@@ -376,23 +376,23 @@ pub(super) async fn containments(tenant: &str, released: bool, connection: &Conn
     }
 }
 
-fn row(of: &v1::ContainmentSummary) -> [String; 7] {
-    let state = match of.released_by_index {
+fn row(summary: &v1::ContainmentSummary) -> [String; 7] {
+    let state = match summary.released_by_index {
         0 => "in force".to_owned(),
         index => format!("released by entry {index}"),
     };
     [
-        of.containment_id.to_string(),
-        describe::containment_action(of.action()),
-        of.targets.first().map_or_else(String::new, describe::target),
-        if of.incomplete { format!("{}, not all", of.targets.len()) } else { of.targets.len().to_string() },
-        of.cause_index.to_string(),
-        of.reason.clone(),
+        summary.containment_id.to_string(),
+        describe::containment_action(summary.action()),
+        summary.targets.first().map_or_else(String::new, describe::target),
+        if summary.incomplete { format!("{}, not all", summary.targets.len()) } else { summary.targets.len().to_string() },
+        summary.cause_index.to_string(),
+        summary.reason.clone(),
         state,
     ]
 }
 
-/// Follows the changes through nodes that go and come; what was printed is never printed again.
+/// Streams changes, reconnecting when a node fails. No change is printed twice.
 async fn watch(tenant: &str, from: u64, connection: &Connection, format: OutputFormat) -> Result<Answer> {
     let mut next = from;
     loop {
@@ -401,7 +401,7 @@ async fn watch(tenant: &str, from: u64, connection: &Connection, format: OutputF
             async move { link.control_api().watch_containment(request).await }
         };
         let mut changes = connection.client.call(call).await?;
-        // A stream that breaks off is taken up where it ended, at whichever node answers.
+        // A broken stream resumes where it ended, on any node that responds.
         loop {
             let answer = match changes.message().await {
                 Ok(Some(answer)) => answer,

@@ -1,4 +1,4 @@
-//! `proofline decision`: one decision in a file, and the same decision made again from it, without any network.
+//! `proofline decision`: exports one decision to a file, and re-evaluates it offline.
 
 use std::{
     collections::BTreeSet,
@@ -26,7 +26,7 @@ use crate::{
 
 const SCHEMA: &str = "proofline.decision/v1";
 
-/// Everything that a decision was made from.
+/// All inputs of a decision.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Form {
@@ -55,7 +55,7 @@ pub(crate) enum DecisionCommand {
     Check {
         /// File that `decision export` wrote
         file: PathBuf,
-        /// Policy file
+        /// Trust policy file
         #[arg(long, value_name = "FILE")]
         policy: PathBuf,
     },
@@ -106,7 +106,7 @@ fn check(file: &Path, policy: &Path) -> Result<Answer> {
     decide_again(&form, &Policy::parse(&read(policy)?).with_context(|| policy.display().to_string())?)
 }
 
-/// What was recorded, and what comes out again.
+/// The recorded decision next to the re-evaluated one.
 struct Compared {
     index: u64,
     verdict: v1::Verdict,
@@ -158,7 +158,7 @@ fn compare(form: &Form) -> Result<Compared> {
     let again = rules.evaluate(&facts);
     let is_of_rules = |finding: &&v1::Finding| finding.kind() != v1::FindingKind::BuiltIn;
     let recorded: BTreeSet<String> = decision.findings.iter().filter(is_of_rules).map(|it| it.rule_id.clone()).collect();
-    // An entry with more findings than it has room for holds the gravest, and says so.
+    // An entry with too many findings keeps the most severe ones, and a marker.
     let has_more = decision.findings.iter().any(|finding| finding.rule_id == "built-in/more-findings");
     let agree = if has_more { recorded.is_subset(&again) } else { recorded == again };
     if !agree {

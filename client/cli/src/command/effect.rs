@@ -19,16 +19,16 @@ use crate::{
 
 const PAGE_SIZE: u32 = 50;
 
-/// What was found, counted.
+/// Counts over the entries that a containment covers.
 #[derive(Default)]
 struct Effect {
     containment: v1::ContainmentSummary,
     verdicts: BTreeMap<&'static str, u64>,
     /// Index and delay of the last event that was covered.
     last_event: Option<(u64, u64)>,
-    /// Events that were covered and all the same allowed: there is none in a ledger that works.
+    /// Covered events that were allowed anyway. Empty in a correct ledger.
     allowed: Vec<u64>,
-    /// What was denied and all the same done, by the entry that denied it, with the outcome that says so first.
+    /// Denied actions that ran anyway, by the index of the denial, with the first outcome that reports it.
     carried_out: BTreeMap<u64, (u64, v1::DeniedAction)>,
     /// Events that came for a sealed session.
     rejected: Vec<u64>,
@@ -60,30 +60,30 @@ pub(super) async fn run(id: u64, tenant: &str, connection: &Connection) -> Resul
 }
 
 impl Effect {
-    fn take(&mut self, of: &v1::AfterEntry) -> Result<()> {
-        let core = v1::EntryCore::decode(v1::Entry::decode(of.entry.as_slice())?.core)?;
-        let described = Described::new(&of.entry)?;
+    fn take(&mut self, entry: &v1::AfterEntry) -> Result<()> {
+        let core = v1::EntryCore::decode(v1::Entry::decode(entry.entry.as_slice())?.core)?;
+        let described = Described::new(&entry.entry)?;
         if let (Some(Body::Event(_)), Some(decision)) = (&core.body, &core.decision) {
             *self.verdicts.entry(describe::verdict(decision.verdict())).or_default() += 1;
-            self.last_event = Some((of.index, of.delay_ns));
+            self.last_event = Some((entry.index, entry.delay_ns));
             if decision.verdict() == v1::Verdict::Allow {
-                self.allowed.push(of.index);
+                self.allowed.push(entry.index);
             }
         }
         if matches!(core.body, Some(Body::Rejection(_))) {
-            self.rejected.push(of.index);
+            self.rejected.push(entry.index);
         }
         let [index, _, kind, mut what, actor, decision] = described.row();
-        if let Some(action) = &of.carried_out {
+        if let Some(action) = &entry.carried_out {
             what = format!("{what}: {}", in_words(action));
-            self.carried_out.entry(action.intent_index).or_insert_with(|| (of.index, action.clone()));
+            self.carried_out.entry(action.intent_index).or_insert_with(|| (entry.index, action.clone()));
         }
-        self.rows.push([format!("+{}", describe::delay(of.delay_ns)), index, kind, what, actor, decision]);
-        self.entries.push(json!({ "index": of.index.to_string(), "delay_ns": of.delay_ns.to_string(), "entry": described.json()? }));
+        self.rows.push([format!("+{}", describe::delay(entry.delay_ns)), index, kind, what, actor, decision]);
+        self.entries.push(json!({ "index": entry.index.to_string(), "delay_ns": entry.delay_ns.to_string(), "entry": described.json()? }));
         Ok(())
     }
 
-    /// Says first what a responder asks first. The ledger denies; whether the agent goes on is up to who runs it.
+    /// The first line of the output: whether denied actions ran anyway. The ledger only denies; the agent's runtime enforces.
     fn went_on(&self) -> String {
         let Some((outcome, action)) = self.carried_out.values().min_by_key(|(outcome, _)| *outcome) else {
             return "no denied action was reported as carried out\n".to_owned();
@@ -138,9 +138,9 @@ impl Effect {
     }
 }
 
-fn in_words(of: &v1::DeniedAction) -> String {
-    let tool = if of.tool.is_empty() { "an action without a tool" } else { of.tool.as_str() };
-    if of.resource.is_empty() { tool.to_owned() } else { format!("{tool} {}", of.resource) }
+fn in_words(action: &v1::DeniedAction) -> String {
+    let tool = if action.tool.is_empty() { "an action without a tool" } else { action.tool.as_str() };
+    if action.resource.is_empty() { tool.to_owned() } else { format!("{tool} {}", action.resource) }
 }
 
 fn carried_out_json((outcome, action): &(u64, v1::DeniedAction)) -> Value {

@@ -41,12 +41,12 @@ pub(super) async fn run(arguments: &EntryArguments, connection: &Connection) -> 
 
 fn proven_by(checkpoint: &VerifiedCheckpoint) -> String {
     match checkpoint.end {
-        Some(_) => format!("in log {}, whose end the policy names", checkpoint.log()),
+        Some(_) => format!("in log {}, whose end the trust policy names", checkpoint.log()),
         None => format!("in the tree of {}, cosigned by {}", entries_in_words(checkpoint.size), cosigners(checkpoint)),
     }
 }
 
-/// Says how many entries a size means, and of which log unless that is the first.
+/// Formats a tree size as a count of entries, naming the log unless it is the first.
 pub(super) fn entries_in_words(size: TreeSize) -> String {
     match logs::log_of(size.0) {
         0 => format!("{size} entries"),
@@ -54,12 +54,12 @@ pub(super) fn entries_in_words(size: TreeSize) -> String {
     }
 }
 
-/// Who vouches for a checkpoint.
-pub(super) fn cosigners(of: &VerifiedCheckpoint) -> String {
-    of.cosigners.iter().map(|it| it.name.as_str()).collect::<Vec<_>>().join(" ")
+/// Returns the names of a checkpoint's cosigners.
+pub(super) fn cosigners(checkpoint: &VerifiedCheckpoint) -> String {
+    checkpoint.cosigners.iter().map(|it| it.name.as_str()).collect::<Vec<_>>().join(" ")
 }
 
-/// The content, line by line, with everything escaped that a terminal would act on.
+/// Pretty-prints JSON with terminal control characters escaped.
 fn printable(json: &serde_json::Value) -> Result<String> {
     let text = serde_json::to_string_pretty(json)?;
     Ok(text.lines().map(escape).collect::<Vec<_>>().join("\n"))

@@ -1,4 +1,4 @@
-//! `proofline evidence`: files that answer a question elsewhere.
+//! `proofline evidence`: query results as files that can be verified offline.
 
 use std::{fs, path::Path, process};
 
@@ -54,17 +54,17 @@ async fn export(arguments: EvidenceArguments, connection: &Connection) -> Result
         return Err(nothing(&question, control.as_ref(), &arguments.reach.purpose, connection).await?.into());
     }
     write_file(&order.out, &bytes, order.existing).with_context(|| order.out.display().to_string())?;
-    // What was written is checked here too: a file that does not verify is evidence against the ledger, and stays.
+    // A file that does not verify is evidence against the ledger, so it is kept.
     let held = held.map(|(checkpoint, _)| HeldCheckpoint { checkpoint, proof: None });
     let name = order.out.display().to_string();
     let (report, speaking) = check(&bytes, &connection.policy_for(&checkpoint).await?, held.as_ref(), control.as_ref());
     let checked = FileReport { file: name.clone(), report };
-    // The file is written, and what is said of it is said, whether or not it can be compared.
+    // The file and its report are output even if the checkpoint cannot be compared.
     let (held, undecided) = match compared(&checked, connection.compare_newest(&checkpoint)).await {
         Ok(held) => (held, None),
         Err(error) => (Held::NotCompared, Some(error)),
     };
-    // Nothing that speaks for a control is no misspelled key.
+    // An empty result for a control does not suggest a misspelled key.
     let note = match &control {
         Some(control) => format!("{speaking} of the {} entries are evidence for {}: {}\n", summary.entries, control.id, control.shows),
         None => lineage::nothing_found(&summary).to_owned(),
@@ -104,7 +104,7 @@ fn order(arguments: &EvidenceArguments, asked: String, question: &v1::LineageQue
     })
 }
 
-/// Verifies a file, and counts the entries in it that speak for a control.
+/// Verifies a file, and counts its entries that are evidence for a control.
 fn check(file: &[u8], policy: &Policy, held: Option<&HeldCheckpoint>, control: Option<&Control>) -> (Report, usize) {
     let mut speaking = 0;
     let report = verify_evidence(file, policy, held, &mut |page| {
@@ -114,7 +114,7 @@ fn check(file: &[u8], policy: &Policy, held: Option<&HeldCheckpoint>, control: O
     (report, speaking)
 }
 
-/// Has a file made beside its place, and returns what is in it: one without entries may not be wanted.
+/// Exports to a temporary file and returns its bytes: an empty export may not be wanted.
 async fn exported(order: &EvidenceOrder, connection: &Connection) -> Result<(Exported, Vec<u8>)> {
     check_free([&*order.out], order.existing)?;
     let name = order.out.file_name().unwrap_or_default().to_string_lossy();
@@ -132,7 +132,7 @@ async fn exported(order: &EvidenceOrder, connection: &Connection) -> Result<(Exp
     Ok((exported, bytes.with_context(|| beside.display().to_string())?))
 }
 
-/// Says that there is nothing to export, and what may have been meant.
+/// Builds the error for an empty export, with a suggestion.
 async fn nothing(
     question: &v1::LineageQuestion,
     control: Option<&Control>,
@@ -146,7 +146,7 @@ async fn nothing(
         None => format!("no entry carries {}", keys.join(" or ")),
     };
     let reason = absence::reason(question, purpose, connection).await?;
-    // Nothing that speaks for a control is no misspelled key.
+    // An empty result for a control does not suggest a misspelled key.
     let is_typed = control.is_none() && !keys.is_empty();
     let reason = reason.or_else(|| is_typed.then(|| "Check the spelling and the tenant.".to_owned()));
     let hint = reason.into_iter().chain(["To prove that there is none, add --empty-is-fine".to_owned()]).collect::<Vec<_>>().join(" ");

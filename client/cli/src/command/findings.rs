@@ -1,4 +1,4 @@
-//! What was found in the entries that are shown, in words: a verdict names rules by their ids.
+//! Descriptions of findings: a verdict names rules only by id.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
@@ -9,15 +9,15 @@ use proofline_verifier::rule_description;
 
 use crate::{connection::Connection, output::table};
 
-/// How the ledger's own findings begin. They are of no rule.
+/// Id prefix of the ledger's built-in findings.
 pub(super) const BUILT_IN: &str = "built-in/";
 
-/// What the rules in force say of themselves.
+/// Descriptions of the rules in force, by id.
 #[derive(Default)]
 pub(super) struct RuleWords(BTreeMap<String, String>);
 
 impl RuleWords {
-    /// Asks for the rules in force. Where they may not be read, or do not come soon, those that ship are known all the same.
+    /// Fetches the rules in force. If that is denied or times out, only the shipped rules have descriptions.
     pub(super) async fn in_force(connection: &Connection) -> Self {
         let call = |link: Link| async move { link.control_api().get_rules(v1::GetRulesRequest::default()).await };
         let text = connection.in_short().client.call(call).await.map(|it| it.rules).unwrap_or_default();
@@ -28,15 +28,15 @@ impl RuleWords {
         Self(set.rules().map(|rule| (rule.id.clone(), rule.description.clone())).collect())
     }
 
-    /// Returns what a finding means; nothing where nobody said it.
+    /// Returns the description of a finding; empty if it has none.
     pub(super) fn of(&self, rule_id: &str) -> &str {
-        // A rule without words may have the id of a shipped rule, and mean something else.
+        // A rule without a description may reuse the id of a shipped rule with another meaning.
         let own = self.0.get(rule_id).map(String::as_str);
         own.or_else(|| rule_description(rule_id)).unwrap_or_default()
     }
 }
 
-/// Each finding with its gravity, and how often it was made.
+/// Severity and count of each finding.
 #[derive(Default)]
 pub(super) struct Findings(BTreeMap<String, (i32, u64)>);
 
@@ -49,7 +49,7 @@ impl Findings {
         }
     }
 
-    /// Lays the findings out, behind an empty line; nothing without any. The ledger is asked only where a rule found something.
+    /// Formats the findings as a table after an empty line; empty without findings. Fetches the rules only if a rule has a finding.
     pub(super) async fn in_words(self, connection: &Connection) -> String {
         let is_of_rule = |id: &String| !id.starts_with(BUILT_IN);
         let words = if self.0.keys().any(is_of_rule) { RuleWords::in_force(connection).await } else { RuleWords::default() };

@@ -18,13 +18,13 @@ use crate::{
     output::{Answer, facts},
 };
 
-/// What a person plans, as written.
+/// The plan file.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Plan {
     origin: String,
     log_public_key: String,
-    /// For nodes of a release that does not know the newest one.
+    /// Set it for nodes of a release that does not support the newest version.
     apply_version: Option<u32>,
     operators: Vec<Operator>,
     nodes: Vec<Node>,
@@ -38,7 +38,7 @@ struct Operator {
     id: String,
     public_key: String,
     roles: Vec<OperatorRole>,
-    /// Under which events name the person; who has none approves nothing.
+    /// The person's subject in events. Without one they cannot approve.
     #[serde(default)]
     subject: String,
 }
@@ -89,7 +89,7 @@ pub(super) fn run(command: GenesisCommand) -> Result<Answer> {
 fn create(plan: &Path, out: &Path, policy: Option<&Path>) -> Result<Answer> {
     let text = fs::read_to_string(plan).with_context(|| plan.display().to_string())?;
     let genesis = genesis(toml::from_str(&text).with_context(|| plan.display().to_string())?)?;
-    // The ledger's own judgement: a node would find the same out only at its first start.
+    // Validate now: a node would only reject it at its first start.
     check_genesis(&genesis)?;
     let of_auditors = policy_of(&genesis)?.encode();
     check_callers(&genesis)?;
@@ -134,11 +134,11 @@ fn public_key(text: &str) -> Result<Vec<u8>> {
     if bytes.len() == 32 { Ok(bytes) } else { bail!("an Ed25519 public key has 32 bytes: 64 hex digits") }
 }
 
-/// A ledger to which nobody may submit a command could never be changed.
+/// A ledger in which no certificate may submit commands could never be changed.
 pub(super) fn check_callers(genesis: &v1::Genesis) -> Result<()> {
     let is_operator = |grant: &v1::RoleGrant| grant.role() == v1::Role::Operator && grant.tenant_id == "*";
     if !genesis.grants.iter().any(is_operator) {
-        bail!("no grant has the role operator for tenant \"*\", so nobody could submit a command");
+        bail!("no grant gives a certificate the role operator for tenant \"*\", so nobody could submit a command");
     }
     Ok(())
 }
@@ -155,7 +155,7 @@ fn show(genesis: &v1::Genesis, file: &Path) -> Result<Answer> {
         ("SHA-256", sha256.clone()),
         ("origin", genesis.origin.clone()),
         ("operators", genesis.operators.len().to_string()),
-        ("may seal", if responders == 0 { "nobody, until a responder is registered".to_owned() } else { responders.to_string() }),
+        ("may seal", if responders == 0 { "nobody, until a responder key is registered".to_owned() } else { responders.to_string() }),
         ("nodes", genesis.nodes.len().to_string()),
     ]);
     let whole: Value = form::to_json("Genesis", genesis)?;

@@ -30,9 +30,9 @@ use crate::{
     progress,
 };
 
-/// Events that are signed together: enough that a signature and an fsync each weigh little.
+/// Events per batch: enough to amortize the signature and the fsync.
 const BATCH_EVENTS: usize = 512;
-/// How long an event waits for others to be signed with it when the input pauses.
+/// Time after which a partial batch is sent when the input pauses.
 const LINGER: Duration = Duration::from_millis(200);
 
 pub(super) async fn run(command: ImportCommand, connect: impl Fn() -> Result<Connection>) -> Result<Answer> {
@@ -58,7 +58,7 @@ async fn import<R: Reader>(
     if !arguments.new_journal && import.collector.is_behind_its_lane().await? {
         bail!(
             "the ledger has batches of collector {:?}, lane {}, that the journal in {} does not cover: it is new, or an old copy, and their \
-             events would be imported again. Give the directory of the earlier runs with --journals, or --new-journal to import all the same",
+             events would be imported again. Give the directory of the earlier runs with --journals, or --new-journal to import anyway",
             arguments.lane.named(&connection)?.id,
             arguments.lane.lane,
             arguments.lane.journals(&connection).display(),
@@ -83,7 +83,7 @@ async fn import<R: Reader>(
                 answer.failing(anyhow::Error::from(error).context("every event is in the log, but closing the lane got no answer"))
             }
         },
-        // Nothing was done, so there is nothing to tell.
+        // Nothing was appended, so there is no summary to print.
         Err(error) if import.report.appended.is_empty() && import.collector.waiting() == 0 => return Err(error),
         Err(error) => {
             let waiting = match (import.collector.waiting_events(), error.downcast_ref()) {
@@ -95,7 +95,7 @@ async fn import<R: Reader>(
     })
 }
 
-/// An import under way.
+/// An import in progress.
 struct Import {
     collector: Collector,
     payloads: Option<PayloadStore>,
@@ -126,13 +126,13 @@ impl Import {
         })
     }
 
-    /// On return: everything that could be read is in the log.
+    /// On success every readable event is in the log.
     async fn import_all(&mut self, reader: &mut impl Reader) -> Result<()> {
         let read = self.read_all(reader).await;
         if read.as_ref().err().is_some_and(|error| Exit::of(error) == Exit::Unreachable) {
             return read;
         }
-        // What came through before is told, whatever comes behind it.
+        // Count what was committed so far, even if the rest fails.
         self.report.appended.add(&self.collector.take_untold());
         self.send().await?;
         self.progress.set_message("waiting for the last receipts");
@@ -166,7 +166,7 @@ impl Import {
             let first = event.first_release.filter(|_| was_imported_by_first_release);
             let is_known = self.collector.knows(&event.key) || first.is_some_and(|it| !it.made_event || self.collector.knows(&it.key));
             if is_known {
-                // Known events get no new salts: what is in the log is opened with the first ones.
+                // Known events get no new salts: the commitments in the log need the first ones.
                 self.report.appended.known += 1;
             } else {
                 self.take_event(event).await?;

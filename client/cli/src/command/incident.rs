@@ -56,7 +56,7 @@ pub(crate) enum IncidentCommand {
         /// Stop before this entry index or time [default: the end of the log now; waits until that is provable]
         #[arg(long, value_name = "INDEX|TIME")]
         to: Option<WindowEnd>,
-        /// Why you ask: recorded in the log with your identity
+        /// Purpose of the query: recorded in the log with your identity
         #[arg(long, value_name = "TEXT", default_value = "")]
         purpose: String,
     },
@@ -146,7 +146,7 @@ pub(crate) enum HoldCommand {
         after_help = "Example:\n  proofline hold place session run-42 --tenant acme --matter 'case 12' --authority 'district court' --signer rita=rita.key.pem"
     )]
     Place(Box<HoldArguments>),
-    /// Release a hold; takes two responders
+    /// Release a hold; takes two responder keys
     #[command(
         after_help = "Example:\n  proofline hold release 3 --reason 'case settled' --signer rita=rita.key.pem --signer sam=sam.key.pem"
     )]
@@ -237,7 +237,7 @@ pub(super) async fn run(command: IncidentCommand, connection: &Connection) -> Re
     }
 }
 
-/// Says what the incident's containments were over and everything that hangs below it, as `blast-radius` does of one session.
+/// Counts the targets of the incident's containments and everything below them, like the blast radius of one session.
 async fn scope(id: &str, tenant: String, to: Option<WindowEnd>, purpose: String, connection: &Connection) -> Result<Answer> {
     let incident = incidents(&tenant, true, connection).await?.into_iter().find(|it| it.incident_id == id);
     let taken_in = incident.map(|it| it.containments).unwrap_or_default();
@@ -246,7 +246,7 @@ async fn scope(id: &str, tenant: String, to: Option<WindowEnd>, purpose: String,
     if [&keys.session, &keys.agent, &keys.credential, &keys.server].iter().all(|it| it.is_empty()) {
         bail!("incident {id:?} of this tenant has no containment of a session, agent, credential or server (`proofline containment list`)");
     }
-    // Downwards nothing hangs on a server: the sessions that used it are found upwards.
+    // A server has no downward edges: the sessions that used it are found upwards.
     let direction = if keys.server.is_empty() { DirectionName::Down } else { DirectionName::Both };
     let reached = lineage::reached_from(&keys, direction, to, purpose, "proofline.incident-scope/v1", connection).await?;
     Ok(reached.resting_on(
@@ -254,7 +254,7 @@ async fn scope(id: &str, tenant: String, to: Option<WindowEnd>, purpose: String,
     ))
 }
 
-/// Returns what containments were asked to stop. Their other targets were only seen with it, and lead to what has no part in this.
+/// Returns the primary targets of containments. Their other targets were only seen with them, and lead to unrelated entries.
 fn keys_of(tenant: String, containments: impl Iterator<Item = v1::ContainmentSummary>) -> KeyArguments {
     let mut keys = KeyArguments { tenant: Some(tenant), ..KeyArguments::default() };
     for target in containments.filter_map(|it| it.targets.into_iter().next()) {
@@ -289,14 +289,14 @@ pub(super) async fn incidents(tenant: &str, closed: bool, connection: &Connectio
     connection.every(ask, |page| (page.incidents, page.next_after)).await
 }
 
-fn row(of: v1::IncidentSummary) -> [String; 8] {
-    let opened = of.steps.first().map_or_else(String::new, |step| describe::time(step.at_unix_ns));
-    let reached = of.steps.last().map_or_else(String::new, |step| describe::incident_stage(step.stage()));
-    let next = if of.next() == v1::IncidentStage::Unspecified { String::new() } else { describe::incident_stage(of.next()) };
-    let due = if of.next_due_unix_ns == 0 { String::new() } else { describe::time(of.next_due_unix_ns) };
-    let severity = of.severity().as_str_name().trim_start_matches("SEVERITY_").to_ascii_lowercase();
-    let containments: Vec<_> = of.containments.iter().map(ToString::to_string).collect();
-    [of.incident_id, of.title, severity, opened, reached, next, due, containments.join(" ")]
+fn row(incident: v1::IncidentSummary) -> [String; 8] {
+    let opened = incident.steps.first().map_or_else(String::new, |step| describe::time(step.at_unix_ns));
+    let reached = incident.steps.last().map_or_else(String::new, |step| describe::incident_stage(step.stage()));
+    let next = if incident.next() == v1::IncidentStage::Unspecified { String::new() } else { describe::incident_stage(incident.next()) };
+    let due = if incident.next_due_unix_ns == 0 { String::new() } else { describe::time(incident.next_due_unix_ns) };
+    let severity = incident.severity().as_str_name().trim_start_matches("SEVERITY_").to_ascii_lowercase();
+    let containments: Vec<_> = incident.containments.iter().map(ToString::to_string).collect();
+    [incident.incident_id, incident.title, severity, opened, reached, next, due, containments.join(" ")]
 }
 
 pub(super) async fn hold(command: HoldCommand, connection: &Connection) -> Result<Answer> {

@@ -1,4 +1,4 @@
-//! `proofline join`: makes the keys and the request, and takes the answer.
+//! `proofline join`: creates the keys and the request, and installs the answer.
 
 mod place;
 
@@ -20,7 +20,7 @@ use crate::{
     own::{self, Named, Own},
 };
 
-/// Where the packages keep what belongs to a node, and let it write.
+/// The node's state directory in the packages.
 const NODE: &str = "/var/lib/proofline";
 const EVERY_TENANT: &str = "*";
 
@@ -61,10 +61,10 @@ fn spelled(vantage: VantageName) -> String {
     vantage.to_possible_value().map(|it| it.get_name().to_owned()).unwrap_or_default()
 }
 
-fn ask(name: &str, wants: Wanted, place: JoinPlace, usual: &Path) -> Result<Answer> {
-    let directory = place.dir.unwrap_or_else(|| usual.to_owned());
+fn ask(name: &str, wants: Wanted, paths: JoinPlace, usual: &Path) -> Result<Answer> {
+    let directory = paths.dir.unwrap_or_else(|| usual.to_owned());
     fs::create_dir_all(&directory).with_context(|| format!("{}: name another directory with --dir", directory.display()))?;
-    let out = place.out.unwrap_or_else(|| PathBuf::from(format!("{name}.request")));
+    let out = paths.out.unwrap_or_else(|| PathBuf::from(format!("{name}.request")));
     ensure!(!out.exists(), "{} exists already", out.display());
     let request = Request::new(wants, &NewKeys { directory: &directory, name })?;
     request.write(&out, Existing::Kept)?;
@@ -85,13 +85,13 @@ fn ask(name: &str, wants: Wanted, place: JoinPlace, usual: &Path) -> Result<Answ
     Ok(Answer::new("proofline.join/v1", json, text))
 }
 
-/// Where the keys are that an answer is for.
+/// Returns the directory of the keys that an answer is for.
 fn keys_of(answer: &Given, directory: Option<&PathBuf>) -> PathBuf {
     let usual = || if answer.place.is_some() { PathBuf::from(NODE) } else { own::directory() };
     directory.cloned().unwrap_or_else(usual)
 }
 
-/// Finds the answer in the working directory whose keys are here: a registrar has those of others, too.
+/// Finds the answer in the working directory that matches local keys: a registrar also has other people's answers.
 fn own_answer(directory: Option<&PathBuf>) -> Result<PathBuf> {
     let files = fs::read_dir(".")?.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
     let is_own = |path: &PathBuf| {
@@ -106,16 +106,16 @@ fn own_answer(directory: Option<&PathBuf>) -> Result<PathBuf> {
     }
 }
 
-fn take(file: Option<PathBuf>, told: Option<Fingerprint>, directory: Option<PathBuf>, no_init: bool) -> Result<Answer> {
+fn take(file: Option<PathBuf>, expected: Option<Fingerprint>, directory: Option<PathBuf>, no_init: bool) -> Result<Answer> {
     let file = file.map_or_else(|| own_answer(directory.as_ref()), Ok)?;
     let (answer, found) = Given::read(&file)?;
     let is_node = answer.place.is_some();
     let directory = keys_of(&answer, directory.as_ref());
     let keys = NewKeys { directory: &directory, name: &answer.name };
     ensure!(keys.tls().exists(), "{} does not exist: give the directory of the request's keys with --dir", keys.tls().display());
-    // Whoever can replace the policy can forge the log.
-    match told {
-        Some(told) => ensure!(told == found, "do not use this answer: its fingerprint is {found}, so the registrar did not write it"),
+    // An attacker who can replace the trust policy can forge the log.
+    match expected {
+        Some(expected) => ensure!(expected == found, "do not use this answer: its fingerprint is {found}, so the registrar did not write it"),
         None => {
             anstream::eprintln!("{}", facts([("ledger", answer.origin.clone()), ("fingerprint", found.to_string())]));
             let question = "Did the registrar tell you this fingerprint, by phone or in person?";

@@ -1,4 +1,4 @@
-//! `proofline lineage` and `proofline blast-radius`: what hangs together with a key, verified page by page.
+//! `proofline lineage` and `proofline blast-radius`: queries that follow keys, verified page by page.
 
 mod csv;
 
@@ -27,17 +27,17 @@ use crate::{
 
 const SCHEMA: &str = "proofline.lineage/v1";
 const PAGE_ENTRIES: u32 = 500;
-/// How far a blast radius goes: as far as any question.
+/// Depth of a blast radius: the maximum for any query.
 const DEPTH_MAX: u32 = proofline_verifier::DEPTH_MAX;
 
-/// How far an answer reaches, as a whole and in each log.
+/// The extent of a query's result, overall and for each log.
 pub(super) struct Traced {
     pub(super) summary: AnswerSummary,
     /// Empty while the ledger has one log.
     stretches: Vec<LogStretch>,
 }
 
-/// How entries are shown.
+/// Output format of entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Shown {
     Text,
@@ -86,7 +86,7 @@ pub(super) async fn run(arguments: LineageArguments, connection: &Connection, fo
     Ok(answer.beside(reason.unwrap_or_default()))
 }
 
-/// Tells whether an entry is one of those to show.
+/// Returns whether an entry passes the filters.
 pub(super) fn takes(filter: &FilterArguments, entry: &Described) -> bool {
     let happened = entry.happened_unix_ns();
     filter.verdict.is_none_or(|wanted| entry.verdict() == Some(wanted.verdict()))
@@ -113,7 +113,7 @@ pub(super) async fn reached_from(
         for node in &traced.verified.nodes {
             reached.entry(node.key.dimension).or_default().insert(node.key.value.clone());
         }
-        // Agents are not gone on to downwards: those that acted stand in the entries.
+        // Downward queries do not follow agents, so take them from the entries.
         let agents = traced.verified.found.iter().filter_map(|one| one.entry.event.as_ref()?.attribution.as_ref()?.agent.as_ref());
         reached.entry(Dimension::Agent).or_default().extend(agents.map(|agent| agent.agent_id.clone()).filter(|id| !id.is_empty()));
         Ok(())
@@ -132,7 +132,7 @@ pub(super) async fn reached_from(
     Ok(Answer::new(schema, json, text).ending(exit_of(&traced.summary.extent)))
 }
 
-/// Asks, and hands each page on once it is verified and its checkpoint is compared with the one that is held.
+/// Runs a query. Passes each page to `each` after verifying it and comparing its checkpoint with the held one.
 pub(super) async fn trace(
     question: v1::LineageQuestion,
     purpose: String,
@@ -160,7 +160,7 @@ pub(super) async fn trace(
     Ok(Traced { summary: answer.finish().context("the ledger's answer has no page")?, stretches })
 }
 
-/// The exact bytes of the entries that a page may show: its own, and those that stood at the ends of the window.
+/// The exact bytes of the entries that a page may show: its own, and the boundary entries of the window.
 #[derive(Default)]
 struct KeptEntries {
     first: BTreeMap<u64, Bytes>,
@@ -168,10 +168,10 @@ struct KeptEntries {
 }
 
 impl KeptEntries {
-    fn add(&mut self, of: &TracedPage) {
-        self.own = of.page.entries.iter().map(|one| (one.index, one.entry.clone())).collect();
-        if of.page.number == 0 {
-            self.first = of
+    fn add(&mut self, page: &TracedPage) {
+        self.own = page.page.entries.iter().map(|one| (one.index, one.entry.clone())).collect();
+        if page.page.number == 0 {
+            self.first = page
                 .verified
                 .beside
                 .iter()
@@ -201,18 +201,18 @@ fn show(one: &FoundEntry, described: &Described, origin: &str, shown: Shown, row
     Ok(())
 }
 
-fn page_json(of: &TracedPage) -> Value {
+fn page_json(page: &TracedPage) -> Value {
     let key = |key: &EntryKey| json!({ "kind": dimension_name(key.dimension), "tenant_id": key.tenant_id, "value": key.value });
     let node = |it: &LineageNode| json!({ "key": key(&it.key), "distance": it.distance });
     let edge = |it: &LineageEdge| json!({ "from": key(&it.from), "to": key(&it.to), "by": it.by.to_string() });
     json!({
-        "page": of.verified.number.to_string(),
-        "nodes": of.verified.nodes.iter().map(node).collect::<Vec<_>>(),
-        "edges": of.verified.edges.iter().map(edge).collect::<Vec<_>>(),
+        "page": page.verified.number.to_string(),
+        "nodes": page.verified.nodes.iter().map(node).collect::<Vec<_>>(),
+        "edges": page.verified.edges.iter().map(edge).collect::<Vec<_>>(),
     })
 }
 
-/// Says how far the answer reaches: behind its lines, or beside them where they are for other programs.
+/// Prints the summary: after the rows, or to standard error if the rows are for other programs.
 fn ended(traced: &Traced, shown: Shown, given: u64) -> Result<Answer> {
     let (mut text, summary) = (traced.text(), &traced.summary);
     if given < summary.entries {
@@ -226,8 +226,8 @@ fn ended(traced: &Traced, shown: Shown, given: u64) -> Result<Answer> {
     Ok(Answer::new(SCHEMA, Value::Null, String::new()).ending(exit_of(&summary.extent)))
 }
 
-fn extent(of: &Extent) -> (&'static str, String) {
-    match of {
+fn extent(extent: &Extent) -> (&'static str, String) {
+    match extent {
         Extent::Complete => ("complete", "the answer has every matching entry of the window".to_owned()),
         Extent::CutShort { list: Some(key), from } => ("incomplete", format!("cut short at position {from} of the list of {key}")),
         Extent::CutShort { list: None, from } => ("incomplete", format!("cut short at entry {from}")),
@@ -279,29 +279,29 @@ impl Traced {
     }
 }
 
-/// Nothing is an answer, and the answer to a misspelled question, too.
-pub(super) fn nothing_found(of: &AnswerSummary) -> &'static str {
-    if of.entries == 0 && of.extent == Extent::Complete && !of.question.starts.is_empty() {
+/// An empty result is valid, but a misspelled key gives one too.
+pub(super) fn nothing_found(summary: &AnswerSummary) -> &'static str {
+    if summary.entries == 0 && summary.extent == Extent::Complete && !summary.question.starts.is_empty() {
         "proven: no entry of the window matches. Check the spelling and the tenant\n"
     } else {
         ""
     }
 }
 
-pub(super) fn summary_json(of: &AnswerSummary) -> Value {
-    let (completeness, why) = extent(&of.extent);
+pub(super) fn summary_json(summary: &AnswerSummary) -> Value {
+    let (completeness, why) = extent(&summary.extent);
     json!({
-        "entries": of.entries.to_string(),
-        "pages": of.pages.to_string(),
-        "from_index": of.question.from.to_string(),
-        "to_index": of.question.to.to_string(),
-        "commitment": of.commitment.map(|(index, size)| json!({ "index": index.to_string(), "size": size.to_string() })),
+        "entries": summary.entries.to_string(),
+        "pages": summary.pages.to_string(),
+        "from_index": summary.question.from.to_string(),
+        "to_index": summary.question.to.to_string(),
+        "commitment": summary.commitment.map(|(index, size)| json!({ "index": index.to_string(), "size": size.to_string() })),
         "completeness": completeness,
         "detail": why,
     })
 }
 
-/// What is not shown to be all could not be decided.
+/// A result that is not proven complete is undecided.
 pub(super) fn exit_of(extent: &Extent) -> Exit {
     match extent {
         Extent::Complete => Exit::Done,

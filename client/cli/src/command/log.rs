@@ -20,14 +20,14 @@ use crate::{
     output::{Answer, facts},
 };
 
-pub(super) const UNCONFIRMED: &str = "\nENTRIES WERE LOST: every action is denied until two responders run `proofline log confirm`\n";
+pub(super) const UNCONFIRMED: &str = "\nENTRIES WERE LOST: every action is denied until two people with responder keys run `proofline log confirm`\n";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum LogCommand {
     /// List the logs: how each one ended, and who serves it
     #[command(after_help = "Example:\n  proofline log list")]
     List,
-    /// Have the nodes make the key of the next log, and print it for witnesses; exit code 7 while somebody is not ready
+    /// Have the nodes make the key of the next log, and print it for witnesses; exit code 7 while a node or witness is not ready
     #[command(after_help = "Examples:\n  proofline log prepare\n  proofline log prepare --log-key 9f3a61c0...")]
     Prepare {
         /// Public key that an earlier run printed [default: make a new key]
@@ -60,7 +60,7 @@ pub(crate) enum LogCommand {
         #[arg(long)]
         yes: bool,
     },
-    /// Show what is in force after entries were lost, and allow actions again. Takes two responders
+    /// Show what is in force after entries were lost, and allow actions again. Takes two responder keys
     #[command(after_help = "First repeat the revocations, containments, holds and erasures that were lost.\n\n\
         Example:\n  proofline log confirm --reason 'checked against the tickets' --signer rita=rita.key.pem --sign-to confirm.command")]
     Confirm {
@@ -109,7 +109,7 @@ fn lost_entries(loss: &v1::Loss) -> String {
     }
 }
 
-/// Asks the nodes and the servers of ended logs once each, and returns who answered what.
+/// Calls every node and server of ended logs once, and returns the responses by endpoint.
 async fn ask_everybody(connection: &Connection) -> Vec<(String, v1::ListLogsResponse)> {
     let client = connection.in_short().client;
     let mut links: Vec<_> = (0..=client.newest_log()).flat_map(|log| client.of_log(log).links().to_vec()).collect();

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use crate::{arguments::MembershipCommand, connection::Connection, output::Answer};
 
-/// What the node allows at most: a day.
+/// The node's limit: a day.
 const CATCH_UP_MAX_S: u32 = 86_400;
 const ANSWER_WITHIN: Duration = Duration::from_secs(30);
 
@@ -24,7 +24,7 @@ pub(super) async fn run(command: MembershipCommand, connection: &Connection) -> 
     };
     let catch_up_within_s = u32::try_from(within.as_secs()).unwrap_or(u32::MAX).clamp(1, CATCH_UP_MAX_S);
     let change = v1::ChangeMembershipRequest { catch_up_within_s, ..change };
-    // The node takes its time, and then some to answer.
+    // Leave time for the response after the node's own timeout.
     let within = within + ANSWER_WITHIN;
     let voters: Vec<String> = connection.client.change_membership(change, within).await?.iter().map(ToString::to_string).collect();
     let text = format!("voters: {}\n", voters.join(", "));

@@ -31,7 +31,7 @@ pub(crate) enum NodeCommand {
     #[command(after_help = "Example:\n  proofline node register ledger.example/node-4 --node-id 4 --public-key 5c11... \\
         --signer alice=alice.key.pem --sign-to node-4.command")]
     Register {
-        /// Name on its cosignatures, as in policy files
+        /// Name on its cosignatures, as in trust policies
         name: String,
         /// Raft id of the node
         #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
@@ -52,13 +52,13 @@ pub(crate) enum NodeCommand {
         #[command(flatten)]
         signing: Signing,
     },
-    /// Write the policy file for the current and all former nodes and logs, derived from the verified entries
+    /// Write the trust policy for the current and all former nodes and logs, derived from the verified entries
     #[command(after_help = "Example:\n  proofline node policy --out ledger-2.policy --for may.checkpoint run-42.evidence.zip")]
     Policy {
-        /// New policy file: it requires the log key and a majority of the nodes
+        /// New trust policy file: it requires the log key and a majority of the nodes
         #[arg(long, value_name = "FILE")]
         out: PathBuf,
-        /// Older checkpoints or evidence files that the new policy must verify, too
+        /// Older checkpoints or evidence files that the new trust policy must verify, too
         #[arg(long = "for", value_name = "FILE", num_args = 1..)]
         older: Vec<PathBuf>,
     },
@@ -77,13 +77,13 @@ pub(super) async fn run(command: NodeCommand, connection: &Connection) -> Result
     }
 }
 
-/// Derives the policy from the log, of which the present one must vouch for a prefix at least.
+/// Derives the trust policy from the log. The current policy must verify at least a prefix of it.
 async fn policy(out: &Path, older: &[PathBuf], connection: &Connection) -> Result<Answer> {
     let present = connection.policy()?;
     let mut earlier = older.iter().map(|path| read_note(path).with_context(|| path.display().to_string())).collect::<Result<Vec<_>>>()?;
     let held = connection.held_checkpoints()?;
     let newest = newest_note(connection).await?;
-    // They wait for a log that may not be served. The new policy names the same end, so they can be compared later.
+    // These belong to a log that may not be served. The new policy names the same end, so they can be compared later.
     let waiting = connection.unproven()?;
     earlier.extend(held.into_iter().filter(|note| !Checkpoint::parse_note(note).is_ok_and(|held| waiting.contains(&held))));
     let checkpoint = Checkpoint::parse_note(&newest)?;
@@ -97,11 +97,11 @@ async fn policy(out: &Path, older: &[PathBuf], connection: &Connection) -> Resul
     let ended: Vec<_> = found.ended_logs(checkpoint.origin.as_str()).cloned().collect();
     let changed = if ended.is_empty() { "nodes" } else { "nodes and logs" };
     let by_registrars =
-        format!("{} by the present policy, later changes of {changed} by the registrars' signatures", entries_in_words(vouched));
+        format!("{} by the current trust policy, later changes of {changed} by the registrars' signatures", entries_in_words(vouched));
     let rows = [
         ("file", out.display().to_string()),
         ("from the log", format!("{}, root {}", entries_in_words(checkpoint.size), checkpoint.root)),
-        ("vouched for", if vouched == checkpoint.size { "by the present policy".to_owned() } else { by_registrars }),
+        ("vouched for", if vouched == checkpoint.size { "by the current trust policy".to_owned() } else { by_registrars }),
         ("nodes", nodes.join(" ")),
         ("needed", format!("{} of {}", nodes.len() / 2 + 1, nodes.len())),
         ("former sets", found.former().len().to_string()),
@@ -127,7 +127,8 @@ fn read_note(path: &Path) -> Result<Vec<u8>> {
     checkpoint_in(&fs::read(path)?).context("neither a checkpoint nor an evidence file that contains one")
 }
 
-/// Where other nodes or logs signed than the present policy knows, the log has to explain that: it is compared with what is held then.
+/// Fetches the newest checkpoint, even if the current policy does not know its signers. The log must then explain the change, and is
+/// compared with the held checkpoints.
 async fn newest_note(connection: &Connection) -> Result<Vec<u8>> {
     connection.catch_up().await;
     let error = match connection.checked_checkpoint().await {
@@ -144,8 +145,8 @@ async fn newest_note(connection: &Connection) -> Result<Vec<u8>> {
     }
 }
 
-fn names(of: &Policy, wanted: impl Fn(&[u8]) -> bool) -> Vec<String> {
-    of.witnesses().filter(|(_, witness)| wanted(witness.key.public_key())).map(|(name, _)| name.to_owned()).collect()
+fn names(policy: &Policy, wanted: impl Fn(&[u8]) -> bool) -> Vec<String> {
+    policy.witnesses().filter(|(_, witness)| wanted(witness.key.public_key())).map(|(name, _)| name.to_owned()).collect()
 }
 
 fn holds(policy: &Policy, key: &[u8]) -> bool {

@@ -18,7 +18,7 @@ const PAGE_SIZE: u32 = 500;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum OperatorCommand {
-    /// Register an operator, or replace their key and roles
+    /// Register an operator's signing key, or replace the key and its roles
     #[command(after_help = "Example:\n  proofline operator register carol --public-key 3d40... --role registrar \
         --signer alice=alice.key.pem --signer bob=bob.key.pem")]
     Register {
@@ -26,7 +26,7 @@ pub(crate) enum OperatorCommand {
         id: String,
         #[command(flatten)]
         public_key: PublicKey,
-        /// Role of the operator, which decides what their key may sign, repeatable
+        /// Role of the signing key, which decides what it may sign, repeatable
         #[arg(long = "role", value_enum, required = true)]
         roles: Vec<OperatorRoleName>,
         /// This person's subject in events; operators cannot approve their own requests
@@ -35,7 +35,7 @@ pub(crate) enum OperatorCommand {
         #[command(flatten)]
         signing: Signing,
     },
-    /// Revoke an operator
+    /// Revoke an operator's signing key
     #[command(after_help = "Example:\n  proofline operator revoke carol --reason left --signer alice=a.pem --signer bob=b.pem")]
     Revoke {
         /// Operator id
@@ -46,7 +46,7 @@ pub(crate) enum OperatorCommand {
         #[command(flatten)]
         signing: Signing,
     },
-    /// List the operators with their roles
+    /// List the operators with the roles of their signing keys
     #[command(after_help = "Example:\n  proofline operator list")]
     List,
 }
@@ -92,11 +92,11 @@ pub(super) async fn list(connection: &Connection) -> Result<Answer> {
 
 const HEADINGS: [&str; 5] = ["OPERATOR", "ROLES", "SUBJECT", "PUBLIC KEY", "STATE"];
 
-fn row(of: &v1::OperatorSummary) -> [String; 5] {
-    let operator = of.operator.clone().unwrap_or_default();
+fn row(summary: &v1::OperatorSummary) -> [String; 5] {
+    let operator = summary.operator.clone().unwrap_or_default();
     let roles: Vec<_> = operator.roles().map(|role| role.as_str_name().trim_start_matches("OPERATOR_ROLE_").to_ascii_lowercase()).collect();
     let key: String = hex::encode(&operator.public_key).chars().take(16).collect();
-    let state = match of.revoked_at_index {
+    let state = match summary.revoked_at_index {
         0 => "registered".to_owned(),
         at => format!("revoked at {at}"),
     };

@@ -133,7 +133,7 @@ pub(crate) enum OutletRegistration {
     Webhook {
         #[command(flatten)]
         common: OutletArguments,
-        /// Also send each new approval request, with the command that answers it
+        /// Also send each new approval request, with the command that resolves it
         #[arg(long, conflicts_with = "escalations_only")]
         approvals: bool,
         /// Also send findings of this severity or higher, once per rule and session
@@ -181,7 +181,7 @@ pub(crate) enum SubjectName {
 }
 
 impl OutletRegistration {
-    /// Returns the outlet to register, and who signs it.
+    /// Returns the outlet to register, and its signers.
     fn into_parts(self) -> (v1::Outlet, Signing) {
         match self {
             Self::Webhook { common, approvals, findings_from } => {
@@ -265,7 +265,7 @@ pub(super) async fn run(command: OutletCommand, connect: impl Fn() -> Result<Con
     }
 }
 
-/// Returns no state, as the framework asks. Apply version 1 requires one, and gets a random one.
+/// Returns an empty state, as the framework specifies. Apply version 1 requires one, and gets a random one.
 async fn default_state(connection: &Connection) -> Result<String> {
     let ask = |link: Link| async move { link.browse_api().get_own_roles(v1::GetOwnRolesRequest {}).await };
     if connection.in_short().client.call(ask).await.is_ok_and(|own| own.apply_version >= 2) {
@@ -284,7 +284,7 @@ fn key(file: &Path, kind: KeyKind) -> Result<Answer> {
     let public_key = match kind {
         KeyKind::Rsa => {
             write_pem(file, &generate_rsa_key()?)?;
-            // Receivers read it where the nodes serve it.
+            // Receivers fetch the public key from the nodes.
             String::new()
         }
         KeyKind::Secret => {
@@ -339,8 +339,8 @@ async fn list(tenant: &str, connection: &Connection) -> Result<Answer> {
     Ok(Answer::new("proofline.outlets/v1", json!({ "outlets": json }), text))
 }
 
-pub(super) fn row(of: &v1::OutletStatus) -> [String; 7] {
-    let outlet = of.outlet.clone().unwrap_or_default();
+pub(super) fn row(status: &v1::OutletStatus) -> [String; 7] {
+    let outlet = status.outlet.clone().unwrap_or_default();
     let (kind, endpoint) = match &outlet.kind {
         Some(Kind::SharedSignals(it)) => ("stream", it.endpoint.clone()),
         Some(Kind::Webhook(it)) => ("webhook", it.endpoint.clone()),
@@ -351,18 +351,18 @@ pub(super) fn row(of: &v1::OutletStatus) -> [String; 7] {
         outlet.tenant_id,
         kind.to_owned(),
         endpoint,
-        of.state().as_str_name().trim_start_matches("OUTLET_STATE_").to_ascii_lowercase(),
-        of.pending.to_string(),
-        of.last
+        status.state().as_str_name().trim_start_matches("OUTLET_STATE_").to_ascii_lowercase(),
+        status.pending.to_string(),
+        status.last
             .as_ref()
-            .map_or_else(|| "-".to_owned(), |last| format!("{} (entry {})", describe::delivery_result(last.result()), of.last_index)),
+            .map_or_else(|| "-".to_owned(), |last| format!("{} (entry {})", describe::delivery_result(last.result()), status.last_index)),
     ]
 }
 
-async fn deliveries(mut asked: v1::ListDeliveriesRequest, connection: &Connection) -> Result<Answer> {
+async fn deliveries(mut query: v1::ListDeliveriesRequest, connection: &Connection) -> Result<Answer> {
     let (mut found, mut pending) = (Vec::new(), Vec::new());
     loop {
-        let request = asked.clone();
+        let request = query.clone();
         let call = |link: Link| {
             let request = request.clone();
             async move { link.control_api().list_deliveries(request).await }
@@ -373,7 +373,7 @@ async fn deliveries(mut asked: v1::ListDeliveriesRequest, connection: &Connectio
         if page.next_after == 0 {
             break;
         }
-        asked.after_index = page.next_after;
+        query.after_index = page.next_after;
     }
     let json = json!({
         "deliveries": found.iter().map(|it| form::to_json("RecordedDelivery", it)).collect::<Result<Vec<_>, _>>()?,
@@ -388,25 +388,25 @@ async fn deliveries(mut asked: v1::ListDeliveriesRequest, connection: &Connectio
     Ok(Answer::new("proofline.deliveries/v1", json, text))
 }
 
-fn delivery_row(of: &v1::RecordedDelivery) -> [String; 8] {
-    let it = of.delivery.clone().unwrap_or_default();
+fn delivery_row(recorded: &v1::RecordedDelivery) -> [String; 8] {
+    let it = recorded.delivery.clone().unwrap_or_default();
     [
-        of.index.to_string(),
+        recorded.index.to_string(),
         it.outlet_id.clone(),
-        about(it.containment_id, of.of_event, it.entry_index),
+        about(it.containment_id, recorded.of_event, it.entry_index),
         describe::delivery_result(it.result()),
         if it.http_status == 0 { "-".to_owned() } else { it.http_status.to_string() },
         it.error.clone(),
         it.attempts.to_string(),
-        describe::delay(of.committed_unix_ns.saturating_sub(of.change_unix_ns)),
+        describe::delay(recorded.committed_unix_ns.saturating_sub(recorded.change_unix_ns)),
     ]
 }
 
-fn pending_row(of: &v1::PendingDelivery) -> [String; 4] {
-    let kind = of.signal.as_ref().map(v1::Signal::kind).unwrap_or_default();
+fn pending_row(pending: &v1::PendingDelivery) -> [String; 4] {
+    let kind = pending.signal.as_ref().map(v1::Signal::kind).unwrap_or_default();
     let is_of_event = matches!(kind, v1::SignalKind::ApprovalWaits | v1::SignalKind::Finding);
-    let about = about(of.containment_id, is_of_event, of.entry_index);
-    [of.entry_index.to_string(), about, describe::time(of.change_unix_ns), of.jti.clone()]
+    let about = about(pending.containment_id, is_of_event, pending.entry_index);
+    [pending.entry_index.to_string(), about, describe::time(pending.change_unix_ns), pending.jti.clone()]
 }
 
 /// Names a containment, or what else a message is about.

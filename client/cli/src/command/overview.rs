@@ -1,10 +1,10 @@
-//! The help of the whole program: the everyday questions first, then every command under those who need it.
+//! The top-level help: everyday questions first, then the commands in groups.
 
 use clap::{Subcommand as _, builder::Styles};
 
 use super::Command;
 
-/// What is asked every day, and the command that answers it.
+/// Everyday questions, and the command for each.
 const QUESTIONS: [(&str, &str); 5] = [
     ("For whom did this agent act?", "proofline lineage --agent ID --depth 0"),
     ("What touched this record?", "proofline lineage --resource URI --depth 0"),
@@ -25,11 +25,11 @@ const GROUPS: [(&str, &[&str]); 7] = [
 ];
 
 const WIDTH: usize = 100;
-/// Where the second column begins: after the longest name of a command, and the longest question.
+/// Start of the second column: after the longest command name, and the longest question.
 const ABOUT_AT: usize = 17;
 const ANSWER_AT: usize = 32;
 
-/// Returns the help text with places for what clap writes into it.
+/// Returns the help template for clap.
 pub(super) fn template() -> String {
     let commands = Command::augment_subcommands(clap::Command::new("proofline"));
     let styles = Styles::default();
@@ -52,7 +52,7 @@ pub(super) fn template() -> String {
     text
 }
 
-/// Breaks a text between words, so that all its lines begin in the same column.
+/// Wraps text so that all its lines begin in the same column.
 fn in_column(text: &str, begin: usize) -> String {
     let (mut broken, mut at) = (String::new(), begin);
     for word in text.split(' ') {

@@ -38,7 +38,7 @@ pub(crate) enum PayloadCommand {
         after_help = "Examples:\n  proofline payload put run-42.payloads.jsonl --index 41 --collector gateway\n  proofline payload put payloads/run-42.jsonl --session run-42 --tenant acme --collector gateway\n\nThe files are those of `payload commit --keep` and of `import otlp --payloads`. --session finds the entries by the\ndigests, which needs the role AUDITOR."
     )]
     Put(PutArguments),
-    /// Read a payload, verify it against its entry, and write it to a file; the log records who asked
+    /// Read a payload, verify it against its entry, and write it to a file; the log records the read
     #[command(after_help = "Example:\n  proofline payload get 41 --name prompt --out prompt.txt --purpose case-7")]
     Get(GetArguments),
     /// Destroy all payloads of a person or another principal on every node, for good; takes two registrars
@@ -98,7 +98,7 @@ pub(crate) struct GetArguments {
     /// New file for the payload
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
-    /// Why you ask: recorded in the log with your identity
+    /// Purpose of the read: recorded in the log with your identity
     #[arg(long, value_name = "TEXT", default_value = "")]
     purpose: String,
 }
@@ -274,8 +274,8 @@ fn write_new(path: &Path, content: &[u8]) -> Result<()> {
     write().with_context(|| path.display().to_string())
 }
 
-async fn erasure(of: SubjectArguments, connection: &Connection) -> Result<Answer> {
-    let request = v1::GetErasureRequest { tenant_id: of.tenant, issuer: of.issuer, subject: of.subject };
+async fn erasure(arguments: SubjectArguments, connection: &Connection) -> Result<Answer> {
+    let request = v1::GetErasureRequest { tenant_id: arguments.tenant, issuer: arguments.issuer, subject: arguments.subject };
     let found = connection.client.erasure(request).await?;
     if found.erased_by == 0 {
         return Ok(Answer::new("proofline.erasure/v1", form::to_json("GetErasureResponse", &found)?, "never erased\n".to_owned()));

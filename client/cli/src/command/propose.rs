@@ -27,9 +27,9 @@ use crate::{
 };
 
 const SCHEMA: &str = "proofline.propose/v1";
-/// How long a command stays to settle what it leaves; after that, the next one does.
+/// Timeout for flushing the journal at exit; the next command sends the rest.
 const SETTLED_WITHIN: Duration = Duration::from_secs(2);
-/// Between two looks at a lane that somebody else has open for a moment.
+/// Retry interval for a lane that another process has locked briefly.
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
 
 pub(super) async fn run(arguments: ProposeArguments, connection: &Connection) -> Result<Answer> {
@@ -44,7 +44,7 @@ pub(super) async fn run(arguments: ProposeArguments, connection: &Connection) ->
     };
     match tokio::time::timeout(SETTLED_WITHIN, proposer.close()).await {
         Ok(Ok(())) => {}
-        // Where there was no verdict, that is what there is to say.
+        // The missing verdict is the error to report.
         Ok(Err(_)) | Err(_) if answer.is_err() => {}
         Ok(Err(_)) | Err(_) => {
             anstream::eprintln!("note: the journal still has events for the log; the next `proofline propose` sends them")
@@ -53,36 +53,36 @@ pub(super) async fn run(arguments: ProposeArguments, connection: &Connection) ->
     answer
 }
 
-fn proposal(of: &ProposeArguments, own: Named) -> Result<Proposal> {
-    let (map, given) = (of.map.load()?, of.arguments.as_deref().map(json_of).transpose()?.unwrap_or_default());
-    let call = Call { server: &of.server, tool: &of.tool, arguments: &given };
-    let Intended { intent, arguments } = Reading::new(&map, &of.issuer, &Pseudonyms::AsGiven).intend(&call);
-    let vantage = of.vantage.or_else(|| VantageName::from_str(own.vantage.as_deref()?, true).ok());
+fn proposal(options: &ProposeArguments, own: Named) -> Result<Proposal> {
+    let (map, given) = (options.map.load()?, options.arguments.as_deref().map(json_of).transpose()?.unwrap_or_default());
+    let call = Call { server: &options.server, tool: &options.tool, arguments: &given };
+    let Intended { intent, arguments } = Reading::new(&map, &options.issuer, &Pseudonyms::AsGiven).intend(&call);
+    let vantage = options.vantage.or_else(|| VantageName::from_str(own.vantage.as_deref()?, true).ok());
     let initiator = v1::Principal {
         kind: v1::PrincipalKind::Human.into(),
-        issuer: of.issuer.clone(),
-        subject: of.subject.clone(),
+        issuer: options.issuer.clone(),
+        subject: options.subject.clone(),
         ..Default::default()
     };
-    let agent = v1::Agent { agent_id: of.agent.clone(), ..Default::default() };
+    let agent = v1::Agent { agent_id: options.agent.clone(), ..Default::default() };
     let event = v1::Event {
-        tenant_id: of
+        tenant_id: options
             .tenant
             .clone()
             .or(own.tenant)
             .context("no tenant: give --tenant, set PROOFLINE_TENANT, or use the profile of a collector")?,
         vantage: v1::Vantage::from(vantage.unwrap_or(VantageName::SelfReported)).into(),
-        session: Some(v1::SessionRef { session_id: of.session.clone(), ..Default::default() }),
+        session: Some(v1::SessionRef { session_id: options.session.clone(), ..Default::default() }),
         attribution: Some(v1::Attribution { initiator: Some(initiator), agent: Some(agent), ..Default::default() }),
         body: Some(Body::ActionIntent(intent)),
         ..Default::default()
     };
-    // The ledger would record it as rejected, for ever.
+    // The ledger would record a permanent rejection.
     if let Some(part) = misformed(&v1::Event { event_id: vec![0; 16], ..event.clone() }) {
         bail!("the event is malformed: {part}");
     }
-    let proposal = Proposal::new(event)?.within(of.within).waiting_for_approval(of.wait);
-    let proposal = if of.command.is_empty() { proposal.reported_elsewhere(of.outcome_within) } else { proposal };
+    let proposal = Proposal::new(event)?.within(options.within).waiting_for_approval(options.wait);
+    let proposal = if options.command.is_empty() { proposal.reported_elsewhere(options.outcome_within) } else { proposal };
     Ok(match arguments {
         Some(text) => proposal.with_arguments(&text)?,
         None => proposal,
@@ -98,7 +98,7 @@ fn json_of(typed: &str) -> Result<Value> {
     serde_json::from_str(&text).context("--arguments is not JSON")
 }
 
-/// Runs what was allowed, and reports what came of it.
+/// Runs an allowed command, and reports its outcome.
 async fn carry_out(command: &[OsString], permit: Permit) -> Result<Answer> {
     let (program, arguments) = command.split_first().context("no command is named")?;
     let began = Instant::now();
@@ -112,7 +112,7 @@ async fn carry_out(command: &[OsString], permit: Permit) -> Result<Answer> {
     let status = loop {
         tokio::select! {
             status = child.wait() => break status?,
-            // The command gets the signal, too, and what it makes of it is its outcome.
+            // The child gets the signal too, and its reaction is the outcome.
             Ok(()) = tokio::signal::ctrl_c() => {}
         }
     };
@@ -132,12 +132,12 @@ fn outcome_of(status: ExitStatus, took: Duration) -> v1::ActionOutcome {
     v1::ActionOutcome { status: of.into(), error_type, duration_ms, ..Default::default() }
 }
 
-/// The action is done, whatever becomes of its report. When the lane is closed it is said if that did not get through.
+/// The action has run even if the report fails. Closing the lane warns about an unsent report.
 async fn report(permit: Permit, outcome: v1::ActionOutcome) {
     drop(permit.report(outcome).await);
 }
 
-/// Says how another process reports the outcome.
+/// Prints the permit with which another process reports the outcome.
 fn permitted(permit: &Permit) -> Result<Answer> {
     let decided = permit.decided();
     let name = PermitName { lane: decided.lane, event_id: decided.event_id.clone() }.to_string();
@@ -154,7 +154,7 @@ fn permitted(permit: &Permit) -> Result<Answer> {
     Ok(Answer::new(SCHEMA, json, text))
 }
 
-/// Says why nothing runs, and what to do about it.
+/// Explains why nothing runs, and what to do next.
 fn not_allowed(proposed: Proposed<Permit>) -> Result<Answer> {
     let (word, decided, exit, said) = match proposed {
         Proposed::Allowed(_) => bail!("what is allowed is run"),
@@ -167,7 +167,7 @@ fn not_allowed(proposed: Proposed<Permit>) -> Result<Answer> {
                 "which is impossible without the arguments of the call: give --arguments".to_owned()
             } else {
                 format!(
-                    "a responder can grant it with `proofline approval grant {}`. Then propose the same call again, or wait for the approval with --wait",
+                    "a person with a responder key can grant it with `proofline approval grant {}`. Then propose the same call again, or wait for the approval with --wait",
                     of.index
                 )
             };
@@ -189,18 +189,18 @@ fn not_allowed(proposed: Proposed<Permit>) -> Result<Answer> {
     Ok(Answer::new(SCHEMA, json_of_decided(word, &decided)?, String::new()).failing(anyhow!(said)).ending(exit))
 }
 
-fn json_of_decided(word: &str, of: &Decided) -> Result<Value> {
+fn json_of_decided(word: &str, decided: &Decided) -> Result<Value> {
     Ok(json!({
         "go": word == "allow",
         "verdict": word,
-        "index": of.index.to_string(),
-        "event_id": hex::encode(&of.event_id),
-        "receipt": form::to_json("EventReceipt", &of.receipt)?,
+        "index": decided.index.to_string(),
+        "event_id": hex::encode(&decided.event_id),
+        "receipt": form::to_json("EventReceipt", &decided.receipt)?,
     }))
 }
 
-/// Names the rules that spoke, and what is contained.
-fn reasons(of: &Decided) -> String {
+/// Names the rules and containments that caused the verdict.
+fn reasons(decided: &Decided) -> String {
     let counts = |finding: &&v1::Finding| match finding.kind() {
         FindingKind::Match | FindingKind::RuleError => true,
         FindingKind::BuiltIn => finding.severity() == v1::Severity::Critical,
@@ -210,7 +210,7 @@ fn reasons(of: &Decided) -> String {
         0 => finding.rule_id.clone(),
         id => format!("{} (containment {id})", finding.rule_id),
     };
-    let named: Vec<_> = of.receipt.findings.iter().filter(counts).map(name).collect();
+    let named: Vec<_> = decided.receipt.findings.iter().filter(counts).map(name).collect();
     if named.is_empty() { "the ledger".to_owned() } else { named.join(", ") }
 }
 
@@ -228,7 +228,7 @@ pub(super) async fn outcome(arguments: OutcomeArguments, connection: &Connection
     let until = Instant::now() + connection.client.retry().within;
     let mut collector: Collector = loop {
         match of.open(permit.lane, connection) {
-            // Another `propose` looks at every lane for a moment.
+            // Another `propose` briefly locks each lane.
             Err(error) if is_in_use(&error) && Instant::now() < until => tokio::time::sleep(LOOK_AGAIN).await,
             opened => break opened?,
         }

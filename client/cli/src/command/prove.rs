@@ -15,7 +15,7 @@ use crate::{arguments::ProveArguments, connection::Connection, exit::Exit, outpu
 const ROWS_MAX: u32 = 1_000;
 
 pub(super) async fn run(arguments: ProveArguments, connection: &Connection) -> Result<Answer> {
-    // A policy that cannot be read is reported before anything is fetched.
+    // Report an unreadable trust policy before fetching anything.
     connection.policy()?;
     let existing = if arguments.force { Existing::Replaced } else { Existing::Kept };
     if let Some(index) = arguments.receipt {
@@ -23,7 +23,7 @@ pub(super) async fn run(arguments: ProveArguments, connection: &Connection) -> R
     }
     check_free([&*arguments.out], existing)?;
     let Fetched { file, checkpoint } = fetch(&arguments, connection).await?;
-    // What was fetched is checked here too: a file that does not verify is evidence against the ledger, and is written.
+    // A file that does not verify is evidence against the ledger, so it is written anyway.
     let name = arguments.out.display().to_string();
     let checked = FileReport { file: name.clone(), report: verify(&file, &connection.policy_for(&checkpoint).await?, None) };
     let held = compared(&checked, connection.compare(&checkpoint)).await?;
@@ -33,13 +33,13 @@ pub(super) async fn run(arguments: ProveArguments, connection: &Connection) -> R
     Ok(held.end(Answer::new("proofline.prove/v1", json, text), &checked))
 }
 
-/// How a checkpoint stands to the one that is held.
+/// The result of comparing a checkpoint with the held one.
 pub(super) enum Held {
-    /// It is of the same log.
+    /// Both belong to the same history.
     Same,
-    /// It contradicts it: what it proves is evidence of that, and is kept.
+    /// They contradict each other. The file is evidence of that, and is kept.
     Contradicted(anyhow::Error),
-    /// Nothing is compared where a proof is wrong in itself.
+    /// The proof itself is invalid, so nothing was compared.
     NotCompared,
 }
 
@@ -60,10 +60,10 @@ impl Held {
     }
 }
 
-/// Has the checkpoint of what verified compared with the one that is held.
+/// Compares the checkpoint of a verified file with the held one.
 ///
 /// # Errors
-/// Where that cannot be decided.
+/// The comparison is undecided.
 pub(super) async fn compared(checked: &FileReport, comparing: impl Future<Output = Result<()>>) -> Result<Held> {
     if exit_of(checked.report.integrity()) != Exit::Done {
         return Ok(Held::NotCompared);
@@ -75,7 +75,7 @@ pub(super) async fn compared(checked: &FileReport, comparing: impl Future<Output
     }
 }
 
-/// Evidence that somebody may have handed on is not replaced by what the ledger says now, unless that is wished.
+/// Refuses to overwrite evidence, which may have been shared already, without `--force`.
 pub(super) fn check_free<const N: usize>(files: [&Path; N], existing: Existing) -> Result<()> {
     match files.into_iter().find(|file| existing == Existing::Kept && file.is_file()) {
         Some(file) => Err(EvidenceExportError::Exists(file.to_owned()).into()),
@@ -83,7 +83,7 @@ pub(super) fn check_free<const N: usize>(files: [&Path; N], existing: Existing) 
     }
 }
 
-/// Writes a receipt, and beside it what it does not hold.
+/// Writes a receipt, and next to it the entry and the checkpoint.
 async fn receipt(index: EntryIndex, out: &Path, existing: Existing, connection: &Connection) -> Result<Answer> {
     let (entry, checkpoint) = (out.with_extension("entry"), out.with_extension("checkpoint"));
     check_free([out, &entry, &checkpoint], existing)?;
@@ -122,7 +122,7 @@ async fn fetch(arguments: &ProveArguments, connection: &Connection) -> Result<Fe
         let from_key = hex::decode(arguments.from_key.as_deref().unwrap_or_default()).context("--from-key is not hex")?;
         let proof = client.inherited_rows(&v1::ProveRowsRequest { log, table, from_key, page_size: ROWS_MAX }).await?;
         if let Some(last) = proof.rows.get(ROWS_MAX as usize - 1) {
-            anstream::eprintln!("there may be more rows: go on with --from-key {}00", hex::encode(&last.key));
+            anstream::eprintln!("there may be more rows: continue with --from-key {}00", hex::encode(&last.key));
         }
         return Ok(Fetched { file: proof.encode().into_bytes(), checkpoint: proof.genesis.checkpoint.into_bytes() });
     }

@@ -140,8 +140,8 @@ async fn purposes(tenant: &str, connection: &Connection) -> Result<Answer> {
     Ok(Answer::new("proofline.purposes/v1", json!({ "purposes": json }), table(headings, rows)))
 }
 
-async fn declare(of: PurposeArguments, connection: &Connection) -> Result<Answer> {
-    let PurposeArguments { id, tenant, tools, resources, classification_max, regions, valid_days, description, signing } = of;
+async fn declare(arguments: PurposeArguments, connection: &Connection) -> Result<Answer> {
+    let PurposeArguments { id, tenant, tools, resources, classification_max, regions, valid_days, description, signing } = arguments;
     let expires_unix_ns = match valid_days {
         Some(days) => u64::try_from((SystemTime::now() + DAY * days).duration_since(UNIX_EPOCH)?.as_nanos())?,
         None => 0,
@@ -172,8 +172,8 @@ pub(super) async fn server(command: ServerCommand, connection: &Connection) -> R
     }
 }
 
-async fn register(it: ServerArguments, connection: &Connection) -> Result<Answer> {
-    let ServerArguments { id, tenant, name, business_owner, technical_owner, approved, signing } = it;
+async fn register(arguments: ServerArguments, connection: &Connection) -> Result<Answer> {
+    let ServerArguments { id, tenant, name, business_owner, technical_owner, approved, signing } = arguments;
     let server = v1::RegisterServer { tenant_id: tenant, server_id: id, name, business_owner, technical_owner, approved };
     submit(Action::RegisterServer(server), &signing, connection).await
 }
@@ -189,13 +189,13 @@ async fn list(tenant: &str, connection: &Connection) -> Result<Answer> {
     Ok(Answer::new("proofline.servers/v1", json!({ "servers": json }), table(headings, found.into_iter().map(row))))
 }
 
-fn row(of: v1::ServerSummary) -> [String; 5] {
-    let state = match &of.registration {
+fn row(summary: v1::ServerSummary) -> [String; 5] {
+    let state = match &summary.registration {
         None => "unregistered",
         Some(it) if it.approved => "approved",
         Some(_) => "registered",
     };
-    let seen = describe::time(of.first_seen_unix_ns);
-    let registration = of.registration.unwrap_or_default();
-    [of.server_id, state.to_owned(), seen, registration.business_owner, registration.technical_owner]
+    let seen = describe::time(summary.first_seen_unix_ns);
+    let registration = summary.registration.unwrap_or_default();
+    [summary.server_id, state.to_owned(), seen, registration.business_owner, registration.technical_owner]
 }

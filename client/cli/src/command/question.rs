@@ -1,4 +1,4 @@
-//! Questions, from what was typed.
+//! Builds queries from arguments.
 
 use anyhow::Result;
 use proofline_proto::v1::{self, Dimension};
@@ -11,7 +11,7 @@ use crate::{
 
 const CONTROL_DEPTH: u32 = 0;
 
-/// Returns the question that begins with the keys that were named.
+/// Returns the query that starts from the given keys.
 pub(super) fn of_keys(keys: &KeyArguments, reach: &ReachArguments) -> Result<v1::LineageQuestion> {
     let starts = starts(keys)?;
     if starts.is_empty() {
@@ -20,12 +20,12 @@ pub(super) fn of_keys(keys: &KeyArguments, reach: &ReachArguments) -> Result<v1:
     Ok(question(starts, reach))
 }
 
-/// Returns the question for every entry of a window.
+/// Returns the query for every entry of a window.
 pub(super) fn of_window(reach: &ReachArguments) -> v1::LineageQuestion {
     v1::LineageQuestion { direction: 0, depth: 0, kinds: Vec::new(), ..question(Vec::new(), reach) }
 }
 
-/// Returns the question for what speaks for a control: findings of the shipped rules, or every entry.
+/// Returns the query for a control's evidence: findings of the shipped rules, or every entry.
 pub(super) fn of_control(control: &Control, keys: &KeyArguments, reach: &ReachArguments) -> Result<v1::LineageQuestion> {
     if control.rules == ControlRules::EveryEntry {
         return Ok(of_window(reach));
@@ -81,21 +81,21 @@ fn question(starts: Vec<v1::Key>, reach: &ReachArguments) -> v1::LineageQuestion
     }
 }
 
-/// Says a question in words.
-pub(super) fn in_words(of: &v1::LineageQuestion, control: Option<&Control>) -> String {
+/// Describes a query.
+pub(super) fn in_words(query: &v1::LineageQuestion, control: Option<&Control>) -> String {
     let control = control.map_or_else(String::new, |it| format!("for control {} ({}): ", it.id, it.source));
-    let starts: Vec<_> = of.starts.iter().filter_map(EntryKey::parse).map(|key| key.to_string()).collect();
+    let starts: Vec<_> = query.starts.iter().filter_map(EntryKey::parse).map(|key| key.to_string()).collect();
     let what = if starts.is_empty() { "every entry".to_owned() } else { starts.join(", ") };
-    let way = match of.direction() {
+    let way = match query.direction() {
         v1::LineageDirection::Unspecified => String::new(),
-        way => format!(", {} {} steps", way.as_str_name().trim_start_matches("LINEAGE_DIRECTION_").to_ascii_lowercase(), of.depth),
+        way => format!(", {} {} steps", way.as_str_name().trim_start_matches("LINEAGE_DIRECTION_").to_ascii_lowercase(), query.depth),
     };
     let end = |name: &str, index: u64, unix_ns: u64| match (index, unix_ns) {
         (0, 0) => String::new(),
         (index, 0) => format!(", {name} entry {index}"),
         (_, unix_ns) => format!(", {name} {}", proofline_verifier::rfc3339_of_nanoseconds(unix_ns)),
     };
-    format!("{control}{what}{way}{}{}", end("from", of.from_index, of.from_unix_ns), end("before", of.to_index, of.to_unix_ns))
+    format!("{control}{what}{way}{}{}", end("from", query.from_index, query.from_unix_ns), end("before", query.to_index, query.to_unix_ns))
 }
 
 #[cfg(test)]

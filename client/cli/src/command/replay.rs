@@ -1,7 +1,7 @@
 //! `proofline replay`: all logs through the state machine, on this machine.
 //!
-//! Two things are compared with the verified checkpoint: the tree over the bytes that were read, which shows that they are
-//! the log, and what the state machine makes of the same submissions, which shows that the log is what it should be.
+//! Two things are compared with the verified checkpoint. The tree over the bytes that were read shows that they are the log. The state
+//! machine's output for the same submissions shows that the log is correct.
 
 use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
@@ -64,9 +64,9 @@ fn head(tree: &Frontier<LogHash>) -> TreeHead<LogHash> {
     TreeHead { size: tree.size(), root: tree.root() }
 }
 
-/// What was read, and what the state machine said to it.
+/// The result of a replay.
 struct Run {
-    /// The logs before the last one that was read, and the trees of what was read of them.
+    /// The logs before the last one, and the trees computed from their entries.
     ended: Vec<EndedLog>,
     earlier: Vec<TreeHead<LogHash>>,
     tree: Frontier<LogHash>,
@@ -95,7 +95,7 @@ async fn read(ended: Vec<EndedLog>, to: TreeSize, connection: &Connection) -> Re
     Ok(replaying.finish())
 }
 
-/// A replay under way.
+/// A replay in progress.
 struct Replaying {
     bar: ProgressBar,
     ended: Vec<EndedLog>,
@@ -131,7 +131,7 @@ impl Replaying {
     }
 }
 
-/// Behind the first divergence there is no state to go on from; the tree goes on without it.
+/// After the first divergence there is no state to continue from; only the tree is still computed.
 fn push(replay: &mut Option<Replay>, entry: Bytes) -> Option<Divergence> {
     let divergence = replay.as_mut()?.push(entry).err()?;
     *replay = None;

@@ -1,4 +1,4 @@
-//! `proofline review`: questions of compliance, answered from entries that were verified and are shown to be all.
+//! `proofline review`: compliance reports from entries that are verified and proven complete.
 
 use anyhow::{Context as _, Result, ensure};
 use proofline_client::{
@@ -60,7 +60,7 @@ pub(super) async fn run(command: ReviewCommand, connection: &Connection) -> Resu
     }
 }
 
-/// The entries of keys alone: nothing is gone on to.
+/// Depth 0: only the entries of the keys themselves.
 fn reach(window: WindowArguments) -> (ReachArguments, String) {
     let WindowArguments { from, to, purpose } = window;
     (ReachArguments { direction: DirectionName::Down, depth: 0, kind: Vec::new(), from, to, purpose: String::new() }, purpose)
@@ -72,10 +72,10 @@ async fn of_keys(keys: &KeyArguments, window: WindowArguments, connection: &Conn
     gather(asked, purpose, connection).await
 }
 
-/// Asks, and keeps the entries in log order.
-async fn gather(asked: v1::LineageQuestion, purpose: String, connection: &Connection) -> Result<(Vec<LogEntry>, Traced)> {
+/// Runs a query, and returns the entries in log order.
+async fn gather(query: v1::LineageQuestion, purpose: String, connection: &Connection) -> Result<(Vec<LogEntry>, Traced)> {
     let mut entries = Vec::new();
-    let summary = lineage::trace(asked, purpose, connection, |traced, _| {
+    let summary = lineage::trace(query, purpose, connection, |traced, _| {
         entries.extend(traced.verified.found.iter().map(|one| one.entry.clone()));
         Ok(())
     })
@@ -92,9 +92,9 @@ fn answer(schema: &'static str, mut json: Value, text: &str, traced: &Traced) ->
     Answer::new(schema, json, format!("{text}\n{}", traced.text())).ending(lineage::exit_of(&traced.summary.extent))
 }
 
-/// Names a link for people: what they call an intent is the action itself.
-pub(super) fn label(of: LinkName) -> String {
-    if of == LinkName::Intent { "purpose".to_owned() } else { of.as_str().to_owned() }
+/// Returns the label of a link. To users, "intent" would mean the action itself.
+pub(super) fn label(link: LinkName) -> String {
+    if link == LinkName::Intent { "purpose".to_owned() } else { link.as_str().to_owned() }
 }
 
 async fn action(index: u64, to: Option<WindowEnd>, purpose: String, connection: &Connection) -> Result<Answer> {
@@ -124,9 +124,9 @@ async fn action(index: u64, to: Option<WindowEnd>, purpose: String, connection: 
     Ok(answer("proofline.explanation/v1", json, &text, &summary))
 }
 
-fn authority(of: &Authority, summary: &Traced) -> Answer {
+fn authority(report: &Authority, summary: &Traced) -> Answer {
     let index = |it: Option<EntryIndex>| it.map_or_else(|| "-".to_owned(), |it| it.to_string());
-    let rows = of.credentials.iter().map(|(id, held)| {
+    let rows = report.credentials.iter().map(|(id, held)| {
         let end = if held.not_after_unix_ns == 0 { "none named".to_owned() } else { rfc3339_of_nanoseconds(held.not_after_unix_ns) };
         let scopes = held.scopes.iter().cloned().collect::<Vec<_>>().join(" ");
         let used = held.used.map_or_else(|| "never".to_owned(), |(first, last)| format!("{first} to {last}"));
@@ -136,17 +136,17 @@ fn authority(of: &Authority, summary: &Traced) -> Answer {
     let counts = table(
         ["CREDENTIALS", "SCOPES", "AUDIENCES", "TOOLS", "SYSTEMS", "RESOURCES", "SPAWNED"],
         [[
-            of.credentials.len(),
-            of.scopes.len(),
-            of.audiences.len(),
-            of.tools.len(),
-            of.systems.len(),
-            of.resources.len(),
-            of.spawned.len(),
+            report.credentials.len(),
+            report.scopes.len(),
+            report.audiences.len(),
+            report.tools.len(),
+            report.systems.len(),
+            report.resources.len(),
+            report.spawned.len(),
         ]
         .map(|it| it.to_string())],
     );
-    let credentials = of.credentials.iter().map(|(id, held)| {
+    let credentials = report.credentials.iter().map(|(id, held)| {
         json!({
             "credential_id": id, "kind": held.kind.as_str_name(), "audience": held.audience, "scopes": held.scopes,
             "not_after_unix_ns": held.not_after_unix_ns.to_string(), "issued": held.issued.map(|it| it.to_string()),
@@ -154,13 +154,13 @@ fn authority(of: &Authority, summary: &Traced) -> Answer {
         })
     });
     let json = json!({
-        "credentials": credentials.collect::<Vec<_>>(), "scopes": of.scopes, "audiences": of.audiences, "tools": of.tools,
-        "systems": of.systems, "resources": of.resources, "spawned": of.spawned,
+        "credentials": credentials.collect::<Vec<_>>(), "scopes": report.scopes, "audiences": report.audiences, "tools": report.tools,
+        "systems": report.systems, "resources": report.resources, "spawned": report.spawned,
     });
     answer("proofline.authority/v1", json, &format!("{counts}\n{held}"), summary)
 }
 
-fn access(of: &AccessReview, summary: &Traced) -> Answer {
+fn access(report: &AccessReview, summary: &Traced) -> Answer {
     let tier = |it: &Use| it.tier.as_str_name().trim_start_matches("RISK_TIER_").to_owned();
     let last = |it: &Use| format!("{} at {}", it.last.0, rfc3339_of_nanoseconds(it.last.1));
     let used = |what: &str, name: &String, it: Option<&Use>| {
@@ -168,87 +168,87 @@ fn access(of: &AccessReview, summary: &Traced) -> Answer {
     };
     let idle =
         |what: &str, name: &String| ["granted, not used".to_owned(), what.to_owned(), name.clone(), String::new(), "never".to_owned()];
-    let mut rows: Vec<[String; 5]> = of.tools_not_granted.iter().map(|name| used("tool", name, of.tools.get(name))).collect();
-    rows.extend(of.resources_not_granted.iter().map(|uri| used("resource", uri, of.resources.get(uri))));
-    rows.extend(of.tools_not_used.iter().map(|name| idle("tool", name)));
-    rows.extend(of.resources_not_used.iter().map(|uri| idle("resource", uri)));
-    rows.extend(of.credentials_not_used.iter().map(|id| idle("credential", id)));
-    let purposes = of.purposes.iter().map(|(id, declared)| match declared {
+    let mut rows: Vec<[String; 5]> = report.tools_not_granted.iter().map(|name| used("tool", name, report.tools.get(name))).collect();
+    rows.extend(report.resources_not_granted.iter().map(|uri| used("resource", uri, report.resources.get(uri))));
+    rows.extend(report.tools_not_used.iter().map(|name| idle("tool", name)));
+    rows.extend(report.resources_not_used.iter().map(|uri| idle("resource", uri)));
+    rows.extend(report.credentials_not_used.iter().map(|id| idle("credential", id)));
+    let purposes = report.purposes.iter().map(|(id, declared)| match declared {
         Declared::Yes => escape(id),
         Declared::No => format!("{} (declared by nobody)", escape(id)),
     });
     let mut text = format!("purposes: {}\n", purposes.collect::<Vec<_>>().join(", "));
-    for (is_any, what) in [(of.any_tool, "tool"), (of.any_resource, "resource")] {
+    for (is_any, what) in [(report.any_tool, "tool"), (report.any_resource, "resource")] {
         if is_any {
             text.push_str(&format!("a purpose allows any {what}, so every use is granted\n"));
         }
     }
     text.push_str(&table(["FINDING", "KIND", "NAME", "RISK", "LAST USE"], rows));
-    let uses = |of: &std::collections::BTreeMap<String, Use>| -> Vec<Value> {
+    let uses = |report: &std::collections::BTreeMap<String, Use>| -> Vec<Value> {
         let one = |(name, it): (&String, &Use)| {
             let (index, at) = (it.last.0.to_string(), it.last.1.to_string());
             json!({ "name": name, "times": it.times.to_string(), "risk": tier(it), "last_index": index, "last_unix_ns": at })
         };
-        of.iter().map(one).collect()
+        report.iter().map(one).collect()
     };
     let json = json!({
-        "purposes": of.purposes.iter().map(|(id, it)| json!({ "id": id, "declared": *it == Declared::Yes })).collect::<Vec<_>>(),
-        "any_tool": of.any_tool, "any_resource": of.any_resource,
-        "tools_used": uses(&of.tools), "resources_used": uses(&of.resources),
-        "granted_not_used": { "tools": of.tools_not_used, "resources": of.resources_not_used, "credentials": of.credentials_not_used },
-        "used_not_granted": { "tools": of.tools_not_granted, "resources": of.resources_not_granted },
+        "purposes": report.purposes.iter().map(|(id, it)| json!({ "id": id, "declared": *it == Declared::Yes })).collect::<Vec<_>>(),
+        "any_tool": report.any_tool, "any_resource": report.any_resource,
+        "tools_used": uses(&report.tools), "resources_used": uses(&report.resources),
+        "granted_not_used": { "tools": report.tools_not_used, "resources": report.resources_not_used, "credentials": report.credentials_not_used },
+        "used_not_granted": { "tools": report.tools_not_granted, "resources": report.resources_not_granted },
     });
     answer("proofline.access-review/v1", json, &text, summary)
 }
 
-fn coverage(of: &Coverage, summary: &Traced) -> Answer {
-    let share = |count: u64| if of.events == 0 { "-".to_owned() } else { format!("{:.1} %", 100.0 * count as f64 / of.events as f64) };
+fn coverage(report: &Coverage, summary: &Traced) -> Answer {
+    let share = |count: u64| if report.events == 0 { "-".to_owned() } else { format!("{:.1} %", 100.0 * count as f64 / report.events as f64) };
     let row = |name: &str, count: u64| [name.to_owned(), count.to_string(), share(count)];
     let mut rows = vec![
-        row("events", of.events),
-        row("initiator and agent named", of.attributed),
-        row("credential named", of.with_credential),
-        row("purpose named", of.with_purpose),
-        row("every delegation hop verified", of.delegation_verified),
-        row("a delegation hop only asserted", of.delegation_asserted),
+        row("events", report.events),
+        row("initiator and agent named", report.attributed),
+        row("credential named", report.with_credential),
+        row("purpose named", report.with_purpose),
+        row("every delegation hop verified", report.delegation_verified),
+        row("a delegation hop only asserted", report.delegation_asserted),
     ];
     let reason = |it: &v1::UnattributedReason| it.as_str_name().trim_start_matches("UNATTRIBUTED_REASON_").to_owned();
     let vantage = |it: &v1::Vantage| it.as_str_name().trim_start_matches("VANTAGE_").to_owned();
-    rows.extend(of.unattributed.iter().map(|(why, count)| row(&format!("unattributed: {}", reason(why)), *count)));
-    rows.extend(of.vantages.iter().map(|(from, count)| row(&format!("seen from: {}", vantage(from)), *count)));
-    rows.push(row("repeated reports of a call", of.again));
-    rows.push(["rejected (recorded, in no session)".to_owned(), of.rejected.to_string(), String::new()]);
+    rows.extend(report.unattributed.iter().map(|(why, count)| row(&format!("unattributed: {}", reason(why)), *count)));
+    rows.extend(report.vantages.iter().map(|(from, count)| row(&format!("seen from: {}", vantage(from)), *count)));
+    rows.push(row("repeated reports of a call", report.again));
+    rows.push(["rejected (recorded, in no session)".to_owned(), report.rejected.to_string(), String::new()]);
     let json = json!({
-        "events": of.events.to_string(), "attributed": of.attributed.to_string(), "with_credential": of.with_credential.to_string(),
-        "with_purpose": of.with_purpose.to_string(), "delegation_verified": of.delegation_verified.to_string(),
-        "delegation_asserted": of.delegation_asserted.to_string(), "rejected": of.rejected.to_string(),
-        "reported_again": of.again.to_string(),
-        "unattributed": of.unattributed.iter().map(|(why, count)| (reason(why), json!(count.to_string()))).collect::<serde_json::Map<_, _>>(),
-        "vantages": of.vantages.iter().map(|(from, count)| (vantage(from), json!(count.to_string()))).collect::<serde_json::Map<_, _>>(),
+        "events": report.events.to_string(), "attributed": report.attributed.to_string(), "with_credential": report.with_credential.to_string(),
+        "with_purpose": report.with_purpose.to_string(), "delegation_verified": report.delegation_verified.to_string(),
+        "delegation_asserted": report.delegation_asserted.to_string(), "rejected": report.rejected.to_string(),
+        "reported_again": report.again.to_string(),
+        "unattributed": report.unattributed.iter().map(|(why, count)| (reason(why), json!(count.to_string()))).collect::<serde_json::Map<_, _>>(),
+        "vantages": report.vantages.iter().map(|(from, count)| (vantage(from), json!(count.to_string()))).collect::<serde_json::Map<_, _>>(),
     });
     answer("proofline.attribution-coverage/v1", json, &table(["WHAT", "EVENTS", "SHARE"], rows), summary)
 }
 
-fn numbering(of: &Numbering, summary: &Traced) -> Answer {
+fn numbering(report: &Numbering, summary: &Traced) -> Answer {
     let missing = |it: &[u64]| it.iter().map(u64::to_string).collect::<Vec<_>>().join(" ");
-    let rows = of.epochs.iter().map(|((lane, epoch), it)| {
+    let rows = report.epochs.iter().map(|((lane, epoch), it)| {
         let opened = it.opened.map_or_else(|| "-".to_owned(), |it| it.to_string());
         let end = if it.closed { "closed" } else { "no closing batch" };
         let (events, rejected) = (it.events.to_string(), it.rejected.to_string());
         [lane.to_string(), epoch.to_string(), opened, it.batches.to_string(), events, rejected, missing(&it.missing), end.to_owned()]
     });
     let mut text = table(["LANE", "EPOCH", "OPENED", "BATCHES", "EVENTS", "REJECTED", "MISSING", "END"], rows);
-    text.push_str(&format!("\nheartbeats: {}, events reported as dropped: {}\n", of.heartbeats, of.dropped));
-    for (before, behind, ns) in &of.silences {
+    text.push_str(&format!("\nheartbeats: {}, events reported as dropped: {}\n", report.heartbeats, report.dropped));
+    for (before, behind, ns) in &report.silences {
         text.push_str(&format!("no entry for {} s between entries {before} and {behind}\n", ns / 1_000_000_000));
     }
-    for (index, said, there) in &of.miscounted {
+    for (index, said, there) in &report.miscounted {
         text.push_str(&format!("the heartbeat at entry {index} counts {said} events, but the log has {there}\n"));
     }
-    for index in &of.equivocations {
+    for index in &report.equivocations {
         text.push_str(&format!("two different batches were signed for one position: entry {index}\n"));
     }
-    let epochs = of.epochs.iter().map(|((lane, epoch), it)| {
+    let epochs = report.epochs.iter().map(|((lane, epoch), it)| {
         json!({
             "lane": lane, "epoch": epoch.to_string(), "opened": it.opened.map(|it| it.to_string()), "batches": it.batches.to_string(),
             "events": it.events.to_string(), "rejected": it.rejected.to_string(), "closed": it.closed,
@@ -258,10 +258,10 @@ fn numbering(of: &Numbering, summary: &Traced) -> Answer {
     let silence = |(before, behind, ns): &(EntryIndex, EntryIndex, u64)| json!({ "before": before.to_string(), "behind": behind.to_string(), "ns": ns.to_string() });
     let miscount = |(index, said, there): &(EntryIndex, u64, u64)| json!({ "index": index.to_string(), "said": said.to_string(), "recorded": there.to_string() });
     let json = json!({
-        "epochs": epochs.collect::<Vec<_>>(), "heartbeats": of.heartbeats.to_string(), "dropped": of.dropped.to_string(),
-        "silences": of.silences.iter().map(silence).collect::<Vec<_>>(),
-        "miscounted": of.miscounted.iter().map(miscount).collect::<Vec<_>>(),
-        "equivocations": of.equivocations.iter().map(ToString::to_string).collect::<Vec<_>>(),
+        "epochs": epochs.collect::<Vec<_>>(), "heartbeats": report.heartbeats.to_string(), "dropped": report.dropped.to_string(),
+        "silences": report.silences.iter().map(silence).collect::<Vec<_>>(),
+        "miscounted": report.miscounted.iter().map(miscount).collect::<Vec<_>>(),
+        "equivocations": report.equivocations.iter().map(ToString::to_string).collect::<Vec<_>>(),
     });
     answer("proofline.collector-completeness/v1", json, &text, summary)
 }

@@ -18,13 +18,13 @@ const PAGE_SIZE: u32 = 500;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum RoleCommand {
-    /// Grant a role to the holder of a client certificate
+    /// Grant a role to a client certificate; it decides what the holder may call
     #[command(after_help = "Example:\n  proofline role grant spiffe://acme.example/auditor auditor --tenant acme --signer alice=a.pem")]
     Grant(RoleArguments),
-    /// Revoke a role
+    /// Revoke a role of a client certificate
     #[command(after_help = "Example:\n  proofline role revoke spiffe://acme.example/auditor auditor --tenant acme --signer alice=a.pem")]
     Revoke(RoleArguments),
-    /// List the granted roles. `collector list` shows the collectors
+    /// List the roles of client certificates. `collector list` shows the collectors
     #[command(after_help = "Example:\n  proofline role list")]
     List,
 }
@@ -33,7 +33,7 @@ pub(crate) enum RoleCommand {
 pub(crate) struct RoleArguments {
     /// SPIFFE id in the client certificate
     spiffe_id: String,
-    /// Role
+    /// Role of the certificate
     #[arg(value_enum)]
     role: RoleName,
     /// Tenant whose data the role covers, or '*' for all
@@ -85,6 +85,6 @@ pub(super) async fn list(connection: &Connection) -> Result<Answer> {
     Ok(Answer::new("proofline.roles/v1", json!({ "grants": json }), table(["IDENTITY", "ROLE", "TENANT"], found.iter().map(row))))
 }
 
-fn grant(of: &RoleArguments) -> v1::RoleGrant {
-    v1::RoleGrant { spiffe_id: of.spiffe_id.clone(), role: v1::Role::from(of.role).into(), tenant_id: of.tenant.clone() }
+fn grant(arguments: &RoleArguments) -> v1::RoleGrant {
+    v1::RoleGrant { spiffe_id: arguments.spiffe_id.clone(), role: v1::Role::from(arguments.role).into(), tenant_id: arguments.tenant.clone() }
 }

@@ -168,31 +168,31 @@ fn check(file: &Path, denies_everything: bool) -> Result<Answer> {
     Ok(answer)
 }
 
-fn row(of: &Rule) -> [String; 5] {
-    let mode = if of.mode == Mode::Observe { " (observe only)" } else { "" };
-    let severity = of.severity.as_str_name().trim_start_matches("SEVERITY_").to_ascii_lowercase();
-    [of.id.clone(), format!("{}{mode}", of.consequence.name()), of.on_error.name().to_owned(), severity, escape(&of.asi)]
+fn row(rule: &Rule) -> [String; 5] {
+    let mode = if rule.mode == Mode::Observe { " (observe only)" } else { "" };
+    let severity = rule.severity.as_str_name().trim_start_matches("SEVERITY_").to_ascii_lowercase();
+    [rule.id.clone(), format!("{}{mode}", rule.consequence.name()), rule.on_error.name().to_owned(), severity, escape(&rule.asi)]
 }
 
-fn json_of(of: &Rule) -> Value {
+fn json_of(rule: &Rule) -> Value {
     json!({
-        "id": of.id, "containment": of.consequence.name(), "on_error": of.on_error.name(),
-        "severity": of.severity.as_str_name().trim_start_matches("SEVERITY_").to_ascii_lowercase(),
-        "mode": if of.mode == Mode::Observe { "observe" } else { "enforce" }, "asi": of.asi, "description": of.description,
+        "id": rule.id, "containment": rule.consequence.name(), "on_error": rule.on_error.name(),
+        "severity": rule.severity.as_str_name().trim_start_matches("SEVERITY_").to_ascii_lowercase(),
+        "mode": if rule.mode == Mode::Observe { "observe" } else { "enforce" }, "asi": rule.asi, "description": rule.description,
     })
 }
 
-async fn activate(it: ActivateArguments, connection: &Connection) -> Result<Answer> {
-    let set = pack::load(&it.rules)?;
-    if set.denies_everything() && !it.denies_everything {
+async fn activate(arguments: ActivateArguments, connection: &Connection) -> Result<Answer> {
+    let set = pack::load(&arguments.rules)?;
+    if set.denies_everything() && !arguments.denies_everything {
         bail!("the set denies every event, even the most harmless one. If that is intended, give --denies-everything");
     }
-    let (report, found) = match &it.simulation {
+    let (report, found) = match &arguments.simulation {
         Some(file) => (simulate::reported(file, &set, connection)?, None),
         None => {
             let found = simulate::simulate(&set, 0, None, connection).await?;
-            // Whoever signs sees it first.
-            anstream::eprint!("{}", found.text(it.out.as_deref())?);
+            // The signer sees the result first.
+            anstream::eprint!("{}", found.text(arguments.out.as_deref())?);
             (found.digest, Some(found.json()))
         }
     };
@@ -200,10 +200,10 @@ async fn activate(it: ActivateArguments, connection: &Connection) -> Result<Answ
         rules: set.text().to_owned(),
         engine: ENGINE.to_owned(),
         simulation_digest: report.as_bytes().to_vec(),
-        denies_everything: it.denies_everything,
-        reason: it.reason,
+        denies_everything: arguments.denies_everything,
+        reason: arguments.reason,
     };
-    let mut answer = submit(Action::ActivateRules(activation), &it.signing, connection).await?;
+    let mut answer = submit(Action::ActivateRules(activation), &arguments.signing, connection).await?;
     if let (Some(found), Some(object)) = (found, answer.json.as_object_mut()) {
         object.insert("simulation".to_owned(), found);
     }
@@ -233,7 +233,7 @@ async fn show(rule: Option<&str>, activated_index: u64, only_text: bool, connect
             None => Ok(Answer::new("proofline.rules/v1", json, "no rules are in force\n".to_owned())),
         };
     };
-    // What a node sends is looked at before it is believed: the digest stands in every decision.
+    // Verify the rules against their digest, which every decision records.
     let parsed = RuleSet::parse(&found.rules).ok().filter(|parsed| parsed.digest().0.as_slice() == set.digest);
     let Some(parsed) = parsed else { bail!("the node sent rules with a wrong digest: ask another one with --node") };
     if let Some(id) = rule {

@@ -1,4 +1,4 @@
-//! What a seal hides: it stops no agent, and the log keeps what comes for a sealed session outside of it.
+//! Warnings about seals: a seal stops no agent, and later events are recorded as rejections outside the session.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -12,9 +12,9 @@ use crate::{connection::Connection, describe};
 
 /// Within this time of its last event a session counts as active.
 const ACTIVE: Duration = Duration::from_secs(600);
-/// Entries that are named one by one.
+/// Limit of entries that are listed individually.
 const NAMED_MAX: usize = 10;
-/// A node names no more of one session.
+/// A node's limit of rejections listed for one session.
 const KNOWN_MAX: usize = 1_000;
 
 /// Says how many events came for a sealed session and were rejected, and in which entries.
@@ -32,7 +32,7 @@ pub(super) fn rejected(entries: &[u64], is_unknown: bool) -> String {
     }
 }
 
-/// Says that the agent of a session which is about to be sealed may go on; nothing where nobody can tell.
+/// Warns if the agent of a session that is about to be sealed may still run; `None` if unknown.
 pub(super) async fn doubt(session: &SessionName, connection: &Connection) -> Option<String> {
     connection.catch_up().await;
     let summary = connection.client.session_summary(session).await.ok().filter(|it| !it.sealed)?;
@@ -47,7 +47,7 @@ pub(super) async fn doubt(session: &SessionName, connection: &Connection) -> Opt
     warning(is_stopped, Some(quiet).filter(|_| matches!(last.body, Some(Body::Event(_)))))
 }
 
-/// `quiet`: for how long nothing came, where the last entry is an event.
+/// `quiet` is the time since the last entry, if that is an event.
 fn warning(is_stopped: bool, quiet: Option<Duration>) -> Option<String> {
     let ago = |quiet: Duration| describe::delay(u64::try_from(quiet.as_nanos()).unwrap_or(u64::MAX));
     let why = match (is_stopped, quiet.filter(|quiet| *quiet < ACTIVE)) {

@@ -20,7 +20,7 @@ use crate::{
 };
 
 const HEADINGS: [&str; 8] = ["SESSION", "AGENT", "INITIATOR", "PARENT", "ENTRIES", "FIRST", "LAST", "STATE"];
-/// Other commands take the id of a session: it is cut last. Who is above it and for whom it acts, `session show` says in full.
+/// Column shares. Other commands take the session id, so it is truncated last. `session show` has the parent and the initiator in full.
 const SHARES: [usize; 8] = [16, 2, 1, 1, 16, 16, 16, 8];
 
 #[derive(Debug, Subcommand)]
@@ -111,21 +111,21 @@ async fn list(tenant: &str, limit: usize, filter: Option<v1::SessionFilter>, log
     Ok(Answer::new("proofline.sessions/v1", json, lines(HEADINGS, SHARES, rows, line_width())).beside(beside.trim_start().to_owned()))
 }
 
-fn row(of: &v1::SessionSummary, state: String) -> [String; 8] {
+fn row(session: &v1::SessionSummary, state: String) -> [String; 8] {
     [
-        of.session_id.clone(),
-        of.agent_id.clone(),
-        of.initiator.as_ref().map(|it| it.subject.clone()).unwrap_or_default(),
-        of.parent_session_id.clone(),
-        of.entries.to_string(),
-        of.first_index.to_string(),
-        of.last_index.to_string(),
+        session.session_id.clone(),
+        session.agent_id.clone(),
+        session.initiator.as_ref().map(|it| it.subject.clone()).unwrap_or_default(),
+        session.parent_session_id.clone(),
+        session.entries.to_string(),
+        session.first_index.to_string(),
+        session.last_index.to_string(),
         state,
     ]
 }
 
-async fn show(of: SessionSelector, connection: &Connection) -> Result<Answer> {
-    let name = SessionName { tenant_id: of.tenant, session_id: of.session };
+async fn show(selector: SessionSelector, connection: &Connection) -> Result<Answer> {
+    let name = SessionName { tenant_id: selector.tenant, session_id: selector.session };
     connection.catch_up().await;
     let found = connection.client.session(&name).await;
     let SessionView { summary, members, size, rejected, rejected_unknown } = absence::named(found, &name, connection).await?;
@@ -178,17 +178,17 @@ fn as_of(size: TreeSize, connection: &Connection) -> String {
     }
 }
 
-/// Says what these logs have lost. Like everything that is shown of sessions, it is the word of the nodes.
-fn losses(of: std::ops::Range<u32>, connection: &Connection) -> Vec<String> {
+/// Describes the entries that these logs lost. Like all session data, this is unverified.
+fn losses(range: std::ops::Range<u32>, connection: &Connection) -> Vec<String> {
     let known = connection.client.known_logs();
     let said = |log| {
         let lost = known.end(log)?.loss()?.lost();
         (!lost.is_empty()).then(|| format!("entries {} to {} of log {log} are lost, and some may belong here", lost.start, lost.end - 1))
     };
-    (of.start..of.end.min(known.newest())).filter_map(said).collect()
+    (range.start..range.end.min(known.newest())).filter_map(said).collect()
 }
 
 /// Names a person or a service, with the identity provider where there is one.
-fn principal(of: &v1::Principal) -> String {
-    if of.issuer.is_empty() { of.subject.clone() } else { format!("{} at {}", of.subject, of.issuer) }
+fn principal(principal: &v1::Principal) -> String {
+    if principal.issuer.is_empty() { principal.subject.clone() } else { format!("{} at {}", principal.subject, principal.issuer) }
 }

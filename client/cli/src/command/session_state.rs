@@ -14,12 +14,12 @@ pub(super) enum ContainmentState {
     Contained(Vec<v1::CoveringContainment>),
     /// The session has more ancestors than the ledger visits, so its events are denied.
     TooWide,
-    /// Something is contained, and no node has said whether that covers the subject.
+    /// Some containment is in force, and no node has reported whether it covers the subject.
     Unknown,
 }
 
 impl ContainmentState {
-    /// Asks a node that has applied at least `min_size` entries about each subject.
+    /// Fetches the state of each subject from a node that has applied at least `min_size` entries.
     pub(super) async fn of(subjects: &[v1::Target], tenant: &str, min_size: u64, connection: &Connection) -> Result<Vec<Self>> {
         if let Some(statuses) = connection.client.containment_statuses(tenant, subjects, min_size).await? {
             return Ok(statuses.into_iter().map(Self::reported).collect());
@@ -70,7 +70,7 @@ impl ContainmentState {
         if let Self::Contained(containments) = self { containments } else { &[] }
     }
 
-    /// Says whether a session may go on.
+    /// Returns the state of a session for a table.
     pub(super) fn label(&self, session: &v1::SessionSummary) -> String {
         let state = match (self, self.main()) {
             (_, Some(containment)) => {

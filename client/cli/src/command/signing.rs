@@ -1,4 +1,4 @@
-//! Commands that operators sign: made, signed, and submitted or written down for the next operator.
+//! Signs commands, and submits them or writes them to a file for the next signer.
 
 use std::{
     path::Path,
@@ -22,18 +22,18 @@ use crate::{
     own::Own,
 };
 
-/// Long enough for every retry, too short to be of use to somebody who finds it.
+/// Long enough for every retry, too short to be useful to a thief.
 pub(super) const LIFE: Duration = Duration::from_secs(300);
-/// The ledger takes no command that lives longer than 24 hours by its own time.
+/// Margin for clock skew: the ledger rejects commands that expire more than 24 hours ahead of its own time.
 const CLOCKS_DIFFER: Duration = Duration::from_secs(60);
-/// How long another node is asked, when the first one's acknowledgement could not be proven.
+/// Timeout for each other node when the first node's acknowledgement cannot be proven.
 const OTHER_WITHIN: Duration = Duration::from_secs(3);
 
-/// Signs an action with every signer. Submits it and answers with the entry that it became, or writes it to a file.
+/// Signs an action with every signer, and submits it or writes it to a file.
 pub(super) async fn submit(action: Action, signing: &Signing, connection: &Connection) -> Result<Answer> {
     let signatories = signatories(&signing.signers, connection)?;
     if signing.sign_to.is_some() {
-        // Signing works without a node, too: then for the newest log that the profile has heard of.
+        // Signing also works offline, for the newest log that the profile knows.
         drop(connection.in_short().client.learn_logs().await);
     }
     loop {
@@ -47,7 +47,7 @@ pub(super) async fn submit(action: Action, signing: &Signing, connection: &Conne
     }
 }
 
-/// The same for a command that is meant for one log, and must not be signed again for its successor.
+/// Like `submit`, for a command that is meant for one log and must not be signed again for its successor.
 pub(super) async fn submit_for(
     origin: &str,
     action: Action,
@@ -66,18 +66,18 @@ pub(super) async fn submit_for(
     }
 }
 
-/// Returns who signs: those of the flags, else the operator whose profile it is.
+/// Returns the signers: those of the flags, else the profile's operator.
 pub(super) fn signatories(given: &[SignerFile], connection: &Connection) -> Result<Vec<Signatory>> {
     if !given.is_empty() {
         return given.iter().map(SignerFile::load).collect();
     }
     let own = Own::of(&connection.profile.path).operator;
-    let own = own.ok_or(WrongArguments("no signer: give --signer OPERATOR=KEYFILE, or use the profile of an operator"))?;
+    let own = own.ok_or(WrongArguments("no signer: give --signer OPERATOR=KEYFILE, or use a profile with a signing key"))?;
     Ok(vec![Signatory { operator_id: own.id, key: read_key(&own.key)? }])
 }
 
-/// Submits a signed command, and has it proven that it is in the log: an acknowledgement alone is one node's word. Where it
-/// cannot be proven, the same command goes through every other node, which does no harm where it was taken.
+/// Submits a signed command and verifies its inclusion: an acknowledgement alone is unverified. If the proof fails, retries on every other
+/// node, which is safe because commands are idempotent.
 pub(super) async fn send(command: SignedCommand, connection: &Connection) -> Result<Answer> {
     let committed = connection.client.submit(command.clone()).await?;
     let node = connection.client.link().endpoint().to_owned();
@@ -117,11 +117,11 @@ async fn registers_second_node(command: &SignedCommand, connection: &Connection)
     status.is_ok_and(|status| matches!(status.nodes.as_slice(), [only] if only.node_id != new.node_id))
 }
 
-/// What came of asking for the proof of a command.
+/// The result of fetching the proof of a command.
 #[derive(Clone, Copy)]
 enum Found<'a> {
     Proven(&'a ProvenEntry),
-    /// The caller may not read entries: nothing speaks against whoever acknowledged it.
+    /// The caller may not read entries. Nothing suggests that the node is wrong.
     NotAllowed,
     /// No checkpoint can cover it before a new node has joined.
     NotYet,
@@ -129,14 +129,14 @@ enum Found<'a> {
     Nowhere,
 }
 
-/// Proves that the command is in the log of the policy, and that this log continues the one that is known.
+/// Proves that the command is in the log, and that the log extends the held checkpoint.
 async fn prove(client: &Client, command: &SignedCommand, committed: &Committed, connection: &Connection) -> Result<ProvenEntry> {
     let proven = client.prove_command(&connection.policy()?, command, committed).await?;
     connection.compare(&proven.note).await?;
     Ok(proven)
 }
 
-/// Looks for a node that takes the command, or has it, and proves it.
+/// Retries on each other node until one commits or already has the command, and proves it.
 async fn through_others(command: &SignedCommand, connection: &Connection) -> Option<(Committed, ProvenEntry)> {
     let retry = RetryPolicy { within: OTHER_WITHIN.min(connection.client.retry().within), ..connection.client.retry() };
     let first = connection.client.link().endpoint().to_owned();
@@ -153,7 +153,7 @@ async fn through_others(command: &SignedCommand, connection: &Connection) -> Opt
     None
 }
 
-/// Says what became of a command, after what was in doubt about it.
+/// Formats the result of a command, after any warning about it.
 fn answer(committed: &Committed, found: Found<'_>, doubt: String) -> Answer {
     let index = committed.index;
     let text = match found {
@@ -162,7 +162,7 @@ fn answer(committed: &Committed, found: Found<'_>, doubt: String) -> Answer {
             format!("{doubt}committed as entry {index}, proven in the tree of {size} entries, cosigned by {by}\n")
         }
         Found::NotAllowed => format!(
-            "{doubt}NOT CHECKED: your certificate may not read the entry; nothing speaks against the node. Ask somebody with the role AUDITOR \
+            "{doubt}NOT CHECKED: your certificate may not read the entry; nothing suggests that the node is wrong. Ask someone with the role AUDITOR \
              of '*' to run `proofline entry {index}`, or have it granted to you\n"
         ),
         Found::NotYet => format!(
@@ -190,7 +190,7 @@ fn write(command: &CommandFile, file: &Path) -> Result<Answer> {
     Ok(written(command, file))
 }
 
-/// Says what is in a file now, and what is still to be done.
+/// Describes a command file, and the next step.
 pub(super) fn written(command: &CommandFile, file: &Path) -> Answer {
     let next = if command.is_signed_by_enough() { "submit" } else { "sign" };
     let text = format!("{}\nnext: proofline command {next} {}\n", command.text(), file.display());
@@ -204,7 +204,7 @@ impl SignerFile {
 }
 
 impl PublicKey {
-    /// Returns the key that was given, one way or the other.
+    /// Returns the public key, from hex or from the key file.
     pub(super) fn load(&self) -> Result<Vec<u8>> {
         match (&self.public_key, &self.key) {
             (Some(key), _) => Ok(key.to_vec()),

@@ -68,18 +68,18 @@ pub(super) async fn run(connection: &Connection) -> Result<Answer> {
     Ok(Answer::new("proofline.status/v1", json, text).ending(exit))
 }
 
-/// Says what is wrong with the cluster, the gravest first.
+/// Lists the cluster's problems, the most severe first.
 pub(super) fn troubles(status: &v1::ClusterStatusResponse, now_s: u64) -> Vec<String> {
     let health = Some(Health::of(status, &[])).filter(|health| *health != Health::Whole).map(|health| health.in_words());
     health.into_iter().chain(unreached(&status.nodes)).chain(Ending::of(&status.nodes, now_s).iter().map(Ending::in_words)).collect()
 }
 
-/// Says by which version the ledger judges, and what keeps a later one from being raised.
+/// Describes the apply version in force, and what blocks an upgrade.
 pub(super) fn version(status: &v1::ClusterStatusResponse) -> String {
     let answering = status.nodes.iter().filter(|node| node.error.is_empty());
     let known = |node: &v1::NodeStatus| node.apply_version_known.max(1);
     let newest = answering.clone().map(known).max().unwrap_or_default();
-    // The first release does not say it.
+    // The first release does not report it.
     let in_force = status.apply_version.max(1);
     let old: Vec<_> = answering.clone().filter(|node| known(node) < in_force).map(|node| node.name.as_str()).collect();
     if !old.is_empty() {
@@ -93,7 +93,7 @@ pub(super) fn version(status: &v1::ClusterStatusResponse) -> String {
     }
 }
 
-/// Names nodes that answer and cannot call others that answer, too: they cannot lead, and nothing else shows it.
+/// Lists reachable nodes that cannot call other reachable nodes. They cannot lead, and nothing else shows it.
 fn unreached(nodes: &[v1::NodeStatus]) -> impl Iterator<Item = String> {
     nodes.iter().filter(|node| node.error.is_empty()).flat_map(|node| {
         node.unreached.iter().filter_map(|of| {
@@ -111,24 +111,24 @@ fn count(size: u64) -> String {
     }
 }
 
-pub(super) fn row(of: &v1::NodeStatus) -> [String; 9] {
-    let answers = of.error.is_empty();
+pub(super) fn row(node: &v1::NodeStatus) -> [String; 9] {
+    let answers = node.error.is_empty();
     let known = |value: String| if answers { value } else { "-".to_owned() };
-    let role = of.role().as_str_name().trim_start_matches("NODE_ROLE_").to_ascii_lowercase();
+    let role = node.role().as_str_name().trim_start_matches("NODE_ROLE_").to_ascii_lowercase();
     [
-        of.name.clone(),
+        node.name.clone(),
         known(role),
-        of.client_address.clone(),
-        known(count(of.tree_size)),
-        known(count(of.checkpoint_size)),
-        known(of.applied_log_index.to_string()),
-        known(format!("{:+} ms", of.clock_offset_ms)),
-        known(if of.commit.is_empty() { of.version.clone() } else { format!("{} ({})", of.version, of.commit) }),
-        of.error.clone(),
+        node.client_address.clone(),
+        known(count(node.tree_size)),
+        known(count(node.checkpoint_size)),
+        known(node.applied_log_index.to_string()),
+        known(format!("{:+} ms", node.clock_offset_ms)),
+        known(if node.commit.is_empty() { node.version.clone() } else { format!("{} ({})", node.version, node.commit) }),
+        node.error.clone(),
     ]
 }
 
-/// A certificate or a root that ends soon, by whichever nodes say so.
+/// A certificate or root that expires soon, as reported by any node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Ending {
     seconds_left: u64,
@@ -137,7 +137,7 @@ struct Ending {
 }
 
 impl Ending {
-    /// The earliest first. What several nodes say is told once, also where one uses what others keep for it.
+    /// The earliest first, without duplicates. A certificate that one node uses and others store counts once.
     fn of(nodes: &[v1::NodeStatus], now_s: u64) -> BTreeSet<Self> {
         let all = || nodes.iter().flat_map(|node| &node.ending);
         let is_used = |kept: &v1::EndingCertificate| {
@@ -165,19 +165,19 @@ impl Ending {
     }
 }
 
-/// How the cluster does.
+/// The health of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Health {
     Whole,
     NoLeader,
-    /// Fewer than a majority answer, whatever the node that was asked still believes.
+    /// Fewer than a majority respond, even if the node that was called still reports a leader.
     NoQuorum(Vec<String>),
     Missing(Vec<String>),
     Diverged(Divergence),
 }
 
 impl Health {
-    /// `earlier` is what the nodes said a moment before, if they were asked twice.
+    /// `earlier` is the previous status, if it was fetched twice.
     fn of(status: &v1::ClusterStatusResponse, earlier: &[v1::NodeStatus]) -> Self {
         if let Some(divergence) = Divergence::find(&status.nodes, earlier) {
             return Self::Diverged(divergence);

@@ -1,4 +1,4 @@
-//! What became of many events, counted.
+//! Counts the results of appended events.
 
 use std::collections::BTreeMap;
 
@@ -11,16 +11,16 @@ use crate::describe;
 /// Counts over receipts.
 #[derive(Debug, Default)]
 pub(super) struct Summary {
-    /// Events that were taken; those that were rejected are not among them.
+    /// Accepted events; excludes rejected ones.
     pub(super) appended: u64,
     pub(super) known: u64,
     pub(super) batches: u64,
-    /// Those of the batches that had waited for an answer since an earlier call, or an earlier run.
+    /// Batches that were pending since an earlier call or run.
     pub(super) earlier: u64,
     verdicts: BTreeMap<&'static str, u64>,
     findings: BTreeMap<String, u64>,
     rejections: BTreeMap<String, u64>,
-    /// Of what was malformed: the first wrong field.
+    /// Malformed events, by their first invalid field.
     malformed: BTreeMap<String, u64>,
     first: Option<u64>,
     last: Option<u64>,
@@ -58,7 +58,7 @@ impl Summary {
         }
     }
 
-    /// Tells whether nothing became of anything.
+    /// Returns whether no event was appended or skipped.
     pub(super) fn is_empty(&self) -> bool {
         self.batches == 0 && self.known == 0
     }
@@ -101,7 +101,7 @@ impl Summary {
         })
     }
 
-    /// Counts the events that the ledger rejected: each is recorded as a rejection, and none stands in a session.
+    /// Counts the rejected events. Each is recorded as a rejection, outside any session.
     pub(super) fn rejected(&self) -> u64 {
         self.rejections.values().sum()
     }

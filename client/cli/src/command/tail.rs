@@ -17,7 +17,7 @@ use crate::{
     output::{Answer, Layout, print_json, print_text},
 };
 
-/// Entries before the end that are shown when nothing else is asked for.
+/// Entries before the end that are shown by default.
 const ENTRIES_SHOWN: u64 = 10;
 
 pub(super) async fn run(arguments: TailArguments, connection: &Connection, format: OutputFormat) -> Result<Answer> {
@@ -27,7 +27,7 @@ pub(super) async fn run(arguments: TailArguments, connection: &Connection, forma
     if let Some(directory) = &arguments.files.out {
         return feed::run(directory, &arguments, connection, format).await;
     }
-    // Also where it is not needed to begin: a log that is not the one of before is not shown as if it were.
+    // Verify the checkpoint even with `--from`, so that a rewritten log is not shown.
     let size = connection.checked_checkpoint().await?.checkpoint.size.0;
     let from = arguments.from.unwrap_or(size.saturating_sub(ENTRIES_SHOWN).max(logs::start(size)));
     let reading = if arguments.once { Reading::Published } else { Reading::Follow };
@@ -40,7 +40,7 @@ pub(super) async fn run(arguments: TailArguments, connection: &Connection, forma
     let mut log = logs::log_of(from);
     while let Some(run) = entries.next().await? {
         if logs::log_of(run.first.0) > log {
-            // A successor is shown only if the policy leads to it, and not as if nothing were missing before it.
+            // Show a successor only if the trust policy leads to it, and report entries lost before it.
             connection.checked_checkpoint().await?;
             if let Some(lost) = connection.ended_logs()?.iter().find(|it| it.number() == log).and_then(|it| it.end().lost_in_words()) {
                 anstream::eprintln!("{lost}");
@@ -60,7 +60,7 @@ pub(super) async fn run(arguments: TailArguments, connection: &Connection, forma
             }
         }
     }
-    // Silence would look like an answer about the whole log.
+    // No output would suggest that the whole log has no match.
     if shown == 0 {
         let of = arguments.session.map_or_else(String::new, |session| format!(" of session {session}"));
         anstream::eprintln!("{}", escape(&format!("no entry{of} between {from} and {size}; start earlier with --from")));
@@ -68,10 +68,10 @@ pub(super) async fn run(arguments: TailArguments, connection: &Connection, forma
     Ok(Answer::printed())
 }
 
-/// An entry in one line, and what its gravest finding means.
-fn line(of: &Described, words: &RuleWords) -> String {
-    let means = of.gravest_finding().map(|finding| words.of(&finding.rule_id)).filter(|means| !means.is_empty());
-    format!("{}{}", of.line(), means.map(|means| format!(": {}", escape(means))).unwrap_or_default())
+/// Formats an entry in one line, with the description of its most severe finding.
+fn line(entry: &Described, words: &RuleWords) -> String {
+    let means = entry.gravest_finding().map(|finding| words.of(&finding.rule_id)).filter(|means| !means.is_empty());
+    format!("{}{}", entry.line(), means.map(|means| format!(": {}", escape(means))).unwrap_or_default())
 }
 
 impl Answer {

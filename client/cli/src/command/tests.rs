@@ -7,7 +7,7 @@ fn parse(line: &str) -> Result<Arguments, String> {
     Arguments::try_parse_from(line.split_whitespace()).map_err(|error| error.to_string())
 }
 
-/// The help of a command and all those below it.
+/// Renders the help of a command and its subcommands.
 fn help(command: &mut clap::Command, path: &str, out: &mut String) {
     let path = format!("{path} {}", command.get_name()).trim().to_owned();
     out.push_str(&format!("=== {path}\n{}\n", command.clone().term_width(110).render_help()));

@@ -74,14 +74,14 @@ pub(super) async fn run(command: ToolCommand, connection: &Connection) -> Result
     }
 }
 
-fn pin(of: &PinArguments, beside_others: bool) -> v1::PinTool {
+fn pin(arguments: &PinArguments, beside_others: bool) -> v1::PinTool {
     v1::PinTool {
-        tenant_id: of.tenant.clone(),
-        server_id: of.server.clone(),
-        tool_name: of.tool.clone(),
-        definition_sha256: of.definition.to_vec(),
+        tenant_id: arguments.tenant.clone(),
+        server_id: arguments.server.clone(),
+        tool_name: arguments.tool.clone(),
+        definition_sha256: arguments.definition.to_vec(),
         beside_others,
-        reason: of.reason.clone(),
+        reason: arguments.reason.clone(),
     }
 }
 
@@ -99,14 +99,14 @@ async fn list(tenant: &str, drifted: bool, connection: &Connection) -> Result<An
     Ok(Answer::new("proofline.tools/v1", json!({ "tools": json }), table(headings, found.into_iter().map(row))))
 }
 
-fn row(of: v1::ToolSummary) -> [String; 6] {
-    let state = match (of.drift, of.pinned_sha256.is_empty()) {
+fn row(tool: v1::ToolSummary) -> [String; 6] {
+    let state = match (tool.drift, tool.pinned_sha256.is_empty()) {
         (true, _) => "drift",
         (false, true) => "as first seen",
         (false, false) => "pinned",
     };
-    let good = if of.pinned_sha256.is_empty() { vec![of.first_sha256] } else { of.pinned_sha256 };
+    let good = if tool.pinned_sha256.is_empty() { vec![tool.first_sha256] } else { tool.pinned_sha256 };
     let good: Vec<String> = good.iter().map(hex::encode).collect();
-    let since = if of.newest_unix_ns == 0 { String::new() } else { describe::time(of.newest_unix_ns) };
-    [of.server_id, of.tool_name, state.to_owned(), hex::encode(&of.newest_sha256), since, good.join(" ")]
+    let since = if tool.newest_unix_ns == 0 { String::new() } else { describe::time(tool.newest_unix_ns) };
+    [tool.server_id, tool.tool_name, state.to_owned(), hex::encode(&tool.newest_sha256), since, good.join(" ")]
 }

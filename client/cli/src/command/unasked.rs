@@ -1,4 +1,4 @@
-//! `proofline review unasked`: one question for the targets' reports, and one for the intents that could explain them.
+//! `proofline review unasked`: one query for the targets' reports, and one for the intents that could explain them.
 
 use std::collections::BTreeSet;
 
@@ -59,7 +59,7 @@ impl Reporters {
     }
 }
 
-/// Hands over the verified entries of any number of keys.
+/// Passes the verified entries of any number of keys to `each`.
 async fn ask(keys: &[v1::Key], window: &WindowArguments, connection: &Connection, mut each: impl FnMut(&LogEntry)) -> Result<Vec<Traced>> {
     let (from, to) = (window.from, window.to);
     let reach = ReachArguments { direction: DirectionName::Down, depth: 0, kind: Vec::new(), from, to, purpose: String::new() };
@@ -95,7 +95,7 @@ impl Unasked {
         };
         let mut answers = ask(&by.targets, &window, connection, add).await?;
         if let Some(earliest) = reported.earliest_intent_ns() {
-            // The log records each question, so many keys are not asked for one by one.
+            // The log records each query, so with many keys query by collector instead.
             let keys =
                 if reported.keys().len() <= STARTS_MAX { reported.keys().map(EntryKey::to_message).collect() } else { by.all.clone() };
             let window = WindowArguments { from: Some(WindowEnd::UnixNs(earliest.min(first_commit))), to: None, ..window };
@@ -122,7 +122,7 @@ impl Unasked {
         self.accesses.partition_point(|(actor, _)| *actor == Actor::Unregistered)
     }
 
-    /// Says why the answer may lack reports or intents, if it may.
+    /// Explains why the result may lack reports or intents, if it may.
     pub(super) fn gap(&self) -> Option<String> {
         let rejected = |first| {
             format!("the ledger rejected {} of the targets' events; `proofline entry {first}` shows the first", self.rejected.len())
@@ -165,12 +165,12 @@ pub(super) async fn run(tenant: &str, within_s: u64, window: WindowArguments, co
     Ok(answer.resting_on("which collectors the tenant has and which agents are registered, which comes from the node"))
 }
 
-fn verb(of: &ReportedAccess) -> String {
-    of.verb.as_str_name().trim_start_matches("ACTION_VERB_").to_ascii_lowercase()
+fn verb(access: &ReportedAccess) -> String {
+    access.verb.as_str_name().trim_start_matches("ACTION_VERB_").to_ascii_lowercase()
 }
 
-fn status(of: &ReportedAccess) -> String {
-    of.status.as_str_name().trim_start_matches("OUTCOME_STATUS_").to_ascii_lowercase()
+fn status(access: &ReportedAccess) -> String {
+    access.status.as_str_name().trim_start_matches("OUTCOME_STATUS_").to_ascii_lowercase()
 }
 
 fn row((actor, it): &(Actor, ReportedAccess)) -> [String; 7] {

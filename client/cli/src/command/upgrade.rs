@@ -23,12 +23,12 @@ pub(crate) struct UpgradeArguments {
     signing: Signing,
 }
 
-pub(super) async fn run(it: UpgradeArguments, connection: &Connection) -> Result<Answer> {
-    let to = it.to.unwrap_or(APPLY_VERSION_FINAL);
-    if to > APPLY_VERSION_FINAL && !it.draft {
+pub(super) async fn run(arguments: UpgradeArguments, connection: &Connection) -> Result<Answer> {
+    let to = arguments.to.unwrap_or(APPLY_VERSION_FINAL);
+    if to > APPLY_VERSION_FINAL && !arguments.draft {
         return Err(
             WrongArguments("this apply version may still change, and later releases may not open a log that uses it. For a log that you will delete, give --draft").into()
         );
     }
-    submit(Action::RaiseApplyVersion(v1::RaiseApplyVersion { to, reason: it.reason }), &it.signing, connection).await
+    submit(Action::RaiseApplyVersion(v1::RaiseApplyVersion { to, reason: arguments.reason }), &arguments.signing, connection).await
 }

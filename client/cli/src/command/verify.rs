@@ -22,7 +22,7 @@ use crate::{
 /// Longest file that is read.
 const FILE_BYTES_MAX: u64 = 1 << 30;
 
-/// Checks every file. Nothing but files is read: no network, no clock.
+/// Verifies every file, without network or clock.
 pub(super) fn run(arguments: &VerifyArguments, global: &Global) -> Result<Answer> {
     let policy = policy(arguments.policy.as_deref(), global)?;
     let held = held(arguments)?;
@@ -40,7 +40,7 @@ pub(super) fn run(arguments: &VerifyArguments, global: &Global) -> Result<Answer
     Ok(Answer::new(VERIFY_SCHEMA, reports.to_json(), reports.to_string()).ending(exit))
 }
 
-/// Reads the policy that was given, else the profile's, with the planned changes of logs that were followed under that profile.
+/// Reads the given trust policy, else the profile's with the planned log changes followed under that profile.
 pub(super) fn policy(given: Option<&Path>, global: &Global) -> Result<Policy> {
     let path = policy_path(given, global)?;
     let policy = Policy::parse(&read(&path).with_context(|| path.display().to_string())?).with_context(|| path.display().to_string())?;
@@ -55,7 +55,7 @@ fn policy_path(given: Option<&Path>, global: &Global) -> Result<PathBuf> {
     match (given, &global.profile) {
         (Some(policy), _) => Ok(policy.to_owned()),
         (None, Some(profile)) => Ok(Profile::load(profile)?.policy),
-        (None, None) => Err(WrongArguments("no policy: give --policy FILE, or a profile").into()),
+        (None, None) => Err(WrongArguments("no trust policy: give --policy FILE, or a profile").into()),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Which node answered last, beside the profile: so that not every command waits again for one that does not.
+//! Caches the last node that responded, next to the profile, so that not every command waits for an unreachable one.
 
 use std::{
     fs,
@@ -8,10 +8,10 @@ use std::{
 
 use proofline_client::Client;
 
-/// How long the other nodes of the profile are passed over. The first one of a profile may be the nearest.
+/// Lifetime of the cache. After it the profile's first node, which may be the nearest, is tried again.
 const REMEMBERED_FOR: Duration = Duration::from_mins(10);
 
-/// Writes down who answered when the command is over.
+/// Writes the cache when dropped.
 #[derive(Debug)]
 pub(super) struct Answered {
     client: Client,
@@ -20,7 +20,7 @@ pub(super) struct Answered {
 }
 
 impl Answered {
-    /// Has the node asked first that answered a command a moment ago.
+    /// Makes the client try the cached node first.
     pub(super) fn begin(client: Client, profile: &Path) -> (Client, Self) {
         let file = profile.with_extension("node");
         let age = fs::metadata(&file).and_then(|of| of.modified()).ok().and_then(|at| at.elapsed().ok());
@@ -38,7 +38,7 @@ impl Drop for Answered {
     fn drop(&mut self) {
         let now = self.client.link().endpoint();
         if now != self.began_with {
-            // A profile in a directory that belongs to somebody else: each command finds out by itself.
+            // In a read-only directory, each command finds a node by itself.
             drop(fs::write(&self.file, now));
         }
     }

@@ -1,18 +1,18 @@
-//! The certificate of the profile: a command is over before a client would look for a later one by itself.
+//! Renews the profile's certificate: a command exits before the client's background renewal would run.
 
 use std::time::Duration;
 
 use proofline_client::{Client, OwnCertificate};
 use proofline_verifier::escape;
 
-/// How long a command waits for it.
+/// Timeout for a renewal.
 const WITHIN: Duration = Duration::from_secs(1);
 const TOLD_WITHIN: Duration = Duration::from_hours(14 * 24);
 const DAY_S: u64 = 86_400;
 
-/// Fetches a later certificate when the present one ends soon, and says so when no node has one.
+/// Fetches a newer certificate if the current one expires soon, and warns if no node has one.
 pub(crate) async fn look_after_certificate(client: &Client) {
-    // Where the file cannot be read, the command itself has said so.
+    // If the file is unreadable, the command has already reported that.
     let present = || client.certificate().ok().flatten();
     if !present().is_some_and(|held| held.is_due()) {
         return;
@@ -29,7 +29,7 @@ pub(crate) async fn look_after_certificate(client: &Client) {
     }
 }
 
-/// Says when something ends, of which so many seconds are left.
+/// Describes an expiry that is `seconds` away.
 pub(crate) fn ends_in(seconds: u64) -> String {
     match seconds / DAY_S {
         0 if seconds == 0 => "HAS ENDED".to_owned(),

@@ -10,7 +10,7 @@ use crate::output::lines;
 
 const COLUMNS: usize = 6;
 const HEADINGS: [&str; COLUMNS] = ["ENTRY", "HAPPENED", "AGENT", "FOR", "ACTION", "VERDICT"];
-/// What part of a narrow line each column may take. Indexes and times are short, and worth nothing when they are cut.
+/// Column shares of a narrow line. Indexes and times are short, and useless when truncated.
 const SHARES: [usize; COLUMNS] = [4, 4, 1, 1, 2, 1];
 const NS_PER_HOUR: u64 = 3_600_000_000_000;
 
@@ -48,7 +48,7 @@ impl Described {
         }
     }
 
-    /// What was done, to which record, and how much money it moves.
+    /// Describes the action, its resource and its amount.
     pub(crate) fn action(&self) -> String {
         match self.event.as_ref().and_then(|event| event.body.as_ref()) {
             Some(event::Body::ActionIntent(it)) => {
@@ -65,7 +65,7 @@ impl Described {
         }
     }
 
-    /// What rules and the ledger found of an event.
+    /// Returns the findings of an event.
     pub(crate) fn findings(&self) -> &[v1::Finding] {
         self.core.decision.as_ref().map_or(&[][..], |decision| decision.findings.as_slice())
     }
@@ -74,11 +74,11 @@ impl Described {
         self.findings().iter().min_by_key(|finding| Reverse(finding.severity))
     }
 
-    /// The verdict with the gravest finding, and how many more there are.
+    /// Formats the verdict with the most severe finding, and the count of the others.
     fn gravest(&self) -> String {
         let Some(decision) = &self.core.decision else { return String::new() };
         let verdict = verdict(decision.verdict());
-        // What was found of a call stands at its first report.
+        // The findings of a call are recorded at its first report.
         if decision.same_call_as != 0 {
             return format!("{verdict} (the call of entry {})", decision.same_call_as);
         }
@@ -90,8 +90,8 @@ impl Described {
     }
 }
 
-fn verb(of: v1::ActionVerb) -> String {
-    of.as_str_name().trim_start_matches("ACTION_VERB_").to_ascii_lowercase().replace('_', " ")
+fn verb(verb: v1::ActionVerb) -> String {
+    verb.as_str_name().trim_start_matches("ACTION_VERB_").to_ascii_lowercase().replace('_', " ")
 }
 
 /// Names the first record, how many more there are, and the money. Events do not say in which currency that is.

@@ -1,4 +1,4 @@
-//! Cuts what a file holds into documents: one a line, over several lines, in an array, or with nothing between them.
+//! Splits a file into documents: one per line, multi-line, in an array, or concatenated.
 
 use std::io::{BufRead, Read as _};
 
@@ -11,7 +11,7 @@ const DOCUMENT_BYTES_MAX: usize = 1 << 30;
 /// How much of the first line of a document is compared with later lines.
 const ALIKE: usize = 12;
 
-/// A document, or what stood in its place.
+/// A document, or the error at its position.
 pub(super) struct Document {
     /// Line, or number of the message, where it begins.
     pub(super) line: u64,
@@ -23,7 +23,7 @@ pub(crate) enum Content {
     Protobuf(Vec<u8>),
 }
 
-/// Gives the documents of a file one by one. An error ends the file: what is wrong with one document is in that document.
+/// Iterates over the documents of a file. An error ends the file; a problem in one document is returned in that document.
 pub(super) enum Documents {
     Texts(Texts<Box<dyn BufRead>>),
     Message(Option<Box<dyn BufRead>>),
@@ -85,7 +85,7 @@ fn of_bytes(bytes: Vec<u8>) -> Result<Content> {
 pub(super) struct Texts<R> {
     input: R,
     line: Vec<u8>,
-    /// How far the line was taken.
+    /// Offset in the current line.
     at: usize,
     number: u64,
 }
@@ -125,7 +125,7 @@ impl<R: BufRead> Texts<R> {
         }
     }
 
-    /// Leaves the rest of something broken behind: goes on where a line begins an object.
+    /// Skips a broken document, up to the next line that begins an object.
     fn skip(&mut self) -> Result<()> {
         while self.next_line()? && self.line.first() != Some(&b'{') {}
         Ok(())

@@ -1,4 +1,4 @@
-//! Opens a file: unpacked, and as UTF-8 where it is text.
+//! Opens a file: decompressed, and as UTF-8 if it is text.
 
 use std::{
     fs::File,
@@ -11,14 +11,14 @@ use encoding_rs_io::DecodeReaderBytesBuilder;
 use flate2::bufread::MultiGzDecoder;
 use ruzstd::decoding::StreamingDecoder;
 
-/// Bytes that tell most kinds of files.
+/// Length of the prefix that identifies most file types.
 const BEGINNING: usize = 16;
 const GZIP: &[u8] = &[0x1f, 0x8b];
 const ZSTD: &[u8] = &[0x28, 0xb5, 0x2f, 0xfd];
-/// Packed once by the exporter, and once more by whoever put the file away.
+/// Limit of compression layers: the exporter may compress, and archiving may compress again.
 const LAYERS_MAX: usize = 3;
 
-/// What is not read, by how it begins, and what to do.
+/// Unsupported file types: magic bytes and message.
 const FOREIGN: [(&[u8], &str); 8] = [
     (b"PK\x03\x04", "a ZIP archive: unpack it first"),
     (b"PAR1", "Parquet: convert it to JSON first"),
@@ -75,7 +75,7 @@ fn contents(begins: &[u8], input: Box<dyn BufRead>) -> Result<Contents> {
     Ok(Contents::Text(Box::new(BufReader::new(text))))
 }
 
-/// Looks at how the input begins, and puts it back. A pipe may give fewer bytes than are asked for.
+/// Peeks at the start of the input. A pipe may return fewer bytes than requested.
 fn peek(input: &mut Box<dyn BufRead>) -> Result<Vec<u8>> {
     let mut begins = Vec::new();
     input.take(BEGINNING as u64).read_to_end(&mut begins)?;
@@ -84,7 +84,7 @@ fn peek(input: &mut Box<dyn BufRead>) -> Result<Vec<u8>> {
     Ok(begins)
 }
 
-/// Unpacks one part of a file that is packed by itself.
+/// Decompresses one individually compressed message.
 pub(super) fn unpacked(bytes: Vec<u8>) -> Result<Vec<u8>> {
     if !bytes.starts_with(ZSTD) {
         return Ok(bytes);

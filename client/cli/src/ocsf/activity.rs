@@ -36,7 +36,7 @@ pub(crate) enum Unfit {
     Misformed(&'static str),
 }
 
-/// What holds for all records of an import.
+/// Settings for all records of an import.
 pub(crate) struct Mapping {
     pub(crate) tenant_id: String,
     pub(crate) issuer: String,
@@ -103,7 +103,7 @@ impl Record {
     fn resources(&self) -> Vec<String> {
         let named = BTreeSet::from_iter(self.each("resources", &["uid", "name"]));
         if named.is_empty() {
-            // A query may hold secrets, and the log forgets nothing.
+            // A query string may hold secrets, and the log is permanent.
             let url = self.text(&["http_request.url.url_string"]).and_then(|url| url.split(['?', '#']).next().map(without_user));
             let call = || Some(format!("api://{}/{}", self.text(&SYSTEM).unwrap_or_default(), self.text(&["api.operation"])?));
             return url.or_else(call).into_iter().collect();

@@ -130,29 +130,29 @@ fn class((uid, name, profiles): Class, (activity_id, activity_name): (u64, &str)
     })
 }
 
-fn message(of: &Described) -> String {
-    format!("{}: {}", of.kind(), of.what()).trim_end_matches([':', ' ']).to_owned()
+fn message(entry: &Described) -> String {
+    format!("{}: {}", entry.kind(), entry.what()).trim_end_matches([':', ' ']).to_owned()
 }
 
 fn collector(at: Option<&v1::BatchPosition>) -> &str {
     at.map_or("", |it| &it.collector_id)
 }
 
-fn agent(of: &v1::Event) -> v1::Agent {
-    of.attribution.as_ref().and_then(|by| by.agent.clone()).unwrap_or_default()
+fn agent(event: &v1::Event) -> v1::Agent {
+    event.attribution.as_ref().and_then(|by| by.agent.clone()).unwrap_or_default()
 }
 
-fn action(of: Verdict) -> Value {
-    let (id, name) = match of {
+fn action(decided: Verdict) -> Value {
+    let (id, name) = match decided {
         Verdict::Unspecified => (0, "Unknown"),
         Verdict::Allow => (1, "Allowed"),
         Verdict::Deny => (2, "Denied"),
-        Verdict::RequireApproval | Verdict::StepUp => (OTHER, verdict(of)),
+        Verdict::RequireApproval | Verdict::StepUp => (OTHER, verdict(decided)),
     };
     json!({ "action_id": id, "action": name })
 }
 
-/// What an event shares with its findings.
+/// The attributes that an event shares with its findings.
 fn common(event: &v1::Event, decision: &v1::Decision) -> Value {
     let (by, session, agent) = (event.attribution.clone().unwrap_or_default(), event.session.clone().unwrap_or_default(), agent(event));
     let initiator = by.initiator.unwrap_or_default();
@@ -181,8 +181,8 @@ fn common(event: &v1::Event, decision: &v1::Decision) -> Value {
 }
 
 /// How it ended, as the event itself says. An intent has not ended, unless it was denied.
-fn status(of: &v1::Event, verdict: Verdict) -> Value {
-    let (status, detail) = match &of.body {
+fn status(event: &v1::Event, verdict: Verdict) -> Value {
+    let (status, detail) = match &event.body {
         Some(event::Body::ActionOutcome(it)) => (it.status(), it.error_type.as_str()),
         Some(event::Body::RunEnded(it)) => (it.status(), it.error_type.as_str()),
         Some(event::Body::ModelCall(it)) => (it.status(), it.error_type.as_str()),
@@ -198,8 +198,8 @@ fn status(of: &v1::Event, verdict: Verdict) -> Value {
     json!({ "status_id": id, "status_code": status.as_str_name().trim_start_matches("OUTCOME_STATUS_"), "status_detail": detail })
 }
 
-fn resources(of: &v1::Event) -> Vec<&v1::Resource> {
-    match &of.body {
+fn resources(event: &v1::Event) -> Vec<&v1::Resource> {
+    match &event.body {
         Some(event::Body::ActionIntent(it)) => it.resources.iter().collect(),
         Some(event::Body::ActionOutcome(it)) => it.accesses.iter().filter_map(|access| access.resource.as_ref()).collect(),
         Some(event::Body::DataAccess(it)) => it.resource.iter().collect(),
@@ -208,8 +208,8 @@ fn resources(of: &v1::Event) -> Vec<&v1::Resource> {
     }
 }
 
-fn activity(of: &v1::Event, described: &Described) -> (u64, &'static str) {
-    let verb = match &of.body {
+fn activity(event: &v1::Event, described: &Described) -> (u64, &'static str) {
+    let verb = match &event.body {
         Some(event::Body::ActionIntent(it)) => it.verb(),
         Some(event::Body::DataAccess(it)) => it.verb(),
         _ => ActionVerb::Unspecified,
@@ -223,20 +223,20 @@ fn activity(of: &v1::Event, described: &Described) -> (u64, &'static str) {
     }
 }
 
-fn containment(of: &v1::Containment) -> Value {
-    let is_release = of.change() == v1::ContainmentChange::Released;
+fn containment(change: &v1::Containment) -> Value {
+    let is_release = change.change() == v1::ContainmentChange::Released;
     let target = |it: &v1::Target| json!({ "kind": it.kind().as_str_name().trim_start_matches("TARGET_KIND_"), "uid": it.id });
     let own = json!({
         "severity_id": if is_release { 1 } else { 4 },
         "status_id": SUCCESS,
-        "command_uid": of.containment_id.to_string(),
-        "message": describe::containment(of),
-        "metadata": { "tenant_uid": of.targets.first().map(|it| &it.tenant_id) },
+        "command_uid": change.containment_id.to_string(),
+        "message": describe::containment(change),
+        "metadata": { "tenant_uid": change.targets.first().map(|it| &it.tenant_id) },
         "unmapped": {
-            "containment_action": describe::containment_action(of.action()),
-            "targets": of.targets.iter().map(target).collect::<Vec<_>>(),
-            "cause_index": of.cause_index.to_string(),
-            "incident_id": of.incident_id,
+            "containment_action": describe::containment_action(change.action()),
+            "targets": change.targets.iter().map(target).collect::<Vec<_>>(),
+            "cause_index": change.cause_index.to_string(),
+            "incident_id": change.incident_id,
         },
     });
     with([class(REMEDIATION, if is_release { (3, "Restore") } else { (1, "Isolate") }), own])

@@ -1,4 +1,4 @@
-//! What export and import agree on.
+//! Constants and helpers that export and import share.
 
 use serde_json::Value;
 

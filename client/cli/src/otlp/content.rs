@@ -1,4 +1,4 @@
-//! What stays outside the log: content under salted digests, and the key of the pseudonyms.
+//! Data outside the log: content under salted digests, and the pseudonym key.
 //!
 //! Everything here can be erased without touching a proof: remove a session's file, and its digests can no longer be
 //! opened; remove the pseudonyms' key, and no subject leads back to a user.
@@ -64,7 +64,7 @@ fn new_pseudonyms(path: &Path) -> Result<Pseudonyms, ContentError> {
     Ok(Pseudonyms::Keyed(Box::new(key)))
 }
 
-/// Makes pseudonyms that nobody will see again.
+/// Makes pseudonyms under a throwaway key.
 pub(crate) fn passing_pseudonyms() -> Result<Pseudonyms, ContentError> {
     Ok(Pseudonyms::Keyed(Box::new(random()?)))
 }
@@ -110,8 +110,7 @@ impl PayloadStore {
         Ok(())
     }
 
-    /// On return: everything that was kept is on disk. Called before the events are sent: a digest without its salt is worth
-    /// nothing.
+    /// Syncs all written files. Call it before sending the events: a digest without its salt is useless.
     pub(crate) fn sync(&mut self) -> Result<(), ContentError> {
         for path in std::mem::take(&mut self.unsynced) {
             File::open(&path).and_then(|file| file.sync_all()).map_err(|source| ContentError::File { path, source })?;

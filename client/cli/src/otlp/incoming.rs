@@ -1,8 +1,7 @@
 //! From files to traces.
 //!
-//! A trace is taken when the last document with a part of it was read. Files are therefore read twice: first to see where each
-//! trace ends, so that only open traces are in memory. What cannot be read twice, such as a pipe, gives a trace when the input has
-//! paused for a while.
+//! A trace is emitted after the last document that has a part of it. Files are therefore read twice, first to find where each trace ends,
+//! so that only open traces are in memory. Input that cannot be read twice, such as a pipe, emits a trace after an idle timeout.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -17,21 +16,21 @@ use tokio::sync::mpsc;
 
 use crate::input::{Content, Problem, Read, read};
 
-/// How long the input pauses before a trace counts as whole: exporters send every few seconds.
+/// Idle time after which a trace counts as complete: exporters send every few seconds.
 const WHOLE_AFTER: Duration = Duration::from_secs(5);
-/// How long a span may wait for the one around it.
+/// Time that a span may wait for its parent.
 const ORPHANED_AFTER: Duration = Duration::from_secs(60);
 const TICK: Duration = Duration::from_secs(1);
 
-/// When a trace is taken.
+/// When a trace is emitted.
 enum Taking {
     /// After the document with this number.
     After(HashMap<u64, Vec<TraceId>>),
-    /// When nothing came to it for a while. Only time that was spent waiting for the input counts.
+    /// After an idle timeout. Only time spent waiting for the input counts.
     Quiet { waited: Duration, touched: HashMap<TraceId, Duration> },
 }
 
-/// Traces to come.
+/// A stream of complete traces.
 pub(crate) struct Incoming {
     files: Vec<PathBuf>,
     input: mpsc::Receiver<Read<Document>>,
@@ -71,7 +70,7 @@ impl Incoming {
         })
     }
 
-    /// Returns the next trace, or `None` at the end. Safe to drop at any time.
+    /// Returns the next trace, or `None` at the end. Cancel-safe.
     pub(crate) async fn next(&mut self) -> Option<Trace> {
         loop {
             if let Some(trace) = self.ready.pop_front() {
@@ -147,7 +146,7 @@ impl Incoming {
         }
     }
 
-    /// Keeps what is wrong with single spans.
+    /// Records problems of single spans.
     pub(crate) fn report(&mut self, troubles: Vec<Trouble>) {
         let problems: Vec<_> = troubles.into_iter().map(|it| self.problem(it.place, it.span, it.fault.to_string())).collect();
         self.problems.extend(problems);
@@ -162,7 +161,7 @@ impl Incoming {
     }
 }
 
-/// Counts the time that is spent in it, also when nobody waits for the end.
+/// Adds its lifetime to the idle time, also when the future is cancelled.
 struct Waiting<'a> {
     since: Instant,
     taking: &'a mut Taking,

@@ -35,13 +35,13 @@ pub(crate) fn lines<const N: usize>(
 }
 
 /// Narrows the widest columns until all of them fit.
-fn fitted<const N: usize>(widest: [usize; N], shares: [usize; N], room: usize) -> [usize; N] {
+fn fitted<const N: usize>(widest: [usize; N], shares: [usize; N], available: usize) -> [usize; N] {
     let narrowed = |part: usize| {
         let mut widths = widest;
         widths.iter_mut().zip(shares).for_each(|(width, share)| *width = (*width).min(part * share));
         widths
     };
-    (1..=room).rev().map(narrowed).find(|widths| widths.iter().sum::<usize>() <= room).unwrap_or_else(|| narrowed(1))
+    (1..=available).rev().map(narrowed).find(|widths| widths.iter().sum::<usize>() <= available).unwrap_or_else(|| narrowed(1))
 }
 
 fn cut(text: &str, width: usize) -> String {

@@ -18,7 +18,7 @@ fn repository() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
-/// What a dry run said.
+/// The output of a dry run.
 struct Said {
     code: Option<i32>,
     events: Vec<Value>,

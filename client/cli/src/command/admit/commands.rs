@@ -1,4 +1,4 @@
-//! A ledger that is there: each request becomes commands that registrars sign.
+//! Admission to a running ledger: each request becomes commands that registrars sign.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -23,20 +23,20 @@ use crate::{
     connection::Connection,
 };
 
-/// Until the next registrar has signed, too.
+/// Long enough for the second registrar to sign.
 const LIFE: Duration = Duration::from_secs(8 * 3_600);
 
-pub(super) async fn admit(asked: &mut [Asked], arguments: &AdmitArguments, connection: &Connection) -> Result<Vec<Outcome>> {
-    ensure_no_name_twice(asked)?;
+pub(super) async fn admit(files: &mut [Asked], arguments: &AdmitArguments, connection: &Connection) -> Result<Vec<Outcome>> {
+    ensure_no_name_twice(files)?;
     let logs = connection.client.learn_logs().await?;
-    let nodes = asked.iter().filter(|it| matches!(it.request.wants, Wanted::Node { .. })).count();
+    let nodes = files.iter().filter(|it| matches!(it.request.wants, Wanted::Node { .. })).count();
     ensure!(nodes <= 1, "admit one node at a time: each must catch up before the next one joins");
-    let replacement = if nodes == 0 { None } else { Some(Replacement::of(asked, arguments, connection).await?) };
+    let replacement = if nodes == 0 { None } else { Some(Replacement::of(files, arguments, connection).await?) };
     let signatories = signatories(&arguments.signers, connection)?;
     let text = policy(&connection.profile.policy)?;
     let endpoints: Vec<String> = connection.profile.endpoints.iter().map(ToString::to_string).collect();
     let mut outcomes = Vec::new();
-    for it in asked.iter_mut() {
+    for it in files.iter_mut() {
         let actions = actions(it, replacement.as_ref());
         let signed = sign(&it.request, actions, &signatories, logs.newest_origin())?;
         if signed.iter().any(|(command, needed)| command.signatures.len() < *needed) {
@@ -62,33 +62,34 @@ pub(super) async fn admit(asked: &mut [Asked], arguments: &AdmitArguments, conne
     Ok(outcomes)
 }
 
-fn actions(of: &Asked, replacement: Option<&Replacement>) -> Vec<Action> {
+fn actions(file: &Asked, replacement: Option<&Replacement>) -> Vec<Action> {
     let grant = |grant| Action::GrantRole(v1::GrantRole { grant: Some(grant) });
-    match &of.request.wants {
+    match &file.request.wants {
         Wanted::Person { .. } => {
-            let operator = operator(of).map(|operator| Action::RegisterOperator(v1::RegisterOperator { operator: Some(operator) }));
-            grants(of).into_iter().map(grant).chain(operator).collect()
+            let operator = operator(file).map(|operator| Action::RegisterOperator(v1::RegisterOperator { operator: Some(operator) }));
+            grants(file).into_iter().map(grant).chain(operator).collect()
         }
         Wanted::Collector { tenant, vantages, agents } => {
             let vantage = |name: &String| VantageName::from_str(name, true).ok().map(|it| v1::Vantage::from(it).into());
             let registration = v1::RegisterCollector {
-                collector_id: of.request.name.clone(),
-                public_key: of.signing_key(),
-                spiffe_id: of.spiffe_id(),
+                collector_id: file.request.name.clone(),
+                public_key: file.signing_key(),
+                spiffe_id: file.spiffe_id(),
                 tenant_id: tenant.clone(),
                 agents: agents.clone(),
                 vantages: vantages.iter().filter_map(vantage).collect(),
                 ..Default::default()
             };
-            // It hears what is stopped.
-            let role = v1::RoleGrant { spiffe_id: of.spiffe_id(), role: v1::Role::Collector.into(), tenant_id: tenant.clone() };
+            // The role lets the collector watch containments.
+            let role = v1::RoleGrant { spiffe_id: file.spiffe_id(), role: v1::Role::Collector.into(), tenant_id: tenant.clone() };
             vec![Action::RegisterCollector(registration), grant(role)]
         }
-        Wanted::Node { .. } => replacement.map(|it| it.actions(of)).unwrap_or_default(),
+        Wanted::Node { .. } => replacement.map(|it| it.actions(file)).unwrap_or_default(),
     }
 }
 
-/// Signs each action, or the command that another registrar signed for it, and says how many signatures it needs.
+/// Signs each action, or the command that another registrar signed for it. Returns each command with the number of signatures that it
+/// needs.
 fn sign(request: &Request, actions: Vec<Action>, by: &[Signatory], origin: &str) -> Result<Vec<(v1::SignedCommand, usize)>> {
     let now = u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_nanos())?;
     let earlier: Vec<v1::SignedCommand> =
@@ -112,7 +113,7 @@ fn sign(request: &Request, actions: Vec<Action>, by: &[Signatory], origin: &str)
     actions.into_iter().map(sign).collect()
 }
 
-/// Submits a command. One that was taken in an earlier attempt does no harm.
+/// Submits a command. Idempotent: one that an earlier attempt committed counts as success.
 async fn submit(command: v1::SignedCommand, connection: &Connection) -> Result<()> {
     match send(command, connection).await {
         Ok(answer) => {

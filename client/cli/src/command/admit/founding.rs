@@ -1,4 +1,4 @@
-//! A new log: everybody who asks stands in its first entry.
+//! Admission to a new log: all requesters are listed in its genesis entry.
 
 use anyhow::{Context as _, Result, ensure};
 use proofline_client::policy_of;
@@ -10,18 +10,18 @@ use prost::Message as _;
 use super::{Asked, Outcome, addresses, answer, ensure_no_name_twice, write_answer};
 use crate::command::genesis::check_callers;
 
-pub(super) fn found(asked: &[Asked], origin: &str) -> Result<Vec<Outcome>> {
-    ensure_no_name_twice(asked)?;
-    let members = members(asked);
+pub(super) fn found(files: &[Asked], origin: &str) -> Result<Vec<Outcome>> {
+    ensure_no_name_twice(files)?;
+    let members = members(files);
     ensure!(!members.is_empty(), "a new log needs nodes: run `proofline join node` on each machine, and add the requests");
-    let log_public_key = asked.iter().find_map(|it| it.request.keys.log.clone()).context("no request has a log key")?;
+    let log_public_key = files.iter().find_map(|it| it.request.keys.log.clone()).context("no request has a log key")?;
     let genesis = v1::Genesis {
         origin: origin.to_owned(),
         apply_version: APPLY_VERSION_FINAL,
         log_public_key: hex::decode(&log_public_key)?,
-        operators: asked.iter().filter_map(operator).collect(),
-        nodes: asked.iter().filter_map(|it| node_key(it, &members)).collect(),
-        grants: asked.iter().flat_map(grants).collect(),
+        operators: files.iter().filter_map(operator).collect(),
+        nodes: files.iter().filter_map(|it| node_key(it, &members)).collect(),
+        grants: files.iter().flat_map(grants).collect(),
         predecessor: None,
     };
     let registrars = genesis.operators.iter().filter(|it| it.roles.contains(&v1::OperatorRole::Registrar.into())).count();
@@ -46,11 +46,11 @@ pub(super) fn found(asked: &[Asked], origin: &str) -> Result<Vec<Outcome>> {
         });
         write_answer(it, &answer)
     };
-    asked.iter().map(give).collect()
+    files.iter().map(give).collect()
 }
 
-fn members(asked: &[Asked]) -> Vec<Member> {
-    let nodes = asked.iter().filter_map(|it| Some((it, addresses(&it.request.wants)?)));
+fn members(files: &[Asked]) -> Vec<Member> {
+    let nodes = files.iter().filter_map(|it| Some((it, addresses(&it.request.wants)?)));
     let member = |((it, (peer_address, client_address)), node_id)| Member { node_id, name: Asked::name(it), peer_address, client_address };
     nodes.zip(1..).map(member).collect()
 }
@@ -60,7 +60,7 @@ impl Asked {
         self.request.name.clone()
     }
 
-    /// Returns the name of a node's cosignatures, as in policy files.
+    /// Returns the name on a node's cosignatures, as in trust policies.
     pub(super) fn cosigner_name(&self) -> String {
         let domain = self.request.certificates.as_ref().map(|it| it.domain.as_str()).unwrap_or_default();
         format!("{domain}/{}", self.request.name)
@@ -75,34 +75,34 @@ impl Asked {
     }
 }
 
-fn node_key(of: &Asked, members: &[Member]) -> Option<v1::NodeKey> {
-    let member = members.iter().find(|member| member.name == of.request.name)?;
-    Some(v1::NodeKey { node_id: member.node_id, name: of.cosigner_name(), public_key: of.signing_key() })
+fn node_key(file: &Asked, members: &[Member]) -> Option<v1::NodeKey> {
+    let member = members.iter().find(|member| member.name == file.request.name)?;
+    Some(v1::NodeKey { node_id: member.node_id, name: file.cosigner_name(), public_key: file.signing_key() })
 }
 
-/// Returns the operator that a person wants to be.
-pub(super) fn operator(of: &Asked) -> Option<v1::OperatorKey> {
-    let Wanted::Person { signs, subject, .. } = &of.request.wants else { return None };
+/// Returns the operator key that a person requests.
+pub(super) fn operator(file: &Asked) -> Option<v1::OperatorKey> {
+    let Wanted::Person { signs, subject, .. } = &file.request.wants else { return None };
     let role = |it: &Signs| match it {
         Signs::Registrar => v1::OperatorRole::Registrar.into(),
         Signs::Responder => v1::OperatorRole::Responder.into(),
     };
     (!signs.is_empty()).then(|| v1::OperatorKey {
-        operator_id: of.request.name.clone(),
-        public_key: of.signing_key(),
+        operator_id: file.request.name.clone(),
+        public_key: file.signing_key(),
         roles: signs.iter().map(role).collect(),
         subject: subject.clone(),
     })
 }
 
-/// Returns the roles that a person's certificate is to have.
-pub(super) fn grants(of: &Asked) -> Vec<v1::RoleGrant> {
-    let Wanted::Person { roles, tenant, .. } = &of.request.wants else { return Vec::new() };
+/// Returns the certificate roles that a person requests.
+pub(super) fn grants(file: &Asked) -> Vec<v1::RoleGrant> {
+    let Wanted::Person { roles, tenant, .. } = &file.request.wants else { return Vec::new() };
     let role = |it: &Role| match it {
         Role::Auditor => v1::Role::Auditor,
         Role::Responder => v1::Role::Responder,
         Role::Operator => v1::Role::Operator,
     };
-    let grant = |it: &Role| v1::RoleGrant { spiffe_id: of.spiffe_id(), role: role(it).into(), tenant_id: tenant.clone() };
+    let grant = |it: &Role| v1::RoleGrant { spiffe_id: file.spiffe_id(), role: role(it).into(), tenant_id: tenant.clone() };
     roles.iter().map(grant).collect()
 }

@@ -1,4 +1,4 @@
-//! A node that joins a cluster, and takes the place of a lost one.
+//! Admission of a node to a running cluster, optionally as the replacement of a lost one.
 
 use std::{fs, path::Path, time::Duration};
 
@@ -12,11 +12,11 @@ use prost::Message as _;
 use super::{Asked, addresses};
 use crate::{arguments::AdmitArguments, connection::Connection, progress};
 
-/// As long as copying the state may take.
+/// Timeout for copying the state to the new node.
 const CATCH_UP: Duration = Duration::from_hours(24);
 const LOOK_AGAIN: Duration = Duration::from_secs(2);
 
-/// The new node, and what is around it.
+/// The new node, and the cluster that it joins.
 pub(super) struct Replacement {
     node_id: u64,
     name: String,
@@ -26,7 +26,7 @@ pub(super) struct Replacement {
 }
 
 impl Replacement {
-    /// Finds the node a place. What another registrar signed before stays as it is.
+    /// Chooses the node's id. Commands that another registrar already signed take precedence.
     pub(super) async fn of(asked: &[Asked], arguments: &AdmitArguments, connection: &Connection) -> Result<Self> {
         let of = asked.iter().find_map(|it| Some((it, addresses(&it.request.wants)?)));
         let (asked, addresses) = of.context("none of the requests is from a node")?;
@@ -58,15 +58,15 @@ impl Replacement {
         })
     }
 
-    /// The lost node first: a checkpoint needs more than half of those that are registered.
-    pub(super) fn actions(&self, of: &Asked) -> Vec<Action> {
+    /// Retires the lost node first: a checkpoint needs a majority of the registered nodes.
+    pub(super) fn actions(&self, file: &Asked) -> Vec<Action> {
         let retire = |node_id| Action::RetireNode(v1::RetireNode { node_id, reason: format!("replaced by {}", self.name) });
-        let node = v1::NodeKey { node_id: self.node_id, name: of.cosigner_name(), public_key: of.signing_key() };
+        let node = v1::NodeKey { node_id: self.node_id, name: file.cosigner_name(), public_key: file.signing_key() };
         self.lost.map(retire).into_iter().chain([Action::RegisterNode(v1::RegisterNode { node: Some(node) })]).collect()
     }
 
-    pub(super) async fn place(&self, of: &Asked, connection: &Connection) -> Result<Place> {
-        ensure!(matches!(of.request.wants, Wanted::Node { .. }), "the request is not from a node");
+    pub(super) async fn place(&self, file: &Asked, connection: &Connection) -> Result<Place> {
+        ensure!(matches!(file.request.wants, Wanted::Node { .. }), "the request is not from a node");
         let call = |link: Link| async move { link.audit_api().get_entry(v1::GetEntryRequest { index: 0 }).await };
         let entry = connection.client.of_log(0).call(call).await.context("a new node needs the genesis of the first log")?.entry;
         let core: v1::EntryCore = decode_canonical("EntryCore", &v1::Entry::decode(&entry[..])?.core)?;
@@ -89,16 +89,16 @@ impl Replacement {
     }
 }
 
-/// Waits until the new machine runs, makes it a member, and takes the lost one out.
-pub(super) async fn wait(of: &Replacement, answer: &Path, fingerprint: &Fingerprint, connection: &Connection) -> Result<()> {
+/// Waits until the new node runs, adds it as a member, and removes the lost one.
+pub(super) async fn wait(new_node: &Replacement, answer: &Path, fingerprint: &Fingerprint, connection: &Connection) -> Result<()> {
     anstream::eprintln!(
         "{} is admitted. Copy {} to it, run `proofline join answer` there (fingerprint {fingerprint}), and start it. This command waits for \
          the node, and then makes it a member. If you interrupt it, run it again",
-        of.name,
+        new_node.name,
         answer.display()
     );
-    let (peer_address, client_address) = of.addresses.clone();
-    let member = v1::Member { node_id: of.node_id, peer_address, client_address, name: of.name.clone() };
+    let (peer_address, client_address) = new_node.addresses.clone();
+    let member = v1::Member { node_id: new_node.node_id, peer_address, client_address, name: new_node.name.clone() };
     let catch_up_within_s = u32::try_from(CATCH_UP.as_secs())?;
     let progress = progress::counter("attempts");
     progress.set_message("waiting for the node to start");
@@ -109,20 +109,19 @@ pub(super) async fn wait(of: &Replacement, answer: &Path, fingerprint: &Fingerpr
         tokio::time::sleep(LOOK_AGAIN).await;
     }
     progress.finish_and_clear();
-    if let Some(lost) = of.lost {
+    if let Some(lost) = new_node.lost {
         let remove = v1::ChangeMembershipRequest { remove: vec![lost], catch_up_within_s, ..Default::default() };
         connection.client.change_membership(remove, CATCH_UP).await?;
     }
-    let lost = of.nodes.iter().find(|node| Some(node.node_id) == of.lost).map(|node| node.client_address.as_str());
-    if !put_into_profile(&connection.profile.path, &of.addresses.1, lost)? {
-        anstream::eprintln!("add https://{} to the endpoints of {}", of.addresses.1, connection.profile.path.display());
+    let lost = new_node.nodes.iter().find(|node| Some(node.node_id) == new_node.lost).map(|node| node.client_address.as_str());
+    if !put_into_profile(&connection.profile.path, &new_node.addresses.1, lost)? {
+        anstream::eprintln!("add https://{} to the endpoints of {}", new_node.addresses.1, connection.profile.path.display());
     }
-    anstream::eprintln!("next: write a policy file with the key of the new node, for every reader: `proofline node policy --out FILE`");
+    anstream::eprintln!("next: write a trust policy with the key of the new node, for every reader: `proofline node policy --out FILE`");
     Ok(())
 }
 
-/// Puts the new node into the profile of whoever admits it, in the place of the lost one. A file that a person has written comments
-/// into is theirs to change.
+/// Replaces the lost node by the new one in the caller's profile. Returns `false` if that would drop comments from the file.
 fn put_into_profile(path: &Path, new: &str, lost: Option<&str>) -> Result<bool> {
     let text = fs::read_to_string(path)?;
     let endpoint = |address: &str| format!("https://{address}");

@@ -1,4 +1,4 @@
-//! The first node after all were lost. The order of its recovery registers it, so nothing is signed here.
+//! Admission of the first node after all were lost. The recovery order registers it, so nothing is signed here.
 
 use std::path::Path;
 

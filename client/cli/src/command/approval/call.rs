@@ -1,4 +1,4 @@
-//! What an action that waits for an approval does, in clear text, as far as the approval binds it.
+//! The call of a pending approval request in clear text, limited to what the approval binds.
 
 use std::fmt;
 
@@ -14,32 +14,32 @@ use crate::connection::Connection;
 
 /// Name of the payload that holds the arguments of a call.
 const ARGUMENTS: &str = "gen_ai.tool.call.arguments";
-/// Stands in the log with who read them.
+/// Recorded in the log with the reader's identity.
 const PURPOSE: &str = "an action that waits for an approval";
 const NOT_KEPT: &str = "nobody can see what this call does: the collector did not keep its arguments";
 
-/// One call.
+/// The call that an approval request is for.
 pub(crate) struct Call {
     /// The tool, and the server that has it.
     pub(crate) tool: String,
     pub(crate) arguments: Arguments,
 }
 
-/// What is known of the arguments.
+/// The arguments of a call, if they can be shown.
 pub(crate) enum Arguments {
     /// They have the digest that the approval binds.
     Seen(String),
-    /// Why they are not shown.
+    /// The reason why they are not shown.
     Unseen(String),
 }
 
 impl Call {
-    /// Reads what is asked for. That the arguments are read is recorded.
-    pub(crate) async fn read(asked: &v1::Approval, connection: &Connection) -> Result<Self> {
-        let named = Self::named(asked)?;
-        let Some(intent) = &asked.intent else { return Ok(named) };
-        let Some(commitment) = asked.payloads.iter().find(|it| it.name == ARGUMENTS) else { return Ok(named) };
-        let found = connection.client.payload(EntryIndex(asked.intent_index), commitment, PURPOSE).await;
+    /// Reads the call with its arguments. The log records the read.
+    pub(crate) async fn read(request: &v1::Approval, connection: &Connection) -> Result<Self> {
+        let named = Self::named(request)?;
+        let Some(intent) = &request.intent else { return Ok(named) };
+        let Some(commitment) = request.payloads.iter().find(|it| it.name == ARGUMENTS) else { return Ok(named) };
+        let found = connection.client.payload(EntryIndex(request.intent_index), commitment, PURPOSE).await;
         let arguments = match found {
             Ok(PayloadRead::Given { content, .. }) => match is_bound(&content, &intent.action_digest) {
                 true => Arguments::Seen(String::from_utf8_lossy(&content).into_owned()),
@@ -52,15 +52,15 @@ impl Call {
         Ok(Self { arguments, ..named })
     }
 
-    /// Takes what the list says by itself, without the arguments.
-    pub(crate) fn named(asked: &v1::Approval) -> Result<Self> {
-        let Some(intent) = &asked.intent else {
+    /// Builds the call from the list entry alone, without arguments.
+    pub(crate) fn named(request: &v1::Approval) -> Result<Self> {
+        let Some(intent) = &request.intent else {
             let arguments = Arguments::Unseen("the node runs an older release, which does not show the call".to_owned());
             return Ok(Self { tool: "?".to_owned(), arguments });
         };
-        let digest = approval_digest(&asked.tenant_id, &asked.session_id, &asked.agent_id, intent);
-        if digest.0.as_slice() != asked.action_digest {
-            bail!("the node shows another action for entry {} than the approval would cover", asked.intent_index);
+        let digest = approval_digest(&request.tenant_id, &request.session_id, &request.agent_id, intent);
+        if digest.0.as_slice() != request.action_digest {
+            bail!("the node shows another action for entry {} than the approval would cover", request.intent_index);
         }
         let tool = intent.tool.clone().unwrap_or_default();
         let name = if tool.name.is_empty() { intent.verb().as_str_name().to_ascii_lowercase() } else { tool.name };
@@ -78,7 +78,7 @@ impl Call {
         }
     }
 
-    /// Says it in one line of at most so many characters.
+    /// Formats the call in one line of at most `characters`.
     pub(crate) fn in_short(&self, characters: usize) -> String {
         let whole = self.to_string();
         match whole.char_indices().nth(characters) {
@@ -97,7 +97,7 @@ impl fmt::Display for Call {
     }
 }
 
-/// Tells whether a text is what the digest is of: as it is, or as JSON with sorted names and no spaces.
+/// Checks the content against the digest: verbatim, or as JSON with sorted keys and no spaces.
 fn is_bound(content: &[u8], digest: &[u8]) -> bool {
     let has_digest = |text: &[u8]| Sha256::digest(text).as_slice() == digest;
     has_digest(content)

@@ -25,7 +25,7 @@ fn plan() -> String {
     .concat()
 }
 
-/// Makes a genesis of the plan in a directory of its own.
+/// Creates a genesis from the plan in a temporary directory.
 fn create_of(plan: &str) -> Result<(v1::Genesis, String)> {
     let directory = tempfile::tempdir()?;
     let [from, out, policy] = ["genesis.toml", "genesis.bin", "ledger.policy"].map(|name| directory.path().join(name));

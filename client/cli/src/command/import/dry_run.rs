@@ -18,7 +18,7 @@ use crate::{
     progress,
 };
 
-/// Nothing is written, no key either: without the key of the pseudonyms, those of this run mean nothing later.
+/// Writes nothing, not even a key. Without a pseudonym key, the pseudonyms of this run are throwaway.
 pub(super) async fn run<R: Reader>(input: &R::Arguments, arguments: &ImportArguments, connection: Option<&Connection>) -> Result<Answer> {
     let since = Instant::now();
     let pseudonyms = match arguments.subjects {

@@ -1,4 +1,4 @@
-//! What an import needs of a format.
+//! The interface between an import and a file format.
 
 use anyhow::Result;
 use indicatif::ProgressBar;
@@ -24,7 +24,7 @@ pub(super) trait Reader: Sized {
         Ok(())
     }
 
-    /// Returns the events of the next trace or record, or `None` at the end. Safe to drop at any time.
+    /// Returns the events of the next trace or record, or `None` at the end. Cancel-safe.
     async fn next(&mut self) -> Option<Vec<Item>>;
 
     fn take_problems(&mut self) -> Vec<Problem>;
@@ -33,7 +33,7 @@ pub(super) trait Reader: Sized {
     fn tally(&self, known: u64) -> Tally;
 }
 
-/// Whose the events are.
+/// Tenant and identity provider of the imported events.
 pub(super) struct Whose {
     pub(super) tenant_id: String,
     pub(super) issuer: String,
@@ -55,7 +55,7 @@ pub(super) struct Item {
     pub(super) first_release: Option<FirstRelease>,
 }
 
-/// What the first release made of the same input.
+/// The source key that the first release derived from the same input.
 #[derive(Clone, Copy)]
 pub(super) struct FirstRelease {
     pub(super) key: SourceKey,
@@ -68,6 +68,6 @@ pub(super) struct Tally {
     pub(super) is_empty: bool,
     pub(super) rows: Vec<[String; 2]>,
     pub(super) json: Value,
-    /// What a person may want to look into.
+    /// Notes for the user.
     pub(super) notes: Vec<String>,
 }

@@ -1,4 +1,4 @@
-//! What people learn of an import.
+//! The report of an import.
 
 use std::time::Instant;
 
@@ -28,7 +28,7 @@ pub(super) struct Report {
 }
 
 impl Report {
-    /// Shows problems as they come.
+    /// Records problems, and prints the first ones.
     pub(super) fn tell(&mut self, problems: Vec<Problem>, progress: &ProgressBar) {
         for problem in problems {
             if self.problems.len() < SHOWN_MAX {
@@ -68,7 +68,7 @@ impl Report {
         Answer::new("proofline.import/v1", merged(self.read.json.clone(), json), self.table(since)).beside(self.notes()).ending(exit)
     }
 
-    /// Says what a person may want to look into.
+    /// Returns the notes for the user.
     pub(super) fn notes(&self) -> String {
         self.read.notes.join("\n")
     }

@@ -10,7 +10,7 @@ use serde_json::json;
 use super::reader::{FirstRelease, Item, Reader, Tally, Whose};
 use crate::{arguments::OtlpArguments, command::summary::row, input::Problem, otlp::incoming::Incoming};
 
-/// Kinds of left out spans that are named.
+/// Limit of skipped span kinds that are named.
 const KINDS_MAX: usize = 8;
 
 pub(super) struct Traces {
@@ -106,12 +106,12 @@ impl Traces {
     }
 }
 
-/// Names what an event was made of.
-fn key(of: &Mapped) -> SourceKey {
-    SourceKey::of("trace", &[&of.trace.0, &of.span.0, of.moment.name()])
+/// Returns the deduplication key of an event's source.
+fn key(mapped: &Mapped) -> SourceKey {
+    SourceKey::of("trace", &[&mapped.trace.0, &mapped.span.0, mapped.moment.name()])
 }
 
-/// Names it as the first release did, which read traces in another way: its events stay as they are, and none comes beside them.
-fn first_key(of: &Mapped) -> SourceKey {
-    SourceKey::of("otel", &[&of.trace.0, &of.span.0, of.moment.name()])
+/// Returns the key that the first release used. It mapped traces differently, and its events must not be duplicated.
+fn first_key(mapped: &Mapped) -> SourceKey {
+    SourceKey::of("otel", &[&mapped.trace.0, &mapped.span.0, mapped.moment.name()])
 }

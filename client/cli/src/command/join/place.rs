@@ -1,4 +1,4 @@
-//! A machine that becomes a node: its files, and its data directory.
+//! Installs the answer for a node: its files and its data directory.
 
 use std::{
     fs,
@@ -16,10 +16,10 @@ use serde_json::json;
 use crate::output::{Answer, facts};
 
 const PROGRAM: &str = "proofline-node";
-/// Where the packages look for the configuration.
+/// The configuration directory in the packages.
 const ETC: &str = "/etc/proofline";
 
-/// The configuration file, as far as joining decides it.
+/// The part of the node's configuration that joining determines.
 #[derive(Serialize)]
 struct Configuration<'a> {
     node_id: u64,
@@ -67,7 +67,7 @@ pub(super) fn take(answer: &Given, keys: &NewKeys<'_>, no_init: bool) -> Result<
     }
     write_private(&file("genesis.bin"), hex::decode(&place.genesis).context("the genesis entry is not hex")?)?;
     drop_other_log_key(&keys.log(), &place.log_public_key)?;
-    // The configuration lies beside the keys, or where the packages look for it.
+    // The configuration is next to the keys, or in the packages' directory.
     let is_packaged = keys.directory == Path::new(super::NODE);
     let placed = |name: &str| if is_packaged { file(name).display().to_string() } else { name.to_owned() };
     let name = |path: std::path::PathBuf| placed(&path.file_name().unwrap_or_default().to_string_lossy());
@@ -87,7 +87,7 @@ pub(super) fn take(answer: &Given, keys: &NewKeys<'_>, no_init: bool) -> Result<
     };
     let path = if is_packaged { Path::new(ETC).join("node.toml") } else { file("node.toml") };
     write_private(&path, toml::to_string(&configuration)?)?;
-    // A node that neither founds nor has anybody to join restores a backup, and that makes its directory.
+    // A node that neither founds nor joins a cluster restores a backup, which creates its data directory.
     let restores = !place.founds && place.members.len() == 1;
     let said = if no_init || restores { String::new() } else { initialise(&path, place.founds)? };
     give_to_owner_of(keys.directory, &[keys.directory, &path])?;
@@ -98,8 +98,8 @@ pub(super) fn take(answer: &Given, keys: &NewKeys<'_>, no_init: bool) -> Result<
     Ok(Answer::new("proofline.joined/v1", json!({ "origin": answer.origin, "configuration": path.display().to_string() }), text))
 }
 
-/// Each node of a request made a log key, and the ledger has one. The others are of no use; the node fetches the right one from a
-/// member when it starts.
+/// Each joining node generated a log key, but the ledger has only one. Deletes any other; the node fetches the right one from a member at
+/// startup.
 fn drop_other_log_key(path: &Path, public_key: &str) -> Result<()> {
     if path.exists() && hex::encode(read_key(path)?.verifying_key().as_bytes()) != public_key {
         fs::remove_file(path).with_context(|| path.display().to_string())?;
@@ -107,7 +107,7 @@ fn drop_other_log_key(path: &Path, public_key: &str) -> Result<()> {
     Ok(())
 }
 
-/// Gives what root has written to the user whose directory it is: the packages make one for the node.
+/// Changes the owner of files that root wrote to the owner of the directory, which the packages create for the node.
 fn give_to_owner_of(directory: &Path, paths: &[&Path]) -> Result<()> {
     let owner = fs::metadata(directory)?;
     if owner.uid() == 0 {
@@ -123,7 +123,7 @@ fn give_to_owner_of(directory: &Path, paths: &[&Path]) -> Result<()> {
     Ok(())
 }
 
-/// Makes the data directory, with the program that lies beside this one or in the path.
+/// Initializes the data directory with the `proofline-node` next to this program, or in `PATH`.
 fn initialise(configuration: &Path, founds: bool) -> Result<String> {
     let beside = std::env::current_exe().ok().map(|path| path.with_file_name(PROGRAM)).filter(|path| path.exists());
     let mut command = Command::new(beside.unwrap_or_else(|| PROGRAM.into()));

@@ -1,4 +1,4 @@
-//! Entries as comma-separated values. A spreadsheet executes cells that begin in certain ways: they get an apostrophe.
+//! Entries as CSV. Cells that a spreadsheet would run as a formula get a leading apostrophe.
 
 use proofline_verifier::{FoundEntry, escape};
 
@@ -10,14 +10,14 @@ pub(super) fn heading() -> String {
     format!("{}\r\n", COLUMNS.join(","))
 }
 
-pub(super) fn line(of: &FoundEntry, described: &Described) -> String {
+pub(super) fn line(found: &FoundEntry, described: &Described) -> String {
     let [index, time, kind, what, actor, decision] = described.row();
     let session = described.session_id().unwrap_or_default().to_owned();
-    let cells = [index, time, kind, session, what, actor, decision, of.leaf.to_string()];
+    let cells = [index, time, kind, session, what, actor, decision, found.leaf.to_string()];
     format!("{}\r\n", cells.map(|text| cell(&text)).join(","))
 }
 
-/// Quotes a cell, and takes from it what a spreadsheet or a terminal would act on.
+/// Quotes a cell, and neutralizes formulas and terminal control characters.
 fn cell(text: &str) -> String {
     let is_active = text.starts_with(['=', '+', '-', '@', '\t', '\r']);
     let harmless = format!("{}{}", if is_active { "'" } else { "" }, escape(text));

@@ -23,7 +23,7 @@ use crate::{
 
 const LOOK_AGAIN: Duration = Duration::from_millis(200);
 
-/// Asks until the successor is ready, or waiting no longer helps. Hashing a large state takes its time.
+/// Polls until the successor is ready, or no node is still working. Hashing a large state is slow.
 pub(super) async fn prepare(key: Option<[u8; 32]>, connection: &Connection) -> Result<v1::PrepareSuccessorResponse> {
     let mut key = key.map(Vec::from).unwrap_or_default();
     let progress = progress::counter("nodes and witnesses ready");
@@ -43,30 +43,30 @@ pub(super) async fn prepare(key: Option<[u8; 32]>, connection: &Connection) -> R
     }
 }
 
-pub(super) fn readiness(of: &v1::PrepareSuccessorResponse) -> Result<Answer> {
-    let (key, for_policies) = (hex::encode(&of.log_public_key), verifier_key(&of.successor_origin, &of.log_public_key)?);
-    let head = facts([("successor", of.successor_origin.clone()), ("log key", key.clone()), ("verifier key", for_policies.clone())]);
-    let everybody = of.voters.iter().map(|it| ("voter", it)).chain(of.witnesses.iter().map(|it| ("witness", it)));
+pub(super) fn readiness(response: &v1::PrepareSuccessorResponse) -> Result<Answer> {
+    let (key, for_policies) = (hex::encode(&response.log_public_key), verifier_key(&response.successor_origin, &response.log_public_key)?);
+    let head = facts([("successor", response.successor_origin.clone()), ("log key", key.clone()), ("verifier key", for_policies.clone())]);
+    let everybody = response.voters.iter().map(|it| ("voter", it)).chain(response.witnesses.iter().map(|it| ("witness", it)));
     let rows = everybody
         .map(|(kind, it)| [it.name.clone(), kind.to_owned(), if it.problem.is_empty() { "ready" } else { &it.problem }.to_owned()]);
-    let next = if of.ready {
+    let next = if response.ready {
         format!("proofline log end --log-key {key} --reason TEXT")
-    } else if of.witnesses.iter().any(|it| !it.problem.is_empty()) {
-        format!("give each witness the verifier key (a line `log KEY` in its policy), then: proofline log prepare --log-key {key}")
+    } else if response.witnesses.iter().any(|it| !it.problem.is_empty()) {
+        format!("give each witness the verifier key (a line `log KEY` in its trust policy), then: proofline log prepare --log-key {key}")
     } else {
         format!("get a majority of the voters ready, then: proofline log prepare --log-key {key}")
     };
     let each = |all: &[v1::Readiness]| all.iter().map(|it| json!({ "name": it.name, "problem": it.problem })).collect::<Vec<_>>();
     let json = json!({
-        "origin": of.successor_origin,
+        "origin": response.successor_origin,
         "log_key": key,
         "verifier_key": for_policies,
-        "ready": of.ready,
-        "voters": each(&of.voters),
-        "witnesses": each(&of.witnesses),
+        "ready": response.ready,
+        "voters": each(&response.voters),
+        "witnesses": each(&response.witnesses),
     });
     let text = format!("{head}\n{}\nnext: {next}\n", table(["NAME", "KIND", "STATE"], rows));
-    Ok(Answer::new("proofline.successor/v1", json, text).ending(if of.ready { Exit::Done } else { Exit::Degraded }))
+    Ok(Answer::new("proofline.successor/v1", json, text).ending(if response.ready { Exit::Done } else { Exit::Degraded }))
 }
 
 pub(super) async fn end(reason: String, key: Option<[u8; 32]>, signing: &Signing, connection: &Connection) -> Result<Answer> {
@@ -80,7 +80,7 @@ pub(super) async fn end(reason: String, key: Option<[u8; 32]>, signing: &Signing
     }
     let prepared = prepare(key, connection).await?;
     if !prepared.ready {
-        return Ok(readiness(&prepared)?.failing(anyhow!("the log goes on: its successor is not ready")));
+        return Ok(readiness(&prepared)?.failing(anyhow!("the log was not ended: its successor is not ready")));
     }
     let successor_origin = logs::successor(known.newest_origin(), &prepared.log_public_key);
     let order = v1::EndLog { successor_origin, log_public_key: prepared.log_public_key, reason, loss: None };
@@ -88,7 +88,7 @@ pub(super) async fn end(reason: String, key: Option<[u8; 32]>, signing: &Signing
     Ok(if signing.sign_to.is_some() { answer } else { await_successor(&order, answer, connection).await })
 }
 
-/// Waits for the log that a committed order names, and adds it to the answer about that order.
+/// Waits for the successor that a committed order names, and adds it to the output.
 pub(in crate::command) async fn await_successor(order: &v1::EndLog, mut answer: Answer, connection: &Connection) -> Answer {
     let (origin, until) = (&order.successor_origin, Instant::now() + connection.client.retry().within);
     let progress = progress::counter("attempts");
@@ -107,7 +107,7 @@ pub(in crate::command) async fn await_successor(order: &v1::EndLog, mut answer: 
     }
     answer.text.push_str(&format!(
         "log {} has begun: {}. Collectors follow by themselves\n\n\
-         next: write the policy file over all logs, for witnesses and for everybody who verifies offline: proofline node policy --out FILE\n",
+         next: write the trust policy over all logs, for witnesses and for offline verification: proofline node policy --out FILE\n",
         logs::number(origin),
         escape(origin)
     ));

@@ -48,7 +48,7 @@ pub(super) fn sign(file: &Path, signers: &[SignerFile], yes: bool) -> Result<Ans
     Ok(answer)
 }
 
-/// Says what the signed bytes say.
+/// Describes the order from its signed bytes.
 fn in_words(command: &CommandFile) -> Result<String> {
     let order = command.end_log().context("it does not end a log")?;
     let loss = order.loss.as_ref().context("it names no loss")?;
@@ -83,7 +83,7 @@ pub(super) async fn confirm(reason: String, yes: bool, signing: &Signing, connec
     submit_for(known.newest_origin(), Action::ConfirmRecovery(v1::ConfirmRecovery { reason }), &by, signing, connection).await
 }
 
-/// A list that the caller may not read is named as missing: a responder need not be an operator.
+/// A list that the caller may not read is reported as missing: the holder of a responder key may lack the certificate role operator.
 async fn show_in_force(connection: &Connection) {
     let show = |title: &str, list: Result<Answer>| match list {
         Ok(list) if list.text.is_empty() => anstream::eprintln!("{}: none\n", escape(title)),

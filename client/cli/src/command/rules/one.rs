@@ -1,4 +1,4 @@
-//! `proofline rules show ID`: what a rule says, in words and in full.
+//! `proofline rules show ID`: the description and source of one rule.
 
 use anyhow::Result;
 use proofline_ledger::RuleSet;
@@ -14,7 +14,7 @@ use crate::{
 
 const SCHEMA: &str = "proofline.rule/v1";
 
-/// Shows one rule of a set. What the ledger finds without rules, and what ships and is not in force, has words all the same.
+/// Shows one rule of a set. Built-in findings, and shipped rules that are not in force, have a description too.
 pub(super) fn show(id: &str, set: Option<&RuleSet>) -> Result<Answer> {
     if let Some((set, rule)) = set.and_then(|set| Some((set, set.rules().find(|rule| rule.id == id)?))) {
         let source = set.source(id).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Rules that a command is given: files, and the packs that are shipped.
+//! Loads rules from files and shipped packs.
 
 use std::{
     fmt::Write as _,
@@ -28,14 +28,14 @@ pub(super) fn read(given: &Path) -> Result<String> {
     fs::read_to_string(given).with_context(|| given.display().to_string())
 }
 
-/// Makes one set of all rules that are given; every fault is in the error, with its place.
+/// Combines all given rules into one set. The error lists every problem with its position.
 pub(super) fn load(given: &[PathBuf]) -> Result<RuleSet> {
     let texts = given.iter().map(|it| read(it)).collect::<Result<Vec<_>>>()?;
     let parse = |name: &Path, text: &str| RuleSet::parse(text).map_err(|problems| anyhow::anyhow!("{}", said(name, &problems)));
     match (given, texts.as_slice()) {
         ([file], [text]) => parse(file, text),
         _ => {
-            // By itself first: a fault has its place in the file that it is in.
+            // Parse each file alone first, so that positions refer to that file.
             for (file, text) in given.iter().zip(&texts) {
                 parse(file, text)?;
             }

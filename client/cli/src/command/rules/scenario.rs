@@ -12,7 +12,7 @@ use serde_json::{Map, Value, json};
 
 use crate::{describe, exit::Exit, form, output::Answer};
 
-/// When a scenario begins that does not say: a Monday, at noon.
+/// Default start time of a scenario: a Monday, at noon.
 const NOON: &str = "2026-03-02T12:00:00Z";
 
 #[derive(Debug, Deserialize)]
@@ -47,7 +47,7 @@ enum File {
     One(Scenario),
 }
 
-/// What one scenario came to.
+/// The result of one scenario.
 struct Played {
     name: String,
     mistakes: Vec<String>,
@@ -132,7 +132,7 @@ impl Step {
     }
 }
 
-/// Builds an event: the defaults, what the step adds, an id by its name, and the time it is.
+/// Builds an event from the defaults and the step, with an id derived from its name and the current time.
 fn read(defaults: &Map<String, Value>, event: &Map<String, Value>, name: &str, now: UnixNanos) -> Result<v1::Event> {
     let mut json = Value::Object(defaults.clone());
     merge(&mut json, &Value::Object(event.clone()));
@@ -158,7 +158,7 @@ fn merge(into: &mut Value, from: &Value) {
     }
 }
 
-/// Puts the ids of events in the place of their names.
+/// Replaces event names by their ids.
 fn resolve(json: &mut Value) {
     match json {
         Value::String(text) => {

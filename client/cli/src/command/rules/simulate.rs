@@ -1,4 +1,4 @@
-//! `proofline rules simulate`: a candidate over the log as it is, and a report that an activation can name.
+//! `proofline rules simulate`: runs candidate rules over the log, and writes a report that an activation can reference.
 
 use std::{collections::BTreeMap, fs, path::Path};
 
@@ -18,7 +18,7 @@ use crate::{
 
 const SCHEMA: &str = "proofline.rule-simulation/v1";
 
-/// What a simulation found, as it lies in its file.
+/// The report file of a simulation.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Form {
@@ -67,17 +67,17 @@ pub(super) async fn run(arguments: &SimulateArguments, connection: &Connection) 
     Ok(Answer::new(SCHEMA, found.json(), text))
 }
 
-/// What a simulation found.
+/// The result of a simulation.
 #[derive(Debug)]
 pub(crate) struct Found {
     pub(crate) form: Form,
     rules: BTreeMap<String, RuleDifference>,
-    /// The report as it lies in a file, and its digest.
+    /// The text of the report file, and its digest.
     report: String,
     pub(super) digest: blake3::Hash,
 }
 
-/// Judges the events of a window, or all that are acknowledged, by a candidate.
+/// Evaluates the events of a window, or all acknowledged events, with candidate rules.
 pub(crate) async fn simulate(candidate: &RuleSet, from: u64, to: Option<u64>, connection: &Connection) -> Result<Found> {
     connection.catch_up().await;
     let checkpoint = connection.checked_checkpoint().await?.checkpoint;
@@ -86,7 +86,7 @@ pub(crate) async fn simulate(candidate: &RuleSet, from: u64, to: Option<u64>, co
         bail!("the window is {from}..{to}, and the checkpoint covers {} entries", checkpoint.size);
     }
     let mut simulation = Simulation::new(candidate, from..to)?;
-    // A batch that begins in the window may end behind it: what the checkpoint covers ends no batch in the middle of it.
+    // A batch that begins in the window may end after it, so read up to the checkpoint, which never splits a batch.
     let earlier: u64 = connection.ended_logs()?.iter().map(|ended| ended.last().size.within_log().0).sum();
     let bar = progress::bar(earlier + checkpoint.size.within_log().0, "entries");
     let mut entries = EntryReader::new(connection.client.clone(), EntryIndex(0), Reading::Until(EntryIndex(checkpoint.size.0)));
@@ -115,14 +115,14 @@ pub(crate) async fn simulate(candidate: &RuleSet, from: u64, to: Option<u64>, co
 }
 
 impl RuleForm {
-    fn of(it: &RuleDifference) -> Self {
-        let examples = it.examples.iter().map(ToString::to_string).collect();
-        Self { kept: it.kept.to_string(), added: it.added.to_string(), removed: it.removed.to_string(), examples }
+    fn of(difference: &RuleDifference) -> Self {
+        let examples = difference.examples.iter().map(ToString::to_string).collect();
+        Self { kept: difference.kept.to_string(), added: difference.added.to_string(), removed: difference.removed.to_string(), examples }
     }
 }
 
 impl Found {
-    /// Says what was found, and writes the report if a file is named.
+    /// Formats the result, and writes the report if a file is given.
     pub(super) fn text(&self, out: Option<&Path>) -> Result<String> {
         let rows = self.rules.iter().map(|(rule, it)| {
             let examples: Vec<_> = it.examples.iter().map(ToString::to_string).collect();

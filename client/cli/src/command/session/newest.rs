@@ -54,7 +54,7 @@ impl Selection {
     }
 }
 
-/// Where a list continues. Like an entry index, it names a log and a place in it.
+/// A pagination cursor. Like an entry index, it encodes a log and a position in it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Cursor(pub(crate) u64);
 
@@ -85,7 +85,7 @@ impl Cursor {
     }
 }
 
-/// Returns the first `limit` sessions, and the size that the answer covers.
+/// Returns the first `limit` sessions, and the tree size that the result covers.
 pub(crate) async fn first(
     tenant: &str,
     filter: &v1::SessionFilter,

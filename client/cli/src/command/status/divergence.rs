@@ -13,7 +13,7 @@ use serde_json::json;
 pub(super) struct Divergence(BTreeMap<(String, String), u64>);
 
 impl Divergence {
-    /// `earlier` is what the nodes said a moment before, if they were asked twice.
+    /// `earlier` is the previous status, if it was fetched twice.
     pub(super) fn find(nodes: &[NodeStatus], earlier: &[NodeStatus]) -> Option<Self> {
         // Older releases read the index a moment apart from the state, so theirs counts only if neither has moved.
         let is_exact = |node: &NodeStatus| {
@@ -35,7 +35,7 @@ impl Divergence {
         (!pairs.is_empty()).then_some(Self(pairs))
     }
 
-    /// Tells whether nodes seem to differ, and only a second answer can show whether they do.
+    /// Returns whether nodes seem to differ, and only a second status can confirm it.
     pub(super) fn needs_recheck(nodes: &[NodeStatus]) -> bool {
         Self::find(nodes, &[]).is_none() && differing(nodes).any(|(one, other)| at_same_index(one, other))
     }

@@ -24,7 +24,7 @@ use crate::{
 };
 
 const LOOK_EVERY: Duration = Duration::from_millis(250);
-/// A node that is cut off has no news, and does not say so.
+/// A partitioned node has no new entries and reports no error, so poll the others too.
 const ASK_ALL_EVERY: Duration = Duration::from_secs(5);
 const WARN_EVERY: Duration = Duration::from_mins(1);
 const ELSEWHERE: &str = "check --from, and that the files are from this ledger";
@@ -88,7 +88,7 @@ impl Feed<'_> {
         self.progress.suspend(|| anstream::eprintln!("{}", escape(text)));
     }
 
-    /// Turns to the node with the newest trusted checkpoint.
+    /// Switches to the node with the newest trusted checkpoint.
     async fn ask_all(&self) -> Result<()> {
         let short = self.connection.in_short();
         let retry = proofline_client::RetryPolicy { within: Duration::from_secs(1), attempt: Duration::from_secs(1) };
@@ -108,14 +108,14 @@ impl Feed<'_> {
         Ok(())
     }
 
-    /// Writes everything up to the newest checkpoint. The policy, not a node, says where an earlier log ends.
+    /// Writes everything up to the newest checkpoint. The trust policy, not a node, determines where an earlier log ends.
     async fn advance(&mut self) -> Result<()> {
         let newest = self.connection.checked_checkpoint().await?.checkpoint;
         ensure!(self.next <= newest.size.0, "the log ends at entry {}, before entry {}: {ELSEWHERE}", newest.size, self.next);
         for log in logs::log_of(self.next)..newest.log() {
             let ended = self.connection.ended_logs()?.into_iter().find(|it| it.number() == log);
             let ended =
-                ended.with_context(|| format!("the policy does not say where log {log} ends: run `proofline node policy --out FILE`"))?;
+                ended.with_context(|| format!("the trust policy does not say where log {log} ends: run `proofline node policy --out FILE`"))?;
             let ends_at = ended.last().size;
             ensure!(
                 self.next <= ends_at.0 || ended.end().is_loss(),
@@ -156,7 +156,7 @@ impl Feed<'_> {
     }
 }
 
-/// Nodes come back or catch up, a witness cosigns a later checkpoint, and somebody renews the policy. A proven lie stays one.
+/// Errors worth a retry: nodes return or catch up, witnesses cosign later, trust policies get updated. Proven misbehaviour is permanent.
 fn may_pass(error: &anyhow::Error) -> bool {
     matches!(Exit::of(error), Exit::Unreachable | Exit::Undecided)
         || exit::call_error(error)

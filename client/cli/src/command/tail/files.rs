@@ -1,7 +1,7 @@
 //! The files of `tail --out`. They are its only state.
 //!
-//! Each is named after its first entry, and no entry spans two. Somebody may have read any byte, so a restart takes none back:
-//! it makes the lines of the last entry again, and appends what is missing of them.
+//! Each is named after its first entry, and no entry spans two. A reader may have consumed any byte, so a restart removes none: it
+//! regenerates the lines of the last entry, and appends what is missing.
 
 use std::{
     collections::VecDeque,
@@ -34,7 +34,7 @@ pub(super) struct Files {
     /// The first entry of each file, oldest first.
     firsts: VecDeque<u64>,
     newest: Option<BufWriter<File>>,
-    /// Of the newest file, up to its last whole line.
+    /// Size of the newest file, up to its last complete line.
     bytes: u64,
     /// The entry that an earlier run wrote last, until it is compared with the log.
     last: Option<Last>,
@@ -60,8 +60,8 @@ struct Mark {
     leaf: String,
 }
 
-fn suffix(of: FileFormat) -> &'static str {
-    match of {
+fn suffix(format: FileFormat) -> &'static str {
+    match format {
         FileFormat::Ocsf => ".ocsf.jsonl",
         FileFormat::Json => ".entries.jsonl",
     }
