@@ -5,7 +5,7 @@ use thiserror::Error;
 
 use crate::report::{Outcome, Refusal};
 
-/// Why bytes are not a message of this contract.
+/// An error decoding a canonical protobuf message.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum CanonicalError {
     /// The bytes cannot be parsed: truncated, or another format.
@@ -13,7 +13,7 @@ pub enum CanonicalError {
     Unreadable {
         /// Name of the message type.
         message: &'static str,
-        /// What the parser met.
+        /// The parser's error.
         reason: String,
     },
     /// The bytes parse, but a writer of this version would have written others: an unknown field, or a second encoding.

@@ -1,5 +1,5 @@
-//! CBOR (RFC 8949), as far as receipts need it. Writing is deterministic (section 4.2.1); reading takes any form, so that
-//! whoever reads writes again and compares.
+//! The subset of CBOR (RFC 8949) that receipts need. Encoding is deterministic (section 4.2.1). Decoding accepts non-deterministic forms
+//! too, so callers re-encode and compare.
 
 /// Major types.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,14 +30,14 @@ impl Major {
 
 const NULL: u8 = 0xF6;
 
-/// Writes items one behind the other.
+/// Writes items in sequence.
 #[derive(Debug, Default)]
 pub(crate) struct CborWriter {
     out: Vec<u8>,
 }
 
 impl CborWriter {
-    /// Begins an item: its major type, and the number that goes with it in as few bytes as can be.
+    /// Writes an item's head: its major type and its argument in the shortest form.
     pub(crate) fn head(mut self, major: Major, number: u64) -> Self {
         let bits = major.bits();
         if let Ok(number) = u8::try_from(number) {
@@ -82,7 +82,7 @@ impl CborWriter {
     }
 }
 
-/// Reads items of definite length one behind the other; `None` for anything else than what was asked for.
+/// Reads definite-length items in sequence. Each method returns `None` if the next item is not of the expected kind.
 #[derive(Debug)]
 pub(crate) struct CborReader<'a> {
     rest: &'a [u8],
@@ -93,13 +93,13 @@ impl<'a> CborReader<'a> {
         Self { rest: bytes }
     }
 
-    /// Takes the head of an item of this type, and returns its number.
+    /// Reads the head of an item of this type and returns its argument.
     pub(crate) fn head(&mut self, major: Major) -> Option<u64> {
         let (bits, number) = self.any_head()?;
         (bits == major.bits()).then_some(number)
     }
 
-    /// Takes a head with exactly this number.
+    /// Reads a head with exactly this argument.
     pub(crate) fn expect(&mut self, major: Major, number: u64) -> Option<()> {
         (self.head(major)? == number).then_some(())
     }
@@ -128,7 +128,7 @@ impl<'a> CborReader<'a> {
         (self.take(1)? == [NULL]).then_some(())
     }
 
-    /// Nothing may stand behind the last item.
+    /// Checks that there are no trailing bytes.
     pub(crate) fn end(&self) -> Option<()> {
         self.rest.is_empty().then_some(())
     }

@@ -12,16 +12,16 @@ use crate::note::{NoteError, SignedNote};
 use crate::report::{Outcome, Refusal};
 use crate::tree::TreeHead;
 
-/// Why a checkpoint cannot be read.
+/// An error parsing a checkpoint.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum CheckpointError {
-    /// It is no signed note.
+    /// It is not a signed note.
     #[error(transparent)]
     Note(#[from] NoteError),
     /// Its text is not exactly origin, size and root.
     #[error("a checkpoint's text is three lines: origin, size, root")]
     Form,
-    /// The origin could not name a log key.
+    /// The origin is not a valid key name.
     #[error("the origin is malformed: {0}")]
     Origin(#[source] KeyError),
     /// The size is not a decimal number without leading zeros.
@@ -38,7 +38,7 @@ impl Refusal for CheckpointError {
     }
 }
 
-/// The text of a checkpoint, parsed. Says nothing about who signed it.
+/// A parsed checkpoint body. Its signatures are not verified.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Checkpoint {
     /// The log.
@@ -77,7 +77,7 @@ impl Checkpoint {
         Self::parse_text(&text.split_inclusive('\n').take(3).collect::<String>())
     }
 
-    /// Reads what a signed note says. No signature is verified.
+    /// Parses the checkpoint in a signed note. No signature is verified.
     ///
     /// # Errors
     /// [`CheckpointError`].
@@ -104,7 +104,7 @@ pub fn cosignature_signed_bytes(unix_s: u64, note_text: &str) -> Vec<u8> {
     format!("cosignature/v1\ntime {unix_s}\n{note_text}").into_bytes()
 }
 
-/// Parses a decimal number in its one form: digits, no sign, no leading zero.
+/// Parses a canonical decimal number: digits, no sign, no leading zero.
 pub(crate) fn parse_decimal(text: &str) -> Option<u64> {
     let number: u64 = text.parse().ok()?;
     (number.to_string() == text).then_some(number)

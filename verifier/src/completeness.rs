@@ -1,9 +1,8 @@
-//! Completeness and lineage: which entries carry a key, that these are all, and what hangs together with it.
+//! Completeness and lineage proofs: which entries carry a key, that none is omitted, and which other keys they link to.
 //!
-//! It holds docs/FORMATS.md section 17, from the keys of one entry to a whole answer of pages. Always true: a list of entries
-//! is believed because a map that commits to it stands in the log, and the policy's quorum cosigned a checkpoint behind it;
-//! what a question leads to is derived here again from the entries, never taken from the answer. Nothing in here knows how
-//! a ledger finds its entries.
+//! Implements docs/FORMATS.md section 17, from the keys of one entry to a paginated answer. Invariants: a list of entries is trusted only
+//! because a map that commits to it is in the log, under a checkpoint that the policy's quorum cosigned; the traversal of a query is
+//! recomputed from the entries, never taken from the answer. This module does not depend on how a ledger indexes its entries.
 
 mod answer;
 mod batch_parts;

@@ -1,4 +1,4 @@
-//! The text of a consistency proof: that a newer checkpoint continues an older one.
+//! The text format of a consistency proof, which shows that a newer checkpoint extends an older one.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -19,7 +19,7 @@ pub const CONSISTENCY_PROOF_HEADER: &str = "proofline/consistency-proof/v1";
 /// Longest consistency proof that is parsed.
 pub const CONSISTENCY_PROOF_BYTES_MAX: usize = 16 * 1024;
 
-/// Why two checkpoints are not shown to be of one growing log.
+/// An error verifying that two checkpoints belong to one append-only log.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ConsistencyError {
     /// The proof is not in the form of this version.
@@ -65,7 +65,7 @@ impl Refusal for ConsistencyError {
     fn outcome(&self) -> Outcome {
         match self {
             Self::Form | Self::NoProof { .. } | Self::OtherSizes { .. } | Self::OtherOrigin { .. } => Outcome::NotChecked,
-            // Whoever has the key of an ended log can make such a note, so it accuses no evidence.
+            // Anyone with the key of an ended log can create such a note, so it does not prove the evidence wrong.
             Self::OtherCheckpoint(TrustError::BeyondEnd { .. }) => Outcome::NotChecked,
             Self::OtherCheckpoint(error) => error.outcome(),
             Self::Tree(error) => error.outcome(),
@@ -116,7 +116,7 @@ impl ConsistencyProof {
     }
 }
 
-/// A checkpoint that the reader held before, and a proof that it and the one in a file are of one log.
+/// A checkpoint that the user saved earlier, with a proof that it is consistent with the checkpoint in a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HeldCheckpoint {
     /// The signed note.
@@ -126,8 +126,8 @@ pub struct HeldCheckpoint {
 }
 
 impl HeldCheckpoint {
-    /// Checks that this checkpoint and a verified one are of one log that only grew, whichever of them is the older. They may
-    /// be of two logs of a ledger, if the policy pins the earlier log and all between them.
+    /// Checks that this checkpoint and a verified one belong to one append-only log; either may be the older. They may belong to two logs
+    /// of a ledger, if the policy pins the earlier log and all logs between them.
     ///
     /// # Errors
     /// [`ConsistencyError`].
@@ -137,8 +137,8 @@ impl HeldCheckpoint {
         let (Err(ConsistencyError::OtherCheckpoint(error)), Ok(held)) = (&verified, Checkpoint::parse_note(&self.checkpoint)) else {
             return verified;
         };
-        // A trusted checkpoint from after the replacement vouches for all of its prefixes. One that is no prefix accuses nobody:
-        // whoever has the retired keys can make it.
+        // A trusted checkpoint from after the replacement authenticates all of its prefixes. One that is not a prefix proves nothing wrong:
+        // anyone with the retired keys can create it.
         let later = match (error, policy.ended(&held.origin)) {
             (TrustError::FormerNodes { last, .. }, _) if *last <= other.size => &other,
             (TrustError::EndedLog { .. }, Some(ended)) if is_pinned_between(&held, &other, policy) => match &self.proof {
@@ -179,7 +179,7 @@ impl HeldCheckpoint {
     }
 }
 
-/// Tells whether two checkpoints are of one ledger, and the policy pins the log of the older one and each log before the newer one's.
+/// Returns whether two checkpoints are of one ledger, and the policy pins the log of the older one and each log before the newer one's.
 fn is_pinned_between(one: &Checkpoint, other: &Checkpoint, policy: &Policy) -> bool {
     let (older, newer) = if one.size <= other.size { (one, other) } else { (other, one) };
     let ((ledger, first), (other_ledger, last)) = (logs::split(older.origin.as_str()), logs::split(newer.origin.as_str()));

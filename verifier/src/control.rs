@@ -1,24 +1,24 @@
-//! Which entries speak for which control: one table, for reports and for questions.
+//! Maps compliance controls to the entries that are evidence for them. Reports and queries share this table.
 //!
-//! It says what a reviewer may look at, not that a control is met. Names of controls are those of their publishers; the
-//! wording is ours.
+//! It points a reviewer to relevant entries; it does not assert that a control is met. Control names are their publishers'; the
+//! descriptions are ours.
 
 use proofline_proto::v1::{self, entry_core::Body};
 use prost::Message as _;
 
 use crate::{entry::LogEntry, registry::command_is_change};
 
-/// How the ledger's own findings begin. They are of no rule.
+/// The id prefix of the ledger's built-in findings, which no rule produces.
 pub(crate) const BUILT_IN: &str = "built-in/";
 
-/// Each line: id, source, what the ledger shows, the codes of rules whose findings are meant (`*` all, `-` none: every entry of
-/// the window), and what a report counts ([`Counted`]).
+/// Columns: id, source, description of the evidence, the codes of the relevant rules (`*` all, `-` none: every entry of the window), and
+/// what a report counts ([`CountKind`]).
 const TABLE: &str = include_str!("control/table.tsv");
 
 /// Each line: id of a shipped rule, and the codes in its `@asi`.
 const RULES: &str = include_str!("control/rules.tsv");
 
-/// Each line: id of a shipped rule, or of a finding that the ledger makes without rules, and what it says in words.
+/// Columns: id of a shipped rule or built-in finding, and its description.
 const DESCRIPTIONS: &str = include_str!("control/descriptions.tsv");
 
 /// Returns the rules of the shipped packs for most tenants and for coding agents, each with its codes.
@@ -26,16 +26,16 @@ pub fn shipped_rules() -> impl Iterator<Item = (&'static str, Vec<&'static str>)
     RULES.lines().filter_map(|line| line.split_once('\t')).map(|(id, codes)| (id, codes.split(',').collect()))
 }
 
-/// Says in words what a finding means, for the rules that ship and for the ledger's own findings; `None` for all others.
+/// Returns the description of a shipped rule or built-in finding; `None` for any other id.
 #[must_use]
 pub fn rule_description(rule_id: &str) -> Option<&'static str> {
     DESCRIPTIONS.lines().filter_map(|line| line.split_once('\t')).find(|(id, _)| *id == rule_id).map(|(_, words)| words)
 }
 
-/// Which findings speak for a control.
+/// The findings that are evidence for a control.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ControlRules {
-    /// None: every entry of the window does.
+    /// No particular findings: every entry of the window is evidence.
     EveryEntry,
     /// Those of every rule.
     EveryRule,
@@ -46,13 +46,13 @@ pub enum ControlRules {
 /// One control.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Control {
-    /// What commands and reports call it.
+    /// Its id in commands and reports.
     pub id: &'static str,
-    /// Where it comes from.
+    /// The regulation or standard that defines it.
     pub source: &'static str,
-    /// What the ledger shows of it.
+    /// The evidence that the ledger provides.
     pub shows: &'static str,
-    /// Which findings speak for it.
+    /// The relevant findings.
     pub rules: ControlRules,
 }
 
@@ -66,13 +66,13 @@ pub fn controls() -> impl Iterator<Item = Control> {
 pub(crate) enum Counted {
     /// Every entry.
     Entries,
-    /// What collectors sent.
+    /// Events from collectors.
     Events,
     /// Commands that change rules, agents or servers.
     Changes,
-    /// Findings of the rules that speak for the control.
+    /// Findings of the control's rules.
     Findings,
-    /// The same, and containments.
+    /// Those findings, and containments.
     Responses,
 }
 
@@ -93,14 +93,14 @@ fn counted(line: &str) -> Option<Counted> {
 }
 
 impl Control {
-    /// Finds a control by its id, whatever the case.
+    /// Finds a control by its id, ignoring case.
     #[must_use]
     pub fn find(id: &str) -> Option<Self> {
         controls().find(|control| control.id.eq_ignore_ascii_case(id))
     }
 
-    /// Tells whether an entry speaks for the control. An export for it may hold others: where no key leads to what speaks for it,
-    /// only the whole window shows that nothing is left out.
+    /// Returns whether an entry is evidence for the control. An export may contain other entries too: if no key selects the relevant ones,
+    /// only the whole window proves that none is omitted.
     #[must_use]
     pub fn takes_entry(&self, entry: &LogEntry) -> bool {
         let mut findings = entry.decision.iter().flat_map(|decision| &decision.findings);
@@ -114,13 +114,13 @@ impl Control {
         }
     }
 
-    /// Tells whether a finding of a rule speaks for the control. Rules that are not shipped have no codes here.
+    /// Returns whether a rule's findings are evidence for the control. Rules that are not shipped have no codes here.
     #[must_use]
     pub fn takes_rule(&self, rule_id: &str) -> bool {
         self.takes(&shipped_rules().find(|(id, _)| *id == rule_id).map(|(_, codes)| codes).unwrap_or_default())
     }
 
-    /// Tells whether a finding of a rule with these codes speaks for the control.
+    /// Returns whether the findings of a rule with these codes are evidence for the control.
     #[must_use]
     pub fn takes(&self, codes: &[&str]) -> bool {
         match &self.rules {
@@ -131,9 +131,9 @@ impl Control {
     }
 }
 
-/// Tells whether a command changes rules, agents or servers.
-pub(crate) fn is_change(of: &v1::SignedCommand) -> bool {
-    let action = v1::Command::decode(&of.command[..]).ok().and_then(|it| it.action);
+/// Returns whether a command changes rules, agents or servers.
+pub(crate) fn is_change(command: &v1::SignedCommand) -> bool {
+    let action = v1::Command::decode(&command.command[..]).ok().and_then(|it| it.action);
     action.as_ref().is_some_and(command_is_change)
 }
 

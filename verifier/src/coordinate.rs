@@ -1,4 +1,4 @@
-//! Coordinates, one type for each: an entry's place in the log, a leaf's place in some tree, a place in a session.
+//! Newtypes for coordinates: an entry's index in the log, a leaf's index in a tree, a position in a session.
 
 use std::fmt;
 
@@ -19,11 +19,11 @@ macro_rules! coordinate {
 }
 
 coordinate! {
-    /// Names an entry and its log, as [`logs`] describes; the first genesis entry has index 0.
+    /// Identifies an entry and its log, as [`logs`] describes; the first genesis entry has index 0.
     EntryIndex
 }
 coordinate! {
-    /// Names a leaf of a tree; the first leaf has index 0.
+    /// The zero-based index of a leaf in a tree.
     LeafIndex
 }
 coordinate! {
@@ -31,7 +31,7 @@ coordinate! {
     TreeSize
 }
 coordinate! {
-    /// Names an entry within its session; dense from 0.
+    /// The position of an entry within its session; contiguous from 0.
     SessionPosition
 }
 

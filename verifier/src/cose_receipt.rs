@@ -1,4 +1,4 @@
-//! The bytes of a COSE receipt (RFC 9942): that one entry is in the log, signed by the log key alone.
+//! The encoding of a COSE receipt (RFC 9942): an inclusion proof for one entry, signed by the log key alone.
 //!
 //! The signature covers the root and not the size of the tree, and the subject covers the index.
 
@@ -18,7 +18,7 @@ use crate::trust::TrustError;
 /// Longest receipt that is parsed.
 pub const COSE_RECEIPT_BYTES_MAX: usize = 4096;
 
-/// What every receipt begins with: the tag and the array of `COSE_Sign1`.
+/// The prefix of every receipt: the tag and the array head of `COSE_Sign1`.
 pub(crate) const PREFIX: &[u8] = &[0xD2, 0x84];
 
 const PATH_HASHES_MAX: u64 = 64;
@@ -33,7 +33,7 @@ const CLAIM_SUBJECT: i64 = 2;
 const INCLUSION_PROOFS: i64 = -1;
 const RFC9162_SHA256: i64 = 1;
 
-/// Why bytes are no receipt that can be decided, or contradict themselves.
+/// A receipt is malformed, unsupported or inconsistent.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum CoseReceiptError {
     /// Longer than [`COSE_RECEIPT_BYTES_MAX`].
@@ -46,7 +46,7 @@ pub enum CoseReceiptError {
     #[error("the file is not a receipt of inclusion with exactly the headers of this format")]
     Form,
     /// Another encoding of the same items.
-    #[error("the encoding is not the deterministic one, or bytes stand behind it")]
+    #[error("the encoding is not the deterministic one, or has trailing bytes")]
     NotDeterministic,
     /// Another algorithm than Ed25519.
     #[error("the algorithm is {0}, only -19 and -8 (Ed25519) are known")]
@@ -54,7 +54,7 @@ pub enum CoseReceiptError {
     /// Another kind of log tree.
     #[error("the verifiable data structure is {0}, only 1 (RFC9162_SHA256) is known")]
     Structure(i64),
-    /// The path has no hash: RFC 9942 cannot say that of a tree of one entry.
+    /// The path is empty: RFC 9942 cannot represent a tree of one entry.
     #[error("the path is empty")]
     EmptyPath,
     /// The entry was not given.
@@ -92,7 +92,7 @@ impl Refusal for CoseReceiptError {
 /// The identifiers under which COSE knows Ed25519.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReceiptAlgorithm {
-    /// -19: fully specified (RFC 9864). What a ledger writes.
+    /// -19: fully specified (RFC 9864). The ledger writes this one.
     Ed25519,
     /// -8: deprecated, also accepted.
     EdDsa,
@@ -115,10 +115,10 @@ impl ReceiptAlgorithm {
     }
 }
 
-/// A receipt as its items say it. [`CoseReceipt::parse`] and [`CoseReceipt::encode`] are inverse to each other.
+/// A parsed, unverified receipt. [`CoseReceipt::parse`] and [`CoseReceipt::encode`] are inverses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CoseReceipt {
-    /// How it is signed.
+    /// The signature algorithm.
     pub algorithm: ReceiptAlgorithm,
     /// The key that signed, as in the log's vkey.
     pub key_id: KeyId,
@@ -251,7 +251,7 @@ impl<'a> Outer<'a> {
         reader.expect(Major::Array, 1)?;
         let proof = reader.bytes()?;
         reader.null()?;
-        // What stands behind the signature shows when the receipt is written again.
+        // Trailing bytes after the signature are detected when the receipt is re-encoded.
         Some(Self { protected, proof, signature: reader.bytes()?.try_into().ok()? })
     }
 }

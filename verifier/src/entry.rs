@@ -1,4 +1,4 @@
-//! Entries as they lie in the log: parsed once, in their one encoding.
+//! Parsing of log entries, which must be canonically encoded.
 
 use proofline_proto::v1;
 use thiserror::Error;
@@ -13,7 +13,7 @@ use crate::tree::{TreeError, parse_hash};
 /// Longest entry, in bytes: entry bundles of tlog-tiles carry 16-bit lengths.
 pub const ENTRY_BYTES_MAX: usize = 65_535;
 
-/// Why bytes are not the entry that they should be.
+/// An entry is malformed, or inconsistent with its index.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum EntryError {
     /// Longer than [`ENTRY_BYTES_MAX`].
@@ -28,12 +28,12 @@ pub enum EntryError {
     /// No body that this version knows.
     #[error("the entry has no body of this version")]
     NoBody,
-    /// The entry names another index than the one that it stands at.
-    #[error("the entry names index {named}, it stands at {actual}")]
+    /// The index in the entry differs from its actual index.
+    #[error("the entry names index {named}, but is at index {actual}")]
     Index {
         /// In the entry.
         named: EntryIndex,
-        /// Where it stands.
+        /// The actual index.
         actual: EntryIndex,
     },
     /// A session without a session root, or the reverse.
@@ -53,33 +53,33 @@ impl Refusal for EntryError {
     }
 }
 
-/// Where an entry stands in a session.
+/// An entry's session, and its position there.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SessionPlace {
     /// Tenant of the session.
     pub tenant_id: String,
     /// The session, within its tenant.
     pub session_id: String,
-    /// Place of the entry, from 0.
+    /// Zero-based position of the entry.
     pub position: SessionPosition,
     /// Root of the session tree after this entry, as the entry says.
     pub root: ContentHash,
 }
 
-/// An entry, parsed. Says nothing about whether it is in any log.
+/// A parsed entry. Its inclusion in a log is not verified.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LogEntry {
     /// Index that the entry names.
     pub index: EntryIndex,
     /// Time of the commit, in nanoseconds since the Unix epoch.
     pub committed_unix_ns: u64,
-    /// Where it stands in its session, if it has one.
+    /// Its session and position, if it has a session.
     pub session: Option<SessionPlace>,
     /// Leaf of the entry in the session tree.
     pub session_leaf: ContentHash,
-    /// What the ledger decided about an event.
+    /// The ledger's decision about an event.
     pub decision: Option<v1::Decision>,
-    /// What was committed.
+    /// The committed body.
     pub body: Body,
     /// The recorded event, when the body is one.
     pub event: Option<v1::Event>,
@@ -124,13 +124,13 @@ impl LogEntry {
         })
     }
 
-    /// Returns the first report of the call that the entry reports again; `None` for all others.
+    /// If the entry is a duplicate report of a call, returns the index of the first report.
     #[must_use]
     pub fn same_call_as(&self) -> Option<EntryIndex> {
         self.decision.as_ref().map(|it| EntryIndex(it.same_call_as)).filter(|it| it.0 != 0)
     }
 
-    /// Parses an entry that should stand at an index.
+    /// Parses an entry and checks its index.
     ///
     /// # Errors
     /// [`EntryError`].
@@ -140,7 +140,7 @@ impl LogEntry {
     }
 }
 
-/// Returns the part of a session in an earlier log that the exact bytes of an entry name.
+/// Returns the session's part in an earlier log that this encoded entry continues.
 #[must_use]
 pub fn continued_by(entry: &[u8]) -> Option<v1::EarlierSession> {
     let entry: v1::Entry = prost::Message::decode(entry).ok()?;

@@ -1,4 +1,4 @@
-//! Files of evidence: recognised by their content, checked against a policy, reported check by check.
+//! Evidence files: detects the format from the content, verifies against a policy, and reports each check.
 
 mod batches;
 mod bundle;
@@ -36,10 +36,10 @@ pub use session_evidence::{SESSION_EVIDENCE_FORMAT, verify_session_evidence};
 pub use session_proof::verify_session_proof;
 pub use tlog::verify_tlog_proof;
 
-/// Why a file is not evidence of a known form.
+/// A file is not in a known evidence format.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub(crate) enum FormatError {
-    #[error("the file is no .tlog-proof, .cose-receipt, .session-proof, .session-evidence or .evidence.zip that this version knows")]
+    #[error("the file is not a .tlog-proof, .cose-receipt, .session-proof, .session-evidence or .evidence.zip that this version knows")]
     Unrecognised,
     #[error("the format is {0:?}, this version reads {SESSION_EVIDENCE_FORMAT:?}")]
     UnknownVersion(String),
@@ -63,19 +63,18 @@ impl Refusal for FormatError {
 
 /// Recognises a file of evidence by its content and verifies it under a policy.
 ///
-/// With `held`, a checkpoint that the reader kept from before, the file's checkpoint must be of the same growing log.
+/// If `held` gives a checkpoint that the user saved earlier, the file's checkpoint must be consistent with it.
 #[must_use]
 pub fn verify(file: &[u8], policy: &Policy, held: Option<&HeldCheckpoint>) -> Report {
     verify_shown(file, policy, held, &mut |_| ()).0
 }
 
-/// As [`verify`]; shows the entries that the file is about, and returns the question that it answers. Both count only when
-/// integrity is verified.
+/// Like [`verify`], but also passes the file's entries to a callback and returns its query. Trust both only if integrity is verified.
 pub(crate) fn verify_shown(
     file: &[u8],
     policy: &Policy,
     held: Option<&HeldCheckpoint>,
-    shown: &mut dyn FnMut(&LogEntry),
+    on_entry: &mut dyn FnMut(&LogEntry),
 ) -> (Report, Option<Question>) {
     let report = match recognise(file) {
         Some(EvidenceKind::TlogProof) => verify_tlog_proof(file, policy, held),
@@ -84,7 +83,7 @@ pub(crate) fn verify_shown(
         Some(EvidenceKind::SessionEvidence) => verify_session_evidence(file, policy, held),
         Some(EvidenceKind::InheritedRows) => inherited_rows::verify(file, policy, held),
         Some(EvidenceKind::Evidence) => {
-            return verify_answer(file, policy, held, &mut |page| page.found.iter().for_each(|one| shown(&one.entry)));
+            return verify_answer(file, policy, held, &mut |page| page.found.iter().for_each(|one| on_entry(&one.entry)));
         }
         None => {
             let mut report = Report::new(None, &[CheckName::Format]);
@@ -93,7 +92,7 @@ pub(crate) fn verify_shown(
         }
     };
     if report.integrity() == Integrity::Verified {
-        entries_of(file, report.kind).iter().for_each(shown);
+        entries_of(file, report.kind).iter().for_each(on_entry);
     }
     (report, None)
 }
@@ -128,7 +127,7 @@ fn entries_of(file: &[u8], kind: Option<EvidenceKind>) -> Vec<LogEntry> {
     entries.iter().filter_map(|bytes| LogEntry::parse(bytes).ok()).collect()
 }
 
-/// What a zip file with members begins with.
+/// The magic bytes of a non-empty zip file.
 const ARCHIVE_PREFIX: &[u8] = b"PK\x03\x04";
 
 fn recognise(file: &[u8]) -> Option<EvidenceKind> {
@@ -171,7 +170,7 @@ fn begin(kind: EvidenceKind, own: &[CheckName], held: Option<&HeldCheckpoint>) -
     report
 }
 
-/// Makes the checks of the checkpoint, and returns it when all of them pass.
+/// Runs the checkpoint checks, and returns the checkpoint if all pass.
 fn trust(report: &mut Report, note: &[u8], policy: &Policy, held: Option<&HeldCheckpoint>) -> Option<VerifiedCheckpoint> {
     if policy.quorum() == &Quorum::NotAsked && !report.not_proven.contains(&NotProven::NoQuorumAsked) {
         report.not_proven.push(NotProven::NoQuorumAsked);
@@ -209,12 +208,12 @@ fn decode_file<M: prost::Message + Default>(message: &'static str, file: &[u8]) 
     Ok(decode_canonical(message, file)?)
 }
 
-/// Takes a part that a file of its kind always has.
+/// Unwraps a required part of a file.
 fn part<T>(part: Option<T>, name: &'static str) -> Result<T, FormatError> {
     part.ok_or(FormatError::Missing(name))
 }
 
-/// Checks that an entry stands in the log at the index that stands beside it.
-fn verify_proven(of: &v1::ProvenEntry, checkpoint: &VerifiedCheckpoint) -> Result<(), TreeError> {
-    checkpoint.verify_inclusion(&of.entry, EntryIndex(of.index), &parse_path::<LogHash>(&of.log_path)?)
+/// Verifies the inclusion of an entry in the log at its stated index.
+fn verify_proven(proven: &v1::ProvenEntry, checkpoint: &VerifiedCheckpoint) -> Result<(), TreeError> {
+    checkpoint.verify_inclusion(&proven.entry, EntryIndex(proven.index), &parse_path::<LogHash>(&proven.log_path)?)
 }

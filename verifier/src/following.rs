@@ -1,4 +1,4 @@
-//! How a policy follows a planned change: those whom it trusts have cosigned the entry that names the successor.
+//! Updates a policy after a planned succession: its trusted witnesses have cosigned the entry that names the successor log.
 
 use proofline_proto::logs;
 use proofline_proto::v1::entry_core::Body;

@@ -1,4 +1,4 @@
-//! The two hashes: SHA-256 for the log tree, BLAKE3 under one context per purpose for what is ours alone.
+//! The two hash functions: SHA-256 for the log tree, and BLAKE3 with one context per purpose for Proofline's own structures.
 
 use std::fmt;
 
@@ -20,7 +20,7 @@ pub fn facts_digest(facts: &[u8]) -> [u8; 32] {
     blake3::derive_key(FACTS_CONTEXT, facts)
 }
 
-/// How one kind of tree hashes. Both kinds have the shape of RFC 6962 section 2.1.
+/// The hash function of one kind of tree. Both kinds have the shape of RFC 6962 section 2.1.
 pub trait TreeHash: Copy + Eq + fmt::Debug + fmt::Display {
     /// Hashes the exact bytes of a leaf.
     fn leaf(bytes: &[u8]) -> Self;
@@ -28,7 +28,7 @@ pub trait TreeHash: Copy + Eq + fmt::Debug + fmt::Display {
     fn node(left: &Self, right: &Self) -> Self;
     /// Returns the root of the tree without leaves.
     fn empty() -> Self;
-    /// Takes 32 bytes as a hash of this tree.
+    /// Wraps 32 bytes as a hash of this tree.
     fn from_bytes(bytes: [u8; 32]) -> Self;
     /// Returns the 32 bytes.
     fn as_bytes(&self) -> &[u8; 32];
@@ -91,7 +91,7 @@ impl TreeHash for ContentHash {
 pub struct BatchDigest([u8; 32]);
 
 impl BatchDigest {
-    /// What the first batch of a lane names as `previous`.
+    /// The `previous` digest of a lane's first batch.
     pub const NONE: Self = Self([0; 32]);
 
     /// Digests the signed bytes of a batch.

@@ -1,7 +1,7 @@
-//! Reports for people, as one page: no scripts, nothing from elsewhere, fit for paper.
+//! The HTML report: one self-contained, printable page without scripts.
 //!
-//! Always true: what a file says stands on the page only when the file is verified, and text of strangers stands there
-//! escaped, so that it can neither become markup nor reverse or hide what is around it.
+//! Invariants: a file's content is shown only if the file is verified, and untrusted text is escaped, so that it cannot become markup, or
+//! reverse or hide the text around it.
 
 mod appendix;
 mod findings;
@@ -35,24 +35,24 @@ use text::safe;
 use timeline::{Row, Shown};
 
 const STYLE: &str = include_str!("html/style.css");
-/// Rows of the timeline that are shown; those behind them are counted.
+/// Maximum number of timeline rows; the rest are counted.
 const ROWS_MAX: usize = 5_000;
 
-/// A page about files, a part for each.
+/// An HTML report with one section for each file.
 #[derive(Clone, Debug, Default)]
 pub struct HtmlReport {
     articles: Vec<String>,
 }
 
-/// What the entries of one file say.
+/// Report content accumulated from the entries of one file.
 #[derive(Default)]
 struct Content {
     rows: Vec<Row>,
-    /// Entries that would have a row, and have none.
+    /// Number of entries omitted because of the row limit.
     further: u64,
     /// Every entry that has a row, or would have one.
     indexes: BTreeSet<u64>,
-    /// Calls that were reported before, each with the entry that did so first.
+    /// Duplicate reports of a call, each with the index of the first report.
     again: Vec<(u64, Row)>,
     summary: Summary,
     findings: Findings,
@@ -61,8 +61,8 @@ struct Content {
 }
 
 impl HtmlReport {
-    /// Verifies a file as [`crate::verify`] does, and gives the page a part about it. Where integrity is not verified, that part
-    /// says so and shows nothing of the file.
+    /// Verifies a file like [`crate::verify`], and adds a section for it. If integrity is not verified, the section says so and shows none
+    /// of the file's content.
     #[must_use]
     pub fn verify(&mut self, name: &str, file: &[u8], policy: &Policy, held: Option<&HeldCheckpoint>) -> Report {
         let mut content = Content::default();
@@ -75,18 +75,18 @@ impl HtmlReport {
         report
     }
 
-    /// Gives the page a part about a file that is not verified, such as one that cannot be read.
+    /// Adds a section for a file that is not verified, such as an unreadable one.
     pub fn refuse(&mut self, name: &str, report: &Report) {
         self.articles.push(refused::article(file_name(name), report));
     }
 
-    /// Returns the parts without the page around them.
+    /// Returns the sections without the surrounding page.
     #[must_use]
     pub fn body(&self) -> String {
         self.articles.concat()
     }
 
-    /// Returns the page; nothing when it is about no file.
+    /// Returns the page; `None` if no file was added.
     #[must_use]
     pub fn render(&self) -> Option<String> {
         if self.articles.is_empty() {
@@ -100,7 +100,7 @@ impl HtmlReport {
     }
 }
 
-/// Where a file lies on its reader's disk is nobody else's business.
+/// Strips the directory, so that a shared report does not leak local paths.
 fn file_name(path: &str) -> &str {
     path.rsplit(['/', '\\']).next().unwrap_or(path)
 }
@@ -131,12 +131,13 @@ impl Content {
         }
     }
 
-    /// Sorts the rows, and names at each call who reported it again. A call whose first report is not in the file has a row here.
+    /// Sorts the rows and merges duplicate reports into the row of their call. A duplicate whose first report is not in the file gets its
+    /// own row.
     fn settle(&mut self) {
         let again = std::mem::take(&mut self.again);
         let (again, own): (Vec<_>, Vec<_>) = again.into_iter().partition(|(first, _)| self.indexes.contains(first));
         for (first, mut row) in own {
-            row.action += &format!(" (the call of entry {first})");
+            row.action += &format!(" (same call as entry {first})");
             self.tell(row);
         }
         self.rows.sort_by_key(|row| row.index);
@@ -169,12 +170,12 @@ impl Content {
         .concat()
     }
 
-    /// Returns denials, timeline and findings; nothing without entries.
-    fn told(&self, shown: Shown) -> String {
+    /// Renders denials, timeline and findings; empty if there are no entries.
+    fn told(&self, options: Shown) -> String {
         if self.rows.is_empty() {
             return String::new();
         }
-        [self.findings.denials(shown), timeline::timeline(&self.rows, self.further, shown), self.findings.by_rule()].concat()
+        [self.findings.denials(options), timeline::timeline(&self.rows, self.further, options), self.findings.by_rule()].concat()
     }
 
     fn lineage(&self) -> String {
@@ -183,13 +184,13 @@ impl Content {
             picture
         } else {
             format!(
-                "<h2>Lineage</h2><p class=\"note\">From left to right: people and agents; their sessions; tools and credentials; resources and systems.</p>{picture}\n"
+                "<h2>Lineage</h2><p class=\"note\">From left to right: users and agents; sessions; tools and credentials; resources and systems.</p>{picture}\n"
             )
         }
     }
 }
 
-/// Tells whether an event is a connector's word that it watches. The paragraph says what follows from it.
+/// Returns whether an entry is a connector's coverage annotation. Those appear in the summary paragraph instead.
 fn is_about_watching(entry: &LogEntry) -> bool {
     match entry.event.as_ref().and_then(|event| event.body.as_ref()) {
         Some(EventBody::Annotation(annotation)) => Watch::from_annotation(annotation).is_some(),

@@ -1,4 +1,4 @@
-//! The reports for scripts: schema `proofline.verify/v1`, described in docs/FORMATS.md. Every 64-bit number is a string.
+//! JSON reports: schema `proofline.verify/v1`, described in docs/FORMATS.md. Every 64-bit number is a string.
 
 use serde_json::{Value, json};
 
@@ -39,24 +39,24 @@ impl FileReport {
     }
 }
 
-fn outcome(of: Outcome) -> &'static str {
-    match of {
+fn outcome(outcome: Outcome) -> &'static str {
+    match outcome {
         Outcome::Passed => "pass",
         Outcome::Failed => "fail",
         Outcome::NotChecked => "not_checked",
     }
 }
 
-fn integrity(of: Integrity) -> &'static str {
-    match of {
+fn integrity(integrity: Integrity) -> &'static str {
+    match integrity {
         Integrity::Verified => "verified",
         Integrity::ProvenWrong => "proven_wrong",
         Integrity::Undecided => "undecided",
     }
 }
 
-fn completeness(of: Completeness) -> &'static str {
-    match of {
+fn completeness(completeness: Completeness) -> &'static str {
+    match completeness {
         Completeness::NotClaimed => "not_claimed",
         Completeness::Unknown => "unknown",
         Completeness::OpenEnded => "open_ended",

@@ -1,4 +1,4 @@
-//! Names and keys of those who sign checkpoints, and their C2SP text form, the vkey.
+//! Names and keys of checkpoint signers, and their C2SP text form, the vkey.
 
 use std::fmt;
 
@@ -12,7 +12,7 @@ use crate::report::{Outcome, Refusal};
 
 const NAME_BYTES_MAX: usize = 255;
 
-/// Why a text is not a key or a name.
+/// An error parsing a key or a key name.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum KeyError {
     /// Empty, too long, or with a space, a plus sign or a control character.
@@ -24,7 +24,7 @@ pub enum KeyError {
     /// Not the padded, canonical form of standard base64.
     #[error("the key is not canonical base64")]
     Base64,
-    /// The key id in the text is another than the one that follows from name, type and key.
+    /// The key id in the text differs from the one computed from name, type and key.
     #[error("the key id is written {written}, name and key give {computed}")]
     Id {
         /// In the text.
@@ -140,7 +140,7 @@ pub struct VerifierKey {
 }
 
 impl VerifierKey {
-    /// Takes the Ed25519 public key of a log or a cosigner.
+    /// Creates a key from the Ed25519 public key of a log or a cosigner.
     ///
     /// # Errors
     /// [`KeyError::Weak`].
@@ -171,7 +171,7 @@ impl VerifierKey {
         self.id
     }
 
-    /// Returns what the key's signatures cover.
+    /// Returns the key's signature type.
     #[must_use]
     pub fn signature_type(&self) -> SignatureType {
         self.signature_type
@@ -204,7 +204,7 @@ fn split(vkey: &str) -> Result<(KeyName, &str, u8, Vec<u8>), KeyError> {
     Ok((KeyName::parse(name)?, id, type_byte, public_key.to_vec()))
 }
 
-/// Tells whether a vkey is that of an ML-DSA-44 cosigner: type 0x06, with 1,312 bytes.
+/// Returns whether a vkey is that of an ML-DSA-44 cosigner: type 0x06, with 1,312 bytes.
 pub(crate) fn is_ml_dsa(vkey: &str) -> Result<bool, KeyError> {
     match split(vkey)? {
         (name, id, type_byte @ 0x06, public_key) if public_key.len() == 1_312 => {

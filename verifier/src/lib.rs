@@ -1,19 +1,18 @@
-//! Checks Proofline evidence offline. It trusts neither the agent nor the ledger: only a policy file and mathematics.
+//! Verifies Proofline evidence offline. It trusts neither the agent nor the ledger, only a policy file and cryptography.
 //!
-//! It holds the verification of everything that leaves a ledger, and the bytes that signatures cover. It opens no file,
-//! reads no clock, uses no network and shares no code with the ledger beyond the message types; formats and algorithms are
-//! those of `docs/FORMATS.md`.
+//! This crate verifies everything that a ledger exports, and defines the bytes that signatures cover. It opens no file, reads no clock,
+//! uses no network and shares no code with the ledger beyond the message types; formats and algorithms are those of `docs/FORMATS.md`.
 //!
-//! Always true: what cannot be read, or needs a key or version that is not at hand, is *undecided*; what was read and
-//! contradicts itself, a signature or a root is *proven wrong* ([`Refusal::outcome`]). Sizes come from signed checkpoints
-//! alone. Every format has one encoding, and nothing unauthenticated in a file changes what is reported.
+//! Invariants: evidence that is unreadable, or needs an unavailable key or version, is *undecided*; evidence that parses but contradicts
+//! itself, a signature or a root is *proven wrong* ([`Refusal::outcome`]). Sizes come from signed checkpoints alone. Every format has one
+//! encoding, and nothing unauthenticated in a file changes what is reported.
 //!
 //! # Files
 //! [`verify`] recognises and checks a `.tlog-proof`, `.session-proof` or `.session-evidence` file; the [`Report`] lists each
 //! check by name, the two verdicts [`Integrity`] and [`Completeness`], and what is not proven. The same for parsed messages:
 //! [`verify_tlog_proof`], [`verify_session_proof`], [`verify_session_evidence`]. [`verify_cose_receipt`] takes the entry beside the file.
 //!
-//! [`HtmlReport`] makes a page for people. [`verify_evidence`] shows pages as they are verified.
+//! [`HtmlReport`] renders an HTML report. [`verify_evidence`] streams pages as they are verified.
 //!
 //! # Pieces, for clients and nodes
 //! - Trust: [`Policy::parse`], [`Policy::of_cluster`], [`Policy::encode`]; [`Policy::verify_checkpoint`] gives a
@@ -24,9 +23,9 @@
 //!   [`Frontier`] and [`events_root`] give roots.
 //! - Notes: [`SignedNote`], [`NoteSignature`], [`Checkpoint::note_text`], [`cosignature_signed_bytes`],
 //!   [`VerifierKey`] (vkeys), [`TlogProof::encode`], [`ConsistencyProof::encode`].
-//! - Completeness: [`AnswerVerifier`] takes the pages of an answer; [`EntryKeys`] are what entries are found by; [`fold_set`].
+//! - Completeness: [`AnswerVerifier`] verifies the pages of an answer; [`EntryKeys`] are an entry's index keys; [`fold_set`].
 //!   [`SpanVerifier`] joins the answers of several logs.
-//! - Coverage: [`Watched`] says when connectors watched a session, and when nobody did.
+//! - Coverage: [`WatchCoverage`] tracks when connectors monitored a session, and the gaps.
 //! - Registrations: [`Registry::begin`], [`Registry::admit`], [`Registry::collector`]; [`Registry::succeed`] leads to the next log.
 //! - Signed bytes: [`batch_signed_bytes`], [`open_lane_signed_bytes`], [`command_signed_bytes`], [`BatchDigest::of`], and their
 //!   checks [`verify_statement`], [`verify_open_lane`], [`verify_command_signature`].

@@ -16,7 +16,7 @@ pub const NOTE_SIGNATURES_MAX: usize = 64;
 
 const SIGNATURE_PREFIX: &str = "\u{2014} ";
 
-/// Why bytes are not a signed note.
+/// An error parsing a signed note.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum NoteError {
     /// Longer than [`NOTE_BYTES_MAX`].
@@ -34,7 +34,7 @@ pub enum NoteError {
     /// No empty line between text and signatures, or nothing on one side of it, or no newline at the end.
     #[error("the note is not a text, an empty line and signature lines")]
     Form,
-    /// A line that is no signature line.
+    /// A malformed signature line.
     #[error("signature line {line} is malformed")]
     SignatureLine {
         /// Counted from 1.
@@ -45,15 +45,15 @@ pub enum NoteError {
     SignerName {
         /// Counted from 1.
         line: usize,
-        /// What is wrong with the name.
+        /// The cause.
         source: KeyError,
     },
     /// Two signatures with one name and key id.
     #[error("{name} signed twice with key {id}")]
     SignedTwice {
-        /// Whose.
+        /// The key's name.
         name: KeyName,
-        /// Which key.
+        /// The key's id.
         id: KeyId,
     },
 }
@@ -71,7 +71,7 @@ pub struct NoteSignature {
     pub name: KeyName,
     /// Id of the key.
     pub id: KeyId,
-    /// What follows the key id; its form depends on the key's type.
+    /// The bytes after the key id; their format depends on the key's type.
     pub signature: Vec<u8>,
 }
 

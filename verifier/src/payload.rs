@@ -1,9 +1,9 @@
-//! Content behind commitments: whose it is, and whether given bytes are what an entry promised. docs/FORMATS.md, section 20.
+//! Payloads: finds their data subject, and verifies content against a commitment. docs/FORMATS.md, section 20.
 
 use proofline_proto::v1;
 use thiserror::Error;
 
-/// What a reference begins with that names a subject.
+/// The prefix of a key reference that names a data subject.
 const SUBJECT_PREFIX: &str = "subject:";
 
 /// A principal whose payloads an erasure destroys together.
@@ -18,7 +18,7 @@ pub struct DataSubject {
 }
 
 impl DataSubject {
-    /// Reads whose the content behind a commitment of an event is; `None` where the event does not say.
+    /// Returns the data subject of a committed payload; `None` if the event identifies none.
     #[must_use]
     pub fn of(event: &v1::Event, commitment: &v1::Commitment) -> Option<Self> {
         let (issuer, subject) = match commitment.key_ref.strip_prefix(SUBJECT_PREFIX) {
@@ -32,28 +32,28 @@ impl DataSubject {
         is_named.then(|| Self { tenant_id: event.tenant_id.clone(), issuer: issuer.to_owned(), subject: subject.to_owned() })
     }
 
-    /// Reads whom an erasure is about.
+    /// Returns the data subject of an erasure command.
     #[must_use]
     pub fn erased_by(command: &v1::EraseSubject) -> Self {
         Self { tenant_id: command.tenant_id.clone(), issuer: command.issuer.clone(), subject: command.subject.clone() }
     }
 }
 
-/// Why given bytes are not what an entry promised.
+/// Content does not match its commitment.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum PayloadMismatch {
-    /// Another length.
+    /// The length differs.
     #[error("the content has {actual} bytes, the commitment says {committed}")]
     Size {
-        /// Given.
+        /// The content's length.
         actual: u64,
-        /// Promised.
+        /// The committed length.
         committed: u64,
     },
-    /// No salt of the algorithm.
+    /// The salt has the wrong length for the algorithm.
     #[error("the salt is not 32 bytes")]
     Salt,
-    /// Another content or another salt.
+    /// The content or the salt differs.
     #[error("content and salt do not give the committed digest")]
     Digest,
     /// The algorithm is not one of this version.
@@ -61,7 +61,7 @@ pub enum PayloadMismatch {
     Algorithm,
 }
 
-/// Checks that content and salt are what a commitment promised.
+/// Verifies content and salt against a commitment.
 ///
 /// # Errors
 /// [`PayloadMismatch`].

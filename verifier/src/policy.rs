@@ -1,6 +1,6 @@
-//! C2SP tlog-policy: whose signatures make a checkpoint trusted.
+//! C2SP tlog-policy: the trust policy, which lists the signatures that a checkpoint needs.
 //!
-//! A policy comes from one text form and goes back to it. Stricter than the C2SP text in one point: it must be UTF-8.
+//! A policy round-trips through its text form. Stricter than the C2SP specification in one point: it must be UTF-8.
 
 mod ended;
 mod former;
@@ -25,7 +25,7 @@ pub const POLICY_BYTES_MAX: usize = 256 * 1024;
 
 const NO_QUORUM: &str = "none";
 
-/// Why a text is no policy.
+/// An error parsing a policy.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum PolicyError {
     /// Longer than [`POLICY_BYTES_MAX`].
@@ -42,7 +42,7 @@ pub enum PolicyError {
     Line {
         /// Counted from 1.
         line: usize,
-        /// What is wrong with it.
+        /// The cause.
         source: PolicyLineError,
     },
     /// No line says which cosignatures are needed.
@@ -56,7 +56,7 @@ impl Refusal for PolicyError {
     }
 }
 
-/// What is wrong with one line of a policy.
+/// An error in one line of a policy.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum PolicyLineError {
     /// Not one of `log`, `witness`, `group`, `quorum`, or with the wrong number of items.
@@ -65,7 +65,7 @@ pub enum PolicyLineError {
     /// The key is malformed.
     #[error(transparent)]
     Key(#[from] KeyError),
-    /// A log's key is no log key, or a witness's no cosigner key.
+    /// The key's signature type does not match its role as log or witness.
     #[error("key {key} makes another kind of signature than a {role} needs")]
     KeyRole {
         /// The key.
@@ -73,8 +73,8 @@ pub enum PolicyLineError {
         /// `log` or `witness`.
         role: &'static str,
     },
-    /// The key stands in the policy already.
-    #[error("the key of {0} stands in the policy already")]
+    /// The key is already in the policy.
+    #[error("the key of {0} is already in the policy")]
     DuplicateKey(String),
     /// The name is taken, or the reserved `none`.
     #[error("the name {0:?} is taken")]
@@ -133,7 +133,7 @@ impl fmt::Display for Threshold {
 pub struct PolicyKey {
     /// The key.
     pub key: VerifierKey,
-    /// Where its holder is reached. Never used here.
+    /// The key holder's URL. Never used here.
     pub url: Option<String>,
 }
 
@@ -154,7 +154,7 @@ impl Group {
     }
 }
 
-/// Which cosignatures a checkpoint needs.
+/// The cosignatures that a checkpoint needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Quorum {
     /// None at all: the log's own signature is enough.
@@ -194,7 +194,7 @@ impl PolicyDraft {
         Ok(())
     }
 
-    /// Adds a witness: a node, or somebody outside.
+    /// Adds a witness: a node, or an external party.
     ///
     /// # Errors
     /// [`PolicyLineError`].
@@ -234,7 +234,7 @@ impl PolicyDraft {
         Ok(())
     }
 
-    /// Says which witness or group makes the quorum; `none` asks for no cosignature.
+    /// Sets the witness or group that forms the quorum; `none` requires no cosignature.
     ///
     /// # Errors
     /// [`PolicyLineError`].
@@ -396,7 +396,7 @@ impl Policy {
         self.lines.uncounted.keys().map(String::as_str)
     }
 
-    /// Says what a reader should know about this policy, a sentence for each point.
+    /// Returns warnings about this policy, one sentence each.
     pub fn warnings(&self) -> impl Iterator<Item = String> {
         self.uncounted().map(|name| format!("witness {name:?} never counts: this release cannot check its ML-DSA-44 key"))
     }
@@ -407,11 +407,11 @@ impl Policy {
         &self.quorum
     }
 
-    /// Tells whether cosignatures of these witnesses, by their names in the policy, are enough.
+    /// Returns whether cosignatures of these witnesses, by their names in the policy, are enough.
     #[must_use]
     pub fn is_met_by(&self, cosigned: &BTreeSet<&str>) -> bool {
         let Quorum::Of(quorum) = &self.quorum else { return true };
-        // A group names only what stands before it, so one pass in order is enough.
+        // A group refers only to earlier lines, so one pass in order is enough.
         let mut satisfied = cosigned.clone();
         for group in &self.lines.groups {
             if group.members.iter().filter(|member| satisfied.contains(member.as_str())).count() >= group.needed() {

@@ -1,4 +1,4 @@
-//! Who held which key and role at which index, re-derived from genesis and the signed commands that follow it.
+//! The history of keys and roles by log index, rebuilt from genesis and the signed commands that follow it.
 
 mod commands;
 mod succession;
@@ -20,7 +20,7 @@ use crate::policy::Policy;
 use crate::report::{Outcome, Refusal};
 use crate::signed::{SignedError, verify_command_signature};
 
-/// Why a command in the log is not one that operators of this ledger gave.
+/// A command in the log was not validly authorized by this ledger's operators.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum CommandError {
     /// Not a canonical command of this version.
@@ -28,7 +28,7 @@ pub enum CommandError {
     Canonical {
         /// Entry of the command.
         index: EntryIndex,
-        /// What is wrong.
+        /// The cause.
         source: CanonicalError,
     },
     /// No action that this version knows.
@@ -37,12 +37,12 @@ pub enum CommandError {
         /// Entry of the command.
         index: EntryIndex,
     },
-    /// A signer whom nothing in the file registers.
+    /// A signer that is not registered in the file.
     #[error("entry {index}: nothing in the file registers operator {operator:?}")]
     UnknownOperator {
         /// Entry of the command.
         index: EntryIndex,
-        /// Who signed.
+        /// The signer.
         operator: String,
     },
     /// Signed for another ledger.
@@ -50,7 +50,7 @@ pub enum CommandError {
     OtherOrigin {
         /// Entry of the command.
         index: EntryIndex,
-        /// What the command names.
+        /// The origin in the command.
         named: String,
     },
     /// Committed when it was no longer valid.
@@ -64,15 +64,15 @@ pub enum CommandError {
     Signature {
         /// Entry of the command.
         index: EntryIndex,
-        /// What is wrong.
+        /// The cause.
         source: SignedError,
     },
-    /// A signer whose registration had ended.
+    /// A signer whose key was revoked.
     #[error("entry {index}: operator {operator:?} was revoked by entry {at}")]
     OperatorRevoked {
         /// Entry of the command.
         index: EntryIndex,
-        /// Who signed.
+        /// The signer.
         operator: String,
         /// The revoking entry.
         at: EntryIndex,
@@ -82,15 +82,15 @@ pub enum CommandError {
     OtherKey {
         /// Entry of the command.
         index: EntryIndex,
-        /// Who signed.
+        /// The signer.
         operator: String,
     },
-    /// A signer may not give this command.
+    /// A signer lacks the required role.
     #[error("entry {index}: operator {operator:?} does not hold the role that the command needs")]
     RoleMissing {
         /// Entry of the command.
         index: EntryIndex,
-        /// Who signed.
+        /// The signer.
         operator: String,
     },
     /// Too few different keys signed.
@@ -98,9 +98,9 @@ pub enum CommandError {
     TooFewSigners {
         /// Entry of the command.
         index: EntryIndex,
-        /// Different keys that signed.
+        /// Number of distinct keys that signed.
         signers: usize,
-        /// Different keys that must.
+        /// Number of distinct keys required.
         needed: usize,
     },
 }
@@ -120,14 +120,14 @@ impl Refusal for CommandError {
     }
 }
 
-/// What a registry knows of a name at an index.
+/// The registration status of a name at an index.
 #[derive(Debug)]
 pub enum Tenure<'a, T> {
     /// Nothing in the file registers it before the index.
     Unknown,
-    /// Its registration was ended by this entry.
+    /// It was revoked by this entry.
     Ended(EntryIndex),
-    /// What is registered.
+    /// The current registration.
     Current(&'a T),
 }
 
@@ -150,12 +150,12 @@ impl<T> Tenures<T> {
     }
 }
 
-/// Everybody that genesis and the commands given so far register.
+/// The operators, collectors and nodes registered by genesis and the commands applied so far.
 #[derive(Clone, Debug)]
 pub struct Registry {
     origin: String,
     log_public_key: Vec<u8>,
-    /// Nonce and bytes of each command that changed the operators, so that none can be passed off as lost and count again.
+    /// Nonce and bytes of each command that changed the operators, so that none can be replayed as a lost command.
     operator_commands: BTreeSet<(Vec<u8>, Vec<u8>)>,
     operators: Tenures<v1::OperatorKey>,
     collectors: Tenures<v1::RegisterCollector>,
@@ -164,7 +164,7 @@ pub struct Registry {
 }
 
 impl Registry {
-    /// Starts with what the genesis entry names.
+    /// Creates the registry from the genesis entry.
     #[must_use]
     pub fn begin(genesis: &v1::Genesis) -> Self {
         let mut registry = Self {
@@ -183,10 +183,10 @@ impl Registry {
         registry
     }
 
-    /// Checks the command in an entry and carries it out. Entries come in the order of the log.
+    /// Verifies and applies the command in an entry. Entries must be passed in log order.
     ///
     /// # Errors
-    /// [`CommandError`] when operators who could at that point of the log did not sign it.
+    /// [`CommandError`] unless operators who were authorized at that index signed it.
     pub fn admit(&mut self, entry: &LogEntry, command: &v1::SignedCommand) -> Result<(), CommandError> {
         let action = self.authorised(entry, command)?;
         self.note_operator_command(&action, command);
@@ -199,18 +199,18 @@ impl Registry {
         self.collectors.change(collector.collector_id.clone(), index, Some(collector.clone()));
     }
 
-    /// Remembers a command that changes the operators. Returns false for any other, and for one that is known.
+    /// Records a command that changes the operators. Returns false for any other command, and for a duplicate.
     fn note_operator_command(&mut self, action: &Action, command: &v1::SignedCommand) -> bool {
         matches!(action, Action::RegisterOperator(_) | Action::RevokeOperator(_))
             && self.operator_commands.insert((command.nonce.clone(), command.command.clone()))
     }
 
-    /// Returns what a command does, if operators who could at that point of the log signed it.
+    /// Returns a command's action, if operators who were authorized at that index signed it.
     pub(crate) fn authorised(&self, entry: &LogEntry, command: &v1::SignedCommand) -> Result<Action, CommandError> {
         self.signed(entry.index, Some(entry.committed_unix_ns), command)
     }
 
-    /// As [`Self::authorised`]. Without a time of commit, expiry does not count.
+    /// Like [`Self::authorised`]. Without a commit time, expiry is not checked.
     fn signed(&self, index: EntryIndex, committed_unix_ns: Option<u64>, command: &v1::SignedCommand) -> Result<Action, CommandError> {
         if command.origin != self.origin {
             return Err(CommandError::OtherOrigin { index, named: command.origin.clone() });

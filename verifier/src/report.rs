@@ -1,17 +1,17 @@
-//! What a verification found: every check by name, two verdicts apart, and what stays unproven.
+//! The verification report: each check by name, separate integrity and completeness verdicts, and what remains unproven.
 
 use std::fmt;
 
 use crate::terminal;
 
-/// What became of one check.
+/// The outcome of one check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// It was made and holds.
+    /// The check ran and passed.
     Passed,
-    /// It was made and does not hold: the evidence is proven wrong.
+    /// The check ran and failed: the evidence is proven wrong.
     Failed,
-    /// It could not be made.
+    /// The check could not run.
     NotChecked,
 }
 
@@ -30,10 +30,10 @@ impl Outcome {
 /// An error that says whether it proves the evidence wrong ([`Outcome::Failed`]) or leaves it undecided
 /// ([`Outcome::NotChecked`]).
 ///
-/// The rule: what cannot be read, or needs a key or a version that is not at hand, is undecided; what was read and
-/// contradicts itself, a signature or a root is proven wrong.
+/// Evidence that is unreadable, or needs an unavailable key or version, is undecided. Evidence that parses but contradicts itself, a
+/// signature or a root is proven wrong.
 pub trait Refusal: std::error::Error {
-    /// Returns what this error makes of the check that met it.
+    /// Returns the outcome of a check that ends in this error.
     fn outcome(&self) -> Outcome;
 }
 
@@ -54,11 +54,11 @@ pub enum CheckName {
     LogInclusion,
     /// The session's last entry is included in the checkpoint.
     LastInclusion,
-    /// The entries are canonical and name the indexes that they stand at.
+    /// The entries are canonical and contain their actual indexes.
     Entries,
     /// All entries belong to the one session.
     SessionIdentity,
-    /// Positions have no gap, indexes rise, time does not fall, nothing follows a seal.
+    /// Positions are contiguous, indexes increase, timestamps never decrease, and nothing follows a seal.
     SessionOrder,
     /// The entry is included in the session tree.
     SessionInclusion,
@@ -74,7 +74,7 @@ pub enum CheckName {
     Statements,
     /// Every batch statement is signed by its collector's key.
     BatchSignatures,
-    /// Every event stands in the batch that its collector signed.
+    /// Every event is included in the batch that its collector signed.
     BatchInclusion,
     /// Every collector key was registered when it was used.
     CollectorKeys,
@@ -82,17 +82,17 @@ pub enum CheckName {
     CollectorScope,
     /// Every event itself names the session.
     EventSession,
-    /// The question is one that can be asked, and the one that was.
+    /// The query is valid, and matches the one that was sent.
     Question,
     /// The pages are those of one answer, in their order.
     PageOrder,
     /// Every entry of every page is included in the checkpoint.
     EntriesInclusion,
-    /// A state commitment in the log vouches for the lists, as far as the window reaches.
+    /// A state commitment in the log authenticates the lists up to the end of the window.
     Commitment,
-    /// The window is the one that the question's times mean.
+    /// The window matches the query's time bounds.
     WindowBounds,
-    /// The map that the commitment names gives every key the list that the answer says.
+    /// Every key's list matches the committed map.
     KeysMap,
     /// The ranges are those of the lists, without a gap in the window.
     KeyRanges,
@@ -100,7 +100,7 @@ pub enum CheckName {
     PageEntries,
     /// Every listed entry carries the key.
     KeysCarried,
-    /// Every list that the question leads to is there, in order, and no other.
+    /// The answer has exactly the lists that the traversal requires, in order.
     Walk,
     /// Every member of the file is the one that the manifest names.
     Members,
@@ -110,7 +110,7 @@ pub enum CheckName {
     Facts,
     /// The payloads are those that the entries commit to, or were erased by a proven command.
     Payloads,
-    /// Every log of the window answers, and every lead from one log into another is followed.
+    /// Every log in the window answers, and every lineage edge between logs is followed.
     Logs,
     /// The rows are among those that the log inherited.
     RowsInclusion,
@@ -162,18 +162,18 @@ impl CheckName {
     }
 }
 
-/// One check and what became of it.
+/// One check and its outcome.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Check {
-    /// Which check.
+    /// The check.
     pub name: CheckName,
-    /// What became of it.
+    /// Its outcome.
     pub outcome: Outcome,
     /// The values that were compared, or why it failed or was not made.
     pub detail: String,
 }
 
-/// Whether what the file says is what the ledger committed and the signers signed.
+/// Whether the file's content is what the ledger committed and the signers signed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Integrity {
     /// Every check passed.
@@ -206,7 +206,7 @@ impl Integrity {
     }
 }
 
-/// Whether the file holds all that there is of what it is about.
+/// Whether the file contains every entry within its scope.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Completeness {
     /// The evidence is about one entry; it makes no such claim.
@@ -215,9 +215,9 @@ pub enum Completeness {
     Unknown,
     /// All entries up to the last one are here; the session was not sealed by then, so others may follow.
     OpenEnded,
-    /// The answer was cut short, or entries were lost: what is here is of the ledger, and more belongs to it.
+    /// The answer was truncated, or entries were lost: the included entries are authentic, but some are missing.
     Incomplete,
-    /// All entries are here: those of a session up to its seal, or all that a question leads to in its window.
+    /// All entries are included: those of a session up to its seal, or all that match a query in its window.
     Complete,
 }
 
@@ -240,13 +240,13 @@ impl Completeness {
 pub enum EvidenceKind {
     /// One entry in the log.
     TlogProof,
-    /// One entry in the log, on the word of the log key.
+    /// One entry in the log, attested by the log key alone.
     CoseReceipt,
     /// One entry in its session.
     SessionProof,
     /// A whole session.
     SessionEvidence,
-    /// The answer to a question, with all that its signatures need.
+    /// The answer to a query, with everything needed to verify its signatures.
     Evidence,
     /// Rows of the state that a log inherited.
     InheritedRows,
@@ -267,14 +267,14 @@ impl EvidenceKind {
     }
 }
 
-/// Something that the checks do not show, however well they pass.
+/// A claim that remains unproven even if every check passes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NotProven {
-    /// Events that nobody sent.
+    /// Events that no collector sent.
     UnsentEvents,
     /// That decisions were right.
     DecisionsRight,
-    /// That an event tells the truth.
+    /// That an event is accurate.
     EventsTrue,
     /// That the session ended here.
     SessionContinues,
@@ -288,13 +288,13 @@ pub enum NotProven {
     NodeSignature,
     /// That no registration or revocation was left out.
     RegistrationsComplete,
-    /// What a receipt's signature does not cover, and who else vouches for it.
+    /// The tree size and the quorum, which a receipt's signature does not cover.
     TreeSizeAndQuorum,
-    /// That anyone besides the log key vouches for the checkpoint.
+    /// That any key besides the log key signed the checkpoint.
     NoQuorumAsked,
-    /// That the ledger shows everybody the same log.
+    /// That the ledger shows the same log to all clients (no split view).
     SingleView,
-    /// Entries behind the window.
+    /// Entries after the window.
     BehindWindow,
     /// Keys that a collector left out.
     KeysClaimed,
@@ -302,9 +302,9 @@ pub enum NotProven {
     FactsMissing,
     /// Payloads that are not in the file.
     PayloadsMissing,
-    /// That what was erased is on no disk any more.
+    /// That no copy of an erased payload remains.
     ErasureCarriedOut,
-    /// The words of the question.
+    /// The manifest's free-text description of the query.
     Asked,
     /// That collectors signed the events of a log that was served from tiles.
     SignaturesMissing,
@@ -337,13 +337,13 @@ impl NotProven {
         }
     }
 
-    /// Returns the sentence for people.
+    /// Returns the human-readable explanation.
     #[must_use]
     pub fn sentence(self) -> &'static str {
         match self {
-            Self::UnsentEvents => "that nothing happened which no collector sent: silence is not proof",
+            Self::UnsentEvents => "that every action was reported: the ledger holds only what collectors sent",
             Self::DecisionsRight => "that verdicts and findings are right: only that they were committed with exactly these bytes",
-            Self::EventsTrue => "that an event tells the truth: it is its collector's claim",
+            Self::EventsTrue => "that an event is accurate: it is its collector's claim",
             Self::SessionContinues => "that the session ended here: it is not sealed, and entries may follow the last one shown",
             Self::SessionSizeNewest => "that no further entries of the session exist under this checkpoint",
             Self::CollectorSignature => "that a collector signed the event: the batch statement is not part of this format",
@@ -351,22 +351,22 @@ impl NotProven {
             Self::NodeSignature => "that the node which signed the delivery was registered, and that the receiver answered as it says",
             Self::RegistrationsComplete => "that no later registration or revocation of a key was left out of the file",
             Self::TreeSizeAndQuorum => {
-                "tree size, and a quorum: the receipt is one log key's word about a root (bind it to a checkpoint: --consistent-with)"
+                "tree size, and a quorum: the receipt is only one log key's signature over a root (bind it to a checkpoint: --consistent-with)"
             }
             Self::NoQuorumAsked => {
-                "that anyone but the holder of the log key vouches for the checkpoint: the policy asks for no cosignature"
+                "that any key besides the log key signed the checkpoint: the policy requires no cosignature"
             }
             Self::SingleView => "that others were shown the same log: compare with a checkpoint you hold (--consistent-with)",
-            Self::BehindWindow => "that no entry behind the window, or behind the commitment, carries the keys",
-            Self::KeysClaimed => "that an event names everything that it touched: entries are found by what collectors wrote into them",
+            Self::BehindWindow => "that no entry after the window, or after the commitment, carries the keys",
+            Self::KeysClaimed => "that an event lists everything that it accessed: entries are indexed by what collectors reported",
             Self::SignaturesMissing => "that collectors signed the events of a log that was served from tiles: the signatures are missing",
-            Self::FactsMissing => "on which facts some decisions were made: the file does not hold them",
+            Self::FactsMissing => "the facts behind some decisions: the file does not include them",
             Self::PayloadsMissing => "what some payloads say: payload not included, only the commitment to it",
             Self::ErasureCarriedOut => {
-                "that no copy of an erased payload is left: only that two operators ordered its erasure, at that place of the log"
+                "that no copy of an erased payload is left: only that two operators ordered its erasure, at that index of the log"
             }
             Self::Asked => {
-                "that the words which the manifest gives for the question are those that were asked: only the question on the pages is proven"
+                "that the manifest describes the query correctly: only the query on the pages is proven"
             }
         }
     }
@@ -375,7 +375,7 @@ impl NotProven {
 /// A value that the evidence proves, for display.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fact {
-    /// What it is.
+    /// Its label.
     pub name: &'static str,
     /// Its value. May hold any text that a collector sent: escape it before printing.
     pub value: String,
@@ -384,17 +384,17 @@ pub struct Fact {
 /// The result of verifying one file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Report {
-    /// What the file is; `None` when it was not recognised.
+    /// The file's format; `None` if it was not recognised.
     pub kind: Option<EvidenceKind>,
     /// Every check that this kind of evidence needs, in the order in which they are made.
     pub checks: Vec<Check>,
-    /// What is known of completeness.
+    /// The completeness verdict.
     pub completeness: Completeness,
-    /// What the evidence says; empty unless integrity is verified.
+    /// The proven values; empty unless integrity is verified.
     pub facts: Vec<Fact>,
-    /// What stays unproven even when every check passes.
+    /// Claims that remain unproven even if every check passes.
     pub not_proven: Vec<NotProven>,
-    /// What the reader should know besides.
+    /// Warnings for the reader.
     pub warnings: Vec<String>,
 }
 
@@ -420,7 +420,7 @@ impl Report {
         report
     }
 
-    /// Records what became of a check, and passes on what it established.
+    /// Records the outcome of a check, and returns its value if it passed.
     pub(crate) fn settle<T, E: Refusal>(&mut self, name: CheckName, detail: impl FnOnce(&T) -> String, result: Result<T, E>) -> Option<T> {
         let (outcome, detail, established) = match result {
             Ok(value) => (Outcome::Passed, detail(&value), Some(value)),
@@ -433,7 +433,7 @@ impl Report {
         established
     }
 
-    /// Drops what only verified evidence may claim, when it is not.
+    /// Clears the facts and the completeness verdict unless integrity is verified.
     pub(crate) fn conclude(mut self) -> Self {
         if self.integrity() != Integrity::Verified {
             self.facts.clear();
@@ -465,7 +465,7 @@ impl Report {
     }
 }
 
-/// The report for people. Safe for terminals: control and bidirectional characters of the evidence come out escaped.
+/// The text report. Safe for terminals: control and bidirectional characters from the evidence are escaped.
 impl fmt::Display for Report {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let kind = self.kind.map_or("unrecognised", EvidenceKind::as_str);

@@ -1,11 +1,11 @@
-//! The reports on several files, as people and scripts get them. Whoever reads files and prints is elsewhere.
+//! Reports on several files, as text or JSON. The caller reads the files and prints.
 
 use std::fmt;
 
 use crate::report::{Integrity, Report};
 use crate::terminal::escape;
 
-/// What became of one file.
+/// The report on one file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileReport {
     /// Its name, as the reader gave it. Any text: escape it before printing.
@@ -14,7 +14,7 @@ pub struct FileReport {
     pub report: Report,
 }
 
-/// What became of each file, in the order in which they were given.
+/// The reports on all files, in input order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FileReports {
     files: Vec<FileReport>,
@@ -52,14 +52,14 @@ impl FileReports {
     }
 }
 
-/// The report for people, an empty line behind it. Safe for terminals.
+/// The text report, followed by an empty line. Safe for terminals.
 impl fmt::Display for FileReport {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(out, "{}: {}", escape(&self.file), self.report)
     }
 }
 
-/// All reports for people, and the count.
+/// All text reports, and the summary line.
 impl fmt::Display for FileReports {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.files.iter().try_for_each(|it| it.fmt(out))?;

@@ -1,4 +1,4 @@
-//! Times for people: RFC 3339 in UTC. Pure arithmetic on a given number; reads no clock.
+//! Formats timestamps in UTC, as RFC 3339 or in words. Pure arithmetic; reads no clock.
 
 const SECOND_NS: u64 = 1_000_000_000;
 const DAY_S: u64 = 86_400;

@@ -1,4 +1,4 @@
-//! What collectors and operators sign: fixed layouts, and their one check, Ed25519 `verify_strict`.
+//! The byte layouts that collectors and operators sign, and their verification with Ed25519 `verify_strict`.
 //!
 //! Layouts: strings with a 16-bit length before them, integers big-endian, keys and hashes as they are.
 
@@ -21,7 +21,7 @@ pub const COMMAND_LABEL: &str = "proofline/command/v1";
 /// Label of the bytes that a node's signature of a delivery covers.
 pub const OUTLET_DELIVERY_LABEL: &str = "proofline/outlet-delivery/v1";
 
-/// Why signed bytes or their signature are refused.
+/// A signed message is malformed, or its signature is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum SignedError {
     /// A field has another length than the layout gives it.
@@ -31,19 +31,19 @@ pub enum SignedError {
         field: &'static str,
         /// Its length.
         bytes: usize,
-        /// What the layout takes.
+        /// The length that the layout requires.
         expected: &'static str,
     },
     /// The public key is no canonical point, or of small order.
     #[error("the Ed25519 key of {signer:?} is malformed or weak")]
     Key {
-        /// Who is said to have signed.
+        /// The claimed signer.
         signer: String,
     },
     /// The key did not sign these bytes.
     #[error("the signature of {signer:?} does not verify")]
     Forged {
-        /// Who is said to have signed.
+        /// The claimed signer.
         signer: String,
     },
 }
@@ -92,16 +92,16 @@ impl Layout {
 ///
 /// # Errors
 /// [`SignedError::FieldLength`].
-pub fn batch_signed_bytes(origin: &str, of: &v1::BatchStatement) -> Result<Vec<u8>, SignedError> {
+pub fn batch_signed_bytes(origin: &str, statement: &v1::BatchStatement) -> Result<Vec<u8>, SignedError> {
     Layout::new(BATCH_LABEL, origin)?
-        .exactly::<32>("public_key", &of.public_key)?
-        .text("collector_id", &of.collector_id)?
-        .u32(of.lane)
-        .u64(of.epoch)
-        .u64(of.sequence)
-        .exactly::<32>("previous", &of.previous)?
-        .u32(of.event_count)
-        .exactly::<32>("events_root", &of.events_root)
+        .exactly::<32>("public_key", &statement.public_key)?
+        .text("collector_id", &statement.collector_id)?
+        .u32(statement.lane)
+        .u64(statement.epoch)
+        .u64(statement.sequence)
+        .exactly::<32>("previous", &statement.previous)?
+        .u32(statement.event_count)
+        .exactly::<32>("events_root", &statement.events_root)
         .map(|layout| layout.0)
 }
 
@@ -109,12 +109,12 @@ pub fn batch_signed_bytes(origin: &str, of: &v1::BatchStatement) -> Result<Vec<u
 ///
 /// # Errors
 /// [`SignedError::FieldLength`].
-pub fn open_lane_signed_bytes(origin: &str, of: &v1::SignedOpenLane) -> Result<Vec<u8>, SignedError> {
+pub fn open_lane_signed_bytes(origin: &str, request: &v1::SignedOpenLane) -> Result<Vec<u8>, SignedError> {
     Layout::new(OPEN_LANE_LABEL, origin)?
-        .exactly::<32>("public_key", &of.public_key)?
-        .text("collector_id", &of.collector_id)?
-        .u32(of.lane)
-        .exactly::<16>("nonce", &of.nonce)
+        .exactly::<32>("public_key", &request.public_key)?
+        .text("collector_id", &request.collector_id)?
+        .u32(request.lane)
+        .exactly::<16>("nonce", &request.nonce)
         .map(|layout| layout.0)
 }
 
@@ -122,11 +122,11 @@ pub fn open_lane_signed_bytes(origin: &str, of: &v1::SignedOpenLane) -> Result<V
 ///
 /// # Errors
 /// [`SignedError::FieldLength`].
-pub fn command_signed_bytes(of: &v1::SignedCommand) -> Result<Vec<u8>, SignedError> {
-    let wrong = |_| SignedError::FieldLength { field: "command", bytes: of.command.len(), expected: "at most 4294967295" };
-    let length = u32::try_from(of.command.len()).map_err(wrong)?;
-    let mut layout = Layout::new(COMMAND_LABEL, &of.origin)?.exactly::<16>("nonce", &of.nonce)?.u64(of.expires_unix_ns).u32(length);
-    layout.0.extend_from_slice(&of.command);
+pub fn command_signed_bytes(command: &v1::SignedCommand) -> Result<Vec<u8>, SignedError> {
+    let wrong = |_| SignedError::FieldLength { field: "command", bytes: command.command.len(), expected: "at most 4294967295" };
+    let length = u32::try_from(command.command.len()).map_err(wrong)?;
+    let mut layout = Layout::new(COMMAND_LABEL, &command.origin)?.exactly::<16>("nonce", &command.nonce)?.u64(command.expires_unix_ns).u32(length);
+    layout.0.extend_from_slice(&command.command);
     Ok(layout.0)
 }
 
@@ -134,21 +134,21 @@ pub fn command_signed_bytes(of: &v1::SignedCommand) -> Result<Vec<u8>, SignedErr
 ///
 /// # Errors
 /// [`SignedError::FieldLength`].
-pub fn outlet_delivery_signed_bytes(origin: &str, of: &v1::OutletDelivery) -> Result<Vec<u8>, SignedError> {
+pub fn outlet_delivery_signed_bytes(origin: &str, delivery: &v1::OutletDelivery) -> Result<Vec<u8>, SignedError> {
     let layout = Layout::new(OUTLET_DELIVERY_LABEL, origin)?
-        .exactly::<32>("public_key", &of.public_key)?
-        .text("outlet_id", &of.outlet_id)?
-        .u64(of.containment_id)
-        .u64(of.entry_index)
-        .u32(of.ordinal)
-        .text("jti", &of.jti)?
-        .u32(of.result.cast_unsigned())
-        .u32(of.http_status)
-        .text("error", &of.error)?
-        .u32(of.attempts)
-        .u64(of.first_attempt_unix_ns)
-        .u64(of.answered_unix_ns)
-        .u64(of.node_id);
+        .exactly::<32>("public_key", &delivery.public_key)?
+        .text("outlet_id", &delivery.outlet_id)?
+        .u64(delivery.containment_id)
+        .u64(delivery.entry_index)
+        .u32(delivery.ordinal)
+        .text("jti", &delivery.jti)?
+        .u32(delivery.result.cast_unsigned())
+        .u32(delivery.http_status)
+        .text("error", &delivery.error)?
+        .u32(delivery.attempts)
+        .u64(delivery.first_attempt_unix_ns)
+        .u64(delivery.answered_unix_ns)
+        .u64(delivery.node_id);
     Ok(layout.0)
 }
 
@@ -166,9 +166,9 @@ pub fn events_root(events: &[impl AsRef<[u8]>]) -> ContentHash {
 ///
 /// # Errors
 /// [`SignedError`].
-pub fn verify_statement(origin: &str, of: &v1::BatchStatement) -> Result<BatchDigest, SignedError> {
-    let signed = batch_signed_bytes(origin, of)?;
-    verify_signature(&of.collector_id, &of.public_key, &signed, &of.signature)?;
+pub fn verify_statement(origin: &str, statement: &v1::BatchStatement) -> Result<BatchDigest, SignedError> {
+    let signed = batch_signed_bytes(origin, statement)?;
+    verify_signature(&statement.collector_id, &statement.public_key, &signed, &statement.signature)?;
     Ok(BatchDigest::of(&signed))
 }
 
@@ -176,24 +176,24 @@ pub fn verify_statement(origin: &str, of: &v1::BatchStatement) -> Result<BatchDi
 ///
 /// # Errors
 /// [`SignedError`].
-pub fn verify_open_lane(origin: &str, of: &v1::SignedOpenLane) -> Result<(), SignedError> {
-    verify_signature(&of.collector_id, &of.public_key, &open_lane_signed_bytes(origin, of)?, &of.signature)
+pub fn verify_open_lane(origin: &str, request: &v1::SignedOpenLane) -> Result<(), SignedError> {
+    verify_signature(&request.collector_id, &request.public_key, &open_lane_signed_bytes(origin, request)?, &request.signature)
 }
 
-/// Checks one signature of a command. Says nothing of who may sign it.
+/// Verifies one signature of a command. Does not check that the signer is authorized.
 ///
 /// # Errors
 /// [`SignedError`].
-pub fn verify_command_signature(of: &v1::SignedCommand, by: &v1::CommandSignature) -> Result<(), SignedError> {
-    verify_signature(&by.operator_id, &by.public_key, &command_signed_bytes(of)?, &by.signature)
+pub fn verify_command_signature(command: &v1::SignedCommand, by: &v1::CommandSignature) -> Result<(), SignedError> {
+    verify_signature(&by.operator_id, &by.public_key, &command_signed_bytes(command)?, &by.signature)
 }
 
-/// Checks the signature of a delivery. Says nothing of whose key it is.
+/// Verifies the signature of a delivery. Does not check that the key is registered.
 ///
 /// # Errors
 /// [`SignedError`].
-pub fn verify_outlet_delivery(origin: &str, of: &v1::OutletDelivery) -> Result<(), SignedError> {
-    verify_signature(&format!("node {}", of.node_id), &of.public_key, &outlet_delivery_signed_bytes(origin, of)?, &of.signature)
+pub fn verify_outlet_delivery(origin: &str, delivery: &v1::OutletDelivery) -> Result<(), SignedError> {
+    verify_signature(&format!("node {}", delivery.node_id), &delivery.public_key, &outlet_delivery_signed_bytes(origin, delivery)?, &delivery.signature)
 }
 
 fn verify_signature(signer: &str, public_key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), SignedError> {

@@ -1,7 +1,6 @@
-//! Text of strangers, made safe to print.
+//! Escapes untrusted text for terminals.
 
-/// Escapes in a JSON document what a terminal would act on instead of showing it; it stays the same document, because such
-/// characters stand in its strings alone.
+/// Escapes terminal control characters in a JSON document. The value is unchanged, because such characters occur only in strings.
 #[must_use]
 pub fn escape_json(document: &str) -> String {
     let mut safe = String::with_capacity(document.len());

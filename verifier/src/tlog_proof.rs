@@ -18,7 +18,7 @@ pub const TLOG_PROOF_BYTES_MAX: usize = NOTE_BYTES_MAX + 128 * 1024;
 
 const PATH_HASHES_MAX: usize = 64;
 
-/// Why a text is no tlog-proof that can be decided.
+/// An error parsing a tlog-proof.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum TlogProofError {
     /// Longer than [`TLOG_PROOF_BYTES_MAX`].
@@ -53,7 +53,7 @@ impl Refusal for TlogProofError {
     }
 }
 
-/// A tlog-proof as its lines say it. [`TlogProof::parse`] and [`TlogProof::encode`] are inverse to each other.
+/// A parsed, unverified tlog-proof. [`TlogProof::parse`] and [`TlogProof::encode`] are inverses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlogProof {
     /// Exact bytes of the entry: the `extra` line.

@@ -8,13 +8,13 @@ use crate::coordinate::{LeafIndex, TreeSize};
 use crate::hash::TreeHash;
 use crate::report::{Outcome, Refusal};
 
-/// Why a path does not prove what it should.
+/// An invalid Merkle proof.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum TreeError {
     /// The leaf lies outside the tree.
     #[error("leaf {index} is not in a tree of {size} leaves")]
     IndexBeyondSize {
-        /// Leaf that was asked for.
+        /// The requested leaf.
         index: LeafIndex,
         /// Leaves in the tree.
         size: TreeSize,
@@ -33,7 +33,7 @@ pub enum TreeError {
         /// Hashes in the path.
         hashes: usize,
     },
-    /// The path goes on past the root.
+    /// The path continues past the root.
     #[error("the path of {hashes} hashes goes past the root")]
     PathTooLong {
         /// Hashes in the path.
@@ -42,9 +42,9 @@ pub enum TreeError {
     /// The path leads to another root.
     #[error("the path leads to root {computed}, not to {expected}")]
     RootMismatch {
-        /// Where the path leads.
+        /// The computed root.
         computed: String,
-        /// Where it should lead.
+        /// The expected root.
         expected: String,
     },
     /// A hash of a path or a root has another length than 32 bytes.
@@ -61,7 +61,7 @@ impl Refusal for TreeError {
     }
 }
 
-/// What a leaf and its path lead to.
+/// The roots computed from a leaf and its path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PathRoots<H> {
     /// Root of the whole tree.
@@ -112,7 +112,7 @@ pub fn fold_path<H: TreeHash>(leaf: H, index: LeafIndex, size: TreeSize, path: &
     if cursor.is_at_root() { Ok(roots) } else { Err(TreeError::PathTooShort { hashes: path.len() }) }
 }
 
-/// Checks that a leaf hash stands at an index of the tree with this size and root.
+/// Verifies the inclusion of a leaf hash at an index of the tree with this size and root.
 ///
 /// # Errors
 /// [`TreeError`], always a proof that the claim is wrong.
@@ -185,7 +185,7 @@ enum Side {
     Right,
 }
 
-/// Where a walk stands: `fn` and `sn` of RFC 9162.
+/// The position of a walk: `fn` and `sn` of RFC 9162.
 struct Cursor {
     node: u64,
     last: u64,
@@ -196,7 +196,7 @@ impl Cursor {
         self.last == 0
     }
 
-    /// Goes up to the next node that has a sibling, and tells on which side the sibling stands.
+    /// Moves up to the next node that has a sibling, and returns the sibling's side.
     fn climb(&mut self) -> Option<Side> {
         if self.is_at_root() {
             return None;

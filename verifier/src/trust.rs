@@ -15,7 +15,7 @@ use crate::policy::{EndedLog, LogEnd, Policy, Quorum};
 use crate::report::{Outcome, Refusal};
 use crate::tree::{self, TreeError, TreeHead};
 
-/// Why a checkpoint is not trusted under a policy.
+/// An error verifying a checkpoint against a policy.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum TrustError {
     /// It cannot be read.
@@ -24,7 +24,7 @@ pub enum TrustError {
     /// The policy names no log with this origin.
     #[error("the policy names no log with origin {origin}")]
     UnknownOrigin {
-        /// What the checkpoint says.
+        /// The checkpoint's origin.
         origin: KeyName,
     },
     /// A key of the log's name signed, but not one that the policy holds.
@@ -44,30 +44,30 @@ pub enum TrustError {
     /// A key of the policy signed, and the signature does not verify.
     #[error("the signature of {name} with key {id} does not verify")]
     Forged {
-        /// Whose.
+        /// The key's name.
         name: KeyName,
-        /// Which key.
+        /// The key's id.
         id: KeyId,
     },
     /// Too few witnesses of the policy cosigned.
     #[error("quorum {quorum:?} is not met by the cosignatures of {cosigned:?}")]
     QuorumNotMet {
-        /// What the policy asks for.
+        /// The required quorum.
         quorum: String,
-        /// Who cosigned.
+        /// The witnesses that cosigned.
         cosigned: Vec<String>,
     },
     /// Too few witnesses of the policy cosigned, but keys that it does not hold signed too.
     #[error("quorum {quorum:?} is not met by the cosignatures of {cosigned:?}; the policy does not hold the keys of {unknown:?}")]
     QuorumNotKnown {
-        /// What the policy asks for.
+        /// The required quorum.
         quorum: String,
-        /// Who cosigned.
+        /// The witnesses that cosigned.
         cosigned: Vec<String>,
-        /// Who else signed, as far as their lines say.
+        /// The other signers, as their unverified signature lines name them.
         unknown: Vec<String>,
     },
-    /// Nodes cosigned that were replaced since, and nothing shows that they did so while they served.
+    /// The cosigners have since been replaced, and nothing proves that they cosigned before that.
     #[error(
         "former nodes cosigned this checkpoint of size {size}, and the policy does not prove it a prefix of their last one (size {last}); \
          `proofline node policy --for FILE` adds the proof, if there is one"
@@ -80,7 +80,7 @@ pub enum TrustError {
     },
     /// A later log of the same ledger signed than any that the policy names.
     #[error(
-        "the ledger goes on in log {origin}, which the policy does not name; `proofline node policy --out FILE` checks the change, \
+        "the ledger continues in log {origin}, which the policy does not name; `proofline node policy --out FILE` checks the change, \
          says whether entries were lost, and writes the policy to use from now on"
     )]
     UnknownSuccessor {
@@ -95,7 +95,7 @@ pub enum TrustError {
     EndedLog {
         /// Size of the checkpoint.
         size: TreeSize,
-        /// Where the log ended.
+        /// The log's final size.
         last: TreeSize,
     },
     /// The checkpoint goes beyond the planned end of its log, or has another root at the end.
@@ -103,7 +103,7 @@ pub enum TrustError {
     BeyondEnd {
         /// Size of the checkpoint.
         size: TreeSize,
-        /// Where the log ended.
+        /// The log's final size.
         last: TreeSize,
     },
     /// The checkpoint goes beyond what survived the loss of a majority.
@@ -114,7 +114,7 @@ pub enum TrustError {
     Lost {
         /// Size of the checkpoint.
         size: TreeSize,
-        /// Where the surviving log ends.
+        /// The size of the surviving log.
         last: TreeSize,
     },
 }
@@ -144,7 +144,7 @@ pub struct Cosigner {
     pub unix_s: u64,
 }
 
-/// A tree head that a policy vouches for. Made only by [`Policy::verify_checkpoint`].
+/// A tree head that is trusted under a policy. Created only by [`Policy::verify_checkpoint`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct VerifiedCheckpoint {
@@ -203,7 +203,7 @@ impl UnverifiedCheckpoint {
         Ok(Self { note, checkpoint })
     }
 
-    /// Finds the signature of a log key of the policy. A wrong signature of any such key refuses the note.
+    /// Finds the signature of a log key of the policy. An invalid signature by any such key rejects the note.
     pub(crate) fn verify_log<'a>(&self, policy: &'a Policy) -> Result<&'a VerifierKey, TrustError> {
         let origin = &self.checkpoint.origin;
         let keys: Vec<_> = policy.log_keys().filter(|key| key.name() == origin).collect();
@@ -227,7 +227,7 @@ impl UnverifiedCheckpoint {
         }
     }
 
-    /// Collects the cosignatures of the policy's witnesses and asks whether they are enough. A wrong one refuses the note.
+    /// Verifies the cosignatures of the policy's witnesses and checks the quorum. An invalid cosignature rejects the note.
     pub(crate) fn verify_quorum(&self, policy: &Policy) -> Result<Vec<Cosigner>, TrustError> {
         let mut cosigners = Vec::new();
         for (name, witness) in policy.witnesses() {
@@ -306,7 +306,7 @@ impl UnverifiedCheckpoint {
 impl Policy {
     /// Verifies a checkpoint: a log of the policy signed it, and the cosignatures meet the quorum. A majority of a
     /// [former set](crate::FormerSet) counts if the policy proves the checkpoint a prefix of that set's last one. Of an
-    /// [ended log](EndedLog) only the last checkpoint and its proven prefixes count, whoever cosigned.
+    /// [ended log](EndedLog) only the last checkpoint and its proven prefixes count, regardless of cosigners.
     ///
     /// # Errors
     /// [`TrustError`].
@@ -349,7 +349,7 @@ impl Policy {
     }
 }
 
-/// Checks one cosignature of one key on a checkpoint, whatever any policy says, and returns when it was made.
+/// Verifies one key's cosignature on a checkpoint, regardless of any policy, and returns its timestamp.
 ///
 /// # Errors
 /// [`TrustError`]; also when the key did not cosign.

@@ -1,7 +1,7 @@
-//! Who watched a session, and from when to when nobody did: "nothing happened" is not "nobody was watching".
+//! Monitoring coverage of sessions, which distinguishes "nothing happened" from "no connector was watching".
 //!
-//! A connector says in the session itself that it watches: when it begins, now and then, and when it ends. Each word repeats since
-//! when, so that a lost one leaves no gap. `docs/FORMATS.md` has the form.
+//! A connector reports coverage in the session itself: at the start, as periodic heartbeats, and at the end. Each report repeats the start
+//! time, so that a lost one leaves no gap. `docs/FORMATS.md` has the format.
 
 use std::collections::BTreeMap;
 
@@ -10,25 +10,25 @@ use serde_json::{Value, json};
 
 use crate::entry::LogEntry;
 
-/// Key of the annotations in which connectors say that they watch.
+/// The key of coverage annotations.
 pub const WATCH_KEY: &str = "proofline.watch";
 const NS_PER_S: u64 = 1_000_000_000;
 
-/// What a connector says of a session, as of the time of the event.
+/// A connector's coverage report for a session, as of the event's time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Watch {
     /// The connector, as its collector names it.
     pub connector: String,
-    /// Since when it has watched without a gap.
+    /// The start of its uninterrupted coverage.
     pub since_unix_ns: u64,
-    /// How it goes on.
+    /// The current state.
     pub state: WatchState,
 }
 
-/// How the watching of a session goes on.
+/// The state of a connector's coverage of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WatchState {
-    /// The connector watches, and says so again within so many seconds.
+    /// The connector is watching, and will send its next heartbeat within this many seconds.
     Watching {
         /// Seconds.
         next_within_s: u64,
@@ -40,7 +40,7 @@ pub enum WatchState {
 }
 
 impl Watch {
-    /// Returns what stands in the log.
+    /// Encodes the report as an annotation for the log.
     #[must_use]
     pub fn to_annotation(&self) -> v1::Annotation {
         let state = match self.state {
@@ -55,10 +55,10 @@ impl Watch {
         v1::Annotation { key: WATCH_KEY.to_owned(), value: value.to_string() }
     }
 
-    /// Reads an annotation; `None` when it says something else.
+    /// Parses an annotation; `None` if it is not a valid coverage report.
     #[must_use]
-    pub fn from_annotation(of: &v1::Annotation) -> Option<Self> {
-        let value: Value = serde_json::from_str(&of.value).ok().filter(|_| of.key == WATCH_KEY)?;
+    pub fn from_annotation(annotation: &v1::Annotation) -> Option<Self> {
+        let value: Value = serde_json::from_str(&annotation.value).ok().filter(|_| annotation.key == WATCH_KEY)?;
         let state = match value.get("state")?.as_str()? {
             "watching" => WatchState::Watching { next_within_s: value.get("next_within_s")?.as_u64()? },
             "ended" => WatchState::Ended,
@@ -70,32 +70,32 @@ impl Watch {
     }
 }
 
-/// A stretch of time in which a connector watched a session.
+/// An interval in which a connector watched a session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stretch {
     /// Its collector and its name.
     pub connector: (String, String),
-    /// Since when.
+    /// The start of the interval.
     pub from_unix_ns: u64,
-    /// Its newest word.
+    /// The time of its latest report.
     pub to_unix_ns: u64,
-    /// How it went on.
+    /// The state in its latest report.
     pub state: WatchState,
 }
 
-/// A stretch of time in which nobody watched a session.
+/// An interval in which no connector watched a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Gap {
-    /// Since when.
+    /// The start of the gap.
     pub from_unix_ns: u64,
-    /// Until when; `None` when nobody watches any more.
+    /// The end of the gap; `None` if coverage has not resumed.
     pub to_unix_ns: Option<u64>,
 }
 
 /// A tenant and its session.
 pub type WatchedSession = (String, String);
 
-/// What the entries of a log say about who watched.
+/// The coverage of each session, collected from log entries.
 #[derive(Clone, Debug, Default)]
 pub struct Watched {
     sessions: BTreeMap<WatchedSession, Vec<Stretch>>,
@@ -129,17 +129,17 @@ impl Watched {
         }
     }
 
-    /// Takes note of a time that had come when the entries were read: a sign of life that was due before it is missing.
+    /// Advances the current time, so that heartbeats due before it count as missed.
     pub fn read_at(&mut self, unix_ns: u64) {
         self.newest_unix_ns = self.newest_unix_ns.max(unix_ns);
     }
 
-    /// Returns the sessions of which somebody says that they watched, each with the stretches in which they did.
+    /// Returns the sessions that have coverage reports, each with its intervals.
     pub fn sessions(&self) -> impl Iterator<Item = (&WatchedSession, &[Stretch])> {
         self.sessions.iter().map(|(session, stretches)| (session, stretches.as_slice()))
     }
 
-    /// Returns when nobody watched a session that was not over. Before the first word nobody is expected.
+    /// Returns the coverage gaps of a session before its end. The time before the first report is not a gap.
     #[must_use]
     pub fn gaps(&self, session: &WatchedSession) -> Vec<Gap> {
         let mut stretches: Vec<_> = self.sessions.get(session).into_iter().flatten().collect();
@@ -155,11 +155,11 @@ impl Watched {
                 newest = Some(stretch);
             }
         }
-        let is_over = |of: &&Stretch| match of.state {
+        let is_over = |coverage: &&Stretch| match coverage.state {
             WatchState::Ended => false,
             WatchState::Lost => true,
             WatchState::Watching { next_within_s } => {
-                of.to_unix_ns.saturating_add(next_within_s.saturating_mul(NS_PER_S)) < self.newest_unix_ns
+                coverage.to_unix_ns.saturating_add(next_within_s.saturating_mul(NS_PER_S)) < self.newest_unix_ns
             }
         };
         gaps.extend(newest.filter(is_over).map(|it| Gap { from_unix_ns: it.to_unix_ns, to_unix_ns: None }));
@@ -176,7 +176,7 @@ mod tests {
 
     const SESSION: (&str, &str) = ("acme", "run-42");
 
-    /// Reads what connectors say: who, since when, when, how it goes on; in seconds.
+    /// Builds coverage from reports of connector, start time, report time and state; times are in seconds.
     fn watched(words: &[(&str, u64, u64, WatchState)]) -> Watched {
         let mut watched = Watched::default();
         for (connector, since, at, state) in words {
@@ -201,8 +201,8 @@ mod tests {
         watched
     }
 
-    fn gaps(of: &Watched) -> Vec<(u64, Option<u64>)> {
-        let gaps = of.gaps(&(SESSION.0.to_owned(), SESSION.1.to_owned()));
+    fn gaps(coverage: &Watched) -> Vec<(u64, Option<u64>)> {
+        let gaps = coverage.gaps(&(SESSION.0.to_owned(), SESSION.1.to_owned()));
         gaps.iter().map(|gap| (gap.from_unix_ns / NS_PER_S, gap.to_unix_ns.map(|to| to / NS_PER_S))).collect()
     }
 

@@ -1,4 +1,4 @@
-//! What `page.js` calls: it copies each file into a slot, runs the verifier, and reads one JSON document.
+//! The WebAssembly interface for `page.js`, which copies each file into a slot, runs the verifier, and reads one JSON document.
 #![expect(unsafe_code, reason = "the functions are exported by name; there is no unsafe block")]
 
 use std::{cell::RefCell, collections::BTreeMap};
@@ -19,7 +19,7 @@ thread_local! {
     static ANSWER: RefCell<String> = RefCell::default();
 }
 
-/// Makes room for a file, and returns where to copy it.
+/// Allocates a buffer for a file and returns its address.
 #[unsafe(no_mangle)]
 pub extern "C" fn slot(number: u32, length: usize) -> *mut u8 {
     SLOTS.with_borrow_mut(|slots| {
@@ -29,14 +29,14 @@ pub extern "C" fn slot(number: u32, length: usize) -> *mut u8 {
     })
 }
 
-/// Verifies what the slots hold, and returns the length of the answer.
+/// Verifies the files in the slots and returns the length of the JSON result.
 #[unsafe(no_mangle)]
 pub extern "C" fn verify() -> usize {
     ANSWER.set(check(SLOTS.take()).unwrap_or_else(|error| json!({ "error": escape(&error) })).to_string());
     ANSWER.with_borrow(String::len)
 }
 
-/// Returns where the answer is.
+/// Returns the address of the JSON result.
 #[unsafe(no_mangle)]
 pub extern "C" fn answer() -> *const u8 {
     ANSWER.with_borrow(|text| text.as_ptr())

@@ -1,4 +1,4 @@
-//! An answer, page after page.
+//! Streaming verification of the paginated answer to a lineage query.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +20,7 @@ use crate::hash::{LogHash, TreeHash};
 use crate::tree::{TreeError, parse_path};
 use crate::trust::VerifiedCheckpoint;
 
-/// Verifies an answer as its pages come. It keeps a few numbers of each entry and one counter of the list that is being given.
+/// Verifies an answer page by page. It keeps a few integers per entry and one cursor into the current list.
 #[derive(Debug)]
 pub struct AnswerVerifier {
     checkpoint: VerifiedCheckpoint,
@@ -34,59 +34,59 @@ pub struct AnswerVerifier {
 /// An entry that belongs to an answer.
 #[derive(Clone, Debug, PartialEq)]
 pub struct FoundEntry {
-    /// What it says.
+    /// The parsed entry.
     pub entry: LogEntry,
     /// Its leaf in the log tree.
     pub leaf: LogHash,
 }
 
-/// What a verified page adds to the answer.
+/// A verified page's contribution to the answer.
 #[derive(Clone, Debug, PartialEq)]
 pub struct VerifiedPage {
-    /// From 0.
+    /// Zero-based page number.
     pub number: u64,
     /// Whether the answer ends here.
     pub is_last: bool,
     /// Entries of the answer, each on one page only.
     pub found: Vec<FoundEntry>,
-    /// Entries that stand beside them: the commitment, and the ends of the window.
+    /// Supporting entries: the commitment and the window boundaries.
     pub beside: Vec<FoundEntry>,
     /// Keys that were reached.
     pub nodes: Vec<LineageNode>,
-    /// How they were reached.
+    /// The edges through which they were reached.
     pub edges: Vec<LineageEdge>,
 }
 
-/// How far an answer reaches.
+/// Whether an answer is complete or truncated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Extent {
-    /// Everything in the window that the question leads to is here.
+    /// The answer contains every entry in the window that matches the query.
     Complete,
     /// The answer ends before its last page.
     CutShort {
-        /// The list that should go on; none in an answer of every entry.
+        /// The list that is truncated; `None` for a query over all entries.
         list: Option<EntryKey>,
-        /// At which position of the list, or at which entry.
+        /// The first missing list position, or entry index.
         from: u64,
     },
 }
 
-/// What is known of an answer behind its last page.
+/// The summary of an answer, available after its last page.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AnswerSummary {
-    /// What was asked.
+    /// The query.
     pub question: Question,
-    /// Where the commitment stands, and how many entries it covers.
+    /// The commitment's index, and the number of entries that it covers.
     pub commitment: Option<(EntryIndex, TreeSize)>,
     /// Pages that were verified.
     pub pages: u64,
     /// Entries of the answer.
     pub entries: u64,
-    /// How far it reaches.
+    /// Whether the answer is complete.
     pub extent: Extent,
 }
 
-/// What the pages have in common, and where they stand.
+/// State carried from page to page.
 #[derive(Debug)]
 struct Answer {
     message: v1::LineageQuestion,
@@ -95,41 +95,41 @@ struct Answer {
     commitment: Option<Commitment>,
     walk: Walk,
     open: Option<OpenList>,
-    /// The next entry of a window of every entry.
+    /// The next expected index, in a query over all entries.
     next: EntryIndex,
-    /// Entries at the ends of the window, which a later page may list without holding them.
+    /// Window boundary entries, which a later page may list without repeating them.
     held: BTreeMap<u64, FoundEntry>,
     entries: u64,
-    /// The window ends where the question does, not only where what vouches for it does.
+    /// The window ends at the query's end time, not merely at the end of the commitment or checkpoint.
     shows_end: bool,
 }
 
 impl AnswerVerifier {
-    /// Begins under a checkpoint that is trusted, and the note that it came in.
+    /// Creates a verifier from a trusted checkpoint and its signed note.
     #[must_use]
     pub fn new(checkpoint: VerifiedCheckpoint, note: &[u8]) -> Self {
         Self { checkpoint, note: note.to_vec(), asked: None, pages: 0, has_ended: false, answer: None }
     }
 
-    /// Expects the answer to be to this question.
+    /// Requires the answer to match this query.
     #[must_use]
     pub fn asking(self, question: v1::LineageQuestion) -> Self {
         Self { asked: Some(question), ..self }
     }
 
-    /// Returns the checkpoint that the answer is under.
+    /// Returns the checkpoint that the answer is verified against.
     #[must_use]
     pub fn checkpoint(&self) -> &VerifiedCheckpoint {
         &self.checkpoint
     }
 
-    /// Tells whether the last page came.
+    /// Returns whether the last page was received.
     #[must_use]
     pub fn has_ended(&self) -> bool {
         self.has_ended
     }
 
-    /// Verifies the next page. A page that is refused is not taken: nothing behind it can be.
+    /// Verifies the next page. A rejected page is not added, and no later page can be.
     ///
     /// # Errors
     /// [`AnswerError`], which names the check.
@@ -140,7 +140,7 @@ impl AnswerVerifier {
         Ok(verified)
     }
 
-    /// Ends the answer, whether or not its last page came; nothing without a page.
+    /// Returns the summary, whether or not the last page was received; `None` if there was no page.
     #[must_use]
     pub fn finish(self) -> Option<AnswerSummary> {
         let has_ended = self.has_ended;
@@ -210,20 +210,19 @@ impl Answer {
         })
     }
 
-    /// Checks the commitment on a page, and on the first one what it vouches for. Without one nothing would tie the entries to
-    /// what was asked.
+    /// Checks a page's commitment and the range that it covers. Without a commitment, nothing would bind the entries to the query.
     fn commit(
         &mut self,
         page: &v1::LineagePage,
-        shown: &BTreeMap<u64, FoundEntry>,
+        included: &BTreeMap<u64, FoundEntry>,
         checkpoint: &VerifiedCheckpoint,
-        asked: Option<&v1::LineageQuestion>,
+        request: Option<&v1::LineageQuestion>,
     ) -> Result<(), AnswerFault> {
         let map_of_loss = checkpoint.end.filter(|end| end.size() == checkpoint.size).and_then(|end| end.map_root);
         if let Some(map_root) = map_of_loss.filter(|_| self.commitment_index == checkpoint.size.0) {
             self.commitment = Some(Commitment { index: EntryIndex(self.commitment_index), size: checkpoint.size, map_root });
         } else if self.commitment_index != 0 {
-            let entry = shown.get(&self.commitment_index).map(|it| &it.entry);
+            let entry = included.get(&self.commitment_index).map(|it| &it.entry);
             self.commitment = Some(Commitment::read(EntryIndex(self.commitment_index), entry)?);
         } else if !(page.ranges.is_empty() && self.question.starts.is_empty()) {
             return Err(CommitmentError::NoneNamed.into());
@@ -235,27 +234,27 @@ impl Answer {
         if self.question.from.0 < logs::start(checkpoint.size.0) {
             return Err(AnswerFault::LogMissing(logs::log_of(self.question.from.0)));
         }
-        asked.map_or(Ok(()), |asked| Ok(self.question.check_asked(asked, most)?))
+        request.map_or(Ok(()), |request| Ok(self.question.check_asked(request, most)?))
     }
 
-    /// Takes the entries of a page into the answer; returns those that the page lists.
+    /// Adds a page's entries to the answer and returns those that the page lists.
     fn take(
         &mut self,
         page: &v1::LineagePage,
-        shown: &BTreeMap<u64, FoundEntry>,
+        included: &BTreeMap<u64, FoundEntry>,
         bounds: &BTreeSet<EntryIndex>,
     ) -> Result<BTreeSet<EntryIndex>, AnswerFault> {
         match self.commitment.filter(|_| !self.question.starts.is_empty()) {
-            Some(commitment) => self.take_lists(page, shown, &commitment),
-            None => self.take_every(page, shown, bounds),
+            Some(commitment) => self.take_lists(page, included, &commitment),
+            None => self.take_every(page, included, bounds),
         }
     }
 
-    /// In a window of every entry: the next ones, without a gap.
+    /// For a query over all entries: adds the next entries, which must be contiguous.
     fn take_every(
         &mut self,
         page: &v1::LineagePage,
-        shown: &BTreeMap<u64, FoundEntry>,
+        included: &BTreeMap<u64, FoundEntry>,
         bounds: &BTreeSet<EntryIndex>,
     ) -> Result<BTreeSet<EntryIndex>, AnswerFault> {
         if let Some(range) = page.ranges.first() {
@@ -263,7 +262,7 @@ impl Answer {
             return Err(key.map_or(AnswerFault::OtherAnswer("list"), |key| WalkError::StrayList(key).into()));
         }
         let mut listed = BTreeSet::new();
-        for index in self.in_window(shown) {
+        for index in self.in_window(included) {
             if index == self.next {
                 self.next.0 += 1;
                 listed.insert(index);
@@ -271,7 +270,7 @@ impl Answer {
                 return Err(PageEntryError::NotDense { expected: self.next }.into());
             }
         }
-        // The end of the window may have stood on the first page.
+        // The window's last entry may have been on the first page, as a boundary.
         if page.last && self.held.contains_key(&self.next.0) {
             listed.insert(self.next);
             self.next.0 += 1;
@@ -285,7 +284,7 @@ impl Answer {
     fn take_lists(
         &mut self,
         page: &v1::LineagePage,
-        shown: &BTreeMap<u64, FoundEntry>,
+        included: &BTreeMap<u64, FoundEntry>,
         commitment: &Commitment,
     ) -> Result<BTreeSet<EntryIndex>, AnswerFault> {
         let parse = |range| ListRange::verify_map(range, &commitment.map_root);
@@ -293,11 +292,11 @@ impl Answer {
         for (range, of) in ranges.iter().zip(&page.ranges) {
             range.verify_list(&of.range_path, commitment.size.0)?;
         }
-        for index in self.in_window(shown) {
+        for index in self.in_window(included) {
             if self.walk.knows(index) {
                 return Err(PageEntryError::Repeated(index).into());
             }
-            if let Some(one) = shown.get(&index.0) {
+            if let Some(one) = included.get(&index.0) {
                 self.walk.know(index, &EntryKeys::of(&one.entry));
             }
         }
@@ -344,7 +343,7 @@ impl Answer {
         Ok(())
     }
 
-    /// Checks on the last page that nothing is left to follow.
+    /// Checks on the last page that the traversal is finished.
     fn check_walked(&mut self) -> Result<(), AnswerFault> {
         if let Some(list) = &self.open {
             return Err(list.cut().into());
@@ -352,23 +351,23 @@ impl Answer {
         self.walk.expected().map_or(Ok(()), |missing| Err(WalkError::NoList(missing).into()))
     }
 
-    /// Checks that every entry of a page has a reason to stand there.
+    /// Checks that a page has no extraneous entries.
     fn check_nothing_else(
         &self,
-        shown: &BTreeMap<u64, FoundEntry>,
+        included: &BTreeMap<u64, FoundEntry>,
         listed: &BTreeSet<EntryIndex>,
         bounds: &BTreeSet<EntryIndex>,
     ) -> Result<(), AnswerFault> {
         let is_commitment = |index: u64| self.commitment_index != 0 && index == self.commitment_index;
         let belongs = |index: u64| is_commitment(index) || listed.contains(&EntryIndex(index)) || bounds.contains(&EntryIndex(index));
-        let stray = shown.keys().find(|index| !belongs(**index));
+        let stray = included.keys().find(|index| !belongs(**index));
         stray.map_or(Ok(()), |index| Err(PageEntryError::Unlisted(EntryIndex(*index)).into()))
     }
 
-    /// Parts the entries of a page into those of the answer and those beside them.
-    fn sort(&mut self, page: &v1::LineagePage, shown: BTreeMap<u64, FoundEntry>, listed: &BTreeSet<EntryIndex>) -> VerifiedPage {
+    /// Splits a page's entries into results and supporting entries.
+    fn sort(&mut self, page: &v1::LineagePage, included: BTreeMap<u64, FoundEntry>, listed: &BTreeSet<EntryIndex>) -> VerifiedPage {
         let (mut found, mut beside) = (Vec::new(), Vec::new());
-        for (index, one) in shown {
+        for (index, one) in included {
             if listed.contains(&EntryIndex(index)) {
                 self.held.remove(&index);
                 found.push(one);
@@ -385,8 +384,8 @@ impl Answer {
         VerifiedPage { number: page.number, is_last: page.last, found, beside, nodes, edges }
     }
 
-    fn in_window(&self, shown: &BTreeMap<u64, FoundEntry>) -> Vec<EntryIndex> {
-        shown.keys().map(|index| EntryIndex(*index)).filter(|index| self.question.contains(*index)).collect()
+    fn in_window(&self, included: &BTreeMap<u64, FoundEntry>) -> Vec<EntryIndex> {
+        included.keys().map(|index| EntryIndex(*index)).filter(|index| self.question.contains(*index)).collect()
     }
 
     fn extent(&mut self, has_ended: bool) -> Extent {
@@ -403,7 +402,7 @@ impl Answer {
     }
 }
 
-/// Checks that the entries of a page stand in the log, and parses them.
+/// Verifies the inclusion of a page's entries in the log, and parses them.
 fn include(page: &v1::LineagePage, checkpoint: &VerifiedCheckpoint) -> Result<BTreeMap<u64, FoundEntry>, AnswerFault> {
     let leaves: Vec<_> = page.entries.iter().map(|one| (checkpoint.size.leaf_of(one.index), LogHash::leaf(&one.entry))).collect();
     let path = parse_path::<LogHash>(&page.log_path).map_err(|error| AnswerFault::NotIncluded(error.into()))?;

@@ -1,4 +1,4 @@
-//! The events of a page against the batches that their collectors signed.
+//! Verifies the events of a page against the batches that their collectors signed.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use crate::signed::{SignedError, verify_statement};
 use crate::tree::{TreeError, parse_hash, parse_path};
 use crate::trust::VerifiedCheckpoint;
 
-/// Names a batch, for people.
+/// Identifies a batch.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct BatchPlace {
     collector_id: String,
@@ -30,47 +30,47 @@ impl std::fmt::Display for BatchPlace {
     }
 }
 
-/// Why the events of a page are not shown to be what their collectors signed.
+/// An error verifying the events of a page against their signed batches.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum BatchPartError {
     /// A part without a statement.
     #[error("a part has no statement")]
     NoStatement,
-    /// The statements do not stand in their order.
-    #[error("the {0} stands out of order")]
+    /// The statements are out of order.
+    #[error("the {0} is out of order")]
     Order(String),
     /// An event whose statement is missing.
     #[error("the statement of entry {0} is missing")]
     Missing(EntryIndex),
-    /// A statement of no event on the page.
+    /// A statement that no event on the page refers to.
     #[error("the {0} has no event on the page")]
     Unused(String),
     /// A signature is wrong.
     #[error("the {place}: {source}")]
     Signature {
-        /// Which batch.
+        /// The batch.
         place: String,
-        /// What is wrong.
+        /// The cause.
         source: SignedError,
     },
-    /// Signatures are said to be missing where they cannot be.
-    #[error("the signatures are said to be missing, but {0}")]
+    /// The page claims that signatures are unavailable, which is not allowed here.
+    #[error("the evidence claims that signatures are missing, but {0}")]
     Unsigned(&'static str),
-    /// An event that names another number of events, or another place for the first one.
+    /// An event disagrees with its batch about the event count or the first event's index.
     #[error("entry {0} does not fit its batch")]
     OtherBatch(EntryIndex),
-    /// The events do not stand in their batch.
+    /// The inclusion proof of the events in their batch failed.
     #[error("the {place}: {source}")]
     NotIncluded {
-        /// Which batch.
+        /// The batch.
         place: String,
-        /// What is wrong.
+        /// The cause.
         source: SetProofError,
     },
 }
 
 impl BatchPartError {
-    /// Returns the check that met it.
+    /// Returns the check that reported this error.
     #[must_use]
     pub fn check(&self) -> CheckName {
         match self {
@@ -154,11 +154,11 @@ fn in_order(parts: &[v1::StatementPart]) -> Result<BTreeMap<BatchPlace, Signed<'
     Ok(statements)
 }
 
-fn verify_events(place: &BatchPlace, of: &Signed<'_>, events: &[PageEvent<'_>]) -> Result<(), BatchPartError> {
-    let Signed { statement, path } = of;
+fn verify_events(batch_id: &BatchPlace, proof: &Signed<'_>, events: &[PageEvent<'_>]) -> Result<(), BatchPartError> {
+    let Signed { statement, path } = proof;
     let mut first = None;
     for event in events {
-        // The entries of a batch follow each other, so each tells the same index for the batch's first event.
+        // A batch's entries are contiguous, so each must imply the same index for the batch's first event.
         let begins = event.index.0.checked_sub(u64::from(event.at.offset));
         if begins.is_none() || event.at.count != statement.event_count || *first.get_or_insert(begins) != begins {
             return Err(BatchPartError::OtherBatch(event.index));
@@ -174,15 +174,15 @@ fn verify_events(place: &BatchPlace, of: &Signed<'_>, events: &[PageEvent<'_>]) 
         }
         Err(SetProofError::Tree(TreeError::RootMismatch { computed: computed.to_string(), expected: root.to_string() }))
     };
-    included().map_err(|source| BatchPartError::NotIncluded { place: place.to_string(), source })
+    included().map_err(|source| BatchPartError::NotIncluded { place: batch_id.to_string(), source })
 }
 
-/// Names the batch that an event stands in.
-pub(crate) fn place_of_event(of: &v1::BatchPosition) -> BatchPlace {
-    BatchPlace { collector_id: of.collector_id.clone(), lane: of.lane, epoch: of.epoch, sequence: of.sequence }
+/// Returns the id of an event's batch.
+pub(crate) fn place_of_event(position: &v1::BatchPosition) -> BatchPlace {
+    BatchPlace { collector_id: position.collector_id.clone(), lane: position.lane, epoch: position.epoch, sequence: position.sequence }
 }
 
-/// Names the batch that a statement is about.
-pub(crate) fn place_of_statement(of: &v1::BatchStatement) -> BatchPlace {
-    BatchPlace { collector_id: of.collector_id.clone(), lane: of.lane, epoch: of.epoch, sequence: of.sequence }
+/// Returns the id of a statement's batch.
+pub(crate) fn place_of_statement(statement: &v1::BatchStatement) -> BatchPlace {
+    BatchPlace { collector_id: statement.collector_id.clone(), lane: statement.lane, epoch: statement.epoch, sequence: statement.sequence }
 }

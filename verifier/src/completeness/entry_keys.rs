@@ -1,4 +1,4 @@
-//! Which keys an entry carries, and where an event leads: docs/FORMATS.md, sections 17.3 and 17.5.
+//! Derives an entry's index keys and lineage edges: docs/FORMATS.md, sections 17.3 and 17.5.
 
 use std::collections::BTreeSet;
 
@@ -17,9 +17,9 @@ pub struct EntryKeys {
     pub carried: BTreeSet<EntryKey>,
     /// The session that an event itself names.
     pub own_session: Option<EntryKey>,
-    /// Where an event leads from its own session upwards.
+    /// Targets of the upward edges from the event's own session.
     pub up: BTreeSet<EntryKey>,
-    /// Where an event leads from its own session downwards.
+    /// Targets of the downward edges from the event's own session.
     pub down: BTreeSet<EntryKey>,
 }
 
@@ -62,7 +62,7 @@ impl EntryKeys {
     }
 }
 
-/// Keys as they are found. Empty values give none.
+/// Collects an entry's keys, skipping empty values.
 #[derive(Default)]
 struct Gathered(EntryKeys);
 
@@ -77,20 +77,20 @@ impl Gathered {
         self.add(Dimension::Collector, "", id.map_or("", String::as_str));
     }
 
-    fn target(&mut self, of: &v1::Target) {
-        let (dimension, id) = match of.kind() {
-            TargetKind::Session => (Dimension::Session, of.id.as_str()),
-            TargetKind::Agent => (Dimension::Agent, of.id.as_str()),
-            TargetKind::AgentInstance => (Dimension::Agent, of.id.split('/').next().unwrap_or_default()),
-            TargetKind::Credential => (Dimension::Credential, of.id.as_str()),
-            TargetKind::Server => (Dimension::Server, of.id.as_str()),
+    fn target(&mut self, target: &v1::Target) {
+        let (dimension, id) = match target.kind() {
+            TargetKind::Session => (Dimension::Session, target.id.as_str()),
+            TargetKind::Agent => (Dimension::Agent, target.id.as_str()),
+            TargetKind::AgentInstance => (Dimension::Agent, target.id.split('/').next().unwrap_or_default()),
+            TargetKind::Credential => (Dimension::Credential, target.id.as_str()),
+            TargetKind::Server => (Dimension::Server, target.id.as_str()),
             TargetKind::Tenant | TargetKind::Unspecified => return,
         };
-        self.add(dimension, &of.tenant_id, id);
+        self.add(dimension, &target.tenant_id, id);
     }
 
-    fn command(&mut self, of: &Action) {
-        for named in command_names(of) {
+    fn command(&mut self, action: &Action) {
+        for named in command_names(action) {
             match named {
                 Named::Collector(id) => drop(self.add(Dimension::Collector, "", id)),
                 Named::Agent(tenant, id) => drop(self.add(Dimension::Agent, tenant, id)),
@@ -102,21 +102,21 @@ impl Gathered {
         }
     }
 
-    fn event(&mut self, of: &v1::Event, decision: Option<&v1::Decision>) {
-        let tenant = of.tenant_id.as_str();
-        if let Some(session) = &of.session {
+    fn event(&mut self, event: &v1::Event, decision: Option<&v1::Decision>) {
+        let tenant = event.tenant_id.as_str();
+        if let Some(session) = &event.session {
             self.0.own_session = self.add(Dimension::Session, tenant, &session.session_id);
             self.add(Dimension::ParentSession, tenant, &session.parent_session_id);
-            // The parent is a node to go on to, though the event does not carry it as its session.
+            // The parent is an edge target, although the event does not carry it as a session key.
             self.0.up.extend(key(Dimension::Session, tenant, &session.parent_session_id));
         }
-        if let Some(attribution) = &of.attribution {
+        if let Some(attribution) = &event.attribution {
             self.attribution(tenant, attribution);
         }
         for finding in decision.into_iter().flat_map(|it| &it.findings) {
             self.add(Dimension::Rule, tenant, &finding.rule_id);
         }
-        if let Some(body) = &of.body {
+        if let Some(body) = &event.body {
             self.body(tenant, body);
         }
         let is_touched =
@@ -125,20 +125,20 @@ impl Gathered {
         self.0.down.extend(touched);
     }
 
-    fn attribution(&mut self, tenant: &str, of: &v1::Attribution) {
-        let agent = of.agent.as_ref().map_or("", |agent| &agent.agent_id);
-        let credential = of.credential.as_ref().map_or("", |credential| &credential.credential_id);
+    fn attribution(&mut self, tenant: &str, attribution: &v1::Attribution) {
+        let agent = attribution.agent.as_ref().map_or("", |agent| &agent.agent_id);
+        let credential = attribution.credential.as_ref().map_or("", |credential| &credential.credential_id);
         let above = [self.add(Dimension::Agent, tenant, agent), self.add(Dimension::Credential, tenant, credential)];
         self.0.up.extend(above.into_iter().flatten());
-        let hops = of.delegation.iter().flat_map(|hop| [hop.from.as_ref(), hop.to.as_ref()]);
-        for principal in hops.chain([of.initiator.as_ref()]) {
+        let hops = attribution.delegation.iter().flat_map(|hop| [hop.from.as_ref(), hop.to.as_ref()]);
+        for principal in hops.chain([attribution.initiator.as_ref()]) {
             let found = self.principal(tenant, principal);
             self.0.up.extend(found);
         }
     }
 
-    fn principal(&mut self, tenant: &str, of: Option<&v1::Principal>) -> Option<EntryKey> {
-        let principal = of.filter(|it| !it.subject.is_empty())?;
+    fn principal(&mut self, tenant: &str, candidate: Option<&v1::Principal>) -> Option<EntryKey> {
+        let principal = candidate.filter(|it| !it.subject.is_empty())?;
         let value = match principal.issuer.as_str() {
             "" => principal.subject.clone(),
             issuer => format!("{issuer} {}", principal.subject),
@@ -146,9 +146,9 @@ impl Gathered {
         self.add(Dimension::Principal, tenant, &value)
     }
 
-    fn resource(&mut self, tenant: &str, of: &v1::Resource) {
-        self.add(Dimension::Resource, tenant, &of.uri);
-        self.add(Dimension::System, tenant, &of.system);
+    fn resource(&mut self, tenant: &str, resource: &v1::Resource) {
+        self.add(Dimension::Resource, tenant, &resource.uri);
+        self.add(Dimension::System, tenant, &resource.system);
     }
 
     fn tool(&mut self, tenant: &str, server_id: &str, name: &str) {
@@ -158,14 +158,14 @@ impl Gathered {
         self.add(Dimension::Server, tenant, server_id);
     }
 
-    /// Adds a credential, and the way down to it.
-    fn given_credential(&mut self, tenant: &str, of: Option<&v1::Credential>) {
-        let found = self.add(Dimension::Credential, tenant, of.map_or("", |it| &it.credential_id));
+    /// Adds a credential and a downward edge to it.
+    fn given_credential(&mut self, tenant: &str, credential: Option<&v1::Credential>) {
+        let found = self.add(Dimension::Credential, tenant, credential.map_or("", |it| &it.credential_id));
         self.0.down.extend(found);
     }
 
-    fn body(&mut self, tenant: &str, of: &EventBody) {
-        match of {
+    fn body(&mut self, tenant: &str, body: &EventBody) {
+        match body {
             EventBody::ActionIntent(it) => {
                 it.tool.iter().for_each(|tool| self.tool(tenant, &tool.server_id, &tool.name));
                 it.resources.iter().for_each(|resource| self.resource(tenant, resource));
@@ -189,7 +189,7 @@ impl Gathered {
             }
             EventBody::CredentialIssued(it) => self.given_credential(tenant, it.credential.as_ref()),
             EventBody::CredentialUsed(it) => {
-                self.add(Dimension::Credential, tenant, it.credential.as_ref().map_or("", |of| &of.credential_id));
+                self.add(Dimension::Credential, tenant, it.credential.as_ref().map_or("", |body| &body.credential_id));
                 it.target.iter().for_each(|target| self.resource(tenant, target));
             }
             EventBody::CredentialRevoked(it) => drop(self.add(Dimension::Credential, tenant, &it.credential_id)),

@@ -1,4 +1,4 @@
-//! Why an answer is refused: one fault, the check that met it, the page it stands on.
+//! Errors in an answer: the fault, the check that reported it, and the page number.
 
 use thiserror::Error;
 
@@ -14,19 +14,19 @@ use crate::coordinate::EntryIndex;
 use crate::entry::EntryError;
 use crate::report::{CheckName, Outcome, Refusal};
 
-/// A page that is refused.
+/// A rejected page.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("page {page}: {fault}")]
 pub struct AnswerError {
-    /// Which page, from 0.
+    /// Zero-based page number.
     pub page: u64,
-    /// What is wrong with it.
+    /// The cause.
     #[source]
     pub fault: AnswerFault,
 }
 
 impl AnswerError {
-    /// Returns the check that met it.
+    /// Returns the check that reported this error.
     #[must_use]
     pub fn check(&self) -> CheckName {
         self.fault.check()
@@ -39,19 +39,19 @@ impl Refusal for AnswerError {
     }
 }
 
-/// What is wrong with a page.
+/// The reason that a page is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum AnswerFault {
-    /// A page with another number.
+    /// An unexpected page number.
     #[error("it is numbered {0}")]
     Number(u64),
-    /// A page behind the last one.
-    #[error("it stands behind the last one")]
+    /// A page after the last one.
+    #[error("it follows the last page")]
     BehindLast,
     /// A page of another answer.
     #[error("its {0} is not that of the first page")]
     OtherAnswer(&'static str),
-    /// The question.
+    /// The query is invalid, or not the expected one.
     #[error(transparent)]
     Question(#[from] QuestionError),
     /// The entries are not in the log.
@@ -60,49 +60,49 @@ pub enum AnswerFault {
     /// An entry that cannot be read, or names another index.
     #[error("entry {index}: {source}")]
     Entry {
-        /// Where it stands.
+        /// The entry's index.
         index: EntryIndex,
-        /// What is wrong.
+        /// The cause.
         source: EntryError,
     },
     /// An entry that is older than the one before it.
     #[error("entry {0} was committed at an earlier time than the one before it")]
     TimeFalls(EntryIndex),
-    /// The commitment.
+    /// The commitment is invalid.
     #[error(transparent)]
     Commitment(#[from] CommitmentError),
-    /// The ends of the window.
+    /// The window boundaries are invalid.
     #[error(transparent)]
     Window(#[from] WindowError),
-    /// What the map says of a key.
+    /// A key's map proof is invalid.
     #[error(transparent)]
     Map(#[from] MapError),
-    /// The ranges of a list.
+    /// The ranges of a list are invalid.
     #[error(transparent)]
     Range(#[from] RangeError),
-    /// Which entries the page holds.
+    /// The page has missing or extraneous entries.
     #[error(transparent)]
     PageEntry(#[from] PageEntryError),
-    /// Which lists the answer has.
+    /// The answer has missing or extraneous lists.
     #[error(transparent)]
     Walk(#[from] WalkError),
-    /// What collectors signed.
+    /// The events do not match their signed batches.
     #[error(transparent)]
     Batch(#[from] BatchPartError),
-    /// The answer of a log is not where it belongs.
+    /// A log's answer is missing or out of order.
     #[error("the answer of log {0} is left out")]
     LogMissing(u32),
-    /// A log is not answered up to its end.
+    /// A log's answer stops before the end of that log.
     #[error("the answer of log {0} stops before the end of that log")]
     LogCut(u32),
-    /// The answer goes on after a log whose end the policy does not name.
+    /// The answer continues after a log whose end is not in the policy.
     #[error("the policy does not say where log {0} ended; `proofline node policy` writes one that does")]
     EndUnknown(u32),
 }
 
 impl From<MapOrRange> for AnswerFault {
-    fn from(of: MapOrRange) -> Self {
-        match of {
+    fn from(cause: MapOrRange) -> Self {
+        match cause {
             MapOrRange::Map(error) => Self::Map(error),
             MapOrRange::Range(error) => Self::Range(error),
         }
@@ -110,7 +110,7 @@ impl From<MapOrRange> for AnswerFault {
 }
 
 impl AnswerFault {
-    /// Returns the check that met it.
+    /// Returns the check that reported this error.
     #[must_use]
     pub fn check(&self) -> CheckName {
         match self {

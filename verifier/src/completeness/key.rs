@@ -1,4 +1,4 @@
-//! Keys: what entries are found by.
+//! Index keys, by which entries are looked up.
 
 use std::fmt;
 
@@ -6,7 +6,7 @@ use proofline_proto::v1::{self, Dimension};
 
 use crate::hash::{ContentHash, TreeHash};
 
-/// BLAKE3 `derive_key` context of a key's place in the map.
+/// BLAKE3 `derive_key` context of a key's path in the map.
 pub const MAP_KEY_CONTEXT: &str = "proofline/v1 map key";
 /// BLAKE3 `derive_key` context of a leaf of a key's list.
 pub const KEY_ENTRY_CONTEXT: &str = "proofline/v1 key entry";
@@ -14,23 +14,23 @@ pub const KEY_ENTRY_CONTEXT: &str = "proofline/v1 key entry";
 /// One value in one dimension, within a tenant.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct EntryKey {
-    /// What kind of thing it names.
+    /// The kind of key.
     pub dimension: Dimension,
-    /// Whose; empty for collectors.
+    /// The tenant; empty for collectors.
     pub tenant_id: String,
-    /// Which.
+    /// The identifier within the dimension.
     pub value: String,
 }
 
 impl EntryKey {
-    /// Takes a key of an answer; `None` when it is of no dimension of this version, or cannot be the key of any entry.
+    /// Parses a key. Returns `None` if its dimension is unknown to this version, or if no entry could carry it.
     #[must_use]
-    pub fn parse(of: &v1::Key) -> Option<Self> {
-        let dimension = Dimension::try_from(of.dimension).ok().filter(|it| *it != Dimension::Unspecified)?;
+    pub fn parse(message: &v1::Key) -> Option<Self> {
+        let dimension = Dimension::try_from(message.dimension).ok().filter(|it| *it != Dimension::Unspecified)?;
         let fits = |text: &str| u16::try_from(text.len()).is_ok();
         let is_anybodys = dimension == Dimension::Collector;
-        let is_key = !of.value.is_empty() && fits(&of.value) && fits(&of.tenant_id) && of.tenant_id.is_empty() == is_anybodys;
-        is_key.then(|| Self { dimension, tenant_id: of.tenant_id.clone(), value: of.value.clone() })
+        let is_key = !message.value.is_empty() && fits(&message.value) && fits(&message.tenant_id) && message.tenant_id.is_empty() == is_anybodys;
+        is_key.then(|| Self { dimension, tenant_id: message.tenant_id.clone(), value: message.value.clone() })
     }
 
     /// Returns the message.
@@ -39,7 +39,7 @@ impl EntryKey {
         v1::Key { dimension: self.dimension.into(), tenant_id: self.tenant_id.clone(), value: self.value.clone() }
     }
 
-    /// Returns the place of the key in the map.
+    /// Returns the key's path in the map.
     #[must_use]
     pub fn hash(&self) -> KeyHash {
         let mut bytes = vec![u8::try_from(i32::from(self.dimension)).unwrap_or(0)];
@@ -51,7 +51,7 @@ impl EntryKey {
     }
 }
 
-/// For people; escape it before printing.
+/// Human-readable form; escape it before printing.
 impl fmt::Display for EntryKey {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "{} {:?}", dimension_name(self.dimension), self.value)?;
@@ -59,10 +59,10 @@ impl fmt::Display for EntryKey {
     }
 }
 
-/// Returns the word for a dimension, as commands and reports use it.
+/// Returns the name of a dimension, as used in commands and reports.
 #[must_use]
-pub fn dimension_name(of: Dimension) -> &'static str {
-    match of {
+pub fn dimension_name(dimension: Dimension) -> &'static str {
+    match dimension {
         Dimension::Unspecified => "unspecified",
         Dimension::Session => "session",
         Dimension::ParentSession => "parent-session",
@@ -78,12 +78,12 @@ pub fn dimension_name(of: Dimension) -> &'static str {
     }
 }
 
-/// The place of a key in the map: 256 bits, the first one first.
+/// The path of a key in the map: 256 bits, most significant first.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct KeyHash(pub(super) [u8; 32]);
 
 impl KeyHash {
-    /// Takes 32 bytes as the hash of a key.
+    /// Wraps 32 bytes as a key hash.
     #[must_use]
     pub fn from_bytes(bytes: [u8; 32]) -> Self {
         Self(bytes)
@@ -95,12 +95,12 @@ impl KeyHash {
         &self.0
     }
 
-    /// Tells on which side of the node at this depth the key stands: 1 is right.
+    /// Returns the branch that the key takes at this depth: 1 is right.
     pub(super) fn bit(&self, depth: usize) -> u8 {
         self.0.get(depth / 8).map_or(0, |byte| (byte >> (7 - depth % 8)) & 1)
     }
 
-    /// Tells whether the first `bits` bits are those of another hash.
+    /// Returns whether both hashes share their first `bits` bits.
     pub(super) fn begins_like(&self, other: &Self, bits: usize) -> bool {
         (0..bits).all(|depth| self.bit(depth) == other.bit(depth))
     }

@@ -1,4 +1,4 @@
-//! Stretches of a key's list, and how they join.
+//! Ranges of a key's list, and the checks that they are contiguous.
 
 use proofline_proto::v1;
 use thiserror::Error;
@@ -12,29 +12,29 @@ use crate::hash::{ContentHash, TreeHash};
 use crate::report::{Outcome, Refusal};
 use crate::tree::{TreeError, parse_hash, parse_path};
 
-/// Why the ranges of a list are not the stretch of it that the window asks for.
+/// The ranges of a list do not cover exactly the query's window.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum RangeError {
     /// A key that no entry can carry.
     #[error("a range is of a key that no entry can carry")]
     NoKey,
-    /// A range without entries that is not that of an absent key, or the reverse.
+    /// An empty range for a present key, or a non-empty range for an absent key.
     #[error("the range of {0} has no entries though its key has, or the reverse")]
     Shape(EntryKey),
-    /// Indexes that do not rise, or lie behind the commitment.
-    #[error("the indexes of {key} do not rise below {size}")]
+    /// Indexes that are not strictly increasing, or that the commitment does not cover.
+    #[error("the indexes of {key} are not strictly increasing and below {size}")]
     Indexes {
         /// Key of the list.
         key: EntryKey,
         /// Entries that the commitment covers.
         size: u64,
     },
-    /// The indexes do not stand in the list.
+    /// The inclusion proof of the indexes in the list failed.
     #[error("the list of {key}: {source}")]
     NotListed {
         /// Key of the list.
         key: EntryKey,
-        /// What is wrong.
+        /// The cause.
         source: SetProofError,
     },
     /// The first range begins inside the window.
@@ -42,31 +42,31 @@ pub enum RangeError {
     Head {
         /// Key of the list.
         key: EntryKey,
-        /// Where it begins.
+        /// The first position.
         from: u64,
     },
-    /// A range does not go on where the one before it ended.
-    #[error("the list of {key} goes on at position {from} instead of {expected}")]
+    /// A range does not start where the previous one ended.
+    #[error("the list of {key} continues at position {from} instead of {expected}")]
     Gap {
         /// Key of the list.
         key: EntryKey,
-        /// Where it goes on.
+        /// The actual start position.
         from: u64,
-        /// Where it should.
+        /// The expected start position.
         expected: u64,
     },
     /// The list ends inside the window.
-    #[error("the list of {key} ends at position {position} of {count}, and the entries behind it are missing")]
+    #[error("the list of {key} ends at position {position} of {count}, and the entries after it are missing")]
     Tail {
         /// Key of the list.
         key: EntryKey,
-        /// Where it ends.
+        /// The end position.
         position: u64,
         /// Entries that carry the key.
         count: u64,
     },
-    /// The list goes on behind the window.
-    #[error("the list of {0} goes on behind the window")]
+    /// The list continues past the window.
+    #[error("the list of {0} continues past the window")]
     Beyond(EntryKey),
 }
 
@@ -76,7 +76,7 @@ impl Refusal for RangeError {
     }
 }
 
-/// One range whose form is right.
+/// A well-formed range.
 #[derive(Clone, Debug)]
 pub(super) struct ListRange<'a> {
     pub(super) key: EntryKey,
@@ -88,15 +88,15 @@ pub(super) struct ListRange<'a> {
 
 impl<'a> ListRange<'a> {
     /// Parses a range and checks it against the root of the map.
-    pub(super) fn verify_map(of: &'a v1::KeyRange, map_root: &[u8; 32]) -> Result<Self, MapOrRange> {
-        let key = of.key.as_ref().and_then(EntryKey::parse).ok_or(RangeError::NoKey)?;
-        let path = of.map_path.iter().map(|hash| map::exactly("hash", hash)).collect::<Result<Vec<_>, _>>()?;
-        let value = parse_value(of)?;
+    pub(super) fn verify_map(range: &'a v1::KeyRange, map_root: &[u8; 32]) -> Result<Self, MapOrRange> {
+        let key = range.key.as_ref().and_then(EntryKey::parse).ok_or(RangeError::NoKey)?;
+        let path = range.map_path.iter().map(|hash| map::exactly("hash", hash)).collect::<Result<Vec<_>, _>>()?;
+        let value = parse_value(range)?;
         map::verify(&key.hash(), &value, &path, map_root)?;
-        Ok(Self { key, value, count: of.count, from: of.from, indexes: &of.indexes })
+        Ok(Self { key, value, count: range.count, from: range.from, indexes: &range.indexes })
     }
 
-    /// Checks that the indexes stand in the list at their positions.
+    /// Verifies that the indexes are in the list at their positions.
     pub(super) fn verify_list(&self, path: &[Vec<u8>], size: u64) -> Result<(), RangeError> {
         let MapValue::Listed { count, root } = self.value else {
             let is_plain = self.indexes.is_empty() && path.is_empty() && self.from == 0;
@@ -126,7 +126,7 @@ impl<'a> ListRange<'a> {
     }
 }
 
-/// The two checks that a range meets before it is a range.
+/// An error from either of the two checks made when a range is parsed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub(super) enum MapOrRange {
     #[error(transparent)]
@@ -135,36 +135,36 @@ pub(super) enum MapOrRange {
     Range(#[from] RangeError),
 }
 
-fn parse_value(of: &v1::KeyRange) -> Result<MapValue, MapError> {
-    let has_other = !of.other_key.is_empty() || !of.other_value.is_empty();
-    match (of.count, has_other) {
-        (0, _) if !of.root.is_empty() => Err(MapError::StrayPart("absent")),
+fn parse_value(range: &v1::KeyRange) -> Result<MapValue, MapError> {
+    let has_other = !range.other_key.is_empty() || !range.other_value.is_empty();
+    match (range.count, has_other) {
+        (0, _) if !range.root.is_empty() => Err(MapError::StrayPart("absent")),
         (0, false) => Ok(MapValue::Nothing),
         (0, true) => Ok(MapValue::Other {
-            key: KeyHash(map::exactly("hash of another key", &of.other_key)?),
-            value: map::exactly("value of another key", &of.other_value)?,
+            key: KeyHash(map::exactly("hash of another key", &range.other_key)?),
+            value: map::exactly("value of another key", &range.other_value)?,
         }),
         (_, true) => Err(MapError::StrayPart("present")),
         (count, false) => {
             let root: ContentHash =
-                parse_hash(&of.root).map_err(|_| MapError::Length { what: "root", bytes: of.root.len(), expected: 32 })?;
+                parse_hash(&range.root).map_err(|_| MapError::Length { what: "root", bytes: range.root.len(), expected: 32 })?;
             Ok(MapValue::Listed { count, root: *root.as_bytes() })
         }
     }
 }
 
-/// A list that is being given, range by range.
+/// A partially received list.
 #[derive(Clone, Debug)]
 pub(super) struct OpenList {
     pub(super) key: EntryKey,
     pub(super) count: u64,
-    /// Position behind the last index so far.
+    /// The position after the last index received.
     pub(super) position: u64,
     last: Option<u64>,
 }
 
 impl OpenList {
-    /// Takes the first range of a list.
+    /// Starts a list from its first range.
     pub(super) fn begin(range: &ListRange<'_>, window: &Question) -> Result<Self, RangeError> {
         let is_head_missing = range.from > 0 && range.indexes.first().is_none_or(|first| *first >= window.from.0);
         if is_head_missing {
@@ -175,7 +175,7 @@ impl OpenList {
         Ok(list)
     }
 
-    /// Takes the next range.
+    /// Appends the next range.
     pub(super) fn go_on(&mut self, range: &ListRange<'_>, window: &Question) -> Result<(), RangeError> {
         if (range.from, range.count) != (self.position, self.count) {
             return Err(RangeError::Gap { key: self.key.clone(), from: range.from, expected: self.position });
@@ -189,17 +189,17 @@ impl OpenList {
         Ok(())
     }
 
-    /// Tells whether nothing of the window is left in the list.
+    /// Returns whether the list has no more entries in the window.
     pub(super) fn is_finished(&self, window: &Question) -> bool {
         self.position >= self.count || self.last.is_some_and(|last| last >= window.to.0)
     }
 
-    /// What is wrong when the list ends here.
+    /// Returns the error for a list that is truncated here.
     pub(super) fn cut(&self) -> RangeError {
         RangeError::Tail { key: self.key.clone(), position: self.position, count: self.count }
     }
 
-    /// The entries of a range that stand in the window.
+    /// Returns the indexes of a range that are within the window.
     pub(super) fn in_window<'a>(range: &'a ListRange<'_>, window: &'a Question) -> impl Iterator<Item = EntryIndex> + 'a {
         range.indexes.iter().map(|index| EntryIndex(*index)).filter(|index| window.contains(*index))
     }

@@ -10,31 +10,31 @@ pub const MAP_LEAF_CONTEXT: &str = "proofline/v1 map leaf";
 /// BLAKE3 `derive_key` context of an inner node of the map.
 pub const MAP_NODE_CONTEXT: &str = "proofline/v1 map node";
 
-/// What a subtree without keys is.
+/// The hash of an empty subtree.
 const EMPTY: [u8; 32] = [0; 32];
 const BITS: usize = 256;
 
-/// Why a key is not shown to have the list that is claimed, or not to have any.
+/// An invalid membership or non-membership proof for a key.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum MapError {
-    /// A hash has another length than 32 bytes, or the value of another key another than 40.
+    /// A hash is not 32 bytes long, or another key's value is not 40.
     #[error("a {what} has {bytes} bytes instead of {expected}")]
     Length {
-        /// What it is.
+        /// The field.
         what: &'static str,
         /// Its length.
         bytes: usize,
-        /// What it must be.
+        /// The expected length.
         expected: usize,
     },
     /// More hashes than a key has bits.
     #[error("the path has {0} hashes, a key has only 256 bits")]
     TooLong(usize),
-    /// A present key with what belongs to an absent one, or the reverse.
+    /// A membership proof with fields of a non-membership proof, or the reverse.
     #[error("the proof of a key that is {0} has a part of the other kind")]
     StrayPart(&'static str),
-    /// The other key could not stand where the absent one would.
-    #[error("the other key does not stand where the absent one would")]
+    /// The other key is not on the absent key's path.
+    #[error("the other key is not on the absent key's path")]
     OtherPlace,
     /// The proof leads to another root.
     #[error("the path does not lead to the root of the map that the commitment names")]
@@ -47,30 +47,30 @@ impl Refusal for MapError {
     }
 }
 
-/// What the map says of a key.
+/// The result of looking up a key in the map.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum MapValue {
-    /// So many entries carry it, and this is the root of their list.
+    /// The key is present, with its entry count and the root of its list.
     Listed { count: u64, root: [u8; 32] },
-    /// No entry carries it, and nothing stands where it would.
+    /// The key is absent, and its path ends in an empty subtree.
     Nothing,
-    /// No entry carries it, and another key stands where it would.
+    /// The key is absent, and its path ends in another key's leaf.
     Other { key: KeyHash, value: [u8; 40] },
 }
 
-/// Checks that a path leads from what the map says of a key to the map's root.
-pub(super) fn verify(of: &KeyHash, value: &MapValue, path: &[[u8; 32]], root: &[u8; 32]) -> Result<(), MapError> {
+/// Verifies the path from a key's lookup result to the map's root.
+pub(super) fn verify(key_hash: &KeyHash, value: &MapValue, path: &[[u8; 32]], root: &[u8; 32]) -> Result<(), MapError> {
     if path.len() > BITS {
         return Err(MapError::TooLong(path.len()));
     }
     let begin = match value {
-        MapValue::Listed { count, root } => leaf(of, &[&count.to_be_bytes()[..], root].concat()),
+        MapValue::Listed { count, root } => leaf(key_hash, &[&count.to_be_bytes()[..], root].concat()),
         MapValue::Nothing => EMPTY,
-        MapValue::Other { key, .. } if key == of || !key.begins_like(of, path.len()) => return Err(MapError::OtherPlace),
+        MapValue::Other { key, .. } if key == key_hash || !key.begins_like(key_hash, path.len()) => return Err(MapError::OtherPlace),
         MapValue::Other { key, value } => leaf(key, value),
     };
-    // The path has the leaf's side first: its last hash stands beside a child of the root.
-    let folded = path.iter().zip((0..path.len()).rev()).fold(begin, |folded, (beside, depth)| match of.bit(depth) {
+    // The path starts at the leaf: its last hash is the sibling of a child of the root.
+    let folded = path.iter().zip((0..path.len()).rev()).fold(begin, |folded, (beside, depth)| match key_hash.bit(depth) {
         0 => node(&folded, beside),
         _ => node(beside, &folded),
     });
@@ -85,7 +85,7 @@ fn node(left: &[u8; 32], right: &[u8; 32]) -> [u8; 32] {
     blake3::Hasher::new_derive_key(MAP_NODE_CONTEXT).update(left).update(right).finalize().into()
 }
 
-/// Takes bytes as a part of fixed length.
+/// Converts bytes to a fixed-length array.
 pub(super) fn exactly<const N: usize>(what: &'static str, bytes: &[u8]) -> Result<[u8; N], MapError> {
     bytes.try_into().map_err(|_| MapError::Length { what, bytes: bytes.len(), expected: N })
 }

@@ -1,4 +1,4 @@
-//! Which entries a page must hold, and the commitment among them.
+//! The entries that a page must contain, including the commitment.
 
 use proofline_proto::v1;
 use thiserror::Error;
@@ -10,22 +10,22 @@ use crate::coordinate::{EntryIndex, TreeSize};
 use crate::entry::LogEntry;
 use crate::report::{Outcome, Refusal};
 
-/// Why the entries on a page are not those that belong there.
+/// A page has missing, repeated or extraneous entries.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum PageEntryError {
     /// A list names an entry that no page holds.
     #[error("entry {0} is listed, and no page up to here holds it")]
     Missing(EntryIndex),
-    /// An entry that stood on an earlier page.
+    /// An entry that was already on an earlier page.
     #[error("entry {0} stood on an earlier page")]
     Repeated(EntryIndex),
     /// An entry that nothing on the page lists.
     #[error("nothing lists entry {0}")]
     Unlisted(EntryIndex),
-    /// A window of every entry has a gap.
+    /// The answer to a query over all entries has a gap.
     #[error("entry {expected} is missing in a window of every entry")]
     NotDense {
-        /// What comes next.
+        /// The next expected index.
         expected: EntryIndex,
     },
 }
@@ -36,35 +36,35 @@ impl Refusal for PageEntryError {
     }
 }
 
-/// Why the commitment of an answer does not commit to its lists.
+/// An answer's commitment is missing or does not cover its lists.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum CommitmentError {
     /// The page lacks the entry.
     #[error("entry {0}, the commitment, is not on the page")]
     Missing(EntryIndex),
-    /// The entry is none.
-    #[error("entry {0} is no state commitment")]
+    /// The entry is not a state commitment.
+    #[error("entry {0} is not a state commitment")]
     Another(EntryIndex),
     /// It covers itself.
     #[error("the commitment at entry {index} covers {size} entries")]
     Size {
-        /// Where it stands.
+        /// The commitment's index.
         index: EntryIndex,
-        /// What it names.
+        /// The size that it claims.
         size: u64,
     },
     /// Its root is malformed.
     #[error("the commitment's root: {0}")]
     Root(#[source] MapError),
-    /// The window reaches beyond what is committed to.
-    #[error("the window ends before entry {to}, only {limit} entries can be vouched for")]
+    /// The window extends beyond the committed range.
+    #[error("the window ends before entry {to}, but the proof covers only {limit} entries")]
     Window {
-        /// Where the window ends.
+        /// The end of the window.
         to: EntryIndex,
-        /// Where it may end.
+        /// The maximum end.
         limit: u64,
     },
-    /// Lists, or keys that are asked about, without a commitment.
+    /// The answer has lists, or its query has keys, but there is no commitment.
     #[error("the answer is about keys or has lists, but names no commitment")]
     NoneNamed,
 }
@@ -75,7 +75,7 @@ impl Refusal for CommitmentError {
     }
 }
 
-/// What a state commitment says of the lists.
+/// The fields of a state commitment that authenticate the lists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Commitment {
     pub(super) index: EntryIndex,
@@ -96,7 +96,7 @@ impl Commitment {
     }
 }
 
-/// Returns behind which entry no window may reach.
+/// Returns the maximum end index of a window.
 pub(super) fn limit(commitment: Option<&Commitment>, question: &Question, checkpoint: TreeSize) -> u64 {
     match commitment {
         Some(commitment) if !question.starts.is_empty() => commitment.size.0,

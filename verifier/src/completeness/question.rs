@@ -1,4 +1,4 @@
-//! What was asked, parsed.
+//! Parsed lineage queries.
 
 use std::collections::BTreeSet;
 
@@ -10,21 +10,21 @@ use super::key::EntryKey;
 use crate::coordinate::EntryIndex;
 use crate::report::{Outcome, Refusal};
 
-/// Most keys that one question begins with.
+/// Maximum number of start keys in a query.
 pub const STARTS_MAX: usize = 64;
-/// Farthest that a question is followed.
+/// Maximum traversal depth of a query.
 pub const DEPTH_MAX: u32 = 32;
 
-/// Why a question is none that can be answered, or not the one that was asked.
+/// A query is invalid, or differs from the one that was sent.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum QuestionError {
-    /// The page states none.
+    /// The page has no query.
     #[error("the page states no question")]
     Missing,
     /// A direction or a dimension of another version.
     #[error("the question names a {0} that this version does not know")]
     Unknown(&'static str),
-    /// More starts than allowed, or one twice.
+    /// Too many start keys, or a duplicate.
     #[error("the question has {0} starts; {STARTS_MAX} different ones are the most")]
     Starts(usize),
     /// Deeper than allowed.
@@ -35,10 +35,10 @@ pub enum QuestionError {
     Window {
         /// First entry.
         from: EntryIndex,
-        /// Behind the last.
+        /// End of the window, exclusive.
         to: EntryIndex,
     },
-    /// Another question than the one that was asked.
+    /// The query differs from the one that was sent.
     #[error("the answer is to another question: its {0} differs")]
     Another(&'static str),
 }
@@ -52,33 +52,33 @@ impl Refusal for QuestionError {
     }
 }
 
-/// Where a question leads from its starts.
+/// The direction of traversal from the start keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Direction {
-    /// Nowhere: the entries of the starts alone.
+    /// No traversal: only the entries of the start keys.
     None,
-    /// To whose authority it was done by.
+    /// Towards the authority under which an action was taken.
     Up,
-    /// To what it touched.
+    /// Towards what it accessed.
     Down,
     /// Up, and from every session found there down.
     Both,
 }
 
-/// A question, with the window that its times mean.
+/// A lineage query, with its time range resolved to a window of indexes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Question {
-    /// Keys to begin with; none asks for every entry of the window.
+    /// Start keys; if empty, the query selects every entry of the window.
     pub starts: Vec<EntryKey>,
-    /// Where it leads.
+    /// Direction of traversal.
     pub direction: Direction,
-    /// How many steps.
+    /// Maximum number of steps.
     pub depth: u32,
-    /// Kinds of nodes to go on to; none means all.
+    /// Kinds of nodes to traverse; empty means all.
     pub kinds: BTreeSet<Dimension>,
     /// First entry of the window.
     pub from: EntryIndex,
-    /// Behind the last entry of the window.
+    /// End of the window, exclusive.
     pub to: EntryIndex,
     /// Committed at or after; 0: any.
     pub from_unix_ns: u64,
@@ -87,12 +87,12 @@ pub struct Question {
 }
 
 impl Question {
-    /// Parses a question as pages state it.
+    /// Parses the query as a page states it.
     ///
     /// # Errors
     /// [`QuestionError`].
-    pub fn parse(of: &v1::LineageQuestion) -> Result<Self, QuestionError> {
-        let starts = of.starts.iter().map(EntryKey::parse).collect::<Option<Vec<_>>>().ok_or(QuestionError::Unknown("start"))?;
+    pub fn parse(message: &v1::LineageQuestion) -> Result<Self, QuestionError> {
+        let starts = message.starts.iter().map(EntryKey::parse).collect::<Option<Vec<_>>>().ok_or(QuestionError::Unknown("start"))?;
         if starts.iter().any(|it| it.dimension == Dimension::ParentSession) {
             return Err(QuestionError::Unknown("start"));
         }
@@ -100,16 +100,16 @@ impl Question {
         if starts.len() > STARTS_MAX || different.len() != starts.len() {
             return Err(QuestionError::Starts(starts.len()));
         }
-        if of.depth > DEPTH_MAX {
-            return Err(QuestionError::Depth(of.depth));
+        if message.depth > DEPTH_MAX {
+            return Err(QuestionError::Depth(message.depth));
         }
-        let (from, to) = (EntryIndex(of.from_index), EntryIndex(of.to_index));
+        let (from, to) = (EntryIndex(message.from_index), EntryIndex(message.to_index));
         if from > to {
             return Err(QuestionError::Window { from, to });
         }
-        let direction = parse_direction(of.direction)?;
-        let (from_unix_ns, to_unix_ns) = (of.from_unix_ns, of.to_unix_ns);
-        Ok(Self { starts, direction, depth: of.depth, kinds: parse_kinds(&of.kinds)?, from, to, from_unix_ns, to_unix_ns })
+        let direction = parse_direction(message.direction)?;
+        let (from_unix_ns, to_unix_ns) = (message.from_unix_ns, message.to_unix_ns);
+        Ok(Self { starts, direction, depth: message.depth, kinds: parse_kinds(&message.kinds)?, from, to, from_unix_ns, to_unix_ns })
     }
 
     /// Returns the message, with the window filled in.
@@ -133,29 +133,29 @@ impl Question {
         }
     }
 
-    /// Tells whether an entry stands in the window.
+    /// Returns whether an entry is in the window.
     #[must_use]
     pub fn contains(&self, index: EntryIndex) -> bool {
         self.from <= index && index < self.to
     }
 
-    /// Tells whether the question has a time, so that the first page shows the entries around the window.
+    /// Returns whether the query has a time bound, in which case the first page includes the window's boundary entries.
     #[must_use]
     pub fn has_time(&self) -> bool {
         self.from_unix_ns != 0 || self.to_unix_ns != 0
     }
 
-    /// Checks that this is the question that was asked, filled in. An end with a time has no index of its own.
-    pub(super) fn check_asked(&self, asked: &v1::LineageQuestion, limit: u64) -> Result<(), QuestionError> {
-        let starts = asked.starts.iter().map(EntryKey::parse).collect::<Option<Vec<_>>>();
-        let to = if asked.to_index == 0 { limit } else { asked.to_index };
+    /// Checks that this is the query that was sent, with its window filled in. The index of a bound given as a time is not compared.
+    pub(super) fn check_asked(&self, request: &v1::LineageQuestion, limit: u64) -> Result<(), QuestionError> {
+        let starts = request.starts.iter().map(EntryKey::parse).collect::<Option<Vec<_>>>();
+        let to = if request.to_index == 0 { limit } else { request.to_index };
         let differences = [
             ("starts", starts.as_ref() != Some(&self.starts)),
-            ("direction", parse_direction(asked.direction) != Ok(self.direction)),
-            ("depth", asked.depth != self.depth),
-            ("kinds", parse_kinds(&asked.kinds).as_ref() != Ok(&self.kinds)),
-            ("times", (asked.from_unix_ns, asked.to_unix_ns) != (self.from_unix_ns, self.to_unix_ns)),
-            ("first index", self.from_unix_ns == 0 && self.from.0 != asked.from_index.clamp(logs::start(limit), limit)),
+            ("direction", parse_direction(request.direction) != Ok(self.direction)),
+            ("depth", request.depth != self.depth),
+            ("kinds", parse_kinds(&request.kinds).as_ref() != Ok(&self.kinds)),
+            ("times", (request.from_unix_ns, request.to_unix_ns) != (self.from_unix_ns, self.to_unix_ns)),
+            ("first index", self.from_unix_ns == 0 && self.from.0 != request.from_index.clamp(logs::start(limit), limit)),
             ("last index", self.to_unix_ns == 0 && self.to.0 != to.max(self.from.0)),
         ];
         let first = differences.into_iter().find(|(_, differs)| *differs);
@@ -163,8 +163,8 @@ impl Question {
     }
 }
 
-fn parse_direction(of: i32) -> Result<Direction, QuestionError> {
-    match v1::LineageDirection::try_from(of) {
+fn parse_direction(value: i32) -> Result<Direction, QuestionError> {
+    match v1::LineageDirection::try_from(value) {
         Ok(v1::LineageDirection::Unspecified) => Ok(Direction::None),
         Ok(v1::LineageDirection::Up) => Ok(Direction::Up),
         Ok(v1::LineageDirection::Down) => Ok(Direction::Down),
@@ -173,7 +173,7 @@ fn parse_direction(of: i32) -> Result<Direction, QuestionError> {
     }
 }
 
-fn parse_kinds(of: &[i32]) -> Result<BTreeSet<Dimension>, QuestionError> {
+fn parse_kinds(values: &[i32]) -> Result<BTreeSet<Dimension>, QuestionError> {
     let parse = |kind: &i32| Dimension::try_from(*kind).ok().filter(|it| !matches!(it, Dimension::Unspecified | Dimension::ParentSession));
-    of.iter().map(parse).collect::<Option<_>>().ok_or(QuestionError::Unknown("dimension"))
+    values.iter().map(parse).collect::<Option<_>>().ok_or(QuestionError::Unknown("dimension"))
 }

@@ -7,14 +7,14 @@ use crate::hash::TreeHash;
 use crate::report::{Outcome, Refusal};
 use crate::tree::TreeError;
 
-/// Why a set proof does not prove what it should.
+/// An invalid set proof.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum SetProofError {
     /// Nothing is listed.
-    #[error("a set proof is about one leaf at least")]
+    #[error("a set proof needs at least one leaf")]
     NoLeaf,
-    /// The listed positions do not rise.
-    #[error("leaf {0} does not stand behind the one before it")]
+    /// The listed positions are not strictly increasing.
+    #[error("leaf {0} is out of order")]
     NotRising(LeafIndex),
     /// A leaf lies outside the tree.
     #[error("leaf {index} is not in a tree of {size} leaves")]
@@ -41,12 +41,12 @@ impl Refusal for SetProofError {
     }
 }
 
-/// Returns the root that the listed leaves and the hashes beside them lead to.
+/// Computes the root from the listed leaves and their sibling hashes.
 ///
-/// Positions rise strictly; the hashes are those of the subtrees without a listed leaf, from left to right.
+/// Positions are strictly increasing; the hashes are those of the subtrees without a listed leaf, from left to right.
 ///
 /// # Errors
-/// [`SetProofError`] when positions and size demand another number of hashes, or are none of a tree.
+/// [`SetProofError`] if the positions are invalid for this size, or require a different number of hashes.
 pub fn fold_set<H: TreeHash>(size: TreeSize, leaves: &[(LeafIndex, H)], path: &[H]) -> Result<H, SetProofError> {
     let (last, _) = leaves.last().ok_or(SetProofError::NoLeaf)?;
     if let Some((_, (index, _))) = leaves.iter().zip(leaves.iter().skip(1)).find(|((one, _), (next, _))| one >= next) {
@@ -65,9 +65,9 @@ fn subtree<'a, H: TreeHash + 'a>(
     first: u64,
     leaves_count: u64,
     listed: &[(LeafIndex, H)],
-    beside: &mut impl Iterator<Item = &'a H>,
+    siblings: &mut impl Iterator<Item = &'a H>,
 ) -> Option<H> {
-    let Some((_, leaf)) = listed.first() else { return beside.next().copied() };
+    let Some((_, leaf)) = listed.first() else { return siblings.next().copied() };
     if leaves_count == 1 {
         return Some(*leaf);
     }
@@ -75,7 +75,7 @@ fn subtree<'a, H: TreeHash + 'a>(
     let left_count = 1 << (u64::BITS - 1 - (leaves_count - 1).leading_zeros());
     let middle = first + left_count;
     let (left, right) = listed.split_at(listed.partition_point(|(index, _)| index.0 < middle));
-    let left = subtree(first, left_count, left, beside)?;
-    let right = subtree(middle, leaves_count - left_count, right, beside)?;
+    let left = subtree(first, left_count, left, siblings)?;
+    let right = subtree(middle, leaves_count - left_count, right, siblings)?;
     Some(H::node(&left, &right))
 }

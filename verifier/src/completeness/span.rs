@@ -1,8 +1,8 @@
-//! One answer over several logs.
+//! Verifies an answer that spans several logs.
 //!
-//! Each log answers the question by itself first. What it finds belongs to the whole answer, but may lead to keys that another log
-//! was not asked about. So the question is followed here once more, over the lists of all logs together, and wherever a log's list
-//! is missing, that log is asked for it. The result is what one undivided log would have answered.
+//! Each log first answers the query on its own. Its results belong to the whole answer, but may link to keys that another log was not
+//! queried for. So the traversal is repeated here over the lists of all logs, and each missing list is requested from its log. The result
+//! equals what a single undivided log would have returned.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -21,42 +21,42 @@ use crate::coordinate::EntryIndex;
 use crate::policy::{LogEnd, Policy};
 use crate::trust::VerifiedCheckpoint;
 
-/// Bytes of tenants and values in one further question. A node records each question, and takes 16 KiB at most.
+/// Maximum bytes of tenants and values in a follow-up query. A node records each query and accepts at most 16 KiB.
 const KEY_BYTES_MAX: usize = 8 * 1024;
 
-/// Verifies an answer that consists of parts, each an answer of one log, and says which part must come next.
+/// Verifies an answer made of parts, each from one log, and determines which part must come next.
 #[derive(Debug)]
 pub struct SpanVerifier {
-    /// `None`: whatever the first page says, of one log.
+    /// `None` accepts the query on the first page, for a single log.
     asked: Option<v1::LineageQuestion>,
     first: u32,
     last: u32,
     ends: BTreeMap<u32, LogEnd>,
-    /// Log and question of the part that is being given, or must come next.
+    /// The log and query of the current or next part.
     wanted: Option<(u32, v1::LineageQuestion)>,
     part: Option<AnswerVerifier>,
     stretches: Vec<LogStretch>,
-    /// The first answer of the newest log that has given one.
+    /// The first answer of the newest log that has responded.
     newest: Option<AnswerSummary>,
-    /// Only for a question by key over several logs.
+    /// Set only for a query by key over several logs.
     walk: Option<Walk>,
-    /// The entries in the window of each list that a log has given.
+    /// For each log and received list, the indexes within the window.
     lists: BTreeMap<u32, BTreeMap<EntryKey, Vec<u64>>>,
     pages: u64,
 }
 
 impl SpanVerifier {
-    /// Expects the answer of these logs to a question. `origin` is that of any log of the ledger.
+    /// Creates a verifier for the answer of these logs to a query. `origin` is that of any log of the ledger.
     #[must_use]
-    pub fn new(policy: &Policy, origin: &str, asked: v1::LineageQuestion, logs: RangeInclusive<u32>) -> Self {
+    pub fn new(policy: &Policy, origin: &str, request: v1::LineageQuestion, logs: RangeInclusive<u32>) -> Self {
         let (first, last) = logs.into_inner();
         let ends = policy.ended_logs(origin).map(|ended| (ended.number(), ended.end())).collect();
-        let mut span = Self { asked: Some(asked), last: last.max(first), ends, ..Self::of_one_log(first) };
+        let mut span = Self { asked: Some(request), last: last.max(first), ends, ..Self::of_one_log(first) };
         span.wanted = Some((first, span.question_for(first)));
         span
     }
 
-    /// Expects one log's answer to any question.
+    /// Creates a verifier for one log's answer to any query.
     pub(crate) fn of_one_log(log: u32) -> Self {
         Self {
             asked: None,
@@ -73,13 +73,13 @@ impl SpanVerifier {
         }
     }
 
-    /// Returns which log must be asked what; `None` inside a part, and at the end of the answer.
+    /// Returns the next log and query to send; `None` within a part and at the end of the answer.
     #[must_use]
     pub fn next_question(&self) -> Option<(u32, &v1::LineageQuestion)> {
         self.wanted.as_ref().filter(|_| self.part.is_none()).map(|(log, question)| (*log, question))
     }
 
-    /// Returns what the answer covers of each log so far.
+    /// Returns the segment of each log that the answer covers so far.
     #[must_use]
     pub fn stretches(&self) -> &[LogStretch] {
         &self.stretches
@@ -87,10 +87,10 @@ impl SpanVerifier {
 
     /// Verifies the next page. A page that begins a part must be under `checkpoint`, which came in `note`.
     ///
-    /// In what is returned, numbers count the pages of all parts, and no entry is found twice.
+    /// In the result, page numbers run across all parts, and entries are deduplicated.
     ///
     /// # Errors
-    /// [`AnswerError`], which names the check. Nothing is taken after it.
+    /// [`AnswerError`], which names the check. No further page is accepted after an error.
     pub fn push(&mut self, page: &v1::LineagePage, checkpoint: &VerifiedCheckpoint, note: &[u8]) -> Result<VerifiedPage, AnswerError> {
         let number = self.pages;
         let verified = self.verify(page, checkpoint, note).map_err(|fault| {
@@ -101,7 +101,7 @@ impl SpanVerifier {
         Ok(VerifiedPage { number, is_last: self.wanted.is_none(), ..verified })
     }
 
-    /// Ends the answer, whether or not all of it came; nothing without a page. A window with lost entries is not complete.
+    /// Returns the summary, even of a truncated answer; `None` if there was no page. A window with lost entries is not complete.
     #[must_use]
     pub fn finish(mut self) -> Option<AnswerSummary> {
         let unfinished = self.part.take().and_then(AnswerVerifier::finish);
@@ -112,7 +112,7 @@ impl SpanVerifier {
         Some(AnswerSummary { question, commitment: newest.commitment, pages: self.pages, entries, extent: cut.unwrap_or(newest.extent) })
     }
 
-    /// Finds what is missing although every part that came is whole.
+    /// Finds the first gap that remains although every received part is complete.
     fn first_gap(&self) -> Option<Extent> {
         let at = |from| Extent::CutShort { list: None, from };
         if let Some((log, question)) = &self.wanted {
@@ -165,7 +165,7 @@ impl SpanVerifier {
         self.stretches.get(log.checked_sub(self.first)? as usize)
     }
 
-    /// Returns the question with the part of its window that lies in a log.
+    /// Returns the query with its window clamped to one log.
     fn question_for(&self, log: u32) -> v1::LineageQuestion {
         let mut question = self.asked.clone().unwrap_or_default();
         let end = self.ends.get(&log).map(|end| end.window_end(!question.starts.is_empty()));
@@ -185,7 +185,7 @@ impl SpanVerifier {
         Ok(())
     }
 
-    /// Keeps the lists and leads of a page, and moves the entries aside that an earlier part has given.
+    /// Stores a page's lists and edges, and moves entries already seen in an earlier part to the supporting entries.
     fn keep(&mut self, log: u32, page: &v1::LineagePage, verified: &mut VerifiedPage) {
         let Some(stretch) = self.stretches.get_mut((log - self.first) as usize) else { return };
         if let Some(walk) = &mut self.walk {
@@ -201,7 +201,7 @@ impl SpanVerifier {
         stretch.is_unsigned |= page.unsigned;
     }
 
-    /// Checks that a log answered up to its end where the question goes further: an older commitment would hide its last entries.
+    /// Checks that a log answered up to its end if the query extends further: an older commitment would hide its last entries.
     fn end_first_answer(&mut self, log: u32, size: u64, is_open: bool, summary: AnswerSummary) -> Result<(), AnswerFault> {
         let (question, is_by_key) = (&summary.question, !summary.question.starts.is_empty());
         let vouched = summary.commitment.filter(|_| is_by_key).map_or(size, |(_, size)| size.0);
@@ -209,7 +209,7 @@ impl SpanVerifier {
             self.last = log;
         } else if let Some((end, stretch)) = self.ends.get(&log).filter(|_| is_open).zip(self.stretches.last_mut()) {
             stretch.passes_end = question.to.0 >= end.window_end(is_by_key);
-            // The last log of a window of time may have ended after the answer was given.
+            // The last log of a time window may have ended after the answer was produced.
             if !stretch.passes_end && (log < self.last || question.to_unix_ns == 0) {
                 return Err(AnswerFault::LogCut(log));
             }
@@ -236,11 +236,11 @@ impl SpanVerifier {
         Ok(None)
     }
 
-    /// Asks a log for the lists of as many waiting nodes as fit one question.
-    fn further_question(&self, of: &LogStretch) -> v1::LineageQuestion {
-        // Only a question that goes down gets the lists of child sessions.
+    /// Builds a follow-up query for the lists of as many pending nodes as fit.
+    fn further_question(&self, segment: &LogStretch) -> v1::LineageQuestion {
+        // Only a downward query returns the lists of child sessions.
         let goes_down = self.asked.as_ref().is_some_and(|it| matches!(it.direction(), LineageDirection::Down | LineageDirection::Both));
-        let has = |key: &EntryKey| self.lists.get(&of.log()).is_some_and(|lists| lists.contains_key(key));
+        let has = |key: &EntryKey| self.lists.get(&segment.log()).is_some_and(|lists| lists.contains_key(key));
         let has_children = |key: &EntryKey| has(&EntryKey { dimension: Dimension::ParentSession, ..key.clone() });
         let lacks = |key: &&EntryKey| !has(key) || (goes_down && key.dimension == Dimension::Session && !has_children(key));
         let (mut starts, mut bytes) = (Vec::new(), 0);
@@ -255,6 +255,6 @@ impl SpanVerifier {
             starts.push(key);
         }
         let direction = if goes_down { LineageDirection::Down } else { LineageDirection::Unspecified };
-        v1::LineageQuestion { starts, direction: direction.into(), from_index: of.from.0, to_index: of.to.0, ..Default::default() }
+        v1::LineageQuestion { starts, direction: direction.into(), from_index: segment.from.0, to_index: segment.to.0, ..Default::default() }
     }
 }

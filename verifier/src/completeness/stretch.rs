@@ -1,4 +1,4 @@
-//! What an answer or a session holds of one log.
+//! The segment of one log that an answer or a session covers.
 
 use std::fmt;
 
@@ -25,7 +25,7 @@ pub struct LogStretch {
     pub is_unsigned: bool,
     /// How the log ended, if the policy says that it did.
     pub end: Option<LogEnd>,
-    /// The question reaches beyond the end of this log, so it is also about any entries that were lost there.
+    /// The query extends beyond the end of this log, so it also covers any entries that were lost there.
     pub passes_end: bool,
 }
 
@@ -40,13 +40,13 @@ impl LogStretch {
         logs::number(self.origin.as_str())
     }
 
-    /// Tells whether the ledger is known to have other logs.
+    /// Returns whether the ledger is known to have other logs.
     #[must_use]
     pub fn is_one_of_several(&self) -> bool {
         self.log() > 0 || self.end.is_some()
     }
 
-    /// Returns the end of the log, if the question reaches beyond it.
+    /// Returns the end of the log, if the query extends beyond it.
     #[must_use]
     pub fn passed_end(&self) -> Option<LogEnd> {
         self.end.filter(|_| self.passes_end)

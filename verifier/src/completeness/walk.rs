@@ -1,4 +1,4 @@
-//! Following a question: which lists belong to the answer, and in which order, derived from the entries alone.
+//! Lineage traversal: derives from the entries alone which lists belong to the answer, and in which order.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,21 +11,21 @@ use super::question::{Direction, Question};
 use crate::coordinate::EntryIndex;
 use crate::report::{Outcome, Refusal};
 
-/// Why the lists of an answer are not those that its question leads to.
+/// The lists of an answer differ from those that its query's traversal requires.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum WalkError {
-    /// A list that the question does not lead to, or not yet.
-    #[error("the list of {found} stands where that of {expected} belongs")]
+    /// A list that is unexpected, or out of order.
+    #[error("found the list of {found}, expected that of {expected}")]
     OtherList {
-        /// What the answer gives.
+        /// The key in the answer.
         found: EntryKey,
-        /// What the question leads to.
+        /// The key that the traversal requires.
         expected: EntryKey,
     },
-    /// A list behind the last one that the question leads to.
-    #[error("the list of {0} is none that the question leads to")]
+    /// A list after the traversal has finished.
+    #[error("the list of {0} is not required by the query")]
     StrayList(EntryKey),
-    /// The answer ends without a list.
+    /// The answer ends before a required list.
     #[error("the answer ends without the list of {0}")]
     NoList(EntryKey),
     /// A list names an entry that does not carry its key.
@@ -47,24 +47,24 @@ impl Refusal for WalkError {
 /// A key that an answer reached.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LineageNode {
-    /// Which.
+    /// The key.
     pub key: EntryKey,
     /// Steps from the nearest start.
     pub distance: u32,
 }
 
-/// A step that an entry shows.
+/// A lineage edge, established by an entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LineageEdge {
     /// The key whose list held the entry.
     pub from: EntryKey,
     /// The key that it leads to.
     pub to: EntryKey,
-    /// The first entry that shows it.
+    /// The first entry that establishes it.
     pub by: EntryIndex,
 }
 
-/// Names a key in this walk.
+/// The interned id of a key in this traversal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Number(u32);
 
@@ -89,7 +89,7 @@ struct State {
     distance: u32,
 }
 
-/// What an entry leads to: enough to follow it again when another list names it, without the entry.
+/// An entry's keys and edges: enough to traverse it again when another list includes it, without keeping the entry.
 #[derive(Debug, Default)]
 struct Leads {
     carried: Box<[Number]>,
@@ -98,7 +98,7 @@ struct Leads {
     down: Box<[Number]>,
 }
 
-/// The state whose lists are being read.
+/// A cursor over the lists of the current state.
 #[derive(Debug)]
 struct Reading {
     state: State,
@@ -107,7 +107,7 @@ struct Reading {
     taken: Vec<u64>,
 }
 
-/// The walk of one answer. It keeps a few numbers of each entry, and no entry.
+/// The breadth-first traversal of one answer. It keeps a few integers per entry, not the entries.
 #[derive(Debug)]
 pub(super) struct Walk {
     direction: Direction,
@@ -119,7 +119,7 @@ pub(super) struct Walk {
     reached: BTreeSet<(Number, Way)>,
     next_state: usize,
     reading: Option<Reading>,
-    /// Lists that were given, with their entries in the window.
+    /// Lists already received, with their indexes within the window.
     given: BTreeMap<Number, Vec<u64>>,
     leads: BTreeMap<u64, Leads>,
     steps: BTreeSet<(Number, Number)>,
@@ -128,7 +128,7 @@ pub(super) struct Walk {
 }
 
 impl Walk {
-    /// Starts at the starts of a question.
+    /// Starts from the start keys of a query.
     pub(super) fn new(question: &Question) -> Self {
         let mut walk = Self {
             direction: question.direction,
@@ -159,7 +159,7 @@ impl Walk {
         walk
     }
 
-    /// Keeps what an entry leads to.
+    /// Records an entry's keys and edges.
     pub(super) fn know(&mut self, index: EntryIndex, keys: &EntryKeys) {
         let mut numbers = |of: &BTreeSet<EntryKey>| of.iter().map(|key| self.number(key)).collect();
         let leads = Leads { carried: numbers(&keys.carried), own_session: None, up: numbers(&keys.up), down: numbers(&keys.down) };
@@ -167,12 +167,12 @@ impl Walk {
         self.leads.insert(index.0, Leads { own_session, ..leads });
     }
 
-    /// Tells whether an entry was seen already.
+    /// Returns whether an entry was seen already.
     pub(super) fn knows(&self, index: EntryIndex) -> bool {
         self.leads.contains_key(&index.0)
     }
 
-    /// Returns the list that must come next; nothing when the question leads to no further one.
+    /// Returns the key of the list that must come next; `None` if the traversal is finished.
     pub(super) fn expected(&mut self) -> Option<EntryKey> {
         loop {
             if let Some(list) = self.reading.as_ref().and_then(|reading| reading.lists.get(reading.at).copied()) {
@@ -189,13 +189,13 @@ impl Walk {
         }
     }
 
-    /// Returns the nodes whose lists are still to be read, as far as they are reached: the one that is being read comes first.
+    /// Returns the reached nodes whose lists are still to be read, starting with the current one.
     pub(super) fn waiting(&self) -> impl Iterator<Item = &EntryKey> {
         let states = self.states.iter().skip(self.next_state.saturating_sub(1));
         states.filter(|state| self.is_read(**state)).filter_map(|state| self.keys.get(state.node.place()))
     }
 
-    /// Takes the next entry of the expected list.
+    /// Processes the next entry of the expected list.
     pub(super) fn take(&mut self, index: EntryIndex) -> Result<(), WalkError> {
         let Some(reading) = &mut self.reading else { return Ok(()) };
         let Some(list) = reading.lists.get(reading.at).copied() else { return Ok(()) };
@@ -219,7 +219,7 @@ impl Walk {
         }
     }
 
-    /// Returns the nodes and edges that were found since this was last asked.
+    /// Drains the nodes and edges found since the last call.
     pub(super) fn found(&mut self) -> (Vec<LineageNode>, Vec<LineageEdge>) {
         (std::mem::take(&mut self.nodes), std::mem::take(&mut self.edges))
     }
@@ -253,7 +253,7 @@ impl Walk {
         [state.node].into_iter().chain(parents).collect()
     }
 
-    /// Follows a list again that was given for another state.
+    /// Traverses a list again that was received for another state.
     fn follow_given(&mut self, list: Number) {
         let Some(state) = self.reading.as_ref().map(|reading| reading.state) else { return };
         let indexes = self.given.remove(&list).unwrap_or_default();
@@ -266,7 +266,7 @@ impl Walk {
         }
     }
 
-    /// Goes from a state to where an entry of one of its lists leads.
+    /// Follows the edges of one entry in a state's list.
     fn follow(&mut self, state: State, list: Number, index: u64) {
         let Some(leads) = self.leads.get(&index) else { return };
         let next = next_nodes(leads, state, self.dimension(state.node), self.dimension(list));
@@ -304,7 +304,7 @@ impl Walk {
     }
 }
 
-/// Tells whether the table of section 17.5 gives next nodes.
+/// Returns whether such a node has outgoing edges, according to the table in section 17.5.
 fn leads_on(node: Dimension, way: Way) -> bool {
     use Dimension::{Agent, Collector, Credential, ParentSession, Principal, Resource, Rule, Server, Session, System, Tool, Unspecified};
     match (node, way) {
@@ -316,13 +316,13 @@ fn leads_on(node: Dimension, way: Way) -> bool {
 }
 
 /// The next nodes of one entry, by dimension and value.
-fn next_nodes(of: &Leads, state: State, node: Dimension, list: Dimension) -> Vec<Number> {
-    let own = of.own_session;
+fn next_nodes(links: &Leads, state: State, node: Dimension, list: Dimension) -> Vec<Number> {
+    let own = links.own_session;
     match (node, state.way) {
-        (Dimension::Session, Way::Up) if own == Some(state.node) => of.up.to_vec(),
+        (Dimension::Session, Way::Up) if own == Some(state.node) => links.up.to_vec(),
         (Dimension::Session, Way::Up) => own.into_iter().collect(),
         (Dimension::Session, Way::Down) if list == Dimension::ParentSession => own.into_iter().collect(),
-        (Dimension::Session, Way::Down) if own == Some(state.node) => of.down.to_vec(),
+        (Dimension::Session, Way::Down) if own == Some(state.node) => links.down.to_vec(),
         (Dimension::Session, _) => Vec::new(),
         (node, way) if leads_on(node, way) => own.into_iter().collect(),
         (_, _) => Vec::new(),

@@ -1,4 +1,4 @@
-//! The events of a session against the batches that their collectors signed.
+//! Verifies the events of a session against the batches that their collectors signed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,22 +16,22 @@ use crate::signed::{SignedError, verify_statement};
 use crate::tree::{self, TreeError, parse_hash, parse_path};
 use crate::trust::VerifiedCheckpoint;
 
-/// Why an event is not shown to be what a registered collector signed.
+/// An error verifying that a registered collector signed an event.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub(super) enum BatchError {
     #[error("entry {index} names statement {statement} of {statements}")]
     NoStatement { index: EntryIndex, statement: u32, statements: usize },
-    #[error("entry {index} is no event, but carries a batch proof")]
+    #[error("entry {index} is not an event, but carries a batch proof")]
     StrayProof { index: EntryIndex },
     #[error("statement {statement} belongs to no event of the file")]
     UnusedStatement { statement: usize },
-    #[error("statement {statement} repeats the place of an earlier one")]
+    #[error("statement {statement} has the same batch id as an earlier one")]
     RepeatedStatement { statement: usize },
     #[error("statement {statement}: {source}")]
     Signature { statement: usize, source: SignedError },
     #[error("entry {index} names another batch than its statement")]
     OtherBatch { index: EntryIndex },
-    #[error("entry {index} and an earlier one of its batch are not as far apart as their places in the batch")]
+    #[error("entry {index} and an earlier one of its batch have indexes that do not match their offsets in the batch")]
     Apart { index: EntryIndex },
     #[error("entry {index}: {source}")]
     NotIncluded { index: EntryIndex, source: TreeError },
@@ -70,10 +70,10 @@ impl Refusal for BatchError {
     }
 }
 
-/// One recorded event with all that speaks for it.
+/// A recorded event with its batch statement and inclusion path.
 struct Signed<'a> {
     index: EntryIndex,
-    /// Where the ledger says that the event stands in its batch.
+    /// The event's position in its batch, according to the ledger.
     at: v1::BatchPosition,
     exact: &'a [u8],
     event: &'a v1::Event,
@@ -88,7 +88,7 @@ pub(super) struct Batches<'a> {
 }
 
 impl<'a> Batches<'a> {
-    /// Gives each event its statement. No statement is left over, and none stands twice.
+    /// Matches each event with its statement. Unused and duplicate statements are errors.
     pub(super) fn assign(evidence: &'a v1::SessionEvidence, members: &'a [LogEntry]) -> Result<Self, BatchError> {
         let statements = &evidence.statements[..];
         let mut used = BTreeSet::new();
@@ -126,7 +126,7 @@ impl<'a> Batches<'a> {
         Ok(())
     }
 
-    /// Checks that every event stands in its batch where the ledger says so, and the entries of a batch in its order.
+    /// Checks that every event is in its batch at the recorded offset, and that a batch's entries are in order.
     pub(super) fn check_inclusion(&self) -> Result<(), BatchError> {
         let mut first_entries = BTreeMap::new();
         for one in &self.events {
@@ -134,7 +134,7 @@ impl<'a> Batches<'a> {
                 return Err(BatchError::OtherBatch { index: one.index });
             }
             one.verify_path().map_err(|source| BatchError::NotIncluded { index: one.index, source })?;
-            // The entries of a batch follow each other, so each tells the same index for the batch's first event.
+            // A batch's entries are contiguous, so each must imply the same index for the batch's first event.
             let first = one.index.0.checked_sub(u64::from(one.at.offset));
             if first.is_none() || *first_entries.entry(position(one.statement)).or_insert(first) != first {
                 return Err(BatchError::Apart { index: one.index });
@@ -148,8 +148,8 @@ impl<'a> Batches<'a> {
         self.events.iter().try_for_each(|one| verify_key(one.index, one.statement, registry))
     }
 
-    /// Checks that every event lies within what its collector was registered for. For an event that names no agent the
-    /// agent of its session speaks: the first that an event of the session names, also among its `earlier` entries in other logs.
+    /// Checks that every event is within its collector's registered scope. An event without an agent inherits the session's agent: the
+    /// first that any event of the session names, including its `earlier` entries in other logs.
     pub(super) fn check_scope(&self, registry: &Registry, earlier: &[LogEntry]) -> Result<(), BatchError> {
         let mut agents = earlier.iter().filter_map(|it| Some(it.event.as_ref()?.attribution.as_ref()?.agent.as_ref()?.agent_id.as_str()));
         let mut of_session = agents.find(|agent| !agent.is_empty()).unwrap_or_default();
@@ -193,8 +193,8 @@ impl Signed<'_> {
     }
 }
 
-fn check_no_proof(index: EntryIndex, of: &v1::SessionMember) -> Result<(), BatchError> {
-    if of.statement == 0 && of.batch_path.is_empty() { Ok(()) } else { Err(BatchError::StrayProof { index }) }
+fn check_no_proof(index: EntryIndex, member: &v1::SessionMember) -> Result<(), BatchError> {
+    if member.statement == 0 && member.batch_path.is_empty() { Ok(()) } else { Err(BatchError::StrayProof { index }) }
 }
 
 fn check_each_once(statements: &[v1::BatchStatement], used: &BTreeSet<usize>) -> Result<(), BatchError> {
@@ -210,8 +210,8 @@ fn check_each_once(statements: &[v1::BatchStatement], used: &BTreeSet<usize>) ->
     Ok(())
 }
 
-fn position(of: &v1::BatchStatement) -> (&str, u32, u64, u64) {
-    (&of.collector_id, of.lane, of.epoch, of.sequence)
+fn position(statement: &v1::BatchStatement) -> (&str, u32, u64, u64) {
+    (&statement.collector_id, statement.lane, statement.epoch, statement.sequence)
 }
 
 /// Checks that a collector was registered with the key of a statement when it sent an event.
@@ -225,7 +225,7 @@ pub(super) fn verify_key(index: EntryIndex, statement: &v1::BatchStatement, regi
     }
 }
 
-/// Checks that an event lies within what its collector was registered for; one that names no agent is not judged by agent.
+/// Checks that an event is within its collector's registered scope. The agent is checked only if the event names one.
 pub(super) fn verify_scope(index: EntryIndex, event: &v1::Event, collector: &str, registry: &Registry) -> Result<(), BatchError> {
     let named = event.attribution.as_ref().and_then(|it| it.agent.as_ref()).map_or("", |agent| &agent.agent_id);
     let Tenure::Current(registered) = registry.collector(collector, index) else { return Ok(()) };
@@ -233,14 +233,14 @@ pub(super) fn verify_scope(index: EntryIndex, event: &v1::Event, collector: &str
     outside.map_or(Ok(()), |what| Err(BatchError::OutOfScope { index, collector: collector.to_owned(), what }))
 }
 
-/// Names what of an event its collector's registration does not allow. `agent` is empty when neither the event nor its
-/// session names one: then only a collector of every agent may have sent it. Without `agent` nothing is said of it.
-fn outside_scope(of: &v1::RegisterCollector, event: &v1::Event, agent: Option<&str>) -> Option<&'static str> {
-    if event.tenant_id != of.tenant_id {
+/// Returns the field of an event that is outside its collector's scope. `agent` is empty if neither the event nor its session names one;
+/// then the collector must be registered for all agents. `None` skips the agent check.
+fn outside_scope(registration: &v1::RegisterCollector, event: &v1::Event, agent: Option<&str>) -> Option<&'static str> {
+    if event.tenant_id != registration.tenant_id {
         Some("tenant")
-    } else if !of.vantages.contains(&event.vantage) {
+    } else if !registration.vantages.contains(&event.vantage) {
         Some("vantage")
-    } else if agent.is_some_and(|agent| !of.agents.iter().any(|allowed| allowed == "*" || allowed == agent)) {
+    } else if agent.is_some_and(|agent| !registration.agents.iter().any(|allowed| allowed == "*" || allowed == agent)) {
         Some("agent")
     } else {
         None

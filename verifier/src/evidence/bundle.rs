@@ -1,4 +1,4 @@
-//! The answer to a question with all that its signatures need: `.evidence.zip`.
+//! The `.evidence.zip` format: the answer to a query, with everything needed to verify its signatures.
 
 mod archive;
 mod logs;
@@ -62,25 +62,25 @@ const NOT_PROVEN: [NotProven; 7] = [
     NotProven::Asked,
 ];
 
-/// Verifies an `.evidence.zip` file, and shows each page of its answer as soon as it is verified. What was shown counts only
-/// when the report says that integrity is verified.
+/// Verifies an `.evidence.zip` file, and passes each page to a callback as soon as it is verified. Trust the pages only if the report says
+/// that integrity is verified.
 #[must_use]
-pub fn verify_evidence(file: &[u8], policy: &Policy, held: Option<&HeldCheckpoint>, shown: &mut dyn FnMut(&VerifiedPage)) -> Report {
-    verify_answer(file, policy, held, shown).0
+pub fn verify_evidence(file: &[u8], policy: &Policy, held: Option<&HeldCheckpoint>, on_page: &mut dyn FnMut(&VerifiedPage)) -> Report {
+    verify_answer(file, policy, held, on_page).0
 }
 
-/// As [`verify_evidence`]; returns the question of the answer, too.
+/// Like [`verify_evidence`], but also returns the query.
 pub(super) fn verify_answer(
     file: &[u8],
     policy: &Policy,
     held: Option<&HeldCheckpoint>,
-    shown: &mut dyn FnMut(&VerifiedPage),
+    on_page: &mut dyn FnMut(&VerifiedPage),
 ) -> (Report, Option<Question>) {
     let mut report = begin(EvidenceKind::Evidence, &CHECKS, held);
     report.completeness = Completeness::Unknown;
     report.not_proven.extend(NOT_PROVEN);
     // A check that does not pass ends the walk early.
-    let question = walk(&mut report, file, policy, held, shown);
+    let question = walk(&mut report, file, policy, held, on_page);
     (report.conclude(), question)
 }
 
@@ -89,7 +89,7 @@ fn walk(
     file: &[u8],
     policy: &Policy,
     held: Option<&HeldCheckpoint>,
-    shown: &mut dyn FnMut(&VerifiedPage),
+    on_page: &mut dyn FnMut(&VerifiedPage),
 ) -> Option<Question> {
     let describe = |it: &Members<'_>| format!("{EVIDENCE_FORMAT}, {} members, {} bytes", it.manifest.members.len(), file.len());
     let members = report.settle(CheckName::Format, describe, Members::open(file))?;
@@ -102,7 +102,7 @@ fn walk(
     let disclosed = match Disclosed::open(&members, logs.iter().flat_map(|log| &log.commands)) {
         Ok(disclosed) => disclosed,
         Err(error) => {
-            // What cannot be read is no payload.
+            // An unreadable list is a format error, not a payload mismatch.
             let check = if error.outcome() == Outcome::Failed { CheckName::Payloads } else { CheckName::Format };
             return report.settle(check, |_: &Question| String::new(), Err(error));
         }
@@ -110,11 +110,11 @@ fn walk(
 
     let answer = logs::expected(report, &members, &checkpoint, policy)?;
     let mut watched = Watched::default();
-    let mut shown = |page: &VerifiedPage| {
+    let mut on_page = |page: &VerifiedPage| {
         page.found.iter().for_each(|one| watched.add(&one.entry));
-        shown(page);
+        on_page(page);
     };
-    let pages = Pages::new(&members, &logs, answer, disclosed).verify(report, &mut shown)?;
+    let pages = Pages::new(&members, &logs, answer, disclosed).verify(report, &mut on_page)?;
     let counted = check_counts(&members, &checkpoint, &pages.summary);
     report.settle(CheckName::Manifest, |()| "sizes, pages and entries are those of the file".to_owned(), counted)?;
 
@@ -155,7 +155,7 @@ fn check_origin(members: &Members<'_>, checkpoint: &VerifiedCheckpoint) -> Resul
     }
 }
 
-/// Names the logs of the ledger that the answer says nothing about.
+/// Returns a warning about the ledger's logs that the answer does not cover.
 fn logs_outside(stretches: &[LogStretch], policy: &Policy) -> Option<String> {
     let (first, last) = (stretches.first()?, stretches.last()?);
     let outside = (0..first.log()).chain(last.log() + 1..=policy.newest_log(last.origin.as_str())?);
@@ -196,24 +196,24 @@ fn facts_of(manifest: &Manifest, summary: &AnswerSummary) -> Vec<Fact> {
     facts
 }
 
-fn question_in_words(of: &Question) -> String {
-    if of.starts.is_empty() {
+fn question_in_words(query: &Question) -> String {
+    if query.starts.is_empty() {
         return "every entry of the window".to_owned();
     }
-    let starts: Vec<_> = of.starts.iter().map(ToString::to_string).collect();
-    let way = match of.direction {
+    let starts: Vec<_> = query.starts.iter().map(ToString::to_string).collect();
+    let way = match query.direction {
         Direction::None => "nowhere further".to_owned(),
-        Direction::Up => format!("up, {} steps", of.depth),
-        Direction::Down => format!("down, {} steps", of.depth),
-        Direction::Both => format!("up and down, {} steps", of.depth),
+        Direction::Up => format!("up, {} steps", query.depth),
+        Direction::Down => format!("down, {} steps", query.depth),
+        Direction::Both => format!("up and down, {} steps", query.depth),
     };
     format!("from {}; {way}", starts.join(", "))
 }
 
-fn window_in_words(of: &Question) -> String {
+fn window_in_words(query: &Question) -> String {
     let time = |name: &str, unix_ns: u64| match unix_ns {
         0 => String::new(),
         _ => format!("; committed {name} {}", rfc3339::of_nanoseconds(unix_ns)),
     };
-    format!("entries {} to {}, the last excluded{}{}", of.from, of.to, time("from", of.from_unix_ns), time("before", of.to_unix_ns))
+    format!("entries {} to {}, the last excluded{}{}", query.from, query.to, time("from", query.from_unix_ns), time("before", query.to_unix_ns))
 }

@@ -1,4 +1,4 @@
-//! What verified evidence says, as names and values for display.
+//! The contents of verified evidence, as names and values for display.
 
 use std::collections::BTreeMap;
 
@@ -14,13 +14,13 @@ use crate::rfc3339;
 use crate::trust::VerifiedCheckpoint;
 use crate::watched::{Gap, Watched};
 
-/// What stands for connectors where none says that it watched.
-pub(crate) const NOBODY_SAYS: &str = "nobody who says so: what is not here may have happened unseen";
-/// Name of the fact that says what a file holds of one log among several.
+/// The value shown if no connector reported coverage.
+pub(crate) const NOBODY_SAYS: &str = "no connector reported coverage: actions may be missing";
+/// Name of the fact that describes the segment of one log among several.
 pub(crate) const STRETCH: &str = "stretch";
 /// Name of the fact that says which entries were lost.
 pub(crate) const LOST: &str = "lost";
-/// Gaps that are listed; those behind them are counted.
+/// Maximum number of gaps listed; the rest are counted.
 const GAPS_MAX: usize = 20;
 
 fn fact(name: &'static str, value: impl ToString) -> Fact {
@@ -28,22 +28,22 @@ fn fact(name: &'static str, value: impl ToString) -> Fact {
 }
 
 /// Describes a checkpoint.
-pub(super) fn of_checkpoint(of: &VerifiedCheckpoint) -> Vec<Fact> {
-    let cosigners: Vec<_> = of.cosigners.iter().map(|it| format!("{} at {}", it.name, rfc3339::of_seconds(it.unix_s))).collect();
+pub(super) fn of_checkpoint(checkpoint: &VerifiedCheckpoint) -> Vec<Fact> {
+    let cosigners: Vec<_> = checkpoint.cosigners.iter().map(|it| format!("{} at {}", it.name, rfc3339::of_seconds(it.unix_s))).collect();
     vec![
-        fact("origin", &of.origin),
-        fact("tree size", of.size.within_log()),
-        fact("root", of.root),
+        fact("origin", &checkpoint.origin),
+        fact("tree size", checkpoint.size.within_log()),
+        fact("root", checkpoint.root),
         fact("cosigned by", if cosigners.is_empty() { "nobody".to_owned() } else { cosigners.join(", ") }),
     ]
 }
 
-/// Reports what a file holds of each log, and where signatures are missing. A ledger with one log needs no word.
+/// Reports the segment of each log, and any missing signatures. Segments are omitted for a ledger with one log.
 pub(super) fn add_stretches(report: &mut Report, stretches: &[LogStretch]) {
     report.facts.extend(stretches.iter().filter(|it| it.is_one_of_several()).map(|it| fact(STRETCH, it)));
     let unsigned: Vec<_> = stretches.iter().filter(|it| it.is_unsigned).collect();
     if !unsigned.is_empty() {
-        // They were not made for every event, so they must not be listed as passed.
+        // These checks did not run for every event, so they must not be listed as passed.
         report
             .checks
             .retain(|check| !matches!(check.name, CheckName::BatchSignatures | CheckName::BatchInclusion | CheckName::CollectorKeys));
@@ -66,32 +66,32 @@ pub(super) fn add_loss(report: &mut Report, end: &LogEnd) {
 }
 
 /// Describes one entry.
-pub(super) fn of_entry(of: &LogEntry) -> Vec<Fact> {
+pub(super) fn of_entry(entry: &LogEntry) -> Vec<Fact> {
     let mut facts = vec![
-        fact("index", of.index),
-        fact("committed", rfc3339::of_nanoseconds(of.committed_unix_ns)),
-        fact("entry", entry_kind(&of.body)),
+        fact("index", entry.index),
+        fact("committed", rfc3339::of_nanoseconds(entry.committed_unix_ns)),
+        fact("entry", entry_kind(&entry.body)),
     ];
-    if let Some(place) = &of.session {
+    if let Some(place) = &entry.session {
         facts.push(fact("tenant", &place.tenant_id));
         facts.push(fact("session", &place.session_id));
         facts.push(fact("position", place.position));
     }
-    if let Some(event) = &of.event {
+    if let Some(event) = &entry.event {
         facts.extend(of_event(event));
     }
-    if let Some(decision) = &of.decision {
+    if let Some(decision) = &entry.decision {
         facts.push(fact("verdict", verdict(decision)));
         facts.extend(decision.findings.iter().map(|finding| fact("finding", &finding.rule_id)));
     }
     facts
 }
 
-fn of_event(of: &v1::Event) -> Vec<Fact> {
-    let attribution = of.attribution.as_ref();
+fn of_event(event: &v1::Event) -> Vec<Fact> {
+    let attribution = event.attribution.as_ref();
     let initiator = attribution.and_then(|it| it.initiator.as_ref()).map(|it| fact("initiator", format!("{} {}", it.issuer, it.subject)));
     let agent = attribution.and_then(|it| it.agent.as_ref()).map(|it| fact("agent", &it.agent_id));
-    let kind = of.body.as_ref().map(|body| fact("event", event_kind(body)));
+    let kind = event.body.as_ref().map(|body| fact("event", event_kind(body)));
     [kind, initiator, agent].into_iter().flatten().collect()
 }
 
@@ -116,7 +116,7 @@ pub(super) fn of_session(members: &[LogEntry]) -> Vec<Fact> {
     facts
 }
 
-/// Says who watched, and when nobody did. `is_of_session` is whether a session was asked for: then silence is worth a word.
+/// Describes connector coverage and its gaps. If the query was for a session (`is_of_session`), a lack of any coverage is reported too.
 pub(super) fn of_watch(watched: &Watched, is_of_session: bool) -> Vec<Fact> {
     let time = rfc3339::of_nanoseconds;
     let (mut facts, mut gaps) = (Vec::new(), Vec::new());
@@ -163,13 +163,13 @@ pub(super) fn not_shown_by(entry: &LogEntry) -> Vec<NotProven> {
     }
 }
 
-pub(crate) fn verdict(of: &v1::Decision) -> String {
-    let name = v1::Verdict::try_from(of.verdict).map(|verdict| verdict.as_str_name().trim_start_matches("VERDICT_").to_owned());
-    name.unwrap_or_else(|_| format!("verdict {}", of.verdict))
+pub(crate) fn verdict(decision: &v1::Decision) -> String {
+    let name = v1::Verdict::try_from(decision.verdict).map(|verdict| verdict.as_str_name().trim_start_matches("VERDICT_").to_owned());
+    name.unwrap_or_else(|_| format!("verdict {}", decision.verdict))
 }
 
-pub(crate) fn entry_kind(of: &Body) -> &'static str {
-    match of {
+pub(crate) fn entry_kind(body: &Body) -> &'static str {
+    match body {
         Body::Event(_) => "event",
         Body::Genesis(_) => "genesis",
         Body::Command(_) => "command",
@@ -187,8 +187,8 @@ pub(crate) fn entry_kind(of: &Body) -> &'static str {
     }
 }
 
-pub(crate) fn event_kind(of: &EventBody) -> &'static str {
-    match of {
+pub(crate) fn event_kind(body: &EventBody) -> &'static str {
+    match body {
         EventBody::RunStarted(_) => "run started",
         EventBody::RunEnded(_) => "run ended",
         EventBody::IntentDeclared(_) => "intent declared",

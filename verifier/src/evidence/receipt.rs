@@ -1,4 +1,4 @@
-//! One entry in the log, on the word of the log key: `.cose-receipt`.
+//! The `.cose-receipt` format: the inclusion of one entry, attested by the log key alone.
 
 use proofline_proto::logs;
 
@@ -13,7 +13,7 @@ use crate::report::{CheckName, EvidenceKind, Fact, NotProven, Report};
 
 /// Verifies a `.cose-receipt` file about the exact bytes of an entry.
 ///
-/// With `held`, a checkpoint that is not older than the receipt's tree vouches for its size and brings its cosignatures.
+/// If `held` gives a checkpoint at least as new as the receipt's tree, it authenticates the tree size and adds its cosignatures.
 #[must_use]
 pub fn verify_cose_receipt(file: &[u8], entry: Option<&[u8]>, policy: &Policy, held: Option<&HeldCheckpoint>) -> Report {
     let mut names = vec![CheckName::Format, CheckName::LogInclusion, CheckName::LogSignature];
@@ -32,7 +32,7 @@ pub fn verify_cose_receipt(file: &[u8], entry: Option<&[u8]>, policy: &Policy, h
     report.conclude()
 }
 
-/// What vouches for the size of the tree.
+/// The source of trust in the tree size.
 enum Bound {
     /// A trusted checkpoint that covers it.
     ByCheckpoint,

@@ -1,4 +1,4 @@
-//! The part of a file that says whose keys count: genesis, and the commands that registered and revoked.
+//! Verifies the registrations in a file: genesis, and the commands that registered and revoked keys.
 
 use proofline_proto::{logs, v1};
 use thiserror::Error;
@@ -15,7 +15,7 @@ use crate::report::{Outcome, Refusal};
 use crate::tree::{TreeError, parse_path};
 use crate::trust::VerifiedCheckpoint;
 
-/// Why the registrations of a file do not say whose keys count.
+/// An error verifying the registrations of a file.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub(super) enum RegistrationError {
     #[error("entry {index}: {source}")]
@@ -24,7 +24,7 @@ pub(super) enum RegistrationError {
     SetNotIncluded(#[source] SetProofError),
     #[error("entry {index}: {source}")]
     Entry { index: EntryIndex, source: EntryError },
-    #[error("entry {index} stands behind entry {previous}")]
+    #[error("entry {index} is out of order: it follows entry {previous}")]
     IndexFalls { previous: EntryIndex, index: EntryIndex },
     #[error("the registrations do not begin with the genesis entry")]
     NoGenesis,
@@ -34,7 +34,7 @@ pub(super) enum RegistrationError {
     OtherLogKey,
     #[error("the genesis entry does not continue the log before it where the policy says that it ended")]
     OtherPredecessor,
-    #[error("entry {index} is no command")]
+    #[error("entry {index} is not a command")]
     NoCommand { index: EntryIndex },
     #[error(transparent)]
     Command(#[from] CommandError),
@@ -57,10 +57,10 @@ impl Refusal for RegistrationError {
     }
 }
 
-/// Checks that each registration stands in the log at its index, and parses it. Indexes rise.
-pub(super) fn verify(of: &[v1::ProvenEntry], checkpoint: &VerifiedCheckpoint) -> Result<Vec<LogEntry>, RegistrationError> {
-    let mut proven: Vec<LogEntry> = Vec::with_capacity(of.len());
-    for one in of {
+/// Verifies the inclusion of each registration at its index, and parses it. Indexes must be strictly increasing.
+pub(super) fn verify(registrations: &[v1::ProvenEntry], checkpoint: &VerifiedCheckpoint) -> Result<Vec<LogEntry>, RegistrationError> {
+    let mut proven: Vec<LogEntry> = Vec::with_capacity(registrations.len());
+    for one in registrations {
         let index = EntryIndex(one.index);
         verify_proven(one, checkpoint).map_err(|source| RegistrationError::NotIncluded { index, source })?;
         if let Some(previous) = proven.last().map(|entry| entry.index).filter(|previous| *previous >= index) {
@@ -71,11 +71,11 @@ pub(super) fn verify(of: &[v1::ProvenEntry], checkpoint: &VerifiedCheckpoint) ->
     Ok(proven)
 }
 
-/// Checks the registrations of a file of evidence: they stand in the log under one set proof, and their indexes rise.
-pub(super) fn verify_set(of: &v1::Registrations, checkpoint: &VerifiedCheckpoint) -> Result<Vec<LogEntry>, RegistrationError> {
-    let leaves: Vec<_> = of.entries.iter().map(|one| (checkpoint.size.leaf_of(one.index), LogHash::leaf(&one.entry))).collect();
+/// Verifies the registrations of an evidence file with one set proof. Indexes must be strictly increasing.
+pub(super) fn verify_set(registrations: &v1::Registrations, checkpoint: &VerifiedCheckpoint) -> Result<Vec<LogEntry>, RegistrationError> {
+    let leaves: Vec<_> = registrations.entries.iter().map(|one| (checkpoint.size.leaf_of(one.index), LogHash::leaf(&one.entry))).collect();
     let computed =
-        parse_path::<LogHash>(&of.log_path).map_err(Into::into).and_then(|path| fold_set(checkpoint.size.within_log(), &leaves, &path));
+        parse_path::<LogHash>(&registrations.log_path).map_err(Into::into).and_then(|path| fold_set(checkpoint.size.within_log(), &leaves, &path));
     let computed = computed.map_err(RegistrationError::SetNotIncluded)?;
     if computed != checkpoint.root {
         let mismatch = TreeError::RootMismatch { computed: computed.to_string(), expected: checkpoint.root.to_string() };
@@ -85,7 +85,7 @@ pub(super) fn verify_set(of: &v1::Registrations, checkpoint: &VerifiedCheckpoint
         let index = EntryIndex(one.index);
         LogEntry::parse_at(&one.entry, index).map_err(|source| RegistrationError::Entry { index, source })
     };
-    of.entries.iter().map(parse).collect()
+    registrations.entries.iter().map(parse).collect()
 }
 
 /// Finds the genesis entry, and checks that it is of this ledger and names the log key that the policy trusts.
@@ -114,7 +114,7 @@ pub(super) fn genesis<'a>(
     if before.is_none_or(is_continued) { Ok(genesis) } else { Err(RegistrationError::OtherPredecessor) }
 }
 
-/// Carries out the commands behind the genesis entry, each checked against what the ones before it registered.
+/// Replays the commands after the genesis entry, checking each against the registry built so far.
 pub(super) fn replay(genesis: &v1::Genesis, proven: &[LogEntry]) -> Result<Registry, RegistrationError> {
     let mut registry = Registry::begin(genesis);
     for entry in proven.iter().skip(1) {

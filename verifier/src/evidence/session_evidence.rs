@@ -21,7 +21,7 @@ use crate::tree::Frontier;
 use crate::trust::VerifiedCheckpoint;
 use crate::watched::Watched;
 
-/// What the field `format` of a session evidence file of this version says.
+/// The value of the `format` field in a session evidence file of this version.
 pub const SESSION_EVIDENCE_FORMAT: &str = "proofline/session-evidence/v1";
 
 const CHECKS: [CheckName; 15] = [
@@ -42,7 +42,7 @@ const CHECKS: [CheckName; 15] = [
     CheckName::EventSession,
 ];
 
-/// Why the entries of a file are not one whole session.
+/// The entries of a file do not form one complete session.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 enum SessionError {
     #[error("the file names origin {file:?}, its checkpoint {checkpoint}")]
@@ -55,19 +55,19 @@ enum SessionError {
     OtherSession { position: usize, found: Option<(String, String)> },
     #[error("the entry at position {position} names position {named}")]
     Position { position: usize, named: SessionPosition },
-    #[error("entry {index} stands behind entry {previous}")]
+    #[error("entry {index} is out of order: it follows entry {previous}")]
     IndexFalls { previous: EntryIndex, index: EntryIndex },
     #[error("entry {index} was committed at an earlier time than the one before it")]
     TimeFalls { index: EntryIndex },
-    #[error("entry {index} stands behind the seal of the session")]
+    #[error("entry {index} comes after the seal of the session")]
     BehindSeal { index: EntryIndex },
     #[error("entry {index} is neither an event nor a seal of this session")]
     NoMember { index: EntryIndex },
     #[error("entry {index} names session root {named}, the entries up to it have {computed}")]
     Root { index: EntryIndex, named: ContentHash, computed: ContentHash },
-    #[error("the session goes on from entry {last} in log {log}, and the file leaves that part out", log = logs::log_of(last.0))]
+    #[error("the session continues from entry {last} in log {log}, and the file leaves that part out", log = logs::log_of(last.0))]
     PartMissing { last: EntryIndex },
-    #[error("entry {index} does not continue the part of the session that stands before it in the file")]
+    #[error("entry {index} does not continue the part of the session that precedes it in the file")]
     NotContinued { index: EntryIndex },
 }
 
@@ -121,7 +121,7 @@ fn walk(report: &mut Report, file: &[u8], policy: &Policy, held: Option<&HeldChe
     let checkpoint = trust(report, &parts.last()?.0.checkpoint, policy, held)?;
     let (unmade, mut checked) = (report.checks.clone(), Checked::default());
     for (evidence, last) in &parts {
-        // What held for an earlier part is not shown as passed when a later part fails before it.
+        // Reset the checks, so that one that passed for an earlier part is not reported as passed if this part fails before it.
         report.checks.clone_from(&unmade);
         let own = trust(report, &evidence.checkpoint, policy, None)?;
         report.settle(CheckName::Origin, |()| own.origin.to_string(), check_origin(evidence, &own, &checkpoint))?;
@@ -147,7 +147,7 @@ fn walk(report: &mut Report, file: &[u8], policy: &Policy, held: Option<&HeldChe
     Some(())
 }
 
-/// Makes the checks of the session's part in one log.
+/// Runs the checks on the session's part in one log.
 fn walk_part(
     report: &mut Report,
     (evidence, last): (&v1::SessionEvidence, &v1::ProvenEntry),
@@ -189,7 +189,7 @@ fn walk_part(
     Some(())
 }
 
-/// Makes the checks of genesis, registrations, and every command in the file, and returns who was registered for what.
+/// Checks genesis, the registrations and every command in the file, and returns the registry.
 fn registry(
     report: &mut Report,
     evidence: &v1::SessionEvidence,
@@ -265,7 +265,7 @@ impl<'a> Session<'a> {
         Ok(())
     }
 
-    /// Checks that the first entry names exactly the part that stands before it, or none if there is none.
+    /// Checks that the first entry refers to exactly the preceding part, or to none if there is none.
     fn check_continues(&self, before: &Checked) -> Result<(), SessionError> {
         let Some((first, exact)) = self.members.first().zip(self.evidence.members.first()) else { return Ok(()) };
         let index = first.index;
@@ -288,7 +288,7 @@ impl<'a> Session<'a> {
         }
     }
 
-    /// Checks that nothing is missing, moved or behind the seal; returns the entry that seals the session.
+    /// Checks that no entry is missing, reordered or after the seal; returns the entry that seals the session.
     fn check_order(&self) -> Result<Option<EntryIndex>, SessionError> {
         let mut sealed_by = None;
         let mut previous: Option<&LogEntry> = None;

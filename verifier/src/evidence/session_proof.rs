@@ -21,18 +21,18 @@ const CHECKS: [CheckName; 6] = [
     CheckName::SessionRoots,
 ];
 
-/// Why an entry is not proven to be in its session.
+/// An error verifying an entry's inclusion in its session.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 enum PlaceError {
     #[error(transparent)]
     Entry(#[from] EntryError),
-    #[error("an entry stands in no session")]
+    #[error("an entry belongs to no session")]
     NoSession,
     #[error("the entry is of session {entry:?}, the last entry of {last:?}")]
     OtherSession { entry: (String, String), last: (String, String) },
     #[error("the proof names position {named}, the entry {actual}")]
     Position { named: SessionPosition, actual: SessionPosition },
-    #[error("the proof names a session of {named} entries, the last entry stands at position {last}")]
+    #[error("the proof names a session of {named} entries, the last entry is at position {last}")]
     SessionSize { named: TreeSize, last: SessionPosition },
     #[error("entry {index} at position {position} does not fit the last entry, {last_index} at position {last_position}")]
     Order { index: EntryIndex, position: SessionPosition, last_index: EntryIndex, last_position: SessionPosition },

@@ -1,4 +1,4 @@
-//! What was denied or has to wait, and what each rule found.
+//! The tables of denied and held actions, and of findings by rule.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -9,26 +9,26 @@ use super::text::safe;
 use super::timeline::{Row, Shown};
 use crate::control::rule_description;
 
-/// Denials that are listed, each with those that are like it; as many again of what has to wait.
+/// Maximum number of groups of similar actions listed for each verdict.
 const STOPPED_MAX: usize = 20;
-/// Rules that are listed.
+/// Maximum number of rules listed.
 const RULES_MAX: usize = 100;
-/// Entries that are named for each rule.
+/// Maximum number of entries listed for each rule.
 const ENTRIES_MAX: usize = 8;
-/// Rules that are said for each denial.
+/// Maximum number of rules listed for each denial.
 const REASONS_MAX: usize = 3;
 
-/// What is gathered of the entries of a file.
+/// Findings accumulated from the entries of a file.
 #[derive(Debug, Default)]
 pub(super) struct Findings {
-    /// The first of its like, and how many more there are.
+    /// The first row of each group of similar actions, and the number of further ones.
     stopped: Vec<(Row, u64)>,
-    /// Denied or waiting, and not listed.
+    /// Number of denied or held actions that are not listed.
     further: u64,
     rules: BTreeMap<String, Found>,
 }
 
-/// What a rule found.
+/// The findings of one rule.
 #[derive(Debug, Default)]
 struct Found {
     count: u64,
@@ -60,39 +60,39 @@ impl Findings {
         }
     }
 
-    /// Returns how often each rule found something.
+    /// Returns the number of findings for each rule.
     pub(super) fn counts(&self) -> impl Iterator<Item = (&str, u64)> {
         self.rules.iter().map(|(id, found)| (id.as_str(), found.count))
     }
 
-    /// Returns what was denied, and then what has to wait, with the rules in words.
-    pub(super) fn denials(&self, shown: Shown) -> String {
+    /// Renders denied actions, then held ones, with rule descriptions.
+    pub(super) fn denials(&self, options: Shown) -> String {
         if self.stopped.is_empty() {
-            return "<h2>Denials</h2><p>Nothing was denied, and nothing has to wait for a person.</p>\n".to_owned();
+            return "<h2>Denials</h2><p>No actions were denied or held for approval.</p>\n".to_owned();
         }
         let mut stopped: Vec<_> = self.stopped.iter().collect();
         stopped.sort_by_key(|(row, _)| (row.verdict, row.index));
-        let rows: String = stopped.into_iter().map(|(row, more)| denial(row, *more, shown)).collect();
+        let rows: String = stopped.into_iter().map(|(row, more)| denial(row, *more, options)).collect();
         let further =
-            if self.further > 0 { format!("<p class=\"note\">{} more; the timeline marks them.</p>", self.further) } else { String::new() };
-        let head = "<tr><th>Entry</th><th>Happened</th><th>Agent</th><th>On behalf of</th><th>Action</th><th>Verdict</th><th>Why</th></tr>";
+            if self.further > 0 { format!("<p class=\"note\">{} more in the timeline.</p>", self.further) } else { String::new() };
+        let head = "<tr><th>Entry</th><th>Observed</th><th>Agent</th><th>On behalf of</th><th>Action</th><th>Verdict</th><th>Reason</th></tr>";
         format!("<h2>Denials</h2><table><thead>{head}</thead><tbody>{rows}</tbody></table>{further}\n")
     }
 
-    /// Returns the rules, the gravest first, each with what it found.
+    /// Renders the findings by rule, most severe first.
     pub(super) fn by_rule(&self) -> String {
         if self.rules.is_empty() {
-            return "<h2>Findings by rule</h2><p>No rule found anything here.</p>\n".to_owned();
+            return "<h2>Findings by rule</h2><p>No findings.</p>\n".to_owned();
         }
         let mut rules: Vec<_> = self.rules.iter().collect();
         rules.sort_by_key(|(_, found)| Reverse((found.severity, found.count)));
         let rows: String = rules.iter().take(RULES_MAX).map(|(id, found)| found.html(id)).collect();
         let further = match rules.len().saturating_sub(RULES_MAX) {
             0 => String::new(),
-            further => format!("<p class=\"note\">{further} more rules found something.</p>"),
+            further => format!("<p class=\"note\">{further} more rules have findings.</p>"),
         };
-        let note = "<p class=\"note\">The words are those of the rules that Proofline ships, and of the ledger's own findings. A rule of another origin has its id alone.</p>";
-        let head = "<tr><th>What it means</th><th>Rule</th><th>Severity</th><th>Findings</th><th>Entries</th></tr>";
+        let note = "<p class=\"note\">Descriptions are shown for Proofline's shipped rules and built-in findings. Custom rules are listed by id only.</p>";
+        let head = "<tr><th>Description</th><th>Rule</th><th>Severity</th><th>Findings</th><th>Entries</th></tr>";
         format!("<h2>Findings by rule</h2>{note}<table><thead>{head}</thead><tbody>{rows}</tbody></table>{further}\n")
     }
 }
@@ -113,24 +113,24 @@ impl Found {
     }
 }
 
-fn denial(row: &Row, more: u64, shown: Shown) -> String {
-    let alike = if more > 0 { format!(" <span class=\"note\">(and {more} more like it)</span>") } else { String::new() };
+fn denial(row: &Row, more: u64, options: Shown) -> String {
+    let alike = if more > 0 { format!(" <span class=\"note\">(and {more} similar)</span>") } else { String::new() };
     format!(
         "<tr><td class=\"n\">{}</td><td class=\"t\">{}</td><td>{}</td><td>{}</td><td>{}{alike}</td><td class=\"t\">{}</td><td>{}</td></tr>",
         row.index,
         row.day_and_time(),
         safe(&row.agent),
-        row.initiator.html(shown),
+        row.initiator.html(options),
         safe(&row.action),
         row.verdict_html(),
         reasons(row)
     )
 }
 
-/// Says the rules behind a verdict in words, the gravest first. What observes, informs or was approved denies nothing.
-fn reasons(of: &Row) -> String {
+/// Describes the rules that caused a verdict, most severe first. Observe-only, informational and approved findings are skipped.
+fn reasons(row: &Row) -> String {
     let decides = |it: &&Finding| !matches!(it.kind(), FindingKind::ObserveOnly | FindingKind::Approved) && it.severity() != Severity::Info;
-    let ids: Vec<_> = of.findings.iter().filter(decides).map(|it| it.rule_id.as_str()).collect();
+    let ids: Vec<_> = row.findings.iter().filter(decides).map(|it| it.rule_id.as_str()).collect();
     let mut said: Vec<_> = ids.iter().take(REASONS_MAX).map(|id| in_words(id)).collect();
     if ids.len() > REASONS_MAX {
         said.push(format!("{} more", ids.len() - REASONS_MAX));

@@ -1,4 +1,4 @@
-//! What the entries of a file may be shown for.
+//! The table that maps a file's entries to compliance controls.
 
 use proofline_proto::v1::entry_core::Body;
 
@@ -7,7 +7,7 @@ use super::text::{count, safe};
 use crate::control::{BUILT_IN, Control, Counted, counted_controls, is_change};
 use crate::entry::LogEntry;
 
-/// What is counted of the entries of a file.
+/// Counts of a file's entries by kind.
 #[derive(Debug, Default)]
 pub(super) struct Tally {
     pub(super) entries: u64,
@@ -27,7 +27,7 @@ impl Tally {
         }
     }
 
-    /// Returns the table. A control is not met because a row stands there.
+    /// Renders the table. A row does not mean that the control is met.
     pub(super) fn mapping(&self, findings: &Findings) -> String {
         let mut rows = String::new();
         for (control, counted) in counted_controls() {
@@ -42,14 +42,14 @@ impl Tally {
             }
         }
         if rows.is_empty() {
-            return "<h2>Control mapping</h2><p>Nothing in this file speaks for a control.</p>\n".to_owned();
+            return "<h2>Control mapping</h2><p>This file contains no evidence for any mapped control.</p>\n".to_owned();
         }
-        let note = "<p class=\"note\">What a reviewer may look at; not a statement that a control is met.</p>";
-        let head = "<tr><th>Control</th><th>Source</th><th>What the ledger shows</th><th>In this file</th></tr>";
+        let note = "<p class=\"note\">This table points to relevant evidence. It does not assert that a control is met.</p>";
+        let head = "<tr><th>Control</th><th>Source</th><th>Evidence</th><th>In this file</th></tr>";
         format!("<h2>Control mapping</h2>{note}<table><thead>{head}</thead><tbody>{rows}</tbody></table>\n")
     }
 
-    /// Counts what belongs to a control, and says what that is.
+    /// Counts the evidence for a control; returns the number and its label.
     fn count(&self, control: &Control, counted: Counted, findings: &Findings) -> (u64, String) {
         let found = findings.counts().filter(|(rule, _)| !rule.starts_with(BUILT_IN) && control.takes_rule(rule)).map(|(_, count)| count);
         let (number, one, many) = match counted {

@@ -1,4 +1,4 @@
-//! The lineage as a picture: who acted, in which sessions, through which tools, on what.
+//! The lineage graph as SVG: principals and agents, sessions, tools, and resources.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,7 +7,7 @@ use proofline_proto::v1::Dimension;
 use super::text::{safe, short};
 use crate::completeness::{EntryKey, EntryKeys, dimension_name};
 
-/// Nodes of one layer that are drawn by themselves; the others are counted.
+/// Maximum number of nodes drawn in one layer; the rest are counted.
 const LAYER_NODES_MAX: usize = 15;
 const LAYERS: usize = 4;
 const WIDTH: usize = 210;
@@ -16,7 +16,7 @@ const COLUMN: usize = 290;
 const ROW: usize = 36;
 const LABEL_CHARACTERS: usize = 30;
 
-/// Keys and how they hang together, as entries showed it.
+/// The keys and edges collected from entries.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Picture {
     /// Entries that carry each key.
@@ -24,7 +24,7 @@ pub(super) struct Picture {
     edges: BTreeSet<(EntryKey, EntryKey)>,
 }
 
-/// Where a node is drawn; those beyond the limit of their layer share a place.
+/// A node's grid cell. Nodes beyond the limit of their layer share one cell.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Place {
     layer: usize,
@@ -32,7 +32,7 @@ struct Place {
 }
 
 impl Picture {
-    /// Takes what an entry shows.
+    /// Adds an entry's keys and edges.
     pub(super) fn add(&mut self, keys: &EntryKeys) {
         let Some(own) = &keys.own_session else { return };
         for key in keys.carried.iter().filter(|key| layer(key.dimension).is_some()) {
@@ -49,7 +49,7 @@ impl Picture {
         }
     }
 
-    /// Draws the picture; nothing without nodes.
+    /// Renders the graph; empty if there are no nodes.
     pub(super) fn draw(&self) -> String {
         let (places, left_out) = self.places();
         let rows = places.values().map(|place| place.row + 1).max().unwrap_or(0);
@@ -72,7 +72,7 @@ impl Picture {
         )
     }
 
-    /// Gives every node its place, the most frequent first; and tells how many of each layer share the last one.
+    /// Assigns each node a cell, most frequent first, and counts the nodes of each layer that share the overflow cell.
     fn places(&self) -> (BTreeMap<EntryKey, Place>, BTreeMap<usize, usize>) {
         let (mut places, mut left_out) = (BTreeMap::new(), BTreeMap::new());
         for of in 0..LAYERS {
@@ -88,18 +88,18 @@ impl Picture {
         (places, left_out)
     }
 
-    fn node(&self, key: &EntryKey, place: Place) -> String {
+    fn node(&self, key: &EntryKey, cell: Place) -> String {
         let count = self.nodes.get(key).copied().unwrap_or(0);
         let title = format!("{} {}, in {count} entries", dimension_name(key.dimension), key.value);
-        boxed(place, &safe(&title), &short(label(key), LABEL_CHARACTERS))
+        boxed(cell, &safe(&title), &short(label(key), LABEL_CHARACTERS))
     }
 }
 
-/// What a box has room for. Everybody whom one issuer names begins alike.
-fn label(of: &EntryKey) -> &str {
-    match (of.dimension, of.value.split_once(' ')) {
+/// Returns a node's label. The issuer is dropped, because all of its principals would begin with the same text.
+fn label(key: &EntryKey) -> &str {
+    match (key.dimension, key.value.split_once(' ')) {
         (Dimension::Principal, Some((_, subject))) => subject,
-        _ => &of.value,
+        _ => &key.value,
     }
 }
 
@@ -108,12 +108,12 @@ fn counted(layer: usize, count: usize) -> String {
     boxed(Place { layer, row: LAYER_NODES_MAX }, &label, &label)
 }
 
-/// A box with a title; both texts are safe already.
-fn boxed(place: Place, title: &str, label: &str) -> String {
-    let (x, y) = (10 + place.layer * COLUMN, 10 + place.row * ROW);
+/// Renders a box with a title; both texts must be escaped already.
+fn boxed(cell: Place, title: &str, label: &str) -> String {
+    let (x, y) = (10 + cell.layer * COLUMN, 10 + cell.row * ROW);
     format!(
         "<g class=\"l{}\"><title>{title}</title><rect x=\"{x}\" y=\"{y}\" width=\"{WIDTH}\" height=\"{HEIGHT}\" rx=\"4\"/><text x=\"{}\" y=\"{}\">{label}</text></g>",
-        place.layer,
+        cell.layer,
         x + 8,
         y + 17
     )
@@ -135,8 +135,8 @@ fn line(from: Place, to: Place) -> String {
     format!("<path d=\"M{x1} {y1}C{bend1} {y1} {bend2} {y2} {x2} {y2}\"/>")
 }
 
-fn layer(of: Dimension) -> Option<usize> {
-    match of {
+fn layer(dimension: Dimension) -> Option<usize> {
+    match dimension {
         Dimension::Principal | Dimension::Agent => Some(0),
         Dimension::Session => Some(1),
         Dimension::Tool | Dimension::Credential => Some(2),

@@ -1,4 +1,4 @@
-//! The beginning of a part: what the file is about, the two verdicts, and one paragraph in words.
+//! The summary of a file's section: title, the two verdicts, and one paragraph.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,14 +12,14 @@ use crate::evidence::facts::{LOST, NOBODY_SAYS, STRETCH};
 use crate::report::{Completeness, Report};
 use crate::rfc3339::{day_in_words, time_of_day};
 
-/// Keys that a title names.
+/// Maximum number of keys in a title.
 const KEYS_MAX: usize = 3;
-/// Agents, containments and silences that the paragraph names, each.
+/// Maximum number of agents, of containments and of coverage gaps in the paragraph.
 const NAMED_MAX: usize = 3;
 /// Longest name in the paragraph, in characters.
 const NAME_CHARACTERS: usize = 60;
 
-/// What is gathered of the entries of a file.
+/// Summary data accumulated from the entries of a file.
 #[derive(Debug, Default)]
 pub(super) struct Summary {
     events: u64,
@@ -27,7 +27,7 @@ pub(super) struct Summary {
     waiting: u64,
     /// The first and the last time, by the clocks of the collectors.
     happened: Option<(u64, u64)>,
-    /// Which agent acted for whom, and how often.
+    /// Event counts by agent and initiator.
     acted: BTreeMap<(String, Initiator), u64>,
     containments: Vec<String>,
     further_containments: u64,
@@ -35,7 +35,7 @@ pub(super) struct Summary {
     in_force: BTreeSet<u64>,
 }
 
-/// Says what a file is about. The text is safe.
+/// Returns the section's title, escaped.
 pub(super) fn title(report: &Report, question: Option<&Question>) -> String {
     let parts = question.map_or_else(|| of_facts(report), of_question);
     let mut characters = parts.chars();
@@ -52,31 +52,31 @@ fn of_facts(report: &Report) -> String {
     parts.join(", ")
 }
 
-fn of_question(of: &Question) -> String {
-    let mut parts: Vec<String> = match of.starts.len() {
-        0 => vec!["every entry of a window".to_owned()],
-        rules if rules > KEYS_MAX && asks_for_rules(of) => vec![format!("findings of {rules} rules")],
-        _ => of.starts.iter().take(KEYS_MAX).map(|key| format!("{} {}", dimension_name(key.dimension), key.value)).collect(),
+fn of_question(query: &Question) -> String {
+    let mut parts: Vec<String> = match query.starts.len() {
+        0 => vec!["all entries in a range".to_owned()],
+        rules if rules > KEYS_MAX && asks_for_rules(query) => vec![format!("findings of {rules} rules")],
+        _ => query.starts.iter().take(KEYS_MAX).map(|key| format!("{} {}", dimension_name(key.dimension), key.value)).collect(),
     };
-    if of.starts.len() > KEYS_MAX && !asks_for_rules(of) {
-        parts.push(format!("{} more", of.starts.len() - KEYS_MAX));
+    if query.starts.len() > KEYS_MAX && !asks_for_rules(query) {
+        parts.push(format!("{} more", query.starts.len() - KEYS_MAX));
     }
-    let tenants: BTreeSet<_> = of.starts.iter().map(|key| key.tenant_id.as_str()).filter(|tenant| !tenant.is_empty()).collect();
+    let tenants: BTreeSet<_> = query.starts.iter().map(|key| key.tenant_id.as_str()).filter(|tenant| !tenant.is_empty()).collect();
     parts.extend(tenants.into_iter().map(|tenant| format!("tenant {tenant}")));
     parts.join(", ")
 }
 
-fn asks_for_rules(of: &Question) -> bool {
-    !of.starts.is_empty() && of.starts.iter().all(|key| key.dimension == Dimension::Rule)
+fn asks_for_rules(query: &Question) -> bool {
+    !query.starts.is_empty() && query.starts.iter().all(|key| key.dimension == Dimension::Rule)
 }
 
-/// Returns the two verdicts. A proof that there is nothing is no good news: a misspelt id looks the same.
+/// Renders the two verdicts. A proven empty result is not shown as a success, because a misspelt id gives the same result.
 pub(super) fn badges(report: &Report, question: Option<&Question>, is_empty: bool) -> String {
     let nothing = question.filter(|_| is_empty && report.completeness == Completeness::Complete).map(|question| {
         if question.starts.is_empty() {
-            "Proven: this window has no entry."
+            "Proven: no entries in this range."
         } else if asks_for_rules(question) {
-            "Proven: none of these rules found anything."
+            "Proven: no findings for these rules."
         } else {
             "Proven: no entry carries this id. Check its spelling."
         }
@@ -118,26 +118,26 @@ impl Summary {
         self.in_force.extend(row.findings.iter().map(|it| it.containment_id).filter(|id| *id != 0));
     }
 
-    /// Tells whether the subjects are those of several issuers.
+    /// Returns whether the subjects are those of several issuers.
     pub(super) fn has_issuers(&self) -> bool {
         let issuers: BTreeSet<_> = self.acted.keys().map(|(_, initiator)| initiator.issuer.as_str()).filter(|it| !it.is_empty()).collect();
         issuers.len() > 1
     }
 
     /// Returns the paragraph.
-    pub(super) fn paragraph(&self, report: &Report, question: Option<&Question>, shown: Shown) -> String {
+    pub(super) fn paragraph(&self, report: &Report, question: Option<&Question>, options: Shown) -> String {
         let mut sentences = Vec::new();
         if self.events > 0 {
-            sentences.push(format!("{}{}.", self.who(shown), self.when()));
+            sentences.push(format!("{}{}.", self.who(options), self.when()));
             sentences.push(self.verdicts());
             sentences.push(self.contained());
         } else {
-            sentences.push("The file holds no event of an agent.".to_owned());
+            sentences.push("The file contains no agent events.".to_owned());
         }
         sentences.push(extent(report).to_owned());
         sentences.extend(report.facts.iter().filter(|it| it.name == STRETCH).map(|it| format!("From {}.", safe(&it.value))));
         if question.is_some_and(Question::has_time) {
-            sentences.push("The question is about commit times: what happened then and was committed later is not here.".to_owned());
+            sentences.push("The query filters by commit time: events that occurred in this period but were committed later are not included.".to_owned());
         }
         if self.events > 0 {
             sentences.extend(unwatched(report));
@@ -145,21 +145,21 @@ impl Summary {
         format!("<p class=\"lead\">{}</p>\n", sentences.join(" "))
     }
 
-    fn who(&self, shown: Shown) -> String {
+    fn who(&self, options: Shown) -> String {
         let mut acted: Vec<_> = self.acted.iter().collect();
         acted.sort_by_key(|(_, count)| Reverse(**count));
         let said = |((agent, initiator), _): &(&(String, Initiator), &u64)| {
             let agent = match agent.as_str() {
-                "" => "an agent without a name".to_owned(),
+                "" => "an unidentified agent".to_owned(),
                 name => format!("agent <strong>{}</strong>", short(name, NAME_CHARACTERS)),
             };
             let initiator =
-                if initiator.is_named() { format!("<strong>{}</strong>", initiator.html(shown)) } else { "nobody who is named".to_owned() };
+                if initiator.is_named() { format!("<strong>{}</strong>", initiator.html(options)) } else { "an unidentified initiator".to_owned() };
             format!("{agent} acted for {initiator}")
         };
         let mut parts: Vec<String> = acted.iter().take(NAMED_MAX).map(said).collect();
         if acted.len() > NAMED_MAX {
-            parts.push(format!("and {} more, whom the timeline names", acted.len() - NAMED_MAX));
+            parts.push(format!("and {} more (see the timeline)", acted.len() - NAMED_MAX));
         }
         let text = parts.join(", ");
         text.strip_prefix('a').map_or_else(|| text.clone(), |rest| format!("A{rest}"))
@@ -170,7 +170,7 @@ impl Summary {
         let (first, last) = (day_in_words(from), day_in_words(to));
         let (begin, end) = (time_of_day(from), time_of_day(to));
         let time = if first == last { format!("on {first}, {begin} to {end}") } else { format!("from {first}, {begin}, to {last}, {end}") };
-        format!(" {time} (UTC, by the clocks of the collectors)")
+        format!(" {time} (UTC, as reported by the collectors)")
     }
 
     fn verdicts(&self) -> String {
@@ -179,51 +179,51 @@ impl Summary {
             (0, 0) => format!("{recorded} and denied none."),
             (denied, 0) => format!("{recorded} and denied <strong>{denied}</strong>."),
             (denied, waiting) => {
-                format!("{recorded}, denied <strong>{denied}</strong>, and wants a person to clear <strong>{waiting}</strong>.")
+                format!("{recorded}, denied <strong>{denied}</strong>, and required approval or a new sign-in for <strong>{waiting}</strong>.")
             }
         }
     }
 
     fn contained(&self) -> String {
         if let (true, Some(first)) = (self.containments.is_empty(), self.in_force.first()) {
-            return format!("Containment {first} stopped agents here.");
+            return format!("Containment {first} was in effect.");
         }
         if self.containments.is_empty() {
-            return "No containment stopped anything here.".to_owned();
+            return "No containment is recorded in this file.".to_owned();
         }
         let said: Vec<_> = self.containments.iter().map(|it| safe(it)).collect();
         let further = if self.further_containments > 0 { format!("; and {} more", self.further_containments) } else { String::new() };
-        format!("What was stopped: {}{further}.", said.join("; "))
+        format!("Containment actions: {}{further}.", said.join("; "))
     }
 }
 
-fn extent(of: &Report) -> &'static str {
-    match of.completeness {
-        Completeness::Incomplete if of.facts.iter().any(|it| it.name == LOST) => {
+fn extent(report: &Report) -> &'static str {
+    match report.completeness {
+        Completeness::Incomplete if report.facts.iter().any(|it| it.name == LOST) => {
             "The record is unaltered, but <strong>not known to be complete</strong>: the ledger lost entries."
         }
         Completeness::Complete => "The record is complete and unaltered.",
         Completeness::OpenEnded => "The record is unaltered, and complete up to its last entry. The session is open: more may follow.",
-        Completeness::Incomplete => "The record is unaltered, but <strong>not complete</strong>: the answer was cut short.",
-        Completeness::NotClaimed | Completeness::Unknown => "The record is unaltered. It does not say what else there is.",
+        Completeness::Incomplete => "The record is unaltered, but <strong>not complete</strong>: the results are truncated.",
+        Completeness::NotClaimed | Completeness::Unknown => "The record is unaltered. It makes no claim of completeness.",
     }
 }
 
-/// Says when nobody watched, as the facts have it.
+/// Describes the coverage gaps in the report's facts.
 fn unwatched(report: &Report) -> Vec<String> {
     let values = |name: &'static str| report.facts.iter().filter(move |it| it.name == name).map(|it| it.value.as_str());
-    let silence = |value: &str| format!("Nobody watched {}.", safe(&in_seconds(value)));
+    let silence = |value: &str| format!("Monitoring gap: {}.", safe(&in_seconds(value)));
     let mut said: Vec<_> = values("nobody watched").take(NAMED_MAX).map(silence).collect();
     if values("nobody watched").count() > NAMED_MAX {
-        said.push("The appendix has more times when nobody watched.".to_owned());
+        said.push("The appendix lists more monitoring gaps.".to_owned());
     }
     if values("watched by").any(|it| it == NOBODY_SAYS) {
-        said.push("No program reported that it watched all of it, so actions may be missing.".to_owned());
+        said.push("No connector reported monitoring coverage, so actions may be missing.".to_owned());
     }
     said
 }
 
-/// Cuts the fractions off the times in a fact.
+/// Removes fractional seconds from the timestamps in a fact.
 fn in_seconds(fact: &str) -> String {
     let mut parts = fact.split('.');
     let first = parts.next().unwrap_or_default().to_owned();

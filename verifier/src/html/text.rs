@@ -1,12 +1,12 @@
-//! Text of strangers in a page.
+//! HTML escaping of untrusted text.
 
 use crate::terminal;
 
-/// Longest text of a stranger that is shown whole, in characters.
+/// Maximum length of untrusted text before truncation, in characters.
 const CHARACTERS_MAX: usize = 240;
 
-/// Makes text safe to stand in an element or a quoted attribute: markup, control and bidirectional characters come out
-/// visible, and what is very long is cut and says so.
+/// Escapes text for an element or a quoted attribute. Markup, control and bidirectional characters become visible, and long text is
+/// truncated with a note of its length.
 pub(super) fn safe(text: &str) -> String {
     let count = text.chars().count();
     let shown: String = text.chars().take(CHARACTERS_MAX).collect();
@@ -14,7 +14,7 @@ pub(super) fn safe(text: &str) -> String {
     markup(&terminal::escape(&shown)) + &more
 }
 
-/// As [`safe`], for places that hold few characters.
+/// Like [`safe`], but truncates to the given number of characters.
 pub(super) fn short(text: &str, characters: usize) -> String {
     if text.chars().count() <= characters {
         return safe(text);
@@ -37,7 +37,7 @@ fn markup(text: &str) -> String {
     })
 }
 
-/// Counts things in words: "1 finding", "2 findings".
+/// Formats a count with its noun: "1 finding", "2 findings".
 pub(super) fn count(number: u64, one: &str, many: &str) -> String {
     format!("{number} {}", if number == 1 { one } else { many })
 }

@@ -1,4 +1,4 @@
-//! Entries as rows.
+//! The timeline table, with one row for each entry.
 
 use std::cmp::Reverse;
 
@@ -11,21 +11,21 @@ use crate::entry::LogEntry;
 use crate::rfc3339::{day_and_time, day_in_words, time_of_day};
 
 const DAY_NS: u64 = 86_400_000_000_000;
-/// A longer id stands whole in the list of rules.
+/// Longer ids are truncated here, and appear in full in the table of rules.
 const RULE_CHARACTERS: usize = 40;
 
-/// For whom an agent acts.
+/// The principal on whose behalf an agent acts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Initiator {
     pub(super) issuer: String,
     subject: String,
 }
 
-/// One entry, as a reader sees it. Its texts are not safe yet.
+/// One entry, prepared for display. Its text is not escaped yet.
 #[derive(Clone, Debug)]
 pub(super) struct Row {
     pub(super) index: u64,
-    /// By the clock of the agent's collector; `None` where there is none, as for what the ledger did itself.
+    /// By the collector's clock; `None` if there is no such time, as for the ledger's own entries.
     pub(super) happened_unix_ns: Option<u64>,
     committed_unix_ns: u64,
     pub(super) agent: String,
@@ -33,25 +33,25 @@ pub(super) struct Row {
     pub(super) session: String,
     pub(super) action: String,
     pub(super) verdict: Verdict,
-    /// The gravest first.
+    /// Most severe first.
     pub(super) findings: Vec<v1::Finding>,
     pub(super) is_event: bool,
     pub(super) is_containment: bool,
     vantage: &'static str,
 }
 
-/// What all rows of a page need to show.
+/// Optional details to show in all rows of a section.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Shown {
     /// The session, where there are several.
     pub(super) sessions: bool,
-    /// Who vouches for the subject, where several do.
+    /// The subject's issuer, if there are several.
     pub(super) issuers: bool,
 }
 
 impl Initiator {
-    pub(super) fn html(&self, shown: Shown) -> String {
-        if shown.issuers && !self.issuer.is_empty() {
+    pub(super) fn html(&self, options: Shown) -> String {
+        if options.issuers && !self.issuer.is_empty() {
             format!("{} ({})", safe(&self.subject), safe(&self.issuer))
         } else {
             safe(&self.subject)
@@ -87,19 +87,19 @@ impl Row {
         }
     }
 
-    /// Names who reported the same call again, and what was decided about that when it is something else.
+    /// Notes a duplicate report of this call, with its verdict if that differs.
     pub(super) fn reported_again(&mut self, by: &Self) {
         let verdict = if by.verdict == self.verdict { String::new() } else { format!(", {}", verdict(by.verdict)) };
-        self.action += &format!("; seen by {}, too (entry {}{verdict})", by.vantage, by.index);
+        self.action += &format!("; also reported by {} (entry {}{verdict})", by.vantage, by.index);
     }
 
-    /// Tells whether two rows say the same, apart from when.
+    /// Returns whether two rows have the same actor, action, verdict and findings.
     pub(super) fn is_like(&self, other: &Self) -> bool {
         let same_actor = self.agent == other.agent && self.initiator == other.initiator;
         same_actor && self.verdict == other.verdict && self.action == other.action && self.findings == other.findings
     }
 
-    /// When it happened; when it was committed, for what the ledger did itself.
+    /// The observed time, or the commit time for the ledger's own entries.
     fn time(&self) -> u64 {
         self.happened_unix_ns.unwrap_or(self.committed_unix_ns)
     }
@@ -117,11 +117,11 @@ impl Row {
         format!("<span class=\"{class}\">{}</span>", verdict(self.verdict))
     }
 
-    /// Says on which day, who and for whom. Rows that share it stand below it, one line each.
-    fn group(&self, shown: Shown) -> String {
-        let session = if shown.sessions && !self.session.is_empty() { format!(", session {}", safe(&self.session)) } else { String::new() };
+    /// Returns the group header: day, agent and initiator. Consecutive rows with the same header are listed under it.
+    fn group(&self, options: Shown) -> String {
+        let session = if options.sessions && !self.session.is_empty() { format!(", session {}", safe(&self.session)) } else { String::new() };
         let agent = if self.agent.is_empty() { String::new() } else { format!(", {}", safe(&self.agent)) };
-        let initiator = if self.initiator.is_named() { format!(" on behalf of {}", self.initiator.html(shown)) } else { String::new() };
+        let initiator = if self.initiator.is_named() { format!(" on behalf of {}", self.initiator.html(options)) } else { String::new() };
         format!("{}{session}{agent}{initiator}", day_in_words(self.time()))
     }
 
@@ -141,7 +141,7 @@ impl Row {
         )
     }
 
-    /// The gravest finding, and how many more there are. Notes of the ledger about itself stand in the list of rules alone.
+    /// Returns the most severe finding and the number of others. Informational findings appear only in the table of rules.
     fn gravest(&self) -> String {
         let mut told = self.findings.iter().filter(|it| it.severity() != v1::Severity::Info);
         match (told.next(), told.count()) {
@@ -152,12 +152,12 @@ impl Row {
     }
 }
 
-/// Returns the table of all entries; `further` are not among the rows.
-pub(super) fn timeline(rows: &[Row], further: u64, shown: Shown) -> String {
+/// Renders the timeline; `further` is the number of omitted entries.
+pub(super) fn timeline(rows: &[Row], further: u64, options: Shown) -> String {
     let mut body = String::new();
     let mut group = String::new();
     for row in rows {
-        let own = row.group(shown);
+        let own = row.group(options);
         if group != own {
             body += &format!("<tr><th class=\"day\" colspan=\"6\">{own}</th></tr>");
             group = own;
@@ -166,15 +166,15 @@ pub(super) fn timeline(rows: &[Row], further: u64, shown: Shown) -> String {
     }
     let more = match further {
         0 => String::new(),
-        _ => format!("<p class=\"note\">{further} further entries are in the file and not shown here.</p>"),
+        _ => format!("<p class=\"note\">{further} more entries in the file are not shown.</p>"),
     };
     format!(
-        "<h2>Timeline</h2><p class=\"note\">Times are in UTC. An event <em>happened</em> at the time that its collector claims; the ledger <em>committed</em> it by the clock of the cluster.</p><table class=\"timeline\"><thead><tr><th>Entry</th><th>Happened</th><th>Committed</th><th>Action</th><th>Verdict</th><th>Findings</th></tr></thead><tbody>{body}</tbody></table>{more}\n"
+        "<h2>Timeline</h2><p class=\"note\">Times are in UTC. <em>Observed</em> is the time that the collector reported; <em>Committed</em> is the time that the ledger recorded the entry, by the cluster's clock.</p><table class=\"timeline\"><thead><tr><th>Entry</th><th>Observed</th><th>Committed</th><th>Action</th><th>Verdict</th><th>Findings</th></tr></thead><tbody>{body}</tbody></table>{more}\n"
     )
 }
 
-fn verdict(of: Verdict) -> &'static str {
-    match of {
+fn verdict(verdict: Verdict) -> &'static str {
+    match verdict {
         Verdict::Unspecified => "",
         Verdict::Allow => "allowed",
         Verdict::Deny => "denied",

@@ -1,4 +1,4 @@
-//! What entries did, in words. The texts are not safe yet.
+//! Human-readable descriptions of entries. The text is not escaped yet.
 
 use proofline_proto::v1::{self, event::Body as EventBody};
 use prost::Message as _;
@@ -9,7 +9,7 @@ use crate::entry::LogEntry;
 use crate::evidence::facts;
 use crate::registry::command_in_words;
 
-/// Says what an entry did, to what, and how much money it moves.
+/// Describes an entry's action, its target and any amount of money.
 pub(super) fn of_entry(entry: &LogEntry) -> String {
     if let Some(body) = entry.event.as_ref().and_then(|event| event.body.as_ref()) {
         return of_event(body);
@@ -22,18 +22,18 @@ pub(super) fn of_entry(entry: &LogEntry) -> String {
     }
 }
 
-/// Says where an event was seen from.
-pub(super) fn vantage(of: v1::Vantage) -> &'static str {
-    match of {
-        v1::Vantage::Unspecified => "somebody",
+/// Describes the observer of an event.
+pub(super) fn vantage(vantage: v1::Vantage) -> &'static str {
+    match vantage {
+        v1::Vantage::Unspecified => "an unspecified source",
         v1::Vantage::SelfReported => "the agent itself",
         v1::Vantage::GatewayObserved => "a gateway",
-        v1::Vantage::TargetObserved => "the system that was acted on",
+        v1::Vantage::TargetObserved => "the target system",
         v1::Vantage::IdpObserved => "the identity provider",
     }
 }
 
-/// Makes words of a name of the contract: `ACTION_VERB_TOOL_CALL` is a tool call.
+/// Converts a protobuf enum name to words: `ACTION_VERB_TOOL_CALL` becomes "tool call".
 fn named(value: &str, prefix: &str) -> String {
     let words = value.trim_start_matches(prefix).replace('_', " ").to_lowercase();
     if words == "unspecified" { String::new() } else { words }
@@ -43,9 +43,9 @@ fn joined<'a>(parts: impl IntoIterator<Item = &'a str>) -> String {
     parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(" ")
 }
 
-fn of_event(of: &EventBody) -> String {
-    let kind = facts::event_kind(of);
-    match of {
+fn of_event(body: &EventBody) -> String {
+    let kind = facts::event_kind(body);
+    match body {
         EventBody::ActionIntent(it) => {
             let tool = it.tool.as_ref().map_or("", |tool| tool.name.as_str());
             let verb = named(it.verb().as_str_name(), "ACTION_VERB_");
@@ -70,8 +70,8 @@ fn of_event(of: &EventBody) -> String {
     }
 }
 
-fn uris<'a>(of: impl IntoIterator<Item = &'a v1::Resource>) -> String {
-    of.into_iter().map(|it| it.uri.as_str()).collect::<Vec<_>>().join(", ")
+fn uris<'a>(resources: impl IntoIterator<Item = &'a v1::Resource>) -> String {
+    resources.into_iter().map(|it| it.uri.as_str()).collect::<Vec<_>>().join(", ")
 }
 
 /// Events do not say in which currency an amount is.
@@ -79,22 +79,22 @@ fn amount(minor: u64) -> String {
     if minor == 0 { String::new() } else { format!("({minor} minor units)") }
 }
 
-fn containment(of: &v1::Containment) -> String {
+fn containment(containment: &v1::Containment) -> String {
     let target = |it: &v1::Target| {
         let id = if it.id.is_empty() { &it.tenant_id } else { &it.id };
         joined([named(it.kind().as_str_name(), "TARGET_KIND_").as_str(), id])
     };
-    let targets: Vec<_> = of.targets.iter().map(target).collect();
-    let change = named(of.change().as_str_name(), "CONTAINMENT_CHANGE_");
-    let action = named(of.action().as_str_name(), "CONTAINMENT_ACTION_");
-    let reason = if of.reason.is_empty() { String::new() } else { format!(" ({})", of.reason) };
-    format!("containment {} {change}: {action}, {}{reason}", of.containment_id, targets.join(", "))
+    let targets: Vec<_> = containment.targets.iter().map(target).collect();
+    let change = named(containment.change().as_str_name(), "CONTAINMENT_CHANGE_");
+    let action = named(containment.action().as_str_name(), "CONTAINMENT_ACTION_");
+    let reason = if containment.reason.is_empty() { String::new() } else { format!(" ({})", containment.reason) };
+    format!("containment {} {change}: {action}, {}{reason}", containment.containment_id, targets.join(", "))
 }
 
-fn command(of: &v1::SignedCommand, entry: &LogEntry) -> String {
-    let action = v1::Command::decode(&of.command[..]).ok().and_then(|it| it.action);
+fn command(signed: &v1::SignedCommand, entry: &LogEntry) -> String {
+    let action = v1::Command::decode(&signed.command[..]).ok().and_then(|it| it.action);
     let keys = EntryKeys::of(entry).carried;
     let about: Vec<_> = keys.iter().map(|key| key.value.as_str()).collect();
-    let signers: Vec<_> = of.signatures.iter().map(|it| it.operator_id.as_str()).collect();
+    let signers: Vec<_> = signed.signatures.iter().map(|it| it.operator_id.as_str()).collect();
     joined([action.as_ref().map_or("command", command_in_words), &about.join(", "), "signed by", &signers.join(", ")])
 }

@@ -1,4 +1,4 @@
-//! Logs that have a successor. They stand in comments of the policy file, so other programs see the current log alone.
+//! Logs that have a successor. They are stored as comments in the policy file, so other programs see only the current log.
 //!
 //! A log may have ended because its key was stolen. So no signature counts for it any more, only its final size and root.
 
@@ -20,7 +20,7 @@ pub(super) const ENDED: &str = "#proofline-ended";
 /// A planned end closes with a state commitment and `LogEnded`. Neither carries a key.
 const CLOSING_ENTRIES: u64 = 2;
 
-/// Where and how a log ended.
+/// The final size of a log, and whether it ended in a loss.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogEnd {
     size: TreeSize,
@@ -36,7 +36,7 @@ impl LogEnd {
         self.size
     }
 
-    /// Tells whether the log ended because a majority of its nodes was lost.
+    /// Returns whether the log ended because a majority of its nodes was lost.
     #[must_use]
     pub fn is_loss(&self) -> bool {
         self.map_root.is_some()
@@ -48,14 +48,14 @@ impl LogEnd {
         self.size.0..self.size.0.saturating_add(self.lost_entries)
     }
 
-    /// Says which entries are known to be lost, if any are.
+    /// Describes the entries that are known to be lost, if any.
     #[must_use]
     pub fn lost_in_words(&self) -> Option<String> {
         let (log, last) = (logs::log_of(self.size.0), self.lost().next_back()?);
         Some(format!("entries {} to {last} of log {log} are lost", self.size))
     }
 
-    /// Returns where the window of a question about the whole log ends.
+    /// Returns the end of the window for a query over the whole log.
     #[must_use]
     pub fn window_end(&self, is_by_key: bool) -> u64 {
         if is_by_key && !self.is_loss() { self.size.0.saturating_sub(CLOSING_ENTRIES) } else { self.size.0 }
@@ -125,7 +125,7 @@ impl EndedLog {
         self.end
     }
 
-    /// Tells whether a checkpoint is the last one, or is proven to be a prefix of it.
+    /// Returns whether a checkpoint is the last one, or is proven to be a prefix of it.
     #[must_use]
     pub fn proves(&self, checkpoint: &Checkpoint) -> bool {
         self.proven.proves(checkpoint)
@@ -154,7 +154,7 @@ impl EndedLog {
 }
 
 impl Policy {
-    /// Returns the policy with this ended log, in place of what it said of that origin's end before.
+    /// Returns the policy with this ended log, replacing any earlier record for the same origin.
     #[must_use]
     pub fn with_ended(mut self, ended: EndedLog) -> Self {
         self.lines.ended.retain(|known| known.last().origin != ended.last().origin);
@@ -185,7 +185,7 @@ impl Policy {
         self.logs().iter().map(|log| &log.key).chain(self.lines.ended.iter().map(EndedLog::key))
     }
 
-    /// Puts a successor in the place of a log. Witnesses and quorum stay.
+    /// Replaces a log with its successor. Witnesses and quorum are unchanged.
     pub(crate) fn with_successor(mut self, ended: EndedLog, key: VerifierKey) -> Self {
         self.lines.logs.retain(|log| log.key.name() != ended.key.name() && log.key != key);
         self.lines.logs.push(PolicyKey { key, url: None });

@@ -1,6 +1,6 @@
-//! Sets of nodes that were replaced. They stand in comments of the policy file, so other programs see the current set alone.
+//! Sets of nodes that were replaced. They are stored as comments in the policy file, so other programs see only the current set.
 //!
-//! Keys of retired nodes end up on discarded disks. So a former set vouches for nothing but prefixes of its last checkpoint.
+//! Keys of retired nodes end up on discarded disks. So a former set is trusted only for prefixes of its last checkpoint.
 
 use std::collections::BTreeSet;
 
@@ -61,7 +61,7 @@ impl FormerSet {
         self.proven.paths.insert(size, path);
     }
 
-    /// Tells whether a checkpoint is the last one, or is proven to be a prefix of it.
+    /// Returns whether a checkpoint is the last one, or is proven to be a prefix of it.
     pub(crate) fn proves(&self, checkpoint: &Checkpoint) -> bool {
         self.proven.proves(checkpoint)
     }

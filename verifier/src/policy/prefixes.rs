@@ -27,7 +27,7 @@ impl Prefixes {
         Self { last, paths: BTreeMap::new() }
     }
 
-    /// Tells whether a checkpoint is the last one, or is proven to be a prefix of it.
+    /// Returns whether a checkpoint is the last one, or is proven to be a prefix of it.
     pub(super) fn proves(&self, checkpoint: &Checkpoint) -> bool {
         let path = self.paths.get(&checkpoint.size).map_or(&[][..], Vec::as_slice);
         checkpoint.origin == self.last.origin && verify_consistency(checkpoint.head(), self.last.head(), path).is_ok()

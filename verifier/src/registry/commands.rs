@@ -1,4 +1,4 @@
-//! All commands, as a verifier knows them. Written from docs/FORMATS.md, sections 6.3 and 17.3: the ledger has a table of its own.
+//! The verifier's table of commands. Written from docs/FORMATS.md, sections 6.3 and 17.3, independently of the ledger's table.
 
 use proofline_proto::v1::{self, command::Action};
 
@@ -6,7 +6,7 @@ use self::Named::{Agent, Collector, Server, Session, Target, Tool};
 use super::Registry;
 use crate::coordinate::EntryIndex;
 
-/// Something that a command names, and that has a key.
+/// An object that a command refers to, and that has an index key.
 pub(crate) enum Named<'a> {
     Collector(&'a str),
     /// Tenant and id.
@@ -20,8 +20,8 @@ pub(crate) enum Named<'a> {
     Target(Option<&'a v1::Target>),
 }
 
-/// Makes the table of all commands. Each row says how many different keys in which role must sign, what the command did in words,
-/// whether controls count it as a change, what it names, and what it changes in the registry.
+/// Defines the table of commands. Each row gives the number of distinct signers and their role, a description, whether controls count the
+/// command as a change, the objects that it refers to, and its effect on the registry.
 macro_rules! commands {
     (|$registry:ident, $index:ident| $(
         [$signers:literal $role:ident] $command:ident($it:ident) $words:literal $(as $counted:ident)? $(, names $named:expr)*
@@ -35,21 +35,21 @@ macro_rules! commands {
             }
         }
 
-        /// Says in words what a command did.
+        /// Returns a short description of a command.
         pub(crate) fn command_in_words(action: &Action) -> &'static str {
             match action {
                 $(Action::$command(_) => $words,)*
             }
         }
 
-        /// Tells whether a command changes rules, agents or servers.
+        /// Returns whether a command changes rules, agents or servers.
         pub(crate) fn command_is_change(action: &Action) -> bool {
             match action {
                 $(Action::$command(_) => commands!(@is $($counted)?),)*
             }
         }
 
-        /// Returns what the entry of a command is found by.
+        /// Returns the objects under which a command's entry is indexed.
         #[allow(unused_variables, reason = "most commands name nothing that has a key")]
         pub(crate) fn command_names(action: &Action) -> Vec<Named<'_>> {
             match action {
@@ -57,7 +57,7 @@ macro_rules! commands {
             }
         }
 
-        /// Carries out the command of an entry that was found authorised.
+        /// Applies an authorized command to the registry.
         #[allow(unused_variables, reason = "most commands register nobody")]
         pub(super) fn carry_out($registry: &mut Registry, action: Action, $index: EntryIndex) {
             match action {
@@ -94,7 +94,7 @@ commands! { |registry, index|
         registry.collectors.change(it.collector_id, index, None);
     [1 Registrar] RegisterAgent(it) "agent registered" as change, names Agent(&it.tenant_id, &it.agent_id) => ();
     [1 Registrar] RevokeAgent(it) "agent revoked" as change, names Agent(&it.tenant_id, &it.agent_id) => ();
-    // Two for an agent that is suspended, which the command does not say: a replay of the log shows it.
+    // A suspended agent needs two signers, but the command does not show that state: only a replay of the log does.
     [1 Registrar] ChangeAgentState(it) "state of an agent changed" as change, names Agent(&it.tenant_id, &it.agent_id) => ();
     [1 Registrar] GrantRole(it) "role granted" => ();
     [1 Registrar] RevokeRole(it) "role revoked" => ();
@@ -104,7 +104,7 @@ commands! { |registry, index|
     [1 Registrar] ResumeOutlet(it) "outlet resumed" => ();
     [1 Registrar] VerifyOutlet(it) "outlet verified" => ();
 
-    // Its entry stands in the session, and has that key already.
+    // Its entry is in the session, so it already has that key.
     [1 Responder] SealSession(it) "session sealed" => ();
     [1 Responder] Contain(it) "containment ordered", names Target(it.target.as_ref()) => ();
     [1 Responder] ResolveApproval(it) "approval resolved", names Session(&it.tenant_id, &it.session_id) => ();

@@ -1,4 +1,4 @@
-//! From one log to the next: the registrars' order, and the genesis that follows from it.
+//! Verifies log succession: the registrars' `EndLog` order, and the successor's genesis.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ use crate::coordinate::EntryIndex;
 use crate::hash::TreeHash as _;
 use crate::report::{Outcome, Refusal};
 
-/// Why a log is not the successor that the registrars ordered.
+/// A log is not the successor that the registrars ordered.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum SuccessionError {
@@ -23,11 +23,11 @@ pub enum SuccessionError {
     /// Two registrars of the ending log did not sign the order.
     #[error("the order to end the log: {0}")]
     Order(#[source] CommandError),
-    /// A lost command was not signed by those who could.
+    /// A lost command was not signed by authorized operators.
     #[error("a lost command in the order: {0}")]
     LaterCommand(#[source] CommandError),
-    /// A command is given as lost that changes no operator, or that counted already.
-    #[error("a lost command in the order changes no operator, or was carried out before")]
+    /// A command listed as lost changes no operator, or was already applied.
+    #[error("a lost command in the order changes no operator, or was already applied")]
     NotLater,
     /// Order, genesis and ending log do not agree.
     #[error("the successor does not follow from the log before it: {0}")]
@@ -48,9 +48,9 @@ fn ensure(holds: bool, otherwise: &'static str) -> Result<(), SuccessionError> {
 }
 
 impl Registry {
-    /// Checks an order to end this log, after all of its commands were admitted. Expiry does not count.
+    /// Verifies an order to end this log, after all of its commands were applied. Expiry is not checked.
     ///
-    /// The lost commands that the order names are carried out first, and stay carried out. So check an order once for each registry.
+    /// The lost commands in the order are applied first and not rolled back, so this is not idempotent: call it once per registry.
     ///
     /// # Errors
     /// [`SuccessionError`].
@@ -58,7 +58,7 @@ impl Registry {
         let decoded: v1::Command = prost::Message::decode(&order.command[..]).map_err(|_| SuccessionError::NoOrder)?;
         let Some(Action::EndLog(end)) = decoded.action else { return Err(SuccessionError::NoOrder) };
         let log = logs::number(&self.origin);
-        // The order takes effect where the successor's genesis stands; lost commands come just before it.
+        // The order takes effect at the index of the successor's genesis; lost commands come just before it.
         let next = EntryIndex(logs::first(log + 1));
         for command in end.loss.iter().flat_map(|loss| &loss.later_commands) {
             let action = self.signed(next, None, command).map_err(SuccessionError::LaterCommand)?;

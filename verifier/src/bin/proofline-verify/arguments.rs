@@ -1,4 +1,4 @@
-//! What was typed.
+//! Command-line arguments.
 
 use std::path::PathBuf;
 
@@ -19,7 +19,7 @@ Exit codes:
   4  nothing is proven wrong, but a file could not be decided:
      a key, a registration or a format version is missing, or the file cannot be read";
 
-/// With the commit, when the build knows it.
+/// Includes the commit if it is known at build time.
 const VERSION: &str = match option_env!("PROOFLINE_VERSION") {
     Some(version) => version,
     None => env!("CARGO_PKG_VERSION"),

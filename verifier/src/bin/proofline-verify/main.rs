@@ -17,9 +17,9 @@ use proofline_verifier::{
 use crate::arguments::{Arguments, OutputFormat};
 
 const USAGE: u8 = 1;
-/// How a report begins.
+/// The prefix of an HTML report.
 const PAGE_BEGIN: &[u8] = b"<!DOCTYPE html>";
-/// Longest file that is read.
+/// Maximum file size.
 const FILE_BYTES_MAX: u64 = 1 << 30;
 
 fn main() -> ExitCode {
@@ -27,7 +27,7 @@ fn main() -> ExitCode {
         Ok(arguments) => arguments,
         Err(error) => {
             let is_answer = !error.use_stderr();
-            // Nowhere is left to report that the message itself could not be printed.
+            // If printing the error fails, there is nowhere left to report that.
             let _ = error.print();
             return ExitCode::from(if is_answer { 0 } else { USAGE });
         }
@@ -63,20 +63,20 @@ fn run(arguments: &Arguments) -> anyhow::Result<Integrity> {
     Ok(reports.context("cannot write")?.integrity())
 }
 
-/// What the reader gives beside the files.
+/// Optional inputs that accompany the evidence files.
 struct Beside {
     entry: Option<Vec<u8>>,
     held: Option<HeldCheckpoint>,
 }
 
-/// Verifies file after file. People see each report as it comes, and the count behind them; scripts see one document.
-fn print(output: &mut impl io::Write, arguments: &Arguments, policy: &Policy, beside: &Beside) -> io::Result<FileReports> {
-    let held = beside.held.as_ref();
+/// Verifies the files in order. Text output streams each report and ends with a summary; JSON output is one document.
+fn print(output: &mut impl io::Write, arguments: &Arguments, policy: &Policy, extra: &Beside) -> io::Result<FileReports> {
+    let held = extra.held.as_ref();
     let mut reports = FileReports::default();
     let mut page = HtmlReport::default();
     for file in &arguments.files {
         let name = file.to_string_lossy().into_owned();
-        let report = match (&beside.entry, read(file)) {
+        let report = match (&extra.entry, read(file)) {
             (Some(entry), Ok(file)) => verify_cose_receipt(&file, Some(entry), policy, held),
             (None, Ok(file)) if arguments.report.is_some() => page.verify(&name, &file, policy, held),
             (None, Ok(file)) => verify(&file, policy, held),
@@ -101,7 +101,7 @@ fn print(output: &mut impl io::Write, arguments: &Arguments, policy: &Policy, be
     Ok(reports)
 }
 
-/// Refuses to put a report in the place of anything but a report: it may be the evidence.
+/// Refuses to overwrite a file that is not a report, because it may be the evidence.
 fn check_replaceable(path: &Path) -> anyhow::Result<()> {
     if !path.is_file() {
         return Ok(());

@@ -1,18 +1,18 @@
-//! Zip files, as far as files of evidence use them: one central directory, members one behind the other, nothing between.
+//! A strict reader for the subset of zip that evidence files use: one central directory and contiguous members.
 //!
-//! Always true: local and central headers say the same, no byte belongs to nothing, no member stands twice, and nothing is
-//! unpacked beyond what its header and the limits of the format allow. Times, attributes and extra fields mean nothing here.
+//! Invariants: local and central headers agree, every byte is accounted for, member names are unique, and no member is decompressed beyond
+//! its declared size or the format's limits. Timestamps, attributes and extra fields are ignored.
 
 use std::collections::BTreeMap;
 
 use flate2::{Crc, Decompress, FlushDecompress, Status};
 use thiserror::Error;
 
-/// Most bytes of all members together, unpacked.
+/// Maximum total uncompressed size of all members.
 const UNPACKED_BYTES_MAX: u64 = 1 << 32;
-/// Most bytes of one member, unpacked.
+/// Maximum uncompressed size of one member.
 const MEMBER_BYTES_MAX: u32 = 1 << 23;
-/// No stream of deflate unpacks to more bytes for each of its own.
+/// The maximum compression ratio of deflate.
 const DEFLATE_RATIO_MAX: u64 = 1_032;
 
 const END_BYTES: usize = 22;
@@ -20,30 +20,30 @@ const CENTRAL_BYTES: usize = 46;
 const LOCAL_BYTES: usize = 30;
 const STORED: u16 = 0;
 const DEFLATED: u16 = 8;
-/// Names are UTF-8, and how hard deflate tried.
+/// The flags for UTF-8 names and for the deflate compression level.
 const FLAGS_ALLOWED: u16 = 0x0806;
 
-/// Why a file is no zip file of this form, or a member cannot be unpacked.
+/// A zip file is malformed or unsupported, or a member cannot be decompressed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub(crate) enum ArchiveError {
     /// Not the layout of a zip file.
-    #[error("the zip file is damaged, or of a form that files of evidence do not have: {0}")]
+    #[error("the zip file is damaged, or uses a layout that evidence files do not allow: {0}")]
     Layout(&'static str),
-    /// A member that has no place in a file of evidence.
-    #[error("the zip file has a member {0:?}, which no file of evidence has")]
+    /// A member name that evidence files do not use.
+    #[error("the zip file has a member {0:?}, which evidence files do not allow")]
     Name(String),
-    /// A member twice.
+    /// A duplicate member.
     #[error("the zip file has two members {0:?}")]
     Twice(String),
     /// More than a file of evidence may hold.
-    #[error("the zip file unpacks to more than is allowed, or than it can: {0:?}")]
+    #[error("the uncompressed size exceeds the size limit or the maximum compression ratio: {0:?}")]
     TooLarge(String),
     /// A member that does not unpack to what its header says.
     #[error("{0:?} does not unpack to what its header says")]
     Unpack(String),
 }
 
-/// The members of a zip file, by name, still packed.
+/// The members of a zip file, by name, still compressed.
 #[derive(Debug)]
 pub(super) struct Archive<'a> {
     members: BTreeMap<String, Packed<'a>>,
@@ -111,7 +111,7 @@ impl<'a> Archive<'a> {
     }
 }
 
-/// Unpacks exactly so many bytes from exactly these.
+/// Decompresses a stream of the given uncompressed size, which must consume all of the input.
 fn inflate(packed: &[u8], bytes: usize) -> Option<Vec<u8>> {
     let mut unpacked = Vec::with_capacity(bytes + 1);
     let mut stream = Decompress::new(false);
@@ -119,7 +119,7 @@ fn inflate(packed: &[u8], bytes: usize) -> Option<Vec<u8>> {
     (status == Status::StreamEnd && stream.total_in() == packed.len() as u64).then_some(unpacked)
 }
 
-/// Finds the central directory: its bytes, where they begin, and how many members it lists.
+/// Finds the central directory; returns its bytes, its offset and its member count.
 fn directory(file: &[u8]) -> Result<(&[u8], usize, u16), ArchiveError> {
     const NO_END: ArchiveError = ArchiveError::Layout("it does not end as a zip file does");
     let (rest, mut end) = file.len().checked_sub(END_BYTES).and_then(|at| file.split_at_checked(at)).ok_or(NO_END)?;
@@ -132,7 +132,7 @@ fn directory(file: &[u8]) -> Result<(&[u8], usize, u16), ArchiveError> {
     Ok((directory, at, counts.0))
 }
 
-/// Reads one header of the central directory, and where its member begins.
+/// Reads one central directory header and the offset of its member.
 fn central(directory: &mut &[u8]) -> Result<(Header, usize), ArchiveError> {
     const DAMAGED: ArchiveError = ArchiveError::Layout("a header of the directory");
     let (mut fixed, rest) = directory.split_at_checked(CENTRAL_BYTES).ok_or(DAMAGED)?;
@@ -155,7 +155,7 @@ fn central(directory: &mut &[u8]) -> Result<(Header, usize), ArchiveError> {
     Ok((Header { name: name.to_vec(), ..header }, at))
 }
 
-/// Reads the local header at a place, which must say the same, and the packed bytes behind it. Moves on behind them.
+/// Reads the local header at an offset, which must match the central one, and the compressed data after it. Advances the offset past both.
 fn local<'a>(file: &'a [u8], at: &mut usize, expected: &Header) -> Result<&'a [u8], ArchiveError> {
     const DAMAGED: ArchiveError = ArchiveError::Layout("a header before a member");
     let (_, rest) = file.split_at_checked(*at).ok_or(DAMAGED)?;
@@ -174,7 +174,7 @@ fn local<'a>(file: &'a [u8], at: &mut usize, expected: &Header) -> Result<&'a [u
     Ok(data)
 }
 
-/// What both headers have in common, from the flags on: with the lengths of the name and of the extra fields.
+/// Reads the fields common to both headers, starting at the flags, and the lengths of the name and the extra fields.
 fn shared(fixed: &mut &[u8]) -> Option<(Header, usize, usize)> {
     let (flags, method) = (u16_of(fixed)?, u16_of(fixed)?);
     skip(fixed, 4);

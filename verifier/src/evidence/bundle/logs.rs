@@ -1,4 +1,4 @@
-//! The logs that a file of evidence holds entries of: for each a trusted checkpoint, and who was registered in it.
+//! The logs in an evidence file, each with a trusted checkpoint and its registry.
 
 use proofline_proto::{logs, v1};
 
@@ -24,11 +24,11 @@ pub(super) struct Log {
 }
 
 impl Log {
-    /// Makes the checks of checkpoint, genesis and commands for every log of a file, oldest first.
+    /// Runs the checkpoint, genesis and command checks for every log of a file, oldest first.
     pub(super) fn all(report: &mut Report, members: &Members<'_>, newest: &VerifiedCheckpoint, policy: &Policy) -> Option<Vec<Self>> {
         let (unmade, mut all) = (report.checks.clone(), Vec::new());
         for log in members.earlier.iter().copied().map(Some).chain([None]) {
-            // What held for an earlier log is not shown as passed when a later one fails before it.
+            // Reset the checks, so that one that passed for an earlier log is not reported as passed if this log fails before it.
             report.checks.clone_from(&unmade);
             let (note, registrations) = readable(report, read(members, log))?;
             let checkpoint = trust(report, &note, policy, None)?;
@@ -49,7 +49,8 @@ impl Log {
         Some(all)
     }
 
-    /// Trusts an older checkpoint of this log on a proof. A log grows while it is asked, so the parts of an answer have several.
+    /// Verifies an older checkpoint of this log with a consistency proof. A log grows while it is queried, so the parts of an answer have
+    /// different checkpoints.
     pub(super) fn prefix(&self, older: Checkpoint, proof: &[u8]) -> Result<VerifiedCheckpoint, ConsistencyError> {
         let (proof, newer) = (ConsistencyProof::parse(proof)?, &self.checkpoint);
         if (proof.older, proof.newer) != (older.size, newer.size) {
@@ -65,7 +66,7 @@ pub(super) fn expected(report: &mut Report, members: &Members<'_>, newest: &Veri
     let read = || members.read(QUESTION)?.map(|bytes| decode_file::<v1::LineageQuestion>("LineageQuestion", &bytes)).transpose();
     let Some(mut question) = readable(report, read())? else { return Some(SpanVerifier::of_one_log(newest.log())) };
     let span = logs::log_of(question.from_index)..=logs::log_of(question.to_index);
-    // The pages prove what a time means.
+    // The pages prove which index a time bound resolves to.
     for (unix_ns, index) in [(question.from_unix_ns, &mut question.from_index), (question.to_unix_ns, &mut question.to_index)] {
         if unix_ns != 0 {
             *index = 0;

@@ -1,4 +1,4 @@
-//! `manifest.json`: what the members of a file of evidence are. Signed by nobody: everything in it is compared, or a claim.
+//! `manifest.json` lists the members of an evidence file. It is unsigned: each field is either cross-checked or an unverified claim.
 
 use serde_json::{Map, Value, json};
 use sha2::{Digest as _, Sha256};
@@ -6,10 +6,10 @@ use thiserror::Error;
 
 use crate::checkpoint::parse_decimal;
 
-/// What the manifest of this version names as its format.
+/// The format identifier in a manifest of this version.
 pub const EVIDENCE_FORMAT: &str = "proofline/evidence/v1";
 
-/// Why a manifest cannot be read.
+/// An error parsing a manifest.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ManifestError {
     /// Not JSON.
@@ -33,7 +33,7 @@ pub struct ManifestMember {
     pub name: String,
     /// SHA-256 of its bytes, in lower-case hex.
     pub sha256: String,
-    /// How many there are.
+    /// Its size in bytes.
     pub bytes: u64,
 }
 
@@ -46,14 +46,14 @@ impl ManifestMember {
     }
 }
 
-/// What a file of evidence says of itself.
+/// The metadata and member list of an evidence file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Manifest {
     /// The ledger.
     pub origin: String,
-    /// When the file was made, by the clock of whoever made it.
+    /// The export time, by the exporter's clock.
     pub exported_unix_ns: u64,
-    /// The words of the question.
+    /// The query as free text.
     pub asked: String,
     /// Entries that the checkpoint covers.
     pub tree_size: u64,
@@ -112,9 +112,9 @@ impl Manifest {
     }
 }
 
-fn parse_members(of: &Value) -> Result<Vec<ManifestMember>, ManifestError> {
+fn parse_members(value: &Value) -> Result<Vec<ManifestMember>, ManifestError> {
     let mut members: Vec<ManifestMember> = Vec::new();
-    for one in of.as_array().ok_or(ManifestError::Part("members"))? {
+    for one in value.as_array().ok_or(ManifestError::Part("members"))? {
         let mut parts = Parts(one.as_object().cloned().ok_or(ManifestError::Part("a member"))?);
         let member = ManifestMember { name: parts.text("name")?, sha256: parts.text("sha256")?, bytes: parts.number("bytes")? };
         parts.end()?;
@@ -126,7 +126,7 @@ fn parse_members(of: &Value) -> Result<Vec<ManifestMember>, ManifestError> {
     Ok(members)
 }
 
-/// The parts of an object that were not taken yet.
+/// The fields of a JSON object that have not been consumed yet.
 struct Parts(Map<String, Value>);
 
 impl Parts {

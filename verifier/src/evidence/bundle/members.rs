@@ -1,4 +1,4 @@
-//! The members of a file of evidence: which there are, and whether they are those of the manifest.
+//! Lists the members of an evidence file and checks them against the manifest.
 
 use std::collections::BTreeSet;
 
@@ -14,18 +14,18 @@ use crate::key::KeyName;
 use crate::report::{Outcome, Refusal};
 
 const MANIFEST: &str = "manifest.json";
-/// The question of an answer over several logs.
+/// The query of an answer that spans several logs.
 pub(super) const QUESTION: &str = "question.binpb";
 const PAGE_DIGITS: usize = 6;
 
-/// Why the members are not what the manifest says.
+/// The members do not match the manifest.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub(super) enum MemberError {
     #[error(transparent)]
     Archive(#[from] ArchiveError),
     #[error("the manifest names {manifest:?}, the file has {file:?}")]
     Names { manifest: Vec<String>, file: Vec<String> },
-    #[error("{0:?} is not the member that the manifest names: its bytes are others")]
+    #[error("{0:?} does not match its size and digest in the manifest")]
     Bytes(String),
     #[error("the manifest names origin {manifest:?}, the checkpoint {checkpoint}")]
     OtherOrigin { manifest: String, checkpoint: KeyName },
@@ -54,7 +54,7 @@ pub(super) struct Members<'a> {
     pub(super) facts: BTreeSet<EntryIndex>,
     /// Entry and digest of the payloads whose contents are there.
     pub(super) contents: BTreeSet<(EntryIndex, Vec<u8>)>,
-    /// The logs before that of `checkpoint` of which the file holds something.
+    /// The logs in the file that precede the log of `checkpoint`.
     pub(super) earlier: BTreeSet<u32>,
 }
 
@@ -128,7 +128,7 @@ fn log_number(name: &str) -> Option<u32> {
 fn content_place(name: &str) -> Option<(EntryIndex, Vec<u8>)> {
     let (index, digest) = name.strip_prefix("payloads/")?.split_once('-')?;
     let place = (EntryIndex(parse_decimal(index)?), parse_digest(digest)?);
-    // One name for each place.
+    // Accept only the canonical name.
     (content_name(&place) == name).then_some(place)
 }
 

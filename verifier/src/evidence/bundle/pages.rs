@@ -1,4 +1,4 @@
-//! The pages of a file of evidence: the answer, and what registrations and facts say of its entries.
+//! Verifies the pages of an evidence file, and checks their entries against registrations and facts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +22,7 @@ use crate::hash::facts_digest;
 use crate::registry::{CommandError, Registry};
 use crate::report::{CheckName, NotProven, Outcome, Refusal, Report};
 
-/// The checks that are made of each page, in their order.
+/// The checks that run on each page, in order.
 const PAGE_CHECKS: [CheckName; 18] = [
     CheckName::PageOrder,
     CheckName::Question,
@@ -44,7 +44,7 @@ const PAGE_CHECKS: [CheckName; 18] = [
     CheckName::Payloads,
 ];
 
-/// Why the pages of a file are not an answer that signatures vouch for.
+/// An error verifying the pages of a file.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 enum PageError {
     #[error(transparent)]
@@ -61,11 +61,11 @@ enum PageError {
     Payload(#[from] PayloadError),
     #[error(transparent)]
     Unpack(#[from] ArchiveError),
-    #[error("entry {0}: the facts are not those that its decision was made on")]
+    #[error("entry {0}: the facts do not match the digest in its decision")]
     OtherFacts(EntryIndex),
-    #[error("entry {0}: there are facts of it, and no decision in the answer")]
+    #[error("entry {0}: the file has facts for it, but the answer has no such decision")]
     StrayFacts(EntryIndex),
-    #[error("the checkpoint of a page is no prefix of the one in the file: {0}")]
+    #[error("the checkpoint of a page is not a prefix of the one in the file: {0}")]
     Prefix(#[from] ConsistencyError),
 }
 
@@ -99,7 +99,7 @@ impl Refusal for PageError {
     }
 }
 
-/// The pages of a file, on their way through the checks.
+/// Verifies the pages of a file.
 pub(super) struct Pages<'a> {
     members: &'a Members<'a>,
     logs: &'a [Log],
@@ -109,7 +109,7 @@ pub(super) struct Pages<'a> {
     seen: Seen,
 }
 
-/// What was met on the pages.
+/// Counts collected from the pages.
 #[derive(Debug, Default)]
 struct Seen {
     checked_facts: u64,
@@ -126,7 +126,7 @@ pub(super) struct CheckedPages {
 }
 
 impl CheckedPages {
-    /// Names what these pages leave open besides.
+    /// Returns the additional claims that these pages leave unproven.
     pub(super) fn not_proven(&self) -> Vec<NotProven> {
         let open = [
             (self.seen.missing_facts, NotProven::FactsMissing),
@@ -143,17 +143,17 @@ impl<'a> Pages<'a> {
         Self { members, logs, answer, unused_facts: members.facts.clone(), payloads, seen: Seen::default() }
     }
 
-    /// Makes the checks of every page, and says in the report how far they went.
-    pub(super) fn verify(mut self, report: &mut Report, shown: &mut dyn FnMut(&VerifiedPage)) -> Option<CheckedPages> {
+    /// Runs the checks on every page and records their outcomes in the report.
+    pub(super) fn verify(mut self, report: &mut Report, on_page: &mut dyn FnMut(&VerifiedPage)) -> Option<CheckedPages> {
         let result = (0..self.members.pages)
-            .try_for_each(|number| self.verify_page(number, shown))
+            .try_for_each(|number| self.verify_page(number, on_page))
             .and_then(|()| self.check_facts_used())
             .and_then(|()| Ok(self.payloads.end()?));
         let pages = self.members.pages;
         if let Err(error) = result {
             let check = error.check();
             for earlier in PAGE_CHECKS.iter().take_while(|name| **name != check && PAGE_CHECKS.contains(&check)) {
-                report.settle(*earlier, |()| "holds as far as the pages were read".to_owned(), Ok::<_, PageError>(()));
+                report.settle(*earlier, |()| "passed on the pages that were read".to_owned(), Ok::<_, PageError>(()));
             }
             return report.settle(check, |_| String::new(), Err(error));
         }
@@ -161,7 +161,7 @@ impl<'a> Pages<'a> {
         let stretches = self.answer.stretches().to_vec();
         let summary = self.answer.finish()?;
         if stretches.len() > 1 {
-            let describe = |(): &()| format!("{} logs without a gap, as far as the pages go", stretches.len());
+            let describe = |(): &()| format!("{} logs without a gap, up to the last page included", stretches.len());
             report.settle(CheckName::Logs, describe, Ok::<_, PageError>(()));
         }
         for name in PAGE_CHECKS {
@@ -170,7 +170,7 @@ impl<'a> Pages<'a> {
         Some(CheckedPages { summary, stretches, payloads, seen })
     }
 
-    fn verify_page(&mut self, number: u64, shown: &mut dyn FnMut(&VerifiedPage)) -> Result<(), PageError> {
+    fn verify_page(&mut self, number: u64, on_page: &mut dyn FnMut(&VerifiedPage)) -> Result<(), PageError> {
         let page: v1::LineagePage = decode_file("LineagePage", &self.members.page(number)?)?;
         let (verified, registry) = self.push(&page)?;
         let statements: BTreeMap<_, _> =
@@ -188,7 +188,7 @@ impl<'a> Pages<'a> {
             self.verify_entry(&one.entry, registry)?;
             self.payloads.check(self.members, &one.entry)?;
         }
-        shown(&verified);
+        on_page(&verified);
         Ok(())
     }
 
@@ -237,7 +237,7 @@ impl<'a> Pages<'a> {
                 Ok(())
             }
             None => {
-                // The ledger's own findings need no rule, and no facts are kept for them.
+                // Built-in findings need no rule, and no facts are stored for them.
                 let is_missing =
                     decision.findings.iter().any(|it| it.kind() != v1::FindingKind::BuiltIn) && !decision.facts_digest.is_empty();
                 self.seen.missing_facts += u64::from(is_missing);
@@ -254,17 +254,17 @@ impl<'a> Pages<'a> {
 fn describe(name: CheckName, pages: u64, summary: &AnswerSummary, seen: &Seen, payloads: &Disclosed) -> String {
     match name {
         CheckName::PageOrder => format!("{pages} pages of one answer"),
-        CheckName::EntriesInclusion => format!("{} entries of the answer, and what stands beside them", summary.entries),
+        CheckName::EntriesInclusion => format!("{} entries of the answer, plus supporting entries", summary.entries),
         CheckName::Commitment => summary.commitment.map_or_else(
-            || "no key was asked about, or nothing vouches for lists".to_owned(),
-            |(index, size)| format!("entry {index} vouches for the lists of {} entries", size.within_log()),
+            || "no commitment: the query has no keys".to_owned(),
+            |(index, size)| format!("entry {index} commits to the lists of {} entries", size.within_log()),
         ),
         CheckName::Walk if summary.question.starts.is_empty() => "every entry of the window, without a gap".to_owned(),
-        CheckName::Walk => "every list that the question leads to, as far as the pages go".to_owned(),
+        CheckName::Walk => "every list that the query requires, up to the last page included".to_owned(),
         CheckName::Facts => format!("{} decisions with their facts, {} without", seen.checked_facts, seen.missing_facts),
         CheckName::Payloads => {
             format!("{} given as committed, {} erased, {} not included", payloads.given, payloads.erased, payloads.missing)
         }
-        _ => "holds on every page".to_owned(),
+        _ => "passed on every page".to_owned(),
     }
 }

@@ -1,4 +1,4 @@
-//! The payloads of a file of evidence: what is given is what the entries promised, what is said to be erased was erased.
+//! Verifies the payloads of an evidence file: included content matches its commitment, and claimed erasures were ordered.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,10 +16,10 @@ use crate::evidence::{FormatError, decode_file};
 use crate::payload::{DataSubject, PayloadMismatch, verify_payload};
 use crate::report::{Fact, Outcome, Refusal};
 
-/// Payloads that a report names one by one; the others are counted.
+/// Maximum number of payloads that a report lists; the rest are counted.
 const NAMED_MAX: usize = 100;
 
-/// Why the payloads of a file are not what its entries promised.
+/// The payloads of a file do not match its entries.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub(super) enum PayloadError {
     #[error("payloads.binpb: {0}")]
@@ -30,7 +30,7 @@ pub(super) enum PayloadError {
     Order,
     #[error("entry {0}: a payload is named that no event of the answer commits to")]
     Stray(EntryIndex),
-    #[error("{0:?} is the content of a payload that payloads.binpb does not name so")]
+    #[error("{0:?} is the content of a payload that payloads.binpb does not list as included")]
     StrayContent(String),
     #[error("entry {index}: the content of a payload is missing")]
     NoContent { index: EntryIndex },
@@ -42,7 +42,7 @@ pub(super) enum PayloadError {
     OtherSubject { index: EntryIndex, by: EntryIndex },
     #[error("entry {index}: a payload is said to be erased at index {by}, before it was committed to")]
     ErasedBefore { index: EntryIndex, by: EntryIndex },
-    #[error("entry {index}: the event does not say whose the payload is, so nobody can have erased it")]
+    #[error("entry {index}: the event names no data subject for the payload, so no erasure can apply to it")]
     NoSubject { index: EntryIndex },
 }
 
@@ -67,7 +67,7 @@ impl Refusal for PayloadError {
 /// Entry and digest of a commitment.
 type Place = (EntryIndex, Vec<u8>);
 
-/// What a file says of payloads, on its way through the checks.
+/// Verifies the payloads that a file discloses.
 pub(super) struct Disclosed {
     said: BTreeMap<Place, State>,
     erasures: BTreeMap<EntryIndex, DataSubject>,
@@ -81,7 +81,7 @@ pub(super) struct Disclosed {
 }
 
 impl Disclosed {
-    /// Reads what a file says, and the erasures among its proven commands.
+    /// Reads the file's payload list, and the erasures among its proven commands.
     pub(super) fn open<'a>(members: &Members<'_>, commands: impl Iterator<Item = &'a LogEntry>) -> Result<Self, PayloadError> {
         let list: v1::PayloadList = match members.read("payloads.binpb")? {
             Some(bytes) => decode_file("PayloadList", &bytes)?,
@@ -103,7 +103,7 @@ impl Disclosed {
         Ok(Self { said, erasures, named: Vec::new(), given: 0, erased: 0, missing: 0 })
     }
 
-    /// Checks what the file says of the payloads of an entry of the answer.
+    /// Checks the disclosed payloads of one entry of the answer.
     pub(super) fn check(&mut self, members: &Members<'_>, entry: &LogEntry) -> Result<(), PayloadError> {
         let Some(event) = &entry.event else { return Ok(()) };
         let index = entry.index;
@@ -143,12 +143,12 @@ impl Disclosed {
         if by > index { Ok(()) } else { Err(PayloadError::ErasedBefore { index, by }) }
     }
 
-    /// Checks that every payload that the file names was met.
+    /// Checks that every listed payload belongs to an entry of the answer.
     pub(super) fn end(&self) -> Result<(), PayloadError> {
         self.said.first_key_value().map_or(Ok(()), |((index, _), _)| Err(PayloadError::Stray(*index)))
     }
 
-    /// Returns what is to be said of single payloads.
+    /// Returns the report lines for individual payloads.
     pub(super) fn facts(&self) -> Vec<Fact> {
         let more = (self.given + self.erased).saturating_sub(self.named.len() as u64);
         let more = (more > 0).then(|| Fact { name: "payload", value: format!("{more} more") });
@@ -156,7 +156,7 @@ impl Disclosed {
     }
 }
 
-/// Reads whom a proven command erased.
+/// Returns the data subject that a proven command erased.
 fn erasure(entry: &LogEntry) -> Option<DataSubject> {
     let Body::Command(signed) = &entry.body else { return None };
     let command: v1::Command = prost::Message::decode(&signed.command[..]).ok()?;
