@@ -1,4 +1,4 @@
-//! Who may call what: the role table, and the question whether a caller holds a role.
+//! Authorization: the roles that each RPC requires, and the checks that a caller holds one.
 //!
 //! Roles live in the ledger, so that granting one is an operator-signed entry. A collector's role is its registration.
 
@@ -134,10 +134,10 @@ pub enum Rpc {
     EntryBundle,
 }
 
-/// What a procedure asks of its caller.
+/// What an RPC requires of its caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Needs {
-    /// A valid client certificate: the answer holds hashes, or certificates, which are public.
+    /// A valid client certificate: the response holds only hashes or certificates, which are public.
     Certificate,
     /// The collector that the request names, by the identity in its registration.
     ThatCollector,
@@ -208,7 +208,7 @@ impl Rpc {
         Self::EntryBundle,
     ];
 
-    /// Returns what the procedure asks of its caller.
+    /// Returns what the RPC requires of its caller.
     #[must_use]
     pub const fn needs(self) -> Needs {
         match self {
@@ -273,17 +273,17 @@ impl Rpc {
     }
 }
 
-/// Who calls.
+/// The authenticated caller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Caller {
-    /// Somebody on this machine, on a listener that was started without TLS. Holds every role.
+    /// A local caller, on a listener that was started without TLS. Holds every role.
     Loopback,
     /// The holder of a client certificate, by its SPIFFE id.
     Certified(Arc<str>),
 }
 
 impl Caller {
-    /// Takes what the listener found out; nobody without a name in a certificate, on a listener that asks for one.
+    /// Converts the listener's connection info. Returns `None` for a TLS caller whose certificate has no SPIFFE id.
     #[must_use]
     pub fn of(connected: &tls::Caller) -> Option<Self> {
         match (connected.channel, &connected.identity) {
@@ -308,8 +308,8 @@ impl fmt::Display for Caller {
 pub enum Scope<'a> {
     /// One tenant, which the request names.
     Tenant(&'a str),
-    /// The tenant of what the request names by its number or id: an entry, a containment, a hold, a collector. All where it belongs
-    /// to none, or is not known here. Who lacks the role is not told whose it is.
+    /// The tenant that owns the object named by number or id: an entry, a containment, a hold, a collector. `None` (no owner, or not known
+    /// here) requires all tenants. The error does not reveal the owner to a caller who lacks the role.
     Of(Option<&'a str>),
     /// Any of them will do.
     AnyTenant,
@@ -337,30 +337,30 @@ impl Scope<'_> {
     }
 }
 
-/// Why a call is not answered.
+/// Why a call is not authorized.
 #[derive(Debug, Error)]
 pub enum Denied {
     /// The caller lacks the role.
     #[error("{caller} may not call {rpc:?}: it needs the role {} for {of}", in_words(.roles))]
     LacksRole {
-        /// Who called.
+        /// The caller.
         caller: Caller,
-        /// What.
+        /// The RPC.
         rpc: Rpc,
-        /// For whom, in words.
+        /// The tenant scope, as text.
         of: String,
-        /// What would do.
+        /// Any of these roles would suffice.
         roles: &'static [Role],
     },
     /// The caller is not the collector that the request names.
     #[error("collector {collector:?} is registered with another certificate than that of {caller}")]
     OtherCollector {
-        /// Who called.
+        /// The caller.
         caller: Caller,
-        /// In whose name.
+        /// The collector that the request names.
         collector: String,
     },
-    /// Nobody is registered by that name.
+    /// No collector is registered under that name.
     #[error("collector {0:?} is not registered")]
     UnknownCollector(String),
     /// The state could not be read.
@@ -368,7 +368,7 @@ pub enum Denied {
     Store(#[from] StoreFault),
 }
 
-/// Names roles as the contract does, any of which will do.
+/// Formats alternative roles with their API names.
 fn in_words(roles: &[Role]) -> String {
     let names: Vec<_> = roles.iter().map(|role| role.as_str_name().trim_start_matches("ROLE_")).collect();
     names.join(" or ")
@@ -388,7 +388,7 @@ pub fn check_role(state: &StateDb, caller: &Caller, rpc: Rpc, scope: Scope<'_>) 
     Err(Denied::LacksRole { caller: caller.clone(), rpc, of: scope.named(), roles })
 }
 
-/// The same by the caller's grants, as the newest log listed them.
+/// Like [`check_role`], but against the caller's grants as the newest log listed them.
 pub(crate) fn check_grants(grants: &[proofline_proto::v1::RoleGrant], caller: &Caller, rpc: Rpc, scope: Scope<'_>) -> Result<(), Denied> {
     let (Caller::Certified(_), Needs::AnyOf(roles)) = (caller, rpc.needs()) else { return Ok(()) };
     let covers = |granted: &str| match scope {
@@ -403,7 +403,7 @@ pub(crate) fn check_grants(grants: &[proofline_proto::v1::RoleGrant], caller: &C
 /// Checks that `caller` is the collector `id`, and returns its registration.
 ///
 /// # Errors
-/// [`Denied`] when it is somebody else, or nobody is registered by that name.
+/// [`Denied`] when the caller is not that collector, or the collector is not registered.
 pub fn check_collector(state: &StateDb, caller: &Caller, id: &str) -> Result<CollectorSummary, Denied> {
     let found = listing::collector(state, id)?.ok_or_else(|| Denied::UnknownCollector(id.to_owned()))?;
     let is_caller = match caller {

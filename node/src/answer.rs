@@ -1,4 +1,4 @@
-//! What a refusal in gRPC's terms is made of. Which refusal is answered how is said in `rpc::status`.
+//! Builds gRPC error statuses. `rpc::status` maps each error to one.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -7,10 +7,10 @@ use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};
 
 const DOMAIN: &str = "proofline";
-/// When a client should come again after a full inbox or a missing leader.
+/// The retry delay suggested to clients after a full inbox or a missing leader.
 pub(crate) const SOON: Duration = Duration::from_millis(200);
 
-/// An answer in the making: a code, and what a program needs to act on it.
+/// Builds a `Status`: a code, and the details that a program needs to act on it.
 pub(crate) struct Answer {
     code: Code,
     reason: Reason,
@@ -43,7 +43,7 @@ impl Answer {
     }
 }
 
-/// Not possible now, and worth trying again: nothing happened.
+/// Returns a retryable `UNAVAILABLE` status: the request had no effect.
 pub(crate) fn again(reason: Reason, message: impl Into<String>) -> Status {
     Answer::new(Code::Unavailable, reason).retry(SOON).status(message.into())
 }

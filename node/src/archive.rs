@@ -30,21 +30,21 @@ impl Archived {
         Ok(Self { directory, note, size })
     }
 
-    /// Hands each entry of a range to `take`, with its index.
-    pub(crate) fn each<E: From<io::Error>>(&self, of: Range<u64>, mut take: impl FnMut(u64, Bytes) -> Result<(), E>) -> Result<(), E> {
-        if of.end > self.size {
+    /// Calls `take` with each entry of a range and its index.
+    pub(crate) fn each<E: From<io::Error>>(&self, range: Range<u64>, mut take: impl FnMut(u64, Bytes) -> Result<(), E>) -> Result<(), E> {
+        if range.end > self.size {
             let short =
-                format!("{} ends at {}, and the log at {}: run `proofline archive` again", self.directory.display(), self.size, of.end);
+                format!("{} ends at {}, and the log at {}: run `proofline archive` again", self.directory.display(), self.size, range.end);
             return Err(io::Error::other(short).into());
         }
-        for first in (of.start / WIDTH..of.end.div_ceil(WIDTH)).map(|bundle| bundle * WIDTH) {
+        for first in (range.start / WIDTH..range.end.div_ceil(WIDTH)).map(|bundle| bundle * WIDTH) {
             let (name, width) = (number_path(logs::within(first) / WIDTH), WIDTH.min(self.size - first));
             let path = self.directory.join("tile/entries").join(if width == WIDTH { name } else { format!("{name}.p/{width}") });
             let mut bundle = Bytes::from(read(&path)?);
             for index in first..first + width {
                 let length = bundle.try_get_u16().ok().map(usize::from).filter(|length| *length <= bundle.len());
                 let entry = bundle.split_to(length.ok_or_else(|| io::Error::other(format!("{} is cut short", path.display())))?);
-                if of.contains(&index) {
+                if range.contains(&index) {
                     take(index, entry)?;
                 }
             }
@@ -58,7 +58,7 @@ pub(crate) fn read(path: &Path) -> io::Result<Vec<u8>> {
     fs::read(path).map_err(|error| io::Error::new(error.kind(), format!("cannot read {}: {error}", path.display())))
 }
 
-/// Writes the number of a tile as its path has it: `x001/x234/067`.
+/// Formats a tile number as in its path: `x001/x234/067`.
 pub(crate) fn number_path(number: u64) -> String {
     let mut groups = vec![number % 1000];
     let mut rest = number / 1000;
@@ -67,9 +67,9 @@ pub(crate) fn number_path(number: u64) -> String {
         rest /= 1000;
     }
     let mut path = String::new();
-    for (place, group) in groups.iter().enumerate().rev() {
-        let prefix = if place > 0 { "x" } else { "" };
-        let slash = if place > 0 { "/" } else { "" };
+    for (position, group) in groups.iter().enumerate().rev() {
+        let prefix = if position > 0 { "x" } else { "" };
+        let slash = if position > 0 { "/" } else { "" };
         let _ = write!(path, "{prefix}{group:03}{slash}");
     }
     path

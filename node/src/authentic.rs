@@ -1,6 +1,6 @@
-//! Finds out, beside everything else, whether the entries that came in a snapshot were signed by those in whose names they
-//! stand. What it found out is true of the state that it walked through, rows beside the entries included, and so it begins
-//! anew with each further snapshot and each start: behind what this node signed.
+//! Verifies in the background that the entries received in a snapshot were signed by their claimed authors. The result holds only for the
+//! state that was scanned, including the rows beside the entries, so verification restarts with each snapshot and each start, after the
+//! last tree that this node signed.
 
 use std::{
     sync::Arc,
@@ -20,26 +20,26 @@ use crate::{
     store::{StateDb, StateStore},
 };
 
-/// After which time others hear how far it is.
+/// How often progress is published to other tasks.
 const STEP: Duration = Duration::from_secs(1);
-/// After which time people hear of it.
+/// How often progress is logged.
 const TOLD_EVERY: Duration = Duration::from_secs(10);
-const ACTION: &str = "checking who signed what came in a snapshot";
-/// Entries between two looks at the clock.
+const ACTION: &str = "verifying the signatures in a snapshot";
+/// Entries between two deadline checks.
 const ENTRIES: u64 = 256;
 
-/// What this node found out about entries that it did not apply itself.
+/// The verification status of entries that this node did not apply itself.
 #[derive(Clone, Debug)]
 pub(crate) struct Authentic {
-    /// The log up to here is of entries that were checked here, or that this node signed.
+    /// Entries up to here were verified here, or are in a tree that this node signed.
     pub(crate) checked: SignedTree,
-    /// Of which state that was found out.
+    /// The snapshot that this status applies to.
     of: Option<Trusted>,
-    /// What is wrong with what comes behind it.
+    /// Why the entries after `checked` failed verification.
     refuted: Option<Arc<NotAuthentic>>,
 }
 
-/// What a node took on trust: so many entries, in the state of that snapshot.
+/// Identifies an installed snapshot and the number of entries accepted from it unverified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Trusted {
     taken: TreeSize,
@@ -53,66 +53,66 @@ impl Trusted {
 }
 
 impl Authentic {
-    /// What this node signed is all that it vouches for.
+    /// Returns the initial status: only the tree that this node signed is verified.
     pub(crate) fn of(signed: SignedTree) -> Self {
         Self { checked: signed, of: None, refuted: None }
     }
 
-    /// Returns up to where this node vouches for what it took on trust, which must be all of it.
+    /// Returns the verified tree, which must cover all entries of the snapshot.
     ///
     /// # Errors
-    /// How far it is, and what is wrong when that is known.
-    pub(crate) fn vouched(&self, of: Trusted, signed: SignedTree) -> Result<SignedTree, (TreeSize, Option<Arc<NotAuthentic>>)> {
-        let current = self.of == Some(of);
+    /// The size verified so far, and the verification error if there is one.
+    pub(crate) fn vouched(&self, snapshot: Trusted, signed: SignedTree) -> Result<SignedTree, (TreeSize, Option<Arc<NotAuthentic>>)> {
+        let current = self.of == Some(snapshot);
         let checked = if current && self.checked.size > signed.size { self.checked } else { signed };
-        if of.taken <= checked.size {
+        if snapshot.taken <= checked.size {
             return Ok(checked);
         }
         Err((checked.size, self.refuted.clone().filter(|_| current)))
     }
 }
 
-/// Walks through what was taken on trust.
+/// Verifies the entries received in a snapshot.
 pub(crate) struct Authenticator {
     pub(crate) genesis: Genesis,
     pub(crate) state: StateStore,
     pub(crate) progress: watch::Receiver<Progress>,
-    /// What this node signed: nothing below it is looked at.
+    /// The tree that this node signed: entries in it are skipped.
     pub(crate) signed: watch::Receiver<SignedTree>,
     pub(crate) found: watch::Sender<Authentic>,
     pub(crate) failures: FailureReporter,
 }
 
 impl Authenticator {
-    /// Goes on until the node shuts down.
+    /// Runs until the node shuts down.
     pub(crate) async fn run(mut self) {
         loop {
-            let of = Trusted::in_state(&self.progress.borrow_and_update());
-            // The greatest number stands for a snapshot that is being installed.
-            if of.taken != TreeSize(u64::MAX)
-                && let Err(failure) = self.find_out(of).await
+            let snapshot = Trusted::in_state(&self.progress.borrow_and_update());
+            // `u64::MAX` means that a snapshot is being installed.
+            if snapshot.taken != TreeSize(u64::MAX)
+                && let Err(failure) = self.find_out(snapshot).await
             {
                 self.failures.report(failure);
                 return;
             }
-            if self.progress.wait_for(|seen| Trusted::in_state(seen) != of).await.is_err() {
+            if self.progress.wait_for(|seen| Trusted::in_state(seen) != snapshot).await.is_err() {
                 return;
             }
         }
     }
 
-    /// Walks until everything is checked, something is wrong, or another snapshot came.
+    /// Scans until everything is verified, an entry fails, or another snapshot arrives.
     ///
     /// # Errors
-    /// Why this node cannot go on: its state cannot be read.
-    async fn find_out(&mut self, of: Trusted) -> Result<(), Failure> {
+    /// A fatal failure: the state cannot be read.
+    async fn find_out(&mut self, snapshot: Trusted) -> Result<(), Failure> {
         let from = *self.signed.borrow();
-        self.found.send_replace(Authentic { checked: from, of: Some(of), refuted: None });
-        let (mut walk, mut told) = (None, Instant::now());
-        while self.found.borrow().checked.size < of.taken {
+        self.found.send_replace(Authentic { checked: from, of: Some(snapshot), refuted: None });
+        let (mut walk, mut logged_at) = (None, Instant::now());
+        while self.found.borrow().checked.size < snapshot.taken {
             let (state, genesis) = (self.state.view(), self.genesis.clone());
-            let step = tokio::task::spawn_blocking(move || go_on(&state, walk.take(), genesis, from, of.taken)).await;
-            if self.is_over(of) {
+            let step = tokio::task::spawn_blocking(move || go_on(&state, walk.take(), genesis, from, snapshot.taken)).await;
+            if self.is_over(snapshot) {
                 return Ok(());
             }
             match step {
@@ -127,21 +127,21 @@ impl Authenticator {
                 }
                 Err(interrupted) => return Err(Failure::DiskFailed { action: ACTION, reason: interrupted.to_string() }),
             }
-            if told.elapsed() >= TOLD_EVERY {
-                tracing::info!(checked = %self.found.borrow().checked.size, of = %of.taken, "{ACTION}");
-                told = Instant::now();
+            if logged_at.elapsed() >= TOLD_EVERY {
+                tracing::info!(checked = %self.found.borrow().checked.size, snapshot = %snapshot.taken, "{ACTION}");
+                logged_at = Instant::now();
             }
         }
         Ok(())
     }
 
-    /// Tells whether nobody asks any more about that state.
-    fn is_over(&self, of: Trusted) -> bool {
-        self.progress.has_changed().is_err() || Trusted::in_state(&self.progress.borrow()) != of
+    /// Returns whether that snapshot was superseded, or the node shuts down.
+    fn is_over(&self, snapshot: Trusted) -> bool {
+        self.progress.has_changed().is_err() || Trusted::in_state(&self.progress.borrow()) != snapshot
     }
 }
 
-/// Walks for a while. Returns the walk with the greatest tree of which every entry is checked, and every batch whole.
+/// Scans for one time slice. Returns the scan, and the largest tree whose entries are all verified and whose batches are all complete.
 fn go_on(
     state: &StateDb,
     walk: Option<Recheck>,
@@ -162,7 +162,7 @@ fn go_on(
         walk.advance(state, ENTRIES)?;
     }
     let checked = tree(state, walk.settled())?;
-    // What was checked entry by entry is included in the target; so must be the tree that stands for it.
+    // The verified entries are included in the target, so the tree over them must be too.
     extends(state, checked, walk.target()).map_err(|error| other_log(checked.size, error))?;
     Ok((walk, checked))
 }
@@ -189,7 +189,7 @@ fn tree(state: &StateDb, size: TreeSize) -> Result<SignedTree, StoreFault> {
 /// Why one tree is not known to extend another.
 #[derive(Debug, thiserror::Error)]
 pub enum NotExtended {
-    /// The verifier says so. Building and checking are two pieces of code; they disagree.
+    /// The verifier rejects the consistency proof: the proof builder and the verifier disagree.
     #[error(transparent)]
     Tree(#[from] TreeError),
     /// The state could not be read.
@@ -197,7 +197,7 @@ pub enum NotExtended {
     Store(#[from] StoreFault),
 }
 
-/// Has the verifier accept that one tree is a prefix of the other.
+/// Checks with the verifier that one tree is a prefix of the other.
 pub(crate) fn extends(state: &StateDb, older: SignedTree, newer: SignedTree) -> Result<(), NotExtended> {
     if older.size.log() < newer.size.log() {
         return ends_after(state, older);
@@ -207,7 +207,7 @@ pub(crate) fn extends(state: &StateDb, older: SignedTree, newer: SignedTree) -> 
     Ok(verify_consistency(head(older), head(newer), &path)?)
 }
 
-/// The tree of an ended log is not in the state. What can be compared is its end, as the next genesis names it.
+/// The tree of an ended log is not in the state. Only its final head, which the next genesis names, can be compared.
 fn ends_after(state: &StateDb, older: SignedTree) -> Result<(), NotExtended> {
     let end = proofline_ledger::listing::genesis(state, older.size.log() + 1)?.and_then(|it| it.predecessor).unwrap_or_default();
     if older.size.0 < end.size {
@@ -217,6 +217,6 @@ fn ends_after(state: &StateDb, older: SignedTree) -> Result<(), NotExtended> {
     Ok(verify_consistency(head(older), head(end), &[])?)
 }
 
-fn head(of: SignedTree) -> TreeHead<LogHash> {
-    TreeHead { size: proofline_verifier::TreeSize(of.size.leaves()), root: LogHash::from_bytes(of.root.0) }
+fn head(tree: SignedTree) -> TreeHead<LogHash> {
+    TreeHead { size: proofline_verifier::TreeSize(tree.size.leaves()), root: LogHash::from_bytes(tree.root.0) }
 }

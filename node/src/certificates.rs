@@ -1,10 +1,10 @@
-//! Renewed certificates: whoever keeps the roots hands them to the nodes, and whoever has the key of one fetches it there.
+//! Distributes renewed certificates: the CA's owner uploads them to the nodes, and each key holder fetches its own.
 //!
-//! A certificate is public and good for the holder of its key alone, so this is no state of the ledger: each node keeps what was
-//! handed to it as files, takes nothing that its own roots do not vouch for, and answers anybody with a certificate. What is
-//! for the node's own keys it puts into its own certificate files; connections take them anew by themselves.
+//! A certificate is public and useful only to its key holder, so this is not ledger state. Each node stores uploads as files, accepts only
+//! those that chain to its own roots, and serves any caller with a certificate. Certificates for the node's own keys replace its
+//! certificate files; connections reload them automatically.
 //!
-//! What it does not do: it signs nothing, and it never sees a private key.
+//! This module signs nothing and never sees a private key.
 
 mod chain;
 mod store;
@@ -34,12 +34,12 @@ use crate::{
 
 /// Directory in the data directory.
 const DIRECTORY: &str = "certificates";
-/// What marks a key in a file of certificates.
+/// Marks a private key in a PEM file.
 const PRIVATE_KEY: &[u8] = b"PRIVATE KEY-----";
 const LOOK_EVERY: Duration = Duration::from_mins(1);
-/// What ends sooner is told of.
+/// Certificates that expire within this time are reported.
 const TOLD_WITHIN: Duration = Duration::from_hours(14 * 24);
-/// How much is told of at most.
+/// The maximum number of expiring certificates reported.
 const TOLD_MAX: usize = 64;
 
 /// The credentials of a node's two secured listeners.
@@ -51,21 +51,21 @@ pub struct OwnCredentials {
     pub clients: Arc<Credentials>,
 }
 
-/// The certificates that a node keeps for others, and its own. Clones are cheap.
+/// The node's own certificates and those that it stores for others. Clones are cheap.
 #[derive(Clone, Debug)]
 pub struct Certificates(Arc<Kept>);
 
 #[derive(Debug)]
 struct Kept {
     directory: PathBuf,
-    /// `None` without TLS: then no certificate leads anywhere.
+    /// `None` without TLS: then there are no roots to verify against.
     own: Option<OwnCredentials>,
-    /// Read when it is needed first.
+    /// Opened on first use.
     store: Mutex<Option<Store>>,
     ending: ArcSwap<Vec<EndingCertificate>>,
 }
 
-/// Why a certificate was not taken. Nothing was changed.
+/// Why a certificate was rejected. Nothing was changed.
 #[derive(Debug, Error)]
 pub(crate) enum NotTaken {
     #[error(transparent)]
@@ -83,14 +83,14 @@ pub(crate) enum NotTaken {
 }
 
 impl Certificates {
-    /// Takes the data directory, and what the node uses itself.
+    /// Creates the store in the data directory, with the node's own credentials.
     #[must_use]
     pub fn new(data_dir: &std::path::Path, own: Option<OwnCredentials>) -> Self {
         let directory = data_dir.join(DIRECTORY);
         Self(Arc::new(Kept { directory, own, store: Mutex::default(), ending: ArcSwap::default() }))
     }
 
-    /// Looks after the node's own certificates, at once and then every minute.
+    /// Renews the node's own certificates and checks expiry, at once and then every minute.
     pub async fn keep(self, shutdown: CancellationToken) {
         let mut ticks = tokio::time::interval(LOOK_EVERY);
         loop {
@@ -105,13 +105,14 @@ impl Certificates {
         }
     }
 
-    /// Takes what the roots vouch for. Returns how many, and why not the others, with their places. Blocks on the disk.
+    /// Stores the certificates that chain to the roots. Returns their count, and the position and error of each other one. Blocks on disk
+    /// I/O.
     pub(crate) fn put(&self, given: &[impl AsRef<[u8]>]) -> (u32, Vec<String>) {
         let (mut taken, mut refused) = (0, Vec::new());
-        for (place, pem) in given.iter().enumerate() {
+        for (position, pem) in given.iter().enumerate() {
             match self.take(pem.as_ref()) {
                 Ok(()) => taken += 1,
-                Err(error) => refused.push(format!("certificate {}: {error}", place + 1)),
+                Err(error) => refused.push(format!("certificate {}: {error}", position + 1)),
             }
         }
         if taken > 0 {
@@ -120,7 +121,7 @@ impl Certificates {
         (taken, refused)
     }
 
-    /// Returns the newest certificate for each key, under each root that one leads to. Blocks on the disk.
+    /// Returns the newest certificate for each key, under each root. Blocks on disk I/O.
     pub(crate) fn get(&self, keys: &[[u8; KEY_HASH_BYTES]]) -> io::Result<Vec<Certificate>> {
         let mut guard = self.store();
         let store = self.opened(&mut guard)?;
@@ -129,12 +130,12 @@ impl Certificates {
         Ok(found.map(Certificate::from).collect())
     }
 
-    /// Returns what ended or ends soon, the earliest first.
+    /// Returns the certificates that expired or expire soon, the earliest first.
     pub(crate) fn ending(&self) -> Vec<EndingCertificate> {
         self.0.ending.load().to_vec()
     }
 
-    /// Tells in how many seconds each certificate ends that the node uses itself.
+    /// Returns the seconds until each of the node's own certificates expires.
     pub(crate) fn own_end(&self) -> Vec<(&'static str, i64)> {
         let now = now_s().cast_signed();
         let end = |name, of: &Credentials| Some((name, Leaf::of(&of.chain()).ok()?.not_after.cast_signed() - now));
@@ -152,7 +153,7 @@ impl Certificates {
     }
 
     fn store(&self) -> MutexGuard<'_, Option<Store>> {
-        // What a thread that ended in the middle leaves is whole: files are replaced, never changed.
+        // A panicked thread leaves the store consistent: files are replaced, never modified.
         self.0.store.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -163,7 +164,7 @@ impl Certificates {
         }
     }
 
-    /// Uses what was handed over for the node's own keys, lets go of what has ended, and notes what ends soon.
+    /// Installs renewals for the node's own keys, removes expired certificates, and records those that expire soon.
     fn look(&self) {
         let Some(own) = &self.0.own else { return };
         let mut guard = self.store();
@@ -172,7 +173,7 @@ impl Certificates {
             Err(error) => return tracing::warn!(%error, directory = %self.0.directory.display(), "cannot store certificates for others"),
         };
         store.forget_ended(now_s());
-        // Nodes show theirs to whom they call, too; to clients they are shown by whoever is called alone.
+        // The peer certificate is used as both server and client; the one for clients only as server.
         let uses =
             [(Side::Peers, &own.peers, &[ShownBy::Server, ShownBy::Client][..]), (Side::Clients, &own.clients, &[ShownBy::Server][..])];
         for (side, credentials, shown_by) in uses {
@@ -186,7 +187,7 @@ impl Certificates {
 }
 
 impl OwnCredentials {
-    /// Tells under whose root a chain is: a client's may be one that is shown by who calls, or by a node that is called.
+    /// Returns the root that a chain leads to. Under the clients' root it may be a client or a server certificate.
     fn side_of(&self, chain: &Chain) -> Result<Side, rustls::Error> {
         let under = |of: &Credentials, shown_by| of.check(&chain.certificates, shown_by);
         let for_clients = under(&self.clients, ShownBy::Client).or_else(|_| under(&self.clients, ShownBy::Server));
@@ -198,7 +199,7 @@ impl OwnCredentials {
     }
 }
 
-/// Replaces the certificate file of the node by a later one for the same key, if one was handed over.
+/// Replaces the node's certificate file if a later certificate for the same key was uploaded.
 fn renew(store: &Store, side: Side, credentials: &Credentials, shown_by: &[ShownBy]) -> Result<(), String> {
     let Ok(present) = Leaf::of(&credentials.chain()) else { return Ok(()) };
     let later = store.end(side, present.key).is_some_and(|end| end > present.not_after);
@@ -219,7 +220,7 @@ fn renew(store: &Store, side: Side, credentials: &Credentials, shown_by: &[Shown
     Ok(())
 }
 
-/// Lists what ends until then: what the node uses, its roots, and what it keeps for others.
+/// Lists the certificates that expire by `until_s`: the node's own, its roots, and those stored for others.
 fn ending(own: &OwnCredentials, store: &Store, until_s: u64) -> Vec<EndingCertificate> {
     let told = |what: String, kind: &str, end| EndingCertificate { what, not_after_unix_s: end, kind: kind.to_owned() };
     let mut used = Vec::new();
@@ -239,7 +240,7 @@ fn ending(own: &OwnCredentials, store: &Store, until_s: u64) -> Vec<EndingCertif
     let mut kept: Vec<_> = kept.map(|(_, of)| told(of.identity.clone(), "kept", of.not_after)).collect();
     let earliest_first = |a: &EndingCertificate, b: &EndingCertificate| (a.not_after_unix_s, &a.what).cmp(&(b.not_after_unix_s, &b.what));
     kept.sort_by(earliest_first);
-    // However many of others end, the node's own are told of.
+    // The node's own are always reported, however many others expire.
     kept.truncate(TOLD_MAX.saturating_sub(all.len()));
     all.extend(kept);
     all.sort_by(earliest_first);

@@ -1,7 +1,7 @@
-//! The clock guard: a node whose clock disagrees with its peers' accepts no writes and gives up the lead.
+//! The clock guard: a node whose clock disagrees with its peers' accepts no writes and steps down as leader.
 //!
-//! Committed time never goes backwards, so one write under a clock that is a year ahead would freeze time for a year.
-//! A judgement holds as long as this clock has only run since: one that was set in the meantime is judged anew.
+//! Committed time never goes backwards, so one write under a clock that is a year ahead would freeze time for a year. A verdict is valid
+//! only until this clock is stepped; then the skew is measured again.
 
 use std::{
     collections::BTreeMap,
@@ -22,13 +22,13 @@ use crate::{
     replica::Raft,
 };
 
-/// A measurement older than this says nothing any more.
+/// Older measurements are stale.
 const FRESH_FOR: Duration = Duration::from_secs(10);
 
 /// What the last measurement showed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ClockVerdict {
-    /// Not enough voters answered yet, or lately.
+    /// Too few voters responded recently.
     #[default]
     Unknown,
     /// This clock is within five seconds of the median.
@@ -37,7 +37,7 @@ pub enum ClockVerdict {
     Disagrees,
 }
 
-/// A verdict and the moment for which it was given.
+/// A verdict and when it was reached.
 #[derive(Clone, Copy, Debug)]
 pub struct ClockReading {
     verdict: ClockVerdict,
@@ -53,19 +53,19 @@ impl Default for ClockReading {
 }
 
 impl ClockReading {
-    /// Returns a verdict that was given just now.
+    /// Returns a verdict dated now.
     #[must_use]
     pub fn judged(verdict: ClockVerdict) -> Self {
         Self { verdict, at: Moment::now(), median_ns: None }
     }
 
-    /// Returns by how much this clock was ahead of the median; `None` if too few voters answered.
+    /// Returns how far this clock was ahead of the median; `None` if too few voters responded.
     #[expect(clippy::cast_precision_loss, reason = "a gauge")]
     pub(crate) fn offset_s(&self) -> Option<f64> {
         self.median_ns.map(|median| (-median) as f64 / 1e9)
     }
 
-    /// Returns the verdict for this moment: a clock that was set since it was judged is not to be trusted.
+    /// Returns the current verdict: a clock that was stepped since the measurement is not trusted.
     #[must_use]
     pub fn now(&self) -> ClockVerdict {
         self.at(Moment::now())
@@ -76,14 +76,14 @@ impl ClockReading {
     }
 }
 
-/// What one peer's clock showed.
+/// One measurement of a peer's clock offset.
 #[derive(Clone, Copy, Debug)]
 struct Measured {
     offset_ns: i128,
     at: Instant,
 }
 
-/// What groups are dated by. A node takes its machine's clock; a simulation tells the time itself. Clones tell the same time.
+/// The time source for group timestamps: the system clock in a node, a fake one in a simulation. Clones share the source.
 #[derive(Clone)]
 pub struct WallClock(Arc<dyn Fn() -> UnixNanos + Send + Sync>);
 
@@ -94,13 +94,13 @@ impl WallClock {
         Self::of(|| UnixNanos(unix_ns()))
     }
 
-    /// Takes a clock that shows what `tell` says.
+    /// Creates a clock from a function.
     #[must_use]
-    pub fn of(tell: impl Fn() -> UnixNanos + Send + Sync + 'static) -> Self {
-        Self(Arc::new(tell))
+    pub fn of(source: impl Fn() -> UnixNanos + Send + Sync + 'static) -> Self {
+        Self(Arc::new(source))
     }
 
-    /// Returns what the clock shows.
+    /// Returns the current time.
     #[must_use]
     pub fn now(&self) -> UnixNanos {
         (self.0)()
@@ -113,7 +113,7 @@ impl fmt::Debug for WallClock {
     }
 }
 
-/// Compares this clock with the other voters' after each round of questions until shutdown.
+/// Compares this clock with the other voters' after each probe round, until shutdown.
 pub async fn guard(peers: Peers, mut rounds: watch::Receiver<Round>, reading: watch::Sender<ClockReading>, shutdown: CancellationToken) {
     let mut offsets = BTreeMap::new();
     let mut before = Moment::now();
@@ -135,7 +135,7 @@ pub async fn guard(peers: Peers, mut rounds: watch::Receiver<Round>, reading: wa
     }
 }
 
-/// Gives up the lead, and asks for none, while this node's clock is not to be trusted: another node can then serve.
+/// Steps down and stays out of elections while this node's clock is skewed, so that another node can lead.
 pub async fn stand_aside(raft: Raft, aside: watch::Sender<bool>, mut reading: watch::Receiver<ClockReading>, shutdown: CancellationToken) {
     let mut stands_aside = false;
     loop {
@@ -145,7 +145,7 @@ pub async fn stand_aside(raft: Raft, aside: watch::Sender<bool>, mut reading: wa
         }
         let verdict = reading.borrow_and_update().now();
         let disagrees = verdict == ClockVerdict::Disagrees;
-        // Too few answers say nothing about this clock: whoever stood aside goes on doing so.
+        // Too few responses say nothing about this clock: keep the current state.
         if verdict == ClockVerdict::Unknown || disagrees == stands_aside {
             continue;
         }

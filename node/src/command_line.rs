@@ -12,15 +12,15 @@ use crate::config::Source;
     name = "proofline-node",
     version,
     about = "One node of a Proofline ledger",
-    after_help = "Example:\n  proofline-node init --config node-1.toml --bootstrap   # once, on each node of a new cluster\n  proofline-node run  --config node-1.toml\n\nExit codes: 0 stopped, 1 failed, 2 usage, 10 storage damaged, 11 storage regressed, 12 data directory of another\nnode or cluster, 13 disk failed, 14 diverged, 15 and 16 untrue state commitment, 17 the log went on without this node.\ndocs/RUNBOOK.md says what to do after each."
+    after_help = "Example:\n  proofline-node init --config node-1.toml --bootstrap   # once, on each node of a new cluster\n  proofline-node run  --config node-1.toml\n\nExit codes: 0 stopped, 1 failed, 2 usage, 10 storage damaged, 11 storage regressed, 12 data directory of another\nnode or cluster, 13 disk failed, 14 diverged, 15 and 16 untrue state commitment, 17 the log continued without this node.\ndocs/RUNBOOK.md says what to do after each."
 )]
 pub struct Cli {
-    /// What to do.
+    /// The subcommand.
     #[command(subcommand)]
     pub command: Command,
 }
 
-/// What to do.
+/// The subcommands.
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Prepare the empty data directory of a new node, once
@@ -28,7 +28,7 @@ pub enum Command {
         /// Which node.
         #[command(flatten)]
         source: Source,
-        /// Found a new cluster with the members in the configuration, instead of waiting to be added to one
+        /// Create a new cluster with the members in the configuration, instead of waiting to be added to one
         #[arg(long)]
         bootstrap: bool,
     },
@@ -61,7 +61,7 @@ pub enum Command {
 /// The two steps of a recovery.
 #[derive(Debug, Subcommand)]
 pub enum Recover {
-    /// Say what would be lost, and write the order for two registrars to sign. The node's log does not change
+    /// Report what would be lost, and write the order for two registrars to sign. The node's log does not change
     Plan(Planning),
     /// Make this node the only member of the next log, by a signed order
     Begin {
@@ -74,7 +74,7 @@ pub enum Recover {
     },
 }
 
-/// What a recovery is planned from.
+/// The arguments of `recover plan`.
 #[derive(Debug, Args)]
 pub struct Planning {
     /// Which node.

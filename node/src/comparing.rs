@@ -1,12 +1,11 @@
-//! Nodes compare what they publish with each other, so that nobody can show two histories to two halves of a cluster.
+//! Checkpoint gossip: nodes compare their published checkpoints to detect a split view, where two halves of a cluster see two histories.
 //!
-//! Always true: a checkpoint that more than half of the registered nodes cosigned, and whose root is not this node's, ends this
-//! node, whoever showed it. One node alone cannot make such a checkpoint, so it cannot stop another with it. What is decided here
-//! rests on checkpoints alone: neither the leader nor Raft is believed.
+//! Invariant: a checkpoint that more than half of the registered nodes cosigned, and whose root differs from this node's, stops this node,
+//! whichever peer sent it. One node cannot make such a checkpoint alone, so it cannot stop another. Decisions rest on checkpoints only:
+//! neither the leader nor Raft is trusted.
 //!
-//! Of two nodes that were shown two histories, the first that finds out ends, and shows nothing any more. So that the other finds
-//! out, too, it shows its own checkpoint once more before it ends, to whoever can be reached; and what covers more than a node has is
-//! kept until that node has as much.
+//! Of two nodes with different histories, the first to detect it stops. So that the other detects it too, it first sends its own checkpoint
+//! once more to every reachable peer; and a checkpoint larger than the local tree is kept until the node catches up.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,18 +20,18 @@ use tokio_util::sync::CancellationToken;
 pub use crate::context::Ahead;
 use crate::{context::Context, failure::Failure, published::Diverged, store::StateDb};
 
-/// Pause between two rounds.
+/// Interval between two rounds.
 const PERIOD: Duration = Duration::from_secs(1);
-/// How long a node may take to answer.
+/// Timeout of one exchange.
 const ANSWER_WITHIN: Duration = Duration::from_millis(500);
-/// The same when it is asked for the last time.
+/// Timeout of the final exchange before this node stops.
 const LAST_ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
 /// Exchanges published checkpoints with every other member once a second until shutdown. Both ends compare.
 pub async fn run(context: Context, shutdown: CancellationToken) {
     let mut ticks = tokio::time::interval(PERIOD);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    // What each node showed last and was compared with this tree.
+    // The last checkpoint of each peer that was compared with this tree.
     let mut compared: BTreeMap<u64, Vec<u8>> = BTreeMap::new();
     loop {
         tokio::select! {
@@ -53,7 +52,7 @@ pub async fn run(context: Context, shutdown: CancellationToken) {
 }
 
 impl Context {
-    /// Compares a checkpoint that another node shows with this node's own tree; one that covers more is kept for later.
+    /// Compares a peer's checkpoint with this node's tree; a larger one is kept for later.
     pub(crate) async fn compare(&self, shown_by: u64, note: Vec<u8>) {
         if note.len() > NOTE_BYTES_MAX {
             return;
@@ -73,43 +72,42 @@ impl Context {
         }
     }
 
-    /// Shows the others what this node published, if it ends because that is not of their history. Who cannot be reached now is not
-    /// told.
+    /// Sends this node's checkpoint to its peers, if it is stopping because it diverged. Unreachable peers are not retried.
     pub(crate) async fn show_others_before_end(&self, failure: &Failure) {
         if let (Failure::Diverged { .. }, Some(own)) = (failure, self.published_note()) {
             self.show_others(&own, LAST_ANSWER_WITHIN).await;
         }
     }
 
-    /// Shows every other member a checkpoint and returns what those that answer in time show.
-    async fn show_others(&self, note: &[u8], within: Duration) -> Vec<(u64, Vec<u8>)> {
+    /// Sends a checkpoint to every other member and returns the checkpoints of those that respond in time.
+    async fn show_others(&self, note: &[u8], timeout: Duration) -> Vec<(u64, Vec<u8>)> {
         let others = self.peers.members().into_keys().filter(|node| *node != self.peers.node_id());
         let asked = others.map(|node| {
             let shown = PublishedCheckpoint { checkpoint: note.to_vec(), node_id: self.peers.node_id() };
             async move {
-                let answered = tokio::time::timeout(within, self.peers.exchange(node, shown)).await;
+                let answered = tokio::time::timeout(timeout, self.peers.exchange(node, shown)).await;
                 Some((node, answered.ok()?.ok()?.checkpoint))
             }
         });
         futures::future::join_all(asked).await.into_iter().flatten().collect()
     }
 
-    /// What this node shows the others.
+    /// Returns this node's published checkpoint.
     pub(crate) fn published_note(&self) -> Option<Vec<u8>> {
         self.published.borrow().as_ref().map(|published| published.note.clone())
     }
 }
 
-/// What a comparison came to.
+/// The result of a comparison.
 #[derive(Debug)]
 enum Compared {
-    /// It is of this node's tree.
+    /// It matches this node's tree.
     Same,
-    /// Too few registered nodes cosigned it, or it cannot be read: one node's word.
+    /// Too few registered nodes cosigned it, or it cannot be parsed: it proves nothing.
     NotPublishedByMany,
-    /// It is of a larger tree than this node has, of this size.
+    /// Its tree, of this size, is larger than this node's.
     NotYet(TreeSize),
-    /// It is of another tree than this node's.
+    /// It conflicts with this node's tree.
     OtherTree(TwoHistories),
 }
 
@@ -121,7 +119,7 @@ struct Cosigned {
     cosigners: BTreeSet<String>,
 }
 
-/// What somebody shows, and what this node published itself.
+/// A peer's conflicting checkpoint, and this node's own.
 #[derive(Debug)]
 struct TwoHistories {
     diverged: Diverged,
@@ -141,7 +139,7 @@ impl TwoHistories {
         Failure::Diverged { reason, checkpoints: std::iter::once(self.shown).chain(self.own).map(|it| it.note).collect() }
     }
 
-    /// A checkpoint of this node's that covers less may be of what both histories have in common.
+    /// A smaller checkpoint of this node may cover only the common prefix of both histories.
     fn accused(&self) -> String {
         let both = |own: &Cosigned| listed(&self.shown.cosigners.intersection(&own.cosigners).cloned().collect());
         match &self.own {
@@ -186,7 +184,7 @@ fn published_by_many(state: &StateDb, note: Vec<u8>) -> Result<Option<(Cosigned,
     };
     let Some(verified) = policy().and_then(|policy| policy.verify_checkpoint(&note).ok()) else { return Ok(None) };
     let cosigners = verified.cosigners.into_iter().map(|it| it.name).collect();
-    // What was verified is text.
+    // A verified note is valid UTF-8.
     let note = String::from_utf8_lossy(&note).into_owned();
     Ok(Some((Cosigned { note, size: TreeSize(verified.size.0), cosigners }, verified.root)))
 }

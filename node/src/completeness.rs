@@ -1,9 +1,8 @@
-//! Keeps the map over all keys, has it committed to in the log, and finds out whether commitments are true.
+//! Maintains the map over all keys, proposes state commitments to it, and verifies the commitments in the log.
 //!
-//! One task beside the apply thread. While this node leads, it proposes a commitment now and then; whoever leads, it computes
-//! each one again. Always true: rows are written when a published checkpoint covers the commitment whose map they are, so
-//! what is stored is what questions are answered from, unless so much is new that it has to be written on the way. What a
-//! crash or a snapshot takes away is made again out of the entries.
+//! One task beside the apply thread. The leader proposes a commitment periodically; every node recomputes each one. Invariant: rows are
+//! written when a published checkpoint covers the commitment to their map, so queries are served from what is stored, unless the backlog is
+//! so large that rows must be flushed early. Rows lost to a crash or a snapshot are rebuilt from the entries.
 
 mod opinion;
 mod work;
@@ -40,34 +39,34 @@ use crate::{
     store::{StateStore, StoreError},
 };
 
-/// How often a leader tries for a commitment that appends or questions wait for: the last of a log, and the first of the next.
+/// Retry interval for a commitment that appends or queries wait for: the last of a log, and the first of the next.
 const URGENTLY: Duration = Duration::from_millis(30);
-/// States that are remembered to be compared with commitments.
+/// State digests kept for comparison with commitments.
 const STATES_MAX: usize = 8_192;
 
-/// How far this node has found commitments to be true.
+/// How far this node has verified the state commitments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Confirmed {
-    /// [`Progress::taken`] of the state that was looked at: after another one was installed, this says nothing.
+    /// [`Progress::taken`] of the verified state: this value is stale once another snapshot is installed.
     pub taken: TreeSize,
-    /// The newest commitment that was found to be true, with all before it.
+    /// The newest verified commitment; all before it are verified too.
     pub through: Option<EntryIndex>,
     /// Entries that it covers.
     pub size: TreeSize,
 }
 
 impl Confirmed {
-    /// Nothing is known to be true.
+    /// Nothing is verified.
     pub const NOTHING: Self = Self { taken: TreeSize(u64::MAX), through: None, size: TreeSize(0) };
 
-    /// Tells whether the commitment `index` of the state that `taken` describes was found to be true.
+    /// Returns whether commitment `index` was verified in the state that `taken` identifies.
     #[must_use]
     pub fn covers(&self, taken: TreeSize, index: EntryIndex) -> bool {
         self.taken == taken && self.through >= Some(index)
     }
 }
 
-/// Why this node cannot go on.
+/// A fatal error of the indexer.
 #[derive(Debug, Error)]
 pub enum Untrue {
     /// A commitment names another map.
@@ -79,11 +78,11 @@ pub enum Untrue {
     Map {
         /// The entry.
         commitment: EntryIndex,
-        /// What it covers.
+        /// Its tree size.
         size: TreeSize,
-        /// Root in it.
+        /// The root in the commitment.
         claimed: Hash,
-        /// Root here.
+        /// The root computed locally.
         computed: Hash,
     },
     /// A commitment names another state.
@@ -95,24 +94,24 @@ pub enum Untrue {
     State {
         /// The entry.
         commitment: EntryIndex,
-        /// What it covers.
+        /// Its tree size.
         size: TreeSize,
-        /// Digest in it.
+        /// The digest in the commitment.
         claimed: Hash,
-        /// Digest here.
+        /// The digest computed locally.
         computed: Hash,
     },
-    /// This node led and would have committed to what most voters found to be something else.
+    /// This node is the leader, and most voters computed a different commitment.
     #[error(
         "over {size} entries this node computed map {map_root:?} and state {state_digest:?}, but more than half of the voters computed \
          something else. Nothing was committed. Do not restart this node, keep its directory, and replace it"
     )]
     Outvoted {
-        /// What it would have covered.
+        /// The tree size of the commitment.
         size: TreeSize,
-        /// Root here.
+        /// The root computed locally.
         map_root: Hash,
-        /// Digest here.
+        /// The digest computed locally.
         state_digest: Hash,
     },
     /// The state could not be read.
@@ -121,7 +120,7 @@ pub enum Untrue {
     /// Rows could not be written.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// The work ended in the middle.
+    /// The blocking task was interrupted.
     #[error("indexing entries by key was interrupted")]
     Interrupted,
 }
@@ -143,44 +142,44 @@ impl From<Untrue> for Failure {
     }
 }
 
-/// What the indexer works with.
+/// The task that indexes entries by key and verifies state commitments.
 pub struct Indexer {
     /// The replicated state.
     pub state: StateStore,
-    /// How far it was applied.
+    /// The apply progress.
     pub progress: watch::Receiver<Progress>,
     /// The newest published checkpoint.
     pub published: watch::Receiver<Option<Published>>,
     /// Whether this node leads.
     pub leadership: watch::Receiver<Leadership>,
-    /// The states behind applied groups.
+    /// The state digest after each applied group.
     pub states: broadcast::Receiver<StateAt>,
-    /// What applies find of keys.
+    /// The keys that recent applies extracted.
     pub keys: RecentKeys,
-    /// Where commitments go.
+    /// The queue for proposed commitments.
     pub inbox: Inbox,
     /// The other voters.
     pub voters: Arc<dyn Voters>,
-    /// What other nodes ask before they propose.
+    /// Check requests from a leader that is about to propose.
     pub questions: mpsc::Receiver<Question>,
-    /// Where it says what is true.
+    /// Publishes which commitments are verified.
     pub confirmed: watch::Sender<Confirmed>,
-    /// Where it says that questions by key are answered over more entries than before.
+    /// Signals that queries by key now cover more entries.
     pub answers: watch::Sender<()>,
-    /// How often a commitment is proposed while entries with keys come.
+    /// How often a commitment is proposed while entries with keys arrive.
     pub interval: Duration,
-    /// What is counted.
+    /// The node's metrics.
     pub metrics: Arc<Metrics>,
-    /// Where an untrue commitment is reported.
+    /// Receives the failure when a commitment is false.
     pub failures: FailureReporter,
 }
 
 impl Indexer {
-    /// Works until shutdown, or until this node must not go on.
+    /// Runs until shutdown or a fatal failure.
     pub async fn run(self, shutdown: CancellationToken) {
         let failures = self.failures.clone();
         if let Err(error) = self.work(shutdown).await {
-            tracing::error!(%error, "this node ends");
+            tracing::error!(%error, "this node is stopping");
             failures.report(error.into());
         }
     }
@@ -216,7 +215,7 @@ impl Indexer {
             let is_leading = *self.leadership.borrow() == Leadership::Here;
             let Progress { tree_size: size, taken, .. } = *self.progress.borrow();
             if taken != work.taken() {
-                // Another state was installed meanwhile: the next step takes it up.
+                // A snapshot was installed meanwhile: the next step reopens the index.
                 continue;
             }
             states.drain(&mut self.states);
@@ -225,7 +224,7 @@ impl Indexer {
                 Woken::Tick if is_leading => self.propose(work, &states, &shutdown).await?,
                 Woken::Asked(Question { said, reply }) if !work.is_far_behind(size) => {
                     let (opinion, work) = work.opinion(said, states.clone(), shutdown.clone()).await?;
-                    // Whoever asked may have given up.
+                    // The requester may have timed out.
                     let _gave_up = reply.send(opinion);
                     work
                 }
@@ -234,7 +233,7 @@ impl Indexer {
         }
     }
 
-    /// Finds out about every commitment that the state has, and writes what is published.
+    /// Verifies every commitment in the state, and writes the map that is published.
     async fn step(&mut self, mut work: Work, states: &KnownStates, shutdown: &CancellationToken) -> Result<Work, Untrue> {
         let progress = *self.progress.borrow();
         if work.taken() != progress.taken {
@@ -264,7 +263,7 @@ impl Indexer {
         self.metrics.keys.set(work.keys());
     }
 
-    /// Proposes what the state is now, when the commitment before is published and there are new entries with keys.
+    /// Proposes a commitment to the current state, if the previous one is published and there are new entries with keys.
     async fn propose(&mut self, work: Work, states: &KnownStates, shutdown: &CancellationToken) -> Result<Work, Untrue> {
         let Some(at) = states.newest() else { return Ok(work) };
         let covered = self.published.borrow().as_ref().map_or(TreeSize(0), |published| published.size);
@@ -286,7 +285,7 @@ impl Indexer {
             let item = Item { item: Some(item::Item::Commitment(said)) };
             let admitted = self.inbox.admit_command(Submission::new(item, PreparedItem::Commitment(prepared)));
             if let Ok(ticket) = admitted {
-                // Lost with the lead, or overtaken by another one: either way the next tick looks again.
+                // Lost with leadership, or superseded by another: either way the next tick retries.
                 if let Ok(Applied { outcome: Outcome::Refused(refusal), .. }) = ticket.answer().await {
                     tracing::warn!(%refusal, "the state commitment was not accepted");
                 }
@@ -300,7 +299,7 @@ fn is_urgent(at: &Progress) -> bool {
     at.is_ending || (at.tree_size.log() > 0 && at.committed.leaves() == 0)
 }
 
-/// Why the indexer goes on.
+/// Why the indexer woke up.
 enum Woken {
     Tick,
     News,
@@ -312,14 +311,14 @@ fn head(state: &StateStore) -> Result<StateAt, StoreFault> {
     Ok(StateAt { size: head.size, digest: head.state_digest })
 }
 
-/// The newest states behind applied groups, in the order of their sizes.
+/// The state digests after the newest applied groups, ordered by size.
 #[derive(Clone, Debug, Default)]
 struct KnownStates(Arc<VecDeque<StateAt>>);
 
 impl KnownStates {
     fn push(&mut self, state: StateAt) {
         let known = Arc::make_mut(&mut self.0);
-        // A snapshot may begin anew at another size; what was known belongs to another state then.
+        // A snapshot may restart at another size; the digests from there on belong to another state.
         while known.back().is_some_and(|last| last.size >= state.size) {
             known.pop_back();
         }

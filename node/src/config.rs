@@ -1,6 +1,6 @@
-//! What a node is told: typed on the command line, meant in the configuration.
+//! Node configuration: the command line and file as parsed, and the validated `Config`.
 //!
-//! Flags win over the environment, the environment over the file. Unknown keys in the file are errors. Secrets come by path.
+//! Flags override the environment, which overrides the file. Unknown keys in the file are errors. Secrets are given by path.
 
 use std::{
     fs, io,
@@ -85,7 +85,7 @@ impl TlsPaths {
     }
 }
 
-/// Where containment is told of. Everything has a default.
+/// The `outlets` table, for containment notifications. Every key has a default.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct OutletEntry {
@@ -111,11 +111,11 @@ pub struct MemberEntry {
     pub client_address: String,
 }
 
-/// What a node is meant to be.
+/// The validated configuration of a node.
 pub struct Config {
     /// Raft id.
     pub node_id: u64,
-    /// Where its data lies.
+    /// The data directory.
     pub data_dir: PathBuf,
     /// The first entry of the ledger.
     pub genesis: Genesis,
@@ -123,25 +123,25 @@ pub struct Config {
     pub log_key: LogKey,
     /// Cosigns; this node's own.
     pub node_key: SigningKey,
-    /// Where the other nodes connect.
+    /// The listen address for peers.
     pub peer_listen: SocketAddr,
-    /// Where clients connect.
+    /// The listen address for clients.
     pub client_listen: SocketAddr,
-    /// Where tiles and metrics are served.
+    /// The listen address for tiles and metrics.
     pub tiles_listen: SocketAddr,
     /// How listeners and connections are secured.
     pub security: Secured,
-    /// Keys of outlets, and how patient to be with them.
+    /// Outlet keys, timeouts and retry settings.
     pub outlets: OutletSettings,
     /// How often a leader commits to the state while entries with keys come.
     pub commitment_interval: Duration,
-    /// Who outside is asked to cosign.
+    /// The external witnesses that are asked to cosign.
     pub witnesses: Vec<Witness>,
     /// How long the Raft log grows before a snapshot is made.
     pub snapshot_entries: SnapshotEntries,
-    /// What payloads leave of the disk to the log.
+    /// Disk space that payloads must leave free for the log.
     pub payload_reserve: Reserve,
-    /// Connections of clients at once.
+    /// The maximum number of concurrent client connections.
     pub client_connections: usize,
     /// Members of a new cluster.
     pub members: Vec<MemberEntry>,
@@ -149,11 +149,11 @@ pub struct Config {
 
 /// The log key, as this node has it.
 pub enum LogKey {
-    /// Its file is there.
+    /// Loaded from its file.
     Here(Box<SigningKey>),
-    /// Its file is not there, and the other members are asked for it.
+    /// Its file is missing, and the key is fetched from the other members.
     Awaited(PathBuf),
-    /// Its file is not there, and its log has ended.
+    /// Its file is missing, and its log has ended.
     Ended,
 }
 
@@ -179,7 +179,7 @@ pub enum ConfigError {
     File {
         /// The file.
         path: PathBuf,
-        /// What the file system said.
+        /// The I/O error.
         source: io::Error,
     },
     /// The configuration is not valid TOML, or has unknown or missing keys.
@@ -196,13 +196,13 @@ pub enum ConfigError {
         /// The file.
         path: PathBuf,
     },
-    /// The genesis file is none.
+    /// The genesis file cannot be decoded.
     #[error("{path} is not a genesis file")]
     Genesis {
         /// The file.
         path: PathBuf,
     },
-    /// No ledger begins with the genesis.
+    /// The genesis is invalid.
     #[error("{path}: {refusal}")]
     GenesisRefused {
         /// The file.
@@ -216,22 +216,22 @@ pub enum ConfigError {
     /// The issuer is no URL that receivers could look up.
     #[error("the issuer of outlets must be an https URL without a path or a query: {0:?}")]
     Issuer(String),
-    /// A time is zero or too long.
+    /// A duration is zero or too long.
     #[error("outlets.{0} is zero or too long")]
     OutletTime(&'static str),
-    /// Commitments would come without a pause, or hardly ever.
+    /// The commitment interval is out of range.
     #[error("commitment_interval_ms must be 100 to 60000")]
     CommitmentInterval,
-    /// A witness cannot be asked.
+    /// A witness is misconfigured.
     #[error("witnesses: {0}")]
     Witness(#[from] WitnessError),
-    /// Snapshots would come without a pause, or hardly ever.
+    /// The snapshot interval is out of range.
     #[error("snapshot_entries must be 100 to 1000000")]
     SnapshotEntries,
-    /// Hardly anybody could connect, or a node would be lost under its connections.
+    /// The connection limit is out of range.
     #[error("client_connections_max must be 16 to 65536")]
     ClientConnections,
-    /// A key does not stand in the genesis under that name.
+    /// A key differs from the one in the genesis.
     #[error("the {which} key is not the one in the genesis file: use the right key file, or the right genesis")]
     ForeignKey {
         /// Which one.
@@ -240,7 +240,7 @@ pub enum ConfigError {
 }
 
 impl Config {
-    /// Returns when this node stands for election.
+    /// Returns this node's slice of the election timeout.
     #[must_use]
     pub fn election_slice(&self) -> ElectionSlice {
         let nodes = NonZeroU64::new(self.members.len() as u64).unwrap_or(NonZeroU64::MIN);
@@ -263,7 +263,7 @@ impl Config {
     /// As [`Self::load`], for a recovery: that does not need the log key.
     ///
     /// # Errors
-    /// As there.
+    /// [`ConfigError`].
     pub fn load_to_recover(source: &Source) -> Result<Self, ConfigError> {
         Self::read(source, true)
     }
@@ -318,7 +318,7 @@ impl Config {
     }
 }
 
-/// A leader's pause between two state commitments.
+/// Validates the leader's interval between two state commitments.
 fn commitment_interval(milliseconds: Option<u64>) -> Result<Duration, ConfigError> {
     match milliseconds.unwrap_or(1_000) {
         allowed @ 100..=60_000 => Ok(Duration::from_millis(allowed)),
@@ -330,7 +330,7 @@ fn snapshot_entries(given: Option<u64>) -> Result<SnapshotEntries, ConfigError> 
     given.map_or(Some(SnapshotEntries::USUAL), SnapshotEntries::new).ok_or(ConfigError::SnapshotEntries)
 }
 
-/// How many connections clients may have at once, when the configuration does not say: about 64 MiB of memory.
+/// The default limit on concurrent client connections: about 64 MiB of memory.
 pub(crate) const CLIENT_CONNECTIONS: u64 = 2_048;
 
 fn client_connections(given: Option<u64>) -> Result<usize, ConfigError> {
@@ -352,9 +352,9 @@ const fn plaintext(source: &Source) -> Plaintext {
 
 const MILLISECOND: Duration = Duration::from_millis(1);
 
-fn outlets(source: &Source, base: &Path, of: OutletEntry) -> Result<OutletSettings, ConfigError> {
+fn outlets(source: &Source, base: &Path, entry: OutletEntry) -> Result<OutletSettings, ConfigError> {
     let is_issuer = |url: &String| Endpoint::parse(url).is_some_and(|url| matches!(url.path, "" | "/"));
-    if let Some(issuer) = of.issuer.as_ref().filter(|issuer| !is_issuer(issuer)) {
+    if let Some(issuer) = entry.issuer.as_ref().filter(|issuer| !is_issuer(issuer)) {
         return Err(ConfigError::Issuer(issuer.clone()));
     }
     let time = |name, given: Option<u64>, unit: Duration, default: Duration, max: Duration| {
@@ -362,18 +362,18 @@ fn outlets(source: &Source, base: &Path, of: OutletEntry) -> Result<OutletSettin
         time.filter(|time| !time.is_zero() && *time <= max).ok_or(ConfigError::OutletTime(name))
     };
     Ok(OutletSettings {
-        keys: source.outlet_keys.clone().or_else(|| of.keys.map(|keys| base.join(keys))),
-        issuer: of.issuer,
-        roots: of.roots.map(|roots| base.join(roots)),
-        retry_first: time("retry_first_ms", of.retry_first_ms, MILLISECOND, 5_000 * MILLISECOND, 60_000 * MILLISECOND)?,
+        keys: source.outlet_keys.clone().or_else(|| entry.keys.map(|keys| base.join(keys))),
+        issuer: entry.issuer,
+        roots: entry.roots.map(|roots| base.join(roots)),
+        retry_first: time("retry_first_ms", entry.retry_first_ms, MILLISECOND, 5_000 * MILLISECOND, 60_000 * MILLISECOND)?,
         give_up_after: time(
             "give_up_after_s",
-            of.give_up_after_s,
+            entry.give_up_after_s,
             1_000 * MILLISECOND,
             Duration::from_hours(72),
             Duration::from_hours(720),
         )?,
-        timeout: time("timeout_ms", of.timeout_ms, MILLISECOND, 10_000 * MILLISECOND, 60_000 * MILLISECOND)?,
+        timeout: time("timeout_ms", entry.timeout_ms, MILLISECOND, 10_000 * MILLISECOND, 60_000 * MILLISECOND)?,
         plaintext: plaintext(source),
     })
 }
@@ -382,7 +382,7 @@ fn read(path: &Path) -> Result<Vec<u8>, ConfigError> {
     fs::read(path).map_err(|source| ConfigError::File { path: path.to_owned(), source })
 }
 
-/// A file that is not there is no error where somebody else may have the key.
+/// A missing file is not an error if another member may have the key.
 fn log_key(path: &Path, has_others: bool) -> Result<LogKey, ConfigError> {
     match signing_key(path) {
         Ok(key) => Ok(LogKey::Here(Box::new(key))),

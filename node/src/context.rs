@@ -1,5 +1,4 @@
-//! What every part of a node shares. It knows none of those who work with it: the calls of clients and of other nodes are
-//! implemented for it in `rpc`.
+//! The state that all parts of a node share. It depends on none of its users: `rpc` implements the client and peer services on it.
 
 mod ahead;
 mod answering;
@@ -36,32 +35,32 @@ use crate::{
 };
 use crate::{log_keys::LogKeys, witnesses::Witnesses};
 
-/// What the parts of a node share; clones are cheap.
+/// The handles that the parts of a node share; clones are cheap.
 #[derive(Clone)]
 pub struct Context {
     /// Name of the first log.
     pub origin: Arc<str>,
-    /// From which commit this program was built; empty when the build did not know it.
+    /// The commit that this program was built from; empty when unknown.
     pub commit: &'static str,
-    /// Where this node keeps its data.
+    /// The data directory.
     pub data_dir: Arc<std::path::Path>,
     /// The replicated state.
     pub state: StateStore,
-    /// How far it was applied.
+    /// The apply progress.
     pub progress: watch::Receiver<Progress>,
     /// Its states after the most recent Raft entries.
     pub history: watch::Receiver<StateHistory>,
     /// The newest published checkpoint.
     pub published: watch::Receiver<Option<Published>>,
-    /// Who leads.
+    /// The current leader.
     pub leadership: watch::Receiver<Leadership>,
     /// Whether this node's clock agrees with the others'.
     pub clock: watch::Receiver<ClockReading>,
-    /// Where submissions go.
+    /// The queue of submissions.
     pub inbox: Inbox,
-    /// Which data directories the members have.
+    /// The ids of the members' data directories.
     pub directories: Directories,
-    /// How the other members were a moment ago.
+    /// The latest probe results of the other members.
     pub neighbours: watch::Receiver<Round>,
     /// The other nodes.
     pub peers: Peers,
@@ -69,52 +68,52 @@ pub struct Context {
     pub raft: Raft,
     /// This node's cosigner.
     pub cosigner: CosignerHandle,
-    /// What this node thinks of commitments that others would propose.
+    /// Checks the commitments that a leader is about to propose.
     pub checker: Checker,
-    /// What is counted.
+    /// The node's metrics.
     pub metrics: Arc<Metrics>,
-    /// Room for streams on their way to the leader.
+    /// Limits the buffered bytes of streams forwarded to the leader.
     pub forwarding: Forwarding,
     /// Whether callers here wait for applies.
     pub waiters: Waiters,
-    /// Keys of outlets, and how patient to be with them.
+    /// Outlet keys, timeouts and retry settings.
     pub outlets: Arc<OutletSettings>,
-    /// Which state commitments this node found to be true.
+    /// The state commitments that this node verified.
     pub confirmed: watch::Receiver<Confirmed>,
-    /// Changes when questions by key are answered over more entries than before.
+    /// Changes when queries by key cover more entries than before.
     pub answers: watch::Receiver<()>,
-    /// The nodes in the genesis file: who is registered before there is a state.
+    /// The nodes in the genesis file: the registered nodes before there is a state.
     pub founders: Arc<[v1::NodeKey]>,
     /// Sign checkpoints and receipts.
     pub log_keys: LogKeys,
-    /// Who outside cosigns.
+    /// The external witnesses.
     pub witnesses: Arc<Witnesses>,
-    /// How far this node is ready for the end of the log.
+    /// How far this node has prepared for the end of the log.
     pub preparation: watch::Sender<Preparation>,
-    /// Signs who reads evidence.
+    /// Signs the records of who reads evidence.
     pub node_key: Arc<SigningKey>,
-    /// Room for questions about lineage that wait for a commitment.
+    /// Limits the lineage queries that wait for a commitment.
     pub asking: Answering,
-    /// Room for answers about lineage.
+    /// Limits the lineage queries being executed.
     pub answering: Answering,
-    /// Room for those who read the log in order.
+    /// Limits the concurrent sequential reads of the log.
     pub reading: Answering,
-    /// Whose reading was recorded lately.
+    /// The readers whose access was recorded recently.
     pub readers: Readers,
-    /// What the log does not hold.
+    /// The payloads, which are stored outside the log.
     pub payloads: Payloads,
-    /// Renewed certificates, and when those end that this node uses.
+    /// Renewed certificates, and the expiry of this node's own.
     pub certificates: Certificates,
-    /// What others show that this node cannot compare yet.
+    /// Peers' checkpoints that are too new to compare yet.
     pub ahead: Ahead,
-    /// Where it is reported that this node must not go on.
+    /// Receives fatal failures.
     pub failures: FailureReporter,
 }
 
 /// The hashing of the rows that the next log will inherit.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Preparation {
-    /// The log whose end somebody prepares, and when they last asked.
+    /// The log whose end is being prepared, and the time of the last request.
     pub(crate) asked: Option<(u32, std::time::Instant)>,
     /// Whether so little is left that the end can hash it at once.
     pub(crate) is_tallied: bool,
@@ -126,13 +125,13 @@ impl Context {
         self.state.view().origin(&self.origin)
     }
 
-    /// Tells whether this node has applied the genesis entry.
+    /// Returns whether this node has applied the genesis entry.
     #[must_use]
     pub fn has_begun(&self) -> bool {
         self.progress.borrow().tree_size > TreeSize(0)
     }
 
-    /// Says why this node takes no writes, if it takes none. `/readyz`, gRPC health and `proofline_ready` all ask here.
+    /// Returns why this node accepts no writes, if so. `/readyz`, gRPC health and `proofline_ready` all use this.
     pub(crate) fn readiness(&self) -> Result<(), &'static str> {
         use Leadership::{Alone, Here, Nobody, Other, Rising};
         if self.clock.borrow().now() == ClockVerdict::Disagrees {

@@ -1,8 +1,8 @@
-//! What ended this node because it contradicts the others, kept on the disk.
+//! Persists the reason why this node stopped after it diverged from the others.
 //!
-//! Only the running node knew: which state it had at which size is not stored. Started again by a supervisor it would find
-//! nothing wrong, take the commitment for true and cosign what it had refuted. So the note stands in the data directory, and
-//! ends every start over this directory. For a tree it holds the signed checkpoints, too: together they show who signed both.
+//! Only the running process can know: past state digests are not stored. After a restart by a supervisor, the node would find nothing
+//! wrong, accept the commitment and cosign what it had refuted. So a marker file in the data directory fails every later start. For a
+//! diverged tree it also holds the signed checkpoints, which together show who signed both.
 
 use std::{
     fs, io,
@@ -34,9 +34,9 @@ enum What {
     Ended,
 }
 
-/// Notes a failure, if it is a contradiction.
+/// Writes the marker file, if the failure is a contradiction.
 ///
-/// On return: no crash forgets it. A crash before loses it, as if it had not been found yet.
+/// On return: the marker is durable. A crash before that loses it, as if the contradiction had not been found yet.
 fn note(root: &Path, failure: &Failure) -> io::Result<()> {
     let (what, reason, checkpoints) = match failure {
         Failure::OtherMap { reason } => (What::Map, reason, &[][..]),
@@ -54,15 +54,15 @@ fn note(root: &Path, failure: &Failure) -> io::Result<()> {
     durable::replace(&root.join(FILE), &serde_json::to_vec_pretty(&note)?)
 }
 
-/// Notes why the process ends.
+/// Records why the process exits.
 pub(crate) async fn noted(root: PathBuf, failure: Failure) {
     let noted = tokio::task::spawn_blocking(move || note(&root, &failure)).await;
     if let Err(error) = noted.unwrap_or_else(|ended| Err(io::Error::other(ended))) {
-        tracing::error!(%error, "cannot record why this node ends: do not start it again, and replace it");
+        tracing::error!(%error, "cannot record why this node stops: do not start it again, and replace it");
     }
 }
 
-/// Tells of what was noted. A note that cannot be read is one all the same.
+/// Fails if there is a marker file, even an unreadable one.
 ///
 /// # Errors
 /// The failure that ended this node before.

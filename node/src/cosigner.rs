@@ -27,15 +27,15 @@ use crate::{
     store::{StateDb, StateStore},
 };
 
-/// How long a request may wait until this node has applied what it names, and checked what it did not apply itself.
+/// Timeout for this node to apply the requested size, and to verify what it did not apply itself.
 const READY_WITHIN: Duration = Duration::from_secs(2);
-/// How long a request may wait for the check of what came in a snapshot, which may be nearly done.
+/// Timeout for the verification of a snapshot, which may be nearly done.
 const CHECKED_WITHIN: Duration = Duration::from_millis(200);
 /// How far committed time may be ahead of this node's clock.
 const AHEAD_MAX_NS: u64 = 60_000_000_000;
-/// How often the log says one and the same reason.
+/// Minimum interval between two log lines with the same reason.
 const TOLD_EVERY: Duration = Duration::from_secs(60);
-/// Requests that may wait; a leader has one under way.
+/// Capacity of the request queue; a leader has one in flight.
 const WAITING_MAX: usize = 8;
 
 /// Why a tree head is not cosigned.
@@ -44,15 +44,15 @@ pub enum NotCosigned {
     /// This node has not applied as much.
     #[error("this node has applied only {applied} of {size} entries")]
     Behind {
-        /// What it has.
+        /// The applied size.
         applied: TreeSize,
-        /// What was asked.
+        /// The requested size.
         size: TreeSize,
     },
-    /// What it names covers a state commitment that this node has not found to be true.
+    /// The tree covers a state commitment that this node has not verified.
     #[error("size {size} covers state commitment {commitment}, which this node has not checked yet")]
     Unconfirmed {
-        /// What was asked.
+        /// The requested size.
         size: TreeSize,
         /// The commitment's entry.
         commitment: EntryIndex,
@@ -67,23 +67,23 @@ pub enum NotCosigned {
         size: TreeSize,
         /// Its root here.
         computed: Hash,
-        /// The root that was asked for.
+        /// The requested root.
         asked: Hash,
     },
     /// This node signed a greater tree before.
     #[error("this node has signed size {signed} already, and does not go back to {size}")]
     BehindSigned {
-        /// What it signed.
+        /// The signed size.
         signed: TreeSize,
-        /// What was asked.
+        /// The requested size.
         size: TreeSize,
     },
-    /// The tree does not extend the one that was signed before. Building and checking are two pieces of code; they disagree.
+    /// The tree does not extend the one signed before: the proof builder and the verifier disagree.
     #[error("size {size} does not extend what this node signed: {reason}")]
     Inconsistent {
         /// Size in question.
         size: TreeSize,
-        /// What the check said.
+        /// The verifier's error.
         reason: TreeError,
     },
     /// Its newest entry is dated more than a minute ahead of this node's clock.
@@ -95,11 +95,11 @@ pub enum NotCosigned {
     /// Entries came in a snapshot, and this node is still checking who signed them.
     #[error("this node is still checking the entries of its snapshot: {checked} are done")]
     Unchecked {
-        /// How far it is.
+        /// The size verified so far.
         checked: TreeSize,
     },
     /// Entries that came in a snapshot are not what collectors and operators signed.
-    #[error("what came in a snapshot is not authentic: {0}")]
+    #[error("an installed snapshot is not authentic: {0}")]
     NotAuthentic(Arc<NotAuthentic>),
     /// The state could not be read.
     #[error(transparent)]
@@ -129,8 +129,8 @@ struct Request {
     reply: oneshot::Sender<Result<Cosignature, NotCosigned>>,
 }
 
-/// Asks the cosigner of this node. Requests are answered one after the other; each waits by itself for what it needs, so that
-/// one which asks for what will never be holds up no other.
+/// A handle to this node's cosigner. Requests are signed one at a time, but each waits for its preconditions separately, so one that can
+/// never be satisfied blocks no other.
 #[derive(Clone, Debug)]
 pub struct CosignerHandle {
     requests: mpsc::Sender<Request>,
@@ -142,7 +142,7 @@ pub struct CosignerHandle {
     told: watch::Sender<Told>,
 }
 
-/// Which reasons for not cosigning the log gave, and when it did last: a node is asked several times a second.
+/// Rate-limits the log lines for each reason not to cosign: requests arrive several times a second.
 #[derive(Debug, Default)]
 struct Told(HashMap<Discriminant<NotCosigned>, Instant>);
 
@@ -157,7 +157,7 @@ impl Told {
 }
 
 impl CosignerHandle {
-    /// Has a tree head cosigned.
+    /// Cosigns a tree head.
     ///
     /// # Errors
     /// [`NotCosigned`].
@@ -178,8 +178,7 @@ impl CosignerHandle {
         answer.await.map_err(|_| NotCosigned::ShuttingDown)?
     }
 
-    /// Waits until this node has applied so much, has checked what it did not apply itself, and has found out that the newest
-    /// commitment in it is true, with all before it.
+    /// Waits until this node has applied `size` entries, verified those it did not apply itself, and verified every commitment among them.
     async fn ready(mut self, size: TreeSize) -> Result<(), NotCosigned> {
         let until = tokio::time::Instant::now() + READY_WITHIN;
         let reached = self.progress.wait_for(|seen| seen.tree_size >= size);
@@ -187,7 +186,7 @@ impl CosignerHandle {
             return Err(NotCosigned::Behind { applied: self.progress.borrow().tree_size, size });
         }
         let taken = self.progress.borrow().taken;
-        // A little: who leads waits for every voter. What came of it is said with the answer.
+        // Wait only briefly, because the leader waits for every voter. The response reports the outcome.
         let signed = self.signed.borrow().to_owned();
         let of = Trusted::in_state(&self.progress.borrow());
         let known = self.authentic.wait_for(|known| !matches!(known.vouched(of, signed), Err((_, None))));
@@ -209,18 +208,18 @@ pub struct Cosigner {
     pub key: SigningKey,
     /// The replicated state.
     pub state: StateStore,
-    /// How far it was applied.
+    /// The apply progress.
     pub progress: watch::Receiver<Progress>,
-    /// Which state commitments this node found to be true.
+    /// The state commitments that this node verified.
     pub confirmed: watch::Receiver<Confirmed>,
-    /// What was signed before.
+    /// The last signed tree.
     pub signed: SignedTreeFile,
-    /// Where a failed disk is reported.
+    /// Receives disk failures.
     pub failures: FailureReporter,
 }
 
 impl Cosigner {
-    /// Answers requests until every handle is gone.
+    /// Serves requests until every handle is dropped.
     pub fn start(self) -> (CosignerHandle, impl Future<Output = ()>) {
         let (sender, mut requests) = mpsc::channel::<Request>(WAITING_MAX);
         let Self { genesis, key, state, progress, confirmed, signed, failures } = self;
@@ -249,7 +248,7 @@ impl Cosigner {
                 if reply.is_closed() {
                     continue;
                 }
-                // It reads entries and syncs a file: milliseconds in which an async thread would hold up every append.
+                // Signing reads entries and syncs a file: on an async thread, those milliseconds would delay every append.
                 let signing = tokio::task::spawn_blocking(move || (signer.answer(tree), signer));
                 let Ok((answer, after)) = signing.await else { return };
                 signer = after;
@@ -257,7 +256,7 @@ impl Cosigner {
                     tracing::error!(%error, "refused to cosign: this node and the leader do not agree on the log");
                 }
                 if let Err(NotCosigned::NotAuthentic(error)) = &answer {
-                    tracing::error!(%error, "refused to cosign: what came in a snapshot is not vouched for; examine and replace this node");
+                    tracing::error!(%error, "refused to cosign: the entries of a snapshot failed verification; examine and replace this node");
                 }
                 if let Err(NotCosigned::SignedTree(error)) = &answer {
                     failures.report(Failure::DiskFailed { action: "recording a signed tree head", reason: error.to_string() });
@@ -275,7 +274,7 @@ impl Cosigner {
     }
 }
 
-/// The cosigner at work.
+/// The state of the running cosigner.
 struct Signer {
     genesis: Genesis,
     key: SigningKey,
@@ -293,7 +292,7 @@ impl Signer {
         if applied < tree.size {
             return Err(NotCosigned::Behind { applied, size: tree.size });
         }
-        // One view for all of it, and taken before the question how much of it was applied here.
+        // Use one view throughout, taken before checking how much of it was applied locally.
         let state = self.state.view();
         let signed = self.signed.newest();
         if tree.size.log() != state.log() {
@@ -316,7 +315,7 @@ impl Signer {
         Ok(Cosignature { unix_s, signature: self.key.sign(&message).to_bytes() })
     }
 
-    /// Returns up to where this node vouches for what it did not apply itself; that must be all of it.
+    /// Returns the verified tree, which must cover all entries that this node did not apply itself.
     fn vouched(&self, signed: SignedTree) -> Result<SignedTree, NotCosigned> {
         let of = Trusted::in_state(&self.progress.borrow());
         self.authentic.borrow().vouched(of, signed).map_err(|(checked, refuted)| match refuted {
@@ -325,7 +324,7 @@ impl Signer {
         })
     }
 
-    /// Checks that this node has found out that the newest commitment which the tree covers is true, with all before it.
+    /// Checks that this node verified every commitment that the tree covers.
     fn check_commitment(&self, state: &StateDb, size: TreeSize) -> Result<(), NotCosigned> {
         let Some(commitment) = newest_commitment(state, size)?.map(|of| of.index) else { return Ok(()) };
         let taken = self.progress.borrow().taken;
@@ -334,19 +333,19 @@ impl Signer {
     }
 }
 
-/// Compares what is asked with this node's own tree, its clock, and what it signed and checked before.
-fn check(state: &StateDb, asked: SignedTree, signed: SignedTree, checked: SignedTree) -> Result<(), NotCosigned> {
-    let computed = LogTree::new(state, asked.size).root()?;
-    if computed != asked.root {
-        return Err(NotCosigned::OtherRoot { size: asked.size, computed, asked: asked.root });
+/// Compares the requested tree with this node's own tree, its clock, and what it signed and verified before.
+fn check(state: &StateDb, requested: SignedTree, signed: SignedTree, checked: SignedTree) -> Result<(), NotCosigned> {
+    let computed = LogTree::new(state, requested.size).root()?;
+    if computed != requested.root {
+        return Err(NotCosigned::OtherRoot { size: requested.size, computed, asked: requested.root });
     }
-    if asked.size < signed.size {
-        return Err(NotCosigned::BehindSigned { signed: signed.size, size: asked.size });
+    if requested.size < signed.size {
+        return Err(NotCosigned::BehindSigned { signed: signed.size, size: requested.size });
     }
-    extends(state, signed, asked).map_err(|error| inconsistent(asked.size, error))?;
-    let (older, newer) = if asked.size < checked.size { (asked, checked) } else { (checked, asked) };
+    extends(state, signed, requested).map_err(|error| inconsistent(requested.size, error))?;
+    let (older, newer) = if requested.size < checked.size { (requested, checked) } else { (checked, requested) };
     extends(state, older, newer).map_err(|error| inconsistent(newer.size, error))?;
-    let ahead_ns = committed_ns(state, asked.size)?.saturating_sub(unix_ns());
+    let ahead_ns = committed_ns(state, requested.size)?.saturating_sub(unix_ns());
     if ahead_ns > AHEAD_MAX_NS { Err(NotCosigned::AheadOfTime { ahead_s: ahead_ns / 1_000_000_000 }) } else { Ok(()) }
 }
 

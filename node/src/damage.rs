@@ -1,14 +1,14 @@
-//! What a database error says of the disk, and what is done about a node whose disk is not to be believed.
+//! Classifies database errors as corruption or disk failure, and holds the advice for a corrupted node.
 
 /// What an operator does with a node whose directory cannot be trusted any more.
 pub(crate) const REPLACE: &str = "keep this directory for examination, remove the node from the cluster, and rejoin it with an empty data \
                                   directory, a new node id and a new key";
 
-/// How RocksDB says that a file is gone which it has a note of: the error carries no code of its own for that.
+/// The RocksDB message for a missing file; there is no error code for it.
 const GONE: &str = "IO error: No such file or directory";
 
-/// Tells whether the disk holds something else than the database wrote: another content, or nothing where a file was. Anything
-/// else is a failure of the disk, after which a restart may help.
+/// Returns whether the error means corruption: changed content, or a missing file. Anything else is a disk failure, after which a restart
+/// may help.
 pub(crate) fn is_damage(error: &rocksdb::Error) -> bool {
     match error.kind() {
         rocksdb::ErrorKind::Corruption => true,

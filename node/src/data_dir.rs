@@ -1,4 +1,4 @@
-//! The data directory of one node: where things lie, and to whom they belong.
+//! The data directory of one node: its layout and its owner.
 //!
 //! ```text
 //! identity      origin and node id, written once, before anything else
@@ -13,9 +13,8 @@
 //! payloads/     what the log does not hold, sealed, and the keys to it: of this node alone
 //! certificates/ renewed certificates, for whoever has their keys: may be removed, and says nothing of whose the directory is
 //! ```
-//! Always true: a directory that holds a journal or a state also holds the identity of the node that made them. A
-//! directory of another cluster or another node is refused, because a node that votes with the log of another one breaks
-//! consensus.
+//! Invariant: a directory that holds a Raft log or a state also holds the identity of the node that made them. A directory of another
+//! cluster or another node is refused, because a node that votes with the log of another one breaks consensus.
 
 use std::{
     fs::{self, File, TryLockError},
@@ -29,7 +28,7 @@ use thiserror::Error;
 
 use crate::{damage::REPLACE, durable};
 
-/// Who the node is.
+/// The identity of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Identity {
@@ -50,7 +49,7 @@ pub struct DataDir {
 /// Why a data directory cannot be used.
 #[derive(Debug, Error)]
 pub enum DataDirError {
-    /// It belongs to somebody else.
+    /// It belongs to another node or cluster.
     #[error(
         "{path} belongs to node {} of {:?}, but this node is {} of {:?}; point --data-dir at this node's own directory",
         found.node_id, found.origin, expected.node_id, expected.origin
@@ -58,9 +57,9 @@ pub enum DataDirError {
     Foreign {
         /// The directory.
         path: PathBuf,
-        /// To whom it belongs.
+        /// Its owner.
         found: Identity,
-        /// Who asked.
+        /// This node.
         expected: Identity,
     },
     /// The identity file cannot be read as one.
@@ -71,7 +70,7 @@ pub enum DataDirError {
         /// What is wrong with it.
         reason: String,
     },
-    /// There is data, but nothing says whose it is.
+    /// There is data, but no identity file.
     #[error("{path} has data but no identity; {REPLACE}")]
     Unidentified {
         /// The directory.
@@ -83,17 +82,17 @@ pub enum DataDirError {
         /// The directory.
         path: PathBuf,
     },
-    /// The file system refused.
+    /// An I/O operation failed.
     #[error("cannot use the data directory {path}: {source}{}", whose(source))]
     File {
         /// The directory.
         path: PathBuf,
-        /// What the file system said.
+        /// The I/O error.
         source: io::Error,
     },
 }
 
-/// A permission that is missing is no failing disk, though nobody but a person can tell which of the two it is.
+/// Returns a hint for a permission error, which is probably not a failing disk, though only a person can tell.
 fn whose(source: &io::Error) -> &'static str {
     match source.kind() {
         io::ErrorKind::PermissionDenied => "; the disk may be fine: check that the directory belongs to the user of this node",
@@ -102,7 +101,7 @@ fn whose(source: &io::Error) -> &'static str {
 }
 
 impl DataDir {
-    /// Opens the directory of `identity`, or makes an empty directory its own.
+    /// Opens the directory of `identity`, or initialises an empty directory for it.
     ///
     /// On return: the identity is durable. A crash inside leaves an empty directory or a finished one.
     ///
@@ -131,10 +130,10 @@ impl DataDir {
         Self::open(root, Identity { origin: origin.to_owned(), ..found })
     }
 
-    /// Tells whether a directory was made some node's own before.
+    /// Returns whether a directory was initialised for some node.
     ///
     /// # Errors
-    /// [`DataDirError::Unidentified`] when it holds data, and nothing says whose it is.
+    /// [`DataDirError::Unidentified`] when it holds data but no identity file.
     pub fn is_initialised(root: &Path) -> Result<bool, DataDirError> {
         match identity_file(root).exists() {
             true => Ok(true),
@@ -215,18 +214,18 @@ fn claim(root: &Path, identity: &Identity) -> Result<(), DataDirError> {
     durable::replace(&identity_file(root), &bytes).map_err(failed)
 }
 
-/// The identity file, locked. The end is said aloud: a child process that is just being started has it open for a moment, too.
+/// The lock on the identity file. It is released explicitly, because a child process being spawned briefly has the file open too.
 #[derive(Debug)]
 struct Locked(File);
 
 impl Drop for Locked {
     fn drop(&mut self) {
-        // What stays locked is released with the last handle.
+        // If this fails, the lock is released with the last handle.
         let _ = self.0.unlock();
     }
 }
 
-/// Locks the directory until the returned file is closed, by whatever end the process takes.
+/// Locks the directory until the returned file is closed, however the process exits.
 fn lock(root: &Path) -> Result<Arc<Locked>, DataDirError> {
     let failed = |source| DataDirError::File { path: root.to_owned(), source };
     let file = File::open(identity_file(root)).map_err(failed)?;

@@ -1,8 +1,8 @@
 //! Which data directory belongs to which member.
 //!
-//! A node whose disk was lost and prepared again has forgotten what it acknowledged and for whom it voted, and must not take part
-//! under its old node id. So each directory has an id of its own, every member remembers those of the others, and whoever calls a
-//! node for Raft names the directory that it means. The node that has another one refuses.
+//! A node whose disk was lost and initialised again has forgotten its acknowledgements and votes, and must not take part under its old node
+//! id. So each directory has its own id, every member stores those of the others, and each Raft request names the directory that it
+//! expects. A node with another directory rejects the request.
 
 use std::{
     collections::BTreeMap,
@@ -20,7 +20,7 @@ use tonic::{
 
 use crate::durable;
 
-/// The metadata of a call that names the directory of the node that is called.
+/// The metadata key that names the expected directory of the called node.
 const NAMED: &str = "proofline-directory";
 const OWN: &str = "directory-id";
 const KNOWN: &str = "directory-ids-of-members";
@@ -35,16 +35,16 @@ struct Inner {
     /// None where nothing is kept on a disk.
     root: Option<PathBuf>,
     members: ArcSwap<BTreeMap<u64, String>>,
-    /// Since when whoever called meant another directory.
+    /// Since when requests have named another directory.
     mistaken: Mutex<Option<Instant>>,
 }
 
-/// Tells whether a call means this directory.
+/// Whether a request is addressed to this directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Meant {
-    /// It does, or does not say.
+    /// It is, or it names none.
     This,
-    /// It means another one, and so did all that named any.
+    /// It names another one, as did all recent requests that named any.
     Another {
         /// For how long.
         for_so_long: Duration,
@@ -52,12 +52,12 @@ pub enum Meant {
 }
 
 impl Directories {
-    /// Reads what is known in the data directory `root`. One that has no id gets one.
+    /// Reads the ids stored in the data directory `root`, and generates its own if it has none.
     ///
     /// On return: the id is durable.
     ///
     /// # Errors
-    /// What the file system said.
+    /// The I/O error.
     pub fn open(root: &Path) -> io::Result<Self> {
         let own = match read(&root.join(OWN))? {
             Some(own) => String::from_utf8_lossy(&own).trim().to_owned(),
@@ -82,7 +82,7 @@ impl Directories {
     /// On return: what is remembered is durable.
     ///
     /// # Errors
-    /// What the file system said.
+    /// The I/O error.
     pub fn learn(&self, members: impl IntoIterator<Item = (u64, Option<String>)>) -> io::Result<()> {
         let before = self.0.members.load();
         let known = |(node, said): (u64, Option<String>)| Some((node, before.get(&node).cloned().or(said)?));
@@ -97,7 +97,7 @@ impl Directories {
         Ok(())
     }
 
-    /// Makes a request to `node` that names the directory which is meant, if it is known.
+    /// Builds a request to `node` that names its expected directory, if known.
     pub(crate) fn request<T>(&self, node: u64, message: T) -> Request<T> {
         let mut request = Request::new(message);
         let named = self.0.members.load().get(&node).and_then(|id| MetadataValue::<Ascii>::try_from(id.as_str()).ok());
@@ -107,7 +107,7 @@ impl Directories {
         request
     }
 
-    /// Tells whether a call with this metadata means this node's directory.
+    /// Returns whether a request with this metadata is addressed to this node's directory.
     #[must_use]
     pub fn meant(&self, metadata: &MetadataMap) -> Meant {
         let Some(named) = metadata.get(NAMED) else { return Meant::This };

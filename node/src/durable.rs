@@ -10,7 +10,7 @@ use std::{
     path::Path,
 };
 
-/// Of a file that its owner alone may read.
+/// The mode of a file that only its owner may read.
 const OWNER_ONLY: u32 = 0o600;
 
 /// Replaces the content of `path`.
@@ -22,13 +22,13 @@ pub(crate) fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
     put(path, &staged, File::create(&staged)?, content)
 }
 
-/// As [`replace`], of a file that is there: who may read it stays as it is, and so does a link that leads to it.
+/// Like [`replace`], for an existing file: preserves its permissions and any symlink to it.
 pub(crate) fn renew(path: &Path, content: &[u8]) -> io::Result<()> {
     let path = fs::canonicalize(path)?;
     write_as(&path, content, fs::metadata(&path)?.permissions())
 }
 
-/// As [`replace`], of a file that its owner alone may read, at no moment anybody else.
+/// Like [`replace`], for a file that only its owner may ever read.
 pub(crate) fn write_secret(path: &Path, content: &[u8]) -> io::Result<()> {
     write_as(path, content, Permissions::from_mode(OWNER_ONLY))
 }

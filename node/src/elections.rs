@@ -1,8 +1,8 @@
-//! Who stands for election, and when.
+//! Election timers and pre-vote.
 //!
-//! Raft's library could do it (openraft 0.9.25), but it raises the term before it asks anybody. So a node that can be called and
-//! cannot call would raise it for ever, refuse all others by its higher vote, and leave the cluster without a leader. Its clockwork
-//! is off. Here a node asks first, and stands only when a majority would vote for it.
+//! openraft 0.9.25 could start elections, but it has no pre-vote: it raises the term first. A node that can receive but not send would
+//! raise it forever, reject all others with its higher vote, and leave the cluster without a leader. So its election timer is off. Here a
+//! node sends a pre-vote, and becomes a candidate only if a majority would vote for it.
 
 mod turn;
 
@@ -23,21 +23,21 @@ use tokio_util::sync::CancellationToken;
 use self::turn::{Leader, Seen, Turn};
 use crate::replica::{ELECTION_MAX, ElectionSlice, HEARTBEAT, Member, Raft};
 
-/// How long the others may take to say whether they would vote.
+/// Timeout of a pre-vote round.
 const ASKED_WITHIN: Duration = Duration::from_millis(500);
 
-/// Asks another voter whether it would vote as requested. No answer is a no.
+/// Sends pre-vote requests to other voters. No response counts as a rejection.
 pub trait Electors: Send + Sync {
-    /// Asks `voter`, which changes nothing for it.
+    /// Sends a pre-vote request, which changes no state on `voter`.
     fn would_vote(&self, voter: u64, request: VoteRequest<u64>) -> impl Future<Output = bool> + Send;
 }
 
-/// Whether the leader that Raft names is silent. Raft itself forgets no leader before another vote is given. Clones share it.
+/// Whether the leader that Raft names has timed out. Raft itself keeps a leader until another vote is granted. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub struct Silence(watch::Sender<bool>);
 
 impl Silence {
-    /// Tells whether it is so now, and lets wait for a change.
+    /// Subscribes to the flag.
     #[must_use]
     pub fn watch(&self) -> watch::Receiver<bool> {
         self.0.subscribe()
@@ -48,24 +48,24 @@ impl Silence {
     }
 }
 
-/// Stands for election when nobody leads, or whoever led was silent for as long as `slice` and a `lot` say, until shutdown. Not while
-/// this node stands aside. Tells of the silence.
+/// Starts an election when there is no leader, or the leader was silent for the timeout given by `slice` and random jitter, until shutdown.
+/// Starts none while this node has stepped aside. Reports a leader timeout to `silence`.
 pub async fn stand(
     raft: Raft,
     electors: impl Electors,
     slice: ElectionSlice,
-    mut lot: impl FnMut() -> u64,
+    mut jitter: impl FnMut() -> u64,
     stands_aside: watch::Receiver<bool>,
     silence: Silence,
     shutdown: CancellationToken,
 ) {
     let mut changes = raft.server_metrics();
-    // Those say 0 until Raft has run for the first time.
+    // The server metrics report id 0 until Raft has first run.
     let node_id = raft.metrics().borrow().id;
-    let mut turn = Turn::new(slice, lot(), Instant::now());
+    let mut turn = Turn::new(slice, jitter(), Instant::now());
     loop {
         changes.mark_unchanged();
-        // Raft answers behind what it was told before, so a disk that takes its time is no silent leader.
+        // Raft handles this after its queued messages, so a slow disk is not mistaken for a silent leader.
         let looked = tokio::select! {
             () = shutdown.cancelled() => return,
             looked = raft.with_raft_state(move |state| look(state, node_id)) => looked,
@@ -80,7 +80,7 @@ pub async fn stand(
                 () = sleep_until(until) => {}
             }
             if until.elapsed() > HEARTBEAT {
-                // This node stood still itself. What the leader said meanwhile comes first.
+                // This node was paused itself. Let it first process the leader's pending messages.
                 sleep(HEARTBEAT).await;
             }
             continue;
@@ -91,16 +91,16 @@ pub async fn stand(
                 is_wanted = would_win(&raft, &electors, node_id, &halves) => is_wanted,
             };
         if !is_wanted {
-            turn.put_off(lot(), Instant::now());
+            turn.put_off(jitter(), Instant::now());
         } else if raft.trigger().elect().await.is_ok() {
-            turn.stood(lot());
+            turn.stood(jitter());
         } else {
             return;
         }
     }
 }
 
-/// Tells whether a majority would vote for this node, in both halves of a membership that is changing.
+/// Runs a pre-vote: returns whether a majority would vote for this node, in both halves of a joint membership.
 async fn would_win(raft: &Raft, electors: &impl Electors, node_id: u64, halves: &[BTreeSet<u64>]) -> bool {
     let request = {
         let (term, last) = (raft.metrics().borrow().current_term, raft.data_metrics().borrow().last_log);
@@ -127,8 +127,8 @@ async fn would_win(raft: &Raft, electors: &impl Electors, node_id: u64, halves: 
     counted.await.unwrap_or(false)
 }
 
-/// Answers whether this node would vote as requested, by the checks that Raft makes before it looks at the vote itself. Nothing
-/// changes. Not while it hears a leader, or leads and is heard, nor for somebody who has less of the log.
+/// Handles a pre-vote request with the checks that Raft makes before it compares votes. Changes no state. Rejects it while this node hears
+/// from a leader, or leads with a quorum, or if the candidate's log is behind.
 ///
 /// # Errors
 /// [`Fatal`] when Raft has stopped.
@@ -146,18 +146,18 @@ pub async fn would_vote(raft: &Raft, request: VoteRequest<u64>) -> Result<VoteRe
     raft.with_raft_state(move |state| VoteResponse::new(state.vote_ref(), last, has_enough && !is_led(state))).await
 }
 
-/// When Raft said last, on this node, that this node leads, and may. Clones share it.
+/// When the local Raft task last confirmed that this node leads and is eligible to. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub struct Leads(watch::Sender<Option<Instant>>);
 
 impl Leads {
-    /// Tells whether Raft said so just now. Not so where its one task waits, for a disk that hangs above all.
+    /// Returns whether Raft confirmed it just now. False while Raft's single task is blocked, typically by a hung disk.
     #[must_use]
     pub fn now(&self) -> bool {
         self.0.borrow().is_some_and(|said| said.elapsed() <= 2 * HEARTBEAT)
     }
 
-    /// Asks Raft again and again, until shutdown.
+    /// Polls Raft until shutdown.
     pub async fn keep_asking(self, raft: Raft, node_id: u64, stands_aside: watch::Receiver<bool>, shutdown: CancellationToken) {
         loop {
             let leads = tokio::select! {
@@ -176,13 +176,13 @@ impl Leads {
     }
 }
 
-/// Draws a lot. Without one, nodes of the same slice tie more often, and nothing else.
+/// Returns random election jitter. If there is no randomness, nodes of the same slice only tie more often.
 #[must_use]
 pub fn any_lot() -> u64 {
     getrandom::u64().unwrap_or_default()
 }
 
-/// Looks at what Raft knows: who leads, and who votes, in the halves of a membership that is changing.
+/// Reads the leader from Raft's state, and the voters in each half of a joint membership.
 fn look(state: &RaftState<u64, Member, Instant>, node_id: u64) -> (Seen, Vec<BTreeSet<u64>>) {
     let vote = state.vote_ref();
     let is_own = vote.leader_id().voted_for() == Some(node_id);

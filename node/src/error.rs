@@ -27,7 +27,7 @@ pub enum NodeError {
     /// The node was never initialised, or its directory is lost or not mounted.
     #[error(
         "{0} is not initialised. For a node that never ran, run `proofline-node init` once. If this node ran before, its disk is lost or not \
-         mounted: mount it, or replace the node by one with a new node id and a new key. Never run `init` for it, because its promises are gone"
+         mounted: mount it, or replace the node by one with a new node id and a new key. Never run `init` for it, because its votes are lost"
     )]
     NotInitialised(String),
     /// The Raft log cannot be used.
@@ -45,7 +45,7 @@ pub enum NodeError {
     /// Log and state could not be brought in line.
     #[error(transparent)]
     Recovery(#[from] RecoveryError),
-    /// The log began with something else than this node was told.
+    /// The log's genesis differs from the configured one.
     #[error(transparent)]
     Genesis(#[from] GenesisError),
     /// Witnesses are configured, and their certificates could not be checked.
@@ -59,25 +59,25 @@ pub enum NodeError {
     Bind {
         /// The address.
         address: std::net::SocketAddr,
-        /// What the system said.
+        /// The I/O error.
         source: io::Error,
     },
     /// A port may not be served this way.
     #[error(transparent)]
     Listen(#[from] ListenError),
-    /// The keys that every node has came from another one, and cannot be kept.
+    /// The shared keys fetched from a peer cannot be stored.
     #[error(transparent)]
     SharedKeys(SharedKeysError),
     /// A file that the command was given cannot be read or written. The error names it.
     #[error(transparent)]
     File(#[from] io::Error),
-    /// What the command was given does not allow it to go on.
+    /// The command's input is not acceptable.
     #[error("{0}")]
     Refused(String),
     /// Raft did not start.
     #[error("cannot start Raft: {0}")]
     Raft(String),
-    /// The node must not go on.
+    /// A fatal failure.
     #[error(transparent)]
     Failed(#[from] Failure),
     /// Reflection cannot be served.
@@ -85,7 +85,7 @@ pub enum NodeError {
     Reflection(#[from] tonic_reflection::server::Error),
 }
 
-/// A payload store that cannot be used ends a start as it ends a node that runs.
+/// An unusable payload store is the same failure at startup as at run time.
 impl From<VaultError> for NodeError {
     fn from(error: VaultError) -> Self {
         Self::Failed(Failure::from(&error))

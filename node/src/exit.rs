@@ -1,7 +1,7 @@
-//! The exit codes of `proofline-node`: what a supervisor may do next is in the number.
+//! The exit codes of `proofline-node`: each tells a supervisor what it may do next.
 //!
-//! Nothing else in this crate names a number. No code below `main` ends the process: a part that finds out that the
-//! node must not go on reports a [`Failure`](crate::failure::Failure), and `main` turns it into one of these.
+//! Nothing else in this crate names an exit code. No code below `main` exits the process: a part that detects a fatal condition reports a
+//! [`Failure`](crate::failure::Failure), and `main` turns it into one of these.
 
 use std::process;
 
@@ -17,20 +17,20 @@ pub enum ExitCode {
     Generic = 1,
     /// Bytes on the disk are not what this node wrote. Restarting does not help.
     StorageDamaged = 10,
-    /// The disk holds less than this node promised. Another node takes its place, with an empty directory, a new node id and a new key.
+    /// The disk holds less than this node acknowledged. Replace the node, with an empty directory, a new node id and a new key.
     StorageRegressed = 11,
     /// The data directory belongs to another cluster or another node, or the log began with another genesis.
     ForeignDataDirectory = 12,
     /// A write or an fsync failed: what the disk holds is unknown until the next start has verified it.
     DiskFailed = 13,
-    /// This node has another tree than the cluster published. It must not go on.
+    /// This node has another tree than the cluster published. It must not continue.
     Diverged = 14,
-    /// A state commitment names another map over the keys than this node computed. It must not go on, and cosigns nothing that
-    /// covers the commitment.
+    /// A state commitment names another map over the keys than this node computed. It must not continue, and cosigns nothing that covers
+    /// the commitment.
     OtherMap = 15,
-    /// A state commitment names another state than this node had. It must not go on.
+    /// A state commitment names another state than this node had. It must not continue.
     OtherState = 16,
-    /// The log was continued without this node, which was thought lost. It must not go on.
+    /// The log was continued without this node, which was thought lost. It must not continue.
     LogEnded = 17,
 }
 

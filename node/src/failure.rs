@@ -1,4 +1,4 @@
-//! The one-shot channel on which a part of the node says that the process must end.
+//! The one-shot channel on which a part of the node reports that the process must exit.
 //!
 //! The first failure wins; later ones are consequences and are dropped. Reporting never blocks and never fails, so that
 //! it can be called from any thread at the worst moment.
@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 
 use crate::damage::REPLACE;
 
-/// Something after which this process must neither serve nor vote.
+/// A fatal condition, after which this process must neither serve nor vote.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum Failure {
     /// A write or an fsync did not succeed.
@@ -18,7 +18,7 @@ pub enum Failure {
     DiskFailed {
         /// What was being made durable.
         action: &'static str,
-        /// What the disk or the database said.
+        /// The disk or database error.
         reason: String,
     },
     /// Members know another directory under this node's id.
@@ -37,7 +37,7 @@ pub enum Failure {
         /// What was found.
         reason: String,
     },
-    /// The payload store is damaged; nothing else is in doubt for it.
+    /// The payload store is damaged; the rest of the node is intact.
     #[error(
         "{reason}; the rest of this node is intact: remove `payloads` from its data directory, and nothing else, and start it. It fetches \
          the payloads from the other nodes"
@@ -46,16 +46,16 @@ pub enum Failure {
         /// What was found.
         reason: String,
     },
-    /// The log that this node follows began with another genesis than its own file says.
+    /// The log's genesis differs from this node's genesis file.
     #[error("{reason}")]
     OtherGenesis {
         /// What was compared.
         reason: String,
     },
-    /// The genesis file that this node was given begins no ledger.
+    /// This node's genesis file is invalid.
     #[error("the genesis was refused: {reason}")]
     GenesisRefused {
-        /// What the state machine said.
+        /// The state machine's refusal.
         reason: String,
     },
     /// A state commitment names another map over the keys than this node computed.
@@ -70,13 +70,13 @@ pub enum Failure {
         /// What was compared.
         reason: String,
     },
-    /// The registrars gave this node up as lost, and continued without it.
+    /// The registrars declared this node lost, and continued without it.
     #[error(
         "the registrars ended this node's log after the loss of its majority, and continued it as {successor}. Do not start this node \
          again. Keep its directory if entries were lost: it may have them. To use the machine, add it as a new node with a new id"
     )]
     LogEnded {
-        /// Origin of the log that goes on.
+        /// Origin of the successor log.
         successor: String,
     },
     /// The published tree is not this node's.
@@ -84,7 +84,7 @@ pub enum Failure {
     Diverged {
         /// What was compared.
         reason: String,
-        /// Signed notes: the one that is not of this node's tree, and this node's own where there was one.
+        /// Signed notes: the conflicting checkpoint, and this node's own if it had one.
         checkpoints: Vec<String>,
     },
 }
@@ -103,7 +103,7 @@ pub struct FailureReporter(Arc<Shared>);
 #[derive(Debug)]
 pub struct FailureWatch(Arc<Shared>);
 
-/// Makes both ends of the channel.
+/// Creates both ends of the channel.
 #[must_use]
 pub fn channel() -> (FailureReporter, FailureWatch) {
     let shared = Arc::new(Shared::default());

@@ -1,4 +1,4 @@
-//! What a scrape reads of a node at that moment.
+//! The gauges that are computed at scrape time.
 
 use std::time::Duration;
 
@@ -50,8 +50,8 @@ fn of_log(node: &Context, gauges: &mut Registry) {
             ),
             ("raft_applied_log_index", "Last applied Raft entry", progress.applied.map_or(0, |at| at.0)),
             ("apply_version", "Apply version in force", progress.apply_version.into()),
-            ("inbox_depth_submissions", "Submissions that wait for the next group", node.inbox.depth() as u64),
-            ("outlet_pending_messages", "Messages that wait to be delivered", waiting.unwrap_or_default()),
+            ("inbox_depth_submissions", "Submissions queued for the next group", node.inbox.depth() as u64),
+            ("outlet_pending_messages", "Messages queued for delivery", waiting.unwrap_or_default()),
         ],
     );
     let help = "Time between the newest entry and the newest one that the state commitment covers";
@@ -107,7 +107,7 @@ fn of_machine(node: &Context, gauges: &mut Registry) {
     build.get_or_create(&[("version", env!("CARGO_PKG_VERSION")), ("commit", node.commit)]).set(1);
 }
 
-/// Returns by how much the newest entry is younger than the newest of `size`.
+/// Returns the time between the last entry below `size` and the newest entry.
 fn seconds_behind(node: &Context, size: TreeSize) -> f64 {
     let newest = node.progress.borrow().last_committed.0;
     let covered = size.0.checked_sub(1).and_then(|last| listing::entry(&*node.state.view(), EntryIndex(last)).ok().flatten());

@@ -1,7 +1,7 @@
-//! The first entry: proposed once, while the log is empty, and held against the file that this node was given.
+//! The first entry: proposed once, while the log is empty, and compared with this node's genesis file.
 //!
-//! Whoever leads first writes its own file into the log. A node with another one was meant for another ledger, or for
-//! another idea of who may change this one, and must not go on as if nothing were wrong.
+//! The first leader writes its own file into the log. A node with a different file was meant for another ledger, or for other rules on who
+//! may change this one, and must stop.
 
 use std::time::Duration;
 
@@ -21,10 +21,10 @@ use crate::{
     leadership::Leadership,
 };
 
-/// Pause before a proposal that got no answer is made again.
+/// Delay before a proposal that got no response is retried.
 const AGAIN: Duration = Duration::from_millis(200);
 
-/// Why the log and the genesis file do not belong together.
+/// Why the log does not match the genesis file.
 #[derive(Debug, Error)]
 pub enum GenesisError {
     /// The log began with another genesis.
@@ -42,7 +42,7 @@ pub enum GenesisError {
         /// Origin in the file.
         given_origin: String,
     },
-    /// The first entry is there, and is no genesis.
+    /// The first entry exists and is not a genesis.
     #[error("entry 0 of the log is not a genesis entry")]
     NoGenesis,
     /// The log could not be read.
@@ -60,7 +60,7 @@ impl From<GenesisError> for Failure {
     }
 }
 
-/// Compares the first entry with the genesis that this node was given. A log without entries fits any.
+/// Compares the first entry with this node's genesis. An empty log matches any.
 ///
 /// # Errors
 /// [`GenesisError`] when the two are not the same.
@@ -74,7 +74,7 @@ pub fn check(store: &impl Store, given: &Genesis) -> Result<(), GenesisError> {
     Err(GenesisError::Other { logged: logged.encoded_len(), given: given.encoded_len(), logged_origin, given_origin })
 }
 
-/// Proposes the genesis entry while this node leads a ledger that is empty, and compares once there is one.
+/// Proposes the genesis entry while this node leads an empty ledger, and compares it once it exists.
 pub async fn begin(genesis: Genesis, context: Context, failures: FailureReporter, shutdown: CancellationToken) {
     let (mut leadership, mut progress) = (context.leadership.clone(), context.progress.clone());
     while progress.borrow_and_update().tree_size == TreeSize(0) {

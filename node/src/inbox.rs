@@ -1,7 +1,7 @@
-//! Where submissions wait for the next group: admitted or refused at once, within fixed bounds.
+//! The bounded queue in which submissions wait for the next group. Each is admitted or rejected at once.
 //!
-//! Always true: what was admitted is answered exactly once; bytes that wait are bounded; commands wait apart from batches
-//! and are drained first, so that no load keeps an operator from acting.
+//! Invariants: every admitted submission gets exactly one response; queued bytes are bounded; commands have their own queue and are drained
+//! first, so that no load keeps an operator from acting.
 
 use std::sync::Arc;
 
@@ -13,20 +13,20 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
 use crate::replica::LogIndex;
 
-/// Batches that may wait or be under way.
+/// Limit on batches that are queued or in flight.
 const BATCHES_MAX: usize = 16_384;
-/// Commands that may wait.
+/// Limit on queued commands.
 const COMMANDS_MAX: usize = 256;
-/// Bytes of batches that may wait or be under way. What is made of them before their turn comes takes little beside them.
+/// Limit on the bytes of batches that are queued or in flight. Their parsed forms add little.
 const BYTES_MAX: usize = 16 << 20;
-/// What an event costs beside its bytes, as an entry and as rows: a batch of empty events is not free.
+/// The fixed overhead of an event, as an entry and as rows: a batch of empty events is not free.
 const EVENT_FRAME_BYTES: usize = 300;
-/// Turns of the runtime without a new submission after which a group is closed.
+/// Yields to the runtime without a new submission after which a group is closed.
 const TURNS_WITHOUT_NEWS: usize = 16;
-/// Bytes of one group: one Raft entry, one fsync. It is closed once it holds as many.
+/// Bytes of one group: one Raft entry, one fsync. A group is closed once it reaches this size.
 const GROUP_BYTES_MAX: usize = 1 << 20;
 
-/// What becomes of an admitted submission.
+/// The result of an admitted submission.
 pub type Answer = Result<Applied, Lost>;
 
 /// A submission that was committed and applied here.
@@ -34,21 +34,21 @@ pub type Answer = Result<Applied, Lost>;
 pub struct Applied {
     /// Raft entry that carried it.
     pub log_index: LogIndex,
-    /// What the state machine answered.
+    /// The state machine's result.
     pub outcome: Outcome,
 }
 
-/// A submission that was admitted and then not seen through.
+/// Why an admitted submission has no outcome.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 pub enum Lost {
     /// This node is not the leader; nothing was appended here.
     #[error("this node is not the leader")]
     NotLeader,
-    /// This node would have to date the submission, and its clock is not to be trusted; nothing was appended.
+    /// This node would have to timestamp the submission, and its clock is not trusted; nothing was appended.
     #[error("this node's clock differs from the other voters' by more than 5 s, or too few of them answer: nothing was appended")]
     ClockNotTrusted,
-    /// The leader changed while the submission was on its way: it may or may not be in the log.
-    #[error("the leader changed during the request, which may have succeeded: it is safe to send it again")]
+    /// The leader changed while the submission was in flight: it may or may not be in the log.
+    #[error("the leader changed during the request, which may have succeeded: it is safe to retry")]
     FateUnknown,
     /// The node shuts down.
     #[error("the node is shutting down")]
@@ -59,7 +59,7 @@ pub enum Lost {
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 pub enum NotAdmitted {
     /// The inbox is full.
-    #[error("too many requests wait: nothing was appended, try again later")]
+    #[error("too many requests are queued: nothing was appended, retry later")]
     Full,
     /// The node shuts down.
     #[error("the node is shutting down")]
@@ -75,7 +75,7 @@ pub struct Submission {
 }
 
 impl Submission {
-    /// Takes an item together with its parsed form.
+    /// Creates a submission from an item and its parsed form.
     #[must_use]
     pub fn new(item: Item, prepared: PreparedItem) -> Self {
         let events = match &item.item {
@@ -91,7 +91,7 @@ impl Submission {
 pub struct Ticket(oneshot::Receiver<Answer>);
 
 impl Ticket {
-    /// Waits for the answer.
+    /// Waits for the result.
     pub async fn answer(self) -> Answer {
         self.0.await.unwrap_or(Err(Lost::FateUnknown))
     }
@@ -104,30 +104,30 @@ struct Waiting {
     reply: Reply,
 }
 
-/// Where the answer to one submission goes.
+/// The response channel of one submission.
 #[derive(Debug)]
 pub struct Reply {
     sender: oneshot::Sender<Answer>,
-    /// Held until the answer is given, so that what is under way counts as well as what waits.
+    /// Held until the response is sent, so that in-flight bytes count as well as queued ones.
     _bytes_held: Option<OwnedSemaphorePermit>,
 }
 
 impl Reply {
-    /// Answers the submission.
-    pub fn resolve(self, answer: Answer) {
+    /// Sends the result of the submission.
+    pub fn resolve(self, result: Answer) {
         // A caller that has gone does not change what was committed.
-        drop(self.sender.send(answer));
+        drop(self.sender.send(result));
     }
 }
 
-/// What becomes one Raft entry: the three lists run in parallel.
+/// The submissions of one Raft entry, as three parallel lists.
 #[derive(Debug, Default)]
 pub struct Gathered {
-    /// What to propose.
+    /// The items to propose.
     pub items: Vec<Item>,
     /// The parsed forms.
     pub prepared: Vec<PreparedItem>,
-    /// Where the answers go.
+    /// The response channels.
     pub replies: Vec<Reply>,
     bytes: usize,
 }
@@ -158,7 +158,7 @@ pub struct Outbox {
     is_busy: bool,
 }
 
-/// Makes an inbox.
+/// Creates an inbox.
 #[must_use]
 pub fn inbox() -> (Inbox, Outbox) {
     let (batches, waiting_batches) = mpsc::channel(BATCHES_MAX);
@@ -168,7 +168,7 @@ pub fn inbox() -> (Inbox, Outbox) {
 }
 
 impl Inbox {
-    /// Admits a batch or an opening, or refuses it at once.
+    /// Admits a batch or a lane opening, or rejects it at once.
     ///
     /// # Errors
     /// [`NotAdmitted`]: nothing happened.
@@ -177,16 +177,16 @@ impl Inbox {
         send(&self.batches, submission, Some(held))
     }
 
-    /// Admits a batch as soon as there is room: for streams, whose sender is slowed down instead of refused.
+    /// Admits a batch as soon as there is capacity: streams get backpressure instead of a rejection.
     ///
     /// # Errors
     /// [`NotAdmitted::ShuttingDown`]: nothing happened.
     pub async fn admit_when_room(&self, submission: Submission) -> Result<Ticket, NotAdmitted> {
         let held = Arc::clone(&self.bytes).acquire_many_owned(weight(&submission)).await;
         let held = held.map_err(|_| NotAdmitted::ShuttingDown)?;
-        let room = self.batches.reserve().await.map_err(|_| NotAdmitted::ShuttingDown)?;
+        let permit = self.batches.reserve().await.map_err(|_| NotAdmitted::ShuttingDown)?;
         let (waiting, ticket) = queued(submission, Some(held));
-        room.send(waiting);
+        permit.send(waiting);
         Ok(ticket)
     }
 
@@ -198,7 +198,7 @@ impl Inbox {
         send(&self.commands, submission, None)
     }
 
-    /// Returns how many submissions wait.
+    /// Returns the number of queued submissions.
     #[must_use]
     pub fn depth(&self) -> usize {
         (self.batches.max_capacity() - self.batches.capacity()) + (self.commands.max_capacity() - self.commands.capacity())
@@ -224,8 +224,8 @@ fn send(queue: &mpsc::Sender<Waiting>, submission: Submission, held: Option<Owne
 }
 
 impl Outbox {
-    /// Waits for a submission, then takes everything that waits, as far as one group holds it: commands first.
-    /// `None` when every sender is gone.
+    /// Waits for a submission, then drains the queues into one group, up to its size limit, commands first. `None` when every sender is
+    /// gone.
     pub async fn group(&mut self) -> Option<Gathered> {
         let first = tokio::select! {
             biased;
@@ -235,8 +235,8 @@ impl Outbox {
         };
         let mut group = Gathered::default();
         group.push(first);
-        // Callers that the last group answered come again at once: a few turns of the runtime let them into this one. A lone caller
-        // would only wait for them.
+        // Callers of the last group send again at once: a few yields to the runtime let them join this one. For a lone caller that would
+        // only add latency.
         let mut turns = 0;
         while group.bytes < GROUP_BYTES_MAX && turns < TURNS_WITHOUT_NEWS {
             match self.commands.try_recv().or_else(|_| self.batches.try_recv()) {
@@ -255,7 +255,7 @@ impl Outbox {
         Some(group)
     }
 
-    /// Refuses what still waits, and everything that comes later.
+    /// Rejects all queued and future submissions.
     pub fn close(&mut self) {
         self.commands.close();
         self.batches.close();

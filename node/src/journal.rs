@@ -1,12 +1,10 @@
 //! The Raft log of this node.
 //!
-//! Holds the entries, the vote and how far the log is committed, in a database and a high-water file of its own. A node
-//! answers "I have it" on the strength of this journal, so always true: what was acknowledged is on the disk when the
-//! acknowledgement leaves; a journal that changed anything, or lost what its mark covers, is refused at the next start; after a
-//! failed write nothing is written any more.
+//! Holds the entries, the vote and the commit position, in a database and a high-water file of its own. A node acknowledges entries based
+//! on this log, hence the invariants: an entry is on disk before it is acknowledged; a log that changed, or lost what its mark covers, is
+//! refused at the next start; after a failed write nothing more is written.
 //!
-//! What it does not do: it does not look into a group, and it never repairs. A node whose journal is refused rejoins the cluster
-//! as a new one.
+//! It does not parse groups, and it never repairs. A node whose Raft log is refused rejoins the cluster as a new one.
 
 mod error;
 mod extent;
@@ -48,21 +46,21 @@ pub struct Journal {
     reader: JournalReader,
     writer: WriterHandle,
     recent: RecentWriter,
-    // Kept so that the directory stays locked as long as somebody writes to it.
+    // Keeps the directory locked as long as this writes to it.
     dir: DataDir,
     committed: Option<LogId<u64>>,
     unsynced: Unsynced,
     vote: watch::Sender<Option<Vote<u64>>>,
 }
 
-/// What a directory shows of a journal, before it is opened.
+/// What a directory contains of a Raft log, before it is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum JournalTrace {
-    /// Nothing: it was never made, or everything is gone.
+    /// Nothing: it was never created, or everything is gone.
     None,
-    /// It was made, and nothing was ever promised with it.
+    /// It was created, and nothing was ever acknowledged from it.
     Unused,
-    /// There are records, or a mark that promises some.
+    /// There are records, or a mark that requires some.
     Used,
 }
 
@@ -75,29 +73,29 @@ pub struct JournalReader {
 }
 
 impl Journal {
-    /// Looks what is there.
+    /// Inspects the directory without opening the database.
     ///
     /// # Errors
-    /// [`JournalError`] when there is a high-water file that cannot be read.
+    /// [`RaftLogError`] when there is a high-water file that cannot be read.
     pub fn trace(dir: &DataDir) -> Result<JournalTrace, JournalError> {
         opening::trace(&dir.journal(), &dir.high_water())
     }
 
-    /// Makes the high-water file of a journal that was never there.
+    /// Creates the high-water file of a new Raft log.
     ///
     /// On return: it is durable. A crash inside leaves nothing.
     ///
     /// # Errors
-    /// [`JournalError`] when the disk failed.
+    /// [`RaftLogError`] when the disk failed.
     pub fn create(dir: &DataDir) -> Result<(), JournalError> {
         HighWater::create(&dir.high_water())
     }
 
-    /// Opens the journal of `dir` and verifies all of it, or creates an empty one. `flush_state` is called before records
-    /// are purged, on the journal's thread; the thread ends when the journal is dropped.
+    /// Opens the Raft log of `dir` and verifies all of it, or creates an empty one. `flush_state` is called on the writer thread before
+    /// records are purged; the thread ends when the log is dropped.
     ///
     /// # Errors
-    /// [`JournalError`] when the journal is damaged, shorter than what was acknowledged, or not accessible.
+    /// [`RaftLogError`] when the log is damaged, shorter than what was acknowledged, or not accessible.
     pub fn open(dir: &DataDir, flush_state: FlushState, failures: FailureReporter) -> Result<(Self, JoinHandle<()>), JournalError> {
         let recent = Recent::new();
         let opened = opening::open(&dir.journal(), &dir.high_water())?;
@@ -109,7 +107,7 @@ impl Journal {
         Ok((Self { reader, writer, recent, dir: dir.clone(), committed, unsynced, vote }, thread.start()?))
     }
 
-    /// Returns what a commit must wait for before another node hears of it.
+    /// Returns the sync barrier that a commit must pass before it is sent to another node.
     pub fn unsynced(&self) -> Unsynced {
         self.unsynced.clone()
     }
@@ -131,14 +129,13 @@ impl Journal {
         self.committed
     }
 
-    /// Brings the log in line with a state that ends at `applied`: a crash between the installation of a snapshot and the
-    /// purge behind it leaves a log that ends before the state, or contradicts it. Raft itself misses the case of a
-    /// contradicting log whose last term is higher.
+    /// Reconciles the log with a state that ends at `applied`: a crash between the installation of a snapshot and the purge after it leaves
+    /// a log that ends before the state, or contradicts it. Raft itself misses the case of a contradicting log whose last term is higher.
     ///
-    /// On return: the log holds `applied`, or begins right behind it.
+    /// On return: the log holds `applied`, or begins right after it.
     ///
     /// # Errors
-    /// [`JournalError::StateBehind`] when the state ends before the log begins.
+    /// [`RaftLogError::StateBehind`] when the state ends before the log begins.
     pub async fn follow_state(&mut self, applied: Option<LogId<u64>>) -> Result<(), JournalError> {
         let bounds = self.reader.bounds();
         if let Some(purged) = bounds.purged.filter(|purged| applied.is_none_or(|applied| applied.index < purged.index)) {
@@ -158,7 +155,7 @@ impl Journal {
             Some(entry) => self.writer.append_ahead(entry.clone())?,
             None => self.writer.run(Command::Append(entries.clone())).await?,
         }
-        // The ring always keeps its newest entry, so no reader asks the database for one that went ahead.
+        // The cache always keeps its newest entry, so no reader queries the database for one that is not synced yet.
         entries.into_iter().for_each(|entry| self.recent.push(entry));
         Ok(())
     }
@@ -171,7 +168,7 @@ impl Journal {
 
     async fn purge_through(&mut self, upto: LogId<u64>) -> Result<(), JournalError> {
         self.writer.synced().await?;
-        // A purge may contradict the log, and take its end too. Purges are rare.
+        // A purge may contradict the log, and remove its end too. Purges are rare.
         self.recent.clear();
         self.writer.run(Command::Purge(upto)).await
     }
@@ -196,11 +193,11 @@ impl JournalReader {
         Ok(self.entry(log_id.index)?.is_some_and(|entry| entry.log_id == *log_id))
     }
 
-    /// Returns the entries from `from` on and before `to`, as many as `bytes_max` allows, but one at least if there is one.
+    /// Returns the entries in `from..to`, up to `bytes_max`, but at least one if there is one.
     async fn read(&self, from: u64, to: u64, bytes_max: usize) -> Result<Vec<Entry<TypeConfig>>, JournalError> {
         let bounds = self.bounds();
         let from = from.max(bounds.purged.map_or(0, |at| at.index.saturating_add(1)));
-        // A leader's newest entry may be in the ring alone.
+        // A leader's newest entry may be only in the cache.
         let to = to.min(bounds.next().saturating_add(self.recent.entry(bounds.next()).is_some().into()));
         let mut batch = Reading { entries: Vec::new(), bytes: 0, bytes_max };
         let missing = (from..to).find(|index| match self.recent.entry(*index) {
@@ -237,7 +234,7 @@ impl JournalReader {
     }
 }
 
-/// Entries on their way to a caller.
+/// A size-limited batch of entries being read.
 struct Reading {
     entries: Vec<Entry<TypeConfig>>,
     bytes: usize,
@@ -245,7 +242,7 @@ struct Reading {
 }
 
 impl Reading {
-    /// Takes `entry` unless the limit is reached; returns whether it did.
+    /// Adds `entry` unless the limit is reached; returns whether it did.
     fn take(&mut self, entry: Entry<TypeConfig>) -> bool {
         if self.is_full() {
             return false;
@@ -269,8 +266,8 @@ impl RaftLogReader<TypeConfig> for JournalReader {
         self.read(from, to, usize::MAX).await.map_err(|error| reading(&error))
     }
 
-    /// Returns nothing when the entry `start` was purged: a task that replicates may ask for it all the same, after it lost its lead
-    /// or while the purge is under way, and what comes behind a gap must not be sent.
+    /// Returns nothing when the entry `start` was purged: a replication task may still request it, after losing leadership or during the
+    /// purge, and entries after a gap must not be sent.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry<TypeConfig>>, StorageError<u64>> {
         let entries = self.read(start, end, APPEND_BYTES_MAX).await.map_err(|error| reading(&error))?;
         let is_whole = entries.first().is_some_and(|first| first.log_id.index == start);
@@ -310,12 +307,12 @@ impl RaftLogStorage<TypeConfig> for Journal {
         saved.map_err(|error| StorageIOError::write_vote(AnyError::new(&error)).into())
     }
 
-    /// Returns the saved vote; an own leadership comes back as a mere candidacy.
+    /// Returns the saved vote; this node's own committed vote is downgraded to a candidacy.
     ///
-    /// Raft asks once, at the start. With the leadership it would go on as leader of the same term without an election, and
-    /// answer linearizable reads from a state that has not caught up with what was acknowledged before the restart. As a
-    /// candidate of that term it must win a new term, and commit an entry of it, first. That also keeps it from reusing the id of an
-    /// entry that it sent ahead and then lost.
+    /// Raft calls this once, at startup. With the committed vote it would continue as leader of the same term without an election, and
+    /// serve linearizable reads from a state that has not caught up with what was acknowledged before the restart. As a candidate it must
+    /// first win a new term and commit an entry in it. That also keeps it from reusing the id of an entry that it replicated before syncing
+    /// and then lost.
     async fn read_vote(&mut self) -> Result<Option<Vote<u64>>, StorageError<u64>> {
         let vote = self.reader.bounds().vote;
         Ok(vote.map(|vote| match vote.leader_id.node_id == self.dir.identity().node_id {

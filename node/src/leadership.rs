@@ -1,7 +1,7 @@
 //! Whether this node may serve as the leader now.
 //!
-//! Raft's library restores a restarted leader in its old term without an election, and what it then calls committed may lie
-//! behind what was acknowledged. So leadership counts only once an empty entry that this process proposed was applied here.
+//! openraft restores a restarted leader in its old term without an election, and its commit index may then lag what was acknowledged. So
+//! leadership counts only once an empty entry that this process proposed was applied here.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use crate::{
 /// What this node knows of the leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Leadership {
-    /// Nobody that this node knows of leads.
+    /// No leader is known.
     #[default]
     Nobody,
     /// Another node leads.
@@ -27,14 +27,14 @@ pub enum Leadership {
     Rising,
     /// This node leads, and serves.
     Here,
-    /// This node was elected, and no majority has answered it for a while: it can commit nothing.
+    /// This node was elected, but no quorum has responded for a while: it can commit nothing.
     Alone,
 }
 
-/// How long a majority may be silent before its leader counts as alone. Longer than a slow disk takes, as a rule.
+/// How long a quorum may be silent before the leader counts as having lost it. Usually longer than a slow disk takes.
 const SILENT_MAX: Duration = Duration::from_secs(2);
 
-/// Follows Raft's metrics until shutdown, and carries out the barrier after each election of this node.
+/// Follows Raft's metrics until shutdown, and commits the barrier entry after each election of this node.
 pub async fn follow(raft: Raft, node_id: u64, silence: Silence, leadership: watch::Sender<Leadership>, shutdown: CancellationToken) {
     let (mut metrics, mut silence) = (raft.metrics(), silence.watch());
     let mut served_term = None;
@@ -60,7 +60,7 @@ pub async fn follow(raft: Raft, node_id: u64, silence: Silence, leadership: watc
             let written = tokio::select! {
                 () = shutdown.cancelled() => return,
                 written = raft.client_write(empty()) => written.is_ok(),
-                // Raft may never answer an entry that it proposed before it lost the lead.
+                // Raft may never complete a write that it proposed before it lost leadership.
                 _ = lost.wait_for(|seen| seen.current_leader != Some(node_id) || seen.current_term != term) => false,
             };
             if written {

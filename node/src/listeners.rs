@@ -20,29 +20,29 @@ use crate::{
     tls::{Room, Security, incoming},
 };
 
-/// Calls that one client connection may have under way.
+/// Concurrent calls on one client connection.
 const STREAMS_PER_CONNECTION: u32 = 256;
 /// Longest header list of a request.
 const HEADER_BYTES_MAX: u32 = 16 << 10;
-/// A client that does not answer pings within this is gone.
+/// A client that does not respond to pings within this time is disconnected.
 const KEEP_ALIVE: std::time::Duration = std::time::Duration::from_secs(20);
-/// A connection is closed in order after this, so that a replaced certificate or a revoked one is in force within it.
+/// A connection is closed gracefully at this age, so that a replaced or revoked certificate takes effect within it.
 const CONNECTION_AGE_MAX: std::time::Duration = std::time::Duration::from_secs(3_600);
 /// Flow-control window of one call: what a client may send before this node has read it.
 const WINDOW_BYTES: u32 = 4 << 20;
-/// Bytes of all messages together that have not arrived whole.
+/// Limit on the bytes of all partially received messages.
 const UNFINISHED_BYTES_MAX: usize = 128 << 20;
-/// How long a call may take until its answer begins.
+/// Timeout until the response to a call begins.
 const ANSWER_WITHIN: std::time::Duration = std::time::Duration::from_secs(30);
 /// Connections between nodes: each has a few to each other one.
 const PEER_CONNECTIONS: usize = 256;
-/// Connections at the tiles, with those that have not finished their handshakes.
+/// Connections to the tile listener, including those still in their handshakes.
 const TILE_CONNECTIONS: usize = 1_024;
-/// What part of the files of the process the connections of each listener may take: together less than three quarters.
+/// Each listener's share of the process's file descriptors, as a divisor: together less than three quarters.
 const CLIENTS_PART: usize = 2;
 const PEERS_PART: usize = 16;
 const TILES_PART: usize = 8;
-/// Strangers may come to the tiles, so none of them may hold much for long.
+/// The tile listener accepts unauthenticated clients, so none may hold many resources for long.
 const TILE_LIMITS: HttpLimits = HttpLimits {
     connections: 512,
     head_within: std::time::Duration::from_secs(10),
@@ -50,7 +50,7 @@ const TILE_LIMITS: HttpLimits = HttpLimits {
     age: std::time::Duration::from_secs(600),
 };
 
-/// Serves the public contract, with health and reflection, on at most so many connections.
+/// Serves the public API, with health and reflection, on at most `connections` connections.
 ///
 /// # Errors
 /// [`NodeError`] when the socket may not be served this way.
@@ -74,7 +74,7 @@ pub fn serve_clients(
     })
 }
 
-/// Serves services of the public contract, with reflection.
+/// Serves services of the public API, with reflection.
 pub(crate) fn serve_public(
     socket: TcpListener,
     security: Security,
@@ -134,7 +134,7 @@ async fn report_health(health: tonic_health::server::HealthReporter, api: Api, s
     }
 }
 
-/// Serves the contract between nodes.
+/// Serves the peer API.
 ///
 /// # Errors
 /// As [`serve_clients`].
@@ -157,7 +157,7 @@ pub fn serve_peers(
     })
 }
 
-/// Answers other nodes while this one waits for its log key: that it waits.
+/// Responds `UNAVAILABLE` to peers while this node waits for its log key.
 ///
 /// # Errors
 /// As [`serve_clients`].

@@ -21,7 +21,7 @@ const FIRST_ENDED: &str = "first-log-ended";
 /// The keys of all logs that this node has. Clones share them.
 #[derive(Clone)]
 pub struct LogKeys {
-    /// Nobody needs it once the first log has ended.
+    /// Not needed once the first log has ended.
     first: Option<Arc<SigningKey>>,
     /// The keys of successors.
     pub(crate) files: KeyFiles,
@@ -75,7 +75,7 @@ impl KeyFiles {
         Ok(())
     }
 
-    /// Tells whether this node may start without the key of the first log.
+    /// Returns whether this node may start without the key of the first log.
     pub(crate) fn has_first_ended(&self) -> bool {
         self.0.join(FIRST_ENDED).exists()
     }
@@ -88,7 +88,7 @@ impl KeyFiles {
         durable::replace(&self.0.join(FIRST_ENDED), b"this node does not need the key of the first log\n")
     }
 
-    /// Makes a new key, and keeps it.
+    /// Generates and stores a new key.
     pub(crate) fn draw(&self) -> io::Result<SigningKey> {
         let mut seed = Zeroizing::new([0; 32]);
         getrandom::fill(&mut *seed).map_err(|error| io::Error::other(error.to_string()))?;
@@ -97,7 +97,7 @@ impl KeyFiles {
     }
 }
 
-/// Makes a checkpoint of the log `origin` that only the key of the log `signer` signs. `None` if either is no name of a key.
+/// Makes a checkpoint of the log `origin` that only the key of the log `signer` signs. `None` if either is not a valid key name.
 pub(crate) fn signed_alone(origin: &str, tree: SignedTree, signer: &str, key: &SigningKey) -> Option<SignedNote> {
     let (size, root) = (TreeSize(tree.size.0), LogHash::from_bytes(tree.root.0));
     let text = Checkpoint { origin: KeyName::parse(origin).ok()?, size, root }.note_text();

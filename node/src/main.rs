@@ -31,31 +31,31 @@ const COMMIT: &str = match option_env!("PROOFLINE_COMMIT") {
     None => "",
 };
 
-/// A node allocates small things on many threads all the time, and keeps a million of nothing.
+/// A node constantly makes small, short-lived allocations on many threads.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// What is logged, unless `PROOFLINE_LOG` says otherwise. Raft's replication tells of a node that it does not reach ten times a
-/// second, without its name; the node's own lines tell once.
+/// The default log filter, unless `PROOFLINE_LOG` is set. openraft's replication logs an unreachable node ten times a second, without its
+/// name; the node itself logs it once.
 const LOGGED: &str = "info,openraft=error,openraft::replication=off";
 
-/// How many arenas the heap of the C library has at most, as glibc reads it when a process begins.
+/// The maximum number of malloc arenas, which glibc reads at process start.
 const C_ARENAS: &str = "MALLOC_ARENA_MAX";
 
 fn main() -> ProcessExitCode {
     let matches = Cli::command().version(VERSION).get_matches();
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let filter = EnvFilter::try_from_env("PROOFLINE_LOG").unwrap_or_else(|_| EnvFilter::new(LOGGED));
-    // A file is searched with grep: colours are for terminals, and for who wants them there.
+    // Log files are searched with grep: use colours only on a terminal, unless `NO_COLOR` is set.
     let has_colours = io::stderr().is_terminal() && env::var_os("NO_COLOR").is_none_or(|no| no.is_empty());
     tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr).with_ansi(has_colours).init();
     let code = match cli.command {
         Command::Init { source, bootstrap } => {
             let founding = if bootstrap { Founding::Bootstrap } else { Founding::Join };
             with_config(Config::load(&source), |config| {
-                let told = server::initialise(&config, founding)?;
-                // Nobody may read it.
-                drop(writeln!(io::stdout(), "{told}"));
+                let output = server::initialise(&config, founding)?;
+                // Standard output may be closed.
+                drop(writeln!(io::stdout(), "{output}"));
                 Ok(())
             })
         }
@@ -68,8 +68,8 @@ fn main() -> ProcessExitCode {
         Command::ServeLog { config, insecure_loopback } => {
             exit_code(until_signal(async |shutdown| serve_log::run(&config, insecure_loopback, shutdown).await))
         }
-        Command::Recover(Recover::Plan(asked)) => {
-            with_config(Config::load_to_recover(&asked.source), |config| tell(recover::plan(&config, &asked)))
+        Command::Recover(Recover::Plan(args)) => {
+            with_config(Config::load_to_recover(&args.source), |config| tell(recover::plan(&config, &args)))
         }
         Command::Recover(Recover::Begin { source, plan }) => {
             with_config(Config::load_to_recover(&source), |config| tell(recover::begin(&config, &plan)))
@@ -90,8 +90,8 @@ fn with_config(loaded: Result<Config, ConfigError>, act: impl FnOnce(Config) -> 
 }
 
 fn tell(work: impl Future<Output = Result<String, NodeError>>) -> Result<(), NodeError> {
-    let told = runtime()?.block_on(work)?;
-    drop(writeln!(io::stdout(), "{told}"));
+    let output = runtime()?.block_on(work)?;
+    drop(writeln!(io::stdout(), "{output}"));
     Ok(())
 }
 
@@ -105,12 +105,12 @@ fn exit_code(done: Result<(), NodeError>) -> ExitCode {
     }
 }
 
-/// Begins this process again, under its id, with one arena in the heap of the C library, unless somebody else decided on it.
-/// That heap is RocksDB's alone, which fills large blocks on some threads and frees them on others: with an arena for each
-/// thread a third of a node's memory was holes (DECISIONS.md, "One heap arena"). Returns only when it cannot be done.
+/// Re-executes this process with one malloc arena, unless the variable is already set. Only RocksDB uses that heap, and it allocates large
+/// blocks on some threads and frees them on others: with an arena for each thread, a third of a node's memory was lost to fragmentation
+/// (DECISIONS.md, "One heap arena"). Returns only when it does not re-execute.
 fn begin_with_one_arena() -> io::Result<()> {
     let program = env::current_exe()?;
-    // Under a loader that was named on the command line the program is that one.
+    // When a loader was named on the command line, the current executable is the loader.
     let is_ours = program.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"proofline-node"));
     if !is_ours || env::var_os(C_ARENAS).is_some() {
         return Ok(());
@@ -139,14 +139,14 @@ fn until_signal(serve: impl AsyncFnOnce(CancellationToken) -> Result<(), NodeErr
     })
 }
 
-/// One processor is left to the threads that apply and that write the journal.
+/// One processor is left to the apply thread and the Raft log's writer thread.
 fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
     let processors = std::thread::available_parallelism().map_or(1, NonZeroUsize::get);
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     if std::env::var_os("TOKIO_WORKER_THREADS").is_none() {
         builder.worker_threads(processors.saturating_sub(1).max(1));
     }
-    // Whoever is woken first goes first: so a connection writes the answers of a whole group at once, instead of each by itself.
+    // Run tasks in FIFO order, so that a connection writes the responses of a whole group at once instead of one by one.
     #[cfg(tokio_unstable)]
     builder.disable_lifo_slot();
     builder.enable_all().build()

@@ -2,14 +2,14 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// Where a member of the cluster is reached, as the replicated membership knows it.
+/// The addresses of a cluster member, as stored in the replicated membership.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
     /// Name of the node, as in its certificate.
     pub name: String,
     /// `host:port` of its peer listener.
     pub peer_address: String,
-    /// `host:port` of its client listener, handed to clients that must go elsewhere.
+    /// `host:port` of its client listener, given to clients that are redirected.
     pub client_address: String,
 }
 

@@ -1,4 +1,4 @@
-//! What a node counts, in the OpenMetrics text format. No agent, session or collector is a label: their number is not bounded.
+//! The node's metrics, in the OpenMetrics text format. No agent, session or collector is a label: their cardinality is unbounded.
 
 use std::{sync::atomic::AtomicU64, time::Duration};
 
@@ -20,7 +20,7 @@ use tonic::{Code, Status};
 
 use crate::moment::unix_ns;
 
-/// What the name of every metric begins with.
+/// The prefix of every metric name.
 pub(crate) const PREFIX: &str = "proofline";
 
 const DELIVERY_RESULTS: [(DeliveryResult, &str); 5] = [
@@ -31,9 +31,9 @@ const DELIVERY_RESULTS: [(DeliveryResult, &str); 5] = [
     (DeliveryResult::Escalated, "escalated"),
 ];
 
-/// The code of a gRPC answer.
+/// Counters by gRPC status code.
 type ByCode = Family<[(&'static str, String); 1], Counter>;
-/// What became of a message.
+/// Counters by delivery result.
 type ByResult = Family<[(&'static str, &'static str); 1], Counter>;
 
 /// How often each node, or each witness, did and did not cosign.
@@ -53,14 +53,14 @@ impl Cosignatures {
         self.add(name, has_cosigned, 1);
     }
 
-    /// Shows both counts of a name from 0: Prometheus sees no increase in a series that begins at 1.
+    /// Initialises both counters of a name to 0: Prometheus sees no increase in a series that begins at 1.
     pub(crate) fn expect(&self, name: &str) {
         self.add(name, true, 0);
         self.add(name, false, 0);
     }
 }
 
-/// What one node counts as it happens. The gauges that a scrape reads are in `gauges`.
+/// The metrics that are updated as events happen. Those computed at scrape time are in `gauges`.
 #[derive(Debug)]
 pub struct Metrics {
     registry: Registry,
@@ -72,9 +72,9 @@ pub struct Metrics {
     outlet_alarms: Counter,
     pub(crate) nodes: Cosignatures,
     pub(crate) witnesses: Cosignatures,
-    /// Payloads that were refused because the disk has no room beyond the reserve.
+    /// Payloads that were refused because the disk has no space beyond the reserve.
     pub payloads_refused_full: Counter,
-    /// Keys that entries are found by.
+    /// The number of indexed keys.
     pub keys: Gauge<u64, AtomicU64>,
     /// How long the map of the last proposed commitment took.
     pub interval_seconds: Gauge<f64, AtomicU64>,
@@ -99,7 +99,7 @@ impl Default for Metrics {
             append_requests: new(of, "append_requests", "Batches answered, by gRPC code"),
             events: new(of, "events_acknowledged", "Events in acknowledged batches"),
             outlet_deliveries: new(of, "outlet_deliveries", "Results of messages that this node recorded, by result"),
-            outlet_attempts_failed: new(of, "outlet_attempts_failed", "Failed attempts that are repeated"),
+            outlet_attempts_failed: new(of, "outlet_attempts_failed", "Failed attempts that are retried"),
             outlet_alarms: new(
                 of,
                 "outlet_alarms",
@@ -107,13 +107,13 @@ impl Default for Metrics {
             ),
             nodes: Cosignatures {
                 label: "cosigner",
-                counts: new(of, "cosignatures", "Answers of nodes to checkpoints, by node and result"),
+                counts: new(of, "cosignatures", "Responses of nodes to cosign requests, by node and result"),
             },
             witnesses: Cosignatures {
                 label: "witness",
-                counts: new(of, "witness_answers", "Answers of witnesses to checkpoints, by witness and result"),
+                counts: new(of, "witness_answers", "Responses of witnesses to cosign requests, by witness and result"),
             },
-            payloads_refused_full: new(of, "payloads_refused_full", "Payloads that this node refused for lack of room on its disk"),
+            payloads_refused_full: new(of, "payloads_refused_full", "Payloads that this node refused for lack of disk space"),
             keys: new(of, "keys", "Keys by which entries can be found"),
             interval_seconds: new(of, "commitment_seconds", "Time that the last proposed state commitment took to compute"),
             registry,
@@ -138,7 +138,7 @@ impl Metrics {
         self.answered(status.code(), 1);
     }
 
-    /// Counts an answered batch.
+    /// Counts a completed append request.
     pub fn appended(&self, settled: &Result<ProposeResponse, Status>, took: Duration) {
         self.answered(settled.as_ref().map_or_else(Status::code, |_| Code::Ok), 1);
         if let Ok(ProposeResponse { outcome: Some(propose_response::Outcome::Appended(receipt)), .. }) = settled {
@@ -147,7 +147,7 @@ impl Metrics {
         }
     }
 
-    /// Counts a result that was recorded, and raises the alarm when it is one for somebody to look at.
+    /// Counts a recorded delivery result, and raises the alarm if it needs attention.
     pub fn outlet_delivery(&self, result: DeliveryResult) {
         let name = DELIVERY_RESULTS.iter().find(|(it, _)| *it == result).map_or("unspecified", |(_, name)| name);
         self.outlet_deliveries.get_or_create(&[("result", name)]).inc();
@@ -156,12 +156,12 @@ impl Metrics {
         }
     }
 
-    /// Counts an attempt that is followed by another.
+    /// Counts a failed attempt that will be retried.
     pub fn outlet_attempt_failed(&self) {
         self.outlet_attempts_failed.inc();
     }
 
-    /// Counts something for somebody to look at.
+    /// Counts a problem that needs attention.
     pub fn outlet_alarm(&self) {
         self.outlet_alarms.inc();
     }

@@ -1,11 +1,11 @@
-//! What this machine's clocks show.
+//! This machine's monotonic and wall clocks.
 
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
-/// How far clocks may disagree, in nanoseconds.
+/// The maximum clock skew, in nanoseconds.
 pub(crate) const DISAGREEMENT_MAX_NS: i128 = 5_000_000_000;
 
-/// One moment by both clocks of this machine: the one that only runs, and the one that is set.
+/// One instant on both the monotonic clock and the wall clock.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Moment {
     pub(crate) running: Instant,
@@ -17,7 +17,7 @@ impl Moment {
         Self { running: Instant::now(), wall_ns: unix_ns().into() }
     }
 
-    /// Tells whether the wall clock was set between this moment and `later`, by more than clocks may disagree.
+    /// Returns whether the wall clock was stepped between this instant and `later`, by more than the maximum skew.
     pub(crate) fn was_set_until(self, later: Self) -> bool {
         let ran = later.running.saturating_duration_since(self.running).as_nanos();
         let shown = later.wall_ns - self.wall_ns;

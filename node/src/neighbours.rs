@@ -1,8 +1,8 @@
-//! How the other members are: every node asks each of them once a second.
+//! Peer health probes: every node requests the status of each other member once a second.
 //!
-//! From the answers a node learns what their clocks show, which directories are theirs, whose state differs from its own, and who
-//! cannot call whom. A node that can be called and cannot call others follows and votes like any other, but it can never lead, and its
-//! own log is the last one that anybody reads: so all of them say it.
+//! From the responses a node learns the members' clock offsets, their directory ids, whose state differs from its own, and which cannot
+//! reach which. A node that can receive calls but not make them follows and votes like any other, but it can never lead, and its own log is
+//! the last that an operator reads: so every node logs it.
 
 mod divergence;
 
@@ -31,20 +31,20 @@ use crate::{
 const PERIOD: Duration = Duration::from_secs(1);
 const ANSWER_WITHIN: Duration = Duration::from_millis(800);
 
-/// What the last round of questions showed.
+/// The results of the last probe round.
 #[derive(Clone, Debug)]
 pub struct Round {
     /// When it began.
     pub(crate) begun: Moment,
-    /// By node, those that answered.
+    /// The responses, by node.
     pub(crate) answers: Arc<BTreeMap<u64, Answer>>,
-    /// Members that did not answer twice in a row, and why.
+    /// Members that failed two probes in a row, and why.
     pub(crate) unreached: Arc<Vec<Unreached>>,
     /// Members whose state differs from this node's.
     pub(crate) diverged: Arc<Vec<Divergence>>,
 }
 
-/// What a member said.
+/// A member's response to a probe.
 #[derive(Clone, Debug)]
 pub(crate) struct Answer {
     pub(crate) said: GetStatusResponse,
@@ -59,7 +59,7 @@ impl Default for Round {
     }
 }
 
-/// Asks again and again until shutdown.
+/// Probes the other members until shutdown.
 pub async fn ask(
     peers: Peers,
     directories: Directories,
@@ -77,40 +77,40 @@ pub async fn ask(
             _ = ticks.tick() => (),
         }
         let begun = Moment::now();
-        let (mut answers, mut failed) = (BTreeMap::new(), BTreeMap::new());
+        let (mut responses, mut failed) = (BTreeMap::new(), BTreeMap::new());
         for (node, answer) in round(&peers).await {
             match answer {
-                Ok(answer) => drop(answers.insert(node, answer)),
+                Ok(answer) => drop(responses.insert(node, answer)),
                 Err(reason) => drop(failed.insert(node, reason)),
             }
         }
         let members = peers.members();
         detector.retain(|node| members.contains_key(&node));
-        let diverged = Arc::new(compare_states(&mut detector, &answers, &history));
-        let ids = members.into_keys().map(|node| (node, answers.get(&node).and_then(directory)));
-        // Nobody is a member before Raft has said who is: nothing is forgotten for that.
+        let diverged = Arc::new(compare_states(&mut detector, &responses, &history));
+        let ids = members.into_keys().map(|node| (node, responses.get(&node).and_then(directory)));
+        // The membership is empty until Raft reports it: do not forget any ids for that.
         if ids.len() > 0
             && let Err(error) = directories.learn(ids)
         {
-            tracing::warn!(%error, "cannot record the data directories of the members; trying again later");
+            tracing::warn!(%error, "cannot record the data directories of the members; will retry");
         }
         let unreached = failed.iter().filter(|(node, _)| failed_before.contains(*node));
         let unreached: Vec<_> = unreached.map(|(node, reason)| Unreached { node_id: *node, reason: reason.clone() }).collect();
-        told.tell(peers.node_id(), &answers, &unreached);
-        told.tell_old(&answers, progress.borrow().apply_version);
+        told.tell(peers.node_id(), &responses, &unreached);
+        told.tell_old(&responses, progress.borrow().apply_version);
         failed_before = failed.into_keys().collect();
-        rounds.send_replace(Round { begun, answers: Arc::new(answers), unreached: Arc::new(unreached), diverged });
+        rounds.send_replace(Round { begun, answers: Arc::new(responses), unreached: Arc::new(unreached), diverged });
     }
 }
 
 /// Returns the members whose state differs from this node's, and logs each of them once.
 fn compare_states(
     detector: &mut DivergenceDetector,
-    answers: &BTreeMap<u64, Answer>,
+    responses: &BTreeMap<u64, Answer>,
     history: &watch::Receiver<StateHistory>,
 ) -> Vec<Divergence> {
     let known = detector.diverged();
-    for (node, status) in answers.iter().filter_map(|(node, answer)| Some((node, answer.said.status.as_ref()?))) {
+    for (node, status) in responses.iter().filter_map(|(node, answer)| Some((node, answer.said.status.as_ref()?))) {
         detector.observe(*node, status, &history.borrow());
     }
     let diverged = detector.diverged();
@@ -140,7 +140,7 @@ async fn round(peers: &Peers) -> Vec<(u64, Result<Answer, String>)> {
                 Ok(Answer { offset_ns: i128::from(said.clock_unix_ns) - middle, said, at: Instant::now() })
             }
             Ok(Err(status)) => Err(root_cause(&status)),
-            Err(_) => Err(format!("no answer within {} ms", ANSWER_WITHIN.as_millis())),
+            Err(_) => Err(format!("no response within {} ms", ANSWER_WITHIN.as_millis())),
         };
         (node, answer)
     });
@@ -150,21 +150,21 @@ async fn round(peers: &Peers) -> Vec<(u64, Result<Answer, String>)> {
 /// A member, and one that it cannot call.
 type Pair = (u64, u64);
 
-/// What was said in the log of who cannot call whom, so that it is said once.
+/// The connectivity problems that were logged, so that each is logged once.
 #[derive(Debug, Default)]
 struct Told {
     told: BTreeSet<Pair>,
-    /// Of the round before: a node that has just started answers others before they know.
+    /// Those of the previous round: a node that has just started responds before all others notice.
     seen: BTreeSet<Pair>,
-    /// Members that go by older rules than the log.
+    /// Members whose release is older than the log's apply version.
     old: BTreeSet<u64>,
 }
 
 impl Told {
-    /// Tells of members whose release does not know the apply version in force.
-    fn tell_old(&mut self, answers: &BTreeMap<u64, Answer>, in_force: u32) {
+    /// Logs the members whose release does not know the apply version in force.
+    fn tell_old(&mut self, responses: &BTreeMap<u64, Answer>, in_force: u32) {
         let is_old = |answer: &Answer| answer.said.status.as_ref().is_some_and(|status| status.apply_version_known.max(1) < in_force);
-        let old: BTreeSet<u64> = answers.iter().filter(|(_, answer)| is_old(answer)).map(|(node, _)| *node).collect();
+        let old: BTreeSet<u64> = responses.iter().filter(|(_, answer)| is_old(answer)).map(|(node, _)| *node).collect();
         for node in old.difference(&self.old) {
             tracing::error!(
                 node,
@@ -175,12 +175,12 @@ impl Told {
         self.old = old;
     }
 
-    /// Tells of members that this node cannot call, and of those that answer and cannot call another one which does, too.
-    fn tell(&mut self, node_id: u64, answers: &BTreeMap<u64, Answer>, unreached: &[Unreached]) {
+    /// Logs the members that this node cannot call, and each running member that cannot call another running one.
+    fn tell(&mut self, node_id: u64, responses: &BTreeMap<u64, Answer>, unreached: &[Unreached]) {
         let own = unreached.iter().map(|of| (node_id, of));
-        let theirs = answers.iter().flat_map(|(node, answer)| {
+        let theirs = responses.iter().flat_map(|(node, answer)| {
             let of_node = answer.said.status.iter().flat_map(|status| &status.unreached);
-            let is_up = |of: &&Unreached| of.node_id == node_id || answers.contains_key(&of.node_id);
+            let is_up = |of: &&Unreached| of.node_id == node_id || responses.contains_key(&of.node_id);
             of_node.filter(is_up).map(|of| (*node, of))
         });
         let now: BTreeMap<Pair, &str> = own.chain(theirs).map(|(node, of)| ((node, of.node_id), of.reason.as_str())).collect();

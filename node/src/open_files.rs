@@ -1,9 +1,9 @@
-//! How many files this process may have open, and how many of them are left for connections.
+//! The process's file descriptor limit, and the share of it for connections.
 //!
-//! A process that runs out of them can neither accept a connection nor open a table of its databases, and a node that cannot
-//! write must end. So connections get less than all, whatever the configuration says.
+//! A process that runs out of descriptors can neither accept a connection nor open a table of its databases, and a node that cannot write
+//! must stop. So connections get only a share, whatever the configuration says.
 
-/// What the system allows a process when nobody can tell.
+/// The limit assumed when it cannot be read.
 const USUAL: usize = 1_024;
 
 /// Returns the soft limit of open files of this process.
@@ -16,7 +16,7 @@ fn parse(limits: &str) -> Option<usize> {
     if soft == "unlimited" { Some(usize::MAX) } else { soft.parse().ok() }
 }
 
-/// Returns how many connections a listener may hold: as many as wished, and at most a part of the files of this process.
+/// Returns a listener's connection limit: `wanted`, capped at a share of the file descriptor limit.
 pub(crate) fn connections(wanted: usize, part_of_files: usize) -> usize {
     within(limit(), wanted, part_of_files)
 }
@@ -24,7 +24,7 @@ pub(crate) fn connections(wanted: usize, part_of_files: usize) -> usize {
 fn within(limit: usize, wanted: usize, part_of_files: usize) -> usize {
     let places = wanted.min(limit / part_of_files.max(1)).max(1);
     if places < wanted {
-        tracing::warn!(limit, wanted, places, "the limit of open files leaves room for fewer connections; raise it (LimitNOFILE)");
+        tracing::warn!(limit, wanted, places, "the limit of open files allows fewer connections than configured; raise it (LimitNOFILE)");
     }
     places
 }

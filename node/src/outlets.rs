@@ -1,8 +1,8 @@
-//! Outlets: while this node leads, it sends what apply put into the outbox and has the results recorded.
+//! Outlets: while this node leads, it sends the messages that apply put into the outbox, and records the results.
 //!
-//! Always true: a message is built from the log alone, so that every leader sends the same one under the same id; it leaves
-//! the outbox with an entry that says what became of it. A receiver may get one twice, when a leader ends between the
-//! answer and its record. Redirects are not followed, and what a receiver answers is read within bounds.
+//! Invariants: a message is built from the log alone, so that every leader sends the same one under the same id; it leaves the outbox with
+//! an entry that records its result. Delivery is at least once: a receiver gets a duplicate when a leader stops between the response and
+//! its record. Redirects are not followed, and responses are read within bounds.
 
 mod delivery;
 mod keys;
@@ -30,35 +30,34 @@ pub use self::{
 };
 use crate::{inbox::Inbox, leadership::Leadership, metrics::Metrics, replica::Progress, store::StateStore};
 
-/// Pause before a state that could not be read is read again.
+/// Delay before a failed read of the state is retried.
 const AGAIN: Duration = Duration::from_secs(5);
 
-/// What delivering works with; clones are cheap.
+/// Delivers outlet messages; clones are cheap.
 #[derive(Clone)]
 pub struct Dispatcher {
     /// Name of the log.
     pub origin: Arc<str>,
     /// Raft id of this node.
     pub node_id: u64,
-    /// Signs what this node says of deliveries.
+    /// Signs this node's delivery results.
     pub node_key: SigningKey,
     /// The replicated state.
     pub state: StateStore,
-    /// How far it was applied.
+    /// The apply progress.
     pub progress: watch::Receiver<Progress>,
     /// Whether this node leads.
     pub leadership: watch::Receiver<Leadership>,
-    /// Where results go to be recorded.
+    /// The queue for delivery results.
     pub inbox: Inbox,
-    /// Keys, and how patient to be.
+    /// Keys, timeouts and retry settings.
     pub settings: Arc<OutletSettings>,
-    /// What is counted.
+    /// The node's metrics.
     pub metrics: Arc<Metrics>,
 }
 
 impl Dispatcher {
-    /// Sends until shutdown, whenever this node leads. What is under way when the lead is lost is dropped: the next leader
-    /// sends it again.
+    /// Sends until shutdown, whenever this node leads. Deliveries in flight are dropped with leadership: the next leader retries them.
     pub async fn run(self, shutdown: CancellationToken) {
         self.tell_what_is_missing();
         let mut leadership = self.leadership.clone();
@@ -84,7 +83,7 @@ impl Dispatcher {
         }
     }
 
-    /// Says at the start what would keep this node from sending, before it is the one that has to.
+    /// Logs at startup what would keep this node from sending, before it becomes the leader.
     fn tell_what_is_missing(&self) {
         let known = outlets::all(&*self.state.view()).unwrap_or_default().into_iter().map(|it| it.outlet).collect::<Vec<_>>();
         for (outlet, problem) in self.settings.problems(&known) {
@@ -93,7 +92,7 @@ impl Dispatcher {
         }
     }
 
-    /// Keeps one worker for each outlet. They share this task: one that waits for its receiver keeps no other from working.
+    /// Runs one worker for each outlet, concurrently in this task: one that waits for its receiver blocks no other.
     async fn lead(&self) -> StoreFault {
         let post = match self.settings.post() {
             Ok(post) => Some(Arc::new(post)),
@@ -124,7 +123,7 @@ impl Dispatcher {
                 ended = workers.next(), if !workers.is_empty() => ended,
                 changed = changed => {
                     if changed.is_err() {
-                        // The node shuts down, and will say so.
+                        // The node is shutting down: wait for the cancellation.
                         std::future::pending::<()>().await;
                     }
                     None

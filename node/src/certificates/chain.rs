@@ -9,14 +9,14 @@ use x509_parser::{certificate::X509Certificate, prelude::FromDer as _};
 
 use crate::tls::SpiffeId;
 
-/// Length of the hash that stands for a key.
+/// Length of the hash that identifies a key.
 pub(crate) const KEY_HASH_BYTES: usize = 32;
 /// Longest chain, as PEM.
 const BYTES_MAX: usize = 16 << 10;
 /// Characters in a line of PEM.
 const LINE: usize = 64;
 
-/// Why bytes are no certificate that could be kept.
+/// Why bytes are not a storable certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub(crate) enum ChainError {
     #[error("it is longer than {BYTES_MAX} bytes")]
@@ -34,7 +34,7 @@ pub(super) struct Chain {
     pub(super) leaf: Leaf,
 }
 
-/// What a certificate says of itself.
+/// The parsed fields of a leaf certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Leaf {
     /// SHA-256 of its key, the whole `SubjectPublicKeyInfo`.
@@ -42,7 +42,7 @@ pub(super) struct Leaf {
     /// Every name of its holder, with its kind.
     pub(super) names: BTreeSet<String>,
     pub(super) identity: Option<SpiffeId>,
-    /// Last second in which it holds.
+    /// Last second of validity.
     pub(super) not_after: u64,
 }
 
@@ -56,13 +56,13 @@ impl Chain {
         Ok(Self { leaf: Leaf::of(&certificates)?, certificates })
     }
 
-    /// Writes the certificates anew, so that nothing goes on that was given beside them, such as a key.
+    /// Re-encodes the certificates, which drops anything else in the input, such as a private key.
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut pem = String::new();
         for certificate in &self.certificates {
             pem.push_str("-----BEGIN CERTIFICATE-----\n");
-            for (place, character) in BASE64_STANDARD.encode(certificate).chars().enumerate() {
-                if place > 0 && place % LINE == 0 {
+            for (position, character) in BASE64_STANDARD.encode(certificate).chars().enumerate() {
+                if position > 0 && position % LINE == 0 {
                     pem.push('\n');
                 }
                 pem.push(character);
@@ -86,7 +86,7 @@ impl Leaf {
         Ok(Self { key, names, identity: SpiffeId::of_certificate(first).ok(), not_after })
     }
 
-    /// Returns what people call its holder.
+    /// Returns the display name of its holder.
     pub(super) fn title(&self) -> String {
         let first = || self.names.first().cloned().unwrap_or_default();
         self.identity.as_ref().map_or_else(first, ToString::to_string)
@@ -94,8 +94,8 @@ impl Leaf {
 }
 
 impl From<Chain> for Certificate {
-    fn from(of: Chain) -> Self {
-        Self { public_key_sha256: of.leaf.key.to_vec(), pem: of.encode(), spiffe_id: of.leaf.title(), not_after_unix_s: of.leaf.not_after }
+    fn from(chain: Chain) -> Self {
+        Self { public_key_sha256: chain.leaf.key.to_vec(), pem: chain.encode(), spiffe_id: chain.leaf.title(), not_after_unix_s: chain.leaf.not_after }
     }
 }
 

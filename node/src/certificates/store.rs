@@ -10,12 +10,12 @@ use super::{
 };
 use crate::durable;
 
-/// How many certificates a node keeps for others.
+/// The maximum number of certificates that a node stores for others.
 const FILES_MAX: usize = 100_000;
 const SUFFIX: &str = ".pem";
 const PEER_SUFFIX: &str = ".peer.pem";
 
-/// Under whose root a certificate is. One key may have one of each.
+/// The root that a certificate chains to. A key may have one certificate under each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Side {
     Clients,
@@ -28,15 +28,14 @@ impl Side {
 
 type Place = (Side, [u8; KEY_HASH_BYTES]);
 
-/// What is remembered of a file.
+/// Cached metadata of a certificate file.
 #[derive(Clone, Debug)]
 pub(super) struct Known {
     pub(super) identity: String,
     pub(super) not_after: u64,
 }
 
-/// A directory with the newest certificate for each key: `<hash of the key>.pem`, and `<hash of the key>.peer.pem` of nodes
-/// among themselves.
+/// A directory with the newest certificate for each key: `<hash of the key>.pem`, and `<hash of the key>.peer.pem` for peer certificates.
 #[derive(Debug)]
 pub(super) struct Store {
     directory: PathBuf,
@@ -44,58 +43,58 @@ pub(super) struct Store {
 }
 
 impl Store {
-    /// Reads the directory, or makes it. A file that is no certificate is passed over: it may be handed over again.
+    /// Reads or creates the directory. Invalid files are skipped: they can be uploaded again.
     pub(super) fn open(directory: &Path) -> io::Result<Self> {
         durable::create_directory(directory)?;
         let mut known = BTreeMap::new();
         for file in fs::read_dir(directory)? {
             let path = file?.path();
-            let Some(place) = place_of(&path) else { continue };
+            let Some(slot) = place_of(&path) else { continue };
             match fs::read(&path).map(|pem| Chain::parse(&pem)) {
-                Ok(Ok(chain)) if chain.leaf.key == place.1 => drop(known.insert(place, Known::of(&chain))),
+                Ok(Ok(chain)) if chain.leaf.key == slot.1 => drop(known.insert(slot, Known::of(&chain))),
                 Ok(Ok(_) | Err(_)) | Err(_) => tracing::warn!(path = %path.display(), "a file is not the certificate that its name says"),
             }
         }
         Ok(Self { directory: directory.to_owned(), known })
     }
 
-    /// Keeps a chain if it ends later than the one that is there. On return: it is on the disk.
+    /// Stores a chain if it expires later than the stored one. On return: it is durable.
     pub(super) fn put(&mut self, side: Side, chain: &Chain) -> Result<(), NotTaken> {
-        let place = (side, chain.leaf.key);
-        match self.known.get(&place) {
+        let slot = (side, chain.leaf.key);
+        match self.known.get(&slot) {
             Some(known) if known.not_after >= chain.leaf.not_after => return Err(NotTaken::NotLater),
             None if self.known.len() >= FILES_MAX => return Err(NotTaken::Full),
             Some(_) | None => (),
         }
-        durable::replace(&self.path(place), &chain.encode())?;
-        self.known.insert(place, Known::of(chain));
+        durable::replace(&self.path(slot), &chain.encode())?;
+        self.known.insert(slot, Known::of(chain));
         Ok(())
     }
 
-    /// Returns the end of the newest certificate for a key.
+    /// Returns the expiry of the newest certificate for a key.
     pub(super) fn end(&self, side: Side, key: [u8; KEY_HASH_BYTES]) -> Option<u64> {
         self.known.get(&(side, key)).map(|known| known.not_after)
     }
 
     /// Reads the newest certificate for a key.
     pub(super) fn read(&self, side: Side, key: [u8; KEY_HASH_BYTES]) -> Option<Chain> {
-        let place = (side, key);
-        self.known.get(&place)?;
-        Chain::parse(&fs::read(self.path(place)).ok()?).ok().filter(|chain| chain.leaf.key == key)
+        let slot = (side, key);
+        self.known.get(&slot)?;
+        Chain::parse(&fs::read(self.path(slot)).ok()?).ok().filter(|chain| chain.leaf.key == key)
     }
 
     pub(super) fn all(&self) -> impl Iterator<Item = (Place, &Known)> {
-        self.known.iter().map(|(place, known)| (*place, known))
+        self.known.iter().map(|(slot, known)| (*slot, known))
     }
 
-    /// Removes what has ended. What cannot be removed is tried again with the next look.
+    /// Removes expired certificates. A failed removal is retried at the next check.
     pub(super) fn forget_ended(&mut self, now_s: u64) {
         let directory = self.directory.clone();
-        self.known.retain(|place, known| known.not_after >= now_s || fs::remove_file(directory.join(name_of(*place))).is_err());
+        self.known.retain(|slot, known| known.not_after >= now_s || fs::remove_file(directory.join(name_of(*slot))).is_err());
     }
 
-    fn path(&self, place: Place) -> PathBuf {
-        self.directory.join(name_of(place))
+    fn path(&self, slot: Place) -> PathBuf {
+        self.directory.join(name_of(slot))
     }
 }
 

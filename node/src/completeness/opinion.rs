@@ -1,8 +1,8 @@
-//! What the voters think of a commitment before it is proposed.
+//! Polls the voters about a commitment before it is proposed.
 //!
-//! A commitment in the log that is false ends every node that finds out, for good: it is read again at each start. So a
-//! leader asks first, and proposes only what more than half of the voters have computed, too. A leader that computed wrongly
-//! ends alone; nothing false was committed.
+//! A false commitment in the log permanently stops every node that detects it, because it is read again at each start. So a leader polls
+//! first, and proposes only what more than half of the voters computed too. A leader that computed wrongly stops alone, and nothing false
+//! is committed.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -13,17 +13,17 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::{peers::Peers, replica::Progress};
 
-/// How long a voter may take to compute.
+/// Timeout for a voter to compute its opinion.
 const WITHIN: Duration = Duration::from_secs(2);
-/// Questions that may wait; a leader asks one at a time.
+/// Capacity of the request queue; a leader sends one at a time.
 const WAITING_MAX: usize = 4;
 
-/// The other voters, as an indexer asks them.
+/// The indexer's client for the other voters.
 pub trait Voters: Send + Sync {
-    /// Returns who they are.
+    /// Returns their node ids.
     fn others(&self) -> Vec<u64>;
-    /// Asks one; none when it does not know, or does not answer.
-    fn ask(&self, voter: u64, said: StateCommitment) -> BoxFuture<'_, Option<Opinion>>;
+    /// Requests one voter's opinion; `None` when it has none or does not respond.
+    fn ask(&self, voter: u64, commitment: StateCommitment) -> BoxFuture<'_, Option<Opinion>>;
 }
 
 impl Voters for Peers {
@@ -31,9 +31,9 @@ impl Voters for Peers {
         self.voters().into_iter().filter(|id| *id != self.node_id()).collect()
     }
 
-    fn ask(&self, voter: u64, said: StateCommitment) -> BoxFuture<'_, Option<Opinion>> {
+    fn ask(&self, voter: u64, commitment: StateCommitment) -> BoxFuture<'_, Option<Opinion>> {
         Box::pin(async move {
-            match self.check_commitment(voter, said).await {
+            match self.check_commitment(voter, commitment).await {
                 Ok(opinion) => Some(opinion),
                 Err(status) => {
                     tracing::debug!(voter, reason = status.message(), "no opinion about a state commitment");
@@ -44,7 +44,7 @@ impl Voters for Peers {
     }
 }
 
-/// What came of asking.
+/// The result of a poll.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     /// More than half of the voters, this node with them, have computed the same.
@@ -55,11 +55,11 @@ pub(super) enum Verdict {
     Open,
 }
 
-/// Asks all of the others at once, until it is decided.
-pub(super) async fn ask(voters: &dyn Voters, said: &StateCommitment) -> Verdict {
+/// Polls all other voters concurrently, until the result is decided.
+pub(super) async fn ask(voters: &dyn Voters, commitment: &StateCommitment) -> Verdict {
     let others = voters.others();
     let majority = others.len().div_ceil(2) + 1;
-    let one = async |voter| (voter, tokio::time::timeout(WITHIN, voters.ask(voter, said.clone())).await.ok().flatten());
+    let one = async |voter| (voter, tokio::time::timeout(WITHIN, voters.ask(voter, commitment.clone())).await.ok().flatten());
     let mut answers: FuturesUnordered<_> = others.iter().map(|voter| one(*voter)).collect();
     let mut given: BTreeMap<u64, Opinion> = BTreeMap::new();
     loop {
@@ -75,7 +75,7 @@ pub(super) async fn ask(voters: &dyn Voters, said: &StateCommitment) -> Verdict 
             Some((voter, opinion)) => given.extend(opinion.map(|opinion| (voter, opinion))),
             None => {
                 if other > 0 {
-                    tracing::error!(?given, size = said.size, "the voters do not agree on the state; no state commitment is made");
+                    tracing::error!(?given, size = commitment.size, "the voters do not agree on the state; no state commitment is made");
                 }
                 return Verdict::Open;
             }
@@ -83,13 +83,13 @@ pub(super) async fn ask(voters: &dyn Voters, said: &StateCommitment) -> Verdict 
     }
 }
 
-/// A question that waits for the indexer.
+/// A queued request for the indexer to check a commitment.
 pub struct Question {
     pub(super) said: StateCommitment,
     pub(super) reply: oneshot::Sender<Opinion>,
 }
 
-/// Asks the indexer of this node what it thinks of a commitment.
+/// Requests the local indexer's opinion of a commitment.
 #[derive(Clone, Debug)]
 pub struct Checker {
     questions: mpsc::Sender<Question>,
@@ -97,7 +97,7 @@ pub struct Checker {
 }
 
 impl Checker {
-    /// Makes both ends.
+    /// Creates the handle and the receiving end of its queue.
     #[must_use]
     pub fn new(progress: watch::Receiver<Progress>) -> (Self, mpsc::Receiver<Question>) {
         let (questions, asked) = mpsc::channel(WAITING_MAX);
@@ -105,12 +105,12 @@ impl Checker {
     }
 
     /// Returns this node's opinion; none while it has none.
-    pub async fn opinion(&self, said: StateCommitment) -> Option<Opinion> {
+    pub async fn opinion(&self, commitment: StateCommitment) -> Option<Opinion> {
         let mut progress = self.progress.clone();
-        let reached = progress.wait_for(|seen| seen.tree_size >= TreeSize(said.size));
+        let reached = progress.wait_for(|seen| seen.tree_size >= TreeSize(commitment.size));
         drop(tokio::time::timeout(WITHIN, reached).await.ok()?.ok()?);
         let (reply, answer) = oneshot::channel();
-        self.questions.try_send(Question { said, reply }).ok()?;
+        self.questions.try_send(Question { said: commitment, reply }).ok()?;
         answer.await.ok().filter(|opinion| *opinion != Opinion::Unspecified)
     }
 }

@@ -1,4 +1,4 @@
-//! The indexing itself, off the async threads: a step at a time, so that a shutdown need not wait for the end.
+//! The indexing itself, off the async threads, in short steps so that shutdown does not wait for the end.
 
 use std::{
     sync::Arc,
@@ -15,22 +15,22 @@ use crate::{
     store::{StateDb, StateStore},
 };
 
-/// Rows that are held until they may be written; beyond that they are written on the way.
+/// Limit on buffered rows; beyond it they are flushed early.
 const HELD_BYTES_MAX: usize = 48 << 20;
 
-/// Entries that may wait for a commitment. A ledger that has more, because none was made for long, is indexed before one is
-/// proposed, on every node: else nothing could be published while the others compute what took the leader minutes.
+/// Limit on the entries waiting for a commitment. A larger backlog is indexed on every node before one is proposed: otherwise nothing could
+/// be published while the followers compute what took the leader minutes.
 const BEHIND_MAX: u64 = 200_000;
-/// Entries that are left for the commitment then, so that it is not behind what was written.
+/// Entries of a backlog that are left for the commitment, so that it is not older than the flushed rows.
 const LEFT: u64 = 100_000;
-/// Entries between two looks at the clock.
+/// Entries between two deadline checks.
 const STEP: u64 = 20_000;
-/// Entries without keys after which the same map is committed to again: who asks looks through what no commitment covers.
+/// Entries without keys after which the same map is committed again: a query must scan the entries that no commitment covers.
 const KEYLESS_MAX: u64 = 1_000;
-/// How long a node goes ahead without looking for commitments.
+/// How long a node indexes a backlog without checking for commitments.
 const AHEAD_WITHIN: Duration = Duration::from_secs(5);
 
-/// What became of a look at the next commitment.
+/// The result of verifying the next commitment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Found {
     /// It is true.
@@ -41,7 +41,7 @@ pub(super) enum Found {
     Stopped,
 }
 
-/// The index of one state, and the commitments that were found to be true.
+/// The key index of one state, and its verified commitments.
 pub(super) struct Work {
     state: Arc<StateDb>,
     taken: TreeSize,
@@ -53,11 +53,11 @@ pub(super) struct Work {
 }
 
 impl Work {
-    /// Takes up what the state holds. What came in a snapshot was thrown away when it was installed.
+    /// Opens the index stored in the state. Index rows from a snapshot were discarded at installation.
     pub(super) fn open(state: &StateStore, keys: &RecentKeys, progress: Progress) -> Result<Self, Untrue> {
         let state = state.view();
         let (index, confirmed) = (KeyIndex::open(&*state)?, confirmed_commitment(&*state)?);
-        // Rows that tell of it were written behind it: as its map, or on the way to that of the next one.
+        // Rows that refer to it were written after it: as its map, or as an early flush towards the next one.
         let written = confirmed.map(|of| of.index);
         Ok(Self { state, taken: progress.taken, keys: keys.clone(), index, confirmed, written })
     }
@@ -79,7 +79,7 @@ impl Work {
         Confirmed { taken: self.taken, through: self.confirmed.map(|of| of.index), size }
     }
 
-    /// Tells whether more waits in a log of `size` entries than one commitment should bring.
+    /// Returns whether the backlog in a log of `size` entries is too large for one commitment.
     pub(super) fn is_far_behind(&self, size: TreeSize) -> bool {
         size.log() == self.log() && size.0.saturating_sub(self.index.size().0) > BEHIND_MAX
     }
@@ -101,7 +101,7 @@ impl Work {
         blocking.await.map_err(|_| Untrue::Interrupted)?
     }
 
-    /// Computes the next commitment again and compares.
+    /// Recomputes the next commitment and compares.
     pub(super) async fn confirm_next(mut self, states: KnownStates, shutdown: CancellationToken) -> Result<(Found, Self), Untrue> {
         let from = EntryIndex(self.confirmed.map_or(0, |of| of.index.0 + 1));
         let Some(next) = next_commitment(&*self.state, from)? else { return Ok((Found::Nothing, self)) };
@@ -130,10 +130,10 @@ impl Work {
         Ok(Found::True(commitment))
     }
 
-    /// Brings the index to a size, from behind it too. Tells whether it got there.
+    /// Moves the index forwards or backwards to `size`. Returns whether it got there.
     fn reach(&mut self, size: TreeSize, shutdown: &CancellationToken) -> Result<bool, Untrue> {
         if size < self.index.stored() {
-            // Another leader committed to less than this one had to write on the way: a rare loss of time.
+            // Another leader committed to less than this node flushed early: rebuild, which is rare and only costs time.
             self.state.forget_own()?;
         }
         if size < self.index.size() {
@@ -151,7 +151,7 @@ impl Work {
         Ok(true)
     }
 
-    /// Writes what is held when it is too much, although it is the map of no commitment.
+    /// Flushes the buffered rows when they exceed the limit, although they are not the map of any commitment.
     fn write_held(&mut self) -> Result<(), Untrue> {
         if self.index.held_bytes() > HELD_BYTES_MAX {
             self.state.write_own(self.index.take_changes(self.confirmed.map(|of| of.index)))?;
@@ -161,45 +161,44 @@ impl Work {
 
     /// Writes the map of the newest confirmed commitment, when the index is at it and a checkpoint of `covered` entries shows it.
     ///
-    /// On return: questions by key are answered from it. A crash takes all of it away or nothing. Tells whether there was something
-    /// to write.
+    /// On return: queries by key are served from it. The write is atomic. Returns whether there was something to write.
     pub(super) async fn write_covered(mut self, covered: TreeSize) -> Result<(bool, Self), Untrue> {
-        let servable = self.confirmed.filter(|of| of.size == self.index.size() && of.index.0 < covered.0);
-        let Some(of) = servable.filter(|of| self.written != Some(of.index)) else { return Ok((false, self)) };
+        let servable = self.confirmed.filter(|commitment| commitment.size == self.index.size() && commitment.index.0 < covered.0);
+        let Some(commitment) = servable.filter(|commitment| self.written != Some(commitment.index)) else { return Ok((false, self)) };
         let blocking = tokio::task::spawn_blocking(move || {
-            self.state.write_own(self.index.take_changes(Some(of.index)))?;
-            self.written = Some(of.index);
+            self.state.write_own(self.index.take_changes(Some(commitment.index)))?;
+            self.written = Some(commitment.index);
             Ok((true, self))
         });
         blocking.await.map_err(|_| Untrue::Interrupted)?
     }
 
-    /// Tells whether a commitment of `size` may follow, when a checkpoint of `covered` entries is the newest.
+    /// Returns whether a commitment of `size` may follow, when the newest checkpoint has `covered` entries.
     pub(super) fn may_propose(&self, size: TreeSize, covered: TreeSize) -> bool {
-        // A map that was gone beyond before it was covered is not written any more: the next one takes its place.
+        // A map that the index passed before it was covered is never written: the next one replaces it.
         let is_done = |of: CommitmentAt| self.written == Some(of.index) || self.index.size() > of.size;
         let is_covered = self.confirmed.is_none_or(|of| of.index.0 < covered.0 && is_done(of));
         is_covered && size > self.confirmed.map_or(TreeSize(0), |of| of.size) && size >= self.index.size()
     }
 
-    /// Computes what another node would commit to, as far as this one still can.
+    /// Checks another node's proposed commitment, if this node can still compute it.
     pub(super) async fn opinion(
         mut self,
-        said: StateCommitment,
+        commitment: StateCommitment,
         states: KnownStates,
         shutdown: CancellationToken,
     ) -> Result<(Opinion, Self), Untrue> {
-        let size = TreeSize(said.size);
-        // Beyond a map that is still to be written it would never be written, and questions would be answered from an older one.
+        let size = TreeSize(commitment.size);
+        // Advancing past an unwritten map would lose it, and queries would be served from an older one.
         let is_unwritten = self.confirmed.is_some_and(|of| of.size == self.index.size() && self.written != Some(of.index));
         let known = states.digest_at(size).filter(|_| size.log() == self.log() && size >= self.index.size() && !is_unwritten);
         let Some(digest) = known else { return Ok((Opinion::Unspecified, self)) };
-        if digest.0[..] != said.state_digest[..] {
+        if digest.0[..] != commitment.state_digest[..] {
             return Ok((Opinion::OtherState, self));
         }
         let blocking = tokio::task::spawn_blocking(move || {
             let is_there = self.reach(size, &shutdown)?;
-            let opinion = match self.index.root().0[..] == said.map_root[..] {
+            let opinion = match self.index.root().0[..] == commitment.map_root[..] {
                 _ if !is_there => Opinion::Unspecified,
                 true => Opinion::Same,
                 false => Opinion::OtherMap,

@@ -1,4 +1,4 @@
-//! What others show that a node cannot compare with its own tree yet.
+//! Peers' checkpoints that this node cannot compare with its own tree yet.
 
 use std::{
     collections::BTreeMap,
@@ -7,8 +7,8 @@ use std::{
 
 use proofline_ledger::TreeSize;
 
-/// Checkpoints that cover more than this node has, until they can be compared: of each member the smallest, which can be compared
-/// first, and the largest, which may be the last word of a node that ended. However many are shown between the two, neither is lost.
+/// Checkpoints larger than this node's tree, kept until they can be compared. For each member it keeps the smallest, which can be compared
+/// first, and the largest, which may be the last one from a node that stopped. Those in between never evict either.
 #[derive(Clone, Debug, Default)]
 pub struct Ahead(Arc<Mutex<BTreeMap<u64, BySize>>>);
 
@@ -40,7 +40,7 @@ mod tests {
         for (node, size) in [(2, 70), (3, 8), (2, 90), (2, 60), (2, 80), (2, 75)] {
             ahead.keep(node, TreeSize(size), format!("{size}").into_bytes());
         }
-        // What is put back, because it still cannot be compared, takes no place of what came meanwhile.
+        // A checkpoint that is put back, because it still cannot be compared, does not evict one that arrived meanwhile.
         let taken = ahead.take();
         assert_eq!(taken, [(2, b"60".to_vec()), (2, b"90".to_vec()), (3, b"8".to_vec())]);
         ahead.keep(2, TreeSize(100), b"100".to_vec());

@@ -1,4 +1,4 @@
-//! How many answers that take long a node gives at once.
+//! Concurrency limits for slow requests.
 
 use std::{
     collections::HashMap,
@@ -8,28 +8,28 @@ use std::{
 use thiserror::Error;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Answers that one node gives at once: each holds a thread and a state.
+/// Concurrent lineage queries on one node: each holds a thread and a state.
 const ANSWERS_MAX: usize = 8;
-/// Answers that one reader is given at once.
+/// Concurrent lineage queries of one reader.
 const ANSWERS_OF_ONE_MAX: usize = 3;
-/// Callers who read the log in order at once: each holds up to two messages of a megabyte.
+/// Concurrent sequential reads of the log: each holds up to two messages of a megabyte.
 const READERS_MAX: usize = 48;
 const READERS_OF_ONE_MAX: usize = 16;
-/// Questions that wait at once until a commitment covers them: each holds no more than itself.
+/// Queries waiting for a commitment to cover them: each holds only its request.
 const WAITING_MAX: usize = 128;
 const WAITING_OF_ONE_MAX: usize = 32;
 
-/// Room for answers that take long. Clones share it.
+/// Limits concurrent slow requests, in total and per reader. Clones share the limit.
 #[derive(Clone, Debug)]
 pub struct Answering {
     places: usize,
     places_of_one: usize,
     room: Arc<Semaphore>,
-    /// How many answers each reader is given.
+    /// The permits held by each reader.
     readers: Arc<Mutex<HashMap<String, usize>>>,
 }
 
-/// The room of one answer, until it is dropped.
+/// The permit of one request, released on drop.
 #[derive(Debug)]
 pub(crate) struct Room {
     reader: String,
@@ -37,49 +37,49 @@ pub(crate) struct Room {
     _place: OwnedSemaphorePermit,
 }
 
-/// Why somebody has to come again.
+/// Why the caller must retry later.
 #[derive(Debug, Error)]
 pub(crate) enum NoRoom {
-    /// All places are taken.
-    #[error("this node is answering {places} questions already: ask again later, or ask another node")]
+    /// All permits are taken.
+    #[error("this node has reached its limit of {places} concurrent queries: retry later, or use another node")]
     Here { places: usize },
-    /// One reader takes as many as one may.
-    #[error("this node is answering {places} questions of {reader} already: ask again later, or ask another node")]
+    /// The reader has reached its own limit.
+    #[error("this node has reached its limit of {places} concurrent queries for {reader}: retry later, or use another node")]
     OfOne { places: usize, reader: String },
 }
 
 impl Answering {
-    /// Makes the room for answers about lineage.
+    /// Creates the limiter for lineage queries.
     #[must_use]
     pub fn lineage() -> Self {
         Self::of(ANSWERS_MAX, ANSWERS_OF_ONE_MAX)
     }
 
-    /// Makes the room for those who read the log in order.
+    /// Creates the limiter for sequential reads of the log.
     #[must_use]
     pub fn reading() -> Self {
         Self::of(READERS_MAX, READERS_OF_ONE_MAX)
     }
 
-    /// Makes the room for questions that wait.
+    /// Creates the limiter for queries that wait for a commitment.
     #[must_use]
     pub fn waiting() -> Self {
         Self::of(WAITING_MAX, WAITING_OF_ONE_MAX)
     }
 
-    fn of(places: usize, places_of_one: usize) -> Self {
-        Self { places, places_of_one, room: Arc::new(Semaphore::new(places)), readers: Arc::default() }
+    fn of(limit: usize, limit_per_reader: usize) -> Self {
+        Self { places: limit, places_of_one: limit_per_reader, room: Arc::new(Semaphore::new(limit)), readers: Arc::default() }
     }
 
     pub(crate) fn admit(&self, reader: &str) -> Result<Room, NoRoom> {
-        let place = Arc::clone(&self.room).try_acquire_owned().map_err(|_| NoRoom::Here { places: self.places })?;
+        let permit = Arc::clone(&self.room).try_acquire_owned().map_err(|_| NoRoom::Here { places: self.places })?;
         let mut readers = self.readers.lock().unwrap_or_else(PoisonError::into_inner);
         let given = readers.entry(reader.to_owned()).or_default();
         if *given >= self.places_of_one {
             return Err(NoRoom::OfOne { places: self.places_of_one, reader: reader.to_owned() });
         }
         *given += 1;
-        Ok(Room { reader: reader.to_owned(), of: self.clone(), _place: place })
+        Ok(Room { reader: reader.to_owned(), of: self.clone(), _place: permit })
     }
 }
 

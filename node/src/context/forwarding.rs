@@ -1,15 +1,15 @@
-//! How much of the streams on their way to the leader a node holds.
+//! Limits the memory of streams that are forwarded to the leader.
 
 use std::{sync::Arc, time::Duration};
 
 use tokio::sync::Semaphore;
 
-/// Bytes of all streams together that wait to be passed on.
+/// Bytes waiting to be forwarded, over all streams.
 const BYTES_MAX: usize = 16 << 20;
-/// How long one batch may wait for room, and then to be taken by the connection to the leader.
+/// Timeout for one batch to get its permits, and then to be accepted by the connection to the leader.
 const PASSED_WITHIN: Duration = Duration::from_secs(30);
 
-/// The room that streams share on their way. Clones share it too.
+/// The byte budget that forwarded streams share. Clones share it too.
 #[derive(Clone, Debug)]
 pub struct Forwarding {
     pub(crate) room: Arc<Semaphore>,
@@ -24,7 +24,7 @@ impl Default for Forwarding {
 }
 
 impl Forwarding {
-    pub(crate) fn new(bytes_max: usize, within: Duration) -> Self {
-        Self { room: Arc::new(Semaphore::new(bytes_max)), bytes_max, within }
+    pub(crate) fn new(bytes_max: usize, timeout: Duration) -> Self {
+        Self { room: Arc::new(Semaphore::new(bytes_max)), bytes_max, within: timeout }
     }
 }

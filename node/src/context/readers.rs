@@ -1,4 +1,4 @@
-//! Whose reading of the log a node had recorded lately.
+//! A cache of the readers whose access this node recorded recently.
 
 use std::{
     collections::BTreeMap,
@@ -6,22 +6,22 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// How long this node knows that it had somebody recorded. The ledger makes one entry an hour of it.
+/// How long a reader stays cached. The ledger records at most one entry an hour.
 const KNOWN_FOR: Duration = Duration::from_mins(5);
-/// Readers that are known at once; past this all are forgotten, and recorded again.
+/// Cache capacity; when it is full the cache is cleared, and readers are recorded again.
 const KNOWN_MAX: usize = 4_096;
 
-/// Readers that this node had recorded, with their purposes. Clones share them.
+/// Recently recorded readers, with their purposes. Clones share the cache.
 #[derive(Clone, Debug, Default)]
 pub struct Readers(Arc<Mutex<BTreeMap<(String, String), Instant>>>);
 
 impl Readers {
-    /// Tells whether a reader came lately, with this purpose.
+    /// Returns whether a reader was seen recently with this purpose.
     pub(crate) fn knows(&self, reading: &(String, String)) -> bool {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).get(reading).is_some_and(|at| at.elapsed() < KNOWN_FOR)
     }
 
-    /// Tells whether a reader came for the first time in a while.
+    /// Caches a reader, and returns whether it was absent.
     pub(crate) fn is_new(&self, reader: String, purpose: String) -> bool {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         known.retain(|_, at| at.elapsed() < KNOWN_FOR);

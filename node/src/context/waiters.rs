@@ -1,4 +1,4 @@
-//! Whether callers at this node wait until it has applied an entry. If so, the leader must tell it of each commit at once.
+//! Tracks whether callers wait for this node to apply an entry. If so, the leader must notify it of each commit at once.
 
 use std::{
     sync::{Arc, Mutex, PoisonError},

@@ -1,4 +1,4 @@
-//! When it is this node's turn to stand.
+//! The election timer: when this node becomes a candidate.
 
 use std::time::Duration;
 
@@ -6,64 +6,64 @@ use tokio::time::Instant;
 
 use crate::replica::{ElectionSlice, HEARTBEAT};
 
-/// Pause before a node stands again that had to give way to a higher vote, doubled each time. Whoever has that vote may be a node that
-/// reaches nobody: it must not find time to raise the term once more.
+/// Initial backoff after yielding to a higher vote, doubled each time. The holder of that vote may be a node that cannot reach any other:
+/// it must not get time to raise the term again.
 const GIVEN_WAY: Duration = Duration::from_millis(50);
-/// How often the pause is doubled.
+/// How often the backoff is doubled.
 const DOUBLINGS_MAX: u32 = 4;
-/// While a node that leads waits for something to change.
+/// The timer of a leader, which only waits for a change.
 const LONG: Duration = Duration::from_secs(3600);
 
-/// Who leads, as far as this node knows.
+/// The leader, as far as this node knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Leader {
     /// This node.
     Here,
     /// Another one.
     Other,
-    /// Nobody, and this node has asked for votes.
+    /// No leader, and this node is a candidate.
     NobodyAndStood,
-    /// Nobody.
+    /// No leader.
     Nobody,
 }
 
-/// What Raft knew a moment ago.
+/// A recent view of Raft's state.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Seen {
     pub(super) leader: Leader,
-    /// When the leader was heard last, or the vote changed; none since this process began.
+    /// When the leader was last heard, or the vote changed; `None` if neither since this process started.
     pub(super) since: Option<Instant>,
     pub(super) is_voter: bool,
     /// It is the only voter.
     pub(super) is_alone: bool,
 }
 
-/// Keeps what is to be waited for.
+/// Computes the next election deadline.
 #[derive(Debug)]
 pub(super) struct Turn {
     slice: ElectionSlice,
     lot: u64,
     began: Instant,
-    /// The attempt before was over then.
+    /// The earliest time of the next attempt.
     not_before: Instant,
-    /// It has stood since it looked last.
+    /// It started an election since the last poll.
     has_stood: bool,
-    /// When its own vote was on the disk. Others are asked only then.
+    /// When its own vote became durable. Vote requests are sent only then.
     saved_at: Instant,
-    /// This node led, or asked for votes, when it looked last.
+    /// This node was the leader or a candidate at the last poll.
     had_vote: bool,
-    /// How often it gave way to a higher vote since somebody led.
+    /// How often it yielded to a higher vote since there was a leader.
     given_way: u32,
-    /// When it stands again for that.
+    /// When that backoff ends.
     again_at: Option<Instant>,
 }
 
 impl Turn {
-    pub(super) fn new(slice: ElectionSlice, lot: u64, now: Instant) -> Self {
-        Self { slice, lot, began: now, not_before: now, has_stood: false, saved_at: now, had_vote: false, given_way: 0, again_at: None }
+    pub(super) fn new(slice: ElectionSlice, jitter: u64, now: Instant) -> Self {
+        Self { slice, lot: jitter, began: now, not_before: now, has_stood: false, saved_at: now, had_vote: false, given_way: 0, again_at: None }
     }
 
-    /// Returns when this node is to ask whether the others would vote for it, if nothing changes until then.
+    /// Returns when this node should start a pre-vote, if nothing changes until then.
     pub(super) fn comes_at(&mut self, seen: Seen, now: Instant) -> Instant {
         // Raft answers once the vote is saved.
         if std::mem::take(&mut self.has_stood) {
@@ -82,16 +82,16 @@ impl Turn {
             self.given_way += 1;
             self.again_at = Some(now + pause + spread);
         }
-        // Whoever leads calls a node that has just begun at once.
+        // A leader contacts a node that has just started at once.
         let first = self.began + HEARTBEAT + self.slice.spread(self.lot);
         let at = match (seen.leader, seen.since) {
             (Leader::Here, _) => now + LONG,
-            // It only sees to who leads.
+            // A learner only monitors the leader.
             _ if !seen.is_voter => now + self.slice.patience(self.lot),
             (Leader::Other, Some(heard)) => heard + self.slice.patience(self.lot),
             (Leader::Nobody | Leader::NobodyAndStood, None) if seen.is_alone => now,
             (Leader::Nobody, Some(_)) if seen.is_alone => now,
-            // A leader of an earlier release takes a little longer to call, and a question for a request.
+            // A leader of an earlier release takes a little longer to call, and treats a pre-vote as a vote request.
             (Leader::Other, None) => self.began + self.slice.patience(self.lot),
             (_, None) => first,
             (Leader::Nobody, Some(since)) => self.again_at.unwrap_or(since + self.slice.timeout(self.lot)),
@@ -100,25 +100,25 @@ impl Turn {
         at.max(self.not_before)
     }
 
-    /// Tells whether a leader would have been heard by now.
+    /// Returns whether the leader has timed out.
     pub(super) fn is_late(&self, seen: Seen, now: Instant) -> bool {
         now >= seen.since.unwrap_or(self.began) + self.slice.patience(self.lot)
     }
 
-    /// It stood: what comes of that shows in the vote.
-    pub(super) fn stood(&mut self, lot: u64) {
-        self.draw(lot);
+    /// Records that an election was started: its result shows in the vote.
+    pub(super) fn stood(&mut self, jitter: u64) {
+        self.draw(jitter);
         self.has_stood = true;
     }
 
-    /// It did not stand, and asks again soon: that costs nobody anything.
-    pub(super) fn put_off(&mut self, lot: u64, now: Instant) {
-        self.draw(lot);
-        self.not_before = now + HEARTBEAT + self.slice.spread(lot);
+    /// Postpones the election, and retries the pre-vote soon, which is harmless.
+    pub(super) fn put_off(&mut self, jitter: u64, now: Instant) {
+        self.draw(jitter);
+        self.not_before = now + HEARTBEAT + self.slice.spread(jitter);
     }
 
-    fn draw(&mut self, lot: u64) {
-        self.lot = lot;
+    fn draw(&mut self, jitter: u64) {
+        self.lot = jitter;
         self.again_at = None;
     }
 }

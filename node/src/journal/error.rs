@@ -6,17 +6,17 @@ use thiserror::Error;
 use super::record::RecordDamage;
 use crate::damage::{REPLACE, is_damage};
 
-/// Why the journal could not be opened, read or written. What each means for the process is in `exit.rs`.
+/// Why the Raft log could not be opened, read or written. `exit.rs` maps each to an exit code.
 #[derive(Debug, Error)]
 pub enum JournalError {
     /// The database found bytes that it did not write.
-    #[error("the journal is damaged ({reason}); {REPLACE}")]
+    #[error("the Raft log is damaged ({reason}); {REPLACE}")]
     Corrupted {
-        /// What the database said.
+        /// The database's error.
         reason: String,
     },
     /// A record does not match its own checksum or layout.
-    #[error("the journal's record {index} is damaged ({damage}); {REPLACE}")]
+    #[error("Raft log record {index} is damaged ({damage}); {REPLACE}")]
     RecordDamaged {
         /// Raft log index of the record.
         index: u64,
@@ -24,90 +24,90 @@ pub enum JournalError {
         damage: RecordDamage,
     },
     /// A record does not name its predecessor.
-    #[error("the journal's record {index} does not follow the record before it; {REPLACE}")]
+    #[error("Raft log record {index} does not follow the record before it; {REPLACE}")]
     ChainBroken {
         /// Raft log index of the record.
         index: u64,
     },
     /// A record is missing between others.
-    #[error("the journal has no record {missing}, but later ones; {REPLACE}")]
+    #[error("the Raft log has no record {missing}, but later ones; {REPLACE}")]
     Hole {
         /// Raft log index of the first missing record.
         missing: u64,
     },
-    /// There is a journal, but no high-water file.
-    #[error("{path} is missing, so the journal may be incomplete; {REPLACE}")]
+    /// There is a Raft log, but no high-water file.
+    #[error("{path} is missing, so the Raft log may be incomplete; {REPLACE}")]
     MarkMissing {
         /// The high-water file.
         path: PathBuf,
     },
-    /// Neither journal nor high-water file is there, though the node was initialised with them.
-    #[error("{path} and the journal next to it are missing, and with them what this node promised; {REPLACE}")]
+    /// Both the Raft log and the high-water file are missing, though the node was initialised with them.
+    #[error("{path} and the Raft log next to it are missing, so this node's votes and acknowledgements are lost; {REPLACE}")]
     Gone {
         /// The high-water file.
         path: PathBuf,
     },
     /// No slot of the high-water file can be read.
-    #[error("both slots of {path} are damaged, so the journal may be incomplete; {REPLACE}")]
+    #[error("both slots of {path} are damaged, so the Raft log may be incomplete; {REPLACE}")]
     MarkDamaged {
         /// The high-water file.
         path: PathBuf,
     },
-    /// The journal holds another record where the mark was set.
-    #[error("record {mark} of the journal is not the one that was marked as durable; {REPLACE}")]
+    /// The Raft log holds another record where the mark was set.
+    #[error("record {mark} of the Raft log is not the one that was marked as durable; {REPLACE}")]
     MarkContradicted {
         /// Log id of the mark.
         mark: LogId<u64>,
     },
-    /// The journal ends before the mark: the disk lost records that this node had acknowledged.
-    #[error("the journal ends at {}, but {mark} was acknowledged: the disk lost records; {REPLACE}", show(last))]
+    /// The Raft log ends before the mark: the disk lost records that this node had acknowledged.
+    #[error("the Raft log ends at {}, but {mark} was acknowledged: the disk lost records; {REPLACE}", show(last))]
     Regressed {
         /// Log id that was acknowledged.
         mark: LogId<u64>,
         /// Last log id that is there.
         last: Option<LogId<u64>>,
     },
-    /// The journal holds an older vote than the mark: this node could vote twice in one term.
-    #[error("the vote in the journal is {}, but {mark} was promised: the disk lost it; {REPLACE}", show(stored))]
+    /// The Raft log holds an older vote than the mark: this node could vote twice in one term.
+    #[error("the vote in the Raft log is {}, but {mark} was promised: the disk lost it; {REPLACE}", show(stored))]
     VoteRegressed {
         /// Vote that was promised.
         mark: Vote<u64>,
         /// Vote that is there.
         stored: Option<Vote<u64>>,
     },
-    /// The state ends before the first record that the journal still has.
-    #[error("the state ends at {}, but the journal begins after {purged}: the disk lost state; {REPLACE}", show(applied))]
+    /// The state ends before the first record that the Raft log still has.
+    #[error("the state ends at {}, but the Raft log begins after {purged}: the disk lost state; {REPLACE}", show(applied))]
     StateBehind {
         /// Last log id that the state covers.
         applied: Option<LogId<u64>>,
-        /// Last log id that was removed from the journal.
+        /// Last log id that was purged.
         purged: LogId<u64>,
     },
     /// A file operation failed.
     #[error("{action} {path} failed: {source}")]
     File {
-        /// What was tried.
+        /// The operation.
         action: &'static str,
-        /// On which file.
+        /// The file.
         path: PathBuf,
-        /// What the file system said.
+        /// The I/O error.
         source: io::Error,
     },
     /// A database operation failed.
-    #[error("{action} the journal failed: {source}")]
+    #[error("{action} the Raft log failed: {source}")]
     Database {
-        /// What was tried.
+        /// The operation.
         action: &'static str,
-        /// What the database said.
+        /// The database's error.
         source: rocksdb::Error,
     },
-    /// The state could not be made durable, so the records behind it must stay.
-    #[error("the state could not be flushed before the journal was cut: {reason}")]
+    /// The state could not be made durable, so the records that it covers must stay.
+    #[error("the state could not be flushed before the Raft log was purged: {reason}")]
     StateNotFlushed {
-        /// What the state store said.
+        /// The state store's error.
         reason: String,
     },
-    /// Raft handed over an entry that does not follow the last one.
+    /// Raft appended an entry that does not follow the last one.
     #[error("cannot append entry {got}: the next one is {expected}")]
     OutOfOrder {
         /// Next free Raft log index.
@@ -115,30 +115,30 @@ pub enum JournalError {
         /// Index of the entry.
         got: u64,
     },
-    /// Raft named a log id that the journal does not hold.
-    #[error("{0} is not in the journal")]
+    /// Raft named a log id that the log does not hold.
+    #[error("{0} is not in the Raft log")]
     NotInLog(LogId<u64>),
-    /// A membership could not be put into words.
+    /// A membership could not be encoded.
     #[error("the membership of entry {index} cannot be encoded: {source}")]
     Payload {
         /// Raft log index of the entry.
         index: u64,
-        /// What the encoder said.
+        /// The encoder's error.
         source: serde_json::Error,
     },
-    /// The journal's thread could not be started.
-    #[error("the journal's thread could not be started: {source}")]
+    /// The writer thread could not be started.
+    #[error("the Raft log's writer thread could not be started: {source}")]
     Thread {
-        /// What the operating system said.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// The journal's thread has ended: the node shuts down, or a write failed before.
-    #[error("the journal accepts no more writes")]
+    /// The writer thread has ended: the node shuts down, or a write failed before.
+    #[error("the Raft log accepts no more writes")]
     Stopped,
 }
 
 impl JournalError {
-    /// Sorts a database error into damage and failure.
+    /// Classifies a database error as corruption or disk failure.
     pub(super) fn database(action: &'static str, source: rocksdb::Error) -> Self {
         if is_damage(&source) {
             return Self::Corrupted { reason: source.into_string() };

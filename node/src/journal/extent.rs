@@ -26,12 +26,12 @@ impl RecordSizes {
         self.total = self.total.saturating_add(bytes as u64);
     }
 
-    /// Takes the first `count` records away.
+    /// Removes the first `count` records.
     pub(super) fn drop_front(&mut self, count: u64) {
         self.drop_by(count, VecDeque::pop_front);
     }
 
-    /// Takes the last `count` records away.
+    /// Removes the last `count` records.
     pub(super) fn drop_back(&mut self, count: u64) {
         self.drop_by(count, VecDeque::pop_back);
     }

@@ -1,4 +1,4 @@
-//! How Raft's task gives commands to the journal's thread.
+//! The command queue from Raft's task to the Raft log's writer thread.
 
 use std::sync::{Arc, Weak, mpsc};
 
@@ -9,7 +9,7 @@ use tokio::sync::{oneshot, watch};
 use super::{JournalError, Unsynced};
 use crate::raft_types::TypeConfig;
 
-/// Commands that may wait. Raft sends one at a time, behind at most one append and one `Settle` that it did not wait for.
+/// Capacity of the queue. Raft sends one command at a time, after at most one append and one `Settle` that it did not wait for.
 const WAITING_MAX: usize = 16;
 
 pub(super) enum Command {
@@ -21,7 +21,7 @@ pub(super) enum Command {
     Settle,
 }
 
-/// A command, and who waits for it. If nobody does and it fails, the thread ends.
+/// A command and its response channel. If it has none and fails, the thread ends.
 pub(super) struct Request {
     pub(super) command: Command,
     pub(super) done: Option<oneshot::Sender<Result<(), JournalError>>>,
@@ -53,14 +53,14 @@ pub(super) fn channel() -> (WriterHandle, Requests) {
 }
 
 impl WriterHandle {
-    /// Has `command` carried out. On return: what it promises is on the disk.
+    /// Runs `command`. On return: its effect is durable.
     pub(super) async fn run(&self, command: Command) -> Result<(), JournalError> {
         let (done, answer) = oneshot::channel();
         self.send(Request { command, done: Some(done) })?;
         answer.await.map_err(|_| JournalError::Stopped)?
     }
 
-    /// Leaves an entry with the thread; all before it must be [synced](Self::synced). [`Unsynced`] names it until it is too.
+    /// Queues an entry without waiting; all before it must be [synced](Self::synced). [`UnsyncedIndex`] names it until it is synced too.
     pub(super) fn append_ahead(&self, entry: Entry<TypeConfig>) -> Result<(), JournalError> {
         self.ahead.upgrade().ok_or(JournalError::Stopped)?.send_replace(Some(entry.log_id.index));
         self.send(Request { command: Command::Append(vec![entry]), done: None })
@@ -71,7 +71,7 @@ impl WriterHandle {
         self.unsynced.0.wait_for(Option::is_none).await.map(drop).map_err(|_| JournalError::Stopped)
     }
 
-    /// Leaves the commit position for the thread to save. Only the first one after each save wakes it.
+    /// Queues the commit position for the thread to save. Only the first one after each save wakes it.
     pub(super) fn leave_committed(&self, committed: LogId<u64>) -> Result<(), JournalError> {
         match self.committed.swap(Some(Arc::new(committed))) {
             None => self.send(Request { command: Command::Settle, done: None }),

@@ -1,15 +1,15 @@
-//! The high-water file: what the journal must at least hold.
+//! The high-water file: what the Raft log must at least hold.
 //!
-//! A database that recovers from a damaged log tail comes back shorter and says nothing. A node that forgot entries or a
-//! vote may vote wrongly. So the last vote and the end of the log stand in a small file of their own, written after the
-//! log's fsync returned and before anybody hears of the write. The writer decides when the file is synced.
+//! A database that recovers from a damaged log tail silently comes back shorter. A node that forgot entries or a vote may vote wrongly. So
+//! the last vote and the end of the log are kept in a small separate file, written after the log's fsync returned and before the write is
+//! acknowledged. The writer decides when the file is synced.
 //!
 //! ```text
 //! file  two slots of 4,096 bytes, written in turn
 //! slot  magic 8 | generation 8 | vote 1 + 17 | last log id 1 + 24 | chain hash 32 | checksum 32 | zeros
 //! ```
-//! Always true: the file has its full size from the start, so that a write never changes the file's metadata; the slot that is
-//! written is never the newest durable one, so that a torn write leaves the mark before it.
+//! Invariants: the file has its full size from the start, so that a write never changes the file's metadata; the slot that is written is
+//! never the newest durable one, so that a torn write leaves the previous mark.
 
 use std::{
     fs::{File, OpenOptions},
@@ -48,7 +48,7 @@ impl Tip {
     }
 }
 
-/// What the journal must at least hold.
+/// What the Raft log must at least hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Mark {
     pub(super) vote: Option<Vote<u64>>,
@@ -66,7 +66,7 @@ enum Slot {
 }
 
 impl Slot {
-    /// Returns the slot whose turn `generation` is.
+    /// Returns the slot for `generation`.
     fn of(generation: u64) -> Self {
         if generation.is_multiple_of(2) { Self::First } else { Self::Second }
     }
@@ -84,16 +84,16 @@ impl Slot {
 pub(super) struct HighWater {
     file: File,
     path: PathBuf,
-    /// Of the newest mark that is durable.
+    /// The generation of the newest durable mark.
     generation: u64,
     /// A newer one was written since.
     is_ahead: bool,
 }
 
 impl HighWater {
-    /// Creates the file for an empty journal.
+    /// Creates the file for an empty Raft log.
     ///
-    /// On return: both slots and the file's name are durable. A crash inside leaves no file, and no journal either.
+    /// On return: both slots and the file's name are durable. A crash inside leaves no file, and no Raft log either.
     pub(super) fn create(path: &Path) -> Result<(), JournalError> {
         let mut content = encode(0, &Mark::EMPTY);
         content.extend_from_slice(&encode(1, &Mark::EMPTY));

@@ -1,7 +1,7 @@
-//! What is checked before a node may vote with its journal.
+//! The startup checks that a Raft log must pass before the node may vote.
 //!
-//! The journal must be whole from its purge point to its end, hold at least what the high-water file says, and hold exactly
-//! that record there. Every check failing means: this node must not vote again under its identity.
+//! The log must be contiguous from its purge point to its end, reach the high-water mark, and hold exactly the marked record there. If any
+//! check fails, this node must not vote again under its identity.
 
 use std::path::Path;
 
@@ -15,7 +15,7 @@ use super::{
     records::{Purged, Records},
 };
 
-/// A journal that passed all checks.
+/// A Raft log that passed all checks.
 pub(super) struct Opened {
     pub(super) records: Records,
     pub(super) high_water: HighWater,
@@ -26,7 +26,7 @@ pub(super) struct Opened {
     pub(super) sizes: RecordSizes,
 }
 
-/// Looks what is there without opening the database.
+/// Inspects the files without opening the database.
 pub(super) fn trace(records_path: &Path, mark_path: &Path) -> Result<JournalTrace, JournalError> {
     if Records::exist(records_path) {
         return Ok(JournalTrace::Used);
@@ -38,9 +38,9 @@ pub(super) fn trace(records_path: &Path, mark_path: &Path) -> Result<JournalTrac
     Ok(if mark == Mark::EMPTY { JournalTrace::Unused } else { JournalTrace::Used })
 }
 
-/// Opens the journal in `records_path`, or creates an empty one.
+/// Opens the Raft log in `records_path`, or creates an empty one.
 ///
-/// On return: a new journal's high-water file is durable. A crash inside leaves at most that file, marking nothing.
+/// On return: a new log's high-water file is durable. A crash inside leaves at most that file, marking nothing.
 pub(super) fn open(records_path: &Path, mark_path: &Path) -> Result<Opened, JournalError> {
     if !Records::exist(records_path) && !mark_path.exists() {
         HighWater::create(mark_path)?;
@@ -50,7 +50,7 @@ pub(super) fn open(records_path: &Path, mark_path: &Path) -> Result<Opened, Jour
     let (vote, committed, purged) = (records.vote()?, records.committed()?, records.purged()?);
     let (tip, sizes) = verify(&records, purged, &mark)?;
     check_vote(vote, &mark)?;
-    // A power cut may have left the mark behind entries that were acknowledged. Opening the database has synced them.
+    // After a power cut the mark may lag entries that were acknowledged. Opening the database has synced them.
     if tip.next_index() > mark.tip.next_index() {
         high_water.write(&Mark { vote, tip })?;
     }
@@ -74,7 +74,7 @@ fn verify(records: &Records, purged: Option<Purged>, mark: &Mark) -> Result<(Tip
     Ok((tip, sizes))
 }
 
-/// Returns whether what the mark promises lies in the purged part: it was committed, and the state holds it.
+/// Returns whether the mark is in the purged part: it was committed, and the state holds it.
 fn covered(purged: &Tip, mark: &Mark) -> bool {
     mark.tip.log_id.is_none_or(|at| at.index < purged.next_index())
 }

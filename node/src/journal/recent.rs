@@ -1,7 +1,7 @@
-//! The newest entries in memory, so that replication and apply do not read back what was just written.
+//! An in-memory cache of the newest entries, so that replication and apply do not read back what was just written.
 //!
-//! A ring of slots that readers load without a lock. One writer fills and empties them. Always true: an entry in a slot is
-//! an entry of the log; a missing one says nothing, the reader then asks the database.
+//! A ring buffer that readers load without a lock, with a single writer. Invariant: a cached entry is an entry of the log; on a cache miss
+//! the reader queries the database.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ impl Recent {
         Self { slots: (0..SLOTS).map(|_| ArcSwapOption::empty()).collect() }
     }
 
-    /// Returns the entry at `index`, if it is still here.
+    /// Returns the entry at `index`, if it is cached.
     pub(super) fn entry(&self, index: u64) -> Option<Arc<Entry<TypeConfig>>> {
         self.slot(index)?.load_full().filter(|entry| entry.log_id.index == index)
     }
@@ -40,7 +40,7 @@ impl Recent {
     }
 }
 
-/// The one writer of a [`Recent`]. It holds the entries `oldest..next`.
+/// The only writer of an [`EntryCache`]. The cache holds the entries `oldest..next`.
 #[derive(Debug)]
 pub(super) struct RecentWriter {
     recent: Recent,
@@ -54,7 +54,7 @@ impl RecentWriter {
         Self { recent, oldest: 0, next: 0, bytes: 0 }
     }
 
-    /// Adds the entry behind the newest one; a gap empties the ring first.
+    /// Adds the entry after the newest one; a gap clears the cache first.
     pub(super) fn push(&mut self, entry: Entry<TypeConfig>) {
         let index = entry.log_id.index;
         if index != self.next {
@@ -70,7 +70,7 @@ impl RecentWriter {
         self.recent.replace(index, Some(Arc::new(entry)));
     }
 
-    /// Forgets `since` and everything behind it.
+    /// Evicts `since` and everything after it.
     pub(super) fn truncate(&mut self, since: u64) {
         let since = since.max(self.oldest);
         (since..self.next).for_each(|index| self.drop_entry(index));

@@ -1,4 +1,4 @@
-//! One record of the journal: a Raft entry, chained to the one before it.
+//! One record of the Raft log: a Raft entry, chained to the one before it.
 //!
 //! ```text
 //! version 1 | log id 24 | kind 1 | previous 32 | payload ... | chain hash 32
@@ -28,14 +28,14 @@ const HEADER_BYTES: usize = 1 + 24 + 1 + HASH_BYTES;
 pub(super) struct ChainHash(pub(super) [u8; HASH_BYTES]);
 
 impl ChainHash {
-    /// Returns what the first record names as its predecessor: nothing.
+    /// The predecessor hash of the first record.
     pub(super) const START: Self = Self([0; HASH_BYTES]);
 
     fn over(bytes: &[u8]) -> Self {
         Self(blake3::derive_key(CONTEXT, bytes))
     }
 
-    /// Begins a chain anew behind `log_id`, whose record was never here: a snapshot took its place.
+    /// Restarts the chain after `log_id`, whose record was never here: a snapshot replaced it.
     pub(super) fn anchor(log_id: &LogId<u64>) -> Self {
         let mut bytes = Vec::with_capacity(24);
         put_log_id(&mut bytes, log_id);
@@ -61,7 +61,7 @@ pub enum RecordDamage {
     /// Another version wrote it.
     #[error("unknown version")]
     Version,
-    /// It is intact, but stands under another key.
+    /// It is intact, but stored under another key.
     #[error("it carries another index")]
     Misplaced,
     /// It is intact, but carries something unknown.
@@ -102,9 +102,9 @@ pub(super) fn encode(entry: &Entry<TypeConfig>, previous: ChainHash) -> Result<(
     let (kind, payload): (Kind, &[u8]) = match &entry.payload {
         EntryPayload::Blank => (Kind::Blank, &[]),
         EntryPayload::Normal(group) => (Kind::Group, group.bytes()),
-        EntryPayload::Membership(of) => {
+        EntryPayload::Membership(members) => {
             let index = entry.log_id.index;
-            membership = serde_json::to_vec(of).map_err(|source| JournalError::Payload { index, source })?;
+            membership = serde_json::to_vec(members).map_err(|source| JournalError::Payload { index, source })?;
             (Kind::Membership, &membership)
         }
     };
@@ -119,12 +119,12 @@ pub(super) fn encode(entry: &Entry<TypeConfig>, previous: ChainHash) -> Result<(
     Ok((record, hash))
 }
 
-/// Verifies the record that stands under `index` and returns its place in the chain.
+/// Verifies the record stored under `index` and returns its chain link.
 pub(super) fn link(index: u64, record: &[u8]) -> Result<Link, RecordDamage> {
     parse(index, record).map(|(link, _)| link)
 }
 
-/// Verifies the record that stands under `index` and returns its entry. The payload is not copied.
+/// Verifies the record stored under `index` and returns its entry. The payload is not copied.
 pub(super) fn decode(index: u64, record: Vec<u8>) -> Result<Entry<TypeConfig>, RecordDamage> {
     let (Link { log_id, .. }, kind) = parse(index, &record)?;
     let end = record.len().saturating_sub(HASH_BYTES);

@@ -1,8 +1,8 @@
-//! The database of the journal: records by index, and a few meta rows in a column family of their own, because one odd key
-//! among ordered ones makes every file overlap and costs compactions.
+//! The database of the Raft log: records by index, and a few meta rows in their own column family, because one odd key among ordered ones
+//! makes every file overlap and costs compactions.
 //!
-//! Always true: writes that Raft relies on return after an fsync, the one exception says so; recovery stops at the first damaged
-//! record that is not the tail, it never skips one. What it does not do: it knows nothing of the mark, and does not notice a lost tail.
+//! Invariants: writes that Raft relies on return after an fsync (the one exception says so); recovery stops at the first damaged record
+//! that is not the tail, and never skips one. This module knows nothing of the mark, and does not notice a lost tail.
 
 use std::path::Path;
 
@@ -27,7 +27,7 @@ const PURGED: &[u8] = b"purged";
 const WRITE_BUFFER_BYTES: usize = 24 << 20;
 const FILE_BYTES: u64 = 64 << 20;
 const WAL_BYTES: u64 = 96 << 20;
-/// Of the database's own notes, per file.
+/// Size limit of each RocksDB info log file.
 const NOTES_BYTES: usize = 8 << 20;
 
 /// The last record that was removed from the front.
@@ -38,7 +38,7 @@ pub(super) struct Purged {
 }
 
 impl Purged {
-    /// Makes a purge point whose record was never here: the chain begins anew behind it.
+    /// Creates a purge point whose record was never here: the chain restarts after it.
     pub(super) fn anchored(log_id: LogId<u64>) -> Self {
         Self { log_id, chain: ChainHash::anchor(&log_id) }
     }
@@ -88,7 +88,7 @@ impl Records {
         self.commit(batch)
     }
 
-    /// Removes the record `since` and everything behind it.
+    /// Removes the record `since` and everything after it.
     ///
     /// On return: they are gone for good. A crash inside leaves all of them or none.
     pub(super) fn truncate(&self, since: u64) -> Result<(), JournalError> {
@@ -97,7 +97,7 @@ impl Records {
         self.commit(batch)
     }
 
-    /// Removes everything up to `purged`, and remembers its place in the chain.
+    /// Removes everything up to `purged`, and stores its position in the chain.
     ///
     /// On return: they are gone for good. A crash inside leaves all of them or none.
     pub(super) fn purge(&self, purged: &Purged) -> Result<(), JournalError> {
@@ -110,8 +110,8 @@ impl Records {
         batch.put_cf(self.family(META)?, PURGED, row);
         batch.delete_range_cf(self.family(RECORDS)?, start, end);
         self.commit(batch)?;
-        // Frees whole files at once; what stays is covered by the range above. Here the end belongs to the range: with the end of
-        // the other one, a file that ends with the first record behind the purge would go, and that record with it.
+        // Frees whole files at once; the range above covers the rest. This range includes its end: with the exclusive end used above, a
+        // file that ends with the first record after the purge would be deleted, and that record with it.
         self.db
             .delete_file_in_range_cf(self.family(RECORDS)?, start, last)
             .map_err(|error| JournalError::database("freeing files of", error))
@@ -182,7 +182,7 @@ impl Records {
     }
 }
 
-/// Tells whether the file system of `path` can write past the page cache. The file of the test never has a name.
+/// Returns whether the file system of `path` supports direct I/O. The probe file never has a name.
 fn takes_direct_writes(path: &Path) -> bool {
     let flags = OFlags::TMPFILE | OFlags::WRONLY | OFlags::DIRECT | OFlags::CLOEXEC;
     let directory = if path.exists() { Some(path) } else { path.parent() };

@@ -1,12 +1,11 @@
-//! The journal's thread: the only writer of the database and the high-water file.
+//! The Raft log's writer thread: the only writer of the database and the high-water file.
 //!
-//! One command at a time, in the order of arrival. A command is answered only after the database's fsync, and then the write of
-//! the mark. (The mark in parallel could outlive a lost tail and stop a healthy node.) After the first failed write nothing is
-//! written any more, because nobody knows what the disk then holds: the thread reports the failure and ends, and `main` ends the
-//! process.
+//! It runs one command at a time, in order of arrival. A command completes only after the database's fsync, and then the write of the mark.
+//! (A mark written in parallel could outlive a lost tail and stop a healthy node.) After the first failed write nothing more is written,
+//! because the disk's content is then unknown: the thread reports the failure and ends, and `main` exits the process.
 //!
-//! Two writes wait for a moment, so that many appends share them: the sync of the mark over an append, and the commit position.
-//! A leader does not wait for the answer to its own append: see `unsynced`.
+//! Two writes are deferred briefly, to batch them over many appends: the sync of the mark after an append, and the commit position. A
+//! leader does not wait for its own append to complete: see `unsynced`.
 
 use std::{
     sync::{Arc, mpsc::RecvTimeoutError},
@@ -31,13 +30,13 @@ use crate::{
     raft_types::TypeConfig,
 };
 
-/// How long the mark stays unsynced, and the commit position unwritten. A command that is under way then ends first.
+/// How long the mark stays unsynced, and the commit position unwritten. A command in progress finishes first.
 const SETTLED_AFTER: Duration = Duration::from_millis(10);
 
-/// Waits until the state holds everything up to an index, and makes it durable, so that the log up to there may go.
+/// Waits until the state holds everything up to an index, and makes it durable, so that the log up to there can be purged.
 pub type FlushState = Box<dyn Fn(u64) -> Result<(), String> + Send>;
 
-/// What the journal holds, as readers see it.
+/// The extent of the Raft log, as readers see it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Bounds {
     pub(super) vote: Option<Vote<u64>>,
@@ -49,7 +48,7 @@ pub(super) struct Bounds {
 }
 
 impl Bounds {
-    /// Returns the index behind the last entry on the disk.
+    /// Returns the index after the last entry on the disk.
     pub(super) fn next(&self) -> u64 {
         self.last.map_or(0, |at| at.index.saturating_add(1))
     }
@@ -62,7 +61,7 @@ pub(super) struct Writer {
     flush_state: FlushState,
     failures: FailureReporter,
     requests: Requests,
-    /// When the writes that wait are due.
+    /// When the deferred writes are due.
     settles_at: Option<Instant>,
     state: State,
 }
@@ -88,7 +87,7 @@ impl State {
 }
 
 impl Writer {
-    /// Takes over an opened journal.
+    /// Takes over an opened Raft log.
     pub(super) fn new(opened: Opened, flush_state: FlushState, failures: FailureReporter) -> (Self, WriterHandle) {
         let Opened { records, high_water, vote, purged, tip, sizes, committed: _ } = opened;
         let state = State { vote, purged, tip, sizes, removals: 0 };
@@ -103,7 +102,7 @@ impl Writer {
         thread::Builder::new().name("journal".to_owned()).spawn(serve).map_err(|source| JournalError::Thread { source })
     }
 
-    /// Carries out the next command, or what is due before it. Returns whether the thread goes on.
+    /// Runs the next command, or the deferred writes if they are due first. Returns whether the thread continues.
     fn serve(&mut self) -> bool {
         let next = match self.settles_at.map(|at| at.saturating_duration_since(Instant::now())) {
             None => self.requests.next.recv().map_err(RecvTimeoutError::from),
@@ -122,7 +121,7 @@ impl Writer {
             self.failures.report(failure);
         }
         if let Some(done) = done {
-            // Nobody waits any more when the Raft task was dropped; what was written stays written.
+            // There is no receiver if the Raft task was dropped; the write stays in effect.
             drop(done.send(result));
         }
         !ends
@@ -132,7 +131,7 @@ impl Writer {
         self.bounds.store(Arc::new(self.state.bounds()));
     }
 
-    /// Before records go, readers are told: whoever misses one afterwards finds out that it was removed.
+    /// Notifies readers before records are removed, so that one that misses a record can tell why.
     fn tell_removal(&mut self) {
         self.state.removals += 1;
         self.show();
@@ -182,7 +181,7 @@ impl Writer {
         sizes.into_iter().for_each(|bytes| self.state.sizes.push(bytes));
         self.high_water.raise(&self.state.mark())?;
         self.settle_soon();
-        // Before the next entry may go ahead: readers expect at most one beyond the bounds.
+        // Publish before the next unsynced append: readers expect at most one entry beyond the bounds.
         self.show();
         self.requests.unsynced.send_if_modified(|index| index.take().is_some());
         Ok(())
@@ -214,18 +213,18 @@ impl Writer {
     /// On return: `upto` and what came before is gone, and the state that covers it is durable. A crash inside leaves a
     /// longer log.
     ///
-    /// A snapshot can cover more than the log holds, or contradict its end: a committed log id at an index where another
-    /// record stands means that this record and all behind it were never committed.
+    /// A snapshot can cover more than the log holds, or contradict its end: a committed log id at an index that holds another record means
+    /// that this record and all after it were never committed.
     fn purge(&mut self, upto: &LogId<u64>) -> Result<(), JournalError> {
         if self.state.purged.is_some_and(|at| at.log_id.index >= upto.index) {
             return Ok(());
         }
         (self.flush_state)(upto.index).map_err(|reason| JournalError::StateNotFlushed { reason })?;
         let purged = self.purge_point(upto)?;
-        let behind = upto.index.saturating_add(1);
+        let after = upto.index.saturating_add(1);
         let first = self.state.purged.map_or(0, |at| at.log_id.index.saturating_add(1));
-        let takes_all = self.state.tip.next_index() <= behind;
-        self.state.sizes.drop_front(behind.saturating_sub(first));
+        let takes_all = self.state.tip.next_index() <= after;
+        self.state.sizes.drop_front(after.saturating_sub(first));
         self.state.purged = Some(purged);
         if takes_all {
             self.state.tip = Tip { log_id: Some(purged.log_id), chain: purged.chain };
@@ -236,11 +235,11 @@ impl Writer {
     }
 
     fn purge_point(&mut self, upto: &LogId<u64>) -> Result<Purged, JournalError> {
-        let behind = upto.index.saturating_add(1);
-        if self.state.tip.next_index() < behind {
+        let after = upto.index.saturating_add(1);
+        if self.state.tip.next_index() < after {
             return Ok(Purged::anchored(*upto));
         }
-        let tip = tip_before(&self.records, self.state.purged, behind)?;
+        let tip = tip_before(&self.records, self.state.purged, after)?;
         if tip.log_id == Some(*upto) {
             return Ok(Purged { log_id: *upto, chain: tip.chain });
         }
@@ -253,12 +252,12 @@ impl Writer {
     }
 }
 
-/// Returns what the process must be told when a command fails, or `None` when the command was at fault.
+/// Returns the fatal failure for a command's error, or `None` when the command itself was invalid.
 fn failure(error: &JournalError) -> Option<Failure> {
     let reason = || error.to_string();
     match error {
         JournalError::File { .. } | JournalError::Database { .. } | JournalError::StateNotFlushed { .. } => {
-            Some(Failure::DiskFailed { action: "writing the journal", reason: reason() })
+            Some(Failure::DiskFailed { action: "writing the Raft log", reason: reason() })
         }
         JournalError::Corrupted { .. }
         | JournalError::RecordDamaged { .. }
@@ -353,7 +352,7 @@ mod tests {
         for newest in [3, 9] {
             let log_id = |index| LogId::new(CommittedLeaderId::new(1, 1), index);
             (newest - 2..=newest).for_each(|index| handle.leave_committed(log_id(index)).unwrap());
-            // One turn for the command that wakes it, and one for what is due.
+            // One iteration for the command that wakes it, and one for the deferred writes.
             assert!(writer.serve() && writer.settles_at.is_some() && writer.serve());
             assert_eq!(writer.records.committed().unwrap(), Some(log_id(newest)));
         }

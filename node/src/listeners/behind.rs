@@ -1,4 +1,4 @@
-//! Turns away callers who know a later log: this node is behind, or it was given up as lost.
+//! Rejects callers who know a later log: this node lags, or it was declared lost.
 
 use axum::{
     extract::Request,

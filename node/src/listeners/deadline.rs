@@ -8,18 +8,18 @@ use axum::{
 
 use crate::rpc::no_answer;
 
-/// The one call that may take long: it waits until a new member has caught up, and bounds that itself.
+/// The one call without this deadline: it waits until a new member has caught up, and has its own timeout.
 const UNBOUNDED: &str = "/proofline.v1.Control/ChangeMembership";
 
-/// Answers a call whose response has not begun within a time: a request that never arrives whole, or one that hangs. What is
-/// streamed after the response has begun may take as long as it likes.
-pub(super) async fn answer_within(within: Duration, request: Request, next: Next) -> Response {
+/// Fails a call whose response has not begun within the timeout: a request that never arrives in full, or one that hangs. Streaming after
+/// the response has begun is not limited.
+pub(super) async fn answer_within(timeout: Duration, request: Request, next: Next) -> Response {
     if request.uri().path() == UNBOUNDED {
         return next.run(request).await;
     }
-    match tokio::time::timeout(within, next.run(request)).await {
+    match tokio::time::timeout(timeout, next.run(request)).await {
         Ok(response) => response,
-        Err(_) => no_answer(within).into_http::<axum::body::Body>().into_response(),
+        Err(_) => no_answer(timeout).into_http::<axum::body::Body>().into_response(),
     }
 }
 

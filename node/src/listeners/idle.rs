@@ -10,8 +10,7 @@ use tokio::{
     time::{Instant, Sleep, sleep},
 };
 
-/// A connection over which nothing moved for a while is broken off: both a caller that says nothing and one that does not
-/// read what it asked for.
+/// Closes a connection after an idle timeout: both when the caller sends nothing and when it does not read its response.
 #[derive(Debug)]
 pub(super) struct IdleLimit<S> {
     stream: S,
@@ -20,16 +19,16 @@ pub(super) struct IdleLimit<S> {
 }
 
 impl<S> IdleLimit<S> {
-    /// Breaks `stream` off when no byte moved for `within`.
-    pub(super) fn new(stream: S, within: Duration) -> Self {
-        Self { stream, within, deadline: Box::pin(sleep(within)) }
+    /// Fails `stream` when no byte was transferred for `timeout`.
+    pub(super) fn new(stream: S, timeout: Duration) -> Self {
+        Self { stream, within: timeout, deadline: Box::pin(sleep(timeout)) }
     }
 
-    /// Passes on what the stream answered: progress moves the deadline, and waiting meets it.
-    fn watch<T>(&mut self, cx: &mut Context<'_>, answer: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
-        if answer.is_ready() {
+    /// Passes on the stream's poll result: progress resets the deadline, and a pending poll checks it.
+    fn watch<T>(&mut self, cx: &mut Context<'_>, polled: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
+        if polled.is_ready() {
             self.deadline.as_mut().reset(Instant::now() + self.within);
-            return answer;
+            return polled;
         }
         ready!(self.deadline.as_mut().poll(cx));
         Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
@@ -38,15 +37,15 @@ impl<S> IdleLimit<S> {
 
 impl<S: AsyncRead + Unpin> AsyncRead for IdleLimit<S> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let answer = Pin::new(&mut self.stream).poll_read(cx, buf);
-        self.watch(cx, answer)
+        let polled = Pin::new(&mut self.stream).poll_read(cx, buf);
+        self.watch(cx, polled)
     }
 }
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for IdleLimit<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        let answer = Pin::new(&mut self.stream).poll_write(cx, buf);
-        self.watch(cx, answer)
+        let polled = Pin::new(&mut self.stream).poll_write(cx, buf);
+        self.watch(cx, polled)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -58,8 +57,8 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for IdleLimit<S> {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let answer = Pin::new(&mut self.stream).poll_shutdown(cx);
-        self.watch(cx, answer)
+        let polled = Pin::new(&mut self.stream).poll_shutdown(cx);
+        self.watch(cx, polled)
     }
 }
 

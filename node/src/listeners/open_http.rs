@@ -13,20 +13,20 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use super::idle::IdleLimit;
 use crate::{access::Caller, tls::Connection};
 
-/// What one listener that is open to strangers lends to them.
+/// The resource limits of a listener that accepts unauthenticated clients.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct HttpLimits {
-    /// Connections at once; whoever comes beyond is closed on.
+    /// Concurrent connections; further ones are closed.
     pub(super) connections: usize,
-    /// Time for a whole request head, and the pause between two requests over HTTP/1.
+    /// Timeout for a whole request head, and for the pause between two requests over HTTP/1.
     pub(super) head_within: Duration,
-    /// Longest time in which nothing moves.
+    /// The idle timeout.
     pub(super) idle: Duration,
-    /// Longest life of a connection; what is under way then may finish.
+    /// Maximum age of a connection; requests in flight may then finish.
     pub(super) age: Duration,
 }
 
-/// Calls that one connection may have under way.
+/// Concurrent requests on one connection.
 const STREAMS_MAX: u32 = 32;
 /// Longest request head.
 const HEAD_BYTES_MAX: u32 = 16 << 10;
@@ -39,21 +39,21 @@ pub(super) async fn serve(
     shutdown: CancellationToken,
 ) {
     let mut connections = std::pin::pin!(connections);
-    let (open, room) = (TaskTracker::new(), Arc::new(Semaphore::new(limits.connections)));
+    let (open, permits) = (TaskTracker::new(), Arc::new(Semaphore::new(limits.connections)));
     loop {
         let connection = tokio::select! {
             () = shutdown.cancelled() => break,
             connection = connections.next() => connection,
         };
         let Some(Ok(connection)) = connection else { break };
-        let Ok(place) = Arc::clone(&room).try_acquire_owned() else {
+        let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else {
             tracing::debug!(address = %connection.caller().address, "too many connections are open: a new one was closed");
             continue;
         };
         let (routes, shutdown) = (routes.clone(), shutdown.clone());
         open.spawn(async move {
             serve_one(connection, routes, limits, shutdown).await;
-            drop(place);
+            drop(permit);
         });
     }
     open.close();
@@ -102,7 +102,7 @@ mod tests {
         address
     }
 
-    /// What the other end says until it closes.
+    /// Reads until the other end closes.
     async fn rest(mut stream: TcpStream) -> String {
         let mut bytes = Vec::new();
         let _ = tokio::time::timeout(Duration::from_secs(20), stream.read_to_end(&mut bytes)).await.expect("closed in time");
@@ -111,7 +111,7 @@ mod tests {
 
     async fn ask(address: SocketAddr) -> String {
         let mut stream = TcpStream::connect(address).await.unwrap();
-        // Whoever is closed on may find that out while writing.
+        // A rejected connection may fail during the write.
         let _ = stream.write_all(b"GET / HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").await;
         rest(stream).await
     }

@@ -15,30 +15,30 @@ use crate::inbox::NotAdmitted;
 /// Bytes in front of each message: a flag, and its length.
 const PREFIX_BYTES: usize = 5;
 
-/// Longest message that is counted in full: one that is longer is refused by whoever reads it.
+/// Longest message that is counted in full: the decoder rejects longer ones.
 const MESSAGE_BYTES_MAX: usize = 8 << 20;
 
-/// The bytes of messages that have not arrived whole, of all calls together: nobody has looked at them yet, so nothing else
-/// bounds them. A message counts with its whole length once that is known, because room for all of it is made then, however
-/// slowly it comes. Clones share one count.
+/// Limits the bytes of partially received messages over all calls: no handler has seen them yet, so nothing else bounds them. A message
+/// counts with its full length once that is known, because its whole buffer is allocated then, however slowly it arrives. Clones share one
+/// budget.
 #[derive(Clone, Debug)]
 pub(super) struct Unfinished {
     room: Arc<Semaphore>,
 }
 
 impl Unfinished {
-    /// Allows so many bytes.
+    /// Creates a budget of `bytes`.
     pub(super) fn of(bytes: usize) -> Self {
         Self { room: Arc::new(Semaphore::new(bytes)) }
     }
 
-    /// Counts what arrives of a call. Beyond the bound its body ends with `RESOURCE_EXHAUSTED`: nothing was appended.
+    /// Counts the incoming bytes of a call. Over the limit its body ends with `RESOURCE_EXHAUSTED`: nothing was appended.
     pub(super) fn count(self, request: Request) -> Request {
         request.map(|inner| AxumBody::new(Counted { inner, room: self.room, held: None, messages: Messages::default() }))
     }
 }
 
-/// A body whose unfinished message holds its share of the room.
+/// A body that holds permits for its partially received message.
 struct Counted {
     inner: AxumBody,
     room: Arc<Semaphore>,
@@ -47,11 +47,11 @@ struct Counted {
 }
 
 impl Counted {
-    /// Holds as many bytes as the unfinished message has now.
+    /// Adjusts the permits held to `bytes`.
     fn hold(&mut self, bytes: usize) -> Result<(), NotAdmitted> {
         let held = self.held.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
         if bytes <= held {
-            // What is split off is given back when it is dropped.
+            // Dropping the split-off permits releases them.
             drop(self.held.as_mut().and_then(|permit| permit.split(held - bytes)));
             return Ok(());
         }
@@ -88,12 +88,12 @@ impl Body for Counted {
     }
 }
 
-/// Follows the messages through a body, without looking into them.
+/// Tracks the gRPC message frames in a body, without decoding them.
 #[derive(Debug, Default)]
 struct Messages {
     /// Bytes of the message that is arriving.
     unfinished: usize,
-    /// Its length, as far as the bytes in front of it came.
+    /// Its length, from the prefix bytes received so far.
     length: u64,
 }
 
@@ -101,7 +101,7 @@ impl Messages {
     fn arrived(&mut self, mut bytes: &[u8]) {
         while let Some((first, rest)) = bytes.split_first() {
             if self.unfinished < PREFIX_BYTES {
-                // The flag is shifted out: it stands before the four bytes of the length.
+                // The flag is shifted out: it precedes the four bytes of the length.
                 self.length = (self.length << 8 | u64::from(*first)) & u64::from(u32::MAX);
                 self.unfinished += 1;
                 bytes = rest;
@@ -116,7 +116,7 @@ impl Messages {
         }
     }
 
-    /// Returns what the unfinished message takes: all of it, once its length is known.
+    /// Returns the bytes to reserve for the partial message: all of it, once its length is known.
     fn claimed(&self) -> usize {
         if self.unfinished < PREFIX_BYTES { self.unfinished } else { (self.unfinished + self.missing()).min(MESSAGE_BYTES_MAX) }
     }
@@ -150,10 +150,10 @@ mod tests {
         }
     }
 
-    fn counted(of: &Unfinished, parts: Vec<Vec<u8>>) -> AxumBody {
+    fn counted(limiter: &Unfinished, parts: Vec<Vec<u8>>) -> AxumBody {
         let frames = parts.into_iter().map(|part| Ok::<_, axum::Error>(Frame::data(Bytes::from(part))));
         let body = AxumBody::new(StreamBody::new(futures::stream::iter(frames)));
-        of.clone().count(Request::new(body)).into_body()
+        limiter.clone().count(Request::new(body)).into_body()
     }
 
     #[tokio::test]

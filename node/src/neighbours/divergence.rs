@@ -14,7 +14,7 @@ use crate::replica::{Comparison, LogIndex, StateAt, StateHistory};
 pub(super) struct DivergenceDetector {
     /// The oldest state of each member that this node has not reached yet. Newer ones would stay ahead of a node that lags.
     pending: BTreeMap<u64, Sample>,
-    /// Where each member first differed. It stays until the member agrees again or is removed, also while it does not answer.
+    /// Where each member first differed. It stays until the member agrees again or is removed, even while it is unreachable.
     diverged: BTreeMap<u64, LogIndex>,
 }
 
@@ -46,7 +46,7 @@ impl DivergenceDetector {
         }
     }
 
-    /// Forgets nodes that are no members any more.
+    /// Forgets nodes that are no longer members.
     pub(super) fn retain(&mut self, is_member: impl Fn(u64) -> bool) {
         self.pending.retain(|node, _| is_member(*node));
         self.diverged.retain(|node, _| is_member(*node));

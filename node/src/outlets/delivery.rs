@@ -1,4 +1,4 @@
-//! Results on their way into the log: signed by this node, proposed until they are settled or the lead is lost.
+//! Records delivery results in the log: signed by this node, and retried until they are applied or leadership is lost.
 
 use std::time::Duration;
 
@@ -12,10 +12,10 @@ use proofline_proto::{
 use super::Dispatcher;
 use crate::inbox::{Applied, Lost, NotAdmitted, Submission};
 
-/// Pause before a result that was not taken is proposed again.
+/// Delay before a rejected result is proposed again.
 const AGAIN: Duration = Duration::from_millis(200);
 
-/// What is said of a message.
+/// The result of delivering a message.
 #[derive(Clone, Debug)]
 pub(super) struct Said {
     pub(super) result: DeliveryResult,
@@ -26,21 +26,21 @@ pub(super) struct Said {
     pub(super) answered_unix_ns: u64,
 }
 
-/// What became of a result.
+/// The outcome of recording a result.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Recorded {
     /// It is in the log, or another one is.
     Settled,
-    /// The ledger does not take it.
+    /// The ledger refused it.
     Refused(Box<Refusal>),
-    /// This node records nothing any more.
+    /// This node no longer records results.
     Lost,
 }
 
 impl Dispatcher {
-    /// Has a result recorded.
-    pub(super) async fn record(&self, outlet: &Outlet, of: &Waiting, said: Said) -> Recorded {
-        let unsigned = self.delivery(outlet, of, said);
+    /// Records a delivery result in the log.
+    pub(super) async fn record(&self, outlet: &Outlet, message: &Waiting, report: Said) -> Recorded {
+        let unsigned = self.delivery(outlet, message, report);
         loop {
             let origin = self.state.view().origin(&self.origin);
             let signature = self.node_key.sign(&signed::outlet_delivery(&origin, &unsigned)).to_bytes().to_vec();
@@ -59,31 +59,31 @@ impl Dispatcher {
                 Ok(Applied { outcome: Outcome::Refused(Refusal::AlreadyDone { .. }) | Outcome::Delivered(_), .. }) => {
                     return Recorded::Settled;
                 }
-                // The successor inherits the message, and takes the result.
+                // The successor log inherits the message, and accepts the result.
                 Ok(Applied { outcome: Outcome::Refused(Refusal::LogEnding { .. } | Refusal::Forged { .. }), .. }) => {
                     tokio::time::sleep(AGAIN).await
                 }
                 Ok(Applied { outcome: Outcome::Refused(refusal), .. }) => return Recorded::Refused(Box::new(refusal)),
                 Ok(Applied { .. }) | Err(Lost::ShuttingDown) => return Recorded::Lost,
-                // Either this node leads on and is heard in the end, or it is told that it does not and this is dropped.
+                // Either this node stays the leader and a retry succeeds, or it loses leadership and this future is dropped.
                 Err(Lost::NotLeader | Lost::ClockNotTrusted | Lost::FateUnknown) => tokio::time::sleep(AGAIN).await,
             }
         }
     }
 
-    fn delivery(&self, outlet: &Outlet, of: &Waiting, said: Said) -> OutletDelivery {
+    fn delivery(&self, outlet: &Outlet, message: &Waiting, report: Said) -> OutletDelivery {
         OutletDelivery {
             outlet_id: outlet.outlet_id.clone(),
-            containment_id: of.containment,
-            entry_index: of.entry.0,
-            ordinal: of.ordinal,
-            jti: of.jti.clone(),
-            result: said.result.into(),
-            http_status: said.http_status,
-            error: said.error,
-            attempts: said.attempts,
-            first_attempt_unix_ns: said.first_attempt_unix_ns,
-            answered_unix_ns: said.answered_unix_ns,
+            containment_id: message.containment,
+            entry_index: message.entry.0,
+            ordinal: message.ordinal,
+            jti: message.jti.clone(),
+            result: report.result.into(),
+            http_status: report.http_status,
+            error: report.error,
+            attempts: report.attempts,
+            first_attempt_unix_ns: report.first_attempt_unix_ns,
+            answered_unix_ns: report.answered_unix_ns,
             node_id: self.node_id,
             public_key: self.node_key.verifying_key().to_bytes().to_vec(),
             signature: Vec::new(),

@@ -21,7 +21,7 @@ use zeroize::Zeroizing;
 const KEY_SUFFIX: &str = ".key.pem";
 /// Longest token or key file.
 const FILE_BYTES_MAX: u64 = 16 << 10;
-/// Keys that are published at most.
+/// The maximum number of published keys.
 const KEYS_MAX: usize = 256;
 /// 2048 bits.
 const RSA_BYTES_MIN: usize = 256;
@@ -123,7 +123,7 @@ impl KeyDirectory<'_> {
         fs::read_to_string(&path).map(Zeroizing::new).map_err(failed)
     }
 
-    /// Returns the public halves of every key in the directory, by their ids. A file that holds none is passed over.
+    /// Returns the public half of every key in the directory, by id. Files without a key are skipped.
     pub(super) fn public(&self) -> Vec<Jwk> {
         let Ok(directory) = fs::read_dir(self.0) else { return Vec::new() };
         let names = directory.filter_map(Result::ok).filter_map(|file| file.file_name().into_string().ok());

@@ -1,4 +1,4 @@
-//! A message on its way out: built from the log and the files of this node, each time it is sent.
+//! Builds an outgoing message from the log and this node's files, anew for each attempt.
 
 use proofline_ledger::{EntryIndex, Store, StoreFault, Waiting, outlets};
 use proofline_proto::v1::{
@@ -24,13 +24,13 @@ pub(super) enum NotSendable {
 }
 
 impl Message {
-    /// Builds and signs what an outlet is to be told.
+    /// Builds and signs the message for an outlet.
     pub(super) fn compose(
         store: &impl Store,
         origin: &str,
         settings: &OutletSettings,
         outlet: &Outlet,
-        of: &Waiting,
+        message: &Waiting,
         unix_s: u64,
     ) -> Result<Self, NotSendable> {
         settings.check(outlet).map_err(NotSendable::Unable)?;
@@ -38,7 +38,7 @@ impl Message {
         match &outlet.kind {
             Some(Kind::SharedSignals(stream)) => {
                 let key = keys.signing(&stream.key_id, stream.algorithm()).map_err(NotSendable::Unable)?;
-                let claims = claims(store, origin, outlet, stream, of)?;
+                let claims = claims(store, origin, outlet, stream, message)?;
                 let body = security_event::sign(stream, &key, &claims).map_err(NotSendable::Unable)?;
                 let mut headers = vec![("content-type", "application/secevent+jwt".to_owned()), ("accept", "application/json".to_owned())];
                 let token = keys.token(outlet).map_err(NotSendable::Unable)?;
@@ -47,13 +47,13 @@ impl Message {
             }
             Some(Kind::Webhook(it)) => {
                 let key = keys.of_webhook(&it.key_id).map_err(NotSendable::Unable)?;
-                let body = match of.signal.kind() {
-                    SignalKind::ApprovalWaits | SignalKind::Finding => notice::payload(origin, of, &event(store, of.entry)?),
-                    _ => webhook::payload(origin, of, &change(store, of.entry)?),
+                let body = match message.signal.kind() {
+                    SignalKind::ApprovalWaits | SignalKind::Finding => notice::payload(origin, message, &event(store, message.entry)?),
+                    _ => webhook::payload(origin, message, &change(store, message.entry)?),
                 };
                 let body = body.map_err(NotSendable::Unable)?;
                 let mut headers = vec![("content-type", "application/json".to_owned())];
-                headers.extend(webhook::headers(&key, &outlet.outlet_id, &of.jti, unix_s, &body));
+                headers.extend(webhook::headers(&key, &outlet.outlet_id, &message.jti, unix_s, &body));
                 Ok(Self { endpoint: it.endpoint.clone(), headers, body })
             }
             None => Err(NotSendable::Unable("the outlet is of no kind".to_owned())),
@@ -61,22 +61,22 @@ impl Message {
     }
 }
 
-/// Says what a stream is told: a change of what is contained, or nothing but that it works.
-fn claims(store: &impl Store, origin: &str, outlet: &Outlet, stream: &SharedSignals, of: &Waiting) -> Result<String, NotSendable> {
-    let about_stream = |event: OfStream<'_>| security_event::about_stream(stream, &outlet.outlet_id, of, event);
-    let claims = match of.signal.kind() {
-        SignalKind::Verification => about_stream(OfStream::Verification { state: &verification_state(store, of.entry)? }),
+/// Returns the claims for a stream: a containment change, or an event about the stream itself.
+fn claims(store: &impl Store, origin: &str, outlet: &Outlet, stream: &SharedSignals, message: &Waiting) -> Result<String, NotSendable> {
+    let about_stream = |event: OfStream<'_>| security_event::about_stream(stream, &outlet.outlet_id, message, event);
+    let claims = match message.signal.kind() {
+        SignalKind::Verification => about_stream(OfStream::Verification { state: &verification_state(store, message.entry)? }),
         SignalKind::StreamEnabled => about_stream(OfStream::Updated { status: "enabled" }),
         _ => {
-            let change = change(store, of.entry)?;
+            let change = change(store, message.entry)?;
             let by = initiator(store, EntryIndex(change.cause_index))?;
-            security_event::claims(origin, stream, of, &change, by)
+            security_event::claims(origin, stream, message, &change, by)
         }
     };
     claims.map_err(NotSendable::Unable)
 }
 
-/// Returns what an operator asked to have sent back.
+/// Returns the verification state that an operator asked to have echoed.
 fn verification_state(store: &impl Store, index: EntryIndex) -> Result<String, NotSendable> {
     let action = match outlets::core(store, index)?.and_then(|core| core.body) {
         Some(Body::Command(signed)) => Command::decode(signed.command.as_slice()).ok().and_then(|command| command.action),
@@ -104,7 +104,7 @@ fn change(store: &impl Store, index: EntryIndex) -> Result<Containment, NotSenda
     }
 }
 
-/// A command is given by somebody; whatever else causes a change, the ledger made it by itself.
+/// A change caused by a command is an admin's; any other is the ledger's own.
 fn initiator(store: &impl Store, cause: EntryIndex) -> Result<Initiator, NotSendable> {
     Ok(match outlets::core(store, cause)?.and_then(|core| core.body) {
         Some(Body::Command(_)) => Initiator::Admin,

@@ -1,4 +1,4 @@
-//! What a webhook says of one event: that it waits for an approval, or what a rule found.
+//! The webhook payload for one event: a pending approval request, or a rule's finding.
 
 use proofline_ledger::{Waiting, limits::APPROVAL_WAITS_NS};
 use proofline_proto::console;
@@ -33,9 +33,9 @@ struct Data<'a> {
     rule_id: &'a str,
     rule_description: &'a str,
     severity: String,
-    /// Until when somebody can answer; empty where nobody is asked.
+    /// The deadline of the approval request; empty for a finding.
     answer_until: String,
-    /// The command that answers, or that shows the event.
+    /// The command that approves the request, or that shows the event.
     command: String,
     /// The same in the console.
     link: String,
@@ -43,26 +43,26 @@ struct Data<'a> {
 }
 
 /// Returns the payload as JSON: the same bytes on every node, however often it is sent.
-pub(super) fn payload(origin: &str, of: &Waiting, (event, decision): &(Event, Decision)) -> Result<String, String> {
-    let signal = &of.signal;
-    let is_question = signal.kind() == SignalKind::ApprovalWaits;
+pub(super) fn payload(origin: &str, message: &Waiting, (event, decision): &(Event, Decision)) -> Result<String, String> {
+    let signal = &message.signal;
+    let is_approval_request = signal.kind() == SignalKind::ApprovalWaits;
     let resources = resources(event);
     let description = match signal.rule_description.as_str() {
-        // Only the ledger's own findings: a rule without words may have the id of a shipped rule, and mean something else.
+        // Only for built-in findings: a custom rule without a description may share the id of a shipped rule, and mean something else.
         "" if signal.rule_id.starts_with("built-in/") => rule_description(&signal.rule_id).unwrap_or_default(),
         own => own,
     };
-    let answer_until = if is_question { to_the_second(of.committed.0.saturating_add(APPROVAL_WAITS_NS)) } else { String::new() };
-    let command = if is_question {
-        format!("proofline approval grant {} --tenant {} --reason REASON --signer NAME=KEY_FILE", of.entry, quoted(&event.tenant_id))
+    let answer_until = if is_approval_request { to_the_second(message.committed.0.saturating_add(APPROVAL_WAITS_NS)) } else { String::new() };
+    let command = if is_approval_request {
+        format!("proofline approval grant {} --tenant {} --reason REASON --signer NAME=KEY_FILE", message.entry, quoted(&event.tenant_id))
     } else {
-        format!("proofline entry {}", of.entry)
+        format!("proofline entry {}", message.entry)
     };
-    let link = if is_question { console::approval_link } else { console::incident_link };
+    let link = if is_approval_request { console::approval_link } else { console::incident_link };
     let mut data = Data {
         text: String::new(),
         origin,
-        entry_index: of.entry.to_string(),
+        entry_index: message.entry.to_string(),
         tenant_id: &event.tenant_id,
         session_id: &signal.session_id,
         agent_id: &signal.agent_id,
@@ -78,31 +78,31 @@ pub(super) fn payload(origin: &str, of: &Waiting, (event, decision): &(Event, De
         severity: signal.severity().as_str_name().trim_start_matches("SEVERITY_").to_ascii_lowercase(),
         answer_until,
         command,
-        link: link(origin, &event.tenant_id, of.entry.0),
-        escalated_from: &of.escalated_from,
+        link: link(origin, &event.tenant_id, message.entry.0),
+        escalated_from: &message.escalated_from,
     };
-    data.text = text(&data, is_question);
-    let kind = if is_question { "approval.waits" } else { "finding.recorded" };
-    let payload = Envelope { r#type: kind.to_owned(), timestamp: rfc3339_of_nanoseconds(of.committed.0), data };
+    data.text = text(&data, is_approval_request);
+    let kind = if is_approval_request { "approval.waits" } else { "finding.recorded" };
+    let payload = Envelope { r#type: kind.to_owned(), timestamp: rfc3339_of_nanoseconds(message.committed.0), data };
     serde_json::to_string(&payload).map_err(|error| error.to_string())
 }
 
-/// Says it to somebody who was asleep a moment ago.
-fn text(of: &Data<'_>, is_question: bool) -> String {
-    let agent = if of.agent_id.is_empty() { "An agent without a name" } else { of.agent_id };
-    let whom = if of.principal_subject.is_empty() { String::new() } else { format!(" for {}", of.principal_subject) };
-    let on = of.resources.first().map(|uri| format!(" on {uri}")).unwrap_or_default();
-    let more = match of.resources.len().saturating_sub(1) + of.resources_left_out {
+/// Returns a self-contained summary for the person on call.
+fn text(data: &Data<'_>, is_approval_request: bool) -> String {
+    let agent = if data.agent_id.is_empty() { "An agent without a name" } else { data.agent_id };
+    let whom = if data.principal_subject.is_empty() { String::new() } else { format!(" for {}", data.principal_subject) };
+    let on = data.resources.first().map(|uri| format!(" on {uri}")).unwrap_or_default();
+    let more = match data.resources.len().saturating_sub(1) + data.resources_left_out {
         0 => String::new(),
         more => format!(" and {more} more"),
     };
-    let why = if of.rule_description.is_empty() { of.rule_id.to_owned() } else { format!("{} ({})", of.rule_description, of.rule_id) };
-    let text = if is_question {
-        format!("{agent} asks for an approval{whom}: {}{on}{more}. {why}. Answer until {}: {}", of.action, of.answer_until, of.command)
+    let why = if data.rule_description.is_empty() { data.rule_id.to_owned() } else { format!("{} ({})", data.rule_description, data.rule_id) };
+    let text = if is_approval_request {
+        format!("{agent} asks for an approval{whom}: {}{on}{more}. {why}. Answer until {}: {}", data.action, data.answer_until, data.command)
     } else {
-        format!("{agent}{whom}: {}{on}{more}. {} finding, {}: {why}. See: {}", of.action, of.severity, of.verdict, of.command)
+        format!("{agent}{whom}: {}{on}{more}. {} finding, {}: {why}. See: {}", data.action, data.severity, data.verdict, data.command)
     };
-    escape(&format!("{text} or {}", of.link))
+    escape(&format!("{text} or {}", data.link))
 }
 
 fn to_the_second(unix_ns: u64) -> String {

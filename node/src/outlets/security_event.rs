@@ -13,7 +13,7 @@ const SSF_EVENT_TYPES: &str = "https://schemas.openid.net/secevent/ssf/event-typ
 /// CAEP names no kind of credential that software has; transmitter and receiver may agree on one.
 const CREDENTIAL_TYPE: &str = "agent-credential";
 
-/// Who began a change, in the terms of CAEP.
+/// The initiator of a change, in the terms of CAEP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Initiator {
     /// An operator's command.
@@ -29,7 +29,7 @@ struct Header<'a> {
     kid: &'a str,
 }
 
-/// The claims, in the order in which they are written: the bytes are the same whoever sends them.
+/// The claims, in serialization order: every node produces the same bytes.
 #[derive(Serialize)]
 struct Claims<'a> {
     iss: &'a str,
@@ -112,7 +112,7 @@ struct Reason {
     en: String,
 }
 
-/// What of a token has other values now.
+/// The token claims that changed.
 #[derive(Serialize)]
 struct TokenClaims {
     scope: &'static str,
@@ -136,17 +136,17 @@ struct Caep<'a> {
 }
 
 /// Returns the claims of a message as JSON.
-pub(super) fn claims(origin: &str, stream: &SharedSignals, of: &Waiting, change: &Containment, by: Initiator) -> Result<String, String> {
-    let signal = &of.signal;
+pub(super) fn claims(origin: &str, stream: &SharedSignals, message: &Waiting, change: &Containment, by: Initiator) -> Result<String, String> {
+    let signal = &message.signal;
     let target = signal.target.as_ref().ok_or("the message is about nothing that a stream can name")?;
-    let seconds = of.committed.0 / 1_000_000_000;
-    let events = events(origin, signal, target, of, change, by, seconds)?;
+    let seconds = message.committed.0 / 1_000_000_000;
+    let events = events(origin, signal, target, message, change, by, seconds)?;
     let claims = Claims {
         iss: &stream.issuer,
-        jti: &of.jti,
+        jti: &message.jti,
         iat: seconds,
         aud: &stream.audience,
-        txn: Some(format!("ctn-{:012}", of.containment)),
+        txn: Some(format!("ctn-{:012}", message.containment)),
         sub_id: subject(stream.subject_form(), signal, target),
         events,
     };
@@ -154,15 +154,15 @@ pub(super) fn claims(origin: &str, stream: &SharedSignals, of: &Waiting, change:
 }
 
 /// Returns the claims of an event about the stream itself.
-pub(super) fn about_stream(stream: &SharedSignals, stream_id: &str, of: &Waiting, event: OfStream<'_>) -> Result<String, String> {
+pub(super) fn about_stream(stream: &SharedSignals, stream_id: &str, message: &Waiting, event: OfStream<'_>) -> Result<String, String> {
     let name = match event {
         OfStream::Verification { .. } => "verification",
         OfStream::Updated { .. } => "stream-updated",
     };
     let claims = Claims {
         iss: &stream.issuer,
-        jti: &of.jti,
-        iat: of.committed.0 / 1_000_000_000,
+        jti: &message.jti,
+        iat: message.committed.0 / 1_000_000_000,
         aud: &stream.audience,
         txn: None,
         sub_id: Subject::Simple(Member::Opaque { id: stream_id.to_owned() }),
@@ -175,7 +175,7 @@ fn events<'a>(
     origin: &str,
     signal: &Signal,
     target: &'a Target,
-    of: &Waiting,
+    message: &Waiting,
     change: &Containment,
     by: Initiator,
     event_timestamp: u64,
@@ -186,12 +186,12 @@ fn events<'a>(
             Initiator::Admin => "admin",
             Initiator::Policy => "policy",
         },
-        reason_admin: Reason { en: format!("{} (containment {}, entry {})", change.reason, of.containment, of.entry) },
+        reason_admin: Reason { en: format!("{} (containment {}, entry {})", change.reason, message.containment, message.entry) },
         claims: None,
         credential_type: None,
         change_type: None,
         friendly_name: None,
-        proofline_link: incident_link(origin, &target.tenant_id, of.entry.0),
+        proofline_link: incident_link(origin, &target.tenant_id, message.entry.0),
     };
     let (name, event) = match signal.kind() {
         SignalKind::SessionRevoked => ("session-revoked", bare),
@@ -222,7 +222,7 @@ fn subject<'a>(form: SubjectForm, signal: &'a Signal, target: &'a Target) -> Sub
     let is_of_session = !signal.session_id.is_empty();
     match (form, user) {
         _ if !signal.token_issuer.is_empty() => Subject::Simple(Member::JwtId { iss: &signal.token_issuer, jti: &target.id }),
-        // Nobody knows whose it is: it is named by its own id.
+        // Its owner is unknown: it is named by its own id.
         _ if target.kind() == TargetKind::Credential && !is_of_session => Subject::Simple(opaque(&target.id)),
         (SubjectForm::Simple, Some(user)) => Subject::Simple(user),
         (SubjectForm::Simple | SubjectForm::Complex | SubjectForm::Unspecified, user) => Subject::Complex(Complex {

@@ -15,7 +15,7 @@ pub enum Plaintext {
     Loopback,
 }
 
-/// What a node is told of outlets.
+/// The outlet configuration of a node.
 #[derive(Clone, Debug)]
 pub struct OutletSettings {
     /// Directory of keys and tokens; without one nothing is sent.
@@ -24,11 +24,11 @@ pub struct OutletSettings {
     pub issuer: Option<String>,
     /// Roots that receivers' certificates are checked with, instead of the system's.
     pub roots: Option<PathBuf>,
-    /// Pause before the second attempt. The others grow with it.
+    /// Delay before the first retry. Later delays scale with it.
     pub retry_first: Duration,
-    /// How long a stream is tried.
+    /// How long a stream's message is retried.
     pub give_up_after: Duration,
-    /// Longest time of one attempt, from looking up the name to the end of the answer.
+    /// Timeout of one attempt, from the DNS lookup to the end of the response.
     pub timeout: Duration,
     /// Whether plaintext is allowed.
     pub plaintext: Plaintext,
@@ -43,7 +43,7 @@ impl OutletSettings {
         self.keys.as_deref().map(KeyDirectory).ok_or_else(|| "no directory of outlet keys is configured".to_owned())
     }
 
-    /// Tells by their ids which outlets lack something on this node, and what. Reads the files that sending would read.
+    /// Returns the id of each outlet that lacks something on this node, with the problem. Reads the files that sending would read.
     #[must_use]
     pub fn problems(&self, outlets: &[Outlet]) -> Vec<(String, String)> {
         let roots = if outlets.is_empty() { None } else { self.post().err() };
@@ -72,7 +72,7 @@ impl OutletSettings {
         }
     }
 
-    /// Tells of a stream whose tokens name another issuer than this node's metadata: receivers would not find its keys.
+    /// Reports a stream whose tokens name another issuer than this node's metadata: receivers would not find its keys.
     fn notice(&self, outlet: &Outlet) -> Option<String> {
         match (&outlet.kind, &self.issuer) {
             (Some(Kind::SharedSignals(stream)), Some(issuer)) if stream.issuer == *issuer => None,

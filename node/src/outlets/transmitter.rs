@@ -7,8 +7,7 @@ use super::{
     keys::{Jwk, KeyDirectory},
 };
 
-/// Metadata of a Shared Signals transmitter. It names what there is: streams are registered by operators, so there is no
-/// endpoint to make or change one.
+/// Metadata of a Shared Signals transmitter. Streams are registered by operators, so it lists no endpoint to create or change one.
 #[derive(Debug, Serialize)]
 struct Transmitter {
     spec_version: &'static str,

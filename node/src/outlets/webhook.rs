@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use super::keys::WebhookKey;
 
-/// What every payload is made of.
+/// The envelope of every payload.
 #[derive(Serialize)]
 pub(super) struct Envelope<D> {
     pub(super) r#type: String,
@@ -20,7 +20,7 @@ pub(super) struct Envelope<D> {
 
 /// Bytes of targets in one payload: receivers are asked to take about 20 kB.
 const TARGETS_BYTES_MAX: usize = 12 << 10;
-/// What the frame of a target takes beside its names.
+/// The JSON overhead of a target, beside its names.
 const TARGET_FRAME_BYTES: usize = 48;
 
 #[derive(Serialize)]
@@ -50,39 +50,39 @@ struct Named<'a> {
     id: &'a str,
 }
 
-/// Returns the payload of a change as JSON: the same bytes whoever sends it, and however often.
-pub(super) fn payload(origin: &str, of: &Waiting, change: &Containment) -> Result<String, String> {
+/// Returns the payload of a change as JSON: the same bytes on every node and for every attempt.
+pub(super) fn payload(origin: &str, message: &Waiting, change: &Containment) -> Result<String, String> {
     let short = |name: &str, prefix: &str| name.trim_start_matches(prefix).to_ascii_lowercase();
     let kind = short(change.change().as_str_name(), "CONTAINMENT_CHANGE_");
     // A message that another outlet could not deliver is about one target of the change, when it says so.
-    let told: Vec<&Target> = match &of.signal.target {
+    let targets: Vec<&Target> = match &message.signal.target {
         Some(target) => vec![target],
         None => change.targets.iter().collect(),
     };
     let mut bytes = 0;
-    let fitting = told.iter().take_while(|target| {
+    let fitting = targets.iter().take_while(|target| {
         bytes += target.tenant_id.len() + target.id.len() + TARGET_FRAME_BYTES;
         bytes <= TARGETS_BYTES_MAX
     });
-    let named = |of: &&'_ Target| (short(of.kind().as_str_name(), "TARGET_KIND_"), of.tenant_id.clone(), of.id.clone());
+    let named = |target: &&'_ Target| (short(target.kind().as_str_name(), "TARGET_KIND_"), target.tenant_id.clone(), target.id.clone());
     let fitting: Vec<_> = fitting.map(named).collect();
     let payload = Envelope {
         r#type: format!("containment.{kind}"),
-        timestamp: proofline_verifier::rfc3339_of_nanoseconds(of.committed.0),
+        timestamp: proofline_verifier::rfc3339_of_nanoseconds(message.committed.0),
         data: Data {
             origin,
-            entry_index: of.entry.to_string(),
-            containment_id: of.containment.to_string(),
+            entry_index: message.entry.to_string(),
+            containment_id: message.containment.to_string(),
             change: kind,
             action: short(change.action().as_str_name(), "CONTAINMENT_ACTION_"),
             targets: fitting.iter().map(|(kind, tenant_id, id)| Named { kind: kind.clone(), tenant_id, id }).collect(),
-            targets_left_out: told.len() - fitting.len(),
+            targets_left_out: targets.len() - fitting.len(),
             cause_index: change.cause_index.to_string(),
             reason: &change.reason,
             incident_id: &change.incident_id,
             incomplete: change.incomplete,
-            escalated_from: &of.escalated_from,
-            link: incident_link(origin, change.targets.first().map_or("", |it| &it.tenant_id), of.entry.0),
+            escalated_from: &message.escalated_from,
+            link: incident_link(origin, change.targets.first().map_or("", |it| &it.tenant_id), message.entry.0),
         },
     };
     serde_json::to_string(&payload).map_err(|error| error.to_string())

@@ -20,21 +20,21 @@ use crate::{
     post::{Answer, Message, NoAnswer, Post},
 };
 
-/// Messages that are looked at from each end, of an outlet that has more.
+/// Messages read from each end of a longer outbox.
 const WINDOW: usize = 128;
-/// How often a worker looks whether what was missing is there.
+/// How often a blocked worker checks again.
 const LOOK_AGAIN: Duration = Duration::from_secs(5);
-/// A message whose result the ledger does not take is left alone for so long.
+/// How long a message is held back after the ledger refused its result.
 const HELD: Duration = Duration::from_secs(3_600);
 
-/// What this leader knows of a message: gone with the lead.
+/// This leader's attempts for a message: lost with leadership.
 #[derive(Clone, Debug)]
 struct Tried {
     attempts: u32,
     key_failures: u32,
     first_unix_ns: u64,
     due: Instant,
-    /// As the receiver asked.
+    /// From the receiver's `Retry-After`.
     not_before: Instant,
     held_until: Option<Instant>,
 }
@@ -44,9 +44,9 @@ pub(super) struct Worker {
     outlet_id: String,
     post: Option<Arc<Post>>,
     tried: HashMap<String, Tried>,
-    /// An attempt failed since the last one that did not.
+    /// An attempt failed since the last success.
     failing: bool,
-    /// What was said last to be missing on this node.
+    /// The last configuration problem that was logged.
     told: Option<String>,
 }
 
@@ -58,8 +58,8 @@ enum Step {
 }
 
 impl Worker {
-    pub(super) fn new(with: Dispatcher, outlet_id: String, post: Option<Arc<Post>>) -> Self {
-        Self { with, outlet_id, post, tried: HashMap::new(), failing: false, told: None }
+    pub(super) fn new(dispatcher: Dispatcher, outlet_id: String, post: Option<Arc<Post>>) -> Self {
+        Self { with: dispatcher, outlet_id, post, tried: HashMap::new(), failing: false, told: None }
     }
 
     /// Works until the outlet is removed, and returns its id.
@@ -92,7 +92,8 @@ impl Worker {
         let state = self.with.state.view();
         let from = |end, limit| outlets::waiting(&*state, &self.with.origin, &at.outlet, end, limit);
         if at.update_waits || !at.outlet.escalate_to.is_empty() {
-            // Any of them may be the `stream-updated`, which can wait beyond the limit, or have to go on to another outlet by now.
+            // Read all: any of them may be the `stream-updated`, which can be queued beyond the limit, or be due for escalation to another
+            // outlet.
             return from(Direction::Ascending, usize::try_from(OUTBOX_MAX + 1).unwrap_or(usize::MAX));
         }
         let mut found = from(Direction::Ascending, WINDOW)?;
@@ -117,9 +118,9 @@ impl Worker {
         if at.state != OutletState::Active {
             return Step::Wait(pause);
         }
-        // What was never tried comes first: the receiver may be there for it, whatever it did to the others.
+        // Messages without an attempt come first: the receiver may accept them even if it rejected the others.
         let due = |of: &Waiting| self.tried.get(&of.jti).map(|tried| tried.due);
-        // A receiver learns that its stream is enabled before it gets what waited. If that fails, no revocation waits for it.
+        // A receiver learns that its stream is enabled before it gets the backlog. If that fails, no revocation waits for it.
         match waiting.into_iter().min_by_key(|it| (due(it), it.signal.kind() != SignalKind::StreamEnabled)) {
             None => Step::Wait(pause),
             Some(message) => match due(&message).map(|due| due.saturating_duration_since(now)).filter(|until| !until.is_zero()) {
@@ -137,7 +138,7 @@ impl Worker {
             "a message was not acknowledged in time, and is escalated"
         );
         let tried = self.tried.get(&message.jti);
-        let said = Said {
+        let report = Said {
             result: DeliveryResult::Escalated,
             http_status: 0,
             error: String::new(),
@@ -145,7 +146,7 @@ impl Worker {
             first_attempt_unix_ns: tried.map_or(0, |it| it.first_unix_ns),
             answered_unix_ns: unix_ns(),
         };
-        self.record(at, message, said).await;
+        self.record(at, message, report).await;
     }
 
     async fn send(&mut self, at: &OutletAt, message: &Waiting) -> Result<(), StoreFault> {
@@ -175,7 +176,7 @@ impl Worker {
         Ok(())
     }
 
-    /// Says once, and again when it changes, why this node cannot send.
+    /// Logs why this node cannot send: once, and again when the reason changes.
     fn tell(&mut self, reason: String) {
         if self.told.as_ref() != Some(&reason) {
             tracing::error!(outlet = self.outlet_id, reason, "this node is the leader, but cannot send to an outlet");
@@ -184,7 +185,7 @@ impl Worker {
         }
     }
 
-    /// Takes note of an attempt, and of when the next one is due.
+    /// Records an attempt, and when the next one is due.
     fn wait(&mut self, message: &Waiting, pause: Duration, note: impl FnOnce(&mut Tried)) {
         let now = Instant::now();
         let new = || Tried { attempts: 0, key_failures: 0, first_unix_ns: 0, due: now, not_before: now, held_until: None };
@@ -208,10 +209,10 @@ impl Worker {
             Verdict::Again { error, not_before } => {
                 let since = message.committed.max(at.active_since).0;
                 let age = Duration::from_nanos(unix_ns().saturating_sub(since));
-                let standing = Standing { jti: &message.jti, attempts: tried.attempts, age };
+                let state = Standing { jti: &message.jti, attempts: tried.attempts, age };
                 let settings = &self.with.settings;
-                let patience = Patience { first: settings.retry_first, give_up_after: settings.give_up_after };
-                match schedule::pause(protocol, standing, patience, not_before) {
+                let policy = Patience { first: settings.retry_first, give_up_after: settings.give_up_after };
+                match schedule::pause(protocol, state, policy, not_before) {
                     Some(pause) => {
                         let reason = sent.as_ref().map_or_else(ToString::to_string, |_| String::new());
                         tracing::warn!(
@@ -220,7 +221,7 @@ impl Worker {
                             error,
                             reason,
                             ?pause,
-                            "a message was not accepted, and will be sent again"
+                            "a message was not accepted, and will be retried"
                         );
                         self.with.metrics.outlet_attempt_failed();
                         self.failing = true;
@@ -234,7 +235,7 @@ impl Worker {
                 }
             }
         };
-        let said = Said {
+        let report = Said {
             result,
             http_status: sent.as_ref().map_or(0, |answer| answer.status.into()),
             error,
@@ -247,15 +248,15 @@ impl Worker {
                 outlet = self.outlet_id,
                 jti = message.jti,
                 result = result.as_str_name(),
-                error = said.error,
-                status = said.http_status,
+                error = report.error,
+                status = report.http_status,
                 "a message was not delivered"
             );
         }
-        self.record(at, message, said).await;
+        self.record(at, message, report).await;
     }
 
-    /// A receiver that answers again gets what failed meanwhile now, and not when each pause is over.
+    /// When a receiver recovers, retries the failed messages at once instead of after their backoff.
     fn recover(&mut self) {
         if std::mem::take(&mut self.failing) {
             let now = Instant::now();
@@ -263,16 +264,16 @@ impl Worker {
         }
     }
 
-    async fn record(&mut self, at: &OutletAt, message: &Waiting, said: Said) {
-        let result = said.result;
-        match self.with.record(&at.outlet, message, said).await {
+    async fn record(&mut self, at: &OutletAt, message: &Waiting, report: Said) {
+        let result = report.result;
+        match self.with.record(&at.outlet, message, report).await {
             Recorded::Settled => {
                 self.with.metrics.outlet_delivery(result);
                 if matches!(result, DeliveryResult::Delivered | DeliveryResult::DeadLetter) {
                     self.tried.remove(&message.jti);
                 }
             }
-            // The worker is dropped with the lead.
+            // The worker is dropped with leadership.
             Recorded::Lost => self.wait(message, LOOK_AGAIN, |_| ()),
             Recorded::Refused(refusal) => {
                 tracing::error!(outlet = self.outlet_id, jti = message.jti, %refusal, "cannot record the result of a message");

@@ -75,10 +75,10 @@ struct Service {
     appends: Arc<Appends>,
 }
 
-/// How appends came to a node.
+/// Counts the append calls that a node received.
 #[derive(Default)]
 struct Appends {
-    /// As the first release.
+    /// Behave like the first release.
     knows_no_streams: AtomicBool,
     streams: AtomicUsize,
     calls: AtomicUsize,
@@ -91,7 +91,7 @@ impl Appends {
     }
 }
 
-/// What a node does with snapshots that come.
+/// How a node handles incoming snapshots.
 #[derive(Clone, Copy, PartialEq)]
 enum Snapshots {
     Taken,
@@ -231,7 +231,7 @@ impl Node {
         let (store, writer) = StateStore::open(&dir).unwrap();
         let (machine, apply) = Machine::start(store.clone(), writer, ORIGIN, failures.clone()).unwrap();
         let (progress, states) = (machine.progress(), broadcast::Sender::new(64));
-        // Passed on, so that a test can listen when it is ready.
+        // Forwarded, so that a test can subscribe when it is ready.
         let Applies { states: mut made, keys, .. } = machine.applies();
         let passed = states.clone();
         tokio::spawn(async move {

@@ -1,4 +1,4 @@
-//! State commitments among real nodes: true ones are found to be true, and a leader that lies is left alone.
+//! State commitments among real nodes: true ones are confirmed, and a leader that lies gets no cosignature.
 
 use std::{
     sync::{Arc, Mutex},
@@ -41,7 +41,7 @@ use crate::recheck::{batch, genesis, key, opening, registration};
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Whom an indexer asks before it proposes.
+/// The voters that an indexer polls before it proposes.
 #[derive(Default)]
 struct Others(Mutex<Vec<(u64, Answer)>>);
 
@@ -56,18 +56,18 @@ impl Voters for Others {
         self.0.lock().unwrap().iter().map(|(id, _)| *id).collect()
     }
 
-    fn ask(&self, voter: u64, said: v1::StateCommitment) -> BoxFuture<'_, Option<Opinion>> {
+    fn ask(&self, voter: u64, commitment: v1::StateCommitment) -> BoxFuture<'_, Option<Opinion>> {
         let answer = self.0.lock().unwrap().iter().find(|(id, _)| *id == voter).map(|(_, answer)| answer.clone());
         Box::pin(async move {
             match answer? {
-                Answer::Of(checker) => checker.opinion(said).await,
+                Answer::Of(checker) => checker.opinion(commitment).await,
                 Answer::Always(opinion) => opinion,
             }
         })
     }
 }
 
-/// A node with what finds out about commitments, and what must not sign before it has.
+/// A node with its indexer, and the cosigner that must wait for it.
 struct Voter {
     cosigner: CosignerHandle,
     failed: FailureWatch,
@@ -154,7 +154,7 @@ impl Voter {
         }
     }
 
-    /// Begins to index.
+    /// Starts the indexer.
     fn index(&mut self) {
         self.tasks.spawn(self.indexer.take().unwrap().run(CancellationToken::new()));
     }
@@ -171,7 +171,7 @@ impl Voter {
         tokio::time::timeout(PATIENCE, self.failed.failed()).await.expect("the node stops")
     }
 
-    /// Waits until this node found the newest commitment that it has to be true.
+    /// Waits until this node has confirmed `commitment`.
     async fn confirms(&self, commitment: CommitmentAt) {
         let mut confirmed = self.confirmed.clone();
         let reached = confirmed.wait_for(|known| known.through >= Some(commitment.index));
@@ -213,9 +213,9 @@ async fn applied_everywhere(voters: &[Voter], by: &Node) {
     }
 }
 
-/// The truth about what a node has.
-fn truth(of: &Node) -> v1::StateCommitment {
-    let state = of.store.view();
+/// Computes the correct commitment to a node's state.
+fn truth(node: &Node) -> v1::StateCommitment {
+    let state = node.store.view();
     let head = listing::head(&*state).unwrap();
     let mut index = KeyIndex::open(&*state).unwrap();
     index.advance(&*state, head.size).unwrap();
@@ -265,20 +265,20 @@ async fn a_leader_that_lies_about_the_state_stops_every_node_and_gets_no_cosigna
 async fn the_leader_commits_to_what_is_true_once_and_every_node_finds_it_so() {
     let mut voters = three().await;
     voters.iter_mut().for_each(Voter::index);
-    let place = {
+    let position = {
         let first = leader(&voters.each_ref().map(|voter| &voter.node)).await.id;
         voters.iter().position(|voter| voter.node.id == first).unwrap()
     };
-    let mut proposals = voters[place].proposals.take().unwrap();
-    voters[place].leadership.send_replace(Leadership::Here);
+    let mut proposals = voters[position].proposals.take().unwrap();
+    voters[position].leadership.send_replace(Leadership::Here);
     let gathered = tokio::time::timeout(PATIENCE, proposals.group()).await.expect("it proposes").unwrap();
-    let expected = truth(&voters[place].node);
+    let expected = truth(&voters[position].node);
     let Some(Item::Commitment(said)) = gathered.items[0].item.clone() else { panic!("{:?}", gathered.items) };
     assert_eq!(said, expected);
-    write(&voters[place].node, vec![Item::Commitment(said)]).await;
+    write(&voters[position].node, vec![Item::Commitment(said)]).await;
     drop(gathered);
-    applied_everywhere(&voters, &voters[place].node).await;
-    let state = voters[place].node.store.view();
+    applied_everywhere(&voters, &voters[position].node).await;
+    let state = voters[position].node.store.view();
     let commitment = newest_commitment(&*state, TreeSize(u64::MAX)).unwrap().unwrap();
     for voter in &voters {
         voter.confirms(commitment).await;
@@ -291,15 +291,15 @@ async fn the_leader_commits_to_what_is_true_once_and_every_node_finds_it_so() {
     // The commitment itself carries no key, so there is nothing to commit to.
     let silent = tokio::time::timeout(Duration::from_millis(500), proposals.group()).await;
     assert!(silent.is_err(), "the leader has nothing new to say");
-    // Whoever asks looks through what no commitment covers: it does not become long.
+    // A query scans the entries that no commitment covers, so that range is kept short.
     let asked = (0..1_000).map(|_| Item::Access(access())).collect();
-    write(&voters[place].node, asked).await;
+    write(&voters[position].node, asked).await;
     let gathered = tokio::time::timeout(PATIENCE, proposals.group()).await.expect("it proposes").unwrap();
     let Some(Item::Commitment(again)) = gathered.items[0].item.clone() else { panic!("{:?}", gathered.items) };
     assert_eq!((again.map_root, again.size), (commitment.map_root.0.to_vec(), commitment.index.0 + 1 + 1_000));
 }
 
-/// The record of a question.
+/// The access record of a query.
 fn access() -> v1::AccessRecorded {
     let node = genesis().nodes.remove(0);
     let mut access = v1::AccessRecorded {
@@ -361,18 +361,18 @@ async fn a_long_log_without_commitments_is_indexed_before_one_is_proposed() {
     voter.leadership.send_replace(Leadership::Here);
     voter.index();
     let gathered = tokio::time::timeout(PATIENCE, proposals.group()).await.expect("it proposes").unwrap();
-    let Some(Item::Commitment(said)) = gathered.items[0].item.clone() else { panic!("{:?}", gathered.items) };
+    let Some(Item::Commitment(commitment)) = gathered.items[0].item.clone() else { panic!("{:?}", gathered.items) };
     let state = voter.node.store.view();
     let size = listing::head(&*state).unwrap().size;
     let mut index = KeyIndex::open(&*state).unwrap();
     while index.size() < size {
         index.advance(&*state, size).unwrap();
     }
-    assert_eq!((said.size, said.map_root), (204_803, index.root().0.to_vec()));
+    assert_eq!((commitment.size, commitment.map_root), (204_803, index.root().0.to_vec()));
     assert_eq!(index.keys(), 1, "all of them are the collector's");
 }
 
-/// Three nodes of which the first leads, and what it would commit to is answered so by the others. Returns what it did.
+/// Starts three nodes. The first leads, and the others respond to its poll with `opinions`. Returns it and its proposals.
 async fn proposes_among(opinions: [Option<Opinion>; 2]) -> (Voter, Outbox) {
     let [mut first, second, third] = three().await;
     let answers = [second.node.id, third.node.id].into_iter().zip(opinions.map(Answer::Always));
@@ -410,7 +410,7 @@ async fn without_a_majority_of_one_opinion_nothing_is_proposed_and_nobody_ends()
         let (first, mut proposals) = proposes_among(opinions).await;
         let proposed = tokio::time::timeout(Duration::from_secs(1), proposals.group()).await;
         assert!(proposed.is_err(), "{opinions:?}");
-        // As soon as somebody agrees, it goes on.
+        // As soon as one voter agrees, it proposes.
         let id = first.others.others()[0];
         *first.others.0.lock().unwrap() = vec![(id, Answer::Always(Some(Opinion::Same)))];
         let gathered = tokio::time::timeout(PATIENCE, proposals.group()).await.expect("it proposes").unwrap();
@@ -430,7 +430,7 @@ async fn requests_for_what_will_never_be_hold_up_no_other() {
             })
         })
         .collect();
-    // Each of them is on its way before the one that can be answered.
+    // Each of them is in flight before the one that can succeed.
     tokio::task::yield_now().await;
     voters[0].cosign().await.unwrap();
     assert!(endless.iter().all(|request| !request.is_finished()), "it was answered before any of them gave up");

@@ -1,4 +1,4 @@
-//! What a crash, a forgetful disk or a careless hand does to a journal, and what the node makes of it.
+//! How a node handles a Raft log after a crash, lost writes or manual damage.
 
 use std::{
     fs::{self, OpenOptions},
@@ -24,7 +24,7 @@ async fn with_ten_entries() -> World {
 }
 
 fn refusal(world: &World) -> (JournalError, ExitCode) {
-    let error = world.open().err().expect("the journal must be refused");
+    let error = world.open().err().expect("the Raft log must be refused");
     let code = ExitCode::from(&error);
     (error, code)
 }

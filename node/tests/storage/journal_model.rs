@@ -1,4 +1,4 @@
-//! Random histories of a journal, with a crash after every step: what comes back is what was acknowledged.
+//! Random histories of a Raft log, with a crash after every step: what is recovered is what was acknowledged.
 
 use openraft::{LogId, Vote, storage::RaftLogStorage as _};
 use proofline_node::journal::Journal;
@@ -15,7 +15,7 @@ enum Step {
     Append { new_term: bool, count: u64 },
     /// A new leader replaces the end.
     Replace { back: u64 },
-    /// The front goes.
+    /// A prefix is purged.
     Purge { keep: u64 },
     /// A snapshot covers more than the log.
     Leap { ahead: u64 },
@@ -37,7 +37,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     vec(step, 1..20)
 }
 
-/// What the journal must hold.
+/// What the Raft log must hold.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Model {
     term: u64,

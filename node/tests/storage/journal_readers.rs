@@ -1,4 +1,4 @@
-//! Readers beside a journal whose records go: as tasks that replicate do, also those of a lead that was just lost.
+//! Concurrent readers of a Raft log whose records are being removed, like replication tasks, including those of a deposed leader.
 
 use std::sync::{
     Arc,
@@ -14,15 +14,15 @@ use proofline_node::journal::JournalReader;
 use crate::world::{World, entry, indexes, log_id};
 
 const RECORDS: u64 = 3_000;
-/// Behind these, records are still in memory.
+/// The records after these are still cached.
 const PURGED: u64 = 1_900;
 const READERS: u64 = 4;
 
-/// Reads around the place where records go, until it is told to stop. Returns how often it got anything.
+/// Reads around the index where records are being removed, until stopped. Returns how many reads were not empty.
 async fn read_around(mut reader: JournalReader, front: Arc<AtomicU64>, done: Arc<AtomicBool>, offset: u64) -> u64 {
     let mut got_some = 0;
     while !done.load(Ordering::Relaxed) {
-        // What goes next, and what comes behind it.
+        // The records that are removed next, and those after them.
         let start = (front.load(Ordering::Relaxed) + offset).saturating_sub(4);
         let got = reader.limited_get_log_entries(start, start + 20).await.unwrap();
         assert!(got.iter().zip(start..).all(|(entry, index)| entry.log_id.index == index), "a run from {start} on: {got:?}");
@@ -77,7 +77,7 @@ async fn who_asks_for_what_was_purged_gets_nothing_and_not_what_comes_behind() {
         .await;
 }
 
-/// Whoever opens a journal writes what the last one left into a file of its own, and a few of them become one.
+/// Each open of the Raft log flushes the previous one's writes into a new file, and compaction merges some of them.
 #[tokio::test]
 async fn a_purge_leaves_the_record_behind_it_wherever_a_file_ends() {
     const EACH: u64 = 5;

@@ -1,4 +1,4 @@
-//! The payload store of one node: what is kept, what an erasure leaves on the disk, what age takes.
+//! The payload store of one node: what is stored, what an erasure leaves on the disk, and what retention deletes.
 
 use std::{
     fs,
@@ -53,8 +53,8 @@ impl Desk {
         CommittedPayload::find(self.ledger.store(), index, &digest).unwrap().unwrap()
     }
 
-    fn put(&self, vault: &Vault, of: &CommittedPayload, content: &[u8]) -> Put {
-        vault.put(self.ledger.store(), of, &SALT, content).unwrap()
+    fn put(&self, vault: &Vault, payload: &CommittedPayload, content: &[u8]) -> Put {
+        vault.put(self.ledger.store(), payload, &SALT, content).unwrap()
     }
 
     fn erase(&mut self, subject: &str) -> u64 {
@@ -90,15 +90,15 @@ fn files(under: &Path) -> Vec<PathBuf> {
     files.into_iter().chain(directories.iter().flat_map(|it| self::files(it))).collect()
 }
 
-/// Bytes that cannot be packed.
+/// Incompressible bytes.
 fn noise(seed: u8, bytes: usize) -> Vec<u8> {
     let mut noise = vec![0; bytes];
     blake3::Hasher::new_keyed(&[seed; 32]).finalize_xof().fill(&mut noise);
     noise
 }
 
-fn content(vault: &Vault, of: &CommittedPayload) -> Option<Vec<u8>> {
-    vault.get(of).unwrap().map(|opened| opened.content.to_vec())
+fn content(vault: &Vault, payload: &CommittedPayload) -> Option<Vec<u8>> {
+    vault.get(payload).unwrap().map(|opened| opened.content.to_vec())
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! The Raft library's own contract for stores, against the journal and the state machine.
+//! openraft's storage test suite, run against the Raft log and the state machine.
 
 use std::{
     fmt::Debug,
@@ -21,8 +21,8 @@ use tempfile::TempDir;
 
 use crate::world::{ORIGIN, dir};
 
-/// The journal takes an entry only right behind the last one, as Raft hands them over. The suite leaves holes, and once it
-/// appends what it purged before; this fills the holes with blank entries and drops what is purged.
+/// The Raft log accepts only contiguous entries, as Raft appends them. The suite leaves holes, and once it appends what it purged before;
+/// this fills the holes with blank entries and drops what is purged.
 struct Filled(Journal);
 
 impl Filled {

@@ -179,14 +179,14 @@ struct Node {
 
 impl Node {
     fn new() -> Self {
-        // Events that the ledger rejects stand for themselves as well as others: their leaves are signed.
+        // Events that the ledger rejects serve as well as others: their leaves are signed.
         let (first, digest) = batch(1, &BatchDigest::NONE, three());
         let (second, digest) = batch(2, &digest, vec![b"four".to_vec()]);
         let (closing, _) = batch(3, &digest, Vec::new());
         Self::of(vec![peer::item::Item::Genesis(genesis()), registration(), opening(), first, second, closing])
     }
 
-    /// Six batches of a hundred events behind the same three entries.
+    /// Six batches of a hundred events after the same three entries.
     fn long() -> Self {
         let mut items = vec![peer::item::Item::Genesis(genesis()), registration(), opening()];
         let mut previous = BatchDigest::NONE;
@@ -267,7 +267,7 @@ impl Node {
         let serving = tokio::spawn(serving);
         let answer = loop {
             match handle.cosign(self.tree(self.size.0)).await {
-                // It says so after a while, and goes on.
+                // The request timed out while verification continues: retry.
                 Err(NotCosigned::Unchecked { .. }) if taken != u64::MAX => (),
                 answer => break answer,
             }
@@ -327,13 +327,13 @@ async fn a_batch_that_its_collector_did_not_sign_is_not_cosigned() {
     node.put(Table::Statements, key_of_row.clone(), forged);
     let error = node.cosign(3, 8).await.unwrap_err();
     assert!(matches!(&*refuted(&error), NotAuthentic::Signature { index: 3, .. }), "{error}");
-    // A signature that is good, by somebody whom nobody registered for this collector.
+    // A valid signature by a key that is not registered for this collector.
     let (own, stolen) = (statement(COLLECTOR, 1, &BatchDigest::NONE, &three()), statement(THIEF, 1, &BatchDigest::NONE, &three()));
     let row = replaced(&row, &own.public_key, &stolen.public_key);
     node.put(Table::Statements, key_of_row, replaced(&row, &own.signature, &stolen.signature));
     let error = node.cosign(3, 8).await.unwrap_err();
     assert!(matches!(&*refuted(&error), NotAuthentic::OtherKey { index: 3, .. }), "{error}");
-    // What this node applied itself it checked then.
+    // Entries that this node applied itself were verified then.
     node.cosign(3, 3).await.unwrap();
 }
 
@@ -350,7 +350,7 @@ async fn an_entry_that_is_not_in_the_tree_is_not_cosigned() {
     assert!(matches!(&*refuted(&error), NotAuthentic::Entry { index: 3, .. }), "{error}");
 }
 
-/// An entry 7 that says what became of a message, signed with one key in the name of node 1.
+/// An entry 7 with a delivery result, signed with one key in the name of node 1.
 fn delivery(seed: u8, alter: impl FnOnce(&mut v1::OutletDelivery)) -> Vec<u8> {
     let mut it = v1::OutletDelivery { outlet_id: "idp".to_owned(), node_id: 1, public_key: public(seed), result: 1, ..Default::default() };
     it.signature = key(seed).sign(&outlet_delivery_signed_bytes(ORIGIN, &it).unwrap()).to_bytes().to_vec();

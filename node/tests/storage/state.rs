@@ -34,9 +34,9 @@ fn membership(index: u64) -> Entry<TypeConfig> {
     Entry { log_id: log_id(1, index), payload: EntryPayload::Membership(membership) }
 }
 
-fn rows(of: &[(&[u8], &[u8])]) -> Changes {
+fn rows(pairs: &[(&[u8], &[u8])]) -> Changes {
     let change = |(key, value): &(&[u8], &[u8])| Change { table: Table::Entries, key: key.to_vec(), value: Some(value.to_vec()) };
-    Changes { rows: of.iter().map(change).collect() }
+    Changes { rows: pairs.iter().map(change).collect() }
 }
 
 fn names_in(world: &World) -> Vec<String> {
@@ -77,7 +77,7 @@ fn a_scan_walks_its_range_both_ways_and_stops_at_its_limit() {
 enum Step {
     /// Rows by table and key, and whether the group is one of thousands of rows.
     Commit(std::collections::BTreeMap<(Table, u8), Option<u8>>, bool),
-    /// Somebody holds the state as it is, until the next one does.
+    /// A reader holds a frozen view of the state, until the next freeze.
     Freeze,
     Flush,
 }
@@ -93,12 +93,12 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 /// Reads every row by its key, and scans with each small limit in both directions.
-fn everything(of: &impl proofline_ledger::Store) -> (Vec<Option<Vec<u8>>>, Vec<Vec<Row>>) {
+fn everything(store: &impl proofline_ledger::Store) -> (Vec<Option<Vec<u8>>>, Vec<Vec<Row>>) {
     let (mut rows, mut scans) = (Vec::new(), Vec::new());
     for table in TABLES {
-        rows.extend(KEYS.map(|key| of.get(table, &[key]).unwrap()));
+        rows.extend(KEYS.map(|key| store.get(table, &[key]).unwrap()));
         for (direction, limit) in [1, 2, usize::MAX].into_iter().flat_map(|it| [(Direction::Ascending, it), (Direction::Descending, it)]) {
-            scans.push(of.scan(table, KeyRange { from: &[1], to: &[KEYS.end - 1] }, direction, limit).unwrap());
+            scans.push(store.scan(table, KeyRange { from: &[1], to: &[KEYS.end - 1] }, direction, limit).unwrap());
         }
     }
     (rows, scans)

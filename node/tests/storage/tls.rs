@@ -1,4 +1,4 @@
-//! Who gets in, and as whom.
+//! Which callers a listener accepts, and under which identity.
 
 use std::{fs, path::PathBuf, sync::Arc, time::Duration};
 
@@ -87,7 +87,7 @@ impl Files {
     }
 }
 
-/// A listener that serves the health protocol and tells who called.
+/// A listener that serves the health protocol and reports its callers.
 struct Listener {
     address: String,
     callers: mpsc::UnboundedReceiver<Caller>,

@@ -26,7 +26,7 @@ pub(crate) struct World {
     pub(crate) root: TempDir,
 }
 
-/// A journal that is open, and what belongs to it.
+/// An open Raft log, with its writer thread.
 pub(crate) struct OpenJournal {
     pub(crate) journal: Journal,
     thread: JoinHandle<()>,
@@ -51,7 +51,7 @@ impl World {
         Ok(OpenJournal { journal, thread })
     }
 
-    /// Opens, lets `work` happen, and closes again.
+    /// Opens the Raft log, runs `work`, and closes it.
     pub(crate) async fn run<R>(&self, work: impl AsyncFnOnce(&mut Journal) -> R) -> R {
         let mut open = self.open().unwrap();
         let result = work(&mut open.journal).await;
@@ -69,7 +69,7 @@ impl World {
 }
 
 impl OpenJournal {
-    /// Closes the journal and waits until its database is free again.
+    /// Closes the Raft log and waits until its database is unlocked.
     pub(crate) fn close(self) {
         let Self { journal, thread } = self;
         drop(journal);

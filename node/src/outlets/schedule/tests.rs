@@ -41,12 +41,12 @@ fn answers_mean_this() {
     insta::assert_snapshot!(lines.join("\n"));
 }
 
-/// The pauses of a message of which every attempt fails at once, until it is given up.
-fn pauses(protocol: Protocol, patience: Patience) -> Vec<Duration> {
+/// The retry delays of a message whose every attempt fails at once, until it is given up.
+fn pauses(protocol: Protocol, policy: Patience) -> Vec<Duration> {
     let (mut pauses, mut age) = (Vec::new(), Duration::ZERO);
     for attempts in 1.. {
         let standing = Standing { jti: "0123456789abcdef0123456789abcdef", attempts, age };
-        let Some(pause) = pause(protocol, standing, patience, None) else { break };
+        let Some(pause) = pause(protocol, standing, policy, None) else { break };
         pauses.push(pause);
         age += pause;
     }
@@ -57,7 +57,7 @@ fn pauses(protocol: Protocol, patience: Patience) -> Vec<Duration> {
 fn a_webhook_is_tried_ten_times_by_the_standard_schedule() {
     let pauses = pauses(Protocol::Webhook, PATIENCE);
     assert_eq!(pauses.len(), 9);
-    // Jitter moves an attempt behind its point, and the next one is measured from the change and not from there.
+    // Jitter delays an attempt past its scheduled time, but the next one is measured from the change.
     let mut at = Duration::ZERO;
     let mut point = Duration::ZERO;
     for (pause, standard) in pauses.iter().zip(WEBHOOK_PAUSES_S) {

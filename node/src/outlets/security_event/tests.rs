@@ -63,7 +63,7 @@ fn of_session(kind: SignalKind, about: Target) -> Waiting {
     })
 }
 
-/// A message about something that is nobody's session.
+/// A message about a target that belongs to no session.
 fn alone(kind: SignalKind, about: Target, agent: &str) -> Waiting {
     waiting(Signal { kind: kind.into(), target: Some(about), agent_id: agent.to_owned(), ..Default::default() })
 }
@@ -73,8 +73,8 @@ fn in_lines(json: &str) -> String {
     json.replace(",\"", ",\n\"")
 }
 
-fn shown(form: SubjectForm, of: &Waiting) -> String {
-    in_lines(&claims("ledger.example/log", &stream(form), of, &change(), Initiator::Admin).unwrap())
+fn shown(form: SubjectForm, message: &Waiting) -> String {
+    in_lines(&claims("ledger.example/log", &stream(form), message, &change(), Initiator::Admin).unwrap())
 }
 
 #[test]
