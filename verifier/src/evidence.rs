@@ -39,7 +39,7 @@ pub use tlog::verify_tlog_proof;
 /// A file is not in a known evidence format.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub(crate) enum FormatError {
-    #[error("the file is not a .tlog-proof, .cose-receipt, .session-proof, .session-evidence or .evidence.zip that this version knows")]
+    #[error("the file is no .tlog-proof, .cose-receipt, .session-proof, .session-evidence or .evidence.zip that this version knows")]
     Unrecognised,
     #[error("the format is {0:?}, this version reads {SESSION_EVIDENCE_FORMAT:?}")]
     UnknownVersion(String),

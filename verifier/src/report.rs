@@ -341,9 +341,9 @@ impl NotProven {
     #[must_use]
     pub fn sentence(self) -> &'static str {
         match self {
-            Self::UnsentEvents => "that every action was reported: the ledger holds only what collectors sent",
+            Self::UnsentEvents => "that nothing happened which no collector sent: silence is not proof",
             Self::DecisionsRight => "that verdicts and findings are right: only that they were committed with exactly these bytes",
-            Self::EventsTrue => "that an event is accurate: it is its collector's claim",
+            Self::EventsTrue => "that an event tells the truth: it is its collector's claim",
             Self::SessionContinues => "that the session ended here: it is not sealed, and entries may follow the last one shown",
             Self::SessionSizeNewest => "that no further entries of the session exist under this checkpoint",
             Self::CollectorSignature => "that a collector signed the event: the batch statement is not part of this format",
@@ -351,22 +351,22 @@ impl NotProven {
             Self::NodeSignature => "that the node which signed the delivery was registered, and that the receiver answered as it says",
             Self::RegistrationsComplete => "that no later registration or revocation of a key was left out of the file",
             Self::TreeSizeAndQuorum => {
-                "tree size, and a quorum: the receipt is only one log key's signature over a root (bind it to a checkpoint: --consistent-with)"
+                "tree size, and a quorum: the receipt is one log key's word about a root (bind it to a checkpoint: --consistent-with)"
             }
             Self::NoQuorumAsked => {
-                "that any key besides the log key signed the checkpoint: the policy requires no cosignature"
+                "that anyone but the holder of the log key vouches for the checkpoint: the policy asks for no cosignature"
             }
             Self::SingleView => "that others were shown the same log: compare with a checkpoint you hold (--consistent-with)",
-            Self::BehindWindow => "that no entry after the window, or after the commitment, carries the keys",
-            Self::KeysClaimed => "that an event lists everything that it accessed: entries are indexed by what collectors reported",
+            Self::BehindWindow => "that no entry behind the window, or behind the commitment, carries the keys",
+            Self::KeysClaimed => "that an event names everything that it touched: entries are found by what collectors wrote into them",
             Self::SignaturesMissing => "that collectors signed the events of a log that was served from tiles: the signatures are missing",
-            Self::FactsMissing => "the facts behind some decisions: the file does not include them",
+            Self::FactsMissing => "on which facts some decisions were made: the file does not hold them",
             Self::PayloadsMissing => "what some payloads say: payload not included, only the commitment to it",
             Self::ErasureCarriedOut => {
-                "that no copy of an erased payload is left: only that two operators ordered its erasure, at that index of the log"
+                "that no copy of an erased payload is left: only that two operators ordered its erasure, at that place of the log"
             }
             Self::Asked => {
-                "that the manifest describes the query correctly: only the query on the pages is proven"
+                "that the words which the manifest gives for the question are those that were asked: only the question on the pages is proven"
             }
         }
     }

@@ -15,7 +15,7 @@ use crate::trust::VerifiedCheckpoint;
 use crate::watched::{Gap, Watched};
 
 /// The value shown if no connector reported coverage.
-pub(crate) const NOBODY_SAYS: &str = "no connector reported coverage: actions may be missing";
+pub(crate) const NOBODY_SAYS: &str = "nobody who says so: what is not here may have happened unseen";
 /// Name of the fact that describes the segment of one log among several.
 pub(crate) const STRETCH: &str = "stretch";
 /// Name of the fact that says which entries were lost.

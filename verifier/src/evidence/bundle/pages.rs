@@ -161,7 +161,7 @@ impl<'a> Pages<'a> {
         let stretches = self.answer.stretches().to_vec();
         let summary = self.answer.finish()?;
         if stretches.len() > 1 {
-            let describe = |(): &()| format!("{} logs without a gap, up to the last page included", stretches.len());
+            let describe = |(): &()| format!("{} logs without a gap, as far as the pages go", stretches.len());
             report.settle(CheckName::Logs, describe, Ok::<_, PageError>(()));
         }
         for name in PAGE_CHECKS {
@@ -254,17 +254,17 @@ impl<'a> Pages<'a> {
 fn describe(name: CheckName, pages: u64, summary: &AnswerSummary, seen: &Seen, payloads: &Disclosed) -> String {
     match name {
         CheckName::PageOrder => format!("{pages} pages of one answer"),
-        CheckName::EntriesInclusion => format!("{} entries of the answer, plus supporting entries", summary.entries),
+        CheckName::EntriesInclusion => format!("{} entries of the answer, and what stands beside them", summary.entries),
         CheckName::Commitment => summary.commitment.map_or_else(
-            || "no commitment: the query has no keys".to_owned(),
-            |(index, size)| format!("entry {index} commits to the lists of {} entries", size.within_log()),
+            || "no key was asked about, or nothing vouches for lists".to_owned(),
+            |(index, size)| format!("entry {index} vouches for the lists of {} entries", size.within_log()),
         ),
         CheckName::Walk if summary.question.starts.is_empty() => "every entry of the window, without a gap".to_owned(),
-        CheckName::Walk => "every list that the query requires, up to the last page included".to_owned(),
+        CheckName::Walk => "every list that the question leads to, as far as the pages go".to_owned(),
         CheckName::Facts => format!("{} decisions with their facts, {} without", seen.checked_facts, seen.missing_facts),
         CheckName::Payloads => {
             format!("{} given as committed, {} erased, {} not included", payloads.given, payloads.erased, payloads.missing)
         }
-        _ => "passed on every page".to_owned(),
+        _ => "holds on every page".to_owned(),
     }
 }
