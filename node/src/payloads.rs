@@ -1,12 +1,12 @@
-//! Payloads: what events commit to and the log does not hold, so that it can be forgotten.
+//! The payload store. Events commit to payloads, but the log does not contain them, so they can be erased.
 //!
 //! ```text
 //! payloads/db       sealed payloads, in a database of their own
 //! payloads/keys     the keys of subjects, a file each
 //! ```
-//! Neither is part of Raft, of a snapshot or of the state digest. Each node seals what it keeps under keys that it drew itself, so
-//! that an erasure destroys a payload on a node without any other's help, and an old snapshot brings nothing back.
-//! What is erased, past its time or held is decided in `proofline-ledger`; this does what follows from it on one disk.
+//! Neither is part of Raft, snapshots or the state digest. Each node encrypts payloads under keys that it generated itself, so a node can
+//! carry out an erasure on its own, and an old snapshot restores nothing. `proofline-ledger` decides what is erased, expired or on hold;
+//! this module applies those decisions to one disk.
 
 mod chores;
 mod entries;
@@ -34,40 +34,40 @@ pub use self::{
 };
 use crate::failure::Failure;
 
-/// Why a payload could not be kept, read or destroyed.
+/// An error storing, reading or destroying a payload.
 #[derive(Debug, Error)]
 pub enum VaultError {
-    /// The file system refused.
+    /// A file operation failed.
     #[error("{action} {path}: {source}")]
     File {
-        /// What was tried.
+        /// The failed operation.
         action: &'static str,
         /// Which file.
         path: PathBuf,
-        /// What the system said.
+        /// The I/O error.
         source: io::Error,
     },
-    /// The database refused.
+    /// A database operation failed.
     #[error("{action} the payload store: {reason}")]
     Database {
-        /// What was tried.
+        /// The failed operation.
         action: &'static str,
-        /// What the database said.
+        /// The database's error message.
         reason: String,
     },
-    /// The database finds that a block of its files is not what it wrote.
+    /// The database detected a corrupt block.
     #[error("the payload store is damaged: {reason}")]
     Corrupt {
-        /// What the database said: it names the file.
+        /// The database's error message, which names the file.
         reason: String,
     },
-    /// What is there is not what this node wrote.
+    /// Stored data is not what this node wrote.
     #[error("the payload store is damaged: {what}")]
     Damaged {
         /// Which part.
         what: &'static str,
     },
-    /// The system gives no random bytes.
+    /// The system's random number generator failed.
     #[error("the system has no random numbers")]
     Randomness,
     /// The state could not be read.
@@ -79,7 +79,7 @@ pub enum VaultError {
 }
 
 impl VaultError {
-    /// Tells whether one payload does not open, or its bytes cannot be read, while the store goes on.
+    /// Returns whether the error affects only one payload (it cannot be decrypted or read), so the store can continue.
     #[must_use]
     pub fn is_damage(&self) -> bool {
         matches!(self, Self::Damaged { .. } | Self::Corrupt { .. })

@@ -1,10 +1,9 @@
 //! Raft between the nodes, over the `Peer` gRPC service.
 //!
-//! Holds both ends: what Raft uses to call the other nodes, and functions that carry out their calls. The messages are the
-//! project's own; `convert` is the only place that knows both theirs and Raft's types.
+//! Contains both ends: the client that Raft uses to call other nodes, and the handlers for their calls. The wire messages are the project's
+//! own; only `convert` knows both them and Raft's types.
 //!
-//! What it does not do: it serves no port. The `Peer` service of this node answers more than Raft, and calls the functions
-//! here for Raft's part.
+//! It serves no port. The node's `Peer` service handles more than Raft, and calls these handlers for the Raft RPCs.
 
 mod appending;
 pub mod convert;
@@ -27,10 +26,10 @@ pub use self::{
     validation::InvalidLog,
 };
 
-/// Why a peer's call could not be carried out.
+/// An error handling a peer's request.
 #[derive(Debug, Error)]
 pub enum PeerError {
-    /// The message is not what a node sends.
+    /// The message is malformed.
     #[error("malformed: {0}")]
     Malformed(&'static str),
     /// The membership in the message cannot be read.
@@ -42,7 +41,7 @@ pub enum PeerError {
     /// Raft has stopped on this node.
     #[error("Raft has stopped: {0}")]
     Stopped(Box<Fatal<u64>>),
-    /// A snapshot did not arrive whole.
+    /// A snapshot transfer failed.
     #[error(transparent)]
     Transfer(#[from] TransferError),
 }

@@ -1,4 +1,4 @@
-//! The other nodes, as this one calls them outside Raft: to pass submissions on, to ask for cosignatures, clocks and status.
+//! The client for non-Raft calls to other nodes: forwarded submissions, cosignatures, clocks and status.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -24,27 +24,27 @@ use crate::{
     tls::{self, Transport},
 };
 
-/// A connection and the address that it goes to.
+/// A cached connection and its member.
 #[derive(Clone, Debug)]
 struct Line {
     member: Member,
     channel: Channel,
 }
 
-/// What a node is to another one, by the membership that the other one knows.
+/// A caller's membership status, according to this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
     /// It is a member.
     Member,
-    /// No membership is known: the other one waits to be added.
+    /// This node knows no membership yet: it is waiting to be added.
     NobodyKnown,
-    /// It is no member, and a member leads.
+    /// It is not a member, and a member is the leader.
     StrangerToLedCluster,
-    /// It is no member, and nobody leads that the other one knows of: its membership may be an old one.
+    /// It is not a member, and this node knows no leader, so its membership may be stale.
     Stranger,
 }
 
-/// Calls the members of the cluster. Clones are cheap; connections are made when first used and kept.
+/// Calls the members of the cluster. Clones are cheap; connections are opened lazily and cached.
 #[derive(Clone)]
 pub struct Peers {
     node_id: u64,
@@ -56,8 +56,7 @@ pub struct Peers {
 }
 
 impl Peers {
-    /// Takes who calls, where the membership is known, how connections are made, which directories the others have, and whether the
-    /// leader is silent.
+    /// Creates the client for the node `node_id`. Membership comes from `raft`; `silence` tells whether the leader is silent.
     #[must_use]
     pub fn new(node_id: u64, raft: Raft, transport: Transport, directories: Directories, silence: Silence) -> Self {
         Self { node_id, raft, transport, directories, silence, lines: Arc::default() }
@@ -81,7 +80,7 @@ impl Peers {
         self.raft.metrics().borrow().membership_config.nodes().map(|(id, member)| (*id, member.clone())).collect()
     }
 
-    /// Passes a submission to the leader.
+    /// Forwards a submission to the leader.
     ///
     /// # Errors
     /// The leader's refusal, or `UNAVAILABLE` when it cannot be reached.
@@ -89,7 +88,7 @@ impl Peers {
         Ok(self.client(leader)?.propose(request).await?.into_inner())
     }
 
-    /// Passes a collector's stream to the leader.
+    /// Forwards a collector's stream to the leader.
     ///
     /// # Errors
     /// As [`Self::propose`].
@@ -109,16 +108,16 @@ impl Peers {
         Ok(self.client(voter)?.cosign(request).await?.into_inner())
     }
 
-    /// Asks a voter what it thinks of a commitment.
+    /// Asks a voter to verify a state commitment.
     ///
     /// # Errors
     /// `UNAVAILABLE` when it cannot be reached, or has no opinion.
-    pub async fn check_commitment(&self, voter: u64, said: StateCommitment) -> Result<Opinion, Status> {
-        let request = CheckCommitmentRequest { commitment: Some(said) };
+    pub async fn check_commitment(&self, voter: u64, commitment: StateCommitment) -> Result<Opinion, Status> {
+        let request = CheckCommitmentRequest { commitment: Some(commitment) };
         Ok(self.client(voter)?.check_commitment(request).await?.into_inner().opinion())
     }
 
-    /// Asks a node how it is.
+    /// Fetches a node's status.
     ///
     /// # Errors
     /// `UNAVAILABLE` when it cannot be reached.
@@ -126,12 +125,12 @@ impl Peers {
         Ok(self.client(node)?.get_status(GetStatusRequest { outlets: false }).await?.into_inner())
     }
 
-    /// Shows a node what this one publishes, and returns what the other one publishes.
+    /// Sends this node's published checkpoint to another node, and returns that node's.
     ///
     /// # Errors
     /// `UNAVAILABLE` when it cannot be reached.
-    pub async fn exchange(&self, node: u64, shown: PublishedCheckpoint) -> Result<PublishedCheckpoint, Status> {
-        Ok(self.client(node)?.exchange_checkpoint(shown).await?.into_inner())
+    pub async fn exchange(&self, node: u64, own: PublishedCheckpoint) -> Result<PublishedCheckpoint, Status> {
+        Ok(self.client(node)?.exchange_checkpoint(own).await?.into_inner())
     }
 
     /// Asks a node which outlets it could not send to.
@@ -142,7 +141,7 @@ impl Peers {
         Ok(self.client(node)?.get_status(GetStatusRequest { outlets: true }).await?.into_inner().outlets)
     }
 
-    /// Hands a payload to a node. On return: it is on that node's disk.
+    /// Replicates a payload to a node. On return: it is on that node's disk.
     ///
     /// # Errors
     /// The node's refusal, or `UNAVAILABLE` when it cannot be reached.
@@ -154,11 +153,11 @@ impl Peers {
     ///
     /// # Errors
     /// `NOT_FOUND` when it has none, or `UNAVAILABLE` when it cannot be reached.
-    pub async fn fetch_payload(&self, node: u64, place: PayloadPlace) -> Result<HeldPayload, Status> {
-        Ok(self.client(node)?.fetch_payload(place).await?.into_inner())
+    pub async fn fetch_payload(&self, node: u64, location: PayloadPlace) -> Result<HeldPayload, Status> {
+        Ok(self.client(node)?.fetch_payload(location).await?.into_inner())
     }
 
-    /// Lists what a node took.
+    /// Lists the payloads that a node has stored.
     ///
     /// # Errors
     /// `UNAVAILABLE` when it cannot be reached.
@@ -166,7 +165,7 @@ impl Peers {
         Ok(self.client(node)?.list_payloads(request).await?.into_inner())
     }
 
-    /// Asks a node what it did about an erasure.
+    /// Fetches a node's progress on an erasure.
     ///
     /// # Errors
     /// `UNAVAILABLE` when it cannot be reached.
@@ -174,7 +173,7 @@ impl Peers {
         Ok(self.client(node)?.get_node_erasure(request).await?.into_inner())
     }
 
-    /// Returns the digests of the roots under which the members know each other.
+    /// Returns the digests of the root certificates for peers.
     pub(crate) fn root_digests(&self) -> Result<Vec<Vec<u8>>, tls::CredentialsError> {
         let Transport::Mutual { credentials, .. } = &self.transport else { return Ok(Vec::new()) };
         credentials.files().root_digests()
@@ -185,7 +184,7 @@ impl Peers {
         Ok(self.client(node)?.get_arrivals(peer::GetArrivalsRequest::default()).await?.into_inner().steps)
     }
 
-    /// Has a member get ready for the next log.
+    /// Asks a member to prepare for the next log.
     pub(crate) async fn prepare_log(&self, node: u64, log_public_key: Vec<u8>) -> Result<proofline_proto::v1::Readiness, Status> {
         Ok(self.client(node)?.prepare_log(peer::PrepareLogRequest { log_public_key }).await?.into_inner())
     }
@@ -195,7 +194,7 @@ impl Peers {
         Ok(self.client(node)?.get_shared_keys(request).await?.into_inner())
     }
 
-    /// Asks a node that is no member yet who it is.
+    /// Fetches the status of a node that is not a member yet.
     ///
     /// # Errors
     /// `UNAVAILABLE` when it cannot be reached, or is not the node that its certificate must name.
@@ -216,7 +215,7 @@ impl Peers {
         }
     }
 
-    /// Tells what this node knows of a node by its name.
+    /// Returns the membership status of the node with this name.
     #[must_use]
     pub fn standing(&self, name: &str) -> Standing {
         let metrics = self.raft.metrics();

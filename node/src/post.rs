@@ -1,4 +1,4 @@
-//! One POST: bounded in time, redirects not followed, the answer read within bounds.
+//! A small HTTP client: requests have a timeout, redirects are not followed, and response sizes are limited.
 
 use std::{
     collections::HashMap,
@@ -28,17 +28,17 @@ use tokio::{
 use tokio_rustls::TlsConnector;
 use tokio_util::task::AbortOnDropHandle;
 
-/// What is read of an answer that explains itself.
+/// Size limit of a response body.
 const ANSWER_BYTES_MAX: usize = 8 << 10;
-/// Longest head of an answer.
+/// Size limit of a response's headers.
 const HEAD_BYTES_MAX: usize = 16 << 10;
-/// A receiver may ask for patience, not for silence.
+/// Caps `Retry-After`, so that a receiver cannot stop deliveries indefinitely.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(24 * 3_600);
-/// After a minute, a firewall may have forgotten a connection without a word.
+/// After a minute, a firewall may have silently dropped an idle connection.
 const IDLE_MAX: Duration = Duration::from_secs(50);
 const USER_AGENT: &str = concat!("proofline/", env!("CARGO_PKG_VERSION"));
 
-/// What is posted. Without a body it is a GET.
+/// A POST request, or a GET if the body is empty.
 #[derive(Debug)]
 pub(crate) struct Message {
     pub(crate) endpoint: String,
@@ -46,12 +46,12 @@ pub(crate) struct Message {
     pub(crate) body: String,
 }
 
-/// Sends messages.
+/// Sends HTTP requests.
 #[derive(Clone)]
 pub(crate) struct Post {
     tls: Arc<ClientConfig>,
     timeout: Duration,
-    /// One open connection for each endpoint; `None` if each message gets its own.
+    /// One open connection per endpoint; `None` if each request opens its own.
     kept: Option<Arc<Mutex<HashMap<String, Connection>>>>,
 }
 
@@ -61,16 +61,16 @@ struct Connection {
     _driver: AbortOnDropHandle<hyper::Result<()>>,
 }
 
-/// What a receiver answered.
+/// An HTTP response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Answer {
     pub(crate) status: u16,
     pub(crate) retry_after: Option<Duration>,
-    /// As the sender asked for it; `None` when it is longer than what is read.
+    /// `None` if the caller did not want it, or it exceeds the size limit.
     pub(crate) body: Option<Bytes>,
 }
 
-/// Why there is no answer.
+/// Why a request got no response.
 #[derive(Debug, Error)]
 pub(crate) enum NoAnswer {
     #[error("no answer within {0:?}")]
@@ -111,12 +111,12 @@ impl Post {
         Ok(Self { tls: Arc::new(config), timeout, kept: None })
     }
 
-    /// Keeps connections open. A message may then arrive twice: if a kept connection breaks, it goes over a new one.
+    /// Enables keep-alive. A request may then arrive twice: if a pooled connection breaks, it is retried on a new one.
     pub(crate) fn keeping_connections(self) -> Self {
         Self { kept: Some(Arc::default()), ..self }
     }
 
-    /// Sends one message. Of the answers with which status the body is read, `reads` tells.
+    /// Sends one request. `reads` selects the status codes whose response body is read.
     pub(crate) async fn send(&self, message: &Message, reads: fn(u16) -> bool) -> Result<Answer, NoAnswer> {
         let sent = tokio::time::timeout(self.timeout, self.connect_and_send(message, reads)).await;
         sent.unwrap_or(Err(NoAnswer::Timeout(self.timeout)))

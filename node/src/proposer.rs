@@ -1,4 +1,4 @@
-//! Group commit: whatever waited while the last group was on its way becomes the next Raft entry.
+//! Group commit: everything that queued up while the last group was in flight becomes the next Raft entry.
 
 use std::sync::Arc;
 
@@ -16,22 +16,22 @@ use crate::{
     replica::{Group, LogIndex, Member, Raft, TypeConfig},
 };
 
-/// What becomes of a group.
+/// Receives the result of a Raft write.
 type Written = oneshot::Receiver<Result<ClientWriteResponse<TypeConfig>, ClientWriteError<u64, Member>>>;
 
-/// What the proposer looks at before it proposes.
+/// The conditions that the proposer checks before it proposes.
 #[derive(Clone, Debug)]
 pub struct Gates {
     /// Whether this node serves as the leader.
     pub leadership: watch::Receiver<Leadership>,
     /// Whether this node's clock agrees with its peers'.
     pub clock: watch::Receiver<ClockReading>,
-    /// What groups are dated by.
+    /// The clock that timestamps groups.
     pub wall: WallClock,
 }
 
 impl Gates {
-    /// Tells why nothing may be proposed now.
+    /// Returns why nothing may be proposed now, if so.
     fn closed(&self) -> Option<Lost> {
         match (*self.leadership.borrow(), self.clock.borrow().now()) {
             (Leadership::Here, ClockVerdict::Agrees) => None,
@@ -41,23 +41,23 @@ impl Gates {
     }
 }
 
-/// Groups under way: while one is applied, the next is written and replicated.
+/// Groups in flight: while one is applied, the next is written and replicated.
 const UNDER_WAY_MAX: usize = 2;
 
 /// Proposes groups until shutdown, in the order in which they were gathered.
 pub async fn propose(raft: Raft, mut outbox: Outbox, gates: Gates, shutdown: CancellationToken) {
-    let room = Arc::new(Semaphore::new(UNDER_WAY_MAX));
+    let permits = Arc::new(Semaphore::new(UNDER_WAY_MAX));
     let answering = TaskTracker::new();
     loop {
         let next = async {
-            let room = Arc::clone(&room).acquire_owned().await.ok()?;
-            Some((room, outbox.group().await?))
+            let permit = Arc::clone(&permits).acquire_owned().await.ok()?;
+            Some((permit, outbox.group().await?))
         };
         let next = tokio::select! {
             () = shutdown.cancelled() => break,
             next = next => next,
         };
-        let Some((room, gathered)) = next else { break };
+        let Some((permit, gathered)) = next else { break };
         if let Some(lost) = gates.closed() {
             resolve_all(gathered.replies, lost);
             continue;
@@ -68,7 +68,7 @@ pub async fn propose(raft: Raft, mut outbox: Outbox, gates: Gates, shutdown: Can
                 let leadership = gates.leadership.clone();
                 answering.spawn(async move {
                     answer(written, replies, leadership).await;
-                    drop(room);
+                    drop(permit);
                 });
             }
             Err(_) => resolve_all(replies, Lost::FateUnknown),
@@ -79,7 +79,7 @@ pub async fn propose(raft: Raft, mut outbox: Outbox, gates: Gates, shutdown: Can
     answering.wait().await;
 }
 
-/// Makes a group of what was gathered, of this moment.
+/// Builds a group from the queued submissions, with the current time.
 fn dated(gathered: Gathered, wall: &WallClock) -> (Group, Vec<Reply>) {
     let Gathered { items, prepared, replies, .. } = gathered;
     let proposed = wall.now();
@@ -87,8 +87,8 @@ fn dated(gathered: Gathered, wall: &WallClock) -> (Group, Vec<Reply>) {
     (Group::with_prepared(bytes, Arc::new(PreparedGroup { proposed, items: prepared })), replies)
 }
 
-/// Answers what one group carried. Raft drops the answer to an entry that a snapshot overtook, so nobody waits longer than this
-/// node leads.
+/// Responds to a group's submissions. Raft drops the response to an entry that a snapshot overtook, so the wait ends when this node loses
+/// leadership.
 async fn answer(written: Written, replies: Vec<Reply>, mut leadership: watch::Receiver<Leadership>) {
     let written = tokio::select! {
         written = written => written,
@@ -101,7 +101,7 @@ async fn answer(written: Written, replies: Vec<Reply>, mut leadership: watch::Re
                 reply.resolve(Ok(Applied { log_index, outcome }));
             }
         }
-        // Raft answers so before it appends, but also when it loses the lead with the entry on its way.
+        // Raft returns this before it appends, but also when it loses leadership with the entry in flight.
         Ok(Err(ClientWriteError::ForwardToLeader(_) | ClientWriteError::ChangeMembershipError(_))) | Err(_) => {
             resolve_all(replies, Lost::FateUnknown);
         }

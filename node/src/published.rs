@@ -21,7 +21,7 @@ pub struct Published {
     pub size: TreeSize,
 }
 
-/// Why this node must not go on.
+/// An error after which this node must stop.
 #[derive(Debug, Error)]
 pub enum Diverged {
     /// A majority signed another tree than this node has.
@@ -39,9 +39,9 @@ pub enum Diverged {
     Store(#[from] StoreFault),
 }
 
-/// Why a replicated note is not served.
+/// Why a replicated checkpoint is not served.
 enum NotServed {
-    /// It is no checkpoint to those who will verify it.
+    /// Verifiers could not parse it.
     Unreadable,
     /// It is about another tree than this node has.
     Diverged(Diverged),

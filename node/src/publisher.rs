@@ -35,15 +35,15 @@ use crate::{
     witnesses::Witnesses,
 };
 
-/// How often a new tree head is published while there is news.
+/// Interval between checkpoints while the log grows.
 const PERIOD: Duration = Duration::from_millis(200);
-/// How long a voter may take to cosign.
+/// Timeout for a voter's cosignature.
 const COSIGN_WITHIN: Duration = Duration::from_secs(2);
-/// How long the others may take once a majority has cosigned: everybody who waits for a checkpoint would wait for a node that hangs.
+/// Grace period for the remaining nodes once a majority has cosigned. Without a limit, a hung node would delay every checkpoint.
 const GRACE: Duration = Duration::from_millis(500);
-/// How often they have [`COSIGN_WITHIN`] all the same, so that a node that is only slow cosigns, too.
+/// How often the remaining nodes get the full [`COSIGN_TIMEOUT`] anyway, so that a slow node also cosigns.
 const ALL_ASKED_EVERY: Duration = Duration::from_secs(10);
-/// How often the log says why one and the same node does not cosign.
+/// Minimum interval between log lines about one node's failure to cosign.
 const TOLD_EVERY: Duration = Duration::from_secs(60);
 
 /// Why nothing was published this time.
@@ -51,8 +51,8 @@ const TOLD_EVERY: Duration = Duration::from_secs(60);
 enum NotPublished {
     #[error("this node does not have the key of this log yet")]
     NoKey,
-    #[error("only {cosigned} of {of} {who} cosigned size {size}; a majority is needed")]
-    NoMajority { cosigned: usize, of: usize, who: &'static str, size: TreeSize },
+    #[error("only {cosigned} of {total} {who} cosigned size {size}; a majority is needed")]
+    NoMajority { cosigned: usize, total: usize, who: &'static str, size: TreeSize },
     #[error(transparent)]
     Store(#[from] StoreFault),
     #[error(transparent)]
@@ -61,7 +61,7 @@ enum NotPublished {
     Note(#[from] NoteError),
 }
 
-/// What the publisher works with.
+/// The task that publishes checkpoints.
 pub struct Publisher {
     /// The keys of the logs: every voter holds them.
     pub log_keys: LogKeys,
@@ -75,20 +75,20 @@ pub struct Publisher {
     pub peers: Peers,
     /// This node's own cosigner.
     pub cosigner: CosignerHandle,
-    /// Who outside is asked to cosign as well.
+    /// External witnesses, which are asked to cosign too.
     pub witnesses: std::sync::Arc<Witnesses>,
-    /// Where the note goes to be replicated.
+    /// The queue through which the note is replicated.
     pub inbox: Inbox,
     /// Counts who cosigns.
     pub metrics: std::sync::Arc<Metrics>,
 }
 
 impl Publisher {
-    /// Publishes every 200 ms with news, until shutdown.
+    /// Publishes every 200 ms if there are new entries, until shutdown.
     pub async fn run(mut self, shutdown: CancellationToken) {
         let mut ticks = tokio::time::interval(PERIOD);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let mut asked = Asked::default();
+        let mut history = Asked::default();
         loop {
             tokio::select! {
                 () = shutdown.cancelled() => return,
@@ -97,13 +97,13 @@ impl Publisher {
             if *self.leadership.borrow_and_update() != Leadership::Here {
                 continue;
             }
-            if let Err(error) = self.publish(&mut asked).await {
+            if let Err(error) = self.publish(&mut history).await {
                 tracing::warn!(%error, "no checkpoint published");
             }
         }
     }
 
-    async fn publish(&self, asked: &mut Asked) -> Result<(), NotPublished> {
+    async fn publish(&self, history: &mut Asked) -> Result<(), NotPublished> {
         let size = self.progress.borrow().tree_size;
         let state = self.state.view();
         let published = listing::checkpoint(&*state)?.as_deref().and_then(note_size).unwrap_or(0);
@@ -113,13 +113,13 @@ impl Publisher {
         let tree = SignedTree { size, root: LogTree::new(&*state, size).root()? };
         let nodes = cosigners(&*state)?;
         let key = self.log_keys.of(&state).ok_or(NotPublished::NoKey)?;
-        let note = self.cosigned_note(listing_origin(&state)?, &key, tree, &nodes, asked).await?;
+        let note = self.cosigned_note(listing_origin(&state)?, &key, tree, &nodes, history).await?;
         let witnessed = self.witnesses.cosign(&state, tree, &note).await;
         let signatures = note.signatures().iter().cloned().chain(witnessed).collect();
         let note = SignedNote::new(note.text().to_owned(), signatures)?.encode().into_bytes();
         let item = Item { item: Some(item::Item::Checkpoint(note.clone())) };
         if let Ok(ticket) = self.inbox.admit_command(Submission::new(item, PreparedItem::Checkpoint(note.into()))) {
-            // Refused when a newer one is published by now, lost when the lead is: either way the next round looks again.
+            // Refused if a newer one was published, lost if leadership was. Either way the next round retries.
             if let Ok(Applied { outcome: Outcome::Refused(refusal), .. }) = ticket.answer().await {
                 tracing::warn!(%refusal, "the checkpoint was not accepted");
             }
@@ -187,16 +187,16 @@ impl Publisher {
     }
 }
 
-/// What the nodes that answered have said, by their ids.
+/// The responses so far, by node id.
 type Answers<T> = BTreeMap<u64, Result<T, String>>;
 
-/// Takes answers until all are here, or until those that are here have been enough for the length of `grace`.
+/// Collects responses until all have arrived, or until `grace` has passed since there were enough.
 async fn gather<T>(
-    asked: impl Iterator<Item = impl Future<Output = (u64, Result<T, String>)>>,
+    requests: impl Iterator<Item = impl Future<Output = (u64, Result<T, String>)>>,
     grace: Duration,
     is_enough: impl Fn(&Answers<T>) -> bool,
 ) -> Answers<T> {
-    let mut coming: FuturesUnordered<_> = asked.collect();
+    let mut coming: FuturesUnordered<_> = requests.collect();
     let mut given = Answers::new();
     while !is_enough(&given) {
         match coming.next().await {
@@ -209,7 +209,7 @@ async fn gather<T>(
             given.insert(node, answer);
         }
     };
-    // Those who do not come in time are not in this note; the next round asks them about a larger tree.
+    // Late nodes are left out of this note; the next round asks them about a larger tree.
     let _ = tokio::time::timeout(grace, rest).await;
     given
 }
@@ -218,22 +218,22 @@ fn cosigners_of<T>(answers: &Answers<T>) -> BTreeSet<u64> {
     answers.iter().filter(|(_, answer)| answer.is_ok()).map(|(node, _)| *node).collect()
 }
 
-/// What is remembered of earlier rounds.
+/// State kept across publishing rounds.
 #[derive(Debug, Default)]
 struct Asked {
-    /// Which nodes did not cosign, and when the log said so last: a node is asked several times a second.
+    /// When each node's failure to cosign was last logged. Nodes are asked several times a second.
     told: BTreeMap<u64, Instant>,
-    /// When one last was not waited for any longer.
+    /// When a node last missed the grace period.
     missed: Option<Instant>,
-    /// When all nodes last had their whole time.
+    /// When all nodes last got the full timeout.
     all_asked: Option<Instant>,
 }
 
 impl Asked {
-    /// How long those who have not cosigned are waited for when a majority has, this time.
+    /// Returns how long this round waits for the remaining nodes once a majority has cosigned.
     fn grace(&mut self, now: Instant) -> Duration {
         let is_recent = |at: Instant| now.duration_since(at) < ALL_ASKED_EVERY;
-        // Where little is published, everybody who waits for it would wait for a node that hangs.
+        // If checkpoints are rare, a hung node would otherwise delay every one of them.
         if !self.missed.is_some_and(is_recent) || self.all_asked.is_some_and(is_recent) {
             return GRACE;
         }
@@ -256,11 +256,11 @@ impl Asked {
     }
 }
 
-/// More than half of those who are registered make the note one that others accept; more than half of those who vote as
-/// well, so that nodes which left the cluster and were not retired do not decide what it publishes.
-fn check_majority(who: &'static str, of: &BTreeSet<u64>, cosigned: &BTreeSet<u64>, size: TreeSize) -> Result<(), NotPublished> {
-    let cosigned = cosigned.intersection(of).count();
-    if cosigned > of.len() / 2 { Ok(()) } else { Err(NotPublished::NoMajority { cosigned, of: of.len(), who, size }) }
+/// Checks for a majority of `nodes`. Verifiers require a majority of the registered nodes. A majority of the voters is required too, so
+/// that nodes that left the cluster without being retired cannot decide what it publishes.
+fn check_majority(who: &'static str, nodes: &BTreeSet<u64>, cosigned: &BTreeSet<u64>, size: TreeSize) -> Result<(), NotPublished> {
+    let cosigned = cosigned.intersection(nodes).count();
+    if cosigned > nodes.len() / 2 { Ok(()) } else { Err(NotPublished::NoMajority { cosigned, total: nodes.len(), who, size }) }
 }
 
 /// Checks a cosignature: one bad line would make the whole note proven wrong.

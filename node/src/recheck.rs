@@ -1,9 +1,8 @@
-//! Checks what this node did not apply itself: the signatures and registrations behind entries that came in a snapshot.
+//! Verifies entries that arrived in a snapshot, which this node did not apply itself: their signatures and registrations.
 //!
-//! Whoever sends a snapshot sends entries, statements and trees together, and nothing in it was checked by the receiver.
-//! Before it cosigns a tree that reaches beyond what it signed last, a node walks the entries in between: each must be
-//! included in the tree at its index, each batch signed by the key that was registered for its collector there, each
-//! command by operators who could give it. The checks are the verifier's, those that an auditor makes.
+//! A snapshot brings entries, statements and trees that the receiver has not checked. Before a node cosigns a tree beyond the one it last
+//! signed, it walks the entries in between: each must be in the tree at its index, each batch signed by the key then registered for its
+//! collector, and each command signed by authorized operators. These are the verifier's checks, the same that an auditor runs.
 
 use std::ops::Range;
 
@@ -25,7 +24,7 @@ use crate::signed_tree::SignedTree;
 /// Why entries of a snapshot are not what collectors and operators signed.
 #[derive(Debug, Error)]
 pub enum NotAuthentic {
-    /// A change of containment names a cause that is none.
+    /// A containment change names an invalid cause.
     #[error("entry {0} changes what is contained, and what it names as the cause does not")]
     Groundless(u64),
     /// An entry is missing.
@@ -47,7 +46,7 @@ pub enum NotAuthentic {
         /// What is wrong.
         source: TreeError,
     },
-    /// The first entry is another genesis, or a genesis stands elsewhere.
+    /// The first entry is another genesis, or a genesis is at another index.
     #[error("entry {0} is not where or what the genesis of this ledger is")]
     Genesis(u64),
     /// A command that operators of this ledger did not give.
@@ -80,18 +79,18 @@ pub enum NotAuthentic {
         /// In whose name.
         node_id: u64,
     },
-    /// An entry names another place than its batch has, or the batch has another root than was signed.
+    /// An entry's position does not match its batch, or the batch's root differs from the signed one.
     #[error("entry {0} is not what its collector signed at that place")]
     OtherBatch(u64),
-    /// The tree that was vouched for before is not the beginning of the one that came.
-    #[error("what came does not extend the tree of {size} that this node vouched for: {source}")]
+    /// The previously signed tree is not a prefix of the received one.
+    #[error("the received snapshot does not extend the tree of {size} that this node vouched for: {source}")]
     OtherLog {
         /// Size of that tree.
         size: TreeSize,
         /// What is wrong.
         source: TreeError,
     },
-    /// The row that tells of a state commitment is not what its entry says.
+    /// A state commitment's row does not match its entry.
     #[error("entry {0} is a state commitment, and its row is missing or says something else")]
     UnknownCommitment(u64),
     /// The state could not be read.
@@ -99,13 +98,13 @@ pub enum NotAuthentic {
     Store(#[from] StoreFault),
 }
 
-/// A batch of which entries are still to come.
+/// A batch whose remaining entries are yet to be checked.
 struct OpenBatch {
     statement: v1::BatchStatement,
     leaves: Frontier<ContentHash>,
 }
 
-/// A walk through the entries from what was signed last to the end of what was taken on trust.
+/// An incremental check of the entries from the last signed tree to the end of the unverified ones.
 pub(crate) struct Recheck {
     origin: String,
     registry: Registry,
@@ -118,7 +117,7 @@ pub(crate) struct Recheck {
 }
 
 impl Recheck {
-    /// Begins behind the first `signed` entries, and learns from them who was registered.
+    /// Starts after the first `signed` entries, and loads the registrations from them.
     ///
     /// # Errors
     /// [`NotAuthentic`] when one of the registrations is not in the tree, or was not given by operators.
@@ -136,7 +135,7 @@ impl Recheck {
         Ok(walk)
     }
 
-    /// Returns what is checked when the walk has ended.
+    /// Returns the tree that is verified once the walk has ended.
     pub(crate) fn target(&self) -> SignedTree {
         self.target
     }
@@ -154,7 +153,7 @@ impl Recheck {
     /// Checks at most `limit` further entries.
     ///
     /// # Errors
-    /// [`NotAuthentic`] at the first entry that nobody signed.
+    /// [`RecheckError`] at the first entry that is not authentic.
     pub(crate) fn advance(&mut self, store: &impl Store, limit: u64) -> Result<(), NotAuthentic> {
         let mut tree = LogTree::new(store, self.target.size);
         let end = self.next.saturating_add(limit).min(self.target.size.0);
@@ -175,8 +174,8 @@ impl Recheck {
         }
     }
 
-    /// A change of containment is signed by nobody; the command that caused it is. What an event drew in has an event as its
-    /// cause, whose batch is checked like any other.
+    /// A containment change is unsigned; the command that caused it is signed. A change triggered by an event has that event as its cause,
+    /// whose batch is checked like any other.
     fn check_cause<S: Store>(&self, store: &S, tree: &mut LogTree<'_, S>, change: &v1::Containment) -> Result<(), NotAuthentic> {
         let groundless = || NotAuthentic::Groundless(self.next);
         if change.cause_index >= self.next {
@@ -198,24 +197,24 @@ impl Recheck {
     }
 
     /// Reads entries that follow one another, and checks that all are in the tree, by one proof for all.
-    fn all_included<S: Store>(&self, store: &S, tree: &mut LogTree<'_, S>, of: Range<u64>) -> Result<Vec<Vec<u8>>, NotAuthentic> {
-        let entries = of.clone().map(|index| exact(store, index)).collect::<Result<Vec<_>, _>>()?;
+    fn all_included<S: Store>(&self, store: &S, tree: &mut LogTree<'_, S>, range: Range<u64>) -> Result<Vec<Vec<u8>>, NotAuthentic> {
+        let entries = range.clone().map(|index| exact(store, index)).collect::<Result<Vec<_>, _>>()?;
         if entries.is_empty() {
             return Ok(entries);
         }
-        let path = tree.set_path(&of.clone().map(EntryIndex).collect::<Vec<_>>())?;
+        let path = tree.set_path(&range.clone().map(EntryIndex).collect::<Vec<_>>())?;
         let path: Vec<LogHash> = path.iter().map(|hash| LogHash::from_bytes(hash.0)).collect();
         let leaves: Vec<_> =
-            of.clone().zip(&entries).map(|(index, entry)| (LeafIndex(logs::within(index)), LogHash::leaf(entry))).collect();
+            range.clone().zip(&entries).map(|(index, entry)| (LeafIndex(logs::within(index)), LogHash::leaf(entry))).collect();
         let (size, root) = (proofline_verifier::TreeSize(self.target.size.leaves()), LogHash::from_bytes(self.target.root.0));
         if fold_set(size, &leaves, &path).is_ok_and(|computed| computed == root) {
             return Ok(entries);
         }
-        // One by one says which.
-        for index in of.clone() {
+        // Check them one by one to find the culprit.
+        for index in range.clone() {
             self.included(store, tree, index)?;
         }
-        Err(NotAuthentic::Missing(of.start))
+        Err(NotAuthentic::Missing(range.start))
     }
 
     fn included<S: Store>(&self, store: &S, tree: &mut LogTree<'_, S>, index: u64) -> Result<LogEntry, NotAuthentic> {
@@ -247,13 +246,13 @@ impl Recheck {
                 verify_open_lane(&self.origin, request).map_err(signature)?;
                 self.check_key(&request.collector_id, &request.public_key)
             }
-            // Signed by nobody: the ledger derives it from the entries before it.
+            // Unsigned: the ledger derives it from the entries before it.
             Body::Containment(_) | Body::LogEnded(_) => Ok(()),
             Body::InheritedCollector(it) => match self.registry.collector(&it.collector_id, entry.index) {
                 Tenure::Current(known) if known == it => Ok(()),
                 _ => Err(NotAuthentic::OtherKey { index, collector: it.collector_id.clone() }),
             },
-            // Signed by nobody: this node finds out by itself whether it is true. It must know of it, for that.
+            // Unsigned: this node verifies the commitment itself, and needs its row for that.
             Body::StateCommitment(it) => {
                 let known = next_commitment(store, EntryIndex(index))?.filter(|known| known.index.0 == index);
                 let is_known = known.is_some_and(|known| {
@@ -261,7 +260,7 @@ impl Recheck {
                 });
                 if is_known { Ok(()) } else { Err(NotAuthentic::UnknownCommitment(index)) }
             }
-            // It was asked for by those who may; nothing came of it, so nothing else may stand in it.
+            // Authorized operators requested it. It had no effect, so it must not contain any other command.
             Body::ErasureDeferred(it) => {
                 let command = it.command.as_ref().filter(|command| is_erasure(command)).ok_or(NotAuthentic::OtherBatch(index))?;
                 Ok(self.registry.admit(entry, command)?)
@@ -304,7 +303,7 @@ impl Recheck {
         self.close(batch)
     }
 
-    /// Finds what the collector signed at a place, and checks whose key did.
+    /// Finds the batch statement for a position, and checks its signature and key.
     fn open(&self, store: &impl Store, at: Option<&v1::BatchPosition>) -> Result<OpenBatch, NotAuthentic> {
         let at = at.ok_or(NotAuthentic::OtherBatch(self.next))?;
         let statement = SignedBatch::find(store, at)?.statement;
@@ -362,8 +361,8 @@ fn exact(store: &impl Store, index: u64) -> Result<Vec<u8>, NotAuthentic> {
     listing::entry(store, EntryIndex(index))?.ok_or(NotAuthentic::Missing(index))
 }
 
-fn is_of(at: &v1::BatchPosition, of: &v1::BatchStatement) -> bool {
-    at.collector_id == of.collector_id && (at.lane, at.epoch, at.sequence, at.count) == (of.lane, of.epoch, of.sequence, of.event_count)
+fn is_of(at: &v1::BatchPosition, statement: &v1::BatchStatement) -> bool {
+    at.collector_id == statement.collector_id && (at.lane, at.epoch, at.sequence, at.count) == (statement.lane, statement.epoch, statement.sequence, statement.event_count)
 }
 
 /// Tells whether the event that caused a containment has the finding of the rule that it gives as its reason.
@@ -374,7 +373,7 @@ fn is_by_rule(cause: &LogEntry, change: &v1::Containment) -> bool {
     cause.decision.as_ref().is_some_and(|decision| decision.findings.iter().any(is_cause))
 }
 
-fn is_erasure(of: &v1::SignedCommand) -> bool {
-    let command: Option<v1::Command> = prost::Message::decode(&of.command[..]).ok();
+fn is_erasure(signed_command: &v1::SignedCommand) -> bool {
+    let command: Option<v1::Command> = prost::Message::decode(&signed_command.command[..]).ok();
     matches!(command.and_then(|it| it.action), Some(v1::command::Action::EraseSubject(_)))
 }

@@ -1,8 +1,8 @@
 //! `proofline-node recover`: a survivor continues in a new log after the loss of a majority.
 //!
-//! Both steps apply the survivor's whole journal to a copy of its state. `plan` describes the result in an order. `begin` derives the
-//! successor from it, and installs that like a snapshot: until that one rename, the directory is still the old node's.
-//! A backup is first replayed into the directory of a new node, which is then a survivor with an empty journal.
+//! Both steps apply the survivor's whole Raft log to a copy of its state. `plan` describes the result in an order. `begin` derives the
+//! successor from it, and installs that like a snapshot: until that one rename, the directory is still the old node's. A backup is first
+//! replayed into the directory of a new node, which is then a survivor with an empty Raft log.
 
 mod backup;
 mod known;
@@ -36,7 +36,7 @@ const ORDER_LIVES: Duration = Duration::from_hours(24);
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Notes {
-    /// Term and index of the journal's last record.
+    /// Term and index of the Raft log's last record.
     journal_end: (u64, u64),
     /// The first Raft entry that is not continued.
     continued_to: u64,
@@ -52,19 +52,19 @@ fn refuse<T>(message: impl Into<String>) -> Result<T, NodeError> {
 ///
 /// # Errors
 /// [`NodeError`] when the node runs, is damaged, is not the newest survivor, or contradicts a checkpoint with what it committed.
-pub async fn plan(config: &Config, asked: &Planning) -> Result<String, NodeError> {
-    if asked.reason.is_empty() || asked.reason.len() > REASON_BYTES_MAX {
+pub async fn plan(config: &Config, options: &Planning) -> Result<String, NodeError> {
+    if options.reason.is_empty() || options.reason.len() > REASON_BYTES_MAX {
         return refuse(format!("the reason must have 1 to {REASON_BYTES_MAX} bytes"));
     }
-    if asked.out.join(ORDER).exists() {
-        return refuse(format!("{} has an order already: give another --out", asked.out.display()));
+    if options.out.join(ORDER).exists() {
+        return refuse(format!("{} has an order already: give another --out", options.out.display()));
     }
-    let backup = asked.backup.as_deref().map(Backup::open).transpose()?;
+    let backup = options.backup.as_deref().map(Backup::open).transpose()?;
     let restored = backup.as_ref().map(|it| it.new_node(config).and_then(|node| it.restore(config).map(|()| node))).transpose()?;
     let mut survivor = Survivor::of(config).await?;
-    check_newest(&survivor, config, asked).await?;
+    check_newest(&survivor, config, options).await?;
     let whole = survivor.rebuild(u64::MAX).await?;
-    let known = Known::gather(config, asked, backup.as_ref().map(Backup::archive), &whole.state(), whole.committed).await?;
+    let known = Known::gather(config, options, backup.as_ref().map(Backup::archive), &whole.state(), whole.committed).await?;
     let (continued_to, size) = whole.end_within(known.kept);
     let set_aside = whole.entries_from(size)?;
     let kept = if set_aside.is_empty() { whole } else { survivor.rebuild_instead(whole, continued_to).await? };
@@ -86,21 +86,21 @@ pub async fn plan(config: &Config, asked: &Planning) -> Result<String, NodeError
         at_unix_ns: unix_ns(),
         from_backup: backup.is_some(),
     };
-    let order = order(config, &listing::origin(&*state)?, &asked.reason, &loss)?;
+    let order = order(config, &listing::origin(&*state)?, &options.reason, &loss)?;
     let peer_roots = backup.map_or_else(|| peer_roots(config), |it| Ok(it.peer_roots().map(hex::encode).collect()))?;
     let notes = Notes { journal_end: survivor.journal_end(), continued_to, peer_roots };
-    write(&asked.out, NOTES, &serde_json::to_vec_pretty(&notes).map_err(io::Error::from)?)?;
+    write(&options.out, NOTES, &serde_json::to_vec_pretty(&notes).map_err(io::Error::from)?)?;
     if !set_aside.is_empty() {
-        write(&asked.out, "set-aside", &v1::ReadEntriesResponse { first_index: size.0, entries: set_aside }.encode_to_vec())?;
+        write(&options.out, "set-aside", &v1::ReadEntriesResponse { first_index: size.0, entries: set_aside }.encode_to_vec())?;
     }
-    write(&asked.out, ORDER, &order.encode_to_vec())?;
-    Ok(report::planned(&order.origin, &loss, &known, kept.committed, &asked.out))
+    write(&options.out, ORDER, &order.encode_to_vec())?;
+    Ok(report::planned(&order.origin, &loss, &known, kept.committed, &options.out))
 }
 
 /// Raft's own order: the survivor with the highest term, then the highest index, has everything that the others committed.
-async fn check_newest(survivor: &Survivor, config: &Config, asked: &Planning) -> Result<(), NodeError> {
+async fn check_newest(survivor: &Survivor, config: &Config, options: &Planning) -> Result<(), NodeError> {
     let own = fs::canonicalize(&config.data_dir).ok();
-    for path in asked.survivor.iter().filter(|path| fs::canonicalize(path).ok() != own) {
+    for path in options.survivor.iter().filter(|path| fs::canonicalize(path).ok() != own) {
         let other = Survivor::open(DataDir::open_any(path, &config.genesis.origin)?).await?;
         let ((term, index), (own_term, own_index)) = (other.journal_end(), survivor.journal_end());
         if (term, index) > (own_term, own_index) {
@@ -171,7 +171,7 @@ pub async fn begin(config: &Config, plan: &Path) -> Result<String, NodeError> {
         );
     }
     let tree = SignedTree { size: TreeSize(loss.size), root: Hash::from_slice(&loss.root).ok_or_else(|| unreadable(ORDER))? };
-    // Not with the old keys: nobody who trusts only them may take a shorter history for the newest.
+    // Not with the old keys: a reader who trusts only those must not mistake a shorter history for the newest.
     let note = signed_alone(&order.origin, tree, &end.successor_origin, &key).ok_or_else(|| unreadable(ORDER))?;
     if matches!(config.log_key, LogKey::Ended) {
         KeyFiles::of(&config.data_dir).note_first_ended()?;

@@ -1,7 +1,7 @@
 //! The replicated state machine as Raft sees it: application of committed entries, snapshots.
 //!
-//! openraft's types stay in this module, in `raft_types`, in [`journal`](crate::journal) and in [`peer`](crate::peer). What a
-//! group means is decided in `proofline-ledger`; nothing here looks into one, except to have its signatures checked early.
+//! openraft's types stay in this module, in `raft_types`, in [`journal`](crate::journal) (the Raft log) and in [`peer`](crate::peer).
+//! `proofline-ledger` interprets groups; nothing here looks into one, except to check its signatures early.
 
 mod applier;
 mod config;

@@ -1,4 +1,4 @@
-//! The public procedures and those between nodes. Handlers hold no state: they parse, check the caller, submit or read.
+//! The gRPC services for clients and for peers. Handlers are stateless: they parse, authorize the caller, and submit or read.
 
 mod approvals;
 mod audit;
@@ -52,7 +52,7 @@ use crate::{
 const CLIENT_MESSAGE_BYTES_MAX: usize = 5 << 20;
 /// Longest message with a payload: 1 MiB and its frame.
 const PAYLOAD_MESSAGE_BYTES_MAX: usize = 2 << 20;
-/// Longest message between nodes: one append, bounded by the journal, and its frame.
+/// Longest message between nodes: one append, which the Raft log's reader limits, and its frame.
 const PEER_MESSAGE_BYTES_MAX: usize = 64 << 20;
 
 impl Api {
@@ -78,13 +78,13 @@ impl Api {
         Ok(check_role(&self.state.view(), caller, rpc, scope)?)
     }
 
-    /// Before this node has the genesis entry it knows no roles: that is no denial.
+    /// A node without the genesis entry knows no roles yet, which must not look like a denial.
     fn check_begun(&self) -> Result<(), Status> {
         if self.has_begun() { Ok(()) } else { Err(status::refusal_status(&Refusal::NotBegun)) }
     }
 }
 
-/// Returns who calls, as the listener found out.
+/// Returns the caller, as authenticated by the listener.
 fn caller<T>(request: &Request<T>) -> Result<Caller, Status> {
     let caller = request.extensions().get::<tls::Caller>().and_then(Caller::of);
     caller.ok_or_else(|| {

@@ -1,7 +1,7 @@
-//! Puts the parts of a node together, starts every task, and stops them in order.
+//! Assembles a node, starts its tasks, and stops them in order.
 //!
-//! Order of stopping: clients are turned away, the inbox answers what waits, Raft stops, then the listeners between nodes,
-//! and the databases close last, when nobody can reach them any more.
+//! Shutdown order: client listeners stop, the inbox responds to what is queued, Raft stops, then the peer listener. The databases close
+//! last, when nothing can reach them.
 
 mod founding;
 mod joining;
@@ -53,7 +53,7 @@ use crate::{
 };
 use crate::{log_keys::LogKeys, member::Member, replica::Tallying, succession, superseded};
 
-/// Serves until `shutdown`, or until the node must not go on. `commit` is what the program was built from.
+/// Serves until `shutdown`, or until a fatal failure. `commit` is the git commit of this build.
 ///
 /// # Errors
 /// [`NodeError`]: why it did not start, or why it ended.
@@ -65,7 +65,7 @@ pub async fn run(config: Config, commit: &'static str, shutdown: CancellationTok
     let Some(log_keys) = joining::log_key(&config, &secure, &shutdown).await? else { return Ok(()) };
     let metrics = Arc::new(Metrics::default());
     let witnesses = Witnesses::new(config.witnesses.clone(), Arc::clone(&metrics)).map_err(NodeError::Witnesses)?;
-    // Before this node listens: nodes that start together must not wait for each other's answers.
+    // Before this node listens: nodes that start together must not wait for each other's responses.
     let losses = secure.losses(config.other_members().map(Member::from).collect()).await;
     let sockets = Sockets::bind(&config).await?;
     let (failures, failed) = failure::channel();
@@ -75,7 +75,7 @@ pub async fn run(config: Config, commit: &'static str, shutdown: CancellationTok
     Node::assemble(config, given, running, &secure, failures).serve(sockets, secure, failed, shutdown).await
 }
 
-/// What is on the disk, open.
+/// The node's open storage.
 struct Storage {
     dir: DataDir,
     directories: Directories,
@@ -131,7 +131,7 @@ impl Storage {
         Ok(Self { dir, directories, state, journal, machine, signed, payloads, threads })
     }
 
-    /// Ends the start of a node that was given up as lost. `losses` is what the members in its configuration said.
+    /// Aborts the start of a node that was declared lost. `losses` is what the members in its configuration reported.
     async fn unless_superseded(self, config: &Config, secure: &Secure, mut losses: Vec<Predecessor>) -> Result<Self, NodeError> {
         let membership = self.state.view().position().unwrap_or_default().membership;
         let later = membership.nodes().filter(|(id, _)| **id != config.node_id && config.members.iter().all(|it| it.node_id != **id));
@@ -163,7 +163,7 @@ fn open_directories(dir: &DataDir) -> Result<Directories, DataDirError> {
     Directories::open(dir.root()).map_err(|source| DataDirError::File { path: dir.root().to_owned(), source })
 }
 
-/// Opens the payload store, and carries out every erasure that the state knows of, before anybody can ask.
+/// Opens the payload store, and applies every known erasure before any request is served.
 fn keep_payloads(
     config: &Config,
     dir: &DataDir,
@@ -176,7 +176,7 @@ fn keep_payloads(
     Ok((payloads, thread))
 }
 
-/// Waits for threads to end: a process that ends under a thread which still uses a database is killed by the database.
+/// Joins threads: the process would crash if it exited while one still uses a database.
 async fn join(threads: Vec<std::thread::JoinHandle<()>>) {
     let joined = tokio::task::spawn_blocking(move || threads.into_iter().for_each(|thread| drop(thread.join())));
     drop(tokio::time::timeout(DRAIN, joined).await);
@@ -205,7 +205,7 @@ struct Given {
     witnesses: Witnesses,
 }
 
-/// A node whose parts know each other.
+/// A fully assembled node.
 struct Node {
     config: Config,
     context: Context,
@@ -340,7 +340,7 @@ impl Node {
     }
 }
 
-/// Where it is told who leads, and what decides on it.
+/// The channels that publish leadership, and the inputs that determine it.
 struct Standing {
     leadership: watch::Sender<Leadership>,
     reading: watch::Sender<ClockReading>,
@@ -349,7 +349,7 @@ struct Standing {
 }
 
 impl Standing {
-    /// Begins to ask the others how they are, to compare clocks, to follow the leader, and to stand for election.
+    /// Starts the tasks that poll peers, compare clocks, track the leader, and run elections.
     fn begin(self, config: &Config, context: &Context, raft_leads: Leads, tasks: &TaskTracker, core: &CancellationToken) {
         let Self { leadership, reading, rounds, silence } = self;
         tasks.spawn(leadership::follow(context.raft.clone(), config.node_id, silence.clone(), leadership, core.clone()));
@@ -381,7 +381,7 @@ impl Sockets {
     }
 }
 
-/// Everything that has to end.
+/// Everything that shutdown has to stop.
 struct Stopping {
     clients: CancellationToken,
     core: CancellationToken,
@@ -393,11 +393,11 @@ struct Stopping {
     threads: Vec<std::thread::JoinHandle<()>>,
 }
 
-/// Longest time that connections get to finish.
+/// Timeout for draining connections and tasks.
 const DRAIN: std::time::Duration = std::time::Duration::from_secs(3);
 
-async fn stop(of: Stopping) {
-    let Stopping { clients, core, listening, proposing, between, tasks, context, threads } = of;
+async fn stop(handles: Stopping) {
+    let Stopping { clients, core, listening, proposing, between, tasks, context, threads } = handles;
     clients.cancel();
     for listener in listening {
         abandon(listener).await;
@@ -414,7 +414,7 @@ async fn stop(of: Stopping) {
     join(threads).await;
 }
 
-/// Waits for a task for a while, then ends it: a client that keeps its stream open does not keep the node from stopping.
+/// Waits for a task, and aborts it after the drain timeout, so that an open client stream cannot block shutdown.
 async fn abandon(mut task: JoinHandle<()>) {
     if tokio::time::timeout(DRAIN, &mut task).await.is_err() {
         task.abort();

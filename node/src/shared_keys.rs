@@ -1,7 +1,7 @@
 //! Keys that every node has as files: the log key, and those that sign for outlets. A node that joins gets them from another one.
 //!
-//! They are in no log, snapshot or state, so nobody but nodes ever has them. Whoever asks signs with its own node key, and is
-//! answered when that key is registered and not retired.
+//! They are in no log, snapshot or state, so only nodes ever have them. A requester signs with its own node key, which must be registered
+//! and not retired.
 
 use std::{
     fs, io,
@@ -21,16 +21,16 @@ use zeroize::Zeroizing;
 
 use crate::durable;
 
-/// Label of what the asking node signs.
+/// Domain separation label of the request's signature.
 const LABEL: &str = "proofline/shared-keys/v1";
-/// By how much the clocks of the two nodes may differ.
+/// Maximum clock skew between the two nodes.
 const OFF_NS_MAX: u64 = 60_000_000_000;
-/// What is handed on of the directory of outlet keys.
+/// Suffixes of the outlet key files that are shared.
 const SUFFIXES: [&str; 3] = [".key.pem", ".secret", ".token"];
 const FILES_MAX: usize = 1_024;
 const FILE_BYTES_MAX: u64 = 16 << 10;
 
-/// Why a node that asks gets nothing.
+/// Why a key request is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub(crate) enum NotShared {
     #[error("the clocks of the two nodes are more than a minute apart")]
@@ -47,7 +47,7 @@ pub enum SharedKeysError {
     /// The other node has another log key than the genesis names.
     #[error("the other node's log key is not the one in the genesis")]
     OtherLogKey,
-    /// A file has a name that could lead elsewhere.
+    /// A file name could escape the directory.
     #[error("the other node sent an invalid file name: {0:?}")]
     Name(String),
     /// A file cannot be written.
@@ -55,7 +55,7 @@ pub enum SharedKeysError {
     File {
         /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The I/O error.
         source: io::Error,
     },
 }
@@ -64,7 +64,7 @@ pub enum SharedKeysError {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Places<'a> {
     pub(crate) log_key: &'a Path,
-    /// `None`: this node is told of no directory of outlet keys.
+    /// `None`: this node has no outlet key directory configured.
     pub(crate) outlet_keys: Option<&'a Path>,
 }
 
@@ -80,26 +80,26 @@ fn signed_bytes(origin: &str, node_id: u64, at_unix_ns: u64) -> Vec<u8> {
     bytes
 }
 
-/// Asks in the name of a node.
+/// Builds a node's signed key request.
 pub(crate) fn request(key: &SigningKey, origin: &str, node_id: u64, at_unix_ns: u64) -> GetSharedKeysRequest {
     use ed25519_dalek::Signer as _;
     let signature = key.sign(&signed_bytes(origin, node_id, at_unix_ns)).to_bytes().to_vec();
     GetSharedKeysRequest { node_id, at_unix_ns, signature, log_public_key: Vec::new() }
 }
 
-/// Checks that a registered node asks, now.
-pub(crate) fn check(asked: &GetSharedKeysRequest, origin: &str, registered: &[NodeKey], now_unix_ns: u64) -> Result<(), NotShared> {
-    if asked.at_unix_ns.abs_diff(now_unix_ns) > OFF_NS_MAX {
+/// Checks that a request is fresh, and signed by a registered node.
+pub(crate) fn check(request: &GetSharedKeysRequest, origin: &str, registered: &[NodeKey], now_unix_ns: u64) -> Result<(), NotShared> {
+    if request.at_unix_ns.abs_diff(now_unix_ns) > OFF_NS_MAX {
         return Err(NotShared::OtherTime);
     }
-    let node = registered.iter().find(|node| node.node_id == asked.node_id).ok_or(NotShared::NotRegistered)?;
+    let node = registered.iter().find(|node| node.node_id == request.node_id).ok_or(NotShared::NotRegistered)?;
     let key = node.public_key.as_slice().try_into().ok().and_then(|bytes| VerifyingKey::from_bytes(bytes).ok());
-    let (key, signature) = key.zip(Signature::from_slice(&asked.signature).ok()).ok_or(NotShared::Forged)?;
-    let message = signed_bytes(origin, asked.node_id, asked.at_unix_ns);
+    let (key, signature) = key.zip(Signature::from_slice(&request.signature).ok()).ok_or(NotShared::Forged)?;
+    let message = signed_bytes(origin, request.node_id, request.at_unix_ns);
     key.verify_strict(&message, &signature).map_err(|_| NotShared::Forged)
 }
 
-/// Reads what this node has. Blocks on the disk.
+/// Reads this node's shared keys. Blocks on the disk.
 pub(crate) fn own(log_key: Option<&SigningKey>, outlet_keys: Option<&Path>) -> io::Result<GetSharedKeysResponse> {
     let log_key = log_key.map(|key| key.to_pkcs8_der()).transpose().map_err(|error| io::Error::other(error.to_string()))?;
     let mut files = Vec::new();
@@ -115,9 +115,9 @@ pub(crate) fn own(log_key: Option<&SigningKey>, outlet_keys: Option<&Path>) -> i
     Ok(GetSharedKeysResponse { log_key: log_key.map(|der| der.as_bytes().to_vec()).unwrap_or_default(), outlet_keys: files })
 }
 
-/// Writes what another node gave, each file readable by this node's user alone, the log key last: a start that is interrupted before
-/// asks again. What is there already stays. Returns the log key. Blocks on the disk.
-pub(crate) fn keep(given: GetSharedKeysResponse, log_public_key: &[u8], places: Places<'_>) -> Result<Option<SigningKey>, SharedKeysError> {
+/// Writes the received keys, readable only by this node's user, without overwriting existing files. The log key is written last, so an
+/// interrupted start retries. Returns the log key. Blocks on the disk.
+pub(crate) fn keep(given: GetSharedKeysResponse, log_public_key: &[u8], paths: Places<'_>) -> Result<Option<SigningKey>, SharedKeysError> {
     let der = Zeroizing::new(given.log_key);
     let key = SigningKey::from_pkcs8_der(&der).ok().filter(|key| key.verifying_key().as_bytes() == log_public_key);
     if key.is_none() && !der.is_empty() {
@@ -128,7 +128,7 @@ pub(crate) fn keep(given: GetSharedKeysResponse, log_public_key: &[u8], places: 
     }
     for file in given.outlet_keys {
         let content = Zeroizing::new(file.content);
-        match places.outlet_keys.map(|directory| directory.join(&file.name)) {
+        match paths.outlet_keys.map(|directory| directory.join(&file.name)) {
             Some(path) if !path.exists() => write(&path, &content)?,
             Some(_) | None => (),
         }
@@ -136,7 +136,7 @@ pub(crate) fn keep(given: GetSharedKeysResponse, log_public_key: &[u8], places: 
     // Only a member of a successor runs without the first key.
     let Some(key) = key else { return Ok(None) };
     let pem = key.to_pkcs8_pem(Default::default()).map_err(|_| SharedKeysError::OtherLogKey)?;
-    write(places.log_key, pem.as_bytes())?;
+    write(paths.log_key, pem.as_bytes())?;
     Ok(Some(key))
 }
 

@@ -1,4 +1,4 @@
-//! The greatest tree head that this node ever signed, on the disk before any signature leaves.
+//! The largest tree head that this node ever signed, persisted before any signature leaves.
 //!
 //! A node that forgot what it signed could sign a fork. So the file is written first, and a file that cannot be read ends
 //! the node instead of starting from nothing.
@@ -26,7 +26,7 @@ pub struct SignedTree {
 /// Why the file cannot be used.
 #[derive(Debug, Error)]
 pub enum SignedTreeError {
-    /// It does not say what was signed.
+    /// The file is corrupt.
     #[error("{path} is damaged, and with it the record of what this node signed; {REPLACE}")]
     Damaged {
         /// The file.
@@ -38,12 +38,12 @@ pub enum SignedTreeError {
         /// The file.
         path: PathBuf,
     },
-    /// The file system refused.
+    /// A file operation failed.
     #[error("cannot use {path}: {source}")]
     File {
         /// The file.
         path: PathBuf,
-        /// What the file system said.
+        /// The I/O error.
         source: io::Error,
     },
 }
@@ -106,9 +106,9 @@ impl SignedTreeFile {
         self.newest
     }
 
-    /// Notes that `tree` is about to be signed.
+    /// Records that `tree` is about to be signed.
     ///
-    /// On return: no crash forgets it. A crash inside leaves the record before, and nothing was signed yet.
+    /// On return: the record is durable. A crash inside leaves the previous record, and nothing was signed yet.
     ///
     /// # Errors
     /// [`SignedTreeError::File`] when the disk failed.

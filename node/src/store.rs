@@ -6,11 +6,10 @@
 //! state/snapshot-N     the newest snapshot: a database directory that nobody writes
 //! state/incoming-N     a snapshot on its way in
 //! ```
-//! The database has no write-ahead log: what a crash takes away, the Raft log gives back, and it keeps everything that the
-//! state has not flushed. Always true: each apply is one batch together with its place in the log, flushes are atomic over
-//! all column families, so after a crash the state is one that the ledger once had. The tables that a node makes for itself are
-//! written beside apply, as a whole, and never name entries that the state does not have. `CURRENT` is replaced as a whole; a
-//! directory that it does not name is rubbish, and the next start removes it.
+//! The database has no write-ahead log: after a crash the Raft log is replayed, and it keeps everything that the state has not flushed.
+//! Invariants: each apply is one batch that includes its Raft log position, and flushes are atomic across column families, so after a crash
+//! the state is one that the ledger once had. Node-local tables are written in their own atomic batches, and never refer to entries that
+//! the state lacks. `CURRENT` is replaced atomically; any directory that it does not name is garbage, which the next start removes.
 
 mod arrivals;
 mod database;
@@ -115,7 +114,7 @@ impl StateStore {
         pointer::exists(&dir.state())
     }
 
-    /// Returns the state as it is now and, through the returned handle, as it goes on until a snapshot replaces it.
+    /// Returns a handle to the live state. It sees later applies until a snapshot replaces the state.
     #[must_use]
     pub fn view(&self) -> Arc<StateDb> {
         self.current.load_full()
@@ -127,7 +126,7 @@ impl StateStore {
         &self.arrivals
     }
 
-    /// Says that the Raft log is purged through this entry. Transfers of older snapshots begin again, with the newest one.
+    /// Notes that the Raft log is purged through this index. Transfers of older snapshots restart with the newest one.
     pub(crate) fn recall_before(&self, purged: u64) {
         self.lending.recall_before(purged);
     }
@@ -138,7 +137,7 @@ impl StateStore {
         &self.ended
     }
 
-    /// Gives an empty data directory on the same file system this state. It shares the files, so it takes hardly any room.
+    /// Copies this state to an empty data directory on the same file system. Files are hard-linked, so it takes hardly any space.
     pub(crate) fn copy_to(&self, dir: &DataDir) -> Result<(), StoreError> {
         self.view().checkpoint(&Pointer::read(&dir.state())?.database_path(&dir.state()))
     }
@@ -149,7 +148,7 @@ impl StateStore {
         self.snapshot.load_full()
     }
 
-    /// Returns the newest snapshot for somebody who sends it to another node: until its files are dropped, it is on its way.
+    /// Leases the newest snapshot for sending to another node. It counts as in transfer until its files are dropped.
     #[must_use]
     pub fn lend_snapshot(&self) -> Option<StoredSnapshot> {
         let stored = self.snapshot()?;
@@ -157,13 +156,13 @@ impl StateStore {
         Some(StoredSnapshot { files: stored.files.lent(self.lending.lend(end)), ..StoredSnapshot::clone(&stored) })
     }
 
-    /// Returns the Raft entry at which the oldest snapshot ends that is on its way to another node.
+    /// Returns the last Raft index of the oldest snapshot in transfer.
     #[must_use]
     pub fn oldest_lent(&self) -> Option<u64> {
         self.lending.oldest()
     }
 
-    /// Tells of the first damage that any reader of the state found, in this process.
+    /// Subscribes to the first corruption that any reader of the state finds, in this process.
     #[must_use]
     pub fn damage(&self) -> watch::Receiver<Option<String>> {
         self.caches.damage.subscribe()
@@ -171,7 +170,7 @@ impl StateStore {
 
     /// Makes everything applied so far durable.
     ///
-    /// On return: a crash does not take the state back behind this call.
+    /// On return: a crash does not roll the state back to before this call.
     ///
     /// # Errors
     /// [`StoreError`] when the flush fails.
@@ -182,7 +181,7 @@ impl StateStore {
     /// Waits until the state holds everything up to the Raft entry `index`, which it does unless a snapshot that brings it is
     /// still being installed, and makes that durable.
     ///
-    /// On return: what led to it is needed no more, after any crash.
+    /// On return: the Raft entries up to `index` are no longer needed, even after a crash.
     ///
     /// # Errors
     /// [`StoreError`] when the flush fails, or nothing was installed for two minutes.
@@ -204,14 +203,14 @@ impl StateStore {
         if is_flushed { Ok(()) } else { self.flush_durably() }
     }
 
-    /// Wakes whoever waits for a snapshot.
+    /// Wakes the threads that wait for a snapshot to be installed.
     fn announce_installed(&self) {
         let (installs, installed) = &*self.installed;
         drop(installs.lock().unwrap_or_else(PoisonError::into_inner));
         installed.notify_all();
     }
 
-    /// Makes an empty directory for a snapshot on its way in. It is removed when the last handle is dropped.
+    /// Creates an empty directory for an incoming snapshot. It is removed when the last handle is dropped.
     ///
     /// # Errors
     /// [`StoreError`] when the directory cannot be created.
@@ -221,10 +220,10 @@ impl StateStore {
         Ok(SnapshotFiles::new(Arc::new(directory)).arriving(self.arrivals.clone()))
     }
 
-    /// Writes a snapshot of the state as it is now. Applying goes on meanwhile; the snapshot says itself what it covers.
+    /// Writes a snapshot of the current state. Applying continues meanwhile; the snapshot records what it covers.
     ///
-    /// On return: the snapshot's files are durable, but it is not yet the newest: [`StateWriter::adopt`] makes it so. A
-    /// crash before leaves rubbish.
+    /// On return: the snapshot's files are durable, but it is not yet the newest: [`StateWriter::adopt`] makes it so. A crash before that
+    /// leaves garbage.
     ///
     /// # Errors
     /// [`StoreError`] when the files cannot be written.

@@ -1,4 +1,4 @@
-//! What a node does around the planned end of a log: it gets the next key, hashes the inherited rows ahead, and tidies up afterwards.
+//! A node's part in the planned end of a log: it fetches the next key, pre-hashes the inherited rows, and cleans up afterwards.
 
 use std::time::{Duration, Instant};
 
@@ -14,13 +14,13 @@ use crate::{
     shared_keys,
 };
 
-/// How long a node stays ready after it was last asked: as long as a signed command lives.
+/// How long a node stays ready after the last request: the lifetime of a signed command.
 const READY_FOR: Duration = Duration::from_hours(24);
 /// Chunks of rows that the end of a log may still have to hash.
 const CHUNKS_LEFT_MAX: usize = 1_024;
 /// Entries that the last state commitment may still have to index.
 const UNINDEXED_MAX: u64 = 200_000;
-/// How long a ready node lets changed rows gather: most change again and again.
+/// How long a ready node batches changed rows before rehashing: most change repeatedly.
 const GATHERED_FOR: Duration = Duration::from_millis(250);
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 const TIDIED_EVERY: Duration = Duration::from_secs(2);
@@ -71,7 +71,7 @@ impl Context {
     }
 }
 
-/// Keeps the inherited rows hashed while somebody prepares the end of the log. Ends with the apply thread.
+/// Keeps the inherited rows hashed while the end of the log is being prepared. Ends with the apply thread.
 pub(crate) async fn keep_tally(context: Context, tallying: Tallying) -> Result<(), ApplyError> {
     let mut preparation = context.preparation.subscribe();
     let is_wanted = |it: &Preparation| it.asked.is_some_and(|(log, at)| log == context.state.view().log() && at.elapsed() < READY_FOR);
@@ -90,7 +90,7 @@ pub(crate) async fn keep_tally(context: Context, tallying: Tallying) -> Result<(
     Ok(())
 }
 
-/// Fetches the key of the newest log if this node missed it, finishes ended logs, and lets go of those that were moved away.
+/// Fetches the newest log's key if this node missed it, finishes ended logs, and closes those that were moved away.
 pub(crate) async fn tidy(context: Context) {
     let (mut progress, mut told) = (context.progress.clone(), Ok(()));
     loop {
@@ -113,7 +113,7 @@ pub(crate) async fn tidy(context: Context) {
     }
 }
 
-/// Frees the room that the entries of ended logs take in the state.
+/// Frees the disk space that entries of ended logs take in the state.
 pub(crate) async fn sweep(context: Context) {
     let mut progress = context.progress.clone();
     loop {

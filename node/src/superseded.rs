@@ -1,7 +1,7 @@
-//! Stops a machine that was given up as lost, and comes back: two of them would be a majority of a log that has ended.
+//! Fences a node that was declared lost and comes back: two such nodes would form a majority of a log that has ended.
 //!
-//! The successor's peers have another root, so this node asks at the members' client addresses. It believes no node, only the signatures of
-//! two registrars that it knows itself.
+//! The successor's peers have another root certificate, so this node polls the members' client addresses. It trusts no node, only the
+//! signatures of two registrars that it knows itself.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use crate::{context::Context, failure::Failure, member::Member, tls::Transport};
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 const ASKED_EVERY: Duration = Duration::from_secs(2);
 
-/// Returns the logs that ended with a loss, as far as these members answer in time.
+/// Returns the logs that ended with a loss, according to the members that respond in time.
 pub(crate) async fn losses(transport: &Transport, members: Vec<Member>) -> Vec<v1::Predecessor> {
     let ask = |member: Member| async move {
         let mut client = LogsClient::new(transport.channel_for_clients(&member).ok()?);
@@ -41,7 +41,7 @@ fn is_ordered(state: &impl Store, order: &v1::SignedCommand) -> Option<()> {
     (listing::registrar_keys(state).ok()?.iter().filter(has_signed).count() >= 2).then_some(())
 }
 
-/// Keeps asking the members that this node cannot reach as peers.
+/// Polls the members that this node cannot reach as peers.
 pub(crate) async fn watch(context: Context, transport: Transport) {
     loop {
         tokio::time::sleep(ASKED_EVERY).await;

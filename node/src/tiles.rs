@@ -1,6 +1,6 @@
-//! The log as C2SP tlog-tiles over HTTP: checkpoint and hash tiles for anybody, entry bundles for auditors.
+//! Serves the log as C2SP tlog-tiles over HTTP: the checkpoint and hash tiles are public, entry bundles are for auditors.
 //!
-//! Strangers read here, so few reads run at once, and a tile that is not full is not hashed anew for each of them.
+//! Callers may be unauthenticated, so concurrent reads are limited, and the partial tile is cached.
 
 use std::{sync::Arc, time::Duration};
 
@@ -33,17 +33,17 @@ const HASH_BYTES: usize = 32;
 /// Full tiles never change.
 const IMMUTABLE: &str = "public, max-age=31536000, immutable";
 const SECONDS: &str = "public, max-age=1";
-/// A key that is new is asked for again when a token names it.
+/// Short, so that a new key is fetched soon after a token names it.
 const MINUTES: &str = "public, max-age=60";
 const PRIVATE: &str = "private, max-age=3600";
-/// Reads of the store that run at once for this listener.
+/// Concurrency limit for this listener's reads of the store.
 const READS_MAX: usize = 8;
-/// How long a request waits for one of them to end.
+/// How long a request waits for a read permit.
 const READ_WITHIN: Duration = Duration::from_millis(250);
-/// When to come again, in seconds.
+/// The `Retry-After` value, in seconds.
 const AGAIN_S: &str = "1";
 
-/// The one tile at level 0 that is not full, as far as it was read last. Its hashes never change, they only become more.
+/// The cached partial tile at level 0. Its hashes never change; new ones are only appended.
 #[derive(Debug)]
 struct Edge {
     number: u64,
@@ -62,7 +62,7 @@ impl Shared {
         Self { reads: Arc::new(Semaphore::new(reads)), edge: Arc::default() }
     }
 
-    /// Waits a moment for the right to read.
+    /// Acquires a read permit, with a timeout.
     async fn turn(&self) -> Result<OwnedSemaphorePermit, Response> {
         let turn = tokio::time::timeout(READ_WITHIN, Arc::clone(&self.reads).acquire_owned()).await;
         turn.ok().and_then(Result::ok).ok_or_else(|| {
@@ -70,7 +70,7 @@ impl Shared {
         })
     }
 
-    /// Returns a tile at the edge, when it was read before at this width or at a greater one.
+    /// Returns the partial tile from the cache, if it was read at this width or a greater one.
     fn known(&self, level: u8, name: TileName) -> Option<Vec<u8>> {
         let edge = self.edge.load();
         let edge = edge.as_deref().filter(|edge| level == 0 && edge.number == name.number)?;
@@ -97,7 +97,7 @@ impl FromRef<Tiles> for Api {
     }
 }
 
-/// Makes the routes of the tile listener. `Option<Caller>` comes from the listener: nobody without a client certificate.
+/// Builds the routes of the tile listener. `Option<Caller>` comes from the listener, and is `None` without a client certificate.
 pub fn routes(api: Api) -> Router {
     let shared = Shared::new(READS_MAX);
     let logs = log_routes(Desk::Node(Arc::new(api.clone())), shared.clone());
@@ -111,16 +111,16 @@ pub fn routes(api: Api) -> Router {
 }
 
 /// Makes the routes of a server of one ended log.
-pub(crate) fn routes_of(desk: Desk) -> Router {
-    log_routes(desk, Shared::new(READS_MAX))
+pub(crate) fn routes_of(router: Desk) -> Router {
+    log_routes(router, Shared::new(READS_MAX))
 }
 
-fn log_routes(desk: Desk, shared: Shared) -> Router {
+fn log_routes(router: Desk, shared: Shared) -> Router {
     let of_one = Router::new()
         .route("/checkpoint", get(checkpoint))
         .route("/tile/entries/{*path}", get(bundle))
         .route("/tile/{level}/{*path}", get(tile));
-    of_one.clone().nest("/log/{log}", of_one).route("/livez", get(|| async { "ok\n" })).with_state((desk, shared))
+    of_one.clone().nest("/log/{log}", of_one).route("/livez", get(|| async { "ok\n" })).with_state((router, shared))
 }
 
 /// The parts of a path.
@@ -134,8 +134,8 @@ struct Asked {
 
 impl Asked {
     /// A path without a number means the first log for ever: caches keep its tiles.
-    async fn open(&self, desk: &Desk, caller: Option<&Caller>) -> Result<Reading, Response> {
-        desk.open(self.log.or(Some(0)), caller).await.map_err(|status| refused(&status))
+    async fn open(&self, router: &Desk, caller: Option<&Caller>) -> Result<Reading, Response> {
+        router.open(self.log.or(Some(0)), caller).await.map_err(|status| refused(&status))
     }
 }
 
@@ -175,8 +175,8 @@ async fn ready(State(api): State<Api>) -> Response {
     }
 }
 
-async fn checkpoint(State((desk, _)): State<(Desk, Shared)>, Path(asked): Path<Asked>) -> Result<Response, Response> {
-    Ok(match asked.open(&desk, None).await?.note().map_err(|status| refused(&status))? {
+async fn checkpoint(State((router, _)): State<(Desk, Shared)>, Path(params): Path<Asked>) -> Result<Response, Response> {
+    Ok(match params.open(&router, None).await?.note().map_err(|status| refused(&status))? {
         Some(note) => ([(header::CONTENT_TYPE, "text/plain; charset=utf-8"), (header::CACHE_CONTROL, SECONDS)], note).into_response(),
         None => (StatusCode::NOT_FOUND, "no checkpoint is published yet\n").into_response(),
     })
@@ -215,20 +215,20 @@ impl TileName {
     }
 }
 
-async fn tile(State((desk, shared)): State<(Desk, Shared)>, Path(asked): Path<Asked>) -> Result<Response, Response> {
-    let level: Option<u8> = asked.level.parse().ok().filter(|it: &u8| *it < 64 && it.to_string() == asked.level);
-    let (level, name) = level.zip(TileName::parse(&asked.path)).ok_or_else(not_a_tile)?;
-    // The edge is remembered by its number over all logs.
-    let number = logs::first(asked.log.unwrap_or(0)) / WIDTH + name.number.min(logs::SPAN / WIDTH - 1);
+async fn tile(State((router, shared)): State<(Desk, Shared)>, Path(params): Path<Asked>) -> Result<Response, Response> {
+    let level: Option<u8> = params.level.parse().ok().filter(|it: &u8| *it < 64 && it.to_string() == params.level);
+    let (level, name) = level.zip(TileName::parse(&params.path)).ok_or_else(not_a_tile)?;
+    // The cache key is the tile's number across all logs.
+    let number = logs::first(params.log.unwrap_or(0)) / WIDTH + name.number.min(logs::SPAN / WIDTH - 1);
     if let Some(known) = shared.known(level, TileName { number, ..name }) {
         return Ok(serve(Ok(Some(known)), IMMUTABLE));
     }
     let turn = shared.turn().await?;
-    let log = asked.open(&desk, None).await?;
+    let log = params.open(&router, None).await?;
     let read = log.read_published(move |state, size| {
         let bytes: Vec<u8> = LogTree::new(state, size).tile(level, name.number)?.iter().flat_map(|hash| hash.0).collect();
         shared.remember(level, number, &bytes);
-        // Held by the read and not by the request: a caller that hangs up does not make room for another read.
+        // The read holds the permit, not the request, so a caller cannot free it by disconnecting.
         drop(turn);
         Ok(bytes.get(..name.bytes()).map(<[u8]>::to_vec))
     });
@@ -236,15 +236,15 @@ async fn tile(State((desk, shared)): State<(Desk, Shared)>, Path(asked): Path<As
 }
 
 async fn bundle(
-    State((desk, shared)): State<(Desk, Shared)>,
+    State((router, shared)): State<(Desk, Shared)>,
     Extension(caller): Extension<Option<Caller>>,
     headers: HeaderMap,
-    Path(asked): Path<Asked>,
+    Path(params): Path<Asked>,
 ) -> Result<Response, Response> {
-    let name = TileName::parse(&asked.path).ok_or_else(not_a_tile)?;
+    let name = TileName::parse(&params.path).ok_or_else(not_a_tile)?;
     let nobody = || (StatusCode::UNAUTHORIZED, "entry bundles require the client certificate of an auditor\n").into_response();
     let caller = caller.ok_or_else(nobody)?;
-    let log = asked.open(&desk, Some(&caller)).await?;
+    let log = params.open(&router, Some(&caller)).await?;
     log.check_role(&caller, Rpc::EntryBundle, Scope::Everything).map_err(|status| refused(&status))?;
     log.reads_log(&caller, headers.get(PURPOSE).map_or(&[], |given| given.as_bytes())).await.map_err(|status| refused(&status))?;
     let turn = shared.turn().await?;
@@ -358,7 +358,7 @@ mod tests {
         // An older tile, and a full one, are rows of their own.
         shared.remember(0, 6, &[2; 5 * HASH_BYTES]);
         shared.remember(0, 8, &[2; TILE_HASHES * HASH_BYTES]);
-        // What lies beyond the log is no edge.
+        // A tile beyond the log is not cached.
         shared.remember(0, 9, &[]);
         assert!(shared.known(0, named(7, 5)).is_some());
     }

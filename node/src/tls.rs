@@ -1,14 +1,12 @@
-//! Who may connect, and as whom.
+//! TLS and caller authentication.
 //!
-//! Both listeners ask for a certificate, each under a root of its own: a peer's certificate opens nothing on the client
-//! listener, a client's nothing on the peer listener. A caller's name is the SPIFFE URI in its certificate; host names decide
-//! nothing between nodes. Certificates are read again when their files change, without a restart: new connections use the
-//! new ones, a connection that is open stays open.
+//! Both listeners require a certificate, each under its own root: a peer certificate is not valid on the client listener, and vice versa. A
+//! caller's identity is the SPIFFE URI in its certificate; host names are not checked between nodes. Certificates are reloaded when their
+//! files change, without a restart: new connections use the new ones, and open connections stay open.
 //!
-//! Plaintext exists for one machine only: it is refused wherever the address is not a loopback one.
+//! Plaintext is refused on all but loopback addresses.
 //!
-//! What it does not do: it does not decide what a caller may do, and it checks no revocation lists; certificates are meant
-//! to be short-lived.
+//! This module does no authorization, and checks no revocation lists; certificates are meant to be short-lived.
 
 mod connection;
 mod credentials;

@@ -1,7 +1,7 @@
 //! Witnesses outside the cluster: before a checkpoint is published, each is asked to cosign it. C2SP tlog-witness.
 //!
-//! Nothing waits for a witness longer than a second, and one that does not answer is left in peace for a while: a checkpoint is
-//! published with the cosignatures that came. Whose are needed is for the policy of those who verify to say.
+//! Requests to witnesses time out after a second, and failures cause exponential backoff. A checkpoint is published with whichever
+//! cosignatures arrived; the verifier's policy decides which are required.
 
 use std::{
     fmt::Write as _,
@@ -24,13 +24,13 @@ use crate::{
     store::StateDb,
 };
 
-/// Longest time for one request.
+/// Timeout for one request.
 const WITHIN: Duration = Duration::from_secs(1);
-/// Pause after the first failure; it doubles with each one that follows.
+/// Backoff after the first failure; it doubles with each further one.
 const PAUSE: Duration = Duration::from_secs(1);
-/// An answer that took longer is slow.
+/// A response that takes longer is slow.
 const SLOW: Duration = Duration::from_millis(500);
-/// How long a witness that cosigns slowly is left in peace.
+/// Backoff after a slow cosignature.
 const PAUSE_IF_SLOW: Duration = Duration::from_secs(5);
 const PAUSE_MAX: Duration = Duration::from_secs(64);
 /// Witnesses of one node.
@@ -46,13 +46,13 @@ pub struct WitnessEntry {
     pub url: String,
 }
 
-/// Why a witness cannot be asked.
+/// An error in the witness configuration.
 #[derive(Debug, Error)]
 pub enum WitnessError {
-    /// Its key is none.
+    /// Its key is invalid.
     #[error("cannot read the key of witness {key:?}: {source}")]
     Key {
-        /// What stands there.
+        /// The configured value.
         key: String,
         /// What is wrong with it.
         source: KeyError,
@@ -60,12 +60,12 @@ pub enum WitnessError {
     /// Its key is a log's.
     #[error("the key of witness {0} is not of type cosignature/v1")]
     KeyType(String),
-    /// Its URL is none, or not secure.
+    /// Its URL is invalid or insecure.
     #[error("the URL of witness {name} must be https (http is for loopback, with --insecure-loopback): {url:?}")]
     Url {
         /// Which one.
         name: String,
-        /// What stands there.
+        /// The configured value.
         url: String,
     },
     /// Two have one name.
@@ -76,7 +76,7 @@ pub enum WitnessError {
     TooMany,
 }
 
-/// A witness that may be asked.
+/// A validated witness.
 #[derive(Clone, Debug)]
 pub struct Witness {
     key: VerifierKey,
@@ -116,24 +116,24 @@ impl Witness {
     }
 }
 
-/// What was learned of a witness: gone with the process, learned again from its answers.
+/// In-memory state of a witness, relearned from its responses after a restart.
 #[derive(Clone, Copy, Debug)]
 struct Known {
-    /// Entries of what it cosigned last, as far as it said.
+    /// The tree size that it last cosigned or reported.
     size: TreeSize,
     failures: u32,
-    /// It is left in peace until then.
+    /// No requests are sent until then.
     resting_until: Instant,
 }
 
 impl Known {
-    /// A rest ends with its log. The witness has just agreed to the successor, whose first checkpoint may stay the only one for long.
+    /// A backoff ends with its log. The witness has just agreed to the successor, whose first checkpoint may stay the only one for long.
     fn rests(&self, size: TreeSize, now: Instant) -> bool {
         self.resting_until > now && self.size.log() == size.log()
     }
 }
 
-/// Asks witnesses.
+/// The client for all witnesses.
 pub struct Witnesses {
     asked: Vec<(Witness, Mutex<Known>)>,
     post: Option<Post>,
@@ -171,7 +171,7 @@ impl Witnesses {
         Ok(Self { asked: witnesses.into_iter().map(|it| (it, Mutex::new(known()))).collect(), post, metrics })
     }
 
-    /// Asks every witness that is not resting, all at once, and returns the cosignatures that came and verify.
+    /// Asks all witnesses that are not in backoff, concurrently, and returns the cosignatures that arrive and verify.
     pub async fn cosign(&self, state: &StateDb, tree: SignedTree, note: &SignedNote) -> Vec<NoteSignature> {
         let asked = self.asked.iter().map(|(witness, known)| self.ask(witness, known, state, tree, note));
         futures::future::join_all(asked).await.into_iter().flatten().collect()
@@ -236,7 +236,7 @@ impl Witnesses {
                 }
                 (now.size, now.failures) = (tree.size, 0);
                 if began.elapsed() > SLOW {
-                    // A checkpoint waits for the slowest: this one gets every so often one of them, and not all.
+                    // A checkpoint waits for the slowest witness, so a slow one gets only some checkpoints.
                     now.resting_until = Instant::now() + PAUSE_IF_SLOW;
                 }
                 Some(signature)
@@ -246,7 +246,7 @@ impl Witnesses {
                     tracing::error!(witness = name, %error, "a witness did not cosign; checkpoints are published without it");
                 }
                 if matches!(error, NotCosigned::Ahead { .. }) {
-                    // Asked anew next time: what it said was its word, and may have been a slip.
+                    // Start over next time: the size that it reported is unverified, and may be wrong.
                     now.size = tree.size.start();
                 }
                 now.resting_until = Instant::now() + PAUSE.saturating_mul(1 << now.failures.min(6)).min(PAUSE_MAX);
@@ -259,7 +259,7 @@ impl Witnesses {
         cosigned
     }
 
-    /// Asks from the size that the witness is thought to have; it is asked again, once, from the size that it says it has.
+    /// Requests a cosignature from the witness's assumed size. On a conflict, retries once from the size that it reports.
     async fn cosigned_by(
         &self,
         witness: &Witness,
@@ -302,19 +302,19 @@ fn message(witness: &Witness, old: TreeSize, state: &StateDb, tree: SignedTree, 
     Ok(Message { endpoint: witness.endpoint.clone(), headers: vec![("content-type", "text/plain; charset=utf-8".to_owned())], body })
 }
 
-/// Reads where a witness is, from the body of its 409.
-fn size(answer: &Answer) -> Option<TreeSize> {
-    let text = std::str::from_utf8(answer.body.as_ref()?).ok()?.strip_suffix('\n')?;
+/// Parses the witness's tree size from the body of its 409.
+fn size(response: &Answer) -> Option<TreeSize> {
+    let text = std::str::from_utf8(response.body.as_ref()?).ok()?.strip_suffix('\n')?;
     text.parse().ok().filter(|size: &u64| size.to_string() == text).map(TreeSize)
 }
 
-/// What a witness says of its refusal, short and on one line: it goes into the log of this process.
-fn reason(answer: &Answer) -> String {
-    let text = String::from_utf8_lossy(answer.body.as_deref().unwrap_or_default()).into_owned();
+/// Returns the witness's error text, truncated and on one line, for the process log.
+fn reason(response: &Answer) -> String {
+    let text = String::from_utf8_lossy(response.body.as_deref().unwrap_or_default()).into_owned();
     text.chars().take(200).map(|it| if it.is_control() { ' ' } else { it }).collect()
 }
 
-/// Takes the line of the witness' own key from its answer and checks it. What else it sent is left out.
+/// Extracts the witness's own signature line from its response and verifies it. Other lines are ignored.
 fn signature(witness: &Witness, note: &SignedNote, body: Option<&Bytes>) -> Result<NoteSignature, NotCosigned> {
     let none = || NotCosigned::NotItsSignature;
     let lines = std::str::from_utf8(body.ok_or_else(none)?).map_err(|_| none())?;

@@ -1,4 +1,4 @@
-//! What the writing thread does beside puts, in bounded steps: whoever puts waits for one step at most.
+//! Background maintenance on the writer thread. It runs in bounded steps, so a put waits for one step at most.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -6,29 +6,29 @@ use proofline_ledger::{Retention, Store, listing, payloads};
 
 use super::{Vault, VaultError};
 
-/// Tenants whose retention is read at once.
+/// Retention policies read per page.
 const TENANTS_AT_ONCE: usize = 256;
-/// Payloads of one tenant that one round looks at. What is left is looked at in the next one.
+/// Payloads of one tenant scanned per round. The next round continues with the rest.
 const LOOKED_AT_MAX: u64 = 65_536;
 
-/// What is left to do.
+/// Pending maintenance work.
 #[derive(Debug, Default)]
 pub struct Chores {
     has_erasures: bool,
-    /// Tenants that the round still has to look at.
+    /// Tenants that this round has yet to scan.
     round: VecDeque<Retention>,
     looked_at: u64,
-    /// Where the sweep of each tenant goes on, and what it found held since it began.
+    /// Per tenant: the sweep's cursor, and the number of held payloads found so far.
     sweeping: BTreeMap<String, (Option<Vec<u8>>, u64)>,
     held: BTreeMap<String, u64>,
 }
 
-/// What a step came to.
+/// The result of one maintenance step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
     /// There may be more.
     Done,
-    /// Rows of erased payloads are gone that files still have.
+    /// Rows of erased payloads were deleted, but are still in SST files.
     RowsGone,
     /// A tenant's payloads were counted to the end.
     Counted,
@@ -37,12 +37,12 @@ pub enum Step {
 }
 
 impl Chores {
-    /// Takes note that the state may have erasures which the store has not.
+    /// Notes that the state may have erasures that the store has not applied.
     pub fn erase(&mut self) {
         self.has_erasures = true;
     }
 
-    /// Begins a round of the sweep, unless one is under way.
+    /// Starts a sweep round, unless one is in progress.
     ///
     /// # Errors
     /// [`VaultError`] when the state cannot be read.
@@ -60,13 +60,13 @@ impl Chores {
         }
     }
 
-    /// Returns how many payloads of each tenant are past their time and held, as its last whole sweep counted them.
+    /// Returns, per tenant, the number of expired payloads kept by holds, as of the last complete sweep.
     #[must_use]
     pub fn held(&self) -> &BTreeMap<String, u64> {
         &self.held
     }
 
-    /// Does a bounded part of what is left: keys first, then rows, then what is past its time.
+    /// Does one bounded step: destroys keys first, then deletes erased rows, then expired payloads.
     ///
     /// # Errors
     /// [`VaultError`] when the disk or the state fails.

@@ -1,4 +1,5 @@
-//! A copy of its entry for each payload. The entry says whose a payload is and what holds it, and its log may end and move away.
+//! Keeps a copy of each payload's entry. The entry names the payload's subject and determines its holds, but its log may end and be moved
+//! away.
 //!
 //! The copies are rows of [`PLACES`] under a prefix that no tenant has, so release 0.1.0 still opens the store. A copy stays after an
 //! erasure, to say that the payload was erased.
@@ -12,7 +13,7 @@ use rocksdb::WriteBatch;
 use super::{Vault, VaultError, rows::PLACES};
 use crate::store::StateStore;
 
-/// Alone, it is the key of the number through which all payloads have their copy.
+/// The prefix by itself is the key of the sequence number up to which all payloads have a copy.
 const PREFIX: [u8; 2] = [u8::MAX; 2];
 const COPIED_AT_ONCE: usize = 256;
 
@@ -32,15 +33,15 @@ impl Vault {
         }
     }
 
-    /// The same, or else from an ended log that this node can read.
+    /// Like [`Self::entry`], but falls back to ended logs that this node can read.
     pub(crate) fn entry_in_any_log(&self, store: &StateStore, index: EntryIndex) -> Result<Option<Vec<u8>>, VaultError> {
         let state = store.view();
         let of_ended = || listing::entry(&*store.ended().get(&state, proofline_proto::logs::log_of(index.0)).ok()??.state, index).ok()?;
         Ok(self.entry(&*state, index)?.or_else(of_ended))
     }
 
-    pub(super) fn copy_entry(&self, batch: &mut WriteBatch, of: &CommittedPayload) -> Result<(), VaultError> {
-        batch.put_cf(self.family(PLACES)?, copy_key(of.index, &of.commitment.digest), of.entry().to_vec().encode_to_vec());
+    pub(super) fn copy_entry(&self, batch: &mut WriteBatch, payload: &CommittedPayload) -> Result<(), VaultError> {
+        batch.put_cf(self.family(PLACES)?, copy_key(payload.index, &payload.commitment.digest), payload.entry().to_vec().encode_to_vec());
         Ok(())
     }
 
@@ -49,17 +50,17 @@ impl Vault {
         self.has_all_entries.load(Ordering::Acquire)
     }
 
-    /// Copies some entries of payloads that release 0.1.0 stored. Only the thread that puts may call it.
+    /// Backfills some entry copies for payloads stored by release 0.1.0. Writer thread only.
     pub(crate) fn copy_entries(&self, store: &StateStore) -> Result<(), VaultError> {
         let taken = self.taken(self.row(PLACES, &PREFIX)?.unwrap_or(0), COPIED_AT_ONCE)?;
         let size = listing::head(&*store.view())?.size;
         let mut batch = WriteBatch::default();
-        // A crash may have taken the state back: the next start goes on there.
+        // A crash may have rolled the state back: the next start resumes there.
         for (number, index, digest) in taken.iter().take_while(|(_, index, _)| index.0 < size.0) {
             if self.row::<Vec<u8>>(PLACES, &copy_key(*index, digest))?.is_none()
-                && let Some(of) = self.entry_in_any_log(store, *index)?.and_then(|entry| CommittedPayload::of(&entry, digest))
+                && let Some(payload) = self.entry_in_any_log(store, *index)?.and_then(|entry| CommittedPayload::of(&entry, digest))
             {
-                self.copy_entry(&mut batch, &of)?;
+                self.copy_entry(&mut batch, &payload)?;
             }
             batch.put_cf(self.family(PLACES)?, PREFIX, number.encode_to_vec());
         }

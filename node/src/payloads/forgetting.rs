@@ -1,8 +1,8 @@
-//! What takes payloads off this disk: erasures, and age.
+//! Removes payloads from this disk, by erasure or by expiry.
 //!
-//! An erasure has three steps, and the disk says which of them are done. Keys are destroyed first, many at once: from then on nothing
-//! of the subject opens. Then the rows go, a bounded step at a time. Then files that had them are written again, all ranges at once,
-//! by another thread: nobody who puts waits for that. A note of what is to be written again stays until no older file is left.
+//! An erasure has three stages, and its progress is persisted. First, keys are destroyed in batches, after which none of the subject's
+//! payloads can be decrypted. Second, rows are deleted in bounded steps. Third, another thread compacts the files that contained them, all
+//! ranges at once, so puts never wait for it. The pending-rewrite row stays until no older file remains.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -25,47 +25,47 @@ use super::{
     },
 };
 
-/// Subjects whose keys one step destroys: each is a few fsyncs, for which whoever puts waits.
+/// Subjects whose keys one step destroys. Each costs a few fsyncs, which block puts.
 const SUBJECTS_AT_ONCE: usize = 32;
 /// Rows that one step removes.
 const ROWS_AT_ONCE: usize = 256;
-/// Bytes of sealed payloads that one step reads: they lie beside their keys.
+/// Bytes of encrypted payloads that one step reads: values are stored with their keys.
 const BYTES_AT_ONCE: usize = 16 << 20;
-/// How long the database may take to remove a file that it replaced,
+/// Timeout for the database to delete a file that it replaced.
 const REMOVED_WITHIN: Duration = Duration::from_secs(2);
-/// and how often that is looked at.
+/// Polling interval while waiting for that.
 const LOOKED_AGAIN: Duration = Duration::from_millis(20);
 
-/// What a sweep found among a tenant's payloads.
+/// The result of one sweep step over a tenant's payloads.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Swept {
     /// Payloads that were deleted.
     pub deleted: u64,
-    /// Payloads past their time that a hold keeps.
+    /// Expired payloads kept by a hold.
     pub held: u64,
-    /// Where to go on; `None` when all that is past its time was looked at.
+    /// The cursor for the next step; `None` when all expired payloads were scanned.
     pub next: Option<Vec<u8>>,
 }
 
-/// What this node did about an erasure.
+/// The progress of an erasure on this node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Destroyed {
     /// The newest erasure whose keys were destroyed; 0: none.
     pub by: u64,
-    /// When.
+    /// When the keys were destroyed.
     pub unix_ns: u64,
     /// Keys of the subject that are here now.
     pub keys: u64,
-    /// Nothing that those keys sealed is in a file any more.
+    /// No file contains data encrypted under those keys any more.
     pub is_rewritten: bool,
 }
 
 impl Vault {
-    /// Destroys the keys of the next erasures that the state has and this store has not; returns of how many. To be called by the
-    /// thread that puts, until it is none.
+    /// Destroys the keys for the next batch of erasures that this store has not applied, and returns the batch's size. Call it from the
+    /// writer thread until it returns 0.
     ///
-    /// On return: no key of the subjects from before their erasures is on the disk, and it is noted what they sealed. A crash inside
-    /// leaves erasures that are carried out again.
+    /// On return: no key from before these erasures is on disk, and the rows they encrypted are queued for deletion. After a crash the
+    /// erasures are repeated.
     ///
     /// # Errors
     /// [`VaultError`] when the disk fails.
@@ -104,8 +104,7 @@ impl Vault {
         Ok(())
     }
 
-    /// Removes rows of a subject whose keys were destroyed: a bounded step. Returns whether there was anything to do. To be called by
-    /// the thread that puts.
+    /// Deletes a bounded number of rows of a subject whose keys were destroyed. Returns whether there was any work. Writer thread only.
     ///
     /// # Errors
     /// [`VaultError`] when the disk fails.
@@ -114,14 +113,14 @@ impl Vault {
         let Some(id) = subject_of_rewrite(&key) else { return Err(VaultError::Damaged { what: REWRITES }) };
         let (found, is_all) = self.sealed_in(&(generation(&id, 0)..generation(&id, row.index)))?;
         let mut batch = WriteBatch::default();
-        let mut of = Vec::new();
+        let mut erased_rows = Vec::new();
         for sealed in &found {
             batch.delete_cf(self.family(PAYLOADS)?, sealed);
-            of.push(entry_of(sealed).ok_or(VaultError::Damaged { what: "the place of a payload" })?);
+            erased_rows.push(entry_of(sealed).ok_or(VaultError::Damaged { what: "the key of a payload's row" })?);
         }
-        self.remove(&mut batch, &row.tenant, &of)?;
+        self.remove(&mut batch, &row.tenant, &erased_rows)?;
         if is_all {
-            // Also where there was none: what age took before may still be in files.
+            // Even if there were no rows: payloads that expired earlier may still be in files.
             batch.delete_cf(self.family(REWRITES)?, &key);
             batch.put_cf(self.family(REWRITES)?, rewrite_key(Waiting::ForFiles, &id, row.index), row.encode_to_vec());
         }
@@ -129,15 +128,15 @@ impl Vault {
         Ok(true)
     }
 
-    /// Writes the files again that have what erasures removed, once for all of them. To be called by one thread, beside the one that
-    /// puts. Returns whether nothing waits any more: else files from before are still there, and it is to be tried again.
+    /// Compacts the files that contain erased rows, once for all pending erasures. Call it from one thread other than the writer. Returns
+    /// `false` if old files still exist, in which case the caller must retry.
     ///
     /// # Errors
     /// [`VaultError`] when the disk fails.
     pub fn rewrite(&self) -> Result<bool, VaultError> {
         let waiting = self.rewrites(Waiting::ForFiles, usize::MAX)?;
         let Some((key, row)) = waiting.first() else { return Ok(true) };
-        // Written once more, so that there is something to flush, and the database's own log ends with that.
+        // Rewrite one row so that there is something to flush, which also rotates the write-ahead log.
         let mut again = WriteBatch::default();
         again.put_cf(self.family(REWRITES)?, key, row.encode_to_vec());
         self.write(again)?;
@@ -157,7 +156,7 @@ impl Vault {
         for range in joined(&ranges, &tables) {
             self.db.compact_range_cf_opt(self.family(PAYLOADS)?, Some(range.start), Some(range.end), &options);
         }
-        // The database does not say whether it did, and removes what it replaced a little later.
+        // RocksDB does not report whether it compacted, and deletes replaced files a little later.
         let until = Instant::now() + REMOVED_WITHIN;
         while old.iter().any(|path| path.exists()) {
             if Instant::now() > until {
@@ -173,13 +172,12 @@ impl Vault {
         Ok(true)
     }
 
-    /// Ends what [`Self::rewrite`] has under way, and with it every other work of the database behind the back of who writes.
+    /// Cancels a running [`Self::rewrite`], along with all other background work of the database.
     pub fn stop_rewriting(&self) {
         self.db.cancel_all_background_work(false);
     }
 
-    /// Deletes payloads of a tenant that are past their time and that nothing holds: a bounded step, from where the last one ended.
-    /// To be called by the thread that puts.
+    /// Deletes a bounded number of a tenant's expired payloads that are not on hold, starting at the cursor `from`. Writer thread only.
     ///
     /// # Errors
     /// [`VaultError`] when the disk or the state fails.
@@ -192,14 +190,14 @@ impl Vault {
         let mut past = Vec::new();
         let mut is_over = keys.len() < ROWS_AT_ONCE;
         for key in &keys {
-            let (index, digest) = entry_of(key).ok_or(VaultError::Damaged { what: "the place of a payload" })?;
-            // A state that a crash took back does not have the entry yet.
-            let Some(of) = self.entry(state, index)?.and_then(|entry| CommittedPayload::of(&entry, &digest)) else { continue };
-            if of.committed >= retention.cutoff(now) {
+            let (index, digest) = entry_of(key).ok_or(VaultError::Damaged { what: "the key of a payload's row" })?;
+            // A state rolled back by a crash does not have the entry yet.
+            let Some(payload) = self.entry(state, index)?.and_then(|entry| CommittedPayload::of(&entry, &digest)) else { continue };
+            if payload.committed >= retention.cutoff(now) {
                 is_over = true;
                 break;
             }
-            match of.held(state)? {
+            match payload.held(state)? {
                 Some(_) => swept.held += 1,
                 None => past.push((index, digest)),
             }
@@ -217,7 +215,7 @@ impl Vault {
         Ok(swept)
     }
 
-    /// Returns what this node did about the newest erasure of a subject.
+    /// Returns this node's progress on the latest erasure of a subject.
     ///
     /// # Errors
     /// [`VaultError`] when the disk fails.
@@ -243,10 +241,10 @@ impl Vault {
         Ok(row.and_then(|row| row.as_slice().try_into().ok().map(u64::from_be_bytes)).unwrap_or(0))
     }
 
-    /// Adds to a batch that removes the rows of payloads of one tenant, as a whole.
-    pub(super) fn remove(&self, batch: &mut WriteBatch, tenant: &str, of: &[(EntryIndex, [u8; 32])]) -> Result<(), VaultError> {
+    /// Adds the deletion of some of one tenant's payloads to an atomic batch.
+    pub(super) fn remove(&self, batch: &mut WriteBatch, tenant: &str, removed: &[(EntryIndex, [u8; 32])]) -> Result<(), VaultError> {
         let mut totals = self.totals_row(tenant)?;
-        for (index, digest) in of {
+        for (index, digest) in removed {
             let place_key = place_key(tenant, *index, digest);
             let Some(place) = self.row::<PlaceRow>(PLACES, &place_key)? else { continue };
             batch.delete_cf(self.family(PAYLOADS)?, payload_key(&place.subject, place.since, *index, digest));
@@ -259,8 +257,8 @@ impl Vault {
         Ok(())
     }
 
-    fn rewrites(&self, of: Waiting, limit: usize) -> Result<Vec<(Vec<u8>, RewriteRow)>, VaultError> {
-        let (from, to) = (rewrite_key(of, &[0; 32], 0), rewrite_key(of, &[u8::MAX; 32], u64::MAX));
+    fn rewrites(&self, stage: Waiting, limit: usize) -> Result<Vec<(Vec<u8>, RewriteRow)>, VaultError> {
+        let (from, to) = (rewrite_key(stage, &[0; 32], 0), rewrite_key(stage, &[u8::MAX; 32], u64::MAX));
         let mut found = Vec::new();
         for key in self.keys_in(REWRITES, &from, &to, limit)? {
             let row = self.row(REWRITES, &key)?.unwrap_or_default();
@@ -269,7 +267,7 @@ impl Vault {
         Ok(found)
     }
 
-    /// Returns the first keys of sealed payloads in a range, and whether they are all.
+    /// Returns the first payload keys in a range, and whether those are all.
     fn sealed_in(&self, range: &Range<Vec<u8>>) -> Result<(Vec<Vec<u8>>, bool), VaultError> {
         let (mut found, mut bytes) = (Vec::new(), 0);
         for row in self.db.iterator_cf(self.family(PAYLOADS)?, IteratorMode::From(&range.start, Direction::Forward)) {
@@ -286,7 +284,7 @@ impl Vault {
         Ok((found, true))
     }
 
-    /// Returns the tables of sealed payloads.
+    /// Returns the SST files of the payload column family.
     fn tables(&self) -> Result<Vec<Table>, VaultError> {
         let live = self.db.live_files().map_err(|error| VaultError::database("listing the files of", error))?;
         let sealed = live.into_iter().filter(|file| file.column_family_name == PAYLOADS);
@@ -306,7 +304,7 @@ impl Vault {
     }
 }
 
-/// A file of sealed payloads, and the first and the last key in it.
+/// An SST file of encrypted payloads, with its first and last key.
 struct Table {
     path: PathBuf,
     first: Vec<u8>,
@@ -314,13 +312,13 @@ struct Table {
 }
 
 impl Table {
-    /// Tells whether it may have anything of a range.
+    /// Returns whether the file's keys overlap a range.
     fn meets(&self, from: &[u8], to: &[u8]) -> bool {
         self.first.as_slice() < to && from <= self.last.as_slice()
     }
 }
 
-/// Joins neighbouring ranges that meet the same table: it is written again once, not once for each. They come in their order.
+/// Merges adjacent ranges that overlap the same file, so that it is compacted only once. `ranges` must be sorted.
 fn joined<'a>(ranges: &'a [Range<Vec<u8>>], tables: &[Table]) -> Vec<Range<&'a [u8]>> {
     let mut joined = Vec::<Range<&[u8]>>::new();
     for range in ranges {

@@ -1,5 +1,5 @@
-//! The thread that writes the payload store: puts, and steps of erasures and sweeps between them, one after the other, so that nothing
-//! is put under a key that is being destroyed.
+//! The payload store's writer thread. It serializes puts with erasure and sweep steps, so nothing is stored under a key that is being
+//! destroyed.
 
 use std::{
     collections::BTreeMap,
@@ -25,13 +25,13 @@ use tokio_util::sync::CancellationToken;
 use super::{Chores, Put, Step, VaultError, vault::Vault};
 use crate::{clock::unix_ns, failure::FailureReporter, replica::Progress, store::StateStore};
 
-/// Payloads that one node handles at once for clients: each holds its content in memory.
+/// Concurrency limit for client payloads: each holds its content in memory.
 const CLIENTS_MAX: usize = 16;
 /// The same for other nodes.
 const NODES_MAX: usize = 16;
-/// Requests that may wait for the thread.
+/// Capacity of the writer's request queue.
 const WAITING_MAX: usize = 64;
-/// How often payloads past their time are looked for.
+/// Interval between sweeps for expired payloads.
 const SWEEP_EVERY: Duration = Duration::from_secs(60);
 
 enum Request {
@@ -40,7 +40,7 @@ enum Request {
     Sweep,
 }
 
-/// The store as the rest of the node uses it. Clones share it.
+/// A shared handle to the payload store.
 #[derive(Clone, Debug)]
 pub struct Payloads {
     vault: Arc<Vault>,
@@ -52,16 +52,16 @@ pub struct Payloads {
     reached: Arc<ArcSwap<BTreeMap<u64, Reached>>>,
 }
 
-/// How far one other node's payloads were looked at.
+/// How far this node has scanned another node's payload list.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Reached {
-    /// Of that node's numbers.
+    /// The incarnation that the other node's sequence numbers belong to.
     pub(super) incarnation: Vec<u8>,
-    /// Through which they are here, or are not wanted.
+    /// Payloads up to this number are stored here, or are not wanted.
     pub(super) number: u64,
 }
 
-/// The one writer, before it runs.
+/// The store's single writer, before its thread starts.
 pub struct Keeper {
     vault: Arc<Vault>,
     state: StateStore,
@@ -72,9 +72,9 @@ pub struct Keeper {
 }
 
 impl Keeper {
-    /// Destroys what the state says by now is to be destroyed, and takes the store over.
+    /// Applies all pending erasures, and takes ownership of the store.
     ///
-    /// On return: no key of a subject is left that the state knows to be erased.
+    /// On return: no key remains of a subject that the state lists as erased.
     ///
     /// # Errors
     /// [`VaultError`] when the disk fails.
@@ -100,10 +100,10 @@ impl Keeper {
         Ok((Self { vault, state, requests, failures, chores: Chores::default(), held }, payloads))
     }
 
-    /// Starts the thread, and the one that writes files again. They end with the last [`Payloads`], or with the first error.
+    /// Starts the writer and rewriter threads. They exit when the last [`Payloads`] is dropped, or on the first error.
     ///
     /// # Errors
-    /// When the system starts no thread.
+    /// When a thread cannot be spawned.
     pub fn start(self) -> io::Result<JoinHandle<()>> {
         let rewriter = Rewriter::start(Arc::clone(&self.vault), self.failures.clone())?;
         thread::Builder::new().name("payloads".to_owned()).spawn(move || self.serve(rewriter))
@@ -118,7 +118,7 @@ impl Keeper {
         }
     }
 
-    /// Puts come first; between two of them, and while there are none, a step is made of whatever else there is to do.
+    /// Puts have priority. One maintenance step runs between two puts, and steps continue while the queue is empty.
     fn work(&mut self, rewriter: &Rewriter) -> Result<(), VaultError> {
         // What was removed before this process began may still be in files.
         rewriter.wake();
@@ -137,7 +137,7 @@ impl Keeper {
                 Ok(Request::Put { of, salt, content, done }) => {
                     let content = zeroize::Zeroizing::new(content);
                     let put = self.vault.put(&*self.state.view(), &of, &salt, &content)?;
-                    // Who asked may be gone.
+                    // The caller may be gone.
                     drop(done.send(Ok(put)));
                 }
                 Err(TryRecvError::Empty) => (),
@@ -159,7 +159,7 @@ impl Keeper {
     }
 }
 
-/// The thread that writes files again. Nobody waits for it.
+/// The background thread that compacts files after erasures.
 struct Rewriter {
     wake: SyncSender<()>,
     stopping: CancellationToken,
@@ -188,9 +188,9 @@ impl Rewriter {
         Ok(Self { wake, stopping, thread })
     }
 
-    /// Has it look for something to do, once it is done with what it does.
+    /// Wakes the thread, or schedules another pass if it is busy.
     fn wake(&self) {
-        // Full: it will look anyway. Closed: its error was reported.
+        // Full: a pass is already scheduled. Closed: its error was reported.
         let _ = self.wake.try_send(());
     }
 
@@ -215,18 +215,18 @@ impl Payloads {
         &self.vault
     }
 
-    /// Returns what tells the numbers of this process from those of another one.
+    /// Returns the id that distinguishes this process's sequence numbers from those of other processes.
     #[must_use]
     pub fn incarnation(&self) -> [u8; 16] {
         self.incarnation
     }
 
-    /// Says how far this node looked at the others' payloads.
+    /// Publishes how far this node has scanned the other nodes' payload lists.
     pub(super) fn set_reached(&self, reached: &BTreeMap<u64, Reached>) {
         self.reached.store(Arc::new(reached.clone()));
     }
 
-    /// Returns what this node took, and how far it looked at what the others took.
+    /// Returns this node's last sequence number, and its repair cursor for each other node.
     #[must_use]
     pub fn progress(&self) -> v1::PayloadProgress {
         let of = |(node_id, reached): (&u64, &Reached)| v1::PayloadReached {
@@ -238,36 +238,36 @@ impl Payloads {
         v1::PayloadProgress { incarnation: self.incarnation.to_vec(), last: self.vault.last_number(), reached }
     }
 
-    /// Takes room for a client's payload; `None` when as many are handled as are at once.
+    /// Acquires a permit for a client's payload; `None` at the concurrency limit.
     #[must_use]
     pub fn admit_client(&self) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.clients).try_acquire_owned().ok()
     }
 
-    /// Takes room for a payload of another node.
+    /// Acquires a permit for another node's payload.
     #[must_use]
     pub fn admit_node(&self) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.nodes).try_acquire_owned().ok()
     }
 
-    /// Keeps a payload that was checked against its commitment.
+    /// Stores a payload that was checked against its commitment.
     ///
     /// # Errors
     /// [`VaultError::Stopped`] when the thread has ended: the node does, too.
-    pub async fn put(&self, of: CommittedPayload, salt: Vec<u8>, content: Vec<u8>) -> Result<Put, VaultError> {
+    pub async fn put(&self, committed: CommittedPayload, salt: Vec<u8>, content: Vec<u8>) -> Result<Put, VaultError> {
         let (done, answer) = oneshot::channel();
-        let request = Request::Put { of: Box::new(of), salt, content, done };
+        let request = Request::Put { of: Box::new(committed), salt, content, done };
         self.requests.send(request).await.map_err(|_| VaultError::Stopped)?;
         answer.await.map_err(|_| VaultError::Stopped)?
     }
 
-    /// Returns how many payloads of a tenant are kept past their time by holds, as the last whole sweep counted them.
+    /// Returns the number of a tenant's expired payloads kept by holds, as of the last complete sweep.
     #[must_use]
     pub fn held(&self, tenant: &str) -> u64 {
         self.held.load().get(tenant).copied().unwrap_or(0)
     }
 
-    /// Has erasures carried out as they are applied, and payloads swept, until shutdown.
+    /// Triggers erasures as they are applied, and periodic sweeps, until shutdown.
     pub async fn follow(self, mut progress: watch::Receiver<Progress>, shutdown: CancellationToken) {
         let mut sweeps = tokio::time::interval_at(Instant::now() + SWEEP_EVERY, SWEEP_EVERY);
         sweeps.set_missed_tick_behavior(MissedTickBehavior::Delay);

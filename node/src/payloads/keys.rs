@@ -1,6 +1,6 @@
-//! The keys of subjects: one file for each, so that a key can be destroyed where it lies.
+//! Subject keys, one file each, so that a key can be overwritten in place.
 //!
-//! A key is drawn by this node alone. It is in no log, no snapshot and no backup, and no other node has it.
+//! Keys are generated locally. They are in no log, snapshot or backup, and no other node has them.
 
 use std::{
     ffi::OsString,
@@ -21,19 +21,19 @@ use crate::durable;
 
 const KEY_BYTES: usize = 32;
 const MARK_BYTES: usize = 16;
-/// What the mark of a key is derived for.
+/// The derivation context of a key's fingerprint (its mark).
 const MARK_CONTEXT: &str = "proofline/v1 mark of a payload key";
-/// Names of half-written keys end so; no key was ever used under such a name.
+/// Extension of partly written key files. A key is never used under this name.
 const STAGED: &str = "new";
 
-/// Whose key it is, and since which erasure: 0 before the first.
+/// A key's subject, and the erasure after which it was generated (0 before the first).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct KeyId {
     pub(super) subject: [u8; 32],
     pub(super) since: u64,
 }
 
-/// Seals and opens the payloads of one subject.
+/// Encrypts and decrypts the payloads of one subject.
 pub(super) struct SubjectKey {
     key: LessSafeKey,
     mark: [u8; MARK_BYTES],
@@ -46,14 +46,14 @@ pub(super) struct KeyFiles {
 }
 
 impl KeyFiles {
-    /// On return: the directory is there, for this user alone.
+    /// On return: the directory exists, accessible only to this user.
     pub(super) fn open(root: PathBuf) -> Result<Self, VaultError> {
         let failed = |source| VaultError::File { action: "creating", path: root.clone(), source };
         private_directory(&root).map_err(failed)?;
         Ok(Self { root })
     }
 
-    /// Reads a key; `None` when it was never drawn, or destroyed.
+    /// Reads a key; `None` if it was never generated, or was destroyed.
     pub(super) fn load(&self, id: KeyId) -> Result<Option<SubjectKey>, VaultError> {
         let path = self.path(id);
         match fs::read(&path) {
@@ -66,7 +66,7 @@ impl KeyFiles {
         }
     }
 
-    /// Draws a key. On return: it is durable, and nothing was sealed with it before.
+    /// Generates a key. It is durable on return, before anything is encrypted with it.
     pub(super) fn draw(&self, id: KeyId) -> Result<SubjectKey, VaultError> {
         let path = self.path(id);
         let mut bytes = Zeroizing::new([0; KEY_BYTES]);
@@ -77,7 +77,8 @@ impl KeyFiles {
 
     /// Destroys the keys of a subject that are older than an erasure: each is overwritten, made durable, and removed.
     ///
-    /// On return: no such file is there, after any crash. What a file system or a disk keeps of overwritten blocks is beyond reach.
+    /// On return: these files are gone, even after a crash. Copies of overwritten blocks kept by the file system or the disk are out of
+    /// reach.
     pub(super) fn destroy_before(&self, subject: &[u8; 32], erasure: u64) -> Result<u64, VaultError> {
         let directory = self.directory(subject);
         let mut destroyed = 0;
@@ -103,7 +104,7 @@ impl KeyFiles {
         Ok(self.of(subject)?.iter().filter(|(_, since)| since.is_some()).count() as u64)
     }
 
-    /// Lists the files of a subject, each with the erasure that its name tells; none of a file that was never finished.
+    /// Lists a subject's key files, each with the erasure index from its name (`None` for a partly written file).
     fn of(&self, subject: &[u8; 32]) -> Result<Vec<(PathBuf, Option<u64>)>, VaultError> {
         let (directory, prefix) = (self.directory(subject), OsString::from(hex::encode(subject)));
         let failed = |source| VaultError::File { action: "listing", path: directory.clone(), source };
@@ -140,25 +141,25 @@ impl SubjectKey {
         Some(Self { key, mark })
     }
 
-    /// Returns what tells this key from any other, and from which nobody finds it.
+    /// Returns a fingerprint that identifies the key without revealing it.
     pub(super) fn mark(&self) -> &[u8] {
         &self.mark
     }
 
-    /// Seals a plaintext for its place. The nonce stands before what is sealed.
-    pub(super) fn seal(&self, place: &[u8], plain: &mut Vec<u8>) -> Result<Vec<u8>, VaultError> {
+    /// Encrypts a plaintext, bound to `context`. The nonce precedes the ciphertext.
+    pub(super) fn seal(&self, context: &[u8], plain: &mut Vec<u8>) -> Result<Vec<u8>, VaultError> {
         let mut nonce = [0; NONCE_LEN];
         SystemRandom::new().fill(&mut nonce).map_err(|_| VaultError::Randomness)?;
-        let sealed = self.key.seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(place), plain);
+        let sealed = self.key.seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(context), plain);
         sealed.map_err(|_| VaultError::Damaged { what: "a payload on its way to be sealed" })?;
         Ok([&nonce[..], plain].concat())
     }
 
-    /// Opens what was sealed for a place; `None` when it is something else.
-    pub(super) fn open(&self, place: &[u8], sealed: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
+    /// Decrypts a ciphertext bound to `context`; `None` if authentication fails.
+    pub(super) fn open(&self, context: &[u8], sealed: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
         let (nonce, sealed) = sealed.split_first_chunk::<NONCE_LEN>()?;
         let mut plain = Zeroizing::new(sealed.to_vec());
-        let length = self.key.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(place), &mut plain).ok()?.len();
+        let length = self.key.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(context), &mut plain).ok()?.len();
         plain.truncate(length);
         Some(plain)
     }
@@ -169,7 +170,7 @@ fn private_directory(path: &Path) -> io::Result<()> {
     durable::sync_directory(path.parent().unwrap_or(path))
 }
 
-/// On return: the file holds `content` after any crash, for this user alone.
+/// On return: the file durably holds `content`, accessible only to this user.
 fn write_private(path: &Path, content: &[u8]) -> io::Result<()> {
     let directory = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
     private_directory(directory)?;

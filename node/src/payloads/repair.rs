@@ -1,7 +1,7 @@
-//! Brings this node to have what the others have: after it was down, or when it is new.
+//! Anti-entropy repair: fetches the payloads that this node missed because it was down or is new.
 //!
-//! Each node numbers what it takes. This one remembers how far it has looked at each other node's numbers, page by page, and fetches
-//! what it lacks. What it remembers is gone with the process: then it looks at everything again, which costs a look-up each.
+//! Each node numbers the payloads it stores. This node keeps a cursor into every other node's list, reads it page by page, and fetches what
+//! it lacks. Cursors are not persisted: after a restart it rescans everything, at one lookup per payload.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -15,28 +15,28 @@ use tonic::{Code, Status};
 use super::{Payloads, Put, VaultError, keeper::Reached};
 use crate::{failure::FailureReporter, peers::Peers, store::StateStore};
 
-/// How often the others are asked for news.
+/// Interval between polls of the other nodes.
 const EVERY: Duration = Duration::from_secs(3);
 /// Payloads that one page lists.
 const PAGE: u32 = 256;
-/// How long another node may take to answer.
+/// Timeout for a request to another node.
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 
-/// The task that repairs.
+/// The payload repair task.
 pub struct Repair {
-    /// What is here.
+    /// The local payload store.
     pub payloads: Payloads,
     /// The other nodes.
     pub peers: Peers,
-    /// What the log says.
+    /// The replicated state.
     pub state: StateStore,
-    /// Where a store that fails is reported.
+    /// Receives store failures.
     pub failures: FailureReporter,
 }
 
-/// Why a page was not looked at to its end.
+/// Why a page was not processed completely.
 enum Stopped {
-    /// The other node does not answer, or this one does not know the entry yet, or has no room: the next round goes on here.
+    /// The other node is unreachable, or this node lacks the entry or disk space. The next round retries from here.
     ForNow,
     /// This node's store failed.
     Broken(VaultError),
@@ -68,7 +68,7 @@ impl Repair {
         }
     }
 
-    /// Looks at what a node took since the last time.
+    /// Processes the payloads that a node stored since the last round.
     async fn follow(&self, node: u64, reached: &mut Reached) -> Result<(), Stopped> {
         loop {
             let request = ListPayloadsRequest { after: reached.number, limit: PAGE };
@@ -81,9 +81,9 @@ impl Repair {
                 }
             }
             let is_last = page.taken.len() < PAGE as usize;
-            for TakenPayload { number, place } in page.taken {
-                if let Some(place) = place {
-                    self.repair(node, place).await?;
+            for TakenPayload { number, place: location } in page.taken {
+                if let Some(location) = location {
+                    self.repair(node, location).await?;
                 }
                 reached.number = reached.number.max(number);
             }
@@ -96,37 +96,37 @@ impl Repair {
     }
 
     /// Fetches a payload that another node has, unless it is here, or must not be.
-    async fn repair(&self, node: u64, place: PayloadPlace) -> Result<(), Stopped> {
+    async fn repair(&self, node: u64, location: PayloadPlace) -> Result<(), Stopped> {
         let state = self.state.view();
-        let known = self.payloads.vault().entry(&*state, EntryIndex(place.index)).map_err(Stopped::Broken)?;
+        let known = self.payloads.vault().entry(&*state, EntryIndex(location.index)).map_err(Stopped::Broken)?;
         let lacks_entry = known.is_none();
         let entry = match known {
             Some(entry) => entry,
             // An entry that is not here yet will be.
-            None if logs::log_of(place.index) >= state.log() => return Err(Stopped::ForNow),
-            None => match fetch_entry(&self.peers, node, &place).await.map_err(|_| Stopped::ForNow)? {
+            None if logs::log_of(location.index) >= state.log() => return Err(Stopped::ForNow),
+            None => match fetch_entry(&self.peers, node, &location).await.map_err(|_| Stopped::ForNow)? {
                 Some(entry) => entry,
                 None => return Ok(()),
             },
         };
-        let of = CommittedPayload::of(&entry, &place.digest).ok_or(Stopped::ForNow)?;
-        if (!lacks_entry && self.payloads.vault().has(&of).map_err(Stopped::Broken)?) || self.is_unwanted(&of)? {
+        let payload = CommittedPayload::of(&entry, &location.digest).ok_or(Stopped::ForNow)?;
+        if (!lacks_entry && self.payloads.vault().has(&payload).map_err(Stopped::Broken)?) || self.is_unwanted(&payload)? {
             return Ok(());
         }
-        if self.payloads.vault().room().map_err(Stopped::Broken)? <= of.commitment.size_bytes {
+        if self.payloads.vault().room().map_err(Stopped::Broken)? <= payload.commitment.size_bytes {
             return Err(Stopped::ForNow);
         }
-        let index = of.index.0;
-        match fetch(&self.peers, node, &of).await {
-            Ok(Some((salt, content))) => match self.payloads.put(of, salt, content).await {
+        let index = payload.index.0;
+        match fetch(&self.peers, node, &payload).await {
+            Ok(Some((salt, content))) => match self.payloads.put(payload, salt, content).await {
                 Ok(Put::Kept | Put::Erased(_) | Put::Expired | Put::NoSubject) => Ok(()),
-                // The room was taken meanwhile.
+                // The disk filled up meanwhile.
                 Ok(Put::Full) => Err(Stopped::ForNow),
                 Err(error) => Err(Stopped::Broken(error)),
             },
-            // It has it no longer.
+            // The other node no longer has it.
             Ok(None) => Ok(()),
-            // It cannot read it: others may, and what comes behind it must not wait.
+            // The other node cannot read it. Others may, and later payloads must not be blocked.
             Err(status) if status.code() == Code::DataLoss => {
                 tracing::error!(node, entry = index, reason = status.message(), "another node cannot read a payload that it accepted");
                 Ok(())
@@ -135,25 +135,25 @@ impl Repair {
         }
     }
 
-    fn is_unwanted(&self, of: &CommittedPayload) -> Result<bool, Stopped> {
+    fn is_unwanted(&self, payload: &CommittedPayload) -> Result<bool, Stopped> {
         let state = self.state.view();
         let broken = |fault: proofline_ledger::StoreFault| Stopped::Broken(fault.into());
-        let is_past = of.standing(&*state).map_err(broken)? == proofline_ledger::Standing::Past;
-        Ok(is_past || of.subject.is_none() || of.erased(&*state).map_err(broken)?.is_some())
+        let is_past = payload.standing(&*state).map_err(broken)? == proofline_ledger::Standing::Past;
+        Ok(is_past || payload.subject.is_none() || payload.erased(&*state).map_err(broken)?.is_some())
     }
 }
 
-/// Fetches salt and content from another node and checks them; `None` when it does not have them, or has something else.
+/// Fetches salt and content from another node and verifies them; `None` if it lacks them or returns wrong data.
 ///
 /// # Errors
-/// A status when the node does not answer.
-pub(crate) async fn fetch(peers: &Peers, node: u64, of: &CommittedPayload) -> Result<Option<(Vec<u8>, Vec<u8>)>, Status> {
-    let place = PayloadPlace { index: of.index.0, digest: of.commitment.digest.clone() };
-    match in_time(peers.fetch_payload(node, place)).await {
-        Ok(HeldPayload { salt, content, .. }) => match of.check(&salt, &content) {
+/// A status when the node does not respond.
+pub(crate) async fn fetch(peers: &Peers, node: u64, payload: &CommittedPayload) -> Result<Option<(Vec<u8>, Vec<u8>)>, Status> {
+    let location = PayloadPlace { index: payload.index.0, digest: payload.commitment.digest.clone() };
+    match in_time(peers.fetch_payload(node, location)).await {
+        Ok(HeldPayload { salt, content, .. }) => match payload.check(&salt, &content) {
             Ok(()) => Ok(Some((salt, content))),
             Err(wrong) => {
-                tracing::error!(node, entry = of.index.0, %wrong, "another node sent a wrong payload");
+                tracing::error!(node, entry = payload.index.0, %wrong, "another node sent a wrong payload");
                 Ok(None)
             }
         },
@@ -163,17 +163,17 @@ pub(crate) async fn fetch(peers: &Peers, node: u64, of: &CommittedPayload) -> Re
 }
 
 /// Fetches the entry of a payload of an ended log from another node; `None` when it has no such payload.
-pub(crate) async fn fetch_entry(peers: &Peers, node: u64, place: &PayloadPlace) -> Result<Option<Vec<u8>>, Status> {
-    let is_there = |entry: &Vec<u8>| CommittedPayload::of(entry, &place.digest).is_some_and(|of| of.index.0 == place.index);
-    match in_time(peers.fetch_payload(node, place.clone())).await {
+pub(crate) async fn fetch_entry(peers: &Peers, node: u64, location: &PayloadPlace) -> Result<Option<Vec<u8>>, Status> {
+    let is_there = |entry: &Vec<u8>| CommittedPayload::of(entry, &location.digest).is_some_and(|payload| payload.index.0 == location.index);
+    match in_time(peers.fetch_payload(node, location.clone())).await {
         Ok(held) => Ok(Some(held.entry).filter(is_there)),
         Err(status) if matches!(status.code(), Code::NotFound | Code::DataLoss) => Ok(None),
         Err(status) => Err(status),
     }
 }
 
-/// Waits for another node, but not for long.
-pub(crate) async fn in_time<T>(answer: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
+/// Applies the peer timeout to a request.
+pub(crate) async fn in_time<T>(request: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
     let late = |_| Status::deadline_exceeded(format!("no answer within {} s", ANSWER_WITHIN.as_secs()));
-    tokio::time::timeout(ANSWER_WITHIN, answer).await.map_err(late)?
+    tokio::time::timeout(ANSWER_WITHIN, request).await.map_err(late)?
 }

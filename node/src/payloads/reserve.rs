@@ -1,15 +1,15 @@
-//! Room that the payload store leaves free: it shares the disk with the Raft log, and a node whose log cannot be written ends.
+//! Disk space that the payload store leaves free. It shares the disk with the Raft log, and a node that cannot write its log exits.
 
 use std::path::Path;
 
 use super::VaultError;
 
 const GIB: u64 = 1 << 30;
-/// The usual reserve is this part of the disk.
+/// The default reserve is the disk size divided by this.
 const USUAL_PART: u64 = 20;
-/// And not less than this,
+/// Lower bound of the default reserve.
 const USUAL_BYTES_MIN: u64 = GIB;
-/// nor more.
+/// Upper bound of the default reserve.
 const USUAL_BYTES_MAX: u64 = 16 * GIB;
 
 /// How much of its disk the payload store never fills.
@@ -17,7 +17,7 @@ const USUAL_BYTES_MAX: u64 = 16 * GIB;
 pub enum Reserve {
     /// A twentieth of the disk, at least 1 GiB, at most 16 GiB.
     Usual,
-    /// So many bytes.
+    /// A fixed number of bytes.
     Bytes(u64),
 }
 
@@ -32,7 +32,7 @@ impl Reserve {
     /// Returns how many bytes of the disk under a directory are free beyond the reserve.
     pub(super) fn room(self, directory: &Path) -> Result<u64, VaultError> {
         let failed = |source: rustix::io::Errno| VaultError::File {
-            action: "looking for room at",
+            action: "checking free space at",
             path: directory.to_owned(),
             source: source.into(),
         };

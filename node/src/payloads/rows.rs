@@ -3,23 +3,23 @@
 use proofline_ledger::{CommittedPayload, EntryIndex, Subject};
 use prost::Message;
 
-/// Where a payload lies among its subject's.
+/// Encrypted payloads, grouped by subject.
 pub(super) const PAYLOADS: &str = "payloads";
-/// Which payloads are here, by tenant, entry and digest.
+/// Index of stored payloads, by tenant, entry and digest.
 pub(super) const PLACES: &str = "places";
-/// The same in the order in which they came.
+/// Index of stored payloads in arrival order.
 pub(super) const ARRIVALS: &str = "arrivals";
 /// Erasures that were carried out, by subject.
 pub(super) const ERASED: &str = "erased";
-/// What is here of each tenant.
+/// Per-tenant totals.
 pub(super) const TOTALS: &str = "totals";
-/// What erasures have left to do: rows to be removed, then files to be written again.
+/// Pending erasure work: rows to delete, then files to compact.
 pub(super) const REWRITES: &str = "rewrites";
 pub(super) const FAMILIES: [&str; 6] = [PAYLOADS, PLACES, ARRIVALS, ERASED, TOTALS, REWRITES];
 /// Under this key [`ERASED`] has the ordinal through which every erasure was carried out.
 pub(super) const THROUGH: &[u8] = b"through";
 
-/// What is sealed: the salt dies with the key.
+/// The plaintext. It includes the salt, so that destroying the key destroys the salt too.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct PlainRow {
     #[prost(bytes = "vec", tag = "1")]
@@ -40,7 +40,7 @@ pub(super) struct PlaceRow {
     pub(super) number: u64,
     #[prost(uint64, tag = "4")]
     pub(super) bytes: u64,
-    /// Tells the key that sealed it from any other; says nothing of the key itself.
+    /// Fingerprint of the encryption key. Reveals nothing about the key.
     #[prost(bytes = "vec", tag = "5")]
     pub(super) key_mark: Vec<u8>,
 }
@@ -74,13 +74,13 @@ pub(super) struct RewriteRow {
     pub(super) index: u64,
 }
 
-/// What a subject that was erased waits for.
+/// The pending stage of an erasure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(super) enum Waiting {
-    /// That its rows are removed. One row of [`REWRITES`] for each subject.
+    /// The subject's rows must be deleted. One row of [`REWRITES`] per subject.
     ForRows = 0,
-    /// That files which had them are written again. One row for each erasure: whoever writes files removes what it knew of.
+    /// The files that contained them must be compacted. One row per erasure, so the rewriter deletes only the rows it has seen.
     ForFiles = 1,
 }
 
@@ -93,9 +93,9 @@ pub(super) struct TotalsRow {
     pub(super) bytes: u64,
 }
 
-/// Names a subject on this disk: nobody reads a pseudonym off a file name.
-pub(super) fn subject_id(of: &Subject) -> [u8; 32] {
-    blake3::derive_key("proofline/v1 payload subject", &of.key())
+/// Derives a subject's on-disk id, so that file names do not reveal pseudonyms.
+pub(super) fn subject_id(subject: &Subject) -> [u8; 32] {
+    blake3::derive_key("proofline/v1 payload subject", &subject.key())
 }
 
 pub(super) fn rewrite_key(waiting: Waiting, subject: &[u8; 32], index: u64) -> Vec<u8> {
@@ -120,7 +120,7 @@ pub(super) fn payload_key(subject: &[u8], since: u64, index: EntryIndex, digest:
     [&generation(subject, since)[..], &index.0.to_be_bytes(), digest].concat()
 }
 
-/// What the keys of a subject's payloads under one key begin with.
+/// Returns the row key prefix of a subject's payloads under one encryption key.
 pub(super) fn generation(subject: &[u8], since: u64) -> Vec<u8> {
     [subject, &since.to_be_bytes()].concat()
 }
@@ -132,7 +132,7 @@ pub(super) fn entry_of(key: &[u8]) -> Option<(EntryIndex, [u8; 32])> {
     Some((EntryIndex(u64::from_be_bytes(*index)), *digest))
 }
 
-/// What a sealed payload is bound to: moved to another place, it does not open.
-pub(super) fn seal_context(of: &CommittedPayload, subject: &[u8; 32]) -> Vec<u8> {
-    [&b"proofline/v1 sealed payload"[..], subject, &place_key(&of.tenant, of.index, &of.commitment.digest)].concat()
+/// Returns the associated data of an encrypted payload: it cannot be decrypted at another location.
+pub(super) fn seal_context(payload: &CommittedPayload, subject: &[u8; 32]) -> Vec<u8> {
+    [&b"proofline/v1 sealed payload"[..], subject, &place_key(&payload.tenant, payload.index, &payload.commitment.digest)].concat()
 }

@@ -1,7 +1,7 @@
-//! Payloads on this node's disk, sealed under the keys of their subjects.
+//! Payloads on this node's disk, encrypted under their subjects' keys.
 //!
-//! Always true: a payload is written only when its key is durable; a key that an erasure destroyed is not drawn again; of an erased
-//! subject nothing is taken that an entry before the erasure committed to, whatever the state of this node knows by then.
+//! Invariants: a payload is written only after its key is durable; a key destroyed by an erasure is never regenerated; a payload whose
+//! entry precedes its subject's erasure is never accepted, however far this node's state has advanced.
 
 use std::{
     path::{Path, PathBuf},
@@ -32,14 +32,14 @@ const WRITE_BUFFERS_BYTES: usize = 16 << 20;
 /// Blocks in memory, over all families.
 const CACHE_BYTES: usize = 16 << 20;
 const OPEN_FILES_MAX: i32 = 128;
-/// What one compaction reads, and so what it writes beside that until it is done: less than any usual reserve.
+/// Input limit of one compaction, and therefore its temporary disk usage: less than any default reserve.
 const COMPACTION_BYTES_MAX: u64 = 256 << 20;
-/// Files that may wait to be merged before whoever puts is slowed down, and stopped: a rewrite may keep them waiting.
+/// Level-0 file counts at which writes slow down and stop. They are high because a rewrite can delay compaction.
 const WAITING_FILES: [i32; 2] = [200, 400];
-/// What retention deleted leaves the files within this.
+/// Expired payloads leave the SST files within this time.
 const REWRITTEN_WITHIN_S: u64 = 7 * 86_400;
 
-/// What became of a payload that was brought.
+/// The outcome of storing a payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Put {
     /// It is on the disk now, or was before.
@@ -48,13 +48,13 @@ pub enum Put {
     Erased(EntryIndex),
     /// It is past its tenant's retention.
     Expired,
-    /// Its entry does not say whose it is.
+    /// Its entry names no subject.
     NoSubject,
-    /// The disk has no room for it beyond what is left to the rest of the node.
+    /// Storing it would use the disk's reserve.
     Full,
 }
 
-/// A payload, opened.
+/// A decrypted payload.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Opened {
     /// What its digest was salted with.
@@ -63,7 +63,7 @@ pub struct Opened {
     pub content: Zeroizing<Vec<u8>>,
 }
 
-/// What is here of one tenant.
+/// Statistics of one tenant's stored payloads.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Totals {
     /// Payloads.
@@ -112,35 +112,35 @@ impl Vault {
         Ok(vault)
     }
 
-    /// Takes a payload that was checked against its commitment. To be called by one thread only.
+    /// Stores a payload that was checked against its commitment. Writer thread only.
     ///
     /// On return of [`Put::Kept`]: it is durable.
     ///
     /// # Errors
     /// [`VaultError`] when the disk or the state fails.
-    pub fn put(&self, state: &impl Store, of: &CommittedPayload, salt: &[u8], content: &[u8]) -> Result<Put, VaultError> {
-        let Some(subject) = &of.subject else { return Ok(Put::NoSubject) };
+    pub fn put(&self, state: &impl Store, payload: &CommittedPayload, salt: &[u8], content: &[u8]) -> Result<Put, VaultError> {
+        let Some(subject) = &payload.subject else { return Ok(Put::NoSubject) };
         let id = subject_id(subject);
         let known = payloads::erasure(state, subject)?.map_or(0, |erasure| erasure.index.0);
         let since = known.max(self.erased(&id)?.index);
-        if since > of.index.0 {
+        if since > payload.index.0 {
             return Ok(Put::Erased(EntryIndex(since)));
         }
-        if of.standing(state)? == Standing::Past {
+        if payload.standing(state)? == Standing::Past {
             return Ok(Put::Expired);
         }
-        let place = place_key(&of.tenant, of.index, &of.commitment.digest);
+        let place = place_key(&payload.tenant, payload.index, &payload.commitment.digest);
         if self.row::<PlaceRow>(PLACES, &place)?.is_some() {
-            match self.get(of) {
-                Ok(Some(_)) if self.entry(state, of.index)?.is_some() => return Ok(Put::Kept),
+            match self.get(payload) {
+                Ok(Some(_)) if self.entry(state, payload.index)?.is_some() => return Ok(Put::Kept),
                 Ok(Some(_)) => {
                     let mut batch = WriteBatch::default();
-                    self.copy_entry(&mut batch, of)?;
+                    self.copy_entry(&mut batch, payload)?;
                     return self.write(batch).map(|()| Put::Kept);
                 }
-                // Its key is gone, or its bytes are: what was brought takes its place.
-                Ok(None) => self.clear(of)?,
-                Err(error) if error.is_damage() => self.clear(of)?,
+                // Its key or its bytes are gone: replace it with the new upload.
+                Ok(None) => self.clear(payload)?,
+                Err(error) if error.is_damage() => self.clear(payload)?,
                 Err(error) => return Err(error),
             }
         }
@@ -155,72 +155,71 @@ impl Vault {
         let mut row = PlainRow { salt: salt.to_vec(), content: content.to_vec() };
         let mut plain = Zeroizing::new(row.encode_to_vec());
         row.content.zeroize();
-        let sealed = key.seal(&seal_context(of, &id), &mut plain)?;
+        let sealed = key.seal(&seal_context(payload, &id), &mut plain)?;
         let number = self.last_number() + 1;
-        let digest = &of.commitment.digest;
+        let digest = &payload.commitment.digest;
         let mut batch = WriteBatch::default();
-        batch.put_cf(self.family(PAYLOADS)?, payload_key(&id, since, of.index, digest), sealed);
+        batch.put_cf(self.family(PAYLOADS)?, payload_key(&id, since, payload.index, digest), sealed);
         let row = PlaceRow { subject: id.to_vec(), since, number, bytes: content.len() as u64, key_mark: key.mark().to_vec() };
         batch.put_cf(self.family(PLACES)?, &place, row.encode_to_vec());
-        self.copy_entry(&mut batch, of)?;
-        let arrival = ArrivalRow { index: of.index.0, digest: digest.clone() };
+        self.copy_entry(&mut batch, payload)?;
+        let arrival = ArrivalRow { index: payload.index.0, digest: digest.clone() };
         batch.put_cf(self.family(ARRIVALS)?, number.to_be_bytes(), arrival.encode_to_vec());
-        let totals = self.totals_row(&of.tenant)?;
+        let totals = self.totals_row(&payload.tenant)?;
         let totals = TotalsRow { payloads: totals.payloads + 1, bytes: totals.bytes + row.bytes };
-        batch.put_cf(self.family(TOTALS)?, tenant_prefix(&of.tenant), totals.encode_to_vec());
+        batch.put_cf(self.family(TOTALS)?, tenant_prefix(&payload.tenant), totals.encode_to_vec());
         self.write(batch)?;
-        // Only now: whoever looks through the list up to this number finds the payload there.
+        // Only after the write, so that a reader who lists up to this number finds the payload.
         self.last_number.store(number, Ordering::Release);
         Ok(Put::Kept)
     }
 
-    /// Removes what is left of a payload that does not open.
-    fn clear(&self, of: &CommittedPayload) -> Result<(), VaultError> {
-        let digest = of.commitment.digest.as_slice().try_into();
+    /// Removes the remains of a payload that cannot be decrypted.
+    fn clear(&self, payload: &CommittedPayload) -> Result<(), VaultError> {
+        let digest = payload.commitment.digest.as_slice().try_into();
         let mut batch = WriteBatch::default();
-        self.remove(&mut batch, &of.tenant, &[(of.index, digest.map_err(|_| VaultError::Damaged { what: PLACES })?)])?;
+        self.remove(&mut batch, &payload.tenant, &[(payload.index, digest.map_err(|_| VaultError::Damaged { what: PLACES })?)])?;
         self.write(batch)
     }
 
-    /// Returns how many bytes of payloads the disk has room for.
+    /// Returns the disk space available for payloads, in bytes.
     ///
     /// # Errors
-    /// [`VaultError`] when the file system does not say.
+    /// [`VaultError`] when the file system cannot be queried.
     pub fn room(&self) -> Result<u64, VaultError> {
         self.reserve.room(&self.root)
     }
 
-    /// Opens a payload; `None` when it is not here, or the key that sealed it is not.
+    /// Decrypts a payload; `None` if it or its key is missing.
     ///
     /// # Errors
-    /// [`VaultError`] when the disk fails, or what is there does not open.
-    pub fn get(&self, of: &CommittedPayload) -> Result<Option<Opened>, VaultError> {
-        let Some((place, key)) = self.place(of)? else { return Ok(None) };
+    /// [`VaultError`] when the disk fails, or decryption does.
+    pub fn get(&self, payload: &CommittedPayload) -> Result<Option<Opened>, VaultError> {
+        let Some((place, key)) = self.place(payload)? else { return Ok(None) };
         let damaged = VaultError::Damaged { what: "a payload" };
-        let row = payload_key(&place.subject, place.since, of.index, &of.commitment.digest);
+        let row = payload_key(&place.subject, place.since, payload.index, &payload.commitment.digest);
         let sealed = self.db.get_cf(self.family(PAYLOADS)?, row).map_err(|error| VaultError::database("reading", error))?;
         let Some(sealed) = sealed else { return Ok(None) };
         let Ok(subject) = <[u8; 32]>::try_from(place.subject.as_slice()) else { return Err(damaged) };
-        let plain = key.open(&seal_context(of, &subject), &sealed).and_then(|plain| PlainRow::decode(&plain[..]).ok());
+        let plain = key.open(&seal_context(payload, &subject), &sealed).and_then(|plain| PlainRow::decode(&plain[..]).ok());
         let PlainRow { salt, content } = plain.ok_or(damaged)?;
         Ok(Some(Opened { salt, content: Zeroizing::new(content) }))
     }
 
-    /// Tells whether a payload is here, and the key that sealed it. The sealed bytes are not read.
+    /// Returns whether a payload and its key are stored here. Does not read the ciphertext.
     ///
     /// # Errors
     /// [`VaultError`] when the disk fails.
-    pub fn has(&self, of: &CommittedPayload) -> Result<bool, VaultError> {
-        Ok(self.place(of)?.is_some())
+    pub fn has(&self, payload: &CommittedPayload) -> Result<bool, VaultError> {
+        Ok(self.place(payload)?.is_some())
     }
 
-    /// Finds the place of a payload with the key that sealed it. Without that key there is no payload, whatever else is left of it;
-    /// nor with another one, drawn when the first was lost.
-    fn place(&self, of: &CommittedPayload) -> Result<Option<(PlaceRow, SubjectKey)>, VaultError> {
-        let Some(place) = self.row::<PlaceRow>(PLACES, &place_key(&of.tenant, of.index, &of.commitment.digest))? else { return Ok(None) };
+    /// Finds a payload's location and key. The payload counts as missing if its key is gone, or was regenerated after a loss.
+    fn place(&self, payload: &CommittedPayload) -> Result<Option<(PlaceRow, SubjectKey)>, VaultError> {
+        let Some(place) = self.row::<PlaceRow>(PLACES, &place_key(&payload.tenant, payload.index, &payload.commitment.digest))? else { return Ok(None) };
         let Ok(subject) = place.subject.as_slice().try_into() else { return Err(VaultError::Damaged { what: PLACES }) };
         let key = self.keys.load(KeyId { subject, since: place.since })?;
-        // Rows of an earlier version have no mark: whether the key opens them shows when they are read.
+        // Rows of an earlier version have no fingerprint: a wrong key is only detected on decryption.
         let is_its_own = |key: &SubjectKey| place.key_mark.is_empty() || key.mark() == place.key_mark;
         Ok(key.filter(is_its_own).map(|key| (place, key)))
     }
@@ -231,7 +230,7 @@ impl Vault {
         self.last_number.load(Ordering::Acquire)
     }
 
-    /// Lists payloads in the order in which they came, behind a number.
+    /// Lists payloads in arrival order, after a sequence number.
     ///
     /// # Errors
     /// [`VaultError`] when the disk fails.
@@ -247,7 +246,7 @@ impl Vault {
         .collect()
     }
 
-    /// Returns what is here of a tenant.
+    /// Returns statistics of a tenant's stored payloads.
     ///
     /// # Errors
     /// [`VaultError`] when the disk fails.
@@ -304,7 +303,7 @@ fn family_options(cache: &Cache, name: &str) -> Options {
     let [slowed_down, stopped] = WAITING_FILES;
     options.set_level_zero_slowdown_writes_trigger(slowed_down);
     options.set_level_zero_stop_writes_trigger(stopped);
-    // What is sealed cannot be packed.
+    // Ciphertext does not compress.
     options.set_compression_type(if name == PAYLOADS { DBCompressionType::None } else { DBCompressionType::Lz4 });
     options
 }

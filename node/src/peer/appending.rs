@@ -1,9 +1,9 @@
-//! Appends to one node over a call that stays open. A call of its own costs an append more than all the rest of its way.
+//! Sends appends to one follower over a long-lived stream. A separate RPC per append would cost more than all its other work.
 //!
-//! Raft follows each commit with an empty append that only tells of it, and the next entries wait for the answer. So that append
-//! is held back for a moment, and dropped if entries come, which tell of the commit too.
+//! Raft follows each commit with an empty append that only announces it, and the next entries wait for the response. So that append is
+//! deferred briefly, and dropped if entries follow, since they carry the commit index too.
 //!
-//! Always true: Raft gets an answer that the node did not give only if the node gave the same one a moment ago, under the same vote.
+//! Invariant: Raft gets a cached response only if the follower just gave the same response under the same vote.
 
 use std::{
     sync::{
@@ -24,23 +24,23 @@ use tonic::{Code, Status, Streaming, transport::Channel};
 
 use crate::directories::Directories;
 
-/// How long news of a commit waits for entries. The timer rounds it up to the next millisecond.
+/// How long a commit notification waits for entries. The timer rounds it up to the next millisecond.
 const HELD_FOR: Duration = Duration::from_millis(1);
-/// How long the answer to entries stands for the next one. Raft takes each answer for a sign of life.
+/// How long a response may be reused for the next append. Raft treats every response as proof of liveness.
 const ANSWER_STANDS_FOR: Duration = Duration::from_millis(5);
-/// A larger append may wait at the node until it has applied what came before, so the news goes ahead of it.
+/// A larger append may block at the follower until earlier entries are applied, so the commit notification is sent first.
 const REPLACING_BYTES_MAX: usize = 1 << 20;
 
-/// How the next append goes to a node. Whoever sends takes the value, so an append that fails or is given up closes its stream:
-/// no answer can be taken for that of a later one.
+/// How the next append is sent. Sending consumes the value, so a failed or cancelled append closes its stream, and its response cannot be
+/// mistaken for a later one's.
 #[derive(Debug, Default)]
 pub(super) enum Appending {
     /// Nothing is open.
     #[default]
     Closed,
-    /// The last append was answered on this stream.
+    /// The last append got its response on this stream.
     Open(Box<Open<Streaming<AppendEntriesResponse>>>),
-    /// The node runs the first release. An upgrade breaks a call, and the next append asks again.
+    /// The follower runs the first release, which has only the unary RPC. An upgrade breaks a call, and the next append retries the stream.
     Singly,
 }
 
@@ -52,11 +52,11 @@ pub(super) struct Addressee<'a> {
 }
 
 impl Appending {
-    /// Returns the answer, and how the next append goes.
+    /// Returns the response, and the transport for the next append.
     pub(super) async fn send(self, request: AppendEntriesRequest, to: Addressee<'_>) -> Result<(AppendEntriesResponse, Self), Status> {
         match self {
             Self::Open(mut open) => Ok((open.send(request).await?, Self::Open(open))),
-            // Raft makes a connection for each check of its lead, and sends one heartbeat over it.
+            // Raft opens a connection for each leadership check, and sends a single heartbeat over it.
             Self::Closed if !request.entries.is_empty() => Self::open(request, to).await,
             Self::Closed | Self::Singly => Ok((to.call(request).await?, self)),
         }
@@ -82,16 +82,16 @@ impl Addressee<'_> {
     }
 }
 
-/// A stream of appends, and the stream `A` of their answers.
+/// A stream of appends, and the stream `A` of their responses.
 #[derive(Debug)]
 pub(super) struct Open<A> {
     requests: Requests,
     answers: A,
-    /// The last answer, if it lets news of a commit wait.
+    /// The last response, if it allows deferring a commit notification.
     confirmed: Option<Confirmed>,
 }
 
-/// The node said that its log ends with `last`.
+/// The follower's acknowledgement that its log ends with `last`.
 #[derive(Debug)]
 struct Confirmed {
     vote: Option<Vote>,
@@ -117,7 +117,7 @@ impl<A: Stream<Item = Result<AppendEntriesResponse, Status>> + Unpin> Open<A> {
         Ok(answer)
     }
 
-    /// Returns the answer to the last request. Those to held requests come before it, and it says all that they do.
+    /// Returns the response to the last request. Responses to deferred requests precede it and are skipped, since it supersedes them.
     async fn answer(&mut self) -> Result<AppendEntriesResponse, Status> {
         loop {
             let answer = self.answers.next().await.ok_or_else(|| Status::unavailable("the node is shutting down"))??;
@@ -131,25 +131,25 @@ impl<A: Stream<Item = Result<AppendEntriesResponse, Status>> + Unpin> Open<A> {
 #[derive(Debug)]
 enum Request {
     Now(AppendEntriesRequest),
-    /// Nobody waits for its answer, and the next request replaces it.
+    /// Its response is not awaited, and the next request replaces it.
     Held(AppendEntriesRequest),
 }
 
 #[derive(Debug)]
 struct Requests {
     sender: mpsc::Sender<Request>,
-    /// Held requests that were sent after all, and whose answers are not read yet.
+    /// Deferred requests that were sent, and whose responses are still unread.
     unawaited: Arc<AtomicUsize>,
 }
 
 impl Requests {
     async fn send(&self, request: Request) {
-        // If the stream has ended, its answers say why.
+        // If the stream has ended, the response stream reports why.
         drop(self.sender.send(request).await);
     }
 }
 
-/// Returns where requests go, and what is sent of them.
+/// Returns the request queue, and the stream of requests that are actually sent.
 fn requests() -> (Requests, impl Stream<Item = AppendEntriesRequest> + Send + 'static) {
     let ((sender, receiver), unawaited) = (mpsc::channel(2), Arc::<AtomicUsize>::default());
     let sent = stream::unfold((receiver, Arc::clone(&unawaited)), async |(mut receiver, unawaited)| {

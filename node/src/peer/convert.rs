@@ -1,4 +1,4 @@
-//! Between Raft's types and the messages of the `Peer` service. Nothing else knows both.
+//! Converts between Raft's types and the messages of the `Peer` service. Nothing else knows both.
 
 use openraft::{
     CommittedLeaderId, Entry, EntryPayload, LogId, SnapshotMeta, Vote,
@@ -50,7 +50,7 @@ fn parse_log_entry(entry: peer::LogEntry) -> Result<Entry<TypeConfig>, PeerError
     Ok(Entry { log_id, payload })
 }
 
-/// Writes an append as it is sent.
+/// Encodes an append request.
 ///
 /// # Errors
 /// [`PeerError`] when a membership cannot be written.
@@ -63,10 +63,10 @@ pub fn append_request(request: AppendEntriesRequest<TypeConfig>) -> Result<peer:
     })
 }
 
-/// Reads an append.
+/// Parses an append request.
 ///
 /// # Errors
-/// [`PeerError`] when it is not what a node sends.
+/// [`PeerError`] when it is malformed.
 pub fn parse_append_request(request: peer::AppendEntriesRequest) -> Result<AppendEntriesRequest<TypeConfig>, PeerError> {
     Ok(AppendEntriesRequest {
         vote: parse_vote(request.vote)?,
@@ -76,10 +76,10 @@ pub fn parse_append_request(request: peer::AppendEntriesRequest) -> Result<Appen
     })
 }
 
-/// Writes the answer to an append.
+/// Encodes an append response.
 ///
 /// # Errors
-/// [`PeerError`] when the message has no form for it.
+/// [`PeerError`] when the wire format cannot represent it.
 pub fn append_response(response: AppendEntriesResponse<u64>) -> Result<peer::AppendEntriesResponse, PeerError> {
     use peer::append_entries_response::{Conflict, Success};
     let result = match response {
@@ -92,10 +92,10 @@ pub fn append_response(response: AppendEntriesResponse<u64>) -> Result<peer::App
     Ok(peer::AppendEntriesResponse { result: Some(result), commit_may_wait: false })
 }
 
-/// Reads the answer to an append.
+/// Parses an append response.
 ///
 /// # Errors
-/// [`PeerError`] when it is not what a node sends.
+/// [`PeerError`] when it is malformed.
 pub fn parse_append_response(response: peer::AppendEntriesResponse) -> Result<AppendEntriesResponse<u64>, PeerError> {
     Ok(match response.result.ok_or(PeerError::Malformed("the result is missing"))? {
         AppendResult::Success(_) => AppendEntriesResponse::Success,
@@ -105,7 +105,7 @@ pub fn parse_append_response(response: peer::AppendEntriesResponse) -> Result<Ap
     })
 }
 
-/// Writes a request for a vote as it is sent.
+/// Encodes a vote request.
 #[must_use]
 pub fn vote_request(request: &VoteRequest<u64>) -> peer::VoteRequest {
     peer::VoteRequest { vote: Some(vote(request.vote)), last: request.last_log_id.map(log_id), only_asks: false }
@@ -120,17 +120,17 @@ pub(super) fn vote_response(response: &VoteResponse<u64>) -> peer::VoteResponse 
     peer::VoteResponse { vote: Some(vote(*of)), granted: *vote_granted, last: last_log_id.map(log_id) }
 }
 
-/// Reads the answer to a request for a vote.
+/// Parses a vote response.
 ///
 /// # Errors
-/// [`PeerError`] when it is not what a node sends.
+/// [`PeerError`] when it is malformed.
 pub fn parse_vote_response(response: peer::VoteResponse) -> Result<VoteResponse<u64>, PeerError> {
     let vote = parse_vote(response.vote)?;
     Ok(VoteResponse { vote, vote_granted: response.granted, last_log_id: response.last.map(parse_log_id) })
 }
 
-pub(super) fn snapshot_header(of: Vote<u64>, meta: &SnapshotMeta<u64, Member>, files: u32) -> Result<peer::SnapshotHeader, PeerError> {
-    Ok(peer::SnapshotHeader { vote: Some(vote(of)), meta: serde_json::to_vec(meta)?, files })
+pub(super) fn snapshot_header(leader_vote: Vote<u64>, meta: &SnapshotMeta<u64, Member>, files: u32) -> Result<peer::SnapshotHeader, PeerError> {
+    Ok(peer::SnapshotHeader { vote: Some(vote(leader_vote)), meta: serde_json::to_vec(meta)?, files })
 }
 
 pub(super) fn parse_snapshot_meta(header: &peer::SnapshotHeader) -> Result<SnapshotMeta<u64, Member>, PeerError> {

@@ -1,10 +1,10 @@
-//! What Raft may send. No other node hears of a commit before this node has synced the entry, and nothing is sent under a vote
-//! that this node has given up.
+//! Gates Raft's outgoing messages. No other node learns of a commit before this node has synced the entry, and nothing is sent under a
+//! superseded vote.
 //!
-//! openraft 0.9.25 leaves the replication tasks of a deposed leader running. Such a task may read the journal after the next leader
-//! has rewritten it, and send those entries after one of its own: the receiver's log would then end like the new leader's and differ
-//! before that, which Raft never checks again. A task reads before it calls the network, and Raft saves the newer vote before it
-//! changes the log. So if the vote is still the task's here, what it read is its own log.
+//! openraft 0.9.25 leaves the replication tasks of a deposed leader running. Such a task may read the Raft log after the next leader has
+//! rewritten it, and send those entries after one of its own: the receiver's log would then end like the new leader's and differ before
+//! that, which Raft never checks again. A task reads before it calls the network, and Raft saves the newer vote before it changes the log.
+//! So if the vote is still the task's here, what it read is its own log.
 
 use openraft::{
     OptionalSend, RaftNetwork, RaftNetworkFactory, Snapshot, Vote,
@@ -21,16 +21,16 @@ type Failed = RPCError<u64, Member, RaftError<u64>>;
 /// Wraps Raft's network, and each of its connections.
 #[derive(Debug)]
 pub struct Gated<N> {
-    /// What carries the messages.
+    /// The wrapped network or connection.
     pub network: N,
-    /// Of this node's journal.
+    /// The unsynced entries of this node's Raft log.
     pub unsynced: Unsynced,
-    /// The newest vote that the journal was given.
+    /// The latest vote saved to the Raft log.
     pub vote: watch::Receiver<Option<Vote<u64>>>,
 }
 
 impl<N> Gated<N> {
-    /// Returns this node's vote if it is for a later leader than `vote`. As an answer, it ends the task that sends.
+    /// Returns this node's vote if it is for a later leader than `vote`. Returned as a response, it stops the replication task.
     fn superseding(&self, vote: Vote<u64>) -> Option<Vote<u64>> {
         self.vote.borrow().filter(|own| own.leader_id > vote.leader_id)
     }

@@ -18,17 +18,16 @@ use crate::{
     replica::{Group, Raft, TypeConfig, start_preparing},
 };
 
-/// Log that may be committed and not yet applied before a node takes more. Raft reads all that is committed at once and queues it for
-/// whoever applies it (openraft 0.9.25, `apply_to_state_machine`): a node that was away would hold in memory, and parsed, what
-/// it was sent faster than it applies.
+/// Backpressure limit on committed but unapplied log bytes. Raft reads everything committed at once and queues it for the state machine
+/// (openraft 0.9.25, `apply_to_state_machine`), so a follower that is catching up would otherwise hold its whole backlog in memory, parsed.
 const UNAPPLIED_BYTES_MAX: u64 = 8 << 20;
-/// How long an append waits for that; less than leaders wait for its answer.
+/// How long an append waits for capacity. Shorter than the leader's append timeout.
 const ROOM_WITHIN: Duration = Duration::from_millis(100);
 
-/// Carries out a leader's append for the ledger `origin`.
+/// Handles a leader's append for the ledger `origin`.
 ///
-/// On success: the entries are on this node's disk, or, when it has more than it can apply, only those before them are: then it
-/// was a sign of life, and the leader sends them again. Unless they are few, signatures are checked next.
+/// On success: the entries are on this node's disk. Under backpressure only the earlier ones are: the append then counts as a heartbeat,
+/// and the leader retries. Unless the entries are few, signature checks start next.
 ///
 /// # Errors
 /// [`PeerError`] when the message is malformed or not from its sender's log, or Raft has stopped.
@@ -60,20 +59,20 @@ pub async fn append_entries(
     convert::append_response(response)
 }
 
-/// The leader waits for the fsync and the answer, so these get the processors first. Nobody waits for this task: who applies a
-/// group finds it prepared, or waits then.
+/// Yields first, because the leader is waiting for the fsync and the response. The task is detached: the applier finds a group prepared, or
+/// waits for it then.
 async fn prepare_behind_the_answer(groups: Vec<Group>, origin: Arc<str>) {
     tokio::task::yield_now().await;
     drop(start_preparing(groups.into_iter(), &origin));
 }
 
-/// Waits a while until little of the log is left to be applied, and tells whether it came to that. What is not committed does not
-/// count: it may need what comes to be so.
+/// Waits, with a timeout, until the apply backlog is small, and returns whether it is. Uncommitted entries do not count: committing them
+/// may require this append.
 async fn has_room(raft: &Raft, request: &AppendEntriesRequest<TypeConfig>) -> bool {
     let Some(average) = payload_bytes(request).checked_div(request.entries.len() as u64) else { return true };
     let committed = request.leader_commit.next_index();
     let unapplied = |seen: &RaftDataMetrics<u64>| seen.last_log.next_index().min(committed).saturating_sub(seen.last_applied.next_index());
-    // What waits is taken to be like what comes.
+    // Estimates the backlog's size from the average size of the incoming entries.
     let has_room = |seen: &RaftDataMetrics<u64>| unapplied(seen).saturating_mul(average) <= UNAPPLIED_BYTES_MAX;
     let mut seen = raft.data_metrics();
     tokio::time::timeout(ROOM_WITHIN, seen.wait_for(has_room)).await.is_ok()
@@ -87,9 +86,9 @@ fn payload_bytes(request: &AppendEntriesRequest<TypeConfig>) -> u64 {
     request.entries.iter().map(|entry| bytes(&entry.payload)).sum()
 }
 
-/// Carries out a candidate's request for a vote, or answers what would come of it.
+/// Handles a candidate's vote or pre-vote request.
 ///
-/// On success: a granted vote is on this node's disk, unless the other node only asked.
+/// On success: a granted vote is on this node's disk, unless it was a pre-vote.
 ///
 /// # Errors
 /// [`PeerError`] when the message is malformed or Raft has stopped.
@@ -102,7 +101,7 @@ pub async fn request_vote(raft: &Raft, request: peer::VoteRequest) -> Result<pee
 
 /// Receives a snapshot and installs it.
 ///
-/// On success: this node's state is the snapshot's or a newer one, durably. A transfer that breaks off leaves its whole files for the next.
+/// On success: this node's state is durably the snapshot's or a newer one. An interrupted transfer keeps its complete files for the retry.
 ///
 /// # Errors
 /// [`PeerError`] when the files do not arrive whole, or Raft has stopped.
@@ -127,9 +126,9 @@ pub async fn install_snapshot(
     Ok(peer::InstallSnapshotResponse { vote: Some(convert::vote(response.vote)) })
 }
 
-/// Says which files of a snapshot are here already, and whether the work on one goes on.
-pub async fn arrivals(of: &crate::store::Arrivals, asked: peer::GetArrivalsRequest) -> peer::GetArrivalsResponse {
-    let (files, steps) = (of.clone(), of.steps());
-    let listed = tokio::task::spawn_blocking(move || if asked.coming.is_empty() { Vec::new() } else { files.among(&asked.coming) });
+/// Reports which snapshot files were already received, and a progress counter.
+pub async fn arrivals(received: &crate::store::Arrivals, request: peer::GetArrivalsRequest) -> peer::GetArrivalsResponse {
+    let (files, steps) = (received.clone(), received.steps());
+    let listed = tokio::task::spawn_blocking(move || if request.coming.is_empty() { Vec::new() } else { files.among(&request.coming) });
     peer::GetArrivalsResponse { digests: listed.await.unwrap_or_default(), steps }
 }

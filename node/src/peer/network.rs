@@ -25,7 +25,7 @@ use crate::{
 
 /// Largest message between nodes. An append carries 4 MiB, or one group, which is bounded where groups are made.
 pub const MESSAGE_BYTES_MAX: usize = 64 << 20;
-/// Pause after a call that did not reach its node. Raft's own default is longer than an election timeout.
+/// Backoff after a call that did not reach its node. Raft's own default is longer than an election timeout.
 const BACKOFF: Duration = Duration::from_millis(100);
 
 /// Makes the connections on which Raft calls the other nodes.
@@ -39,7 +39,7 @@ pub struct PeerNetwork {
 }
 
 impl PeerNetwork {
-    /// Takes how connections are made, whether this node leads, and which directories the others have.
+    /// Creates the network from the transport, this node's leader status, and the peers' data directory ids.
     #[must_use]
     pub fn new(transport: Transport, leads: Leads, directories: Directories) -> Self {
         Self { transport, leads, directories, reaches: BTreeMap::new() }
@@ -64,7 +64,7 @@ impl RaftNetworkFactory<TypeConfig> for PeerNetwork {
     }
 }
 
-/// Raft's connection to one node. It connects when it is used, and again when it broke.
+/// Raft's connection to one node. It connects lazily, and reconnects after a failure.
 #[derive(Debug)]
 pub struct PeerConnection {
     target: u64,
@@ -72,7 +72,7 @@ pub struct PeerConnection {
     leads: Leads,
     directories: Directories,
     reach: Arc<Reach>,
-    /// A call began and did not end: whoever made it waits no longer.
+    /// Set during a call. If it is still set at the next one, the caller timed out.
     is_asked: bool,
     appending: Appending,
 }
@@ -98,7 +98,7 @@ impl PeerConnection {
     }
 }
 
-/// Why entries did not get to a node.
+/// Why an append RPC failed.
 enum NotAppended {
     Address(Unreachable),
     Unreached(Status),
@@ -181,13 +181,13 @@ impl RaftNetwork<TypeConfig> for PeerConnection {
     }
 }
 
-/// Tells a node that gets a snapshot that the leader `vote` lives, until it knows of a higher vote, which is returned.
+/// Sends heartbeats under `vote` to a follower that is receiving a snapshot, until it reports a higher vote, which is returned.
 ///
-/// Raft's library sends nothing else to a node that is getting a snapshot, unless something is committed meanwhile (openraft
-/// 0.9.25: a heartbeat goes where nothing is in flight). Where only that node and the leader are left nothing is: it would
-/// stand for election in the middle of the transfer, depose the leader, and never get a snapshot that takes longer than that.
+/// openraft sends nothing else to such a follower unless something is committed meanwhile (0.9.25: heartbeats are sent only when nothing is
+/// in flight). If only that follower and the leader remain, nothing is committed: the follower would start an election mid-transfer, depose
+/// the leader, and never receive a snapshot that takes longer than the election timeout.
 ///
-/// Only while Raft says that this node `leads`: a leader whose disk hangs must not keep others from being elected.
+/// Sends only while Raft confirms that this node `leads`: a leader with a hung disk must not prevent elections.
 pub async fn give_signs_of_life(mut node: impl RaftNetwork<TypeConfig>, vote: Vote<u64>, leads: &Leads) -> Vote<u64> {
     loop {
         tokio::time::sleep(HEARTBEAT).await;
@@ -203,7 +203,7 @@ pub async fn give_signs_of_life(mut node: impl RaftNetwork<TypeConfig>, vote: Vo
     }
 }
 
-/// The node did not answer, or answered that it cannot: Raft tries again after a pause.
+/// The node did not respond, or returned an error. Raft retries after a backoff.
 pub(super) fn unreachable(status: &Status) -> Unreachable {
     Unreachable::from(AnyError::error(status))
 }

@@ -1,4 +1,4 @@
-//! Whether a peer is reached: said once when it is lost, and once when it is back. Raft's library says it with every try.
+//! Logs a peer's reachability: once when it is lost, and once when it is back. openraft would log every attempt.
 
 use std::{
     error::Error,
@@ -9,14 +9,14 @@ use std::{
 
 use tonic::Status;
 
-/// A pause of a slow disk is no loss.
+/// A slow disk's stall does not count as unreachable.
 const LOST_AFTER: Duration = Duration::from_secs(1);
-/// A node that leads asks the others much more often.
+/// Failures further apart than this are unrelated: a leader calls its followers far more often.
 const ASKED_WITHIN: Duration = Duration::from_secs(5);
-/// How often it is said that a snapshot does not get to a peer.
+/// Minimum interval between log lines about failed snapshot transfers.
 const SNAPSHOT_TOLD_EVERY: Duration = Duration::from_secs(60);
 
-/// What this node knows of one peer, over all connections to it and as long as it runs.
+/// The reachability of one peer, across all connections to it.
 #[derive(Debug)]
 pub(super) struct Reach {
     node: u64,
@@ -26,33 +26,33 @@ pub(super) struct Reach {
 
 #[derive(Debug, Default)]
 struct Seen {
-    /// Since when no call was answered, and when the last one was not.
+    /// The times of the first and the latest failure in the current streak.
     failing: Option<(Instant, Instant)>,
     is_lost: bool,
     snapshot_told: Option<Instant>,
 }
 
 impl Reach {
-    /// Begins with a peer that is taken to be there.
+    /// Starts by assuming that the peer is reachable.
     pub(super) fn new(node: u64, address: String) -> Self {
         Self { node, address, seen: Mutex::default() }
     }
 
-    /// The peer answered as peers do.
+    /// Records a successful call.
     pub(super) fn answered(&self) {
         if self.seen().answered() {
             tracing::info!(node = self.node, address = self.address, "a node can be reached again");
         }
     }
 
-    /// A call to it failed.
+    /// Records a failed call.
     pub(super) fn failed(&self, reason: &dyn fmt::Display) {
         if self.seen().failed(Instant::now()) {
             tracing::warn!(node = self.node, address = self.address, %reason, "a node cannot be reached");
         }
     }
 
-    /// A snapshot did not get there.
+    /// Records a failed snapshot transfer.
     pub(super) fn snapshot_failed(&self, reason: &dyn fmt::Display) {
         if self.seen().snapshot_failed(Instant::now()) {
             tracing::warn!(node = self.node, address = self.address, %reason, "cannot send a snapshot to a node; logged once a minute");
@@ -64,7 +64,7 @@ impl Reach {
     }
 }
 
-/// Each returns whether that is to be said.
+/// Each method returns whether to log the event.
 impl Seen {
     fn answered(&mut self) -> bool {
         self.failing = None;
@@ -72,7 +72,7 @@ impl Seen {
     }
 
     fn failed(&mut self, now: Instant) -> bool {
-        // Who does not lead does not ask: what was before says nothing.
+        // Only a leader makes calls, so failures from before a gap are irrelevant.
         let going_on = self.failing.filter(|(_, last)| now.duration_since(*last) < ASKED_WITHIN);
         let since = going_on.map_or(now, |(since, _)| since);
         self.failing = Some((since, now));
@@ -88,7 +88,7 @@ impl Seen {
     }
 }
 
-/// The innermost error says what happened; those around it say that something did.
+/// Returns the message of the innermost error. The outer ones are generic.
 pub(crate) fn root_cause(status: &Status) -> String {
     let mut cause: Option<&dyn Error> = status.source();
     let mut text = status.message().to_owned();

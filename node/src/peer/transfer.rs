@@ -1,7 +1,7 @@
-//! A snapshot on its way from one node to another: a header, then each file's name, size and digest followed by its bytes.
+//! Snapshot transfer between nodes: a header, then each file's name, size and digest followed by its bytes.
 //!
-//! Always true: nothing of a snapshot is used before every file has arrived with the announced size and digest and is
-//! durable. Files are read and written on threads of their own, one piece at a time.
+//! Invariant: a snapshot is not used until every file has arrived with the announced size and digest and is durable. Files are read and
+//! written on dedicated threads, one chunk at a time.
 
 pub(super) mod sending;
 
@@ -24,16 +24,16 @@ use crate::{
 };
 
 const CONTEXT: &str = "proofline/v1 snapshot file";
-/// Messages in memory between the disk and the connection.
+/// Chunks queued between the disk and the connection.
 const PIECES_WAITING: usize = 4;
 
-/// Why a snapshot did not arrive whole.
+/// Why a snapshot transfer failed.
 #[derive(Debug, Error)]
 pub enum TransferError {
     /// The stream broke off.
     #[error("the stream broke off: {0}")]
     Broken(#[from] Box<Status>),
-    /// The parts came in an order that makes no sense.
+    /// The parts arrived in an invalid order.
     #[error("unexpected part in a snapshot stream: {0}")]
     Unexpected(&'static str),
     /// A file's name is not one that a snapshot has, or came twice.
@@ -56,10 +56,10 @@ pub enum TransferError {
         /// Files that the header announced.
         announced: u32,
     },
-    /// It is damaged as it came, so it is damaged where it came from.
-    #[error("the snapshot that came is damaged where it came from ({reason}); the node that leads now must be examined and replaced")]
+    /// The files match their digests but are corrupt, so the sender's copy is corrupt.
+    #[error("the received snapshot is damaged where it came from ({reason}); the node that leads now must be examined and replaced")]
     Damaged {
-        /// What the database said.
+        /// The database's error message.
         reason: String,
     },
     /// A file could not be read or written here.
@@ -67,7 +67,7 @@ pub enum TransferError {
     File {
         /// The file.
         path: PathBuf,
-        /// What the file system said.
+        /// The I/O error.
         source: io::Error,
     },
     /// The snapshot directory could not be used.
@@ -103,7 +103,7 @@ pub(super) async fn receive(
         match next_part(&mut chunks).await {
             Ok(Some(part)) => {
                 if pieces.send(part).await.is_err() {
-                    // The writer found something wrong; it says what.
+                    // The writer failed, and returns the error below.
                     break;
                 }
             }

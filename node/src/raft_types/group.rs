@@ -8,8 +8,7 @@ use bytes::Bytes;
 use proofline_ledger::PreparedGroup;
 use serde::{Deserialize, Serialize};
 
-/// What one Raft entry carries: the exact bytes of a `peer.v1.Group`, and beside them, once somebody made it, the parsed
-/// form whose signatures were checked.
+/// The payload of one Raft entry: the exact bytes of a `peer.v1.Group`, and a lazily cached parsed form whose signatures were checked.
 ///
 /// Cloning is cheap, and clones share the parsed form, so that each batch is hashed and checked once per node: by the node
 /// that received it from its client when it is proposed, elsewhere when it arrives from the leader. Only the bytes are

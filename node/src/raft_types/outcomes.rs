@@ -1,10 +1,10 @@
 use proofline_ledger::Outcome;
 use serde::{Deserialize, Serialize};
 
-/// What applying one Raft entry answered: one outcome for each item of the group, none for Raft's own entries.
+/// The result of applying one Raft entry: one outcome per item of the group, none for Raft's own entries.
 ///
-/// It goes from the state machine to whoever proposed the entry, inside one process. Raft asks for serialisation of its types;
-/// these answers never cross a wire, so nothing of them is serialised.
+/// It passes from the state machine to the proposer, within one process. Raft requires its types to be serializable, but outcomes never
+/// cross the network, so nothing is serialized.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Outcomes {
     #[serde(skip)]

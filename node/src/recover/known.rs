@@ -1,4 +1,4 @@
-//! Every checkpoint of the log that can still be found, and what each says about the survivor.
+//! Collects all available checkpoints of the log, and compares each with the survivor.
 
 use std::{
     collections::BTreeMap,
@@ -59,7 +59,7 @@ pub(super) struct Known {
 impl Known {
     pub(super) async fn gather(
         config: &Config,
-        asked: &Planning,
+        options: &Planning,
         of_backup: Option<PathBuf>,
         state: &StateDb,
         committed: TreeSize,
@@ -68,10 +68,10 @@ impl Known {
         if let Some(note) = listing::checkpoint(state)? {
             known.add(state, "this node", note)?;
         }
-        for path in &asked.checkpoint {
+        for path in &options.checkpoint {
             known.add_file(state, path)?;
         }
-        for profile in &asked.profile {
+        for profile in &options.profile {
             read(profile)?;
             match profile.with_extension("held.json") {
                 held if held.exists() => known.add_file(state, &held)?,
@@ -79,7 +79,7 @@ impl Known {
             }
         }
         // An interrupted backup may have entries beyond its last signatures.
-        for archive in asked.archive.iter().chain(&of_backup) {
+        for archive in options.archive.iter().chain(&of_backup) {
             known.add_archive(state, archive, committed)?;
         }
         let witnesses = Witnesses::new(config.witnesses.clone(), Arc::default()).map_err(NodeError::Witnesses)?;

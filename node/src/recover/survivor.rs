@@ -1,4 +1,4 @@
-//! The directory of a stopped node, and a copy of its state to which its journal is applied.
+//! The directory of a stopped node, and a copy of its state to which its Raft log is applied.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -56,7 +56,7 @@ pub(super) struct Survivor {
     dir: DataDir,
 }
 
-/// The state that a part of the journal leads to.
+/// The state after applying a prefix of the Raft log.
 pub(super) struct Rebuilt {
     machine: Machine,
     _applying: Joined,

@@ -22,9 +22,9 @@ use crate::{
     store::{SnapshotFiles, StateDb, StateWriter, StoreError, StoredSnapshot},
 };
 
-/// Commands that may wait. Raft sends one at a time; a snapshot builder may come in between.
+/// Capacity of the command queue. Raft sends one at a time; a snapshot builder may add another.
 const WAITING_MAX: usize = 16;
-/// States that are remembered for whoever compares them with state commitments; older ones are forgotten.
+/// States buffered for comparison with state commitments; older ones are dropped.
 const STATES_MAX: usize = 8_192;
 /// Chunks of rows that are hashed between two applies: a few milliseconds.
 const TALLIED_AT_ONCE: usize = 16;
@@ -46,7 +46,7 @@ pub enum ApplyError {
     /// The apply thread could not be started.
     #[error("the apply thread could not be started: {source}")]
     Thread {
-        /// What the operating system said.
+        /// The operating system's error.
         source: io::Error,
     },
     /// The apply thread has ended: the node shuts down, or an apply failed before.
@@ -75,7 +75,7 @@ struct Request {
 pub(super) struct ApplierHandle(mpsc::Sender<Request>);
 
 impl ApplierHandle {
-    /// Has `command` carried out; an apply answers with one element per entry, the others with none.
+    /// Runs `command` on the apply thread. An apply returns one element per entry, other commands none.
     pub(super) async fn run(&self, command: Command) -> Result<Vec<Outcomes>, ApplyError> {
         let (done, answer) = oneshot::channel();
         self.0.send(Request { command, done }).await.map_err(|_| ApplyError::Stopped)?;
@@ -83,7 +83,7 @@ impl ApplierHandle {
     }
 }
 
-/// Has the apply thread get ready for the end of the log.
+/// A handle that makes the apply thread pre-hash rows for the end of the log.
 #[derive(Clone, Debug)]
 pub struct Tallying(pub(super) ApplierHandle);
 
@@ -165,7 +165,7 @@ impl Applier {
             if let Some(failure) = failure {
                 self.failures.report(failure);
             }
-            // Nobody waits any more when the Raft task was dropped; what was applied stays applied.
+            // The receiver is gone if the Raft task was dropped; what was applied stays applied.
             drop(done.send(result));
             if ends {
                 return;
@@ -200,7 +200,7 @@ impl Applier {
         self.record_state(Some(entry.log_id.index));
         self.ledger.take_keys().into_iter().for_each(|found| self.keys.push(found));
         if self.progress.borrow().tree_size != self.ledger.tree_size() {
-            // Nobody may listen.
+            // There may be no subscriber.
             drop(self.states.send(StateAt { size: self.ledger.tree_size(), digest: self.ledger.state_digest() }));
         }
         match (self.progress.borrow().is_ending, self.ledger.is_ending()) {
@@ -232,7 +232,7 @@ impl Applier {
         let outcomes = self.ledger.apply_in_place(&*state, &group.prepared(&state.origin(&self.origin)))?;
         group.release_prepared();
         if outcomes.iter().any(|outcome| matches!(outcome, Outcome::Refused(Refusal::Forged { .. }))) {
-            // Whoever leads checks signatures before it proposes: this one is broken, or lies.
+            // A leader checks signatures before it proposes, so this one is faulty or malicious.
             let (leader, log_index) = (log_id.leader_id.node_id, log_id.index);
             match state.successor() {
                 None => tracing::error!(leader, log_index, "the leader proposed what nobody signed; it was refused here"),
@@ -246,7 +246,7 @@ impl Applier {
     }
 
     fn install(&mut self, meta: &SnapshotMeta<u64, Member>, files: &SnapshotFiles) -> Result<(), ApplyError> {
-        // Said before readers can see the new state: whoever looks at it knows that it was taken.
+        // Set before readers can see the new state, so that they know that it came from a snapshot.
         self.progress.send_modify(|progress| progress.taken = TreeSize(u64::MAX));
         self.writer.install(meta, files)?;
         self.reopen()?;
@@ -272,7 +272,7 @@ impl Applier {
         Ok(())
     }
 
-    /// Takes up a state that replaced the one before.
+    /// Reopens the ledger after the state was replaced.
     fn reopen(&mut self) -> Result<(), ApplyError> {
         let state = self.writer.database();
         (self.ledger, self.tally) = (opened(&state)?, None);
@@ -285,7 +285,7 @@ impl Applier {
     }
 }
 
-/// Takes up the ledger that a state holds. What it finds of keys spares the indexer from reading the entries again.
+/// Opens the ledger of a state. It records the keys of entries, so that the indexer need not reread them.
 fn opened(state: &StateDb) -> Result<Ledger, StoreFault> {
     let mut ledger = Ledger::open(state)?;
     ledger.note_keys();
@@ -293,7 +293,7 @@ fn opened(state: &StateDb) -> Result<Ledger, StoreFault> {
 }
 
 impl ApplyError {
-    /// Returns why no node can go on after it, with what to do; none when this node is not at fault, or only stops.
+    /// Returns the fatal failure for this error; `None` if this node is not at fault, or is just stopping.
     pub(crate) fn failure(&self) -> Option<Failure> {
         let reason = self.to_string();
         match self {

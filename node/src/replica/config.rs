@@ -1,29 +1,29 @@
 //! How the Raft library is tuned, and why.
 //!
-//! The library takes its heartbeat interval as the time limit of an append too, so it must leave room for a large group and
-//! two fsyncs. Nodes that stand for election at one time take votes from each other, so each node draws its timeouts from a slice
-//! of its own. A vote request waits out the longest timeout of the node that it asks, which is why the slices lie close together.
+//! openraft also uses its heartbeat interval as the append timeout, so it must allow for a large group and two fsyncs. Simultaneous
+//! candidates split the vote, so each node draws its election timeout from its own slice of the range. A vote request waits out the longest
+//! timeout of the node that it asks, which is why the slices are close together.
 
 use std::{num::NonZeroU64, time::Duration};
 
 use openraft::{Config, ConfigError, SnapshotPolicy};
 
-/// Between two signs of life of a leader, and how long an append may take.
+/// The heartbeat interval, which is also the append timeout.
 pub(crate) const HEARTBEAT: Duration = Duration::from_millis(250);
 const ELECTION_MIN: Duration = Duration::from_millis(500);
-/// How long a node that heard its leader votes for nobody else.
+/// The leader lease: after hearing from its leader, a node votes for no other node for this long.
 pub(crate) const ELECTION_MAX: Duration = Duration::from_millis(800);
-/// How long the transfer of a snapshot may make no progress. The library only hands it on to `peer::network`.
+/// Stall timeout of a snapshot transfer. openraft only passes it on to `peer::network`.
 const INSTALL_SNAPSHOT: Duration = Duration::from_secs(120);
-/// Entries per append at most; `journal` bounds its bytes.
+/// Maximum entries per append; the Raft log's reader limits the bytes.
 const APPEND_ENTRIES_MAX: u64 = 1024;
 
-/// Raft entries after which a snapshot is made, so that the log can be cut.
+/// Raft entries between snapshots, which allow log compaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SnapshotEntries(pub(super) u64);
 
 impl SnapshotEntries {
-    /// What a node takes that is told nothing.
+    /// The default.
     pub const USUAL: Self = Self(20_000);
 
     /// Takes 100 to 1,000,000 entries.
@@ -32,7 +32,7 @@ impl SnapshotEntries {
         (100..=1_000_000).contains(&entries).then_some(Self(entries))
     }
 
-    /// Entries that stay in the log behind a snapshot, for followers that are a little late.
+    /// Entries covered by a snapshot that are kept for slightly lagging followers.
     pub(super) fn kept(self) -> u64 {
         self.0 / 2
     }
@@ -46,15 +46,15 @@ impl SnapshotEntries {
 /// Which part of the election range belongs to a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ElectionSlice {
-    /// Place of the node among the nodes, from 0; places beyond the last one wrap around.
+    /// The node's position among the nodes, from 0; it wraps around after the last one.
     pub place: u64,
     /// Number of nodes.
     pub nodes: NonZeroU64,
 }
 
 impl ElectionSlice {
-    /// Returns how long a leader may be silent before this node stands for election: its lease, as this node counts it, and a
-    /// timeout out of the slice, which `lot` picks.
+    /// Returns how long a leader may be silent before this node starts an election: the lease, as this node counts it, plus a timeout from
+    /// the slice, picked by the random `lot`.
     #[must_use]
     pub fn patience(self, lot: u64) -> Duration {
         let (low, high) = self.millis();
@@ -67,7 +67,7 @@ impl ElectionSlice {
         ELECTION_MIN + self.spread(lot)
     }
 
-    /// Returns a pause that no other node draws, as long as there are places for all.
+    /// Returns a jitter that differs from every other node's, as long as each has its own slice.
     #[must_use]
     pub(crate) fn spread(self, lot: u64) -> Duration {
         let (low, high) = self.millis();
@@ -98,7 +98,7 @@ pub fn raft_config(origin: &str, slice: ElectionSlice, snapshot: SnapshotEntries
         install_snapshot_timeout: millis(INSTALL_SNAPSHOT),
         max_payload_entries: APPEND_ENTRIES_MAX,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(snapshot.0),
-        // Nothing is cut but what `tidying` says.
+        // Only `compact_log` purges entries.
         max_in_snapshot_log_to_keep: u64::MAX,
         replication_lag_threshold: snapshot.lag(),
         ..Config::default()

@@ -38,7 +38,7 @@ pub struct Machine {
     origin: Arc<str>,
 }
 
-/// Builds one snapshot of the state as it is when the build begins or shortly after.
+/// Builds one snapshot of the state as it is when the build begins, or shortly after.
 #[derive(Debug)]
 pub struct SnapshotBuilder {
     store: StateStore,
@@ -69,13 +69,13 @@ impl Machine {
         self.progress.clone()
     }
 
-    /// Returns what applies tell from now on.
+    /// Subscribes to the results of future applies.
     #[must_use]
     pub fn applies(&self) -> Applies {
         Applies { states: self.states.subscribe(), keys: self.keys.clone(), history: self.history.clone() }
     }
 
-    /// Returns the means to get ready for the end of the log.
+    /// Returns the handle that prepares for the end of the log.
     #[must_use]
     pub fn tallying(&self) -> Tallying {
         Tallying(self.applier.clone())
@@ -86,7 +86,7 @@ impl Machine {
         self.applier.run(Command::Succeed(Box::new(ending))).await.map(drop)
     }
 
-    /// Applies committed entries, which follow what was applied before. One element of the answer per entry.
+    /// Applies the next committed entries, and returns one element per entry.
     pub(crate) async fn apply_entries(&self, entries: Vec<Entry<TypeConfig>>) -> Result<Vec<Outcomes>, ApplyError> {
         prepare(&entries, &self.store.view().origin(&self.origin)).await.map_err(|_| ApplyError::Stopped)?;
         self.applier.run(Command::Apply(entries)).await

@@ -8,10 +8,10 @@ use tokio::task::{self, JoinHandle};
 
 use super::Group;
 
-/// Less is left to the apply thread: waking another costs more than a signature or two.
+/// Smaller work is left to the apply thread: waking another costs more than a signature or two.
 const WORTH_A_THREAD_BYTES: usize = 1_500;
 
-/// Asked once: the answer takes a dozen reads of the process's control groups, and this is asked for every append.
+/// Cached: the lookup reads a dozen cgroup files, and every append needs it.
 static PROCESSORS: LazyLock<usize> = LazyLock::new(|| thread::available_parallelism().map_or(1, NonZeroUsize::get));
 
 /// Begins to parse groups and to check their signatures, on as many threads as there are processors. Groups that are

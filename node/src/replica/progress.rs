@@ -5,7 +5,7 @@ use tokio::sync::{broadcast, watch};
 
 use super::StateHistory;
 
-/// Place of an entry in the Raft log. Never an entry index: one Raft entry carries many entries, or none.
+/// The index of an entry in the Raft log. Never a ledger entry index: one Raft entry carries many entries, or none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LogIndex(pub u64);
 
@@ -15,14 +15,14 @@ impl fmt::Display for LogIndex {
     }
 }
 
-/// How far this node has applied. Sent after the state was written, so that whoever hears of it can read it.
+/// How far this node has applied. Published after the state is written, so that subscribers can read it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {
     /// The last applied Raft entry, `None` before the first.
     pub applied: Option<LogIndex>,
     /// Number of entries in the ledger's log.
     pub tree_size: TreeSize,
-    /// By which apply version the next one will be written, 0 before the first.
+    /// The apply version for the next entry, 0 before the first.
     pub apply_version: u32,
     /// Committed time of the newest of them.
     pub last_committed: UnixNanos,
@@ -33,13 +33,13 @@ pub struct Progress {
     pub installed: u64,
     /// Entries that the newest state commitment in the log covers.
     pub committed: TreeSize,
-    /// Rises with every change of what is contained, in this process.
+    /// Incremented on every containment change, in this process.
     pub containment_generation: u64,
-    /// Rises with every change of an outlet or of what waits for it, in this process.
+    /// Incremented on every change of an outlet or its queue, in this process.
     pub outlet_generation: u64,
-    /// Rises with every answer to a request for an approval, in this process.
+    /// Incremented on every decision on an approval request, in this process.
     pub approval_generation: u64,
-    /// Rises with every checkpoint that is published, in this process.
+    /// Incremented on every published checkpoint, in this process.
     pub checkpoint_generation: u64,
     /// Erasures so far.
     pub erasures: u64,
@@ -47,19 +47,19 @@ pub struct Progress {
     pub is_ending: bool,
 }
 
-/// What applies tell whoever indexes what they did.
+/// The results of applies, for the indexer.
 #[derive(Debug)]
 pub struct Applies {
-    /// The states behind the groups. Whoever listens too slowly loses the oldest.
+    /// The state after each group. A slow subscriber loses the oldest.
     pub states: broadcast::Receiver<StateAt>,
-    /// Which keys the entries carry, while there is room.
+    /// The keys of recent entries, in a bounded buffer.
     pub keys: RecentKeys,
     /// The states after the most recent Raft entries.
     pub history: watch::Receiver<StateHistory>,
 }
 
 impl Progress {
-    /// Describes a ledger that was opened over a state which somebody else made, or this node before a restart.
+    /// Describes a ledger opened over an existing state, from another node or from before a restart.
     pub(super) fn opened(ledger: &Ledger, applied: Option<u64>) -> Self {
         let (tree_size, last_committed) = (ledger.tree_size(), ledger.last_committed());
         Self {
@@ -101,11 +101,11 @@ impl Progress {
     }
 }
 
-/// The state behind a group that was applied: what state commitments name.
+/// The state after an applied group, as state commitments name it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StateAt {
     /// Entries in the log.
     pub size: TreeSize,
-    /// Digest of the state behind them.
+    /// Digest of the state after them.
     pub digest: Hash,
 }

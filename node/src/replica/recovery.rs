@@ -12,13 +12,13 @@ use crate::{
     store::StoreError,
 };
 
-/// Why a node could not get back to where it was.
+/// An error during startup recovery.
 #[derive(Debug, Error)]
 pub enum RecoveryError {
-    /// The journal does not fit the state, or failed.
+    /// The Raft log does not match the state, or failed.
     #[error(transparent)]
     Journal(#[from] JournalError),
-    /// The journal could not be read.
+    /// The Raft log could not be read.
     #[error("reading the journal failed: {0}")]
     Read(#[from] Box<StorageError<u64>>),
     /// The state could not be read.
@@ -29,9 +29,9 @@ pub enum RecoveryError {
     Apply(#[from] ApplyError),
 }
 
-/// Brings journal and state in line with each other, and applies what is known to be committed.
+/// Reconciles the Raft log and the state, and applies what is known to be committed.
 ///
-/// On return: Raft can be started over both. A crash inside is followed by the same work.
+/// On return: Raft can be started over both. Idempotent, so a crash just repeats it.
 ///
 /// # Errors
 /// [`RecoveryError`] when one of the two lost what the other relies on.

@@ -1,10 +1,9 @@
-//! Keeps the log short.
+//! Raft log compaction: decides when to snapshot and what to purge.
 //!
-//! Raft counts entries, and an entry may be anything between a heartbeat's nothing and megabytes; and it cuts the log behind
-//! each snapshot without a look at the nodes that need what it cuts, those among them that are getting a snapshot just then
-//! (openraft 0.9.25, `ProgressEntry::is_log_range_inflight`). A node like that would take one snapshot after the other for as
-//! long as the work goes on. So the library cuts nothing by itself, and what may go is decided here: by bytes and entries,
-//! which bounds the disk and the time that a start takes to verify the log, and by what nodes need that are catching up.
+//! openraft counts entries, whose size ranges from nothing to megabytes. It also purges after each snapshot regardless of followers that
+//! still need those entries, including those receiving a snapshot (0.9.25, `ProgressEntry::is_log_range_inflight`). Under load such a
+//! follower would need one snapshot after another. So openraft purges nothing by itself, and this module decides: by bytes and entries,
+//! which bounds disk usage and log verification at startup, and by what lagging followers need.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -17,17 +16,17 @@ use crate::{
     store::StateStore,
 };
 
-/// Log that may lie behind the newest snapshot before the next one is made.
+/// Log bytes after the latest snapshot that trigger the next one.
 const UNSNAPSHOT_BYTES_MAX: u64 = 512 << 20;
-/// Log that stays although a snapshot covers it, for followers that are a little late.
+/// Log bytes covered by a snapshot that are kept for slightly lagging followers.
 const KEPT_BYTES: u64 = 128 << 20;
-/// Log that stays for a node that is catching up, even on a disk that is down to its reserve. With room, all of it stays.
+/// Log bytes kept for a follower that is catching up, even if the disk is down to its reserve. With free space there is no limit.
 const NEEDED_BYTES_MAX: u64 = 4 << 30;
-/// The same in entries: so many times those after which a snapshot is made.
+/// The same limit in entries, as a multiple of the snapshot interval.
 const NEEDED_SNAPSHOTS_MAX: u64 = 10;
-/// How long a node counts as catching up after it came on.
+/// How long a follower counts as catching up after it last made progress.
 const COMING_ON: Duration = Duration::from_secs(10);
-/// Between two looks at the log.
+/// Interval between checks of the log.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// What to do about the log's size.
@@ -39,20 +38,20 @@ enum Tidying {
     Purge(u64),
 }
 
-/// The first Raft entry that a late node needs, and whether the disk has room beyond its reserve.
+/// The lowest log index that a lagging follower needs, and whether the disk has space beyond its reserve.
 #[derive(Clone, Copy, Debug)]
 struct Needed {
     from: u64,
     has_room: bool,
 }
 
-/// Makes snapshots and purges the log behind them as the log grows. Ends when Raft does.
-pub async fn keep_log_short(raft: Raft, journal: JournalReader, store: StateStore, entries: SnapshotEntries, has_room: impl Fn() -> bool) {
+/// Takes snapshots and purges the entries they cover as the log grows. Ends when Raft does.
+pub async fn keep_log_short(raft: Raft, journal: JournalReader, store: StateStore, entries: SnapshotEntries, has_disk_space: impl Fn() -> bool) {
     let mut metrics = raft.data_metrics();
     let (mut late, mut applied_before) = (Late::default(), None);
     while metrics.changed().await.is_ok() {
         let seen = metrics.borrow_and_update().clone();
-        let needed = late.need(&seen, store.oldest_lent(), Instant::now()).map(|from| Needed { from, has_room: has_room() });
+        let needed = late.need(&seen, store.oldest_lent(), Instant::now()).map(|from| Needed { from, has_room: has_disk_space() });
         store.recall_before(raft.metrics().borrow().purged.map_or(0, |purged| purged.index));
         let (snapshot, applied) = (seen.snapshot.next_index(), seen.last_applied.next_index());
         if applied_before.replace(applied).is_some_and(|before| before != applied) {
@@ -72,13 +71,13 @@ pub async fn keep_log_short(raft: Raft, journal: JournalReader, store: StateStor
     }
 }
 
-/// Who may be catching up: nodes, and, under no id, whoever is getting a snapshot. Each with what it needs first, and when it
-/// came on last.
+/// Followers that may be catching up, each with the next index it needs and the time of its last progress. The key `None` is the oldest
+/// snapshot in transfer.
 #[derive(Debug, Default)]
 struct Late(BTreeMap<Option<u64>, (u64, Instant)>);
 
 impl Late {
-    /// Returns the first Raft entry that somebody needs who came on lately. Nobody needs anything of a node that does not lead.
+    /// Returns the lowest log index needed by a follower that recently made progress. Only a leader has followers.
     fn need(&mut self, seen: &RaftDataMetrics<u64>, oldest_lent: Option<u64>, now: Instant) -> Option<u64> {
         let followers = seen.replication.clone().unwrap_or_default();
         self.0.retain(|node, _| node.is_none_or(|node| followers.contains_key(&node)));
@@ -93,12 +92,12 @@ impl Late {
             }
         }
         let coming_on = self.0.values().filter(|(_, since)| now.duration_since(*since) < COMING_ON);
-        // Who has nothing needs a snapshot first.
+        // A follower with an empty log needs a snapshot first.
         coming_on.map(|(next, _)| *next).filter(|next| *next > 0).min()
     }
 }
 
-/// Decides by the average size of a record. `snapshot` and `applied` are the indexes behind the last one covered.
+/// Decides by the average record size. `snapshot` and `applied` are exclusive end indexes.
 fn due(log: LogExtent, entries: SnapshotEntries, snapshot: u64, applied: u64, needed: Option<Needed>) -> Tidying {
     let Some(average) = log.bytes.checked_div(log.records).filter(|bytes| *bytes > 0) else { return Tidying::Nothing };
     let behind = applied.saturating_sub(snapshot).min(log.records);
@@ -128,7 +127,7 @@ mod tests {
         LogExtent { records, bytes: records * bytes_each }
     }
 
-    /// What is due when nobody is late.
+    /// Returns the action when no follower lags.
     fn alone(log: LogExtent, snapshot: u64, applied: u64) -> Tidying {
         due(log, SnapshotEntries::USUAL, snapshot, applied, None)
     }

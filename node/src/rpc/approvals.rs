@@ -1,4 +1,4 @@
-//! How approvals stand that a collector's own intents need. Like containments, they are served from what this node has applied.
+//! Long polling for the approvals that a collector's own intents need. Like containments, they are served from applied state.
 
 use std::time::Duration;
 
@@ -20,32 +20,32 @@ use crate::{
     store::StateDb,
 };
 
-/// Intents that one call is about.
+/// Maximum intents per request.
 const INTENTS_MAX: usize = 64;
-/// Less than a call has until its answer begins.
+/// Shorter than the server's request timeout.
 const WAIT_MAX: Duration = Duration::from_secs(25);
 
 impl Api {
-    pub(super) async fn approvals_of(&self, caller: &Caller, asked: AwaitApprovalsRequest) -> Result<AwaitApprovalsResponse, Status> {
-        let until = Instant::now() + Duration::from_millis(asked.wait_ms.into()).min(WAIT_MAX);
+    pub(super) async fn approvals_of(&self, caller: &Caller, request: AwaitApprovalsRequest) -> Result<AwaitApprovalsResponse, Status> {
+        let until = Instant::now() + Duration::from_millis(request.wait_ms.into()).min(WAIT_MAX);
         self.check_begun()?;
-        check_collector(&self.state.view(), caller, &asked.collector_id)?;
-        if !(1..=INTENTS_MAX).contains(&asked.intent_indexes.len()) {
+        check_collector(&self.state.view(), caller, &request.collector_id)?;
+        if !(1..=INTENTS_MAX).contains(&request.intent_indexes.len()) {
             return Err(malformed(Reason::Malformed, format!("give 1 to {INTENTS_MAX} intents")));
         }
         let mut progress = self.progress.clone();
         loop {
             let seen = *progress.borrow_and_update();
-            if let Some(ahead) = asked.intent_indexes.iter().find(|index| **index >= seen.tree_size.0) {
+            if let Some(ahead) = request.intent_indexes.iter().find(|index| **index >= seen.tree_size.0) {
                 return Err(again(Reason::EntryNotApplied, format!("this node has not applied entry {ahead} yet")));
             }
-            let asked_again = asked.clone();
+            let asked_again = request.clone();
             let states = self.read_applied(move |applied| states(applied, &asked_again, seen.last_committed)).await??;
             let answer = AwaitApprovalsResponse { states: states.iter().map(|state| (*state).into()).collect() };
             if states.iter().any(|state| *state != ApprovalState::Waiting) {
                 return Ok(answer);
             }
-            // A snapshot may bring answers that this process did not apply.
+            // A snapshot may contain approval decisions that this process did not apply.
             let version = |of: &Progress| (of.approval_generation, of.installed);
             match tokio::time::timeout_at(until, progress.wait_for(|now| version(now) != version(&seen))).await {
                 Ok(Ok(_)) => {}
@@ -56,14 +56,14 @@ impl Api {
     }
 }
 
-/// Reads how the approvals stand, in the order in which they were asked for. The inner error is the caller's fault.
-fn states(applied: &StateDb, asked: &AwaitApprovalsRequest, now: UnixNanos) -> Result<Result<Vec<ApprovalState>, Status>, StoreFault> {
-    let mut states = Vec::with_capacity(asked.intent_indexes.len());
-    for index in asked.intent_indexes.iter().copied() {
-        match listing::asked_in(applied, EntryIndex(index))?.filter(|(collector, _)| *collector == asked.collector_id) {
+/// Reads the approvals' states, in request order. The inner error is a client error.
+fn states(applied: &StateDb, request: &AwaitApprovalsRequest, now: UnixNanos) -> Result<Result<Vec<ApprovalState>, Status>, StoreFault> {
+    let mut states = Vec::with_capacity(request.intent_indexes.len());
+    for index in request.intent_indexes.iter().copied() {
+        match listing::asked_in(applied, EntryIndex(index))?.filter(|(collector, _)| *collector == request.collector_id) {
             Some((_, approval)) => states.push(state(&approval, now)),
             None => {
-                let message = format!("entry {index} is not an intent of collector {:?} that needs an approval", asked.collector_id);
+                let message = format!("entry {index} is not an intent of collector {:?} that needs an approval", request.collector_id);
                 return Ok(Err(unknown(Reason::UnknownSubject, message)));
             }
         }
@@ -71,12 +71,12 @@ fn states(applied: &StateDb, asked: &AwaitApprovalsRequest, now: UnixNanos) -> R
     Ok(Ok(states))
 }
 
-fn state(of: &Approval, now: UnixNanos) -> ApprovalState {
-    match of.verdict() {
+fn state(approval: &Approval, now: UnixNanos) -> ApprovalState {
+    match approval.verdict() {
         Verdict::Unspecified => ApprovalState::Waiting,
-        _ if of.withdrawn_index != 0 => ApprovalState::Withdrawn,
-        _ if of.used_by_index != 0 => ApprovalState::Used,
-        _ if of.expires_unix_ns <= now.0 => ApprovalState::Expired,
+        _ if approval.withdrawn_index != 0 => ApprovalState::Withdrawn,
+        _ if approval.used_by_index != 0 => ApprovalState::Used,
+        _ if approval.expires_unix_ns <= now.0 => ApprovalState::Expired,
         Verdict::Allow => ApprovalState::Granted,
         Verdict::Deny | Verdict::RequireApproval | Verdict::StepUp => ApprovalState::Denied,
     }

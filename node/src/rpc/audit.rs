@@ -1,4 +1,4 @@
-//! What auditors, compliance teams and responders call: reads and proofs, answered by any node without the leader.
+//! The `Audit` service: reads and proofs, served by any node without the leader.
 
 use std::{collections::BTreeMap, pin::Pin};
 
@@ -28,7 +28,7 @@ use super::{
 };
 use crate::access::{Rpc, Scope};
 
-/// Events that came for a sealed session, in one answer.
+/// Maximum number of a sealed session's rejected events in one response.
 const REJECTED_MAX: usize = 1_000;
 
 pub(super) type Notes = Pin<Box<dyn Stream<Item = Result<GetCheckpointResponse, Status>> + Send>>;
@@ -193,16 +193,16 @@ impl Audit for Reading {
     }
 }
 
-fn consistency(view: &View, asked: &GetConsistencyProofRequest) -> Result<GetConsistencyProofResponse, Status> {
-    let second = if asked.second_size == 0 { view.size().0 } else { asked.second_size };
+fn consistency(view: &View, request: &GetConsistencyProofRequest) -> Result<GetConsistencyProofResponse, Status> {
+    let second = if request.second_size == 0 { view.size().0 } else { request.second_size };
     view.check_covers(EntryIndex(second.saturating_sub(1)))?;
     let mut tree = proofline_ledger::LogTree::new(&*view.state, TreeSize(second));
-    let path = tree.consistency_path(TreeSize(asked.first_size)).map_err(fault)?;
+    let path = tree.consistency_path(TreeSize(request.first_size)).map_err(fault)?;
     let path = path.ok_or_else(|| Status::invalid_argument("first_size is 0 or greater than second_size"))?;
     Ok(GetConsistencyProofResponse {
         path: path.iter().map(|hash| hash.0.to_vec()).collect(),
         checkpoint: view.published.note.clone(),
-        first_size: asked.first_size,
+        first_size: request.first_size,
         second_size: second,
     })
 }
@@ -212,9 +212,9 @@ fn find_session(view: &View, tenant: &str, session: &str) -> Result<SessionAt, S
     found.ok_or_else(|| unknown(Reason::UnknownSession, format!("session {session:?} of tenant {tenant:?} is not in the published log")))
 }
 
-fn session_proof(view: &View, asked: &GetSessionProofRequest) -> Result<SessionProof, Status> {
-    let session = find_session(view, &asked.tenant_id, &asked.session_id)?;
-    let position = Position(asked.position);
+fn session_proof(view: &View, request: &GetSessionProofRequest) -> Result<SessionProof, Status> {
+    let session = find_session(view, &request.tenant_id, &request.session_id)?;
+    let position = Position(request.position);
     let path = session_path(&*view.state, &session, position).map_err(fault)?;
     let path = path.ok_or_else(|| Status::out_of_range(format!("the session has {} entries", session.size)))?;
     let found = session_entries(&*view.state, &session, position, 1).map_err(fault)?;
@@ -229,14 +229,14 @@ fn session_proof(view: &View, asked: &GetSessionProofRequest) -> Result<SessionP
     })
 }
 
-fn session_page(view: &View, asked: &ListSessionRequest, limit: usize) -> Result<ListSessionResponse, Status> {
-    let session = find_session(view, &asked.tenant_id, &asked.session_id)?;
-    let found = session_entries(&*view.state, &session, Position(asked.from_position), limit).map_err(fault)?;
+fn session_page(view: &View, request: &ListSessionRequest, limit: usize) -> Result<ListSessionResponse, Status> {
+    let session = find_session(view, &request.tenant_id, &request.session_id)?;
+    let found = session_entries(&*view.state, &session, Position(request.from_position), limit).map_err(fault)?;
     let mut sources = Sources::default();
     let members: Vec<_> = found.iter().map(|(index, _)| sources.member(view, *index)).collect::<Result<_, _>>()?;
-    let next = asked.from_position + members.len() as u64;
+    let next = request.from_position + members.len() as u64;
     let summary = session.summary();
-    let rejected = listing::rejected(&*view.state, &asked.tenant_id, &asked.session_id, REJECTED_MAX).map_err(fault)?;
+    let rejected = listing::rejected(&*view.state, &request.tenant_id, &request.session_id, REJECTED_MAX).map_err(fault)?;
     let rejected_unknown = summary.sealed && !names_rejected(&*view.state).map_err(fault)?;
     Ok(ListSessionResponse {
         session: Some(summary),
@@ -265,18 +265,18 @@ impl Sources {
         let Some(Body::Event(event)) = body else {
             return Ok(SessionMember { entry, statement: 0, batch_path: Vec::new() });
         };
-        let at = event.at.ok_or_else(|| Status::data_loss("an event without its place"))?;
+        let at = event.at.ok_or_else(|| Status::data_loss("an event entry has no batch position"))?;
         let key = (at.collector_id.clone(), at.lane, at.epoch, at.sequence);
-        let place = match self.places.get(&key) {
-            Some(place) => *place,
+        let position = match self.places.get(&key) {
+            Some(position) => *position,
             None => {
                 self.batches.push(SignedBatch::find(&*view.state, &at).map_err(fault)?);
                 self.places.insert(key, self.batches.len() - 1);
                 self.batches.len() - 1
             }
         };
-        let path = self.batches.get(place).and_then(|batch| batch.path(at.offset)).unwrap_or_default();
-        let statement = u32::try_from(place).unwrap_or(u32::MAX);
+        let path = self.batches.get(position).and_then(|batch| batch.path(at.offset)).unwrap_or_default();
+        let statement = u32::try_from(position).unwrap_or(u32::MAX);
         Ok(SessionMember { entry, statement, batch_path: path.iter().map(|hash| hash.0.to_vec()).collect() })
     }
 }

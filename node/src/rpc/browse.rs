@@ -53,7 +53,7 @@ impl Browse for Desk {
             return Err(malformed(Reason::Malformed, format!("ask for 1 to {KEYS_MAX} keys")));
         }
         log.check_keys(&caller, Rpc::CountKeys, &asked.keys)?;
-        // Keys are indexed up to a second after their entries. A count waits for that, as a question does.
+        // Keys are indexed up to a second after their entries. A count waits for that, as a lineage query does.
         if let Some(api) = log.live() {
             let _waiting = api.asking.admit(&caller.to_string())?;
             api.covered(&v1::LineageQuestion { starts: asked.keys.iter().take(1).cloned().collect(), ..Default::default() }).await?;

@@ -1,4 +1,4 @@
-//! Renewed certificates, handed over and fetched.
+//! Stores and serves renewed certificates.
 
 use proofline_proto::{
     Reason,

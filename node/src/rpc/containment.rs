@@ -1,7 +1,6 @@
-//! What is contained, and every change of it as it happens.
+//! Lists containments, and streams their changes.
 //!
-//! A watcher is served from what this node has applied, not from what is published: it is there to stop somebody, and what
-//! is applied is committed.
+//! Watchers are served from applied state rather than published state: containment is urgent, and applied entries are committed.
 
 use std::{
     pin::Pin,
@@ -32,7 +31,7 @@ use crate::{
     store::StateDb,
 };
 
-/// How long a watcher hears nothing at most.
+/// The heartbeat interval of a watch stream.
 const HEARTBEAT: Duration = Duration::from_secs(5);
 /// Changes that are read at once.
 const CHANGES_MAX: usize = 256;
@@ -44,11 +43,11 @@ const SUBJECTS_MAX: usize = 1_000;
 pub(super) type Changes = Pin<Box<dyn Stream<Item = Result<WatchContainmentResponse, Status>> + Send>>;
 
 impl Api {
-    pub(super) async fn containments(&self, caller: &Caller, asked: ListContainmentsRequest) -> Result<ListContainmentsResponse, Status> {
-        self.check_role(caller, Rpc::ListContainments, Scope::Tenant(&asked.tenant_id))?;
-        let limit = page(asked.page_size)?.min(PAGE_MAX);
-        let wanted = if asked.released { Wanted::Everything } else { Wanted::Open };
-        let read = move |applied: &StateDb| listing::containments(applied, &asked.tenant_id, wanted, asked.after_id, limit);
+    pub(super) async fn containments(&self, caller: &Caller, request: ListContainmentsRequest) -> Result<ListContainmentsResponse, Status> {
+        self.check_role(caller, Rpc::ListContainments, Scope::Tenant(&request.tenant_id))?;
+        let limit = page(request.page_size)?.min(PAGE_MAX);
+        let wanted = if request.released { Wanted::Everything } else { Wanted::Open };
+        let read = move |applied: &StateDb| listing::containments(applied, &request.tenant_id, wanted, request.after_id, limit);
         let containments = self.read_applied(read).await?;
         let next_after = containments.last().filter(|_| containments.len() == limit).map_or(0, |it| it.containment_id);
         Ok(ListContainmentsResponse { containments, next_after })
@@ -68,10 +67,10 @@ impl Api {
         Ok(GetContainmentStatusResponse { statuses: self.read_applied(read).await? })
     }
 
-    pub(super) async fn watch(&self, caller: Caller, asked: WatchContainmentRequest) -> Result<Changes, Status> {
-        let watcher = Watcher { api: self.clone(), caller, tenant: asked.tenant_id, next: asked.from_index, sent: None };
+    pub(super) async fn watch(&self, caller: Caller, request: WatchContainmentRequest) -> Result<Changes, Status> {
+        let watcher = Watcher { api: self.clone(), caller, tenant: request.tenant_id, next: request.from_index, sent: None };
         watcher.check()?;
-        reached(self.progress.clone(), asked.from_index).await?;
+        reached(self.progress.clone(), request.from_index).await?;
         let steps = stream::try_unfold(watcher, |watcher| async move { watcher.step().await.map(Some) });
         Ok(Box::pin(steps.flat_map(|answers: Result<Vec<_>, Status>| match answers {
             Ok(answers) => stream::iter(answers.into_iter().map(Ok).collect::<Vec<_>>()),
@@ -81,14 +80,15 @@ impl Api {
 }
 
 impl Api {
-    /// Whoever hears that nothing happened is to know that nothing was missed. A node that is cut off from the others cannot say so.
+    /// Fails if this node has no leader. An empty response promises that nothing was missed, which a partitioned node cannot know.
     pub(super) fn check_current(&self) -> Result<(), Status> {
         let leads_or_follows = matches!(*self.leadership.borrow(), Leadership::Here | Leadership::Other(_));
         if leads_or_follows { Ok(()) } else { Err(no_leader("this node knows no leader: watch at another node")) }
     }
 }
 
-/// Has a watcher that comes from a node which was ahead of this one wait; one that names an index of no ledger is told so.
+/// Waits until this node reaches `from`, since the watcher may come from a node that was ahead. On timeout the index is reported as out of
+/// range.
 async fn reached(mut progress: watch::Receiver<Progress>, from: u64) -> Result<(), Status> {
     match tokio::time::timeout(HEARTBEAT, progress.wait_for(|seen| seen.tree_size.0 >= from)).await {
         Ok(Ok(_)) => return Ok(()),
@@ -102,13 +102,13 @@ fn shutting_down() -> Status {
     again(Reason::ShuttingDown, "the node is shutting down")
 }
 
-/// Goes through the changes in the order of the log: all below `next` were sent.
+/// Streams changes in log order. All changes below `next` were sent.
 struct Watcher {
     api: Api,
     caller: Caller,
     tenant: String,
     next: u64,
-    /// When the watcher last heard something. The first answer comes at once: it says that the watcher has come as far as the log.
+    /// When the last message was sent. The first is sent at once, to signal that the watcher has caught up.
     sent: Option<Instant>,
 }
 
@@ -119,7 +119,7 @@ impl Watcher {
         self.api.check_role(&self.caller, Rpc::WatchContainment, scope)
     }
 
-    /// Reads what changed since; with nothing to tell, waits for a change or for the next beat.
+    /// Reads new changes. If there are none, waits for one or for the next heartbeat.
     async fn step(mut self) -> Result<(Vec<WatchContainmentResponse>, Self), Status> {
         loop {
             let seen = *self.api.progress.borrow();

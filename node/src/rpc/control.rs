@@ -1,4 +1,4 @@
-//! What operators and responders call.
+//! The `Control` service, for operators and responders.
 
 use proofline_ledger::{EntryIndex, listing};
 use proofline_proto::{
@@ -171,7 +171,7 @@ impl Control for Api {
     async fn change_membership(&self, request: Request<ChangeMembershipRequest>) -> Result<Response<ChangeMembershipResponse>, Status> {
         let caller = caller(&request)?;
         self.check_role(&caller, Rpc::ChangeMembership, Scope::Everything)?;
-        tracing::info!(%caller, "a change of the membership was asked for");
+        tracing::info!(%caller, "a membership change was requested");
         self.change_members(&caller, request.into_inner()).await.map(Response::new)
     }
 

@@ -1,4 +1,4 @@
-//! What stands around decisions: the rules, what waits for a yes, what came of what was allowed, and facts.
+//! Handlers for reads about decisions: rules, pending approvals, unresolved intents, and facts.
 
 use proofline_ledger::{
     ENGINE, EntryIndex, RuleSet, StoreFault, UnixNanos, Wanted,
@@ -26,14 +26,14 @@ use crate::{
     store::StateDb,
 };
 
-/// Activations that one answer names.
+/// Maximum activations in one response.
 const ACTIVATIONS_MAX: usize = 100;
 /// Length of a cursor in the list of tools.
 const TOOL_CURSOR_BYTES: usize = 16;
 
 impl Reading {
-    pub(super) async fn facts(&self, caller: &Caller, asked: GetFactsRequest) -> Result<GetFactsResponse, Status> {
-        let index = EntryIndex(asked.index);
+    pub(super) async fn facts(&self, caller: &Caller, request: GetFactsRequest) -> Result<GetFactsResponse, Status> {
+        let index = EntryIndex(request.index);
         let read = move |view: &View| Ok((view.entry(index)?, listing::facts(&*view.state, index).map_err(fault)?));
         let (entry, facts) = self.read(read).await?;
         let tenant = tenant(&entry);
@@ -45,16 +45,16 @@ impl Reading {
 }
 
 impl Api {
-    pub(super) async fn rules(&self, caller: &Caller, asked: GetRulesRequest) -> Result<GetRulesResponse, Status> {
+    pub(super) async fn rules(&self, caller: &Caller, request: GetRulesRequest) -> Result<GetRulesResponse, Status> {
         // They judge the events of every tenant.
         self.check_role(caller, Rpc::GetRules, Scope::AnyTenant)?;
         let sets = self.read_applied(|applied| listing::rule_sets(applied, ACTIVATIONS_MAX)).await?;
         let activations: Vec<RuleSetSummary> = sets.iter().map(|(summary, _)| summary.clone()).collect();
-        let wanted = sets.into_iter().find(|(summary, _)| asked.activated_index == 0 || summary.activated_index == asked.activated_index);
-        if wanted.is_none() && asked.activated_index != 0 {
+        let wanted = sets.into_iter().find(|(summary, _)| request.activated_index == 0 || summary.activated_index == request.activated_index);
+        if wanted.is_none() && request.activated_index != 0 {
             let message = format!(
                 "entry {} did not activate rules, or is older than the newest {ACTIVATIONS_MAX} activations",
-                asked.activated_index
+                request.activated_index
             );
             return Err(unknown(Reason::UnknownRuleSet, message));
         }
@@ -62,12 +62,12 @@ impl Api {
         Ok(GetRulesResponse { rule_set, rules, schema: RuleSet::schema().to_owned(), engine: ENGINE.to_owned(), activations })
     }
 
-    pub(super) async fn approvals(&self, caller: &Caller, asked: ListApprovalsRequest) -> Result<ListApprovalsResponse, Status> {
-        self.check_role(caller, Rpc::ListApprovals, Scope::Tenant(&asked.tenant_id))?;
-        let limit = page(asked.page_size)?;
-        let (wanted, after) = (wanted(asked.answered), EntryIndex(asked.after_intent_index));
+    pub(super) async fn approvals(&self, caller: &Caller, request: ListApprovalsRequest) -> Result<ListApprovalsResponse, Status> {
+        self.check_role(caller, Rpc::ListApprovals, Scope::Tenant(&request.tenant_id))?;
+        let limit = page(request.page_size)?;
+        let (wanted, after) = (wanted(request.answered), EntryIndex(request.after_intent_index));
         let read = move |applied: &StateDb| {
-            let mut found = listing::approvals(applied, &asked.tenant_id, wanted, after, limit)?;
+            let mut found = listing::approvals(applied, &request.tenant_id, wanted, after, limit)?;
             for approval in &mut found {
                 approval.over_by_index = listing::over_by(applied, approval)?.map_or(0, |index| index.0);
             }
@@ -78,77 +78,77 @@ impl Api {
         Ok(ListApprovalsResponse { approvals, next_after })
     }
 
-    pub(super) async fn unresolved(&self, caller: &Caller, asked: ListUnresolvedRequest) -> Result<ListUnresolvedResponse, Status> {
-        let scope = if asked.tenant_id == "*" { Scope::Everything } else { Scope::Tenant(&asked.tenant_id) };
+    pub(super) async fn unresolved(&self, caller: &Caller, request: ListUnresolvedRequest) -> Result<ListUnresolvedResponse, Status> {
+        let scope = if request.tenant_id == "*" { Scope::Everything } else { Scope::Tenant(&request.tenant_id) };
         self.check_role(caller, Rpc::ListUnresolved, scope)?;
-        let limit = page(asked.page_size)?;
-        if asked.tenant_id == "*" && asked.after_index > 0 && asked.after_tenant_id.is_empty() {
+        let limit = page(request.page_size)?;
+        if request.tenant_id == "*" && request.after_index > 0 && request.after_tenant_id.is_empty() {
             return Err(Status::invalid_argument("for all tenants, the next page needs both `next_after` and `next_after_tenant_id`"));
         }
-        self.read_applied(move |applied| unresolved(applied, &asked, limit)).await
+        self.read_applied(move |applied| unresolved(applied, &request, limit)).await
     }
 
-    pub(super) async fn servers(&self, caller: &Caller, asked: ListServersRequest) -> Result<ListServersResponse, Status> {
-        self.check_role(caller, Rpc::ListServers, Scope::Tenant(&asked.tenant_id))?;
-        let limit = page(asked.page_size)?;
-        let servers = self.read_applied(move |applied| listing::servers(applied, &asked.tenant_id, &asked.after_server_id, limit)).await?;
+    pub(super) async fn servers(&self, caller: &Caller, request: ListServersRequest) -> Result<ListServersResponse, Status> {
+        self.check_role(caller, Rpc::ListServers, Scope::Tenant(&request.tenant_id))?;
+        let limit = page(request.page_size)?;
+        let servers = self.read_applied(move |applied| listing::servers(applied, &request.tenant_id, &request.after_server_id, limit)).await?;
         let last = servers.last().filter(|_| servers.len() == limit);
         Ok(ListServersResponse { next_after: last.map(|it| it.server_id.clone()).unwrap_or_default(), servers })
     }
 
-    pub(super) async fn tools(&self, caller: &Caller, asked: ListToolsRequest) -> Result<ListToolsResponse, Status> {
-        self.check_role(caller, Rpc::ListTools, Scope::Tenant(&asked.tenant_id))?;
-        let limit = page(asked.page_size)?;
-        if !matches!(asked.after.len(), 0 | TOOL_CURSOR_BYTES) {
+    pub(super) async fn tools(&self, caller: &Caller, request: ListToolsRequest) -> Result<ListToolsResponse, Status> {
+        self.check_role(caller, Rpc::ListTools, Scope::Tenant(&request.tenant_id))?;
+        let limit = page(request.page_size)?;
+        if !matches!(request.after.len(), 0 | TOOL_CURSOR_BYTES) {
             return Err(Status::invalid_argument("`after` must be the `next_after` of the previous page"));
         }
-        let (tools, next_after) = self.read_applied(move |applied| listing::tools(applied, &asked.tenant_id, &asked.after, limit)).await?;
+        let (tools, next_after) = self.read_applied(move |applied| listing::tools(applied, &request.tenant_id, &request.after, limit)).await?;
         Ok(ListToolsResponse { tools, next_after })
     }
 
-    pub(super) async fn purposes(&self, caller: &Caller, asked: ListPurposesRequest) -> Result<ListPurposesResponse, Status> {
-        self.check_role(caller, Rpc::ListPurposes, Scope::Tenant(&asked.tenant_id))?;
-        let limit = page(asked.page_size)?;
+    pub(super) async fn purposes(&self, caller: &Caller, request: ListPurposesRequest) -> Result<ListPurposesResponse, Status> {
+        self.check_role(caller, Rpc::ListPurposes, Scope::Tenant(&request.tenant_id))?;
+        let limit = page(request.page_size)?;
         let purposes =
-            self.read_applied(move |applied| listing::purposes(applied, &asked.tenant_id, &asked.after_purpose_id, limit)).await?;
+            self.read_applied(move |applied| listing::purposes(applied, &request.tenant_id, &request.after_purpose_id, limit)).await?;
         let last = purposes.last().filter(|_| purposes.len() == limit);
         Ok(ListPurposesResponse { next_after: last.map(|it| it.purpose_id.clone()).unwrap_or_default(), purposes })
     }
 
-    pub(super) async fn incidents(&self, caller: &Caller, asked: ListIncidentsRequest) -> Result<ListIncidentsResponse, Status> {
-        self.check_role(caller, Rpc::ListIncidents, Scope::Tenant(&asked.tenant_id))?;
-        let limit = page(asked.page_size)?;
+    pub(super) async fn incidents(&self, caller: &Caller, request: ListIncidentsRequest) -> Result<ListIncidentsResponse, Status> {
+        self.check_role(caller, Rpc::ListIncidents, Scope::Tenant(&request.tenant_id))?;
+        let limit = page(request.page_size)?;
         let found = self
             .read_applied({
-                let (tenant, after) = (asked.tenant_id.clone(), asked.after_incident_id.clone());
+                let (tenant, after) = (request.tenant_id.clone(), request.after_incident_id.clone());
                 move |applied: &StateDb| listing::incidents(applied, &tenant, &after, limit)
             })
             .await?;
         let next_after = found.last().filter(|_| found.len() == limit).map(|it| it.incident_id.clone()).unwrap_or_default();
         // Incidents that only containments have named are not open.
-        let is_wanted = |it: &IncidentSummary| !it.steps.is_empty() && (asked.closed || it.next() != IncidentStage::Unspecified);
+        let is_wanted = |it: &IncidentSummary| !it.steps.is_empty() && (request.closed || it.next() != IncidentStage::Unspecified);
         Ok(ListIncidentsResponse { incidents: found.into_iter().filter(is_wanted).collect(), next_after })
     }
 
-    pub(super) async fn holds(&self, caller: &Caller, asked: ListHoldsRequest) -> Result<ListHoldsResponse, Status> {
-        self.check_role(caller, Rpc::ListHolds, Scope::Tenant(&asked.tenant_id))?;
-        let limit = page(asked.page_size)?;
-        let wanted = wanted(asked.released);
-        let read = move |applied: &StateDb| listing::holds(applied, &asked.tenant_id, wanted, asked.after_id, limit);
+    pub(super) async fn holds(&self, caller: &Caller, request: ListHoldsRequest) -> Result<ListHoldsResponse, Status> {
+        self.check_role(caller, Rpc::ListHolds, Scope::Tenant(&request.tenant_id))?;
+        let limit = page(request.page_size)?;
+        let wanted = wanted(request.released);
+        let read = move |applied: &StateDb| listing::holds(applied, &request.tenant_id, wanted, request.after_id, limit);
         let holds = self.read_applied(read).await?;
         let next_after = holds.last().filter(|_| holds.len() == limit).map_or(0, |it| it.hold_id);
         Ok(ListHoldsResponse { holds, next_after })
     }
 }
 
-/// Reads a page of intents, of one tenant or all, as old as was asked for. A page may be empty while there are more.
-fn unresolved(applied: &StateDb, asked: &ListUnresolvedRequest, limit: usize) -> Result<ListUnresolvedResponse, StoreFault> {
-    let tenant = Some(asked.tenant_id.as_str()).filter(|tenant| *tenant != "*");
+/// Reads a page of unresolved intents of the requested age, for one tenant or all. A page may be empty even though more follow.
+fn unresolved(applied: &StateDb, request: &ListUnresolvedRequest, limit: usize) -> Result<ListUnresolvedResponse, StoreFault> {
+    let tenant = Some(request.tenant_id.as_str()).filter(|tenant| *tenant != "*");
     let query = UnresolvedQuery {
         tenant,
-        // Entry 0 is the genesis: behind it is behind nothing.
-        after: (asked.after_index > 0).then(|| (tenant.unwrap_or(&asked.after_tenant_id), EntryIndex(asked.after_index))),
-        before: (asked.before_unix_ns > 0).then_some(UnixNanos(asked.before_unix_ns)),
+        // Entry 0 is the genesis, so 0 means no cursor.
+        after: (request.after_index > 0).then(|| (tenant.unwrap_or(&request.after_tenant_id), EntryIndex(request.after_index))),
+        before: (request.before_unix_ns > 0).then_some(UnixNanos(request.before_unix_ns)),
         limit,
     };
     let UnresolvedPage { intents, next } = listing::unresolved(applied, &query)?;

@@ -1,4 +1,4 @@
-//! Where readers arrive: finds the log that a call of `Audit` is about, and passes the call on.
+//! Routes each `Audit` request to the log that it addresses.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{access::Caller, context::Answering};
 
-/// A process that serves logs.
+/// Routes reads to the logs that this process serves.
 #[derive(Clone)]
 pub(crate) enum Desk {
     /// A member of the cluster: the newest log, and the ended ones that it keeps.
@@ -63,7 +63,7 @@ impl Desk {
         };
         let (mut log, known) = (number(logs::LOG)?, number(logs::NEWEST_LOG)?.unwrap_or(0));
         if let Self::Node(api) = self {
-            // An answer from one log would look complete to a caller who knows no other.
+            // A response from one log would look complete to a caller that knows no other.
             if known < api.state.view().log() {
                 return Err(log_ended(&api.newest_origin()));
             }
@@ -79,7 +79,7 @@ impl Desk {
         }
     }
 
-    /// Returns the room for answers about lineage.
+    /// Returns the concurrency limiter for lineage queries.
     pub(super) fn answering(&self) -> &Answering {
         match self {
             Self::Node(api) => &api.answering,
@@ -87,7 +87,7 @@ impl Desk {
         }
     }
 
-    /// Returns the room for those who read a log in order.
+    /// Returns the concurrency limiter for sequential reads of a log.
     pub(super) fn reading(&self) -> &Answering {
         match self {
             Self::Node(api) => &api.reading,

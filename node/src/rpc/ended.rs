@@ -1,4 +1,4 @@
-//! What a node answers out of the logs that have ended.
+//! Serves requests from logs that have ended.
 
 use std::sync::Arc;
 
@@ -30,13 +30,13 @@ impl Api {
         if log < newest.log() { Ok(Arc::clone(&self.ended_log(log).await?.state)) } else { Ok(newest) }
     }
 
-    /// Returns an entry; nothing if it is not applied.
+    /// Returns an entry; empty if it is not applied.
     pub(super) async fn entry_in_any_log(&self, index: EntryIndex) -> Result<Vec<u8>, Status> {
         let state = self.state_with(index).await?;
         blocking(move || Ok(listing::entry(&*state, index).map_err(fault)?.unwrap_or_default())).await
     }
 
-    /// Answers an item that is not signed for the newest log: as an ended log did, if that accepted it.
+    /// Handles an item that is not signed for the newest log. If an ended log accepted it, the retry gets the original response.
     pub(super) async fn of_ended_log(&self, item: item::Item, forged: Refusal) -> Result<ProposeResponse, Status> {
         if self.state.view().log() == 0 {
             return Err(refusal_status(&forged));

@@ -1,4 +1,4 @@
-//! A collector's stream on its way to the leader: how much of all streams this node holds meanwhile.
+//! Forwards a collector's stream to the leader, with a limit on the bytes buffered across all streams.
 
 use futures::{Stream, StreamExt as _};
 use proofline_proto::peer::{Item, ProposeRequest, item};
@@ -9,10 +9,10 @@ use tonic::Status;
 use crate::{context::Forwarding, inbox::NotAdmitted};
 
 impl Forwarding {
-    /// Passes batches to `requests` until they end, nobody takes them, or one is refused; the refusal goes to `refused`.
+    /// Forwards batches to `requests` until they end, the receiver closes, or one is refused; the error goes to `refused`.
     ///
-    /// A batch holds its share of the room until the connection took it, and never longer than a while: a stream that
-    /// stands still ends, so that it does not keep others from going on.
+    /// A batch holds one permit per byte until the connection has taken it. Every wait has a timeout, so a stalled stream ends instead of
+    /// blocking the others.
     pub(super) async fn pass_on(
         self,
         batches: impl Stream<Item = Result<item::Item, Status>>,
@@ -33,13 +33,13 @@ impl Forwarding {
         }
     }
 
-    /// Passes one on. Without a status there is nobody left to pass it to.
+    /// Forwards one request. `Err(None)` means that the receiver is gone.
     async fn pass(&self, request: ProposeRequest, requests: &mpsc::Sender<ProposeRequest>) -> Result<(), Option<Status>> {
         let full = |_| Some(NotAdmitted::Full.into());
         let bytes = u32::try_from(request.encoded_len().min(self.bytes_max)).unwrap_or(u32::MAX);
         let held = timeout(self.within, self.room.acquire_many(bytes)).await.map_err(full)?.map_err(|_| None)?;
         timeout(self.within, requests.send(request)).await.map_err(full)?.map_err(|_| None)?;
-        // There is a place for one: when it is free again, the connection has this one.
+        // The channel has capacity 1, so once it is free again the connection has taken this request.
         drop(timeout(self.within, requests.reserve()).await.map_err(full)?.map_err(|_| None)?);
         drop(held);
         Ok(())

@@ -1,4 +1,4 @@
-//! What collectors call.
+//! The `Ingest` service, for collectors.
 
 use std::time::Instant;
 
@@ -65,7 +65,7 @@ impl Ingest for Api {
     async fn append_stream(&self, request: Request<Streaming<AppendRequest>>) -> Result<Response<Receipts>, Status> {
         let caller = caller(&request)?;
         let api = self.clone();
-        // Answers come in the order of the batches, and the stream's window bounds how many wait.
+        // Responses are in batch order, and the stream's window bounds how many are pending.
         let (arrived, arrivals) = std::sync::mpsc::channel();
         let batches = request.into_inner().map(move |request| {
             let _ = arrived.send(Instant::now());
@@ -97,7 +97,7 @@ impl Ingest for Api {
     }
 }
 
-/// Looks at what is proposed before it takes a place in the chain. What cannot be read is left to the ledger to refuse.
+/// Returns whether a batch is exactly one action intent. Checked before it uses up a sequence number in the lane's chain.
 fn is_one_intent(batch: &Batch) -> bool {
     let [event] = batch.events.as_slice() else { return false };
     Event::decode(event.clone()).is_ok_and(|event| matches!(event.body, Some(Body::ActionIntent(_))))

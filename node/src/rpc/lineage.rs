@@ -1,4 +1,4 @@
-//! Answers about lineage: who asks is put into the log first, then the answer is made page by page, at the pace of the reader.
+//! Lineage queries. The access is recorded in the log first; then the response is streamed page by page, at the reader's pace.
 
 use std::{
     pin::Pin,
@@ -32,47 +32,47 @@ use crate::{
     store::{Frozen, StateDb},
 };
 
-/// Longest time of an answer: a state that is held keeps what was compacted since on the disk.
+/// Timeout for a whole response: a held snapshot keeps compacted data on disk.
 const ANSWER_WITHIN: Duration = Duration::from_secs(900);
 /// Pages that are made ahead of the reader.
 const PAGES_AHEAD: usize = 2;
-/// How long a reader may leave a page untaken.
+/// How long a reader may leave a page unread.
 pub(super) const TAKEN_WITHIN: Duration = Duration::from_secs(30);
-/// Looks for a state and a checkpoint that fit each other; they part for a moment only.
+/// Attempts to find a state and a checkpoint that match. They disagree only briefly.
 const LOOKS_MAX: usize = 5;
 
 pub(super) type Pages = Pin<Box<dyn Stream<Item = Result<LineagePage, Status>> + Send>>;
 
 impl Reading {
-    /// Answers a question, after it was recorded who asked.
-    pub(super) async fn lineage(&self, caller: &Caller, asked: TraceLineageRequest) -> Result<Pages, Status> {
-        let question = asked.question.clone().ok_or_else(|| malformed(Reason::MalformedQuestion, "the request has no question"))?;
-        let page_entries = page(asked.page_entries)?;
-        let kind = asked.kind();
+    /// Runs a lineage query, after recording the access.
+    pub(super) async fn lineage(&self, caller: &Caller, request: TraceLineageRequest) -> Result<Pages, Status> {
+        let question = request.question.clone().ok_or_else(|| malformed(Reason::MalformedQuestion, "the request has no query (field `question`)"))?;
+        let page_entries = page(request.page_entries)?;
+        let kind = request.kind();
         if !matches!(kind, AccessKind::Lineage | AccessKind::EvidenceExport) {
             return Err(malformed(Reason::MalformedQuestion, "the kind must be LINEAGE or EVIDENCE_EXPORT"));
         }
-        check_purpose(&asked.purpose)?;
+        check_purpose(&request.purpose)?;
         self.check_scope(caller, &question)?;
         recordable(&question)?;
         if let Some(api) = self.live() {
             let _waiting = api.asking.admit(&caller.to_string())?;
             api.covered(&question).await?;
         }
-        let room = self.desk.answering().admit(&caller.to_string())?;
+        let permit = self.desk.answering().admit(&caller.to_string())?;
         let (resolved, to_record) = oneshot::channel();
         let (recorded, may_answer) = oneshot::channel();
         let (pages, taken) = mpsc::channel(PAGES_AHEAD);
-        let answer = Answer { log: self.clone(), caller: caller.clone(), question, page_entries, resolved, may_answer, pages, _room: room };
+        let answer = Answer { log: self.clone(), caller: caller.clone(), question, page_entries, resolved, may_answer, pages, _room: permit };
         tokio::task::spawn_blocking(move || answer.give(&Handle::current()));
-        let question = to_record.await.map_err(|_| Status::internal("the answer was interrupted"))??;
-        self.record(caller, kind, &asked.purpose, question).await?;
-        // Nobody waits any more when the answer was interrupted; its pages end then.
+        let question = to_record.await.map_err(|_| Status::internal("the query was interrupted"))??;
+        self.record(caller, kind, &request.purpose, question).await?;
+        // If the responder was interrupted, the receiver is gone and the page stream ends.
         drop(recorded.send(Recorded));
         Ok(Box::pin(ReceiverStream::new(taken)))
     }
 
-    /// A question about one tenant stays there: what its entries lead to is the same tenant's.
+    /// Authorizes a query. A query about one tenant only ever reaches that tenant's entries.
     fn check_scope(&self, caller: &Caller, question: &LineageQuestion) -> Result<(), Status> {
         if question.starts.is_empty() {
             return self.check_role(caller, Rpc::TraceLineage, Scope::Everything);
@@ -83,7 +83,7 @@ impl Reading {
     pub(super) fn check_keys(&self, caller: &Caller, rpc: Rpc, keys: &[proofline_proto::v1::Key]) -> Result<(), Status> {
         keys.iter().try_for_each(|start| {
             if start.dimension() == Dimension::Collector {
-                // It is one tenant's for good, and so is every entry that carries its id.
+                // A collector belongs to one tenant permanently, as does every entry that carries its id.
                 let known = listing::collector(&*self.registry(), &start.value).map_err(fault)?;
                 let tenant = known.and_then(|it| it.registration).map(|it| it.tenant_id);
                 return self.check_role(caller, rpc, Scope::Of(tenant.as_deref()));
@@ -93,7 +93,8 @@ impl Reading {
         })
     }
 
-    /// The entries on both sides of a time prove the window, and may be another tenant's. Who may not see them asks by index.
+    /// A time window is proven by the entries on either side, which may be another tenant's. Callers who may not see them must query by
+    /// index.
     fn check_window(&self, caller: &Caller, resolved: &LineageQuestion) -> Result<(), Status> {
         if resolved.from_unix_ns == 0 && resolved.to_unix_ns == 0 {
             return Ok(());
@@ -104,29 +105,29 @@ impl Reading {
 }
 
 pub(super) fn not_recorded(status: Status) -> Status {
-    again(Reason::NotRecorded, format!("the question could not be recorded in the log, so it is not answered: {}", status.message()))
+    again(Reason::NotRecorded, format!("the query could not be recorded in the log, so it was not run: {}", status.message()))
 }
 
-/// Returns the exact bytes of a question, as far as they can be recorded.
-fn recordable(of: &LineageQuestion) -> Result<Vec<u8>, Status> {
-    let exact = of.encode_to_vec();
+/// Encodes a query, unless it is too large to record.
+fn recordable(question: &LineageQuestion) -> Result<Vec<u8>, Status> {
+    let exact = question.encode_to_vec();
     if exact.len() <= ACCESS_QUESTION_BYTES_MAX {
         return Ok(exact);
     }
-    let message = format!("the question has {} bytes, and the limit is {ACCESS_QUESTION_BYTES_MAX}", exact.len());
+    let message = format!("the query has {} bytes, and the limit is {ACCESS_QUESTION_BYTES_MAX}", exact.len());
     Err(malformed(Reason::MalformedQuestion, message))
 }
 
-/// It is in the log who asked.
+/// Signals that the access is recorded in the log.
 struct Recorded;
 
-/// An answer being given, on a thread of its own.
+/// Produces the response to one lineage query, on a blocking thread.
 struct Answer {
     log: Reading,
     caller: Caller,
     question: LineageQuestion,
     page_entries: usize,
-    /// Takes the exact bytes of the question as it is recorded, or why there is no answer.
+    /// Receives the exact bytes of the query to record, or the error.
     resolved: oneshot::Sender<Result<Vec<u8>, Status>>,
     may_answer: oneshot::Receiver<Recorded>,
     pages: mpsc::Sender<Result<LineagePage, Status>>,
@@ -158,7 +159,7 @@ impl Answer {
             return;
         }
         loop {
-            // A role that was taken away ends the answer, too; and nobody works for a reader who is gone.
+            // Stop if the caller's role was revoked, or the reader disconnected.
             let mut denied = None;
             let mut goes_on = || {
                 let may_ask = log.check_scope(&caller, &asked).and_then(|()| log.check_window(&caller, &asked));
@@ -181,11 +182,11 @@ impl Answer {
 }
 
 fn in_time(until: Instant) -> Result<(), Status> {
-    let late = || refused(Reason::AnswerTooLong, format!("the answer took longer than {} s: ask for less", ANSWER_WITHIN.as_secs()));
+    let late = || refused(Reason::AnswerTooLong, format!("the query took longer than {} s: narrow it", ANSWER_WITHIN.as_secs()));
     if Instant::now() < until { Ok(()) } else { Err(late()) }
 }
 
-/// A state that does not change, and the checkpoint under which it is read.
+/// A frozen state, and the checkpoint under which it is read.
 struct Look<'a> {
     frozen: Frozen<'a>,
     published: Published,
@@ -223,7 +224,7 @@ pub(super) fn lineage_status(error: LineageFault) -> Status {
             | QuestionProblem::EdgeTwice,
         ) => malformed(Reason::MalformedQuestion, message),
         LineageFault::NothingCommitted => again(Reason::NothingCommitted, message),
-        // Nobody hears it: whoever is denied is told that, and the reader is gone.
+        // Never delivered: a denied caller gets the denial instead, and otherwise the reader is gone.
         LineageFault::Stopped => Status::cancelled(message),
         LineageFault::TooWide => refused(Reason::LineageTooWide, message),
         LineageFault::Store(error) => fault(error),

@@ -1,4 +1,4 @@
-//! The service `Logs`: which logs there are, and what comes before and after the end of one.
+//! The `Logs` service: lists logs, and handles the steps before and after the end of one.
 
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ use crate::{
 };
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(3);
-/// Bytes of the rows in one answer, about.
+/// Approximate size limit of the rows in one response.
 const ROWS_BYTES_MAX: usize = 2 << 20;
 
 #[tonic::async_trait]
@@ -62,10 +62,10 @@ impl Logs for Desk {
         let asked = request.into_inner();
         let kind = asked.kind();
         if asked.log >= api.state.view().log() || matches!(kind, AccessKind::PayloadRead | AccessKind::Membership) {
-            return Err(malformed(Reason::Malformed, format!("log {} has not ended, or this is no reading of a log", asked.log)));
+            return Err(malformed(Reason::Malformed, format!("log {} has not ended, or the access kind is not a log read", asked.log)));
         }
         if kind != AccessKind::Unspecified {
-            // The entry names the server: the reader's name is only its word.
+            // The entry names the server, because the reader's name is only that server's claim.
             let (reader, log) = (Caller::Certified(asked.reader.as_str().into()), format!("log {} at {server}", asked.log));
             api.record_under(&reader, kind, &log, &asked.purpose, asked.question).await?;
         }
@@ -76,7 +76,7 @@ impl Logs for Desk {
     async fn begin_backup(&self, request: Request<v1::BeginBackupRequest>) -> Result<Response<v1::BeginBackupResponse>, Status> {
         let (api, caller) = (self.node()?, caller(&request)?);
         api.check_role(&caller, Rpc::BeginBackup, Scope::Everything)?;
-        // An export with the empty question, which means every entry: logs of every apply version take that.
+        // Recorded as an export with an empty query, meaning every entry, which all apply versions accept.
         api.record_under(&caller, AccessKind::EvidenceExport, "backup", &request.get_ref().purpose, Vec::new()).await?;
         let peer_roots = api.peers.root_digests().map_err(|error| Status::internal(error.to_string()))?;
         Ok(Response::new(v1::BeginBackupResponse { peer_roots }))
@@ -118,14 +118,14 @@ impl Logs for Desk {
         });
         let answer = ProveRowsResponse { rows: proven.await? };
         if answer.encoded_len() > ROWS_BYTES_MAX && limit > 1 {
-            return Err(malformed(Reason::TooLarge, "these rows do not fit into one answer: ask for fewer"));
+            return Err(malformed(Reason::TooLarge, "these rows do not fit into one response: use a smaller page size"));
         }
         Ok(Response::new(answer))
     }
 }
 
 impl Api {
-    /// Has every member get ready for a successor with this key, or with a new one, and asks the witnesses whether they know it.
+    /// Prepares every member for a successor with this key, or with a new one, and checks that the witnesses know it.
     async fn prepare_successor(&self, public_key: Vec<u8>) -> Result<PrepareSuccessorResponse, Status> {
         let in_force = self.progress.borrow().apply_version;
         if in_force < 2 {
@@ -145,7 +145,7 @@ impl Api {
             |(name, known): (String, Result<(), String>)| Readiness { name, problem: known.err().unwrap_or_default(), working: false };
         let witnesses: Vec<_> = witnesses.into_iter().map(of_witness).collect();
         let count = |of: &[Readiness]| of.iter().filter(|it| it.problem.is_empty()).count();
-        // One that is still working could lead at the end, and would keep all appends waiting.
+        // A voter that is still working could be the leader at the end, and would block all appends.
         let ready = count(&voters) > voters.len() / 2 && !voters.iter().any(|it| it.working) && count(&witnesses) == witnesses.len();
         Ok(PrepareSuccessorResponse { successor_origin: origin, log_public_key, voters, witnesses, ready })
     }
@@ -166,7 +166,7 @@ impl Api {
         futures::future::join_all(asked).await
     }
 
-    /// Lets no order to end the log through before the next one can begin: an end cannot be taken back.
+    /// Refuses an order to end the log until the next one can begin: ending is irreversible.
     pub(super) async fn check_successor(&self, command: &v1::SignedCommand) -> Result<(), Status> {
         let action = v1::Command::decode(&command.command[..]).ok().and_then(|command| command.action);
         // The ledger itself refuses a loss, and an order without a key.
@@ -175,7 +175,7 @@ impl Api {
             return Ok(());
         }
         let found = self.prepare_successor(log_public_key).await?;
-        // If the log has changed meanwhile, this is the same order once more.
+        // If the log has changed meanwhile, this is a retry of the same order.
         if found.ready || command.origin != *self.newest_origin() {
             return Ok(());
         }

@@ -1,4 +1,4 @@
-//! The cluster as a whole: who is in it, how each member is, and changes of the membership.
+//! Cluster status and membership changes.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -28,41 +28,41 @@ use super::{
 };
 use crate::{access::Caller, clock::unix_ns, leadership::Leadership, replica::Member};
 
-/// How long a member may take to say how it is.
+/// Timeout for a member's status.
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);
-/// How long a node that is to be added may take to say who it is.
+/// Timeout for probing a node that is to be added.
 const PROBED_WITHIN: Duration = Duration::from_secs(5);
-/// Pause between two questions.
+/// Delay between probe attempts.
 const PROBED_AGAIN: Duration = Duration::from_millis(200);
 /// How long new members may take to catch up, unless the request says otherwise.
 const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(600);
-/// In each round a learner receives what came during the round before. After a short one it is that close to the leader.
+/// In each round a learner receives what was appended during the previous one. A round this short means it has caught up.
 const SHORT_ROUND: Duration = Duration::from_millis(100);
 /// Rounds are never short for a distant node.
 const ROUNDS_MAX: usize = 10;
-/// How long one change may take to be committed.
+/// Timeout for committing one change.
 const CHANGED_WITHIN: Duration = Duration::from_secs(30);
 
-/// What a change does about payloads that are on too few of the voters that it leaves.
+/// How a membership change treats payloads that would be on too few of the remaining voters.
 #[derive(Clone, Copy, Debug)]
 enum Payloads {
-    /// It waits until they are not, and gives up then.
+    /// Wait for repair until this deadline, then fail.
     RepairedBy(Instant),
-    /// Whoever asked accepts their loss.
+    /// The caller accepts their loss.
     MayBeLost,
 }
 
 /// What becomes of voters that a change removes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Removed {
-    /// They are members, without a vote.
+    /// They stay as non-voting members.
     AreLearners,
-    /// They are none.
+    /// They leave the cluster.
     Leave,
 }
 
 impl Api {
-    /// Asks every member how it is; one that does not answer is listed with the reason.
+    /// Fetches every member's status. An unreachable member is listed with the error.
     pub(super) async fn cluster(&self) -> ClusterStatusResponse {
         let members = self.peers.members();
         let asked = members.iter().map(|(node_id, member)| self.member_status(*node_id, member));
@@ -106,67 +106,67 @@ impl Api {
         }
     }
 
-    /// Asks new members who they are, adds them as learners, waits until they have caught up and have the payloads that were
-    /// acknowledged, makes them voters, and then removes who is to go, once a majority of the others has what they took.
-    pub(super) async fn change_members(&self, caller: &Caller, asked: ChangeMembershipRequest) -> Result<ChangeMembershipResponse, Status> {
+    /// Probes new members, adds them as learners, waits until they have caught up and have all acknowledged payloads, and promotes them to
+    /// voters. Then removes the departing members, once a majority of the others has their payloads.
+    pub(super) async fn change_members(&self, caller: &Caller, request: ChangeMembershipRequest) -> Result<ChangeMembershipResponse, Status> {
         if let Route::Node(leader) = self.route().await? {
             let address = self.peers.members().remove(&leader).map(|member| member.client_address).unwrap_or_default();
             return Err(refused(Reason::NotTheLeader, format!("the leader is node {leader}: ask it, at {address}")));
         }
         let (api, caller) = (self.clone(), caller.clone());
         // In a task of its own: a caller that hangs up does not leave a change half done.
-        let changing = tokio::spawn(async move { api.carry_out(&caller, asked).await });
+        let changing = tokio::spawn(async move { api.carry_out(&caller, request).await });
         changing.await.map_err(|_| Status::internal("the change was interrupted"))?
     }
 
-    async fn carry_out(&self, caller: &Caller, asked: ChangeMembershipRequest) -> Result<ChangeMembershipResponse, Status> {
-        let within = match asked.catch_up_within_s {
+    async fn carry_out(&self, caller: &Caller, request: ChangeMembershipRequest) -> Result<ChangeMembershipResponse, Status> {
+        let within = match request.catch_up_within_s {
             0 => CAUGHT_UP_WITHIN,
             seconds @ 1..=86_400 => Duration::from_secs(seconds.into()),
             _ => return Err(Status::invalid_argument("catch_up_within_s is at most 86400")),
         };
-        let added: BTreeMap<u64, Member> = asked.add.iter().cloned().map(new_member).collect();
+        let added: BTreeMap<u64, Member> = request.add.iter().cloned().map(new_member).collect();
         for (node_id, member) in &added {
             self.check_new(*node_id, member).await?;
         }
-        self.check_logs_stay(&asked.remove).await?;
-        self.record_change(caller, &asked, "").await?;
-        let changed = self.change_to(added, asked.clone(), Instant::now() + within).await;
+        self.check_logs_stay(&request.remove).await?;
+        self.record_change(caller, &request, "").await?;
+        let changed = self.change_to(added, request.clone(), Instant::now() + within).await;
         if let Err(status) = &changed {
-            // Not recorded where nobody leads any more, or this node does not: what was asked for is in the log.
-            drop(self.record_change(caller, &asked, status.message()).await);
+            // Best effort: it fails if there is no leader, or this node no longer leads. The request itself is already in the log.
+            drop(self.record_change(caller, &request, status.message()).await);
         }
         changed
     }
 
-    /// Puts into the log who changes the membership, and how; or why it was not changed.
-    async fn record_change(&self, caller: &Caller, asked: &ChangeMembershipRequest, not_made: &str) -> Result<(), Status> {
+    /// Records the caller and the requested change in the log, or why the change was not made.
+    async fn record_change(&self, caller: &Caller, request: &ChangeMembershipRequest, not_made: &str) -> Result<(), Status> {
         if self.progress.borrow().apply_version < 2 {
             return Ok(());
         }
         let not_made: String = not_made.chars().filter(|it| !it.is_control()).take(ACCESS_TEXT_BYTES_MAX / 4).collect();
         let access = self.access(caller, v1::AccessKind::Membership, &not_made)?;
-        self.record(v1::AccessRecorded { question: asked.encode_to_vec(), ..access }).await
+        self.record(v1::AccessRecorded { question: request.encode_to_vec(), ..access }).await
     }
 
     async fn change_to(
         &self,
         added: BTreeMap<u64, Member>,
-        asked: ChangeMembershipRequest,
+        request: ChangeMembershipRequest,
         until: Instant,
     ) -> Result<ChangeMembershipResponse, Status> {
         for (node_id, member) in &added {
             self.add_learner(*node_id, member, until).await?;
         }
-        let payloads = if asked.lose_payloads { Payloads::MayBeLost } else { Payloads::RepairedBy(until) };
+        let payloads = if request.lose_payloads { Payloads::MayBeLost } else { Payloads::RepairedBy(until) };
         if !added.is_empty() {
             self.make_voters(added.into_keys().collect(), payloads).await?;
         }
-        self.remove(asked.remove.into_iter().collect(), payloads).await?;
+        self.remove(request.remove.into_iter().collect(), payloads).await?;
         Ok(ChangeMembershipResponse { voters: self.peers.voters() })
     }
 
-    /// Finds out whether the node that is to be added answers at its address, under its name, with its id.
+    /// Checks that the new node responds at its address, with the expected name and id.
     async fn check_new(&self, node_id: u64, member: &Member) -> Result<(), Status> {
         match self.peers.members().get(&node_id) {
             Some(known) if known == member => return Ok(()),
@@ -194,7 +194,7 @@ impl Api {
         Err(refused(Reason::OldRelease, message))
     }
 
-    /// Asks a node who it is, again and again for a while: it may be just starting. Returns the last reason when it says nothing.
+    /// Fetches a node's status, with retries, since it may be starting. On timeout, returns the last error.
     async fn probe(&self, member: &Member) -> Result<GetStatusResponse, String> {
         let until = Instant::now() + PROBED_WITHIN;
         let mut reason = "no answer in time".to_owned();
@@ -209,8 +209,8 @@ impl Api {
         Err(reason)
     }
 
-    /// Adds a learner and waits until it has caught up. One that was added here and does not is taken out again: a voter
-    /// that never answers may keep a cluster from taking any more writes.
+    /// Adds a learner and waits until it has caught up. If it was added here and fails to, it is removed again: an unresponsive voter could
+    /// block all writes.
     async fn add_learner(&self, node_id: u64, member: &Member, until: Instant) -> Result<(), Status> {
         if self.peers.voters().contains(&node_id) {
             return Ok(());
@@ -221,7 +221,7 @@ impl Api {
                 caught_up = self.catch_up(node_id, member) => caught_up?,
                 () = self.stands_still(node_id) => return Err(late(Reason::DidNotCatchUp, format!("{member} makes no progress"))),
             }
-            // The log may have been raised meanwhile. From here on, as a member, the node is asked before that.
+            // The apply version may have been raised meanwhile. From now on the node is a member, and is checked before any raise.
             let answer = self.probe(member).await.map_err(|reason| again(Reason::MemberUnreachable, format!("{member}: {reason}")))?;
             self.check_release(member, &answer.status.unwrap_or_default())
         });
@@ -242,7 +242,7 @@ impl Api {
         Err(error)
     }
 
-    /// Returns once a new member has neither taken entries nor worked on a snapshot between two looks.
+    /// Returns once a new member has made no progress on entries or a snapshot between two checks.
     async fn stands_still(&self, node_id: u64) {
         let mut before = None;
         loop {
@@ -255,8 +255,8 @@ impl Api {
         }
     }
 
-    /// Waits until the learner keeps up: while a voter is lost, appends wait for the new one. Raft's own measure is a lag in entries,
-    /// and takes a learner that has nothing for one that keeps up as long as the log is short.
+    /// Waits until the learner keeps up, because while a voter is down, appends wait for the new one. Raft's own measure is the lag in
+    /// entries, by which an empty learner keeps up as long as the log is short.
     async fn catch_up(&self, node_id: u64, member: &Member) -> Result<(), Status> {
         let mut goal = self.raft.add_learner(node_id, member.clone(), false).await.map_err(changed_status)?.log_id.index;
         for _ in 0..ROUNDS_MAX {
@@ -278,7 +278,7 @@ impl Api {
         });
         match ended.await {
             Ok(seen) if seen.replication.is_some() => Ok(()),
-            Ok(_) => Err(no_leader("the leader changed: ask again")),
+            Ok(_) => Err(no_leader("the leader changed: retry")),
             Err(_) => Err(again(Reason::RaftStopped, "Raft has stopped")),
         }
     }
@@ -294,24 +294,24 @@ impl Api {
         self.change(ChangeMembers::AddVoterIds(added), Removed::Leave).await
     }
 
-    /// Voters that go are learners first, so that what they took until then can still be fetched; then they leave.
-    async fn remove(&self, asked: BTreeSet<u64>, payloads: Payloads) -> Result<(), Status> {
+    /// Demotes departing voters to learners first, so that their payloads can still be fetched, and then removes them.
+    async fn remove(&self, node_ids: BTreeSet<u64>, payloads: Payloads) -> Result<(), Status> {
         let voters: BTreeSet<u64> = self.peers.voters().into_iter().collect();
-        let staying: BTreeSet<u64> = voters.difference(&asked).copied().collect();
-        let leaving: BTreeSet<u64> = voters.intersection(&asked).copied().collect();
+        let staying: BTreeSet<u64> = voters.difference(&node_ids).copied().collect();
+        let leaving: BTreeSet<u64> = voters.intersection(&node_ids).copied().collect();
         if !leaving.is_empty() {
-            // That nobody stays, Raft refuses.
+            // Raft itself refuses to remove all voters.
             if let Payloads::RepairedBy(until) = payloads
                 && !staying.is_empty()
             {
                 let enough = |survey: &Survey| survey.majority_is_complete(&staying, &voters);
                 self.wait_repaired(until, "no voter was removed", enough).await?;
             }
-            // A leader that removes itself leads no more: nobody is left here to let it leave in a second step.
+            // A leader that removes itself steps down, so it could not perform a second step.
             let removed = if leaving.contains(&self.peers.node_id()) { Removed::Leave } else { Removed::AreLearners };
             self.change(ChangeMembers::RemoveVoters(leaving), removed).await?;
         }
-        let learners: BTreeSet<u64> = self.peers.members().into_keys().filter(|it| asked.contains(it)).collect();
+        let learners: BTreeSet<u64> = self.peers.members().into_keys().filter(|it| node_ids.contains(it)).collect();
         if learners.is_empty() || learners.contains(&self.peers.node_id()) {
             return Ok(());
         }
@@ -331,15 +331,15 @@ impl Api {
     }
 }
 
-fn new_member(asked: v1::Member) -> (u64, Member) {
-    let v1::Member { node_id, peer_address, client_address, name } = asked;
+fn new_member(member: v1::Member) -> (u64, Member) {
+    let v1::Member { node_id, peer_address, client_address, name } = member;
     let name = if name.is_empty() { format!("node-{node_id}") } else { name };
     (node_id, Member { name, peer_address, client_address })
 }
 
 fn changed_status(error: RaftError<u64, ClientWriteError<u64, Member>>) -> Status {
     match error {
-        RaftError::APIError(ClientWriteError::ForwardToLeader(_)) => no_leader("the leader changed: ask again"),
+        RaftError::APIError(ClientWriteError::ForwardToLeader(_)) => no_leader("the leader changed: retry"),
         RaftError::APIError(ClientWriteError::ChangeMembershipError(error)) => refused(Reason::Membership, error.to_string()),
         RaftError::Fatal(error) => again(Reason::RaftStopped, error.to_string()),
     }

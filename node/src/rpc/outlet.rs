@@ -1,4 +1,4 @@
-//! Outlets as they stand, what became of their messages, and what happened after a containment.
+//! Handlers for outlet status, deliveries, and what happened after a containment.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -21,27 +21,27 @@ use super::{
 };
 use crate::access::{Caller, Rpc, Scope};
 
-/// How long a member may take to say what it could not send.
+/// Timeout for a member's report of outlet problems.
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);
-/// Messages that wait, on the first page of an outlet.
+/// Pending messages on the first page of an outlet.
 const PENDING_MAX: usize = 100;
 /// Entries on a page: each may have 64 KiB.
 const AFTER_MAX: usize = 50;
 
 impl Api {
-    pub(super) async fn outlets_of(&self, caller: &Caller, asked: ListOutletsRequest) -> Result<ListOutletsResponse, Status> {
-        self.check_role(caller, Rpc::ListOutlets, Scope::Tenant(&asked.tenant_id))?;
-        let limit = page(asked.page_size)?;
+    pub(super) async fn outlets_of(&self, caller: &Caller, request: ListOutletsRequest) -> Result<ListOutletsResponse, Status> {
+        self.check_role(caller, Rpc::ListOutlets, Scope::Tenant(&request.tenant_id))?;
+        let limit = page(request.page_size)?;
         let known = self.read_applied(outlets::all).await?;
         let is_asked_for = |it: &OutletAt| {
             let tenant = it.outlet.tenant_id.as_str();
-            asked.tenant_id == "*" || tenant == "*" || tenant == asked.tenant_id
+            request.tenant_id == "*" || tenant == "*" || tenant == request.tenant_id
         };
-        // Rows lie in the order of their keys, which is not that of the ids.
+        // Rows are in key order, which differs from id order.
         let by_id: BTreeMap<String, OutletAt> =
             known.into_iter().filter(is_asked_for).map(|it| (it.outlet.outlet_id.clone(), it)).collect();
         let mut found: Vec<OutletAt> =
-            by_id.into_values().filter(|it| it.outlet.outlet_id > asked.after_outlet_id).take(limit + 1).collect();
+            by_id.into_values().filter(|it| it.outlet.outlet_id > request.after_outlet_id).take(limit + 1).collect();
         let is_last = found.len() <= limit;
         found.truncate(limit);
         let next_after = if is_last { String::new() } else { found.last().map(|it| it.outlet.outlet_id.clone()).unwrap_or_default() };
@@ -50,7 +50,7 @@ impl Api {
         Ok(ListOutletsResponse { outlets, next_after })
     }
 
-    /// What this node could not send to.
+    /// Returns this node's problems with outlets.
     pub(super) async fn outlet_problems(&self) -> Result<Vec<OutletProblem>, Status> {
         let settings = Arc::clone(&self.outlets);
         self.read_applied(move |applied| {
@@ -61,7 +61,7 @@ impl Api {
         .await
     }
 
-    /// Asks every member; for one that does not answer, nothing is known of any outlet.
+    /// Fetches every member's outlet problems. An unreachable member yields an error.
     async fn problems_of_members(&self) -> BTreeMap<u64, Result<Vec<OutletProblem>, String>> {
         let asked = self.peers.members().into_keys().map(|node_id| async move {
             if node_id == self.peers.node_id() {
@@ -78,70 +78,70 @@ impl Api {
         futures::future::join_all(asked).await.into_iter().collect()
     }
 
-    pub(super) async fn deliveries(&self, caller: &Caller, asked: ListDeliveriesRequest) -> Result<ListDeliveriesResponse, Status> {
-        self.check_role(caller, Rpc::ListDeliveries, Scope::Tenant(&asked.tenant_id))?;
-        let (limit, origin) = (page(asked.page_size)?, Arc::clone(&self.origin));
-        if (asked.containment_id == 0) == asked.outlet_id.is_empty() {
+    pub(super) async fn deliveries(&self, caller: &Caller, request: ListDeliveriesRequest) -> Result<ListDeliveriesResponse, Status> {
+        self.check_role(caller, Rpc::ListDeliveries, Scope::Tenant(&request.tenant_id))?;
+        let (limit, origin) = (page(request.page_size)?, Arc::clone(&self.origin));
+        if (request.containment_id == 0) == request.outlet_id.is_empty() {
             return Err(Status::invalid_argument("ask for the deliveries of one containment or of one outlet"));
         }
-        let missing = format!("containment {} or outlet {:?} is not known for this tenant", asked.containment_id, asked.outlet_id);
-        let found = if asked.outlet_id.is_empty() {
-            self.read_applied(move |applied| deliveries_of_containment(applied, &asked, limit)).await?
+        let missing = format!("containment {} or outlet {:?} is not known for this tenant", request.containment_id, request.outlet_id);
+        let found = if request.outlet_id.is_empty() {
+            self.read_applied(move |applied| deliveries_of_containment(applied, &request, limit)).await?
         } else {
-            self.read_applied(move |applied| deliveries_of_outlet(applied, &origin, &asked, limit)).await?
+            self.read_applied(move |applied| deliveries_of_outlet(applied, &origin, &request, limit)).await?
         };
         found.ok_or_else(|| unknown(Reason::UnknownSubject, missing))
     }
 
-    pub(super) async fn after(&self, caller: &Caller, asked: AfterContainmentRequest) -> Result<AfterContainmentResponse, Status> {
-        self.check_role(caller, Rpc::AfterContainment, Scope::Tenant(&asked.tenant_id))?;
-        let limit = page(asked.page_size)?.min(AFTER_MAX);
-        let missing = format!("containment {} is not known for this tenant", asked.containment_id);
-        let found = self.read_applied(move |applied| after_containment(applied, &asked, limit)).await?;
+    pub(super) async fn after(&self, caller: &Caller, request: AfterContainmentRequest) -> Result<AfterContainmentResponse, Status> {
+        self.check_role(caller, Rpc::AfterContainment, Scope::Tenant(&request.tenant_id))?;
+        let limit = page(request.page_size)?.min(AFTER_MAX);
+        let missing = format!("containment {} is not known for this tenant", request.containment_id);
+        let found = self.read_applied(move |applied| after_containment(applied, &request, limit)).await?;
         found.ok_or_else(|| unknown(Reason::UnknownSubject, missing))
     }
 }
 
 fn status(
     store: &impl Store,
-    it: OutletAt,
+    outlet: OutletAt,
     problems: &BTreeMap<u64, Result<Vec<OutletProblem>, String>>,
 ) -> Result<OutletStatus, StoreFault> {
-    let id = it.outlet.outlet_id.clone();
+    let id = outlet.outlet.outlet_id.clone();
     let readiness = |(node_id, said): (&u64, &Result<Vec<OutletProblem>, String>)| {
         let problem = match said {
-            Ok(problems) => problems.iter().find(|it| it.outlet_id == id).map(|it| it.problem.clone()).unwrap_or_default(),
+            Ok(problems) => problems.iter().find(|outlet| outlet.outlet_id == id).map(|outlet| outlet.problem.clone()).unwrap_or_default(),
             Err(silent) => silent.clone(),
         };
         OutletReadiness { node_id: *node_id, problem }
     };
-    let last = it.last.map(|index| delivery(store, index)).transpose()?.flatten();
+    let last = outlet.last.map(|index| delivery(store, index)).transpose()?.flatten();
     Ok(OutletStatus {
-        state: it.state.into(),
-        state_by_index: it.state_by.0,
-        pending: it.pending,
-        dropped: it.dropped,
-        not_addressable: it.not_addressable,
-        last_index: it.last.map_or(0, |index| index.0),
-        last: last.and_then(|it| it.delivery),
+        state: outlet.state.into(),
+        state_by_index: outlet.state_by.0,
+        pending: outlet.pending,
+        dropped: outlet.dropped,
+        not_addressable: outlet.not_addressable,
+        last_index: outlet.last.map_or(0, |index| index.0),
+        last: last.and_then(|outlet| outlet.delivery),
         nodes: problems.iter().map(readiness).collect(),
-        outlet: Some(it.outlet),
+        outlet: Some(outlet.outlet),
     })
 }
 
 fn deliveries_of_containment(
     store: &impl Store,
-    asked: &ListDeliveriesRequest,
+    request: &ListDeliveriesRequest,
     limit: usize,
 ) -> Result<Option<ListDeliveriesResponse>, StoreFault> {
-    if containment_of(store, asked.containment_id, &asked.tenant_id)?.is_none() {
+    if containment_of(store, request.containment_id, &request.tenant_id)?.is_none() {
         return Ok(None);
     }
     let mut deliveries = Vec::new();
-    let mut after = EntryIndex(asked.after_index);
-    // Events are found beside the deliveries: looked over, some pages of them at once.
+    let mut after = EntryIndex(request.after_index);
+    // The index mixes events with deliveries, so scan several pages of it.
     for _ in 0..10 {
-        let indexes = outlets::after_containment(store, asked.containment_id, after, 1_000)?;
+        let indexes = outlets::after_containment(store, request.containment_id, after, 1_000)?;
         let is_last = indexes.len() < 1_000;
         for index in indexes {
             if deliveries.len() >= limit {
@@ -160,17 +160,17 @@ fn deliveries_of_containment(
 fn deliveries_of_outlet(
     store: &impl Store,
     origin: &str,
-    asked: &ListDeliveriesRequest,
+    request: &ListDeliveriesRequest,
     limit: usize,
 ) -> Result<Option<ListDeliveriesResponse>, StoreFault> {
-    let known = outlets::all(store)?.into_iter().find(|it| it.outlet.outlet_id == asked.outlet_id);
-    let is_of = |it: &OutletAt| asked.tenant_id == "*" || it.outlet.tenant_id == asked.tenant_id;
+    let known = outlets::all(store)?.into_iter().find(|it| it.outlet.outlet_id == request.outlet_id);
+    let is_of = |it: &OutletAt| request.tenant_id == "*" || it.outlet.tenant_id == request.tenant_id;
     let Some(outlet) = known.filter(is_of).map(|it| it.outlet) else { return Ok(None) };
-    let indexes = outlets::deliveries_of_outlet(store, &asked.outlet_id, EntryIndex(asked.after_index), limit)?;
+    let indexes = outlets::deliveries_of_outlet(store, &request.outlet_id, EntryIndex(request.after_index), limit)?;
     let next_after = if indexes.len() == limit { indexes.last().map_or(0, |last| last.0) } else { 0 };
     let deliveries = indexes.into_iter().filter_map(|index| delivery(store, index).transpose()).collect::<Result<_, _>>()?;
     let waiting =
-        if asked.after_index == 0 { outlets::waiting(store, origin, &outlet, Direction::Ascending, PENDING_MAX)? } else { Vec::new() };
+        if request.after_index == 0 { outlets::waiting(store, origin, &outlet, Direction::Ascending, PENDING_MAX)? } else { Vec::new() };
     let pending = waiting.into_iter().map(|it| PendingDelivery {
         entry_index: it.entry.0,
         ordinal: it.ordinal,
@@ -196,7 +196,7 @@ fn delivery(store: &impl Store, index: EntryIndex) -> Result<Option<RecordedDeli
     }))
 }
 
-/// A containment of everybody is shown to the auditor of each tenant.
+/// A containment of all tenants is visible to each tenant's auditor.
 fn containment_of(store: &impl Store, id: u64, tenant: &str) -> Result<Option<ContainmentSummary>, StoreFault> {
     let is_of =
         |it: &ContainmentSummary| it.targets.first().is_some_and(|of| tenant == "*" || of.tenant_id == "*" || of.tenant_id == tenant);
@@ -205,17 +205,17 @@ fn containment_of(store: &impl Store, id: u64, tenant: &str) -> Result<Option<Co
 
 fn after_containment(
     store: &impl Store,
-    asked: &AfterContainmentRequest,
+    request: &AfterContainmentRequest,
     limit: usize,
 ) -> Result<Option<AfterContainmentResponse>, StoreFault> {
-    let Some(containment) = containment_of(store, asked.containment_id, &asked.tenant_id)? else { return Ok(None) };
-    let indexes = outlets::after_containment(store, asked.containment_id, EntryIndex(asked.after_index), limit)?;
+    let Some(containment) = containment_of(store, request.containment_id, &request.tenant_id)? else { return Ok(None) };
+    let indexes = outlets::after_containment(store, request.containment_id, EntryIndex(request.after_index), limit)?;
     let next_after = if indexes.len() == limit { indexes.last().map_or(0, |last| last.0) } else { 0 };
     let mut entries = Vec::new();
     for index in indexes {
         let Some(exact) = listing::entry(store, index)? else { continue };
-        // One tenant does not see what another one's agents did under the kill switch. Deliveries are nobody's in particular.
-        let is_seen = asked.tenant_id == "*" || tenant(&exact).is_none_or(|of| of == asked.tenant_id);
+        // A tenant must not see what another tenant's agents did under the kill switch. Deliveries belong to no tenant.
+        let is_seen = request.tenant_id == "*" || tenant(&exact).is_none_or(|of| of == request.tenant_id);
         let Some((_, core)) = entry::parse(&exact).filter(|_| is_seen) else { continue };
         let carried_out = listing::carried_out(store, &core)?.map(denied);
         let delay_ns = core.committed_unix_ns.saturating_sub(containment.began_unix_ns);

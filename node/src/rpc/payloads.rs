@@ -1,4 +1,4 @@
-//! Payloads as collectors bring them and auditors read them, and what is said of those that were forgotten.
+//! The `Payloads` service: uploads, reads, and reports on erasure and retention.
 
 use std::time::Duration;
 
@@ -33,7 +33,7 @@ use crate::{
     store::StateDb,
 };
 
-/// How long this node may take to apply an entry whose payload is brought.
+/// Timeout for this node to apply the entry of an uploaded payload.
 const APPLIED_WITHIN: Duration = Duration::from_secs(3);
 /// How long the remaining nodes are waited for once a majority has a payload.
 const REST_WITHIN: Duration = Duration::from_millis(300);
@@ -67,7 +67,7 @@ impl Payloads for Api {
     }
 }
 
-/// What became of a payload on its way to one node.
+/// The result of replicating a payload to one node.
 enum Handed {
     Kept,
     Erased(Status),
@@ -75,17 +75,17 @@ enum Handed {
 }
 
 impl Api {
-    /// Keeps what a collector brings on this node and hands it to the others: done when a majority of the voters has it.
-    async fn bring(&self, caller: &Caller, brought: PutPayloadRequest) -> Result<PutPayloadResponse, Status> {
+    /// Stores an uploaded payload on this node and replicates it. Succeeds once a majority of the voters has it.
+    async fn bring(&self, caller: &Caller, request: PutPayloadRequest) -> Result<PutPayloadResponse, Status> {
         self.check_begun()?;
-        let registered = check_collector(&self.state.view(), caller, &brought.collector_id)?;
+        let registered = check_collector(&self.state.view(), caller, &request.collector_id)?;
         if registered.revoked_at_index != 0 {
-            let (collector, at) = (brought.collector_id, EntryIndex(registered.revoked_at_index));
+            let (collector, at) = (request.collector_id, EntryIndex(registered.revoked_at_index));
             return Err(refusal_status(&Refusal::CollectorRevoked { collector, at }));
         }
-        check_form(&brought.digest, &brought.content)?;
+        check_form(&request.digest, &request.content)?;
         let _room = self.payloads.admit_client().ok_or_else(full)?;
-        let PutPayloadRequest { collector_id, index, digest, salt, content } = brought;
+        let PutPayloadRequest { collector_id, index, digest, salt, content } = request;
         if self.progress.borrow().tree_size <= TreeSize(index) {
             return Err(again(Reason::EntryNotApplied, format!("this node has not applied entry {index} yet")));
         }
@@ -102,15 +102,15 @@ impl Api {
     }
 
     /// Checks a payload against its commitment and puts it on this node's disk.
-    async fn keep(&self, of: CommittedPayload, salt: Vec<u8>, content: Vec<u8>) -> Result<(), Status> {
-        let index = of.index;
-        if of.subject.is_none() {
+    async fn keep(&self, committed: CommittedPayload, salt: Vec<u8>, content: Vec<u8>) -> Result<(), Status> {
+        let index = committed.index;
+        if committed.subject.is_none() {
             let message =
                 format!("entry {index} has no initiator, and the commitment has no subject, so the payload could never be erased: add one");
             return Err(refused(Reason::NoSubject, message));
         }
-        of.check(&salt, &content).map_err(|wrong| malformed(Reason::WrongPayload, wrong.to_string()))?;
-        match self.payloads.put(of, salt, content).await.map_err(|error| vault_status(&error))? {
+        committed.check(&salt, &content).map_err(|wrong| malformed(Reason::WrongPayload, wrong.to_string()))?;
+        match self.payloads.put(committed, salt, content).await.map_err(|error| vault_status(&error))? {
             Put::Kept => Ok(()),
             Put::Erased(by) => Err(erased(by.0)),
             Put::Expired | Put::NoSubject => Err(expired(index)),
@@ -122,7 +122,7 @@ impl Api {
         }
     }
 
-    /// Hands a payload to every other node. `full` says that this one has no room for it: then a majority of others will do.
+    /// Replicates a payload to every other node. `full` is set if this node has no space for it; a majority of others then suffices.
     async fn hand_over(&self, payload: HeldPayload, full: Option<Status>) -> Result<PutPayloadResponse, Status> {
         let (own, voters) = (self.peers.node_id(), self.peers.voters());
         let mut holding = usize::from(voters.contains(&own) && full.is_none());
@@ -135,7 +135,7 @@ impl Api {
         let mut last = None;
         loop {
             let next = if holding * 2 > voters.len() {
-                // Whoever is late gets it by asking for it.
+                // Nodes that are late get it through repair.
                 tokio::time::timeout(REST_WITHIN, handing.next()).await.unwrap_or(None)
             } else {
                 handing.next().await
@@ -158,39 +158,39 @@ impl Api {
         Err(again(Reason::PayloadNotDurable, format!("{holding} of {} voters have the payload; send it again{why}", voters.len())))
     }
 
-    /// Answers with a payload, after it was recorded who asked.
-    async fn payload(&self, caller: &Caller, asked: GetPayloadRequest) -> Result<GetPayloadResponse, Status> {
+    /// Returns a payload, after recording the access.
+    async fn payload(&self, caller: &Caller, request: GetPayloadRequest) -> Result<GetPayloadResponse, Status> {
         self.check_begun()?;
-        let index = EntryIndex(asked.index);
+        let index = EntryIndex(request.index);
         let size = self.progress.borrow().tree_size;
         let is_of_ended = logs::log_of(index.0) < size.log();
         let entry = match self.entry_of_payload(index).await? {
-            None if is_of_ended => self.entry_elsewhere(caller, &PayloadPlace { index: index.0, digest: asked.digest.clone() }).await?,
+            None if is_of_ended => self.entry_elsewhere(caller, &PayloadPlace { index: index.0, digest: request.digest.clone() }).await?,
             entry => entry,
         };
         let tenant = entry.as_deref().and_then(tenant);
         let scope = Scope::Of(tenant.as_deref());
-        // Who may approve an action may read what it is.
+        // A caller who may approve an action may read its payload.
         let is_asked = entry.as_deref().is_some_and(asks_for_approval) && self.check_role(caller, Rpc::GetEntry, scope).is_ok();
         if !is_asked {
             self.check_role(caller, Rpc::GetPayload, scope)?;
         }
         let entry = entry.ok_or_else(|| beyond_log(size.0))?;
-        let of = CommittedPayload::of(&entry, &asked.digest).ok_or_else(|| no_commitment(asked.index))?;
+        let of = CommittedPayload::of(&entry, &request.digest).ok_or_else(|| no_commitment(request.index))?;
         self.check_not_erased(&of).await?;
-        let access = self.access(caller, AccessKind::PayloadRead, &asked.purpose)?;
+        let access = self.access(caller, AccessKind::PayloadRead, &request.purpose)?;
         let _room = self.payloads.admit_client().ok_or_else(full)?;
         self.record(proofline_proto::v1::AccessRecorded { question: of.commitment.digest.clone(), ..access }).await?;
-        // What was recorded stands behind every erasure that was acknowledged before, and is applied here.
+        // The access entry follows every erasure acknowledged earlier, so those are now applied here.
         self.check_not_erased(&of).await?;
-        // The sweep that deletes it may not have come so far.
+        // The sweep may not have deleted it yet.
         if self.standing(&of).await? == Standing::Past {
             return Err(expired(of.index));
         }
         let Opened { salt, content } = match self.opened(&of).await {
             Ok(Some(opened)) => opened,
             Ok(None) => self.fetched(&of).await?,
-            // Another node may have it whole, and then it is whole here again.
+            // Another node may have an intact copy, which then repairs this one.
             Err(damage) if damage.code() == Code::DataLoss => {
                 let fetched = self.fetched(&of).await;
                 fetched.map_err(|other| if other.code() == Code::Unavailable { other } else { damage })?
@@ -201,30 +201,30 @@ impl Api {
         Ok(GetPayloadResponse { content: content.to_vec(), salt, name: of.commitment.name, media_type: of.commitment.media_type })
     }
 
-    async fn check_not_erased(&self, of: &CommittedPayload) -> Result<(), Status> {
-        let of = of.clone();
-        let by = self.read_applied(move |state| of.erased(state)).await?;
+    async fn check_not_erased(&self, committed: &CommittedPayload) -> Result<(), Status> {
+        let committed = committed.clone();
+        let by = self.read_applied(move |state| committed.erased(state)).await?;
         by.map_or(Ok(()), |erasure| Err(erased(erasure.index.0)))
     }
 
-    async fn standing(&self, of: &CommittedPayload) -> Result<Standing, Status> {
-        let of = of.clone();
-        self.read_applied(move |state| of.standing(state)).await
+    async fn standing(&self, committed: &CommittedPayload) -> Result<Standing, Status> {
+        let committed = committed.clone();
+        self.read_applied(move |state| committed.standing(state)).await
     }
 
-    async fn opened(&self, of: &CommittedPayload) -> Result<Option<Opened>, Status> {
-        let (vault, of) = (self.payloads.vault().clone(), of.clone());
-        let opening = tokio::task::spawn_blocking(move || vault.get(&of)).await;
+    async fn opened(&self, committed: &CommittedPayload) -> Result<Option<Opened>, Status> {
+        let (vault, committed) = (self.payloads.vault().clone(), committed.clone());
+        let opening = tokio::task::spawn_blocking(move || vault.get(&committed)).await;
         opening.map_err(|_| Status::internal("a read was interrupted"))?.map_err(|error| vault_status(&error))
     }
 
-    /// Fetches from another node what is not here, and keeps it.
-    async fn fetched(&self, of: &CommittedPayload) -> Result<Opened, Status> {
+    /// Fetches a missing payload from another node, and stores it.
+    async fn fetched(&self, committed: &CommittedPayload) -> Result<Opened, Status> {
         let mut silent = Vec::new();
         for node in self.peers.members().into_keys().filter(|node| *node != self.peers.node_id()) {
-            match fetch(&self.peers, node, of).await {
+            match fetch(&self.peers, node, committed).await {
                 Ok(Some((salt, content))) => {
-                    match self.keep(of.clone(), salt.clone(), content.clone()).await {
+                    match self.keep(committed.clone(), salt.clone(), content.clone()).await {
                         Err(status) if !is(&status, Reason::PayloadStoreFull) => return Err(status),
                         Ok(()) | Err(_) => (),
                     }
@@ -235,13 +235,13 @@ impl Api {
             }
         }
         if !silent.is_empty() {
-            let message = format!("the payload of entry {} is not on the nodes that answer; {}", of.index, silent.join("; "));
+            let message = format!("the payload of entry {} is not on the nodes that answer; {}", committed.index, silent.join("; "));
             return Err(again(Reason::PayloadNotAtHand, message));
         }
-        match self.standing(of).await? {
-            Standing::Past => Err(expired(of.index)),
+        match self.standing(committed).await? {
+            Standing::Past => Err(expired(committed.index)),
             Standing::InTime | Standing::Held => {
-                Err(unknown(Reason::PayloadNotUploaded, format!("the payload of entry {} was never uploaded, or it has expired", of.index)))
+                Err(unknown(Reason::PayloadNotUploaded, format!("the payload of entry {} was never uploaded, or it has expired", committed.index)))
             }
         }
     }
@@ -257,12 +257,12 @@ impl Api {
     }
 
     /// Asks the other nodes for the entry of a payload whose log is not here.
-    async fn entry_elsewhere(&self, caller: &Caller, place: &PayloadPlace) -> Result<Option<Vec<u8>>, Status> {
+    async fn entry_elsewhere(&self, caller: &Caller, location: &PayloadPlace) -> Result<Option<Vec<u8>>, Status> {
         self.check_role(caller, Rpc::GetEntry, Scope::AnyTenant)?;
-        let message = format!("no node has this payload of entry {}: it was erased, has expired, or was never uploaded", place.index);
+        let message = format!("no node has this payload of entry {}: it was erased, has expired, or was never uploaded", location.index);
         let mut missing = unknown(Reason::PayloadNotUploaded, message);
         for node in self.peers.members().into_keys().filter(|node| *node != self.peers.node_id()) {
-            match fetch_entry(&self.peers, node, place).await {
+            match fetch_entry(&self.peers, node, location).await {
                 Ok(None) => (),
                 Ok(entry) => return Ok(entry),
                 Err(status) => missing = again(Reason::PayloadNotAtHand, format!("node {node} may have the payload: {}", status.message())),
@@ -271,7 +271,7 @@ impl Api {
         Err(missing)
     }
 
-    /// Waits a while for an entry that this node is about to apply.
+    /// Waits, with a timeout, until this node has applied an entry.
     async fn applied_through(&self, index: u64) -> Result<(), Status> {
         self.waiters.note();
         let mut progress = self.progress.clone();
@@ -282,18 +282,18 @@ impl Api {
         }
     }
 
-    async fn erasure_of(&self, caller: &Caller, asked: GetErasureRequest) -> Result<GetErasureResponse, Status> {
-        self.check_role(caller, Rpc::GetErasure, Scope::Tenant(&asked.tenant_id))?;
-        let subject = subject(&asked)?;
+    async fn erasure_of(&self, caller: &Caller, request: GetErasureRequest) -> Result<GetErasureResponse, Status> {
+        self.check_role(caller, Rpc::GetErasure, Scope::Tenant(&request.tenant_id))?;
+        let subject = subject(&request)?;
         let erasure = self.read_applied(move |state| payloads::erasure(state, &subject)).await?;
         let members = self.peers.members();
         let answers = members.iter().map(|(node, member)| {
-            let asked = asked.clone();
+            let request = request.clone();
             async move {
                 let answer = if *node == self.peers.node_id() {
-                    self.own_erasure(&asked).await
+                    self.own_erasure(&request).await
                 } else {
-                    in_time(self.peers.node_erasure(*node, asked)).await
+                    in_time(self.peers.node_erasure(*node, request)).await
                 };
                 let silent = |status: Status| NodeErasure { error: status.message().to_owned(), ..NodeErasure::default() };
                 NodeErasure { node_id: *node, name: member.name.clone(), ..answer.unwrap_or_else(silent) }
@@ -331,7 +331,7 @@ impl Api {
     }
 }
 
-/// What the other nodes ask.
+/// Handlers for requests from other nodes.
 impl Api {
     pub(super) async fn store_payload_here(&self, payload: HeldPayload) -> Result<StorePayloadResponse, Status> {
         let HeldPayload { place, salt, content, entry } = payload;
@@ -346,22 +346,22 @@ impl Api {
         Ok(StorePayloadResponse {})
     }
 
-    pub(super) async fn payload_here(&self, place: PayloadPlace) -> Result<HeldPayload, Status> {
+    pub(super) async fn payload_here(&self, location: PayloadPlace) -> Result<HeldPayload, Status> {
         let _room = self.payloads.admit_node().ok_or_else(full)?;
-        // Of an entry that is not applied here yet, nothing can be said.
-        self.applied_through(place.index).await?;
-        let of = self.find(place.index, place.digest.clone()).await?.ok_or_else(|| no_commitment(place.index))?;
+        // The entry must be applied here before this node can respond.
+        self.applied_through(location.index).await?;
+        let of = self.find(location.index, location.digest.clone()).await?.ok_or_else(|| no_commitment(location.index))?;
         self.check_not_erased(&of).await?;
         let opened = self.opened(&of).await?.ok_or_else(|| unknown(Reason::PayloadNotUploaded, "this node does not have the payload"))?;
-        Ok(HeldPayload { place: Some(place), salt: opened.salt, content: opened.content.to_vec(), entry: of.entry().to_vec() })
+        Ok(HeldPayload { place: Some(location), salt: opened.salt, content: opened.content.to_vec(), entry: of.entry().to_vec() })
     }
 
-    pub(super) async fn payloads_here(&self, asked: ListPayloadsRequest) -> Result<ListPayloadsResponse, Status> {
+    pub(super) async fn payloads_here(&self, request: ListPayloadsRequest) -> Result<ListPayloadsResponse, Status> {
         let vault = self.payloads.vault().clone();
-        let limit = asked.limit.min(LISTED_MAX) as usize;
+        let limit = request.limit.min(LISTED_MAX) as usize;
         // Read before the list: what is written meanwhile may be missing from it.
         let through = vault.last_number();
-        let listing = tokio::task::spawn_blocking(move || vault.taken(asked.after, limit)).await;
+        let listing = tokio::task::spawn_blocking(move || vault.taken(request.after, limit)).await;
         let taken = listing.map_err(|_| Status::internal("a read was interrupted"))?.map_err(|error| vault_status(&error))?;
         let place = |(number, index, digest): (u64, EntryIndex, Vec<u8>)| TakenPayload {
             number,
@@ -371,8 +371,8 @@ impl Api {
         Ok(ListPayloadsResponse { incarnation, taken, through })
     }
 
-    pub(super) async fn own_erasure(&self, asked: &GetErasureRequest) -> Result<NodeErasure, Status> {
-        let (vault, subject) = (self.payloads.vault().clone(), subject(asked)?);
+    pub(super) async fn own_erasure(&self, request: &GetErasureRequest) -> Result<NodeErasure, Status> {
+        let (vault, subject) = (self.payloads.vault().clone(), subject(request)?);
         let reading = tokio::task::spawn_blocking(move || vault.destroyed(&subject)).await;
         let done = reading.map_err(|_| Status::internal("a read was interrupted"))?.map_err(|error| vault_status(&error))?;
         let Destroyed { by, unix_ns, keys, is_rewritten } = done;
@@ -380,8 +380,8 @@ impl Api {
     }
 }
 
-fn handed(answer: Result<StorePayloadResponse, Status>) -> Handed {
-    match answer {
+fn handed(response: Result<StorePayloadResponse, Status>) -> Handed {
+    match response {
         Ok(StorePayloadResponse {}) => Handed::Kept,
         Err(status) if is(&status, Reason::PayloadErased) => Handed::Erased(status),
         Err(status) => Handed::Not(status),
@@ -399,8 +399,8 @@ fn check_form(digest: &[u8], content: &[u8]) -> Result<(), Status> {
     Ok(())
 }
 
-fn subject(asked: &GetErasureRequest) -> Result<Subject, Status> {
-    let subject = Subject::new(&asked.tenant_id, &asked.issuer, &asked.subject);
+fn subject(request: &GetErasureRequest) -> Result<Subject, Status> {
+    let subject = Subject::new(&request.tenant_id, &request.issuer, &request.subject);
     subject.ok_or_else(|| malformed(Reason::Malformed, "the request names no tenant or no subject"))
 }
 

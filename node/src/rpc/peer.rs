@@ -1,4 +1,4 @@
-//! What the other nodes call: Raft, submissions on their way to the leader, cosignatures, status.
+//! The `Peer` service: Raft, forwarded submissions, cosignatures, status.
 
 use std::{pin::Pin, sync::Arc, time::Duration};
 
@@ -38,14 +38,14 @@ use crate::{
     tls,
 };
 
-/// How long a node without a log is called by another one's directory until it ends.
+/// How long a node without a log tolerates calls meant for another data directory before it exits.
 const MISTAKEN_MAX: Duration = Duration::from_secs(3);
 
-/// The service between nodes. Only holders of a peer certificate get past the listener, and only members past this:
+/// The service between nodes. The listener requires a peer certificate, and this service requires membership, with two exceptions:
 ///
-/// - before this node knows a membership it waits to be added, and whoever adds it is nobody it knows;
-/// - what Raft itself says is heard from strangers too while no member leads: this node may have been away while all whom
-///   it knows were replaced, and could not learn of it otherwise. What the cluster decided meanwhile, Raft checks by terms.
+/// - a node that knows no membership is waiting to be added, and cannot know the node that adds it;
+/// - Raft RPCs from non-members are accepted while no member leads: all the members that this node knows may have been replaced while it
+///   was down, and it could not learn of that otherwise. Raft checks by terms what the cluster decided meanwhile.
 #[derive(Clone)]
 pub struct PeerRpc(Api);
 
@@ -73,8 +73,8 @@ impl PeerRpc {
         }
     }
 
-    /// Turns away whoever means another data directory than this one. A node without a log ends when that goes on: it was prepared under
-    /// the id of one that ran before. One call alone may be for somebody who had this address.
+    /// Rejects calls meant for another data directory. If they persist, a node without a log exits: it was initialized with the id of a
+    /// node that ran before. A single call may be meant for a previous owner of this address.
     fn check_meant<T>(&self, request: &Request<T>) -> Result<(), Status> {
         let Meant::Another { for_so_long } = self.0.directories.meant(request.metadata()) else { return Ok(()) };
         let node_id = self.0.peers.node_id();
@@ -92,7 +92,7 @@ impl PeerRpc {
         Ok(AppendEntriesResponse { commit_may_wait: !self.0.waiters.are_expected(), ..answer })
     }
 
-    /// Returns which member shows a checkpoint, 0 when it is none: by its certificate, or as it says itself where there is no TLS.
+    /// Returns the member that sent a checkpoint, or 0 for a non-member: by its certificate, or by its own claim without TLS.
     fn sender(&self, request: &Request<PublishedCheckpoint>) -> u64 {
         let identity = request.extensions().get::<tls::Caller>().and_then(|caller| caller.identity.as_ref());
         let Some(identity) = identity else { return request.get_ref().node_id };
@@ -145,7 +145,7 @@ impl Peer for PeerRpc {
         self.check_caller(&request, About::Raft)?;
         self.check_meant(&request)?;
         if self.0.raft.metrics().borrow().last_log_index.is_none() {
-            // What this node promised, if it ran before, was lost: it votes once a leader has brought it the log.
+            // If this node ran before, its votes were lost. It votes only once a leader has sent it the log.
             return Err(refused(Reason::NothingYet, "this node has no log yet, so it does not vote"));
         }
         let response = peer::request_vote(&self.0.raft, request.into_inner()).await;
@@ -210,7 +210,7 @@ impl Peer for PeerRpc {
         let shown = request.into_inner().checkpoint;
         let own = self.0.published_note().unwrap_or_default();
         if shown != own {
-            // In a task of its own: what was shown stays shown when the caller does not wait for the answer.
+            // In a task of its own, so that the comparison completes even if the caller disconnects.
             let api = self.0.clone();
             drop(tokio::spawn(async move { api.compare(shown_by, shown).await }).await);
         }
@@ -243,7 +243,7 @@ impl Peer for PeerRpc {
     }
 
     async fn get_shared_keys(&self, request: Request<GetSharedKeysRequest>) -> Result<Response<GetSharedKeysResponse>, Status> {
-        // Whoever asks is no member yet: a certificate for a node, and the signature of a registered one, stand for it.
+        // The caller is not a member yet. It is authenticated by a node certificate and a registered node's signature.
         let caller = request.extensions().get::<tls::Caller>();
         if !caller.is_some_and(|caller| self.0.peers.is_node_of_domain(caller)) {
             return Err(denied(Reason::NotAMember, "the caller's certificate names no node of this trust domain"));
@@ -282,7 +282,7 @@ fn cosign_status(error: &NotCosigned) -> Status {
 }
 
 impl Api {
-    /// Describes this node. Every other node asks once a second, so it reads one row, and off the async threads.
+    /// Returns this node's status. Every other node polls it once a second, so it reads one row, off the async threads.
     pub(super) async fn own_status(&self) -> Result<NodeStatus, Status> {
         let node_id = self.peers.node_id();
         let member = self.peers.members().remove(&node_id).unwrap_or_default();

@@ -1,7 +1,7 @@
-//! Who reads the log: once an hour for each reader and purpose it becomes an entry.
+//! Access logging: reads of the log become entries, at most once an hour per reader and purpose.
 //!
-//! Reading waits for nobody, because a responder must be able to read when no majority is left. So the entry comes a moment later, and
-//! is tried for until it is there. Only readers of an ended log wait for their entry in the newest one.
+//! Reads do not wait for their entry, because a responder must be able to read without a quorum. The entry is written in the background,
+//! with retries. Only readers of an ended log wait for their entry in the newest one.
 
 use std::time::{Duration, Instant};
 
@@ -21,7 +21,7 @@ use super::{
 };
 use crate::{access::Caller, answer::SOON};
 
-/// The metadata, or the header, in which a reader says what for.
+/// The gRPC metadata key or HTTP header in which a reader states its purpose.
 pub(crate) const PURPOSE: &str = "proofline-purpose";
 const TRIED_FOR: Duration = Duration::from_hours(1);
 const AGAIN: Duration = Duration::from_secs(5);
@@ -38,7 +38,7 @@ pub(super) fn check_purpose(purpose: &str) -> Result<(), Status> {
 }
 
 impl Reading {
-    /// Has it recorded that somebody reads entries, sessions or archives.
+    /// Records that a caller reads entries, sessions or archives.
     pub(crate) async fn reads_log(&self, caller: &Caller, purpose: &[u8]) -> Result<(), Status> {
         let readers = match &self.desk {
             Desk::Node(api) if self.ended.is_none() => {
@@ -49,7 +49,7 @@ impl Reading {
             Desk::Shelf(shelf) => &shelf.readers,
         };
         let purpose = std::str::from_utf8(purpose).ok().filter(|it| check_purpose(it).is_ok()).unwrap_or_default();
-        // No purpose has a line break, so no reading of the newest log has this name.
+        // Purposes contain no line break, so this key cannot collide with one for the newest log.
         let reading = (caller.to_string(), format!("{}\n{purpose}", self.log));
         if !readers.knows(&reading) {
             self.record(caller, AccessKind::LogRead, purpose, Vec::new()).await?;
@@ -58,7 +58,7 @@ impl Reading {
         Ok(())
     }
 
-    /// Puts into the newest log who asks what of this one.
+    /// Records an access to this log in the newest log.
     pub(super) async fn record(&self, caller: &Caller, kind: AccessKind, purpose: &str, question: Vec<u8>) -> Result<(), Status> {
         match &self.desk {
             Desk::Node(api) if self.ended.is_none() => api.record(AccessRecorded { question, ..api.access(caller, kind, purpose)? }).await,
@@ -72,7 +72,7 @@ impl Reading {
 }
 
 impl Api {
-    /// Checks what is recorded of a request, but for its question.
+    /// Validates the purpose and builds an access record, without the query.
     pub(super) fn access(&self, caller: &Caller, kind: AccessKind, purpose: &str) -> Result<AccessRecorded, Status> {
         check_purpose(purpose)?;
         Ok(AccessRecorded {
@@ -85,7 +85,7 @@ impl Api {
         })
     }
 
-    /// Puts into the log who reads what. Whatever keeps it out keeps the answer back.
+    /// Appends an access record to the log. If that fails, the request must fail too.
     pub(super) async fn record(&self, access: AccessRecorded) -> Result<(), Status> {
         let began = Instant::now();
         let is_changing = |status: &Status| is(status, Reason::LogEnding) || is(status, Reason::LogEnded);
@@ -114,8 +114,7 @@ impl Api {
         self.record(AccessRecorded { question, ..self.access(caller, kind, &purpose)? }).await
     }
 
-    /// Has it recorded that somebody reads entries, sessions or archives. What they gave as their purpose is left out where it cannot
-    /// stand in an entry.
+    /// Records, in the background, that a caller reads entries, sessions or archives. An invalid purpose is omitted.
     pub(crate) fn reads_log(&self, caller: &Caller, purpose: &[u8]) {
         if self.progress.borrow().apply_version < 2 {
             return;
@@ -140,7 +139,7 @@ impl Api {
     }
 }
 
-/// Returns who reads, and what for, as they say.
+/// Returns the caller and its stated purpose.
 pub(super) fn reader<T>(request: &Request<T>) -> Result<(Caller, Vec<u8>), Status> {
     let purpose = request.metadata().get(PURPOSE).map(|given| given.as_bytes().to_vec());
     Ok((caller(request)?, purpose.unwrap_or_default()))

@@ -17,7 +17,7 @@ use crate::{
     store::{EndedLog, StateDb},
 };
 
-/// One consistent look at the log: a state, and the checkpoint under which it is read.
+/// A consistent view of the log: a state, and the checkpoint under which it is read.
 #[derive(Clone)]
 pub(super) struct View {
     pub(super) state: Arc<StateDb>,
@@ -48,7 +48,7 @@ impl Reading {
         self.desk.node().ok().filter(|_| self.ended.is_none())
     }
 
-    /// The roles of the newest log count for every log.
+    /// Checks the caller's role. The roles of the newest log apply to every log.
     pub(crate) fn check_role(&self, caller: &Caller, rpc: Rpc, scope: Scope<'_>) -> Result<(), Status> {
         match &self.desk {
             Desk::Node(api) => api.check_role(caller, rpc, scope),
@@ -64,7 +64,7 @@ impl Reading {
         }
     }
 
-    /// Looks at the log under its newest checkpoint; `None` while there is none. Fails if the log has ended since the call came.
+    /// Returns a view under the newest checkpoint; `None` while there is none. Fails if the log has ended since the request arrived.
     pub(super) fn look(&self) -> Result<Option<View>, Status> {
         if let Some(ended) = &self.ended {
             let published = Published { note: ended.note.clone(), size: ended.size };
@@ -161,8 +161,8 @@ pub(super) fn fault(fault: StoreFault) -> Status {
     fault_status(&fault)
 }
 
-/// The tenant of an entry: that of its session or event, or the one that its command or rejection names. `None` for what belongs to
-/// nobody in particular.
+/// Returns the tenant of an entry: that of its session or event, or the one that its command or rejection names. `None` if it has no
+/// tenant.
 pub(super) fn tenant(entry: &[u8]) -> Option<String> {
     let (_, core) = entry::parse(entry)?;
     if let Some(session) = core.session {
@@ -182,16 +182,16 @@ pub(super) fn tenant(entry: &[u8]) -> Option<String> {
     }
 }
 
-/// Whether entries say for which session an event came that was rejected after its seal.
+/// Returns whether rejection entries name the sealed session that the event was for.
 pub(super) fn names_rejected(store: &impl Store) -> Result<bool, StoreFault> {
     Ok(listing::apply_version(store)? >= 2)
 }
 
-/// A page size as asked, within what is served.
-pub(super) fn page(asked: u32) -> Result<usize, Status> {
-    match asked {
+/// Validates a requested page size; 0 means the default.
+pub(super) fn page(page_size: u32) -> Result<usize, Status> {
+    match page_size {
         0 => Ok(100),
-        1..=1_000 => Ok(asked as usize),
+        1..=1_000 => Ok(page_size as usize),
         _ => Err(Status::invalid_argument("page_size must be at most 1000")),
     }
 }

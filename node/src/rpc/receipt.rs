@@ -1,4 +1,4 @@
-//! COSE receipts: what the log key says of one entry, under the newest published checkpoint.
+//! COSE receipts: the log key's signed inclusion proof of one entry, under the newest published checkpoint.
 //!
 //! Only roots that are published are signed: a majority cosigned them before.
 
@@ -20,7 +20,7 @@ pub(super) fn receipt(view: &View, index: EntryIndex, origin: &str, log_key: &Si
     if path.is_empty() {
         return Err(again(
             Reason::NotPublished,
-            "a log of one entry has no inclusion path, so it cannot give a receipt: ask again after the next entry",
+            "a log of one entry has no inclusion path, so it cannot give a receipt: retry after the next entry",
         ));
     }
     let root = LogHash::from_bytes(tree.root().map_err(fault)?.0);

@@ -1,7 +1,7 @@
-//! Whether a change of the members would leave an acknowledged payload on too few of their disks.
+//! Checks whether a membership change would leave an acknowledged payload on too few disks.
 //!
-//! What was acknowledged lies on a majority of the voters of that time. A node that has looked through the lists of so many voters
-//! that every majority has one of them therefore has all of it, whichever voter is down.
+//! An acknowledged payload is on a majority of the voters of that time. So a node has all of them, whichever voter is down, once it has
+//! scanned the lists of enough voters to intersect every majority.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,21 +14,21 @@ use tonic::Status;
 
 use super::{Api, status::refused};
 
-/// How long a member may take to say how far it is.
+/// Timeout for a member's repair progress.
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);
-/// Pause between two questions.
+/// Interval between surveys.
 const ASKED_AGAIN: Duration = Duration::from_millis(500);
 
-/// What the members said of their payloads; one that did not answer is missing.
+/// The members' repair progress. Unreachable members are absent.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Survey(BTreeMap<u64, PayloadProgress>);
 
 impl Survey {
-    /// Tells whether `node` looked through everything that `of` had taken when it was asked.
-    fn has_seen(&self, node: u64, of: u64) -> bool {
-        let (Some(own), Some(other)) = (self.0.get(&node), self.0.get(&of)) else { return false };
-        let reached = own.reached.iter().find(|it| it.node_id == of);
-        node == of || reached.is_some_and(|it| it.incarnation == other.incarnation && it.number >= other.last)
+    /// Returns whether `node` has scanned everything that `source` had stored when it was polled.
+    fn has_seen(&self, node: u64, source: u64) -> bool {
+        let (Some(own), Some(other)) = (self.0.get(&node), self.0.get(&source)) else { return false };
+        let reached = own.reached.iter().find(|it| it.node_id == source);
+        node == source || reached.is_some_and(|it| it.incarnation == other.incarnation && it.number >= other.last)
     }
 
     /// Tells whether `node` has whatever was acknowledged while `voters` were the voters.
@@ -47,7 +47,7 @@ impl Survey {
         staying.iter().filter(|node| self.is_complete(**node, voters)).count() * 2 > staying.len()
     }
 
-    /// Tells whether each of `leaving` that answers was looked through by a majority of `staying`.
+    /// Returns whether a majority of `staying` has scanned each reachable node of `leaving`.
     pub(super) fn have_nothing_left(&self, leaving: &BTreeSet<u64>, staying: &BTreeSet<u64>) -> bool {
         let is_seen = |of: u64| staying.iter().filter(|node| self.has_seen(**node, of)).count() * 2 > staying.len();
         leaving.iter().filter(|of| self.0.contains_key(of)).all(|of| is_seen(*of))
@@ -58,7 +58,7 @@ impl Api {
     /// Waits until the members' payloads are where a change needs them.
     ///
     /// # Errors
-    /// `PAYLOADS_NOT_REPAIRED` when the time is up; `meanwhile` says what the membership is then.
+    /// `PAYLOADS_NOT_REPAIRED` on timeout; `meanwhile` describes the membership at that point.
     pub(super) async fn wait_repaired(&self, until: Instant, meanwhile: &str, enough: impl Fn(&Survey) -> bool) -> Result<(), Status> {
         loop {
             let (survey, silent) = self.survey().await;
@@ -69,7 +69,7 @@ impl Api {
                 let silent = if silent.is_empty() { String::new() } else { format!(", not node {silent:?}, which does not answer") };
                 let message = format!(
                     "acknowledged payloads would be on too few voters. They are being copied from every member{silent}; {meanwhile}. \
-                     Ask again later, or with lose_payloads"
+                     Retry later, or set lose_payloads"
                 );
                 return Err(refused(Reason::PayloadsNotRepaired, message));
             }
@@ -99,20 +99,20 @@ mod tests {
     use super::*;
 
     fn says(last: u64, reached: &[(u64, u64)]) -> PayloadProgress {
-        let of = |(node_id, number): &(u64, u64)| PayloadReached {
+        let cursor = |(node_id, number): &(u64, u64)| PayloadReached {
             node_id: *node_id,
             incarnation: node_id.to_be_bytes().to_vec(),
             number: *number,
         };
-        PayloadProgress { incarnation: Vec::new(), last, reached: reached.iter().map(of).collect() }
+        PayloadProgress { incarnation: Vec::new(), last, reached: reached.iter().map(cursor).collect() }
     }
 
-    fn survey(of: &[(u64, PayloadProgress)]) -> Survey {
-        Survey(of.iter().map(|(node, it)| (*node, PayloadProgress { incarnation: node.to_be_bytes().to_vec(), ..it.clone() })).collect())
+    fn survey(progress: &[(u64, PayloadProgress)]) -> Survey {
+        Survey(progress.iter().map(|(node, it)| (*node, PayloadProgress { incarnation: node.to_be_bytes().to_vec(), ..it.clone() })).collect())
     }
 
-    fn set(of: &[u64]) -> BTreeSet<u64> {
-        of.iter().copied().collect()
+    fn set(ids: &[u64]) -> BTreeSet<u64> {
+        ids.iter().copied().collect()
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Keys that every node has, for one that has none yet.
+//! Serves the shared keys to a node that does not have them yet.
 
 use proofline_ledger::cosigners;
 use proofline_proto::{
@@ -14,7 +14,7 @@ use crate::{
 };
 
 impl Api {
-    /// Answers a node whose key is registered: in the state, or in the genesis file while there is none.
+    /// Returns the keys to a node whose key is registered: in the state, or in the genesis file while there is no state.
     pub(super) async fn share_keys(&self, request: GetSharedKeysRequest) -> Result<GetSharedKeysResponse, Status> {
         let registered = if self.has_begun() { self.read_applied(cosigners).await? } else { self.founders.to_vec() };
         let node = request.node_id;

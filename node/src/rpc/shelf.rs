@@ -1,4 +1,4 @@
-//! An ended log on a server without Raft. The nodes of the newest log say who may read it, and record who does.
+//! Serves an ended log without Raft. The nodes of the newest log authorize its readers, and record their accesses.
 
 use std::{
     sync::{
@@ -22,7 +22,7 @@ use crate::{
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(4);
 
-/// What a server of one ended log works with.
+/// The state of a server of one ended log.
 pub(crate) struct Shelf {
     pub(super) log: Arc<EndedLog>,
     pub(super) newest: Newest,
@@ -37,7 +37,7 @@ impl Shelf {
     }
 }
 
-/// The nodes of the newest log, by their names.
+/// A client for the nodes of the newest log, with failover.
 pub(crate) struct Newest {
     nodes: Vec<(String, Channel)>,
     answered_last: AtomicUsize,

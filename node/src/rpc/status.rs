@@ -1,7 +1,7 @@
 //! The one place where errors become gRPC codes.
 //!
-//! Every refusal carries `google.rpc.ErrorInfo` with a reason and the values that a program needs to act on it; those worth
-//! trying again carry `google.rpc.RetryInfo`.
+//! Every refusal carries `google.rpc.ErrorInfo` with a reason and the values that a program needs to act on it; retryable ones also carry
+//! `google.rpc.RetryInfo`.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use crate::{
     payloads::VaultError,
 };
 
-/// Says in gRPC's terms why the state machine refused.
+/// Maps a refusal by the state machine to a gRPC status.
 #[must_use]
 pub(super) fn refusal_status(refusal: &Refusal) -> Status {
     answer(refusal).status(refusal.to_string())
@@ -121,12 +121,12 @@ pub(super) fn shutting_down(message: String) -> Status {
     Answer::new(Code::Unavailable, Reason::ShuttingDown).retry(SOON).status(message)
 }
 
-/// Nobody can take a write now; nothing was appended.
+/// No leader can accept a write now; nothing was appended. Retryable.
 pub(super) fn no_leader(message: &str) -> Status {
     Answer::new(Code::Unavailable, Reason::NoLeader).retry(SOON).status(message.to_owned())
 }
 
-/// The leader was asked, and did not answer.
+/// The leader did not respond to a forwarded request. Writes are idempotent, so the client may retry.
 pub(super) fn unanswered(leader: u64, status: &Status) -> Status {
     let message = format!(
         "the leader, node {leader}, did not answer ({}): the request may have succeeded, and it is safe to send it again",
@@ -135,7 +135,7 @@ pub(super) fn unanswered(leader: u64, status: &Status) -> Status {
     Answer::new(Code::DeadlineExceeded, Reason::FateUnknown).retry(SOON).status(message)
 }
 
-/// The leader acknowledged what this node's own log does not say.
+/// The leader acknowledged something that is not in this node's log.
 pub(super) fn contradicted(leader: u64) -> Status {
     let message = format!(
         "the leader, node {leader}, acknowledged what is not in this node's log: the request may have succeeded; compare the nodes with `proofline status`"
@@ -143,50 +143,50 @@ pub(super) fn contradicted(leader: u64) -> Status {
     Answer::new(Code::DeadlineExceeded, Reason::LeaderContradicted).retry(SOON).status(message)
 }
 
-/// Not possible as things are.
+/// `FAILED_PRECONDITION`.
 pub(super) fn refused(reason: Reason, message: impl Into<String>) -> Status {
     Answer::new(Code::FailedPrecondition, reason).status(message.into())
 }
 
-/// Not what the contract describes.
+/// `INVALID_ARGUMENT`.
 pub(super) fn malformed(reason: Reason, message: impl Into<String>) -> Status {
     Answer::new(Code::InvalidArgument, reason).status(message.into())
 }
 
-/// Not for this caller.
+/// `PERMISSION_DENIED`.
 pub(super) fn denied(reason: Reason, message: impl Into<String>) -> Status {
     Answer::new(Code::PermissionDenied, reason).status(message.into())
 }
 
-/// Not known here.
+/// `NOT_FOUND`.
 pub(super) fn unknown(reason: Reason, message: impl Into<String>) -> Status {
     Answer::new(Code::NotFound, reason).status(message.into())
 }
 
-/// Not done in time.
+/// `DEADLINE_EXCEEDED`.
 pub(super) fn late(reason: Reason, message: impl Into<String>) -> Status {
     Answer::new(Code::DeadlineExceeded, reason).status(message.into())
 }
 
-/// A call got no answer in time. If it was a write, it may be in the log.
+/// A request timed out. If it was a write, it may be in the log.
 pub(crate) fn no_answer(within: Duration) -> Status {
     let message = format!("no answer within {} s: a write may have succeeded, and it is safe to send it again", within.as_secs());
     Answer::new(Code::DeadlineExceeded, Reason::FateUnknown).retry(SOON).status(message)
 }
 
-/// What was asked for is not covered by a published checkpoint yet.
+/// The requested entry is not covered by a published checkpoint yet.
 pub(super) fn beyond(published: u64) -> Status {
     let message = format!("beyond the newest published checkpoint, which covers {published} entries");
     Answer::new(Code::OutOfRange, Reason::BeyondCheckpoint).with("published_size", published).status(message)
 }
 
-/// What was asked for by key is not covered by a state commitment yet.
+/// The requested range of a query by key is not covered by a state commitment yet.
 pub(super) fn beyond_commitment(covered: u64) -> Status {
     let message = format!("beyond the newest state commitment that is published, which covers {covered} entries");
     Answer::new(Code::OutOfRange, Reason::BeyondCommitment).with("commitment_size", covered).status(message)
 }
 
-/// A window of time, asked for by somebody who may not see the entries that prove it: says which indexes it has.
+/// Denies a time window to a caller who may not see the entries that prove it, and gives the equivalent index range.
 pub(super) fn ask_by_index(resolved: &LineageQuestion) -> Status {
     // By index, an end at 0 is none. Entry 0 is the genesis and carries no key, so the answer is the same.
     let (from, to) = (resolved.from_index, resolved.to_index.max(proofline_proto::logs::start(resolved.from_index) + 1));
@@ -196,12 +196,12 @@ pub(super) fn ask_by_index(resolved: &LineageQuestion) -> Status {
     Answer::new(Code::PermissionDenied, Reason::LacksRole).with("from_index", from).with("to_index", to).status(message)
 }
 
-/// As much as this node does at once is under way.
+/// A concurrency limit is reached. Retryable.
 pub(super) fn busy(reason: Reason, message: impl Into<String>) -> Status {
     Answer::new(Code::ResourceExhausted, reason).retry(SOON).status(message.into())
 }
 
-/// There is no room, and coming again soon does not help.
+/// A resource is exhausted, and retrying soon will not help.
 pub(super) fn exhausted(reason: Reason, message: impl Into<String>) -> Status {
     Answer::new(Code::ResourceExhausted, reason).status(message.into())
 }
@@ -243,7 +243,7 @@ pub(crate) fn log_not_here(log: u32) -> Status {
     Answer::new(Code::Unavailable, Reason::LogNotHere).with("log", log).retry(SOON).status(format!("this node does not have log {log}"))
 }
 
-/// Tells whether a refusal has this reason.
+/// Returns whether a status has this reason.
 pub(super) fn is(status: &Status, reason: Reason) -> bool {
     tonic_types::StatusExt::get_details_error_info(status).is_some_and(|info| info.reason == reason.as_str())
 }

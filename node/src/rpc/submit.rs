@@ -1,4 +1,4 @@
-//! The way of a submission to the leader and back: into this node's inbox, or to the node that leads.
+//! Routes a submission to the leader, through this node's inbox or by forwarding, and returns the response.
 
 use std::time::Duration;
 
@@ -26,14 +26,14 @@ use crate::{
     replica::LogIndex,
 };
 
-/// How long a submission waits for an election to end before it is sent back.
+/// How long a submission waits for an election to end before it fails.
 const LEADER_WITHIN: Duration = Duration::from_secs(3);
 /// How long this node may take to apply what the leader acknowledged.
 const APPLIED_WITHIN: Duration = Duration::from_secs(10);
-/// Batches of one stream that may be under way.
+/// Batches of one stream that may be in flight.
 const STREAM_WINDOW: usize = 128;
 
-/// A batch up to this is hashed, and its signature checked, where it came in, so that small appends take no detour.
+/// Batches up to this size are hashed and verified inline, so that small appends avoid a thread switch.
 const EVENTS_AT_ONCE: usize = 128;
 const BYTES_AT_ONCE: usize = 64 << 10;
 
@@ -44,7 +44,7 @@ pub(super) enum Route {
     Node(u64),
 }
 
-/// What the state machine made of a submission, where and when.
+/// The outcome of a submission and its Raft log index, or the error.
 pub(super) type Settled = Result<ProposeResponse, Status>;
 
 impl Api {
@@ -67,7 +67,7 @@ impl Api {
     }
 
     async fn admit(&self, item: item::Item) -> Result<Admitted, Status> {
-        // Operators and investigators are not kept waiting by load.
+        // Commands and access records have priority, so that load does not delay operators and investigators.
         let goes_first = matches!(item, item::Item::Command(_) | item::Item::Access(_));
         Ok(match self.prepare(item).await? {
             Prepared::New(submission) if goes_first => Admitted::Waiting(self.inbox.admit_command(*submission)?),
@@ -76,7 +76,7 @@ impl Api {
         })
     }
 
-    /// Parses an item and checks its signatures: once, before it takes any room.
+    /// Parses an item and checks its signatures, once, before it takes queue capacity.
     async fn prepare(&self, item: item::Item) -> Result<Prepared, Status> {
         let (work, origin) = (Work::of(&item), self.newest_origin());
         let checked = carry_out(work, move || (prepare(&item, &origin), item)).await;
@@ -93,12 +93,12 @@ impl Api {
         Ok(Prepared::New(Box::new(Submission::new(Item { item: Some(item) }, prepared))))
     }
 
-    /// Finds out who leads, waiting for an election that is under way.
+    /// Finds the leader, waiting for an election in progress.
     pub(super) async fn route(&self) -> Result<Route, Status> {
         let mut leadership = self.leadership.clone();
         let known = |seen: &Leadership| matches!(seen, Leadership::Here | Leadership::Other(_));
         let Ok(Ok(seen)) = tokio::time::timeout(LEADER_WITHIN, leadership.wait_for(known)).await.map(|seen| seen.map(|seen| *seen)) else {
-            // A clock that is off is why this node asks for no votes, and it is what somebody has to mend.
+            // A skewed clock keeps this node from campaigning, and is what the operator has to fix.
             return Err(match self.clock.borrow().now() {
                 ClockVerdict::Disagrees => Lost::ClockNotTrusted.into(),
                 ClockVerdict::Agrees | ClockVerdict::Unknown => no_leader("this node knows no leader: nothing was appended"),
@@ -110,20 +110,20 @@ impl Api {
         }
     }
 
-    /// Waits until this node has applied what the leader acknowledged, and finds it in its own log: a leader is not believed.
-    async fn applied(&self, leader: u64, answer: ProposeResponse, asked: Asked) -> Settled {
+    /// Waits until this node has applied what the leader acknowledged, and verifies it against its own log: the leader is not trusted.
+    async fn applied(&self, leader: u64, response: ProposeResponse, request: Asked) -> Settled {
         let mut progress = self.progress.clone();
-        let reached = progress.wait_for(|seen| seen.applied >= Some(LogIndex(answer.log_index)));
+        let reached = progress.wait_for(|seen| seen.applied >= Some(LogIndex(response.log_index)));
         match tokio::time::timeout(APPLIED_WITHIN, reached).await {
             Ok(Ok(_)) => (),
             Ok(Err(_)) | Err(_) => return Err(Lost::FateUnknown.into()),
         }
-        let state = match &answer.outcome {
+        let state = match &response.outcome {
             Some(propose_response::Outcome::Commanded(said)) => self.state_with(EntryIndex(said.index)).await?,
             Some(propose_response::Outcome::Appended(said)) => self.state_with(EntryIndex(said.first_index)).await?,
             _ => self.state.view(),
         };
-        let is_true = match (&answer.outcome, asked) {
+        let is_true = match (&response.outcome, request) {
             (Some(propose_response::Outcome::Commanded(said)), Asked::Command(command)) => {
                 entry::is_command_at(&*state, EntryIndex(said.index), &command)
             }
@@ -132,33 +132,33 @@ impl Api {
             (Some(_), Asked::Command(_) | Asked::Other) | (None, _) => Ok(false),
         };
         if is_true.map_err(|fault| fault_status(&fault))? {
-            return Ok(answer);
+            return Ok(response);
         }
-        tracing::error!(leader, log_index = answer.log_index, "the leader acknowledged what is not in this node's log");
+        tracing::error!(leader, log_index = response.log_index, "the leader acknowledged what is not in this node's log");
         Err(contradicted(leader))
     }
 
-    /// Answers a command that was taken before as it was answered then, with the entry that it became: whoever sends it again
-    /// may not be allowed to read entries, and has signed all that this one says. Anything else stays refused.
+    /// Makes commands idempotent: a retry of an accepted command gets the original response, with its entry. The caller may lack read
+    /// access, but has signed everything in that entry. Other refusals are returned unchanged.
     pub(super) async fn taken_before(&self, command: v1::SignedCommand, refusal: Status) -> Result<v1::SubmitCommandResponse, Status> {
         let named = refusal.get_details_error_info().filter(|info| info.reason == Reason::CommandReplayed.as_str());
         let Some(index) = named.and_then(|info| info.metadata.get("entry")?.parse().ok()) else { return Err(refusal) };
         let mut progress = self.progress.clone();
-        // A node that does not get there in time has no such entry, and says so below.
+        // If this node does not catch up in time, the check below fails.
         drop(tokio::time::timeout(APPLIED_WITHIN, progress.wait_for(|seen| seen.tree_size.0 > index)).await);
         let entry = self.entry_in_any_log(EntryIndex(index)).await?;
         let is_it = entry::parse(&entry).is_some_and(|(_, core)| core.body == Some(v1::entry_core::Body::Command(command)));
         if is_it { Ok(v1::SubmitCommandResponse { index, entry }) } else { Err(refusal) }
     }
 
-    /// Submits batches as they come to this node's own inbox; answers come in the order of the batches.
+    /// Submits a stream of batches to this node's own inbox. Responses are in batch order.
     pub(super) fn stream_here<S>(&self, batches: S) -> impl Stream<Item = Settled> + use<S>
     where
         S: Stream<Item = Result<item::Item, Status>> + Send + 'static,
     {
         let (sender, tickets) = mpsc::channel(STREAM_WINDOW);
         let api = self.clone();
-        // Ends with the batches, with the first refusal, or when nobody reads answers any more.
+        // Ends with the batches, at the first refusal, or when the response stream is dropped.
         tokio::spawn(async move {
             let mut batches = std::pin::pin!(batches);
             while let Some(batch) = batches.next().await {
@@ -182,7 +182,7 @@ impl Api {
         })
     }
 
-    /// Passes batches on to the leader as they come; answers come in the order of the batches, once applied here.
+    /// Forwards a stream of batches to the leader. Responses are in batch order, and are sent once applied here.
     pub(super) async fn stream_to<S>(&self, leader: u64, batches: S) -> Result<impl Stream<Item = Settled> + use<S>, Status>
     where
         S: Stream<Item = Result<item::Item, Status>> + Send + 'static,
@@ -198,18 +198,18 @@ impl Api {
             let api = api.clone();
             async move { api.applied(leader, answer.map_err(|status| passed_on(leader, status))?, Asked::Other).await }
         });
-        // What the edge refuses comes after the answers to everything before it.
+        // A refusal by this node follows the responses to all earlier batches.
         let refused = ReceiverStream::new(refused).map(|refused| refused.map(|never| match never {}));
         Ok(until_refused(settled.chain(refused)))
     }
 }
 
-/// Passes on what the leader answered. Where nobody answered, the connection did, and the submission may have arrived.
+/// Returns the leader's error. A status without details is a transport error, so the submission may have arrived.
 fn passed_on(leader: u64, status: Status) -> Status {
     if status.get_details_error_info().is_some() { status } else { unanswered(leader, &status) }
 }
 
-/// What was passed on to the leader, as far as its answer is compared with it.
+/// The part of a forwarded request that is needed to verify the leader's response.
 enum Asked {
     Command(Box<v1::SignedCommand>),
     Other,
@@ -227,9 +227,9 @@ impl Asked {
 /// How much there is to parse and to hash before an item is admitted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Work {
-    /// Less than going to another thread costs.
+    /// Cheaper than a thread switch.
     Little,
-    /// Enough to keep other calls waiting.
+    /// Enough to delay other requests.
     Much,
 }
 
@@ -241,7 +241,7 @@ impl Work {
     }
 }
 
-/// Does little work at once, and much of it on a blocking thread.
+/// Runs small work inline, and large work on a blocking thread.
 async fn carry_out<T: Send + 'static>(work: Work, what: impl FnOnce() -> T + Send + 'static) -> Result<T, JoinError> {
     match work {
         Work::Little => Ok(what()),
@@ -289,7 +289,7 @@ async fn settle(ticket: Ticket) -> Settled {
         Outcome::Commanded(index) => {
             propose_response::Outcome::Commanded(v1::SubmitCommandResponse { index: index.0, ..Default::default() })
         }
-        // The signatures held when it was admitted, so the successor began meanwhile.
+        // The signatures were valid at admission, so the successor log began meanwhile.
         Outcome::Refused(Refusal::Forged { origin }) => return Err(refusal_status(&Refusal::LogEnding { successor: origin })),
         Outcome::Refused(refusal) => return Err(refusal_status(&refusal)),
         Outcome::Recorded(index) => propose_response::Outcome::Recorded(index.0),
@@ -301,14 +301,14 @@ async fn settle(ticket: Ticket) -> Settled {
 }
 
 /// Ends a stream with its first error.
-fn until_refused<S>(answers: S) -> impl Stream<Item = Settled> + use<S>
+fn until_refused<S>(responses: S) -> impl Stream<Item = Settled> + use<S>
 where
     S: Stream<Item = Settled>,
 {
-    stream::unfold(Some(Box::pin(answers)), |answers| async move {
-        let mut answers = answers?;
-        let answer = answers.next().await?;
-        let rest = answer.is_ok().then_some(answers);
+    stream::unfold(Some(Box::pin(responses)), |responses| async move {
+        let mut responses = responses?;
+        let answer = responses.next().await?;
+        let rest = answer.is_ok().then_some(responses);
         Some((answer, rest))
     })
 }

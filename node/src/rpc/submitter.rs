@@ -1,4 +1,4 @@
-//! Who may submit a command: somebody with a role for the tenant whose it is.
+//! Authorizes command submission: the caller needs a role for the command's tenant.
 
 use proofline_ledger::{Owner, StoreFault, Wanted, listing, owner_of};
 use proofline_proto::v1::{Command, SignedCommand, command::Action};
@@ -12,7 +12,7 @@ use crate::{
 };
 
 impl Api {
-    /// The caller's role opens the door; what the command may do is decided by the keys that signed it.
+    /// The caller's role only permits submitting. The keys that signed the command determine what it may do.
     pub(super) async fn check_submitter(&self, caller: &Caller, command: &SignedCommand) -> Result<(), Status> {
         let action = action(command);
         let tenant = match action.as_ref().map_or(Owner::NoTenant, owner_of) {

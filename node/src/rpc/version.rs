@@ -10,8 +10,8 @@ use tonic::Status;
 use super::{Api, status::refused};
 
 impl Api {
-    /// Lets no command through that raises the apply version beyond what a member knows: that member would go on by the old rules,
-    /// and have another log than the others.
+    /// Refuses a command that raises the apply version beyond what a member knows: that member would keep applying the old rules, and
+    /// diverge.
     pub(super) async fn check_raise(&self, command: &v1::SignedCommand) -> Result<(), Status> {
         let action = v1::Command::decode(&command.command[..]).ok().and_then(|command| command.action);
         let Some(Action::RaiseApplyVersion(raise)) = action else { return Ok(()) };
@@ -30,7 +30,7 @@ impl Api {
     }
 }
 
-/// Returns the newest apply version that a node knows. The first release does not say that it knows the first.
+/// Returns the newest apply version that a node knows. The first release reports none, and knows version 1.
 pub(super) fn known(node: &v1::NodeStatus) -> u32 {
     node.apply_version_known.max(1)
 }

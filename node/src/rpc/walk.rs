@@ -31,22 +31,22 @@ impl Reading {
         caller: Caller,
         purpose: &[u8],
         tenant: Option<String>,
-        asked: ReadEntriesRequest,
+        request: ReadEntriesRequest,
     ) -> Result<Chunks, Status> {
-        let next = asked.from_index.max(logs::first(self.log));
-        let end = if asked.limit == 0 { u64::MAX } else { next.saturating_add(asked.limit) };
-        let walk = Walk { log: self.clone(), caller, tenant, next, end, follows: asked.follow };
+        let next = request.from_index.max(logs::first(self.log));
+        let end = if request.limit == 0 { u64::MAX } else { next.saturating_add(request.limit) };
+        let walk = Walk { log: self.clone(), caller, tenant, next, end, follows: request.follow };
         walk.check_role()?;
         self.reads_log(&walk.caller, purpose).await?;
-        let place = self.desk.reading().admit(&walk.caller.to_string())?;
+        let permit = self.desk.reading().admit(&walk.caller.to_string())?;
         let ((sender, taken), (late, was_late)) = (mpsc::channel(1), oneshot::channel());
-        tokio::spawn(walk.give(sender, late, place));
+        tokio::spawn(walk.give(sender, late, permit));
         let late = stream::once(was_late).filter_map(|late| async move { late.ok().map(Err) });
         Ok(Box::pin(ReceiverStream::new(taken).chain(late)))
     }
 }
 
-/// A walk through the log in order, at the reader's pace.
+/// Streams the log in order, at the reader's pace.
 struct Walk {
     log: Reading,
     caller: Caller,
@@ -64,9 +64,9 @@ impl Walk {
         }
     }
 
-    /// Sends entries until the end, or until the reader disconnects. A reader that takes nothing for `TAKEN_WITHIN`
-    /// loses its slot.
-    async fn give(mut self, to: mpsc::Sender<Result<ReadEntriesResponse, Status>>, late: oneshot::Sender<Status>, _place: Room) {
+    /// Sends entries until the end, or until the reader disconnects. A reader that reads nothing for `SLOW_READER_TIMEOUT` loses its
+    /// permit.
+    async fn give(mut self, to: mpsc::Sender<Result<ReadEntriesResponse, Status>>, late: oneshot::Sender<Status>, _permit: Room) {
         loop {
             let step = tokio::select! {
                 () = to.closed() => return,
@@ -91,7 +91,7 @@ impl Walk {
             news.iter_mut().for_each(tokio::sync::watch::Receiver::mark_unchanged);
             let covered = self.log.look()?.map_or(0, |view| view.size().0);
             if self.next < covered {
-                // A reader that follows may stay for months; what it may see is decided anew for each message.
+                // A following reader may stay for months, so it is reauthorized for each message.
                 self.check_role()?;
                 let first_index = self.next;
                 let entries = self.chunk(covered.min(self.end)).await?;

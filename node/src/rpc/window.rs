@@ -1,5 +1,5 @@
-//! A question that names no end is about everything that was in the log when it came: it waits until that can be proven here.
-//! Whoever reads what they have just written asks for a checkpoint that covers it.
+//! Read-your-writes. A query without an end covers everything in the log at its arrival, and waits until that can be proven here. A client
+//! that reads its own writes requests a checkpoint that covers them.
 
 use std::time::Duration;
 
@@ -16,14 +16,14 @@ use super::{
 };
 use crate::access::Caller;
 
-/// How long a question waits before it is sent to another node, which may be further: clients give one attempt longer than that.
+/// How long a query waits before the client should retry on another node, which may be ahead. Shorter than a client's timeout per attempt.
 const COVERED_WITHIN: Duration = Duration::from_secs(4);
 
 impl Api {
-    /// Waits until what is committed to and published covers the window of a question.
+    /// Waits until a published state commitment covers the query's window.
     ///
     /// # Errors
-    /// A status that says how far answers reach when that takes too long, that nobody leads, or that the store failed.
+    /// On timeout, a status that says how much is covered. Also when there is no leader, or the store failed.
     pub(super) async fn covered(&self, question: &LineageQuestion) -> Result<(), Status> {
         if question.to_index != 0 {
             return Ok(());
@@ -42,7 +42,7 @@ impl Api {
     /// Waits until the published checkpoint covers every entry that is in the log now, and returns how many those are.
     ///
     /// # Errors
-    /// A status when that takes too long, when nobody leads, or when too many wait.
+    /// A status on timeout, when there is no leader, or when too many requests are waiting.
     pub(super) async fn all_published(&self, caller: &Caller) -> Result<TreeSize, Status> {
         let _waiting = self.asking.admit(&caller.to_string())?;
         let covering = async {
@@ -62,7 +62,7 @@ impl Api {
         waited(&self.published, |it| it.as_ref().is_some_and(|published| published.size >= size)).await
     }
 
-    /// Returns how many entries the log has now, by the word of whoever leads: this node may have applied fewer.
+    /// Returns the log's current size according to the leader: this node may have applied less.
     async fn log_size(&self) -> Result<TreeSize, Status> {
         let here = self.progress.borrow().tree_size;
         Ok(match self.route().await? {
@@ -84,7 +84,7 @@ impl Api {
             match self.read_applied(move |state| reach(&state.frozen(), &of, size)).await? {
                 Reach::Whole => return Ok(()),
                 Reach::Short(short) => *covered = Some(short),
-                // Another node may have something: here it can take long.
+                // Fail fast: it could take long here, and another node may have a commitment.
                 Reach::Nothing => return Err(lineage_status(LineageFault::NothingCommitted)),
             }
             answers.changed().await.map_err(|_| ended())?;
@@ -93,10 +93,10 @@ impl Api {
 }
 
 fn behind(size: Option<TreeSize>, covered: Option<TreeSize>) -> Status {
-    let Some(size) = size else { return not_recorded(no_leader("the leader does not answer how long the log is")) };
+    let Some(size) = size else { return not_recorded(no_leader("the leader did not report the log's size")) };
     let how_far = match covered {
-        Some(covered) => format!("only {covered} can be proven now: ask again, or for a window that ends there (to_index, --to)"),
-        None => "this node has not applied them: ask again, or ask another node".to_owned(),
+        Some(covered) => format!("only {covered} can be proven now: retry, or query a window that ends there (to_index, --to)"),
+        None => "this node has not applied them: retry, or use another node".to_owned(),
     };
     let seconds = COVERED_WITHIN.as_secs();
     again(Reason::CommitmentBehind, format!("the log had {size} entries when you asked, and after {seconds} s {how_far}"))

@@ -1,4 +1,4 @@
-//! What is done once in the life of a node: its directory is made, and, with the first ones, the cluster.
+//! One-time setup: initializes a node's directory and, on the first nodes, bootstraps the cluster.
 
 use std::path::Path;
 
@@ -19,10 +19,10 @@ use crate::{
 pub(super) const SIGNED_TREE: &str = "signed-tree";
 const BOOTSTRAP: &str = "bootstrap";
 
-/// Prepares the data directory of a new node, and says what it did.
+/// Initializes the data directory of a new node, and returns a report.
 ///
-/// On return: the directory belongs to this node, and with `bootstrap` the next start founds the cluster. A crash inside is
-/// followed by the same call. A directory that is whole is left as it is; what a node that ran before lost is not made again.
+/// On return: the directory belongs to this node, and with `bootstrap` the next start bootstraps the cluster. Idempotent: after a crash,
+/// call it again. A complete directory is left unchanged, and files lost by a node that ran before are not recreated.
 ///
 /// # Errors
 /// [`NodeError`] when the directory is in use, not accessible, or lost something.
@@ -38,7 +38,7 @@ pub fn initialise(config: &Config, founding: Founding) -> Result<String, NodeErr
             return Err(SignedTreeError::Missing { path: signed }.into());
         }
         (false, trace) => {
-            // In this order, so that a record of signed trees without a high-water file tells of a loss.
+            // In this order, so that a signed-tree file without a high-water file indicates data loss.
             if trace == JournalTrace::None {
                 Journal::create(&dir)?;
             }
@@ -70,8 +70,8 @@ fn told(config: &Config, founding: Founding, is_new: bool) -> String {
 }
 
 impl From<&MemberEntry> for Member {
-    fn from(it: &MemberEntry) -> Self {
-        Self { name: it.name.clone(), peer_address: it.peer_address.clone(), client_address: it.client_address.clone() }
+    fn from(entry: &MemberEntry) -> Self {
+        Self { name: entry.name.clone(), peer_address: entry.peer_address.clone(), client_address: entry.client_address.clone() }
     }
 }
 
@@ -88,7 +88,7 @@ pub(super) fn identity(config: &Config) -> Identity {
     Identity { origin: config.genesis.origin.clone(), node_id: config.node_id }
 }
 
-/// Founds the cluster, when `init --bootstrap` asked for it and nobody has done so.
+/// Bootstraps the cluster, if `init --bootstrap` requested it and no other node has done so.
 pub(super) async fn found(raft: &Raft, root: &Path, members: &[MemberEntry]) -> Result<(), NodeError> {
     let marker = root.join(BOOTSTRAP);
     if !marker.exists() {
@@ -96,7 +96,7 @@ pub(super) async fn found(raft: &Raft, root: &Path, members: &[MemberEntry]) -> 
     }
     let members: std::collections::BTreeMap<u64, Member> = members.iter().map(|it| (it.node_id, it.into())).collect();
     match raft.initialize(members).await {
-        // Every founder founds with the same members; whoever comes second finds it done.
+        // Every founder bootstraps with the same members; later ones find it done.
         Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => (),
         Err(error) => return Err(NodeError::Raft(error.to_string())),
     }

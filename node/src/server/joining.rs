@@ -1,4 +1,4 @@
-//! A node whose log key is not there yet: it asks the other members for what every node has, and starts as usual then.
+//! Startup of a node without the log key: it fetches the shared keys from another member, then starts as usual.
 
 use std::{
     collections::BTreeMap,
@@ -24,10 +24,10 @@ use crate::{
 
 const PAUSE: Duration = Duration::from_secs(1);
 const ANSWER_WITHIN: Duration = Duration::from_secs(3);
-/// How often the same reason is told of.
+/// Minimum interval between log lines with the same error.
 const TOLD_EVERY: Duration = Duration::from_mins(1);
 
-/// Returns the log key: out of its file, or of another member, after which the files are there. `None` on shutdown.
+/// Returns the log key, from its file or from another member, in which case the files are written. `None` on shutdown.
 pub(super) async fn log_key(config: &Config, secure: &Secure, shutdown: &CancellationToken) -> Result<Option<LogKeys>, NodeError> {
     let keys = |first| LogKeys::new(first, &config.data_dir);
     let path = match &config.log_key {
@@ -35,7 +35,7 @@ pub(super) async fn log_key(config: &Config, secure: &Secure, shutdown: &Cancell
         LogKey::Ended => return Ok(Some(keys(None))),
         LogKey::Awaited(path) => path,
     };
-    // Whoever calls meanwhile is told what this node waits for.
+    // Meanwhile, callers get an error that says what this node is waiting for.
     let address = config.peer_listen;
     let socket = TcpListener::bind(address).await.map_err(|source| NodeError::Bind { address, source })?;
     let answering = CancellationToken::new();
@@ -49,7 +49,7 @@ pub(super) async fn log_key(config: &Config, secure: &Secure, shutdown: &Cancell
     fetched.transpose().map_err(NodeError::SharedKeys)
 }
 
-/// Asks one member after the other until one gives the keys.
+/// Tries the members in turn, retrying until one returns the keys.
 async fn fetch(config: &Config, secure: &Secure, path: &Path) -> Result<Option<SigningKey>, SharedKeysError> {
     let others: Vec<&MemberEntry> = config.other_members().collect();
     let names: Vec<&str> = others.iter().map(|member| member.name.as_str()).collect();
@@ -58,7 +58,7 @@ async fn fetch(config: &Config, secure: &Secure, path: &Path) -> Result<Option<S
         members = names.join(", "),
         "this node has no log key yet: waiting for one of these members to give it"
     );
-    let mut told = BTreeMap::new();
+    let mut logged = BTreeMap::new();
     loop {
         for member in &others {
             let reason = match ask(config, secure, member).await {
@@ -67,13 +67,13 @@ async fn fetch(config: &Config, secure: &Secure, path: &Path) -> Result<Option<S
                         tracing::info!(from = member.name, file = %path.display(), "received the log key and the outlet keys");
                         return Ok(key);
                     }
-                    // It is not the other node's fault, and the next one would not mend it.
+                    // A local error: trying the next member would not fix it.
                     Err(error @ SharedKeysError::File { .. }) => return Err(error),
                     Err(error) => error.to_string(),
                 },
                 Err(reason) => reason,
             };
-            tell(&mut told, &member.name, reason);
+            tell(&mut logged, &member.name, reason);
         }
         tokio::time::sleep(PAUSE).await;
     }
@@ -96,11 +96,11 @@ async fn keep(config: &Config, log_key: PathBuf, given: GetSharedKeysResponse) -
     kept.unwrap_or_else(|error| Err(SharedKeysError::File { path, source: error.into() }))
 }
 
-/// Tells why a member does not help: once, and again after a while or when the reason changes.
-fn tell(told: &mut BTreeMap<String, (String, Instant)>, member: &str, reason: String) {
-    let is_told = told.get(member).is_some_and(|(before, at)| *before == reason && at.elapsed() < TOLD_EVERY);
+/// Logs a member's error, unless the same one was logged recently.
+fn tell(logged: &mut BTreeMap<String, (String, Instant)>, member: &str, reason: String) {
+    let is_told = logged.get(member).is_some_and(|(before, at)| *before == reason && at.elapsed() < TOLD_EVERY);
     if !is_told {
         tracing::warn!(member, reason, "still waiting for the log key");
-        told.insert(member.to_owned(), (reason, Instant::now()));
+        logged.insert(member.to_owned(), (reason, Instant::now()));
     }
 }

@@ -1,4 +1,4 @@
-//! What each part of a node is given of what they share.
+//! Builds the node's components from their shared dependencies.
 
 use std::{sync::Arc, time::Duration};
 
@@ -77,7 +77,7 @@ pub(super) fn publishing(context: &Context) -> Publisher {
 }
 
 impl Dispatcher {
-    /// Takes what it needs of a node.
+    /// Builds the dispatcher from the node's configuration and context.
     #[must_use]
     pub fn of(config: &Config, context: &Context) -> Self {
         Self {

@@ -13,7 +13,7 @@ use crate::{
     tls::{Credentials, Security, Transport},
 };
 
-/// How this node and its callers know each other.
+/// The TLS settings of this node's listeners and outgoing connections.
 pub(super) struct Secure {
     pub(super) transport: Transport,
     pub(super) peers: Security,

@@ -1,4 +1,4 @@
-//! What ends the node that no call of it can tell: Raft that has ended, and damage that any reader of the state found.
+//! Watchdogs for fatal failures that no request reports: Raft stopping, and corruption found by any reader of the state.
 
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -8,7 +8,7 @@ use crate::{
     replica::{Raft, stopped},
 };
 
-/// A Raft that stopped by itself met a storage error, and the journal or the state has said which; if not, this does.
+/// Reports a Raft that stopped by itself. Usually the Raft log or the state has already reported the storage error; this is the fallback.
 pub(super) async fn raft(raft: Raft, failures: FailureReporter, shutdown: CancellationToken) {
     shutdown.run_until_cancelled(stopped(&raft)).await;
     if shutdown.is_cancelled() {
@@ -16,13 +16,13 @@ pub(super) async fn raft(raft: Raft, failures: FailureReporter, shutdown: Cancel
     }
     let reason = match &raft.metrics().borrow().running_state {
         Err(fatal) => fatal.to_string(),
-        // Raft is gone without a word: its task panicked, on something that cannot be.
-        Ok(()) => "its task ended in the middle".to_owned(),
+        // Raft ended without an error: its task panicked on a broken invariant.
+        Ok(()) => "its task ended unexpectedly".to_owned(),
     };
     failures.report(Failure::DiskFailed { action: "running Raft", reason });
 }
 
-/// A node that knows of damage must not go on: it would answer errors, lead, and hand the damage on in snapshots.
+/// Stops a node with known corruption: it would otherwise return errors, lead, and spread the corruption in snapshots.
 pub(super) async fn damage(mut found: watch::Receiver<Option<String>>, failures: FailureReporter, shutdown: CancellationToken) {
     tokio::select! {
         () = shutdown.cancelled() => (),

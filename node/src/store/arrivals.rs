@@ -1,4 +1,4 @@
-//! Table files that arrived whole in a transfer which has not finished. The next attempt does not send them again, also after a restart.
+//! Resumable snapshot transfer: keeps the SST files that arrived complete, so that a retry does not resend them, even after a restart.
 //!
 //! Each is a hard link `arriving/<name>-<size>.<digest>`, made after the file was checked and fsynced.
 
@@ -21,8 +21,8 @@ pub struct Arrivals {
     steps: Arc<AtomicU64>,
 }
 
-fn stem(of: &FileHeader) -> String {
-    format!("{}-{}", of.name, of.size_bytes)
+fn stem(header: &FileHeader) -> String {
+    format!("{}-{}", header.name, header.size_bytes)
 }
 
 impl Arrivals {
@@ -31,11 +31,11 @@ impl Arrivals {
     }
 
     /// The caller has checked that the name is that of a snapshot's file.
-    fn path(&self, of: &FileHeader) -> PathBuf {
-        self.root.join(format!("{}.{}", stem(of), hex::encode(&of.digest)))
+    fn path(&self, header: &FileHeader) -> PathBuf {
+        self.root.join(format!("{}.{}", stem(header), hex::encode(&header.digest)))
     }
 
-    /// Counts a piece of work, for the sender to see.
+    /// Increments the progress counter that the sender polls.
     pub(crate) fn step(&self) {
         self.steps.fetch_add(1, Ordering::Relaxed);
     }
@@ -44,16 +44,16 @@ impl Arrivals {
         self.steps.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn keep(&self, file: &Path, of: &FileHeader) -> io::Result<()> {
+    pub(crate) fn keep(&self, file: &Path, header: &FileHeader) -> io::Result<()> {
         fs::create_dir_all(&self.root)?;
-        fs::hard_link(file, self.path(of)).or_else(|error| if error.kind() == io::ErrorKind::AlreadyExists { Ok(()) } else { Err(error) })
+        fs::hard_link(file, self.path(header)).or_else(|error| if error.kind() == io::ErrorKind::AlreadyExists { Ok(()) } else { Err(error) })
     }
 
-    pub(crate) fn link(&self, of: &FileHeader, to: &Path) -> io::Result<()> {
-        fs::hard_link(self.path(of), to)
+    pub(crate) fn link(&self, header: &FileHeader, to: &Path) -> io::Result<()> {
+        fs::hard_link(self.path(header), to)
     }
 
-    /// Removes the files that are not among those to come, and returns the digests of the others.
+    /// Removes the files that are not in `coming`, and returns the digests of the rest.
     pub(crate) fn among(&self, coming: &[FileHeader]) -> Vec<Vec<u8>> {
         let wanted: BTreeSet<String> = coming.iter().map(stem).collect();
         let digest = |file: fs::DirEntry| {

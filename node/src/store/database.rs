@@ -31,13 +31,13 @@ const POSITION: &str = "position";
 const CACHE_BYTES: usize = 48 << 20;
 /// Files of a snapshot that are open while it is checked. The default opens all of them.
 const CHECKED_FILES_MAX: i32 = 64;
-/// Where everything is read.
+/// Readahead for full scans.
 const READ_AHEAD_BYTES: usize = 2 << 20;
 /// What a row takes in a batch beside its key and value: its kind, its column family and two lengths.
 const ROW_FRAME_BYTES: usize = 12;
-/// Room for the position behind the rows of a batch. Without it RocksDB copies the whole batch.
+/// Batch capacity reserved for the position after the rows. Without it RocksDB copies the whole batch.
 const POSITION_BYTES: usize = 128;
-/// Behind every key of a table that begins with a hash or a depth.
+/// Sorts after every key of a table whose keys begin with a hash or a depth.
 const BEHIND_ALL: [u8; 64] = [u8::MAX; 64];
 
 type RawRow = (Box<[u8]>, Box<[u8]>);
@@ -51,7 +51,7 @@ pub(super) struct Caches {
 }
 
 impl Caches {
-    /// The same memory for a database whose damage does not end the node.
+    /// Shares the block cache with a database whose corruption is not fatal to the node.
     pub(super) fn apart(&self) -> Self {
         Self { blocks: self.blocks.clone(), damage: watch::Sender::new(None) }
     }
@@ -72,14 +72,14 @@ pub struct Successor {
     pub log_public_key: Vec<u8>,
 }
 
-/// One database directory, open. It closes, and a retired directory goes, with the last holder.
+/// An open database directory. When the last holder drops it, it closes, and a retired directory is removed.
 pub struct StateDb {
     db: DB,
     unlogged: WriteOptions,
     gathered: Gathered,
     /// Readers never see it change: the next log gets another database.
     successor: Option<Successor>,
-    /// What compactions drop, while a sweep is under way.
+    /// What compactions drop while a sweep is in progress.
     sweep: Arc<ArcSwapOption<Sweep>>,
     damage: watch::Sender<Option<String>>,
     // After `db`: a field is dropped after those before it, and the files go only when the database is closed.
@@ -142,12 +142,12 @@ impl StateDb {
         Arc::clone(self.successor.as_ref().map_or(first, |it| &it.origin))
     }
 
-    /// Returns by which rules the state was written last.
+    /// Returns the apply version under which the state was last written.
     pub(super) fn apply_version(&self) -> Result<u32, StoreError> {
         listing::apply_version(self).map_err(|fault| StoreError::Corrupted { reason: fault.to_string() })
     }
 
-    /// Commits what one Raft entry changed together with its place in the log, as a whole.
+    /// Atomically commits one Raft entry's changes together with its log position.
     ///
     /// On return: readers see it. It is not durable; the Raft log is.
     pub(super) fn commit<'a>(
@@ -169,9 +169,9 @@ impl StateDb {
         self.write_batch(batch)
     }
 
-    /// Writes rows of the tables that this node makes for itself, as a whole.
+    /// Atomically writes rows of node-local tables.
     ///
-    /// On return: readers see them. They are not durable: what a crash takes away is made again out of the entries.
+    /// On return: readers see them. They are not durable: after a crash they are rebuilt from the entries.
     ///
     /// # Errors
     /// [`StoreError`] when the database fails.
@@ -180,7 +180,7 @@ impl StateDb {
         self.write_batch(self.batch_of(changes.iter())?)
     }
 
-    /// Forgets the tables that this node makes for itself.
+    /// Clears the node-local tables.
     ///
     /// On return: readers see none of their rows. A crash may bring all of them back.
     ///
@@ -190,7 +190,7 @@ impl StateDb {
         self.forget(&Table::OF_ONE_NODE)
     }
 
-    /// Forgets tables, as [`Self::forget_own`] does.
+    /// Clears tables, as [`Self::forget_own`] does.
     ///
     /// # Errors
     /// [`StoreError`] when the database fails.
@@ -202,7 +202,7 @@ impl StateDb {
         self.write_batch(batch)
     }
 
-    /// Empties tables and frees their room, in a database that nobody else reads yet and that no restart finds.
+    /// Clears tables and frees their disk space. Only for a database that has no readers yet and that a restart would not find.
     pub(super) fn empty(&self, tables: impl IntoIterator<Item = Table>) -> Result<(), StoreError> {
         let tables: Vec<Table> = tables.into_iter().collect();
         for table in &tables {
@@ -213,7 +213,7 @@ impl StateDb {
         self.forget(&tables)
     }
 
-    /// Writes behind everything that was applied, so that no flush holds the one without the other.
+    /// Writes after everything that was applied, so that no flush contains the batch without that.
     fn write_batch(&self, batch: WriteBatch) -> Result<(), StoreError> {
         self.settled()?.write_opt(batch, &self.unlogged).map_err(|error| StoreError::database("writing", error))
     }
@@ -226,7 +226,7 @@ impl StateDb {
         let mut batch = WriteBatch::with_capacity_bytes(bytes + POSITION_BYTES);
         let mut of = None;
         for (table, key, value) in rows {
-            // The rows of a table mostly stand together.
+            // Rows of one table are mostly adjacent.
             let family = match of {
                 Some((last, family)) if last == table => family,
                 Some(_) | None => self.family(table.name())?,
@@ -240,7 +240,7 @@ impl StateDb {
         Ok(batch)
     }
 
-    /// Returns the state as it is now, and as it stays for who holds the answer.
+    /// Returns a point-in-time view of the state.
     #[must_use]
     pub fn frozen(&self) -> Frozen<'_> {
         // Under the lock, so that the database is not ahead of the layers.
@@ -273,7 +273,7 @@ impl StateDb {
             .map_err(|error| StoreError::database("snapshotting", error))
     }
 
-    /// Lets the directory go with the last reader.
+    /// Marks the directory for removal after its last reader.
     pub(super) fn retire(&self) {
         self.directory.retire();
     }
@@ -286,7 +286,7 @@ impl StateDb {
         self.family(table.name()).map_err(|error| fault(table, &error))
     }
 
-    /// Says what an error of a read means. Damage is announced, whoever reads: a node that knows of it must not go on.
+    /// Classifies a read error. Corruption is always broadcast, because the node must then stop.
     fn unreadable(&self, table: Table, error: rocksdb::Error) -> StoreFault {
         let is_damaged = is_damage(&error);
         let reason = error.into_string();
@@ -311,7 +311,7 @@ impl StateDb {
     }
 }
 
-/// The state at one moment: nothing that is written later shows in it.
+/// A point-in-time view of the state: later writes are not visible.
 pub struct Frozen<'a> {
     of: &'a StateDb,
     snapshot: rocksdb::Snapshot<'a>,
@@ -350,7 +350,7 @@ impl Store for StateDb {
     }
 }
 
-/// For a database that nobody else reads yet. Nothing is durable before a flush.
+/// Only for a database that has no readers yet. Nothing is durable before a flush.
 impl WritableStore for StateDb {
     fn write(&mut self, changes: Changes) -> Result<(), StoreFault> {
         self.batch_of(changes.iter()).and_then(|batch| self.write_batch(batch)).map_err(|error| fault(Table::Head, &error))
@@ -370,7 +370,7 @@ fn fault(table: Table, error: &StoreError) -> StoreFault {
     StoreFault::Unreadable { table, reason: error.to_string() }
 }
 
-/// How to walk a range; `None` when it is empty.
+/// Returns the iterator options for a range; `None` when it is empty.
 fn reading(range: KeyRange<'_>, direction: Direction) -> Option<(ReadOptions, IteratorMode<'static>)> {
     let mut reading = ReadOptions::default();
     reading.set_iterate_lower_bound(range.from);

@@ -7,8 +7,8 @@ use std::{
 use super::StoreError;
 use crate::durable;
 
-/// A directory that is in use by whoever holds this. Once it is retired, it is removed when the last holder lets go, so that
-/// readers and transfers under way keep their files.
+/// A reference-counted directory. Once retired, it is removed when the last holder drops it, so that readers and transfers in progress keep
+/// their files.
 #[derive(Debug)]
 pub(super) struct Directory {
     path: PathBuf,
@@ -16,12 +16,12 @@ pub(super) struct Directory {
 }
 
 impl Directory {
-    /// Takes a directory that stays until somebody retires it.
+    /// Wraps a directory that stays until it is retired.
     pub(super) fn kept(path: PathBuf) -> Self {
         Self { path, retired: AtomicBool::new(false) }
     }
 
-    /// Takes a directory that goes with its last holder, unless somebody keeps it.
+    /// Wraps a directory that is removed with its last holder, unless `keep` is called.
     pub(super) fn passing(path: PathBuf) -> Self {
         Self { path, retired: AtomicBool::new(true) }
     }
@@ -56,7 +56,7 @@ pub(super) fn is_table(name: impl AsRef<Path>) -> bool {
     name.as_ref().extension().is_some_and(|extension| extension == "sst")
 }
 
-/// Files that the last holder removes itself. More go to another thread: the last holder may be the one that applies entries.
+/// Files that the last holder removes inline. Larger directories go to another thread, since the last holder may be the apply thread.
 const REMOVED_AT_ONCE: usize = 128;
 
 impl Drop for Directory {

@@ -1,4 +1,4 @@
-//! Logs that have ended: the last state of each, in a directory that nobody writes.
+//! Ended logs: the final state of each, in a read-only directory.
 //!
 //! ```text
 //! logs/N.closing   as the apply thread left it: its last entries are not indexed by key yet
@@ -117,7 +117,7 @@ impl EndedLogs {
         (0..newest).filter(|log| self.path(*log).with_extension(CLOSING).exists() || self.path(*log).exists()).collect()
     }
 
-    /// Moves the last state of a log here, in place of what an interrupted change left.
+    /// Moves the final state of a log here, replacing what an interrupted attempt left.
     pub(super) fn take(&self, log: u32, from: &Path) -> Result<(), StoreError> {
         let (path, closing) = (self.path(log), self.path(log).with_extension(CLOSING));
         let emptied = durable::create_directory(&self.root).and_then(|()| remove(&path)).and_then(|()| remove(&closing));

@@ -4,13 +4,13 @@ use thiserror::Error;
 
 use crate::damage::{REPLACE, is_damage};
 
-/// Why the state could not be opened, read or written. What each means for the process is in `exit.rs`.
+/// An error opening, reading or writing the state. `exit.rs` maps each to its consequence for the process.
 #[derive(Debug, Error)]
 pub enum StoreError {
-    /// The database found bytes that it did not write.
+    /// The database detected corruption.
     #[error("the state is damaged ({reason}); {REPLACE}")]
     Corrupted {
-        /// What the database said.
+        /// The database's error message.
         reason: String,
     },
     /// The row that says which Raft entry was applied last cannot be read.
@@ -30,7 +30,7 @@ pub enum StoreError {
     /// A received snapshot holds another state than it was announced with.
     #[error("a snapshot announced as {announced} holds the state at {found}")]
     SnapshotUnlike {
-        /// What the leader said.
+        /// What the leader announced.
         announced: String,
         /// What is in it.
         found: String,
@@ -41,25 +41,25 @@ pub enum StoreError {
     /// A file operation failed.
     #[error("{action} {path} failed: {source}")]
     File {
-        /// What was tried.
+        /// The failed operation.
         action: &'static str,
         /// On which file.
         path: PathBuf,
-        /// What the file system said.
+        /// The I/O error.
         source: io::Error,
     },
     /// A database operation failed.
     #[error("{action} the state failed: {source}")]
     Database {
-        /// What was tried.
+        /// The failed operation.
         action: &'static str,
-        /// What the database said.
+        /// The database's error.
         source: rocksdb::Error,
     },
 }
 
 impl StoreError {
-    /// Sorts a database error into damage and failure.
+    /// Classifies a database error as corruption or another failure.
     pub(super) fn database(action: &'static str, source: rocksdb::Error) -> Self {
         if is_damage(&source) {
             return Self::Corrupted { reason: source.into_string() };

@@ -1,4 +1,4 @@
-//! Snapshots that are on their way to other nodes. Who gets one needs the log behind it next.
+//! Leases on snapshots in transfer to other nodes. A receiver needs the log after its snapshot next.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::{
@@ -6,14 +6,14 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-/// The Raft entries at which the snapshots that were given to somebody who sends them end, and how many end there.
+/// The number of leased snapshots, by their last Raft index.
 type Ends = Arc<Mutex<BTreeMap<u64, usize>>>;
 
-/// Knows the snapshots that are on their way, and through which entry the Raft log is purged.
+/// Tracks the snapshots in transfer, and the index through which the Raft log is purged.
 #[derive(Debug, Default)]
 pub(super) struct Lending(Ends, Arc<AtomicU64>);
 
-/// A snapshot counts as on its way for as long as this lives.
+/// A snapshot counts as in transfer until this is dropped.
 #[derive(Debug)]
 pub(super) struct Loan {
     ends: Ends,

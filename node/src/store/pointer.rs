@@ -20,8 +20,8 @@ use crate::durable;
 pub(super) struct Pointer {
     pub(super) database: u64,
     pub(super) snapshot: Option<u64>,
-    /// The rules that the state may be written by, once they are later than the first. A release that knows one version alone does
-    /// not read a pointer with this field: so nobody goes on by old rules with a log that has newer ones.
+    /// The state's apply version, if above 1. A release that knows only version 1 rejects a pointer with this field, so it cannot apply old
+    /// rules to a newer log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) apply_version: Option<u32>,
 }
@@ -32,10 +32,10 @@ pub(super) fn exists(root: &Path) -> bool {
 }
 
 impl Pointer {
-    /// Where a state begins.
+    /// The pointer of a new state.
     const FIRST: Self = Self { database: 1, snapshot: None, apply_version: None };
 
-    /// Reads the pointer; a state that was never opened to the end begins anew.
+    /// Reads the pointer. A state whose first open never completed starts afresh.
     pub(super) fn read(root: &Path) -> Result<Self, StoreError> {
         let path = file(root);
         match fs::read(&path) {
@@ -45,8 +45,8 @@ impl Pointer {
         }
     }
 
-    /// The pointer is written when the first database is open. Whatever else lies here was named by one that is gone, and
-    /// must not be taken for rubbish.
+    /// The pointer is written once the first database is open. Any other directory here was named by a pointer that is now lost, and must
+    /// not be treated as garbage.
     fn first(root: &Path) -> Result<Self, StoreError> {
         let first = Self::FIRST.database_path(root);
         for entry in fs::read_dir(root).map_err(|source| StoreError::File { action: "reading", path: root.to_owned(), source })? {
@@ -91,7 +91,7 @@ impl Pointer {
 pub(super) struct Numbers(AtomicU64);
 
 impl Numbers {
-    /// Removes everything that `pointer` does not name, and continues behind its numbers.
+    /// Removes everything that `pointer` does not name, and continues after its numbers.
     pub(super) fn clean(root: &Path, pointer: &Pointer) -> Result<Self, StoreError> {
         let failed = |source| StoreError::File { action: "cleaning", path: root.to_owned(), source };
         for entry in fs::read_dir(root).map_err(failed)? {

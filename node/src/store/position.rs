@@ -3,7 +3,7 @@ use openraft::{CommittedLeaderId, LogId, StoredMembership};
 use super::StoreError;
 use crate::member::Member;
 
-/// How far the Raft log was applied, and the membership that stands there.
+/// How far the Raft log was applied, and the membership at that point.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Position {
     /// The last applied Raft entry.
@@ -12,9 +12,9 @@ pub struct Position {
     pub membership: StoredMembership<u64, Member>,
 }
 
-/// The key under which the last applied log id stands.
+/// The key of the last applied log id.
 pub(super) const APPLIED: &[u8] = b"applied";
-/// The key under which the membership stands.
+/// The key of the membership.
 pub(super) const MEMBERSHIP: &[u8] = b"membership";
 
 /// Term, leader and index, big-endian.

@@ -15,9 +15,9 @@ use crate::member::Member;
 #[derive(Clone, Debug)]
 pub struct SnapshotFiles {
     directory: Arc<Directory>,
-    /// Counts for as long as somebody holds the files.
+    /// The lease, held as long as the files are.
     loan: Option<Arc<Loan>>,
-    /// Of a snapshot on its way in.
+    /// Set for an incoming snapshot.
     pub(crate) arrivals: Option<Arrivals>,
 }
 
@@ -28,14 +28,14 @@ pub struct SnapshotFile {
     pub name: String,
     /// Its size.
     pub size_bytes: u64,
-    /// Where it lies.
+    /// Its path.
     pub path: PathBuf,
 }
 
 /// A snapshot that is complete, and what it covers.
 #[derive(Clone, Debug)]
 pub struct StoredSnapshot {
-    /// What it covers, as Raft speaks of it.
+    /// Raft's metadata: what it covers.
     pub meta: SnapshotMeta<u64, Member>,
     /// Its files.
     pub files: SnapshotFiles,
@@ -51,28 +51,28 @@ impl SnapshotFiles {
         Self { arrivals: Some(arrivals), ..self }
     }
 
-    /// Tells whether the log that follows this snapshot is gone, so that sending it is of no use.
+    /// Returns whether the log after this snapshot was purged, which makes sending it useless.
     pub(crate) fn is_recalled(&self) -> bool {
         self.loan.as_ref().is_some_and(|loan| loan.is_recalled())
     }
 
-    /// Shows the sender that the work on these files goes on.
+    /// Reports progress on these files to the sender.
     pub(crate) fn step(&self) {
         self.arrivals.iter().for_each(Arrivals::step);
     }
 
-    /// The same files, given to somebody who sends them.
+    /// Returns the same files with a lease, for sending.
     pub(super) fn lent(&self, loan: Loan) -> Self {
         Self { directory: Arc::clone(&self.directory), loan: Some(Arc::new(loan)), arrivals: None }
     }
 
-    /// Names files below a path that belong to somebody else: nothing is made, looked at or removed there.
+    /// Refers to files under a path that this value does not own: nothing there is created, read or removed.
     #[must_use]
     pub fn named(path: PathBuf) -> Self {
         Self::new(Arc::new(Directory::kept(path)))
     }
 
-    /// Returns where the files lie.
+    /// Returns the directory's path.
     #[must_use]
     pub fn path(&self) -> &Path {
         self.directory.path()
@@ -94,7 +94,7 @@ impl SnapshotFiles {
             let size_bytes = entry.metadata().map_err(failed)?.len();
             match entry.file_name().into_string() {
                 Ok(name) if is_snapshot_file(&name) => files.push(SnapshotFile { name, size_bytes, path: entry.path() }),
-                // The database's own notes and locks.
+                // RocksDB's info logs and lock files.
                 Ok(_) | Err(_) => {}
             }
         }
@@ -102,7 +102,7 @@ impl SnapshotFiles {
         Ok(files)
     }
 
-    /// Returns where a file of that name lies or will lie; `None` when no snapshot has a file of that name.
+    /// Returns the path for a file name; `None` if it is not a valid snapshot file name.
     #[must_use]
     pub fn path_of(&self, name: &str) -> Option<PathBuf> {
         is_snapshot_file(name).then(|| self.directory.path().join(name))
@@ -130,7 +130,7 @@ impl SnapshotFiles {
         Err(StoreError::SnapshotUnlike { announced: announced.to_string(), found: found.to_string() })
     }
 
-    /// Reads all of it, and with it every checksum: what is damaged at the sender must not come in.
+    /// Reads all rows to verify every checksum, so that corruption at the sender does not spread here.
     ///
     /// # Errors
     /// [`StoreError::Corrupted`] when the files do not hold what was written to them, another one when they cannot be read.
@@ -140,7 +140,7 @@ impl SnapshotFiles {
 
     /// Fills the new directory `to` with the same content: files that are never written again are shared, the others copied.
     ///
-    /// On return: the new directory is durable. A crash before leaves rubbish in it.
+    /// On return: the new directory is durable. A crash before that leaves garbage in it.
     pub(super) fn link_into(&self, to: &Directory) -> Result<(), StoreError> {
         to.create()?;
         for file in self.list()? {

@@ -6,8 +6,8 @@ use proofline_ledger::{ChangeRef, Changes, Table, WritableStore as _};
 use super::{SnapshotFiles, StateDb, StateStore, StoreError, StoredSnapshot, directory::Directory, pointer::Pointer};
 use crate::member::Member;
 
-/// The one writer of the replicated state: commits applied entries, and says which snapshot is the newest. It belongs to the
-/// apply thread. What a node makes for itself out of the entries is written by its indexer.
+/// The single writer of the replicated state: commits applied entries, and sets the newest snapshot. It belongs to the apply thread.
+/// Node-local tables are written by the indexer.
 #[derive(Debug)]
 pub struct StateWriter {
     store: StateStore,
@@ -25,7 +25,7 @@ impl StateWriter {
         self.store.view()
     }
 
-    /// Commits what one Raft entry changed, as a whole.
+    /// Atomically commits one Raft entry's changes.
     ///
     /// On return: readers see it. It is not durable; the Raft log is.
     ///
@@ -40,9 +40,9 @@ impl StateWriter {
         self.store.view().commit(rows, applied, membership)
     }
 
-    /// Says by which rules the state is written from now on.
+    /// Records the apply version under which the state is written from now on.
     ///
-    /// On return: releases that do not know them refuse the state, after any crash.
+    /// On return: releases that do not know this version refuse the state, even after a crash.
     ///
     /// # Errors
     /// [`StoreError`] when the pointer cannot be written.
@@ -70,8 +70,8 @@ impl StateWriter {
 
     /// Replaces the state by a snapshot that came from the leader as `announced`.
     ///
-    /// On return: the state and the newest snapshot are this one, after any crash. A crash before leaves the former state and
-    /// rubbish. Readers that hold a view of the former state keep it.
+    /// On return: the state and the newest snapshot are durably this one. A crash before that leaves the former state and garbage. Readers
+    /// that hold a view of the former state keep it.
     ///
     /// # Errors
     /// [`StoreError::SnapshotUnlike`] when the files hold something else; otherwise when the disk fails.
@@ -88,7 +88,7 @@ impl StateWriter {
         received.link_into(&live)?;
         let live = Arc::new(live);
         let database = StateDb::open(Arc::clone(&live), &self.store.caches)?;
-        // What the sender made for itself nobody vouches for; durably gone before this state can be found by a restart.
+        // The sender's node-local tables are unverified. Delete them durably before a restart can find this state.
         database.empty(Table::OF_ONE_NODE)?;
         database.flush_durably()?;
         let apply_version = Some(database.apply_version()?).filter(|version| *version > 1).max(self.pointer.apply_version);

@@ -16,12 +16,12 @@ use tonic::transport::server::Connected;
 
 use super::{SpiffeId, room::Place};
 
-/// Who is at the other end. Every request that comes over the connection carries it among its extensions.
+/// The remote end of a connection. Every request on the connection carries it in its extensions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Caller {
-    /// From where.
+    /// The remote address.
     pub address: SocketAddr,
-    /// Over what.
+    /// Whether the connection uses TLS.
     pub channel: Channel,
     /// The name in the verified certificate; `None` on a plaintext connection, or when the certificate carries none.
     pub identity: Option<SpiffeId>,
@@ -36,7 +36,7 @@ pub enum Channel {
     Tls,
 }
 
-/// An accepted connection. It breaks off when its place is given to another one.
+/// An accepted connection. It is aborted when its slot is evicted.
 #[derive(Debug)]
 pub struct Connection {
     stream: Stream,
@@ -52,23 +52,23 @@ enum Stream {
 }
 
 impl Connection {
-    pub(super) fn plaintext(stream: TcpStream, address: SocketAddr, place: Place) -> Self {
-        Self::new(Stream::Plaintext(stream), Caller { address, channel: Channel::Plaintext, identity: None }, place)
+    pub(super) fn plaintext(stream: TcpStream, address: SocketAddr, slot: Place) -> Self {
+        Self::new(Stream::Plaintext(stream), Caller { address, channel: Channel::Plaintext, identity: None }, slot)
     }
 
-    pub(super) fn tls(stream: TlsStream<TcpStream>, address: SocketAddr, place: Place) -> Self {
+    pub(super) fn tls(stream: TlsStream<TcpStream>, address: SocketAddr, slot: Place) -> Self {
         let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
         let identity = certificate.and_then(|certificate| SpiffeId::of_certificate(certificate).ok());
-        Self::new(Stream::Tls(Box::new(stream)), Caller { address, channel: Channel::Tls, identity }, place)
+        Self::new(Stream::Tls(Box::new(stream)), Caller { address, channel: Channel::Tls, identity }, slot)
     }
 
-    fn new(stream: Stream, caller: Caller, place: Place) -> Self {
-        place.admit(caller.identity.as_ref().map(SpiffeId::as_str));
-        let away = Box::pin(place.away().cancelled_owned());
-        Self { stream, caller, place, away }
+    fn new(stream: Stream, caller: Caller, slot: Place) -> Self {
+        slot.admit(caller.identity.as_ref().map(SpiffeId::as_str));
+        let away = Box::pin(slot.away().cancelled_owned());
+        Self { stream, caller, place: slot, away }
     }
 
-    /// Returns who is at the other end.
+    /// Returns the remote end.
     #[must_use]
     pub fn caller(&self) -> &Caller {
         &self.caller

@@ -20,7 +20,7 @@ use super::{SpiffeError, SpiffeId, verifier::NodeVerifier};
 
 const ALPN: &[u8] = b"h2";
 
-/// Where a listener's certificate, key and root lie, as PEM.
+/// The paths of a listener's PEM certificate, key and roots.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsFiles {
     /// This node's certificate, and the intermediates up to the root.
@@ -31,12 +31,12 @@ pub struct TlsFiles {
     pub roots: PathBuf,
 }
 
-/// What a certificate is shown for.
+/// The side of a connection that presents a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ShownBy {
-    /// Whoever is called.
+    /// The side that accepts.
     Server,
-    /// Whoever calls.
+    /// The side that connects.
     Client,
 }
 
@@ -51,12 +51,12 @@ pub enum CredentialsError {
         /// What is wrong with it.
         source: rustls_pki_types::pem::Error,
     },
-    /// A file's age cannot be read.
+    /// A file's metadata cannot be read.
     #[error("cannot read {path}: {source}")]
     File {
         /// The file.
         path: PathBuf,
-        /// What the file system said.
+        /// The I/O error.
         source: io::Error,
     },
     /// Certificate and key do not fit, or the TLS library refuses one of them.
@@ -64,7 +64,7 @@ pub enum CredentialsError {
     Refused {
         /// The certificate.
         path: PathBuf,
-        /// What the TLS library said.
+        /// The TLS library's error.
         source: rustls::Error,
     },
     /// The roots cannot be used to check callers.
@@ -72,7 +72,7 @@ pub enum CredentialsError {
     Roots {
         /// The roots.
         path: PathBuf,
-        /// What the TLS library said.
+        /// The TLS library's error.
         source: VerifierBuilderError,
     },
     /// Nodes need a certificate that names them.
@@ -85,7 +85,7 @@ pub enum CredentialsError {
     },
 }
 
-/// A certificate, its key and the roots for the other side, read again when their files change. TLS 1.3 only.
+/// A certificate, its key and the roots for the other side, reloaded when their files change. TLS 1.3 only.
 #[derive(Debug)]
 pub struct Credentials {
     files: TlsFiles,
@@ -128,7 +128,7 @@ impl Credentials {
         id.map_err(|source| CredentialsError::Nameless { path: self.files.certificate.clone(), source })
     }
 
-    /// Returns where the files lie.
+    /// Returns the files' paths.
     pub(crate) fn files(&self) -> &TlsFiles {
         &self.files
     }
@@ -139,7 +139,7 @@ impl Credentials {
         self.loaded.load().chain.clone()
     }
 
-    /// Checks that a chain leads to the roots, holds now and may be shown by whoever it is for.
+    /// Checks that a chain leads to the roots, is currently valid, and is allowed for this usage.
     pub(crate) fn check(&self, chain: &[CertificateDer<'_>], shown_by: ShownBy) -> Result<(), rustls::Error> {
         self.refresh();
         let (leaf, intermediates) = chain.split_first().ok_or(CertificateError::BadEncoding)?;
@@ -157,14 +157,13 @@ impl Credentials {
         }
     }
 
-    /// Returns what a listener needs for its next connection: a certificate is asked for, and must be under the roots.
+    /// Returns the server configuration for the next connection. A client certificate under the roots is required.
     pub(super) fn server(&self) -> Arc<ServerConfig> {
         self.refresh();
         Arc::clone(&self.loaded.load().server)
     }
 
-    /// Returns what a listener needs that serves strangers too: a certificate is asked for, and when one comes it must be
-    /// under the roots.
+    /// Returns the server configuration with optional client authentication. A certificate, if presented, must be under the roots.
     pub(super) fn open_server(&self) -> Arc<ServerConfig> {
         self.refresh();
         Arc::clone(&self.loaded.load().open_server)
@@ -186,8 +185,7 @@ impl Credentials {
         Ok(config)
     }
 
-    /// Reads the files again if one of them changed. Files that do not fit each other are left alone until they change
-    /// again: whoever replaces them does so one by one.
+    /// Reloads the files if one changed. Mismatched files are ignored until they change again, since they are replaced one by one.
     fn refresh(&self) {
         let loaded = self.loaded.load();
         let seen = self.files.state().ok();

@@ -15,17 +15,17 @@ use super::{
 };
 
 const HANDSHAKE_TIME: Duration = Duration::from_secs(5);
-/// Pause after the kernel refused to accept, as when file descriptors ran out.
+/// Backoff after a failed accept, as when file descriptors run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// How a listener knows its callers.
+/// How a listener authenticates its callers.
 #[derive(Clone, Debug)]
 pub enum Security {
     /// Not at all; for loopback addresses only.
     Plaintext,
     /// By a certificate under the roots of these credentials.
     Mutual(Arc<Credentials>),
-    /// By a certificate under these roots, or not at all: strangers are served too.
+    /// By an optional certificate under these roots: unauthenticated callers are served too.
     Optional(Arc<Credentials>),
 }
 
@@ -43,31 +43,30 @@ pub enum ListenError {
     Socket(#[from] io::Error),
 }
 
-/// Accepts connections, for `serve_with_incoming`, as many as there is room for. A caller that does not finish its handshake
-/// costs nobody else anything: nobody waits for it, and it is the first to go when the room is full. The stream never ends by
-/// itself and yields no errors.
+/// Accepts connections for `serve_with_incoming`, within the connection limit. A stalled handshake blocks no other caller, and is evicted
+/// first at the limit. The stream never ends by itself and yields no errors.
 ///
 /// # Errors
 /// [`ListenError`] when the listener may not be served this way.
 pub fn incoming(
     listener: TcpListener,
     security: Security,
-    room: Arc<Room>,
+    limiter: Arc<Room>,
 ) -> Result<impl Stream<Item = Result<Connection, Infallible>> + Send, ListenError> {
     let address = listener.local_addr()?;
     if matches!(security, Security::Plaintext) && !address.ip().is_loopback() {
         return Err(ListenError::PlaintextBeyondLoopback { address });
     }
-    let (handshakes, accepted_into) = (room.places() + 1, room);
+    let (handshakes, accepted_into) = (limiter.places() + 1, limiter);
     Ok(TcpListenerStream::new(listener)
-        // Taken at once: one more than there is room for sends another away, whose handshake ends then.
+        // The slot is acquired at once: a connection over the limit evicts another, whose handshake then ends.
         .map(move |accepted| admit(accepted, security.clone(), accepted_into.enter()))
         .buffer_unordered(handshakes)
         .filter_map(|connection| async { connection.map(Ok) })
         .boxed())
 }
 
-async fn admit(accepted: io::Result<TcpStream>, security: Security, place: Place) -> Option<Connection> {
+async fn admit(accepted: io::Result<TcpStream>, security: Security, slot: Place) -> Option<Connection> {
     let stream = match accepted {
         Ok(stream) => stream,
         Err(error) => {
@@ -76,10 +75,10 @@ async fn admit(accepted: io::Result<TcpStream>, security: Security, place: Place
             return None;
         }
     };
-    let away = place.away();
+    let away = slot.away();
     let shaken = tokio::select! {
         () = away.cancelled() => return None,
-        shaken = timeout(HANDSHAKE_TIME, shake_hands(stream, security, place)) => shaken,
+        shaken = timeout(HANDSHAKE_TIME, shake_hands(stream, security, slot)) => shaken,
     };
     match shaken {
         Ok(Ok(connection)) => Some(connection),
@@ -94,18 +93,18 @@ async fn admit(accepted: io::Result<TcpStream>, security: Security, place: Place
     }
 }
 
-async fn shake_hands(stream: TcpStream, security: Security, place: Place) -> io::Result<Connection> {
+async fn shake_hands(stream: TcpStream, security: Security, slot: Place) -> io::Result<Connection> {
     stream.set_nodelay(true)?;
     let address = stream.peer_addr()?;
     match security {
-        Security::Plaintext => Ok(Connection::plaintext(stream, address, place)),
+        Security::Plaintext => Ok(Connection::plaintext(stream, address, slot)),
         Security::Mutual(credentials) => {
             let stream = TlsAcceptor::from(credentials.server()).accept(stream).await?;
-            Ok(Connection::tls(stream, address, place))
+            Ok(Connection::tls(stream, address, slot))
         }
         Security::Optional(credentials) => {
             let stream = TlsAcceptor::from(credentials.open_server()).accept(stream).await?;
-            Ok(Connection::tls(stream, address, place))
+            Ok(Connection::tls(stream, address, slot))
         }
     }
 }

@@ -9,14 +9,13 @@ use std::{
 
 use tokio_util::sync::CancellationToken;
 
-/// The part of the room that the connections of one identity may take.
+/// One identity may hold the capacity divided by this.
 const SHARE: usize = 4;
 
-/// The connections that one listener holds, and how many they may be.
+/// Limits the number of connections of one listener.
 ///
-/// Always true: nobody waits for room. Whoever comes when it is full takes the place of another: of a caller that has not
-/// shown a certificate yet, first, else of the one that was silent for the longest. So callers that say nothing push out each
-/// other, and a connection that is used stays. One identity holds a quarter of the room at most.
+/// Invariant: no connection waits for a slot. At the limit, a new one evicts another: an unauthenticated one if possible, otherwise the one
+/// idle for longest. So silent callers evict each other, and active connections stay. One identity holds at most a quarter of the slots.
 #[derive(Debug)]
 pub struct Room {
     places: usize,
@@ -30,11 +29,11 @@ struct Taken {
     seats: BTreeMap<u64, Arc<Seat>>,
 }
 
-/// What is known of one connection.
+/// The state of one connection.
 #[derive(Debug)]
 struct Seat {
     number: u64,
-    /// When something came from it last, in milliseconds since the room was opened.
+    /// When it last sent data, in milliseconds since the limiter was created.
     heard: AtomicU64,
     standing: Mutex<Standing>,
     away: CancellationToken,
@@ -42,13 +41,13 @@ struct Seat {
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Standing {
-    /// It has not shown who it is.
+    /// Its handshake is not done.
     Stranger,
     /// Its handshake is done; with its identity, if it has one.
     Admitted(Option<Arc<str>>),
 }
 
-/// A place in the room; given back when dropped.
+/// A connection's slot in the limiter, released on drop.
 #[derive(Debug)]
 pub(super) struct Place {
     room: Arc<Room>,
@@ -56,19 +55,19 @@ pub(super) struct Place {
 }
 
 impl Room {
-    /// Opens a room.
+    /// Creates a limiter with this capacity, at least 1.
     #[must_use]
-    pub fn of(places: usize) -> Arc<Self> {
-        Arc::new(Self { places: places.max(1), since: Instant::now(), taken: Mutex::default() })
+    pub fn of(capacity: usize) -> Arc<Self> {
+        Arc::new(Self { places: capacity.max(1), since: Instant::now(), taken: Mutex::default() })
     }
 
-    /// Returns how many connections it holds.
+    /// Returns the capacity.
     #[must_use]
     pub fn places(&self) -> usize {
         self.places
     }
 
-    /// Takes a place for a connection that was just accepted.
+    /// Acquires a slot for a newly accepted connection.
     pub(super) fn enter(self: &Arc<Self>) -> Place {
         let mut taken = self.taken.lock().unwrap_or_else(PoisonError::into_inner);
         if taken.seats.len() >= self.places {
@@ -92,7 +91,7 @@ impl Room {
 }
 
 impl Taken {
-    /// Sends one of those away that `may_go`: strangers first, then who was silent for the longest.
+    /// Evicts one connection that matches `may_go`: unauthenticated ones first, then the one idle for longest.
     fn send_away(&mut self, may_go: impl Fn(&Standing) -> bool) {
         let candidates = self.seats.values().map(|seat| (seat.standing(), seat)).filter(|(standing, _)| may_go(standing));
         let order =
@@ -112,8 +111,7 @@ impl Seat {
 }
 
 impl Place {
-    /// Says whose connection it is, now that its handshake is done. Sends another connection of the same identity away when
-    /// that holds its share of the room.
+    /// Records the connection's identity after its handshake. If that identity is at its quota, evicts one of its other connections.
     pub(super) fn admit(&self, identity: Option<&str>) {
         let identity: Option<Arc<str>> = identity.map(Arc::from);
         let standing = Standing::Admitted(identity.clone());
@@ -127,12 +125,12 @@ impl Place {
         *self.seat.standing.lock().unwrap_or_else(PoisonError::into_inner) = standing;
     }
 
-    /// Takes note that something came from the other end.
+    /// Records that data arrived.
     pub(super) fn heard(&self) {
         self.seat.heard.store(self.room.now(), Ordering::Relaxed);
     }
 
-    /// Is cancelled when the place was given to another connection.
+    /// Returns a token that is cancelled when this connection is evicted.
     pub(super) fn away(&self) -> CancellationToken {
         self.seat.away.clone()
     }
@@ -148,8 +146,8 @@ impl Drop for Place {
 mod tests {
     use super::*;
 
-    fn is_away(place: &Place) -> bool {
-        place.away().is_cancelled()
+    fn is_away(slot: &Place) -> bool {
+        slot.away().is_cancelled()
     }
 
     #[test]

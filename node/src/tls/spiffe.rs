@@ -14,7 +14,7 @@ pub struct SpiffeId {
     trust_domain_end: usize,
 }
 
-/// Why a certificate names nobody.
+/// Why a certificate has no usable SPIFFE id.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum SpiffeError {
     /// The certificate cannot be parsed.

@@ -13,8 +13,8 @@ use super::{Credentials, CredentialsError, SpiffeError, SpiffeId};
 use crate::member::Member;
 
 const CONNECT_TIME: Duration = Duration::from_secs(1);
-/// A connection whose other end is gone without a word is given up after these two. Only nodes see these pings: a proxy has no
-/// certificate to end the TLS between them.
+/// Keep-alive interval and timeout, which detect a silently dead peer. Only nodes see these pings: a proxy has no certificate to terminate
+/// the TLS between them.
 const KEEP_ALIVE_EVERY: Duration = Duration::from_secs(2);
 const KEEP_ALIVE_TIME: Duration = Duration::from_secs(3);
 /// Enough for an append of the usual size without waiting for the receiver.
@@ -46,7 +46,7 @@ pub enum AddressError {
         /// Its address.
         address: String,
     },
-    /// Its name cannot stand in a certificate.
+    /// Its name is not valid in a certificate.
     #[error("node {name} cannot be named in a certificate: {source}")]
     Name {
         /// Name of the node.

@@ -1,4 +1,4 @@
-//! The sending end of a transfer. It may take any time, as long as either end makes progress.
+//! The sending end of a transfer. It has no overall timeout, as long as either end makes progress.
 
 use std::{
     collections::BTreeSet,
@@ -34,17 +34,17 @@ use crate::{
 
 /// Bytes of a file in one message.
 const PIECE_BYTES: usize = 1 << 20;
-/// Between two looks at the progress.
+/// Interval between progress checks.
 const LOOKED_EVERY: Duration = Duration::from_secs(1);
-/// A node of release 0.1.0 does not say that it is checking a snapshot.
+/// A node of release 0.1.0 does not report progress while it checks a snapshot.
 const SILENT_RECEIVER_WITHIN: Duration = Duration::from_hours(1);
 
-/// Sends `snapshot` to the node that `request` is made for, and waits until it is installed, or until nothing has moved for `patience`.
+/// Sends `snapshot` to the node that `request` addresses, and waits until it is installed, or has made no progress for `stall_timeout`.
 pub(in crate::peer) async fn send(
     mut client: PeerClient<Channel>,
     vote: Vote<u64>,
     snapshot: Snapshot<TypeConfig>,
-    patience: Duration,
+    stall_timeout: Duration,
     request: impl FnOnce(ReceiverStream<SnapshotChunk>) -> Request<ReceiverStream<SnapshotChunk>>,
 ) -> Result<SnapshotResponse<u64>, StreamingError<TypeConfig, Fatal<u64>>> {
     let unreadable = |error: &TransferError| {
@@ -54,9 +54,9 @@ pub(in crate::peer) async fn send(
     let count = u32::try_from(files.len()).unwrap_or(u32::MAX);
     let header = convert::snapshot_header(vote, &snapshot.meta, count).map_err(|error| unusable(&error))?;
     let coming = GetArrivalsRequest { coming: files.iter().map(header_of).collect() };
-    let (arrived, patience) =
-        match tokio::time::timeout(patience, client.get_arrivals(coming)).await.unwrap_or_else(|_| Err(stood_still(patience))) {
-            Ok(answer) => (answer.into_inner().digests.into_iter().collect(), patience),
+    let (arrived, stall_timeout) =
+        match tokio::time::timeout(stall_timeout, client.get_arrivals(coming)).await.unwrap_or_else(|_| Err(stood_still(stall_timeout))) {
+            Ok(answer) => (answer.into_inner().digests.into_iter().collect(), stall_timeout),
             Err(status) if status.code() == Code::Unimplemented => (BTreeSet::new(), SILENT_RECEIVER_WITHIN),
             Err(status) => return Err(unreachable(&status).into()),
         };
@@ -79,9 +79,9 @@ pub(in crate::peer) async fn send(
     };
     let answer = tokio::select! {
         answer = client.install_snapshot(request(ReceiverStream::new(outgoing))) => answer,
-        why = give_up(patience, steps, || snapshot.snapshot.is_recalled()) => return Err(unreachable(&why).into()),
+        why = give_up(stall_timeout, steps, || snapshot.snapshot.is_recalled()) => return Err(unreachable(&why).into()),
     };
-    // The reader ends as soon as nobody takes its pieces any more.
+    // The reader exits as soon as its channel is closed.
     if let Ok(Err(error)) = reading.await {
         return Err(unreadable(&error));
     }
@@ -89,17 +89,17 @@ pub(in crate::peer) async fn send(
     Ok(SnapshotResponse::new(convert::parse_vote(answer.vote).map_err(|error| unusable(&error))?))
 }
 
-/// Returns once neither end has made a step for `patience`, or the snapshot is of no use any more.
+/// Returns once neither end has made progress for `stall_timeout`, or the snapshot is obsolete.
 pub(super) async fn give_up<F: Future<Output = [u64; 2]>>(
-    patience: Duration,
+    stall_timeout: Duration,
     steps: impl Fn() -> F,
     is_recalled: impl Fn() -> bool,
 ) -> Status {
     let (mut greatest, mut moved) = ([0; 2], Instant::now());
-    while moved.elapsed() < patience {
+    while moved.elapsed() < stall_timeout {
         tokio::time::sleep(LOOKED_EVERY).await;
         if is_recalled() {
-            return Status::aborted("the disk had no room for the log that follows this snapshot: beginning again with a newer one");
+            return Status::aborted("the log after this snapshot was purged for lack of disk space: retrying with a newer snapshot");
         }
         for (greatest, now) in greatest.iter_mut().zip(steps().await) {
             if now > *greatest {
@@ -107,18 +107,18 @@ pub(super) async fn give_up<F: Future<Output = [u64; 2]>>(
             }
         }
     }
-    stood_still(patience)
+    stood_still(stall_timeout)
 }
 
-fn stood_still(patience: Duration) -> Status {
-    Status::deadline_exceeded(format!("no progress for {} s", patience.as_secs()))
+fn stood_still(stall_timeout: Duration) -> Status {
+    Status::deadline_exceeded(format!("no progress for {} s", stall_timeout.as_secs()))
 }
 
 fn header_of(file: &SnapshotFile) -> FileHeader {
     FileHeader { name: file.name.clone(), size_bytes: file.size_bytes, ..FileHeader::default() }
 }
 
-/// The reading end's way to the connection.
+/// Reads the snapshot's files and sends them in chunks.
 struct Pieces {
     to: mpsc::Sender<SnapshotChunk>,
     sent: Arc<AtomicU64>,
@@ -127,7 +127,7 @@ struct Pieces {
 }
 
 impl Pieces {
-    /// Returns whether the connection still takes pieces. If not, the answer of the call says why.
+    /// Returns whether the connection still accepts chunks. If not, the RPC's response has the error.
     fn put(&self, part: Part) -> bool {
         self.sent.fetch_add(1, Ordering::Relaxed);
         self.to.blocking_send(SnapshotChunk { part: Some(part) }).is_ok()

@@ -1,10 +1,10 @@
-//! Rows of small groups, on their way into the database together.
+//! A write buffer that batches the rows of small groups before they go into the database.
 //!
-//! A single event changes ten rows, most of them at scattered places, and each costs RocksDB a search through cold memory. Gathered,
-//! a row that changes again is written once, and the others go in the order of their keys. Nothing is at risk: the state is never
-//! durable before a flush, and each flush or other write has them [written](StateDb::settled) first.
+//! A single event changes ten rows, mostly at scattered keys, and each costs RocksDB a search through cold memory. Buffered, repeated
+//! changes to a row are written once, and rows are written in key order. Nothing is at risk: the state is never durable before a flush, and
+//! every flush or other write [drains](StateDb::drain_buffer) the buffer first.
 //!
-//! Always true: a reader never waits for a write, which RocksDB may stall for long. It lays the gathered rows over the database's.
+//! Invariant: a reader never waits for a write, which RocksDB may stall for long. It overlays the buffered rows on the database's.
 
 use std::{
     collections::BTreeMap,
@@ -17,24 +17,24 @@ use rocksdb::DB;
 
 use super::{APPLIED, POSITION, StateDb, StoreError, encode_applied, row_bytes};
 
-/// Bytes that were gathered, and layers, at which they are written.
+/// The buffer is drained at this many bytes or layers.
 const BYTES_MAX: usize = 2 << 20;
 const LAYERS_MAX: usize = 8;
-/// A group with as many rows gains nothing from waiting.
+/// A group with this many rows gains nothing from buffering.
 const GROUP_ROWS_MAX: usize = 1_024;
 
 /// What was applied and may not be in the database yet.
 #[derive(Debug, Default)]
 pub(super) struct Gathered {
-    /// Held only while memory is looked at.
+    /// Held only for in-memory access.
     layers: Mutex<Layers>,
     /// Held while layers are written, so that they go in order.
     writing: Mutex<()>,
-    /// Emptied maps of a layer that was written, for the next one: new ones would grow page by page.
+    /// The cleared maps of a written layer, reused for the next one: new ones would grow page by page.
     spare: Mutex<Option<Box<Tables>>>,
 }
 
-/// Oldest first. A clone never changes: once somebody shares the newest layer, apply begins another.
+/// Oldest first. A clone never changes: once the newest layer is shared, apply starts another.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Layers(Vec<Arc<Layer>>);
 
@@ -81,7 +81,7 @@ impl Layers {
         self.0.iter().any(|layer| !layer.of(table).is_empty())
     }
 
-    /// Scans the layers over a database, of which `below` scans so many rows.
+    /// Scans the layers overlaid on a database. `below` scans the given number of rows from the database.
     pub(super) fn scan(
         &self,
         (table, range, direction, limit): (Table, KeyRange<'_>, Direction, usize),
@@ -108,11 +108,11 @@ impl Layers {
         self.0.last().map(|layer| layer.applied)
     }
 
-    fn add<'a>(&mut self, rows: impl Iterator<Item = ChangeRef<'a>>, applied: LogId<u64>, room: impl FnOnce() -> Box<Tables>) {
+    fn add<'a>(&mut self, rows: impl Iterator<Item = ChangeRef<'a>>, applied: LogId<u64>, new_tables: impl FnOnce() -> Box<Tables>) {
         if let Some(newest) = self.0.last_mut().and_then(Arc::get_mut) {
             return newest.add(rows, applied);
         }
-        let mut layer = Layer { tables: room(), applied, bytes: 0 };
+        let mut layer = Layer { tables: new_tables(), applied, bytes: 0 };
         layer.add(rows, applied);
         self.0.push(Arc::new(layer));
     }
@@ -136,7 +136,7 @@ impl Gathered {
         spare.unwrap_or_else(|| Box::new(std::array::from_fn(|_| RowMap::default())))
     }
 
-    /// Takes a layer away that was written, and keeps its room unless a reader still has it.
+    /// Removes a written layer, and keeps its allocation unless a reader still holds it.
     fn retire(&self, layer: Arc<Layer>) {
         self.layers().0.retain(|other| !Arc::ptr_eq(other, &layer));
         if let Some(Layer { mut tables, .. }) = Arc::into_inner(layer) {
@@ -156,7 +156,7 @@ impl StateDb {
         if are_due { self.settled().map(drop) } else { Ok(()) }
     }
 
-    /// Returns the database, with everything in it that was applied so far. A layer stays until it is written, also after a failure.
+    /// Drains the buffer, and returns the database with everything applied so far. A layer stays until it is written, even after a failure.
     pub(super) fn settled(&self) -> Result<&DB, StoreError> {
         let _turn = self.gathered.writing.lock().unwrap_or_else(PoisonError::into_inner);
         let Layers(due) = self.gathered.layers().clone();

@@ -1,4 +1,4 @@
-//! How RocksDB is tuned for the state. Files say themselves how they were written, so every release opens them.
+//! RocksDB tuning for the state. The files are self-describing, so every release can open them.
 
 use proofline_ledger::{Lookups, Table};
 use rocksdb::{Cache, DBCompactionStyle, DBCompressionType, Options, UniversalCompactOptions};
@@ -9,7 +9,7 @@ use crate::sst::{self, Filter};
 const WRITE_BUFFERS_BYTES: usize = 64 << 20;
 const BLOCK_BYTES: usize = 16 << 10;
 const OPEN_FILES_MAX: i32 = 512;
-/// Of the database's own notes, per file.
+/// Size limit of each RocksDB info log file.
 const NOTES_BYTES: usize = 8 << 20;
 
 /// Tables that grow with the log, at scattered keys. In levels, each compaction would rewrite their old rows again.
@@ -59,7 +59,7 @@ pub(super) fn of_table(cache: &Cache, table: Table) -> Options {
     if TIERED.contains(&table) {
         in_tiers(&mut options);
     } else {
-        // Every lookup asks the few small files of level 0.
+        // Every lookup checks the few small files of level 0.
         blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
     }
     if RANDOM_ACCESS.contains(&table) {
@@ -83,7 +83,7 @@ fn in_tiers(options: &mut Options) {
     let mut tiers = UniversalCompactOptions::default();
     tiers.set_min_merge_width(RUNS_MERGED_MIN);
     tiers.set_size_ratio(RUNS_ALIKE_PERCENT);
-    // Rows are written once, so merging everything frees room only after a table was forgotten.
+    // Rows are written once, so a full merge frees space only after a table was cleared.
     tiers.set_max_size_amplification_percent(400);
     options.set_compaction_style(DBCompactionStyle::Universal);
     options.set_universal_compaction_options(&tiers);

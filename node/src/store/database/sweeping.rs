@@ -8,7 +8,7 @@ use rocksdb::{CompactOptions, CompactionDecision, Options};
 
 use super::{POSITION, StateDb, StoreError};
 
-/// Beside the position: the number of the log in which the state was swept last.
+/// Stored next to the position: the number of the log in which the state was last swept.
 const SWEPT: &[u8] = b"swept";
 
 pub(super) fn swept(table: Table, sweep: &Arc<ArcSwapOption<Sweep>>, mut options: Options) -> Options {
@@ -23,7 +23,7 @@ pub(super) fn swept(table: Table, sweep: &Arc<ArcSwapOption<Sweep>>, mut options
 }
 
 impl StateDb {
-    /// Drops what earlier logs left and nothing needs. Reads all of it once, while applies go on. Returns whether it did so now.
+    /// Drops unneeded rows of earlier logs, in one full pass while applies continue. Returns whether this call did so.
     pub(crate) fn sweep(&self) -> Result<bool, StoreError> {
         let (position, log, failed) = (self.family(POSITION)?, self.log().to_be_bytes(), |error| StoreError::database("sweeping", error));
         if self.log() == 0 || self.db.get_cf(position, SWEPT).map_err(failed)?.is_some_and(|swept| swept == log) {
@@ -45,7 +45,7 @@ impl StateDb {
         self.db.put_cf_opt(position, SWEPT, log, &self.unlogged).map(|()| true).map_err(failed)
     }
 
-    /// Ends a sweep that is under way, and all other work in the background with it: only for a node that stops.
+    /// Cancels a running sweep, along with all other background work. Only for shutdown.
     pub(crate) fn stop_sweeping(&self) {
         if self.sweep.swap(None).is_some() {
             self.db.cancel_all_background_work(false);
