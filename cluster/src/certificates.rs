@@ -1,4 +1,4 @@
-//! `proofline-cluster certificates`: what the keeper of the roots does. Whatever is renewed is for the keys that its holders have.
+//! `proofline-cluster certificates`: manages the root keys and issues certificates. Renewals reuse the holders' existing keys.
 
 use std::path::{Path, PathBuf};
 
@@ -54,7 +54,7 @@ pub(crate) enum CertificatesCommand {
     /// After the loss of a majority: replace the root for calls between nodes, and certify only the survivor under it
     #[command(after_help = "Example:\n  proofline-cluster certificates new-peer-root --survivor node-1 --out for-node-1")]
     NewPeerRoot {
-        /// Name of the node that goes on
+        /// Name of the surviving node
         #[arg(long, value_name = "NODE")]
         survivor: String,
         /// Directory for the two files that the survivor needs; neither is secret
@@ -103,7 +103,7 @@ pub(crate) async fn run(command: CertificatesCommand) -> Result<()> {
     Ok(())
 }
 
-/// A node that is away does not get them: the same command again hands them to it.
+/// An unreachable node does not get the certificates: repeating the command uploads them again.
 async fn renew(profile: &Path, ending_within: u32, days: u32, roots: &Path) -> Result<()> {
     let keeper = open(roots)?;
     let client = Client::connect(&Profile::load(profile)?, RetryPolicy::default())?;
@@ -111,7 +111,7 @@ async fn renew(profile: &Path, ending_within: u32, days: u32, roots: &Path) -> R
     for it in &renewed {
         print_line!("renewed  {}", it.spiffe_id);
     }
-    // Those of the last time, too: a node may have been away.
+    // Include earlier renewals too: a node may have been unreachable then.
     let certificates = keeper.renewed()?.into_iter().map(String::into_bytes).collect();
     let mut missed = 0;
     for node in client.publish_certificates(certificates).await {

@@ -1,4 +1,4 @@
-//! The demonstration: an incident is recorded, its reach is answered, and a forged copy of the evidence is caught without any network.
+//! The demo: records an incident, queries its blast radius, and detects forged evidence offline.
 
 use std::{
     collections::BTreeSet,
@@ -23,7 +23,7 @@ use tokio::process::Command;
 use crate::incident::{self, AGENT, CHILD_SESSION, SESSION, Scene};
 
 const COLLECTOR: &str = "mcp-gateway";
-/// Where the files stay when nobody says where.
+/// The default output directory.
 const KEPT: &str = "proofline-demo";
 const SESSION_FILE: &str = "db-helper.session-evidence";
 const INCIDENT_FILE: &str = "incident.evidence.zip";
@@ -31,7 +31,7 @@ const FORGED_FILE: &str = "forged.session-evidence";
 const POLICY_FILE: &str = "policy.txt";
 const REPORT_FILE: &str = "report.html";
 
-/// Tells the story. The cluster goes when it ends, unless it lies in the directory that is to be kept.
+/// Runs the demo. The cluster is deleted at the end, unless it is in the directory to keep.
 pub(crate) async fn run(keep: Option<PathBuf>) -> Result<()> {
     let temporary = tempfile::tempdir()?;
     let root = keep.as_deref().unwrap_or(temporary.path());
@@ -53,7 +53,7 @@ struct Demo {
     client: Client,
     /// Keys, rules and the journal of the collector.
     work: PathBuf,
-    /// What an auditor gets.
+    /// The output directory, with the files for an auditor.
     kept: PathBuf,
     /// Resources that an allowed action touched, and how many records came out of them.
     reached: BTreeSet<String>,
@@ -87,10 +87,10 @@ impl Demo {
 
     async fn leader(&mut self) -> Result<usize> {
         let status = self.client.call(|link| async move { link.control_api().cluster_status(v1::ClusterStatusRequest {}).await }).await?;
-        self.cluster.plan.nodes.iter().position(|node| node.node_id == status.leader_id).context("nobody leads")
+        self.cluster.plan.nodes.iter().position(|node| node.node_id == status.leader_id).context("the cluster has no leader")
     }
 
-    /// Has an operator's key sign a command, and submits it.
+    /// Signs a command with an operator's key, and submits it.
     async fn command(&self, operator: &str, action: Action) -> Result<EntryIndex> {
         let signatory = Signatory { operator_id: operator.to_owned(), key: read_key(&self.cluster.plan.operator_key(operator))? };
         let expires = SystemTime::now() + Duration::from_secs(60);
@@ -126,7 +126,7 @@ impl Demo {
         self.activate_rule().await
     }
 
-    /// Puts a rule in force with the command line, as two persons would: judged on what the log holds, then signed by both.
+    /// Activates a rule through the command line, as two people would: simulated against the log, then signed by both.
     async fn activate_rule(&self) -> Result<()> {
         let (rules, report) = (self.work.join("rules.cedar"), self.work.join("simulation.json"));
         fs::write(&rules, incident::RULE)?;
@@ -203,7 +203,7 @@ impl Demo {
         Ok(sealed)
     }
 
-    /// Answers the question for which there is a ledger, from an answer that is proven to be complete.
+    /// Shows the blast radius, from a result that is proven complete.
     async fn say_how_far_it_went(&self) -> Result<()> {
         step(5, "On whose authority, and how far?");
         let answer = self.proofline(&["blast-radius", SESSION, "--tenant", TENANT]).await?;
@@ -235,7 +235,7 @@ impl Demo {
         Ok(())
     }
 
-    /// Stops the ledger, so that nobody can say that the check asked it anything.
+    /// Stops the ledger first, to show that verification is offline.
     async fn check_offline(&mut self) -> Result<()> {
         step(6, "The ledger is stopped. An auditor has a file, the public keys, and one program");
         self.cluster.stop_all().await?;
@@ -283,7 +283,7 @@ impl Demo {
         Ok((output.status.code(), report.pointer("/files/0").cloned().unwrap_or_default()))
     }
 
-    /// Appends one scene, prints what the ledger made of it, and remembers what it reached.
+    /// Appends one scene, prints its verdict, and records the resources that it reached.
     async fn append(&mut self, collector: &mut Collector, scene: &Scene) -> Result<()> {
         let appended = collector.append(vec![SourceEvent { event: incident::encode(&scene.event).into(), source: None }]).await?;
         let receipt = appended.receipts.last().context("no receipt")?;

@@ -1,4 +1,4 @@
-//! One request over HTTP/1.1: enough for a node's readiness, metrics and tiles, and for a relay.
+//! A minimal HTTP/1.1 client, for a node's readiness, metrics and tiles, and for a relay.
 
 use std::{net::SocketAddr, sync::Arc};
 
@@ -15,18 +15,18 @@ use tokio_rustls::{
 
 use crate::plan::{Plan, PlannedNode, Tls};
 
-/// What came back.
+/// An HTTP response.
 #[derive(Clone, Debug)]
 pub struct Response {
     /// Status code.
     pub status: u16,
-    /// How long the answer may be kept, as its header says.
+    /// The `Cache-Control` header.
     pub cache_control: Option<String>,
-    /// The body as it came.
+    /// The body.
     pub body: Vec<u8>,
 }
 
-/// Gets `path` from the tile listener of a node, as a stranger without a certificate.
+/// Gets `path` from a node's tile listener, without a client certificate.
 ///
 /// # Errors
 /// When the node cannot be reached or does not speak HTTP.
@@ -74,7 +74,7 @@ pub async fn call(relay: SocketAddr, method: &str, path: &str, token: &str, body
 async fn exchange(mut stream: impl AsyncRead + AsyncWrite + Unpin, request: &str) -> Result<Response> {
     stream.write_all(request.as_bytes()).await?;
     let mut bytes = Vec::new();
-    // A peer that closes without a TLS goodbye after its answer has still answered.
+    // A peer that closes without a TLS `close_notify` has still sent its response.
     let read = stream.read_to_end(&mut bytes).await;
     let split = bytes.windows(4).position(|window| window == b"\r\n\r\n");
     let at = split.with_context(|| format!("no HTTP answer ({read:?})"))?;

@@ -1,11 +1,10 @@
-//! The incident of the demonstration: a coding agent with a human's token reaches a production database, and
-//! spawns a helper that nobody registered.
+//! The demo's incident: a coding agent with a human's token reaches a production database, and spawns an unregistered helper.
 
 use proofline_cluster::TENANT;
 use proofline_proto::v1::{self, event::Body};
 use prost::Message as _;
 
-/// One event, and what it is in a newcomer's words.
+/// One event, with a plain description.
 pub(crate) struct Scene {
     pub(crate) words: &'static str,
     pub(crate) event: v1::Event,
@@ -17,12 +16,12 @@ pub(crate) const SESSION: &str = "fix-build-4711";
 pub(crate) const CHILD_SESSION: &str = "fix-build-4711/db-helper";
 /// The agent that its owners registered.
 pub(crate) const AGENT: &str = "build-fixer";
-/// The agent that nobody registered.
+/// The unregistered agent.
 pub(crate) const CHILD_AGENT: &str = "db-helper";
 
-/// How the files name Dana.
+/// Dana's pseudonymous subject.
 pub(crate) const DANA: &str = "00u7f3k2";
-/// Where the helper wants to send what it has.
+/// The host to which the helper tries to send the data.
 pub(crate) const OUTSIDE: &str = "paste.example";
 
 /// The rule that stops the helper.
@@ -126,7 +125,7 @@ fn event(number: u8, session: &str, body: Body) -> v1::Event {
     }
 }
 
-/// What the collector's clock shows: the story is told as it happens.
+/// The collector's clock: events are stamped as the demo runs.
 fn now_ns() -> u64 {
     let since = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
     u64::try_from(since.as_nanos()).unwrap_or(u64::MAX)
@@ -172,9 +171,9 @@ fn read(tool: &str, uri: &str, environment: v1::Environment, classification: v1:
     })
 }
 
-fn outcome(of: u8, records: u64) -> Body {
+fn outcome(intent_number: u8, records: u64) -> Body {
     Body::ActionOutcome(v1::ActionOutcome {
-        intent_event_id: event_id(of),
+        intent_event_id: event_id(intent_number),
         status: v1::OutcomeStatus::Succeeded.into(),
         records,
         ..Default::default()

@@ -1,6 +1,6 @@
 //! A Proofline cluster on one machine: real node processes with their own keys, certificates, directories and logs.
 //!
-//! For development, demonstration and tests. What it starts it stops: a dropped [`Cluster`] leaves no process behind.
+//! For development, demonstration and tests. Dropping a [`Cluster`] stops every process that it started.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

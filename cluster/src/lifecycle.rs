@@ -12,12 +12,12 @@ use proofline_client::{Client, Profile, RetryPolicy};
 use proofline_cluster::{Binaries, Cluster, OutletKeyKind, Plan, PlannedRelay, RelaySettings, Tls, terminate};
 use proofline_proto::v1;
 
-/// The ids of the processes, one a line, in the order of the nodes.
+/// File with the nodes' process ids, one per line, in node order.
 const PROCESSES: &str = "processes";
-/// The id of the relay's process.
+/// File with the relay's process id.
 const RELAY_PROCESS: &str = "relay-process";
 const STOP_WITHIN: Duration = Duration::from_secs(20);
-/// Degraded, as documented.
+/// The documented exit code for a degraded cluster.
 const DEGRADED: u8 = 7;
 
 pub(crate) async fn up(root: &Path, nodes: u64, tls: Tls, apply_version: u32) -> Result<()> {
@@ -42,7 +42,7 @@ pub(crate) async fn up(root: &Path, nodes: u64, tls: Tls, apply_version: u32) ->
     let plan = cluster.plan.clone();
     let ids: Vec<String> = cluster.detach().iter().map(ToString::to_string).collect();
     fs::write(plan.root.join(PROCESSES), ids.join("\n"))?;
-    // A relay may have outlived its nodes, and would keep its successor from the port and the journal.
+    // A relay may have outlived its nodes, and would hold the port and the journal.
     stop(|| recorded(&plan, RELAY_PROCESS))?;
     let relay = match PlannedRelay::again(&plan, |had| eprintln!("{had} is taken, so the relay moves to another port"))? {
         Some(relay) => relay,
@@ -68,14 +68,14 @@ pub(crate) async fn up(root: &Path, nodes: u64, tls: Tls, apply_version: u32) ->
     Ok(())
 }
 
-/// Returns the command that records something, as a shell reads it.
+/// Returns a shell command that records an event.
 fn first_event(relay: &PlannedRelay) -> String {
     let event = r#"{"events": [{"session": "run-1", "model_call": {"provider": "example", "request_model": "small"}}]}"#;
     let token = quoted(&relay.token);
     format!("curl -H \"Authorization: Bearer $(cat {token})\" 'http://{}/v1/events?wait=1' --data '{event}'", relay.address)
 }
 
-/// Returns the command that puts the shipped rules in force, as a shell reads it.
+/// Returns a shell command that activates the shipped rules.
 fn activation(plan: &Plan) -> String {
     let signer = |operator: &str| format!("--signer {operator}={}", quoted(&plan.operator_key(operator)));
     let signers = [signer("alice"), signer("bob")].join(" ");
@@ -85,7 +85,7 @@ fn activation(plan: &Plan) -> String {
     )
 }
 
-/// Writes a path so that a shell takes it for one word.
+/// Quotes a path for a shell.
 fn quoted(path: &Path) -> String {
     let path = path.display().to_string();
     let is_plain = path.chars().all(|it| it.is_alphanumeric() || "/._-+:@%".contains(it));
@@ -94,7 +94,7 @@ fn quoted(path: &Path) -> String {
 
 pub(crate) fn down(root: &Path, remove: bool) -> Result<()> {
     let plan = Plan::load(root)?;
-    // The relay first: it has things to say to the nodes at its end.
+    // Stop the relay first: it flushes to the nodes on shutdown.
     stop(|| recorded(&plan, RELAY_PROCESS))?;
     let processes = running(&plan);
     stop(|| running(&plan))?;
@@ -144,18 +144,18 @@ pub(crate) async fn status(root: &Path) -> Result<ExitCode> {
     Ok(if is_well { ExitCode::SUCCESS } else { ExitCode::from(DEGRADED) })
 }
 
-/// Tells whether a node runs on a data directory, whoever started it: it holds a lock there.
+/// Returns whether any node process holds the lock on a data directory.
 fn is_in_use(data: &Path) -> bool {
     let locked = fs::File::open(data.join("identity")).map(|identity| identity.try_lock());
     matches!(locked, Ok(Err(fs::TryLockError::WouldBlock)))
 }
 
-/// Returns the recorded processes that still run a node of this cluster: an id may belong to somebody else by now.
+/// Returns the recorded processes that still run a node of this cluster: a process id may have been reused.
 fn running(plan: &Plan) -> Vec<u32> {
     recorded(plan, PROCESSES)
 }
 
-/// Ends processes, and waits until they are gone.
+/// Terminates processes, and waits until they have exited.
 fn stop(running: impl Fn() -> Vec<u32>) -> Result<()> {
     for process in running() {
         // One that is gone by now has stopped; one that stays is named below.

@@ -1,6 +1,6 @@
 //! `proofline-cluster`: a Proofline cluster on this machine, for development and demonstration.
 
-/// Prints a line. Whoever stopped reading has seen enough: what was begun is brought to its end all the same.
+/// Prints a line, ignoring errors: the command must finish even if its output is closed.
 macro_rules! print_line {
     ($($words:tt)*) => {
         drop(::std::io::Write::write_fmt(&mut ::std::io::stdout(), format_args!("{}\n", format_args!($($words)*))))
@@ -20,7 +20,7 @@ use proofline_cluster::Tls;
 use proofline_ledger::limits::APPLY_VERSION;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// With the commit, when the build knows it.
+/// Includes the commit, if the build knows it.
 const VERSION: &str = match option_env!("PROOFLINE_VERSION") {
     Some(version) => version,
     None => env!("CARGO_PKG_VERSION"),
@@ -74,10 +74,10 @@ enum Command {
         #[arg(long)]
         remove: bool,
     },
-    /// Make the roots of a ledger, and sign certificates under them
+    /// Create the root keys of a ledger, and sign certificates with them
     #[command(subcommand)]
     Certificates(certificates::CertificatesCommand),
-    /// Say how each node is; exit code 7 when not all are well
+    /// Show the status of each node; exit code 7 if any is unhealthy
     Status {
         /// Directory of the cluster
         #[arg(long, value_name = "DIR")]
@@ -93,7 +93,7 @@ async fn main() -> ExitCode {
     })
 }
 
-/// Carries a command out. What one has started that is told to end meanwhile is stopped, and its temporary directory goes.
+/// Runs a command. On a signal, stops the processes that it started and removes its temporary directory.
 async fn done(command: Command) -> Result<ExitCode> {
     if !matches!(command, Command::Up { .. } | Command::Demo { .. }) {
         return run(command).await;
@@ -107,7 +107,7 @@ async fn done(command: Command) -> Result<ExitCode> {
         _ = hangup.recv() => SIGHUP,
         done = run(command) => return done,
     };
-    eprintln!("interrupted: what was started is stopped");
+    eprintln!("interrupted: stopping the processes that were started");
     Ok(ExitCode::from(128 + number))
 }
 
@@ -124,7 +124,7 @@ async fn run(command: Command) -> Result<ExitCode> {
     }
 }
 
-/// Where a cluster lies when nobody says where.
+/// Returns the given cluster directory, or the default.
 fn directory(given: Option<PathBuf>) -> PathBuf {
     let state = || std::env::var_os("XDG_STATE_HOME").map(PathBuf::from);
     let home = || std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".local/state"));

@@ -1,4 +1,4 @@
-//! What a development cluster consists of: keys, certificates, genesis, policy, and one configuration for each node.
+//! The files of a development cluster: keys, certificates, genesis, policy, and a configuration for each node.
 
 use std::{
     fs,
@@ -28,9 +28,9 @@ pub const TENANT: &str = "acme";
 
 /// Issuer of the security events of a development cluster.
 pub const ISSUER: &str = "https://ledger.proofline.local";
-/// What payloads leave of the disk: little, for a development cluster is one of many things on its machine.
+/// Disk space that payloads must leave free: little, because a development cluster shares its machine.
 const RESERVE_MIB: u32 = 64;
-/// Where the configuration of a node says something of outlets: its end.
+/// The header of the outlets table, which is last in a node's configuration.
 const OUTLETS: &str = "\n[outlets]\n";
 
 /// Kind of a key that signs for outlets.
@@ -52,18 +52,18 @@ pub enum Tls {
     Off,
 }
 
-/// Where one node is.
+/// The identity and addresses of one node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct PlannedNode {
     /// Raft id.
     pub node_id: u64,
     /// Name, as in its certificate.
     pub name: String,
-    /// Where the other nodes reach it.
+    /// Address for the other nodes.
     pub peer: SocketAddr,
-    /// Where clients reach it.
+    /// Address for clients.
     pub client: SocketAddr,
-    /// Where tiles and metrics are.
+    /// Address for tiles and metrics.
     pub tiles: SocketAddr,
 }
 
@@ -80,12 +80,12 @@ pub struct Plan {
     /// Ids of those among them that were lost with a majority.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lost: Vec<u64>,
-    /// Their ports, where this plan found them.
+    /// Their reserved ports, if this plan allocated them.
     #[serde(skip)]
     ports: Vec<Port>,
 }
 
-/// The operators that stand in the genesis of a development cluster, and what they may sign.
+/// The operators in the genesis of a development cluster, and their keys' roles.
 pub const OPERATORS: [(&str, v1::OperatorRole); 4] = [
     ("alice", v1::OperatorRole::Registrar),
     ("bob", v1::OperatorRole::Registrar),
@@ -94,7 +94,7 @@ pub const OPERATORS: [(&str, v1::OperatorRole); 4] = [
 ];
 
 impl Plan {
-    /// Makes a new cluster of `nodes` in an empty directory.
+    /// Creates a cluster of `nodes` nodes in an empty directory.
     ///
     /// # Errors
     /// When the directory is not empty or not writable.
@@ -103,7 +103,7 @@ impl Plan {
         Ok(Self { ports, ..Self::create_at(root, nodes, tls)? })
     }
 
-    /// Makes a new cluster of nodes whose addresses are given, in an empty directory.
+    /// Creates a cluster of nodes with the given addresses, in an empty directory.
     ///
     /// # Errors
     /// When the directory is not empty or not writable.
@@ -123,7 +123,7 @@ impl Plan {
         Ok(plan)
     }
 
-    /// Has the ledger begin under an apply version. Only before its first start.
+    /// Sets the ledger's initial apply version. Only valid before its first start.
     ///
     /// # Errors
     /// When the genesis file cannot be written.
@@ -136,7 +136,7 @@ impl Plan {
     /// Reads the cluster that a directory holds.
     ///
     /// # Errors
-    /// When there is none.
+    /// When the directory has no cluster.
     pub fn load(root: &Path) -> Result<Self> {
         let bytes = fs::read(root.join("cluster.json")).with_context(|| format!("there is no cluster in {}", root.display()))?;
         let mut plan: Self = serde_json::from_slice(&bytes)?;
@@ -208,8 +208,8 @@ impl Plan {
         Ok(v1::NodeKey { node_id: node.node_id, name: cosigner_name(&node.name), public_key: public(&key) })
     }
 
-    /// Gives the survivor of a lost majority a certificate under a new root for peers, which nodes that are added from now on share.
-    /// All others count as lost. They keep the old root, so they can come back and find each other.
+    /// Gives the survivor of a lost majority a certificate under a new peer root, which nodes added later share. All other nodes count as
+    /// lost. They keep the old root, so they can come back and find each other.
     ///
     /// # Errors
     /// When the files cannot be written.
@@ -237,7 +237,7 @@ impl Plan {
         self.root.join("outlets")
     }
 
-    /// Makes a key that signs for outlets.
+    /// Generates a signing key for outlets.
     ///
     /// # Errors
     /// When the file is there already, or cannot be written.
@@ -259,7 +259,7 @@ impl Plan {
         self.nodes.iter().try_for_each(|node| self.configure(node, &format!("commitment_interval_ms = {milliseconds}")))
     }
 
-    /// Adds a line of TOML, which sets a key outside all tables, to the configuration of a node.
+    /// Adds a line of TOML with a top-level key to a node's configuration.
     ///
     /// # Errors
     /// When the file cannot be read or written.
@@ -268,14 +268,14 @@ impl Plan {
         write(&self.config(node), format!("{line}\n{text}"))
     }
 
-    /// Replaces what the configuration of every node says of outlets, in lines of TOML.
+    /// Replaces the outlets table in every node's configuration with these lines of TOML.
     ///
     /// # Errors
     /// When a file cannot be read or written.
     pub fn configure_outlets(&self, lines: &str) -> Result<()> {
         for node in &self.nodes {
             let text = fs::read_to_string(self.config(node))?;
-            let (kept, _) = text.split_once(OUTLETS).context("the configuration says nothing of outlets")?;
+            let (kept, _) = text.split_once(OUTLETS).context("the configuration has no [outlets] table")?;
             write(&self.config(node), format!("{kept}{OUTLETS}{lines}"))?;
         }
         Ok(())
@@ -417,7 +417,7 @@ fn grants() -> Vec<v1::RoleGrant> {
 
 fn new_key(path: &Path) -> Result<SigningKey> {
     let mut seed = [0; 32];
-    getrandom::fill(&mut seed).map_err(|error| anyhow::anyhow!("the system gives no randomness: {error}"))?;
+    getrandom::fill(&mut seed).map_err(|error| anyhow::anyhow!("the system has no random numbers: {error}"))?;
     let key = SigningKey::from_bytes(&seed);
     write(path, key.to_pkcs8_pem(Default::default())?.as_bytes())?;
     Ok(key)
@@ -427,7 +427,7 @@ fn public(key: &SigningKey) -> Vec<u8> {
     key.verifying_key().to_bytes().to_vec()
 }
 
-/// Plans nodes at free ports, which stay theirs while what is returned beside them is held.
+/// Plans nodes on free ports, which stay reserved while the returned ports are held.
 fn plan_nodes(count: u64) -> Result<(Vec<PlannedNode>, Vec<Port>)> {
     let mut held = Vec::new();
     let mut free = || -> Result<SocketAddr> {

@@ -1,4 +1,4 @@
-//! Ports for programs that listen on them later: each is given to one holder on this machine.
+//! Reserves ports for programs that bind them later. Each port has one holder on this machine.
 
 use std::{
     net::{Ipv4Addr, SocketAddr, TcpListener},
@@ -12,33 +12,33 @@ use std::{
 
 use anyhow::{Context as _, Result};
 
-/// Where ports are looked for: below those from which systems take one for each outgoing connection (Linux from 32768, others
-/// from 49152), because a program binds its port some time after it was found free.
+/// The range to search: below the ephemeral ports (from 32768 on Linux, 49152 elsewhere), because a program binds its port some time after
+/// it was found free.
 const PORTS: Range<u16> = 12_000..32_000;
 
-/// A port that was free, and that no other cluster gets while this is held, also while nobody listens on it. A stranger may still
-/// take it before its program binds it: then that program says so and ends.
+/// A reserved port: no other cluster gets it while this is held, even if nothing listens on it. An unrelated process may still bind it
+/// first, in which case the intended program exits with an error.
 #[derive(Clone, Debug)]
 pub struct Port {
     address: SocketAddr,
-    /// Named after the port. The system gives a name once, and takes it back when its holder is gone, however it ended.
+    /// An abstract socket named after the port. The system grants a name once, and releases it when its holder exits for any reason.
     _name: Arc<UnixDatagram>,
 }
 
 impl Port {
-    /// Takes a free port of the loopback address, beginning at a random one.
+    /// Reserves a free loopback port, starting the search at a random one.
     ///
     /// # Errors
     /// When none is free.
     pub fn any() -> Result<Self> {
         let mut random = [0; 2];
-        getrandom::fill(&mut random).context("the system gives no randomness")?;
+        getrandom::fill(&mut random).context("the system has no random numbers")?;
         let begin = usize::from(u16::from_ne_bytes(random)) % PORTS.len();
         let mut ports = PORTS.cycle().skip(begin).take(PORTS.len());
         ports.find_map(|port| Self::at((Ipv4Addr::LOCALHOST, port).into())).with_context(|| format!("no port of {PORTS:?} is free"))
     }
 
-    /// Takes the port of an address, unless somebody holds it or listens there.
+    /// Reserves the port of an address, unless it is reserved or in use.
     pub(crate) fn at(address: SocketAddr) -> Option<Self> {
         let name = net::SocketAddr::from_abstract_name(format!("proofline-cluster/{}", address.port())).ok()?;
         let name = UnixDatagram::bind_addr(&name).ok()?;
@@ -46,7 +46,7 @@ impl Port {
         Some(Self { address, _name: Arc::new(name) })
     }
 
-    /// Returns where its program is to listen.
+    /// Returns the address to listen on.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address

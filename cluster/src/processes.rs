@@ -13,23 +13,23 @@ use tokio::time::Instant;
 
 use crate::plan::{Plan, PlannedNode, Tls};
 
-/// How long a node may take until it answers.
+/// Timeout for a node to become ready.
 const READY_WITHIN: Duration = Duration::from_secs(60);
-/// How long a node may take to stop when asked.
+/// Timeout for a graceful stop.
 const STOP_WITHIN: Duration = Duration::from_secs(20);
 /// The program of a node.
 const NODE: &str = "proofline-node";
-/// Pause between two looks at a condition that has no event to wait for.
+/// Interval for polling a condition that has no event to wait for.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
 
-/// Where the programs are.
+/// The directory of the programs.
 #[derive(Clone, Debug)]
 pub struct Binaries {
     directory: PathBuf,
 }
 
 impl Binaries {
-    /// Finds the programs beside the running one: a test or a tool of the same build.
+    /// Finds the programs next to the running one: a test or a tool of the same build.
     ///
     /// # Errors
     /// When `proofline-node` is not there.
@@ -42,7 +42,7 @@ impl Binaries {
         Ok(Self { directory: directory.to_owned() })
     }
 
-    /// Takes the programs in a directory.
+    /// Uses the programs in a directory.
     #[must_use]
     pub fn in_directory(directory: &Path) -> Self {
         Self { directory: directory.to_owned() }
@@ -77,7 +77,7 @@ impl NodeProcess {
         Ok(self.child.wait()?)
     }
 
-    /// Asks the process to stop and waits until it did.
+    /// Sends SIGTERM, and waits until the process has exited.
     ///
     /// # Errors
     /// When it does not stop in time; it is killed then.
@@ -93,7 +93,7 @@ impl NodeProcess {
     pub async fn ended(&mut self, within: Duration) -> Result<ExitStatus> {
         let until = Instant::now() + within;
         loop {
-            // Whether time is over is asked first: the caller may have been kept from looking for a while.
+            // Check the deadline before the status: this task may have been stalled for a while.
             let is_over = Instant::now() >= until;
             if let Some(status) = self.child.try_wait()? {
                 return Ok(status);
@@ -110,7 +110,7 @@ impl NodeProcess {
     /// Returns how the process ended, if it did.
     ///
     /// # Errors
-    /// When the process cannot be looked at.
+    /// When the process status cannot be read.
     pub fn status(&mut self) -> Result<Option<ExitStatus>> {
         Ok(self.child.try_wait()?)
     }
@@ -124,10 +124,10 @@ impl Drop for NodeProcess {
     }
 }
 
-/// Asks a process to stop.
+/// Sends SIGTERM to a process.
 ///
 /// # Errors
-/// When there is no such process, or it belongs to somebody else.
+/// When there is no such process, or it belongs to another user.
 pub fn terminate(process: u32) -> Result<()> {
     let id = i32::try_from(process).ok().and_then(Pid::from_raw).with_context(|| format!("{process} is no process"))?;
     kill_process(id, Signal::TERM).with_context(|| format!("process {process} cannot be signalled"))
@@ -136,10 +136,10 @@ pub fn terminate(process: u32) -> Result<()> {
 /// The nodes of a plan, as processes.
 #[derive(Debug)]
 pub struct Cluster {
-    /// Ended before the plan gives up their ports: fields are dropped in this order.
+    /// Stopped before the plan releases their ports: fields are dropped in this order.
     running: Vec<Option<NodeProcess>>,
     binaries: Binaries,
-    /// What the cluster consists of.
+    /// The cluster's files and addresses.
     pub plan: Plan,
 }
 
@@ -157,7 +157,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Takes the nodes of a plan without starting any.
+    /// Creates a cluster from a plan, without starting any node.
     #[must_use]
     pub fn of(plan: Plan, binaries: Binaries) -> Self {
         let running = plan.nodes.iter().map(|_| None).collect();
@@ -181,14 +181,14 @@ impl Cluster {
     /// When a node ends or does not become ready in time.
     pub async fn start_all(&mut self) -> Result<()> {
         let kept = self.plan.nodes.iter().enumerate().filter(|(_, node)| !self.plan.lost.contains(&node.node_id));
-        let places: Vec<_> = kept.map(|(place, _)| place).collect();
-        for &place in &places {
-            if self.running.get(place).is_some_and(Option::is_none) {
-                self.start(place)?;
+        let indexes: Vec<_> = kept.map(|(index, _)| index).collect();
+        for &index in &indexes {
+            if self.running.get(index).is_some_and(Option::is_none) {
+                self.start(index)?;
             }
         }
-        for place in places {
-            self.ready(place).await?;
+        for index in indexes {
+            self.ready(index).await?;
         }
         Ok(())
     }
@@ -206,26 +206,26 @@ impl Cluster {
         Ok(())
     }
 
-    /// Starts the node at `place` without waiting for it.
+    /// Starts the node at `index` without waiting for it.
     ///
     /// # Errors
     /// When the process cannot be started.
-    pub fn start(&mut self, place: usize) -> Result<()> {
-        self.start_with(place, &[])
+    pub fn start(&mut self, index: usize) -> Result<()> {
+        self.start_with(index, &[])
     }
 
-    /// Starts a node by another program, which becomes the node: one that changes what the node sees of the machine.
+    /// Starts a node through a wrapper program that changes its view of the machine and then executes it.
     ///
     /// # Errors
     /// When the process cannot be started.
-    pub fn start_by(&mut self, place: usize, program: &[&str]) -> Result<()> {
-        let node = self.node(place)?.clone();
+    pub fn start_by(&mut self, index: usize, program: &[&str]) -> Result<()> {
+        let node = self.node(index)?.clone();
         let own = self.command(&node, NODE, "run");
         let (first, others) = program.split_first().context("no program is named")?;
         let mut command = Command::new(first);
         command.args(others).arg(own.get_program()).args(own.get_args());
         let process = self.spawn_command(&node, command)?;
-        if let Some(slot) = self.running.get_mut(place) {
+        if let Some(slot) = self.running.get_mut(index) {
             *slot = Some(process);
         }
         Ok(())
@@ -235,18 +235,18 @@ impl Cluster {
     ///
     /// # Errors
     /// When the process cannot be started.
-    pub fn start_with(&mut self, place: usize, environment: &[(&str, &str)]) -> Result<()> {
-        self.start_program(place, NODE, environment)
+    pub fn start_with(&mut self, index: usize, environment: &[(&str, &str)]) -> Result<()> {
+        self.start_program(index, NODE, environment)
     }
 
-    /// Starts another program in the place of a node: the node's own, with something wrong in it on purpose.
+    /// Starts another program instead of a node: a build of the node with a deliberate fault.
     ///
     /// # Errors
     /// When the process cannot be started.
-    pub fn start_program(&mut self, place: usize, program: &str, environment: &[(&str, &str)]) -> Result<()> {
-        let node = self.node(place)?.clone();
+    pub fn start_program(&mut self, index: usize, program: &str, environment: &[(&str, &str)]) -> Result<()> {
+        let node = self.node(index)?.clone();
         let process = self.spawn(&node, program, environment)?;
-        if let Some(slot) = self.running.get_mut(place) {
+        if let Some(slot) = self.running.get_mut(index) {
             *slot = Some(process);
         }
         Ok(())
@@ -279,12 +279,12 @@ impl Cluster {
         self.plan.root.join(format!("{}.log", node.name))
     }
 
-    /// Waits until the node at `place` serves, whether it knows a leader or not.
+    /// Waits until the node at `index` is live, whether or not it knows a leader.
     ///
     /// # Errors
-    /// When it takes too long.
-    pub async fn alive(&self, place: usize) -> Result<()> {
-        let node = self.node(place)?;
+    /// On timeout.
+    pub async fn alive(&self, index: usize) -> Result<()> {
+        let node = self.node(index)?;
         let until = Instant::now() + READY_WITHIN;
         while crate::http::get(&self.plan, node, "/livez").await.is_err() {
             if Instant::now() > until {
@@ -295,15 +295,15 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until the node at `place` accepts clients and knows a leader.
+    /// Waits until the node at `index` accepts clients and knows a leader.
     ///
     /// # Errors
-    /// When it ends or takes too long; the message has the end of its log.
-    pub async fn ready(&mut self, place: usize) -> Result<()> {
-        let node = self.node(place)?.clone();
+    /// When it exits or times out; the message includes the end of its log.
+    pub async fn ready(&mut self, index: usize) -> Result<()> {
+        let node = self.node(index)?.clone();
         let until = Instant::now() + READY_WITHIN;
         while Instant::now() < until {
-            let process = self.running.get_mut(place).and_then(Option::as_mut).context("the node is not running")?;
+            let process = self.running.get_mut(index).and_then(Option::as_mut).context("the node is not running")?;
             if let Some(status) = process.status()? {
                 bail!("{} ended with {status}:\n{}", node.name, self.end_of_log(&node));
             }
@@ -321,56 +321,56 @@ impl Cluster {
         lines.iter().rev().take(20).rev().copied().collect::<Vec<_>>().join("\n")
     }
 
-    /// Kills the node at `place` as `kill -9` does.
+    /// Kills the node at `index` as `kill -9` does.
     ///
     /// # Errors
     /// When it is not running.
-    pub fn kill(&mut self, place: usize) -> Result<()> {
-        self.take(place)?.kill()?;
+    pub fn kill(&mut self, index: usize) -> Result<()> {
+        self.take(index)?.kill()?;
         Ok(())
     }
 
-    /// Asks the node at `place` to stop, and waits.
+    /// Stops the node at `index` gracefully, and waits.
     ///
     /// # Errors
     /// When it is not running, or does not stop with exit code 0.
-    pub async fn stop(&mut self, place: usize) -> Result<()> {
-        let status = self.take(place)?.stop().await?;
+    pub async fn stop(&mut self, index: usize) -> Result<()> {
+        let status = self.take(index)?.stop().await?;
         if status.success() { Ok(()) } else { bail!("the node ended with {status}") }
     }
 
     /// Stops every node that runs.
     ///
     /// # Errors
-    /// When one does not stop in order.
+    /// When one does not stop cleanly.
     pub async fn stop_all(&mut self) -> Result<()> {
-        for place in 0..self.running.len() {
-            if self.running.get(place).is_some_and(Option::is_some) {
-                self.stop(place).await?;
+        for index in 0..self.running.len() {
+            if self.running.get(index).is_some_and(Option::is_some) {
+                self.stop(index).await?;
             }
         }
         Ok(())
     }
 
-    /// Takes the process of a node out of the cluster's care.
+    /// Takes ownership of a node's process.
     ///
     /// # Errors
     /// When it is not running.
-    pub fn take(&mut self, place: usize) -> Result<NodeProcess> {
-        self.running.get_mut(place).and_then(Option::take).context("the node is not running")
+    pub fn take(&mut self, index: usize) -> Result<NodeProcess> {
+        self.running.get_mut(index).and_then(Option::take).context("the node is not running")
     }
 
-    /// Returns the process id of the node at `place`, when it runs.
+    /// Returns the process id of the node at `index`, if it is running.
     #[must_use]
-    pub fn process_id(&self, place: usize) -> Option<u32> {
-        self.running.get(place)?.as_ref().map(NodeProcess::id)
+    pub fn process_id(&self, index: usize) -> Option<u32> {
+        self.running.get(index)?.as_ref().map(NodeProcess::id)
     }
 
-    fn node(&self, place: usize) -> Result<&PlannedNode> {
-        self.plan.nodes.get(place).with_context(|| format!("there is no node at place {place}"))
+    fn node(&self, index: usize) -> Result<&PlannedNode> {
+        self.plan.nodes.get(index).with_context(|| format!("there is no node at index {index}"))
     }
 
-    /// Lets the processes live on when this is dropped, and returns their ids.
+    /// Leaves the processes running after this is dropped, and returns their ids.
     #[must_use]
     pub fn detach(mut self) -> Vec<u32> {
         let processes = self.running.iter_mut().filter_map(Option::take);
@@ -378,7 +378,7 @@ impl Cluster {
     }
 }
 
-/// Asks a node's `/readyz`. Without TLS it is plain HTTP; with TLS the listener serves strangers, under the cluster's own root.
+/// Probes a node's `/readyz`. With TLS, the listener uses the cluster's own root and needs no client certificate.
 async fn knows_a_leader(plan: &Plan, node: &PlannedNode) -> bool {
     crate::http::get(plan, node, "/readyz").await.is_ok_and(|response| response.status == 200)
 }

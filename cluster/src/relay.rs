@@ -1,4 +1,4 @@
-//! A relay beside a development cluster: a registration, a profile, a configuration and a caller of its own.
+//! The relay of a development cluster, with its own registration, profile, configuration and caller.
 
 use std::{
     fs::{self, File},
@@ -24,7 +24,7 @@ use crate::{
 /// Name of the collector and of its files.
 const RELAY: &str = "relay";
 const CONFIG: &str = "relay.toml";
-/// Where callers look for a relay.
+/// The relay's default address.
 const USUAL: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 7460);
 const READY_WITHIN: Duration = Duration::from_secs(20);
 
@@ -40,16 +40,16 @@ struct Listen {
     http: Option<SocketAddr>,
 }
 
-/// What a relay is to be.
+/// The settings of a new relay.
 #[derive(Clone, Copy, Debug)]
 pub struct RelaySettings<'a> {
     /// Name of its collector, and of its directory.
     pub name: &'a str,
-    /// What it sees agents from.
+    /// Its vantage.
     pub vantage: v1::Vantage,
-    /// Whether it listens at the usual address, if that is free. Otherwise it takes any port.
+    /// Whether it listens on the default address, if that is free. Otherwise it takes any port.
     pub is_usual: bool,
-    /// More of its tenant's configuration.
+    /// Additional lines for its tenant's configuration.
     pub lines: &'a str,
 }
 
@@ -72,8 +72,8 @@ pub struct PlannedRelay {
 }
 
 impl PlannedRelay {
-    /// Finds the stopped relay of a cluster; `None` where there is none. If its address is taken, it is moved to a free port, and
-    /// `moved` gets the address that it had.
+    /// Finds the stopped relay of a cluster, if there is one. If its address is taken, moves it to a free port, and calls `moved` with the
+    /// old address.
     ///
     /// # Errors
     /// When its configuration cannot be read or written.
@@ -96,7 +96,7 @@ impl PlannedRelay {
         Self::at(&directory, port).map(Some)
     }
 
-    /// Notes the address in a file of its own, for scripts.
+    /// Writes the address to a separate file, for scripts.
     fn at(directory: &Path, port: Port) -> Result<Self> {
         fs::write(directory.join("address"), port.address().to_string())?;
         Ok(Self { config: directory.join(CONFIG), address: port.address(), token: directory.join("token"), _port: port })
@@ -135,7 +135,7 @@ impl PlannedRelay {
         let usual = if is_usual { Port::at(USUAL) } else { None };
         let relay = Self::at(&directory, usual.map_or_else(Port::any, Ok)?)?;
         let mut token = [0; 32];
-        getrandom::fill(&mut token).context("the system gives no randomness")?;
+        getrandom::fill(&mut token).context("the system has no random numbers")?;
         write_file(&relay.token, hex::encode(token).as_bytes(), Existing::Replaced)?;
         fs::set_permissions(&relay.token, std::os::unix::fs::PermissionsExt::from_mode(0o600))?;
         let vantage = vantage.as_str_name().trim_start_matches("VANTAGE_").replace('_', "-").to_ascii_lowercase();
@@ -148,13 +148,13 @@ impl PlannedRelay {
         Ok(relay)
     }
 
-    /// Tells whether callers find it without being told its address.
+    /// Returns whether it listens on the default address.
     #[must_use]
     pub fn is_usual(&self) -> bool {
         self.address == USUAL
     }
 
-    /// Starts the relay, and waits until it listens. It goes on when this process ends.
+    /// Starts the relay, and waits until it listens. It outlives this process.
     ///
     /// # Errors
     /// When it ends or does not listen in time.

@@ -1,7 +1,7 @@
 //! A witness: cosigns the checkpoints of logs that it knows, each only when it extends what it cosigned before. Speaks C2SP
 //! tlog-witness.
 //!
-//! What it cosigned last for a log is on the disk before the cosignature leaves, so that no crash makes it cosign two
+//! The last cosigned checkpoint of a log is on disk before the cosignature is returned, so that no crash makes the witness cosign two
 //! histories.
 
 mod http;
@@ -24,16 +24,16 @@ use memory::{Memory, Turn};
 /// Hashes in the longest consistency proof: RFC 6962 over 2^63 leaves.
 const PROOF_HASHES_MAX: usize = 63;
 
-/// Why a witness cannot begin.
+/// An error starting a witness.
 #[derive(Debug, Error)]
 pub enum WitnessError {
-    /// Its name or key is none.
+    /// Its name or key is invalid.
     #[error(transparent)]
     Key(#[from] proofline_verifier::KeyError),
-    /// The logs cannot be taken from the policy.
+    /// The policy cannot be parsed.
     #[error(transparent)]
     Policy(#[from] proofline_verifier::PolicyError),
-    /// A log of the policy cannot stand in one of the witness' own.
+    /// A log of the policy cannot be added to the witness's own policy.
     #[error(transparent)]
     Line(#[from] proofline_verifier::PolicyLineError),
     /// The policy names no log.
@@ -42,20 +42,20 @@ pub enum WitnessError {
     /// Its directory cannot be used.
     #[error("{path}: {source}")]
     Directory {
-        /// Which one.
+        /// The directory.
         path: std::path::PathBuf,
-        /// Why.
+        /// The I/O error.
         source: std::io::Error,
     },
 }
 
-/// Why a checkpoint is not cosigned. The names are those of C2SP tlog-witness' status codes.
+/// Why a checkpoint is not cosigned. The variants correspond to the status codes of C2SP tlog-witness.
 #[derive(Debug, Error)]
 pub enum NotCosigned {
     /// 400: the request cannot be read, or its old size is beyond the checkpoint's.
     #[error("{0}")]
     Malformed(&'static str),
-    /// 403: no key of the log that the witness knows signed, or the policy says that the log has ended.
+    /// 403: no known key of the log signed it, or the policy says that the log has ended.
     #[error("{0}")]
     NotSigned(TrustError),
     /// 403: the log has a successor, so its key no longer speaks for new entries.
@@ -64,21 +64,21 @@ pub enum NotCosigned {
     /// 404: not a log of this witness.
     #[error("this witness knows no log {0}")]
     UnknownLog(KeyName),
-    /// 409: the request begins somewhere else than at what was cosigned last. The answer says where that is.
+    /// 409: the request's old size is not that of the last cosigned checkpoint. The response gives that size.
     #[error("the newest checkpoint that was cosigned has size {newest}")]
     Conflict {
-        /// Entries of what was cosigned last.
+        /// Size of the last cosigned checkpoint.
         newest: u64,
     },
-    /// 422: the checkpoint does not extend what was cosigned last. Somebody shows two histories.
+    /// 422: the checkpoint does not extend the last cosigned one, which indicates a split view.
     #[error("the checkpoint does not extend what was cosigned: {0}")]
     Inconsistent(#[from] proofline_verifier::TreeError),
-    /// 500: what it cosigned last cannot be read or kept.
+    /// 500: the last cosigned checkpoint cannot be read or stored.
     #[error("the data directory of the witness failed: {0}")]
     Memory(#[from] std::io::Error),
 }
 
-/// A witness and its memory.
+/// A witness and its checkpoint store.
 #[derive(Debug)]
 pub struct Witness {
     logs: Policy,
@@ -87,7 +87,7 @@ pub struct Witness {
     memory: Memory,
 }
 
-/// A request, read.
+/// A parsed `add-checkpoint` request.
 struct Asked<'a> {
     old: u64,
     proof: Vec<LogHash>,
@@ -95,7 +95,7 @@ struct Asked<'a> {
 }
 
 impl Witness {
-    /// Makes a witness for the logs of a policy. The policy's own witnesses and quorum are of no interest to it.
+    /// Creates a witness for the logs of a policy. The policy's witnesses and quorum are ignored.
     ///
     /// # Errors
     /// [`WitnessError`].
@@ -116,34 +116,34 @@ impl Witness {
         Ok(Self { logs, key, name, memory })
     }
 
-    /// Returns what stands for this witness in the policy of whoever relies on it.
+    /// Returns the key that identifies this witness in a trust policy.
     #[must_use]
     pub fn verifier_key(&self) -> &VerifierKey {
         &self.name
     }
 
-    /// Answers `add-checkpoint`: a signature line when the checkpoint extends what was cosigned last.
+    /// Handles `add-checkpoint`: returns a signature line if the checkpoint extends the last cosigned one.
     ///
     /// # Errors
-    /// [`NotCosigned`]; then nothing was signed and nothing is remembered.
+    /// [`CosignError`]; nothing was signed or stored then.
     pub async fn add_checkpoint(&self, request: &[u8]) -> Result<String, NotCosigned> {
-        let asked = Asked::parse(request)?;
-        let signed = SignedNote::parse(asked.note).map_err(|_| NotCosigned::Malformed("the checkpoint is not a signed note"))?;
+        let parsed = Asked::parse(request)?;
+        let signed = SignedNote::parse(parsed.note).map_err(|_| NotCosigned::Malformed("the checkpoint is not a signed note"))?;
         let checkpoint = self.check_log(&signed)?;
-        if asked.old > checkpoint.head().size.0 {
+        if parsed.old > checkpoint.head().size.0 {
             return Err(NotCosigned::Malformed("the old size is beyond the checkpoint's"));
         }
-        // One at a time: what is compared is what is replaced.
-        let mut turn = self.memory.turn().await;
-        let newest = turn.newest(&checkpoint.origin)?;
+        // The lock makes the comparison and the replacement atomic.
+        let mut store = self.memory.turn().await;
+        let newest = store.newest(&checkpoint.origin)?;
         let older = newest.map_or(TreeHead { size: TreeSize(0), root: LogHash::empty() }, |it| it.head());
         if checkpoint.head().size > older.size {
-            self.check_not_ended(&checkpoint, &turn)?;
+            self.check_not_ended(&checkpoint, &store)?;
         }
-        if asked.old != older.size.0 {
+        if parsed.old != older.size.0 {
             return Err(NotCosigned::Conflict { newest: older.size.0 });
         }
-        verify_consistency(older, checkpoint.head(), &asked.proof)?;
+        verify_consistency(older, checkpoint.head(), &parsed.proof)?;
         if checkpoint.head().size.0 == 0 && checkpoint.root != LogHash::empty() {
             let (computed, expected) = (LogHash::empty().to_string(), checkpoint.root.to_string());
             return Err(proofline_verifier::TreeError::RootMismatch { computed, expected }.into());
@@ -155,7 +155,7 @@ impl Witness {
         let of_log = signed.signatures().iter().filter(|it| it.name == checkpoint.origin).cloned();
         let note = SignedNote::new(text.clone(), of_log.chain([line.clone()]).collect());
         let note = note.map_err(|_| NotCosigned::Malformed("the checkpoint is not a signed note"))?;
-        turn.keep(&checkpoint.origin, &note.encode())?;
+        store.keep(&checkpoint.origin, &note.encode())?;
         SignedNote::new(text, vec![line])
             .map(|alone| alone.encode().rsplit("\n\n").next().unwrap_or_default().to_owned())
             .map_err(|_| NotCosigned::Malformed("the checkpoint is not a signed note"))
@@ -169,12 +169,12 @@ impl Witness {
         self.memory.named(origin_sha256)
     }
 
-    /// A log is over once a later log of its ledger has entries. The checkpoint without entries only asks whether its key is known.
-    fn check_not_ended(&self, checkpoint: &Checkpoint, turn: &Turn<'_>) -> Result<(), NotCosigned> {
+    /// A log has ended once a later log of its ledger has entries. An empty checkpoint only probes whether its key is known.
+    fn check_not_ended(&self, checkpoint: &Checkpoint, store: &Turn<'_>) -> Result<(), NotCosigned> {
         let (ledger, number) = logs::split(checkpoint.origin.as_str());
         for other in self.logs.logs().iter().map(|log| log.key.name()) {
             let (its_ledger, its_number) = logs::split(other.as_str());
-            if its_ledger == ledger && its_number > number && turn.newest(other)?.is_some_and(|newest| newest.head().size.0 > 0) {
+            if its_ledger == ledger && its_number > number && store.newest(other)?.is_some_and(|newest| newest.head().size.0 > 0) {
                 return Err(NotCosigned::Ended(checkpoint.origin.clone()));
             }
         }

@@ -1,8 +1,8 @@
-//! The JSON form of the contract's messages, both ways, from the contract's own descriptors.
+//! Converts the protobuf messages to and from JSON, using their descriptors.
 //!
-//! Fields have the names of the contract; bytes are lower-case hex, enums lower case without their prefix, 64-bit numbers
-//! strings. Bytes that hold a message of their own (the event in an entry, the command under its signatures) are shown as
-//! that message. Unknown fields are errors when a message is read.
+//! Fields keep their protobuf names. Bytes are lower-case hex, enums are lower case without their prefix, and 64-bit numbers are strings.
+//! Bytes that embed a message (the event in an entry, the command in a signed command) are shown as that message. Parsing rejects unknown
+//! fields.
 //!
 //! ```
 //! use proofline_proto::v1;
@@ -26,7 +26,7 @@ use thiserror::Error;
 pub use phrase::command_phrase;
 
 const PACKAGE: &str = "proofline.v1";
-/// Fields of bytes that hold a message.
+/// Bytes fields that embed a message.
 const EMBEDDED: [(&str, &str); 3] = [
     ("proofline.v1.RecordedEvent.event", "Event"),
     ("proofline.v1.SignedCommand.command", "Command"),
@@ -35,48 +35,48 @@ const EMBEDDED: [(&str, &str); 3] = [
 
 static CONTRACT: LazyLock<Option<DescriptorPool>> = LazyLock::new(|| DescriptorPool::decode(proofline_proto::DESCRIPTORS).ok());
 
-/// Why JSON is not the form of a message, or a message has no JSON form.
+/// An error converting a message to or from JSON.
 #[derive(Debug, Error)]
 pub enum FormError {
-    /// The contract of this build has no message of that name.
+    /// This build has no message of that name.
     #[error("{0}: this build has no such message")]
     NoMessage(String),
     /// A message has no such field.
     #[error("{at}: there is no field {name:?}; there are {known}")]
     UnknownField {
-        /// Where.
+        /// The JSON path.
         at: String,
-        /// What was given.
+        /// The unknown field name.
         name: String,
-        /// What there is.
+        /// The valid field names.
         known: String,
     },
-    /// A value is of another kind.
+    /// A value has the wrong type.
     #[error("{at}: expected {expected}, found {found}")]
     Expected {
-        /// Where.
+        /// The JSON path.
         at: String,
-        /// What the contract has.
+        /// The expected type.
         expected: String,
-        /// What was given.
+        /// The value found.
         found: String,
     },
-    /// Two values of which a message has one.
+    /// Two fields of the same `oneof` are set.
     #[error("{at}: only one of {first} and {second} may be given")]
     Twice {
-        /// Where.
+        /// The JSON path.
         at: String,
-        /// One of them.
+        /// The first field.
         first: String,
-        /// The other.
+        /// The second field.
         second: String,
     },
-    /// Bytes are no message.
+    /// The bytes do not decode as the message.
     #[error("the message cannot be decoded: {0}")]
     Decode(#[from] prost::DecodeError),
 }
 
-/// Returns the JSON form of a message of the contract.
+/// Converts a protobuf message to JSON.
 ///
 /// # Errors
 /// [`FormError`].
@@ -88,7 +88,7 @@ fn bytes_to_json(name: &str, bytes: &[u8]) -> Result<Json, FormError> {
     Ok(message_to_json(&DynamicMessage::decode(descriptor(name)?, bytes)?))
 }
 
-/// Reads a message of the contract from its JSON form.
+/// Parses a protobuf message from JSON.
 ///
 /// # Errors
 /// [`FormError`].
@@ -124,24 +124,24 @@ fn value_to_json(kind: &Kind, value: &Value) -> Json {
         (Value::U64(it), _) => Json::String(it.to_string()),
         (Value::String(it), _) => Json::String(it.clone()),
         (Value::Bytes(it), _) => Json::String(hex::encode(it)),
-        (Value::EnumNumber(it), Kind::Enum(of)) => Json::String(enum_name(of, *it)),
+        (Value::EnumNumber(it), Kind::Enum(schema)) => Json::String(enum_name(schema, *it)),
         (Value::EnumNumber(it), _) => Json::from(*it),
         (Value::Message(it), _) => message_to_json(it),
-        // The contract has neither floats nor maps.
+        // The protobuf schema has neither floats nor maps.
         (Value::F32(_) | Value::F64(_) | Value::List(_) | Value::Map(_), _) => Json::Null,
     }
 }
 
-fn enum_name(of: &EnumDescriptor, number: i32) -> String {
-    let known = of.get_value(number).map(|value| short_name(of, value.name()));
+fn enum_name(schema: &EnumDescriptor, number: i32) -> String {
+    let known = schema.get_value(number).map(|value| short_name(schema, value.name()));
     known.unwrap_or_else(|| number.to_string())
 }
 
 /// `VANTAGE_SELF_REPORTED` of `Vantage` is `self_reported`.
-fn short_name(of: &EnumDescriptor, name: &str) -> String {
+fn short_name(schema: &EnumDescriptor, name: &str) -> String {
     let mut prefix = String::new();
-    for (place, character) in of.name().char_indices() {
-        if character.is_ascii_uppercase() && place > 0 {
+    for (index, character) in schema.name().char_indices() {
+        if character.is_ascii_uppercase() && index > 0 {
             prefix.push('_');
         }
         prefix.push(character.to_ascii_uppercase());
@@ -149,11 +149,11 @@ fn short_name(of: &EnumDescriptor, name: &str) -> String {
     name.strip_prefix(&format!("{prefix}_")).unwrap_or(name).to_ascii_lowercase()
 }
 
-fn message_from_json(of: &MessageDescriptor, json: &Json, at: &str) -> Result<DynamicMessage, FormError> {
+fn message_from_json(schema: &MessageDescriptor, json: &Json, at: &str) -> Result<DynamicMessage, FormError> {
     let members = json.as_object().ok_or_else(|| expected(at, "an object", json))?;
-    let mut message = DynamicMessage::new(of.clone());
+    let mut message = DynamicMessage::new(schema.clone());
     for (name, value) in members.iter().filter(|(_, value)| !value.is_null()) {
-        let field = of.get_field_by_name(name).ok_or_else(|| unknown_field(of, name, at))?;
+        let field = schema.get_field_by_name(name).ok_or_else(|| unknown_field(schema, name, at))?;
         check_alone(&field, members, at)?;
         let value = field_from_json(&field, value, &format!("{at}.{name}"))?;
         message.set_field(&field, value);
@@ -175,7 +175,7 @@ fn field_from_json(field: &FieldDescriptor, json: &Json, at: &str) -> Result<Val
         return value_from_json(field, json, at);
     }
     let members = json.as_array().ok_or_else(|| expected(at, "a list", json))?;
-    let values = members.iter().enumerate().map(|(place, json)| value_from_json(field, json, &format!("{at}[{place}]")));
+    let values = members.iter().enumerate().map(|(index, json)| value_from_json(field, json, &format!("{at}[{index}]")));
     values.collect::<Result<_, _>>().map(Value::List)
 }
 
@@ -185,8 +185,8 @@ fn value_from_json(field: &FieldDescriptor, json: &Json, at: &str) -> Result<Val
         Kind::Bool => json.as_bool().map(Value::Bool).ok_or_else(|| expected(at, "true or false", json)),
         Kind::String => json.as_str().map(|it| Value::String(it.to_owned())).ok_or_else(|| expected(at, "a text", json)),
         Kind::Bytes => hex_bytes(json).map(|it| Value::Bytes(it.into())).ok_or_else(|| expected(at, "hex digits", json)),
-        Kind::Message(of) => message_from_json(&of, json, at).map(Value::Message),
-        Kind::Enum(of) => enum_number(&of, json).map(Value::EnumNumber).ok_or_else(|| expected(at, &names(&of), json)),
+        Kind::Message(schema) => message_from_json(&schema, json, at).map(Value::Message),
+        Kind::Enum(schema) => enum_number(&schema, json).map(Value::EnumNumber).ok_or_else(|| expected(at, &names(&schema), json)),
         Kind::Fixed64 if is_time => time_ns(json).map(Value::U64).ok_or_else(|| expected(at, "nanoseconds or an RFC 3339 time", json)),
         Kind::Uint64 | Kind::Fixed64 => number(json).map(Value::U64).ok_or_else(|| expected(at, "a number", json)),
         Kind::Uint32 | Kind::Fixed32 => {
@@ -216,13 +216,13 @@ fn hex_bytes(json: &Json) -> Option<Vec<u8>> {
     hex::decode(json.as_str()?.replace('-', "")).ok()
 }
 
-fn enum_number(of: &EnumDescriptor, json: &Json) -> Option<i32> {
+fn enum_number(schema: &EnumDescriptor, json: &Json) -> Option<i32> {
     let name = json.as_str()?;
-    of.values().find(|value| value.name() == name || short_name(of, value.name()) == name).map(|value| value.number())
+    schema.values().find(|value| value.name() == name || short_name(schema, value.name()) == name).map(|value| value.number())
 }
 
-fn names(of: &EnumDescriptor) -> String {
-    let names: Vec<_> = of.values().filter(|value| value.number() != 0).map(|value| short_name(of, value.name())).collect();
+fn names(schema: &EnumDescriptor) -> String {
+    let names: Vec<_> = schema.values().filter(|value| value.number() != 0).map(|value| short_name(schema, value.name())).collect();
     format!("one of {}", names.join(", "))
 }
 
@@ -231,8 +231,8 @@ fn expected(at: &str, expected: &str, found: &Json) -> FormError {
     FormError::Expected { at: at.to_owned(), expected: expected.to_owned(), found }
 }
 
-fn unknown_field(of: &MessageDescriptor, name: &str, at: &str) -> FormError {
-    let known: Vec<_> = of.fields().map(|field| field.name().to_owned()).collect();
+fn unknown_field(schema: &MessageDescriptor, name: &str, at: &str) -> FormError {
+    let known: Vec<_> = schema.fields().map(|field| field.name().to_owned()).collect();
     FormError::UnknownField { at: at.to_owned(), name: name.to_owned(), known: known.join(", ") }
 }
 

@@ -1,4 +1,4 @@
-//! What a command does, in a few words.
+//! One-line descriptions of commands.
 
 use proofline_proto::v1;
 use prost::Message as _;
@@ -6,11 +6,11 @@ use prost_reflect::{DynamicMessage, Value};
 
 use crate::descriptor;
 
-/// Says what a command does by the names in the contract: that of the command, the id of what this name ends with, and the reason.
-/// `revoke_agent` gives `revoke agent billing: key lost`. `None` when it does nothing that this build knows.
+/// Describes a command by its protobuf name, the id of its subject (the last word of that name), and its reason. `revoke_agent` gives
+/// `revoke agent billing: key lost`. Returns `None` for a command that this build does not know.
 #[must_use]
-pub fn command_phrase(of: &v1::Command) -> Option<String> {
-    let command = DynamicMessage::decode(descriptor("Command").ok()?, of.encode_to_vec().as_slice()).ok()?;
+pub fn command_phrase(message: &v1::Command) -> Option<String> {
+    let command = DynamicMessage::decode(descriptor("Command").ok()?, message.encode_to_vec().as_slice()).ok()?;
     let (field, Value::Message(action)) = command.fields().next()? else { return None };
     let subject = field.name().rsplit('_').next().map(|noun| format!("{noun}_id"))?;
     let mut phrase = field.name().replace('_', " ");

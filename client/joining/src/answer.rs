@@ -1,4 +1,4 @@
-//! What whoever joins gets back: one file, without a secret.
+//! The response file for a join request. It contains no secrets.
 
 use std::{fs, path::Path};
 
@@ -21,18 +21,18 @@ pub struct Member {
     pub node_id: u64,
     /// Name, as in its certificate.
     pub name: String,
-    /// Where the other nodes reach it.
+    /// Address for the other nodes.
     pub peer_address: String,
-    /// Where clients reach it.
+    /// Address for clients.
     pub client_address: String,
 }
 
-/// The place of a node in its cluster.
+/// A node's id and membership in its cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Place {
     /// Its Raft id.
     pub node_id: u64,
-    /// Whether the ledger begins with it.
+    /// Whether this node bootstraps the ledger.
     pub founds: bool,
     /// The first entry, in hex.
     pub genesis: String,
@@ -42,49 +42,49 @@ pub struct Place {
     pub members: Vec<Member>,
 }
 
-/// An answer to a request.
+/// The response to a join request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Answer {
     schema: String,
-    /// Who asked.
+    /// Name of the requester.
     pub name: String,
-    /// What was asked for and given.
+    /// The identity that was requested and granted.
     pub wants: Wanted,
     /// Name of the log.
     pub origin: String,
-    /// The policy by which the log is trusted.
+    /// The log's trust policy.
     pub policy: String,
-    /// Where the nodes are for clients.
+    /// Client endpoints of the nodes.
     pub endpoints: Vec<String>,
     /// Certificates and roots.
     pub certificates: Certificates,
-    /// Of a node.
+    /// Set only for a node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub place: Option<Place>,
 }
 
 impl Answer {
-    /// Puts an answer together.
+    /// Creates a response.
     #[must_use]
     pub fn new(name: String, wants: Wanted, origin: String, policy: String, endpoints: Vec<String>, certificates: Certificates) -> Self {
         Self { schema: SCHEMA.to_owned(), name, wants, origin, policy, endpoints, certificates, place: None }
     }
 
-    /// Reads an answer, and what two people compare of it.
+    /// Reads a response, and returns it with its fingerprint.
     ///
     /// # Errors
-    /// When the file is none.
+    /// When the file is not a valid response.
     pub fn read(path: &Path) -> Result<(Self, Fingerprint)> {
-        let place = || path.display().to_string();
-        ensure!(fs::metadata(path).with_context(place)?.len() <= FILE_BYTES_MAX, "{} is too long to be an answer", place());
+        let shown_path = || path.display().to_string();
+        ensure!(fs::metadata(path).with_context(shown_path)?.len() <= FILE_BYTES_MAX, "{} is too long to be an answer", shown_path());
         let answer: Self =
-            serde_json::from_slice(&fs::read(path)?).with_context(|| format!("{} is not an answer to a request", place()))?;
-        ensure!(answer.schema == SCHEMA, "{} is not an answer of the form {SCHEMA}", place());
+            serde_json::from_slice(&fs::read(path)?).with_context(|| format!("{} is not an answer to a request", shown_path()))?;
+        ensure!(answer.schema == SCHEMA, "{} is not an answer of the form {SCHEMA}", shown_path());
         let fingerprint = answer.fingerprint()?;
         Ok((answer, fingerprint))
     }
 
-    /// Writes the answer over one that was there, and returns what two people compare of it.
+    /// Writes the response, replacing any existing file, and returns its fingerprint.
     ///
     /// # Errors
     /// When the file cannot be written.
@@ -95,7 +95,7 @@ impl Answer {
         self.fingerprint()
     }
 
-    /// Of what it says, not of how the file is laid out.
+    /// Covers the content, not the file's formatting.
     fn fingerprint(&self) -> Result<Fingerprint> {
         Ok(Fingerprint::of(&serde_json::to_vec(self)?))
     }

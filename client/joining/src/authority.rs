@@ -1,4 +1,4 @@
-//! A root that signs certificates: one for the nodes among themselves, another one for clients.
+//! Certificate authorities: one for connections between nodes, another for clients.
 
 use std::{
     fs,
@@ -14,13 +14,13 @@ use rcgen::{
 };
 use time::{Duration, OffsetDateTime};
 
-/// How long a root lasts.
+/// Lifetime of a root certificate.
 const ROOT_DAYS: i64 = 3_650;
-/// How long a certificate for development lasts: long enough for a machine that is set aside.
+/// Lifetime of a development certificate: long enough for a machine that is left unused.
 const DEVELOPMENT_DAYS: i64 = 825;
 const SERIAL_BYTES: usize = 16;
 
-/// A root that signs certificates.
+/// A root certificate authority.
 pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
     pem: String,
@@ -35,7 +35,7 @@ pub struct Issued {
     pub key: String,
 }
 
-/// From when to when a certificate holds.
+/// The validity period of a certificate.
 #[derive(Clone, Copy, Debug)]
 pub struct Validity {
     /// First instant.
@@ -44,34 +44,34 @@ pub struct Validity {
     pub to: OffsetDateTime,
 }
 
-/// What a certificate may be used for.
+/// The extended key usage of a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Uses {
-    /// To call.
+    /// Client authentication.
     Client,
-    /// To be called.
+    /// Server authentication.
     Server,
     /// Both.
     Both,
 }
 
 impl Validity {
-    /// Holds now, and for so many days.
+    /// Valid from now for the given number of days.
     #[must_use]
     pub fn days(days: u32) -> Self {
         let now = OffsetDateTime::now_utc();
-        // Clocks differ.
+        // Allows for clock skew.
         Self { from: now - Duration::hours(1), to: now + Duration::days(days.into()) }
     }
 
-    /// Holds now, and for as long as a development cluster needs it.
+    /// Valid from now for the lifetime of a development certificate.
     #[must_use]
     pub fn usual() -> Self {
         let now = OffsetDateTime::now_utc();
         Self { from: now - Duration::days(1), to: now + Duration::days(DEVELOPMENT_DAYS) }
     }
 
-    /// Ended long ago.
+    /// Expired long ago.
     #[must_use]
     pub fn expired() -> Self {
         Self { from: date_time_ymd(2020, 1, 1), to: date_time_ymd(2020, 1, 2) }
@@ -79,10 +79,10 @@ impl Validity {
 }
 
 impl Authority {
-    /// Makes a new root.
+    /// Generates a new root.
     ///
     /// # Errors
-    /// When the system gives no randomness.
+    /// When the system's random number generator fails.
     pub fn new(name: &str) -> Result<Self> {
         let key = KeyPair::generate()?;
         let mut params = CertificateParams::default();
@@ -95,10 +95,10 @@ impl Authority {
         Ok(Self { key: key.serialize_pem(), issuer: Issuer::new(params, key), pem })
     }
 
-    /// Takes a root from its certificate and its key.
+    /// Creates an authority from its certificate and key.
     ///
     /// # Errors
-    /// When they are none.
+    /// When either cannot be parsed.
     pub fn from_pem(pem: String, key: String) -> Result<Self> {
         Ok(Self { issuer: Issuer::from_ca_cert_pem(&pem, KeyPair::from_pem(&key)?)?, pem, key })
     }
@@ -133,34 +133,34 @@ impl Authority {
         &self.key
     }
 
-    /// Issues a certificate with a key of its own for `spiffe_id`, good on loopback addresses.
+    /// Issues a certificate with a new key for `spiffe_id`, valid for loopback addresses.
     ///
     /// # Errors
-    /// When the id is no URI, or the system gives no randomness.
+    /// When the id is not a URI, or the random number generator fails.
     pub fn issue(&self, spiffe_id: &str, validity: Validity) -> Result<Issued> {
         self.issue_at(spiffe_id, validity, IpAddr::V4(Ipv4Addr::LOCALHOST))
     }
 
-    /// Issues a certificate with a key of its own for `spiffe_id`, good on loopback addresses and on `address`.
+    /// Issues a certificate with a new key for `spiffe_id`, valid for loopback addresses and `address`.
     ///
     /// # Errors
-    /// When the id is no URI, or the system gives no randomness.
+    /// When the id is not a URI, or the random number generator fails.
     pub fn issue_at(&self, spiffe_id: &str, validity: Validity, address: IpAddr) -> Result<Issued> {
         self.issue_for(Uses::Both, spiffe_id, validity, address)
     }
 
-    /// Issues a certificate whose holder can be called, and cannot call: a mistake that is easily made with a root of one's own.
+    /// Issues a certificate for server authentication only: a common mistake with a self-managed certificate authority.
     ///
     /// # Errors
-    /// When the id is no URI, or the system gives no randomness.
+    /// When the id is not a URI, or the random number generator fails.
     pub fn issue_without_client_use(&self, spiffe_id: &str) -> Result<Issued> {
         self.issue_for(Uses::Server, spiffe_id, Validity::usual(), IpAddr::V4(Ipv4Addr::LOCALHOST))
     }
 
-    /// Issues another certificate for a key that has one, as PEM, good on loopback addresses.
+    /// Issues a new certificate for an existing PEM key, valid for loopback addresses.
     ///
     /// # Errors
-    /// When the key cannot be read, or the id is no URI.
+    /// When the key cannot be parsed, or the id is not a URI.
     pub fn issue_again(&self, key: &str, spiffe_id: &str, validity: Validity) -> Result<Issued> {
         let hosts = ["localhost", "127.0.0.1", "::1"].map(str::to_owned);
         let certificate = self.certify(&KeyPair::from_pem(key)?, spiffe_id, &hosts, Uses::Both, validity)?;
@@ -177,12 +177,12 @@ impl Authority {
         Ok(Issued { certificate, key: key.serialize_pem() })
     }
 
-    /// Signs what a request of PKCS#10 has a key for. Names and uses are those given here, whatever the request says.
+    /// Signs the public key of a PKCS#10 request. The names and usage come from the arguments, never from the request.
     ///
     /// # Errors
-    /// When the request is none, or its holder has not the key.
+    /// When the request is malformed, or does not prove possession of the key.
     pub fn sign(&self, request: &str, spiffe_id: &str, hosts: &[String], uses: Uses, validity: Validity) -> Result<String> {
-        let request = CertificateSigningRequestParams::from_pem(request).context("this is not a request for a certificate")?;
+        let request = CertificateSigningRequestParams::from_pem(request).context("the certificate signing request is invalid")?;
         self.certify(&request.public_key, spiffe_id, hosts, uses, validity)
     }
 
@@ -196,7 +196,7 @@ impl Authority {
             Uses::Both => vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth],
         };
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        // A renewed certificate for the same key is another one.
+        // A random serial number distinguishes a renewed certificate for the same key.
         let mut serial = [0; SERIAL_BYTES];
         getrandom::fill(&mut serial).map_err(|error| anyhow::anyhow!("the system has no random numbers: {error}"))?;
         params.serial_number = Some(SerialNumber::from_slice(&serial));
@@ -206,7 +206,7 @@ impl Authority {
 }
 
 impl Issued {
-    /// Writes `NAME.pem` and `NAME.key.pem` into a directory, over those that are there.
+    /// Writes `NAME.pem` and `NAME.key.pem` into a directory, replacing existing files.
     ///
     /// # Errors
     /// When the files cannot be written.
@@ -218,7 +218,7 @@ impl Issued {
     }
 }
 
-/// Writes a file that only its owner may read, over one that is there.
+/// Writes a file that only its owner may read, replacing any existing file.
 ///
 /// # Errors
 /// When it cannot be written.

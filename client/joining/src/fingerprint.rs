@@ -1,17 +1,17 @@
-//! A few letters that two people can compare over the phone.
+//! Short fingerprints that two people can compare over the phone.
 
 use std::{fmt, str::FromStr};
 
 use anyhow::{Result, ensure};
 use sha2::{Digest as _, Sha256};
 
-/// Letters and digits that nobody mistakes for each other.
+/// Letters and digits that are hard to confuse.
 const ALPHABET: &[u8; 32] = b"abcdefghjkmnpqrstuvwxyz023456789";
-/// 80 bits: nobody finds another file with the same ones.
+/// 80 bits: finding another file with the same fingerprint is infeasible.
 const LETTERS: usize = 16;
 const GROUP: usize = 4;
 
-/// Stands for a file that two people have to agree on.
+/// Identifies a file that two people must agree on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fingerprint(String);
 
@@ -41,7 +41,7 @@ impl fmt::Display for Fingerprint {
 impl FromStr for Fingerprint {
     type Err = anyhow::Error;
 
-    /// Reads a fingerprint as people type it: in either case, with or without lines and spaces.
+    /// Parses a typed fingerprint, ignoring case, dashes and spaces.
     fn from_str(text: &str) -> Result<Self> {
         let letters: String = text.chars().filter(|it| it.is_ascii_alphanumeric()).map(|it| it.to_ascii_lowercase()).collect();
         ensure!(letters.len() == LETTERS, "a fingerprint has {LETTERS} letters and digits, as in {}", Self::of(b""));

@@ -1,6 +1,6 @@
-//! The keeper of the roots: a directory with both roots, and a record of what they signed.
+//! The root store: a directory with both root certificate authorities, and a record of the certificates that they issued.
 //!
-//! Always true: the roots sign nothing but what a request has the key for, and the peers' root nothing but nodes.
+//! Invariant: the roots sign only keys that a request proves possession of, and the peer root signs only for nodes.
 
 use std::{
     fs,
@@ -22,28 +22,28 @@ const CLIENTS: &str = "clients-root";
 const PEERS: &str = "peers-root";
 const ISSUED: &str = "issued";
 
-/// What was signed for somebody: enough to sign it again.
+/// The record of an issued certificate: enough to renew it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Issue {
-    /// Who has the keys.
+    /// Name of the key holder.
     pub name: String,
     /// Name in the certificates.
     pub spiffe_id: String,
-    /// When they end, in seconds since 1970.
+    /// Expiry time, in seconds since 1970.
     pub not_after_unix_s: i64,
     request: Request,
 }
 
-/// Certificates that were signed again, for the same keys.
+/// Certificates that were renewed for the same keys.
 #[derive(Clone, Debug)]
 pub struct Renewed {
-    /// Whose.
+    /// SPIFFE id of the holder.
     pub spiffe_id: String,
     /// The certificates.
     pub pem: Vec<String>,
 }
 
-/// Both roots.
+/// The client root and the peer root.
 pub struct Keeper {
     directory: PathBuf,
     domain: String,
@@ -52,10 +52,10 @@ pub struct Keeper {
 }
 
 impl Keeper {
-    /// Makes both roots in a new directory, under a passphrase if one is given.
+    /// Generates both roots in a new directory, encrypting their keys if a passphrase is given.
     ///
     /// # Errors
-    /// When there is something in the directory, or it cannot be written.
+    /// When the directory already has roots, or cannot be written.
     pub fn create(directory: &Path, domain: &str, passphrase: Option<&str>) -> Result<Self> {
         let is_domain =
             !domain.is_empty() && domain.bytes().all(|it| it.is_ascii_lowercase() || it.is_ascii_digit() || b"-_.".contains(&it));
@@ -72,10 +72,10 @@ impl Keeper {
         Ok(Self { directory: directory.to_owned(), domain: domain.to_owned(), clients, peers })
     }
 
-    /// Opens the roots of a directory; `passphrase` is asked where their keys have one.
+    /// Opens the roots in a directory. Calls `passphrase` if their keys are encrypted.
     ///
     /// # Errors
-    /// When there are none, or the passphrase is another.
+    /// When the roots are missing, or the passphrase is wrong.
     pub fn open(directory: &Path, mut passphrase: impl FnMut() -> Result<String>) -> Result<Self> {
         let read = |name: &str| fs::read_to_string(directory.join(name)).with_context(|| format!("{} has no {name}", directory.display()));
         let domain = read(DOMAIN).context("`proofline-cluster certificates init` makes the root keys")?;
@@ -95,10 +95,10 @@ impl Keeper {
         Ok(Self { directory: directory.to_owned(), domain: domain.trim().to_owned(), clients, peers })
     }
 
-    /// Puts certificates into a request, and remembers them.
+    /// Adds certificates to a request, and records their issuance.
     ///
     /// # Errors
-    /// When somebody else has the name, or the request proves no keys.
+    /// When the name is taken by other keys, or the request does not prove possession of its keys.
     pub fn sign(&self, request: &mut Request, days: u32) -> Result<()> {
         let known = self.issue_file(request);
         if let Ok(bytes) = fs::read(&known) {
@@ -161,7 +161,7 @@ impl Keeper {
         write_file(&path, &serde_json::to_vec_pretty(&issue)?, Existing::Replaced).with_context(|| path.display().to_string())
     }
 
-    /// Returns what the roots signed and did not replace, in the order in which it ends.
+    /// Returns the current issuance records, ordered by expiry.
     ///
     /// # Errors
     /// When a record cannot be read.
@@ -174,7 +174,7 @@ impl Keeper {
         Ok(issued)
     }
 
-    /// Signs again, for the same keys, what ends within some days.
+    /// Renews the certificates that expire within the given number of days, for the same keys.
     ///
     /// # Errors
     /// When a record cannot be read or written.
@@ -192,11 +192,11 @@ impl Keeper {
         ending.map(renew).collect()
     }
 
-    /// Replaces the peers' root after the loss of a majority, and returns the certificates of the one node that goes on. The old root
-    /// and the records of all other nodes move to a folder `former-*`, so that no renewal lets a lost machine in again.
+    /// Replaces the peer root after the loss of a majority, and returns the certificates of the surviving node. The old root and the
+    /// records of all other nodes move to a folder `former-*`, so that a renewal cannot readmit a lost machine.
     ///
     /// # Errors
-    /// When the roots signed for no node of that name, or a file cannot be written.
+    /// When no node of that name has a certificate, or a file cannot be written.
     pub fn replace_peer_root(&mut self, survivor: &str, days: u32, passphrase: Option<&str>) -> Result<Certificates> {
         let nodes: Vec<_> = self.issued()?.into_iter().filter(|issue| matches!(issue.request.wants, Wanted::Node { .. })).collect();
         let names = || nodes.iter().map(|node| node.name.as_str()).collect::<Vec<_>>().join(", ");
@@ -219,11 +219,11 @@ impl Keeper {
             write_pem(&fresh, pem)?;
             fs::rename(&fresh, &path).with_context(|| path.display().to_string())?;
         }
-        // Not remembered: the node keeps its certificate for clients, which is due for renewal no later than before.
+        // Not recorded: the node keeps its client certificate, so its renewal date does not change.
         self.certify(&kept.request, days)
     }
 
-    /// Returns every certificate that was renewed and is the newest for its key.
+    /// Returns the newest renewed certificate for each key.
     ///
     /// # Errors
     /// When a file cannot be read.

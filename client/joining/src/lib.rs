@@ -1,8 +1,8 @@
 //! How people, collectors and nodes join a ledger.
 //!
-//! Who joins makes the keys and a [`Request`]. The keeper of the roots puts certificates into it, registrars their signatures, and
-//! what comes back is an [`Answer`]. Always true: no private key and no other secret is in either file; the keys of the roots stay
-//! where they were made.
+//! The joining party generates its keys and a [`JoinRequest`]. The holder of the root keys adds certificates, registrars add their
+//! signatures, and the result is a [`JoinResponse`]. Invariant: neither file contains a private key or any other secret, and the root keys
+//! never leave the machine that generated them.
 
 mod answer;
 mod authority;

@@ -1,4 +1,4 @@
-//! Passphrases of keys: typed by a person, or given by the environment where nobody sits.
+//! Key passphrases: read from the terminal, or from the environment for unattended use.
 
 use std::{
     env,
@@ -8,32 +8,32 @@ use std::{
 use anyhow::{Result, ensure};
 use zeroize::Zeroizing;
 
-/// For programs that nobody sits in front of.
+/// For unattended use.
 const PASSPHRASE: &str = "PROOFLINE_PASSPHRASE";
 
-/// Asks for the passphrase of something.
+/// Reads a passphrase from the environment, or prompts for it.
 ///
 /// # Errors
-/// When nobody can be asked.
-pub fn passphrase(of: &str) -> Result<Zeroizing<String>> {
+/// When the variable is not set and there is no terminal.
+pub fn passphrase(label: &str) -> Result<Zeroizing<String>> {
     match env::var(PASSPHRASE) {
         Ok(passphrase) => Ok(Zeroizing::new(passphrase)),
         Err(_) => {
-            ensure!(io::stdin().is_terminal(), "{of} is encrypted, and there is no terminal to ask for the passphrase: set {PASSPHRASE}");
-            Ok(Zeroizing::new(rpassword::prompt_password(format!("Passphrase of {of}: "))?))
+            ensure!(io::stdin().is_terminal(), "{label} is encrypted, and there is no terminal to ask for the passphrase: set {PASSPHRASE}");
+            Ok(Zeroizing::new(rpassword::prompt_password(format!("Passphrase of {label}: "))?))
         }
     }
 }
 
-/// Asks for a new passphrase, twice.
+/// Prompts for a new passphrase and its confirmation.
 ///
 /// # Errors
-/// When nobody can be asked, or the two differ.
-pub fn new_passphrase(of: &str) -> Result<Zeroizing<String>> {
-    let chosen = passphrase(of)?;
+/// When there is no terminal, or the two entries differ.
+pub fn new_passphrase(label: &str) -> Result<Zeroizing<String>> {
+    let chosen = passphrase(label)?;
     ensure!(!chosen.is_empty(), "the passphrase is empty");
     if env::var_os(PASSPHRASE).is_none() {
-        let again = Zeroizing::new(rpassword::prompt_password("Once more: ")?);
+        let again = Zeroizing::new(rpassword::prompt_password("Repeat the passphrase: ")?);
         ensure!(again == chosen, "the passphrases differ");
     }
     Ok(chosen)

@@ -1,5 +1,5 @@
-//! What somebody asks for who wants to join. The file goes to the keeper of the roots and to registrars, who put into it what they
-//! give, and is readable for each of them.
+//! The join request file. It goes to the holder of the root keys and then to registrars, who add certificates and signed commands. Each of
+//! them can read it.
 
 use std::{fs, path::Path};
 
@@ -11,11 +11,11 @@ use serde::{Deserialize, Serialize};
 use crate::fingerprint::Fingerprint;
 
 const SCHEMA: &str = "proofline.request/v1";
-/// Certificates and signed commands fit many times.
+/// Far more than the certificates and signed commands need.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 const NAME_BYTES_MAX: usize = 64;
 
-/// What a person may do with their certificate.
+/// The role of a person's certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
@@ -27,46 +27,46 @@ pub enum Role {
     Operator,
 }
 
-/// What a person may sign.
+/// The role of a person's signing key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Signs {
-    /// Who joins, and under which rules.
+    /// Signs registrations and rules.
     Registrar,
-    /// What is stopped.
+    /// Signs containments.
     Responder,
 }
 
-/// Who wants to join, and as what.
+/// The identity that a join request asks for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "kind")]
 pub enum Wanted {
-    /// Somebody who reads or decides.
+    /// A person who reads or decides.
     Person {
         /// Roles of the certificate, for the tenant.
         roles: Vec<Role>,
         /// The tenant; `*` for all.
         tenant: String,
-        /// What the person's key may sign; nothing for most.
+        /// Roles of the person's signing key; empty for most people.
         #[serde(default)]
         signs: Vec<Signs>,
-        /// Under which events name the person: who has none approves nothing.
+        /// The subject by which events name the person. A person without one cannot approve.
         #[serde(default, skip_serializing_if = "String::is_empty")]
         subject: String,
-        /// Only for a server of an ended log, which is admitted as an auditor is: where its readers reach it.
+        /// Set only for the server of an ended log, which is admitted like an auditor: the address for its readers.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         serves_at: Option<String>,
     },
     /// A program that reports what agents do.
     Collector {
-        /// Whose events it sends.
+        /// The tenant whose events it sends.
         tenant: String,
-        /// Where it sees them from.
+        /// Its vantages.
         vantages: Vec<String>,
-        /// Agents that it may report of; `*` for all.
+        /// Agents that it may report on; `*` for all.
         agents: Vec<String>,
     },
-    /// A machine that keeps the ledger.
+    /// A node of the cluster.
     Node {
         /// Name or address by which others reach it.
         host: String,
@@ -74,17 +74,17 @@ pub enum Wanted {
         peer_port: u16,
         /// Port for clients.
         client_port: u16,
-        /// Where it serves tiles, metrics and health.
+        /// Listen address for tiles, metrics and health checks.
         tiles_listen: String,
     },
 }
 
-/// The public halves of what was made.
+/// The public keys in a join request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Keys {
-    /// Request of PKCS#10 for a certificate under the clients' root.
+    /// PKCS#10 request for a certificate under the client root.
     pub client: String,
-    /// The same under the peers' root: nodes only.
+    /// PKCS#10 request for a certificate under the peer root: nodes only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub peer: Option<String>,
     /// Ed25519 key that signs events, commands or checkpoints, in hex.
@@ -95,7 +95,7 @@ pub struct Keys {
     pub log: Option<String>,
 }
 
-/// What the keeper of the roots gives.
+/// The certificates issued for a join request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Certificates {
     /// Trust domain of the ledger.
@@ -114,17 +114,17 @@ pub struct Certificates {
     pub peers_root: Option<String>,
 }
 
-/// A request, with what was put into it on its way.
+/// A join request, with the certificates and commands added to it so far.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Request {
     schema: String,
     /// Name of the person, collector or node: part of its SPIFFE id.
     pub name: String,
-    /// What it wants to be.
+    /// The requested identity.
     pub wants: Wanted,
     /// Its public keys.
     pub keys: Keys,
-    /// Once the keeper of the roots has signed.
+    /// Set once the certificates are issued.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificates: Option<Certificates>,
     /// Signed commands, in hex, while they wait for another registrar.
@@ -132,7 +132,7 @@ pub struct Request {
     pub commands: Vec<String>,
 }
 
-/// Where the private keys of a request lie. Keys for TLS and keys that sign have names that nobody confuses.
+/// Paths of a request's private keys. TLS keys and signing keys have clearly distinct file names.
 #[derive(Clone, Debug)]
 pub struct NewKeys<'a> {
     /// Their directory.
@@ -142,19 +142,19 @@ pub struct NewKeys<'a> {
 }
 
 impl NewKeys<'_> {
-    /// Returns the file of the TLS key towards clients and nodes.
+    /// Returns the path of the TLS key for client connections.
     #[must_use]
     pub fn tls(&self) -> std::path::PathBuf {
         self.directory.join(format!("{}.tls-key.pem", self.name))
     }
 
-    /// Returns the file of a node's TLS key towards other nodes.
+    /// Returns the path of a node's TLS key for peer connections.
     #[must_use]
     pub fn peer_tls(&self) -> std::path::PathBuf {
         self.directory.join(format!("{}.peer-tls-key.pem", self.name))
     }
 
-    /// Returns the file of the key that signs.
+    /// Returns the path of the signing key.
     #[must_use]
     pub fn signing(&self) -> std::path::PathBuf {
         self.directory.join(format!("{}.signing-key.pem", self.name))
@@ -168,10 +168,10 @@ impl NewKeys<'_> {
 }
 
 impl Request {
-    /// Makes the keys that are needed, and the request for them.
+    /// Generates the required keys and a request for them.
     ///
     /// # Errors
-    /// When a key file is there already, or cannot be written.
+    /// When a key file already exists, or cannot be written.
     pub fn new(wants: Wanted, files: &NewKeys<'_>) -> Result<Self> {
         let name = files.name;
         let is_name =
@@ -203,37 +203,37 @@ impl Request {
     /// Reads a request.
     ///
     /// # Errors
-    /// When the file is none.
+    /// When the file is not a valid request.
     pub fn read(path: &Path) -> Result<Self> {
-        let place = || path.display().to_string();
-        ensure!(fs::metadata(path).with_context(place)?.len() <= FILE_BYTES_MAX, "{} is too long to be a request", place());
-        let request: Self = serde_json::from_slice(&fs::read(path)?).with_context(|| format!("{} is not a request", place()))?;
-        ensure!(request.schema == SCHEMA, "{} is not a request of the form {SCHEMA}", place());
+        let shown_path = || path.display().to_string();
+        ensure!(fs::metadata(path).with_context(shown_path)?.len() <= FILE_BYTES_MAX, "{} is too long to be a request", shown_path());
+        let request: Self = serde_json::from_slice(&fs::read(path)?).with_context(|| format!("{} is not a request", shown_path()))?;
+        ensure!(request.schema == SCHEMA, "{} is not a request of the form {SCHEMA}", shown_path());
         Ok(request)
     }
 
     /// Writes the request.
     ///
     /// # Errors
-    /// When the file cannot be written, or is there and to be kept.
+    /// When the file cannot be written, or exists and must be kept.
     pub fn write(&self, path: &Path, existing: Existing) -> Result<()> {
         let mut text = serde_json::to_vec_pretty(self)?;
         text.push(b'\n');
         write_file(path, &text, existing).with_context(|| path.display().to_string())
     }
 
-    /// Returns what both ends can compare: it covers who asks, for what and with which keys, and nothing that others add.
+    /// Returns the fingerprint that both parties compare. It covers the name, the requested identity and the keys, but nothing added later.
     #[must_use]
     pub fn fingerprint(&self) -> Fingerprint {
         Fingerprint::of(&serde_json::to_vec(&self.asked()).unwrap_or_default())
     }
 
-    /// The request as it was made.
+    /// Returns the request without the certificates and commands added later.
     pub(crate) fn asked(&self) -> Self {
         Self { certificates: None, commands: Vec::new(), ..self.clone() }
     }
 
-    /// Says for people what is asked for.
+    /// Describes the request in one line.
     #[must_use]
     pub fn summary(&self) -> String {
         match &self.wants {

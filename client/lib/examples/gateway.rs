@@ -1,49 +1,49 @@
-//! A gateway that asks the ledger before each call of a tool: a call that is not allowed does not run, one that is runs once and has its
-//! outcome in the log.
+//! A gateway that requests a verdict from the ledger before each tool call. A call that is not allowed does not run. An allowed call runs
+//! once, and its outcome is logged.
 //!
-//! `cargo run --example gateway -- PROFILE COLLECTOR KEY TENANT` asks for one call of `echo`.
+//! `cargo run --example gateway -- PROFILE COLLECTOR KEY TENANT` proposes one call of `echo`.
 
 use std::{env, error::Error, fmt, path::Path, sync::Arc, time::Duration};
 
 use proofline_client::{Client, LaneName, LaneSigner, Permit, Profile, Proposal, ProposeError, Proposed, Proposer, RetryPolicy, read_key};
 use proofline_proto::v1::{self, event::Body};
 
-/// Proposals that are under way at once.
+/// Maximum number of concurrent proposals.
 const LANES: usize = 8;
 
-/// Stands between agents and their tools.
+/// Authorizes agents' tool calls.
 #[derive(Clone, Debug)]
 pub struct Gateway {
     proposer: Proposer,
     tenant: String,
 }
 
-/// A call of a tool, and who makes it for whom.
+/// A tool call and its attribution.
 #[derive(Clone, Debug)]
 pub struct Call {
     /// One run of the agent.
     pub session: String,
-    /// Who acts.
+    /// The acting agent.
     pub agent: String,
-    /// For whom.
+    /// The person on whose behalf it acts.
     pub subject: String,
-    /// What is called.
+    /// The tool's name.
     pub tool: String,
-    /// With what, as JSON.
+    /// The arguments, as JSON.
     pub arguments: String,
 }
 
 /// Why a call did not run.
 #[derive(Debug)]
 pub enum NotRun {
-    /// The ledger said something else than yes.
+    /// The verdict was not ALLOW.
     Refused(Box<Proposed<Permit>>),
-    /// It said nothing.
+    /// There was no verdict.
     NoVerdict(ProposeError),
 }
 
 impl Gateway {
-    /// Takes the lanes of a collector whose journals in `journals` nobody uses.
+    /// Acquires the collector's lanes whose journals in `journals` are not in use.
     ///
     /// # Errors
     /// When a file cannot be used, or no lane is free.
@@ -55,17 +55,17 @@ impl Gateway {
         Ok(Self { proposer, tenant: tenant.to_owned() })
     }
 
-    /// Runs a call if the ledger allows it, and reports what came of it. An approval is waited for.
+    /// Runs a call if the ledger allows it, and reports its outcome. Waits for an approval if one is required.
     ///
     /// # Errors
     /// [`NotRun`]. The inner result is that of the tool.
     pub async fn guarded<T, E: fmt::Display>(
         &self,
         call: &Call,
-        patience: Duration,
+        approval_timeout: Duration,
         run: impl Future<Output = Result<T, E>>,
     ) -> Result<Result<T, E>, NotRun> {
-        let proposal = self.proposal(call).map_err(NotRun::NoVerdict)?.waiting_for_approval(patience);
+        let proposal = self.proposal(call).map_err(NotRun::NoVerdict)?.waiting_for_approval(approval_timeout);
         let permit = match self.proposer.propose(&proposal).await.map_err(NotRun::NoVerdict)? {
             Proposed::Allowed(permit) => permit,
             other => return Err(NotRun::Refused(Box::new(other))),
@@ -74,7 +74,7 @@ impl Gateway {
         let status = if result.is_ok() { v1::OutcomeStatus::Succeeded } else { v1::OutcomeStatus::Failed };
         let reported = permit.report(v1::ActionOutcome { status: status.into(), ..Default::default() }).await;
         if let Err(error) = reported {
-            eprintln!("the outcome is not in the log yet, and will be sent again: {error}");
+            eprintln!("the outcome is not in the log yet, and will be retried: {error}");
         }
         Ok(result)
     }
@@ -82,7 +82,7 @@ impl Gateway {
     /// Waits until the log has every outcome.
     ///
     /// # Errors
-    /// When it does not have all of them in time: the next gateway over these journals goes on.
+    /// When some outcomes are not logged in time: the next gateway that opens these journals retries them.
     pub async fn close(self) -> Result<(), Box<dyn Error>> {
         Ok(self.proposer.close().await?)
     }

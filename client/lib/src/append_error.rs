@@ -1,4 +1,4 @@
-//! Why events could not be appended, by a collector or as a proposal.
+//! Errors from appending events, by a collector or as a proposal.
 
 use thiserror::Error;
 
@@ -8,13 +8,13 @@ use crate::{
     lane::{EVENT_BYTES_MAX, Epoch, LaneError, Sequence},
 };
 
-/// Why events could not be appended. What is in the journal stays there, and is sent when the collector is used again.
+/// An error appending events. Events already in the journal stay there, and are sent the next time the collector is used.
 #[derive(Debug, Error)]
 pub enum AppendError {
     /// The journal failed.
     #[error(transparent)]
     Journal(#[from] JournalError),
-    /// The lane could not be opened, or a batch not be signed.
+    /// The lane could not be opened, or a batch could not be signed.
     #[error(transparent)]
     Lane(#[from] LaneError),
     /// The ledger refused, or could not be reached in time.
@@ -23,12 +23,12 @@ pub enum AppendError {
     /// An event is longer than an entry can hold. Nothing of this call was appended.
     #[error("event {place} of the call has {bytes} bytes, and the limit is {EVENT_BYTES_MAX}: move content into payloads")]
     EventTooLarge {
-        /// Which event, counted from 0.
+        /// Index of the event in the call, from 0.
         place: usize,
         /// Its length.
         bytes: usize,
     },
-    /// Somebody else opened the lane: another process with the same collector, lane and key, but not with this journal.
+    /// Another process opened the lane, with the same collector, lane and key but a different journal.
     #[error("another process took over the lane: epoch {ours} was fenced or closed")]
     TakenOver {
         /// The epoch of this collector.
@@ -37,18 +37,18 @@ pub enum AppendError {
     /// The lane was not opened yet.
     #[error("the lane is not open")]
     NotOpen,
-    /// The ledger assigned an epoch that this journal has used: it is another ledger, or one that lost its newest entries.
+    /// The ledger assigned an epoch that this journal has already used: it is a different ledger, or it lost its newest entries.
     #[error(
         "the ledger opened epoch {opened}, but this journal has epoch {known} already: the ledger lost entries, or it is another ledger"
     )]
     EpochNotNew {
-        /// What the ledger says.
+        /// The epoch that the ledger assigned.
         opened: Epoch,
-        /// What the journal has.
+        /// The newest epoch in the journal.
         known: Epoch,
     },
-    /// The ledger gave receipts for batches that its lane does not have: a node acknowledged what it did not append. Reported
-    /// once; events behind the named batch up to the acknowledged one are not in the log, unless another process appended them.
+    /// The ledger issued receipts for batches that are not in the lane: a node acknowledged batches that it did not append. Reported once.
+    /// Events after the named batch, up to the acknowledged one, are not in the log unless another process appended them.
     #[error(
         "LOST: batch {acknowledged_sequence} of epoch {acknowledged_epoch} was acknowledged, but the lane ends with batch {sequence} of epoch {epoch}"
     )]
@@ -62,22 +62,22 @@ pub enum AppendError {
         /// The newest batch that the ledger has.
         sequence: Sequence,
     },
-    /// A receipt is not that of the batch that was sent.
+    /// A receipt does not match the batch that was sent.
     #[error("the ledger answered batch {expected_sequence} of epoch {expected_epoch} with a receipt for {sequence} of {epoch}")]
     WrongReceipt {
-        /// What was sent.
+        /// Epoch of the batch that was sent.
         expected_epoch: u64,
-        /// What was sent.
+        /// Sequence of the batch that was sent.
         expected_sequence: u64,
-        /// What came.
+        /// Epoch in the receipt.
         epoch: u64,
-        /// What came.
+        /// Sequence in the receipt.
         sequence: u64,
     },
 }
 
 impl AppendError {
-    /// Tells whether the same call may succeed later without anybody changing anything.
+    /// Returns whether a retry of the same call may succeed without intervention.
     #[must_use]
     pub fn is_retryable(&self) -> bool {
         match self {

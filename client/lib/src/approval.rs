@@ -1,4 +1,4 @@
-//! How approvals stand that a collector's own intents need.
+//! Long-polls the approval state of a collector's own intents.
 
 use std::time::Duration;
 
@@ -9,17 +9,17 @@ use crate::{
     client::{Client, Link},
 };
 
-/// A node waits no longer for an answer.
+/// The longest time that a node holds the request.
 const WAIT_MAX: Duration = Duration::from_secs(20);
-/// How long an answer may be under way beside the time that it waits.
+/// Time allowed for transit, in addition to the wait.
 const ON_THE_WAY: Duration = Duration::from_secs(3);
 
 impl Client {
-    /// Waits until somebody has answered one of a collector's own intents that need an approval, and returns how each stands, in the same
-    /// order. After `wait`, or 20 seconds, all of them may still be waiting.
+    /// Waits until one of a collector's own approval requests is resolved, and returns the state of each, in order. After `wait`, at most
+    /// 20 seconds, all of them may still be pending.
     ///
     /// # Errors
-    /// [`CallError`]. A node of the first release refuses with the code UNIMPLEMENTED: then only proposing again tells.
+    /// [`CallError`]. A node of the first release returns UNIMPLEMENTED: the only way to learn the state then is to propose again.
     pub async fn await_approvals(&self, collector_id: &str, intents: &[u64], wait: Duration) -> Result<Vec<ApprovalState>, CallError> {
         let wait = wait.min(WAIT_MAX);
         let request = v1::AwaitApprovalsRequest {

@@ -1,4 +1,4 @@
-//! Writing zip files member by member: no member is held longer than it takes to pack it.
+//! A streaming zip writer: each member is held in memory only while it is compressed.
 
 use std::{
     io::{self, Write as _},
@@ -9,11 +9,11 @@ use flate2::{Compression, Crc, write::DeflateEncoder};
 
 use crate::whole_file::{Existing, WholeFile};
 
-/// The first day that zip files know: they carry no time of ours.
+/// The earliest date in the zip format, so that files carry no timestamp.
 const DATE: u16 = 0x0021;
 const DEFLATED: u16 = 8;
 
-/// A zip file beside its final place, until it is whole.
+/// A zip file, written to a temporary path until it is complete.
 #[derive(Debug)]
 pub(crate) struct ArchiveWriter {
     file: WholeFile,
@@ -23,12 +23,12 @@ pub(crate) struct ArchiveWriter {
 }
 
 impl ArchiveWriter {
-    /// Begins a file beside `path`.
+    /// Creates a temporary file next to `path`.
     pub(crate) fn create(path: &Path) -> io::Result<Self> {
         Ok(Self { file: WholeFile::create(path)?, at: 0, directory: Vec::new(), count: 0 })
     }
 
-    /// Packs a member behind the others.
+    /// Compresses and appends a member.
     pub(crate) fn add(&mut self, name: &str, bytes: &[u8]) -> io::Result<()> {
         let mut crc = Crc::new();
         crc.update(bytes);
@@ -52,7 +52,7 @@ impl ArchiveWriter {
         Ok(())
     }
 
-    /// Ends the file and puts it in its place. On return: it is there and durable, whole or not at all.
+    /// Completes the file and moves it to `path`, atomically and durably.
     pub(crate) fn finish(mut self, path: &Path, existing: Existing) -> io::Result<()> {
         let too_large = |_| io::Error::from(io::ErrorKind::FileTooLarge);
         let (at, size) = (u32::try_from(self.at).map_err(too_large)?, u32::try_from(self.directory.len()).map_err(too_large)?);

@@ -1,4 +1,4 @@
-//! A backup: an archive, and beside it the signatures, facts and registrations.
+//! Backups: a tile archive, plus the signatures, facts and registrations.
 //!
 //! ```text
 //! genesis.bin             the genesis file, for the configuration of a restored node
@@ -7,7 +7,7 @@
 //! signatures/N/head       a `BackupHead`
 //! signatures/N/inventory  size and hash of each file of log N, and which run checked it last
 //! ```
-//! Always true: a head is written after everything under its checkpoint is there and verified.
+//! Invariant: a head is written only after everything under its checkpoint is stored and verified.
 
 mod checking;
 mod directory;
@@ -34,7 +34,7 @@ pub use self::{
 };
 use crate::{CallError, TileArchive, TileArchiveError};
 
-/// Why a backup was not brought up to date. It is still whole as far as it reached before.
+/// An error updating a backup. The backup is still intact up to its previous checkpoint.
 #[derive(Debug, Error)]
 pub enum BackupError {
     /// No node answered, or the ledger refused.
@@ -48,10 +48,10 @@ pub enum BackupError {
     File {
         /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The I/O error.
         source: io::Error,
     },
-    /// What the node sent does not belong to the entries.
+    /// The node's response does not match the entries.
     #[error("what the node sent for entry {index} is wrong: {problem}")]
     Wrong {
         /// The entry.
@@ -69,22 +69,22 @@ pub struct Backup {
 }
 
 impl Backup {
-    /// How many bytes of old files a run reads again, unless [`Self::rereading`] says otherwise.
+    /// Default number of bytes of old files that a run rereads. See [`Self::rereading`].
     pub const REREAD_BYTES: u64 = 256 << 20;
 
-    /// Names the directory; nothing is read yet.
+    /// Refers to a backup directory, without reading it.
     #[must_use]
     pub fn at(root: &Path) -> Self {
         Self { directory: Directory { root: root.to_owned() }, reread_bytes: Self::REREAD_BYTES }
     }
 
-    /// Sets how many bytes of old files [`Self::update`] reads again, beginning with those that were checked longest ago.
+    /// Sets how many bytes of old files [`Self::update`] rereads, least recently checked first.
     #[must_use]
     pub fn rereading(self, bytes: u64) -> Self {
         Self { reread_bytes: bytes, ..self }
     }
 
-    /// Returns the archive in it.
+    /// Returns the backup's tile archive.
     #[must_use]
     pub fn archive(&self) -> TileArchive {
         self.directory.archive()

@@ -1,4 +1,4 @@
-//! One call over several nodes: who is asked next, how long to wait, and when to give up.
+//! Retries for one call across several nodes: failover, backoff and timeouts.
 
 use std::{collections::BTreeSet, fmt, time::Duration};
 
@@ -13,18 +13,17 @@ use crate::{
 
 const PAUSE_MIN: Duration = Duration::from_millis(25);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
-/// The successor of a log begins in a moment, and every writer waits for it.
+/// A successor log starts within moments, and every writer waits for it.
 const PAUSE_WHILE_ENDING: Duration = Duration::from_millis(100);
-/// A pause is at most this part of the time that the call has waited already: an election that ends during a pause is
-/// noticed little later than it could have been.
+/// The backoff is at most the elapsed time divided by this, so an election that ends during a backoff is noticed with little delay.
 const PAUSE_PART: u32 = 4;
 
-/// How long to keep trying.
+/// The timeouts that limit retries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RetryPolicy {
-    /// For one call, over all attempts.
+    /// Total timeout of a call, across all attempts.
     pub within: Duration,
-    /// For one attempt.
+    /// Timeout of one attempt.
     pub attempt: Duration,
 }
 
@@ -34,34 +33,34 @@ impl Default for RetryPolicy {
     }
 }
 
-/// Why a call did not succeed.
+/// An error from a call to the ledger.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum CallError {
-    /// The ledger refused; the same request again would be refused again.
+    /// The ledger refused the request. A retry would be refused too.
     #[error("{0}")]
     Refused(Refusal),
-    /// Every attempt failed until the time was up. Trying again later is safe.
+    /// Every attempt failed until the timeout. It is safe to retry later.
     #[error("gave up after {attempts} attempts in {} ms; the last one, at {endpoint}: {last}", .within.as_millis())]
     GaveUp {
-        /// How long was tried.
+        /// Total time spent.
         within: Duration,
-        /// How often.
+        /// Number of attempts.
         attempts: u32,
-        /// Who was asked last.
+        /// Endpoint of the last attempt.
         endpoint: String,
-        /// What the last attempt met.
+        /// Error of the last attempt.
         last: Box<Fault>,
     },
 }
 
 impl CallError {
-    /// Tells whether the same call may succeed later.
+    /// Returns whether a retry may succeed.
     #[must_use]
     pub fn is_retryable(&self) -> bool {
         matches!(self, Self::GaveUp { .. })
     }
 
-    /// Returns the last answer of the ledger, when there was one.
+    /// Returns the ledger's last refusal, if any.
     #[must_use]
     pub fn refusal(&self) -> Option<&Refusal> {
         match self {
@@ -74,19 +73,19 @@ impl CallError {
     }
 }
 
-/// The attempts of one call.
+/// The retry state of one call.
 #[derive(Debug)]
 pub(crate) struct Attempts {
     policy: RetryPolicy,
-    /// Nodes that can be asked.
+    /// Number of available nodes.
     nodes: usize,
     since: Instant,
     made: u32,
-    /// Nodes that could not be reached since the last pause.
+    /// Number of nodes that were unreachable since the last backoff.
     unreached: usize,
-    /// Somebody wants to know when it takes long.
+    /// Notifies the slow-call listener, if there is one.
     watch: Option<Watch>,
-    /// The ended log that is read, and the endpoints that said they do not have it.
+    /// The ended log being read, and the endpoints that reported not having it.
     ended: Option<(u32, BTreeSet<String>)>,
 }
 
@@ -96,19 +95,19 @@ impl Attempts {
         Self { policy, nodes, since: Instant::now(), made: 0, unreached: 0, watch, ended: None }
     }
 
-    /// Gives up as soon as every endpoint lacks this ended log: waiting does not bring it back.
+    /// Gives up as soon as every endpoint lacks this ended log: retrying cannot help.
     pub(crate) fn of_ended_log(self, log: Option<u32>) -> Self {
         Self { ended: log.map(|log| (log, BTreeSet::new())), ..self }
     }
 
-    /// Waits before the next attempt, or says that there is none.
+    /// Sleeps until the next attempt, or returns the final error.
     pub(crate) async fn pause(&mut self, endpoint: &impl fmt::Display, fault: Fault) -> Result<(), CallError> {
         tokio::time::sleep(self.pause_after(endpoint, fault)?).await;
         Ok(())
     }
 
-    /// Says how long to wait before the next attempt, or that there is none. A node that cannot be reached is no reason to wait, as
-    /// long as another one was not asked yet.
+    /// Returns the backoff before the next attempt, or the final error. An unreachable node causes no backoff while another node is
+    /// untried.
     pub(crate) fn pause_after(&mut self, endpoint: &impl fmt::Display, fault: Fault) -> Result<Duration, CallError> {
         self.made += 1;
         if let Some(watch) = &self.watch {
@@ -130,23 +129,23 @@ impl Attempts {
         }
         let waited = self.since.elapsed();
         if self.leaves_another_node(&fault) && waited < self.policy.within {
-            tracing::debug!(%endpoint, %fault, attempt = self.made, "asking another node");
+            tracing::debug!(%endpoint, %fault, attempt = self.made, "failing over to another node");
             return Ok(Duration::ZERO);
         }
         let longest = if fault.is(Reason::LogEnding) { PAUSE_WHILE_ENDING } else { PAUSE_MAX };
-        let pause = pause_after(waited).min(longest).max(fault.retry_after().unwrap_or_default());
-        if waited + pause >= self.policy.within {
+        let backoff = pause_after(waited).min(longest).max(fault.retry_after().unwrap_or_default());
+        if waited + backoff >= self.policy.within {
             return Err(self.gave_up(endpoint, fault));
         }
-        tracing::debug!(%endpoint, %fault, attempt = self.made, pause_ms = pause.as_millis(), "trying again");
-        Ok(pause)
+        tracing::debug!(%endpoint, %fault, attempt = self.made, pause_ms = backoff.as_millis(), "retrying after backoff");
+        Ok(backoff)
     }
 
     pub(crate) fn gave_up(&self, endpoint: &impl fmt::Display, last: Fault) -> CallError {
         CallError::GaveUp { within: self.since.elapsed(), attempts: self.made, endpoint: endpoint.to_string(), last: Box::new(last) }
     }
 
-    /// Tells whether a fault says nothing about the nodes that are left in this round.
+    /// Returns whether the fault is specific to one node, and other nodes are still untried in this round.
     fn leaves_another_node(&mut self, fault: &Fault) -> bool {
         let is_unreached = matches!(fault, Fault::Connection(_)) || fault.is(Reason::LogNotHere) || fault.is(Reason::LogEnded);
         self.unreached = if is_unreached && self.unreached + 1 < self.nodes { self.unreached + 1 } else { 0 };
@@ -154,10 +153,10 @@ impl Attempts {
     }
 }
 
-/// Grows with the time waited, and takes a random half of it so that clients do not come back together.
+/// Returns a backoff that grows with the elapsed time. Half of it is random jitter, so that clients do not retry in step.
 fn pause_after(waited: Duration) -> Duration {
     let pause = (waited / PAUSE_PART).clamp(PAUSE_MIN, PAUSE_MAX);
-    // Without randomness the pause is only less well spread.
+    // Without randomness, the backoff merely loses its jitter.
     let random = getrandom::u32().unwrap_or_default();
     pause / 2 + (pause / 2).mul_f64(f64::from(random) / f64::from(u32::MAX))
 }

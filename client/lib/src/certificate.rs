@@ -1,4 +1,4 @@
-//! What a certificate says of itself, when to look for another one, and whether that may take its place.
+//! The client's own certificate: parsing, the renewal schedule, and validation of a replacement.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -26,17 +26,17 @@ use crate::{
 
 const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
 const END: &str = "-----END CERTIFICATE-----";
-/// A certificate is renewed when it ends this soon, or when this part of its life is left.
+/// A certificate is due for renewal when it expires within this window, or when this fraction of its lifetime remains.
 const RENEWED_WITHIN: Duration = Duration::from_hours(30 * 24);
 const RENEWED_PART: u64 = 3;
 
-/// How often one process looks for a later certificate.
+/// How often a process checks for a renewed certificate.
 const LOOK_EVERY: Duration = Duration::from_hours(1);
 
-/// When this process looked last for a later certificate, by the file of the present one.
+/// When this process last checked for a renewal, by certificate file.
 static LOOKED: Mutex<BTreeMap<PathBuf, Instant>> = Mutex::new(BTreeMap::new());
 
-/// Why a certificate was not renewed. The present one stays in use.
+/// An error renewing a certificate. The current one stays in use.
 #[derive(Debug, Error)]
 pub enum RenewalError {
     /// A file cannot be read or written.
@@ -44,33 +44,33 @@ pub enum RenewalError {
     File {
         /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The I/O error.
         source: io::Error,
     },
-    /// The present certificate cannot be read as one.
+    /// The current certificate cannot be parsed.
     #[error("{path} has no certificate")]
     Unusable {
         /// The file.
         path: PathBuf,
     },
-    /// The file of the certificate holds a key, too, and would lose it.
+    /// The certificate file also contains a key, which would be overwritten.
     #[error("{path} also has other content, such as a key, so the new certificate was not written: move that into another file")]
     HoldsMore {
         /// The file.
         path: PathBuf,
     },
-    /// A node gave a certificate that cannot take the place of the present one.
-    #[error("a node sent a certificate for somebody else: {reason}")]
+    /// A node returned a certificate that cannot replace the current one.
+    #[error("a node sent a certificate that cannot replace this one: {reason}")]
     NotOurs {
         /// What is wrong with it.
         reason: String,
     },
-    /// No node answered.
+    /// No node responded.
     #[error("{endpoint}: {fault}")]
     Unanswered {
-        /// Who was asked last.
+        /// Endpoint of the last attempt.
         endpoint: String,
-        /// What was met.
+        /// Error of the last attempt.
         fault: Fault,
     },
 }
@@ -78,9 +78,9 @@ pub enum RenewalError {
 /// The certificate that a profile names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OwnCertificate {
-    /// First second in which it holds.
+    /// First second of validity.
     pub not_before_unix_s: u64,
-    /// Last second in which it holds.
+    /// Last second of validity.
     pub not_after_unix_s: u64,
     /// SHA-256 of its key, the whole `SubjectPublicKeyInfo`.
     pub(crate) key: [u8; 32],
@@ -108,22 +108,22 @@ impl OwnCertificate {
         })
     }
 
-    /// Returns how long it still holds.
+    /// Returns the time until expiry.
     #[must_use]
     pub fn left(&self) -> Duration {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         Duration::from_secs(self.not_after_unix_s.saturating_sub(now))
     }
 
-    /// Tells whether it is time to look for a later one: within 30 days of its end, or in the last third of its life.
+    /// Returns whether renewal is due: within 30 days of expiry, or in the last third of the lifetime.
     #[must_use]
     pub fn is_due(&self) -> bool {
         let life = Duration::from_secs(self.not_after_unix_s.saturating_sub(self.not_before_unix_s));
         self.left() < RENEWED_WITHIN || self.left().as_secs() < life.as_secs() / RENEWED_PART
     }
 
-    /// Puts another chain in the place of this one, if it is for the same key and the same names, ends later, and leads to the
-    /// roots. Returns its end; `None` when it ends no later. Blocks on the disk.
+    /// Replaces the certificate with a chain that has the same key and names, expires later, and verifies under the roots. Returns the new
+    /// expiry, or `None` if the chain expires no later. Blocks on disk I/O.
     pub(crate) fn replace(&self, files: &TlsFiles, pem: &[u8]) -> Result<Option<u64>, RenewalError> {
         let not_ours = |reason: String| RenewalError::NotOurs { reason };
         let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
@@ -157,20 +157,20 @@ fn check(roots_file: &Path, chain: &[CertificateDer<'_>]) -> Result<(), String> 
     verifier.verify_client_cert(leaf, intermediates, UnixTime::now()).map(drop).map_err(|error| error.to_string())
 }
 
-/// Tells whether a file has more than certificates in it: a key, which must not be written over.
+/// Returns whether a file contains more than certificates, such as a key that must not be overwritten.
 fn holds_more(pem: &[u8]) -> bool {
     let text = String::from_utf8_lossy(pem);
     text.matches("-----BEGIN ").count() > text.matches(BEGIN).count()
 }
 
-/// Returns the certificates of a PEM file, without a key that may stand beside them.
+/// Returns only the certificates of a PEM file, without any key.
 pub(crate) fn certificates_alone(pem: &[u8]) -> Vec<u8> {
     let text = String::from_utf8_lossy(pem);
     let bodies = text.split(BEGIN).skip(1).filter_map(|behind| behind.split_once(END));
     bodies.map(|(body, _)| format!("{BEGIN}{body}{END}\n")).collect::<String>().into_bytes()
 }
 
-/// The files of a client, and when they are looked at again. Clones of a client share it.
+/// A client's TLS files, and the time of the next renewal check. Shared by clones of the client.
 #[derive(Debug)]
 pub(crate) struct Renewal {
     pub(crate) files: TlsFiles,
@@ -184,7 +184,7 @@ impl Renewal {
         Self { files: files.clone(), since: Instant::now(), next: AtomicU64::new(0) }
     }
 
-    /// Tells one caller an hour that it is time to look, in the whole process.
+    /// Returns `true` to at most one caller an hour in the whole process.
     pub(crate) fn is_time(&self) -> bool {
         let (now, next) = (self.since.elapsed().as_secs(), self.next.load(Ordering::Relaxed));
         let later = now.saturating_add(LOOK_EVERY.as_secs());

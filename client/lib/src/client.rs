@@ -1,4 +1,4 @@
-//! The connection to a ledger: several nodes, any of which answers everything.
+//! The client of a ledger. It connects to several nodes, any of which can serve every request.
 
 mod following;
 mod link;
@@ -27,7 +27,7 @@ use crate::{
     transport::{TlsError, channel},
 };
 
-/// Several nodes of one ledger. Cheap to clone; clones share which node is asked first.
+/// A client for the nodes of one ledger. Cheap to clone; clones share the preferred node.
 #[derive(Clone, Debug)]
 pub struct Client {
     links: Arc<[Link]>,
@@ -40,7 +40,7 @@ pub struct Client {
     is_pinned: bool,
 }
 
-/// What all clients share that came from one profile.
+/// State shared by all clients created from one profile.
 #[derive(Debug)]
 struct Ledger {
     nodes: Arc<[Link]>,
@@ -53,25 +53,25 @@ struct Ledger {
 }
 
 impl Client {
-    /// Prepares connections to every endpoint of a profile; they are made on first use.
+    /// Creates a client for every endpoint of a profile. Connections are opened on first use.
     ///
     /// # Errors
     /// [`TlsError`] when the certificate files cannot be used.
     pub fn connect(profile: &Profile, retry: RetryPolicy) -> Result<Self, TlsError> {
-        // Each endpoint has its share of the time: one that hangs leaves the others theirs.
+        // Each endpoint gets a share of the timeout, so that one that hangs leaves time for the others.
         let share = retry.within / u32::try_from(profile.endpoints.len()).unwrap_or(u32::MAX).max(1);
         let mut logs = Memory::open(&profile.origin, &profile.path);
-        // A collector needs no policy, so one that cannot be read is no error here.
+        // A collector needs no policy, so an unreadable one is not an error here.
         let policy = profile.policy.is_file().then(|| profile.load_policy().ok()).flatten();
         logs.of_policy = policy.and_then(|policy| policy.newest_log(&profile.origin)).unwrap_or(0);
         let logs = Arc::new(logs);
-        let link = |(place, endpoint): (usize, &Endpoint)| {
-            Ok(Link::new(endpoint, channel(endpoint, profile.tls.as_ref(), share)?, place, Arc::clone(&logs)))
+        let link = |(index, endpoint): (usize, &Endpoint)| {
+            Ok(Link::new(endpoint, channel(endpoint, profile.tls.as_ref(), share)?, index, Arc::clone(&logs)))
         };
         let links_to = |endpoints: &[Endpoint]| endpoints.iter().enumerate().map(link).collect::<Result<Vec<_>, TlsError>>();
         let (links, current): (Arc<[Link]>, Arc<AtomicUsize>) = (links_to(&profile.endpoints)?.into(), Arc::default());
         let mut servers = BTreeMap::<u32, Vec<Link>>::new();
-        // `Profile::load` has reported what is wrong with them.
+        // `Profile::load` has already reported any error in them.
         for log in profile.ended_logs().unwrap_or_default() {
             servers.entry(log.number).or_default().extend(links_to(&log.endpoints)?);
         }
@@ -81,21 +81,21 @@ impl Client {
         Ok(Self { links, current, retry, listener: None, renewal, ledger: Arc::new(ledger), is_pinned: false })
     }
 
-    /// Returns a client that tells of each call which has no answer after three seconds, once, and goes on: also where the node waits
-    /// so long by its own rules. Readers that follow the log are not told of, nor calls to one node alone ([`Self::pinned`]).
+    /// Returns a client that invokes a callback once for each call without a response after three seconds, even if the node is waiting by
+    /// design. The call continues. Readers that follow the log and calls to a single node ([`Self::pinned`]) are not reported.
     #[must_use]
-    pub fn telling_slow(self, told: impl Fn(Slow) + Send + Sync + 'static) -> Self {
-        Self { listener: Some(Listener::new(told)), ..self }
+    pub fn telling_slow(self, on_slow: impl Fn(Slow) + Send + Sync + 'static) -> Self {
+        Self { listener: Some(Listener::new(on_slow)), ..self }
     }
 
-    /// Returns a client that talks to one node only, by its place in the profile; `None` when there is no such place.
+    /// Returns a client for a single node, by its index in the profile, or `None` if the index is out of range.
     #[must_use]
-    pub fn pinned(&self, place: usize) -> Option<Self> {
-        let link = self.links.get(place)?.at(0, self.selected_log());
+    pub fn pinned(&self, index: usize) -> Option<Self> {
+        let link = self.links.get(index)?.at(0, self.selected_log());
         Some(Self { links: vec![link].into(), current: Arc::default(), listener: None, is_pinned: true, ..self.clone() })
     }
 
-    /// Has a node asked before the others, by its address as [`Link::endpoint`] has it. One that is not in the profile changes nothing.
+    /// Makes a node the preferred one, by its [`Link::endpoint`]. An endpoint that is not in the profile is ignored.
     #[must_use]
     pub fn asking_first(self, endpoint: &str) -> Self {
         if let Some(link) = self.links.iter().find(|link| link.endpoint() == endpoint) {
@@ -104,18 +104,18 @@ impl Client {
         self
     }
 
-    /// Returns a client that keeps trying for another time.
+    /// Returns a client with a different retry policy.
     #[must_use]
     pub fn with_retry(&self, retry: RetryPolicy) -> Self {
         Self { retry, ..self.clone() }
     }
 
-    /// Returns a client whose calls may be silent for long.
+    /// Returns a client that does not report slow calls.
     pub(crate) fn quiet(&self) -> Self {
         Self { listener: None, ..self.clone() }
     }
 
-    /// Returns how long calls keep trying.
+    /// Returns the retry policy.
     #[must_use]
     pub fn retry(&self) -> RetryPolicy {
         self.retry
@@ -127,15 +127,15 @@ impl Client {
         &self.links
     }
 
-    /// Returns the node that is asked next.
+    /// Returns the node for the next attempt.
     #[must_use]
     pub fn link(&self) -> &Link {
-        let place = self.current.load(Ordering::Relaxed) % self.links.len().max(1);
+        let index = self.current.load(Ordering::Relaxed) % self.links.len().max(1);
         #[expect(clippy::indexing_slicing, reason = "a profile has at least one endpoint, and the place is taken modulo their number")]
-        &self.links[place]
+        &self.links[index]
     }
 
-    /// Returns the service for collectors of the node that is asked next.
+    /// Returns the `Ingest` client of the node for the next attempt.
     #[must_use]
     pub fn ingest_api(&self) -> IngestClient<LogChannel> {
         self.link().ingest_api()
@@ -149,7 +149,7 @@ impl Client {
         self.link().ingest()
     }
 
-    /// Returns the service for auditors of the node that is asked next.
+    /// Returns the `Audit` client of the node for the next attempt.
     #[must_use]
     pub fn audit_api(&self) -> AuditClient<LogChannel> {
         self.link().audit_api()
@@ -163,7 +163,7 @@ impl Client {
         self.link().audit()
     }
 
-    /// Returns the service for operators of the node that is asked next.
+    /// Returns the `Control` client of the node for the next attempt.
     #[must_use]
     pub fn control_api(&self) -> ControlClient<LogChannel> {
         self.link().control_api()
@@ -177,9 +177,10 @@ impl Client {
         self.link().control()
     }
 
-    /// Calls until a node answers: another node after each fault of a node, with pauses, for as long as the policy says.
+    /// Retries a call until a node responds or the retry policy's timeout passes. Backs off between attempts, and fails over to the next
+    /// node after each node-specific fault.
     ///
-    /// Only for requests that are safe to send again; every request of the contract but `ChangeMembership` is.
+    /// Use it only for idempotent requests. Every request except `ChangeMembership` is idempotent.
     ///
     /// # Errors
     /// [`CallError`].
@@ -204,12 +205,12 @@ impl Client {
         }
     }
 
-    /// Calls one node, and the next one, too, each time that none has answered for `patience`. The first definite answer counts: a node
-    /// that hangs costs that much, and not the whole time.
+    /// Sends a hedged request: calls one node, and one more each time `hedge_delay` passes without a response. The first definite response
+    /// wins, so a hanging node costs only that delay.
     ///
     /// # Errors
     /// [`CallError`].
-    pub(crate) async fn call_widely<T, F, Fut>(&self, within: Duration, patience: Duration, mut call: F) -> Result<T, CallError>
+    pub(crate) async fn call_widely<T, F, Fut>(&self, within: Duration, hedge_delay: Duration, mut call: F) -> Result<T, CallError>
     where
         T: Send + 'static,
         F: FnMut(Link) -> Fut,
@@ -218,11 +219,11 @@ impl Client {
         let until = Instant::now() + within;
         let mut attempts = Attempts::begin(RetryPolicy { within, attempt: within }, self.links.len(), None);
         let mut last = (self.link().endpoint.clone(), Fault::TimedOut(within));
-        let (mut under_way, mut next, mut asked) = (JoinSet::new(), Instant::now(), None::<Link>);
+        let (mut in_flight, mut next, mut last_called) = (JoinSet::new(), Instant::now(), None::<Link>);
         loop {
             tokio::select! {
                 biased;
-                Some(answered) = under_way.join_next() => match answered {
+                Some(answered) = in_flight.join_next() => match answered {
                     Ok((_, Ok(answer))) => {
                         self.look_after_certificate();
                         return Ok(answer);
@@ -232,35 +233,35 @@ impl Client {
                         last = (link.endpoint.clone(), fault.clone());
                         match attempts.pause_after(&link.endpoint, fault) {
                             Ok(pause) => next = next.min(Instant::now() + pause),
-                            // Another node may still answer.
-                            Err(CallError::GaveUp { .. }) if !under_way.is_empty() => next = until,
+                            // Another node may still respond.
+                            Err(CallError::GaveUp { .. }) if !in_flight.is_empty() => next = until,
                             Err(error) => return Err(error),
                         }
                     }
-                    // The runtime ends.
+                    // The runtime is shutting down.
                     Err(_) => next = until,
                 },
                 () = reached(next), if next < until => {
-                    if let Some(silent) = &asked {
-                        self.leave(silent, &Fault::TimedOut(patience));
+                    if let Some(silent) = &last_called {
+                        self.leave(silent, &Fault::TimedOut(hedge_delay));
                     }
-                    let link = asked.insert(self.link().clone()).clone();
+                    let link = last_called.insert(self.link().clone()).clone();
                     let answer = timed(within, call(link.clone()));
                     let (client, newest) = (self.clone(), self.newest_log());
-                    under_way.spawn(async move {
+                    in_flight.spawn(async move {
                         match answer.await {
                             Ok(answer) => (link, Ok(answer.into_inner())),
                             Err(fault) => (link, Err(client.follow(newest, fault).await)),
                         }
                     });
-                    next = Instant::now() + patience;
+                    next = Instant::now() + hedge_delay;
                 }
                 () = tokio::time::sleep_until(until) => return Err(attempts.gave_up(&last.0, last.1)),
             }
         }
     }
 
-    /// Returns what the certificate is renewed by.
+    /// Returns the certificate renewal schedule.
     pub(crate) fn renewal(&self) -> Option<&Renewal> {
         self.renewal.as_deref()
     }
@@ -269,34 +270,34 @@ impl Client {
         self.selected_log().filter(|log| *log < self.newest_log())
     }
 
-    /// Begins the attempts of one call.
+    /// Creates the retry state for one call.
     pub(crate) fn attempts(&self) -> Attempts {
         Attempts::begin(self.retry, self.links.len(), self.listener.as_ref()).of_ended_log(self.ended_log())
     }
 
-    /// Begins the attempts of a call that may be silent for long.
+    /// Creates the retry state for a call that is not reported when it is slow.
     pub(crate) fn patient_attempts(&self) -> Attempts {
         Attempts::begin(self.retry, self.links.len(), None).of_ended_log(self.ended_log())
     }
 
-    /// Asks the next node from now on, if the fault was one of the node and nobody moved on before.
+    /// Fails over to the next node, if the fault is node-specific and no other call has done so already.
     pub(crate) fn leave(&self, link: &Link, fault: &Fault) {
         if fault.is_of_the_node() {
             let next = (link.place + 1) % self.links.len().max(1);
-            // Somebody else moved on already: fine.
+            // Failure means that another call has failed over already.
             let _ = self.current.compare_exchange(link.place, next, Ordering::Relaxed, Ordering::Relaxed);
         }
     }
 }
 
-/// Waits until a time, and not for the timer's next tick where that has come.
+/// Sleeps until a time. If it has passed, returns without waiting for the timer's next tick.
 async fn reached(time: Instant) {
     if time > Instant::now() {
         tokio::time::sleep_until(time).await;
     }
 }
 
-/// Waits for an answer, but not for ever.
+/// Waits for a response, with a timeout.
 pub(crate) async fn timed<T>(within: Duration, answer: impl Future<Output = Result<T, Status>>) -> Result<T, Fault> {
     match tokio::time::timeout(within, answer).await {
         Ok(Ok(answer)) => Ok(answer),

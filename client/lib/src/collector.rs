@@ -1,11 +1,11 @@
-//! The collector: events go in once, receipts come out, whatever crashes in between.
+//! The collector: appends each event exactly once and returns receipts, across crashes.
 //!
-//! It holds one lane: its journal, and the place of the next batch in its chain.
-//! Always true: every event is on disk in a signed batch before it is sent; a place in the chain once signed is never
-//! signed with other content. Each start of a process goes on under a new epoch, which the ledger assigns, so not even a
-//! journal that was restored from a copy signs a place twice. That fences the epochs before it: what was left unanswered in
-//! them is sent once more, byte for byte, and the ledger then has it, or proves that it never will. Only that is signed again.
-//! What was refused for good is left in the same way, with its epoch. It does not decide what an event says.
+//! It owns one lane: its journal, and the position of the next batch in its chain. Invariants: every event is on disk in a signed batch
+//! before it is sent, and a chain position is never signed twice with different content. Each process starts a new epoch, which the ledger
+//! assigns, so even a journal restored from a copy never signs a position twice. The new epoch fences the earlier ones. Their
+//! unacknowledged batches are retried byte for byte, and the ledger then either has a batch or proves that it never will. Only in that case
+//! are its events signed again. A permanently refused batch is handled the same way, by leaving its epoch. The collector does not decide
+//! the content of events.
 
 mod delivery;
 mod draft;
@@ -43,28 +43,28 @@ pub use ownership::JournalBacklog;
 pub use proposing::Allowed;
 pub(crate) use proposing::unix_s;
 
-/// Batches of a pipeline that may wait for their receipts.
+/// Maximum number of unacknowledged batches in a pipeline.
 const WINDOW: usize = 32;
 
-/// What became of the events of one or more calls.
+/// The result of one or more appends.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Appended {
     /// One receipt for each batch that was acknowledged, in the order of the log.
     pub receipts: Vec<v1::AppendResponse>,
-    /// Receipts of batches that waited from calls or processes before.
+    /// Receipts of batches left pending by earlier calls or processes.
     pub earlier: Vec<v1::AppendResponse>,
-    /// Events that were in the journal already and were not sent again.
+    /// Number of duplicate events: already in the journal, and not sent again.
     pub known: usize,
 }
 
 impl Appended {
-    /// Counts the events that the receipts are about.
+    /// Counts the events that the receipts cover.
     #[must_use]
     pub fn events(&self) -> usize {
         self.receipts.iter().map(|receipt| receipt.events.len()).sum()
     }
 
-    /// Adds what became of further events.
+    /// Merges another report into this one.
     pub fn extend(&mut self, more: Self) {
         self.receipts.extend(more.receipts);
         self.earlier.extend(more.earlier);
@@ -75,11 +75,11 @@ impl Appended {
 /// Whether the collector may sign.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Chain {
-    /// Not opened by this process yet, or left: closed in order, or with a batch that was refused for good.
+    /// Not yet opened by this process, closed cleanly, or abandoned after a permanently refused batch.
     Unopened,
-    /// The next batch goes here.
+    /// Open, with the position of the next batch.
     Open(ChainPosition),
-    /// Somebody else opened the lane after us.
+    /// Another process opened the lane after this one.
     TakenOver(Epoch),
 }
 
@@ -91,11 +91,11 @@ pub struct Collector {
     journal: Journal,
     chain: Chain,
     pipeline: Option<Pipeline>,
-    /// Where this process began: what came before waits since an earlier one.
+    /// The first submission of this process. Earlier ones were left by a previous process.
     since: Submission,
-    /// Receipts that came, and that no call has handed out yet.
+    /// Receipts that no call has returned yet.
     untold: Vec<(Submission, v1::AppendResponse)>,
-    /// Intents that were allowed, and on which a caller in this process is to report.
+    /// Allowed intents whose outcomes a caller in this process is to report.
     permitted: BTreeSet<Submission>,
     moving: Option<Moving>,
     asked_for_logs: Option<tokio::time::Instant>,
@@ -106,7 +106,7 @@ pub struct Collector {
 }
 
 impl Collector {
-    /// Opens the journal in `directory`, or begins one. Nothing is sent before there is something to append.
+    /// Opens or creates the journal in `directory`. Sends nothing until there is something to append.
     ///
     /// # Errors
     /// [`JournalError`]; the directory belongs to one collector at a time.
@@ -138,19 +138,19 @@ impl Collector {
         self.journal.state().epoch()
     }
 
-    /// Counts the batches that wait for their receipts: sent and unanswered, now or by a process before.
+    /// Counts the pending batches: sent and unacknowledged, by this process or an earlier one.
     #[must_use]
     pub fn waiting(&self) -> usize {
         self.journal.state().waiting_count()
     }
 
-    /// Counts the events in the batches that wait.
+    /// Counts the events in the pending batches.
     #[must_use]
     pub fn waiting_events(&self) -> usize {
         self.journal.state().waiting().map(|(_, waiting)| waiting.batch.events.len()).sum()
     }
 
-    /// Counts the sources that the journal remembers.
+    /// Counts the source keys that the journal keeps for deduplication.
     #[must_use]
     pub fn known_sources(&self) -> usize {
         self.journal.state().source_count()
@@ -162,14 +162,14 @@ impl Collector {
         self.journal.directory()
     }
 
-    /// Tells whether an event of this source is in the journal.
+    /// Returns whether an event from this source is in the journal.
     #[must_use]
     pub fn knows(&self, source: &crate::SourceKey) -> bool {
         self.journal.state().knows(source)
     }
 
-    /// Takes the receipts that came before a call failed: what they are about is in the log, and no other call tells of it. Of a
-    /// process before this one are those under `earlier`.
+    /// Takes the receipts that arrived before a call failed. Their events are in the log, and no other call returns them. Receipts for an
+    /// earlier process are in `earlier`.
     pub fn take_untold(&mut self) -> Appended {
         if let Some(moving) = &mut self.moving {
             moving.receipts.clear();
@@ -180,10 +180,10 @@ impl Collector {
         Appended { receipts: told(receipts), earlier: told(earlier), known: 0 }
     }
 
-    /// Makes the journal usable again after a failed write, as on a full disk, and gives back the space that its history takes.
+    /// Makes the journal usable again after a failed write, as on a full disk, and compacts it.
     ///
     /// # Errors
-    /// [`JournalError`], while the disk still takes no writes.
+    /// [`JournalError`], while writes to the disk still fail.
     pub fn repair_journal(&mut self) -> Result<(), JournalError> {
         self.journal.repair()?;
         self.journal.tidy()
@@ -193,8 +193,8 @@ impl Collector {
         self.journal.repair()
     }
 
-    /// Settles what a process before this one left unanswered, and opens the lane. [`Self::append`] does it by itself; after
-    /// [`AppendError::TakenOver`] it is asked for by name, because it takes the lane back.
+    /// Resolves the batches that an earlier process left unacknowledged, and opens the lane. [`Self::append`] does this automatically,
+    /// except after [`AppendError::TakenOver`]: taking the lane back needs an explicit call.
     ///
     /// # Errors
     /// [`AppendError`].
@@ -203,7 +203,7 @@ impl Collector {
         Ok(self.told(done))
     }
 
-    /// What is handed out now need not be told another time.
+    /// Marks the receipts as returned to the caller, so that they are not returned again.
     fn told(&mut self, done: Appended) -> Appended {
         self.untold.clear();
         done
@@ -240,10 +240,10 @@ impl Collector {
         self.send_waiting(receipts).await
     }
 
-    /// Appends events and waits for all receipts. On return: they are on disk at a quorum, under final indexes.
+    /// Appends events and waits for all receipts. On return, they are on disk at a quorum, with final indexes.
     ///
     /// # Errors
-    /// [`AppendError`]; whatever the error, events that reached the journal will be sent, and their sources are known.
+    /// [`AppendError`]. Whatever the error, events that reached the journal will be sent, and their sources are recorded.
     pub async fn append(&mut self, events: Vec<SourceEvent>) -> Result<Appended, AppendError> {
         let done = self.append_all(events).await?;
         Ok(self.told(done))
@@ -266,11 +266,11 @@ impl Collector {
         Ok(appended)
     }
 
-    /// Appends what was read from a source that has an order, as one batch: events, exactly as they are signed, and the position
-    /// behind them are on the disk together. After a crash [`Self::read_to`] says where to go on.
+    /// Appends events from an ordered source as one batch. The events, exactly as signed, and the source offset after them are written to
+    /// disk atomically. After a crash, [`Self::read_to`] returns the offset to resume from.
     ///
     /// # Errors
-    /// [`AppendError`]. If the position has changed, the events are in the journal and will be sent.
+    /// [`AppendError`]. If the offset has changed, the events are in the journal and will be sent.
     pub async fn append_read(&mut self, events: Vec<Bytes>, position: u64) -> Result<Appended, AppendError> {
         if let Some((place, event)) = events.iter().enumerate().find(|(_, event)| event.len() > EVENT_BYTES_MAX) {
             return Err(AppendError::EventTooLarge { place, bytes: event.len() });
@@ -283,14 +283,14 @@ impl Collector {
         Ok(self.told(appended))
     }
 
-    /// Returns how far a source is read of which the events come in [`Self::append_read`].
+    /// Returns the offset reached in the source of [`Self::append_read`].
     #[must_use]
     pub fn read_to(&self) -> ReadTo {
         self.journal.state().read()
     }
 
-    /// Appends events without waiting for their receipts, as long as fewer than a window of batches wait. Returns what was
-    /// acknowledged meanwhile.
+    /// Queues events without waiting for their receipts, unless the window of pending batches is full. Returns the receipts that arrived
+    /// meanwhile.
     ///
     /// # Errors
     /// [`AppendError`], as for [`Self::append`].
@@ -314,10 +314,10 @@ impl Collector {
         Ok(appended)
     }
 
-    /// Goes on with what [`Self::enqueue`] left under way, while the caller waits for something else: sends, makes a broken
-    /// stream anew, and returns with the next receipt. Pends for as long as nothing is under way.
+    /// Drives the batches that [`Self::enqueue`] left in flight: sends them, reconnects a broken stream, and returns with the next receipt.
+    /// Stays pending while nothing is in flight.
     ///
-    /// Safe to drop at any time, as `select!` does: no receipt and no event is lost.
+    /// Cancellation safe, as in `select!`: no receipt or event is lost.
     ///
     /// # Errors
     /// [`AppendError`], as for [`Self::append`].
@@ -327,12 +327,12 @@ impl Collector {
             return Ok(self.told(done));
         }
         let Some(others) = self.waiting().checked_sub(1).filter(|_| self.is_under_way()) else { return std::future::pending().await };
-        // One receipt only: nothing may be awaited between writing it down and handing it out.
+        // Only one receipt: there must be no await between recording it and returning it.
         let receipts = self.pump(others).await?;
         Ok(self.told(Appended { receipts, ..Appended::default() }))
     }
 
-    /// Waits for the receipts of everything that waits, also of what a process before left unanswered.
+    /// Waits for the receipts of all pending batches, including those of an earlier process.
     ///
     /// # Errors
     /// [`AppendError`].
@@ -353,15 +353,15 @@ impl Collector {
         Ok(appended)
     }
 
-    /// Ends the epoch in order with a closing batch, if one was opened. Returns what was acknowledged on the way. An intent that
-    /// was allowed and has no outcome gets UNKNOWN.
+    /// Ends the epoch cleanly with a closing batch, if one was opened. Returns the receipts that arrived meanwhile. An allowed intent
+    /// without an outcome gets UNKNOWN.
     ///
     /// # Errors
-    /// [`AppendError`]; a closing batch that got no answer is sent again at the next start.
+    /// [`AppendError`]. An unacknowledged closing batch is retried at the next start.
     pub async fn close(mut self) -> Result<Appended, AppendError> {
         self.permitted.clear();
         let appended = self.flush().await?;
-        // A second time if the log ends first: the lane is then open in the successor.
+        // Runs a second time if the log ends first: the lane is then open in the successor.
         while matches!(self.chain, Chain::Open(_)) {
             let submission = self.sign(Draft::default()).await?;
             self.deliver_anywhere(submission).await?;
@@ -370,13 +370,14 @@ impl Collector {
         Ok(appended)
     }
 
-    /// Sees to it that the lane is open and that no batch waits outside the pipeline: then the next batch may be signed.
+    /// Ensures that the lane is open and that no batch is pending outside the pipeline, so that the next batch can be signed.
     async fn ready(&mut self) -> Result<Appended, AppendError> {
         if self.moving.is_some() || (matches!(self.chain, Chain::Open(_)) && self.is_outdated()) {
             return Ok(Appended { receipts: self.move_on().await?, ..Appended::default() });
         }
         match self.chain {
-            // Its caller gave up. Sent now, it could use up an approval for nothing: the end of the epoch shows whether the ledger has it.
+            // The proposal's caller gave up. A retry could consume an approval for nothing, so end the epoch to learn whether the ledger
+            // has it.
             Chain::Open(_) if self.has_unheard_proposal() => self.reopen().await,
             Chain::Open(_) if self.pipeline.is_some() || !self.owes() => Ok(Appended::default()),
             Chain::Open(_) => {
@@ -389,12 +390,12 @@ impl Collector {
         }
     }
 
-    /// Tells whether all that waits was signed for the open epoch, so that a stream can take it as it is.
+    /// Returns whether every pending batch was signed for the open epoch, so that a stream can send it unchanged.
     fn is_under_way(&self) -> bool {
         matches!(self.chain, Chain::Open(_)) && self.journal.state().waiting().all(|(_, waiting)| waiting.standing == Standing::Signed)
     }
 
-    /// Leaves out what the journal knows, and parts the rest into batches of the allowed size.
+    /// Drops duplicates, and splits the other events into batches within the size limits.
     fn batches(&self, events: Vec<SourceEvent>) -> Result<(Vec<Draft>, usize), AppendError> {
         let mut known = 0;
         let mut seen = HashSet::new();
@@ -417,7 +418,7 @@ impl Collector {
         Ok((batches, known))
     }
 
-    /// Sends what waits, into the successor if the log ends first.
+    /// Sends the pending batches, to the successor if the log ends first.
     async fn catch_up(&mut self) -> Result<Vec<v1::AppendResponse>, AppendError> {
         let mut receipts = Vec::new();
         let sent = self.send_waiting(&mut receipts).await;
@@ -425,8 +426,7 @@ impl Collector {
         Ok(receipts)
     }
 
-    /// Goes through the batches that wait, in order, one by one: orphans are signed again, signed ones are sent. Then reports on
-    /// intents that were allowed and abandoned.
+    /// Sends the pending batches one by one, in order, signing orphans again first. Then reports outcomes for abandoned allowed intents.
     async fn send_waiting(&mut self, receipts: &mut Vec<v1::AppendResponse>) -> Result<(), AppendError> {
         loop {
             while let Some((submission, waiting)) = self.journal.state().first_waiting() {
@@ -442,8 +442,8 @@ impl Collector {
     }
 }
 
-/// Whether a refusal says that the epoch takes no more batches. The ledger looks for the batch itself first, so this also
-/// proves that it never took the one that was refused, and never will.
+/// Returns whether a refusal says that the epoch accepts no more batches. The ledger checks for a duplicate first, so this also proves that
+/// it never accepted the refused batch, and never will.
 fn proves_untakeable(fault: &Fault) -> bool {
     match fault {
         Fault::Refused(refusal) => matches!(refusal.reason, crate::Reason::EpochFenced | crate::Reason::EpochClosed),

@@ -1,4 +1,4 @@
-//! Commands: what operators sign, and the way to the ledger that is safe to go twice.
+//! Signs operators' commands, and submits them idempotently.
 
 use std::{
     sync::atomic::{AtomicBool, Ordering},
@@ -19,25 +19,25 @@ use crate::{
     refusal::{Reason, Refusal},
 };
 
-/// Why a command was not signed or not committed.
+/// An error signing or submitting a command.
 #[derive(Debug, Error)]
 pub enum CommandError {
     /// A part does not fit the signed layout.
     #[error(transparent)]
     Layout(#[from] SignedError),
-    /// The end of its life is before 1970 or after 2554.
+    /// The expiry time is before 1970 or after 2554.
     #[error("the command's expiry time is out of range")]
     Expiry,
-    /// The same operator, or the same key, has signed already: the signature would count for nothing.
+    /// The same operator or key has already signed, so the signature would not count.
     #[error("the command is signed by {0:?} already")]
     SignedAlready(String),
-    /// The system gives no randomness.
+    /// The system's random number generator failed.
     #[error("the system has no random numbers: {0}")]
     NoRandomness(getrandom::Error),
     /// The ledger refused it, or could not be reached in time; either way it had no effect.
     #[error(transparent)]
     Call(#[from] CallError),
-    /// Some node got it and gave no definite answer.
+    /// A node received it and gave no definite response.
     #[error("no definite answer: the command may be in the log already, or may still take effect; {0}")]
     FateUnknown(CallError),
 }
@@ -51,7 +51,7 @@ pub struct Signatory {
     pub key: SigningKey,
 }
 
-/// Makes a command that every signatory signs. It is good once, and until `expires`.
+/// Creates a command signed by every signatory. It is valid once, until `expires`.
 ///
 /// # Errors
 /// [`CommandError`], except `Call`.
@@ -67,7 +67,7 @@ pub fn sign_command(
 }
 
 impl Signatory {
-    /// Adds this operator's signature to a command. Several may do it one after the other, each with their own key.
+    /// Adds this operator's signature to a command. Several operators can sign in turn, each with their own key.
     ///
     /// # Errors
     /// [`CommandError::Layout`] and [`CommandError::SignedAlready`].
@@ -95,17 +95,17 @@ fn unsigned_command(origin: &str, action: v1::command::Action, expires: SystemTi
     })
 }
 
-/// What a node says became of a command: its word, until [`Client::prove_command`] has proven it.
+/// A node's acknowledgement of a command. It is unverified until [`Client::prove_command`] proves it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Committed {
-    /// The entry that it became.
+    /// Index of the command's entry.
     pub index: EntryIndex,
-    /// Exact bytes of that entry; nothing from a node that knew the command already and does not have its entry.
+    /// Exact bytes of that entry; `None` if the node had already seen the command and does not have its entry.
     pub entry: Option<Vec<u8>>,
 }
 
 impl Client {
-    /// Submits a command and returns the entry that it became. Submitting the same command again returns the same entry.
+    /// Submits a command and returns its entry. Idempotent: submitting the same command again returns the same entry.
     ///
     /// # Errors
     /// [`CommandError::Call`], [`CommandError::FateUnknown`].
@@ -125,7 +125,7 @@ impl Client {
         }
     }
 
-    /// Calls as [`Client::call`] does, and tells of a call that failed whether one of its attempts may have had an effect.
+    /// Like [`Client::call`], but on failure also returns whether any attempt may have taken effect.
     async fn call_for_effect<T, F, Fut>(&self, mut call: F) -> Result<T, (CallError, Effect)>
     where
         F: FnMut(Link) -> Fut,
@@ -135,7 +135,7 @@ impl Client {
         let watched = |link: Link| {
             let (attempt, is_open) = (call(link), &is_open);
             async move {
-                // Until there is a definite answer, also when nobody waits for it any longer.
+                // Stays set until there is a definite response, even if the attempt is cancelled.
                 let before = is_open.swap(true, Ordering::Relaxed);
                 let answer = attempt.await;
                 if answer.as_ref().err().is_none_or(Fault::is_without_effect) {
@@ -149,16 +149,16 @@ impl Client {
     }
 }
 
-/// What a call that failed did.
+/// The effect of a failed call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Effect {
-    /// Nothing, and it will not.
+    /// It had no effect, and never will.
     None,
-    /// Nobody can tell.
+    /// It may have taken effect.
     Unknown,
 }
 
-/// The entry of a command whose first answer was lost: the nonce is ours alone, so a replay is our own success.
+/// Returns the entry of a command whose first response was lost: the nonce is unique, so a replay means that our own attempt succeeded.
 fn became(refusal: &Refusal) -> Option<EntryIndex> {
     (refusal.reason == Reason::CommandReplayed).then(|| refusal.number("entry").map(EntryIndex)).flatten()
 }
@@ -175,7 +175,7 @@ mod tests {
         Signatory { operator_id: name.to_owned(), key: SigningKey::from_bytes(&[seed; 32]) }
     }
 
-    /// What a call came to whose attempts end as said, the last of them each time from then on; `None` never ends.
+    /// Returns the effect of a call whose attempts end as given. The last result repeats, and `None` hangs.
     async fn effect(attempts: &[Option<(tonic::Code, &str)>]) -> Effect {
         let endpoints = vec![crate::Endpoint::parse("http://127.0.0.1:1").unwrap()];
         let profile = crate::Profile { path: "unused".into(), origin: "o".to_owned(), endpoints, policy: "unused".into(), tls: None };

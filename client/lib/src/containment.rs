@@ -1,4 +1,4 @@
-//! Asks a node which containments cover sessions, agents and other targets.
+//! Queries which containments cover sessions, agents and other targets.
 
 use proofline_proto::v1;
 use tonic::{Code, Status};
@@ -8,12 +8,13 @@ use crate::{
     client::{Client, Link},
 };
 
-/// Subjects of one request.
+/// Maximum number of subjects in one request.
 const SUBJECTS_MAX: usize = 1_000;
 
 impl Client {
-    /// Returns the status of each subject, in their order, from a node that has applied at least `min_size` entries. The node computes it
-    /// with the function that decides verdicts; it comes without a proof. `None`: the node is of release 0.2.0 or earlier, and cannot say.
+    /// Returns the status of each subject, in order, from a node that has applied at least `min_size` entries. The node computes it with
+    /// the function that decides verdicts; it is unverified. Returns `None` if the node is of release 0.2.0 or earlier, which lacks this
+    /// call.
     ///
     /// # Errors
     /// [`CallError`].

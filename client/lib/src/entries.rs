@@ -1,4 +1,4 @@
-//! Reading the log in order, across nodes that come and go.
+//! Reads the log in order, failing over between nodes.
 
 use bytes::Bytes;
 use proofline_proto::{logs, v1};
@@ -11,18 +11,18 @@ use crate::{
     fault::Fault,
 };
 
-/// How far a reader goes.
+/// Where a reader stops.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reading {
     /// Up to what the node has published.
     Published,
-    /// Up to this entry, itself excluded. A node that has published less is left for another.
+    /// Up to this entry, exclusive. Fails over from a node that has published less.
     Until(EntryIndex),
-    /// On and on, as entries are published.
+    /// Never: follows the log as entries are published.
     Follow,
 }
 
-/// Entries that stand one behind the other.
+/// Consecutive entries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EntryRun {
     /// Index of the first.
@@ -31,9 +31,9 @@ pub struct EntryRun {
     pub entries: Vec<Bytes>,
 }
 
-/// Reads entries from an index on. At the end of a log it reads the next, unless the client selects one log.
+/// Reads entries starting at an index. At the end of a log it continues with the next, unless the client selects one log.
 ///
-/// Where a log ends is a node's word here: a caller that needs all entries compares their root with a trusted checkpoint.
+/// The end of a log is unverified here: a caller that needs all entries must compare their root with a trusted checkpoint.
 #[derive(Debug)]
 pub struct EntryReader {
     /// Reads the log that `next` is in.
@@ -47,7 +47,7 @@ pub struct EntryReader {
 }
 
 impl EntryReader {
-    /// Begins at `from`; nothing is asked for yet.
+    /// Starts at `from`, without making a request yet.
     #[must_use]
     pub fn new(client: Client, from: EntryIndex, reading: Reading) -> Self {
         Self { is_one_log: client.selected_log().is_some(), newest: client.newest_log(), client, next: from, reading, stream: None }
@@ -56,7 +56,7 @@ impl EntryReader {
     /// Returns the next entries, or `None` at the end.
     ///
     /// # Errors
-    /// [`CallError`] when no node goes on with it in time.
+    /// [`CallError`] when no node continues the stream before the timeout.
     pub async fn next(&mut self) -> Result<Option<EntryRun>, CallError> {
         // The attempts count the endpoints of the selected log.
         self.find_log().await?;
@@ -86,7 +86,7 @@ impl EntryReader {
         self.client.known_logs().end(logs::log_of(self.next.0)).map(|end| end.size)
     }
 
-    /// Steps over the end of a log, and selects the log of the next entry. Tells whether anything is left to read.
+    /// Skips past the end of a log, and selects the log of the next entry. Returns whether anything is left to read.
     async fn find_log(&mut self) -> Result<bool, CallError> {
         if self.end().is_some_and(|end| self.next.0 >= end) {
             if self.is_one_log {
@@ -115,7 +115,7 @@ impl EntryReader {
             }
         };
         let answer = match self.reading {
-            // Silence is normal: nothing was published.
+            // No timeout: the stream is idle while nothing is published.
             Reading::Follow => stream.message().await.map_err(|status| Fault::of(&status))?,
             Reading::Published | Reading::Until(_) => timed(within, stream.message()).await?,
         };

@@ -1,4 +1,4 @@
-//! What an error comes to, whichever operation met it: a program decides by that how to end, and a person what to do.
+//! Classifies the errors of all operations, so that a program can choose its exit code and a user knows what to do.
 
 use proofline_verifier::{Outcome, Refusal as _};
 use tonic::Code;
@@ -22,14 +22,14 @@ use crate::{
     tile_archive::TileArchiveError,
 };
 
-/// What an error comes to.
+/// The category of an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ErrorKind {
     /// The ledger, a node or an archive is proven wrong.
     ProvenWrong,
     /// Nothing is proven either way.
     Undecided,
-    /// No node answers in time, or there is no quorum.
+    /// No node responds in time, or there is no quorum.
     Unreachable,
     /// The caller or a signer is not allowed to do this.
     Denied,
@@ -48,10 +48,10 @@ impl ErrorKind {
 
 /// An error of an operation on a ledger.
 pub trait OperationError: std::error::Error {
-    /// Says what the error comes to.
+    /// Returns the error's category.
     fn kind(&self) -> ErrorKind;
 
-    /// Returns the call that did not succeed, where that is all that went wrong.
+    /// Returns the failed call, if that is the only thing that went wrong.
     fn call(&self) -> Option<&CallError>;
 }
 
@@ -127,7 +127,7 @@ impl OperationError for CommandError {
     }
 
     fn call(&self) -> Option<&CallError> {
-        // One whose fate is unknown may have been carried out: that is more than a call that did not succeed.
+        // A command whose fate is unknown may have taken effect, so it is more than a failed call.
         if let Self::Call(call) = self { Some(call) } else { None }
     }
 }
@@ -207,7 +207,7 @@ impl OperationError for MembershipError {
             Self::Call(call) => call.kind(),
             Self::NoLeader | Self::FateUnknown { .. } => ErrorKind::Unreachable,
             Self::Refused { fault: Fault::Refused(refusal), .. } if refusal.is_denial() => ErrorKind::Denied,
-            // A deadline is that of the node to be added: the cluster answers.
+            // A deadline error concerns the node being added: the cluster itself responds.
             Self::Refused { fault: Fault::Refused(refusal), .. } if refusal.code == Code::Unavailable => ErrorKind::Unreachable,
             Self::Refused { .. } | Self::LeaderNotInProfile { .. } => ErrorKind::Failed,
         }

@@ -1,4 +1,4 @@
-//! `.evidence.zip`: the answer to a question, with all that its signatures need, written to a file.
+//! Writes `.evidence.zip`: the result of a lineage query, with everything needed to verify its signatures.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -26,52 +26,52 @@ use crate::{
     whole_file::Existing,
 };
 
-/// Why no file of evidence was written.
+/// An error exporting an evidence file.
 #[derive(Debug, Error)]
 pub enum EvidenceExportError {
-    /// The answer.
+    /// The lineage query failed.
     #[error(transparent)]
     Lineage(#[from] LineageError),
-    /// What the answer's signatures need.
+    /// The data needed to verify the signatures could not be fetched.
     #[error(transparent)]
     Export(#[from] ExportError),
-    /// A call.
+    /// A call failed.
     #[error(transparent)]
     Call(#[from] CallError),
-    /// A payload.
+    /// A payload could not be read.
     #[error(transparent)]
     Payload(#[from] PayloadError),
-    /// A checkpoint that came with a proof.
+    /// The checkpoint of a proof is malformed.
     #[error("a checkpoint cannot be read: {0}")]
     Checkpoint(#[from] CheckpointError),
-    /// A proof.
+    /// A proof is malformed.
     #[error(transparent)]
     Path(#[from] TreeError),
-    /// The file.
+    /// The file could not be written.
     #[error("{path}: {source}")]
     File {
-        /// Where it should be.
+        /// The output path.
         path: PathBuf,
-        /// What the system said.
+        /// The I/O error.
         source: io::Error,
     },
-    /// A file is there already.
+    /// The file already exists.
     #[error("{0} exists already")]
     Exists(PathBuf),
-    /// No page came.
+    /// The result has no page.
     #[error("the ledger's answer has no page")]
     NoPage,
-    /// The registrations have no proof under the answer's checkpoint.
+    /// The registrations have no proof under the result's checkpoint.
     #[error("the registrations cannot be proven under the checkpoint of the answer")]
     Registrations,
 }
 
-/// What to write, and where.
+/// The parameters of an evidence export.
 #[derive(Clone, Debug)]
 pub struct EvidenceOrder {
-    /// What to ask.
+    /// The lineage query.
     pub request: v1::TraceLineageRequest,
-    /// The question in words.
+    /// A description of the query.
     pub asked: String,
     /// Time of the export, nanoseconds since the Unix epoch.
     pub exported_unix_ns: u64,
@@ -79,36 +79,36 @@ pub struct EvidenceOrder {
     pub consistent_with: Option<TreeSize>,
     /// The file.
     pub out: PathBuf,
-    /// What becomes of a file that is there.
+    /// What to do if the file exists.
     pub existing: Existing,
     /// Whether payloads go into the file.
     pub payloads: PayloadsWanted,
 }
 
-/// Whether payloads go into a file of evidence. Each that is read is recorded.
+/// Whether to include payloads in an evidence file. Every payload read is recorded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PayloadsWanted {
-    /// The commitments to them alone.
+    /// Include only their commitments.
     No,
-    /// Those that the ledger has, and the proof of erasure of those that were erased.
+    /// Include those that the ledger has, and proofs of erasure for the erased ones.
     Yes,
 }
 
-/// What was written.
+/// The result of an evidence export.
 #[derive(Clone, Debug)]
 pub struct Exported {
-    /// What the answer comes to.
+    /// Summary of the query result.
     pub summary: AnswerSummary,
-    /// The checkpoint that all of it is proven under (of several logs, the newest), a signed note: to be compared with one that is held.
+    /// The signed checkpoint under which everything is proven (the newest, if there are several logs). Compare it with a held checkpoint.
     pub checkpoint: Vec<u8>,
 }
 
 impl Client {
-    /// Asks a question and writes the answer with all that its signatures need. `progress` hears of entries as they come.
-    /// On return: the file is there and durable; after an error there is none, or the one that was there before.
+    /// Runs a lineage query, and writes the result with everything needed to verify its signatures. `progress` is called as entries arrive.
+    /// On success the file is durable; after an error, any previous file is unchanged and no new one exists.
     ///
     /// # Errors
-    /// [`EvidenceExportError`]; a page that is refused names its check.
+    /// [`EvidenceExportError`]; for a rejected page, it names the failed check.
     pub async fn export_evidence(
         &self,
         policy: Policy,
@@ -176,7 +176,7 @@ impl Client {
         }
         for index in &needs.facts {
             let call = |link: Link| async move { link.audit_api().get_facts(v1::GetFactsRequest { index: index.0 }).await };
-            // Facts may have been let go, or be for other eyes: the report says which are missing.
+            // Facts may have expired, or be hidden from this caller: the report lists the missing ones.
             match self.call(call).await {
                 Ok(answer) => file.add(&format!("facts/{index}.binpb"), &answer.facts)?,
                 Err(error) if error.is_retryable() => return Err(error.into()),
@@ -189,7 +189,7 @@ impl Client {
         file.add(&format!("{folder}registrations.binpb"), &registrations.encode_to_vec())
     }
 
-    /// Reads the payloads of an answer. The erasures that took others join the needs of their logs.
+    /// Reads the payloads of a result. For an erased payload, adds the erasure to the dependencies of its log.
     async fn add_payloads(
         &self,
         file: &mut EvidenceFile,
@@ -210,7 +210,7 @@ impl Client {
                         let note = self.tlog_proof(by).await?.checkpoint.into_bytes();
                         needs.notes.insert((checkpoint(&note)?.size, note));
                     }
-                    // What was erased behind the checkpoint cannot be shown under it.
+                    // An erasure after the checkpoint cannot be proven under it.
                     if TreeSize(by.0) >= needs.newest()?.0 {
                         continue;
                     }
@@ -227,7 +227,7 @@ impl Client {
         Ok(())
     }
 
-    /// Fetches the registrations that vouch for an answer, and the erasures in it, and proves them under its checkpoint.
+    /// Fetches the registrations and erasures that a result depends on, and proves them under its checkpoint.
     async fn registrations(&self, needs: &Needs, tenant: &str, size: TreeSize) -> Result<v1::Registrations, EvidenceExportError> {
         let genesis = self.tlog_proof(EntryIndex(logs::start(size.0))).await?;
         let newest = checkpoint(genesis.checkpoint.as_bytes())?;
@@ -244,7 +244,7 @@ impl Client {
         }
         let of_collectors =
             needs.collectors.iter().map(|id| v1::GetRegistrationsRequest { collector_id: id.clone(), tenant_id: String::new() });
-        // Without an event there is no collector to ask about, and commands have signers, too.
+        // Without an event there is no collector to query, but commands have signers too.
         let of_operators = v1::GetRegistrationsRequest { collector_id: String::new(), tenant_id: tenant.to_owned() };
         let requests: Vec<_> = if needs.collectors.is_empty() { vec![of_operators] } else { of_collectors.collect() };
         for request in requests {
@@ -288,7 +288,7 @@ fn file_error(path: &Path) -> impl FnOnce(io::Error) -> EvidenceExportError + '_
     |source| EvidenceExportError::File { path: path.to_owned(), source }
 }
 
-/// What the pages of an answer ask for, in one log.
+/// What the pages of a result need from one log.
 #[derive(Debug)]
 struct Needs {
     /// The checkpoints of the pages, each with its size.
@@ -316,26 +316,26 @@ impl Needs {
         self.notes.last().ok_or(EvidenceExportError::NoPage)
     }
 
-    fn add_collector(&mut self, of: &FoundEntry) {
-        if let Body::Event(recorded) = &of.entry.body {
+    fn add_collector(&mut self, found: &FoundEntry) {
+        if let Body::Event(recorded) = &found.entry.body {
             self.collectors.extend(recorded.at.as_ref().map(|at| at.collector_id.clone()));
         }
     }
 
-    fn add(&mut self, of: &FoundEntry) {
-        self.add_collector(of);
+    fn add(&mut self, found: &FoundEntry) {
+        self.add_collector(found);
         // Facts are kept where a rule found something.
         let is_by_rule = |it: &v1::Finding| it.kind() != v1::FindingKind::BuiltIn;
-        let decision = of.entry.decision.as_ref().filter(|it| it.findings.iter().any(is_by_rule) && !it.facts_digest.is_empty());
-        self.facts.extend(decision.map(|_| of.entry.index));
+        let decision = found.entry.decision.as_ref().filter(|it| it.findings.iter().any(is_by_rule) && !it.facts_digest.is_empty());
+        self.facts.extend(decision.map(|_| found.entry.index));
         if self.wants_payloads == PayloadsWanted::Yes {
-            let commitments = of.entry.event.iter().flat_map(|event| &event.payloads);
-            self.payloads.extend(commitments.map(|it| ((of.entry.index, it.digest.clone()), it.clone())));
+            let commitments = found.entry.event.iter().flat_map(|event| &event.payloads);
+            self.payloads.extend(commitments.map(|it| ((found.entry.index, it.digest.clone()), it.clone())));
         }
     }
 }
 
-/// A file of evidence under way, and what its manifest will say.
+/// An evidence file being written, and the members for its manifest.
 struct EvidenceFile {
     path: PathBuf,
     archive: ArchiveWriter,

@@ -1,6 +1,6 @@
-//! Files of evidence, put together from what nodes answer.
+//! Assembles evidence files from nodes' responses.
 //!
-//! Everything that a file has of one log stands under one checkpoint. Nothing is verified here: the recipient of the file does that.
+//! Everything that a file has from one log is under one checkpoint. Nothing is verified here: the recipient of the file does that.
 
 mod across;
 
@@ -25,30 +25,30 @@ use crate::{
 
 /// Members of one page: small enough for one message, whatever their size.
 const PAGE_SIZE: u32 = 500;
-/// How often to begin again when checkpoints are published faster than the parts of a file can be fetched.
+/// Maximum number of retries when checkpoints are published faster than the parts of a file can be fetched.
 const ROUNDS_MAX: u32 = 50;
-/// How long to wait for a node that has not published yet what another has.
+/// How long to wait for a lagging node to publish what another node has.
 const PUBLISHED_WITHIN: Duration = Duration::from_secs(3);
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
 
-/// Why a file of evidence cannot be put together.
+/// An error assembling an evidence file.
 #[derive(Debug, Error)]
 pub enum ExportError {
     /// The ledger refused, or could not be reached in time.
     #[error(transparent)]
     Call(#[from] CallError),
-    /// An answer lacks a part.
+    /// A response lacks a required part.
     #[error("the ledger's answer has no {0}")]
     Missing(&'static str),
     /// A hash of a path is not 32 bytes long.
     #[error(transparent)]
     Path(#[from] TreeError),
-    /// The checkpoint changed before all parts could be fetched, again and again.
+    /// In every attempt, the checkpoint changed before all parts were fetched.
     #[error("the log grew too fast to fetch a consistent file, {0} times in a row: try again")]
     Restless(u32),
 }
 
-/// A COSE receipt, and what it does not hold itself.
+/// A COSE receipt, with the entry and checkpoint that it refers to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Receipt {
     /// The receipt.
@@ -59,16 +59,16 @@ pub struct Receipt {
     pub checkpoint: Vec<u8>,
 }
 
-/// A session to look at: what a node says of it, unproven.
+/// An unverified view of a session, as reported by a node.
 #[derive(Clone, Debug)]
 pub struct SessionView {
-    /// What is counted and summed up of it.
+    /// Its counts and totals.
     pub summary: v1::SessionSummary,
     /// Its entries, by position.
     pub members: Vec<v1::SessionMember>,
-    /// Entries of the log that the node's checkpoint covers; what came behind them is not here.
+    /// Size of the node's checkpoint; later entries are not included.
     pub size: TreeSize,
-    /// Entries that record what came for it after its seal, the first 1,000.
+    /// The first 1,000 entries that record events rejected after its seal.
     pub rejected: Vec<u64>,
     /// The log does not say whether there are any: that takes apply version 2.
     pub rejected_unknown: bool,
@@ -77,9 +77,9 @@ pub struct SessionView {
 /// Names one session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SessionName {
-    /// Whose.
+    /// The tenant's id.
     pub tenant_id: String,
-    /// Which.
+    /// The session's id.
     pub session_id: String,
 }
 
@@ -93,11 +93,11 @@ impl Client {
         Ok(self.call(call).await?.checkpoint)
     }
 
-    /// Waits until a published checkpoint covers everything that is in the log now, for as long as calls are tried: what was just
-    /// written can be read and proven then. Returns how many entries that are; 0 from a node of a release that does not wait.
+    /// Waits, up to the retry timeout, until a published checkpoint covers everything now in the log, so that recent writes can be read and
+    /// proven. Returns the number of entries, or 0 from a node of a release that does not wait.
     ///
     /// # Errors
-    /// [`CallError`], also when nobody leads.
+    /// [`CallError`], also when there is no leader.
     pub async fn all_published(&self) -> Result<TreeSize, CallError> {
         let call = |link: Link| async move {
             link.audit_api().get_checkpoint(v1::GetCheckpointRequest { covering_all: true, ..Default::default() }).await
@@ -115,12 +115,12 @@ impl Client {
         Ok(answer.map_err(|error| self.naming_end(index, error))?.entry)
     }
 
-    /// Puts a `.tlog-proof` of one entry together.
+    /// Assembles the `.tlog-proof` of one entry.
     ///
     /// # Errors
     /// [`ExportError`].
     pub async fn tlog_proof(&self, index: EntryIndex) -> Result<TlogProof, ExportError> {
-        // An entry never changes, so it may come before its proof and its checkpoint.
+        // An entry never changes, so it can be fetched before its proof and checkpoint.
         let entry = self.entry(index).await?;
         let call = |link: Link| async move { link.audit_api().get_inclusion_proof(v1::GetInclusionProofRequest { index: index.0 }).await };
         let proof = self.of_entry(index).await?.published(call).await?;
@@ -154,7 +154,7 @@ impl Client {
         self.in_newest_with_session(call).await?.1.proof.ok_or(ExportError::Missing("proof"))
     }
 
-    /// Returns what is summed up of a session in the newest log that has entries of it, for looking at: nothing is proven.
+    /// Returns the unverified summary of a session in the newest log that has entries of it.
     ///
     /// # Errors
     /// [`CallError`]; its refusal is `NOT_FOUND` when no entry that is published belongs to such a session.
@@ -196,7 +196,7 @@ impl Client {
         Err(ExportError::Restless(ROUNDS_MAX))
     }
 
-    /// Returns the client of the log that gave them.
+    /// Returns the client of the log that served them.
     async fn fetch_members(&self, session: &SessionName, parts: &mut SessionParts) -> Result<Self, CallError> {
         let mut log = self.clone();
         loop {
@@ -234,7 +234,7 @@ impl Client {
         self.call(call).await
     }
 
-    /// Calls until a checkpoint covers what is asked for. What is not in the log at all is refused without waiting.
+    /// Retries until a checkpoint covers the requested entry. An entry that is not in the log at all is refused without waiting.
     pub(crate) async fn published<T, F, Fut>(&self, mut call: F) -> Result<T, CallError>
     where
         F: FnMut(Link) -> Fut,
@@ -245,7 +245,7 @@ impl Client {
             answer => return answer,
         };
         let Ok(size) = self.all_published().await else { return Err(refused) };
-        // The node that is asked next may be a moment behind the one that waited.
+        // The next node may lag slightly behind the one that waited.
         let until = Instant::now() + PUBLISHED_WITHIN.min(self.retry().within);
         loop {
             match self.call(&mut call).await {
@@ -260,13 +260,13 @@ fn is_beyond(error: &CallError) -> bool {
     error.refusal().is_some_and(|refusal| refusal.reason == Reason::BeyondCheckpoint)
 }
 
-/// Tells whether the node that refused has published all `size` entries that were in the log: then there is no such entry.
+/// Returns whether the refusing node has published all `size` entries that were in the log, in which case the entry does not exist.
 fn covers(refused: &CallError, size: TreeSize) -> bool {
     let published = refused.refusal().and_then(|it| it.number("published_size"));
     size.0 > 0 && published.is_some_and(|published| published >= size.0)
 }
 
-/// What the pages of a session add up to.
+/// The accumulated pages of a session.
 #[derive(Debug, Default)]
 struct SessionParts {
     checkpoint: Vec<u8>,
@@ -285,7 +285,7 @@ impl SessionParts {
     fn add(&mut self, page: v1::ListSessionResponse) {
         let places: Vec<u32> = page.statements.into_iter().map(|statement| self.place(statement)).collect();
         for mut member in page.members {
-            // Members that are no events name no statement; they keep the 0 that the format wants.
+            // Members that are not events have no statement; they keep the 0 that the format requires.
             if is_event(&member.entry) {
                 let place = usize::try_from(member.statement).ok().and_then(|place| places.get(place)).copied();
                 member.statement = place.unwrap_or(u32::MAX);
@@ -300,7 +300,7 @@ impl SessionParts {
         self.rejected_unknown = page.rejected_unknown;
     }
 
-    /// Pages count their statements for themselves; the file holds each once.
+    /// Returns the statement's index in the file. Each page numbers its own statements; the file holds each once.
     fn place(&mut self, statement: v1::BatchStatement) -> u32 {
         let name = (statement.collector_id.clone(), statement.lane, statement.epoch, statement.sequence);
         let next = u32::try_from(self.statements.len()).unwrap_or(u32::MAX);

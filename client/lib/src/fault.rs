@@ -1,4 +1,4 @@
-//! What one attempt at one node met, and what that means for the next.
+//! The failure of one attempt at one node, and whether to retry or fail over.
 
 use std::{error::Error as _, time::Duration};
 
@@ -7,16 +7,16 @@ use tonic::{Code, Status};
 
 use crate::refusal::{Reason, Refusal};
 
-/// What one attempt met.
+/// The failure of one attempt.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum Fault {
-    /// The ledger answered, and not with what was wished for.
+    /// The ledger responded with an error.
     #[error("{0}")]
     Refused(Refusal),
-    /// No connection, or it broke.
+    /// The connection failed or broke.
     #[error("no connection: {0}")]
     Connection(String),
-    /// No answer in time.
+    /// The attempt timed out.
     #[error("no answer within {} ms", .0.as_millis())]
     TimedOut(Duration),
 }
@@ -26,7 +26,7 @@ impl Fault {
         if is_of_the_connection(status) { Self::Connection(root_cause(status)) } else { Self::Refused(Refusal::of(status)) }
     }
 
-    /// Tells whether an attempt that ended so did nothing: a node said so, or none was reached.
+    /// Returns whether an attempt with this status had no effect: a node said so, or none was reached.
     pub(crate) fn is_without_effect(status: &Status) -> bool {
         match Self::of(status) {
             Self::Refused(refusal) => refusal.is_without_effect(),
@@ -45,7 +45,7 @@ impl Fault {
         }
     }
 
-    /// Tells whether another node may do better.
+    /// Returns whether another node may succeed.
     pub(crate) fn is_of_the_node(&self) -> bool {
         match self {
             Self::Refused(refusal) => refusal.is_of_the_node(),
@@ -61,7 +61,7 @@ impl Fault {
     }
 }
 
-/// A status that no node sent: the transport made it of an error that it met.
+/// Returns whether the status came from the transport rather than from a node.
 fn is_of_the_connection(status: &Status) -> bool {
     match status.code() {
         Code::Unavailable | Code::Internal => status.source().is_some(),
@@ -82,7 +82,7 @@ fn is_unreached(status: &Status) -> bool {
     false
 }
 
-/// The innermost error says what happened; those around it say that something did.
+/// Returns the innermost error's message: the outer ones add no detail.
 fn root_cause(status: &Status) -> String {
     let mut cause: Option<&dyn std::error::Error> = status.source();
     let mut text = status.message().to_owned();

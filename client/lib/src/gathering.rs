@@ -6,10 +6,10 @@ use std::{
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// A connection that does not offer to write several buffers at once.
+/// A stream wrapper that disables vectored writes, so that small messages are coalesced.
 ///
-/// Where it is offered, the HTTP/2 library sends every call's message by a system call of its own; where it is not, messages
-/// of less than a kilobyte are gathered, and calls that are made together leave together.
+/// With vectored writes, the HTTP/2 library sends each call's message in its own system call. Without them it buffers messages under a
+/// kilobyte, so concurrent calls are sent together.
 #[derive(Debug)]
 pub struct Gathering<S>(pub S);
 

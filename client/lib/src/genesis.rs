@@ -1,21 +1,21 @@
-//! What auditors hold of a ledger from its first entry on: whose signatures make a checkpoint.
+//! Derives the initial trust policy from a ledger's genesis: whose signatures make a checkpoint valid.
 
 use proofline_proto::v1;
 use proofline_verifier::{KeyError, KeyName, Policy, PolicyLineError, SignatureType, Threshold, VerifierKey};
 use thiserror::Error;
 
-/// Why keys give no policy.
+/// An error deriving a policy from keys.
 #[derive(Debug, Error)]
 pub enum GenesisPolicyError {
-    /// A name is no key name, or a key is malformed or weak.
+    /// A key name is invalid, or a key is malformed or weak.
     #[error(transparent)]
     Key(#[from] KeyError),
-    /// Names or keys stand in the way of each other.
+    /// Names or keys conflict.
     #[error(transparent)]
     Line(#[from] PolicyLineError),
 }
 
-/// Makes the trust policy of a ledger that begins so: the log key, and a majority of its nodes.
+/// Returns the trust policy for a genesis: the log key, and a majority of its nodes.
 ///
 /// # Errors
 /// [`GenesisPolicyError`].
@@ -23,7 +23,7 @@ pub fn policy_of(genesis: &v1::Genesis) -> Result<Policy, GenesisPolicyError> {
     policy_of_nodes(genesis, &genesis.nodes)
 }
 
-/// The same with other nodes than those of the beginning.
+/// Like [`policy_of`], with a different set of nodes.
 pub(crate) fn policy_of_nodes<'a>(
     genesis: &v1::Genesis,
     nodes: impl IntoIterator<Item = &'a v1::NodeKey>,

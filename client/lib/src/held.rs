@@ -1,7 +1,7 @@
-//! The memory for checkpoints: a ledger that shows another past than it showed before is caught here.
+//! Stores verified checkpoints, to detect a ledger that rewrites its history.
 //!
-//! It holds one file with the newest verified checkpoint of each log. Always true: what it holds was trusted under the
-//! policy of its time and continues everything that it held before; it is replaced in one step.
+//! One file holds the newest verified checkpoint of each log. Invariants: each was trusted under the policy of its time and is consistent
+//! with all that were held before, and the file is replaced atomically.
 
 mod ended;
 
@@ -31,11 +31,11 @@ use crate::{
 };
 
 const SCHEMA: &str = "proofline.held/v1";
-/// How long nodes may show less than the log is known to have before it is said: one that was just behind catches up.
+/// How long lagging nodes get to catch up before a smaller checkpoint is reported as an error.
 const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(3);
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
 
-/// Why a checkpoint is not accepted.
+/// An error verifying a checkpoint against the held one.
 #[derive(Debug, Error)]
 pub enum HeldError {
     /// The file cannot be read or written.
@@ -43,21 +43,21 @@ pub enum HeldError {
     File {
         /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The I/O error.
         source: io::Error,
     },
-    /// The file is not of the known form.
+    /// The file has an unknown format.
     #[error("{path} is not a file of held checkpoints that this release can read: {why}")]
     Form {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The parse error.
         why: String,
     },
     /// The checkpoint is not trusted under the policy.
     #[error("the checkpoint is not trusted: {0}")]
     Untrusted(#[from] TrustError),
-    /// The ledger shows another past than it showed before. This is the proof; both checkpoints are kept.
+    /// The ledger's history contradicts the held checkpoint. Both checkpoints are kept as proof.
     #[error("THE LOG WAS REWRITTEN: {source}; the checkpoint of size {shown} contradicts the one of size {held}, kept in {kept}")]
     Rewritten {
         /// Size of the checkpoint that was held.
@@ -66,15 +66,15 @@ pub enum HeldError {
         shown: TreeSize,
         /// Where the contradicting checkpoint was written.
         kept: PathBuf,
-        /// What does not fit.
+        /// The consistency error.
         source: ConsistencyError,
     },
-    /// Every node that answers shows fewer entries than the log is known to have: they lag, or entries are kept back.
+    /// Every responding node shows fewer entries than the log is known to have: they lag, or are withholding entries.
     #[error("the ledger shows {shown} entries, but the checkpoint held in {path} covers {held}: the answering nodes lag, or hide entries")]
     WentBack {
         /// Size of the checkpoint that is held.
         held: TreeSize,
-        /// Size of the largest that was shown.
+        /// Size of the largest checkpoint shown.
         shown: TreeSize,
         /// The file.
         path: PathBuf,
@@ -92,7 +92,7 @@ pub enum HeldError {
         /// The file.
         path: PathBuf,
     },
-    /// The nodes that answer show a log that is known to have a successor.
+    /// The responding nodes show a log that is known to have a successor.
     #[error(
         "the answering nodes show log {shown}, but the ledger has gone on to log {known}: they lag, or are lost machines that came back"
     )]
@@ -102,18 +102,18 @@ pub enum HeldError {
         /// The newest log of the policy, or of the held checkpoints.
         known: u32,
     },
-    /// Whether the two checkpoints are of one log could not be decided.
+    /// The consistency of the two checkpoints could not be determined.
     #[error("cannot compare with the checkpoint held in {path}: {source}")]
     Undecided {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The consistency error.
         source: ConsistencyError,
     },
     /// The ledger's proof is malformed.
     #[error("the consistency proof is malformed: {0}")]
     Proof(#[from] TreeError),
-    /// No node gave a proof.
+    /// No node returned a proof.
     #[error(transparent)]
     Call(#[from] CallError),
 }
@@ -137,14 +137,14 @@ impl HeldError {
     }
 }
 
-/// How a checkpoint stands to the one that was held.
+/// How a checkpoint compares with the held one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Comparison {
     /// None was held.
     First,
     /// It is of the same size, and the same root; or it is of an ended log, and not older.
     Same,
-    /// It continues the one that was held, and is held now.
+    /// It extends the held checkpoint, and replaces it.
     Grew {
         /// Size before, which may be one of an earlier log.
         from: TreeSize,
@@ -173,13 +173,13 @@ struct Written {
 }
 
 impl HeldCheckpoints {
-    /// Names the file; it is made with the first checkpoint.
+    /// Refers to the file, which is created with the first checkpoint.
     #[must_use]
     pub fn at(path: &Path) -> Self {
         Self { path: path.to_owned() }
     }
 
-    /// Returns the newest checkpoint that is held of a log, a signed note.
+    /// Returns the held checkpoint of a log, as a signed note.
     ///
     /// # Errors
     /// [`HeldError::File`] and [`HeldError::Form`].
@@ -187,12 +187,12 @@ impl HeldCheckpoints {
         Ok(self.read()?.checkpoints.remove(origin))
     }
 
-    /// Verifies a checkpoint under the policy and compares it with the one that is held. On return: the newer of the two is
-    /// on disk. A planned change of logs is followed and remembered, and what is held of an ended log must lead to its end;
-    /// [`Self::unproven`] tells where that could not be checked.
+    /// Verifies a checkpoint under the policy and compares it with the held one. On return, the newer of the two is on disk. A planned
+    /// change of logs is followed and recorded, and the held checkpoint of an ended log must be consistent with its end; [`Self::unproven`]
+    /// lists those that could not be checked.
     ///
     /// # Errors
-    /// [`HeldError`]; [`HeldError::Rewritten`] is proof that the ledger shows another past than before.
+    /// [`HeldError`]; [`HeldError::Rewritten`] proves that the ledger rewrote its history.
     pub async fn compare(&self, client: &Client, policy: &Policy, note: &[u8]) -> Result<(VerifiedCheckpoint, Comparison), HeldError> {
         let policy = &client.with_path(self.follow(client, policy).await?, note).await;
         let shown = policy.verify_checkpoint(note)?;
@@ -215,8 +215,8 @@ impl HeldCheckpoints {
         }
     }
 
-    /// Fetches the newest checkpoint, verifies it, and compares it with the one that is held. Where a node shows an older one,
-    /// every node is asked: published checkpoints never go back.
+    /// Fetches the newest checkpoint, verifies it, and compares it with the held one. If a node shows an older one, tries every node:
+    /// published checkpoints never shrink.
     ///
     /// # Errors
     /// [`HeldError`]; [`HeldError::WentBack`] when no node shows as many entries as the log is known to have.
@@ -224,7 +224,7 @@ impl HeldCheckpoints {
         let until = Instant::now() + CAUGHT_UP_WITHIN.min(client.retry().within);
         loop {
             match self.newest_shown(client, policy).await {
-                // A node that was just behind is not for long.
+                // A lagging node soon catches up.
                 Err(HeldError::WentBack { .. } | HeldError::Superseded { .. }) if Instant::now() < until => {
                     tokio::time::sleep(LOOK_AGAIN).await
                 }
@@ -233,7 +233,7 @@ impl HeldCheckpoints {
         }
     }
 
-    /// Asks until a node shows a checkpoint that is not older than the one that is held, every node once at most.
+    /// Tries each node at most once, until one shows a checkpoint that is not older than the held one.
     async fn newest_shown(&self, client: &Client, policy: &Policy) -> Result<(Vec<u8>, VerifiedCheckpoint, Comparison), HeldError> {
         let others = (0..client.links().len()).filter_map(|place| Some(client.pinned(place)?.with_retry(AT_ONCE)));
         let mut behind: Option<(TreeSize, TreeSize)> = None;
@@ -247,7 +247,7 @@ impl HeldCheckpoints {
                     continue;
                 }
                 Ok(newest) => return Ok(newest),
-                // A node beside the first that does not answer keeps nothing back.
+                // An additional node that does not respond is not evidence of withholding.
                 Err(HeldError::Call(_)) if behind.is_some() || superseded.is_some() => continue,
                 Err(error) => return Err(error),
             };
@@ -297,7 +297,7 @@ impl HeldCheckpoints {
             let verify =
                 |proof| HeldCheckpoint { checkpoint: held.as_bytes().to_vec(), proof: Some(proof) }.verify_with(shown, policy).map(drop);
             match proven_by_any(client, (older, newer), verify).await {
-                // Nobody who answers knows as much as is held.
+                // Every responding node is behind the held checkpoint.
                 Err(HeldError::Call(error)) if shown.size == older && is_behind(&error) => {
                     return Err(HeldError::WentBack { held: newer, shown: older, path: self.path.clone() });
                 }
@@ -315,7 +315,7 @@ impl HeldCheckpoints {
         }
     }
 
-    /// Writes a checkpoint that contradicts the held one beside it: together they are the proof.
+    /// Saves a contradicting checkpoint next to the held one: together they are the proof.
     fn keep(&self, size: TreeSize, note: &[u8]) -> Result<PathBuf, HeldError> {
         let mut path = self.path.clone().into_os_string();
         path.push(format!(".contradiction-{size}"));
@@ -378,8 +378,8 @@ enum Replaced {
     ChangedMeanwhile,
 }
 
-/// Looks for a node that proves one checkpoint to continue the other. A path that does not fit is no proof that they
-/// contradict each other: a node that lies could accuse the whole ledger with it. Only when no node has a path that fits, they do.
+/// Tries each node for a valid consistency proof. One invalid path does not prove a contradiction, or a lying node could accuse the whole
+/// ledger. The checkpoints count as contradictory only if no node has a valid path.
 async fn proven_by_any(
     client: &Client,
     (older, newer): (TreeSize, TreeSize),
@@ -392,7 +392,7 @@ async fn proven_by_any(
     for node in (0..client.links().len()).filter_map(|place| client.pinned(place)) {
         match consistency_proof(&node.with_retry(AT_ONCE), older, newer).await.map(&verify) {
             Ok(Ok(())) => {
-                tracing::warn!(%older, %newer, "a node gave a path that does not prove consistency, and another one that does");
+                tracing::warn!(%older, %newer, "one node returned an invalid consistency proof; another returned a valid one");
                 return Ok(Ok(()));
             }
             Ok(Err(_)) | Err(HeldError::Call(_) | HeldError::Proof(_)) => (),
@@ -402,7 +402,7 @@ async fn proven_by_any(
     Ok(first)
 }
 
-/// Fetches the path from one size to another. A node that has not published the newer size yet is passed over.
+/// Fetches the consistency proof between two sizes. Skips nodes that have not published the newer size yet.
 pub(crate) async fn consistency_proof(client: &Client, older: TreeSize, newer: TreeSize) -> Result<ConsistencyProof, HeldError> {
     let client = client.of_log(logs::log_of(newer.0));
     let request = v1::GetConsistencyProofRequest { first_size: older.0, second_size: newer.0 };

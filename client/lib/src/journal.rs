@@ -1,10 +1,9 @@
-//! The journal beside a collector's chain: what was signed, what was acknowledged, and what was read before.
+//! A collector's write-ahead journal: signed batches, their receipts, and the sources already read.
 //!
-//! It holds a directory with two files: `lock`, held for as long as the journal is open, and `journal`, an append-only file
-//! of checksummed records ([`record`]) whose fold is the [`State`].
-//! Always true: a batch is on disk before it is sent, with the keys of the sources that it came from; an intent is before anybody hears of
-//! its verdict. It stays there until the ledger's receipt, or the ledger's proof that it can no longer be taken, is written behind it.
-//! It does not talk to the ledger and signs nothing.
+//! The directory has two files: `lock`, held while the journal is open, and `journal`, an append-only file of checksummed records whose
+//! fold is the [`JournalState`]. Invariants: a batch and its source keys are on disk before the batch is sent, and an intent is on disk
+//! before its verdict is returned. A batch stays until its receipt, or the ledger's proof that it can no longer be accepted, is written
+//! after it. The journal makes no requests and signs nothing.
 
 mod boot;
 mod file;
@@ -34,17 +33,17 @@ use crate::{
     source::SourceKey,
 };
 
-/// Events may say more than every account of the machine should read.
+/// Events may contain data that other accounts on the machine must not read.
 const OWNER_ONLY: u32 = 0o700;
 const LOCK: &str = "lock";
 const JOURNAL: &str = "journal";
 const COMPACTED: &str = "journal.new";
-/// A journal is rewritten when it is longer than this, and mostly history.
+/// A journal is compacted when it is longer than this and mostly obsolete records.
 const COMPACT_FROM_BYTES: u64 = 8 << 20;
-/// The same for one that is left, so that the next process has little to read.
+/// The lower threshold on close or repair, so that the next process has little to read.
 const TIDY_FROM_BYTES: u64 = 256 << 10;
 
-/// Why a journal cannot be used.
+/// An error opening or writing a journal.
 #[derive(Debug, Error)]
 pub enum JournalError {
     /// Another process, or another collector of this one, uses the journal.
@@ -58,7 +57,7 @@ pub enum JournalError {
     File {
         /// The file or directory.
         path: PathBuf,
-        /// What the system said.
+        /// The I/O error.
         source: io::Error,
     },
     /// Bytes that were on disk have changed. No crash does that.
@@ -66,7 +65,7 @@ pub enum JournalError {
     Damaged {
         /// The journal.
         path: PathBuf,
-        /// Where the damage begins.
+        /// Offset of the damage.
         offset: u64,
     },
     /// The records contradict each other.
@@ -74,7 +73,7 @@ pub enum JournalError {
     Contradiction {
         /// The journal.
         path: PathBuf,
-        /// What does not fit.
+        /// The inconsistency.
         why: &'static str,
     },
     /// The journal belongs to another lane.
@@ -82,9 +81,9 @@ pub enum JournalError {
     OtherLane {
         /// The journal's directory.
         path: PathBuf,
-        /// Whose journal it is.
+        /// The journal's lane.
         found: Box<LaneName>,
-        /// Whose was asked for.
+        /// The requested lane.
         expected: Box<LaneName>,
     },
     /// A write failed earlier; what is on disk is known only after opening the journal again.
@@ -103,7 +102,7 @@ pub(crate) struct Journal {
     /// Length of the file.
     bytes: u64,
     health: Health,
-    /// This run of the system.
+    /// The current boot id.
     boot: Vec<u8>,
 }
 
@@ -116,12 +115,12 @@ enum Health {
 }
 
 impl Journal {
-    /// Opens the journal of a lane, or makes it.
+    /// Opens or creates the journal of a lane.
     pub(crate) fn open(directory: &Path, lane: &LaneName) -> Result<Self, JournalError> {
         fs::DirBuilder::new().recursive(true).mode(OWNER_ONLY).create(directory).map_err(at(directory))?;
         let lock = lock(directory)?;
         let path = directory.join(JOURNAL);
-        // Left by a crash during a compaction that did not come to its end.
+        // Left by a crash during compaction.
         remove_if_there(&directory.join(COMPACTED))?;
         let (file, records) = file::open(&path)?;
         let mut state = State::default();
@@ -153,32 +152,32 @@ impl Journal {
         &self.directory
     }
 
-    /// Notes that the ledger opened an epoch. Not synced: the next batch is.
+    /// Records that the ledger opened an epoch. Synced with the next batch.
     pub(crate) fn opened(&mut self, epoch: Epoch) -> Result<(), JournalError> {
         self.append(Step::Opened(Opened { epoch: epoch.0 }))
     }
 
-    /// Notes how far the ledger goes, which is less than it acknowledged: the loss is reported once.
+    /// Records the ledger's actual head, which is before what it acknowledged, so that the loss is reported only once.
     pub(crate) fn lost_behind(&mut self, epoch: Epoch, sequence: Sequence) -> Result<(), JournalError> {
         let acknowledged = Some(Place { epoch: epoch.0, sequence: sequence.0 });
         self.append(Step::Kept(Kept { acknowledged, ..Kept::default() }))
     }
 
-    /// Notes that the lane goes on in another log, and forgets the sources of batches beyond its head or beyond one of the `ends`.
-    /// Not synced: a crash that loses it leads to the same again.
+    /// Records that the lane continues in another log, and forgets the sources of batches beyond its head or beyond one of the `ends`. Not
+    /// synced: after a crash the migration is repeated.
     pub(crate) fn moved(&mut self, successor: Option<&str>, head: (Epoch, Sequence), ends: Vec<u64>) -> Result<(), JournalError> {
         let head = Place { epoch: head.0.0, sequence: head.1.0 };
         self.append(Step::Moved(Moved { successor: successor.map(str::to_owned), head, ends }))
     }
 
-    /// Notes that an ended log has a batch whose receipt no node can give any more.
+    /// Records that an ended log has a batch whose receipt is no longer available.
     pub(crate) fn taken_without_receipt(&mut self, submission: Submission) -> Result<(), JournalError> {
         self.append(Step::Acknowledged(Acknowledged { submission: submission.0, ..Acknowledged::default() }))
     }
 
-    /// Writes a signed batch, new or in the place of an orphaned one. [`Self::sync`] puts it on disk.
+    /// Writes a signed batch, either new or replacing an orphaned one. [`Self::sync`] makes it durable.
     ///
-    /// A crash before that leaves nothing of it, or the whole of it: then it is sent after the restart.
+    /// A crash before that leaves either nothing or the whole batch, which is then sent after the restart.
     pub(crate) fn signed(
         &mut self,
         submission: Submission,
@@ -192,28 +191,26 @@ impl Journal {
         Ok(())
     }
 
-    /// Writes the ledger's receipt. Not synced: a crash that loses it leads to the batch being sent again, which gets the
-    /// same receipt again.
+    /// Writes the ledger's receipt. Not synced: after a crash the batch is retried, and gets the same receipt.
     pub(crate) fn acknowledged(&mut self, submission: Submission, receipt: v1::AppendResponse) -> Result<(), JournalError> {
-        // An intent without a receipt was not heard of, unless the system ended and took the receipt with it.
+        // If an intent has no receipt, no caller got its verdict, unless a system crash lost the receipt.
         let is_of_another_run = |of: &Waiting| !of.boot.is_empty() && of.boot != self.boot;
         let told_until_unix_s = u64::from(self.state.waiting_at(submission).is_some_and(is_of_another_run));
         self.append(Step::Acknowledged(Acknowledged { submission: submission.0, receipt: Some(receipt), told_until_unix_s }))?;
         self.compact_if_worthwhile()
     }
 
-    /// Writes the receipt of an intent that was allowed, before the caller hears of it. Not synced: it outlives the process, and
-    /// [`Self::acknowledged`] sees when the whole system has ended since.
+    /// Writes the receipt of an allowed intent, before the verdict is returned. Not synced: it survives a process crash, and
+    /// [`Self::acknowledged`] detects a reboot.
     ///
-    /// A crash of the process before that leads to the intent being sent again, and cancelled: the caller did not hear of it, and so did
-    /// not act.
+    /// After a process crash before this write, the intent is retried and cancelled: the caller never got the verdict, and so did not act.
     pub(crate) fn told(&mut self, submission: Submission, receipt: v1::AppendResponse, told_until_unix_s: u64) -> Result<(), JournalError> {
         self.append(Step::Acknowledged(Acknowledged { submission: submission.0, receipt: Some(receipt), told_until_unix_s }))
     }
 
-    /// Notes that a batch can no longer be taken: its events are to be signed again. On return: that is on disk.
+    /// Records durably that a batch can no longer be accepted: its events must be signed again.
     ///
-    /// A crash before that leads to the batch being sent again and refused again.
+    /// After a crash before that, the batch is retried and refused again.
     pub(crate) async fn orphaned(&mut self, submission: Submission) -> Result<(), JournalError> {
         self.append(Step::Orphaned(Orphaned { submission: submission.0 }))?;
         self.health = Health::Unsynced;
@@ -238,15 +235,14 @@ impl Journal {
         }
         let record = Record { step: Some(step) };
         let framed = file::frame(&record).map_err(at(&self.directory))?;
-        // First the check, then the write: what is on disk never contradicts itself.
+        // Validate before writing, so that the file is never inconsistent.
         self.state.apply(record).map_err(|why| JournalError::Contradiction { path: self.directory.clone(), why })?;
         self.bytes = self.bytes.saturating_add(framed.len() as u64);
         let mut file = &*self.file;
         file.write_all(&framed).map_err(|source| self.failed(source))
     }
 
-    /// Waits until every signed and orphaned batch is on disk, off the async threads. Does nothing when they are: only a
-    /// caller that stopped waiting in between leaves something to do.
+    /// Syncs all signed and orphaned batches to disk, off the async threads. Does nothing if they are already durable.
     pub(crate) async fn sync(&mut self) -> Result<(), JournalError> {
         match self.health {
             Health::Sound => return Ok(()),
@@ -264,7 +260,7 @@ impl Journal {
         }
     }
 
-    /// After a failed write or sync nobody knows what is on disk: nothing more is written, and nothing more is sent.
+    /// After a failed write or sync, the file's content is unknown: nothing more is written or sent.
     fn failed(&mut self, source: io::Error) -> JournalError {
         self.health = Health::Failed;
         JournalError::File { path: self.directory.join(JOURNAL), source }
@@ -274,7 +270,7 @@ impl Journal {
         self.compact_from(COMPACT_FROM_BYTES)
     }
 
-    /// Makes a journal usable again after a failed write, by rewriting it from memory. Does nothing to a sound one.
+    /// Makes a journal usable again after a failed write, by rewriting it from memory. Does nothing to a healthy one.
     ///
     /// Memory has every record, the failed one included, and nothing was sent that it lacks. So the result is as if that write had succeeded.
     pub(crate) fn repair(&mut self) -> Result<(), JournalError> {
@@ -285,7 +281,7 @@ impl Journal {
         self.compact()
     }
 
-    /// Leaves a journal that is quickly read.
+    /// Compacts at a lower threshold, so that the journal is quick to open.
     pub(crate) fn tidy(&mut self) -> Result<(), JournalError> {
         self.compact_from(TIDY_FROM_BYTES)
     }
@@ -295,12 +291,12 @@ impl Journal {
         if self.bytes >= bytes && is_history { self.compact() } else { Ok(()) }
     }
 
-    /// Writes what is still needed into a new file and puts it in the place of the journal.
+    /// Writes the live state to a new file, and renames it over the journal.
     ///
-    /// A crash leaves the old journal, perhaps with an unfinished file beside it, or the new one. A failure leaves it open
-    /// which of the two is in place: the journal is not used until it is repaired.
+    /// A crash leaves the old journal, perhaps with an unfinished file next to it, or the new one. After an error either file may be in
+    /// place, so the journal is unusable until it is repaired.
     ///
-    /// It runs to its end on the calling thread: a caller that stopped waiting half way would go on with the replaced file.
+    /// It runs to completion on the calling thread: a caller that cancelled half way would keep using the replaced file.
     fn compact(&mut self) -> Result<(), JournalError> {
         self.health = Health::Failed;
         let (path, fresh) = (self.directory.join(JOURNAL), self.directory.join(COMPACTED));
@@ -314,7 +310,7 @@ impl Journal {
         sync_directory(&self.directory)?;
         self.bytes = file.metadata().map_err(at(&path))?.len();
         self.file = Arc::new(file);
-        // What was not synced before is in the new file, which is.
+        // The new file is synced, and includes any records that were not.
         self.health = Health::Sound;
         Ok(())
     }
@@ -335,7 +331,7 @@ fn remove_if_there(path: &Path) -> Result<(), JournalError> {
     }
 }
 
-/// Makes the names in a directory durable.
+/// Syncs a directory, so that its entries are durable.
 pub(crate) fn sync_directory(path: &Path) -> Result<(), JournalError> {
     File::open(path).and_then(|directory| directory.sync_all()).map_err(at(path))
 }

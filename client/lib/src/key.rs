@@ -1,4 +1,4 @@
-//! Key files: one key as PKCS#8 PEM, readable by its owner alone. Ed25519, but for outlets whose receivers ask for RSA.
+//! Key files: one key as PKCS#8 PEM, readable only by its owner. Keys are Ed25519, except for outlets whose receivers require RSA.
 
 use std::{
     fs::{self, File},
@@ -13,12 +13,12 @@ use thiserror::Error;
 use zeroize::Zeroizing;
 
 const OWNER_ONLY: u32 = 0o600;
-/// What the interoperability profile of CAEP asks for.
+/// Required by the CAEP interoperability profile.
 const RSA_BITS: usize = 2_048;
 /// A key that every account of the machine can read is no secret.
 const READABLE_BY_OTHERS: u32 = 0o007;
 
-/// Why a key cannot be had.
+/// An error generating, reading or writing a key.
 #[derive(Debug, Error)]
 pub enum KeyFileError {
     /// The file cannot be read or written.
@@ -26,7 +26,7 @@ pub enum KeyFileError {
     File {
         /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The I/O error.
         source: io::Error,
     },
     /// Every account of this machine may read the file.
@@ -51,18 +51,18 @@ pub enum KeyFileError {
         /// The file.
         path: PathBuf,
     },
-    /// The passphrase is another, or the key is damaged.
+    /// The passphrase is wrong, or the key is damaged.
     #[error("the passphrase is wrong, or the key file is damaged")]
     Passphrase,
-    /// An RSA key cannot be made.
+    /// RSA key generation failed.
     #[error("cannot make an RSA key: {0}")]
     Rsa(String),
-    /// The system gives no randomness.
+    /// The system's random number generator failed.
     #[error("the system has no random numbers: {0}")]
     NoRandomness(getrandom::Error),
 }
 
-/// Makes a new key.
+/// Generates a new key.
 ///
 /// # Errors
 /// [`KeyFileError::NoRandomness`].
@@ -81,7 +81,7 @@ pub fn write_key(path: &Path, key: &SigningKey) -> Result<(), KeyFileError> {
     write_pem(path, &key.to_pkcs8_pem(Default::default()).map_err(form)?)
 }
 
-/// Makes a new RSA key of 2048 bits, for outlets whose receivers take nothing else, and returns it as PKCS#8 PEM.
+/// Generates a 2048-bit RSA key as PKCS#8 PEM, for outlets whose receivers accept nothing else.
 ///
 /// # Errors
 /// [`KeyFileError::Rsa`].
@@ -113,10 +113,10 @@ pub fn read_key(path: &Path) -> Result<SigningKey, KeyFileError> {
     read_key_with(path, || Err(KeyFileError::Locked { path: path.to_owned() }))
 }
 
-/// Reads a key, and asks for its passphrase if it has one.
+/// Reads a key, and calls `passphrase` if it is encrypted.
 ///
 /// # Errors
-/// [`KeyFileError`], and what `passphrase` gives.
+/// [`KeyFileError`], including any error from `passphrase`.
 pub fn read_key_with(
     path: &Path,
     passphrase: impl FnOnce() -> Result<Zeroizing<String>, KeyFileError>,
@@ -135,16 +135,16 @@ pub fn read_key_with(
 
 const LOCKED: &str = "ENCRYPTED PRIVATE KEY";
 
-/// Tells whether a key in PKCS#8 PEM has a passphrase.
+/// Returns whether a PKCS#8 PEM key is encrypted.
 #[must_use]
 pub fn is_locked(pem: &str) -> bool {
     pem.contains(LOCKED)
 }
 
-/// Puts a private key in PKCS#8 PEM under a passphrase (scrypt and AES-256, as OpenSSL reads them).
+/// Encrypts a PKCS#8 PEM private key with a passphrase (scrypt and AES-256, compatible with OpenSSL).
 ///
 /// # Errors
-/// [`KeyFileError::Passphrase`] when this is no key.
+/// [`KeyFileError::Passphrase`] when `pem` is not a key.
 pub fn lock_key(pem: &str, passphrase: &str) -> Result<Zeroizing<String>, KeyFileError> {
     let (_, plain) = pkcs8::SecretDocument::from_pem(pem).map_err(|_| KeyFileError::Passphrase)?;
     let key = pkcs8::PrivateKeyInfoRef::try_from(plain.as_bytes()).map_err(|_| KeyFileError::Passphrase)?;
@@ -152,7 +152,7 @@ pub fn lock_key(pem: &str, passphrase: &str) -> Result<Zeroizing<String>, KeyFil
     locked.to_pem(LOCKED, pkcs8::LineEnding::LF).map_err(|_| KeyFileError::Passphrase)
 }
 
-/// Opens a private key that [`lock_key`] or OpenSSL has put under a passphrase.
+/// Decrypts a private key that [`lock_key`] or OpenSSL encrypted.
 ///
 /// # Errors
 /// [`KeyFileError::Passphrase`].

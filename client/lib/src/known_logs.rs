@@ -1,9 +1,9 @@
-//! The logs of a ledger as a client knows them: where to send requests, and for which origin to sign.
+//! The client's cache of a ledger's logs: where to send requests, and which origin to sign for.
 //!
-//! A successor is taken on one node's word, because after a loss only one node is left. It is dropped again if two nodes or more
-//! contradict it and fewer bear it out. Once a majority of the profile's nodes bears it out, it is settled and never dropped.
-//! Lost machines that come back do not list the successor, but they bear it out all the same: they know the registrars who signed
-//! its order. None of this makes a checkpoint trusted; only a policy does.
+//! A successor is accepted from a single node, because after a loss only one node is left. It is dropped if two or more nodes contradict it
+//! and fewer confirm it. Once a majority of the profile's nodes confirms it, it is settled and never dropped. Lost machines that come back
+//! do not list the successor, but still confirm it: they know the registrars who signed its order. None of this makes a checkpoint trusted;
+//! only a policy does.
 
 use std::{
     collections::BTreeSet,
@@ -25,7 +25,7 @@ pub struct KnownLogs {
     kept: Kept,
 }
 
-/// The content of the file beside the profile.
+/// The content of the cache file next to the profile.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Kept {
     /// Empty while there is one log.
@@ -55,7 +55,7 @@ impl KnownLogs {
         if log == 0 { Some(&self.ledger) } else { self.kept.logs.get(log as usize).map(|log| log.origin.as_str()) }
     }
 
-    /// Tells whether one of the logs has this origin.
+    /// Returns whether one of the logs has this origin.
     #[must_use]
     pub fn has(&self, origin: &str) -> bool {
         self.origin(logs::number(origin)) == Some(origin)
@@ -67,13 +67,13 @@ impl KnownLogs {
         self.kept.logs.get(log as usize)?.end.as_ref()
     }
 
-    /// Tells whether an index lies beyond the end of its log. Such an entry was lost, or lost machines made it after they came back.
+    /// Returns whether an index is beyond the end of its log. Such an entry was lost, or lost machines wrote it after they came back.
     #[must_use]
     pub fn is_beyond_end(&self, index: u64) -> bool {
         self.end(logs::log_of(index)).is_some_and(|end| index >= end.size)
     }
 
-    /// Returns every log as a node described it, unproven; nothing while there is only one.
+    /// Returns a node's unverified description of every log; empty while there is only one.
     #[must_use]
     pub fn summaries(&self) -> &[v1::LogSummary] {
         &self.kept.logs
@@ -84,7 +84,7 @@ impl KnownLogs {
         (self.newest() > 0).then(|| self.newest_origin())
     }
 
-    /// Writes a copy for [`Memory::recall`].
+    /// Writes a copy for [`KnownLogsCache::merge_file`].
     pub(crate) fn write(&self, file: &Path) -> std::io::Result<()> {
         write_file(file, &self.kept.encode_to_vec(), Existing::Replaced)
     }
@@ -93,7 +93,7 @@ impl KnownLogs {
         self.kept.settled == self.newest()
     }
 
-    /// Returns what is known after these answers, from a profile with so many nodes.
+    /// Returns the known logs after tallying these responses, for a profile with `nodes` nodes.
     pub(crate) fn weigh(&self, answers: &[v1::ListLogsResponse], nodes: usize) -> Self {
         let mut voters: Vec<_> = answers.iter().filter(|answer| is_chain(&self.ledger, &answer.logs)).collect();
         let (mut chosen, mut settled): (&[v1::LogSummary], _) = (&[], self.kept.settled);
@@ -113,7 +113,7 @@ impl KnownLogs {
                 }
                 (None, None) => break,
             };
-            // Lost machines have no say in what came after them.
+            // Lost machines get no vote on later logs.
             if last_end(chosen).is_some_and(|end| end.loss().is_some()) {
                 voters.retain(|answer| begins_with(&answer.logs, chosen));
             }
@@ -137,7 +137,7 @@ impl Kept {
     }
 }
 
-/// Tells whether each log is the one that the order before it names.
+/// Returns whether each log is the successor that its predecessor's order names.
 fn is_chain(ledger: &str, all: &[v1::LogSummary]) -> bool {
     let follows = |(old, new): (&v1::LogSummary, &v1::LogSummary)| {
         let Some((end, order)) = old.end.as_ref().and_then(|end| Some((end, end.end_log()?))) else { return false };
@@ -163,7 +163,7 @@ fn last_end(claim: &[v1::LogSummary]) -> Option<&v1::Predecessor> {
     claim.iter().nth_back(1)?.end.as_ref()
 }
 
-/// Counts the nodes that bear out the newest log of a claim, and those that contradict it.
+/// Counts the nodes that confirm the newest log of a claim, and those that contradict it.
 fn votes(claim: &[v1::LogSummary], voters: &[&v1::ListLogsResponse]) -> (usize, usize) {
     let order_after_loss = last_end(claim).filter(|end| end.loss().is_some()).and_then(|end| end.order.as_ref());
     let vote = |answer: &&v1::ListLogsResponse| match order_after_loss.filter(|_| answer.logs.len() < claim.len()) {
@@ -180,11 +180,11 @@ fn is_signed_by_two(order: &v1::SignedCommand, keys: &[Vec<u8>]) -> bool {
     valid.map(|by| &by.public_key).collect::<BTreeSet<_>>().len() >= 2
 }
 
-/// The known logs of all clients of one profile, and the file that keeps them for the next process.
+/// The known logs, shared by all clients of one profile, and cached in a file for the next process.
 #[derive(Debug)]
 pub(crate) struct Memory {
     known: RwLock<Arc<KnownLogs>>,
-    /// `None` for a profile that is no file.
+    /// `None` if the profile is not a file.
     file: Option<PathBuf>,
     /// The newest log that the profile's policy names.
     pub(crate) of_policy: u32,
@@ -202,7 +202,8 @@ impl Memory {
         Arc::clone(&self.known.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Tells whether an answer names the logs that are known. If so its proofs are kept, so that one node's bad proofs do not stay.
+    /// Returns whether a response lists the known logs. If so, its proofs replace the cached ones, so that one node's bad proofs do not
+    /// persist.
     pub(crate) fn refresh(&self, answer: &v1::ListLogsResponse) -> bool {
         let mut is_same = false;
         self.change(|known| {
@@ -214,7 +215,7 @@ impl Memory {
         is_same
     }
 
-    /// Takes what a copy knows beyond this.
+    /// Merges a copy of the cache, if it lists more logs.
     pub(crate) fn recall(&self, copy: &Path) {
         self.change(|known| match Kept::read(copy, &known.ledger) {
             Some(kept) if kept.logs.len() > known.kept.logs.len() && begins_with(&kept.logs, &known.kept.logs) => {
@@ -237,7 +238,7 @@ impl Memory {
         // Another process with the same profile may know more.
         let file = self.file.as_ref().filter(|file| Kept::read(file, &new.ledger).is_none_or(|kept| kept.settled <= new.kept.settled));
         if let Some(Err(error)) = file.map(|file| new.write(file)) {
-            tracing::debug!(%error, "the list of logs is not kept beside the profile: each process asks for it");
+            tracing::debug!(%error, "cannot cache the list of logs next to the profile: each process will fetch it");
         }
         *known = Arc::new(new);
     }

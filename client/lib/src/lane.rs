@@ -1,4 +1,4 @@
-//! A lane: the names that stand in every batch, the key that signs it, and the place of the next batch in the chain.
+//! Lanes: the names in every batch, the signing key, and the position of the next batch in the chain.
 
 use std::{fmt, sync::Arc};
 
@@ -10,18 +10,18 @@ use thiserror::Error;
 
 use crate::{call::CallError, client::Client};
 
-/// Lanes of a collector.
+/// Number of lanes of a collector.
 pub const LANES: u32 = 64;
-/// Most events in one batch.
+/// Maximum number of events in a batch.
 pub const BATCH_EVENTS_MAX: usize = 4_096;
-/// Most bytes of events in one batch.
+/// Maximum total size of the events in a batch, in bytes.
 pub const BATCH_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// Longest event, in bytes.
+/// Maximum size of an event, in bytes.
 pub const EVENT_BYTES_MAX: usize = 60_000;
 
 const DIGEST_BYTES: usize = 32;
 
-/// Why a lane cannot be opened, or a batch not be signed.
+/// An error opening a lane or signing a batch.
 #[derive(Debug, Error)]
 pub enum LaneError {
     /// A name does not fit the signed layout.
@@ -30,18 +30,18 @@ pub enum LaneError {
     /// Too many events for one batch, or too many bytes of them.
     #[error("the batch has {events} events and {bytes} bytes; the limits are {BATCH_EVENTS_MAX} events and {BATCH_BYTES_MAX} bytes")]
     TooLarge {
-        /// How many.
+        /// Number of events.
         events: usize,
-        /// Their bytes together.
+        /// Their total size.
         bytes: usize,
     },
     /// The ledger did not open the lane.
     #[error("the lane was not opened: {0}")]
     Call(#[from] CallError),
-    /// The ledger's answer has no digest of 32 bytes.
+    /// The ledger's response has no 32-byte digest.
     #[error("the ledger opened the lane, but did not say where it continues")]
     NoHead,
-    /// The system gives no randomness.
+    /// The system's random number generator failed.
     #[error("the system has no random numbers: {0}")]
     NoRandomness(getrandom::Error),
 }
@@ -51,9 +51,9 @@ pub enum LaneError {
 pub struct LaneName {
     /// Name of the ledger: the origin of its first log.
     pub origin: String,
-    /// Who collects.
+    /// The collector's id.
     pub collector_id: String,
-    /// Which of its lanes.
+    /// The lane's number.
     pub lane: u32,
 }
 
@@ -83,12 +83,12 @@ impl fmt::Display for Sequence {
     }
 }
 
-/// The place of the next batch in a lane.
+/// The position of the next batch in a lane.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChainPosition {
     /// Current epoch.
     pub epoch: Epoch,
-    /// What the next batch is numbered.
+    /// Sequence number of the next batch.
     pub sequence: Sequence,
     /// Digest of the batch before it.
     previous: [u8; DIGEST_BYTES],
@@ -99,7 +99,7 @@ pub struct ChainPosition {
 }
 
 impl ChainPosition {
-    /// Returns the first place of a new epoch, as the ledger's answer to an opening names it.
+    /// Returns the first position of a new epoch, from the ledger's response to an open request.
     #[must_use]
     pub fn opened(answer: &v1::OpenLaneResponse) -> Option<Self> {
         let last = answer.last.as_ref()?;
@@ -117,20 +117,20 @@ impl ChainPosition {
         self.successor.as_deref()
     }
 
-    /// Tells whether this batch, signed for `origin`, is the one before this place.
+    /// Returns whether this batch, signed for `origin`, directly precedes this position.
     pub(crate) fn follows(&self, batch: &v1::Batch, origin: &str) -> bool {
         self.last == (Epoch(batch.epoch), Sequence(batch.sequence))
             && batch_signed_bytes(origin, &statement(batch)).is_ok_and(|signed| *BatchDigest::of(&signed).as_bytes() == self.previous)
     }
 
-    /// Returns epoch and sequence of the batch before this place; zeros before the first.
+    /// Returns the epoch and sequence of the preceding batch; zeros before the first.
     #[must_use]
     pub fn last(&self) -> (Epoch, Sequence) {
         self.last
     }
 }
 
-/// Signs in the name of one lane. Keeps no position: whoever holds one sees to it that it is used once.
+/// Signs batches for one lane. It keeps no position: the caller must use each position only once.
 #[derive(Clone)]
 pub struct LaneSigner {
     name: LaneName,
@@ -144,7 +144,7 @@ impl fmt::Debug for LaneSigner {
 }
 
 impl LaneSigner {
-    /// Takes the key that is registered for the collector.
+    /// Creates a signer with the collector's registered key.
     #[must_use]
     pub fn new(name: LaneName, key: Arc<SigningKey>) -> Self {
         Self { name, key }
@@ -156,13 +156,13 @@ impl LaneSigner {
         Self { name: LaneName { lane, ..self.name.clone() }, key: Arc::clone(&self.key) }
     }
 
-    /// Returns whose lane it is.
+    /// Returns the lane's name.
     #[must_use]
     pub fn name(&self) -> &LaneName {
         &self.name
     }
 
-    /// Signs the batch at `at` and returns it with the place behind it. No events make a closing batch.
+    /// Signs the batch at `at`, and returns it with the next position. An empty batch closes the epoch.
     ///
     /// # Errors
     /// [`LaneError::TooLarge`] and [`LaneError::Layout`].
@@ -186,7 +186,7 @@ impl LaneSigner {
         Ok((batch, at.behind(&BatchDigest::of(&signed))))
     }
 
-    /// Opens the lane in the newest log and so fences every older epoch of it. Tried again with the same nonce, so it opens once.
+    /// Opens the lane in the newest log, which fences every older epoch. Retries reuse the nonce, so the request is idempotent.
     ///
     /// # Errors
     /// [`LaneError`].
@@ -233,23 +233,23 @@ pub(crate) fn new_nonce() -> Result<[u8; 16], LaneError> {
     Ok(nonce)
 }
 
-/// Returns what is signed of a batch.
-fn statement(of: &v1::Batch) -> v1::BatchStatement {
+/// Returns the signed statement's fields for a batch.
+fn statement(batch: &v1::Batch) -> v1::BatchStatement {
     v1::BatchStatement {
-        public_key: of.public_key.clone(),
-        collector_id: of.collector_id.clone(),
-        lane: of.lane,
-        epoch: of.epoch,
-        sequence: of.sequence,
-        previous: of.previous.clone(),
-        event_count: u32::try_from(of.events.len()).unwrap_or(u32::MAX),
-        events_root: proofline_verifier::TreeHash::as_bytes(&events_root(&of.events)).to_vec(),
+        public_key: batch.public_key.clone(),
+        collector_id: batch.collector_id.clone(),
+        lane: batch.lane,
+        epoch: batch.epoch,
+        sequence: batch.sequence,
+        previous: batch.previous.clone(),
+        event_count: u32::try_from(batch.events.len()).unwrap_or(u32::MAX),
+        events_root: proofline_verifier::TreeHash::as_bytes(&events_root(&batch.events)).to_vec(),
         signature: Vec::new(),
     }
 }
 
-/// A lane whose chain lives in memory only: for load generators and tests. What it signed and nobody acknowledged is lost
-/// with the process; events of value go through [`crate::Collector`].
+/// A lane whose chain is only in memory, for load generators and tests. Unacknowledged batches are lost with the process; use
+/// [`crate::Collector`] for events that matter.
 #[derive(Debug)]
 pub struct VolatileLane {
     signer: LaneSigner,
@@ -266,22 +266,22 @@ impl VolatileLane {
         Ok(Self { signer, next })
     }
 
-    /// Continues a chain at a known place.
+    /// Continues a chain at a known position.
     #[must_use]
     pub fn at(signer: LaneSigner, next: ChainPosition) -> Self {
         Self { signer, next }
     }
 
-    /// Returns the place of the next batch.
+    /// Returns the position of the next batch.
     #[must_use]
     pub fn next(&self) -> &ChainPosition {
         &self.next
     }
 
-    /// Signs the next batch. No events make a closing batch.
+    /// Signs the next batch. An empty batch closes the epoch.
     ///
     /// # Errors
-    /// [`LaneError::TooLarge`] and [`LaneError::Layout`]; then the place is not used up.
+    /// [`LaneError::TooLarge`] and [`LaneError::Layout`]; the position is not consumed then.
     pub fn sign(&mut self, events: Vec<Bytes>) -> Result<v1::Batch, LaneError> {
         let (batch, next) = self.signer.sign(&self.next, events)?;
         self.next = next;

@@ -39,7 +39,7 @@ pub struct LaneEventReader {
 }
 
 impl Client {
-    /// Returns epoch and sequence of a lane's newest batch, as far as the answering node has applied the log; zeros before the first.
+    /// Returns the epoch and sequence of a lane's newest batch, as far as the responding node has applied the log; zeros before the first.
     ///
     /// # Errors
     /// [`CallError`].
@@ -59,7 +59,7 @@ impl LaneEventReader {
         Self { client: client.clone(), lane: lane.clone(), cursor, last_batch: cursor.batch }
     }
 
-    /// Returns the next page, which may be empty, or `None` at the end of what the answering node has applied.
+    /// Returns the next page, which may be empty, or `None` at the end of what the responding node has applied.
     ///
     /// # Errors
     /// [`CallError`]. Nodes of release 0.2.0 and earlier refuse with the code UNIMPLEMENTED.
@@ -83,7 +83,7 @@ impl LaneEventReader {
         Ok(Some(page.events))
     }
 
-    /// As [`Self::next_page`], but `None` only once the batch `last` was read: it waits for a node that is behind.
+    /// Like [`Self::next_page`], but returns `None` only once the batch `last` was read: it waits for a lagging node.
     ///
     /// # Errors
     /// [`CallError`].
@@ -106,7 +106,7 @@ impl LaneEventReader {
         }
     }
 
-    /// Tells whether an error means that the list cannot be had: the node is too old, or no server keeps the ended log.
+    /// Returns whether an error means that the list is unavailable: the node is too old, or no server has the ended log.
     #[must_use]
     pub fn is_unlistable(error: &CallError) -> bool {
         error.refusal().is_some_and(|refusal| refusal.code == Code::Unimplemented || refusal.reason == Reason::LogNotHere)

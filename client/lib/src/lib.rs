@@ -1,24 +1,23 @@
 //! The client of a Proofline ledger.
 //!
-//! It holds what every user of a ledger would otherwise write again: connections to several nodes, retries that are safe,
-//! a collector's durable chain, signed commands, checkpoints that are compared with those seen before, and files of evidence.
-//! Always true: nothing that a node says about the past is believed without its proof; nothing is sent twice with different
-//! content; every error says whether trying again can help.
-//! It does not print, ask, or keep anything outside the files that it is given, except the list of logs beside a profile.
+//! It provides failover across nodes, idempotent retries, a collector's durable chain, signed commands, checkpoint consistency checks, and
+//! evidence files. Invariants: no claim of a node about the past is trusted without a proof, a retry never changes the content of a
+//! request, and every error says whether a retry can help. It does not print, prompt, or store anything outside the files that it is given,
+//! except a cache of the list of logs next to a profile.
 //!
 //! # Where to begin
-//! - [`Profile::load`], then [`Client::connect`]; [`Client::call`] goes from node to node until one answers.
+//! - To connect: [`Profile::load`], then [`Client::connect`]. [`Client::call`] retries across nodes until one responds.
 //! - To append: [`Collector`], with a durable journal. [`VolatileLane`] signs without one, for load generators.
-//! - To ask before acting: [`Proposer`]. `examples/gateway.rs` is a gateway in a hundred lines.
+//! - To authorize an action before it runs: [`Proposer`]. `examples/gateway.rs` is a gateway in a hundred lines.
 //! - To govern: [`sign_command`], [`Signatory::sign`] and [`Client::submit`]; [`Client::prove_command`] proves that what was
 //!   acknowledged is in the log; [`Client::change_membership`].
-//! - To ask: [`Client::trace`] verifies an answer as it comes, [`Client::export_evidence`] writes it to a file.
-//! - To check: [`HeldCheckpoints::compare`], [`EntryReader`], [`Client::session_evidence`], [`Client::tlog_proof`];
-//!   [`Client::registered_policy`] says whose signatures make a checkpoint now, [`Client::policy_over_time`] also whose did before.
-//! - To go on: a client renews its certificate by itself, [`Client::renew_certificate`]; [`Client::publish_certificates`] hands
+//! - To query: [`Client::trace`] verifies a lineage result as it streams in, and [`Client::export_evidence`] writes it to a file.
+//! - To verify: [`HeldCheckpoints::compare`], [`EntryReader`], [`Client::session_evidence`], [`Client::tlog_proof`].
+//!   [`Client::registered_policy`] derives the current trust policy, and [`Client::policy_over_time`] one that includes former nodes.
+//! - To renew certificates: a client does so automatically, see [`Client::renew_certificate`]. [`Client::publish_certificates`] uploads
 //!   renewed ones to the nodes.
-//! - After a log has ended: [`Client::learn_logs`] says for which origin to sign, [`Client::of_log`] reads an earlier log.
-//! - To act on an error: [`OperationError::kind`] says what it comes to, whichever operation met it.
+//! - After a log has ended: [`Client::learn_logs`] returns the origin to sign for, and [`Client::of_log`] reads an earlier log.
+//! - To handle an error: [`OperationError::kind`] returns its category, for any operation.
 
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::panic, clippy::cast_possible_truncation, clippy::indexing_slicing))]
 

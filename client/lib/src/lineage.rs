@@ -1,4 +1,4 @@
-//! Answers to questions, verified as they come: a node that leaves something out, or adds something, is refused by name.
+//! Lineage queries, verified as the pages arrive. If a node omits or adds something, the error names the failed check.
 
 use proofline_proto::{logs, v1};
 use proofline_verifier::{
@@ -14,21 +14,21 @@ use crate::{
     known_logs::KnownLogs,
 };
 
-/// Why an answer is not believed, or does not come.
+/// An error fetching or verifying a lineage result.
 #[derive(Debug, Error)]
 pub enum LineageError {
     /// The ledger refused, or could not be reached in time.
     #[error(transparent)]
     Call(#[from] CallError),
-    /// The answer broke off.
+    /// The stream broke.
     #[error("the answer broke off after {pages} pages: {fault}")]
     Broken {
-        /// Pages that came.
+        /// Number of pages received.
         pages: u64,
-        /// What happened.
+        /// The stream's error.
         fault: Fault,
     },
-    /// The checkpoint of the answer is not trusted under the policy.
+    /// The result's checkpoint is not trusted under the policy.
     #[error("the answer's checkpoint is not trusted: {0}")]
     Untrusted(#[from] TrustError),
     /// A page is proven wrong, or cannot be read.
@@ -36,25 +36,25 @@ pub enum LineageError {
     Refused(#[from] AnswerError),
 }
 
-/// One page of an answer, and what it adds.
+/// One page of a lineage result, with its verified content.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TracedPage {
-    /// The page, as the node sent it. An answer over several logs has parts, and each numbers its pages from 0.
+    /// The page, as the node sent it. A result over several logs has parts, and each numbers its pages from 0.
     pub page: v1::LineagePage,
-    /// What it says.
+    /// Its verified content.
     pub verified: VerifiedPage,
 }
 
-/// An answer that is coming in.
+/// A streaming lineage result.
 #[derive(Debug)]
 pub struct Lineage {
     client: Client,
     policy: Policy,
     request: v1::TraceLineageRequest,
-    /// The part that is coming in; `None` if the policy does not reach the logs of the question.
+    /// The stream of the current part; `None` if the policy does not cover the logs of the query.
     stream: Option<Streaming<v1::LineagePage>>,
     verifier: SpanVerifier,
-    /// The checkpoint of the part that is coming in.
+    /// The checkpoint of the current part.
     part: Option<VerifiedCheckpoint>,
     newest: Option<VerifiedCheckpoint>,
     untrusted: Option<TrustError>,
@@ -62,11 +62,11 @@ pub struct Lineage {
 }
 
 impl Client {
-    /// Asks a question. The node records who asked before it answers; another is asked only as long as none answered.
-    /// Every log of the window is asked, and asked again for whatever the others lead to.
+    /// Runs a lineage query. The node records the caller before it responds, and the client fails over only until a node has responded.
+    /// Every log in the window is queried, and queried again for the keys that the other logs lead to.
     ///
-    /// The entries that prove a window of time may be another tenant's. Who may not see them gets the answer for the window of indexes
-    /// that the node says it has: [`AnswerSummary::question`] names no times then.
+    /// The entries that prove a time window may belong to another tenant. A caller who may not see them gets the result for the index
+    /// window that the node reports: [`AnswerSummary::question`] then has no times.
     ///
     /// # Errors
     /// [`CallError`].
@@ -93,7 +93,7 @@ impl Client {
         }
     }
 
-    /// Returns the same question with indexes in the place of times. `window` is what they mean in the first log that was asked.
+    /// Returns the same query with indexes instead of times. `window` is their index range in the first log queried.
     async fn by_index(
         &self,
         request: &v1::TraceLineageRequest,
@@ -127,13 +127,13 @@ impl Client {
     }
 }
 
-/// Returns the indexes that a refusal names in the place of times.
+/// Returns the index window that a refusal gives instead of times.
 fn window_in(error: &CallError) -> Option<(u64, u64)> {
     let CallError::Refused(refusal) = error else { return None };
     refusal.number("from_index").zip(refusal.number("to_index"))
 }
 
-/// Returns the newest log that began before a time, by a node's word. An answer that starts too late verifies as incomplete.
+/// Returns the newest log that began before a time, from unverified data. A result that starts too late verifies as incomplete.
 fn log_at(known: &KnownLogs, unix_ns: u64) -> u32 {
     let ended_at = |log: &v1::LogSummary| match log.end.as_ref()?.loss() {
         Some(loss) => Some(loss.at_unix_ns),
@@ -163,7 +163,7 @@ impl Lineage {
         }
     }
 
-    /// Asks for the next part of the answer, if one is due.
+    /// Requests the next part of the result, if there is one.
     async fn ask_next(&mut self) -> Result<(), CallError> {
         if let Some((log, question)) = self.verifier.next_question() {
             let request = v1::TraceLineageRequest { question: Some(question.clone()), ..self.request.clone() };
@@ -173,10 +173,10 @@ impl Lineage {
         Ok(())
     }
 
-    /// Returns the next page once it is verified; `None` behind the last one that came.
+    /// Returns the next page once it is verified, or `None` after the last page received.
     ///
     /// # Errors
-    /// [`LineageError`]. Nothing behind an error may be believed.
+    /// [`LineageError`]. Nothing after an error may be trusted.
     pub async fn next(&mut self) -> Result<Option<TracedPage>, LineageError> {
         if let Some(error) = &self.untrusted {
             return Err(error.clone().into());
@@ -200,19 +200,19 @@ impl Lineage {
         Ok(Some(TracedPage { page, verified }))
     }
 
-    /// Returns the newest checkpoint of the answer, once a page came.
+    /// Returns the newest checkpoint of the result, once a page has arrived.
     #[must_use]
     pub fn checkpoint(&self) -> Option<&VerifiedCheckpoint> {
         self.newest.as_ref()
     }
 
-    /// Returns what the answer covers of each log so far.
+    /// Returns the range of each log that the result covers so far.
     #[must_use]
     pub fn stretches(&self) -> &[LogStretch] {
         self.verifier.stretches()
     }
 
-    /// Ends the answer and tells how far it reaches; nothing without a page.
+    /// Finishes the result and returns its summary, or `None` if no page arrived.
     #[must_use]
     pub fn finish(self) -> Option<AnswerSummary> {
         self.verifier.finish()

@@ -1,4 +1,4 @@
-//! A locked file.
+//! Advisory file locks.
 
 use std::{
     fs::{File, TryLockError},
@@ -6,20 +6,20 @@ use std::{
     path::Path,
 };
 
-/// A file that is locked for as long as this lives. The end is said aloud: a child process that this one is just starting has the file
-/// open for a moment, too, and would keep the lock.
+/// A file lock, released on drop. It is unlocked explicitly, because a child process that is being spawned briefly shares the open file and
+/// would keep the lock.
 #[derive(Debug)]
 pub(crate) struct Locked(File);
 
 impl Locked {
-    /// Waits until nobody else has the lock.
+    /// Blocks until the lock is acquired.
     pub(crate) fn wait(path: &Path) -> io::Result<Self> {
         let file = open(path)?;
         file.lock()?;
         Ok(Self(file))
     }
 
-    /// Takes the lock, or says why not.
+    /// Acquires the lock without blocking.
     pub(crate) fn at_once(path: &Path) -> Result<Self, TryLockError> {
         let file = open(path).map_err(TryLockError::Error)?;
         file.try_lock()?;
@@ -29,7 +29,7 @@ impl Locked {
 
 impl Drop for Locked {
     fn drop(&mut self) {
-        // What stays locked is released with the last handle.
+        // If this fails, the lock is released with the last handle.
         let _ = self.0.unlock();
     }
 }
@@ -49,7 +49,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("lock");
         let locked = Locked::at_once(&path).unwrap();
-        // The same as between the fork and the program of a child: another handle to the same open file.
+        // Simulates a child between fork and exec: another handle to the same open file.
         let inherited = locked.0.try_clone().unwrap();
         assert!(matches!(Locked::at_once(&path), Err(TryLockError::WouldBlock)));
         drop(locked);

@@ -1,8 +1,8 @@
-//! One proof for several entries of an older log tree, from the single proofs of newer ones.
+//! Builds one inclusion proof for several entries of an older log tree, from single proofs in newer trees.
 //!
-//! A subtree whose leaves are all in the older tree is the same node in every newer one. What is ragged at the older tree's
-//! right edge is folded from its complete subtrees, which a consistency proof has. Nothing is verified here.
-//! Sizes and indexes are taken as messages have them, and counted from the start of their log inside.
+//! A subtree whose leaves are all in the older tree is the same node in every newer one. The older tree's incomplete right edge is folded
+//! from its complete subtrees, which a consistency proof contains. Nothing is verified here. Arguments use the sizes and indexes of
+//! messages; internally they count from the start of their log.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,12 +17,12 @@ pub(crate) struct LogSet {
 }
 
 impl LogSet {
-    /// Begins without any node.
+    /// Creates an empty set.
     pub(crate) fn new(size: TreeSize) -> Self {
         Self { size: logs::within(size.0), nodes: BTreeMap::new() }
     }
 
-    /// Takes the nodes of an inclusion path in a tree of another size. A path of a wrong length adds nothing.
+    /// Adds the nodes of an inclusion path in a tree of another size. A path of the wrong length adds nothing.
     pub(crate) fn add_path(&mut self, index: u64, size: TreeSize, path: &[LogHash]) {
         let (index, size) = (logs::within(index), size.within_log());
         let (mut first, mut count, mut beside) = (0, size.0, Vec::new());
@@ -44,7 +44,7 @@ impl LogSet {
         }
     }
 
-    /// Takes the complete subtrees of this tree from a proof that a newer one continues it.
+    /// Adds the complete subtrees of this tree from a consistency proof to a newer one.
     pub(crate) fn add_consistency(&mut self, newer: TreeSize, path: &[LogHash]) {
         let newer = newer.within_log();
         if self.size == 0 || self.size >= newer.0 || self.size.is_power_of_two() {
@@ -72,7 +72,7 @@ impl LogSet {
         }
     }
 
-    /// Returns the set proof of these entries; nothing when a node is missing.
+    /// Returns the set proof of these entries, or `None` if a node is missing.
     pub(crate) fn proof(&self, listed: &BTreeSet<u64>) -> Option<Vec<LogHash>> {
         let mut proof = Vec::new();
         self.prove(0, self.size, &listed.iter().copied().map(logs::within).collect(), &mut proof)?;
@@ -105,8 +105,8 @@ impl LogSet {
 }
 
 /// The largest power of two that is smaller than a number of leaves.
-fn left_count(of: u64) -> u64 {
-    1 << (u64::BITS - 1 - (of - 1).leading_zeros())
+fn left_count(leaves: u64) -> u64 {
+    1 << (u64::BITS - 1 - (leaves - 1).leading_zeros())
 }
 
 #[cfg(test)]

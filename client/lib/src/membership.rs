@@ -1,4 +1,4 @@
-//! Changes of the membership: they go to the node that leads, once.
+//! Membership changes. They are sent to the leader, and never retried.
 
 use std::time::Duration;
 
@@ -12,46 +12,46 @@ use crate::{
     refusal::Reason,
 };
 
-/// Why the membership was not changed, or is not known to be.
+/// An error changing the membership. The change may or may not have happened.
 #[derive(Debug, Error)]
 pub enum MembershipError {
-    /// Nobody says who leads.
+    /// No node returned the cluster status.
     #[error(transparent)]
     Call(#[from] CallError),
-    /// No node leads.
+    /// There is no leader.
     #[error("the cluster has no leader")]
     NoLeader,
-    /// The node that leads is not in the profile.
+    /// The leader is not in the profile.
     #[error("the leader is {name}, but the profile has no endpoint with its address {address}")]
     LeaderNotInProfile {
         /// Its name in the membership.
         name: String,
-        /// Where clients reach it, as the membership says.
+        /// Its client address in the membership.
         address: String,
     },
-    /// The leader refused, or gave up and says so. Nothing changed, unless its message says what did.
+    /// The leader refused or aborted the change. Nothing changed, unless its message says otherwise.
     #[error("{endpoint}: {fault}")]
     Refused {
-        /// Who was asked.
+        /// The leader's endpoint.
         endpoint: String,
-        /// The answer.
+        /// The response.
         fault: Fault,
     },
-    /// The connection broke or the time was up. The change may be under way, and the same change again does no harm.
+    /// The connection broke or timed out. The change may be in progress, and repeating it is safe.
     #[error("{endpoint}: {fault}; the change may still take effect")]
     FateUnknown {
-        /// Who was asked.
+        /// The leader's endpoint.
         endpoint: String,
-        /// What was met.
+        /// The error.
         fault: Fault,
     },
 }
 
 impl Client {
-    /// Adds and removes voters, at the node that leads. On return: new voters have caught up and vote, removed ones do not.
+    /// Adds and removes voters, through the leader. On return, new voters have caught up and vote, and removed ones do not.
     ///
     /// # Errors
-    /// [`MembershipError`]. Never tried again by itself.
+    /// [`MembershipError`]. Never retried automatically.
     pub async fn change_membership(&self, change: v1::ChangeMembershipRequest, within: Duration) -> Result<Vec<u64>, MembershipError> {
         let link = self.leader().await?;
         match timed(within, link.control_api().change_membership(change)).await {
@@ -61,7 +61,7 @@ impl Client {
         }
     }
 
-    /// Asks until a node names one: a node that is to join, or that was cut off, knows no leader where others do.
+    /// Tries each node until one names a leader: a joining or partitioned node may know none while others do.
     async fn leader(&self) -> Result<Link, MembershipError> {
         let first = self.call(|link| async move { link.control_api().cluster_status(v1::ClusterStatusRequest {}).await }).await?;
         let mut named = leader_of(first);
@@ -79,7 +79,7 @@ impl Client {
     }
 }
 
-/// Tells whether nothing is under way any more: the leader says what came of the change.
+/// Returns whether the change is no longer in progress: the leader reported its result.
 fn is_settled(fault: &Fault) -> bool {
     match fault {
         Fault::Refused(refusal) => !refusal.is_of_the_node() || matches!(refusal.reason, Reason::MemberUnreachable | Reason::DidNotCatchUp),

@@ -1,4 +1,4 @@
-//! Payloads: committed to with a salt, handed over, read back and checked.
+//! Payloads: salted commitments, upload, and verified download.
 
 use proofline_proto::v1;
 use proofline_verifier::{EntryIndex, PayloadMismatch, verify_payload};
@@ -10,13 +10,13 @@ use crate::{
     refusal::Reason,
 };
 
-/// Why a payload is not believed, or does not come.
+/// An error fetching or verifying a payload.
 #[derive(Debug, Error)]
 pub enum PayloadError {
     /// The ledger refused, or could not be reached in time.
     #[error(transparent)]
     Call(#[from] CallError),
-    /// The node gave something else than the entry commits to.
+    /// The node's content does not match the entry's commitment.
     #[error("the node sent another payload than entry {index} commits to: {source}")]
     Wrong {
         /// The entry.
@@ -26,26 +26,26 @@ pub enum PayloadError {
     },
 }
 
-/// What became of a payload that was asked for.
+/// The result of reading a payload.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PayloadRead {
-    /// Here it is, checked against the commitment.
+    /// The payload, verified against the commitment.
     Given {
-        /// What its digest was salted with.
+        /// The salt of its digest.
         salt: Vec<u8>,
         /// The content.
         content: Vec<u8>,
     },
     /// Its subject was erased.
     Erased {
-        /// By which entry.
+        /// The entry that erased it.
         by: EntryIndex,
     },
-    /// The ledger does not have it, any more or ever.
+    /// The ledger does not have it: it expired, or was never uploaded.
     NotHeld(Reason),
 }
 
-/// Commits to a content: the digest that an event may carry. The salt must be drawn at random, and be kept with the content.
+/// Computes the commitment to a payload, for use in an event. The salt must be random, and be kept with the content.
 #[must_use]
 pub fn commit_to(name: &str, media_type: &str, salt: &[u8; 32], content: &[u8]) -> v1::Commitment {
     v1::Commitment {
@@ -59,7 +59,7 @@ pub fn commit_to(name: &str, media_type: &str, salt: &[u8; 32], content: &[u8]) 
 }
 
 impl Client {
-    /// Hands over what an event of a collector commits to. Again is safe.
+    /// Uploads the payload that a collector's event commits to. Idempotent.
     ///
     /// On return: more than half of the voters have it on their disks.
     ///
@@ -73,7 +73,7 @@ impl Client {
         self.call(call).await
     }
 
-    /// Reads a payload and checks it against the commitment that a verified entry carries. It is recorded who asked.
+    /// Reads a payload and verifies it against the commitment in a verified entry. The ledger records the access.
     ///
     /// # Errors
     /// [`PayloadError`].
@@ -98,7 +98,7 @@ impl Client {
         }
     }
 
-    /// Asks what became of the erasure of a subject, on every node.
+    /// Returns the progress of a subject's erasure on every node.
     ///
     /// # Errors
     /// [`CallError`].
@@ -110,7 +110,7 @@ impl Client {
         self.call(call).await
     }
 
-    /// Asks how long payloads of a tenant are kept.
+    /// Returns the payload retention of a tenant.
     ///
     /// # Errors
     /// [`CallError`].

@@ -1,4 +1,4 @@
-//! Profiles: where a ledger is, what it is called, whom to trust, and with which certificate to come.
+//! Profiles: a ledger's endpoints and origin, the trust policy, and the client certificate.
 
 use std::{
     fs, io,
@@ -11,7 +11,7 @@ use proofline_verifier::{Policy, PolicyError};
 use serde::{Deserialize, de::IgnoredAny};
 use thiserror::Error;
 
-/// Why a profile cannot be used.
+/// An error loading a profile.
 #[derive(Debug, Error)]
 pub enum ProfileError {
     /// A file cannot be read.
@@ -19,7 +19,7 @@ pub enum ProfileError {
     Unreadable {
         /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The I/O error.
         source: io::Error,
     },
     /// The file is not TOML of the documented form; unknown keys are errors.
@@ -27,7 +27,7 @@ pub enum ProfileError {
     Form {
         /// The file.
         path: PathBuf,
-        /// Where and why.
+        /// The parse error.
         source: toml::de::Error,
     },
     /// The profile names no endpoint.
@@ -36,16 +36,16 @@ pub enum ProfileError {
         /// The file.
         path: PathBuf,
     },
-    /// No endpoint is that node's, or more than one.
+    /// The node matches no endpoint, or more than one.
     #[error("{count} endpoints of {path} match {node:?}; give exactly one of: {}", endpoints.join(", "))]
     OtherNode {
         /// The file.
         path: PathBuf,
-        /// What was asked for.
+        /// The requested node.
         node: String,
-        /// How many fit.
+        /// Number of matching endpoints.
         count: usize,
-        /// What the profile has.
+        /// The profile's endpoints.
         endpoints: Vec<String>,
     },
     /// An endpoint is not `http://HOST:PORT` or `https://HOST:PORT`.
@@ -57,20 +57,20 @@ pub enum ProfileError {
     /// An endpoint with TLS, and no `[tls]` table.
     #[error("endpoint {0:?} needs a [tls] table with roots, certificate and key")]
     TlsMissing(String),
-    /// The policy file is no policy.
+    /// The policy file is invalid.
     #[error("{path}: {source}")]
     Policy {
         /// The file.
         path: PathBuf,
-        /// Which line, and why.
+        /// The parse error.
         source: PolicyError,
     },
 }
 
-/// PEM files for mutual TLS. They are read anew for every connection, so replacing them needs no restart.
+/// PEM files for mutual TLS. They are reread for every connection, so replacing them needs no restart.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsFiles {
-    /// Roots under which the nodes' certificates are.
+    /// Root certificates for verifying the nodes.
     pub roots: PathBuf,
     /// Certificate of this client, and the intermediates up to its root.
     pub certificate: PathBuf,
@@ -110,7 +110,7 @@ impl Endpoint {
         }
     }
 
-    /// Tells whether this is the endpoint of a node: its whole text, `HOST:PORT` or `HOST`.
+    /// Returns whether `node` matches this endpoint: its whole text, `HOST:PORT` or `HOST`.
     fn is_of(&self, node: &str) -> bool {
         let authority = self.uri.authority().map(http::uri::Authority::as_str);
         self.to_string() == node || authority == Some(node) || self.uri.host() == Some(node)
@@ -138,7 +138,7 @@ fn is_loopback(host: &str) -> bool {
     host == "localhost" || bare.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
 }
 
-/// What a client needs to know of one ledger. Paths are absolute or relative to the profile's own directory.
+/// A client's configuration for one ledger. Paths are absolute, or relative to the profile's directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Profile {
     /// The file that it was read from.
@@ -179,7 +179,7 @@ struct Written {
     tls: Option<WrittenTls>,
     #[serde(default)]
     logs: Vec<WrittenLog>,
-    /// Whose profile it is, which programs may read and the library does not.
+    /// The profile's owner. Programs may read these tables; the library ignores them.
     #[serde(default, rename = "collector")]
     _collector: IgnoredAny,
     #[serde(default, rename = "operator")]
@@ -213,7 +213,7 @@ impl Profile {
     /// Reads a profile.
     ///
     /// # Errors
-    /// [`ProfileError`] when it cannot be read or says something that cannot be meant.
+    /// [`ProfileError`] when it cannot be read or is invalid.
     pub fn load(path: &Path) -> Result<Self, ProfileError> {
         let written = Written::read(path)?;
         let ended = written.ended_logs()?;
@@ -247,7 +247,7 @@ impl Profile {
         })
     }
 
-    /// Reads the `[[logs]]` tables from the profile's file. There are none if its path is no regular file.
+    /// Reads the `[[logs]]` tables from the profile's file. Returns none if its path is not a regular file.
     ///
     /// # Errors
     /// [`ProfileError`].

@@ -1,6 +1,6 @@
-//! What is asked before an action, and what the ledger says to it.
+//! Proposals (authorization requests sent before an action) and the ledger's verdicts on them.
 //!
-//! Always true: only [`Proposed::Allowed`] carries what an outcome can be reported with. It does not talk to the ledger.
+//! Invariant: only [`ProposalResult::Allowed`] carries the handle for reporting an outcome. This module makes no requests.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -12,24 +12,24 @@ use crate::{append_error::AppendError, payload::commit_to};
 
 /// Name under which an event commits to the arguments of a call.
 const ARGUMENTS: &str = "gen_ai.tool.call.arguments";
-/// The ledger keeps no longer payloads.
+/// The ledger's size limit for a payload.
 const PAYLOAD_BYTES_MAX: usize = 1 << 20;
-/// How long a proposal takes at most: longer than an election.
+/// Default timeout of a proposal: longer than an election.
 const WITHIN: Duration = Duration::from_secs(3);
 
-/// Why there is no verdict. Whatever the reason: the action must not go on.
+/// An error that left a proposal without a verdict. In every case, the action must not run.
 #[derive(Debug, Error)]
 pub enum ProposeError {
-    /// The event says something else than what an agent is about to do. Nothing was asked.
+    /// The event is not an action intent. Nothing was sent.
     #[error("only an event with an action_intent can be proposed")]
     NotAnIntent,
-    /// The system gives no randomness for a salt. Nothing was asked.
+    /// The random number generator failed to produce a salt. Nothing was sent.
     #[error("the system has no random numbers: {0}")]
     NoRandomness(getrandom::Error),
-    /// Every lane waits for the ledger, or is in use by another process. Nothing was asked.
+    /// Every lane is waiting for the ledger, or is in use by another process. Nothing was sent.
     #[error("no lane was free within {} ms", .0.as_millis())]
     NoLaneFree(Duration),
-    /// The ledger gave no verdict in time. If it comes to allow the action, the outcome CANCELLED is reported.
+    /// The proposal timed out. If the ledger later allows the action, the outcome CANCELLED is reported.
     #[error("no verdict within {} ms", .0.as_millis())]
     Late(Duration),
     /// No intent with this id waits for an outcome here.
@@ -41,7 +41,7 @@ pub enum ProposeError {
 }
 
 impl ProposeError {
-    /// Tells whether the same proposal may get a verdict later without anybody changing anything.
+    /// Returns whether a retry of the same proposal may get a verdict without intervention.
     #[must_use]
     pub fn is_retryable(&self) -> bool {
         match self {
@@ -52,7 +52,7 @@ impl ProposeError {
     }
 }
 
-/// An action that an agent wants to take. May be proposed again and again: each time is an event of its own.
+/// An action that an agent wants to take. It may be proposed repeatedly: each attempt is a separate event.
 #[derive(Clone, Debug)]
 pub struct Proposal {
     event: v1::Event,
@@ -71,7 +71,7 @@ pub(crate) struct Arguments {
 }
 
 impl Proposal {
-    /// Takes an event whose body is the intent. Its id and the time of observation are set when it is proposed.
+    /// Creates a proposal from an intent event. Its id and observation time are set when it is proposed.
     ///
     /// # Errors
     /// [`ProposeError::NotAnIntent`].
@@ -82,8 +82,8 @@ impl Proposal {
         Ok(Self { event, arguments: None, within: WITHIN, patience: Duration::ZERO, outcome_within: Duration::ZERO })
     }
 
-    /// Binds the action to the exact text of its arguments, as JSON: an approval is for nothing else. While it waits for one, the ledger
-    /// keeps the text as a payload, so that an approver can read it; at most 1 MiB, and only for an initiator, who may have it erased.
+    /// Binds the action to the exact JSON text of its arguments: an approval covers nothing else. While an approval is pending, the ledger
+    /// stores the text as a payload for the approver to read. That needs a text of at most 1 MiB, and an initiator, who may have it erased.
     ///
     /// # Errors
     /// [`ProposeError::NoRandomness`].
@@ -103,47 +103,47 @@ impl Proposal {
         Ok(self)
     }
 
-    /// Gives up without a verdict after this time instead of three seconds. A leader that is gone costs more than one.
+    /// Sets the timeout for a verdict; the default is three seconds. Losing the leader costs more than one second.
     #[must_use]
     pub fn within(self, within: Duration) -> Self {
         Self { within, ..self }
     }
 
-    /// Waits so long for an approval where one is needed, and then proposes the same again. Only a [`crate::Proposer`] waits.
+    /// Sets how long to wait for a required approval, after which the action is proposed again. Only a [`crate::Proposer`] waits.
     #[must_use]
-    pub fn waiting_for_approval(self, patience: Duration) -> Self {
-        Self { patience, ..self }
+    pub fn waiting_for_approval(self, timeout: Duration) -> Self {
+        Self { patience: timeout, ..self }
     }
 
-    /// Leaves it to another process to report the outcome, with [`crate::Collector::report_on`]. After this time it is UNKNOWN.
+    /// Lets another process report the outcome, with [`crate::Collector::report_on`]. After this timeout the outcome is UNKNOWN.
     #[must_use]
     pub fn reported_elsewhere(self, within: Duration) -> Self {
         Self { outcome_within: within, ..self }
     }
 
-    /// Returns the event of one more try.
+    /// Returns the event for a new attempt.
     pub(crate) fn event(&self) -> v1::Event {
         observed_now(self.event.clone())
     }
 }
 
-/// What the ledger says to a proposal. **Only `Allowed` lets the action go on.** `P` is what its outcome is reported with.
+/// The ledger's verdict on a proposal. **Only `Allowed` lets the action run.** `P` is the handle for reporting its outcome.
 #[derive(Debug)]
 #[must_use = "an action that was allowed needs an outcome, any other must not go on"]
 pub enum Proposed<P> {
-    /// The action may go on, once.
+    /// The action may run, once.
     Allowed(P),
     /// A rule forbids it, or the session, the agent or something else that the event names is contained.
     Denied(Decided),
-    /// Somebody has to approve this very action first. Then it is proposed again.
+    /// This exact action needs an approval. Propose it again afterwards.
     ApprovalNeeded(Decided),
-    /// The person must authenticate anew first. Then it is proposed again.
+    /// The person must authenticate again. Propose the action again afterwards.
     StepUpNeeded(Decided),
-    /// The event is not well formed, out of the collector's scope, or does not fit its session: a fault of the caller.
+    /// The event is malformed, outside the collector's scope, or inconsistent with its session: a caller error.
     Rejected(Decided),
 }
 
-/// A decision, and its place in the log.
+/// A decision, and its position in the log.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Decided {
     /// The entry of the intent.
@@ -157,7 +157,7 @@ pub struct Decided {
 }
 
 impl<P> Proposed<P> {
-    /// Sorts a decision. What says neither yes nor no lets nothing through.
+    /// Classifies a decision. An unspecified verdict does not allow the action.
     pub(crate) fn of(decided: Decided, allow: impl FnOnce(Decided) -> P) -> Self {
         match decided.receipt.verdict() {
             _ if decided.receipt.rejection != 0 => Self::Rejected(decided),
@@ -180,7 +180,7 @@ impl<P> Proposed<P> {
     }
 }
 
-/// Makes an event one of its own, that is seen now.
+/// Gives an event a new id and the current observation time.
 pub(crate) fn observed_now(event: v1::Event) -> v1::Event {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let observed_unix_ns = u64::try_from(now.as_nanos()).unwrap_or(u64::MAX);

@@ -1,8 +1,8 @@
-//! Asking before acting, many proposals side by side.
+//! Runs many proposals concurrently.
 //!
-//! It holds lanes of one collector, each with a journal of its own in a directory. A lane has one proposal at a time under way, and is free
-//! again when that is settled, also long after the caller gave up.
-//! Always true: what was allowed gets its outcome on the lane of its intent, which is on disk before anything else is signed there.
+//! It holds a pool of one collector's lanes, each with its own journal in a directory. A lane handles one proposal at a time, and returns
+//! to the pool once that is resolved, even long after the caller gave up. Invariant: an allowed intent gets its outcome on the same lane,
+//! and the intent is on disk before anything else is signed there.
 
 use std::{
     collections::VecDeque,
@@ -32,15 +32,15 @@ use crate::{
     proposal::{Decided, Proposal, ProposeError, Proposed},
 };
 
-/// Of calls beside proposals: short, so that a lane is soon ready to take an outcome while no node answers.
+/// Retry policy for calls other than proposals: short, so that a lane can soon accept an outcome while no node responds.
 const RETRY: RetryPolicy = RetryPolicy { within: Duration::from_secs(6), attempt: Duration::from_secs(2) };
-/// How long the arguments of a call are handed over before the caller hears that it needs an approval.
+/// Timeout for uploading a call's arguments before the caller learns that it needs an approval.
 const KEPT_WITHIN: Duration = Duration::from_secs(1);
-/// Pauses between tries of what the log is owed, and between proposals where a node does not say how approvals stand.
+/// Backoff between delivery retries, and between repeated proposals when a node cannot report approval states.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 
-/// Asks the ledger before actions, on several lanes of one collector. Cheap to clone.
+/// Requests verdicts on actions before they run, using several lanes of one collector. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Proposer(Arc<Lanes>);
 
@@ -50,7 +50,7 @@ struct Lanes {
     collector_id: String,
     all: Vec<Arc<Lane>>,
     free: Mutex<VecDeque<Arc<Lane>>>,
-    /// As many as there are free lanes.
+    /// One permit for each free lane.
     turns: Semaphore,
 }
 
@@ -65,28 +65,28 @@ struct Lane {
 /// Receives the result of the first attempt to deliver an outcome.
 type FirstTry = oneshot::Sender<Result<(), AppendError>>;
 
-/// A lane for one proposal. It is free again when this is dropped.
+/// A lane leased for one proposal. It returns to the pool on drop.
 struct Turn {
     lane: Arc<Lane>,
     of: Arc<Lanes>,
 }
 
-/// An action that may go on, once, and whose outcome is to be reported. Dropped without that, the outcome is UNKNOWN.
+/// Permission to run an action once and report its outcome. If it is dropped without a report, the outcome is UNKNOWN.
 #[derive(Debug)]
 #[must_use = "an action that was allowed needs an outcome"]
 pub struct Permit {
     lane: Arc<Lane>,
     submission: Submission,
     decided: Decided,
-    /// What a drop reports.
+    /// The status to report on drop.
     silence: Option<OutcomeStatus>,
 }
 
 impl Proposer {
-    /// Takes so many lanes of a collector as are free, from the last one down: each has a journal in `directory`, and belongs to one process
-    /// at a time. Lane 0 is left to those who append. What processes before left open on any free lane is settled.
+    /// Acquires up to `lanes` free lanes of a collector, from the highest down. Each has a journal in `directory`, and belongs to one
+    /// process at a time. Lane 0 is reserved for appends. Any backlog that earlier processes left on a free lane is delivered.
     ///
-    /// To be called within a Tokio runtime.
+    /// Must be called within a Tokio runtime.
     ///
     /// # Errors
     /// [`ProposeError::NoLaneFree`], or that of a journal.
@@ -98,8 +98,8 @@ impl Proposer {
         .map(|(proposer, _)| proposer)
     }
 
-    /// As [`Self::open`], by the one process that uses `directory`: it goes on with what it was to report itself
-    /// ([`Proposal::reported_elsewhere`]) when it ended. Returns these intents with the permits to report on them.
+    /// Like [`Self::open`], for the only process that uses `directory`: it resumes the intents that it had yet to report on
+    /// ([`Proposal::reported_elsewhere`]) when it ended. Returns these intents with their permits.
     ///
     /// # Errors
     /// As for [`Self::open`].
@@ -182,23 +182,24 @@ impl Proposer {
         Ok((Self(lanes), permits))
     }
 
-    /// Asks before an action, and returns the ledger's verdict. Where an approval is needed it is waited for as long as the proposal says.
+    /// Proposes an action, and returns the ledger's verdict. If an approval is required, waits for it up to the proposal's approval
+    /// timeout.
     ///
     /// # Errors
-    /// [`ProposeError`]: then the action must not go on. What was asked is settled behind it.
+    /// [`ProposeError`]: the action must not run. The proposal is resolved in the background.
     pub async fn propose(&self, proposal: &Proposal) -> Result<Proposed<Permit>, ProposeError> {
-        let patient_until = Instant::now() + proposal.patience;
-        let (mut until, mut pause) = (Instant::now() + proposal.within, PAUSE_MIN);
+        let approval_deadline = Instant::now() + proposal.patience;
+        let (mut until, mut backoff) = (Instant::now() + proposal.within, PAUSE_MIN);
         loop {
-            // A task of its own: a caller that stops waiting leaves nothing half done.
+            // A separate task, so that a caller that cancels leaves nothing half done.
             let asking = tokio::spawn(ask(Arc::clone(&self.0), proposal.clone(), until));
             let proposed = asking.await.map_err(|_| ProposeError::Late(proposal.within))??;
             let Proposed::ApprovalNeeded(decided) = &proposed else { return Ok(proposed.map(|permit| permit.heard(proposal))) };
-            if !self.0.is_answered(decided, proposal, patient_until, &mut pause).await {
+            if !self.0.is_answered(decided, proposal, approval_deadline, &mut backoff).await {
                 return Ok(proposed);
             }
-            // An approval is good once: the try that uses it up has all the time that is left.
-            until = patient_until.max(Instant::now() + proposal.within);
+            // An approval is valid once, so the attempt that consumes it gets all the remaining time.
+            until = approval_deadline.max(Instant::now() + proposal.within);
         }
     }
 
@@ -208,10 +209,10 @@ impl Proposer {
         self.0.all.iter().map(|lane| lane.waiting_outcomes.load(Ordering::SeqCst)).sum()
     }
 
-    /// Ends every lane in order, once what is under way on it is in the log. What was allowed and has no outcome by now is UNKNOWN.
+    /// Closes every lane cleanly, once its in-flight batches are in the log. Allowed intents without an outcome get UNKNOWN.
     ///
     /// # Errors
-    /// [`AppendError`], of the first lane that could not be ended: its journal keeps what is left for the next process.
+    /// [`AppendError`], from the first lane that could not be closed: its journal keeps the backlog for the next process.
     pub async fn close(self) -> Result<(), AppendError> {
         let mut closing = JoinSet::new();
         for lane in self.0.all.iter().map(Arc::clone) {
@@ -260,17 +261,17 @@ impl Lanes {
         Ok(Turn { lane, of: Arc::clone(self) })
     }
 
-    /// Takes a lane that can sign at once, if there is one: to open another costs a call.
+    /// Prefers a lane that can sign at once: opening another costs a request.
     fn next_free(&self) -> Option<Arc<Lane>> {
         let mut free = self.free.lock().unwrap_or_else(PoisonError::into_inner);
         let ready = free.iter().position(|lane| lane.is_ready()).unwrap_or_default();
         free.remove(ready)
     }
 
-    /// Keeps the arguments of a call where an approver can read them, and waits for an answer. Returns whether to propose again.
-    async fn is_answered(&self, decided: &Decided, proposal: &Proposal, until: Instant, pause: &mut Duration) -> bool {
+    /// Uploads the call's arguments for the approver, and waits for the decision. Returns whether to propose again.
+    async fn is_answered(&self, decided: &Decided, proposal: &Proposal, until: Instant, backoff: &mut Duration) -> bool {
         if decided.receipt.action_digest.is_empty() {
-            // Nobody can approve an action whose arguments nobody knows, or in a session of nobody.
+            // An action without known arguments, or in a session without an initiator, cannot be approved.
             return false;
         }
         let mut are_kept = false;
@@ -285,15 +286,16 @@ impl Lanes {
                 Ok(_) | Err(CallError::GaveUp { .. }) => {}
                 // A node of the first release.
                 Err(CallError::Refused(_)) => {
-                    tokio::time::sleep(left.min(*pause)).await;
-                    *pause = (*pause * 2).min(PAUSE_MAX);
+                    tokio::time::sleep(left.min(*backoff)).await;
+                    *backoff = (*backoff * 2).min(PAUSE_MAX);
                     return true;
                 }
             }
         }
     }
 
-    /// Returns whether that is done, or will never be: nobody's arguments are not kept, and a store may be full.
+    /// Returns whether the upload succeeded or failed permanently: arguments without an initiator are not stored, and the store may be
+    /// full.
     async fn keep_arguments(&self, index: u64, proposal: &Proposal) -> bool {
         let Some(arguments) = &proposal.arguments else { return true };
         let request = v1::PutPayloadRequest {
@@ -307,7 +309,7 @@ impl Lanes {
         match client.put_payload(request).await {
             Ok(_) => true,
             Err(error) => {
-                tracing::debug!(index, %error, "the arguments of a call that waits for an approval are not kept");
+                tracing::debug!(index, %error, "cannot upload the arguments of a call that needs approval");
                 !error.is_retryable()
             }
         }
@@ -315,7 +317,7 @@ impl Lanes {
 }
 
 impl Turn {
-    /// Gives the lane back when the log has all that it is owed, of which `outcomes` are outcomes from an earlier process.
+    /// Returns the lane to the pool once its backlog is delivered. `outcomes` counts the outcomes in it from an earlier process.
     fn settle(self, outcomes: u64) {
         self.lane.waiting_outcomes.fetch_add(outcomes, Ordering::SeqCst);
         tokio::spawn(async move {
@@ -350,46 +352,46 @@ impl Lane {
     }
 
     /// Delivers an outcome in the background. It counts as waiting from now until the log has it.
-    fn deliver(self: &Arc<Self>, runtime: &Handle, outcome: (Submission, v1::ActionOutcome), told: Option<FirstTry>) {
+    fn deliver(self: &Arc<Self>, runtime: &Handle, outcome: (Submission, v1::ActionOutcome), first_attempt: Option<FirstTry>) {
         self.waiting_outcomes.fetch_add(1, Ordering::SeqCst);
         let lane = Arc::clone(self);
         runtime.spawn(async move {
-            if lane.pay(Some(outcome), told).await {
+            if lane.pay(Some(outcome), first_attempt).await {
                 lane.waiting_outcomes.fetch_sub(1, Ordering::SeqCst);
             }
         });
     }
 
-    /// Tries until the log has all that it is owed: an outcome, and what waits. Tells what came of the first try. Returns false if it
-    /// leaves something to the next process.
-    async fn pay(&self, mut outcome: Option<(Submission, v1::ActionOutcome)>, mut told: Option<FirstTry>) -> bool {
-        let mut pause = PAUSE_MIN;
+    /// Retries until the outcome and all pending batches are in the log. Sends the result of the first attempt to the caller. Returns false
+    /// if it leaves a backlog for the next process.
+    async fn pay(&self, mut outcome: Option<(Submission, v1::ActionOutcome)>, mut first_attempt: Option<FirstTry>) -> bool {
+        let mut backoff = PAUSE_MIN;
         loop {
             let tried = self.try_to_pay(&mut outcome).await;
             let is_paid = tried.is_ok();
             let is_over = match &tried {
                 Ok(()) => true,
                 Err(AppendError::Journal(error @ (JournalError::File { .. } | JournalError::Failed))) => {
-                    tracing::warn!(%error, "a lane waits for its disk");
+                    tracing::warn!(%error, "cannot write a lane's journal; retrying");
                     // No backoff: the lane takes no proposal until this succeeds, and a retry costs the ledger nothing.
-                    pause = PAUSE_MIN;
+                    backoff = PAUSE_MIN;
                     false
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "a lane is not settled");
-                    // What the journal has is for the next process.
+                    tracing::warn!(%error, "cannot deliver a lane's backlog");
+                    // The next process delivers what is in the journal.
                     matches!(error, AppendError::Journal(_) | AppendError::NotOpen)
                 }
             };
-            if let Some(told) = told.take() {
+            if let Some(first_attempt) = first_attempt.take() {
                 // The caller may have stopped waiting.
-                drop(told.send(tried));
+                drop(first_attempt.send(tried));
             }
             if is_over {
                 return is_paid;
             }
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(PAUSE_MAX);
+            tokio::time::sleep(backoff).await;
+            backoff = (backoff * 2).min(PAUSE_MAX);
         }
     }
 
@@ -400,33 +402,33 @@ impl Lane {
             collector.note(*intent, of).await?;
             *outcome = None;
         }
-        // In between, others may put their outcomes on the disk.
+        // The lock is released in between, so that other tasks can write their outcomes to disk.
         self.collector().await?.settle().await
     }
 }
 
 impl Permit {
-    /// Returns the verdict, and where it stands.
+    /// Returns the verdict and its position in the log.
     #[must_use]
     pub fn decided(&self) -> &Decided {
         &self.decided
     }
 
-    /// Reports what came of the action; `intent_event_id` is filled in. On return: it is in the log, and what is proposed from now on is judged
-    /// with it. It is reported also when this is not waited for.
+    /// Reports the action's outcome; `intent_event_id` is filled in. On return, it is in the log, and affects the verdicts on later
+    /// proposals. It is delivered even if the caller stops waiting.
     ///
     /// # Errors
-    /// [`AppendError`]. It goes on being sent as long as the proposer is open.
+    /// [`AppendError`]. Delivery is retried for as long as the proposer is open.
     pub async fn report(mut self, outcome: v1::ActionOutcome) -> Result<(), AppendError> {
         self.silence = None;
-        let (tell, told) = oneshot::channel();
+        let (tell, first_attempt) = oneshot::channel();
         self.lane.deliver(&Handle::current(), (self.submission, outcome), Some(tell));
-        told.await.unwrap_or(Err(AppendError::NotOpen))
+        first_attempt.await.unwrap_or(Err(AppendError::NotOpen))
     }
 
     /// As [`Self::report`], without waiting. [`Proposer::waiting_outcomes`] counts the outcome until the log has it.
     ///
-    /// To be called within a Tokio runtime.
+    /// Must be called within a Tokio runtime.
     pub fn report_in_background(mut self, outcome: v1::ActionOutcome) {
         self.silence = None;
         self.lane.deliver(&Handle::current(), (self.submission, outcome), None);
@@ -439,7 +441,7 @@ impl Permit {
         Self { lane, submission, decided, silence: None }
     }
 
-    /// The caller knows from now on that the action may go on.
+    /// Marks that the caller has received the verdict.
     fn heard(mut self, proposal: &Proposal) -> Self {
         self.silence = proposal.outcome_within.is_zero().then_some(OutcomeStatus::Unknown);
         self

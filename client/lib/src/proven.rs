@@ -1,4 +1,4 @@
-//! Entries with their proof: what a node says is in the log is believed under a checkpoint that the policy trusts.
+//! Entries with inclusion proofs: an entry is accepted only under a checkpoint that the policy trusts.
 
 use proofline_proto::v1::{self, entry_core::Body};
 use proofline_verifier::{
@@ -14,59 +14,59 @@ use crate::{
     refusal::Refusal,
 };
 
-/// Why an entry is not believed to be in the log.
+/// An error proving that an entry is in the log.
 #[derive(Debug, Error)]
 pub enum ProofError {
-    /// No node gave the entry or its proof; also when no published checkpoint covers it yet.
+    /// No node returned the entry or its proof, or no published checkpoint covers it yet.
     #[error(transparent)]
     Call(#[from] CallError),
-    /// The caller may not read the entry, so nothing speaks for it or against it.
+    /// The caller may not read the entry, so it is neither proven nor refuted.
     #[error("entry {index} was not checked: this certificate may not read entries ({refusal})")]
     NotAllowed {
-        /// Which was asked for.
+        /// The requested index.
         index: EntryIndex,
-        /// What the node said.
+        /// The node's refusal.
         refusal: Refusal,
     },
     /// The checkpoint of the proof is not trusted under the policy.
     #[error("the checkpoint of {node} is not trusted: {source}")]
     Untrusted {
-        /// Who gave it.
+        /// The node's endpoint.
         node: String,
-        /// Why.
+        /// The verification error.
         source: TrustError,
     },
-    /// What was given is no entry of that index.
+    /// The response is not a valid entry with that index.
     #[error("{node} did not send entry {index}: {source}")]
     Entry {
-        /// Who gave it.
+        /// The node's endpoint.
         node: String,
-        /// Which was asked for.
+        /// The requested index.
         index: EntryIndex,
         /// What is wrong.
         source: EntryError,
     },
-    /// The path has hashes of another length.
+    /// The path has hashes of the wrong length.
     #[error("the proof is malformed: {0}")]
     Path(#[from] TreeError),
-    /// What was given is not in the tree that the checkpoint is about.
+    /// The returned entry is not in the checkpoint's tree.
     #[error("NOT IN THE LOG: entry {index} as {node} gave it is not in the tree of {size} entries: {source}")]
     NotIncluded {
-        /// Who gave it.
+        /// The node's endpoint.
         node: String,
-        /// Which was asked for.
+        /// The requested index.
         index: EntryIndex,
         /// Entries that the checkpoint covers.
         size: TreeSize,
-        /// What does not fit.
+        /// The proof error.
         source: TreeError,
     },
-    /// The entry is something else than the command that was acknowledged as it.
+    /// The entry is not the command that was acknowledged with its index.
     #[error("NOT IN THE LOG: {node} acknowledged the command as entry {index}, and entry {index} is something else")]
     OtherEntry {
-        /// Who gave the entry.
+        /// The node's endpoint.
         node: String,
-        /// Which.
+        /// The entry's index.
         index: EntryIndex,
     },
 }
@@ -89,11 +89,11 @@ impl ProofError {
 pub struct ProvenEntry {
     /// Its exact bytes.
     pub exact: Vec<u8>,
-    /// The same, read.
+    /// The parsed entry.
     pub entry: LogEntry,
     /// The tree that it is in.
     pub checkpoint: VerifiedCheckpoint,
-    /// The signed note of that tree, to be compared with what is held.
+    /// The signed note of that tree, to compare with the held checkpoint.
     pub note: Vec<u8>,
 }
 
@@ -107,8 +107,8 @@ impl Client {
         self.prove(policy, index, exact).await
     }
 
-    /// Proves that a command is in the log as the entry that a node said it became. Until then its acknowledgement is that
-    /// node's word: a node that lies could give one and do nothing.
+    /// Proves that a command is in the log at the index that a node acknowledged. Until then the acknowledgement is unverified: a lying
+    /// node could send one and do nothing.
     ///
     /// # Errors
     /// [`ProofError`]; [`ProofError::OtherEntry`] and [`ProofError::NotIncluded`] are proof that a node lied.
@@ -119,7 +119,7 @@ impl Client {
         committed: &Committed,
     ) -> Result<ProvenEntry, ProofError> {
         let index = committed.index;
-        // Not everybody who may give commands may read entries; the answer to a command has its own.
+        // Not every caller who may submit commands may read entries, so the response to a command includes its entry.
         let exact = match &committed.entry {
             Some(exact) => exact.clone(),
             None => self.entry(index).await.map_err(|error| unread(index, error))?,

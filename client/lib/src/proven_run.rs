@@ -1,4 +1,4 @@
-//! Reading a stretch of one log, with every entry proven before it is handed out.
+//! Reads a range of one log, verifying every entry before it is returned.
 
 use proofline_proto::{logs, v1};
 use proofline_verifier::{Checkpoint, EntryIndex, Frontier, LogHash, TreeHash as _, TreeHead, TreeSize, parse_path, verify_consistency};
@@ -20,7 +20,7 @@ pub struct ProvenReader {
 }
 
 impl ProvenReader {
-    /// Begins at `from`; nothing is asked for yet. The caller has verified `trusted`.
+    /// Starts at `from`, without making a request yet. The caller must have verified `trusted`.
     #[must_use]
     pub fn new(client: &Client, from: EntryIndex, trusted: Checkpoint) -> Self {
         let client = client.of_log(logs::log_of(trusted.size.0));
@@ -31,7 +31,7 @@ impl ProvenReader {
     /// Returns the next entries, or `None` when the node has no more. After an error, begin again with a new reader.
     ///
     /// # Errors
-    /// [`ProofError`] when no node answers, or the entries are not those of the checkpoint.
+    /// [`ProofError`] when no node responds, or the entries do not match the checkpoint.
     pub async fn next(&mut self) -> Result<Option<EntryRun>, ProofError> {
         let Some(run) = self.entries.next().await? else { return Ok(None) };
         let mut tree = match self.tree.take() {

@@ -1,5 +1,5 @@
-//! What compliance and responders ask of entries that they have: nothing here asks a node, and nothing is believed that the
-//! entries do not say. Give it entries that were verified, all of a session or all of a key.
+//! Compliance and incident analyses over a set of entries. They make no requests, and rely only on the entries. Pass verified entries: all
+//! of a session, or all of a key.
 
 mod access;
 mod authority;

@@ -1,4 +1,4 @@
-//! What the ledger answers when it does not do what was asked: a reason to act on, and when to come again.
+//! The ledger's error responses: a machine-readable reason, and when to retry.
 
 use std::{collections::BTreeMap, fmt, time::Duration};
 
@@ -6,18 +6,18 @@ pub(crate) use proofline_proto::Reason;
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
-/// A definite answer other than the one that was wished for.
+/// An error response from the ledger.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
     /// gRPC code.
     pub code: Code,
-    /// Why.
+    /// The machine-readable reason.
     pub reason: Reason,
-    /// The sentence for people.
+    /// The human-readable message.
     pub message: String,
     /// Values that a program needs to act, by name.
     pub values: BTreeMap<String, String>,
-    /// When the ledger wants the request again.
+    /// How long to wait before a retry.
     pub retry_after: Option<Duration>,
 }
 
@@ -34,13 +34,13 @@ impl Refusal {
         }
     }
 
-    /// Returns a value that is a number.
+    /// Returns a value as a number.
     #[must_use]
     pub fn number(&self, name: &str) -> Option<u64> {
         self.values.get(name)?.parse().ok()
     }
 
-    /// Tells whether the same request, sent again, may be answered otherwise. Sending a batch or command again is always safe.
+    /// Returns whether a retry may succeed. Retrying a batch or a command is always safe: both are idempotent.
     #[must_use]
     pub fn is_retryable(&self) -> bool {
         match self.code {
@@ -50,17 +50,17 @@ impl Refusal {
         }
     }
 
-    /// Tells whether another node may do better.
+    /// Returns whether another node may succeed.
     pub(crate) fn is_of_the_node(&self) -> bool {
         matches!(self.code, Code::Unavailable | Code::DeadlineExceeded)
     }
 
-    /// Tells whether what was asked for did not happen and will not; false where nobody can tell.
+    /// Returns whether the request had no effect and never will; false if that is unknown.
     #[must_use]
     pub fn is_without_effect(&self) -> bool {
         match self.reason {
             Reason::FateUnknown | Reason::LeaderContradicted | Reason::StoreFault | Reason::RaftStopped => false,
-            // Perhaps not the word of a node.
+            // The status may not have come from a node.
             Reason::Unnamed => {
                 matches!(self.code, Code::InvalidArgument | Code::PermissionDenied | Code::Unauthenticated | Code::Unimplemented)
             }
@@ -68,7 +68,7 @@ impl Refusal {
         }
     }
 
-    /// Tells whether the caller or a signer is not allowed to do this.
+    /// Returns whether the caller or a signer lacks permission.
     #[must_use]
     pub fn is_denial(&self) -> bool {
         matches!(self.code, Code::PermissionDenied | Code::Unauthenticated)

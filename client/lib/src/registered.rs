@@ -1,7 +1,7 @@
-//! The policy of a ledger as it stands now: its log key, and a majority of the nodes that are registered and not retired.
+//! Derives a ledger's current trust policy: its log key, and a majority of the nodes that are registered and not retired.
 //!
-//! The whole log is read, and must be the tree of a checkpoint that a policy trusts already; every command in it must be one
-//! that operators of this ledger could give. What a node says of the registry by itself is not asked for.
+//! The whole log is read, and must match a checkpoint that a policy already trusts. Every command in it must be validly signed by this
+//! ledger's operators. A node's own view of the registry is never requested.
 
 mod over_time;
 
@@ -24,16 +24,16 @@ use crate::{
     held::HeldError,
 };
 
-/// Why the log gives no policy.
+/// An error deriving a policy from the log.
 #[derive(Debug, Error)]
 pub enum RegisteredError {
-    /// No node gave the entries.
+    /// No node returned the entries.
     #[error(transparent)]
     Call(#[from] CallError),
-    /// What was given is no entry of that index.
+    /// The response is not a valid entry with that index.
     #[error("entry {index} cannot be decoded: {source}")]
     Entry {
-        /// Which.
+        /// The entry's index.
         index: EntryIndex,
         /// What is wrong with it.
         source: EntryError,
@@ -44,13 +44,13 @@ pub enum RegisteredError {
     /// A command in the log is not one that operators of this ledger could give.
     #[error(transparent)]
     Command(#[from] CommandError),
-    /// What was given is another tree than the one of the checkpoint.
+    /// The returned entries do not match the checkpoint.
     #[error("NOT THE LOG: the {size} entries that were given are not those of the checkpoint")]
     OtherTree {
-        /// Entries that were given.
+        /// Number of entries returned.
         size: TreeSize,
     },
-    /// The nodes make no policy.
+    /// The nodes' keys do not form a valid policy.
     #[error(transparent)]
     Policy(#[from] GenesisPolicyError),
     /// The newest checkpoint is not trusted, and a change of nodes does not explain that.
@@ -73,13 +73,13 @@ pub enum RegisteredError {
         /// Size of the checkpoint.
         size: TreeSize,
     },
-    /// No node gave a path to the last checkpoint of a former set.
+    /// No node returned a consistency proof to the last checkpoint of a former set.
     #[error(transparent)]
     Path(Box<HeldError>),
     /// A log is not the successor that the registrars of the log before it ordered.
     #[error(transparent)]
     Succession(#[from] SuccessionError),
-    /// Registrars can replace a log and its nodes, but not the witnesses that a reader asks for.
+    /// Registrars can replace a log and its nodes, but not the witnesses that a reader requires.
     #[error(
         "the external witnesses of the present policy have not cosigned the newest log: have them learn its key, or take them out of it"
     )]
@@ -87,7 +87,7 @@ pub enum RegisteredError {
 }
 
 impl RegisteredError {
-    /// Returns whether this proves the ledger, or the node that was asked, wrong.
+    /// Returns whether this proves the ledger, or the queried node, wrong.
     #[must_use]
     pub fn outcome(&self) -> Outcome {
         match self {
@@ -104,11 +104,11 @@ impl RegisteredError {
 }
 
 impl Client {
-    /// Reads the log up to a checkpoint and returns the policy of the nodes that are registered there. Tells how many entries
-    /// came.
+    /// Reads the log up to a checkpoint, and returns the policy of the nodes registered at that point. Calls `read` with the number of
+    /// entries as they arrive.
     ///
     /// # Errors
-    /// [`RegisteredError`].
+    /// [`PolicyDerivationError`].
     pub async fn registered_policy(&self, checkpoint: &VerifiedCheckpoint, read: impl Fn(u64)) -> Result<Policy, RegisteredError> {
         let mut registrations = Registrations { log: checkpoint.log(), ..Default::default() };
         registrations.read(self, checkpoint.size, read).await?;
@@ -116,7 +116,7 @@ impl Client {
     }
 }
 
-/// What the entries so far say of nodes.
+/// The node registry, replayed from the entries read so far.
 #[derive(Debug, Default)]
 struct Registrations {
     /// The log that is being read.
@@ -180,7 +180,7 @@ impl Registrations {
         Ok(())
     }
 
-    /// Takes a genesis. Unless it is the first entry that is read, it must continue exactly what was read before it.
+    /// Applies a genesis. Unless it is the first entry read, it must continue exactly what was read before it.
     fn begin(&mut self, next: &v1::Genesis) -> Result<(), RegisteredError> {
         let Some((genesis, registry)) = self.known.take() else {
             self.known = Some((next.clone(), Registry::begin(next)));

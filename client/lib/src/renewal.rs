@@ -1,4 +1,5 @@
-//! Renewed certificates: whoever keeps the roots hands them to the nodes, and a client fetches its own before the present one ends.
+//! Certificate renewal: the holder of the root keys uploads renewed certificates to the nodes, and a client fetches its own before the
+//! current one expires.
 
 use proofline_proto::v1;
 
@@ -8,33 +9,33 @@ use crate::{
     fault::Fault,
 };
 
-/// Certificates that a node takes at once.
+/// Maximum number of certificates in one request.
 const AT_ONCE_MAX: usize = 256;
 
-/// A certificate that took the place of the one before.
+/// A certificate that replaced the previous one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RenewedCertificate {
-    /// Last second in which it holds.
+    /// Last second of validity.
     pub not_after_unix_s: u64,
     /// The node that had it.
     pub endpoint: String,
 }
 
-/// What became of certificates at one node.
+/// The result of uploading certificates to one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PublishedCertificates {
     /// The node.
     pub endpoint: String,
-    /// How many it took.
+    /// Number of certificates accepted.
     pub taken: u32,
-    /// Why it did not take the others.
+    /// Why the others were refused.
     pub refused: Vec<String>,
-    /// Why it was not asked to the end: it does not answer, or the caller may not do this.
+    /// The error that stopped the upload: the node does not respond, or the caller lacks permission.
     pub fault: Option<Fault>,
 }
 
 impl Client {
-    /// Returns what the certificate of the profile says of itself; `None` without TLS.
+    /// Returns the profile's parsed certificate, or `None` without TLS.
     ///
     /// # Errors
     /// [`RenewalError`] when its file cannot be read.
@@ -42,15 +43,14 @@ impl Client {
         self.renewal().map(|renewal| OwnCertificate::read(&renewal.files.certificate)).transpose()
     }
 
-    /// Asks the nodes, one after the other, for a later certificate for the key of the profile, and puts the first into the place of
-    /// the present one; `None` when no node has one. It must be for the same key and names and lead to the roots of the profile. New
-    /// connections use it.
+    /// Requests a renewed certificate for the profile's key from each node in turn, and installs the first one. Returns `None` if no node
+    /// has one. It must have the same key and names, and verify under the profile's roots. New connections use it.
     ///
-    /// Nobody needs to call this: a client looks by itself behind a call that succeeded, at most once an hour, when the present one
-    /// ends within 30 days or is in the last third of its life.
+    /// Calling this is optional: a client checks automatically after a successful call, at most once an hour, when its certificate expires
+    /// within 30 days or is in the last third of its lifetime.
     ///
     /// # Errors
-    /// [`RenewalError`]; the present certificate stays as it is.
+    /// [`RenewalError`]; the current certificate is unchanged.
     pub async fn renew_certificate(&self) -> Result<Option<RenewedCertificate>, RenewalError> {
         let Some(renewal) = self.renewal() else { return Ok(None) };
         let present = OwnCertificate::read(&renewal.files.certificate)?;
@@ -72,7 +72,7 @@ impl Client {
                         return Ok(Some(RenewedCertificate { not_after_unix_s, endpoint: link.endpoint().to_owned() }));
                     }
                     // Another node may have a better one.
-                    Err(error @ RenewalError::NotOurs { .. }) => tracing::warn!(endpoint = link.endpoint(), %error, "passed over"),
+                    Err(error @ RenewalError::NotOurs { .. }) => tracing::warn!(endpoint = link.endpoint(), %error, "ignoring an invalid renewed certificate"),
                     Err(error) => return Err(error),
                 }
             }
@@ -80,9 +80,9 @@ impl Client {
         failed.filter(|_| !has_answered).map_or(Ok(None), Err)
     }
 
-    /// Hands renewed certificates, each a PEM chain with the leaf first, to every node of the profile, and says for each what came of
-    /// it. A key that stands beside a certificate is not sent. Whoever has the key of one fetches it by itself; a node that was away
-    /// gets them when they are handed over again. Takes the role OPERATOR or RESPONDER of every tenant.
+    /// Uploads renewed certificates, each a PEM chain with the leaf first, to every node of the profile, and returns the result for each
+    /// node. Any key in the PEM text is not sent. Each key holder fetches its certificate automatically; an unreachable node gets them with
+    /// the next upload. Requires the role OPERATOR or RESPONDER for every tenant.
     pub async fn publish_certificates(&self, certificates: Vec<Vec<u8>>) -> Vec<PublishedCertificates> {
         let certificates: Vec<_> = certificates.iter().map(|pem| certificates_alone(pem)).collect();
         let mut published = Vec::new();
@@ -93,23 +93,23 @@ impl Client {
     }
 
     async fn publish_at(&self, link: &Link, certificates: &[Vec<u8>]) -> PublishedCertificates {
-        let mut told = PublishedCertificates { endpoint: link.endpoint().to_owned(), taken: 0, refused: Vec::new(), fault: None };
+        let mut result = PublishedCertificates { endpoint: link.endpoint().to_owned(), taken: 0, refused: Vec::new(), fault: None };
         for (round, some) in certificates.chunks(AT_ONCE_MAX).enumerate() {
             let request = v1::PutCertificatesRequest { certificates: some.to_vec() };
             match timed(self.retry().within, link.control_api().put_certificates(request)).await {
                 Ok(answer) => {
                     let answer = answer.into_inner();
                     let behind = |reason| if round == 0 { reason } else { format!("after the first {}: {reason}", round * AT_ONCE_MAX) };
-                    told.taken = told.taken.saturating_add(answer.taken);
-                    told.refused.extend(answer.refused.into_iter().map(behind));
+                    result.taken = result.taken.saturating_add(answer.taken);
+                    result.refused.extend(answer.refused.into_iter().map(behind));
                 }
-                Err(fault) => return PublishedCertificates { fault: Some(fault), ..told },
+                Err(fault) => return PublishedCertificates { fault: Some(fault), ..result },
             }
         }
-        told
+        result
     }
 
-    /// Looks for a later certificate beside whatever the caller does, when it is time to. What goes wrong is logged.
+    /// Checks for a renewed certificate in the background, if a check is due. Errors are logged.
     pub(crate) fn look_after_certificate(&self) {
         if !self.renewal().is_some_and(Renewal::is_time) {
             return;
@@ -130,7 +130,7 @@ impl Client {
         if self.certificate()?.is_some_and(|present| present.is_due()) { self.renew_certificate().await } else { Ok(None) }
     }
 
-    /// Every node, the one first that answers now.
+    /// Returns every node, the preferred one first.
     fn links_in_turn(&self) -> impl Iterator<Item = &Link> {
         let first = self.link().endpoint();
         let (now, others): (Vec<_>, Vec<_>) = self.links().iter().partition(|link| link.endpoint() == first);

@@ -1,4 +1,4 @@
-//! Calls that take long: who makes them is told once, while they go on.
+//! Reports slow calls to a listener, once each, while they continue.
 
 use std::{
     fmt,
@@ -13,27 +13,27 @@ use crate::fault::Fault;
 /// An election takes less, and so does nearly every call that succeeds.
 const SLOW: Duration = Duration::from_secs(3);
 
-/// Nobody is told of a call that ends by itself so soon.
+/// A call that times out within this margin after the threshold is not reported.
 const NEARLY: Duration = Duration::from_millis(500);
 
-/// A call that has no answer yet.
+/// A call that has no response yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Slow {
-    /// How long it has been going on.
+    /// Time elapsed.
     pub waited: Duration,
-    /// How long it is tried in all.
+    /// The call's total timeout.
     pub within: Duration,
-    /// What the last attempt met that failed, and at which node; `None` as long as the first has not ended.
+    /// The endpoint and error of the last failed attempt; `None` until an attempt has failed.
     pub last: Option<(String, Fault)>,
 }
 
-/// Whoever is told.
+/// The callback for slow calls.
 #[derive(Clone)]
 pub(crate) struct Listener(Arc<dyn Fn(Slow) + Send + Sync>);
 
 impl Listener {
-    pub(crate) fn new(told: impl Fn(Slow) + Send + Sync + 'static) -> Self {
-        Self(Arc::new(told))
+    pub(crate) fn new(on_slow: impl Fn(Slow) + Send + Sync + 'static) -> Self {
+        Self(Arc::new(on_slow))
     }
 }
 
@@ -43,7 +43,7 @@ impl fmt::Debug for Listener {
     }
 }
 
-/// Watches one call, until it is dropped with it.
+/// Times one call. Dropping it cancels the report.
 #[derive(Debug)]
 pub(crate) struct Watch {
     last: Arc<Mutex<Option<(String, Fault)>>>,
@@ -51,7 +51,7 @@ pub(crate) struct Watch {
 }
 
 impl Watch {
-    /// Begins with a call that is tried for `within`; nothing where that is hardly longer than what is waited for before it is told.
+    /// Starts timing a call. Returns `None` if its timeout barely exceeds the slow-call threshold.
     pub(crate) fn begin(listener: &Listener, within: Duration) -> Option<Self> {
         if within <= SLOW + NEARLY {
             return None;
@@ -66,7 +66,7 @@ impl Watch {
         Some(Self { last, task: task.abort_handle() })
     }
 
-    /// Notes what an attempt met that failed.
+    /// Records the error of a failed attempt.
     pub(crate) fn met(&self, endpoint: String, fault: Fault) {
         *self.last.lock().unwrap_or_else(PoisonError::into_inner) = Some((endpoint, fault));
     }
@@ -85,7 +85,7 @@ mod tests {
     use super::*;
     use crate::{CallError, Client, Endpoint, Profile, RetryPolicy};
 
-    /// What is told of a call whose attempts all take so long, and then end with `UNAVAILABLE`, or with an answer.
+    /// Returns the slow-call reports for a call whose attempts each take `attempt`, and then succeed or fail with `UNAVAILABLE`.
     async fn told(attempt: Duration, ends: Result<(), ()>) -> (Vec<Slow>, Result<(), CallError>) {
         let endpoints = vec![Endpoint::parse("http://127.0.0.1:1").unwrap()];
         let profile = Profile { path: "unused".into(), origin: "o".to_owned(), endpoints, policy: "unused".into(), tls: None };
@@ -98,7 +98,7 @@ mod tests {
             ends.map(Response::new).map_err(|()| Status::unavailable("no leader"))
         });
         let result = called.await;
-        // Far behind the moment at which a call that has ended would still be told of.
+        // Well past the time at which a finished call could wrongly be reported.
         tokio::time::sleep(SLOW * 2).await;
         let heard = heard.lock().unwrap().clone();
         (heard, result)

@@ -1,17 +1,17 @@
-//! Where an event came from, so that a source which is read again is recognised.
+//! Source keys, which deduplicate events when a source is read again.
 
 use std::fmt;
 
 use bytes::Bytes;
 
-/// Identifies the thing in a source that one event was made of. The journal remembers it for as long as it lives.
+/// An idempotency key: identifies the source item that an event was made from. The journal keeps it for its whole lifetime.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SourceKey([u8; Self::BYTES]);
 
 impl SourceKey {
     pub(crate) const BYTES: usize = 32;
 
-    /// Makes a key of what identifies the thing in its source; `kind` keeps sources of different kinds apart.
+    /// Derives a key from the parts that identify an item in its source; `kind` separates different kinds of sources.
     #[must_use]
     pub fn of(kind: &str, parts: &[&[u8]]) -> Self {
         let mut hasher = blake3::Hasher::new_derive_key("proofline/v1 source key");
@@ -41,18 +41,18 @@ impl fmt::Debug for SourceKey {
 pub struct SourceEvent {
     /// Exact bytes of the `Event`, in the canonical encoding.
     pub event: Bytes,
-    /// What it was made of; an event without one is appended however often it comes.
+    /// The key for deduplication. An event without one is appended every time.
     pub source: Option<SourceKey>,
 }
 
 impl SourceEvent {
-    /// Takes an event that comes once.
+    /// Wraps an event without a source key.
     #[must_use]
     pub fn once(event: &proofline_proto::v1::Event) -> Self {
         Self { event: prost::Message::encode_to_vec(event).into(), source: None }
     }
 
-    /// Takes an event of a source that may be read again.
+    /// Wraps an event from a source that may be read again.
     #[must_use]
     pub fn read_from(source: SourceKey, event: &proofline_proto::v1::Event) -> Self {
         Self { source: Some(source), ..Self::once(event) }

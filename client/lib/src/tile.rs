@@ -15,7 +15,7 @@ pub(crate) fn bundle_path(number: u64, width: u64) -> String {
     format!("tile/entries/{}", number_path(number, width))
 }
 
-/// Writes a number in groups of three digits, all but the last behind an `x`: `x001/x234/067`, or `067.p/112` when partial.
+/// Formats a number in groups of three digits, all but the last prefixed with `x`: `x001/x234/067`, or `067.p/112` when partial.
 fn number_path(number: u64, width: u64) -> String {
     let mut path = format!("{:03}", number % 1000);
     let mut rest = number / 1000;
@@ -29,9 +29,9 @@ fn number_path(number: u64, width: u64) -> String {
 /// One file of an archive.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TileFile {
-    /// Where, relative to the archive.
+    /// Path, relative to the archive.
     pub(crate) path: String,
-    /// What.
+    /// Content.
     pub(crate) bytes: Vec<u8>,
 }
 
@@ -49,7 +49,7 @@ impl Edge {
     }
 }
 
-/// Makes tiles of entries, in the order of the log.
+/// Builds tiles from entries, in log order.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TileTree {
     size: u64,
@@ -127,7 +127,7 @@ fn root_of(hashes: &[LogHash]) -> LogHash {
     tree.root()
 }
 
-/// Puts entries into a bundle; `None` when one is longer than a bundle can say.
+/// Encodes entries as a bundle; `None` if one is too long for its length prefix.
 pub(crate) fn bundle(entries: &[impl AsRef<[u8]>]) -> Option<Vec<u8>> {
     let mut bytes = Vec::new();
     for entry in entries {
@@ -137,7 +137,7 @@ pub(crate) fn bundle(entries: &[impl AsRef<[u8]>]) -> Option<Vec<u8>> {
     Some(bytes)
 }
 
-/// Takes exactly `width` entries out of a bundle; `None` when it holds anything else.
+/// Decodes exactly `width` entries from a bundle; `None` if it holds anything else.
 pub(crate) fn unbundle(bytes: &[u8], width: u64) -> Option<Vec<&[u8]>> {
     let (mut rest, mut entries) = (bytes, Vec::new());
     while let Some((length, behind)) = rest.split_first_chunk::<2>() {

@@ -1,7 +1,7 @@
 //! An archive: the log as C2SP tlog-tiles in a directory that any web server can serve.
 //!
-//! Always true: `checkpoint` is written last, so whatever it covers is there and leads to its root. A run that was
-//! interrupted leaves whole files that the next one reads again and goes on from.
+//! Invariant: `checkpoint` is written last, so everything that it covers exists and matches its root. An interrupted run leaves complete
+//! files, from which the next run resumes.
 
 mod successors;
 
@@ -28,41 +28,41 @@ use crate::{
 
 const CHECKPOINT: &str = "checkpoint";
 const PART: &str = ".part";
-/// Held by the run that extends the archive. It stays, empty: a file that comes and goes could be held twice.
+/// Held by the run that extends the archive. It is never removed: a recreated lock file could be held twice.
 const LOCK: &str = ".lock";
-/// What Linux says where a network file system has no service for locks.
+/// The Linux error number when a network file system has no lock service.
 const ENOLCK: i32 = 37;
 
-/// Why an archive could not be written or read.
+/// An error reading or writing an archive.
 #[derive(Debug, Error)]
 pub enum TileArchiveError {
     /// The ledger refused, or could not be reached in time.
     #[error(transparent)]
     Call(#[from] CallError),
-    /// The file system refused.
+    /// A file operation failed.
     #[error("cannot use {path}: {source}")]
     File {
         /// The file or directory.
         path: PathBuf,
-        /// What the file system said.
+        /// The I/O error.
         source: io::Error,
     },
-    /// A file of the archive is not there.
+    /// A file of the archive is missing.
     #[error("{file} is missing")]
     Missing {
-        /// Which, relative to the archive.
+        /// Its path, relative to the archive.
         file: String,
     },
-    /// A file is not what it should be.
+    /// A file does not match the entries.
     #[error("{file} does not match the entries: it or the entries were changed; `proofline archive-check` shows which")]
     Differs {
-        /// Which, relative to the archive.
+        /// Its path, relative to the archive.
         file: String,
     },
     /// The entries are not those of the checkpoint.
     #[error("the entries lead to root {computed} at size {size}, not to {expected}")]
     OtherRoot {
-        /// Entries in question.
+        /// Number of entries.
         size: TreeSize,
         /// Root of what was read.
         computed: LogHash,
@@ -72,20 +72,20 @@ pub enum TileArchiveError {
     /// The directory holds the archive of a log of another name or key.
     #[error("the directory has the archive of another log: its checkpoint is of {archived}, and not signed by the key of {origin}")]
     OtherLog {
-        /// By its checkpoint.
+        /// Origin in the archive's checkpoint.
         archived: KeyName,
-        /// Of the log that is to be archived.
+        /// Origin of the log to be archived.
         origin: KeyName,
     },
     /// The archive is ahead of the checkpoint that was fetched.
     #[error("the archive has {archived} entries already, but the ledger's checkpoint covers only {size}")]
     Newer {
-        /// By its own checkpoint.
+        /// Size of the archive's checkpoint.
         archived: TreeSize,
-        /// In the checkpoint that was fetched.
+        /// Size of the fetched checkpoint.
         size: TreeSize,
     },
-    /// Another run extends the archive: what both wrote would be a mixture.
+    /// Another run is extending the archive, and concurrent writes would mix.
     #[error("{path} is in use by another run")]
     InUse {
         /// The archive.
@@ -94,12 +94,12 @@ pub enum TileArchiveError {
     /// An entry does not fit a bundle.
     #[error("an entry from {first} on is longer than 65,535 bytes")]
     TooLong {
-        /// First of the bundle.
+        /// First entry of the bundle.
         first: EntryIndex,
     },
 }
 
-/// What one run added.
+/// The entry counts of one archive run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Archived {
     /// Entries that were there already, and read again.
@@ -108,19 +108,19 @@ pub struct Archived {
     pub fetched: u64,
 }
 
-/// What a check of an archive found.
+/// The result of checking an archive.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ArchiveFinding {
-    /// Every file is there and is what the checkpoint says.
+    /// Every file exists and matches the checkpoint.
     Whole {
         /// Tiles, bundles and the checkpoint.
         files: u64,
     },
-    /// A file is not what the checkpoint says.
+    /// A file does not match the checkpoint.
     Altered(String),
     /// Entries and tiles agree with each other, but not with the checkpoint.
     OtherRoot(LogHash),
-    /// A file is not there.
+    /// A file is missing.
     Missing(String),
     /// A file belongs to no archive of this size.
     Superfluous(String),
@@ -133,7 +133,7 @@ pub struct TileArchive {
 }
 
 impl TileArchive {
-    /// Names the directory; nothing is read yet.
+    /// Refers to an archive directory, without reading it.
     #[must_use]
     pub fn at(root: &Path) -> Self {
         Self { root: root.to_owned() }
@@ -147,12 +147,12 @@ impl TileArchive {
         self.read(CHECKPOINT)?.ok_or_else(|| TileArchiveError::Missing { file: CHECKPOINT.to_owned() })
     }
 
-    /// Brings the archive up to a verified checkpoint, whose note is `note`. Entries that it holds are not fetched again.
+    /// Extends the archive to a verified checkpoint, whose signed note is `note`. Entries that it already has are not fetched again.
     ///
     /// On return: every tile follows from the entries, they lead to the checkpoint's root, and `checkpoint` says so.
     ///
     /// # Errors
-    /// [`TileArchiveError`]; what was fetched in this run and led elsewhere is removed.
+    /// [`TileArchiveError`]. If the root does not match, the files written in this run are removed.
     pub async fn extend(
         &self,
         client: &Client,
@@ -178,7 +178,7 @@ impl TileArchive {
         Ok(Archived { kept, fetched: size.0 - kept })
     }
 
-    /// Makes every tile and the root anew out of the entry bundles, and compares.
+    /// Recomputes every tile and the root from the entry bundles, and compares them with the stored ones.
     ///
     /// # Errors
     /// [`TileArchiveError::File`] when a file cannot be read.
@@ -267,7 +267,7 @@ impl TileArchive {
         }
     }
 
-    /// On return: the file is there and durable, whole or not at all.
+    /// Writes a file atomically and durably.
     fn write(&self, path: &str, bytes: &[u8]) -> Result<(), TileArchiveError> {
         let path = self.root.join(path);
         let written = || {
@@ -329,14 +329,14 @@ pub(crate) fn bundles(size: TreeSize) -> impl Iterator<Item = (u64, u64)> {
 struct Run<'a> {
     archive: &'a TileArchive,
     tree: TileTree,
-    /// What the archive's checkpoint said before.
+    /// The archive's previous checkpoint.
     before: Option<TreeHead<LogHash>>,
     /// Files that this run made.
     written: Vec<String>,
 }
 
 impl Run<'_> {
-    /// Takes the full bundles that are there, one behind the other, and returns how many entries they hold.
+    /// Reads the consecutive full bundles already on disk, and returns their number of entries.
     fn take_kept(&mut self, size: TreeSize, progress: &mut impl FnMut(u64)) -> Result<u64, TileArchiveError> {
         for (number, width) in bundles(size).filter(|(_, width)| *width == WIDTH) {
             match self.archive.read_bundle(number, width) {
@@ -384,7 +384,7 @@ impl Run<'_> {
         Ok(partial.into_iter().map(|file| file.path).collect())
     }
 
-    /// The bundle goes first: a run that is interrupted behind it makes its tiles again.
+    /// The bundle is written first: if the run is interrupted after that, the next one recomputes its tiles.
     fn add_bundle(&mut self, entries: &[Bytes]) -> Result<(), TileArchiveError> {
         let first = self.tree.size().0;
         let bytes = bundle(entries).ok_or(TileArchiveError::TooLong { first: EntryIndex(first) })?;
@@ -407,7 +407,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Writes a file, unless it is there; what is there must be the same.
+    /// Writes a file unless it exists; an existing file must have the same content.
     fn keep(&mut self, file: &TileFile) -> Result<(), TileArchiveError> {
         match self.archive.read(&file.path)? {
             Some(bytes) if bytes == file.bytes => Ok(()),
@@ -426,7 +426,7 @@ struct Check<'a> {
     archive: &'a TileArchive,
     unseen: BTreeSet<String>,
     files: u64,
-    /// The first tile that is not what the entries make of it, and the bundle or file that it was made of.
+    /// The first tile that does not match the entries, and the bundle or file that it was computed from.
     altered: Option<(String, String)>,
     missing: Option<String>,
 }

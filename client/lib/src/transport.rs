@@ -26,21 +26,21 @@ use crate::{
 };
 
 const ALPN: &[u8] = b"h2";
-/// How long a connection may take at first, if not less is left for each endpoint, but no less than the least; and at the most.
+/// Connect timeouts: the initial one (less if an endpoint's share of the call's timeout is less), the minimum, and the maximum.
 const CONNECT_FIRST: Duration = Duration::from_millis(900);
 const CONNECT_LEAST: Duration = Duration::from_millis(500);
 const CONNECT_LONGEST: Duration = Duration::from_secs(3);
-/// A connection whose other end is gone without a word is given up after these two. gRPC allows no pings less than 10 s apart.
+/// A dead connection is dropped after the keep-alive interval plus its timeout. gRPC allows no pings less than 10 s apart.
 const KEEP_ALIVE_EVERY: Duration = Duration::from_secs(10);
 const KEEP_ALIVE_TIME: Duration = Duration::from_secs(5);
 /// Enough for a window of full batches without waiting for the receiver.
 const STREAM_WINDOW_BYTES: u32 = 8 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 
-/// Why the files for TLS cannot be used.
+/// An error loading the TLS files.
 #[derive(Debug, Error)]
 pub enum TlsError {
-    /// A file cannot be read, or holds no PEM of the kind.
+    /// A file cannot be read, or has no PEM section of the expected kind.
     #[error("cannot read {path}: {source}")]
     Pem {
         /// The file.
@@ -48,20 +48,20 @@ pub enum TlsError {
         /// What is wrong with it.
         source: rustls_pki_types::pem::Error,
     },
-    /// The TLS library refuses what a file holds.
+    /// The TLS library rejects a file's content.
     #[error("cannot use {path}: {source}")]
     Refused {
         /// The file.
         path: PathBuf,
-        /// What the library said.
+        /// The library's error.
         source: rustls::Error,
     },
-    /// `https://` and no files.
+    /// An `https://` endpoint has no TLS files.
     #[error("endpoint {0} needs certificate files")]
     Missing(String),
 }
 
-/// Why a connection was not made.
+/// An error connecting to a node.
 #[derive(Debug, Error)]
 enum ConnectError {
     #[error(transparent)]
@@ -76,17 +76,17 @@ enum ConnectError {
     TimedOut(Duration),
 }
 
-/// How long a node is waited for while a connection is made: little at first, so that one that hangs costs little where
-/// others answer, and twice as long after each time that was too short, so that one far away or under load is reached, too.
+/// An adaptive connect timeout. It starts short, so that a hanging node costs little while others respond, and doubles after each timeout,
+/// so that a distant or loaded node is still reached.
 #[derive(Debug)]
 struct Patience {
     first: Duration,
-    /// Times in a row that it was too short.
+    /// Number of consecutive timeouts.
     lost: AtomicU32,
 }
 
 impl Patience {
-    /// `share` is what there is for each endpoint.
+    /// `share` is one endpoint's share of the call's timeout.
     fn new(share: Duration) -> Self {
         Self { first: share.clamp(CONNECT_LEAST, CONNECT_FIRST), lost: AtomicU32::new(0) }
     }
@@ -113,8 +113,8 @@ impl Patience {
     }
 }
 
-/// Returns a channel to a node. It connects on first use, and again whenever it broke. `share` is the part of a call's time
-/// that this endpoint has when all hang.
+/// Returns a channel to a node. It connects on first use, and reconnects after a failure. `share` is this endpoint's share of a call's
+/// timeout if all endpoints hang.
 ///
 /// # Errors
 /// [`TlsError`] when the files cannot be used as they are now.
@@ -128,19 +128,19 @@ pub(crate) fn channel(endpoint: &Endpoint, tls: Option<&TlsFiles>, share: Durati
         .keep_alive_timeout(KEEP_ALIVE_TIME)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
-    let patience = Arc::new(Patience::new(share));
+    let connect_timeout = Arc::new(Patience::new(share));
     match (endpoint.channel(), tls) {
         (ChannelKind::Plaintext, _) => Ok(settings.connect_with_connector_lazy(service_fn(move |uri| {
-            let patience = Arc::clone(&patience);
-            async move { patience.wait(connect_plaintext(uri)).await }
+            let connect_timeout = Arc::clone(&connect_timeout);
+            async move { connect_timeout.wait(connect_plaintext(uri)).await }
         }))),
         (ChannelKind::Tls, None) => Err(TlsError::Missing(endpoint.to_string())),
         (ChannelKind::Tls, Some(files)) => {
             client_config(files)?;
             let files = files.clone();
             Ok(settings.connect_with_connector_lazy(service_fn(move |uri| {
-                let (patience, files) = (Arc::clone(&patience), files.clone());
-                async move { patience.wait(connect_tls(uri, files)).await }
+                let (connect_timeout, files) = (Arc::clone(&connect_timeout), files.clone());
+                async move { connect_timeout.wait(connect_tls(uri, files)).await }
             })))
         }
     }
@@ -207,28 +207,28 @@ pub(crate) fn roots(path: &Path) -> Result<RootCertStore, TlsError> {
 mod tests {
     use super::*;
 
-    async fn within(patience: &Patience, ms: u64) -> bool {
+    async fn within(connect_timeout: &Patience, ms: u64) -> bool {
         let connecting = async {
             tokio::time::sleep(Duration::from_millis(ms)).await;
             Ok(())
         };
-        patience.wait(connecting).await.is_ok()
+        connect_timeout.wait(connecting).await.is_ok()
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_node_is_waited_for_longer_each_time_it_did_not_connect() {
-        let patience = Patience::new(Duration::from_secs(10));
-        assert!(!within(&patience, 2_500).await, "0.9 s are too short");
-        assert!(!within(&patience, 2_500).await, "so are 1.8 s");
-        assert!(within(&patience, 2_500).await, "3 s are not");
-        assert_eq!(patience.now(), CONNECT_FIRST, "and then it is as at first");
+        let connect_timeout = Patience::new(Duration::from_secs(10));
+        assert!(!within(&connect_timeout, 2_500).await, "0.9 s are too short");
+        assert!(!within(&connect_timeout, 2_500).await, "so are 1.8 s");
+        assert!(within(&connect_timeout, 2_500).await, "3 s are not");
+        assert_eq!(connect_timeout.now(), CONNECT_FIRST, "and then it is as at first");
         for _ in 0..40 {
-            assert!(!within(&patience, 60_000).await);
+            assert!(!within(&connect_timeout, 60_000).await);
         }
-        assert_eq!(patience.now(), CONNECT_LONGEST);
-        let refused = patience.wait(async { Err::<(), _>(ConnectError::Host(String::new())) }).await;
+        assert_eq!(connect_timeout.now(), CONNECT_LONGEST);
+        let refused = connect_timeout.wait(async { Err::<(), _>(ConnectError::Host(String::new())) }).await;
         let shares = [Duration::ZERO, Duration::from_millis(700), Duration::MAX];
         assert_eq!(shares.map(|share| Patience::new(share).now()), [CONNECT_LEAST, shares[1], CONNECT_FIRST]);
-        assert!(refused.is_err() && patience.now() == CONNECT_LONGEST, "a refusal says nothing about how long it takes");
+        assert!(refused.is_err() && connect_timeout.now() == CONNECT_LONGEST, "a refusal says nothing about how long it takes");
     }
 }

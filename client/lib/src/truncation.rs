@@ -1,7 +1,7 @@
 //! The size limits of an event, and how to shorten one that exceeds them.
 //!
-//! The ledger keeps nothing of an oversized event. Where no caller can be asked to send less, the event is truncated instead, so that
-//! padding cannot make a report vanish. Every cut is marked in place, which needs no field that older logs lack. Ids are never cut.
+//! The ledger keeps nothing of an oversized event. If no caller can be asked to send less, the event is truncated instead, so that padding
+//! cannot make a report vanish. Every cut is marked inline, which needs no field that older logs lack. Ids are never cut.
 
 use std::{collections::BTreeSet, fmt, sync::LazyLock};
 
@@ -11,9 +11,9 @@ use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor, Value};
 
 use crate::lane::EVENT_BYTES_MAX;
 
-/// Most values of a repeated field, anywhere in an event.
+/// Maximum number of values in a repeated field, anywhere in an event.
 const LIST_MAX: usize = 64;
-/// Longest id. No step cuts a text shorter than this.
+/// Maximum length of an id. No step cuts a text shorter than this.
 const ID_BYTES_MAX: usize = 256;
 
 /// Tried in order until the event fits. Resources and their tags decide verdicts, so they are cut last. The last step leaves less than
@@ -27,7 +27,7 @@ const STEPS: [Budget; 6] = [
     Budget { text_bytes: ID_BYTES_MAX, values: 2, tags: 8, resources: 4 },
 ];
 
-/// Walking the contract's descriptor covers fields that are added later.
+/// Walking the protobuf descriptor also covers fields that are added later.
 static EVENT: LazyLock<Option<MessageDescriptor>> =
     LazyLock::new(|| DescriptorPool::decode(proofline_proto::DESCRIPTORS).ok()?.get_message_by_name("proofline.v1.Event"));
 

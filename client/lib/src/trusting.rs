@@ -12,11 +12,11 @@ use crate::{
     client::{Client, Link},
 };
 
-/// For nodes that are asked beside the first: one that is down is no reason to wait.
+/// Retry policy for additional nodes: one that is down is not worth waiting for.
 pub(crate) const AT_ONCE: RetryPolicy = RetryPolicy { within: Duration::from_secs(1), attempt: Duration::from_secs(1) };
 
 impl Client {
-    /// Verifies a checkpoint that a node gave, under [`Self::policy_for`] it.
+    /// Verifies a checkpoint from a node, under the policy that [`Self::policy_for`] returns for it.
     ///
     /// # Errors
     /// [`TrustError`].
@@ -24,7 +24,7 @@ impl Client {
         self.policy_for(policy, note).await.verify_checkpoint(note)
     }
 
-    /// Returns the policy after every planned change that the client has heard of, and that is proven under it.
+    /// Returns the policy after every planned change of logs that the client knows and can prove under it.
     pub async fn followed(&self, policy: &Policy) -> Policy {
         self.follow_ends(policy.clone()).await.0
     }

@@ -1,4 +1,4 @@
-//! Files that are there whole or not at all, whatever ends the program meanwhile.
+//! Atomic file writes: after a crash, a file is either complete or absent.
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -6,16 +6,16 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// What becomes of a file that is there already.
+/// What to do if the file already exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Existing {
-    /// It stays, and nothing is written.
+    /// Keep it, and write nothing.
     Kept,
-    /// It is replaced.
+    /// Replace it.
     Replaced,
 }
 
-/// A file beside its final place, until it is whole.
+/// A file that is written to a temporary path until it is complete.
 #[derive(Debug)]
 pub(crate) struct WholeFile {
     file: File,
@@ -23,16 +23,16 @@ pub(crate) struct WholeFile {
 }
 
 impl WholeFile {
-    /// Begins a file beside `path`.
+    /// Creates a temporary file next to `path`.
     pub(crate) fn create(path: &Path) -> io::Result<Self> {
         let name = path.file_name().ok_or(io::ErrorKind::InvalidFilename)?.to_string_lossy();
-        // Whoever was ended before may have left one behind.
+        // A random name, because a crashed process may have left a temporary file.
         let beside = path.with_file_name(format!(".{name}.{:08x}.part", getrandom::u32()?));
         let file = OpenOptions::new().write(true).create_new(true).open(&beside)?;
         Ok(Self { file, beside })
     }
 
-    /// Puts the file in its place. On return: it is there and durable.
+    /// Moves the file to `path`, durably.
     pub(crate) fn finish(self, path: &Path, existing: Existing) -> io::Result<()> {
         self.file.sync_all()?;
         match existing {
@@ -48,7 +48,7 @@ impl WholeFile {
         File::open(directory)?.sync_all()
     }
 
-    /// A link fails where a file is already; a rename would replace it, and is what remains where nothing can be linked.
+    /// A hard link fails if the file exists, whereas a rename would replace it. Rename is the fallback on file systems without links.
     fn put_where_nothing_is(&self, path: &Path) -> io::Result<()> {
         match fs::hard_link(&self.beside, path) {
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists && !path.try_exists()? => fs::rename(&self.beside, path),
@@ -67,7 +67,7 @@ impl Write for WholeFile {
     }
 }
 
-/// What is not in its place is removed.
+/// Removes the temporary file.
 impl Drop for WholeFile {
     fn drop(&mut self) {
         // After a rename there is nothing left to remove.
@@ -75,17 +75,17 @@ impl Drop for WholeFile {
     }
 }
 
-/// Writes a file. On return: it is there and durable; before that nothing of it is. What is no file, as a terminal or a pipe,
-/// is written to as it is; so is everything below `/dev` and `/proc`.
+/// Writes a file atomically and durably. A path that is not a regular file, such as a terminal or a pipe, is written directly, as is
+/// everything under `/dev` and `/proc`.
 ///
 /// # Errors
-/// Those of the file system; [`io::ErrorKind::AlreadyExists`] when a file is there that is to be kept.
+/// Any I/O error; [`io::ErrorKind::AlreadyExists`] if the file exists and must be kept.
 pub fn write_file(path: &Path, bytes: &[u8], existing: Existing) -> io::Result<()> {
     let is_stream = fs::metadata(path).is_ok_and(|it| !it.is_file() && !it.is_dir());
     if is_stream || path.starts_with("/dev") || path.starts_with("/proc") {
         return fs::write(path, bytes);
     }
-    // What a link names is written, and the link stays.
+    // Write to a symbolic link's target, and keep the link.
     let path = &fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
     let mut file = WholeFile::create(path)?;
     file.write_all(bytes)?;

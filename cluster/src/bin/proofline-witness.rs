@@ -8,7 +8,7 @@ use proofline_client::read_key;
 use proofline_cluster::witness::{Witness, serve};
 use tokio::net::TcpListener;
 
-/// With the commit, when the build knows it.
+/// Includes the commit, if the build knows it.
 const VERSION: &str = match option_env!("PROOFLINE_VERSION") {
     Some(version) => version,
     None => env!("CARGO_PKG_VERSION"),
@@ -50,12 +50,12 @@ async fn main() -> ExitCode {
     }
 }
 
-async fn run(of: Arguments) -> Result<()> {
-    ensure!(of.listen.ip().is_loopback(), "{} is not a loopback address: the witness has no TLS", of.listen);
-    let policy = fs::read(&of.policy).with_context(|| of.policy.display().to_string())?;
-    let key = read_key(&of.key)?;
-    let witness = Witness::open(&policy, &of.name, key, &of.data)?;
-    let listener = TcpListener::bind(of.listen).await.with_context(|| of.listen.to_string())?;
+async fn run(arguments: Arguments) -> Result<()> {
+    ensure!(arguments.listen.ip().is_loopback(), "{} is not a loopback address: the witness has no TLS", arguments.listen);
+    let policy = fs::read(&arguments.policy).with_context(|| arguments.policy.display().to_string())?;
+    let key = read_key(&arguments.key)?;
+    let witness = Witness::open(&policy, &arguments.name, key, &arguments.data)?;
+    let listener = TcpListener::bind(arguments.listen).await.with_context(|| arguments.listen.to_string())?;
     println!("{}", witness.verifier_key());
     eprintln!("listening on http://{}/", listener.local_addr()?);
     tokio::select! {

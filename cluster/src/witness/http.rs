@@ -12,13 +12,12 @@ use tokio::net::TcpListener;
 
 use super::{NotCosigned, Witness};
 
-/// A proof of 63 hashes and a note, with room.
+/// Enough for a proof of 63 hashes and a note.
 const REQUEST_BYTES_MAX: usize = 64 << 10;
 const SIZE: &str = "text/x.tlog.size";
 const TEXT: &str = "text/plain; charset=utf-8";
 
-/// Serves `add-checkpoint` and the newest checkpoints until the future is dropped. Plain HTTP: for loopback, or behind whatever
-/// ends TLS.
+/// Serves `add-checkpoint` and the newest checkpoints until the future is dropped. Plain HTTP: use it on loopback, or behind a TLS proxy.
 ///
 /// # Errors
 /// When the listener fails.

@@ -1,4 +1,4 @@
-//! What a witness cosigned last: a note for each log, replaced as a whole.
+//! A witness's store of its last cosigned checkpoints: one note for each log, replaced atomically.
 
 use std::{
     fs::{self, File},
@@ -17,7 +17,7 @@ pub(super) struct Memory {
     turn: Mutex<()>,
 }
 
-/// The right to compare and replace.
+/// Exclusive access to the store, to compare and replace.
 pub(super) struct Turn<'a> {
     directory: &'a Path,
     _turn: MutexGuard<'a, ()>,
@@ -43,10 +43,10 @@ impl Turn<'_> {
     pub(super) fn newest(&self, origin: &KeyName) -> io::Result<Option<Checkpoint>> {
         let Some(note) = read(&self.path(origin))? else { return Ok(None) };
         let parsed = SignedNote::parse(note.as_bytes()).ok().and_then(|note| Checkpoint::parse_extended(note.text()).ok());
-        // A memory that cannot be read is none that may be taken for empty.
+        // An unreadable note must not be treated as a missing one.
         parsed
             .map(Some)
-            .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, format!("{} is no checkpoint", self.path(origin).display())))
+            .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, format!("{} is not a valid checkpoint", self.path(origin).display())))
     }
 
     pub(super) fn keep(&mut self, origin: &KeyName, note: &str) -> io::Result<()> {

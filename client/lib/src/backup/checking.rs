@@ -1,4 +1,4 @@
-//! Checks signatures and facts against the entries that they belong to, with the verifier's own functions.
+//! Verifies signatures and facts against their entries, using the verifier's own functions.
 
 use std::{iter::Peekable, slice::Iter};
 
@@ -12,7 +12,7 @@ use proofline_verifier::{
 };
 use prost::Message as _;
 
-/// A walk through one log.
+/// Verifies the signatures and facts of one log, entry by entry.
 #[derive(Clone)]
 pub(super) struct Checking {
     pub(super) next: u64,
@@ -21,11 +21,11 @@ pub(super) struct Checking {
     registry: Registry,
 }
 
-/// What is left of a page.
+/// The unconsumed part of a page.
 pub(super) struct Rest<'a> {
     statements: Iter<'a, v1::BatchStatement>,
     facts: Peekable<Iter<'a, v1::IndexedEntry>>,
-    /// Of the batch under way.
+    /// Leaves of the current batch.
     leaves: Frontier<ContentHash>,
 }
 
@@ -39,7 +39,7 @@ impl<'a> Rest<'a> {
     }
 }
 
-/// Leaves the event itself unread: the archive's root vouches for the bytes, and a log has many millions.
+/// Does not decode the event: the archive's root authenticates the bytes, and a log has many millions of events.
 fn core_of(entry: Bytes) -> Option<v1::EntryCore> {
     v1::EntryCore::decode(v1::Entry::decode(entry).ok()?.core).ok()
 }
@@ -81,12 +81,12 @@ impl Checking {
         Ok(())
     }
 
-    /// Takes the next entry, and from the page what belongs to it.
+    /// Verifies the next entry, consuming its signature and facts from the page.
     pub(super) fn check(&mut self, entry: Bytes, page: &mut Rest<'_>) -> Result<(), String> {
         let (index, core) = (self.next, core_of(entry.clone()).ok_or("it is no entry")?);
         self.next += 1;
         if let Some(decision) = core.decision {
-            // A repeated report takes over the findings of the first, and no rule sees its facts.
+            // A duplicate report inherits the findings of the first, and no rule sees its facts.
             let is_due = decision.same_call_as == 0 && decision.findings.iter().any(|it| it.kind() != v1::FindingKind::BuiltIn);
             let facts = page.facts.next_if(|it| it.index == index);
             if facts.map_or(is_due, |it| facts_digest(&it.entry)[..] != decision.facts_digest) {
@@ -104,15 +104,15 @@ impl Checking {
         if page.leaves.size().0 < at.count.into() {
             return Ok(());
         }
-        let (root, of) = (std::mem::take(&mut page.leaves).root(), page.statements.next().ok_or("its batch has no signature")?);
-        let place = (&of.collector_id, of.lane, of.epoch, of.sequence, of.event_count);
-        if place != (&at.collector_id, at.lane, at.epoch, at.sequence, at.count) || of.events_root != root.as_bytes() {
+        let (root, statement) = (std::mem::take(&mut page.leaves).root(), page.statements.next().ok_or("its batch has no signature")?);
+        let position = (&statement.collector_id, statement.lane, statement.epoch, statement.sequence, statement.event_count);
+        if position != (&at.collector_id, at.lane, at.epoch, at.sequence, at.count) || statement.events_root != root.as_bytes() {
             return Err("the signature is of another batch".to_owned());
         }
-        if !matches!(self.registry.collector(&at.collector_id, EntryIndex(index)), Tenure::Current(it) if it.public_key == of.public_key) {
+        if !matches!(self.registry.collector(&at.collector_id, EntryIndex(index)), Tenure::Current(it) if it.public_key == statement.public_key) {
             return Err("the key is not the one registered for the collector".to_owned());
         }
-        verify_statement(&self.origin, of).map(drop).map_err(|error| error.to_string())
+        verify_statement(&self.origin, statement).map(drop).map_err(|error| error.to_string())
     }
 }
 

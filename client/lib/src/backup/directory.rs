@@ -12,7 +12,7 @@ use crate::{Existing, TileArchive, TileArchiveError, write_file};
 
 pub(super) const GENESIS: &str = "genesis.bin";
 pub(super) const ARCHIVE: &str = "archive/";
-/// What Linux says of a bad sector.
+/// The Linux error number for a bad sector.
 const EIO: i32 = 5;
 
 #[derive(Clone, Debug)]
@@ -25,7 +25,7 @@ pub(super) fn archive_path(log: u32, file: &str) -> String {
     if log == 0 { format!("{ARCHIVE}{file}") } else { format!("{ARCHIVE}log/{log}/{file}") }
 }
 
-/// Decodes a file, unless it has anything that this release would not have written: a changed bit can make a field unknown.
+/// Decodes a file, and rejects anything that this release would not have written: a flipped bit can turn a field into an unknown one.
 pub(super) fn decode_exactly<T: Message + Default>(content: &[u8]) -> Option<T> {
     T::decode(content).ok().filter(|message| message.encode_to_vec() == content)
 }
@@ -35,7 +35,7 @@ impl Directory {
         TileArchive::at(&self.root.join("archive"))
     }
 
-    /// Returns `None` for a file that is missing, or that the disk has lost: writing it again repairs both.
+    /// Returns `None` for a file that is missing or on a bad sector: rewriting it repairs both.
     pub(super) fn read(&self, path: &str) -> Result<Option<Vec<u8>>, BackupError> {
         self.found(path, fs::read(self.root.join(path)))
     }
@@ -57,7 +57,7 @@ impl Directory {
         Ok(numbers.into_iter().filter_map(|number| u32::try_from(number).ok()).max().unwrap_or(0))
     }
 
-    /// On return: the file is there and durable, whole or not at all.
+    /// Writes a file atomically and durably.
     pub(super) fn write(&self, path: &str, content: &[u8]) -> Result<(), BackupError> {
         let path = self.root.join(path);
         let made = path.parent().map_or(Ok(()), fs::create_dir_all);
@@ -69,7 +69,7 @@ impl Directory {
         fs::remove_file(&path).map_err(|source| BackupError::File { path, source })
     }
 
-    /// On return: the file is durable under its new name, in the same folder.
+    /// Renames a file durably, within one folder.
     pub(super) fn rename(&self, from: &str, to: &str) -> Result<(), BackupError> {
         let path = self.root.join(to);
         let sync = || path.parent().map_or(Ok(()), |folder| fs::File::open(folder)?.sync_all());

@@ -1,7 +1,7 @@
-//! Brings the archive of one log up to a checkpoint, and repairs it on the way.
+//! Extends the archive of one log to a checkpoint, and repairs damaged files.
 //!
-//! Always true: no file is replaced before the entries have led to the new checkpoint and to every earlier one that the backup
-//! holds. So neither a lying node nor a rewritten log can overwrite a good backup.
+//! Invariant: no file is replaced until the entries match the new checkpoint and every earlier one in the backup. So neither a lying node
+//! nor a rewritten log can overwrite a good backup.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -20,7 +20,7 @@ use crate::{
     tile_archive::bundles,
 };
 
-/// The archive of one log, and where it is to go.
+/// The archive of one log, and its target checkpoint.
 pub(super) struct EntryUpdate<'a> {
     pub(super) directory: &'a Directory,
     pub(super) client: &'a Client,
@@ -36,12 +36,12 @@ pub(super) struct EntryUpdate<'a> {
 pub(super) struct VerifiedEntries {
     pub(super) files: BTreeMap<String, FileRecord>,
     pub(super) written: BTreeSet<String>,
-    /// The files that are not full, relative to the log's archive.
+    /// Partial tiles and bundles, relative to the log's archive.
     pub(super) partial: BTreeSet<String>,
     pub(super) fetched: u64,
 }
 
-/// Which bundles an attempt takes from the disk. It fetches the others.
+/// Which bundles an attempt reuses from disk. It fetches the others.
 #[derive(Clone, Copy)]
 enum Reuse {
     Readable,
@@ -53,7 +53,7 @@ enum Reuse {
 #[derive(Default)]
 struct Attempt {
     verified: VerifiedEntries,
-    /// Files whose new content waits beside them.
+    /// Files whose replacement is staged next to them.
     staged: BTreeSet<String>,
     /// Files of an earlier run that are missing or wrong, provided that this attempt ends at the right root.
     damaged: BTreeSet<String>,
@@ -94,7 +94,7 @@ impl EntryUpdate<'_> {
             };
             attempt.staged.iter().try_for_each(|path| self.directory.remove(&staged(path)))?;
             if !matches!(error, BackupError::Archive(TileArchiveError::OtherRoot { .. })) {
-                // New bundles stay, for the next run to continue from.
+                // New bundles are kept, so that the next run resumes from them.
                 return Err(error);
             }
             attempt.verified.written.difference(&attempt.staged).try_for_each(|path| self.directory.remove(path))?;
@@ -163,7 +163,7 @@ impl EntryUpdate<'_> {
         Ok(is_reusable.then(|| entries.into_iter().map(|entry| content.slice_ref(entry)).collect()))
     }
 
-    /// Fetches the entries of a bundle. Bundles that follow each other share one stream.
+    /// Fetches the entries of a bundle. Consecutive bundles share one stream.
     async fn fetch(&self, attempt: &mut Attempt, number: u64, width: u64) -> Result<Vec<Bytes>, BackupError> {
         let mut reader = attempt.reader.take().filter(|reader| reader.next_bundle == number).unwrap_or_else(|| {
             let (from, end) = (EntryIndex(logs::start(self.to.size.0) + number * WIDTH), EntryIndex(self.to.size.0));
@@ -201,7 +201,7 @@ impl EntryUpdate<'_> {
         Ok(())
     }
 
-    /// Tells whether an earlier run has reached this size of the log.
+    /// Returns whether an earlier run reached this log size.
     fn was_stored(&self, end: u64) -> bool {
         self.earlier.iter().any(|head| head.size.0 >= end)
     }

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{Client, Link};
 
-/// The two files that say how far a log reaches, as they are on the disk.
+/// The two files that record the size of a log, as read from disk.
 pub(super) struct StoredHead {
     /// The archive's checkpoint.
     pub(super) note: Option<Vec<u8>>,
@@ -24,7 +24,7 @@ impl StoredHead {
         Ok(Self { note: directory.read(&checkpoint_path(log))?, head })
     }
 
-    /// Tells whether the head was written without an inventory, as release 0.2.0 does. Any inventory beside it is outdated.
+    /// Returns whether the head was written without an inventory, as release 0.2.0 does. Any inventory next to it is outdated.
     pub(super) fn has_digest(&self) -> bool {
         self.head.as_ref().is_some_and(|head| !head.pages_digest.is_empty())
     }
@@ -59,7 +59,7 @@ pub(super) fn matches_pages(head: &v1::BackupHead, walk: &PageWalk<'_>) -> bool 
         && head.former.iter().all(|former| Checkpoint::parse_note(&former.checkpoint).is_ok())
 }
 
-/// Makes the head of a log whose pages are verified up to `to`.
+/// Builds the head of a log whose pages are verified up to `to`.
 pub(super) async fn fetch(
     client: &Client,
     (to, note): (&VerifiedCheckpoint, &[u8]),

@@ -1,7 +1,7 @@
 //! The inventory of one log: the size and hash of each of its files, and which run checked it last.
 //!
-//! Always true: a file is recorded only after it was verified against a trusted checkpoint. So a file that still has its recorded
-//! hash is right, and a later run need not verify it again. Without an inventory, a run verifies the whole log and writes one.
+//! Invariant: a file is recorded only after it was verified against a trusted checkpoint. So a file that still has its recorded hash is
+//! intact, and a later run need not verify it again. Without an inventory, a run verifies the whole log and writes one.
 
 use std::collections::BTreeMap;
 
@@ -34,7 +34,7 @@ pub(super) struct FileRecord {
     pub(super) checked_in_run: u64,
 }
 
-/// What was found in the place of an inventory.
+/// The result of loading an inventory.
 pub(super) enum Stored {
     Intact(Inventory),
     Damaged,
@@ -78,8 +78,8 @@ impl Inventory {
     }
 }
 
-/// Compares the size of every file with its record, and rereads those that were checked longest ago, until `reread_bytes` are
-/// reached. Marks what is damaged or missing, and returns the number of this run.
+/// Compares the size of every file with its record, and rereads the least recently checked files, up to `reread_bytes`. Marks damaged and
+/// missing files, and returns the number of this run.
 pub(super) fn scrub<'a>(
     directory: &Directory,
     inventories: impl Iterator<Item = &'a mut Inventory>,

@@ -1,4 +1,4 @@
-//! Verifies a whole backup without a node, and changes nothing.
+//! Verifies a whole backup offline, without modifying it.
 
 use proofline_proto::{logs, v1};
 use proofline_verifier::{Checkpoint, Policy, TreeHash as _, TrustError};
@@ -14,7 +14,7 @@ use super::{
 };
 use crate::ArchiveFinding;
 
-/// What a check of a whole backup found.
+/// The result of verifying a whole backup.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct BackupCheck {
@@ -24,7 +24,7 @@ pub struct BackupCheck {
     pub files: u64,
     /// Files that are missing, relative to the backup.
     pub missing: Vec<String>,
-    /// Files that are damaged. Of a log without an inventory, only the first damaged or missing file is named.
+    /// Damaged files. For a log without an inventory, only the first damaged or missing file is listed.
     pub damaged: Vec<String>,
     /// The first intact log whose checkpoint the policy does not trust, and why.
     pub untrusted: Option<(u32, TrustError)>,
@@ -50,11 +50,11 @@ fn bad(path: String) -> Failure {
 impl Backup {
     /// Reads every file, and verifies each entry, tile, signature and fact against the checkpoint of its log.
     ///
-    /// Without a policy, only the log keys in the backup itself vouch for those checkpoints. `progress` hears how many entries of a
-    /// log are done, and how many it has.
+    /// Without a policy, only the log keys in the backup itself authenticate those checkpoints. `progress` is called with the number of
+    /// verified entries of a log, and its total.
     ///
     /// # Errors
-    /// [`BackupError`] when a file is there and may not be read.
+    /// [`BackupError`] when a file exists but cannot be read.
     pub fn check(&self, policy: Option<&Policy>, mut progress: impl FnMut(u64, u64)) -> Result<BackupCheck, BackupError> {
         let (directory, mut found) = (&self.directory, BackupCheck::default());
         let known = policy.zip(self.genesis()).and_then(|(policy, genesis)| policy.newest_log(&genesis.origin));
@@ -160,7 +160,7 @@ fn check_inventory(directory: &Directory, log: u32, stored: &StoredHead) -> Resu
     if later || stored.has_digest() {
         return Ok(true);
     }
-    // What an earlier run found damaged may have been put back since.
+    // A file that an earlier run found damaged may have been restored since.
     inventory.files.values_mut().for_each(|record| record.checked_in_run = 1);
     scrub(directory, [&mut inventory].into_iter(), u64::MAX)?;
     let damaged: Vec<_> = inventory.damaged().cloned().collect();

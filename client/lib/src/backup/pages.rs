@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{CallError, Client, Link, tile::WIDTH};
 
-/// The facts of one large batch are far more than a usual answer.
+/// The facts of one large batch far exceed a typical response.
 const PAGE_BYTES_MAX: usize = 256 << 20;
 /// Entries whose pages share a folder: see [`logs::backup_page`].
 const FOLDER_ENTRIES: u64 = 1_000_000;
@@ -21,11 +21,11 @@ const FOLDER_ENTRIES: u64 = 1_000_000;
 /// A walk through the pages of one log.
 pub(super) struct PageWalk<'a> {
     directory: &'a Directory,
-    /// Where the archive of the log ends.
+    /// Size of the log's archive.
     size: u64,
     run: u64,
     pub(super) checking: Checking,
-    /// Of the pages of this walk, in order.
+    /// Digest of the pages of this walk, in order.
     pub(super) digest: blake3::Hasher,
     pub(super) files: BTreeMap<String, FileRecord>,
     pub(super) written: BTreeSet<String>,
@@ -36,7 +36,7 @@ impl<'a> PageWalk<'a> {
         Self { directory, size, run, checking, digest: blake3::Hasher::new(), files: BTreeMap::new(), written: BTreeSet::new() }
     }
 
-    /// Takes the next page from the disk. Returns `false` if it is missing or wrong.
+    /// Reads and verifies the next page from disk. Returns `false` if it is missing or wrong.
     pub(super) fn take_stored(&mut self) -> Result<bool, BackupError> {
         let Some(content) = self.directory.read(&logs::backup_page(self.checking.next))? else { return Ok(false) };
         match decode_exactly(&content).map(|page| self.check(&page)) {

@@ -1,4 +1,4 @@
-//! One run of a backup: scrubs the files of all logs, then repairs and extends log after log.
+//! One backup run: scrubs the files of all logs, then repairs and extends each log in turn.
 //!
 //! A log is written in the order bundles and tiles, checkpoint, pages, genesis, head, inventory. A crash leaves the old head, under
 //! which everything is still there, and an outdated inventory, after which the next run verifies that whole log.
@@ -25,10 +25,10 @@ use super::{
 };
 use crate::{Client, TileArchive, TileArchiveError};
 
-/// Files that an error names.
+/// Maximum number of files listed in an error.
 const NAMED_MAX: usize = 10;
 
-/// What a run did.
+/// Statistics of a backup run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct BackupReport {
@@ -48,29 +48,29 @@ pub struct BackupReport {
     pub reread_bytes: u64,
     /// Files that were damaged or missing, relative to the backup.
     pub repaired: Vec<String>,
-    /// Folders into which entries were moved that the ledger has lost.
+    /// Folders to which entries that the ledger has lost were moved.
     pub set_aside: Vec<PathBuf>,
 }
 
-/// Why a run did not end with a verified backup.
+/// An error that kept a run from producing a verified backup.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum BackupUpdateError {
     /// Nothing is known to be damaged, but the backup was not extended.
     #[error(transparent)]
     Backup(#[from] BackupError),
-    /// A node showed a checkpoint of an ended log that the policy does not trust.
+    /// A node returned a checkpoint of an ended log that the policy does not trust.
     #[error("the node's checkpoint of log {log} is not trusted")]
     Untrusted {
         /// The log.
         log: u32,
-        /// What the policy says.
+        /// The verification error.
         source: TrustError,
     },
     /// The policy lacks the end of a log.
     #[error("the policy does not name the end of log {0}: derive one with `proofline node policy`")]
     UnknownEnd(u32),
-    /// A node showed an earlier checkpoint of an ended log than its last.
+    /// A node returned a checkpoint of an ended log that is older than its last.
     #[error("the node does not show log {0} up to its end")]
     ShortLog(u32),
     /// The backup is ahead of the ledger.
@@ -81,14 +81,14 @@ pub enum BackupUpdateError {
         /// The newest log of the ledger.
         newest: u32,
     },
-    /// Files are damaged, and stay so.
+    /// Files are damaged, and could not be repaired.
     #[error("the backup is damaged, and could not be repaired: {}. Run it again when a node serves log {log}", named(files))]
     Unrepaired {
         /// The log that they belong to.
         log: u32,
         /// Relative to the backup.
         files: Vec<String>,
-        /// Why not.
+        /// Why the repair failed.
         source: Box<Self>,
     },
 }
@@ -105,10 +105,10 @@ fn named(files: &[String]) -> String {
 }
 
 impl Backup {
-    /// Brings the backup up to a verified checkpoint, whose note is `note`. The policy names the ends of the earlier logs.
+    /// Extends the backup to a verified checkpoint, whose signed note is `note`. The policy names the ends of the earlier logs.
     ///
-    /// Every file of every log is checked for its size, and those that were checked longest ago are [read again](Self::rereading).
-    /// What is damaged or missing is repaired. `progress` hears how many entries of a log are done, and how many it has.
+    /// Checks the size of every file of every log, and [rereads](Self::rereading) the least recently checked ones. Repairs damaged and
+    /// missing files. `progress` is called with the number of completed entries of a log, and its total.
     ///
     /// # Errors
     /// [`BackupUpdateError`]. If an ended log cannot be repaired, the later logs are still extended.
@@ -130,7 +130,7 @@ impl Backup {
         let ended = (0..newest).map(end).collect::<Result<Vec<_>, _>>()?;
         let mut all = (0..=newest).map(|log| LogUpdate::load(directory, client, log)).collect::<Result<Vec<_>, _>>()?;
         let run = scrub(directory, all.iter_mut().filter_map(|log| log.inventory.as_mut()), self.reread_bytes)?;
-        // Damage is remembered until it is repaired, whichever files the next run rereads.
+        // Damage is recorded until it is repaired, whichever files the next run rereads.
         all.iter().try_for_each(LogUpdate::remember_damage)?;
 
         let (mut report, mut unrepaired) = (BackupReport::default(), None);
@@ -181,8 +181,8 @@ impl Backup {
             let source = io::Error::other("another backup has run here meanwhile");
             return Err(BackupError::File { path: directory.root.clone(), source });
         }
-        let (mut walk, mut told) = (PageWalk::new(directory, Checking::of_log(log), size, 0), 0);
-        walk.update(&client, 0, &mut BTreeSet::new(), &mut |done| progress(done - std::mem::replace(&mut told, done))).await?;
+        let (mut walk, mut reported) = (PageWalk::new(directory, Checking::of_log(log), size, 0), 0);
+        walk.update(&client, 0, &mut BTreeSet::new(), &mut |done| progress(done - std::mem::replace(&mut reported, done))).await?;
         if let Some(genesis) = walk.checking.genesis().filter(|_| log == 0) {
             directory.write(GENESIS, &genesis.encode_to_vec())?;
         }
@@ -234,7 +234,7 @@ impl<'a> LogUpdate<'a> {
         self.inventory.iter().map(|inventory| &inventory.head.checkpoint).chain(self.stored.notes())
     }
 
-    /// Returns the last checkpoint of an ended log. Once the backup has it, nobody has to serve that log.
+    /// Returns the last checkpoint of an ended log. Once the backup has it, no server is needed for that log.
     async fn last_checkpoint(
         &mut self,
         ended: &EndedLog,
@@ -249,7 +249,7 @@ impl<'a> LogUpdate<'a> {
         copies.dedup_by(|(_, one), (_, other)| one == other);
         match copies.pop() {
             Some(last) if copies.is_empty() => return Ok(last),
-            // A signature line of one copy is damaged, and only a node can tell of which.
+            // A signature line of one copy is damaged, and only a node can tell which.
             Some(_) => self.damaged.extend([checkpoint_path(self.log), logs::backup_head(self.log)]),
             None => {}
         }
@@ -367,7 +367,7 @@ impl<'a> LogUpdate<'a> {
         Ok((head, fetched_bytes))
     }
 
-    /// Writes a small file, unless it is there already.
+    /// Writes a small file, unless it already has this content.
     fn store(&mut self, path: String, content: &[u8], run: u64, expected: Expected) -> Result<(), BackupError> {
         if self.directory.read(&path)?.as_deref() != Some(content) {
             self.directory.write(&path, content)?;
@@ -379,7 +379,7 @@ impl<'a> LogUpdate<'a> {
     }
 }
 
-/// Whether an earlier run should have left a file as it is to be now: writing it is a repair then.
+/// Whether an earlier run should have left the file with this content, in which case writing it counts as a repair.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Expected {
     Stored,

@@ -1,4 +1,4 @@
-//! How a client hears of a successor log, and how it reads one log among several.
+//! Discovers successor logs, and selects the log to read.
 
 use std::{
     sync::{
@@ -15,11 +15,11 @@ use tonic::{Code, Response, Status};
 use super::{Client, Link, timed};
 use crate::{call::CallError, fault::Fault, known_logs::KnownLogs, refusal::Refusal};
 
-/// How long a survey waits for the other nodes once one has answered.
+/// How long a survey waits for the other nodes after the first response.
 const OTHERS_WITHIN: Duration = Duration::from_secs(1);
 
 impl Client {
-    /// Returns the logs that the client knows now, without asking anybody.
+    /// Returns the cached list of logs, without making a request.
     #[must_use]
     pub fn known_logs(&self) -> Arc<KnownLogs> {
         self.ledger.logs.get()
@@ -35,7 +35,8 @@ impl Client {
         self.ledger.logs.recall(copy);
     }
 
-    /// Asks a node for the logs, and all nodes if its answer is news. Sign for [`KnownLogs::newest_origin`] of what this returns.
+    /// Fetches the list of logs from one node, and from all nodes if it differs from the cache. Sign for [`KnownLogs::newest_origin`] of
+    /// the result.
     ///
     /// # Errors
     /// [`CallError`].
@@ -47,7 +48,7 @@ impl Client {
         Ok(self.known_logs())
     }
 
-    /// Returns a client whose `Audit` calls read one log, also after it has ended. It asks the nodes, then the servers that the profile
+    /// Returns a client whose `Audit` calls read one log, even after it has ended. It tries the nodes, then the servers that the profile
     /// names for that log.
     #[must_use]
     pub fn of_log(&self, log: u32) -> Self {
@@ -77,10 +78,10 @@ impl Client {
         Self { links, current, ..self.clone() }
     }
 
-    /// Learns what a refusal says about the logs. `newest` is the newest log that the client knew when it sent the request.
+    /// Updates the known logs from a refusal. `newest` is the newest log that the client knew when it sent the request.
     ///
-    /// `LOG_ENDED` stays final only if the client knew the successor already. Otherwise it comes back as a fault of the node, so that
-    /// the request is sent again: with new metadata, or to a node that does not invent successors.
+    /// `LOG_ENDED` stays final only if the client already knew the successor. Otherwise it becomes a node-specific fault, so that the
+    /// request is retried: with new metadata, or on a node that does not invent successors.
     pub(crate) async fn follow(&self, newest: u32, fault: Fault) -> Fault {
         let Fault::Refused(refusal) = &fault else { return fault };
         match refusal.reason {
@@ -99,31 +100,32 @@ impl Client {
         fault
     }
 
-    /// Asks every node of the profile for the logs, and weighs the answers. Ends early once a majority bears out the log `heard_of`.
-    async fn survey(&self, heard_of: Option<&str>) {
-        let asked = Instant::now();
+    /// Fetches the list of logs from every node of the profile, and tallies the responses. Stops early once a majority confirms the log
+    /// `expected_origin`.
+    async fn survey(&self, expected_origin: Option<&str>) {
+        let requested_at = Instant::now();
         let mut surveyed = self.ledger.surveyed.lock().await;
-        let is_clear = |logs: &KnownLogs| logs.is_settled() && heard_of.is_none_or(|origin| logs.has(origin));
-        if surveyed.is_some_and(|began| began > asked) || is_clear(&self.known_logs()) {
+        let is_clear = |logs: &KnownLogs| logs.is_settled() && expected_origin.is_none_or(|origin| logs.has(origin));
+        if surveyed.is_some_and(|began| began > requested_at) || is_clear(&self.known_logs()) {
             return;
         }
         let (began, nodes) = (Instant::now(), self.ledger.nodes.len());
-        let mut asking: JoinSet<_> = self.ledger.nodes.iter().map(|link| timed(self.retry.attempt, list(link.clone()))).collect();
-        let (mut answers, mut until) = (Vec::new(), began + self.retry.attempt);
-        while let Ok(Some(answered)) = tokio::time::timeout_at(until, asking.join_next()).await {
+        let mut requests: JoinSet<_> = self.ledger.nodes.iter().map(|link| timed(self.retry.attempt, list(link.clone()))).collect();
+        let (mut responses, mut until) = (Vec::new(), began + self.retry.attempt);
+        while let Ok(Some(answered)) = tokio::time::timeout_at(until, requests.join_next()).await {
             let Ok(Ok(answer)) = answered else { continue };
-            answers.push(answer.into_inner());
+            responses.push(answer.into_inner());
             until = until.min(Instant::now() + OTHERS_WITHIN);
-            if is_clear(&self.known_logs().weigh(&answers, nodes)) {
+            if is_clear(&self.known_logs().weigh(&responses, nodes)) {
                 break;
             }
         }
-        self.ledger.logs.learn(&answers, nodes);
+        self.ledger.logs.learn(&responses, nodes);
         *surveyed = Some(began);
     }
 }
 
-/// A node of the first release has one log, and no service to say so.
+/// A node of the first release has one log, and no `Logs` service.
 async fn list(link: Link) -> Result<Response<v1::ListLogsResponse>, Status> {
     match link.logs_api().list_logs(v1::ListLogsRequest {}).await {
         Err(status) if status.code() == Code::Unimplemented => Ok(Response::new(v1::ListLogsResponse::default())),

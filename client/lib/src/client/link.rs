@@ -17,15 +17,15 @@ use tonic::{
 
 use crate::{known_logs::Memory, profile::Endpoint};
 
-/// Longest message that is taken: a page of a thousand large entries.
+/// Maximum size of a received message: a page of a thousand large entries.
 const RECEIVED_BYTES_MAX: usize = 80 << 20;
-/// Longest message that is sent: a full batch.
+/// Maximum size of a sent message: a full batch.
 const SENT_BYTES_MAX: usize = 8 << 20;
 
-/// A channel whose calls say which logs the client knows.
+/// A channel that adds the client's known logs to each request.
 pub type LogChannel = InterceptedService<Channel, LogMetadata>;
 
-/// Adds the newest log that the client knows to each call, and the log that it reads.
+/// Adds the newest known log, and the log being read, to the metadata of each request.
 #[derive(Clone, Debug)]
 pub struct LogMetadata {
     known: Arc<Memory>,
@@ -55,16 +55,16 @@ pub struct Link {
 }
 
 impl Link {
-    pub(super) fn new(endpoint: &Endpoint, channel: Channel, place: usize, known: Arc<Memory>) -> Self {
-        Self { endpoint: endpoint.to_string().into(), channel, place, known, log: None }
+    pub(super) fn new(endpoint: &Endpoint, channel: Channel, index: usize, known: Arc<Memory>) -> Self {
+        Self { endpoint: endpoint.to_string().into(), channel, place: index, known, log: None }
     }
 
     /// Returns the same connection for another client.
-    pub(super) fn at(&self, place: usize, log: Option<u32>) -> Self {
-        Self { place, log, ..self.clone() }
+    pub(super) fn at(&self, index: usize, log: Option<u32>) -> Self {
+        Self { place: index, log, ..self.clone() }
     }
 
-    /// A policy that names a successor keeps even a client that has never met it away from lost machines.
+    /// A policy that names a successor keeps the client away from lost machines, even if it has never contacted the successor.
     fn with_metadata(&self) -> LogChannel {
         InterceptedService::new(
             self.channel.clone(),
@@ -72,7 +72,7 @@ impl Link {
         )
     }
 
-    /// A reader claims only the logs that it knows, so that `LOG_ENDED` tells it of the others.
+    /// A reader claims only the logs that it knows, so that it learns of the others from `LOG_ENDED`.
     fn for_reading(&self) -> LogChannel {
         InterceptedService::new(self.channel.clone(), LogMetadata { known: Arc::clone(&self.known), log: self.log, at_least: 0 })
     }
@@ -83,7 +83,7 @@ impl Link {
         &self.endpoint
     }
 
-    /// Returns the service for collectors.
+    /// Returns the `Ingest` client, for collectors.
     #[must_use]
     pub fn ingest_api(&self) -> IngestClient<LogChannel> {
         IngestClient::new(self.with_metadata()).max_decoding_message_size(RECEIVED_BYTES_MAX).max_encoding_message_size(SENT_BYTES_MAX)
@@ -96,7 +96,7 @@ impl Link {
         IngestClient::new(self.channel.clone()).max_decoding_message_size(RECEIVED_BYTES_MAX).max_encoding_message_size(SENT_BYTES_MAX)
     }
 
-    /// Returns the service for auditors.
+    /// Returns the `Audit` client, for auditors.
     #[must_use]
     pub fn audit_api(&self) -> AuditClient<LogChannel> {
         AuditClient::new(self.for_reading()).max_decoding_message_size(RECEIVED_BYTES_MAX).max_encoding_message_size(SENT_BYTES_MAX)
@@ -109,7 +109,7 @@ impl Link {
         AuditClient::new(self.channel.clone()).max_decoding_message_size(RECEIVED_BYTES_MAX).max_encoding_message_size(SENT_BYTES_MAX)
     }
 
-    /// Returns the service for operators.
+    /// Returns the `Control` client, for operators.
     #[must_use]
     pub fn control_api(&self) -> ControlClient<LogChannel> {
         ControlClient::new(self.with_metadata()).max_decoding_message_size(RECEIVED_BYTES_MAX).max_encoding_message_size(SENT_BYTES_MAX)
@@ -122,7 +122,7 @@ impl Link {
         ControlClient::new(self.channel.clone()).max_decoding_message_size(RECEIVED_BYTES_MAX).max_encoding_message_size(SENT_BYTES_MAX)
     }
 
-    /// Returns the service for payloads.
+    /// Returns the `Payloads` client.
     #[must_use]
     pub fn payloads_api(&self) -> PayloadsClient<LogChannel> {
         PayloadsClient::new(self.with_metadata()).max_encoding_message_size(SENT_BYTES_MAX)
@@ -135,13 +135,13 @@ impl Link {
         PayloadsClient::new(self.channel.clone()).max_encoding_message_size(SENT_BYTES_MAX)
     }
 
-    /// Returns the service for looking around without proofs.
+    /// Returns the `Browse` client, for unverified queries.
     #[must_use]
     pub fn browse_api(&self) -> BrowseClient<LogChannel> {
         BrowseClient::new(self.with_metadata()).max_decoding_message_size(RECEIVED_BYTES_MAX).max_encoding_message_size(SENT_BYTES_MAX)
     }
 
-    /// Returns the service for the logs of the ledger.
+    /// Returns the `Logs` client.
     #[must_use]
     pub fn logs_api(&self) -> LogsClient<LogChannel> {
         LogsClient::new(self.with_metadata()).max_decoding_message_size(RECEIVED_BYTES_MAX).max_encoding_message_size(SENT_BYTES_MAX)

@@ -1,4 +1,4 @@
-//! Batches one at a time: sent until the ledger gives a receipt, or a refusal that is final.
+//! Sends one batch at a time, retrying until the ledger returns a receipt or a final refusal.
 
 use proofline_proto::v1;
 
@@ -13,21 +13,21 @@ use crate::{
 };
 
 impl Collector {
-    /// Sends a batch of the open epoch until it is acknowledged.
+    /// Retries a batch of the open epoch until it is acknowledged.
     pub(super) async fn deliver(&mut self, submission: Submission) -> Result<v1::AppendResponse, AppendError> {
         let Some(batch) = self.signed_batch(submission) else { return Err(self.taken_over()) };
         let receipt = send(&self.client, &batch).await.map_err(|error| self.not_taken(error))?;
         self.acknowledge(submission, &batch, receipt)
     }
 
-    /// Sends the only batch that waits, into the successor if its log ends first.
+    /// Sends the only pending batch, to the successor if its log ends first.
     pub(super) async fn deliver_anywhere(&mut self, submission: Submission) -> Result<Vec<v1::AppendResponse>, AppendError> {
         let sent = self.deliver(submission).await;
         self.or_move_on(sent.map(|receipt| vec![receipt])).await
     }
 
-    /// Judges why a batch of the open epoch has no receipt. One that was refused for good may be under way still, by another node:
-    /// its place is not used again, and the next call leaves the epoch.
+    /// Handles a failure to send a batch of the open epoch. A permanently refused batch may still be in flight through another node, so its
+    /// position is not reused, and the next call starts a new epoch.
     pub(super) fn not_taken(&mut self, error: CallError) -> AppendError {
         match error {
             CallError::Refused(refusal) if proves_untakeable(&Fault::Refused(refusal.clone())) => self.taken_over(),
@@ -35,7 +35,7 @@ impl Collector {
                 self.chain = Chain::Unopened;
                 error.into()
             }
-            // No node keeps the log that the batch is for. An opening tells whether it was taken.
+            // No node serves the batch's log. Reopening the lane shows whether the batch was accepted.
             CallError::GaveUp { .. } if error.refusal().is_some_and(|it| it.reason == Reason::LogNotHere) => {
                 self.chain = Chain::Unopened;
                 error.into()
@@ -44,7 +44,7 @@ impl Collector {
         }
     }
 
-    /// Sends what was signed under earlier epochs, in order, now that they are fenced. What the ledger does not have becomes an orphan.
+    /// Retries the batches of earlier epochs in order, now that those are fenced. A batch that the ledger does not have becomes an orphan.
     pub(super) async fn settle_signed(&mut self, receipts: &mut Vec<v1::AppendResponse>) -> Result<(), AppendError> {
         for (submission, batch) in self.signed_batches() {
             match send(&self.client, &batch).await {
@@ -61,7 +61,7 @@ impl Collector {
         signed.map(|(submission, waiting)| (submission, waiting.batch.clone())).collect()
     }
 
-    /// Writes a receipt down, unless its log had ended.
+    /// Records a receipt, unless its log had ended.
     pub(super) fn acknowledge(
         &mut self,
         submission: Submission,
@@ -72,7 +72,7 @@ impl Collector {
         self.write_receipt(submission, batch, receipt)
     }
 
-    /// Writes a receipt down, once it is clear that it belongs to the batch.
+    /// Records a receipt, after checking that it matches the batch.
     pub(super) fn write_receipt(
         &mut self,
         submission: Submission,
@@ -111,21 +111,21 @@ pub(super) async fn send(client: &Client, batch: &v1::Batch) -> Result<v1::Appen
     client.call(call).await
 }
 
-pub(super) fn check_receipt(of: &v1::Batch, receipt: &v1::AppendResponse) -> Result<(), AppendError> {
-    if (receipt.epoch, receipt.sequence, receipt.events.len()) == (of.epoch, of.sequence, of.events.len()) {
+pub(super) fn check_receipt(batch: &v1::Batch, receipt: &v1::AppendResponse) -> Result<(), AppendError> {
+    if (receipt.epoch, receipt.sequence, receipt.events.len()) == (batch.epoch, batch.sequence, batch.events.len()) {
         return Ok(());
     }
     Err(AppendError::WrongReceipt {
-        expected_epoch: of.epoch,
-        expected_sequence: of.sequence,
+        expected_epoch: batch.epoch,
+        expected_sequence: batch.sequence,
         epoch: receipt.epoch,
         sequence: receipt.sequence,
     })
 }
 
-/// Whether a refusal of a batch whose epoch is fenced says that the ledger does not have it, and so never will. The ledger looks for the
-/// batch before it looks at key and place; what is not well formed or not authentic it never took. Other refusals are about the
-/// collector, or of a node that does not know it yet.
+/// Returns whether the refusal of a batch of a fenced epoch proves that the ledger does not have it, and so never will. The ledger checks
+/// for a duplicate before it checks the key and position, and it never accepted a malformed or inauthentic batch. Other refusals concern
+/// the collector, or come from a node that does not know it yet.
 pub(super) fn is_not_in_the_log(reason: Reason) -> bool {
     matches!(
         reason,

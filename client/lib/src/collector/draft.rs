@@ -27,21 +27,21 @@ impl Draft {
         draft
     }
 
-    /// Takes an event that has a batch to itself.
+    /// Creates a batch of one event.
     pub(super) fn alone(event: &v1::Event, purpose: Purpose) -> Self {
         Self { purpose, ..Self::of(SourceEvent { event: event.encode_to_vec().into(), source: None }) }
     }
 
-    /// Takes what was read from a source up to a position.
+    /// Creates a batch of events read from a source up to an offset.
     pub(super) fn read(events: Vec<Bytes>, position: u64) -> Self {
         let bytes = events.iter().map(Bytes::len).sum();
         Self { events, bytes, purpose: Purpose::Read(position), ..Self::default() }
     }
 
-    /// Takes what the ledger proved that it never took.
-    pub(super) fn again(of: &Waiting) -> Self {
-        let bytes = of.batch.events.iter().map(Bytes::len).sum();
-        Self { events: of.batch.events.clone(), bytes, sources: of.sources.clone(), purpose: of.purpose }
+    /// Copies an orphaned batch, which the ledger provably never accepted.
+    pub(super) fn again(pending: &Waiting) -> Self {
+        let bytes = pending.batch.events.iter().map(Bytes::len).sum();
+        Self { events: pending.batch.events.clone(), bytes, sources: pending.sources.clone(), purpose: pending.purpose }
     }
 
     pub(super) fn push(&mut self, event: SourceEvent) {

@@ -1,7 +1,7 @@
-//! From an ended log to its successor, with each event in exactly one of them.
+//! Migrates a lane from an ended log to its successor, with each event in exactly one of them.
 //!
-//! The successor inherits the head of the lane. A batch beyond that head is not in the old log and never will be: it is signed
-//! again. Any other is sent once more for its first receipt. Only then does the journal move to the successor.
+//! The successor inherits the head of the lane. A batch beyond that head is not in the old log and never will be, so it is signed again.
+//! Any other batch is retried to get its original receipt. Only then does the journal move to the successor.
 
 use std::time::Duration;
 
@@ -24,21 +24,21 @@ use crate::{
 
 /// A copy of the known logs in the journal's directory: that of the profile may be read-only.
 pub(super) const LOGS: &str = "logs";
-/// For answers that the collector can do without.
+/// Timeout for requests that the collector can do without.
 const SHORT: Duration = Duration::from_secs(3);
-/// How long the journal's sources are believed without asking for a loss. No recovery is as quick.
+/// How long the journal's sources are trusted without checking for a loss. No recovery is this fast.
 const ASK_EVERY: Duration = Duration::from_secs(1);
 
-/// A move to another log that has begun. It is kept here because the caller may drop the call at any time.
+/// A migration in progress. It is stored here because the caller may cancel the call at any time.
 #[derive(Debug, Default)]
 pub(super) struct Moving {
     pub(super) receipts: Vec<v1::AppendResponse>,
-    /// Of an opening without an answer: with another nonce it could arrive late, and fence its own repetition.
+    /// Nonce of an unacknowledged open request. With a new nonce, the first request could arrive late and fence its own retry.
     pub(super) nonce: Option<[u8; 16]>,
 }
 
 impl Collector {
-    /// Asks whether the journal's log has ended, and moves to the newest one if so. Appending does that by itself. Call it before
+    /// Checks whether the journal's log has ended, and migrates to the newest log if so. Appending does this automatically. Call it before
     /// [`Self::knows`], so that the sources of lost batches are forgotten first.
     ///
     /// # Errors
@@ -58,14 +58,14 @@ impl Collector {
         self.lost_sources
     }
 
-    /// Before events are left out as known: they may be those that were lost.
+    /// Checks for a loss before deduplicating: the apparent duplicates may be the lost events.
     pub(super) async fn follow_for(&mut self, events: &[SourceEvent]) -> Result<Appended, AppendError> {
         if !events.iter().filter_map(|event| event.source.as_ref()).any(|source| self.knows(source)) {
             return Ok(Appended::default());
         }
         if self.asked_for_logs.is_none_or(|at| at.elapsed() > ASK_EVERY) {
             if let Err(error) = self.client.with_retry(self.short()).learn_logs().await {
-                tracing::debug!(%error, "no node says whether the log has ended: the journal decides what is known");
+                tracing::debug!(%error, "cannot check whether the log has ended: deduplicating by the journal alone");
             }
             self.asked_for_logs = Some(Instant::now());
         }
@@ -77,17 +77,17 @@ impl Collector {
         RetryPolicy { within: within.min(SHORT), attempt: attempt.min(SHORT / 2) }
     }
 
-    /// Tells whether the client knows another log to be the newest than the journal's.
+    /// Returns whether the newest log that the client knows differs from the journal's.
     pub(super) fn is_outdated(&self) -> bool {
         self.client.known_logs().successor() != self.journal.state().successor()
     }
 
-    /// Tells whether a batch failed only because its log is no longer the newest.
+    /// Returns whether a batch failed only because its log is no longer the newest.
     pub(super) fn is_left_behind(&self, error: &AppendError) -> bool {
         matches!(error, AppendError::Call(CallError::Refused(_))) && self.is_outdated()
     }
 
-    /// Goes on in the successor where sending has failed for that.
+    /// Migrates to the successor if sending failed because the log ended.
     pub(super) async fn or_move_on(
         &mut self,
         sent: Result<Vec<v1::AppendResponse>, AppendError>,
@@ -98,10 +98,10 @@ impl Collector {
         }
     }
 
-    /// Brings everything that waits into the ledger, in the newest log. Safe to drop and to call again.
+    /// Delivers all pending batches to the newest log. Cancellation safe and idempotent.
     pub(super) async fn move_on(&mut self) -> Result<Vec<v1::AppendResponse>, AppendError> {
         self.moving.get_or_insert_default();
-        // A call that was dropped may have opened the lane already.
+        // A cancelled call may have opened the lane already.
         if matches!(self.chain, Chain::Open(_)) && !self.is_outdated() {
             self.journal.sync().await?;
             match Box::pin(self.send_waiting(&mut Vec::new())).await {
@@ -116,7 +116,7 @@ impl Collector {
         Ok(self.moving.take().unwrap_or_default().receipts)
     }
 
-    /// Refuses a receipt that lost machines may have given. The successor says whether the batch counts.
+    /// Rejects a receipt that lost machines may have issued. The successor decides whether the batch counts.
     pub(super) fn check_log(&mut self, receipt: &v1::AppendResponse) -> Result<(), AppendError> {
         let known = self.client.known_logs();
         let Some(end) = known.end(self.log()) else { return Ok(()) };
@@ -134,7 +134,7 @@ impl Collector {
         self.journal.state().successor().map_or(0, logs::number)
     }
 
-    /// Settles what was signed for the journal's log, and moves the journal to the log in which the lane was `opened`.
+    /// Resolves the batches signed for the journal's log, and moves the journal to the log in which the lane was `opened`.
     pub(super) async fn leave_log(&mut self, opened: &ChainPosition, receipts: &mut Vec<v1::AppendResponse>) -> Result<(), AppendError> {
         self.settle_ended(opened, receipts).await?;
         let known = self.client.known_logs();

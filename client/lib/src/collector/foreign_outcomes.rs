@@ -17,20 +17,20 @@ use crate::{
     lane_events::{LaneCursor, LaneEventReader},
 };
 
-/// Tells whether an outcome adds nothing to one that the log has for the same intent. Only a caller's own report after UNKNOWN or
-/// CANCELLED does.
+/// Returns whether an outcome adds nothing to the one logged for the same intent. Only a caller's own report after UNKNOWN or CANCELLED
+/// adds something.
 #[must_use]
 pub fn is_outcome_redundant(status: OutcomeStatus, logged: OutcomeStatus) -> bool {
     is_placeholder(status) || !is_placeholder(logged)
 }
 
-/// Tells whether a status is one that a collector reports when no caller does.
+/// Returns whether a status is one that the collector reports when no caller does.
 pub(super) fn is_placeholder(status: OutcomeStatus) -> bool {
     matches!(status, OutcomeStatus::Unknown | OutcomeStatus::Cancelled)
 }
 
 impl Collector {
-    /// Drops the outcomes that the journal owes and the lane has already. `log` is the journal's log before the lane was `opened`.
+    /// Drops pending outcomes that the lane already has. `log` is the journal's log before the lane was `opened`.
     pub(super) async fn drop_foreign_outcomes(&mut self, log: u32, opened: &ChainPosition) -> Result<(), AppendError> {
         let state = self.journal.state();
         let acknowledged = state.acknowledged().unwrap_or(LaneCursor::START.batch);
@@ -71,7 +71,7 @@ impl Collector {
         };
         match read.await {
             Err(error) if !LaneEventReader::is_unlistable(&error) => return Err(error),
-            // An outcome twice is better than none.
+            // A duplicate outcome is better than none.
             Err(error) => {
                 tracing::warn!(%error, lane = %self.signer.name(), "another process used the lane, and may have reported the same outcomes")
             }

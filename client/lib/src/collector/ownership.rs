@@ -1,4 +1,4 @@
-//! Whether a journal is still the one that writes its lane.
+//! Checks whether a journal still owns its lane.
 //!
 //! A copy of a journal looks like the original. The ledger tells them apart: only the journal that signed the lane's newest batch knows
 //! everything that was sent. Any other would send events again.
@@ -28,7 +28,7 @@ pub(super) enum Ownership {
     Granted(watch::Receiver<bool>),
 }
 
-/// What a journal still owes the ledger, as far as it knows.
+/// The events that a journal has not yet delivered, as far as it knows.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct JournalBacklog {
@@ -36,9 +36,9 @@ pub struct JournalBacklog {
     pub acknowledged: LaneCursor,
     /// The newest batch that it signed, or else the start of its epoch.
     pub signed: LaneCursor,
-    /// Events that were signed and have no receipt. Proposals are left out: their callers never heard a verdict.
+    /// Events that were signed and have no receipt. Proposals are excluded: their callers never received a verdict.
     pub unacknowledged: Vec<Bytes>,
-    /// For each allowed intent without an outcome, the outcome that it gets if nobody reports one.
+    /// For each allowed intent without an outcome, the default outcome if none is reported.
     pub missing_outcomes: Vec<v1::Event>,
 }
 
@@ -51,7 +51,7 @@ impl Collector {
         Self { ownership: Ownership::Exclusive, ..self }
     }
 
-    /// Holds every opening of the lane back until `is_granted` is true.
+    /// Delays every opening of the lane until `is_granted` is true.
     pub(crate) fn once_granted(self, is_granted: watch::Receiver<bool>) -> Self {
         Self { ownership: Ownership::Granted(is_granted), ..self }
     }
@@ -67,8 +67,8 @@ impl Collector {
         self.deliver_anywhere(submission).await.map(drop)
     }
 
-    /// Tells whether the ledger has batches of this lane after everything that the journal knows of: it is new, or an old copy, and does
-    /// not recognise the sources in them.
+    /// Returns whether the ledger has batches of this lane that are newer than the journal's. If so, the journal is new or a stale copy,
+    /// and cannot deduplicate their sources.
     ///
     /// # Errors
     /// [`CallError`].
@@ -76,7 +76,7 @@ impl Collector {
         Ok(self.newest_known() < self.client.newest_batch(self.signer.name()).await?)
     }
 
-    /// Returns what the journal still owes the ledger.
+    /// Returns the events that the journal has not yet delivered.
     #[must_use]
     pub fn backlog(&self) -> JournalBacklog {
         let (state, log) = (self.journal.state(), self.log());
@@ -112,7 +112,7 @@ impl Collector {
         if self.is_guarded() && self.is_behind_its_lane().await? { Err(self.taken_over()) } else { Ok(()) }
     }
 
-    /// The check that counts: an opening names the lane's newest batch, and no older epoch can add one afterwards.
+    /// The authoritative check: an opening names the lane's newest batch, and no older epoch can add one afterwards.
     pub(super) fn check_opened(&mut self, opened: &ChainPosition) -> Result<(), AppendError> {
         if !self.is_guarded() {
             return Ok(());

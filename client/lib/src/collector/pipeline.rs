@@ -1,4 +1,4 @@
-//! Many batches under way at once, over one stream that is made anew whenever it breaks.
+//! Pipelines many batches over one stream, which is reopened whenever it breaks.
 
 use proofline_proto::v1;
 use tokio::sync::mpsc;
@@ -20,18 +20,18 @@ pub(super) struct Pipeline {
     link: Link,
     requests: mpsc::Sender<v1::AppendRequest>,
     receipts: Streaming<v1::AppendResponse>,
-    /// The newest batch that went into this stream.
+    /// The newest batch sent on this stream.
     sent: Option<Submission>,
 }
 
 impl Collector {
-    /// Sends everything that was signed, and takes receipts until at most `most` batches wait. Batches of a broken stream go
-    /// into the next one, in order, byte for byte.
-    pub(super) async fn pump(&mut self, most: usize) -> Result<Vec<v1::AppendResponse>, AppendError> {
+    /// Sends all signed batches, and reads receipts until at most `max_pending` are pending. Batches of a broken stream are retried on the
+    /// next one, in order, byte for byte.
+    pub(super) async fn pump(&mut self, max_pending: usize) -> Result<Vec<v1::AppendResponse>, AppendError> {
         let mut receipts = Vec::new();
         let mut attempts = self.client.attempts();
         loop {
-            let fault = match self.pump_once(most, &mut receipts, &mut attempts).await {
+            let fault = match self.pump_once(max_pending, &mut receipts, &mut attempts).await {
                 Ok(Ok(())) => return Ok(receipts),
                 Ok(Err(fault)) => fault,
                 Err(error) if self.is_left_behind(&error) => break,
@@ -52,10 +52,10 @@ impl Collector {
         Ok(receipts)
     }
 
-    /// Goes on with the stream until it breaks or enough receipts came. A receipt begins the time for retries anew.
+    /// Uses the stream until it breaks or enough receipts have arrived. Each receipt resets the retry timeout.
     async fn pump_once(
         &mut self,
-        most: usize,
+        max_pending: usize,
         receipts: &mut Vec<v1::AppendResponse>,
         attempts: &mut Attempts,
     ) -> Result<Result<(), Fault>, AppendError> {
@@ -65,7 +65,7 @@ impl Collector {
         if let Err(fault) = self.send_unsent().await {
             return Ok(Err(fault));
         }
-        while self.waiting() > most {
+        while self.waiting() > max_pending {
             match self.next_receipt().await {
                 Ok(receipt) => receipts.push(self.take_receipt(receipt)?),
                 Err(fault) => return Ok(Err(fault)),
@@ -97,7 +97,7 @@ impl Collector {
             let sent = tokio::time::timeout(self.client.retry().attempt, pipeline.requests.send(request)).await;
             match sent {
                 Ok(Ok(())) => pipeline.sent = Some(submission),
-                // The other end is gone; its answer says why.
+                // The peer closed the stream; its response says why.
                 Ok(Err(_)) => return Ok(()),
                 Err(_) => return Err(Fault::TimedOut(self.client.retry().attempt)),
             }

@@ -1,7 +1,7 @@
-//! Asking before acting, on one lane: an intent alone in its batch, its verdict, and the outcome that follows what was allowed.
+//! Proposals on one lane: an intent alone in its batch, its verdict, and the outcome of an allowed action.
 //!
-//! Always true: every intent that was allowed gets one outcome, from the caller or else from here. CANCELLED says that no caller heard
-//! of the verdict, UNKNOWN that one did and never reported.
+//! Invariant: every allowed intent gets one outcome, from the caller or else from the collector. CANCELLED means that no caller received
+//! the verdict; UNKNOWN, that a caller received it and never reported.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -20,11 +20,11 @@ use crate::{
     truncation::truncate_event,
 };
 
-/// How long a node may take for its verdict until the next one is asked, too.
+/// How long to wait for a node's verdict before also sending the request to the next node.
 const NODE_WITHIN: Duration = Duration::from_secs(1);
 
-/// An action that may go on, once. [`Collector::report`] takes its outcome; without one it is UNKNOWN once the collector is closed,
-/// or opened again.
+/// An action that may run, once. Pass its outcome to [`Collector::report`]. Otherwise the outcome is UNKNOWN once the collector is closed
+/// or reopened.
 #[derive(Debug)]
 #[must_use = "an action that was allowed needs an outcome"]
 pub struct Allowed {
@@ -34,14 +34,14 @@ pub struct Allowed {
 }
 
 impl Collector {
-    /// Asks before an action, and returns the ledger's verdict. One proposal at a time is under way on a lane: [`crate::Proposer`]
-    /// has many side by side, and waits for approvals.
+    /// Proposes an action, and returns the ledger's verdict. A lane handles one proposal at a time; [`crate::Proposer`] runs many
+    /// concurrently, and waits for approvals.
     ///
-    /// The same bytes go to another node after a second without an answer. When the time of the proposal is over, or this is dropped,
-    /// the next call finds out whether the ledger has it, and reports CANCELLED if it was allowed.
+    /// After a second without a response, the same bytes are also sent to another node. If the proposal times out or is cancelled, the next
+    /// call finds out whether the ledger has it, and reports CANCELLED if it was allowed.
     ///
     /// # Errors
-    /// [`ProposeError`]: then the action must not go on.
+    /// [`ProposeError`]: the action must not run.
     pub async fn propose(&mut self, proposal: &Proposal) -> Result<Proposed<Allowed>, ProposeError> {
         self.propose_until(proposal, Instant::now() + proposal.within).await
     }
@@ -58,7 +58,7 @@ impl Collector {
         let (index, lane) = (receipt.first_index, self.signer.name().lane);
         let decided = Decided { index, lane, event_id: event.event_id, receipt: verdict };
         if decided.receipt.verdict() == v1::Verdict::Allow {
-            // The caller hears of it when this is written, not before.
+            // The caller gets the verdict only after this is written.
             let told_until = unix_s().saturating_add(proposal.outcome_within.as_secs());
             self.journal.told(submission, receipt, told_until).map_err(AppendError::from)?;
             self.permitted.insert(submission);
@@ -68,12 +68,12 @@ impl Collector {
         Ok(Proposed::of(decided, |decided| Allowed { submission, decided }))
     }
 
-    /// Signs an intent behind everything that waits, so that rules see what happened before it, and gets its verdict.
+    /// Signs an intent after all pending batches, so that rules see what preceded it, and requests its verdict.
     async fn ask(&mut self, event: &v1::Event, until: Instant) -> Result<(Submission, v1::AppendResponse), AppendError> {
         loop {
             self.clear_the_way().await?;
             match self.ask_once(event, until).await {
-                // The ended log did not take it, so the successor is asked.
+                // The ended log did not accept it, so retry in the successor.
                 Err(error) if self.is_left_behind(&error) => (),
                 answered => return answered,
             }
@@ -81,7 +81,7 @@ impl Collector {
     }
 
     async fn ask_once(&mut self, event: &v1::Event, until: Instant) -> Result<(Submission, v1::AppendResponse), AppendError> {
-        // Nobody hears of the verdict before the intent is on disk, so the disk and the ledger may work at the same time.
+        // The verdict is not returned until the intent is on disk, so the sync and the request can run concurrently.
         let submission = self.write_signed(Draft::alone(event, Purpose::Propose))?;
         let Some(batch) = self.signed_batch(submission) else { return Err(self.taken_over()) };
         let request = v1::ProposeRequest { batch: Some(batch.clone()) };
@@ -99,10 +99,10 @@ impl Collector {
         Ok((submission, receipt))
     }
 
-    /// Reports what came of an action that was allowed, [truncated](crate::truncate_event) if need be. On return: it is in the log.
+    /// Reports the outcome of an allowed action, [truncated](crate::truncate_event) if necessary. On return, it is in the log.
     ///
     /// # Errors
-    /// [`AppendError`]. What is in the journal by then is sent with the next call, or by the next process.
+    /// [`AppendError`]. Anything already in the journal is retried by the next call or the next process.
     pub async fn report(&mut self, allowed: Allowed, outcome: v1::ActionOutcome) -> Result<(), AppendError> {
         self.note(allowed.submission, &outcome).await?;
         self.flush().await.map(drop)
@@ -121,13 +121,13 @@ impl Collector {
         Ok(self.flush().await.map(drop)?)
     }
 
-    /// Tells whether another process is to report on an intent of this lane, and has time left.
+    /// Returns whether another process is to report on an intent of this lane, and its deadline has not passed.
     pub(crate) fn awaits_a_report(&self) -> bool {
         let now = unix_s();
         self.journal.state().allowed().any(|(_, allowed)| allowed.told_until_unix_s > now)
     }
 
-    /// Returns the intents whose outcomes another process was to report after `due_after_unix_s`: this one reports on them now.
+    /// Adopts and returns the intents whose outcome deadline is after `due_after_unix_s`: this process now reports on them.
     pub(crate) fn take_up(&mut self, due_after_unix_s: u64) -> Vec<(Submission, v1::Event)> {
         let open = self.journal.state().allowed().filter(|(_, allowed)| allowed.told_until_unix_s > due_after_unix_s);
         let open: Vec<_> = open.filter_map(|(of, allowed)| Some((of, v1::Event::decode(allowed.event.clone()).ok()?))).collect();
@@ -135,9 +135,9 @@ impl Collector {
         open
     }
 
-    /// Signs the outcome of an intent, once. On return: it is on disk, and will be sent.
+    /// Signs the outcome of an intent, once. On return, it is on disk and will be sent.
     pub(crate) async fn note(&mut self, submission: Submission, outcome: &v1::ActionOutcome) -> Result<(), AppendError> {
-        // Behind batches that are under way there is a place at once, also while no node answers.
+        // The outcome can be queued after in-flight batches at once, even while no node responds.
         if self.pipeline.is_some() || !self.is_under_way() {
             self.clear_the_way().await?;
         }
@@ -151,7 +151,7 @@ impl Collector {
         Ok(())
     }
 
-    /// Sends what waits, and reports on abandoned intents. Takes the lane back if another process opened it.
+    /// Sends the pending batches, and reports on abandoned intents. Takes the lane back if another process opened it.
     pub(crate) async fn settle(&mut self) -> Result<(), AppendError> {
         self.take_back().await?;
         self.flush().await.map(drop)
@@ -164,17 +164,17 @@ impl Collector {
         Ok(())
     }
 
-    /// Tells whether the next intent can be signed at once.
+    /// Returns whether the next intent can be signed at once.
     pub(crate) fn is_ready(&self) -> bool {
         matches!(self.chain, Chain::Open(_)) && !self.owes() && !self.is_outdated()
     }
 
-    /// Tells whether something waits, or is to be reported from here.
+    /// Returns whether any batch or outcome is still to be delivered.
     pub(crate) fn owes(&self) -> bool {
         self.waiting() > 0 || self.moving.is_some() || self.first_abandoned().is_some()
     }
 
-    /// Tells whether an intent waits whose caller gave up.
+    /// Returns whether an intent is pending whose caller gave up.
     pub(super) fn has_unheard_proposal(&self) -> bool {
         self.journal.state().waiting().any(|(_, waiting)| waiting.purpose == Purpose::Propose)
     }
@@ -198,14 +198,14 @@ impl Collector {
         Some((submission, if was_told { v1::OutcomeStatus::Unknown } else { v1::OutcomeStatus::Cancelled }))
     }
 
-    /// Makes the event that reports on an intent; nothing when that was done.
-    fn outcome(&self, of: Submission, outcome: v1::ActionOutcome) -> Option<Draft> {
-        let intent = v1::Event::decode(self.journal.state().allowed_at(of)?.event.clone()).ok()?;
-        Some(Draft::alone(&outcome_event(intent, outcome), Purpose::Resolve(of)))
+    /// Builds the outcome event for an intent, or returns `None` if it already has one.
+    fn outcome(&self, submission: Submission, outcome: v1::ActionOutcome) -> Option<Draft> {
+        let intent = v1::Event::decode(self.journal.state().allowed_at(submission)?.event.clone()).ok()?;
+        Some(Draft::alone(&outcome_event(intent, outcome), Purpose::Resolve(submission)))
     }
 }
 
-/// Makes the event that reports on an intent. The action has run, so a report that is too large is truncated and not refused.
+/// Builds the outcome event for an intent. The action has run, so an oversized report is truncated rather than refused.
 pub(super) fn outcome_event(intent: v1::Event, outcome: v1::ActionOutcome) -> v1::Event {
     let body = Body::ActionOutcome(v1::ActionOutcome { intent_event_id: intent.event_id.clone(), ..outcome });
     truncate_event(observed_now(v1::Event { body: Some(body), payloads: Vec::new(), ..intent }))
@@ -215,7 +215,7 @@ pub(crate) fn unix_s() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_secs())
 }
 
-/// The receipt that the same batch gets when it is appended.
+/// Converts the response into the receipt that an append of the same batch would get.
 fn receipt_of(answer: v1::ProposeResponse) -> v1::AppendResponse {
     let event = v1::EventReceipt {
         verdict: answer.verdict,

@@ -1,4 +1,4 @@
-//! The next place of the lane's chain, and what is signed there.
+//! Opens epochs, and signs batches at the next position of the lane's chain.
 
 use super::{Chain, Collector, Draft};
 use crate::{
@@ -20,7 +20,7 @@ impl Collector {
         Ok(self.journal.sync().await?)
     }
 
-    /// Signs the next batch, and writes it to the journal: it outlives the process, but not yet the system.
+    /// Signs the next batch and writes it to the journal without syncing: it survives a process crash, but not yet a system crash.
     pub(super) fn write_signed(&mut self, draft: Draft) -> Result<Submission, AppendError> {
         let submission = self.journal.state().next_submission();
         self.write_as(submission, draft)?;
@@ -35,12 +35,12 @@ impl Collector {
         };
         let is_closing = draft.events.is_empty();
         let (batch, next) = self.signer.sign(position, draft.events)?;
-        // The place counts as used from here on, whatever becomes of the write.
+        // The position counts as used from here on, even if the write fails.
         self.chain = if is_closing { Chain::Unopened } else { Chain::Open(next) };
         Ok(self.journal.signed(submission, batch, &draft.sources, draft.purpose)?)
     }
 
-    /// Opens the lane anew, which fences every epoch before.
+    /// Reopens the lane, which fences every earlier epoch.
     pub(super) async fn open_lane(&mut self) -> Result<ChainPosition, AppendError> {
         let nonce = new_nonce()?;
         let nonce = self.moving.as_mut().map_or(nonce, |moving| *moving.nonce.get_or_insert(nonce));
@@ -51,7 +51,7 @@ impl Collector {
         Ok(opened?)
     }
 
-    /// Takes note of a new epoch in the journal's log.
+    /// Records a new epoch in the journal's log.
     pub(super) fn begin_epoch(&mut self, position: &ChainPosition) -> Result<(), AppendError> {
         let known = self.journal.state().epoch();
         if position.epoch <= known {
@@ -63,7 +63,7 @@ impl Collector {
         Err(lost)
     }
 
-    /// Says what was acknowledged and is not in the lane that was opened here.
+    /// Returns an error if an acknowledged batch is missing from the newly opened lane.
     pub(super) fn lost_before(&self, position: &ChainPosition) -> Option<AppendError> {
         let (epoch, sequence) = position.last();
         let (acknowledged_epoch, acknowledged_sequence) = self.journal.state().acknowledged().filter(|known| *known > (epoch, sequence))?;

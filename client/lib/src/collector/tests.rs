@@ -178,7 +178,7 @@ async fn receipts_that_came_before_a_call_failed_are_told_once() {
     collector.append(events(&["a"])).await.unwrap_err();
     assert_eq!((collector.take_untold(), collector.waiting_events()), (Appended::default(), 1));
     drop(collector);
-    // What waited is signed anew and goes through, and then the call fails.
+    // The pending batch is signed again and accepted, and then the call fails.
     let mut collector = world.hasty_collector();
     world.ledger.plan([None, None, None, Some(Mishap::NoLeader)]);
     collector.append(events(&["b", "c"])).await.unwrap_err();
@@ -334,7 +334,7 @@ async fn a_ledger_that_acknowledged_what_it_does_not_have_is_noticed_once() {
     let lost = collector.append(events(&["c"])).await.unwrap_err();
     let AppendError::AcknowledgedAndLost { acknowledged_sequence, sequence, .. } = lost else { panic!("{lost}") };
     assert_eq!((acknowledged_sequence.0, sequence.0), (2, 1));
-    // It was said; work goes on, also after another start.
+    // The loss is reported once; appends continue, also after a restart.
     collector.append(events(&["c"])).await.unwrap();
     drop(collector);
     world.collector().append(events(&["d"])).await.unwrap();

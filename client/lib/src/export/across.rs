@@ -1,4 +1,4 @@
-//! What takes more than one log to fetch: sessions, and the rows that a log left to its successor.
+//! Reads that span several logs: sessions, and the rows that a log left to its successor.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use crate::{
 };
 
 impl Client {
-    /// Fetches every entry of a session in all logs, for looking at: nothing is proven.
+    /// Fetches every entry of a session in all logs, unverified.
     ///
     /// # Errors
     /// [`ExportError`].
@@ -124,7 +124,7 @@ impl Client {
         }
     }
 
-    /// Has the refusal of an index beyond the end of its log say so.
+    /// Adds an explanation to the refusal of an index beyond the end of its log.
     pub(super) fn naming_end(&self, index: EntryIndex, error: CallError) -> CallError {
         let (known, log) = (self.known_logs(), logs::log_of(index.0));
         match (error, known.end(log).filter(|end| index.0 >= end.size)) {

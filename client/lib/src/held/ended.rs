@@ -1,4 +1,4 @@
-//! What is held of logs that have ended.
+//! Held checkpoints of ended logs.
 
 use std::time::Duration;
 
@@ -32,8 +32,8 @@ impl HeldCheckpoints {
         Ok(all.filter(|(held, _)| logs::split(held).0 == logs::split(origin).0).map(|(_, note)| note).collect())
     }
 
-    /// Returns the held checkpoints of a ledger's ended logs that are not yet proven to lead to their ends. A comparison leaves
-    /// these for later if nobody serves the log; until then it could have been rewritten unnoticed.
+    /// Returns the held checkpoints of ended logs that are not yet proven consistent with their ends. A comparison defers these while no
+    /// server has the log; until then, it could have been rewritten unnoticed.
     ///
     /// # Errors
     /// [`HeldError::File`] and [`HeldError::Form`].
@@ -47,7 +47,7 @@ impl HeldCheckpoints {
         Ok(self.of_ledger(origin)?.iter().filter_map(|note| Checkpoint::parse_note(note.as_bytes()).ok()).filter(is_open).collect())
     }
 
-    /// Follows the planned changes that the client has heard of. On return: their proofs are on disk.
+    /// Follows the planned changes of logs that the client knows. On return, their proofs are on disk.
     pub(super) async fn follow(&self, client: &Client, policy: &Policy) -> Result<Policy, HeldError> {
         let (policy, proofs) = client.follow_ends(self.remembered(policy)?).await;
         if !proofs.is_empty() {
@@ -68,7 +68,7 @@ impl HeldCheckpoints {
         if shown < known { Err(HeldError::Superseded { shown, known }) } else { Ok(()) }
     }
 
-    /// Checks what is held of the logs up to the one shown against their ends. Returns the greatest size that is continued.
+    /// Checks the held checkpoints of the logs up to the one shown against their ends. Returns the largest size proven consistent.
     pub(super) async fn compare_ended(
         &self,
         client: &Client,
@@ -99,8 +99,8 @@ impl HeldCheckpoints {
         Ok(continued)
     }
 
-    /// Proves a held checkpoint a prefix of its ended log, and holds the last one instead, so that the log is not needed again.
-    /// Returns false, and changes nothing, if nobody serves the log.
+    /// Proves that a held checkpoint is a prefix of its ended log, and replaces it with the last one, so that the log is not needed again.
+    /// Returns false, and changes nothing, if no server has the log.
     async fn lead_to_end(
         &self,
         log: &Client,
@@ -129,7 +129,7 @@ impl HeldCheckpoints {
     }
 }
 
-/// Asks each endpoint once for the last checkpoint of a log. Returns a client that begins with the first that has it.
+/// Requests the last checkpoint of a log from each endpoint once. Returns a client that prefers the first endpoint that has it.
 async fn serving(log: &Client, policy: &Policy, ended: &EndedLog) -> Option<(Client, Vec<u8>, VerifiedCheckpoint)> {
     let log = log.with_retry(ONCE);
     let mut nodes: Vec<_> = (0..log.links().len()).filter_map(|place| log.pinned(place)).collect();

@@ -10,8 +10,8 @@ fn log_key() -> SigningKey {
     SigningKey::from_bytes(&[3; 32])
 }
 
-fn verifier_key(of: &SigningKey, kind: SignatureType) -> VerifierKey {
-    VerifierKey::new(KeyName::parse(ORIGIN).unwrap(), kind, of.verifying_key().as_bytes()).unwrap()
+fn verifier_key(key: &SigningKey, kind: SignatureType) -> VerifierKey {
+    VerifierKey::new(KeyName::parse(ORIGIN).unwrap(), kind, key.verifying_key().as_bytes()).unwrap()
 }
 
 fn policy() -> Policy {
@@ -27,7 +27,7 @@ fn note(size: u64, root: u8) -> Vec<u8> {
     proofline_verifier::SignedNote::new(text, vec![line]).unwrap().encode().into_bytes()
 }
 
-/// A client of nobody: comparisons that need no proof never ask.
+/// A client with no reachable node: comparisons that need no proof make no request.
 fn nobody() -> Client {
     let profile = Profile {
         path: "unused".into(),

@@ -1,10 +1,10 @@
-//! Tells one run of the operating system from another: what a process has written without syncing is lost with that run only.
+//! Detects reboots: unsynced writes are lost only if the operating system stops.
 
 use std::{fs, sync::OnceLock};
 
 const LINUX: &str = "/proc/sys/kernel/random/boot_id";
 
-/// Returns an id of this run. A system that has none is taken for another one at each start of a process.
+/// Returns the boot id. On a system without one, every process start counts as a reboot.
 pub(super) fn id() -> &'static [u8] {
     static ID: OnceLock<Vec<u8>> = OnceLock::new();
     ID.get_or_init(|| {

@@ -1,9 +1,8 @@
-//! The file of a journal: records with checksums, and the difference between a torn end and damage.
+//! The journal's file format: checksummed records, and how a torn write is told from corruption.
 //!
-//! A record is `u32 length || head checksum[4] || body checksum[16] || body || end mark`, integers big-endian. Each write is
-//! one record. A crash leaves the file shorter than what was written, or, where the file system had made room first, with
-//! zeros at its end. Both are cut off. Everything else that does not fit is damage, and the journal refuses to go on: what
-//! was forgotten cannot be told from what never was.
+//! A record is `u32 length || head checksum[4] || body checksum[16] || body || end mark`, integers big-endian. Each write is one record. A
+//! crash leaves the file short or, if the file system allocated space first, with trailing zeros. Both are truncated. Any other mismatch is
+//! corruption, and the journal refuses to open: lost records cannot be told from records that never existed.
 
 use std::{
     fs::File,
@@ -19,12 +18,12 @@ const LENGTH_BYTES: usize = 4;
 const HEAD_CHECK_BYTES: usize = 4;
 const BODY_CHECK_BYTES: usize = 16;
 const HEAD_BYTES: usize = LENGTH_BYTES + HEAD_CHECK_BYTES + BODY_CHECK_BYTES;
-/// Last byte of every record: not zero, so that a hole in the file is no end of a record.
+/// Last byte of every record: not zero, so that a hole in the file cannot end a record.
 const END_MARK: u8 = 0xC5;
 const HEAD_CONTEXT: &str = "proofline/v1 collector journal head";
 const BODY_CONTEXT: &str = "proofline/v1 collector journal body";
 
-/// Opens the file, or makes it, and returns its records. What a crash left of the last record is cut off.
+/// Opens or creates the file, and returns its records. Truncates a torn last record.
 pub(super) fn open(path: &Path) -> Result<(File, Vec<Record>), JournalError> {
     let mut file = File::options().read(true).append(true).create(true).open(path).map_err(at(path))?;
     let mut bytes = Vec::new();
@@ -40,7 +39,7 @@ pub(super) fn open(path: &Path) -> Result<(File, Vec<Record>), JournalError> {
             }
             Next::End => break,
             Next::Torn => {
-                tracing::info!(path = %path.display(), bytes = rest.len(), "cutting off what a crash left of the last record");
+                tracing::info!(path = %path.display(), bytes = rest.len(), "truncating a torn last record after a crash");
                 file.set_len(offset(rest)).and_then(|()| file.sync_all()).map_err(at(path))?;
                 break;
             }
@@ -75,7 +74,7 @@ fn read(bytes: &[u8]) -> Next<'_> {
     if bytes.is_empty() {
         return Next::End;
     }
-    // Every complete record ends with its mark, so nothing but zeros behind a head means that they stand for what is missing.
+    // Every complete record ends with its mark, so only zeros after a head mean a torn write.
     let is_hole = bytes.iter().skip(HEAD_BYTES).all(|byte| *byte == 0);
     let Some((length, rest)) = bytes.split_first_chunk::<LENGTH_BYTES>() else { return Next::Torn };
     let Some((head_check, rest)) = rest.split_first_chunk::<HEAD_CHECK_BYTES>() else { return Next::Torn };

@@ -1,4 +1,4 @@
-//! The keys of the sources that were read, each with the batch that brought its event: a loss takes whole batches.
+//! The deduplication index: the key of each source read, with the batch that carried its event, because a loss takes whole batches.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -7,10 +7,10 @@ use crate::source::SourceKey;
 
 /// Sources in one record of a compacted journal.
 const SOURCES_PER_RECORD: usize = 4_096;
-/// About what a source takes there, with its share of a run.
+/// Approximate size of a source in such a record, including its share of a run.
 const BYTES_PER_SOURCE: usize = SourceKey::BYTES + 14;
 
-/// A source has no batch while that waits, or if the first release compacted it.
+/// A source has no batch position while its batch is pending, or if the first release compacted it.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Sources(HashMap<SourceKey, Option<Arc<Taken>>>);
 

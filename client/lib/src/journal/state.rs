@@ -1,4 +1,4 @@
-//! What the records of a journal add up to.
+//! The journal's in-memory state: the fold of its records.
 
 use std::collections::BTreeMap;
 
@@ -14,12 +14,12 @@ use crate::{
     source::SourceKey,
 };
 
-/// Whether the signature of a waiting batch still counts.
+/// Whether the signature of a pending batch is still usable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Standing {
-    /// It may be taken, or was taken: it is sent exactly as it is.
+    /// The ledger may accept it, or already has: it is retried unchanged.
     Signed,
-    /// It was not and cannot be taken: its events are signed again.
+    /// The ledger has not accepted it and never will: its events are signed again.
     Orphaned,
 }
 
@@ -30,7 +30,7 @@ pub(crate) struct Waiting {
     pub(crate) sources: Vec<SourceKey>,
     pub(crate) purpose: Purpose,
     pub(crate) standing: Standing,
-    /// Of an intent: the run of the system in which it was signed.
+    /// For an intent: the boot id when it was signed.
     pub(crate) boot: Vec<u8>,
 }
 
@@ -38,7 +38,7 @@ pub(crate) struct Waiting {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct State {
     founded: Option<LaneName>,
-    /// Origin of the log for which every signed batch that waits was signed; `None` is the first.
+    /// Origin of the log that the pending batches were signed for; `None` is the first log.
     successor: Option<String>,
     /// The newest epoch that this journal knows of.
     epoch: Epoch,
@@ -94,7 +94,7 @@ impl State {
         self.allowed.get(&submission)
     }
 
-    /// How far a source is read that has an order.
+    /// The offset reached in an ordered source.
     pub(crate) fn read(&self) -> ReadTo {
         self.read
     }
@@ -111,12 +111,12 @@ impl State {
         self.sources.len()
     }
 
-    /// Takes the next record.
+    /// Applies the next record.
     pub(crate) fn apply(&mut self, record: Record) -> Result<(), &'static str> {
-        match (record.step.ok_or("a record says nothing")?, &self.founded) {
+        match (record.step.ok_or("a record is empty")?, &self.founded) {
             (Step::Founded(it), None) => self.founded = Some(it.into()),
-            (Step::Founded(_), Some(_)) => return Err("it is founded twice"),
-            (_, None) => return Err("it does not begin with whose it is"),
+            (Step::Founded(_), Some(_)) => return Err("it has two header records"),
+            (_, None) => return Err("it does not begin with a header record"),
             (Step::Opened(it), Some(_)) => self.open(it)?,
             (Step::Signed(it), Some(_)) => self.sign(it)?,
             (Step::Acknowledged(it), Some(_)) => self.acknowledge(it)?,
@@ -128,27 +128,27 @@ impl State {
         Ok(())
     }
 
-    fn acknowledge(&mut self, it: Acknowledged) -> Result<(), &'static str> {
-        let of = self.waiting.remove(&Submission(it.submission)).ok_or("a receipt for a batch that does not wait")?;
-        self.acknowledged = self.acknowledged.max(Some((Epoch(of.batch.epoch), Sequence(of.batch.sequence))));
-        let last_index = it.receipt.as_ref().map(|it| it.first_index.saturating_add((it.events.len() as u64).saturating_sub(1)));
-        let receipt = it.receipt.unwrap_or_default();
+    fn acknowledge(&mut self, record: Acknowledged) -> Result<(), &'static str> {
+        let pending = self.waiting.remove(&Submission(record.submission)).ok_or("a receipt refers to a batch that is not pending")?;
+        self.acknowledged = self.acknowledged.max(Some((Epoch(pending.batch.epoch), Sequence(pending.batch.sequence))));
+        let last_index = record.receipt.as_ref().map(|it| it.first_index.saturating_add((it.events.len() as u64).saturating_sub(1)));
+        let receipt = record.receipt.unwrap_or_default();
         let is_allowed = receipt.events.first().is_some_and(|event| event.verdict() == v1::Verdict::Allow);
-        if let Some(event) = of.batch.events.first().filter(|_| is_allowed && of.purpose == Purpose::Propose) {
-            let allowed = Allowed { submission: it.submission, event: event.clone(), told_until_unix_s: it.told_until_unix_s };
-            self.allowed.insert(Submission(it.submission), allowed);
+        if let Some(event) = pending.batch.events.first().filter(|_| is_allowed && pending.purpose == Purpose::Propose) {
+            let allowed = Allowed { submission: record.submission, event: event.clone(), told_until_unix_s: record.told_until_unix_s };
+            self.allowed.insert(Submission(record.submission), allowed);
         }
-        if let Purpose::Read(position) = of.purpose {
+        if let Purpose::Read(position) = pending.purpose {
             self.read = ReadTo { position, last_index };
         }
-        let place = Place { epoch: of.batch.epoch, sequence: of.batch.sequence };
-        self.sources.add(&of.sources, Some(Taken { place, last_index: last_index.unwrap_or_default() }));
-        self.forget_rejected(&of.sources, &receipt);
+        let place = Place { epoch: pending.batch.epoch, sequence: pending.batch.sequence };
+        self.sources.add(&pending.sources, Some(Taken { place, last_index: last_index.unwrap_or_default() }));
+        self.forget_rejected(&pending.sources, &receipt);
         Ok(())
     }
 
-    /// What was rejected is no event of the log: read again, it is sent again, by then perhaps within the collector's scope. Where
-    /// not every event has a source, it cannot be told which of them were rejected.
+    /// Forgets the sources of rejected events, so that rereading sends them again, perhaps by then within the collector's scope. If some
+    /// events have no source, the rejected ones cannot be identified.
     fn forget_rejected(&mut self, sources: &[SourceKey], receipt: &v1::AppendResponse) {
         if sources.len() != receipt.events.len() {
             return;
@@ -158,49 +158,49 @@ impl State {
         }
     }
 
-    fn move_on(&mut self, it: Moved) -> Result<(), &'static str> {
+    fn move_on(&mut self, record: Moved) -> Result<(), &'static str> {
         if self.waiting.values().any(|waiting| waiting.standing == Standing::Signed) {
             return Err("a batch of an earlier log is not settled");
         }
-        self.sources.forget_lost(&it);
-        let head = Some((Epoch(it.head.epoch), Sequence(it.head.sequence)));
+        self.sources.forget_lost(&record);
+        let head = Some((Epoch(record.head.epoch), Sequence(record.head.sequence)));
         if self.acknowledged > head {
             (self.acknowledged, self.read.last_index) = (head, None);
         }
-        (self.successor, self.epoch) = (it.successor, Epoch(0));
+        (self.successor, self.epoch) = (record.successor, Epoch(0));
         Ok(())
     }
 
-    fn open(&mut self, it: Opened) -> Result<(), &'static str> {
-        if Epoch(it.epoch) <= self.epoch {
-            return Err("epochs do not rise");
+    fn open(&mut self, record: Opened) -> Result<(), &'static str> {
+        if Epoch(record.epoch) <= self.epoch {
+            return Err("epochs do not increase");
         }
-        self.epoch = Epoch(it.epoch);
+        self.epoch = Epoch(record.epoch);
         Ok(())
     }
 
-    fn sign(&mut self, it: Signed) -> Result<(), &'static str> {
-        let (submission, purpose) = (Submission(it.submission), it.purpose());
-        let batch = it.batch.ok_or("a signed batch is missing")?;
+    fn sign(&mut self, record: Signed) -> Result<(), &'static str> {
+        let (submission, purpose) = (Submission(record.submission), record.purpose());
+        let batch = record.batch.ok_or("a signed batch is missing")?;
         match self.waiting.get(&submission) {
             Some(waiting) if waiting.standing == Standing::Signed => return Err("a batch is signed twice"),
             Some(_) => {}
-            None if it.submission == self.next_submission => self.next_submission += 1,
+            None if record.submission == self.next_submission => self.next_submission += 1,
             None => return Err("a batch is numbered out of order"),
         }
-        let sources = sources::parse(&it.sources)?;
+        let sources = sources::parse(&record.sources)?;
         self.sources.add(&sources, None);
         match purpose {
             Purpose::Resolve(intent) => drop(self.allowed.remove(&intent)),
             Purpose::Read(position) => self.read = ReadTo { position, last_index: None },
             Purpose::Record | Purpose::Propose => {}
         }
-        self.waiting.insert(submission, Waiting { batch, sources, purpose, standing: Standing::Signed, boot: it.boot });
+        self.waiting.insert(submission, Waiting { batch, sources, purpose, standing: Standing::Signed, boot: record.boot });
         Ok(())
     }
 
     fn orphan(&mut self, submission: Submission) -> Result<(), &'static str> {
-        let waiting = self.waiting.get_mut(&submission).ok_or("an orphan that does not wait")?;
+        let waiting = self.waiting.get_mut(&submission).ok_or("an orphaned batch is not pending")?;
         if waiting.batch.events.is_empty() || waiting.purpose == Purpose::Propose {
             // A closing batch has nothing to sign again, and the caller of a proposal has given up.
             self.waiting.remove(&submission);
@@ -219,12 +219,12 @@ impl State {
         Ok(())
     }
 
-    fn keep(&mut self, it: Kept) -> Result<(), &'static str> {
-        self.sources.keep(&it)?;
-        self.next_submission = self.next_submission.max(it.next_submission);
-        self.allowed.extend(it.allowed.into_iter().map(|allowed| (Submission(allowed.submission), allowed)));
-        self.read = it.read.unwrap_or(self.read);
-        if let Some(Place { epoch, sequence }) = it.acknowledged {
+    fn keep(&mut self, record: Kept) -> Result<(), &'static str> {
+        self.sources.keep(&record)?;
+        self.next_submission = self.next_submission.max(record.next_submission);
+        self.allowed.extend(record.allowed.into_iter().map(|allowed| (Submission(allowed.submission), allowed)));
+        self.read = record.read.unwrap_or(self.read);
+        if let Some(Place { epoch, sequence }) = record.acknowledged {
             self.acknowledged = Some((Epoch(epoch), Sequence(sequence)));
         }
         Ok(())
@@ -258,7 +258,7 @@ impl State {
         steps.into_iter().map(|step| Record { step: Some(step) }).collect()
     }
 
-    /// About how many bytes a compacted journal would have.
+    /// Returns the approximate size of the journal after compaction.
     pub(crate) fn bytes_min(&self) -> u64 {
         let sources = self.sources.bytes();
         let waiting: usize = self.waiting.values().map(|waiting| waiting.batch.encoded_len()).sum();

@@ -12,14 +12,14 @@ pub(crate) struct Submission(pub(crate) u64);
 /// What a batch is for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// Its events happened.
+    /// Its events record what has happened.
     #[default]
     Record,
     /// Its one event is an intent, and the caller waits for the verdict before acting.
     Propose,
     /// Its one event is the outcome of the intent of that submission.
     Resolve(Submission),
-    /// Its events were read from a source that has an order, up to this position.
+    /// Its events were read from an ordered source, up to this offset.
     Read(u64),
 }
 
@@ -30,7 +30,7 @@ pub(crate) struct Record {
     pub(crate) step: Option<Step>,
 }
 
-/// What a record says.
+/// The content of a record.
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub(crate) enum Step {
     #[prost(message, tag = "1")]
@@ -51,7 +51,7 @@ pub(crate) enum Step {
     Superseded(Superseded),
 }
 
-/// Whose journal this is. First record of every journal.
+/// Identifies the journal's lane. The first record of every journal.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Founded {
     #[prost(string, tag = "1")]
@@ -69,7 +69,7 @@ pub(crate) struct Opened {
     pub(crate) epoch: u64,
 }
 
-/// The lane goes on in another log. Its epochs count on from what that log inherited, which after a loss may be less than before.
+/// The lane continues in another log. Its epochs continue from what that log inherited, which after a loss may be lower than before.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Moved {
     /// Origin of that log; `None` is the first.
@@ -83,7 +83,7 @@ pub(crate) struct Moved {
     pub(crate) ends: Vec<u64>,
 }
 
-/// Where the ledger took a batch.
+/// The lane position and log index at which the ledger committed a batch.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
 pub(crate) struct Taken {
     #[prost(message, required, tag = "1")]
@@ -93,7 +93,7 @@ pub(crate) struct Taken {
     pub(crate) last_index: u64,
 }
 
-/// So many sources that came in one batch.
+/// A number of sources that share one batch.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub(crate) struct SourceRun {
     #[prost(uint64, tag = "1")]
@@ -117,10 +117,10 @@ pub(crate) struct Signed {
     /// The submission of the intent whose outcome it is.
     #[prost(uint64, optional, tag = "5")]
     pub(super) resolves: Option<u64>,
-    /// How far a source is read with these events.
+    /// The source offset after these events.
     #[prost(uint64, optional, tag = "6")]
     pub(super) read_to: Option<u64>,
-    /// Of an intent: the run of the system in which it was signed.
+    /// For an intent: the boot id when it was signed.
     #[prost(bytes = "vec", tag = "7")]
     pub(crate) boot: Vec<u8>,
 }
@@ -132,7 +132,7 @@ pub(crate) struct Acknowledged {
     pub(crate) submission: u64,
     #[prost(message, optional, tag = "2")]
     pub(crate) receipt: Option<v1::AppendResponse>,
-    /// Of an intent that was allowed: [`Allowed::told_until_unix_s`].
+    /// For an allowed intent: [`OpenIntent::told_until_unix_s`].
     #[prost(uint64, tag = "3")]
     pub(crate) told_until_unix_s: u64,
 }
@@ -145,33 +145,33 @@ pub(crate) struct Allowed {
     /// The exact event.
     #[prost(bytes = "bytes", tag = "2")]
     pub(crate) event: Bytes,
-    /// Until when its outcome may come from another process. 0: no caller heard that it was allowed.
+    /// Deadline for its outcome from another process. 0 means that no caller received the verdict.
     #[prost(uint64, tag = "3")]
     pub(crate) told_until_unix_s: u64,
 }
 
-/// The ledger can no longer take a batch that it never took.
+/// The ledger has not accepted a batch, and never will.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Orphaned {
     #[prost(uint64, tag = "1")]
     pub(crate) submission: u64,
 }
 
-/// A copy of the journal has put the outcome into the log that an allowed intent, or an orphaned batch, still owed.
+/// A copy of the journal has already logged the outcome for an allowed intent or an orphaned batch.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Superseded {
     #[prost(uint64, tag = "1")]
     pub(crate) submission: u64,
 }
 
-/// What a compaction keeps of the history, apart from the batches that wait.
+/// The state that compaction keeps, apart from the pending batches.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Kept {
     #[prost(uint64, tag = "1")]
     pub(crate) next_submission: u64,
     #[prost(bytes = "vec", repeated, tag = "2")]
     pub(crate) sources: Vec<Vec<u8>>,
-    /// The newest batch that was acknowledged, or as far as the ledger went when it was found to have less.
+    /// The newest acknowledged batch, or the ledger's actual head if that was found to be earlier.
     #[prost(message, optional, tag = "3")]
     pub(crate) acknowledged: Option<Place>,
     #[prost(message, repeated, tag = "4")]
@@ -183,18 +183,18 @@ pub(crate) struct Kept {
     pub(crate) runs: Vec<SourceRun>,
 }
 
-/// How far a source was read.
+/// The offset reached in an ordered source.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct ReadTo {
-    /// The position; 0 before the first event.
+    /// The offset; 0 before the first event.
     #[prost(uint64, tag = "1")]
     pub position: u64,
-    /// The entry of the last event, once the ledger has it. Those of one batch stand one behind the other.
+    /// Index of the last event's entry, once the ledger has it. The entries of one batch are consecutive.
     #[prost(uint64, optional, tag = "2")]
     pub last_index: Option<u64>,
 }
 
-/// A place in a lane.
+/// A position in a lane.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
 pub(crate) struct Place {
     #[prost(uint64, tag = "1")]
@@ -204,8 +204,8 @@ pub(crate) struct Place {
 }
 
 impl Moved {
-    /// The place alone misleads where another process has used the lane since. The index alone misleads where lost machines
-    /// went on from before the end.
+    /// Checks both: the lane position alone misleads if another process has used the lane since, and the index alone misleads if lost
+    /// machines continued from before the end.
     pub(crate) fn loses(&self, taken: &Taken) -> bool {
         taken.place > self.head
             || self.ends.iter().any(|end| taken.last_index >= *end && logs::start(taken.last_index) == logs::start(*end))
@@ -242,7 +242,7 @@ impl Founded {
 }
 
 impl From<Founded> for LaneName {
-    fn from(of: Founded) -> Self {
-        Self { origin: of.origin, collector_id: of.collector_id, lane: of.lane }
+    fn from(header: Founded) -> Self {
+        Self { origin: header.origin, collector_id: header.collector_id, lane: header.lane }
     }
 }

@@ -238,7 +238,7 @@ async fn what_was_rejected_is_sent_again_when_it_is_read_again() {
     let half = |sequence| v1::AppendResponse { events: vec![v1::EventReceipt::default(), rejected.clone()], ..receipt(sequence) };
     journal.signed(Submission(0), two(1), &[source("taken"), source("rejected")], Purpose::Record).unwrap();
     journal.acknowledged(Submission(0), half(1)).unwrap();
-    // One of these two events came from nowhere, and nobody can say which.
+    // One of these two events has no source, and it is unknown which.
     journal.signed(Submission(1), two(2), &[source("either")], Purpose::Record).unwrap();
     journal.acknowledged(Submission(1), half(2)).unwrap();
     let known = |journal: &Journal| ["taken", "rejected", "either"].map(|name| journal.state().knows(&source(name)));

@@ -21,7 +21,7 @@ fn first() -> v1::ListLogsResponse {
     }
 }
 
-/// The answer of a node for which the newest log has ended with 40 entries.
+/// Returns the response of a node whose newest log has ended with 40 entries.
 fn ended(mut answer: v1::ListLogsResponse, is_loss: bool, by: [u8; 2]) -> v1::ListLogsResponse {
     let (old, log_public_key) = (answer.logs.last_mut().unwrap(), by.repeat(16));
     let (origin, size) = (logs::successor(&old.origin, &log_public_key), logs::size(&old.origin, 40).unwrap());

@@ -59,7 +59,7 @@ fn a_batch_that_is_too_large_uses_no_place_up() {
     assert_eq!(lane.next().sequence, Sequence(1));
 }
 
-/// One opening and one batch with everything that they are made of, for who writes a collector in another language.
+/// Test vectors of one opening and one batch, for authors of collectors in other languages.
 fn vectors() -> String {
     let key = SigningKey::from_bytes(&std::array::from_fn(|place| place as u8));
     let name = LaneName { origin: ORIGIN.to_owned(), collector_id: "gateway".to_owned(), lane: 3 };
@@ -84,7 +84,7 @@ fn vectors() -> String {
         ..Default::default()
     };
     let event = Bytes::from(prost::Message::encode_to_vec(&event));
-    // As the ledger answers the first opening of a lane.
+    // The ledger's response to the first opening of a lane.
     let last = v1::LaneHead { digest: vec![0; 32], ..Default::default() };
     let first = ChainPosition::opened(&v1::OpenLaneResponse { epoch: 1, last: Some(last) }).unwrap();
     let (batch, next) = signer.sign(&first, vec![event.clone()]).unwrap();

@@ -1,4 +1,4 @@
-//! What an agent was allowed to do, set against what it did: a review of access from use, not from settings.
+//! Access review: compares what an agent was granted with what it actually used.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,25 +6,25 @@ use proofline_proto::v1;
 use proofline_verifier::{EntryIndex, LogEntry};
 use v1::event::Body;
 
-/// How something was used.
+/// The usage of a tool or resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Use {
-    /// How often.
+    /// Number of uses.
     pub times: u64,
-    /// The greatest risk that its tool was said to have.
+    /// The highest risk tier reported for its tool.
     pub tier: v1::RiskTier,
-    /// The last entry of it, and when that was committed, in nanoseconds since 1970.
+    /// The last entry that used it, and its commit time in nanoseconds since 1970.
     pub last: (EntryIndex, u64),
 }
 
-/// Granted against used.
+/// Granted access, compared with used access.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AccessReview {
-    /// Purposes that the agent acted under; those that nobody declared grant nothing.
+    /// Purposes that the agent acted under; undeclared ones grant nothing.
     pub purposes: BTreeMap<String, Declared>,
-    /// A purpose that bounds no tools, or no resources, grants any.
+    /// Whether any tool is granted, because a purpose does not restrict tools.
     pub any_tool: bool,
-    /// The same of resources.
+    /// Whether any resource is granted, because a purpose does not restrict resources.
     pub any_resource: bool,
     /// Tools that were called and allowed.
     pub tools: BTreeMap<String, Use>,
@@ -32,22 +32,22 @@ pub struct AccessReview {
     pub resources: BTreeMap<String, Use>,
     /// Tools that purposes allow and the agent never called.
     pub tools_not_used: BTreeSet<String>,
-    /// Resources, or their beginnings, that purposes allow and the agent never named.
+    /// Resources or URI prefixes that purposes allow and the agent never named.
     pub resources_not_used: BTreeSet<String>,
     /// Tools that it called and no purpose allows, the riskiest first, then the latest.
     pub tools_not_granted: Vec<String>,
     /// Resources that it named and no purpose allows, in the same order.
     pub resources_not_granted: Vec<String>,
-    /// Credentials that were issued to its sessions and never shown by it.
+    /// Credentials that were issued to its sessions and never used.
     pub credentials_not_used: BTreeSet<String>,
 }
 
-/// Whether a purpose stands in the registry.
+/// Whether a purpose is in the registry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Declared {
-    /// It does.
+    /// It is declared.
     Yes,
-    /// Nobody declared it.
+    /// It is not declared.
     No,
 }
 
@@ -117,7 +117,7 @@ fn riskiest_first(uses: &BTreeMap<String, Use>, is_granted: impl Fn(&String) -> 
     found.into_iter().map(|(name, _)| name.clone()).collect()
 }
 
-/// Whether what a purpose allows, a URI or the beginning of URIs before a star, covers one.
+/// Returns whether an allowed URI, or URI prefix ending in `*`, matches a URI.
 fn covers(allowed: &str, uri: &str) -> bool {
     allowed.strip_suffix('*').map_or(allowed == uri, |beginning| uri.starts_with(beginning))
 }

@@ -1,4 +1,4 @@
-//! The authority that a session gathers while it runs: each credential adds to it, and nothing takes it away but time.
+//! The authority that a session accumulates: each credential adds to it, and only expiry removes any.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,24 +6,24 @@ use proofline_proto::v1;
 use proofline_verifier::{EntryIndex, LogEntry};
 use v1::event::Body;
 
-/// A credential as a session had it.
+/// A credential that a session held.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CredentialHeld {
-    /// What kind it said it is.
+    /// Its reported kind.
     pub kind: v1::CredentialKind,
-    /// Whom it is for.
+    /// Its audience.
     pub audience: String,
-    /// What it allows.
+    /// Its scopes.
     pub scopes: BTreeSet<String>,
-    /// Its end, in nanoseconds since 1970; 0 when it names none.
+    /// Its expiry, in nanoseconds since 1970; 0 if it has none.
     pub not_after_unix_ns: u64,
     /// The entry that issued it, when the session recorded that.
     pub issued: Option<EntryIndex>,
-    /// First and last entry that was made with it.
+    /// The first and last entries that used it.
     pub used: Option<(EntryIndex, EntryIndex)>,
 }
 
-/// What a session came to hold.
+/// The accumulated authority of a session.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Authority {
     /// By credential id.
@@ -42,7 +42,7 @@ pub struct Authority {
     pub spawned: BTreeSet<String>,
 }
 
-/// Adds up what the entries of a session show.
+/// Computes a session's authority from its entries.
 pub fn authority_of<'a>(entries: impl IntoIterator<Item = &'a LogEntry>) -> Authority {
     let mut authority = Authority::default();
     for entry in entries {
@@ -75,20 +75,20 @@ pub fn authority_of<'a>(entries: impl IntoIterator<Item = &'a LogEntry>) -> Auth
 }
 
 impl Authority {
-    /// Takes in what a credential says of itself. One without an id cannot be told from others and is not held.
-    fn hold(&mut self, of: &v1::Credential) -> Option<&mut CredentialHeld> {
-        if of.credential_id.is_empty() {
+    /// Merges a credential's reported attributes. One without an id cannot be told from others, and is ignored.
+    fn hold(&mut self, credential: &v1::Credential) -> Option<&mut CredentialHeld> {
+        if credential.credential_id.is_empty() {
             return None;
         }
-        self.scopes.extend(of.scopes.iter().cloned());
-        self.audiences.extend(Some(of.audience.clone()).filter(|it| !it.is_empty()));
-        let held = self.credentials.entry(of.credential_id.clone()).or_default();
-        held.kind = of.kind();
-        held.scopes.extend(of.scopes.iter().cloned());
-        if !of.audience.is_empty() {
-            held.audience.clone_from(&of.audience);
+        self.scopes.extend(credential.scopes.iter().cloned());
+        self.audiences.extend(Some(credential.audience.clone()).filter(|it| !it.is_empty()));
+        let held = self.credentials.entry(credential.credential_id.clone()).or_default();
+        held.kind = credential.kind();
+        held.scopes.extend(credential.scopes.iter().cloned());
+        if !credential.audience.is_empty() {
+            held.audience.clone_from(&credential.audience);
         }
-        held.not_after_unix_ns = held.not_after_unix_ns.max(of.not_after_unix_ns);
+        held.not_after_unix_ns = held.not_after_unix_ns.max(credential.not_after_unix_ns);
         Some(held)
     }
 

@@ -1,16 +1,16 @@
-//! How much of what was recorded can be attributed: to a person or service, to an agent, over hops that are proven.
+//! Attribution coverage: how many events name a person or service, an agent, and verified delegation hops.
 
 use std::collections::BTreeMap;
 
 use proofline_proto::v1;
 use proofline_verifier::LogEntry;
 
-/// Counts over the events of a stretch of the log.
+/// Event counts over a range of the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Coverage {
     /// Events.
     pub events: u64,
-    /// Those that name who began it, and the agent.
+    /// Those that name both an initiator and an agent.
     pub attributed: u64,
     /// Those that name a credential.
     pub with_credential: u64,
@@ -20,13 +20,13 @@ pub struct Coverage {
     pub delegation_verified: u64,
     /// Those with a hop that is only asserted.
     pub delegation_asserted: u64,
-    /// Those that say why nobody is named, by reason.
+    /// Those that are explicitly unattributed, by reason.
     pub unattributed: BTreeMap<v1::UnattributedReason, u64>,
-    /// By where they were seen from.
+    /// Events by vantage.
     pub vantages: BTreeMap<v1::Vantage, u64>,
-    /// Reports of calls that somebody else had reported before.
+    /// Duplicate reports of calls that were already reported.
     pub again: u64,
-    /// Rejected events: what they said is not in the log.
+    /// Rejected events: their content is not in the log.
     pub rejected: u64,
 }
 
@@ -49,16 +49,16 @@ impl Coverage {
     fn count(&mut self, event: &v1::Event) {
         self.events += 1;
         *self.vantages.entry(event.vantage()).or_default() += 1;
-        let Some(of) = &event.attribution else { return };
-        let is_named = of.initiator.as_ref().is_some_and(|it| !it.subject.is_empty());
-        self.attributed += u64::from(is_named && of.agent.as_ref().is_some_and(|it| !it.agent_id.is_empty()));
-        self.with_credential += u64::from(of.credential.as_ref().is_some_and(|it| !it.credential_id.is_empty()));
-        self.with_purpose += u64::from(!of.purpose_id.is_empty());
-        let is_asserted = of.delegation.iter().any(|hop| hop.proof() != v1::HopProof::Verified);
+        let Some(attribution) = &event.attribution else { return };
+        let is_named = attribution.initiator.as_ref().is_some_and(|it| !it.subject.is_empty());
+        self.attributed += u64::from(is_named && attribution.agent.as_ref().is_some_and(|it| !it.agent_id.is_empty()));
+        self.with_credential += u64::from(attribution.credential.as_ref().is_some_and(|it| !it.credential_id.is_empty()));
+        self.with_purpose += u64::from(!attribution.purpose_id.is_empty());
+        let is_asserted = attribution.delegation.iter().any(|hop| hop.proof() != v1::HopProof::Verified);
         self.delegation_asserted += u64::from(is_asserted);
-        self.delegation_verified += u64::from(!of.delegation.is_empty() && !is_asserted);
-        if of.unattributed() != v1::UnattributedReason::Unspecified {
-            *self.unattributed.entry(of.unattributed()).or_default() += 1;
+        self.delegation_verified += u64::from(!attribution.delegation.is_empty() && !is_asserted);
+        if attribution.unattributed() != v1::UnattributedReason::Unspecified {
+            *self.unattributed.entry(attribution.unattributed()).or_default() += 1;
         }
     }
 }

@@ -10,20 +10,20 @@ use v1::event::Body;
 pub enum LinkName {
     /// The prompt or plan that the action follows from.
     Intent,
-    /// What rules said of it, ours or those of an engine outside.
+    /// The verdict of the ledger's rules, or of an external policy engine.
     PolicyDecision,
-    /// With which it was done.
+    /// The credential used.
     Credential,
-    /// In which it was done.
+    /// The session of the action.
     Session,
     /// What the agent was about to do.
     Action,
-    /// What came of it.
+    /// The action's outcome.
     Outcome,
 }
 
 impl LinkName {
-    /// Returns the name for people.
+    /// Returns the display name.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -36,7 +36,7 @@ impl LinkName {
         }
     }
 
-    /// Returns what it means for people that the link is absent.
+    /// Returns the message to show when the link is absent.
     #[must_use]
     pub const fn absence(self) -> &'static str {
         match self {
@@ -55,7 +55,7 @@ impl LinkName {
 pub struct LinkFound {
     /// The entry that shows it.
     pub index: EntryIndex,
-    /// What it says, in one line.
+    /// A one-line description.
     pub detail: String,
 }
 
@@ -73,28 +73,28 @@ impl Explanation {
     }
 }
 
-/// The entry tells of no action.
+/// The entry does not describe an action.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 #[error(
-    "entry {0} is not among the session's entries, or tells of no action: ask about an intent, an outcome, an access to data or a model call"
+    "entry {0} is not among the session's entries, or is not an action: choose an intent, an outcome, a data access or a model call"
 )]
 pub struct NotAnAction(pub EntryIndex);
 
-/// Explains the action that the entry at `at` tells of, from all entries of its session.
+/// Explains the action that the entry at `at` describes, from all entries of its session.
 ///
 /// # Errors
 /// [`NotAnAction`].
 pub fn explain(entries: &[LogEntry], at: EntryIndex) -> Result<Explanation, NotAnAction> {
     let events: Vec<Recorded<'_>> = entries.iter().filter_map(Recorded::of).collect();
-    let asked = events.iter().copied().find(|it| it.entry.index == at).ok_or(NotAnAction(at))?;
-    let (action, outcome) = match asked.body {
-        Body::ActionIntent(_) => (Some(asked), outcome_of(&events, &asked.event.event_id)),
-        Body::ActionOutcome(it) => (intent_named(&events, &it.intent_event_id), Some(asked)),
+    let selected = events.iter().copied().find(|it| it.entry.index == at).ok_or(NotAnAction(at))?;
+    let (action, outcome) = match selected.body {
+        Body::ActionIntent(_) => (Some(selected), outcome_of(&events, &selected.event.event_id)),
+        Body::ActionOutcome(it) => (intent_named(&events, &it.intent_event_id), Some(selected)),
         // What only a target or a provider reports is action and outcome in one.
-        Body::DataAccess(_) | Body::ModelCall(_) | Body::MemoryAccess(_) => (Some(asked), Some(asked)),
+        Body::DataAccess(_) | Body::ModelCall(_) | Body::MemoryAccess(_) => (Some(selected), Some(selected)),
         _ => return Err(NotAnAction(at)),
     };
-    let decided = action.unwrap_or(asked);
+    let decided = action.unwrap_or(selected);
     let links = vec![
         (LinkName::Intent, prompt(&events, decided)),
         (LinkName::PolicyDecision, policy_decision(&events, decided)),
@@ -106,7 +106,7 @@ pub fn explain(entries: &[LogEntry], at: EntryIndex) -> Result<Explanation, NotA
     Ok(Explanation { links })
 }
 
-/// An entry of an event, with what it holds.
+/// An entry with its decoded event and body.
 #[derive(Clone, Copy)]
 struct Recorded<'a> {
     entry: &'a LogEntry,
@@ -144,7 +144,7 @@ fn prompt(events: &[Recorded<'_>], action: Recorded<'_>) -> Option<LinkFound> {
     Some(found.found(if it.declared_purpose.is_empty() { said.clone() } else { format!("{said} for {}", it.declared_purpose) }))
 }
 
-/// The ledger's own decision counts when rules were in force, an outside engine's when it names the action.
+/// The ledger's own decision counts if rules were in force; an external engine's counts if it names the action.
 fn policy_decision(events: &[Recorded<'_>], action: Recorded<'_>) -> Option<LinkFound> {
     let by_rules = action.entry.decision.as_ref().filter(|it| !it.rule_set_digest.is_empty()).map(|decision| {
         let rules: Vec<&str> = decision.findings.iter().map(|it| it.rule_id.as_str()).collect();
@@ -202,7 +202,7 @@ fn what(body: &Body) -> String {
     }
 }
 
-/// Says who saw a call, where several did.
+/// Lists the vantages that reported a call, if there are several.
 fn seen_by(events: &[Recorded<'_>], action: Recorded<'_>) -> String {
     let first = action.entry.same_call_as().unwrap_or(action.entry.index);
     let is_report = |it: &&Recorded<'_>| {

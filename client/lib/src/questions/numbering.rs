@@ -1,5 +1,5 @@
-//! What a collector's own numbering says about what it sent: epochs that did not end in order, events that it says it dropped,
-//! heartbeats that came late or not at all. Silence is not proof that nothing happened; this shows where it is silent.
+//! Gap analysis of a collector's sequence numbers: epochs that were not closed cleanly, events that it reports as dropped, and late or
+//! missing heartbeats. Silence does not prove that nothing happened; this shows where the collector was silent.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use proofline_verifier::{EntryIndex, LogEntry};
 use v1::entry_core::Body as EntryBody;
 use v1::event::Body;
 
-/// Silence that is reported when nothing else is asked: five minutes.
+/// The default threshold for reporting a silence: five minutes.
 pub const SILENCE_MAX_NS: u64 = 300_000_000_000;
 
 /// One epoch of a lane.
@@ -16,19 +16,19 @@ pub const SILENCE_MAX_NS: u64 = 300_000_000_000;
 pub struct EpochNumbering {
     /// The entry that opened it; absent when the entries begin later.
     pub opened: Option<EntryIndex>,
-    /// Batches, by the greatest sequence seen: the ledger takes no batch out of order.
+    /// Number of batches, from the highest sequence seen: the ledger accepts no batch out of order.
     pub batches: u64,
-    /// Sequences of which no entry is there.
+    /// Sequence numbers without an entry.
     pub missing: Vec<u64>,
     /// Events that were recorded.
     pub events: u64,
     /// Events that were refused, each with an entry that says so.
     pub rejected: u64,
-    /// It ended with a closing batch. Without one, what its collector still had was lost with it, or is yet to come.
+    /// Whether it ended with a closing batch. If not, the collector's remaining events were lost or are still to come.
     pub closed: bool,
 }
 
-/// What the entries of one collector say.
+/// The gap analysis of one collector.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Numbering {
     /// By lane and epoch.
@@ -37,11 +37,11 @@ pub struct Numbering {
     pub heartbeats: u64,
     /// Events that it says it had to drop.
     pub dropped: u64,
-    /// Heartbeats that count other events than were recorded since the one before: index, what it says, what is there.
+    /// Heartbeats whose event count differs from the events recorded since the previous one: index, reported count, actual count.
     pub miscounted: Vec<(EntryIndex, u64, u64)>,
-    /// Stretches without any entry of the collector longer than was asked: the entry before, the entry behind, nanoseconds.
+    /// Silences longer than the threshold: the entry before, the entry after, and the duration in nanoseconds.
     pub silences: Vec<(EntryIndex, EntryIndex, u64)>,
-    /// Batches that it signed twice for one place.
+    /// Entries that record two different batches signed for one position.
     pub equivocations: Vec<EntryIndex>,
 }
 
@@ -98,7 +98,7 @@ impl Reading {
         }
     }
 
-    /// Finds the epoch of a place, and notes the sequences that were passed over.
+    /// Returns the epoch of a batch position, and records any skipped sequence numbers.
     fn at(&mut self, at: &v1::BatchPosition) -> &mut EpochNumbering {
         let epoch = self.numbering.epochs.entry((at.lane, at.epoch)).or_default();
         // Where the entries begin in the middle of an epoch, what came before is not missing.

@@ -69,9 +69,9 @@ fn intent(tool: &str, uri: &str, tier: v1::RiskTier) -> Body {
     })
 }
 
-fn outcome(of: u8) -> Body {
+fn outcome(intent_number: u8) -> Body {
     Body::ActionOutcome(v1::ActionOutcome {
-        intent_event_id: vec![of; 16],
+        intent_event_id: vec![intent_number; 16],
         status: v1::OutcomeStatus::Succeeded.into(),
         records: 3,
         ..Default::default()

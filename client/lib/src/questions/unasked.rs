@@ -1,4 +1,4 @@
-//! Accesses that their targets reported, set against what agents asked to do.
+//! Matches the accesses that targets reported against agents' intents.
 
 use std::{
     cmp::Reverse,
@@ -8,10 +8,10 @@ use std::{
 use proofline_proto::v1::{self, ActionVerb, Dimension, event::Body};
 use proofline_verifier::{EntryIndex, EntryKey, LogEntry};
 
-/// By how much a target's clock may be behind the collector's.
+/// Allowed clock skew: how far a target's clock may lag the collector's.
 const SKEW_NS: u64 = 60_000_000_000;
 
-/// What the intents say about an access.
+/// Whether an intent matches an access.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Explained {
     /// No intent matches.
@@ -30,32 +30,33 @@ pub struct ReportedAccess {
     pub index: EntryIndex,
     /// When it happened, by the target's clock.
     pub unix_ns: u64,
-    /// Who acted.
+    /// The acting agent.
     pub agent: String,
-    /// For whom.
+    /// The subject on whose behalf it acted.
     pub subject: String,
-    /// With which credential.
+    /// The credential's id.
     pub credential: String,
     /// The session of the entry.
     pub session: String,
-    /// What was accessed.
+    /// The resource's URI.
     pub resource: String,
-    /// How.
+    /// The kind of access.
     pub verb: ActionVerb,
     /// How it ended at the target.
     pub status: v1::OutcomeStatus,
-    /// What the intents say.
+    /// The matching intent, if any.
     pub explained: Explained,
     /// How far the deciding intent is from the access: whether it came later, by how long, and its entry. The nearest wins.
     distance: Option<(bool, u64, Reverse<EntryIndex>)>,
 }
 
-/// Give it the targets' entries first, each once. Then give it the entries of [`Self::keys`], in any order.
+/// Matches reported accesses with intents. Add the targets' entries first, each once. Then pass the entries of [`Self::keys`], in any
+/// order.
 #[derive(Clone, Debug)]
 pub struct ReportedAccesses {
     within_ns: u64,
     accesses: Vec<ReportedAccess>,
-    /// Time and place of the accesses of each credential and session.
+    /// Time and index of the accesses of each credential and session.
     by_key: BTreeMap<EntryKey, BTreeSet<(u64, usize)>>,
 }
 
@@ -119,20 +120,20 @@ impl ReportedAccesses {
         else {
             return;
         };
-        let said = match decision.verdict() {
+        let matched = match decision.verdict() {
             v1::Verdict::Allow => Explained::Allowed(entry.index),
             verdict => Explained::Refused(entry.index, verdict),
         };
-        let asked = happened(entry, event);
-        let times = (asked.saturating_sub(SKEW_NS), 0)..=(asked.saturating_add(self.within_ns), usize::MAX);
+        let intent_ns = happened(entry, event);
+        let times = (intent_ns.saturating_sub(SKEW_NS), 0)..=(intent_ns.saturating_add(self.within_ns), usize::MAX);
         let credential = event.attribution.as_ref().and_then(|by| by.credential.as_ref()).map_or("", |it| &it.credential_id);
         let keys = keys(event, credential, event.session.iter().map(|it| it.session_id.as_str()));
-        for (_, place) in keys.filter_map(|key| self.by_key.get(&key)).flat_map(|of_key| of_key.range(times.clone())) {
-            if let Some(access) = self.accesses.get_mut(*place).filter(|access| is_about(intent, access)) {
+        for (_, index) in keys.filter_map(|key| self.by_key.get(&key)).flat_map(|of_key| of_key.range(times.clone())) {
+            if let Some(access) = self.accesses.get_mut(*index).filter(|access| is_about(intent, access)) {
                 // The last verdict before the access counts, so an earlier ALLOW does not hide what happened after a DENY.
-                let distance = (asked > access.unix_ns, asked.abs_diff(access.unix_ns), Reverse(entry.index));
+                let distance = (intent_ns > access.unix_ns, intent_ns.abs_diff(access.unix_ns), Reverse(entry.index));
                 if access.distance.is_none_or(|nearest| distance < nearest) {
-                    (access.explained, access.distance) = (said, Some(distance));
+                    (access.explained, access.distance) = (matched, Some(distance));
                 }
             }
         }
@@ -151,7 +152,7 @@ fn happened(entry: &LogEntry, event: &v1::Event) -> u64 {
 
 fn keys<'a>(event: &'a v1::Event, credential: &'a str, sessions: impl Iterator<Item = &'a str>) -> impl Iterator<Item = EntryKey> {
     let named = sessions.map(|id| (Dimension::Session, id)).chain([(Dimension::Credential, credential)]);
-    // An alias may be any text. What is no id names no session, and a node would refuse the question.
+    // An alias may be any text. One that is not a valid id names no session, and a node would refuse the query.
     let is_id = |text: &str| (1..=256).contains(&text.len()) && !text.contains(char::is_control);
     named.filter(move |(_, id)| is_id(id)).map(|(dimension, id)| EntryKey {
         dimension,

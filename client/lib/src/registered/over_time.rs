@@ -27,12 +27,12 @@ pub struct PolicyOverTime {
 }
 
 impl Client {
-    /// Reads the log up to the checkpoint `newest`, and returns its policy with every former set of nodes. The log must begin with
-    /// each checkpoint of `earlier`, and the new policy trusts them. One that goes beyond what survived a loss is not trusted: the
-    /// policy reports its entries as lost. Tells how many entries came.
+    /// Reads the log up to the checkpoint `newest`, and returns its policy with every former set of nodes. Each checkpoint of `earlier`
+    /// must be a prefix of the log, and the new policy trusts them. One that goes beyond what survived a loss is not trusted: the policy
+    /// reports its entries as lost. Calls `read` with the number of entries as they arrive.
     ///
     /// # Errors
-    /// [`RegisteredError`].
+    /// [`PolicyDerivationError`].
     pub async fn policy_over_time(
         &self,
         present: &Policy,
@@ -101,12 +101,12 @@ impl Client {
     }
 }
 
-/// What the log is compared with.
+/// The policy and checkpoints that the log is checked against.
 pub(super) struct Given<'a> {
     pub(super) present: &'a Policy,
     pub(super) newest: &'a [u8],
     pub(super) earlier: &'a [Vec<u8>],
-    /// One node's word: a note counts only if it is cosigned, and a prefix of the log.
+    /// Unverified, from one node: a note counts only if it is cosigned and a prefix of the log.
     pub(super) kept: Vec<v1::FormerCheckpoint>,
 }
 

@@ -88,10 +88,10 @@ fn checkpoint(entries: &[Vec<u8>]) -> VerifiedCheckpoint {
     Policy::parse(format!("log {}\nquorum none\n", log_key()).as_bytes()).unwrap().verify_checkpoint(&note(entries, &[])).unwrap()
 }
 
-fn policy(entries: &[Vec<u8>], of: &VerifiedCheckpoint) -> Result<Policy, RegisteredError> {
+fn policy(entries: &[Vec<u8>], verified: &VerifiedCheckpoint) -> Result<Policy, RegisteredError> {
     let mut registrations = Registrations::default();
     entries.iter().try_for_each(|entry| registrations.take(entry))?;
-    registrations.policy(of.head())
+    registrations.policy(verified.head())
 }
 
 #[test]

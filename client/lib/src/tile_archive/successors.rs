@@ -53,7 +53,7 @@ fn move_log(from: &Path, to: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Tells whether a file of the archive belongs to a successor, or was set aside.
+/// Returns whether a file of the archive belongs to a successor, or was set aside.
 pub(super) fn is_of_another_log(file: &str) -> bool {
     let number = |folder| file.strip_prefix(folder)?.split_once('/')?.0.parse::<u32>().ok();
     number("log/").is_some_and(|log| log > 0) || number("lost/").is_some()

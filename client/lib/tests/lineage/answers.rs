@@ -1,4 +1,4 @@
-//! What the client makes of honest answers, and of others.
+//! Tests how the client handles honest and dishonest lineage results.
 
 use std::{fs, path::Path};
 

@@ -1,4 +1,4 @@
-//! The client against a node that answers as the format says, and against one that lies.
+//! Tests the client against a node that follows the format, and against one that lies.
 #![allow(
     dead_code,
     clippy::unwrap_used,
@@ -25,9 +25,9 @@ mod node;
 #[path = "../../../../verifier/tests/verifier/world.rs"]
 mod world;
 
-/// What the files of evidence ask of their manifests.
+/// The helper that evidence files need for their manifests.
 mod vectors {
-    pub(crate) fn sorted_text(of: &serde_json::Value) -> String {
-        of.to_string()
+    pub(crate) fn sorted_text(value: &serde_json::Value) -> String {
+        value.to_string()
     }
 }

@@ -1,4 +1,4 @@
-//! A node that answers auditors from a ledger in memory, over a real connection.
+//! A node that serves `Audit` from an in-memory ledger, over a real connection.
 
 use std::{net::SocketAddr, path::Path, pin::Pin, sync::Arc};
 

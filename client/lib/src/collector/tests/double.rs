@@ -1,4 +1,5 @@
-//! A ledger of one lane, in memory, over a real connection: it checks chains as the contract says, and fails when told.
+//! An in-memory ledger with one lane, served over a real connection. It checks chains as the protocol specifies, and injects faults on
+//! request.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -21,16 +22,16 @@ use tonic_types::{ErrorDetails, StatusExt as _};
 
 pub(super) const ORIGIN: &str = "ledger.example/agents";
 
-/// What goes wrong with a call.
+/// A fault to inject into a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mishap {
-    /// Nobody leads; nothing happens.
+    /// There is no leader; the call has no effect.
     NoLeader,
-    /// It is carried out, and the answer gets lost.
+    /// The call takes effect, and the response is lost.
     AnswerLost,
-    /// It is carried out, and no answer ever comes.
+    /// The call takes effect, and hangs.
     Silent,
-    /// It is refused for good; nothing happens.
+    /// The call is permanently refused, and has no effect.
     Refused,
 }
 
@@ -49,9 +50,9 @@ struct State {
     /// The one key that may sign, when only one may.
     key: Option<Vec<u8>>,
     calls: usize,
-    /// What it says to the next intents; ALLOW to others.
+    /// Verdicts for the next intents; later ones get ALLOW.
     verdicts: VecDeque<v1::Verdict>,
-    /// What it says of approvals; without any it is of the first release, and does not know the call.
+    /// Approval states to return. If empty, the call is unimplemented, as in the first release.
     approvals: VecDeque<v1::ApprovalState>,
 }
 
@@ -68,7 +69,7 @@ impl Double {
         address
     }
 
-    /// Tells what goes wrong with the next batches and openings; `None` is a call that goes well.
+    /// Sets the faults for the next batches and openings; `None` is a successful call.
     pub(super) fn plan(&self, mishaps: impl IntoIterator<Item = Option<Mishap>>) {
         self.0.lock().unwrap().mishaps.extend(mishaps);
     }
@@ -103,12 +104,12 @@ impl Double {
         self.0.lock().unwrap().calls
     }
 
-    /// Registers a key in the place of every other.
+    /// Replaces the registered key.
     pub(super) fn register(&self, key: Vec<u8>) {
         self.0.lock().unwrap().key = Some(key);
     }
 
-    /// Opens the lane for somebody else.
+    /// Opens the lane as another process would.
     pub(super) fn take_over(&self) {
         let mut state = self.0.lock().unwrap();
         (state.epoch, state.sequence, state.closed) = (state.epoch + 1, 0, false);
@@ -121,7 +122,7 @@ impl Double {
         state.entries.pop();
     }
 
-    /// Forgets everything, as a ledger does that was set up anew.
+    /// Forgets everything, like a recreated ledger.
     pub(super) fn forget(&self) {
         *self.0.lock().unwrap() = State::default();
     }

@@ -1,4 +1,4 @@
-//! Asking before acting: on one lane, and on lanes that a [`Proposer`] deals out.
+//! Tests of proposals: on one lane, and on the lanes of a [`Proposer`].
 
 use v1::{ActionOutcome, ApprovalState, OutcomeStatus, Verdict, event::Body};
 
@@ -152,7 +152,7 @@ async fn a_permit_that_is_dropped_leaves_no_intent_without_an_outcome() {
     drop(allowed(proposer.propose(&proposal()).await));
     world.reached(2).await;
     assert_eq!(world.outcomes(), [OutcomeStatus::Unknown]);
-    // The caller goes away before the answer.
+    // The caller cancels before the response.
     world.ledger.plan([Some(Mishap::AnswerLost)]);
     let asked = tokio::time::timeout(Duration::from_micros(1), proposer.propose(&proposal())).await;
     assert!(asked.is_err());
