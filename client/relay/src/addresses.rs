@@ -1,4 +1,4 @@
-//! E-mail addresses: telemetry is full of them, and a log that cannot forget is no place for them.
+//! Redacts e-mail addresses: telemetry is full of them, and they must not enter an append-only log.
 
 use std::path::Path;
 
@@ -11,7 +11,7 @@ use serde_json::Value;
 
 const AT_IN_URI: &str = "%40";
 
-/// Puts pseudonyms in the place of addresses: the same address always has the same one.
+/// Replaces e-mail addresses with pseudonyms. The same address always gets the same pseudonym.
 #[derive(Debug)]
 pub(crate) struct Addresses(Pseudonyms);
 
@@ -30,7 +30,7 @@ impl Addresses {
         Ok(Self(Pseudonyms::Keyed(Box::new(key))))
     }
 
-    /// Hides the addresses in all texts of an event.
+    /// Redacts the addresses in all strings of an event.
     pub(crate) fn hide(&self, event: v1::Event) -> Result<v1::Event> {
         let bytes = event.encode_to_vec();
         if !bytes.contains(&b'@') && !bytes.windows(AT_IN_URI.len()).any(|it| it == AT_IN_URI.as_bytes()) {

@@ -1,4 +1,4 @@
-//! What callers hear: answers to questions, and problems. Every one of a question has `go`.
+//! HTTP responses: verdicts and errors. Every response to an authorization request has the member `go`.
 
 use axum::{
     body::Body,
@@ -8,7 +8,7 @@ use proofline_proto::v1;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-/// The ledger's answer to a question. Also what is remembered under its id.
+/// The ledger's verdict on an authorization request. It is also stored under the request's id, to make retries idempotent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Answer {
     pub(crate) id: String,
@@ -34,7 +34,7 @@ pub(crate) enum Verdict {
     Deny,
     RequireApproval,
     StepUp,
-    /// The ledger is away, and the configuration lets the tool run.
+    /// The ledger is unreachable, and the configuration lets the tool run (fail open).
     Unavailable,
 }
 
@@ -51,7 +51,7 @@ impl Finding {
     }
 }
 
-/// How far something that the relay took has come.
+/// Whether an accepted report is only on the relay's disk, or already in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Durability {
     OnDisk,
@@ -67,7 +67,7 @@ impl Durability {
     }
 }
 
-/// Why a request came to nothing, for programs.
+/// The machine-readable reason why a request failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Word {
@@ -104,13 +104,13 @@ impl Word {
         }
     }
 
-    /// The same may work later.
+    /// Returns whether a retry of the same request may succeed.
     const fn may_pass(self) -> bool {
         matches!(self, Self::LedgerAway | Self::IssuerAway | Self::JournalFull)
     }
 }
 
-/// Why a request came to nothing. Nothing of it was taken.
+/// A failed request. No part of it was accepted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Problem {
     pub(crate) error: Word,
@@ -119,7 +119,7 @@ pub(crate) struct Problem {
     pub(crate) index: Option<String>,
 }
 
-/// How long to wait before the same request may work.
+/// The `Retry-After` value of retryable errors.
 const RETRY_AFTER_S: &str = "1";
 
 impl Problem {
@@ -140,7 +140,7 @@ impl Problem {
     }
 
     pub(crate) fn unknown_id(id: &str) -> Self {
-        Self::new(Word::UnknownId, format!("this caller has no recent question with the id {id:?}"))
+        Self::new(Word::UnknownId, format!("this caller has no recent authorization request with the id {id:?}"))
     }
 
     pub(crate) fn reused(id: &str) -> Self {
@@ -152,14 +152,14 @@ impl Problem {
     }
 
     /// The ledger records what it rejects, with the reason.
-    pub(crate) fn rejected(index: u64, of: &v1::EventReceipt) -> Self {
-        let reason = of.rejection().as_str_name().trim_start_matches("REJECTION_REASON_").to_ascii_lowercase();
+    pub(crate) fn rejected(index: u64, receipt: &v1::EventReceipt) -> Self {
+        let reason = receipt.rejection().as_str_name().trim_start_matches("REJECTION_REASON_").to_ascii_lowercase();
         let message = format!("the ledger rejected the event ({reason}), and recorded the rejection");
-        let field = Some(of.field.clone()).filter(|it| !it.is_empty());
+        let field = Some(receipt.field.clone()).filter(|it| !it.is_empty());
         Self { field, index: Some(index.to_string()), ..Self::new(Word::Rejected, message) }
     }
 
-    /// Answers a question: without `go` there is no answer to one.
+    /// Builds the response to an authorization request, which must always have `go`.
     pub(crate) fn no_go(self) -> Response<Body> {
         self.response(true)
     }
@@ -168,17 +168,17 @@ impl Problem {
         self.response(false)
     }
 
-    fn response(self, of_question: bool) -> Response<Body> {
-        let mut said = serde_json::Map::new();
-        if of_question {
-            said.insert("go".to_owned(), false.into());
+    fn response(self, is_authorization: bool) -> Response<Body> {
+        let mut body = serde_json::Map::new();
+        if is_authorization {
+            body.insert("go".to_owned(), false.into());
         }
-        said.insert("error".to_owned(), json!(self.error));
-        said.insert("message".to_owned(), self.message.into());
-        said.insert("retry".to_owned(), self.error.may_pass().into());
-        said.extend(self.field.map(|field| ("field".to_owned(), field.into())));
-        said.extend(self.index.map(|index| ("index".to_owned(), index.into())));
-        let mut response = response(self.error.status(), &said);
+        body.insert("error".to_owned(), json!(self.error));
+        body.insert("message".to_owned(), self.message.into());
+        body.insert("retry".to_owned(), self.error.may_pass().into());
+        body.extend(self.field.map(|field| ("field".to_owned(), field.into())));
+        body.extend(self.index.map(|index| ("index".to_owned(), index.into())));
+        let mut response = response(self.error.status(), &body);
         if self.error.may_pass() {
             response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static(RETRY_AFTER_S));
         }
@@ -186,11 +186,11 @@ impl Problem {
     }
 }
 
-/// Makes an answer of a value.
-pub(crate) fn response(status: StatusCode, of: &impl Serialize) -> Response<Body> {
-    let (status, text) = match serde_json::to_string(of) {
+/// Builds a JSON response.
+pub(crate) fn response(status: StatusCode, body: &impl Serialize) -> Response<Body> {
+    let (status, text) = match serde_json::to_string(body) {
         Ok(text) => (status, text),
-        // Texts and numbers always have a form.
+        // Serializing strings and numbers cannot fail.
         Err(_) => (StatusCode::INTERNAL_SERVER_ERROR, String::new()),
     };
     let mut response = Response::new(Body::from(text));

@@ -1,4 +1,4 @@
-//! The routes, and what guards them.
+//! The HTTP routes, their handlers, and the `Host` and `Origin` checks in front of them.
 
 use std::{collections::HashMap, convert::Infallible, sync::Arc, time::Duration};
 
@@ -41,7 +41,7 @@ const CONTRACT: &str = include_str!("../openapi.yaml");
 type Answered = Result<Response<Body>, Problem>;
 type Shared = State<Arc<Relay>>;
 
-/// Returns everything that can be asked.
+/// Returns the router with all endpoints.
 pub(crate) fn routes(relay: Arc<Relay>) -> Router {
     let nothing_here = || async { Problem::new(Word::NotFound, "there is no such path: `/v1/openapi.yaml` lists them").plain() };
     let routes = paths().into_iter().fold(Router::new(), |routes, (path, answers)| routes.route(path, answers));
@@ -57,7 +57,7 @@ pub(crate) fn routes(relay: Arc<Relay>) -> Router {
         .with_state(relay)
 }
 
-/// What `openapi.yaml` describes.
+/// The routes that `openapi.yaml` describes.
 fn paths() -> [(&'static str, MethodRouter<Arc<Relay>>); 7] {
     [
         ("/v1/ask", post(ask)),
@@ -70,7 +70,7 @@ fn paths() -> [(&'static str, MethodRouter<Arc<Relay>>); 7] {
     ]
 }
 
-/// Turns web pages away: a browser names the page in `Origin`, and another host than ours where a name was made to lead here.
+/// Rejects requests from web pages: a browser sends `Origin`, and after DNS rebinding it sends a foreign `Host`.
 async fn guard(Extension(hosts): Extension<Hosts>, request: Request, next: Next) -> Response<Body> {
     match foreign(&hosts, request.headers(), request.uri()) {
         Some(problem) => problem.no_go(),
@@ -78,7 +78,7 @@ async fn guard(Extension(hosts): Extension<Hosts>, request: Request, next: Next)
     }
 }
 
-/// Gives what the framework refused the form of every other problem.
+/// Converts the framework's own error responses into the `ApiError` format.
 async fn explained(response: Response<Body>) -> Response<Body> {
     let is_ours = response.headers().get(header::CONTENT_TYPE).is_some_and(|value| value == "application/json" || value == otlp::PROTOBUF);
     let is_passed_on = response.extensions().get::<mcp::FromServer>().is_some();
@@ -217,18 +217,18 @@ fn lines(body: &[u8]) -> Result<Vec<Happened>, Problem> {
 }
 
 impl Tenant {
-    /// Records events, all or none. What has a known id is not recorded again.
+    /// Records events atomically. Idempotent: an event with a known id is not recorded again.
     pub(crate) async fn happened(&self, events: &[Happened], caller: &Caller, wait: bool) -> Result<(Vec<String>, Durability), Problem> {
         let (mut ids, mut new, mut writes, mut bytes) = (Vec::new(), Vec::new(), Vec::new(), 0);
         let mut of_request = HashMap::new();
-        for (place, of) in events.iter().enumerate() {
-            let at = |problem: Problem| Problem { message: format!("event {place}: {}", problem.message), ..problem };
-            let id = request::id(of.id.as_deref()).map_err(at)?;
-            let (event, prepared) = happened(of, &id, caller, &self.config).map_err(at)?;
+        for (position, report) in events.iter().enumerate() {
+            let at = |problem: Problem| Problem { message: format!("event {position}: {}", problem.message), ..problem };
+            let id = request::id(report.id.as_deref()).map_err(at)?;
+            let (event, prepared) = happened(report, &id, caller, &self.config).map_err(at)?;
             self.check_payload_quota(&event).map_err(at)?;
             let (key, fingerprint) = (format!("event:{}", request_id(caller, &id)), fingerprint(&event).to_vec());
             let known = match of_request.insert(key.clone(), fingerprint.clone()) {
-                None if of.id.is_some() => self.records.remembered(&key)?,
+                None if report.id.is_some() => self.records.remembered(&key)?,
                 earlier => earlier,
             };
             match known {
@@ -238,7 +238,7 @@ impl Tenant {
                     let row = prepared.encode_to_vec();
                     bytes += row.len();
                     // A retry may overtake its first attempt, so the writer looks at the id again.
-                    writes.push(if of.id.is_some() {
+                    writes.push(if report.id.is_some() {
                         Write::EventOnce { event: row, key, fingerprint, at_s: now_s() }
                     } else {
                         Write::Event(row)
@@ -257,9 +257,9 @@ impl Tenant {
         if !wait || !self.progress.reached(newest).await {
             return Ok((ids, Durability::OnDisk));
         }
-        for (place, id) in ids.iter().enumerate() {
+        for (position, id) in ids.iter().enumerate() {
             if let Some(problem) = self.progress.rejected(&request_id(caller, id)) {
-                return Err(Problem { message: format!("event {place}: {}", problem.message), ..problem });
+                return Err(Problem { message: format!("event {position}: {}", problem.message), ..problem });
             }
         }
         Ok((ids, Durability::InLog))
@@ -299,7 +299,7 @@ async fn containments(State(relay): Shared, Extension(origin): Extension<Origin>
     following().unwrap_or_else(Problem::plain)
 }
 
-/// Follows the ledger through nodes that go and come.
+/// Streams containment changes, and reconnects when a node fails.
 fn changes(tenant: Arc<Tenant>, from: u64) -> impl Stream<Item = String> {
     stream::unfold((tenant, from, None), |(tenant, mut next, mut open)| async move {
         loop {
@@ -320,7 +320,7 @@ fn changes(tenant: Arc<Tenant>, from: u64) -> impl Stream<Item = String> {
             next = told.next_index;
             let text = match &told.containment {
                 Some(change) => format!("id: {}\ndata: {}\n\n", told.index, containment(change)),
-                // A sign of life: who has gone is noticed.
+                // A keep-alive, which detects clients that have disconnected.
                 None => ":\n\n".to_owned(),
             };
             return Some((text, (tenant, next, Some(following))));
@@ -328,14 +328,14 @@ fn changes(tenant: Arc<Tenant>, from: u64) -> impl Stream<Item = String> {
     })
 }
 
-fn containment(of: &v1::Containment) -> serde_json::Value {
+fn containment(change: &v1::Containment) -> serde_json::Value {
     let word = |name: &str, prefix: &str| name.trim_start_matches(prefix).to_ascii_lowercase();
     let target = |it: &v1::Target| json!({ "kind": word(it.kind().as_str_name(), "TARGET_KIND_"), "id": it.id });
     json!({
-        "containment": of.containment_id.to_string(),
-        "change": word(of.change().as_str_name(), "CONTAINMENT_CHANGE_"),
-        "reason": of.reason,
-        "targets": of.targets.iter().map(target).collect::<Vec<_>>(),
+        "containment": change.containment_id.to_string(),
+        "change": word(change.change().as_str_name(), "CONTAINMENT_CHANGE_"),
+        "reason": change.reason,
+        "targets": change.targets.iter().map(target).collect::<Vec<_>>(),
     })
 }
 

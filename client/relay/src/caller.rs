@@ -1,4 +1,5 @@
-//! Who calls, and whom each caller may name. Tokens are kept as digests, and compared without telling how much of one was right.
+//! Authenticates callers, and checks which agents and subjects each may name. Tokens are stored as digests, so timing does not reveal how
+//! much of a token was right.
 
 use std::{collections::BTreeMap, fs, os::unix::fs::PermissionsExt as _, path::Path};
 
@@ -15,7 +16,7 @@ use crate::{
 const TOKEN_BYTES_MIN: usize = 20;
 const ANY: &str = "*";
 
-/// Callers by what they show.
+/// The configured callers, by token and by Unix user.
 #[derive(Debug, Default)]
 pub(crate) struct Callers {
     /// Looked up by the digest: how long that takes says nothing of the token.
@@ -23,21 +24,21 @@ pub(crate) struct Callers {
     by_user: BTreeMap<u32, Caller>,
 }
 
-/// One caller.
+/// An authenticated caller.
 #[derive(Clone, Debug)]
 pub(crate) struct Caller(std::sync::Arc<CallerConfig>);
 
-/// Where a request comes from.
+/// The transport that a request arrived on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Origin {
-    /// Over TCP: only a token says who it is.
+    /// Over TCP: only a token identifies the caller.
     Network,
     /// Over the Unix socket, from this user.
     User(u32),
 }
 
 impl Origin {
-    /// Says why nobody is known who comes from here.
+    /// Returns the error for a request from this origin that failed authentication.
     pub(crate) fn unknown_caller(self) -> Problem {
         let how = match self {
             Self::Network => {
@@ -53,22 +54,22 @@ impl Origin {
 impl Callers {
     pub(crate) fn new(configured: &[CallerConfig]) -> Result<Self> {
         let mut callers = Self::default();
-        for of in configured {
-            let caller = Caller(std::sync::Arc::new(of.clone()));
-            if let Some(file) = &of.token_file {
-                let token = token(file).with_context(|| format!("caller {:?}, {}", of.name, file.display()))?;
+        for config in configured {
+            let caller = Caller(std::sync::Arc::new(config.clone()));
+            if let Some(file) = &config.token_file {
+                let token = token(file).with_context(|| format!("caller {:?}, {}", config.name, file.display()))?;
                 let known = callers.by_token.insert(Sha256::digest(token).into(), caller.clone());
-                ensure!(known.is_none(), "two callers have the same token: {:?} is the second", of.name);
+                ensure!(known.is_none(), "two callers have the same token: {:?} is the second", config.name);
             }
-            if let Some(user) = &of.user {
-                let user = user_id(user).with_context(|| format!("caller {:?}: there is no user {user:?} on this machine", of.name))?;
-                ensure!(callers.by_user.insert(user, caller).is_none(), "two callers have the same user: {:?} is the second", of.name);
+            if let Some(user) = &config.user {
+                let user = user_id(user).with_context(|| format!("caller {:?}: there is no user {user:?} on this machine", config.name))?;
+                ensure!(callers.by_user.insert(user, caller).is_none(), "two callers have the same user: {:?} is the second", config.name);
             }
         }
         Ok(callers)
     }
 
-    /// Finds out who calls: a token counts before the user who brings it.
+    /// Authenticates a request. A token takes precedence over the Unix user.
     pub(crate) fn find(&self, authorization: Option<&str>, origin: Origin) -> Result<Caller, Problem> {
         let found = match (authorization, origin) {
             (Some(header), _) => {

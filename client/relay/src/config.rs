@@ -1,4 +1,4 @@
-//! The configuration file: whom the relay serves, as what, and where it listens. Unknown keys are errors.
+//! The configuration file: tenants, callers and listeners. Unknown keys are errors.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,10 +13,10 @@ use proofline_tools::ToolMap;
 use serde::{Deserialize, Deserializer, de};
 use thiserror::Error;
 
-/// Where the relay listens unless it is told otherwise.
+/// The default listen address.
 const HTTP: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 7460);
 
-/// Why a configuration cannot be used.
+/// A configuration that cannot be loaded.
 #[derive(Debug, Error)]
 pub enum ConfigError {
     /// A file cannot be read.
@@ -35,7 +35,7 @@ pub enum ConfigError {
         /// Where and why.
         source: Box<toml::de::Error>,
     },
-    /// Two parts do not fit together.
+    /// The file parses, but its settings are inconsistent.
     #[error("{path}: {what}")]
     Wrong {
         /// The file.
@@ -49,18 +49,18 @@ pub enum ConfigError {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
-    /// What the relay keeps: journals, and requests that are under way.
+    /// Directory for the journals and the open requests.
     pub data_dir: PathBuf,
-    /// Where it listens.
+    /// The listeners.
     #[serde(default)]
     pub listen: Listen,
-    /// Whom it serves.
+    /// The tenants.
     #[serde(rename = "tenant")]
     pub tenants: Vec<TenantConfig>,
-    /// Who may come, and what each may say.
+    /// The callers, and what each may name.
     #[serde(rename = "caller")]
     pub callers: Vec<CallerConfig>,
-    /// Who vouches for tokens.
+    /// The trusted token issuers.
     #[serde(default, rename = "identity")]
     pub identities: Vec<IdentityConfig>,
     /// MCP servers that callers reach through the relay.
@@ -106,41 +106,41 @@ pub struct TenantConfig {
     pub id: String,
     /// Profile of the collector, as `proofline join collector` leaves it.
     pub profile: PathBuf,
-    /// What the relay sees agents from. What they, their hooks or their telemetry report is `self-reported`.
+    /// The vantage of recorded events. What agents, their hooks or their telemetry report is `self-reported`.
     #[serde(default = "self_reported", deserialize_with = "vantage")]
     pub vantage: v1::Vantage,
-    /// What tools do: shipped maps or files; the later wins.
+    /// Tool maps, shipped or from files. Later ones override earlier ones.
     #[serde(default)]
     pub tools: Vec<String>,
-    /// Tools that may run while the ledger is away. A star at the end stands for anything.
+    /// Tools that may run while the ledger is unreachable. A trailing `*` is a wildcard.
     #[serde(default)]
     pub when_away: Vec<String>,
-    /// Questions at once.
+    /// The maximum number of concurrent authorization requests.
     #[serde(default = "lanes")]
     pub lanes: usize,
     /// After this time the outcome of a call is UNKNOWN.
     #[serde(default = "outcome_within_s")]
     pub outcome_within_s: u64,
-    /// How long an id is remembered with its answer.
+    /// How long a request id and its response are kept for idempotent retries.
     #[serde(default = "ids_kept_s")]
     pub ids_kept_s: u64,
-    /// How long a call that telemetry tells of waits for the span that names its agent.
+    /// How long a call seen in telemetry waits for the span that names its agent.
     #[serde(default = "agent_within_s")]
     pub agent_within_s: u64,
-    /// After this time without a message, a process that exports telemetry is taken for gone.
+    /// After this time without a message, a process that exports telemetry counts as lost.
     #[serde(default = "silent_after_s")]
     pub silent_after_s: u64,
-    /// How much may wait for the ledger.
+    /// The maximum size of the queue for the ledger.
     #[serde(default = "journal_max_mib")]
     pub journal_max_mib: u64,
-    /// Where a person signs in again.
+    /// The URL at which a person signs in again.
     #[serde(default)]
     pub sign_in: String,
-    /// The relay that checks it, where this one may not.
+    /// The relay that verifies sign-ins, if this one may not.
     pub identity_team: Option<ElsewhereConfig>,
 }
 
-/// Where the identity team's relay is.
+/// How to reach the identity team's relay.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ElsewhereConfig {
@@ -150,7 +150,7 @@ pub struct ElsewhereConfig {
     pub token_file: PathBuf,
 }
 
-/// A caller, and what it may say.
+/// A caller, with the agents and subjects that it may name.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CallerConfig {
@@ -171,7 +171,7 @@ pub struct CallerConfig {
     pub issuer: String,
 }
 
-/// Who vouches for tokens.
+/// A trusted token issuer.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct IdentityConfig {
@@ -179,7 +179,7 @@ pub struct IdentityConfig {
     pub issuer: String,
     /// What its tokens must name as `aud`.
     pub audience: String,
-    /// Its public keys, a JWK set: a file, or an address. Without it, the issuer's own description says where they are.
+    /// Its public keys, a JWK set: a file or a URL. Without it, OIDC discovery finds them.
     pub keys: Option<String>,
     /// How long ago a person may have signed in, in seconds.
     #[serde(default = "fresh_s")]
@@ -204,7 +204,7 @@ pub struct ServerConfig {
 }
 
 impl ServerConfig {
-    /// Returns the first thing that is wrong with it.
+    /// Returns the first validation error.
     pub(crate) fn fault(&self) -> Option<String> {
         let is_name = !self.name.is_empty() && self.name.bytes().all(|it| it.is_ascii_alphanumeric() || b"._-".contains(&it));
         if is_name { None } else { Some("`name` may have only letters, digits, `.`, `_` and `-`".to_owned()) }
@@ -287,7 +287,7 @@ impl Config {
         }
     }
 
-    /// Returns the first thing that does not fit.
+    /// Returns the first validation error.
     fn fault(&self) -> Option<String> {
         let is_beyond = !self.listen.http.ip().is_loopback();
         if is_beyond && (self.listen.tls.is_none() || self.listen.hosts.is_empty()) {
@@ -335,14 +335,14 @@ impl Config {
     }
 }
 
-/// Says why a text does not name a person: an identity provider that is told of a containment must know it.
+/// Returns why a string is not a valid subject: an identity provider that is notified of a containment must recognize it.
 pub(crate) fn fault_of_subject(subject: &str) -> Option<String> {
     subject.contains('@').then(|| {
         format!("{subject:?} looks like an e-mail address: use the person's id at the identity provider, the claim `sub` of their tokens")
     })
 }
 
-/// Reads what the tools of a tenant do.
+/// Loads and merges a tenant's tool maps.
 pub(crate) fn tools(config: &TenantConfig) -> Result<ToolMap> {
     config.tools.iter().try_fold(ToolMap::default(), |tools, map| Ok(tools.with(tool_map(map)?)))
 }

@@ -34,7 +34,7 @@ const REFRESH_PAUSE: Duration = Duration::from_millis(100);
 /// Sessions whose status is kept current: the most recently used.
 const SESSIONS_MAX: usize = 1_000;
 
-/// What the relay knows about containment in one tenant.
+/// The relay's cache of one tenant's containments.
 #[derive(Debug, Default)]
 pub(crate) struct Containments {
     state: Mutex<State>,
@@ -64,7 +64,7 @@ struct RecentSession {
 }
 
 impl Containments {
-    /// Tells whether the relay has heard what is contained.
+    /// Returns whether the containments have been read to the end of the log.
     pub(crate) fn is_known(&self) -> bool {
         self.state().is_known
     }
@@ -258,13 +258,13 @@ impl State {
     }
 }
 
-/// Tells whether a watcher that moves on to another log had come beyond the end of its own.
+/// Returns whether a watcher that moves on to a successor log had read past the end of its predecessor.
 async fn has_heard_lost_entries(before: u64, now: u64, client: &Client) -> bool {
     logs::log_of(before) != logs::log_of(now)
         && client.learn_logs().await.is_ok_and(|known| known.is_beyond_end(before.saturating_sub(1)) && logs::within(before) > 0)
 }
 
-/// Asks for every change of what is contained from an entry on.
+/// Opens a stream of all containment changes from an entry on.
 pub(crate) async fn watch(
     tenant: &str,
     from_index: u64,

@@ -1,4 +1,4 @@
-//! Content that events commit to, and that the ledger keeps outside of the log.
+//! Payloads: content that events commit to, and that the ledger stores outside the log.
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use proofline_client::{CallError, Client, commit_to};
@@ -9,7 +9,7 @@ use crate::{answer::Problem, request::Payload};
 const CONTENT_BYTES_MAX: usize = 1 << 20;
 const PAYLOADS_MAX: usize = 16;
 
-/// What has to be handed over once the event has its entry.
+/// A payload to upload once its event is in the log.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Content {
     #[prost(bytes = "vec", tag = "1")]
@@ -20,7 +20,7 @@ pub(crate) struct Content {
     pub(crate) content: Vec<u8>,
 }
 
-/// Salts payloads, and returns what the event says of them with what is to be kept.
+/// Salts payloads, and returns their commitments and the content to upload.
 pub(crate) fn commit(payloads: &[Payload]) -> Result<(Vec<v1::Commitment>, Vec<Content>), Problem> {
     if payloads.len() > PAYLOADS_MAX {
         return Err(Problem::invalid("payloads", format!("at most {PAYLOADS_MAX}")));
@@ -42,7 +42,7 @@ pub(crate) fn commit(payloads: &[Payload]) -> Result<(Vec<v1::Commitment>, Vec<C
     Ok(committed)
 }
 
-/// Hands the contents of the event in entry `index` to the ledger. Repeating it is harmless.
+/// Uploads the payloads of the event in entry `index`. Idempotent.
 ///
 /// # Errors
 /// When a retry may help. A content that the ledger refuses for good, as after an erasure, is logged and dropped.

@@ -19,7 +19,7 @@ const OWNER_ONLY: u32 = 0o700;
 pub(crate) struct TenantDirectory {
     pub(crate) path: PathBuf,
     pub(crate) client: Client,
-    /// Of lane 0, which carries the queue. The other lanes carry questions and their outcomes.
+    /// Of lane 0, which carries the queue. The other lanes carry authorization requests and their outcomes.
     pub(crate) signer: LaneSigner,
     queue_bytes_max: u64,
 }
@@ -63,7 +63,7 @@ impl TenantDirectory {
         Ok(Arc::new(Records::open(&self.path.join("records.redb"), self.queue_bytes_max, collector.read_to().position)?))
     }
 
-    /// Reads the journals of the lanes for questions that were ever opened.
+    /// Reads the journals of the authorization lanes that were ever opened.
     pub(crate) fn question_lanes(&self) -> Result<Vec<(LaneName, JournalBacklog)>> {
         let mut used = Vec::new();
         for lane in (1..LANES).filter(|lane| self.journal(*lane).is_dir()) {

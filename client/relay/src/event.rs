@@ -1,4 +1,4 @@
-//! Makes events of what callers send.
+//! Converts callers' requests into ledger events.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -18,10 +18,10 @@ use crate::{
     request::{Happened, Question},
 };
 
-/// Says in an event how it came.
+/// The `Correlation::protocol` of events that came through the relay.
 pub(crate) const PROTOCOL: &str = "proofline-relay";
 
-/// An event, and what the ledger is to keep of it outside of the log.
+/// An encoded event in the queue, with its payloads.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Prepared {
     #[prost(bytes = "bytes", tag = "1")]
@@ -40,38 +40,38 @@ impl Prepared {
     }
 }
 
-/// The intent of a question, and the exact text of its arguments.
+/// The intent event of an authorization request, and the canonical text of its arguments.
 pub(crate) struct Asked {
     pub(crate) event: v1::Event,
     pub(crate) arguments: Option<String>,
 }
 
-/// Says what a question means. `id` finds it again in the journal of the lane that it was asked on.
+/// Builds the intent of an authorization request. `id` identifies it in the journal of the lane that proposes it.
 pub(crate) fn question(
-    of: &Question,
+    request: &Question,
     id: &str,
     caller: &Caller,
     credential: Option<v1::Credential>,
     tenant: &TenantConfig,
     tools: &ToolMap,
 ) -> Result<Asked, Problem> {
-    let initiator = caller.initiator(of.subject.as_deref())?;
-    let call = Call { server: &of.server, tool: &of.tool, arguments: &of.arguments };
+    let initiator = caller.initiator(request.subject.as_deref())?;
+    let call = Call { server: &request.server, tool: &request.tool, arguments: &request.arguments };
     let mut meaning = Reading::new(tools, &initiator.issuer, &Pseudonyms::AsGiven).intend(&call);
     if let Some(tool) = &mut meaning.intent.tool {
-        tool.call_id.clone_from(&of.call_id);
+        tool.call_id.clone_from(&request.call_id);
     }
     let event = v1::Event {
         tenant_id: tenant.id.clone(),
         vantage: tenant.vantage.into(),
-        session: Some(session(&of.session, &of.parent_session)),
+        session: Some(session(&request.session, &request.parent_session)),
         attribution: Some(v1::Attribution {
             initiator: Some(initiator),
-            agent: Some(caller.agent(of.agent.as_deref())?),
+            agent: Some(caller.agent(request.agent.as_deref())?),
             credential,
             ..Default::default()
         }),
-        correlation: Some(v1::Correlation { protocol: format!("{PROTOCOL}{}", of.via), ..correlation(caller, id) }),
+        correlation: Some(v1::Correlation { protocol: format!("{PROTOCOL}{}", request.via), ..correlation(caller, id) }),
         body: Some(Body::ActionIntent(meaning.intent)),
         ..Default::default()
     };
@@ -79,7 +79,7 @@ pub(crate) fn question(
     Ok(Asked { event, arguments: meaning.arguments })
 }
 
-/// Says how an event came, and under which id of the caller's.
+/// Returns the correlation of an event: the protocol and the caller's request id.
 pub(crate) fn correlation(caller: &Caller, id: &str) -> v1::Correlation {
     v1::Correlation { protocol: PROTOCOL.to_owned(), request_id: request_id(caller, id), ..Default::default() }
 }
@@ -88,7 +88,7 @@ pub(crate) fn request_id(caller: &Caller, id: &str) -> String {
     format!("{}/{id}", caller.name())
 }
 
-/// Digests what a question is, so that the same id with another one is noticed. Times, ids and salts do not count.
+/// Hashes a request, to detect an id that is reused for a different one. Times, ids and salts are excluded.
 pub(crate) fn fingerprint(event: &v1::Event) -> [u8; 32] {
     let mut exact = v1::Event { event_id: Vec::new(), observed_unix_ns: 0, payloads: Vec::new(), ..event.clone() };
     // A workload token is a new one each time.
@@ -98,10 +98,10 @@ pub(crate) fn fingerprint(event: &v1::Event) -> [u8; 32] {
     Sha256::digest(exact.encode_to_vec()).into()
 }
 
-/// Makes the event of something that happened.
-pub(crate) fn happened(of: &Happened, id: &str, caller: &Caller, tenant: &TenantConfig) -> Result<(v1::Event, Prepared), Problem> {
-    let given: v1::Event = proofline_forms::from_json("Event", &Value::Object(of.body.clone()))
-        .map_err(|error| Problem::invalid(of.body.keys().next().map_or("events", String::as_str), error.to_string()))?;
+/// Builds the event of a caller's report.
+pub(crate) fn happened(report: &Happened, id: &str, caller: &Caller, tenant: &TenantConfig) -> Result<(v1::Event, Prepared), Problem> {
+    let given: v1::Event = proofline_forms::from_json("Event", &Value::Object(report.body.clone()))
+        .map_err(|error| Problem::invalid(report.body.keys().next().map_or("events", String::as_str), error.to_string()))?;
     let is_body_alone = v1::Event { body: None, ..given.clone() } == v1::Event::default();
     let Some(body) = given.body.filter(|_| is_body_alone) else {
         return Err(Problem::invalid("events", "give exactly one body, such as `model_call`, and no other field of the ledger's events"));
@@ -109,16 +109,16 @@ pub(crate) fn happened(of: &Happened, id: &str, caller: &Caller, tenant: &Tenant
     if matches!(body, Body::StepUpCleared(_)) {
         return Err(Problem::invalid("step_up_cleared", "use /v1/sign-in to report that somebody signed in again"));
     }
-    let (payloads, contents) = commit(&of.payloads)?;
+    let (payloads, contents) = commit(&report.payloads)?;
     let event = v1::Event {
         event_id: uuid::Uuid::now_v7().as_bytes().to_vec(),
         tenant_id: tenant.id.clone(),
-        observed_unix_ns: observed(of.observed.as_deref())?,
+        observed_unix_ns: observed(report.observed.as_deref())?,
         vantage: tenant.vantage.into(),
-        session: Some(session(&of.session, &of.parent_session)),
+        session: Some(session(&report.session, &report.parent_session)),
         attribution: Some(v1::Attribution {
-            initiator: Some(caller.initiator(of.subject.as_deref())?),
-            agent: Some(caller.agent(of.agent.as_deref())?),
+            initiator: Some(caller.initiator(report.subject.as_deref())?),
+            agent: Some(caller.agent(report.agent.as_deref())?),
             ..Default::default()
         }),
         correlation: Some(correlation(caller, id)),

@@ -1,4 +1,4 @@
-//! Lasting conditions that keep a relay from taking or delivering events. `/v1/health` and the metrics name them by their cause.
+//! Lasting conditions that keep a relay from accepting or delivering events. `/v1/health` and the metrics name them by their cause.
 
 use std::io::ErrorKind;
 

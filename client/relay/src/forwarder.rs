@@ -26,12 +26,12 @@ use crate::{
 
 /// The contract allows larger batches; these are soon signed.
 pub(crate) const BATCH_MAX: BatchLimit = BatchLimit { events: 1_000, event_bytes: 3 << 20, payload_bytes: 64 << 20 };
-/// A batch takes at most this part of an hourly quota. The ledger refuses a batch whole, and questions use the same quota.
+/// A batch takes at most this part of an hourly quota. The ledger refuses a batch whole, and authorization requests use the same quota.
 const QUOTA_PARTS: u64 = 10;
 /// Below this much free space the journal is compacted before each batch.
 const LOW_DISK_BYTES: u64 = 32 << 20;
 const RETRY_MIN: Duration = Duration::from_secs(1);
-/// After a refusal. Each retry may open the lane, which is an entry in the log.
+/// The longest backoff after a refusal. Each retry may open the lane, which is an entry in the log.
 const RETRY_MAX: Duration = Duration::from_secs(30);
 /// How often an idle relay looks whether another one has taken over.
 const POLL_EVERY: Duration = Duration::from_secs(10);
@@ -120,7 +120,7 @@ impl Forwarder {
                     self.progress.counters.lane_conflicts.fetch_add(1, Ordering::Relaxed);
                     if conflicts < CONFLICTS_MAX && self.collector.is_behind_its_lane().await != Ok(true) {
                         tracing::warn!(collector = self.collector_id, "another process used a lane of this relay, which takes it back");
-                        // Two clones that retry in step would fence each other every time.
+                        // Jitter: two clones that retry in step would fence each other every time.
                         tokio::time::sleep(Duration::from_millis(100 + u64::from(uuid::Uuid::now_v7().as_bytes()[15]) * 3)).await;
                         continue;
                     }
@@ -201,7 +201,7 @@ impl Forwarder {
         }
         self.has_claimed = false;
         let recovered = self.collector.recover().await;
-        // Questions need not wait for an old batch that the ledger refuses.
+        // Authorization requests need not wait for an old batch that the ledger refuses.
         if recovered.is_ok() || self.collector.epoch() != self.first_epoch {
             self.is_admitted.send_replace(true);
         }

@@ -1,4 +1,4 @@
-//! `/v1/health`: whether the relay takes events and delivers them, and if not, why.
+//! `/v1/health`: whether the relay accepts and delivers events, and if not, why.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -78,7 +78,7 @@ impl Tenant {
         let away = self.progress.unreachable_for();
         let unreachable =
             away.map(|away| Fault::new(Cause::LedgerUnreachable, format!("the ledger has not answered for {} s", away.as_secs())));
-        // A question may have been answered since the last attempt to deliver.
+        // An authorization request may have succeeded since the last delivery attempt.
         let delivery = self.progress.fault().filter(|fault| fault.cause != Cause::LedgerUnreachable || away.is_some());
         let found = [self.records.check_disk(0).err(), self.records.check_queue(ROOM_BYTES).err(), delivery, unreachable];
         Cause::ALL.iter().filter_map(|cause| found.iter().flatten().find(|fault| fault.cause == *cause).cloned()).collect()

@@ -1,7 +1,7 @@
-//! Hooks of coding agents: the ledger is asked before a tool is called, and told afterwards what came of it.
+//! Hooks of coding agents: they request a verdict before a tool call, and report its outcome afterwards.
 //!
-//! Always true: the answer to a hook before a call stops that call, or says nothing. To allow it would skip the question that the agent
-//! puts to its own user.
+//! Invariant: the response to a pre-call hook either denies the call or is empty. An explicit allow would skip the agent's own permission
+//! prompt.
 
 mod command;
 mod dialect;
@@ -34,12 +34,12 @@ use crate::{
     tenant::Tenant,
 };
 
-/// Long enough for the ledger to find another leader, and shorter than an agent waits for its hook.
+/// Long enough for the ledger to elect a new leader, and shorter than an agent's hook timeout.
 const ASKED_WITHIN_MS: u64 = 10_000;
 /// How much of a digest an id has.
 const DIGITS: usize = 32;
 
-/// An address of its own for each caller, because an agent that calls HTTP itself takes an address; commands send the token.
+/// The token may be in the path, because an agent that calls HTTP itself is configured with a URL only. Hook commands send it in a header.
 pub(crate) fn routes() -> Router<Arc<Relay>> {
     Router::new().route("/v1/hooks/{agent}", post(by_header)).route("/hooks/{token}/{agent}", post(by_path))
 }
@@ -115,7 +115,7 @@ fn heard(agent: &str, body: &[u8]) -> Result<(CodingAgent, Moment, Heard), Probl
     Ok((agent, moment, call))
 }
 
-/// What a call is known by.
+/// The ids of a hooked call.
 struct Names {
     session: String,
     /// Of a sub-agent: the session that it was started from.
@@ -139,17 +139,17 @@ impl Names {
     }
 }
 
-fn digest(agent: CodingAgent, mut of: Value) -> String {
-    of.sort_all_objects();
-    let mut digits = hex::encode(Sha256::digest(of.to_string()));
+fn digest(agent: CodingAgent, mut value: Value) -> String {
+    value.sort_all_objects();
+    let mut digits = hex::encode(Sha256::digest(value.to_string()));
     digits.truncate(DIGITS);
     format!("{}:{digits}", agent.name())
 }
 
-/// Asks whether a call may run. The caller's own agent acts, also in the sessions of its sub-agents.
+/// Requests a verdict on a call. The caller's own agent acts, also in the sessions of its sub-agents.
 async fn before(agent: CodingAgent, call: Heard, caller: &Caller, tenant: &Arc<Tenant>) -> Result<Answer, Problem> {
     let names = Names::of(agent, &call);
-    // Without an id each hook is a call of its own: two equal ones never run on one answer.
+    // Without an id each hook is a separate call: two equal calls never share one verdict.
     let id = names.call.unwrap_or_else(|| format!("{}.{}", names.action, uuid::Uuid::now_v7().simple()));
     let question = Question {
         id: Some(id),
@@ -168,8 +168,8 @@ async fn before(agent: CodingAgent, call: Heard, caller: &Caller, tenant: &Arc<T
     tenant.attempt(question, &names.action, caller).await
 }
 
-/// Reports what came of a call. Without an id it is the oldest that runs of those with the same session, tool and arguments: which of
-/// several equal ones has ended makes no difference.
+/// Reports the outcome of a call. Without an id it picks the oldest running call with the same session, tool and arguments: it makes no
+/// difference which of several equal calls has ended.
 async fn after(agent: CodingAgent, call: Heard, body: &ReportBody, caller: &Caller, tenant: &Arc<Tenant>) -> Result<(), Problem> {
     let names = Names::of(agent, &call);
     let id = names.call.or_else(|| tenant.oldest_run(&names.action, caller)).ok_or_else(|| Problem::unknown_id(&names.action))?;
@@ -188,21 +188,21 @@ async fn after(agent: CodingAgent, call: Heard, body: &ReportBody, caller: &Call
     tenant.report(&id, caller, outcome, false).await.map(drop)
 }
 
-/// Tells the model, and the person who reads along, why a call does not run and what helps.
-fn refusal(of: &Answer) -> String {
-    let rules: Vec<_> = of.why.iter().map(|it| it.rule.as_str()).collect();
+/// Explains to the model and the user why a call is denied, and what to do next.
+fn refusal(answer: &Answer) -> String {
+    let rules: Vec<_> = answer.why.iter().map(|it| it.rule.as_str()).collect();
     let rules = if rules.is_empty() { "the ledger".to_owned() } else { rules.join(", ") };
-    match (of.verdict, &of.index) {
-        // Without `wait` nobody can give one.
-        (Verdict::RequireApproval, Some(index)) if of.wait.is_some() => format!(
+    match (answer.verdict, &answer.index) {
+        // Without `wait` the approval cannot be granted.
+        (Verdict::RequireApproval, Some(index)) if answer.wait.is_some() => format!(
             "Proofline: this call needs approval {index}, because of {rules}. A responder can grant it with `proofline approval grant \
              {index}`. Then try the same call again, with the same arguments."
         ),
         (Verdict::StepUp, _) => {
-            let place = of.sign_in.as_ref().map_or_else(String::new, |place| format!(" at {place}"));
+            let place = answer.sign_in.as_ref().map_or_else(String::new, |place| format!(" at {place}"));
             format!("Proofline: {rules} requires that the person signs in again{place}. Then try the same call again.")
         }
-        _ => format!("Proofline: {}", of.message),
+        _ => format!("Proofline: {}", answer.message),
     }
 }
 

@@ -1,4 +1,4 @@
-//! What tokens prove: who an agent is, and that a person has signed in again. Tokens are checked and never kept.
+//! Verifies tokens: an agent's workload identity, and a person's step-up sign-in. Tokens are never stored.
 
 mod elsewhere;
 mod keys;
@@ -18,7 +18,7 @@ pub(crate) use self::elsewhere::IdentityTeam;
 
 const SPIFFE: &str = "spiffe://";
 
-/// Everybody who vouches for tokens.
+/// Verifies tokens against the configured issuers.
 #[derive(Debug)]
 pub(crate) struct Identities(Vec<Issuer>);
 
@@ -28,7 +28,7 @@ struct Issuer {
     keys: Keys,
 }
 
-/// What a person's token says of their signing in.
+/// A sign-in that a person's token proves.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct SignedIn {
     pub(crate) issuer: String,
@@ -136,7 +136,7 @@ impl Identities {
         Ok(SignedIn { issuer: issuer.config.issuer.clone(), subject: claims.sub, event })
     }
 
-    /// Checks who made a token, for whom and for how long. `field` is where it stood.
+    /// Verifies a token's signature, issuer, audience and validity period. `field` names the request member in errors.
     async fn check(&self, token: &str, field: &str) -> Result<(&Issuer, Claims), Problem> {
         let refused = |error: jsonwebtoken::errors::Error| Problem::invalid(field, format!("the token is not valid: {error}"));
         let said: Claims = insecure_decode_claims(token).map_err(refused)?;
@@ -167,7 +167,7 @@ impl Issuer {
         self.config.issuer.starts_with(SPIFFE)
     }
 
-    /// The tokens of SPIFFE need no `iss`: the trust domain stands in `sub`.
+    /// SPIFFE tokens need no `iss`: the trust domain is in `sub`.
     fn vouches_for(&self, claims: &Claims) -> bool {
         let of_domain = || claims.sub.strip_prefix(self.config.issuer.trim_end_matches('/')).is_some_and(|rest| rest.starts_with('/'));
         if self.is_spiffe() { of_domain() } else { claims.iss == self.config.issuer }

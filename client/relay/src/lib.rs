@@ -1,10 +1,9 @@
-//! The relay: a local process that agents ask before they act, and report to.
+//! The relay: a local process from which agents request a verdict before they act, and to which they report.
 //!
-//! It holds what a collector needs, so that callers speak plain JSON over loopback: key, certificate, lanes and journals for each
-//! tenant. `openapi.yaml` has the interface.
-//! Always true: a 2xx answer means that the request is on disk; `go` is true only where the ledger allowed the action, or where it is away
-//! and the configuration lets the tool run; a caller names no tenant, agent or person but those that the configuration gives it.
-//! It does not judge: the ledger does.
+//! It holds each tenant's collector key, certificate, lanes and journals, so that callers need only plain JSON over loopback.
+//! `openapi.yaml` describes the API. Invariants: a 2xx response means that the request is on disk; `go` is true only if the ledger allowed
+//! the action, or if it is unreachable and the configuration lets the tool run; a caller can name only the tenant, agents and people that
+//! the configuration gives it. The relay evaluates no rules: the ledger does.
 
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing))]
 
@@ -52,10 +51,10 @@ pub use mcp::{McpArguments, mcp};
 pub use recovery::recover;
 use tenant::Tenant;
 
-/// How long the start waits to hear whether the data directory is current. Without an answer the relay serves, and finds out later.
+/// How long startup waits for the ledger to confirm that the data directory is current. After that the relay serves, and finds out later.
 const ADMISSION_WITHIN: Duration = Duration::from_secs(2);
 
-/// What all requests are answered from.
+/// The state that all request handlers share.
 struct Relay {
     callers: caller::Callers,
     tenants: BTreeMap<String, Arc<Tenant>>,
@@ -69,8 +68,8 @@ struct Relay {
 /// When a listener, a journal or a key cannot be used, and when another relay has written under a registration of this one.
 pub async fn run(config: Config, stop: CancellationToken) -> Result<()> {
     let mut tenants = BTreeMap::new();
-    for of in &config.tenants {
-        tenants.insert(of.id.clone(), Tenant::open(of, &config.data_dir, &stop).with_context(|| format!("tenant {:?}", of.id))?);
+    for tenant_config in &config.tenants {
+        tenants.insert(tenant_config.id.clone(), Tenant::open(tenant_config, &config.data_dir, &stop).with_context(|| format!("tenant {:?}", tenant_config.id))?);
     }
     let (identities, mcp) = (identity::Identities::new(&config.identities)?, mcp::Servers::new(&config.mcp_servers)?);
     let relay = Arc::new(Relay { callers: caller::Callers::new(&config.callers)?, tenants, identities, mcp });

@@ -1,4 +1,4 @@
-//! `proofline-relay`: runs the relay, and what agents start beside it: hooks, and a proxy in front of an MCP server.
+//! `proofline-relay`: runs the relay, and the commands that agents start next to it: hooks, and a proxy for an MCP server.
 
 use std::{
     path::{Path, PathBuf},
@@ -55,7 +55,7 @@ enum Command {
     Mcp(McpArguments),
 }
 
-/// Questions are small things on many threads.
+/// Authorization requests make many small allocations on many threads.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
@@ -64,9 +64,9 @@ fn main() -> ExitCode {
         Command::Run { config } => serve(&config).map(|()| ExitCode::SUCCESS),
         Command::Check { config } => check(&config).map(|()| ExitCode::SUCCESS),
         Command::Recover { config } => take_over(&config).map(|()| ExitCode::SUCCESS),
-        Command::Setup(of) => setup(&of).map(|()| ExitCode::SUCCESS),
-        Command::Hook(of) => Ok(answer(&of)),
-        Command::Mcp(of) => pass_on(of),
+        Command::Setup(arguments) => setup(&arguments).map(|()| ExitCode::SUCCESS),
+        Command::Hook(arguments) => Ok(answer(&arguments)),
+        Command::Mcp(arguments) => pass_on(arguments),
     };
     ended.unwrap_or_else(|error| {
         eprintln!("error: {error:#}");
@@ -103,14 +103,14 @@ async fn take_over(config: &Path) -> Result<()> {
 
 /// The agent waits for it: neither threads nor a log.
 #[tokio::main(flavor = "current_thread")]
-async fn answer(of: &HookArguments) -> ExitCode {
-    hook(of).await
+async fn answer(arguments: &HookArguments) -> ExitCode {
+    hook(arguments).await
 }
 
 #[tokio::main]
-async fn pass_on(of: McpArguments) -> Result<ExitCode> {
+async fn pass_on(arguments: McpArguments) -> Result<ExitCode> {
     log();
-    mcp(of).await
+    mcp(arguments).await
 }
 
 fn log() {

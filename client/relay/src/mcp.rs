@@ -1,8 +1,8 @@
-//! The Model Context Protocol: each call of a tool is decided before it goes through.
+//! The Model Context Protocol: each tool call is authorized before it is forwarded.
 //!
-//! Three ways lead here: a proxy for servers over streamable HTTP, agentgateway, which asks over gRPC, and `proofline-relay mcp`, a process
-//! of its own in front of a server that is a program. All of them ask as a `Speaker` and remember in a `Gate`. What is no call of a tool
-//! passes as it came.
+//! There are three entry points: a proxy for streamable HTTP servers, a gRPC service for agentgateway, and `proofline-relay mcp`, a
+//! separate process in front of a stdio server. All of them request verdicts as an `McpClient` and track calls in a `CallGate`. Other
+//! messages are forwarded unchanged.
 
 mod events;
 mod external;
@@ -32,7 +32,7 @@ pub(crate) fn routes() -> Router<Arc<Relay>> {
     Router::new().route("/mcp", get(vantage).post(ask)).merge(streamable::routes()).merge(external::routes())
 }
 
-/// Says what the relay sees the caller's agents from: a proxy that runs as the agent's user asks no relay that sees them from outside.
+/// Returns the tenant's vantage: a proxy that runs as the agent's user must not use a relay that observes agents from outside.
 async fn vantage(State(relay): State<Arc<Relay>>, Extension(origin): Extension<Origin>, headers: HeaderMap) -> Response<Body> {
     match relay.caller(&headers, origin) {
         Ok((_, tenant)) => response(StatusCode::OK, &json!({ "vantage": tenant.vantage.as_str_name() })),
@@ -40,7 +40,7 @@ async fn vantage(State(relay): State<Arc<Relay>>, Extension(origin): Extension<O
     }
 }
 
-/// Answers a proxy that is a process of its own: a question as `POST /v1/ask` takes it, of an agent that tries again under another id.
+/// Serves the stdio proxy: takes an authorization request like `POST /v1/ask`, from an agent that retries under a new id.
 async fn ask(State(relay): State<Arc<Relay>>, Extension(origin): Extension<Origin>, headers: HeaderMap, body: Bytes) -> Response<Body> {
     let asking = async {
         let (caller, tenant) = relay.caller(&headers, origin)?;

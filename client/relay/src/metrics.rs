@@ -1,4 +1,4 @@
-//! What the relay counts, in the OpenMetrics text format. The labels are tenants and causes, so their number is bounded.
+//! The relay's metrics, in the OpenMetrics text format. The labels are tenants and causes, so their cardinality is bounded.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -28,13 +28,13 @@ impl Relay {
         let unnamed = gauge("unnamed_calls", "Calls in telemetry that wait for the span that names their agent");
         let watched = gauge("watched_sessions", "Sessions that telemetry is watching");
         let unchecked = gauge("unchecked_sessions", "Recent sessions for which containment cannot be ruled out without the ledger");
-        let away = gauge("ledger_away_seconds", "Since when the ledger has not answered");
+        let away = gauge("ledger_away_seconds", "Seconds for which the ledger has been unreachable");
         let mut counter = |name: &str, help: &str| {
             let family = Family::<[(&'static str, String); 1], Counter>::default();
             registry.register(name, help, family.clone());
             family
         };
-        let metrics = counter("otlp_metrics_dropped", "Messages of metrics that were taken and dropped");
+        let metrics = counter("otlp_metrics_dropped", "OTLP metrics messages that were accepted and dropped");
         let cut = counter("cut_events", "Events that were truncated to fit the ledger's limits");
         let rejected = counter("rejected_events", "Queued events that the ledger recorded as rejections");
         let conflicts = counter("lane_conflicts", "Times that another process with the same registration used a lane of the relay");

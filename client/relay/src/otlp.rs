@@ -1,6 +1,6 @@
-//! The receiver for OpenTelemetry: traces and logs by OTLP, over HTTP and gRPC, as SDKs and collectors send them.
+//! The OpenTelemetry receiver: OTLP traces and logs over HTTP and gRPC, as SDKs and collectors send them.
 //!
-//! What an exporter may send again gets an answer that says so, and only that. Of metrics only the sender counts.
+//! Only retryable errors get a status on which exporters retry. Of metrics, only the sender is recorded.
 
 pub(crate) mod grpc;
 
@@ -56,7 +56,7 @@ impl Signal {
     }
 }
 
-/// The answer to an export, of whatever signal.
+/// The response to an export of any signal.
 #[derive(Clone, PartialEq, Message)]
 struct Exported {
     #[prost(message, optional, tag = "1")]
@@ -84,8 +84,8 @@ struct Status {
 pub(crate) fn routes() -> Router<Arc<Relay>> {
     let by_header = |signal: Signal| {
         post(move |State(relay): State<Arc<Relay>>, Extension(origin): Extension<Origin>, headers: HeaderMap, body: Bytes| async move {
-            let shown = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok()).map(str::to_owned);
-            export(&relay, signal, shown, origin, &headers, body).await
+            let authorization = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok()).map(str::to_owned);
+            export(&relay, signal, authorization, origin, &headers, body).await
         })
     };
     Router::new()
@@ -109,12 +109,12 @@ async fn by_path(
     }
 }
 
-async fn export(relay: &Relay, signal: Signal, shown: Option<String>, origin: Origin, headers: &HeaderMap, body: Bytes) -> Response<Body> {
+async fn export(relay: &Relay, signal: Signal, authorization: Option<String>, origin: Origin, headers: &HeaderMap, body: Bytes) -> Response<Body> {
     let is = |name, value: &str| headers.get(name).is_some_and(|it| it.as_bytes().starts_with(value.as_bytes()));
     let form = if is(header::CONTENT_TYPE, JSON) { Form::Json } else { Form::Protobuf };
     let taking = async {
         let body = if is(header::CONTENT_ENCODING, "gzip") { unpacked(&body)? } else { body };
-        take(relay, signal, shown.as_deref(), origin, form, body).await
+        take(relay, signal, authorization.as_deref(), origin, form, body).await
     };
     match (taking.await, form) {
         (Ok(refused), Form::Protobuf) => response(StatusCode::OK, form, exported(refused).encode_to_vec()),
@@ -127,9 +127,9 @@ async fn export(relay: &Relay, signal: Signal, shown: Option<String>, origin: Or
     }
 }
 
-/// Takes a message in. On return: what it says of agents is on the disk.
-async fn take(relay: &Relay, signal: Signal, shown: Option<&str>, origin: Origin, form: Form, body: Bytes) -> Result<Refused, Problem> {
-    let (caller, tenant) = relay.caller_with(shown, origin)?;
+/// Ingests a message. On return, its records about agents are on disk.
+async fn take(relay: &Relay, signal: Signal, authorization: Option<&str>, origin: Origin, form: Form, body: Bytes) -> Result<Refused, Problem> {
+    let (caller, tenant) = relay.caller_with(authorization, origin)?;
     if body.is_empty() {
         return Ok(Refused::default());
     }
@@ -160,7 +160,7 @@ fn refusal(problem: &Problem, form: Form) -> Response<Body> {
     let status = match problem.error {
         Word::UnknownCaller => StatusCode::UNAUTHORIZED,
         Word::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
-        // The only ones that an exporter sends again.
+        // The only errors that an exporter retries.
         Word::JournalFull | Word::LedgerAway | Word::StaleDirectory => StatusCode::SERVICE_UNAVAILABLE,
         _ => StatusCode::BAD_REQUEST,
     };
@@ -175,8 +175,8 @@ fn refusal(problem: &Problem, form: Form) -> Response<Body> {
     response
 }
 
-fn response(status: StatusCode, form: Form, said: Vec<u8>) -> Response<Body> {
-    let mut response = Response::new(Body::from(said));
+fn response(status: StatusCode, form: Form, body: Vec<u8>) -> Response<Body> {
+    let mut response = Response::new(Body::from(body));
     *response.status_mut() = status;
     let kind = if form == Form::Json { JSON } else { PROTOBUF };
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(kind));

@@ -1,4 +1,4 @@
-//! How far delivery to the ledger has come for one tenant, and what holds it up. The forwarder writes it; requests and health read it.
+//! One tenant's delivery progress, and what blocks it. The forwarder writes it; request handlers and the health check read it.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -26,11 +26,11 @@ pub(crate) struct Progress {
     /// The log has at least this many entries.
     log_size: AtomicU64,
     pub(crate) counters: Counters,
-    /// Notified when another process has used a lane for questions. The forwarder then uses lane 0 to decide which one continues.
+    /// Notified when another process has used an authorization lane. The forwarder then uses lane 0 to decide which one continues.
     pub(crate) lane_conflict: Notify,
 }
 
-/// Counted since the process started.
+/// Counters since the process started.
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
     /// Events that were truncated to fit the ledger's limits.
@@ -58,7 +58,7 @@ impl Progress {
         Self { settled, state: Mutex::default(), log_size: AtomicU64::new(0), counters: Counters::default(), lane_conflict: Notify::new() }
     }
 
-    /// Takes note of events that are on the disk, so that questions of their sessions come after them.
+    /// Notes events that are on disk, so that authorization requests of their sessions are ordered after them.
     pub(crate) fn note_queued<'a>(&self, events: impl IntoIterator<Item = &'a v1::Event>, newest: u64) {
         let sessions = events.into_iter().filter_map(|event| event.session.as_ref());
         self.state().sessions.extend(sessions.map(|session| (session.session_id.clone(), newest)));

@@ -1,4 +1,4 @@
-//! A tenant's open questions, and the stage of each. `asking.rs` takes them from one stage to the next.
+//! A tenant's open authorization requests, and the state of each. The `authorization` module makes the transitions.
 
 use std::{
     collections::HashMap,
@@ -14,14 +14,14 @@ use tokio::time::Instant;
 
 use crate::answer::{Answer, Problem};
 
-/// The questions that are not over.
+/// The authorization requests that are not completed.
 #[derive(Debug, Default)]
 pub(crate) struct Questions {
     pub(crate) open: Mutex<HashMap<String, Arc<Open>>>,
     pub(crate) tried: Mutex<Option<Instant>>,
 }
 
-/// One question. Who asks it again waits for the same answer.
+/// One open authorization request. A concurrent retry waits for the same response.
 #[derive(Debug)]
 pub(crate) struct Open {
     pub(crate) fingerprint: [u8; 32],
@@ -31,16 +31,16 @@ pub(crate) struct Open {
 #[derive(Debug)]
 pub(crate) enum Stage {
     Unanswered,
-    /// For an approval of what its entry asks.
+    /// Its entry has requested an approval.
     Waits(Answer, Box<Waits>),
     /// The call may run, and its outcome is awaited.
     Runs(Answer, Box<Run>),
     Over(Answer),
-    /// The next time it is asked anew.
+    /// The response is not stored: a retry is proposed anew.
     Again(Answer),
 }
 
-/// A call that may run.
+/// An allowed call whose outcome has not been reported.
 #[derive(Debug)]
 pub(crate) struct Run {
     pub(crate) leave: Leave,
@@ -53,11 +53,11 @@ pub(crate) struct Run {
 #[derive(Debug)]
 pub(crate) enum Leave {
     Permit(Permit),
-    /// The ledger was away: its intent.
+    /// The ledger was unreachable. Holds the queued intent.
     Unasked(Box<v1::Event>),
 }
 
-/// A question that is being asked.
+/// An authorization request that is ready to be proposed.
 pub(crate) struct Pending {
     pub(crate) id: String,
     pub(crate) key: String,
@@ -67,7 +67,7 @@ pub(crate) struct Pending {
     pub(crate) call: Option<(String, String, Value)>,
 }
 
-/// What an approval is waited for.
+/// A request that awaits approval, in the form in which it is stored.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Waits {
     pub(crate) index: u64,
@@ -77,11 +77,11 @@ pub(crate) struct Waits {
 }
 
 impl Waits {
-    pub(crate) fn new(index: u64, of: &Pending) -> Self {
-        Self { index, key: of.key.clone(), event: of.event.encode_to_vec(), arguments: of.arguments.clone() }
+    pub(crate) fn new(index: u64, pending: &Pending) -> Self {
+        Self { index, key: pending.key.clone(), event: pending.event.encode_to_vec(), arguments: pending.arguments.clone() }
     }
 
-    /// Returns the question as it is asked again.
+    /// Rebuilds the request, to propose it again.
     pub(crate) fn pending(&self, answer: &Answer, fingerprint: [u8; 32]) -> Result<Pending, Problem> {
         let event = v1::Event::decode(self.event.as_slice()).map_err(|error| Problem::away(error.to_string()))?;
         let (key, arguments) = (self.key.clone(), self.arguments.clone());

@@ -1,7 +1,7 @@
-//! What the relay has on its disk: the queue of events for the ledger, and answers that callers may ask for again.
+//! The relay's on-disk store: the queue of events for the ledger, and idempotency records for retried requests.
 //!
-//! One thread writes, and commits what many callers brought at once. Always true: a write that was confirmed survives a crash, and a write
-//! that failed does not keep later ones from working.
+//! One thread writes, with group commit. Invariants: a confirmed write survives a crash, and a failed write does not keep later ones from
+//! working.
 
 mod database;
 mod writer;
@@ -22,17 +22,17 @@ use crate::{
     fault::{Cause, Fault},
 };
 
-/// Writes that wait for the thread.
+/// The capacity of the writer thread's queue.
 const QUEUE: usize = 4_096;
 /// Free space that new work must leave, so that the outcomes of running calls can be stored and the queue can be delivered.
 const RESERVE_BYTES: u64 = 1 << 20;
 
-/// One thing to write.
+/// One operation of a write transaction.
 #[derive(Debug)]
 pub(crate) enum Write {
     /// Appends an encoded [`Prepared`] to the queue.
     Event(Vec<u8>),
-    /// The same, unless `key` is remembered already. From then on it is, with `fingerprint`.
+    /// The same, but idempotent: skipped if `key` has an idempotency record, which it otherwise gets with `fingerprint`.
     EventOnce {
         event: Vec<u8>,
         key: String,
@@ -48,11 +48,11 @@ pub(crate) enum Write {
     Settled(u64),
     /// The ledger has the event at this position.
     Delivered(u64),
-    /// What is older is forgotten.
+    /// Expires idempotency records older than this time.
     Forget(u64),
     Document(u64, Vec<u8>),
     Mark(Vec<u8>, Vec<u8>),
-    /// Everything in a document is recorded.
+    /// Removes a document whose events are all queued.
     Told(u64),
     /// The marks from one key to another are not needed any more.
     Unmark(Vec<u8>, Vec<u8>),
@@ -66,10 +66,10 @@ impl Write {
     }
 }
 
-/// Telemetry, as it lies on the disk.
+/// The telemetry state that is stored on disk.
 pub(crate) struct Telemetry {
     pub(crate) documents: Vec<(u64, Vec<u8>)>,
-    /// What was told of it.
+    /// Markers of the spans whose events were emitted.
     pub(crate) marks: Vec<(Vec<u8>, Vec<u8>)>,
     pub(crate) watches: Vec<(Vec<u8>, Vec<u8>)>,
 }
@@ -82,7 +82,7 @@ pub(crate) struct BatchLimit {
     pub(crate) payload_bytes: usize,
 }
 
-/// The files of one tenant.
+/// One tenant's store.
 #[derive(Debug)]
 pub(crate) struct Records {
     database: Arc<Database>,
@@ -90,11 +90,11 @@ pub(crate) struct Records {
     /// The position of the newest event.
     newest: watch::Receiver<u64>,
     waiting_max: u64,
-    /// Dropped after the orders: it ends when there are none.
+    /// Dropped after the sender: the thread ends when its channel closes.
     _thread: Joined,
 }
 
-/// The thread that writes. What was ordered is written when this is gone.
+/// Joins the writer thread on drop, so that all queued writes have finished.
 #[derive(Debug)]
 struct Joined(Option<JoinHandle<()>>);
 
@@ -163,7 +163,7 @@ impl Records {
         Err(Fault::new(Cause::QueueFull, message))
     }
 
-    /// Writes things together. On return: they are on the disk.
+    /// Applies the operations atomically. On return they are on disk.
     pub(crate) async fn write(&self, writes: Vec<Write>) -> Result<(), Fault> {
         let (done, is_done) = oneshot::channel();
         let ended = || Fault::new(Cause::DiskError, "the thread that writes to the relay's disk has ended");
@@ -171,23 +171,23 @@ impl Records {
         is_done.await.map_err(|_| ended())?
     }
 
-    /// Writes things that may be lost in a crash or on a full disk. Even without any, it lets the writer recover from a failure.
+    /// Queues writes that may be lost in a crash or on a full disk. Even an empty list lets the writer recover from a failure.
     pub(crate) async fn write_soon(&self, writes: Vec<Write>) {
         // The writer has ended, which the next confirmed write reports.
         let _ = self.orders.send(Order { writes, done: None }).await;
     }
 
-    /// Remembers an answer. On return: it is on the disk.
+    /// Stores an idempotency record. On return it is on disk.
     pub(crate) async fn remember(&self, key: String, record: Vec<u8>, at_s: u64) -> Result<(), Fault> {
         self.write(vec![Write::Remember { key, record, at_s }]).await
     }
 
-    /// Returns what is remembered under a key.
+    /// Returns the idempotency record under a key.
     pub(crate) fn remembered(&self, key: &str) -> Result<Option<Vec<u8>>, Fault> {
         self.database.read(|read| Ok(read.open_table(REMEMBERED)?.get(key)?.map(|record| record.value().to_vec())))
     }
 
-    /// Returns the telemetry of which something is to be told.
+    /// Returns the telemetry whose events are not all queued yet.
     pub(crate) fn telemetry(&self) -> Result<Telemetry, Fault> {
         self.database.read(|read| {
             let documents = read.open_table(DOCUMENTS)?;

@@ -79,14 +79,14 @@ async fn recover_tenant(config: &TenantConfig, directory: &TenantDirectory) -> R
     Ok((delivered, records.waiting_events()))
 }
 
-/// What the directory would still send.
+/// The events that the directory would still send.
 #[derive(Default)]
 struct Undelivered {
     /// Queue positions by event id.
     queued: HashMap<Vec<u8>, u64>,
     /// Queue positions of outcomes, by the id of their intent: another copy may have reported on the same intent with an event of its own.
     queued_outcomes: HashMap<Vec<u8>, (u64, v1::OutcomeStatus)>,
-    /// Outcomes that the lanes for questions owe, by the id of their intent.
+    /// Outcomes that the authorization lanes owe, by the id of their intent.
     outcomes: HashMap<Vec<u8>, v1::Event>,
 }
 
@@ -149,7 +149,7 @@ impl Undelivered {
             writes.push(Write::Delivered(position));
             return Ok(true);
         }
-        // Callers may report twice on an intent of their own, which goes through lane 0. The lanes for questions allow one outcome.
+        // Callers may report twice on an intent of their own, which goes through lane 0. The authorization lanes allow one outcome.
         let is_redundant = |status| is_outcome_redundant(status, logged.status());
         if let Some((position, _)) =
             self.queued_outcomes.get(&logged.intent_event_id).filter(|(_, status)| lane.lane > 0 && is_redundant(*status))

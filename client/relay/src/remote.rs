@@ -1,4 +1,4 @@
-//! The relay, as its own commands call it: hooks and proxies that run as the agent's user, beside the agent.
+//! The relay's HTTP client, for its own commands: hooks and proxies that run as the agent's user.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -21,7 +21,7 @@ pub struct RemoteArguments {
     pub token_file: Option<PathBuf>,
 }
 
-/// A relay that runs as another process.
+/// An HTTP client of a relay that runs as another process.
 #[derive(Clone, Debug)]
 pub(crate) struct Remote {
     http: reqwest::Client,
@@ -31,20 +31,20 @@ pub(crate) struct Remote {
 
 impl Remote {
     /// Reads the token. The first call connects.
-    pub(crate) fn new(of: &RemoteArguments) -> Result<Self> {
+    pub(crate) fn new(arguments: &RemoteArguments) -> Result<Self> {
         // There may be one already.
         drop(tokio_rustls::rustls::crypto::ring::default_provider().install_default());
         let http = reqwest::Client::builder().no_proxy().redirect(reqwest::redirect::Policy::none());
-        let (http, base) = match of.relay.strip_prefix("unix:") {
+        let (http, base) = match arguments.relay.strip_prefix("unix:") {
             Some(path) => (http.unix_socket(PathBuf::from(path)), "http://localhost".to_owned()),
-            None if of.relay.starts_with("http://") || of.relay.starts_with("https://") => {
-                (http, of.relay.trim_end_matches('/').to_owned())
+            None if arguments.relay.starts_with("http://") || arguments.relay.starts_with("https://") => {
+                (http, arguments.relay.trim_end_matches('/').to_owned())
             }
-            None => bail!("{:?} is neither http://HOST:PORT nor unix:PATH", of.relay),
+            None => bail!("{:?} is neither http://HOST:PORT nor unix:PATH", arguments.relay),
         };
         // The certificates of the system take milliseconds to read, and only HTTPS needs them.
-        let http = if of.relay.starts_with("https://") { http } else { http.tls_certs_only([]) };
-        let token = match (std::env::var("PROOFLINE_TOKEN"), &of.token_file) {
+        let http = if arguments.relay.starts_with("https://") { http } else { http.tls_certs_only([]) };
+        let token = match (std::env::var("PROOFLINE_TOKEN"), &arguments.token_file) {
             (Ok(token), _) if !token.is_empty() => Some(token),
             (_, Some(file)) => Some(std::fs::read_to_string(file).with_context(|| file.display().to_string())?.trim().to_owned()),
             (_, None) => None,
@@ -53,9 +53,9 @@ impl Remote {
     }
 
     /// Returns an address with the token between two parts of its path, for agents that take nothing but an address.
-    pub(crate) fn address_with_token(&self, before: &str, behind: &str) -> Option<String> {
+    pub(crate) fn address_with_token(&self, before: &str, after: &str) -> Option<String> {
         let mut address = reqwest::Url::parse(&self.base).ok()?;
-        address.path_segments_mut().ok()?.pop_if_empty().extend([before, self.token.as_deref()?, behind]);
+        address.path_segments_mut().ok()?.pop_if_empty().extend([before, self.token.as_deref()?, after]);
         Some(address.into())
     }
 
@@ -63,8 +63,8 @@ impl Remote {
     ///
     /// # Errors
     /// The relay cannot be reached, or does not answer in time.
-    pub(crate) async fn call(&self, method: Method, path: &str, body: impl Into<Bytes>, within: Duration) -> Result<(StatusCode, Bytes)> {
-        let mut request = self.http.request(method, format!("{}{path}", self.base)).timeout(within);
+    pub(crate) async fn call(&self, method: Method, path: &str, body: impl Into<Bytes>, timeout: Duration) -> Result<(StatusCode, Bytes)> {
+        let mut request = self.http.request(method, format!("{}{path}", self.base)).timeout(timeout);
         request = request.header(header::CONTENT_TYPE, "application/json").body(body.into());
         if let Some(token) = &self.token {
             request = request.bearer_auth(token);

@@ -1,4 +1,4 @@
-//! What callers send, as `openapi.yaml` has it.
+//! The request bodies that `openapi.yaml` describes.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::{answer::Problem, report_body::ReportBody};
 
 const ID_BYTES_MAX: usize = 128;
 
-/// A question before a tool is called.
+/// A request for a verdict before a tool is called.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Question {
@@ -30,7 +30,7 @@ pub(crate) struct Question {
     pub(crate) workload_token: Option<String>,
     #[serde(default = "timeout_ms")]
     pub(crate) timeout_ms: u64,
-    /// Which part of the relay asks: a hook and a proxy may both see one call.
+    /// The entry point that sends the request: a hook and a proxy may both see one call.
     #[serde(skip)]
     pub(crate) via: &'static str,
 }
@@ -48,7 +48,7 @@ impl Question {
     }
 }
 
-/// What came of a call.
+/// A caller's report of a call's outcome.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Outcome {
@@ -104,7 +104,7 @@ impl From<Status> for v1::OutcomeStatus {
     }
 }
 
-/// Something that happened: who and where, and one body of the contract's event.
+/// A caller's report of an event: session, attribution, and one body of the protobuf `Event`.
 #[derive(Clone, Debug, Deserialize)]
 pub(crate) struct Happened {
     pub(crate) id: Option<String>,
@@ -146,7 +146,7 @@ pub(crate) fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
     serde_json::from_slice(body).map_err(|error| Problem::invalid(member(&error.to_string()), error.to_string()))
 }
 
-/// The member that an error names: it stands in back quotes.
+/// Returns the member that an error names in backticks.
 fn member(error: &str) -> String {
     error.split('`').nth(1).unwrap_or("body").to_owned()
 }

@@ -1,4 +1,4 @@
-//! Listeners: loopback, a Unix socket, and with TLS other addresses. Who says nothing for long is closed on.
+//! The listeners: loopback, a Unix socket, and other addresses with TLS. Connections that send no request headers in time are closed.
 
 use std::{
     fs,
@@ -39,12 +39,12 @@ const CONNECTIONS_MAX: usize = 512;
 const HEAD_WITHIN: Duration = Duration::from_secs(10);
 const HEAD_BYTES_MAX: usize = 32 << 10;
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(5);
-/// How long requests that are under way may take at the end.
+/// How long in-flight requests may take at shutdown.
 const ENDED_WITHIN: Duration = Duration::from_secs(10);
-/// Everybody may connect: who calls is asked then.
+/// Any user may connect: callers are authenticated afterwards.
 const SOCKET_MODE: u32 = 0o666;
 
-/// The names by which callers may know the relay.
+/// The `Host` values that the relay accepts.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Hosts(Arc<Vec<String>>);
 
@@ -62,7 +62,7 @@ impl Hosts {
 /// Serves until it is stopped, and then ends what is under way.
 pub(crate) async fn run(listen: &Listen, routes: Router, stop: CancellationToken) -> Result<()> {
     let routes = routes.layer(Extension(Hosts(Arc::new(listen.hosts.clone()))));
-    let (open, room) = (TaskTracker::new(), Arc::new(Semaphore::new(CONNECTIONS_MAX)));
+    let (open, connection_limit) = (TaskTracker::new(), Arc::new(Semaphore::new(CONNECTIONS_MAX)));
     let tls = listen.tls.as_ref().filter(|_| !listen.http.ip().is_loopback()).map(acceptor).transpose()?;
     let tcp = TcpListener::bind(listen.http).await.with_context(|| format!("cannot listen at {}", listen.http))?;
     let unix = listen.socket.as_deref().map(socket).transpose()?;
@@ -86,8 +86,8 @@ pub(crate) async fn run(listen: &Listen, routes: Router, stop: CancellationToken
                 continue;
             }
         };
-        // Beyond the bound the caller is closed on, and comes again.
-        let Ok(place) = Arc::clone(&room).try_acquire_owned() else { continue };
+        // Over the limit the connection is closed, and the caller retries.
+        let Ok(permit) = Arc::clone(&connection_limit).try_acquire_owned() else { continue };
         let (stop, tls) = (stop.clone(), tls.clone());
         open.spawn(async move {
             match (stream, tls) {
@@ -99,11 +99,11 @@ pub(crate) async fn run(listen: &Listen, routes: Router, stop: CancellationToken
                 (Accepted::Tcp(stream), None) => serve(stream, routes, origin, stop).await,
                 (Accepted::Unix(stream), _) => serve(stream, routes, origin, stop).await,
             }
-            drop(place);
+            drop(permit);
         });
     }
     open.close();
-    // What takes longer is asked again by its caller.
+    // Callers retry the requests that take longer.
     drop(tokio::time::timeout(ENDED_WITHIN, open.wait()).await);
     if let Some(path) = &listen.socket {
         drop(fs::remove_file(path));

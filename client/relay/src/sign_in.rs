@@ -1,4 +1,4 @@
-//! A person signs in again, as a rule has asked: their fresh token clears it for the session.
+//! Step-up authentication: a rule required a person to sign in again, and their fresh token clears that for the session.
 
 use std::time::Duration;
 
@@ -19,27 +19,27 @@ use crate::{
     tenant::Tenant,
 };
 
-/// The next question depends on it, so the caller waits for the log. A relay that passes the token on waits a little longer.
+/// The next authorization request depends on it, so the caller waits for the log. A relay that forwards the token waits a little longer.
 const LOGGED_WITHIN: Duration = Duration::from_secs(3);
 
 impl Tenant {
     /// Checks a token and records what it shows, or passes it on to the relay that may.
-    pub(crate) async fn sign_in(&self, of: SignIn, caller: &Caller, identities: &Identities) -> Result<Response<Body>, Problem> {
+    pub(crate) async fn sign_in(&self, request: SignIn, caller: &Caller, identities: &Identities) -> Result<Response<Body>, Problem> {
         if let Some(team) = &self.identity_team {
             // That relay does not know whose session it is.
-            let agent = match &of.agent {
-                Some(_) => Some(caller.agent(of.agent.as_deref())?),
+            let agent = match &request.agent {
+                Some(_) => Some(caller.agent(request.agent.as_deref())?),
                 None => caller.agent(None).ok(),
             };
-            return team.pass_on(&SignIn { agent: agent.map(|it| it.agent_id), ..of }).await;
+            return team.pass_on(&SignIn { agent: agent.map(|it| it.agent_id), ..request }).await;
         }
         if self.vantage != v1::Vantage::IdpObserved {
             let message = "this relay does not observe the identity provider: add `identity_team`, which names the one that does";
             return Err(Problem::new(Word::NotYours, message));
         }
-        let signed_in = identities.person(&of.token).await?;
+        let signed_in = identities.person(&request.token).await?;
         let initiator = v1::Principal { issuer: signed_in.issuer, ..caller.initiator(Some(&signed_in.subject))? };
-        let (id, session) = (uuid::Uuid::now_v7(), of.session);
+        let (id, session) = (uuid::Uuid::now_v7(), request.session);
         let event = v1::Event {
             event_id: id.as_bytes().to_vec(),
             tenant_id: self.id.clone(),
@@ -48,7 +48,7 @@ impl Tenant {
             session: Some(v1::SessionRef { session_id: session.clone(), ..Default::default() }),
             attribution: Some(v1::Attribution {
                 initiator: Some(initiator),
-                agent: Some(caller.agent(of.agent.as_deref())?),
+                agent: Some(caller.agent(request.agent.as_deref())?),
                 ..Default::default()
             }),
             correlation: Some(correlation(caller, &id.to_string())),

@@ -1,6 +1,6 @@
 //! Finds out at the start whether the data directory is an old copy, without disturbing the relay that has the current one.
 //!
-//! The collector of lane 0 guards itself at each opening. This covers what it cannot see: the lanes for questions, and a queue that was
+//! The collector of lane 0 guards itself at each opening. This covers what it cannot see: the authorization lanes, and a queue that was
 //! copied before its journal had signed anything.
 
 use anyhow::Result;
@@ -20,7 +20,7 @@ pub(crate) struct StalenessCheck {
     queue_lane: LaneName,
     /// The id of the first event in the queue, if the journal of lane 0 is new.
     first_unsigned_event: Option<Vec<u8>>,
-    /// Each lane for questions, with the newest batch in its journal.
+    /// Each authorization lane, with the newest batch in its journal.
     question_lanes: Vec<(LaneName, LaneCursor)>,
 }
 

@@ -1,7 +1,7 @@
-//! Telemetry on its way into the log.
+//! Spools received telemetry on disk, and turns it into queued events.
 //!
-//! Always true: a document stays on the disk until everything in it is recorded. Events go to the disk in one write with the note that
-//! they were made.
+//! Invariants: a document stays on disk until everything in it is recorded. Events are written atomically with the markers that say they
+//! were emitted.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -35,7 +35,7 @@ use crate::{
     watching::{self, Kept, Said, Watching},
 };
 
-/// Documents that wait to be looked at.
+/// The capacity of the recorder's input queue.
 const QUEUE: usize = 256;
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// Exporters send every five seconds, so by then other records of the same call are there.
@@ -44,14 +44,14 @@ const OTHERS_S: u64 = 10;
 const LINK_S: u64 = 86_400;
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// What a document was sent as.
+/// The encoding of an OTLP document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Form {
     Json,
     Protobuf,
 }
 
-/// A document, and what was known of its sender.
+/// A telemetry document on disk, with its caller's configuration at the time.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Heard {
     #[prost(string, tag = "1")]
@@ -73,14 +73,14 @@ struct Heard {
     body: Bytes,
 }
 
-/// What of a document is not recorded, and why.
+/// How many records of a document were rejected, and why.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Refused {
     pub(crate) count: u64,
     pub(crate) why: String,
 }
 
-/// What arrived.
+/// One message from the receiver to the recorder.
 struct Arrived {
     caller: String,
     at_s: u64,
@@ -92,24 +92,24 @@ struct Arrived {
 enum Told {
     /// Its number on the disk, without its text, and the spans in it.
     Spans(u64, Heard, Vec<Span>),
-    /// A hook or a proxy asked about a call.
+    /// A hook or a proxy requested a verdict on a call.
     Asked(Box<v1::Event>),
-    /// That the processes live.
+    /// Only shows that the processes are alive.
     Nothing,
 }
 
-/// Counts for those who look after the relay.
+/// Counters for the metrics and the health check.
 #[derive(Debug, Default)]
 pub(crate) struct Counts {
     /// Calls that wait for their agent.
     pub(crate) unnamed: AtomicUsize,
-    /// Sessions that somebody watches.
+    /// Sessions that are being monitored.
     pub(crate) watched: AtomicUsize,
     /// Messages of metrics, which are dropped.
     pub(crate) metrics: AtomicU64,
 }
 
-/// Takes telemetry in.
+/// Validates and spools telemetry, and passes it to the recorder.
 #[derive(Debug)]
 pub(crate) struct Telemetry {
     next: AtomicU64,
@@ -117,7 +117,7 @@ pub(crate) struct Telemetry {
     pub(crate) counts: Arc<Counts>,
 }
 
-/// Tells what it says.
+/// The task that turns spooled telemetry into queued events.
 pub(crate) struct Teller {
     arrived: mpsc::Receiver<Arrived>,
     counts: Arc<Counts>,
@@ -129,7 +129,7 @@ pub(crate) struct Teller {
     records: Arc<Records>,
 }
 
-/// A caller whose telemetry is heard.
+/// One caller's mapping settings and buffered spans.
 struct Speaker {
     source: Source,
     live: Live,
@@ -178,11 +178,11 @@ impl Heard {
 }
 
 impl Telemetry {
-    /// Goes on with what is on the disk.
+    /// Resumes from the state on disk.
     pub(crate) fn open(config: &TenantConfig, directory: &Path, records: &Arc<Records>) -> Result<(Self, Teller)> {
         let (sender, arrived) = mpsc::channel(QUEUE);
         let counts = Arc::new(Counts::default());
-        let mut teller = Teller {
+        let mut recorder = Teller {
             arrived,
             counts: Arc::clone(&counts),
             speakers: HashMap::new(),
@@ -196,20 +196,20 @@ impl Telemetry {
         for (number, document) in documents {
             let heard = Heard::decode(document.as_slice()).context("a document of telemetry is damaged")?;
             let (spans, from, _) = heard.read()?;
-            teller.take(Arrived { caller: heard.caller.clone(), at_s: heard.received_s, from, told: Told::Spans(number, heard, spans) });
+            recorder.take(Arrived { caller: heard.caller.clone(), at_s: heard.received_s, from, told: Told::Spans(number, heard, spans) });
         }
         for (key, value) in marks {
             let Some((caller, key)) = parted(&key) else { continue };
-            let speaker = std::str::from_utf8(caller).ok().and_then(|caller| teller.speakers.get_mut(caller));
+            let speaker = std::str::from_utf8(caller).ok().and_then(|caller| recorder.speakers.get_mut(caller));
             if let Some((speaker, mark)) = speaker.zip(Mark::from_bytes(key, &value)) {
                 speaker.live.restore(mark);
             }
         }
         for (key, value) in watches {
             let Some((caller, key)) = parted(&key) else { continue };
-            teller.watching.entry(String::from_utf8_lossy(caller).into_owned()).or_default().restore(key, &value);
+            recorder.watching.entry(String::from_utf8_lossy(caller).into_owned()).or_default().restore(key, &value);
         }
-        Ok((Self { next: AtomicU64::new(next), arrived: sender, counts }, teller))
+        Ok((Self { next: AtomicU64::new(next), arrived: sender, counts }, recorder))
     }
 
     /// Takes note of the processes that send metrics. What they measure is dropped.
@@ -224,17 +224,17 @@ impl Telemetry {
         Ok(())
     }
 
-    /// Takes note of a question of a hook or a proxy: it watches the session.
+    /// Notes an authorization request from a hook or a proxy, which thereby covers the session.
     pub(crate) async fn hear_question(&self, caller: &Caller, via: &'static str, event: v1::Event) {
         self.note(caller, BTreeSet::from([watching::asking(via)]), Told::Asked(Box::new(event))).await;
     }
 
-    async fn note(&self, caller: &Caller, from: BTreeSet<Instance>, told: Told) {
+    async fn note(&self, caller: &Caller, from: BTreeSet<Instance>, input: Told) {
         // The relay ends: the next start reads what is on the disk.
-        let _ = self.arrived.send(Arrived { caller: caller.name().to_owned(), at_s: now_s(), from, told }).await;
+        let _ = self.arrived.send(Arrived { caller: caller.name().to_owned(), at_s: now_s(), from, told: input }).await;
     }
 
-    /// Takes a document. On return: it is on the disk.
+    /// Receives a document. On return it is on disk.
     pub(crate) async fn hear(&self, caller: &Caller, form: Form, body: Bytes, records: &Records) -> Result<Refused, Problem> {
         let heard = Heard::new(caller, form, body);
         let (spans, from, refused) = heard.read().map_err(|error| Problem::invalid("body", error.to_string()))?;
@@ -254,13 +254,13 @@ impl Telemetry {
 
 /// Queues the events of all telemetry on the disk now, without waiting for further spans.
 pub(crate) async fn drain(config: &TenantConfig, directory: &Path, records: &Arc<Records>) -> Result<()> {
-    let (_, mut teller) = Telemetry::open(config, directory, records)?;
-    for (caller, speaker) in &mut teller.speakers {
+    let (_, mut recorder) = Telemetry::open(config, directory, records)?;
+    for (caller, speaker) in &mut recorder.speakers {
         let mut has_more = true;
         while has_more {
             let taken = speaker.live.take(&speaker.source, now_s(), Patience { others_s: 0, agent_s: 0, link_s: 0 }, true);
             has_more = taken.has_more;
-            Batch::new(caller, taken, Vec::new(), Vec::new(), &teller.addresses).write(records).await?;
+            Batch::new(caller, taken, Vec::new(), Vec::new(), &recorder.addresses).write(records).await?;
         }
     }
     Ok(())
@@ -306,15 +306,15 @@ impl Teller {
         speaker.live.push(number, spans, heard.received_s);
     }
 
-    /// Tells what is due, and returns whether there is more of it.
+    /// Queues the events that are due, and returns whether more are due.
     async fn tell(&mut self, progress: &Progress, queued: &impl Fn(&[v1::Event])) -> bool {
-        let patience = Patience { others_s: OTHERS_S.min(self.config.agent_within_s), agent_s: self.config.agent_within_s, link_s: LINK_S };
-        // Half of the room is for events.
+        let timeouts = Patience { others_s: OTHERS_S.min(self.config.agent_within_s), agent_s: self.config.agent_within_s, link_s: LINK_S };
+        // Half of the queue's capacity is reserved for events.
         let (now, is_tight) = (now_s(), self.records.is_half_full());
         let (mut unnamed, mut watched, mut has_more) = (0, 0, false);
         for (caller, watching) in &mut self.watching {
             let taken = self.speakers.get_mut(caller).map(|speaker| {
-                let taken = tokio::task::block_in_place(|| speaker.live.take(&speaker.source, now, patience, is_tight));
+                let taken = tokio::task::block_in_place(|| speaker.live.take(&speaker.source, now, timeouts, is_tight));
                 unnamed += speaker.live.waiting();
                 taken
             });
@@ -338,28 +338,28 @@ impl Teller {
     }
 }
 
-/// The name under which the ledger's refusal of such a word is found again.
+/// The request id under which the ledger's rejection of a coverage event is looked up.
 fn watch_id(caller: &str, session: &str) -> String {
     format!("{caller}/watch/{session}")
 }
 
-/// Makes an event of what is said of the watching.
-fn word(of: Said, caller: &str, config: &TenantConfig) -> v1::Event {
-    let request_id = watch_id(caller, &of.session.session_id);
+/// Builds the annotation event of a coverage report.
+fn word(report: Said, caller: &str, config: &TenantConfig) -> v1::Event {
+    let request_id = watch_id(caller, &report.session.session_id);
     v1::Event {
         event_id: uuid::Uuid::now_v7().as_bytes().to_vec(),
         tenant_id: config.id.clone(),
-        observed_unix_ns: of.at_unix_ns,
+        observed_unix_ns: report.at_unix_ns,
         vantage: config.vantage.into(),
-        session: Some(of.session),
-        attribution: of.by,
+        session: Some(report.session),
+        attribution: report.by,
         correlation: Some(v1::Correlation { protocol: PROTOCOL.to_owned(), request_id, ..Default::default() }),
-        body: Some(Body::Annotation(of.watch.to_annotation())),
+        body: Some(Body::Annotation(report.watch.to_annotation())),
         ..Default::default()
     }
 }
 
-/// Events of one caller's telemetry, with the notes that they were made.
+/// Events of one caller's telemetry, with the markers that say they were emitted.
 struct Batch<'a> {
     caller: &'a str,
     events: Vec<v1::Event>,

@@ -1,4 +1,4 @@
-//! One tenant: its registration, and everything that works for it.
+//! One tenant: its collector registration, its state and its background tasks.
 
 use std::{
     path::Path,
@@ -28,7 +28,7 @@ use crate::{
     telemetry::Telemetry,
 };
 
-/// How long the end waits for what is under way.
+/// How long shutdown waits for in-flight work.
 const CLOSED_WITHIN: Duration = Duration::from_secs(10);
 /// How long a relay that was taken over stays to say so: callers, health checks and one scrape of the metrics get the cause.
 const STALE_LINGERS: Duration = Duration::from_secs(15);

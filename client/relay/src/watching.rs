@@ -1,7 +1,7 @@
-//! Which sessions telemetry watches, and what the log hears of it.
+//! Tracks which sessions telemetry covers, and reports that coverage to the log.
 //!
-//! A process that exports gives a sign of life with each message, also with metrics. As long as it does, its sessions are watched. The
-//! silence of one that never sent anything but spans of agents means nothing: it may have none to tell of.
+//! Each message of an exporting process, including metrics, is a heartbeat. While heartbeats arrive, its sessions count as watched. Silence
+//! means nothing from a process that has only ever sent agent spans: it may have none to send.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -14,7 +14,7 @@ use prost::Message as _;
 const QUIET_S: u64 = 900;
 /// A process that was silent for so long is forgotten.
 const FORGOTTEN_S: u64 = 86_400;
-/// How often the disk hears that a process lives.
+/// How often a process's last heartbeat is persisted.
 const KEPT_EVERY_S: u64 = 30;
 const NS_PER_S: u64 = 1_000_000_000;
 const PROCESS: u8 = b'p';
@@ -28,10 +28,10 @@ pub(crate) fn asking(via: &str) -> Instance {
     ASKING.iter().find(|(name, _)| *name == via).map_or(Instance(0), |(_, instance)| *instance)
 }
 
-/// What the disk is to know under a key, or not any more.
+/// A value to store under a key, or `None` to delete the key.
 pub(crate) type Kept = (Vec<u8>, Option<Vec<u8>>);
 
-/// The sessions that a caller's processes report on.
+/// Monitors the sessions that one caller's processes report on.
 #[derive(Debug, Default)]
 pub(crate) struct Watching {
     processes: HashMap<Instance, Process>,
@@ -69,7 +69,7 @@ struct Session {
     by: Option<v1::Attribution>,
 }
 
-/// What is to be said of a session.
+/// A change or renewal of a session's coverage, to be recorded in the log.
 pub(crate) struct Said {
     pub(crate) session: v1::SessionRef,
     pub(crate) by: Option<v1::Attribution>,
@@ -96,17 +96,17 @@ impl Watching {
     }
 
     /// Takes note of a message; one that tells of no agent is a sign of life.
-    pub(crate) fn hear(&mut self, of: Instance, now_s: u64, is_sign: bool) {
-        let process = self.processes.entry(of).or_default();
-        process.gives_signs |= is_sign;
+    pub(crate) fn hear(&mut self, instance: Instance, now_s: u64, is_heartbeat: bool) {
+        let process = self.processes.entry(instance).or_default();
+        process.gives_signs |= is_heartbeat;
         process.heard_s = process.heard_s.max(now_s);
     }
 
     /// Takes note of an event that a process reported.
-    pub(crate) fn see(&mut self, event: &v1::Event, of: Instance, now_s: u64) {
+    pub(crate) fn see(&mut self, event: &v1::Event, instance: Instance, now_s: u64) {
         let Some(session) = &event.session else { return };
         let at = event.observed_unix_ns;
-        let known = self.sessions.entry((of, session.session_id.clone())).or_insert_with(|| Session {
+        let known = self.sessions.entry((instance, session.session_id.clone())).or_insert_with(|| Session {
             since_unix_ns: at,
             session: Some(v1::SessionRef { parent_event_id: Vec::new(), ..session.clone() }),
             by: event.attribution.clone(),
@@ -123,8 +123,8 @@ impl Watching {
         self.sessions.len()
     }
 
-    /// Returns what the log is to hear now, and what the disk is to know with it. `is_refused` tells of sessions in which the ledger
-    /// takes nothing more.
+    /// Returns the coverage reports that are due, and the state to persist with them. `is_refused` identifies sessions in which the ledger
+    /// accepts no more events.
     pub(crate) fn tell(
         &mut self,
         caller: &str,
@@ -133,28 +133,28 @@ impl Watching {
         is_refused: impl Fn(&str) -> bool,
     ) -> (Vec<Said>, Vec<Kept>) {
         let (mut said, mut kept) = (Vec::new(), Vec::new());
-        self.sessions.retain(|(instance, id), of| {
-            let process = self.processes.get(instance).copied().unwrap_or(Process { heard_s: of.seen_s, ..Process::default() });
+        self.sessions.retain(|(instance, id), session| {
+            let process = self.processes.get(instance).copied().unwrap_or(Process { heard_s: session.seen_s, ..Process::default() });
             let heard_s = process.heard_s;
             let is_lost = process.gives_signs && now_s.saturating_sub(heard_s) >= silent_after_s;
-            if !is_lost && of.by.as_ref().is_none_or(|by| by.agent.is_none()) {
+            if !is_lost && session.by.as_ref().is_none_or(|by| by.agent.is_none()) {
                 // One call of nobody known: there is nothing more to watch.
                 return false;
             }
-            let Some(state) = of.next(process, now_s, silent_after_s) else { return true };
-            let was_said = std::mem::replace(&mut of.said_s, now_s) > 0;
+            let Some(state) = session.next(process, now_s, silent_after_s) else { return true };
+            let was_said = std::mem::replace(&mut session.said_s, now_s) > 0;
             let is_refused = was_said && is_refused(id);
             let goes_on = matches!(state, WatchState::Watching { .. }) && !is_refused;
             if !is_refused {
                 let asking = ASKING.iter().find(|(_, known)| known == instance);
                 let connector = asking.map_or_else(|| format!("{caller}/{:08x}", instance.0 >> 32), |(via, _)| format!("{caller}{via}"));
-                let at_unix_ns = of.newest_unix_ns.max(if of.is_over { 0 } else { heard_s * NS_PER_S });
-                let watch = Watch { connector, since_unix_ns: of.since_unix_ns, state };
-                said.push(Said { session: of.session.clone().unwrap_or_default(), by: of.by.clone(), at_unix_ns, watch });
+                let at_unix_ns = session.newest_unix_ns.max(if session.is_over { 0 } else { heard_s * NS_PER_S });
+                let watch = Watch { connector, since_unix_ns: session.since_unix_ns, state };
+                said.push(Said { session: session.session.clone().unwrap_or_default(), by: session.by.clone(), at_unix_ns, watch });
             }
             if goes_on || was_said {
                 let key = [&[SESSION][..], &instance.0.to_be_bytes(), id.as_bytes()].concat();
-                kept.push((key, goes_on.then(|| of.encode_to_vec())));
+                kept.push((key, goes_on.then(|| session.encode_to_vec())));
             }
             goes_on
         });
@@ -173,7 +173,7 @@ impl Watching {
 }
 
 impl Session {
-    /// Returns how its watching goes on, if that is worth a word now.
+    /// Returns the session's next state, if a report is due.
     fn next(&self, by: Process, now_s: u64, silent_after_s: u64) -> Option<WatchState> {
         let since = |then_s: u64| now_s.saturating_sub(then_s);
         let every_s = (silent_after_s * 2 / 5).max(1);
@@ -184,7 +184,7 @@ impl Session {
         } else if since(self.seen_s) >= QUIET_S {
             Some(WatchState::Ended)
         } else {
-            // The longer nothing happens, the rarer the word.
+            // Backoff: the longer the session is idle, the rarer the reports.
             let is_due = self.said_s == 0 || since(self.said_s) >= every_s.max(self.said_s.saturating_sub(self.seen_s));
             is_due.then(|| WatchState::Watching { next_within_s: every_s.max(since(self.seen_s)) + silent_after_s })
         }

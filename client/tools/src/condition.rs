@@ -1,4 +1,4 @@
-//! What a call means beyond its tool: patterns in what it says, and what follows from them.
+//! Conditions: patterns that are matched against a call, and how a match changes its classification.
 
 use proofline_proto::v1;
 use regex::Regex;
@@ -13,7 +13,7 @@ use crate::{
 /// Matches of one pattern in one text that count: more than anybody names files in one patch.
 const MATCHES_MAX: usize = 10_000;
 
-/// A condition: what it looks at, what must be found there, and what follows.
+/// A condition: its match targets, its patterns, and the effect of a match.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Condition {
@@ -44,14 +44,14 @@ pub(crate) struct Condition {
     egress: v1::Egress,
 }
 
-/// What a condition looks at.
+/// The part of a call that a condition is matched against.
 #[derive(Debug)]
 enum Subject {
     /// Each command that a shell is given.
     Commands,
     /// The URI of each resource.
     Resources,
-    /// Each text at a place.
+    /// Each string at a JSON path.
     Texts(Place),
 }
 
@@ -78,11 +78,11 @@ fn one_or_more<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<Subject>, D::Er
         Names::One(name) => vec![name],
         Names::More(names) => names,
     };
-    let told = |error: PlaceError| de::Error::custom(format!("{error}; besides places there are `commands` and `resources`"));
+    let told = |error: PlaceError| de::Error::custom(format!("{error}; expected a JSON path, `commands` or `resources`"));
     names.into_iter().map(|name| Subject::try_from(name).map_err(told)).collect()
 }
 
-/// A regular expression of a kind that takes time in proportion to the text, whatever both are.
+/// A regular expression that matches in linear time, for any pattern and input.
 #[derive(Debug, Deserialize)]
 #[serde(try_from = "String")]
 struct Pattern(Regex);
@@ -95,7 +95,7 @@ impl TryFrom<String> for Pattern {
     }
 }
 
-/// What is known of a call before it is made, as condition after condition adds to it.
+/// The classification of a call before it runs, which each matching condition refines.
 #[derive(Debug)]
 pub(crate) struct Meaning {
     pub(crate) verb: v1::ActionVerb,
@@ -106,7 +106,7 @@ pub(crate) struct Meaning {
     pub(crate) tool_uri: String,
 }
 
-/// What a pattern was found in, with its named groups.
+/// A pattern's match: the resource that matched, if any, and the named groups.
 struct Found {
     resource: Option<usize>,
     groups: Value,
@@ -175,8 +175,8 @@ impl Condition {
 }
 
 impl Meaning {
-    /// Returns where the resource with a URI is, which is made if it is not there; without one the resource at a place, else the
-    /// first.
+    /// Returns the index of the resource with `uri`, which is added if it is missing. Without a URI it returns `at`, or else the first
+    /// resource.
     fn place(&mut self, uri: Option<String>, at: Option<usize>) -> usize {
         let known = match &uri {
             Some(uri) => self.resources.iter().position(|it| it.uri == *uri),

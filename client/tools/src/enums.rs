@@ -1,9 +1,9 @@
-//! Values of the contract's enums, as a tool map writes them.
+//! Parses the protobuf enums as a tool map spells them.
 
 use proofline_proto::v1;
 use serde::{Deserialize as _, Deserializer, de};
 
-/// The verbs that a tool can be, for whoever mistypes one.
+/// The valid verbs, for error messages.
 const VERBS: &str = "tool_call, resource_read, resource_write, resource_delete, code_execution, network_egress, message_send, \
                      payment, config_change, spawn, credential_request";
 
@@ -41,5 +41,5 @@ fn named<'de, D: Deserializer<'de>, E>(
 ) -> Result<E, D::Error> {
     let text = String::deserialize(from)?;
     let found = parse(&format!("{prefix}{}", text.to_ascii_uppercase()));
-    found.ok_or_else(|| de::Error::custom(format!("{text:?} is no {what} of the contract; there are {such_as}")))
+    found.ok_or_else(|| de::Error::custom(format!("{text:?} is not a valid {what}: expected one of {such_as}")))
 }

@@ -1,4 +1,4 @@
-//! The file form of a tool.
+//! The TOML schema of one tool in a tool map.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use crate::{
     place::{Place, Root, Template},
 };
 
-/// One tool.
+/// The description of one tool.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Tool {
@@ -38,7 +38,7 @@ pub(crate) struct Tool {
     pub(crate) when: BTreeMap<String, Condition>,
 }
 
-/// Something that a tool touches.
+/// A resource that a tool accesses.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ToolResource {
@@ -61,7 +61,7 @@ pub(crate) struct ToolResource {
     pub(crate) record: Option<Place>,
 }
 
-/// Money that moves away.
+/// Where to find the amount of money that a call moves.
 #[derive(Debug, Deserialize)]
 #[serde(try_from = "WrittenAmount")]
 pub(crate) enum Amount {
@@ -81,7 +81,7 @@ struct WrittenAmount {
 }
 
 #[derive(Debug, Error)]
-#[error("an amount is either `paid` or `refunded`, at one place")]
+#[error("an amount needs exactly one of `paid` and `refunded`")]
 struct NoAmount;
 
 impl TryFrom<WrittenAmount> for Amount {
@@ -107,7 +107,7 @@ fn one() -> u64 {
     1
 }
 
-/// A tag for a call whose values at two places are not the same.
+/// Tags a call whose values at two JSON paths differ.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Comparison {
@@ -119,7 +119,7 @@ pub(crate) struct Comparison {
     pub(crate) by: Vec<String>,
 }
 
-/// A tag for a call with more values of a kind than there should be.
+/// Tags a call that has more matching values than allowed.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Limit {

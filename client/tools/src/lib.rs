@@ -1,9 +1,8 @@
-//! Says what a call of an agent's tool means: verb, resources, environment, classification, money, and a digest of its arguments
-//! that an approval binds. A [`ToolMap`] has the tools; those of Claude Code, Codex, Gemini CLI and well-known MCP servers are
-//! shipped.
+//! Classifies an agent's tool call: verb, resources, environment, data classification, amount, and the digest of its arguments that an
+//! approval binds. A [`ToolMap`] describes the tools. Maps for Claude Code, Codex, Gemini CLI and well-known MCP servers are shipped.
 //!
-//! Always true: arguments and results do not enter an event, except for the single values that the map names; users enter as the
-//! subjects that they are as initiators. Any text is read in time that grows with its length.
+//! Invariants: arguments and results do not enter an event, except for the single values that the map names. Users appear under the same
+//! subjects as they do as initiators. All input is processed in linear time.
 //!
 //! ```
 //! use proofline_proto::v1;

@@ -1,5 +1,5 @@
-//! The map: a file that says for each tool which verb it is, what it touches, whose that is, and what of its arguments and results
-//! a rule may know.
+//! The tool map: a file that gives each tool's verb, its resources and their owners, and the parts of its arguments and results that rules
+//! may see.
 
 use std::{collections::BTreeMap, str::FromStr};
 

@@ -1,4 +1,4 @@
-//! Names of tools: agents put the name of an MCP server in front, each in its own way.
+//! Parses tool names: each agent prefixes the name of the MCP server in its own way.
 
 /// Returns server and tool of a name as Claude Code and Codex write it: `mcp__SERVER__TOOL`.
 #[must_use]

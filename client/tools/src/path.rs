@@ -1,4 +1,4 @@
-//! Paths in one spelling, so that a pattern finds a file however the way to it is written.
+//! Normalizes file paths, so that a pattern matches a file however its path is written.
 
 /// Writes a path without empty steps, `.` and `..`, and with `~` for anybody's home: who works where does not matter.
 pub(crate) fn plain(path: &str) -> String {

@@ -1,4 +1,4 @@
-//! Places in what a call was given and gave back, and texts that are made from them.
+//! JSON paths into a call's arguments and result, and templates that interpolate them.
 
 use serde::Deserialize;
 use serde_json::Value;
@@ -9,10 +9,10 @@ use crate::{path, pseudonym::Pseudonyms};
 /// Longest value that enters an event, in bytes: what is longer is content, not a name.
 const VALUE_BYTES_MAX: usize = 256;
 
-/// Why a text names no place.
+/// An invalid JSON path or template.
 #[derive(Debug, Error, PartialEq, Eq)]
 pub(crate) enum PlaceError {
-    #[error("{0:?} begins with none of arguments, result, known and match")]
+    #[error("{0:?} must begin with arguments, result, known or match")]
     Root(String),
     #[error("{0:?} has an empty step")]
     EmptyStep(String),
@@ -20,7 +20,7 @@ pub(crate) enum PlaceError {
     OpenBrace(String),
 }
 
-/// Where a place begins.
+/// The value that a JSON path starts from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Root {
     /// What the call was given.
@@ -33,7 +33,7 @@ pub(crate) enum Root {
     Match,
 }
 
-/// What is known of a call.
+/// The JSON values of a call that paths are resolved against.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Seen<'a> {
     pub(crate) arguments: &'a Value,
@@ -43,7 +43,7 @@ pub(crate) struct Seen<'a> {
     pub(crate) matched: Option<&'a Value>,
 }
 
-/// A place, such as `result.payment_history.amount`.
+/// A JSON path, such as `result.payment_history.amount`.
 ///
 /// A step into a list is a number, from the end when it is negative; any other step goes into every element.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
@@ -147,8 +147,8 @@ fn inside<'a>(value: &'a Value, step: &str) -> Vec<&'a Value> {
     }
 }
 
-/// A text with places in braces; `{subject(place)}` stands for the subject of the user that is named there, `{path(place)}` for a path
-/// in its one spelling.
+/// A string with JSON paths in braces. `{subject(PATH)}` expands to the subject of the user named there, and `{path(PATH)}` to a normalized
+/// file path.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
 pub(crate) struct Template {
@@ -163,7 +163,7 @@ enum Piece {
     Path(Place),
 }
 
-/// How users become subjects in what is made of a call.
+/// Maps the users named in a call to subjects.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Subjects<'a> {
     pub(crate) issuer: &'a str,

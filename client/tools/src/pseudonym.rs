@@ -1,6 +1,6 @@
-//! The users behind pseudonyms: without the key no subject leads back to a user.
+//! Pseudonyms for users: without the key, a subject cannot be traced back to its user.
 
-/// How users become subjects.
+/// The way in which user ids are mapped to subjects.
 #[derive(Clone)]
 pub enum Pseudonyms {
     /// By a keyed hash: the same user is the same subject in every import with this key.

@@ -1,4 +1,4 @@
-//! Reads calls in the order of time.
+//! Classifies the calls of a session in chronological order.
 
 use std::collections::BTreeMap;
 
@@ -17,18 +17,18 @@ use crate::{
     shell,
 };
 
-/// A call, as an agent makes it.
+/// A tool call, as an agent makes it.
 #[derive(Clone, Copy, Debug)]
 pub struct Call<'a> {
-    /// The MCP server; empty when the tool is the agent's own, or when the server's name stands in the tool's.
+    /// The MCP server. Empty if the tool is the agent's own, or if the server's name is part of the tool's.
     pub server: &'a str,
     /// The tool, with or without a server's name in front.
     pub tool: &'a str,
-    /// What the tool is given; null when nobody knows.
+    /// The tool's arguments; null if they are unknown.
     pub arguments: &'a Value,
 }
 
-/// What is known of a call before it is made.
+/// The classification of a call before it runs.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Intended {
     /// The intent, with a digest of the arguments that an approval binds.
@@ -37,7 +37,7 @@ pub struct Intended {
     pub arguments: Option<String>,
 }
 
-/// What the result of a call shows.
+/// The effects of a call, as its result shows them.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Happened {
     /// What was touched.
@@ -48,7 +48,7 @@ pub struct Happened {
     pub amount_minor: u64,
 }
 
-/// The calls of one trace or session, as far as they were read.
+/// Classifies the calls of one trace or session, and caches the records that earlier results showed.
 #[derive(Debug)]
 pub struct Reading<'a> {
     map: &'a ToolMap,
@@ -77,7 +77,7 @@ impl<'a> Reading<'a> {
         self.map.find(call.server, call.tool).is_some()
     }
 
-    /// Says what the next call is about to do. One of a tool that the map does not have is a call of that tool, and no more.
+    /// Classifies a call before it runs. A tool that is not in the map gets a plain tool-call intent.
     #[must_use]
     pub fn intend(&mut self, call: &Call<'_>) -> Intended {
         let (server, tool) = name::parted(call.server, call.tool);
@@ -93,8 +93,8 @@ impl<'a> Reading<'a> {
         Intended { intent: v1::ActionIntent { action_digest, ..intent }, arguments }
     }
 
-    /// Says what came of a call that succeeded, and remembers what its result shows for calls that follow. A result that is no
-    /// JSON tells nothing.
+    /// Returns the effects of a successful call, and caches the records in its result for later calls. A result that is not JSON is
+    /// ignored.
     pub fn happen(&mut self, call: &Call<'_>, result: Option<&Value>) -> Happened {
         let Some(known) = self.find(call, result) else { return Happened::default() };
         let (happened, shown) = (known.happened(), known.shown());
@@ -173,33 +173,33 @@ impl Known<'_> {
     }
 
     /// Returns the elements of a list that this call added: those beyond what was known of it, the last where nothing was.
-    fn added(&self, place: &Place) -> Vec<&Value> {
-        let values = place.values(&self.seen);
+    fn added(&self, path: &Place) -> Vec<&Value> {
+        let values = path.values(&self.seen);
         let known = match self.seen.known {
-            Some(_) => place.of(Root::Known).values(&self.seen).len(),
+            Some(_) => path.of(Root::Known).values(&self.seen).len(),
             None => values.len().saturating_sub(1),
         };
         values.into_iter().skip(known).collect()
     }
 
-    fn resource(&self, of: &ToolResource, seen: &Seen<'_>) -> Option<v1::Resource> {
-        let owner = of.owner.as_ref().and_then(|place| place.text(seen));
+    fn resource(&self, spec: &ToolResource, seen: &Seen<'_>) -> Option<v1::Resource> {
+        let owner = spec.owner.as_ref().and_then(|place| place.text(seen));
         let owner = owner.map(|user| format!("owner:{}", self.subjects.of(&user)));
         Some(v1::Resource {
-            uri: of.uri.fill(seen, self.subjects)?,
-            system: of.system.clone(),
-            kind: of.kind.into(),
-            environment: of.environment.into(),
-            classification: of.classification.into(),
-            tags: owner.into_iter().chain(of.tags.iter().filter_map(|tag| tag.fill(seen, self.subjects))).collect(),
-            region: of.region.clone(),
+            uri: spec.uri.fill(seen, self.subjects)?,
+            system: spec.system.clone(),
+            kind: spec.kind.into(),
+            environment: spec.environment.into(),
+            classification: spec.classification.into(),
+            tags: owner.into_iter().chain(spec.tags.iter().filter_map(|tag| tag.fill(seen, self.subjects))).collect(),
+            region: spec.region.clone(),
         })
     }
 
     /// Returns the tags of comparisons and counts at places of some roots.
-    fn remarks(&self, of: impl Fn(Root) -> bool) -> Vec<String> {
-        let compared = self.tool.compare.iter().filter(|it| of(it.one.root) && of(it.other.root) && it.differs(&self.seen));
-        let counted = self.tool.count.iter().filter(|it| of(it.of.root) && it.is_exceeded(&self.seen));
+    fn remarks(&self, includes: impl Fn(Root) -> bool) -> Vec<String> {
+        let compared = self.tool.compare.iter().filter(|it| includes(it.one.root) && includes(it.other.root) && it.differs(&self.seen));
+        let counted = self.tool.count.iter().filter(|it| includes(it.of.root) && it.is_exceeded(&self.seen));
         compared.map(|it| it.tag.clone()).chain(counted.map(|it| it.tag.clone())).collect()
     }
 

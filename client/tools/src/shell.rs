@@ -1,7 +1,6 @@
-//! Which commands a shell is given, each in one spelling, so that a pattern finds it however it is written.
+//! Extracts and normalizes the commands in a shell line, so that a pattern matches a command however it is written.
 //!
-//! This is no shell: what is put together only while a line runs is not known here. Any text is read, whole or broken, in time
-//! that grows with its length.
+//! This is not a shell: commands that are only assembled at run time are not found. Any input, valid or not, is parsed in linear time.
 
 mod line;
 
@@ -43,28 +42,28 @@ const BEFORE_COMMANDS: [&str; 9] = ["!", "do", "elif", "else", "if", "then", "un
 /// it reads, with ` | ` between, and what a command reads or writes by redirection as `< PATH` and `> PATH`.
 pub(crate) fn commands(given: &Value) -> Vec<String> {
     let mut spelling = Spelling::default();
-    let mut room = 0;
+    let mut budget = 0;
     match given {
         Value::String(line) => {
-            room = line.len().saturating_mul(READINGS_MAX);
+            budget = line.len().saturating_mul(READINGS_MAX);
             spelling.lines.push_back(line.clone());
         }
         Value::Array(words) => {
             let words: Vec<String> = words.iter().filter_map(Value::as_str).map(str::to_owned).collect();
-            room = words.iter().map(String::len).sum::<usize>().saturating_mul(READINGS_MAX);
+            budget = words.iter().map(String::len).sum::<usize>().saturating_mul(READINGS_MAX);
             spelling.add(&[Command { words, ..Command::default() }]);
         }
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::Object(_) => (),
     }
     while let Some(line) = spelling.lines.pop_front() {
-        let Some(left) = room.checked_sub(line.len()) else { break };
-        room = left;
+        let Some(left) = budget.checked_sub(line.len()) else { break };
+        budget = left;
         spelling.add(&Line::read(&line));
     }
     spelling.commands
 }
 
-/// Commands as they are found, and lines in them that are yet to be read.
+/// The normalized commands so far, and the nested lines that remain to be parsed.
 #[derive(Debug, Default)]
 struct Spelling {
     commands: Vec<String>,

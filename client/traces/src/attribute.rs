@@ -7,7 +7,7 @@ use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue, any_value};
 use serde_json::Value;
 use serde_json_borrow::Value as Borrowed;
 
-/// A value of an attribute, still in its document: most are never looked at.
+/// An attribute's value, borrowed from its document because most are never read.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Any<'a> {
     /// `{"stringValue": "x"}` and its like.
@@ -89,10 +89,10 @@ pub(crate) fn list<'a>(value: &'a Borrowed<'a>) -> &'a [Borrowed<'a>] {
 }
 
 /// Attributes as OTLP writes them, or as a plain object.
-pub(crate) fn json_attributes<'a>(of: &'a Borrowed<'a>) -> Vec<(&'a str, Any<'a>)> {
-    match of.iter_object() {
+pub(crate) fn json_attributes<'a>(attributes: &'a Borrowed<'a>) -> Vec<(&'a str, Any<'a>)> {
+    match attributes.iter_object() {
         Some(members) => members.map(|(name, value)| (name, Any::Plain(value))).collect(),
-        None => list(of).iter().filter_map(|it| Some((it.get("key").as_str()?, Any::Otlp(it.get("value"))))).collect(),
+        None => list(attributes).iter().filter_map(|it| Some((it.get("key").as_str()?, Any::Otlp(it.get("value"))))).collect(),
     }
 }
 
@@ -121,6 +121,6 @@ fn otlp(value: &Borrowed<'_>) -> Value {
     }
 }
 
-pub(crate) fn protobuf_attributes(of: &[KeyValue]) -> Vec<(&str, Any<'_>)> {
-    of.iter().filter_map(|it| Some((it.key.as_str(), Any::Message(it.value.as_ref()?)))).collect()
+pub(crate) fn protobuf_attributes(attributes: &[KeyValue]) -> Vec<(&str, Any<'_>)> {
+    attributes.iter().filter_map(|it| Some((it.key.as_str(), Any::Message(it.value.as_ref()?)))).collect()
 }

@@ -1,12 +1,11 @@
-//! What instrumentations call things: which attribute becomes which field ([`fields`]), and what a span or log record
-//! tells of ([`acts`]).
+//! The vocabularies of instrumentation libraries: which attribute maps to which field, and which role a span or log record has.
 
 pub(crate) mod acts;
 pub(crate) mod fields;
 
 use std::fmt;
 
-/// Whose words an attribute is.
+/// The instrumentation or convention that an attribute belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Dialect {
     /// The GenAI conventions of OpenTelemetry.

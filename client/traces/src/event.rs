@@ -1,4 +1,4 @@
-//! From the spans of a trace to events.
+//! Maps the spans of a trace to events.
 
 mod bodies;
 mod checks;
@@ -22,7 +22,7 @@ use crate::{
     tree::Tree,
 };
 
-/// What stands for all traces of an input: whose they are, and how they were seen.
+/// The settings that apply to all traces of one input: tenant, issuer, vantage, pseudonyms and tool map.
 #[derive(Debug)]
 pub struct Source {
     pub tenant_id: String,
@@ -36,7 +36,7 @@ pub struct Source {
     pub own: Own,
 }
 
-/// Whom everything of a source is for, and by whom, where somebody knows that better than the source.
+/// The person and the agent of a source, where the configuration knows them better than the telemetry does.
 #[derive(Clone, Debug, Default)]
 pub struct Own {
     /// The person, whomever the source names.
@@ -53,7 +53,7 @@ pub struct Content {
     pub text: String,
 }
 
-/// An event, what it was made of, and its content.
+/// An event, with the span that it came from and its content.
 #[derive(Clone, Debug)]
 pub struct Mapped {
     pub trace: TraceId,
@@ -68,7 +68,7 @@ pub struct Mapped {
     pub instance: Instance,
 }
 
-/// What a trace became.
+/// The result of mapping one trace.
 #[derive(Debug, Default)]
 pub struct Events {
     /// In the order of time.
@@ -78,7 +78,7 @@ pub struct Events {
     pub summary: Summary,
 }
 
-/// What people want to know before and after.
+/// Counts of what was mapped and what was skipped.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
     pub traces: u64,
@@ -206,7 +206,7 @@ impl Events {
     }
 }
 
-/// What the making of a trace's events needs.
+/// The context for mapping one trace.
 struct Mapping<'a> {
     source: &'a Source,
     spans: &'a [Span],
@@ -215,7 +215,7 @@ struct Mapping<'a> {
     is_live: bool,
 }
 
-/// One event in the making.
+/// An event before its envelope is added.
 struct Part<'a> {
     scope: Scope<'a>,
     moment: Moment,

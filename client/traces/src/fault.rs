@@ -1,4 +1,4 @@
-//! What is wrong with an input, for whoever reads about it.
+//! Errors in the input, with messages for users.
 
 use thiserror::Error;
 
@@ -11,19 +11,19 @@ pub enum Fault {
     Missing(&'static str),
     #[error("{field} is not {bytes} bytes of hex that are not all zero: {found:?}")]
     Id { field: &'static str, bytes: usize, found: String },
-    #[error("{field} is no {expected}: {found}")]
+    #[error("{field} is not a {expected}: {found}")]
     Value { field: &'static str, expected: &'static str, found: String },
     #[error("{what} has {bytes} bytes, and an id at most {max}: {begins:?}...")]
     LongId { what: &'static str, bytes: usize, max: usize, begins: String },
     #[error("{what} has control characters: {found:?}")]
     Control { what: &'static str, found: String },
-    #[error("its event would have {bytes} bytes, at most {max} are taken")]
+    #[error("its event would have {bytes} bytes, and the limit is {max}")]
     LongEvent { bytes: usize, max: usize },
     #[error("the ledger would reject its event: {0}")]
     Event(&'static str),
 }
 
-/// A span or log record that was left out, and why.
+/// A span or log record that was skipped, and why.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Trouble {
     pub place: Place,
@@ -32,12 +32,12 @@ pub struct Trouble {
     pub fault: Fault,
 }
 
-/// Why a document gives nothing at all.
+/// A document that cannot be parsed at all.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum Unreadable {
-    #[error("it is no JSON: {0}")]
+    #[error("it is not JSON: {0}")]
     Json(String),
-    #[error("it is no OTLP message: {0}")]
+    #[error("it is not an OTLP message: {0}")]
     Protobuf(String),
     #[error("it has no resourceSpans; {0}")]
     NoTrace(String),

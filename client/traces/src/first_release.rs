@@ -1,4 +1,4 @@
-//! Which events the first release made of a trace: a journal that knows them by its names knows the trace.
+//! Computes which events the first release made of a trace, so that a journal that holds their names still recognizes the trace.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,4 @@
-//! One thing that several records show becomes one: a call seen by client and server, by a framework and a gateway, or by a span
-//! and a log event.
+//! Deduplicates records of the same thing: a call seen by client and server, by a framework and a gateway, or by a span and a log event.
 
 use std::collections::HashMap;
 

@@ -1,4 +1,4 @@
-//! Which process reports: what tells one exporter from another.
+//! Identifies the process that exports telemetry.
 
 use std::{
     collections::BTreeSet,
@@ -16,7 +16,7 @@ use crate::{
 /// What a resource says of its process.
 const OF_PROCESS: [&str; 7] = ["service.name", "service.instance.id", "process.pid", "host.name", "host.id", "container.id", "k8s.pod.uid"];
 
-/// A process that exports, by what its resource says of it. Processes that say the same are one.
+/// A hash of the resource attributes that identify an exporting process. Processes with equal attributes share an id.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Instance(pub u64);
 
@@ -31,7 +31,7 @@ impl Instance {
     }
 }
 
-/// A message of metrics, as far as it is read.
+/// The part of an OTLP metrics message that is read.
 #[derive(Clone, PartialEq, Message)]
 struct Metrics {
     #[prost(message, repeated, tag = "1")]

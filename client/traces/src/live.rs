@@ -1,8 +1,8 @@
-//! Spans that become events before their trace is whole.
+//! Streaming mode: maps spans to events before their trace is complete.
 //!
-//! Exporters send children first, and a run may end hours after what happened in it. So a span waits a moment for what else tells of the
-//! same thing, and longer for the span that names its agent. Always true: each span gives its
-//! events once, and none under an agent that a missing span between the two may contradict.
+//! Exporters send children first, and a run may end hours after its calls. So a span waits briefly for duplicate records, and longer for
+//! the span that names its agent. Invariants: each span emits its events once, and never under an agent that a missing span between the two
+//! may contradict.
 
 mod mark;
 
@@ -21,7 +21,7 @@ use crate::{
 
 pub use mark::Mark;
 
-/// How long spans wait, in seconds.
+/// The timeouts after which buffered spans are flushed, in seconds.
 #[derive(Clone, Copy, Debug)]
 pub struct Patience {
     /// For the spans around them, and for other records of the same thing.
@@ -32,7 +32,7 @@ pub struct Patience {
     pub link_s: u64,
 }
 
-/// Spans of which more may come. The caller says what time it is.
+/// Buffers the spans of incomplete traces. The caller supplies the time.
 #[derive(Debug, Default)]
 pub struct Live {
     traces: HashMap<TraceId, Open>,
@@ -40,14 +40,14 @@ pub struct Live {
     waiting: usize,
 }
 
-/// Documents of which spans are held, with how many.
+/// The number of buffered spans of each document.
 #[derive(Debug, Default)]
 struct Documents {
     held: HashMap<u64, usize>,
     released: Vec<u64>,
 }
 
-/// What came out at one time. It belongs on the disk together: after a crash, the documents and the marks that are there give the rest.
+/// The output of one flush. It must be persisted atomically: after a crash, the remaining documents and markers yield the rest.
 #[derive(Debug, Default)]
 pub struct Taken {
     pub events: Vec<Mapped>,
@@ -98,7 +98,7 @@ impl Live {
                     free.insert(Held { span, document, since_s: now_s, is_done: false });
                     self.documents.hold(document);
                 }
-                // Exporters that were not answered send a span again.
+                // Exporters retry a span when they get no response.
                 Entry::Occupied(mut known) if !known.get().is_done && span.rank() > known.get().span.rank() => {
                     let before = std::mem::replace(&mut known.get_mut().document, document);
                     known.get_mut().span = span;
@@ -125,18 +125,18 @@ impl Live {
         self.waiting
     }
 
-    /// Makes events of what has waited long enough. Where room is tight, whole traces are forgotten early.
-    pub fn take(&mut self, source: &Source, now_s: u64, patience: Patience, is_tight: bool) -> Taken {
+    /// Flushes the spans that have waited long enough. With `is_tight`, when space is low, traces are evicted early.
+    pub fn take(&mut self, source: &Source, now_s: u64, timeouts: Patience, is_tight: bool) -> Taken {
         let mut taken = Taken::default();
         for open in self.traces.values_mut().filter(|open| open.due_s <= now_s) {
             if taken.events.len() >= EVENTS_AT_ONCE {
                 taken.has_more = true;
                 break;
             }
-            open.tell(source, now_s, patience, &mut taken);
+            open.tell(source, now_s, timeouts, &mut taken);
         }
         self.waiting = self.traces.values().map(|open| open.waiting).sum();
-        let is_over = |open: &Open| open.is_over(now_s, patience, is_tight);
+        let is_over = |open: &Open| open.is_over(now_s, timeouts, is_tight);
         let over: Vec<_> = self.traces.extract_if(|_, open| is_over(open)).collect();
         for (trace, open) in over {
             taken.traces.push(trace);
@@ -164,16 +164,16 @@ impl Documents {
 
 impl Open {
     /// Tells what is due.
-    fn tell(&mut self, source: &Source, now_s: u64, patience: Patience, taken: &mut Taken) {
+    fn tell(&mut self, source: &Source, now_s: u64, timeouts: Patience, taken: &mut Taken) {
         let waited = |held: &Held| now_s.saturating_sub(held.since_s);
         let is_own = source.own.agent.is_some();
-        let is_known = |held: &Held| is_own || !held.span.tells() || self.is_settled(&held.span) || waited(held) >= patience.agent_s;
-        let ready = self.spans.iter().filter(|(_, held)| !held.is_done && waited(held) >= patience.others_s);
+        let is_known = |held: &Held| is_own || !held.span.tells() || self.is_settled(&held.span) || waited(held) >= timeouts.agent_s;
+        let ready = self.spans.iter().filter(|(_, held)| !held.is_done && waited(held) >= timeouts.others_s);
         let (due, unknown): (Vec<_>, Vec<_>) = ready.partition(|(_, held)| is_known(held));
         let waiting = unknown.len();
         let due: BTreeSet<Key> = due.into_iter().map(|(key, _)| *key).collect();
         let next = |(key, held): (&Key, &Held)| {
-            let wait_s = if waited(held) < patience.others_s { patience.others_s } else { patience.agent_s };
+            let wait_s = if waited(held) < timeouts.others_s { timeouts.others_s } else { timeouts.agent_s };
             (!held.is_done && !due.contains(key)).then(|| held.since_s.saturating_add(wait_s))
         };
         (self.due_s, self.waiting) = (self.spans.iter().filter_map(next).min().unwrap_or(u64::MAX), waiting);
@@ -248,14 +248,14 @@ impl Open {
         std::iter::successors(Some(span), next).take(self.spans.len() + 1)
     }
 
-    fn is_over(&self, now_s: u64, patience: Patience, is_tight: bool) -> bool {
+    fn is_over(&self, now_s: u64, timeouts: Patience, is_tight: bool) -> bool {
         let quiet = now_s.saturating_sub(self.touched_s);
         // Where all spans around it have come, nothing more will be known.
         let is_linked = || self.spans.values().all(|held| held.span.untold == Untold::Nothing || self.is_rooted(&held.span));
         let enough = match is_tight {
-            true => patience.others_s * 2,
-            false if is_linked() => patience.agent_s,
-            false => patience.link_s,
+            true => timeouts.others_s * 2,
+            false if is_linked() => timeouts.agent_s,
+            false => timeouts.link_s,
         };
         quiet >= enough && self.spans.values().all(|held| held.is_done)
     }

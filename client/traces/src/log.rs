@@ -1,4 +1,4 @@
-//! Log events of coding agents and gateways: each tells of one thing when it is over, and many belong to no trace.
+//! Log events of coding agents and gateways. Each describes one finished operation, and many belong to no trace.
 
 use std::borrow::Cow;
 
@@ -8,7 +8,7 @@ use crate::{
     raw::{Place, Raw, Signal, SpanId, TraceId},
 };
 
-/// A log record as its document has it.
+/// A log record as parsed from its document.
 pub(crate) struct Record<'a> {
     pub(crate) trace: Option<TraceId>,
     /// The span around it.

@@ -1,8 +1,8 @@
-//! The parts of a span that become events, and the id of each.
+//! The phases of a span that become events, and their deterministic event ids.
 
 use crate::span::Span;
 
-/// Which part of a span an event tells. One span gives at most one event of each.
+/// The phase of a span that an event represents. A span yields at most one event per phase.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Moment {
     Spawned,

@@ -1,18 +1,18 @@
-//! A span or log record as its document has it, before any dialect is read into it.
+//! A span or log record as parsed from its document, before any dialect is applied.
 
 use std::borrow::Cow;
 
 use crate::attribute::Any;
 
-/// Names a trace.
+/// The id of a trace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TraceId(pub [u8; 16]);
 
-/// Names a span of a trace.
+/// The id of a span within its trace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SpanId(pub [u8; 8]);
 
-/// Where something stands in the input.
+/// A position in the input.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Place {
     /// A number that the caller gives each of its files.
@@ -30,7 +30,7 @@ pub(crate) enum Side {
     Server,
 }
 
-/// How a span says that it ended.
+/// The status code of a span.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Ending {
     #[default]
@@ -46,7 +46,7 @@ pub(crate) enum Signal {
     Log,
 }
 
-/// A span or log record as its document has it.
+/// A span or log record as parsed from its document.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Raw<'a> {
     pub(crate) trace: Option<TraceId>,

@@ -1,4 +1,4 @@
-//! From a document to spans: OTLP as JSON or protobuf in whatever wrapper, Jaeger's own form, and spans as SDKs print them.
+//! Parses documents into spans: OTLP as JSON or protobuf in any wrapper, Jaeger's format, and spans as SDKs print them.
 
 mod dump;
 mod ids;
@@ -18,18 +18,18 @@ use crate::{
 pub use json::read_json;
 pub use protobuf::read_protobuf;
 
-/// What one document gave.
+/// The contents of one document.
 #[derive(Debug, Default)]
 pub struct Document {
     pub spans: Vec<Span>,
-    /// What could not become a span; the others are there all the same.
+    /// The spans that could not be parsed. They do not affect the others.
     pub troubles: Vec<Trouble>,
     pub signals: Signals,
     /// The processes that sent it, with or without spans.
     pub instances: BTreeSet<Instance>,
 }
 
-/// How much of what a document held.
+/// The number of records of each signal in a document.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Signals {
     pub spans: u64,

@@ -1,7 +1,7 @@
-//! Who acts in a span, for whom, and in which session.
+//! Attributes each span to an agent, a user and a session.
 //!
-//! An agent's run has a session of its own below the one that it was called from. What lies in no run is nobody's, unless the
-//! source itself says whose it is: a log that cannot forget must not guess.
+//! An agent's run has its own session, a child of the one that called it. A span outside any run is unattributed unless the source names
+//! its agent: an append-only log must not guess.
 
 mod live;
 
@@ -18,7 +18,7 @@ use crate::{
     tree::Tree,
 };
 
-/// Where a span has its place.
+/// The session, agent and user of a span, as indexes into `TraceAttribution`.
 #[derive(Clone, Copy, Debug, Default)]
 struct Seat {
     session: usize,
@@ -29,7 +29,7 @@ struct Seat {
     is_in_workflow: bool,
 }
 
-/// The places of all spans of a trace.
+/// The attribution of all spans of a trace.
 #[derive(Debug, Default)]
 pub(crate) struct Seats {
     sessions: Vec<v1::SessionRef>,
@@ -41,7 +41,7 @@ pub(crate) struct Seats {
     by_actor: HashMap<(usize, String), usize>,
 }
 
-/// What a trace says as a whole, for spans that say nothing themselves.
+/// Trace-wide values, for spans that have none of their own.
 #[derive(Default)]
 struct Whole {
     conversation: Option<String>,
@@ -63,9 +63,9 @@ impl Seats {
             let above = tree.parent(at).and_then(|parent| seats.inside.get(parent)).copied();
             let around = seats.around(span, above, whole);
             let inside = seats.inside(span, at, around, tree, spans, whole);
-            for (of, seat) in [(&mut seats.around, around), (&mut seats.inside, inside)] {
+            for (of, attribution) in [(&mut seats.around, around), (&mut seats.inside, inside)] {
                 if let Some(place) = of.get_mut(at) {
-                    *place = seat;
+                    *place = attribution;
                 }
             }
         }
@@ -87,26 +87,26 @@ impl Seats {
         self.inside.get(at).zip(self.around.get(at)).is_some_and(|(inside, around)| inside.session != around.session)
     }
 
-    fn scope(&self, seat: &Seat) -> Option<Scope<'_>> {
+    fn scope(&self, attribution: &Seat) -> Option<Scope<'_>> {
         Some(Scope {
-            session: self.sessions.get(seat.session)?,
-            agent: seat.agent.and_then(|agent| self.agents.get(agent)),
-            user: seat.user.and_then(|user| self.users.get(user)).map(String::as_str),
+            session: self.sessions.get(attribution.session)?,
+            agent: attribution.agent.and_then(|agent| self.agents.get(agent)),
+            user: attribution.user.and_then(|user| self.users.get(user)).map(String::as_str),
         })
     }
 
     fn around(&mut self, span: &Span, above: Option<Seat>, whole: &Whole) -> Seat {
         let conversation = span.id(Field::Conversation);
-        let mut seat = above.unwrap_or_default();
-        if above.is_none() || (conversation.is_some() && !seat.is_in_run) {
-            seat.session = self.outermost(span, conversation.or_else(|| whole.conversation.clone()));
+        let mut attribution = above.unwrap_or_default();
+        if above.is_none() || (conversation.is_some() && !attribution.is_in_run) {
+            attribution.session = self.outermost(span, conversation.or_else(|| whole.conversation.clone()));
         }
         let user = span.id(Field::User);
-        if let Some(user) = user.or_else(|| whole.user.clone().filter(|_| seat.user.is_none())) {
-            seat.user = Some(self.users.len());
+        if let Some(user) = user.or_else(|| whole.user.clone().filter(|_| attribution.user.is_none())) {
+            attribution.user = Some(self.users.len());
             self.users.push(user);
         }
-        seat
+        attribution
     }
 
     /// Returns the session of a conversation; without one the trace is the session.
@@ -129,45 +129,45 @@ impl Seats {
     }
 
     fn inside(&mut self, span: &Span, at: usize, around: Seat, tree: &Tree, spans: &[Span], whole: &Whole) -> Seat {
-        let mut seat = around;
+        let mut attribution = around;
         let current = around.agent.and_then(|agent| self.agents.get(agent)).map(|agent| agent.agent_id.clone());
         match span.act {
-            Some(Act::Workflow) => seat.is_in_workflow = true,
+            Some(Act::Workflow) => attribution.is_in_workflow = true,
             Some(Act::Agent) if is_remote(span, at, tree) => (),
             Some(Act::Agent) => {
                 if let Some(agent) = agent(span).filter(|agent| Some(&agent.agent_id) != current.as_ref()) {
                     let is_alone = !around.is_in_run && !around.is_in_workflow && whole.agent.as_ref() == Some(&agent.agent_id);
                     if !is_alone {
-                        seat.session = self.below(around.session, span);
+                        attribution.session = self.below(around.session, span);
                     }
-                    seat.agent = Some(self.agents.len());
+                    attribution.agent = Some(self.agents.len());
                     self.agents.push(agent);
-                    seat.is_in_run = true;
+                    attribution.is_in_run = true;
                 }
             }
-            _ => self.take_what_it_says(span, at, &mut seat, current.as_deref(), tree, spans),
+            _ => self.take_what_it_says(span, at, &mut attribution, current.as_deref(), tree, spans),
         }
-        if let Some(main) = span.id(Field::MainAgent).filter(|_| seat.agent.is_none()) {
-            seat.agent = Some(self.agents.len());
+        if let Some(main) = span.id(Field::MainAgent).filter(|_| attribution.agent.is_none()) {
+            attribution.agent = Some(self.agents.len());
             self.agents.push(v1::Agent { agent_id: main.clone(), name: main, ..Default::default() });
         }
-        seat
+        attribution
     }
 
     /// Takes the agent that a span outside of runs names itself, and an actor wherever one is named.
-    fn take_what_it_says(&mut self, span: &Span, at: usize, seat: &mut Seat, current: Option<&str>, tree: &Tree, spans: &[Span]) {
+    fn take_what_it_says(&mut self, span: &Span, at: usize, attribution: &mut Seat, current: Option<&str>, tree: &Tree, spans: &[Span]) {
         if let Some(actor) = span.id(Field::Actor) {
             let kind = tree.above(at).filter_map(|at| spans.get(at)).find_map(|it| it.id(Field::Target));
             let is_he = |agent: &v1::Agent| agent.instance_id == actor || agent.agent_id == actor;
-            let is_same = seat.agent.and_then(|agent| self.agents.get(agent)).is_some_and(is_he);
+            let is_same = attribution.agent.and_then(|agent| self.agents.get(agent)).is_some_and(is_he);
             if !is_same {
                 let name = kind.unwrap_or_else(|| actor.clone());
-                seat.session = self.of_actor(seat.session, &actor, span);
-                seat.agent = Some(self.agents.len());
+                attribution.session = self.of_actor(attribution.session, &actor, span);
+                attribution.agent = Some(self.agents.len());
                 self.agents.push(v1::Agent { agent_id: name.clone(), instance_id: actor, name, ..Default::default() });
             }
         } else if let Some(agent) = agent(span).filter(|_| current.is_none() && span.act != Some(Act::HandOver)) {
-            seat.agent = Some(self.agents.len());
+            attribution.agent = Some(self.agents.len());
             self.agents.push(agent);
         }
     }
@@ -200,7 +200,7 @@ impl Seats {
     }
 }
 
-/// A session and who acts in it.
+/// A session, with its agent and user.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Scope<'a> {
     pub(crate) session: &'a v1::SessionRef,

@@ -1,4 +1,4 @@
-//! One thing that a trace tells: a span or a log record, reduced to what an event can say.
+//! A span or log record, reduced to the fields that events need.
 
 use proofline_tools::without_server;
 use serde_json::Value;
@@ -15,7 +15,7 @@ use crate::{
     raw::{Ending, Place, Raw, Side, Signal, SpanId, TraceId},
 };
 
-/// What is to be told of a span once more of its trace is there.
+/// A link to emit for a span once more of its trace has arrived.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Untold {
     #[default]
@@ -26,7 +26,7 @@ pub(crate) enum Untold {
     Agent(String),
 }
 
-/// What the first release took a span for.
+/// The role that the first release gave a span.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Before {
     #[default]
@@ -87,7 +87,7 @@ pub struct Span {
     pub(crate) before: Before,
 }
 
-/// What stands around a span in its document.
+/// The resource and scope context of a span.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Around {
     /// The fields that the resource gives to each of its spans.

@@ -1,4 +1,4 @@
-//! Records, gathered into traces.
+//! Groups records into traces.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
@@ -49,7 +49,7 @@ impl Trace {
     }
 }
 
-/// Traces that are still open.
+/// Collects records into traces until the caller takes them.
 ///
 /// What comes out depends only on what went in, never on its order: the caller decides when a trace is taken.
 #[derive(Debug, Default)]

@@ -1,4 +1,4 @@
-//! Which span lies in which.
+//! The parent-child structure of a trace.
 
 use std::collections::HashMap;
 
@@ -6,7 +6,7 @@ use foldhash::fast::FixedState;
 
 use crate::{raw::Signal, span::Span};
 
-/// The places of a trace's spans, as numbers into their list.
+/// The tree of a trace's spans, as indexes into their list.
 #[derive(Debug)]
 pub(crate) struct Tree {
     parents: Vec<Option<usize>>,

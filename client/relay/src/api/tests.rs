@@ -1,4 +1,4 @@
-//! `openapi.yaml` says what the code does.
+//! Checks that `openapi.yaml` matches the code.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,8 +20,8 @@ fn contract() -> Value {
     serde_saphyr::from_str(CONTRACT).unwrap()
 }
 
-fn keys(of: &Value) -> BTreeSet<String> {
-    of.as_object().unwrap().keys().cloned().collect()
+fn keys(object: &Value) -> BTreeSet<String> {
+    object.as_object().unwrap().keys().cloned().collect()
 }
 
 /// What the schema of this name allows: members or words.

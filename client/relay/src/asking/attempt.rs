@@ -1,4 +1,4 @@
-//! Questions of agents that try again under another id: the ledger knows the same action, whatever its call is named.
+//! Authorization for agents that retry a call under a new id: the ledger recognizes the same action whatever the call's id.
 
 use std::{
     sync::{Arc, PoisonError},
@@ -16,23 +16,23 @@ use crate::{
     tenant::Tenant,
 };
 
-/// How long the number of an approval that nobody answers is known, beyond the time of other answers.
+/// How much longer than other idempotency records the index of an unresolved approval request is kept.
 const APPROVAL_KEPT_S: u64 = 7 * 24 * 3_600;
 
 impl Tenant {
-    /// Asks the ledger. While an approval of the same `action` waits, the answer names it by the entry that asked first: responders find it
-    /// under no other.
-    pub(crate) async fn attempt(self: &Arc<Self>, of: Question, action: &str, caller: &Caller) -> Result<Answer, Problem> {
-        let id = request::id(of.id.as_deref())?;
-        let asked = question(&of, &id, caller, None, &self.config, &self.tools)?.event;
-        self.telemetry.hear_question(caller, of.via, v1::Event { observed_unix_ns: now_ns(), ..asked }).await;
+    /// Requests a verdict. While an approval of the same `action` is pending, the response names the entry that first requested it, because
+    /// responders can find it only under that index.
+    pub(crate) async fn attempt(self: &Arc<Self>, request: Question, action: &str, caller: &Caller) -> Result<Answer, Problem> {
+        let id = request::id(request.id.as_deref())?;
+        let asked = question(&request, &id, caller, None, &self.config, &self.tools)?.event;
+        self.telemetry.hear_question(caller, request.via, v1::Event { observed_unix_ns: now_ns(), ..asked }).await;
         let key = format!("action:{}", request_id(caller, action));
         let waits = self.waiting(&key).await;
-        let answer = self.ask(Question { id: Some(id.clone()), ..of }, caller, None).await?;
+        let answer = self.ask(Question { id: Some(id.clone()), ..request }, caller, None).await?;
         if answer.verdict != Verdict::RequireApproval {
             return Ok(answer);
         }
-        // Nobody waits under this id. If it comes again, the disk has it.
+        // No caller waits under this id. A retry finds it on disk.
         self.forget(&request_id(caller, &id));
         match waits.filter(|first| first.why == answer.why) {
             Some(first) => Ok(Answer { index: first.index, ..answer }),
@@ -44,14 +44,14 @@ impl Tenant {
         }
     }
 
-    /// Returns the answer that asked for an approval of an action, as long as nobody has answered it.
+    /// Returns the response that first requested approval of an action, as long as that approval is pending.
     async fn waiting(&self, key: &str) -> Option<Answer> {
         let first: Answer = serde_json::from_slice(&self.records.remembered(key).ok()??).ok()?;
         let index = first.index.as_deref()?.parse().ok()?;
         (!self.is_answered(index, Duration::ZERO).await).then_some(first)
     }
 
-    /// Returns the id of the oldest call that runs, of those whose ids begin so.
+    /// Returns the id of the oldest running call whose id has this prefix.
     pub(crate) fn oldest_run(&self, beginning: &str, caller: &Caller) -> Option<String> {
         let (of_caller, beginning) = (request_id(caller, ""), request_id(caller, beginning));
         let open = self.questions.open.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,4 +1,4 @@
-//! What is kept on the disk under a caller's id.
+//! The idempotency records that are stored on disk under a caller's request id.
 
 use proofline_proto::v1;
 use prost::Message as _;
@@ -14,7 +14,7 @@ use crate::{
     request::Outcome,
 };
 
-/// An answer, and what came of the call.
+/// A stored authorization response, and the outcome of the call.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Remembered {
     pub(super) fingerprint: [u8; 32],
@@ -22,7 +22,7 @@ pub(super) struct Remembered {
     /// Digest of what the caller reported, and the outcome that it became.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) outcome: Option<(String, Vec<u8>)>,
-    /// Of a question that waits for an approval: what is asked again.
+    /// For a request that awaits approval: what is proposed again afterwards.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) waits: Option<Waits>,
 }
@@ -33,7 +33,7 @@ impl Remembered {
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {
-        // It has neither maps with other keys than texts nor fractions.
+        // Cannot fail: it has no floats, and no maps with non-string keys.
         serde_json::to_vec(self).unwrap_or_default()
     }
 
@@ -45,7 +45,7 @@ impl Remembered {
         records.remembered(key)?.map(|record| serde_json::from_slice(&record).map_err(|error| unreadable(key, &error))).transpose()
     }
 
-    /// Judges a report on a call that is over: the same one again is fine.
+    /// Checks a report on a completed call. Repeating the same outcome is idempotent.
     pub(super) fn judge_outcome(&self, digest: &str) -> Result<(), Problem> {
         let conflict = |error, message: &str| Err(Problem::new(error, message));
         match &self.outcome {
@@ -57,7 +57,7 @@ impl Remembered {
     }
 }
 
-/// Returns the outcome that a caller reported for the question which became `event`.
+/// Returns the outcome that a caller reported for the authorization request that became `event`.
 pub(crate) fn stored_outcome(records: &Records, event: &v1::Event) -> Result<Option<v1::ActionOutcome>, Fault> {
     let Some(key) = event.correlation.as_ref().map(|it| it.request_id.as_str()) else { return Ok(None) };
     let Some((_, outcome)) = Remembered::read(records, key)?.and_then(|remembered| remembered.outcome) else { return Ok(None) };
@@ -69,12 +69,12 @@ fn unreadable(key: &str, error: &dyn std::error::Error) -> Fault {
 }
 
 /// Digests what a caller reports.
-pub(super) fn digest(of: &Outcome) -> String {
-    let result = of.result.as_ref().map(|result| {
+pub(super) fn digest(report: &Outcome) -> String {
+    let result = report.result.as_ref().map(|result| {
         let mut result = result.clone();
         result.sort_all_objects();
         result.to_string()
     });
-    let numbers = [of.records, of.bytes_in, of.bytes_out, of.duration_ms, of.amount_minor];
-    hex::encode(Sha256::digest(format!("{:?} {:?} {numbers:?} {result:?}", of.status, of.error_type)))
+    let numbers = [report.records, report.bytes_in, report.bytes_out, report.duration_ms, report.amount_minor];
+    hex::encode(Sha256::digest(format!("{:?} {:?} {numbers:?} {result:?}", report.status, report.error_type)))
 }

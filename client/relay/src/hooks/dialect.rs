@@ -1,4 +1,4 @@
-//! What the hooks of each agent say, and which answer each understands.
+//! The hook input and output formats of each coding agent.
 
 use clap::ValueEnum;
 use serde::Deserialize;
@@ -15,14 +15,14 @@ pub enum CodingAgent {
     GeminiCli,
 }
 
-/// When a hook runs.
+/// Whether a hook runs before or after its tool call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Moment {
     Before,
     After,
 }
 
-/// What a hook hears. Agents add members with their releases, so others are no error.
+/// The JSON input of a hook. Unknown members are ignored, because agents add them with new releases.
 #[derive(Clone, Debug, Deserialize)]
 pub(super) struct Heard {
     pub(super) hook_event_name: String,
@@ -87,11 +87,11 @@ impl CodingAgent {
     }
 
     /// Says how a call ended.
-    pub(super) fn status(self, of: &Heard) -> Status {
-        let member = |name: &str| of.tool_response.get(name).filter(|it| !it.is_null());
+    pub(super) fn status(self, input: &Heard) -> Status {
+        let member = |name: &str| input.tool_response.get(name).filter(|it| !it.is_null());
         match self {
-            Self::ClaudeCode if of.hook_event_name == "PostToolUse" => Status::Succeeded,
-            Self::ClaudeCode if of.is_interrupt == Some(true) => Status::Cancelled,
+            Self::ClaudeCode if input.hook_event_name == "PostToolUse" => Status::Succeeded,
+            Self::ClaudeCode if input.is_interrupt == Some(true) => Status::Cancelled,
             Self::ClaudeCode => Status::Failed,
             // Only MCP servers say it. Of a command there is the output, without its exit code.
             Self::Codex => match member("isError") {

@@ -1,4 +1,4 @@
-//! Settings for each agent, to be pasted as they are, and what gets through in spite of them.
+//! Prints ready-to-paste hook settings for each agent, and what the hooks do not cover.
 
 use std::path::{self, Path};
 
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::dialect::CodingAgent;
 use crate::remote::{Remote, RemoteArguments};
 
-/// How long an agent waits for its hook. The hook gives up before: most agents run the call when it does not answer in time.
+/// The agent's hook timeout. The hook times out earlier, because most agents run the call if a hook does not respond in time.
 const WAITS_S: u64 = 30;
 
 const CLAUDE_CODE: &str = "\
@@ -39,7 +39,7 @@ What still gets through:
 - whether hooks run for sub-agents is not documented
 - hooks of a project do not run in a folder that is not trusted, and users can switch hooks off";
 
-/// Whose settings, and where the relay is.
+/// The arguments of `proofline-relay setup`.
 #[derive(Debug, Args)]
 pub struct SetupArguments {
     /// Coding agent whose settings to print
@@ -54,15 +54,15 @@ pub struct SetupArguments {
 ///
 /// # Errors
 /// The settings would not work: there is no token, or the relay's address is none.
-pub fn setup(of: &SetupArguments) -> Result<()> {
-    let is_socket = of.relay.relay.starts_with("unix:");
-    ensure!(is_socket || of.relay.token_file.is_some(), "the hooks need the caller's token: --token-file FILE");
-    let remote = Remote::new(&of.relay)?;
-    let command = command(&std::env::current_exe()?, of)?;
-    let (settings, notes) = match of.agent {
+pub fn setup(arguments: &SetupArguments) -> Result<()> {
+    let is_socket = arguments.relay.relay.starts_with("unix:");
+    ensure!(is_socket || arguments.relay.token_file.is_some(), "the hooks need the caller's token: --token-file FILE");
+    let remote = Remote::new(&arguments.relay)?;
+    let command = command(&std::env::current_exe()?, arguments)?;
+    let (settings, notes) = match arguments.agent {
         CodingAgent::ClaudeCode => {
             // It calls HTTP itself, but not over a socket.
-            let address = if is_socket { None } else { remote.address_with_token("hooks", of.agent.name()) };
+            let address = if is_socket { None } else { remote.address_with_token("hooks", arguments.agent.name()) };
             (claude_code(address.as_deref(), &command), CLAUDE_CODE)
         }
         CodingAgent::Codex => (codex(&command), CODEX),
@@ -74,14 +74,14 @@ pub fn setup(of: &SetupArguments) -> Result<()> {
 }
 
 /// What an agent gives to a shell.
-fn command(program: &Path, of: &SetupArguments) -> Result<String> {
+fn command(program: &Path, arguments: &SetupArguments) -> Result<String> {
     let absolute = |path: &Path| path::absolute(path).map(|path| path.display().to_string()).with_context(|| path.display().to_string());
-    let relay = match of.relay.relay.strip_prefix("unix:") {
+    let relay = match arguments.relay.relay.strip_prefix("unix:") {
         Some(socket) => format!("unix:{}", absolute(Path::new(socket))?),
-        None => of.relay.relay.clone(),
+        None => arguments.relay.relay.clone(),
     };
-    let mut words = vec![absolute(program)?, "hook".to_owned(), of.agent.name().to_owned(), "--relay".to_owned(), relay];
-    if let Some(file) = &of.relay.token_file {
+    let mut words = vec![absolute(program)?, "hook".to_owned(), arguments.agent.name().to_owned(), "--relay".to_owned(), relay];
+    if let Some(file) = &arguments.relay.token_file {
         words.extend(["--token-file".to_owned(), absolute(file)?]);
     }
     Ok(words.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" "))
@@ -131,8 +131,8 @@ fn group(hook: &Value) -> Value {
     json!([{ "hooks": [hook] }])
 }
 
-fn pretty(of: &Value) -> String {
-    format!("{of:#}")
+fn pretty(value: &Value) -> String {
+    format!("{value:#}")
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! What agents document of their hooks is understood, and so are the answers.
+//! Tests with the hook inputs and outputs that the agents document.
 
 use std::collections::BTreeMap;
 
@@ -31,17 +31,17 @@ fn gemini_cli(event: &str) -> Value {
     })
 }
 
-fn with(mut of: Value, more: &Value) -> Value {
-    of.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
-    of
+fn with(mut input: Value, more: &Value) -> Value {
+    input.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+    input
 }
 
-fn hear(agent: &str, of: &Value) -> (CodingAgent, Moment, Heard) {
-    heard(agent, of.to_string().as_bytes()).unwrap()
+fn hear(agent: &str, input: &Value) -> (CodingAgent, Moment, Heard) {
+    heard(agent, input.to_string().as_bytes()).unwrap()
 }
 
-fn names(agent: &str, of: &Value) -> Names {
-    let (agent, _, call) = hear(agent, of);
+fn names(agent: &str, input: &Value) -> Names {
+    let (agent, _, call) = hear(agent, input);
     Names::of(agent, &call)
 }
 

@@ -1,5 +1,5 @@
-//! Passes a person's token on to the relay of the identity team: people may own the machine that their agent runs on, so what is found
-//! out here would be the agent's own word.
+//! Forwards a person's token to the identity team's relay. People may control the machine that their agent runs on, so a local check would
+//! only be self-reported.
 
 use anyhow::{Context as _, Result};
 use axum::{
@@ -15,7 +15,7 @@ use crate::{
     request::SignIn,
 };
 
-/// The identity team's relay.
+/// A client of the identity team's relay.
 #[derive(Debug)]
 pub(crate) struct IdentityTeam {
     address: String,
@@ -30,7 +30,7 @@ impl IdentityTeam {
         Ok(Self { address, token, http: client()? })
     }
 
-    /// Returns what that relay answered.
+    /// Forwards a sign-in, and returns that relay's response.
     pub(crate) async fn pass_on(&self, request: &SignIn) -> Result<Response<Body>, Problem> {
         let sent = self.http.post(&self.address).bearer_auth(&self.token).json(request).send().await;
         let away = |error: reqwest::Error| {

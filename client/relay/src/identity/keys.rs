@@ -1,4 +1,4 @@
-//! The public keys of an issuer: read when they are first needed, and again when a token names one that is not known.
+//! A cache of an issuer's public keys (JWKS). They are fetched on first use, and again when a token names an unknown key.
 
 use std::{fs, time::Duration};
 
@@ -13,9 +13,9 @@ use crate::{
     config::IdentityConfig,
 };
 
-/// An issuer that takes a key back is heard within this time.
+/// A key that its issuer withdraws is dropped within this time.
 const KNOWN_FOR: Duration = Duration::from_secs(3_600);
-/// Tokens with made-up keys do not make the relay ask at will.
+/// A rate limit, so that tokens with made-up key ids cannot trigger a fetch each.
 const ASKED_EVERY: Duration = Duration::from_secs(10);
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 const DESCRIPTION: &str = "/.well-known/openid-configuration";
@@ -31,7 +31,7 @@ pub(super) struct Keys {
 enum Place {
     File(String),
     Address(String),
-    /// The issuer's own description names it.
+    /// Found through the issuer's OIDC discovery document.
     Described(String),
 }
 

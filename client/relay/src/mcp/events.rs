@@ -1,9 +1,9 @@
-//! Server-sent events, as they pass by: the proxy looks at their data, and holds nothing up.
+//! An incremental parser of server-sent events. The proxy inspects their data without delaying the stream.
 
 /// A longer line is no answer that could be looked at.
 const LINE_BYTES_MAX: usize = 24 << 20;
 
-/// A stream of events, as far as it was seen.
+/// The parser state of one event stream.
 #[derive(Debug, Default)]
 pub(super) struct Events {
     line: Vec<u8>,

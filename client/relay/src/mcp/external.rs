@@ -1,6 +1,6 @@
-//! agentgateway asks before a call, and tells of its result: `ExtMcp`, with its messages as far as they are used.
+//! The `ExtMcp` gRPC service, which agentgateway calls before a tool call and with its result. Only the message fields in use are declared.
 //!
-//! The second request does not say which call it is about. So the answer to the first sets a header with the question's id, and the
+//! The second request does not identify its call. So the response to the first sets a header with the authorization request's id, and the
 //! gateway's configuration sends that header back as metadata.
 
 use std::{
@@ -33,7 +33,7 @@ use crate::{
 const CHECK_REQUEST: &str = "/agentgateway.dev.ext_mcp.ExtMcp/CheckRequest";
 const CHECK_RESPONSE: &str = "/agentgateway.dev.ext_mcp.ExtMcp/CheckResponse";
 const CALL: &str = "tools/call";
-/// The id of a call's question.
+/// The header with the id of a call's authorization request.
 const QUESTION: &str = "proofline-question";
 const PERMISSION_DENIED: i32 = 1;
 
@@ -65,7 +65,7 @@ struct McpResponse {
     mcp_response: Vec<u8>,
 }
 
-/// `google.protobuf.Struct`, of which texts are read.
+/// `google.protobuf.Struct`, of which only string values are read.
 #[derive(Clone, PartialEq, Message)]
 struct Metadata {
     #[prost(map = "string, message", tag = "1")]
@@ -170,7 +170,7 @@ async fn before(relay: &Relay, origin: Origin, headers: &HeaderMap, body: &Bytes
     })
 }
 
-/// Records what came of a call, and what a server says of itself and its tools. Nothing is held back.
+/// Records the outcome of a call, or a server's identity and tools. Never blocks the response.
 async fn after(relay: &Relay, origin: Origin, headers: &HeaderMap, body: &Bytes) -> Result<Checked, Problem> {
     let told: McpResponse = decoded(body)?;
     let said = texts(told.metadata_context).collect();
@@ -183,7 +183,7 @@ async fn after(relay: &Relay, origin: Origin, headers: &HeaderMap, body: &Bytes)
             tracing::warn!("cannot record the outcome of a call: {message}");
         }
     } else if told.service_names.len() == 1 {
-        // Of several servers at once nobody knows whose tools these are.
+        // In a response merged from several servers, the tools cannot be attributed.
         relay.mcp.gate.note(&by, &result);
     }
     Ok(Checked::pass())
@@ -193,21 +193,21 @@ fn decoded<T: Message + Default>(body: &Bytes) -> Result<T, Problem> {
     T::decode(message(body)?).map_err(|error| Problem::invalid("body", error.to_string()))
 }
 
-fn texts(of: Option<Metadata>) -> impl Iterator<Item = (String, String)> {
-    of.into_iter().flat_map(|it| it.fields).map(|(key, text)| (key, text.value))
+fn texts(metadata: Option<Metadata>) -> impl Iterator<Item = (String, String)> {
+    metadata.into_iter().flat_map(|it| it.fields).map(|(key, text)| (key, text.value))
 }
 
-/// Says who speaks: the gateway is a caller, and what it passes on says the rest.
+/// Identifies the client: the gateway is the caller, and the metadata that it forwards names agent and session.
 fn spoken(
     relay: &Relay,
     origin: Origin,
     headers: &HeaderMap,
     servers: &[String],
-    said: &BTreeMap<String, String>,
+    metadata: &BTreeMap<String, String>,
 ) -> Result<Speaker, Problem> {
     let (caller, tenant) = relay.caller(headers, origin)?;
     let server = servers.first().map_or("", String::as_str);
-    Ok(speaker(tenant, caller, server, "agentgateway", |name| said.get(name).filter(|it| !it.is_empty()).cloned()))
+    Ok(speaker(tenant, caller, server, "agentgateway", |name| metadata.get(name).filter(|it| !it.is_empty()).cloned()))
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! What all ways share: a message of the client goes on or is answered in the server's place, and the server's answer is the outcome.
+//! The logic that all MCP proxies share: a client's message is forwarded or answered in the server's stead, and the server's response is
+//! recorded as the outcome.
 
 use std::{
     collections::HashMap,
@@ -20,14 +21,14 @@ use super::{
 const CLAUDE_CALL: &str = "claudecode/toolUseId";
 /// Where Codex names its session.
 const CODEX_SESSION: &str = "threadId";
-/// Long enough for the ledger to find another leader; agentgateway waits for ten seconds.
+/// Long enough for the ledger to elect a new leader. agentgateway's timeout is ten seconds.
 const ASKED_WITHIN_MS: u64 = 8_000;
-/// The relay has long said that nobody knows what came of a call this old.
+/// The relay has long since recorded the outcome of a call this old as UNKNOWN.
 const AWAITED_FOR: Duration = Duration::from_secs(3_600);
-/// Beyond that everything is forgotten, and recorded once more.
+/// Beyond this size the deduplication cache is cleared, and servers and tools are recorded again.
 const TOLD_MAX: usize = 10_000;
 
-/// Who speaks over a connection, and with which server.
+/// The client of one MCP connection, and the server that it uses.
 #[derive(Clone, Debug)]
 pub(super) struct Speaker {
     pub(super) ledger: Ledger,
@@ -44,18 +45,18 @@ pub(super) struct Speaker {
     pub(super) protocol: OnceLock<String>,
 }
 
-/// What becomes of a message of the client.
+/// What to do with a client's message.
 #[derive(Debug)]
 pub(super) enum Passage {
-    /// It goes on as it came; the calls in it are awaited under these keys.
+    /// Forward it unchanged. Its calls are tracked under these keys.
     On(Vec<String>),
-    /// This is the answer, and the server hears nothing.
+    /// Send this response, and forward nothing.
     Answer(Value),
-    /// The same for a message that is none of the protocol's.
+    /// The same for a message that is not valid MCP.
     Unreadable(Value),
 }
 
-/// The calls that run, and what was recorded of servers.
+/// Tracks in-flight calls, and which servers and tools have been recorded.
 #[derive(Debug, Default)]
 pub(super) struct Gate {
     running: Mutex<HashMap<String, Running>>,
@@ -63,14 +64,14 @@ pub(super) struct Gate {
     telling: TaskTracker,
 }
 
-/// A call that went through.
+/// A forwarded call that awaits its response.
 #[derive(Debug)]
 struct Running {
     question: String,
     since: Instant,
 }
 
-/// Something to record, and how it is known whether it was.
+/// An event about a server or a tool, with its deduplication key and digest.
 struct News {
     key: String,
     digest: [u8; 32],
@@ -78,7 +79,7 @@ struct News {
 }
 
 impl Speaker {
-    /// Asks for a call, and returns the question's id if it may go through.
+    /// Requests a verdict on a call, and returns the request's id if the call is allowed.
     ///
     /// # Errors
     /// Why it may not, for the model.
@@ -162,8 +163,8 @@ impl Speaker {
 }
 
 impl Gate {
-    /// Decides what becomes of a message of the client. Only calls of tools wait for the ledger.
-    pub(super) async fn decide(&self, by: &Speaker, sent: &[u8]) -> Passage {
+    /// Decides what to do with a client's message. Only tool calls wait for the ledger.
+    pub(super) async fn decide(&self, client: &Speaker, sent: &[u8]) -> Passage {
         let Some(Sent { messages, is_batch }) = read(sent) else {
             return Passage::Unreadable(error(&Value::Null, UNREADABLE, "this message cannot be read, so it was not sent to the server"));
         };
@@ -176,13 +177,13 @@ impl Gate {
         }
         if let Some(protocol) = messages.iter().find_map(|it| it.protocol()) {
             // The first request says it for the connection.
-            drop(by.protocol.set(protocol.to_owned()));
+            drop(client.protocol.set(protocol.to_owned()));
         }
         let (mut allowed, mut denied) = (Vec::new(), None);
         let calls: Vec<_> = messages.iter().filter_map(|it| it.call()).collect();
         for (id, call) in calls {
-            match by.ask(&call).await {
-                Ok(question) => allowed.push((by.key(id), Running { question, since: Instant::now() })),
+            match client.ask(&call).await {
+                Ok(question) => allowed.push((client.key(id), Running { question, since: Instant::now() })),
                 Err(why) => {
                     denied = Some((id, why));
                     break;
@@ -191,13 +192,13 @@ impl Gate {
         }
         let Some((denied, why)) = denied else {
             for id in messages.iter().filter_map(|it| it.cancelled()) {
-                self.end(by, &by.key(id), json!({ "status": "cancelled" }));
+                self.end(client, &client.key(id), json!({ "status": "cancelled" }));
             }
             return Passage::On(self.await_answers(allowed));
         };
         // A batch goes through whole or not at all.
         for (_, running) in allowed {
-            self.report(by, running, json!({ "status": "cancelled" }));
+            self.report(client, running, json!({ "status": "cancelled" }));
         }
         let requests = messages.iter().filter(|it| it.method.is_some()).filter_map(|it| it.id.as_ref());
         let mut answers = requests.map(|id| {
@@ -218,34 +219,34 @@ impl Gate {
         keys
     }
 
-    /// Hears a message of the server, which went to the client already.
-    pub(super) fn hear(self: &Arc<Self>, by: &Speaker, sent: &[u8]) {
+    /// Inspects a server's message, which has already been forwarded to the client.
+    pub(super) fn hear(self: &Arc<Self>, client: &Speaker, sent: &[u8]) {
         let answers = read(sent).into_iter().flat_map(|it| it.messages).filter(|it| it.method.is_none());
         for answer in answers {
             let Some(id) = &answer.id else { continue };
-            if !self.end(by, &by.key(id), answer.outcome())
+            if !self.end(client, &client.key(id), answer.outcome())
                 && let Some(result) = &answer.result
             {
-                self.note(by, result);
+                self.note(client, result);
             }
         }
     }
 
-    /// Reports what came of a call; `false` if it is not known, or over.
-    pub(super) fn end(&self, by: &Speaker, key: &str, outcome: Value) -> bool {
+    /// Reports the outcome of a call. Returns `false` if the call is unknown or already completed.
+    pub(super) fn end(&self, client: &Speaker, key: &str, outcome: Value) -> bool {
         let running = self.running.lock().unwrap_or_else(PoisonError::into_inner).remove(key);
         let is_known = running.is_some();
         if let Some(running) = running {
-            self.report(by, running, outcome);
+            self.report(client, running, outcome);
         }
         is_known
     }
 
-    /// Records what an answer says of its server and its tools, each once until it changes. Traffic never waits for that: if the relay is
-    /// away it is not recorded, and the next answer that says it is tried again.
-    pub(super) fn note(self: &Arc<Self>, by: &Speaker, result: &Value) {
+    /// Records the server and the tools that a response describes, each once until it changes. Traffic never waits for this: if the relay
+    /// is unreachable, the next such response retries.
+    pub(super) fn note(self: &Arc<Self>, client: &Speaker, result: &Value) {
         let tools = result.get("tools").and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default();
-        let mut news: Vec<News> = by.connected(result).into_iter().chain(tools.iter().filter_map(|tool| by.defined(tool))).collect();
+        let mut news: Vec<News> = client.connected(result).into_iter().chain(tools.iter().filter_map(|tool| client.defined(tool))).collect();
         let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
         if told.len() > TOLD_MAX {
             told.clear();
@@ -255,7 +256,7 @@ impl Gate {
         if news.is_empty() {
             return;
         }
-        let (gate, ledger) = (Arc::clone(self), by.ledger.clone());
+        let (gate, ledger) = (Arc::clone(self), client.ledger.clone());
         self.tell(async move {
             let (keys, events): (Vec<_>, Vec<_>) = news.into_iter().map(|it| (it.key, it.event)).unzip();
             if let Err(message) = ledger.record(&events).await {
@@ -266,12 +267,12 @@ impl Gate {
         });
     }
 
-    fn report(&self, by: &Speaker, running: Running, mut outcome: Value) {
+    fn report(&self, client: &Speaker, running: Running, mut outcome: Value) {
         let took = u64::try_from(running.since.elapsed().as_millis()).unwrap_or(u64::MAX);
         if let Some(outcome) = outcome.as_object_mut() {
             outcome.insert("duration_ms".to_owned(), took.into());
         }
-        let ledger = by.ledger.clone();
+        let ledger = client.ledger.clone();
         self.tell(async move {
             if let Err(message) = ledger.report(&running.question, outcome).await {
                 tracing::warn!("cannot record the outcome of a call: {message}");
@@ -286,11 +287,11 @@ impl Gate {
         }
     }
 
-    /// Ends with the only connection: nobody hears the answers to calls that still run.
-    pub(super) async fn close(&self, by: &Speaker) {
+    /// Shuts down with the only connection. In-flight calls get the outcome UNKNOWN.
+    pub(super) async fn close(&self, client: &Speaker) {
         let keys: Vec<String> = self.running.lock().unwrap_or_else(PoisonError::into_inner).keys().cloned().collect();
         for key in keys {
-            self.end(by, &key, json!({ "status": "unknown" }));
+            self.end(client, &key, json!({ "status": "unknown" }));
         }
         self.telling.close();
         self.telling.wait().await;

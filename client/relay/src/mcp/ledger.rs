@@ -1,4 +1,4 @@
-//! The way from a proxy to the ledger: inside the relay, or from a process of its own over the relay's HTTP API. Both take the same JSON.
+//! How a proxy reaches the ledger: in process, or from a separate process over the relay's HTTP API. Both take the same JSON.
 
 use std::{sync::Arc, time::Duration};
 
@@ -19,9 +19,9 @@ use crate::{
     tenant::Tenant,
 };
 
-/// Longer than the relay takes for any question.
+/// Longer than the relay takes for any authorization request.
 const WITHIN: Duration = Duration::from_secs(12);
-/// What the relay takes at once.
+/// The most events that the relay accepts in one request.
 const EVENTS_MAX: usize = 1_000;
 
 #[derive(Clone, Debug)]
@@ -50,34 +50,34 @@ impl Ledger {
         }
     }
 
-    /// Asks a question, in the form of `POST /v1/ask`.
+    /// Sends an authorization request in the format of `POST /v1/ask`.
     ///
     /// # Errors
     /// Why it has no answer.
-    pub(super) async fn ask(&self, question: Value) -> Result<Answer, String> {
+    pub(super) async fn ask(&self, request: Value) -> Result<Answer, String> {
         match self {
             Self::Here(tenant, caller) => {
-                let question: Question = of_json(question)?;
-                attempt(tenant, caller, question).await.map_err(said)
+                let request: Question = of_json(request)?;
+                attempt(tenant, caller, request).await.map_err(said)
             }
             Self::Beyond(beyond) => {
-                let answer = beyond.post("/mcp", &question).await?;
+                let answer = beyond.post("/mcp", &request).await?;
                 serde_json::from_slice(&answer).map_err(|error| format!("the relay's answer cannot be read: {error}"))
             }
         }
     }
 
-    /// Reports what came of a call.
+    /// Reports the outcome of a call.
     ///
     /// # Errors
     /// Why the relay did not take it: then it records the outcome as unknown after a while.
-    pub(super) async fn report(&self, question: &str, outcome: Value) -> Result<(), String> {
+    pub(super) async fn report(&self, request_id: &str, outcome: Value) -> Result<(), String> {
         match self {
             Self::Here(tenant, caller) => {
                 let outcome: Outcome = of_json(outcome)?;
-                tenant.report(question, caller, outcome, false).await.map(drop).map_err(said)
+                tenant.report(request_id, caller, outcome, false).await.map(drop).map_err(said)
             }
-            Self::Beyond(beyond) => beyond.post(&format!("/v1/ask/{question}/outcome"), &outcome).await.map(drop),
+            Self::Beyond(beyond) => beyond.post(&format!("/v1/ask/{request_id}/outcome"), &outcome).await.map(drop),
         }
     }
 
@@ -105,7 +105,7 @@ impl Beyond {
         self.call(Method::POST, path, body.to_string()).await
     }
 
-    /// What this process reports is its agent's own word: a relay that speaks for a gateway would vouch for it.
+    /// Checks that the relay's vantage is self-reported: a gateway's relay would vouch for what is only the agent's own report.
     async fn check(&self) -> Result<(), String> {
         let found: Value = serde_json::from_slice(&self.call(Method::GET, "/mcp", String::new()).await?).unwrap_or_default();
         if text(&found, "vantage") == Some(v1::Vantage::SelfReported.as_str_name()) {
@@ -125,12 +125,12 @@ impl Beyond {
     }
 }
 
-/// Asks for a call that may have been tried before: models call again once an approval is granted.
-pub(super) async fn attempt(tenant: &Arc<Tenant>, caller: &Caller, question: Question) -> Result<Answer, Problem> {
-    let mut action = json!([question.session, question.agent, question.server, question.tool, question.arguments]);
+/// Requests a verdict on a call that may be a retry: models call again once an approval is granted.
+pub(super) async fn attempt(tenant: &Arc<Tenant>, caller: &Caller, request: Question) -> Result<Answer, Problem> {
+    let mut action = json!([request.session, request.agent, request.server, request.tool, request.arguments]);
     action.sort_all_objects();
     let action = format!("mcp:{}", hex::encode(Sha256::digest(action.to_string())));
-    tenant.attempt(Question { via: "/mcp", ..question }, &action, caller).await
+    tenant.attempt(Question { via: "/mcp", ..request }, &action, caller).await
 }
 
 fn of_json<T: DeserializeOwned>(json: Value) -> Result<T, String> {

@@ -1,4 +1,4 @@
-//! What the proxies read of the protocol's messages, and what they answer in a server's place.
+//! Parses the MCP messages that the proxies inspect, and builds the responses that they send in a server's stead.
 
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -10,7 +10,7 @@ pub(super) const UNREADABLE: i32 = -32_700;
 /// JSON-RPC: a message that is no request as the protocol has it.
 pub(super) const INVALID: i32 = -32_600;
 
-/// A message. One that has a member twice cannot be read: its server might look at the other one.
+/// A JSON-RPC message. A duplicate member is a parse error, because the server might use the other value.
 #[derive(Debug, Deserialize)]
 pub(super) struct Message {
     pub(super) method: Option<String>,
@@ -21,7 +21,7 @@ pub(super) struct Message {
     error: Option<Value>,
 }
 
-/// What came in one piece: a message, several in a batch, or none.
+/// The messages of one line or body: one, a batch, or none.
 #[derive(Debug)]
 pub(super) struct Sent {
     pub(super) messages: Vec<Message>,
@@ -50,13 +50,13 @@ pub(super) fn read(text: &[u8]) -> Option<Sent> {
 }
 
 /// Returns a member that is a text.
-pub(super) fn text<'a>(of: &'a Value, member: &str) -> Option<&'a str> {
-    of.get(member).and_then(Value::as_str).filter(|it| !it.is_empty())
+pub(super) fn text<'a>(object: &'a Value, member: &str) -> Option<&'a str> {
+    object.get(member).and_then(Value::as_str).filter(|it| !it.is_empty())
 }
 
 /// Returns `_meta`: what clients and servers add to the protocol.
-pub(super) fn meta(of: &Value) -> &Value {
-    of.get("_meta").unwrap_or(&Value::Null)
+pub(super) fn meta(object: &Value) -> &Value {
+    object.get("_meta").unwrap_or(&Value::Null)
 }
 
 impl<'a> Call<'a> {
@@ -88,7 +88,7 @@ impl Message {
         text(meta(&self.params), "io.modelcontextprotocol/protocolVersion")
     }
 
-    /// Says what came of a call that this message answers.
+    /// Returns the outcome of the call that this message responds to.
     pub(super) fn outcome(&self) -> Value {
         match (&self.result, &self.error) {
             (Some(result), _) => outcome(result),
@@ -100,7 +100,7 @@ impl Message {
     }
 }
 
-/// Says what came of a call, from its result.
+/// Derives the outcome of a call from its result.
 pub(super) fn outcome(result: &Value) -> Value {
     let kind = if result.get("task").is_some() { "task" } else { text(result, "resultType").unwrap_or("complete") };
     match kind {
@@ -154,7 +154,7 @@ pub(super) fn why_not(tool: &str, answer: &Answer) -> String {
     format!("The tool {tool:?} was not called: {more}")
 }
 
-/// Tells the model that nobody decided.
+/// Returns the message for the model when there is no verdict.
 pub(super) fn undecided(tool: &str, message: &str) -> String {
     format!("The tool {tool:?} was not called, because there is no decision: {message}. Try again later, or tell the person you work for.")
 }

@@ -1,4 +1,4 @@
-//! `proofline-relay mcp -- COMMAND`: starts a server, and passes on what it and its client say to each other, line by line.
+//! `proofline-relay mcp -- COMMAND`: starts a stdio server, and proxies between it and its client line by line.
 
 use std::{
     ffi::OsString,
@@ -33,7 +33,7 @@ const ENDED_WITHIN: Duration = Duration::from_secs(10);
 /// What a shell adds to the number of the signal that ended a program.
 const SIGNALLED: i32 = 128;
 
-/// A server, and who uses it.
+/// The arguments of `proofline-relay mcp`.
 #[derive(Clone, Debug, Args)]
 pub struct McpArguments {
     /// Name of the server, as in tool maps [default: the name of its program]
@@ -108,8 +108,8 @@ fn lines() -> mpsc::Receiver<Vec<u8>> {
     receiver
 }
 
-fn exit_code(of: ExitStatus) -> ExitCode {
-    let code = of.code().or_else(|| of.signal().map(|signal| SIGNALLED + signal)).and_then(|code| u8::try_from(code).ok());
+fn exit_code(status: ExitStatus) -> ExitCode {
+    let code = status.code().or_else(|| status.signal().map(|signal| SIGNALLED + signal)).and_then(|code| u8::try_from(code).ok());
     code.map_or(ExitCode::FAILURE, ExitCode::from)
 }
 
@@ -133,7 +133,7 @@ impl Proxy {
         }
     }
 
-    /// A question holds up what comes behind it, so that everything arrives in its order.
+    /// An authorization request blocks later lines, so that messages stay in order.
     async fn to_server(&self, mut lines: mpsc::Receiver<Vec<u8>>, mut input: ChildStdin) {
         while let Some(line) = lines.recv().await {
             let passed = match self.gate.decide(&self.by, &line).await {

@@ -1,7 +1,7 @@
-//! The proxy for servers over streamable HTTP: clients use the relay's address in place of the server's.
+//! The proxy for streamable HTTP servers: clients use the relay's URL instead of the server's.
 //!
-//! The server gets the client's headers, but for the relay's own token, `Proofline-...`, and those that belong to one connection. Answers
-//! stream through as they come, and the outcomes of calls are found in them on the way.
+//! The server gets the client's headers, except for the relay's token, `Proofline-...` and hop-by-hop headers. Responses are streamed
+//! through, and are parsed on the way for the outcomes of calls.
 
 use std::{
     collections::BTreeMap,
@@ -40,7 +40,7 @@ const AGENT: &str = "proofline-agent";
 const OWN: &str = "proofline-";
 /// What servers before 2026 call a connection.
 const MCP_SESSION: &str = "mcp-session-id";
-/// Headers that belong to one connection, and what would keep the proxy from reading an answer.
+/// Hop-by-hop headers, and those that would keep the proxy from reading a response.
 const OF_CONNECTION: [&str; 12] = [
     "accept-encoding",
     "connection",
@@ -59,7 +59,7 @@ const CONNECTED_WITHIN: Duration = Duration::from_secs(5);
 /// A longer answer passes too, and its outcome is unknown.
 const ANSWER_BYTES_MAX: usize = 24 << 20;
 
-/// The servers behind the relay, and what it remembers of all that it decides about.
+/// The upstream MCP servers, and the gate that all calls share.
 #[derive(Debug)]
 pub(crate) struct Servers {
     /// By tenant and name.
@@ -74,7 +74,7 @@ struct Server {
     headers: HeaderMap,
 }
 
-/// Marks an answer as a server's own, which nobody may put into another form.
+/// Marks a response as the upstream server's own, which must not be rewritten.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FromServer;
 
@@ -112,7 +112,7 @@ impl Server {
     }
 }
 
-/// A request of a client.
+/// An HTTP request from an MCP client.
 struct Asked {
     origin: Origin,
     method: Method,
@@ -135,8 +135,8 @@ async fn by_header(
     body: Bytes,
 ) -> Response<Body> {
     // It is the relay's own token, and nothing for the server.
-    let shown = headers.remove(header::AUTHORIZATION).map(|value| value.to_str().unwrap_or_default().to_owned());
-    pass(&relay, &name, shown, Asked { origin, method, headers, body }).await.unwrap_or_else(Problem::plain)
+    let authorization = headers.remove(header::AUTHORIZATION).map(|value| value.to_str().unwrap_or_default().to_owned());
+    pass(&relay, &name, authorization, Asked { origin, method, headers, body }).await.unwrap_or_else(Problem::plain)
 }
 
 async fn by_path(
@@ -151,17 +151,17 @@ async fn by_path(
 }
 
 /// Passes a request on, unless it is to be answered here.
-async fn pass(relay: &Relay, name: &str, shown: Option<String>, asked: Asked) -> Result<Response<Body>, Problem> {
-    let (caller, tenant) = relay.caller_with(shown.as_deref(), asked.origin)?;
+async fn pass(relay: &Relay, name: &str, authorization: Option<String>, request: Asked) -> Result<Response<Body>, Problem> {
+    let (caller, tenant) = relay.caller_with(authorization.as_deref(), request.origin)?;
     let server = relay.mcp.known.get(&(caller.tenant().to_owned(), name.to_owned()));
     let server = server.ok_or_else(|| Problem::new(Word::NotFound, format!("the configuration has no [[mcp]] named {name:?}")))?;
-    if asked.headers.contains_key(header::CONTENT_ENCODING) {
+    if request.headers.contains_key(header::CONTENT_ENCODING) {
         return Err(Problem::invalid("content-encoding", "the proxy cannot read compressed requests"));
     }
-    let by = speaker(tenant, caller, name, "streamable-http", |header| asked.headers.get(header)?.to_str().ok().map(str::to_owned));
-    let is_message = asked.method == Method::POST;
+    let by = speaker(tenant, caller, name, "streamable-http", |header| request.headers.get(header)?.to_str().ok().map(str::to_owned));
+    let is_message = request.method == Method::POST;
     let calls = if is_message {
-        match relay.mcp.gate.decide(&by, &asked.body).await {
+        match relay.mcp.gate.decide(&by, &request.body).await {
             Passage::On(calls) => calls,
             Passage::Answer(answer) => return Ok(response(StatusCode::OK, &answer)),
             Passage::Unreadable(answer) => return Ok(response(StatusCode::BAD_REQUEST, &answer)),
@@ -171,13 +171,13 @@ async fn pass(relay: &Relay, name: &str, shown: Option<String>, asked: Asked) ->
     };
     let mut passing = Passing { gate: Arc::clone(&relay.mcp.gate), by, calls, seen: Seen::Nothing, lost: json!({ "status": "unknown" }) };
 
-    let mut headers = passed_on(&asked.headers);
+    let mut headers = passed_on(&request.headers);
     for (name, value) in &server.headers {
         headers.insert(name.clone(), value.clone());
     }
     // Other methods have no message, and nothing else could be decided.
-    let body = if is_message { asked.body } else { Bytes::new() };
-    let sent = relay.mcp.http.request(asked.method, server.url.clone()).headers(headers).body(body).send().await;
+    let body = if is_message { request.body } else { Bytes::new() };
+    let sent = relay.mcp.http.request(request.method, server.url.clone()).headers(headers).body(body).send().await;
     match sent {
         Ok(answer) => {
             passing.begin(&answer);
@@ -230,7 +230,7 @@ fn passed_on(headers: &HeaderMap) -> HeaderMap {
     passed
 }
 
-/// An answer on its way through. When it ends, however it ends, what it did not answer is lost.
+/// Inspects a response while it streams through. On drop, calls that it did not respond to get the fallback outcome.
 struct Passing {
     gate: Arc<Gate>,
     by: Speaker,

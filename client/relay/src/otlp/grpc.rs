@@ -1,4 +1,4 @@
-//! gRPC as far as it is needed here: one message in, one out, each behind its length. OTLP has one call for each signal.
+//! Minimal unary gRPC: one length-prefixed message in, one out. OTLP has one method for each signal.
 
 use std::{convert::Infallible, sync::Arc};
 
@@ -40,9 +40,9 @@ pub(super) fn routes() -> Router<Arc<Relay>> {
     SERVICES.into_iter().fold(Router::new(), |routes, (path, signal)| routes.route(path, service(signal)))
 }
 
-/// Returns the code of gRPC for a problem. Of these, an exporter sends only what was UNAVAILABLE again.
-pub(super) const fn code(of: Word) -> i32 {
-    match of {
+/// Maps an error to its gRPC code. Of these, an exporter retries only UNAVAILABLE.
+pub(super) const fn code(error: Word) -> i32 {
+    match error {
         Word::UnknownCaller => 16,
         Word::JournalFull | Word::LedgerAway | Word::StaleDirectory => 14,
         Word::TooLarge => 11,

@@ -11,20 +11,20 @@ use crate::fault::{Cause, Fault};
 
 /// Events by their position: they go to the ledger in this order.
 pub(super) const EVENTS: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("events");
-/// What is remembered under a caller's id.
+/// Idempotency records by request id.
 pub(super) const REMEMBERED: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("remembered");
-/// When it was, in seconds: what is old goes first.
+/// The idempotency records' times in seconds, so that the oldest expire first.
 pub(super) const AGES: TableDefinition<'_, (u64, &str), ()> = TableDefinition::new("ages");
-/// Telemetry of which something is to be told, by the numbers of its documents.
+/// Spooled telemetry documents by number.
 pub(super) const DOCUMENTS: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("documents");
-/// What was told of it.
+/// Markers of the spans whose events were emitted.
 pub(super) const MARKS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("marks");
-/// Whose sessions telemetry watches.
+/// The state of the session monitors.
 pub(super) const WATCHES: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("watches");
 
 const CACHE_BYTES: usize = 16 << 20;
 
-/// What waits for the ledger.
+/// The size of what waits for the ledger.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Backlog {
     pub(super) events: u64,

@@ -14,9 +14,9 @@ use super::{
 };
 use crate::fault::Fault;
 
-/// Orders of one commit.
+/// The most write requests in one commit.
 const TOGETHER: usize = 1_024;
-/// Forgotten in one step, so that nobody waits for long.
+/// The most records expired in one step, so that other writes do not wait long.
 const FORGOTTEN_AT_ONCE: usize = 10_000;
 /// Opening after a failure reads the whole file.
 const REOPEN_EVERY: Duration = Duration::from_millis(250);
@@ -25,7 +25,7 @@ const COMPACT_AGAIN_AFTER: Duration = Duration::from_secs(30);
 
 pub(super) struct Order {
     pub(super) writes: Vec<Write>,
-    /// Told when it is on the disk; without it, it may be a little later.
+    /// Receives the result once the write is durable. Without it, the commit need not sync.
     pub(super) done: Option<oneshot::Sender<Result<(), Fault>>>,
 }
 

@@ -1,4 +1,4 @@
-//! One line of a shell, parted into commands: words, quotes, operators, substitutions and here-documents.
+//! Splits a shell line into commands: words, quotes, operators, substitutions and here-documents.
 
 /// Deepest substitution that is read as one; the commands of what lies deeper are found as if it stood beside it.
 const DEPTH_MAX: usize = 32;
@@ -19,7 +19,7 @@ pub(super) struct Command {
     pub(super) documents: Vec<usize>,
 }
 
-/// A text that begins on the line behind the one that announces it.
+/// A here-document, whose text starts on the line after its operator.
 #[derive(Debug)]
 struct Document {
     ends: String,
@@ -28,7 +28,7 @@ struct Document {
     text: String,
 }
 
-/// A line on its way from the left to the right.
+/// A left-to-right parser of one line.
 #[derive(Debug)]
 pub(super) struct Line<'a> {
     text: &'a str,

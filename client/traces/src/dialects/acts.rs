@@ -1,5 +1,4 @@
-//! The table of signs: by which value of which attribute a span or log record shows what it tells of. The documentation
-//! shows the same one.
+//! The table of role rules: which attribute value gives a span or log record which role. The documentation shows the same table.
 
 use std::{collections::HashMap, sync::LazyLock};
 
@@ -8,7 +7,7 @@ use proofline_proto::v1::MemoryVerb;
 
 use super::Dialect::{self, Adk, AnyAgent, ClaudeCode, Codex, Copilot, GeminiCli, GenAi, LiteLlm, Mcp, OpenInference, Traceloop, Vercel};
 
-/// What a span or log record tells of.
+/// What a span or log record represents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Act {
     /// An agent at work, or called.
@@ -35,7 +34,7 @@ pub enum Act {
     Step,
 }
 
-/// One line of the table: the first that fits a span counts.
+/// One row of the role table. The first rule that matches a span applies.
 #[derive(Clone, Copy, Debug)]
 pub struct Sign {
     pub dialect: Dialect,
@@ -61,7 +60,7 @@ const fn sign(dialect: Dialect, attribute: &'static str, value: &'static str, ac
     Sign { dialect, attribute, value, act }
 }
 
-/// By what one sees what a span or log record tells of.
+/// The rules that determine the role of a span or log record.
 #[rustfmt::skip]
 pub static ACTS: &[Sign] = &[
     sign(Adk, "gen_ai.tool.name", "(merged tools)", Act::Step),

@@ -8,7 +8,7 @@ use super::Dialect::{
     self, Adk, AnyAgent, ClaudeCode, Codex, Copilot, GeminiCli, GenAi, General, LiteLlm, Mcp, OlderGenAi, OpenInference, Traceloop, Vercel,
 };
 
-/// What an attribute says.
+/// The meaning of an attribute, independent of its dialect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Field {
     /// Who runs, or who is called.
@@ -62,7 +62,7 @@ pub enum Field {
     Transport,
 }
 
-/// On which spans an attribute says it.
+/// The spans that a field rule applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum On {
     Any,
@@ -76,7 +76,7 @@ pub enum On {
     Resource,
 }
 
-/// One line of the table: of the lines of a field, the first whose attribute a span has counts.
+/// One row of the field table. Of a field's rules, the first whose attribute the span has applies.
 #[derive(Clone, Copy, Debug)]
 pub struct Row {
     pub field: Field,
@@ -274,7 +274,7 @@ pub static FIELDS: &[Row] = &[
     row(Field::Transport, On::Any, Mcp, "network.transport"),
 ];
 
-/// Where the rows of an attribute stand in [`FIELDS`].
+/// The indexes of an attribute's rules in [`FIELDS`].
 pub(crate) type Rows = Vec<u16>;
 
 static BY_ATTRIBUTE: LazyLock<HashMap<&'static str, Rows, FixedState>> = LazyLock::new(|| {

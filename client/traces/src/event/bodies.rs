@@ -1,4 +1,4 @@
-//! What each kind of span says.
+//! Builds the event body for each kind of span.
 
 use proofline_ledger::limits::EVENT_LIST_MAX;
 use proofline_proto::v1::{self, event::Body};

@@ -1,4 +1,4 @@
-//! What the ledger would reject is named here, with what is wrong: a rejection stands in the log for ever and says little.
+//! Validates events before they are sent: a rejection by the ledger stays in the log forever, and gives little detail.
 
 use proofline_ledger::{
     limits::{EVENT_BYTES_MAX, ID_BYTES_MAX},
@@ -25,7 +25,7 @@ pub(super) fn form_fault(event: &v1::Event) -> Option<Fault> {
 
 fn ids(event: &v1::Event) -> impl Iterator<Item = (&'static str, &str)> {
     let session = event.session.as_ref().map(|it| ("the session's id", it.session_id.as_str()));
-    let above = event.session.as_ref().map(|it| ("the id of the session above", it.parent_session_id.as_str()));
+    let above = event.session.as_ref().map(|it| ("the parent session's id", it.parent_session_id.as_str()));
     let by = event.attribution.as_ref();
     let agent = by.and_then(|it| it.agent.as_ref()).map(|it| ("the agent's id", it.agent_id.as_str()));
     let user = by.and_then(|it| it.initiator.as_ref()).map(|it| ("the user's id", it.subject.as_str()));

@@ -1,11 +1,11 @@
-//! What was told of a span, as bytes: a reader after a crash tells the rest, and nothing twice.
+//! Persistent markers of emitted spans, so that after a crash the rest is emitted and nothing is emitted twice.
 
 use crate::{
     raw::{Signal, SpanId, TraceId},
     span::Untold,
 };
 
-/// Says that events were made of a span.
+/// Records that a span's events were emitted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mark {
     pub(super) trace: TraceId,

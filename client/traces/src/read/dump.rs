@@ -19,8 +19,8 @@ const NS_PER_S: u64 = 1_000_000_000;
 /// Where such an object may have its ids.
 const CONTEXTS: [&str; 4] = ["context", "spanContext", "_spanContext", "span_context"];
 
-pub(super) fn one<'a>(of: &'a Value<'a>, names: &[&'static str]) -> &'a Value<'a> {
-    names.iter().map(|name| of.get(*name)).find(|value| !value.is_null()).unwrap_or(&Value::Null)
+pub(super) fn one<'a>(object: &'a Value<'a>, names: &[&'static str]) -> &'a Value<'a> {
+    names.iter().map(|name| object.get(*name)).find(|value| !value.is_null()).unwrap_or(&Value::Null)
 }
 
 fn context<'a>(span: &'a Value<'a>) -> &'a Value<'a> {
@@ -38,11 +38,11 @@ pub(super) fn resource<'a>(span: &'a Value<'a>) -> impl Iterator<Item = (&'a str
     json_attributes(one(resource, &["attributes", "_rawAttributes", "_attributes"])).into_iter()
 }
 
-pub(super) fn read<'a>(span: &'a Value<'a>, place: Place) -> Result<Raw<'a>, (Place, Fault)> {
-    read_span(span, place).map_err(|fault| (place, fault))
+pub(super) fn read<'a>(span: &'a Value<'a>, position: Place) -> Result<Raw<'a>, (Place, Fault)> {
+    read_span(span, position).map_err(|fault| (position, fault))
 }
 
-fn read_span<'a>(span: &'a Value<'a>, place: Place) -> Result<Raw<'a>, Fault> {
+fn read_span<'a>(span: &'a Value<'a>, position: Place) -> Result<Raw<'a>, Fault> {
     let context = context(span);
     let parent = one(span, &["parentSpanId", "parent_span_id", "parent_id", "parentSpanContext"]);
     let parent = if parent.is_object() { one(parent, &["spanId", "span_id"]) } else { parent };
@@ -60,7 +60,7 @@ fn read_span<'a>(span: &'a Value<'a>, place: Place) -> Result<Raw<'a>, Fault> {
         name: Cow::Borrowed(span.get("name").as_str().unwrap_or_default()),
         attributes: json_attributes(span.get("attributes")),
         events: events(span.get("events")),
-        place,
+        place: position,
         ..Raw::default()
     })
 }

@@ -29,11 +29,11 @@ pub(super) fn read(trace: &Value<'_>, into: &mut Reading<'_>) {
     }
 }
 
-fn tags<'a>(of: &'a Value<'a>) -> Vec<(&'a str, Any<'a>)> {
-    list(of).iter().filter_map(|tag| Some((tag.get("key").as_str()?, Any::Plain(tag.get("value"))))).collect()
+fn tags<'a>(array: &'a Value<'a>) -> Vec<(&'a str, Any<'a>)> {
+    list(array).iter().filter_map(|tag| Some((tag.get("key").as_str()?, Any::Plain(tag.get("value"))))).collect()
 }
 
-fn read_span<'a>(span: &'a Value<'a>, place: Place) -> Result<Raw<'a>, Fault> {
+fn read_span<'a>(span: &'a Value<'a>, position: Place) -> Result<Raw<'a>, Fault> {
     let attributes = tags(span.get("tags"));
     let tag = |name: &str| attributes.iter().find(|(known, _)| *known == name).and_then(|(_, value)| value.scalar());
     let parents = list(span.get("references")).iter().filter(|it| it.get("refType").as_str() != Some("FOLLOWS_FROM"));
@@ -68,7 +68,7 @@ fn read_span<'a>(span: &'a Value<'a>, place: Place) -> Result<Raw<'a>, Fault> {
         name: Cow::Borrowed(span.get("operationName").as_str().unwrap_or_default()),
         events: events.collect(),
         attributes,
-        place,
+        place: position,
         ..Raw::default()
     })
 }

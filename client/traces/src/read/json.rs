@@ -1,4 +1,4 @@
-//! OTLP in JSON, in whatever wrapper: files of the Collector, Tempo's answers, the Java exporter's lines.
+//! Parses OTLP JSON in any wrapper: Collector files, Tempo responses, and the Java exporter's lines.
 
 use std::borrow::Cow;
 
@@ -22,9 +22,9 @@ const NAMED_MAX: usize = 8;
 ///
 /// # Errors
 /// It is no JSON, or has no telemetry in it; the text says what it has instead.
-pub fn read_json(text: &str, place: Place) -> Result<Document, Unreadable> {
+pub fn read_json(text: &str, position: Place) -> Result<Document, Unreadable> {
     let value: Value<'_> = serde_json::from_str(text).map_err(|error| Unreadable::Json(error.to_string()))?;
-    let mut reading = Reading { document: Document::default(), lines: Lines { text, at: 0, place } };
+    let mut reading = Reading { document: Document::default(), lines: Lines { text, at: 0, place: position } };
     if reading.look(&value, WRAPPERS_MAX) { Ok(reading.document) } else { Err(Unreadable::NoTrace(has(&value))) }
 }
 
@@ -37,7 +37,7 @@ fn has(value: &Value<'_>) -> String {
     }
 }
 
-/// Finds the lines of spans in a document that people or tools have formatted.
+/// Finds the line numbers of spans in a pretty-printed document.
 pub(super) struct Lines<'a> {
     text: &'a str,
     /// How far lines were counted.
@@ -107,11 +107,11 @@ impl Reading<'_> {
         found
     }
 
-    fn resource_spans(&mut self, of: &Value<'_>) {
-        let around = around(of);
+    fn resource_spans(&mut self, resource: &Value<'_>) {
+        let around = around(resource);
         self.document.instances.insert(around.instance);
         let scopes = ["scopeSpans", "scope_spans", "instrumentationLibrarySpans", "instrumentation_library_spans"];
-        for scope in scopes.iter().flat_map(|name| list(of.get(*name))) {
+        for scope in scopes.iter().flat_map(|name| list(resource.get(*name))) {
             let around = of_scope(scope, &around);
             for span in list(scope.get("spans")) {
                 let place = self.lines.place(span);
@@ -120,10 +120,10 @@ impl Reading<'_> {
         }
     }
 
-    fn resource_logs(&mut self, of: &Value<'_>) {
-        let around = around(of);
+    fn resource_logs(&mut self, resource: &Value<'_>) {
+        let around = around(resource);
         self.document.instances.insert(around.instance);
-        for scope in ["scopeLogs", "scope_logs"].iter().flat_map(|name| list(of.get(*name))) {
+        for scope in ["scopeLogs", "scope_logs"].iter().flat_map(|name| list(resource.get(*name))) {
             let around = of_scope(scope, &around);
             for record in ["logRecords", "log_records"].iter().flat_map(|name| list(scope.get(*name))) {
                 let place = self.lines.place(record);
@@ -145,13 +145,13 @@ fn of_scope<'a>(scope: &Value<'_>, around: &'a Around) -> Cow<'a, Around> {
     }
 }
 
-fn conventions<'a>(of: &'a Value<'a>) -> Option<&'a str> {
-    let url = of.get("schemaUrl").as_str().or_else(|| of.get("schema_url").as_str())?;
+fn conventions<'a>(object: &'a Value<'a>) -> Option<&'a str> {
+    let url = object.get("schemaUrl").as_str().or_else(|| object.get("schema_url").as_str())?;
     url.rsplit('/').next().filter(|version| !version.is_empty())
 }
 
-fn read_span<'a>(span: &'a Value<'a>, place: Place) -> Result<Raw<'a>, Fault> {
-    let mut raw = Raw { place, is_traced: true, ..Raw::default() };
+fn read_span<'a>(span: &'a Value<'a>, position: Place) -> Result<Raw<'a>, Fault> {
+    let mut raw = Raw { place: position, is_traced: true, ..Raw::default() };
     for (name, value) in span.iter_object().into_iter().flatten() {
         match name {
             "traceId" | "trace_id" => raw.trace = ids::id("traceId", value)?.map(TraceId),
@@ -170,8 +170,8 @@ fn read_span<'a>(span: &'a Value<'a>, place: Place) -> Result<Raw<'a>, Fault> {
     Ok(raw)
 }
 
-pub(super) fn events<'a>(of: &'a Value<'a>) -> Vec<(&'a str, Vec<(&'a str, Any<'a>)>)> {
-    list(of).iter().map(|event| (event.get("name").as_str().unwrap_or_default(), json_attributes(event.get("attributes")))).collect()
+pub(super) fn events<'a>(array: &'a Value<'a>) -> Vec<(&'a str, Vec<(&'a str, Any<'a>)>)> {
+    list(array).iter().map(|event| (event.get("name").as_str().unwrap_or_default(), json_attributes(event.get("attributes")))).collect()
 }
 
 /// By number, or by name with or without its prefix.
@@ -192,7 +192,7 @@ pub(super) fn ending(code: &Value<'_>) -> Ending {
     }
 }
 
-fn read_record<'a>(record: &'a Value<'a>, place: Place) -> Result<Raw<'a>, Fault> {
+fn read_record<'a>(record: &'a Value<'a>, position: Place) -> Result<Raw<'a>, Fault> {
     let one = |names: &[&'static str; 2]| dump::one(record, names);
     let times = [
         ids::number("timeUnixNano", one(&["timeUnixNano", "time_unix_nano"]))?,
@@ -205,6 +205,6 @@ fn read_record<'a>(record: &'a Value<'a>, place: Place) -> Result<Raw<'a>, Fault
         body: Any::Otlp(record.get("body")),
         attributes: json_attributes(record.get("attributes")),
         times,
-        place,
+        place: position,
     })
 }

@@ -26,11 +26,11 @@ const FAILED: i32 = 2;
 ///
 /// # Errors
 /// It is neither.
-pub fn read_protobuf(bytes: &[u8], place: Place) -> Result<Document, Unreadable> {
+pub fn read_protobuf(bytes: &[u8], position: Place) -> Result<Document, Unreadable> {
     // Both begin alike; the fields of a span and of a log record differ in kind.
     match (TracesData::decode(bytes), LogsData::decode(bytes)) {
-        (Ok(traces), _) if is_of_spans(&traces) => Ok(read_traces(&traces, place)),
-        (_, Ok(logs)) => Ok(read_logs(&logs, place)),
+        (Ok(traces), _) if is_of_spans(&traces) => Ok(read_traces(&traces, position)),
+        (_, Ok(logs)) => Ok(read_logs(&logs, position)),
         (Ok(_), Err(_)) => Err(Unreadable::NoTrace("it looks like metrics".to_owned())),
         (Err(error), Err(_)) => Err(Unreadable::Protobuf(error.to_string())),
     }
@@ -42,28 +42,28 @@ fn is_of_spans(traces: &TracesData) -> bool {
     spans.next().is_none_or(|span| matches!(span.trace_id.len(), 0 | 16) && matches!(span.span_id.len(), 0 | 8))
 }
 
-fn read_traces(traces: &TracesData, place: Place) -> Document {
+fn read_traces(traces: &TracesData, position: Place) -> Document {
     let mut document = Document::default();
     for resource in &traces.resource_spans {
         document.instances.insert(around(resource.resource.as_ref(), [""; 2]).instance);
         for scope in &resource.scope_spans {
             let around = around(resource.resource.as_ref(), [&scope.schema_url, &resource.schema_url]);
             for span in &scope.spans {
-                document.take(read_span(span, place).map_err(|fault| (place, fault)), &around);
+                document.take(read_span(span, position).map_err(|fault| (position, fault)), &around);
             }
         }
     }
     document
 }
 
-fn read_logs(logs: &LogsData, place: Place) -> Document {
+fn read_logs(logs: &LogsData, position: Place) -> Document {
     let mut document = Document::default();
     for resource in &logs.resource_logs {
         document.instances.insert(around(resource.resource.as_ref(), [""; 2]).instance);
         for scope in &resource.scope_logs {
             let around = around(resource.resource.as_ref(), [&scope.schema_url, &resource.schema_url]);
             for record in &scope.log_records {
-                document.take(read_record(record, place).map_err(|fault| (place, fault)), &around);
+                document.take(read_record(record, position).map_err(|fault| (position, fault)), &around);
             }
         }
     }
@@ -83,7 +83,7 @@ fn id<const N: usize>(field: &'static str, bytes: &[u8]) -> Result<Option<[u8; N
     bytes.try_into().map(Some).map_err(|_| Fault::Id { field, bytes: N, found: hex::encode(bytes).chars().take(40).collect() })
 }
 
-fn read_span(span: &Span, place: Place) -> Result<Raw<'_>, Fault> {
+fn read_span(span: &Span, position: Place) -> Result<Raw<'_>, Fault> {
     Ok(Raw {
         trace: id("traceId", &span.trace_id)?.map(TraceId),
         id: id("spanId", &span.span_id)?.map(SpanId),
@@ -100,12 +100,12 @@ fn read_span(span: &Span, place: Place) -> Result<Raw<'_>, Fault> {
         name: Cow::Borrowed(&span.name),
         attributes: protobuf_attributes(&span.attributes),
         events: span.events.iter().map(|event| (event.name.as_str(), protobuf_attributes(&event.attributes))).collect(),
-        place,
+        place: position,
         ..Raw::default()
     })
 }
 
-fn read_record(record: &LogRecord, place: Place) -> Result<Raw<'_>, Fault> {
+fn read_record(record: &LogRecord, position: Place) -> Result<Raw<'_>, Fault> {
     log::raw(log::Record {
         trace: id("traceId", &record.trace_id)?.map(TraceId),
         span: id("spanId", &record.span_id)?.map(SpanId),
@@ -113,6 +113,6 @@ fn read_record(record: &LogRecord, place: Place) -> Result<Raw<'_>, Fault> {
         body: record.body.as_ref().map_or(Any::Text(""), Any::Message),
         attributes: protobuf_attributes(&record.attributes),
         times: [record.time_unix_nano, record.observed_time_unix_nano],
-        place,
+        place: position,
     })
 }

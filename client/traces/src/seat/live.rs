@@ -1,4 +1,4 @@
-//! The places of spans while more of their trace may come: an agent has one session for each conversation, whatever lies around it.
+//! Attribution in streaming mode, while more spans may arrive: an agent has one session per conversation, whatever its ancestors are.
 
 use std::collections::HashMap;
 

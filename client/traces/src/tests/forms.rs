@@ -130,7 +130,7 @@ fn what_holds_no_trace_is_named_by_what_it_has() {
     let said = |text: &str| read_json(text, Place::default()).map(|it| it.signals).unwrap_err().to_string();
     assert_eq!(said(r#"{"user": "ada", "total": 5}"#), "it has no resourceSpans; it has user, total");
     assert_eq!(said("{}"), "it has no resourceSpans; it is empty");
-    assert!(said("{\"a\": ").starts_with("it is no JSON: "));
+    assert!(said("{\"a\": ").starts_with("it is not JSON: "));
     let metrics = read_json(r#"{"resourceMetrics": [{"scopeMetrics": []}]}"#, Place::default()).unwrap();
     assert_eq!((metrics.signals.metrics, metrics.spans.len()), (1, 0));
 }

@@ -1,4 +1,4 @@
-//! What comes out does not depend on the order in which a trace is written, nor on how it is cut.
+//! The output depends neither on the order of a trace's spans nor on how they are split into documents.
 
 use proofline_proto::v1;
 use proptest::{prelude::*, test_runner::RngSeed};
@@ -12,7 +12,7 @@ type Seed = (usize, usize, usize, usize, u64, u64);
 const OPERATIONS: [&str; 8] = ["invoke_agent", "invoke_workflow", "execute_tool", "chat", "plan", "search_memory", "", "tool_call"];
 const NAMES: [&str; 4] = ["", "reader", "payer", "lead"];
 
-fn span(number: usize, (within, operation, agent, talk, start, took): Seed, of: usize) -> Value {
+fn span(number: usize, (within, operation, agent, talk, start, took): Seed, count: usize) -> Value {
     let id = |number: usize| format!("{:016x}", number + 1);
     let start = 1_790_000_000_000_000_000 + start * 1_000_000;
     let attributes = [
@@ -28,7 +28,7 @@ fn span(number: usize, (within, operation, agent, talk, start, took): Seed, of: 
         "traceId": format!("{:032x}", number % 2 + 1),
         "spanId": id(number),
         // A parent may be missing, or the spans may go in a circle.
-        "parentSpanId": if within < of { id(within) } else { String::new() },
+        "parentSpanId": if within < count { id(within) } else { String::new() },
         "name": "span",
         "kind": within % 4,
         "startTimeUnixNano": start.to_string(),
@@ -62,7 +62,7 @@ proptest! {
     ) {
         let spans: Vec<Value> = seeds.iter().enumerate().map(|(number, seed)| span(number, *seed, seeds.len())).collect();
         let mut shuffled: Vec<(u64, Value)> = keys.iter().copied().zip(spans.iter().cloned()).collect();
-        // Exporters that were not answered send a span again.
+        // Exporters retry a span when they get no response.
         shuffled.extend(spans.get(again).map(|span| (keys[0] / 2, span.clone())));
         shuffled.sort_by_key(|(key, _)| *key);
         let shuffled: Vec<Value> = shuffled.into_iter().map(|(_, span)| span).collect();

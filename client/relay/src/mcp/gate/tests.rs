@@ -1,4 +1,4 @@
-//! The gate before a relay that these tests play: it denies the tool `drop`, and keeps what it is told.
+//! Tests of the gate against a fake relay, which denies the tool `drop` and logs its requests.
 
 use axum::{Router, body::to_bytes, extract::Request};
 use tokio::net::TcpListener;
@@ -60,8 +60,8 @@ async fn decide(gate: &Gate, by: &Speaker, message: &Value) -> Passage {
 }
 
 /// Returns what was told at one place, in its order.
-fn at(told: &Told, path: &str) -> Vec<Value> {
-    told.lock().unwrap().iter().filter(|it| it.0 == path).map(|it| it.1.clone()).collect()
+fn at(requests: &Told, path: &str) -> Vec<Value> {
+    requests.lock().unwrap().iter().filter(|it| it.0 == path).map(|it| it.1.clone()).collect()
 }
 
 #[tokio::test]
