@@ -1,4 +1,4 @@
-//! The pure core on one thread and an ordered map: what one event, one proof and one verification cost.
+//! Microbenchmarks of the pure core on one thread and an in-memory map: the cost of one event, one proof and one verification.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing, clippy::cast_possible_truncation, missing_docs)]
 
 use std::hint::black_box;

@@ -1,4 +1,4 @@
-//! How fast traces of agents become events, on one core.
+//! The throughput of mapping agent traces to events, on one core.
 #![allow(clippy::unwrap_used)]
 
 use std::{fs::File, hint::black_box, io::Read as _, path::Path};

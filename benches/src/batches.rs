@@ -1,4 +1,4 @@
-//! What one lane sends: batches of small events, as many as wanted, the first of them signed before anything is measured.
+//! Generates one lane's batches of small events. The first ones are signed before the measurement starts.
 
 use std::collections::VecDeque;
 
@@ -19,7 +19,7 @@ const RESOURCES: usize = 5_000;
 const BATCHES_AHEAD: usize = 100_000;
 const EVENTS_AHEAD: usize = 400_000;
 
-/// How much of a world the events of a load are about.
+/// How many distinct keys the events of a load have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Breadth {
     /// One agent and one resource, four sessions a lane, a batch of one session.
@@ -47,7 +47,7 @@ impl Breadth {
     }
 }
 
-/// The batches of one lane, in the order of its chain.
+/// Generates the batches of one lane, in chain order.
 #[derive(Debug)]
 pub(crate) struct Batches {
     lane: VolatileLane,

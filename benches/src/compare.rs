@@ -1,4 +1,4 @@
-//! Builds and peers in turns, so that a machine whose speed drifts treats them alike.
+//! Compares builds and other systems in interleaved runs, so that drift in the machine's speed affects them equally.
 
 use std::{
     path::{Path, PathBuf},

@@ -1,4 +1,4 @@
-//! Fills a ledger through one lane, as a collector would: what a broken stream left unanswered is sent again.
+//! Fills a ledger through one lane, as a collector would: batches that a broken stream left unacknowledged are retried.
 
 use std::collections::VecDeque;
 
@@ -7,7 +7,7 @@ use proofline_client::{Client, Link};
 use proofline_proto::v1;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 
-/// Batches under way.
+/// Batches in flight.
 const WINDOW: usize = 8;
 
 /// Appends a batch, with the client's retries.

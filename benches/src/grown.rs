@@ -1,4 +1,4 @@
-//! A ledger of a million entries, all in one session: does the cost of an event grow, what do proofs cost, how much memory is used.
+//! A ledger of a million entries in one session: throughput as it grows, proof latency, and memory use.
 
 use std::time::{Duration, Instant};
 
@@ -21,7 +21,7 @@ const BATCH: u64 = 1000;
 /// Proofs of each kind.
 const PROOFS: u64 = 2000;
 
-/// What a grown ledger shows.
+/// The results for a large ledger.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Grown {
     pub(crate) entries: u64,
@@ -35,7 +35,7 @@ pub(crate) struct Grown {
     pub(crate) memory_mib: Vec<u64>,
 }
 
-/// One stretch of the way.
+/// The throughput over one interval of growth.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Growth {
     pub(crate) up_to: u64,

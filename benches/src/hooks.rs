@@ -1,4 +1,4 @@
-//! A hook before each call of a tool, as a coding agent starts it, beside a program that does nothing.
+//! The latency of a coding agent's pre-call hook, compared with a program that does nothing.
 
 use std::{
     ffi::OsStr,

@@ -41,7 +41,7 @@ pub(crate) async fn measure(bench: &Bench, program: &Path, batch: usize) -> Resu
                 .args(["--metrics-server=false", "--pgsql-server=false", "--web-server=false", "--dir"])
                 .arg(servers.next_directory()),
         )?;
-        // A replica that finds no primary waits a long time before it tries again.
+        // A replica that finds no primary waits a long time before it retries.
         when_ready(async || Caller::to(primary)?.call::<()>("/immudb.schema.ImmuService/Health", ()).await).await?;
     }
     let mut caller = Caller::to(primary)?;

@@ -79,7 +79,7 @@ const NEVER_MS: u64 = 60_000;
 
 pub(crate) const PACK: &str = include_str!("../../client/rules/proofline.cedar");
 
-/// Where and how long to measure.
+/// The data directory and the duration of a measurement.
 #[derive(Clone, Debug)]
 pub(crate) struct Bench {
     data: PathBuf,
@@ -184,7 +184,7 @@ impl Bench {
     }
 }
 
-/// A cluster and its directory; both go with it.
+/// A cluster and its directory. Both are removed on drop.
 pub(crate) struct RunningCluster {
     pub(crate) cluster: Cluster,
     /// Registered so far.

@@ -1,4 +1,4 @@
-//! Measures Proofline over its public API, beside etcd and PostgreSQL on the same disk in the same run.
+//! Benchmarks Proofline over its public API, next to etcd and PostgreSQL on the same disk in the same run.
 
 mod batches;
 mod compare;

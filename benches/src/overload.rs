@@ -1,4 +1,5 @@
-//! Ten times what three nodes can take, while one of them stands still: does memory stay bounded, and is what is too much refused?
+//! Overload: offers ten times the capacity of three nodes while one is frozen, and checks that memory stays bounded and the excess is
+//! refused.
 
 use std::time::{Duration, Instant};
 
@@ -19,14 +20,14 @@ use crate::{
 
 /// Events of a batch.
 const BATCH: usize = 100;
-/// Batches under way where the load is what the cluster can take.
+/// Batches in flight at the load that the cluster can sustain.
 const IN_FLIGHT: usize = 64;
 /// What a node may hold, in MiB.
 const MEMORY_MAX_MIB: u64 = 512;
 /// How long the node that stood still may take until it has everything.
 const SAME_WITHIN: Duration = Duration::from_secs(300);
 
-/// What was measured.
+/// The results of the overload benchmark.
 #[derive(Debug)]
 pub(crate) struct Overload {
     frozen_for: Duration,
@@ -34,14 +35,14 @@ pub(crate) struct Overload {
     offered_per_second: f64,
     accepted_per_second: f64,
     refused: u64,
-    /// Batches whose fate nobody was told: they are sent again, and taken once.
+    /// Batches with an unknown outcome: they are retried, and appended once.
     untold: u64,
     /// The most that each node held, the one that stood still first.
     memory_max_mib: Vec<u64>,
     caught_up_within: Duration,
 }
 
-/// What one caller did.
+/// One client's request counts.
 #[derive(Clone, Copy, Debug, Default)]
 struct Calls {
     made: u64,

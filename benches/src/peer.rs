@@ -1,4 +1,4 @@
-//! What the key-value stores that Proofline is compared with have in common: processes, gRPC calls, and the load.
+//! Shared code for the key-value stores that Proofline is compared with: processes, gRPC calls and load.
 
 use std::{
     net::Ipv4Addr,
@@ -62,7 +62,7 @@ impl Caller {
     }
 }
 
-/// Processes, their ports and their directory; all go with it.
+/// Server processes, their ports and their directory. All are released on drop.
 pub(crate) struct Servers {
     children: Vec<Child>,
     held: Vec<Port>,
@@ -140,7 +140,7 @@ impl Servers {
     }
 }
 
-/// Tries until servers that have just started answer.
+/// Retries until servers that have just started respond.
 pub(crate) async fn when_ready<T>(attempt: impl AsyncFn() -> Result<T>) -> Result<T> {
     let until = Instant::now() + READY_WITHIN;
     loop {

@@ -23,7 +23,7 @@ use crate::{
 const TABLE: &str = "create table audit (id bigserial primary key, at timestamptz not null default now(), session text not null, event bytea not null); \
                      create index on audit (session, id)";
 
-/// The server and its directory; both go with it.
+/// The server and its directory. Both are removed on drop.
 struct Postgres {
     child: Child,
     port: u16,

@@ -1,4 +1,4 @@
-//! A ledger of a million entries and twenty thousand sessions: what do session proofs, pages of lineage and a file of evidence cost?
+//! Query latency on a ledger of a million entries and twenty thousand sessions: session proofs, lineage pages and an evidence export.
 
 use std::time::{Duration, Instant};
 
@@ -35,12 +35,12 @@ const EXPORTED: &str = "session-exported";
 pub(crate) struct Grown {
     pub(crate) entries: u64,
     pub(crate) sessions: u64,
-    /// Sessions that go on at one time. When they have their share of the entries, the next ones begin.
+    /// Concurrent sessions. When they have their share of the entries, the next ones begin.
     pub(crate) at_once: u64,
     pub(crate) exported: u64,
 }
 
-/// What was measured.
+/// The results of the query benchmark.
 #[derive(Debug)]
 pub(crate) struct Questions {
     of: Grown,
@@ -54,20 +54,20 @@ pub(crate) struct Questions {
     memory_after_mib: Vec<u64>,
 }
 
-pub(crate) async fn measure(bench: &Bench, of: Grown) -> Result<Questions> {
-    grow_and_ask(bench, &bench.cluster(3, Tls::Off).await?, of).await
+pub(crate) async fn measure(bench: &Bench, size: Grown) -> Result<Questions> {
+    grow_and_ask(bench, &bench.cluster(3, Tls::Off).await?, size).await
 }
 
-pub(crate) async fn grow_and_ask(bench: &Bench, running: &RunningCluster, of: Grown) -> Result<Questions> {
-    ensure!(of.sessions > 0 && of.exported < of.entries, "there must be sessions, and fewer exported events than entries");
+pub(crate) async fn grow_and_ask(bench: &Bench, running: &RunningCluster, size: Grown) -> Result<Questions> {
+    ensure!(size.sessions > 0 && size.exported < size.entries, "there must be sessions, and fewer exported events than entries");
     let admin = running.client("admin")?;
     let (client, lane) = running.lanes(&admin, 1).await?.pop().context("no lane")?;
-    grow(&client, lane, of).await?;
-    wait_published(&admin, of.entries).await?;
+    grow(&client, lane, size).await?;
+    wait_published(&admin, size.entries).await?;
     running.catch_up(&admin).await?;
     let memory = || (0..3).filter_map(|place| running.cluster.process_id(place)).map(memory_mib).collect::<Vec<_>>();
     let memory_before_mib = memory();
-    let session_proof = session_proofs(&admin, of).await?;
+    let session_proof = session_proofs(&admin, size).await?;
     let policy = Policy::parse(&std::fs::read(running.cluster.plan.policy())?)?;
     let (page, pages) = pages(running, &policy).await?;
     let evidence = bench.data().join("exported.evidence.zip");
@@ -82,29 +82,29 @@ pub(crate) async fn grow_and_ask(bench: &Bench, running: &RunningCluster, of: Gr
     ensure!(report.integrity() == Integrity::Verified, "the evidence does not verify: {report}");
     let memory_after_mib = memory();
     let evidence_bytes = bytes.len();
-    Ok(Questions { of, session_proof, page, pages, exported_within, verified_within, evidence_bytes, memory_before_mib, memory_after_mib })
+    Ok(Questions { of: size, session_proof, page, pages, exported_within, verified_within, evidence_bytes, memory_before_mib, memory_after_mib })
 }
 
-/// Deals events out to the sessions that go on, in turn; those of the session that is exported come among them.
-pub(crate) async fn grow(client: &Client, mut lane: VolatileLane, of: Grown) -> Result<()> {
-    let every = of.entries / of.exported.max(1);
+/// Distributes events round-robin over the open sessions, interleaved with those of the exported session.
+pub(crate) async fn grow(client: &Client, mut lane: VolatileLane, size: Grown) -> Result<()> {
+    let every = size.entries / size.exported.max(1);
     let exported = Template::of(EXPORTED, "agent-7", "file:///srv/app/exported.toml");
     let template = |number: u64| {
-        let session = number % of.sessions;
+        let session = number % size.sessions;
         let resource = format!("file:///srv/app/{:04}.toml", session % RESOURCES);
         Template::of(&format!("session-{session:05}"), &format!("agent-{}", session % AGENTS), &resource)
     };
-    let templates: Vec<Template> = (0..of.sessions).map(template).collect();
-    let batches = (0..of.entries).step_by(usize::try_from(BATCH)?).map(|from| {
+    let templates: Vec<Template> = (0..size.sessions).map(template).collect();
+    let batches = (0..size.entries).step_by(usize::try_from(BATCH)?).map(|from| {
         let event = |number: u64| {
             // Those of the exported session come between the turns of the others.
             let turn = number - number.div_ceil(every);
-            let first = turn / (of.entries.div_ceil(of.sessions) * of.at_once) * of.at_once;
-            let place = usize::try_from((first + turn % of.at_once) % of.sessions).unwrap_or_default();
+            let first = turn / (size.entries.div_ceil(size.sessions) * size.at_once) * size.at_once;
+            let place = usize::try_from((first + turn % size.at_once) % size.sessions).unwrap_or_default();
             let of_session = if number.is_multiple_of(every) { Some(&exported) } else { templates.get(place) };
             of_session.map(|template| template.event(u128::from(number)))
         };
-        let events = (from..of.entries.min(from + BATCH)).filter_map(event).collect();
+        let events = (from..size.entries.min(from + BATCH)).filter_map(event).collect();
         Ok(v1::AppendRequest { batch: Some(lane.sign(events)?) })
     });
     let began = Instant::now();
@@ -116,14 +116,14 @@ pub(crate) async fn grow(client: &Client, mut lane: VolatileLane, of: Grown) -> 
     fill(client, batches, tell).await
 }
 
-/// Places without locality.
+/// Indexes without locality.
 fn scattered(below: u64) -> impl Iterator<Item = u64> {
     (1..=PROOFS).map(move |n| n.wrapping_mul(0x9e37_79b9_7f4a_7c15) % below)
 }
 
-async fn session_proofs(admin: &Client, of: Grown) -> Result<Tally> {
+async fn session_proofs(admin: &Client, size: Grown) -> Result<Tally> {
     let (mut audit, mut tally) = (admin.audit_api(), Tally::new());
-    for session in scattered(of.sessions) {
+    for session in scattered(size.sessions) {
         let session_id = format!("session-{session:05}");
         let request = v1::GetSessionProofRequest { tenant_id: TENANT.to_owned(), session_id, position: session % 7 };
         let asked = Instant::now();
@@ -178,7 +178,7 @@ fn order(out: &std::path::Path) -> EvidenceOrder {
 
 impl Questions {
     pub(crate) fn print(&self) {
-        let memory = |of: &[u64]| of.iter().map(ToString::to_string).collect::<Vec<_>>().join(" / ");
+        let memory = |size: &[u64]| size.iter().map(ToString::to_string).collect::<Vec<_>>().join(" / ");
         println!("\na ledger of {} entries in {} sessions, three nodes", self.of.entries, self.of.sessions);
         println!("  session proof             p50 {:.2} ms, p99 {:.2} ms", self.session_proof.p50_ms(), self.session_proof.p99_ms());
         println!(

@@ -1,4 +1,5 @@
-//! Questions to the relay, beside the same questions to the ledger itself: each call is asked for, and then its outcome is reported.
+//! Authorization requests through the relay, compared with the same requests sent to the ledger directly. Each call's outcome is reported
+//! too.
 
 use std::{
     net::SocketAddr,
@@ -30,7 +31,7 @@ const CALLERS: [usize; 2] = [1, 64];
 /// As many as a collector has, but the one for events.
 const LANES: &str = "lanes = 63\n";
 
-/// What was measured.
+/// The results of the relay benchmark.
 #[derive(Debug)]
 pub(crate) struct Relayed {
     pub(crate) rows: Vec<Row>,
@@ -74,10 +75,10 @@ async fn together(asking: impl Iterator<Item = impl Future<Output = Result<Tally
 }
 
 /// Counts an answer if it came within what is measured; `None` once that is over.
-fn counted(tally: &mut Tally, asked: Instant, span: Span) -> Option<()> {
+fn counted(tally: &mut Tally, started: Instant, span: Span) -> Option<()> {
     let now = Instant::now();
     if now >= span.from && now < span.to {
-        tally.add(now - asked, 1);
+        tally.add(now - started, 1);
     }
     (now < span.to).then_some(())
 }

@@ -1,4 +1,4 @@
-//! From a responder's command to its effect, while collectors append.
+//! The latency from a responder's command to its effect, while collectors append.
 
 use std::{
     collections::HashMap,
@@ -23,7 +23,7 @@ use crate::{
 const STREAMS: usize = 8;
 const EVENTS_EACH: usize = 100;
 
-/// What was measured.
+/// The results of the revocation benchmark.
 #[derive(Debug, Serialize)]
 pub(crate) struct Revoked {
     pub(crate) events_per_second: u64,
@@ -121,8 +121,8 @@ async fn paced(client: Client, mut batches: Batches, every: Duration, stop: Canc
     Ok(reading.await??)
 }
 
-fn micros(of: Duration) -> u64 {
-    u64::try_from(of.as_micros()).unwrap_or(u64::MAX)
+fn micros(duration: Duration) -> u64 {
+    u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }
 
 #[expect(clippy::cast_precision_loss, reason = "far below 2^52")]

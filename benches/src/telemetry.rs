@@ -1,4 +1,4 @@
-//! Spans to the relay, as SDKs send them. The ledger is away, so that only what the relay does itself is measured.
+//! Sends spans to the relay as SDKs do. The ledger is unreachable, so that only the relay's own work is measured.
 
 use std::{net::SocketAddr, time::Instant};
 

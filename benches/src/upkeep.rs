@@ -1,4 +1,4 @@
-//! What operators do to a large ledger, with their own commands: how long does it take, and what do appends pay meanwhile?
+//! Maintenance of a large ledger with the operators' commands: how long each takes, and its effect on appends.
 
 use std::{
     cell::Cell,
@@ -57,10 +57,10 @@ pub(crate) async fn measure(bench: &Bench, entries: u64) -> Result<()> {
 }
 
 /// Kills a node if it runs, and deletes its data. Returns its id.
-async fn lose(running: &mut RunningCluster, place: usize) -> Result<u64> {
-    let node = running.cluster.plan.nodes.get(place).cloned().context("no such node")?;
-    if running.cluster.process_id(place).is_some() {
-        running.cluster.kill(place)?;
+async fn lose(running: &mut RunningCluster, node_index: usize) -> Result<u64> {
+    let node = running.cluster.plan.nodes.get(node_index).cloned().context("no such node")?;
+    if running.cluster.process_id(node_index).is_some() {
+        running.cluster.kill(node_index)?;
         // This takes seconds. On the task that times the appends, they would count as the cluster's.
         tokio::fs::remove_dir_all(running.cluster.plan.root.join(node.name)).await?;
     }

@@ -1,8 +1,8 @@
-//! What processes use, as /proc tells it.
+//! The resource usage of processes, read from /proc.
 
 use std::time::{Duration, Instant};
 
-/// When a measurement begins and ends.
+/// The start and end of a measurement.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Span {
     pub(crate) from: Instant,

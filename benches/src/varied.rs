@@ -1,7 +1,7 @@
 //! The varied load: does an event cost more as the ledger grows, when most events bring keys that it has not seen?
 //!
-//! Sessions of 25 calls with their outcomes, 200 agents, 3,000 people, and resources drawn from 100,000. The shipped rules are in
-//! force. The load never pauses, so each stretch pays for the compactions of those before it.
+//! Sessions of 25 calls with their outcomes, 200 agents, 3,000 people, and resources drawn from 100,000. The shipped rules are in force.
+//! The load never pauses, so each interval pays for the compactions of those before it.
 
 use std::{
     path::PathBuf,
@@ -49,7 +49,7 @@ pub(crate) struct VariedLoad {
     data: PathBuf,
 }
 
-/// A moment of the run.
+/// A sample of the run's progress.
 #[derive(Clone, Copy)]
 struct Mark {
     entries: u64,
@@ -57,7 +57,7 @@ struct Mark {
     processor_time: Duration,
 }
 
-/// What was measured between two marks.
+/// The result between two samples.
 struct Stretch {
     events_per_second: f64,
     processor_us: f64,

@@ -1,4 +1,4 @@
-//! What is typed on the command line.
+//! The command-line arguments.
 
 use std::{ops::Range, path::PathBuf, time::Duration};
 
@@ -68,7 +68,7 @@ pub(crate) struct SuccessionArguments {
     pub(crate) out: Option<PathBuf>,
 }
 
-/// What decides a schedule.
+/// The arguments that determine a schedule.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Chosen {
     /// Seed of all random choices
@@ -112,7 +112,7 @@ pub(crate) struct RunArguments {
     planted: Option<String>,
 }
 
-/// What decides a campaign against planted bugs.
+/// The arguments of a campaign against planted bugs.
 #[derive(Debug, Args)]
 pub(crate) struct PlantedArguments {
     /// Bug to plant, repeatable [default: all]

@@ -8,7 +8,7 @@ use thiserror::Error;
 
 use crate::spans::{Span, SpanKind};
 
-/// What is wrong with a ledger.
+/// A difference between a ledger and what it should hold.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum Difference {
     /// An entry cannot be read, or stands elsewhere than it says.
@@ -72,10 +72,10 @@ impl Census {
         }
     }
 
-    fn place(&mut self, of: v1::SessionPosition) -> Result<(), Difference> {
-        let next = self.sessions.entry((of.tenant_id, of.session_id.clone())).or_default();
-        if *next != of.position {
-            return Err(Difference::Position { session: of.session_id, expected: *next, found: of.position });
+    fn place(&mut self, session_position: v1::SessionPosition) -> Result<(), Difference> {
+        let next = self.sessions.entry((session_position.tenant_id, session_position.session_id.clone())).or_default();
+        if *next != session_position.position {
+            return Err(Difference::Position { session: session_position.session_id, expected: *next, found: session_position.position });
         }
         *next += 1;
         Ok(())
@@ -126,8 +126,8 @@ mod tests {
         Span { trace_id: vec![n; 16], span_id: vec![n; 8] }
     }
 
-    fn entry(index: u64, position: u64, of: &Span) -> Vec<u8> {
-        let correlation = v1::Correlation { trace_id: of.trace_id.clone(), span_id: of.span_id.clone(), ..Default::default() };
+    fn entry(index: u64, position: u64, span: &Span) -> Vec<u8> {
+        let correlation = v1::Correlation { trace_id: span.trace_id.clone(), span_id: span.span_id.clone(), ..Default::default() };
         let event = v1::Event { correlation: Some(correlation), ..Default::default() }.encode_to_vec().into();
         let session = v1::SessionPosition { continues: None, tenant_id: "t".to_owned(), session_id: "s".to_owned(), position };
         let body = Some(Body::Event(v1::RecordedEvent { at: None, event }));

@@ -1,7 +1,7 @@
-//! The faults: how each is installed, what shows that it was there, and how it goes away.
+//! Fault injection: how each fault is installed, evidenced and healed.
 //!
-//! Always true: what could not be installed is skipped or indeterminate, and never counts as a fault that the cluster survived;
-//! evidence is counted by somebody else than the one who installs: the switch, the kernel, the file system, an exit code.
+//! Invariants: a fault that could not be installed is skipped or indeterminate, and never counts as survived. Evidence comes from a source
+//! other than the injector: the switch, the kernel, the file system, or an exit code.
 
 mod clock;
 mod corruption;
@@ -27,7 +27,7 @@ use crate::{
     schedule::{Fault, Planned},
 };
 
-/// What became of a fault.
+/// The outcome of injecting a fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Seen {
     /// Whether it was there.
@@ -58,7 +58,7 @@ impl Seen {
         Self { installed: Installed::Skipped, evidence: Evidence::new(), story: why.into() }
     }
 
-    /// A fault of which nobody knows whether it was there.
+    /// A fault of which it is unknown whether it took effect.
     #[must_use]
     pub fn indeterminate(why: impl Into<String>) -> Self {
         Self { installed: Installed::Indeterminate, evidence: Evidence::new(), story: why.into() }
@@ -91,7 +91,7 @@ pub struct NodeLane<'a> {
 }
 
 impl NodeLane<'_> {
-    /// Returns at which places a fault is aimed; none when it does not fit.
+    /// Returns the slots that a fault targets; none if it does not apply.
     pub async fn targets(&self, planned: &Planned) -> Vec<Place> {
         let (places, voters) = (self.fleet.places(), self.fleet.voters());
         // A node that is replaced is followed by a voter, so what destroys a node spares the learners.
@@ -108,16 +108,16 @@ impl NodeLane<'_> {
         }
     }
 
-    /// Returns who is at some places.
+    /// Returns the nodes in some slots.
     #[must_use]
     pub fn nodes(&self, places: &[Place]) -> Vec<NodeId> {
         places.iter().filter_map(|place| self.fleet.node_at(*place).ok()).collect()
     }
 
-    /// Installs a fault, lets it last, takes it away, and says what was seen.
+    /// Installs a fault, waits for its duration, heals it, and returns the outcome.
     ///
     /// # Errors
-    /// When the harness could not do its part; then nobody knows what the fault did.
+    /// When the harness itself failed, so that the fault's effect is unknown.
     pub async fn inject(&mut self, planned: &Planned, targets: &[Place]) -> Result<Seen> {
         let Some(first) = targets.first().copied() else { return Ok(Seen::skipped("nobody leads")) };
         if targets.iter().any(|place| !self.fleet.runs(*place)) {
@@ -182,7 +182,7 @@ impl NodeLane<'_> {
     }
 }
 
-/// Returns a majority of the places, from the one behind `spared` on.
+/// Returns a majority of the slots, starting after `spared`.
 fn majority_behind(places: &[Place], spared: Place) -> Vec<Place> {
     let behind = places.iter().position(|place| *place == spared).map_or(0, |at| at + 1);
     places.iter().cycle().skip(behind).take(places.len() / 2 + 1).copied().collect()

@@ -1,4 +1,4 @@
-//! Who cleans up after a harness that was killed: another process, which waits for its end.
+//! A guard process, which waits for the harness to exit and cleans up if it was killed.
 
 use std::{
     env, io,
@@ -32,7 +32,7 @@ impl Guard {
 
 impl Drop for Guard {
     fn drop(&mut self) {
-        // It may be gone already: whoever ends it does no harm, the next harness sweeps.
+        // It may have exited already. Killing it is harmless, because the next harness sweeps.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }

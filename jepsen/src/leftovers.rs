@@ -1,4 +1,4 @@
-//! What a run makes outside its directory, and how it goes away: also when the run was killed.
+//! Cleans up the resources that a run creates outside its directory, even if the run was killed.
 //!
 //! Each run has a mark below [`MARKS`]: a file that names its process and its directory. Everything that it makes carries its
 //! name: network namespaces by their names, file systems and loop devices by where their images lie, processes by a variable of their
@@ -21,10 +21,10 @@ use crate::{
 
 /// Variable of the environment by which the processes of a run are known.
 pub const RUN_VARIABLE: &str = "PROOFLINE_JEPSEN_RUN";
-/// Where runs say that they are under way.
+/// The directory with the marks of active runs.
 pub const MARKS: &str = "/run/proofline-jepsen";
 
-/// Whoever sweeps holds its lock.
+/// The lock file that is held during a sweep.
 const LOCK: &str = "/run/proofline-jepsen.lock";
 
 /// Why leftovers cannot be removed, or a run not be marked.
@@ -51,14 +51,14 @@ struct Written {
     directory: PathBuf,
 }
 
-/// The mark of a run that is under way. It is removed when this is dropped.
+/// The mark of an active run, which is removed on drop.
 #[derive(Debug)]
 pub struct RunMark {
     name: String,
     path: PathBuf,
 }
 
-/// What was found of one run and removed.
+/// The resources of one run that were found and removed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Removed {
     /// Name of the run.

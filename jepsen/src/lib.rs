@@ -1,11 +1,10 @@
-//! Faults on real Proofline processes, and checkers that would notice.
+//! Jepsen-style fault injection on real Proofline processes, with checkers for the results.
 //!
-//! It holds the faults, with the network, disks and clocks that they need ([`run`] puts them together); workloads that ask a
-//! cluster everything at once, and a reader of the disks of stopped nodes. For imports there is a [`Census`]: which spans an
-//! input has, and what must be true of a ledger after they were imported through crashes. It computes sessions, trees and counts
-//! on its own; what it takes from the ledger is named where it is taken.
-//! The [`history`] of what was asked and answered, the predicates that judge it with the disks ([`checks`]), and the forms in
-//! which others can judge them ([`export`]) are those of the [`simulation`], where the replicated core runs alone.
+//! It has the faults, with the network, disks and clocks that they need ([`run`] combines them); concurrent workloads; and a reader of the
+//! disks of stopped nodes. For imports there is a [`Census`]: which spans an input has, and what must be true of a ledger after they were
+//! imported through crashes. It computes sessions, trees and counts independently, and says so wherever it uses the ledger's code. The
+//! [`history`] of requests and responses, the predicates ([`checks`]) and the [`export`] to third-party checkers are shared with the
+//! [`simulation`], which runs the replicated core alone.
 
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing, clippy::cast_possible_truncation))]
 

@@ -1,4 +1,4 @@
-//! `proofline-jepsen`: breaks a Proofline cluster and says whether it kept its promises.
+//! `proofline-jepsen`: injects faults into a Proofline cluster, and reports whether it kept its guarantees.
 
 mod arguments;
 

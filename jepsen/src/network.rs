@@ -1,8 +1,8 @@
 //! The network between the nodes: a namespace for each, joined by a switch of our own.
 //!
-//! Every packet between two nodes, and between clients and nodes, passes through one thread that forwards, delays, drops,
-//! doubles, reorders or alters it as the conditions of its directed link say. Nothing leaves the machine: a namespace has its
-//! loopback device and one TUN device whose other end is the switch. All chance comes from the seed of the run.
+//! Every packet between two nodes, and between clients and nodes, passes through one thread that forwards, delays, drops, duplicates,
+//! reorders or corrupts it according to the conditions of its directed link. Nothing leaves the machine: a namespace has its loopback
+//! device and one TUN device whose other end is the switch. All randomness comes from the run's seed.
 
 mod conditions;
 mod namespace;
@@ -18,20 +18,20 @@ pub use namespace::{Namespace, NamespaceError};
 pub use partition::Partition;
 pub use switch::{Switch, SwitchControl, SwitchError};
 
-/// A place on the switch: nodes from 0, then the clients.
+/// A port of the switch: nodes from 0, then the clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize)]
 #[serde(transparent)]
 pub struct Port(pub usize);
 
 impl Port {
-    /// Returns the address of the place. The same addresses serve every run: they exist in its namespaces only.
+    /// Returns the port's address. Every run uses the same addresses, which exist only in its namespaces.
     #[must_use]
     pub fn address(self) -> Ipv4Addr {
         Ipv4Addr::new(10, 77, 0, u8::try_from(self.0 + 1).unwrap_or(u8::MAX))
     }
 }
 
-/// One direction between two places.
+/// One direction between two ports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize)]
 pub struct Link {
     /// Who sends.
@@ -41,7 +41,7 @@ pub struct Link {
 }
 
 impl Link {
-    /// Returns both directions between two places.
+    /// Returns both directions between two ports.
     #[must_use]
     pub fn both(one: Port, other: Port) -> [Self; 2] {
         [Self { from: one, to: other }, Self { from: other, to: one }]

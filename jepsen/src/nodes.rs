@@ -1,4 +1,4 @@
-//! The nodes of a run: real processes, each in a network namespace, on a disk and by a clock of its own.
+//! The nodes of a run: real processes, each with its own network namespace, disk and clock.
 
 mod clock;
 mod disk;
@@ -16,13 +16,13 @@ pub use process::{NodeProcess, ProcessError};
 
 use crate::network::Port;
 
-/// A place for a node: a namespace, an address and a disk. A node that was wiped is followed by another one in the same place.
+/// A slot for a node: a namespace, an address and a disk. A node that was wiped is succeeded by another in the same slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize)]
 #[serde(transparent)]
 pub struct Place(pub usize);
 
 impl Place {
-    /// Returns where the place is on the switch.
+    /// Returns the slot's port on the switch.
     #[must_use]
     pub fn port(self) -> Port {
         Port(self.0)

@@ -1,8 +1,8 @@
 //! Reads what a stopped node left on its disk, with none of the node's own code.
 //!
-//! It holds a second reader of the node's files, written from their layouts: the state's tables, the Raft log with its chain, the
-//! high-water file and the file of what was signed last. The only thing shared is the database library and the message types.
-//! Always true: it opens everything for reading only; what it cannot read it reports, it repairs nothing.
+//! It is a second reader of the node's files, written from their layouts: the state's tables, the Raft log with its chain, the high-water
+//! file and the file of what was signed last. It shares only the database library and the message types. Invariant: it opens everything
+//! read-only, and reports what it cannot read without repairing it.
 
 mod journal;
 mod state;

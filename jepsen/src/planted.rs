@@ -1,7 +1,7 @@
-//! Bugs on purpose: the harness against a node that is known to be wrong.
+//! Planted bugs: runs the harness against a node that is known to be wrong.
 //!
-//! `proofline-node-planted` is compiled from the node's own sources, with one bug that is chosen by name when it starts. Each is run with
-//! the faults that let it bite, and must be noticed: a bug that is not shows a hole in the work or in the checks.
+//! `proofline-node-planted` is compiled from the node's own sources, with one bug that is chosen by name at startup. Each bug is run with
+//! the faults that trigger it, and must be caught: one that is not shows a gap in the workload or in the checks.
 
 mod campaign;
 
@@ -16,7 +16,7 @@ pub const VARIABLE: &str = "PROOFLINE_PLANTED_BUG";
 /// What names no bug: the control.
 pub const NONE: &str = "none";
 
-/// A bug, what is to be done to a cluster that has it, and who must notice.
+/// A bug, the faults that trigger it, and the predicates that must catch it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PlantedBug {
     /// Its name, as the program takes it.
@@ -134,7 +134,7 @@ pub const BUGS: [PlantedBug; 21] = [
     bug("version-forgotten", "after a restart a node goes on under the first apply version", "upgrade,kill", 60, &[P::Agreement]),
 ];
 
-/// What an evil node does, on purpose: not a bug that a checker of histories must notice, but a lie that whoever is lied to must.
+/// A Byzantine behaviour of a node. It must be detected by the party that is lied to, not by a history checker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EvilBehaviour {
     /// Its name, as the program takes it.

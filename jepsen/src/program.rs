@@ -7,7 +7,7 @@ use std::{
 
 use thiserror::Error;
 
-/// Why a program did not do what it was asked.
+/// A failure of an external program.
 #[derive(Debug, Error)]
 pub enum ProgramError {
     /// It cannot be started.

@@ -1,4 +1,4 @@
-//! One run: a cluster, work for it, faults by schedule, recovery, and a verdict.
+//! One run: a cluster, its workload, scheduled faults, recovery and a verdict.
 
 mod lanes;
 mod measures;
@@ -37,10 +37,10 @@ const READ_WITHIN: Duration = Duration::from_secs(60);
 /// How long a healed cluster works on: it must take writes all the time.
 const WORKS_ON: Duration = Duration::from_secs(10);
 
-/// What is to be run.
+/// The options of a run.
 #[derive(Clone, Debug)]
 pub struct RunOrder {
-    /// Decides everything that is drawn by lot.
+    /// Seeds all random choices.
     pub seed: u64,
     /// How long faults come.
     pub length: Duration,
@@ -50,7 +50,7 @@ pub struct RunOrder {
     pub nodes: usize,
     /// How many of them are learners.
     pub learners: usize,
-    /// Room on each disk.
+    /// The size of each disk.
     pub disk_mebibytes: u64,
     /// Raft entries after which a node makes a snapshot.
     pub snapshot_entries: u64,
@@ -175,7 +175,7 @@ async fn break_it(
     over_network.and(over_nodes).and(over_relay)
 }
 
-/// Takes every fault away, lets the work go on for a while, ends it, and waits until all nodes are the same.
+/// Heals every fault, runs the workload a little longer, stops it, and waits until all nodes agree.
 ///
 /// Returns how many milliseconds after the heal all nodes had the same state for the first time, under work.
 async fn recover(

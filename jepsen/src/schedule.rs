@@ -1,4 +1,4 @@
-//! Which faults come when: decided by the seed before the run begins.
+//! The fault schedule, which the seed determines before the run starts.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -56,7 +56,7 @@ pub struct Planned {
     pub at: Duration,
     /// What.
     pub fault: Fault,
-    /// At which place, unless the fault says itself where.
+    /// The target slot, unless the fault picks its own.
     pub place: Place,
     /// For how long.
     #[serde(rename = "duration_ms", serialize_with = "milliseconds")]
@@ -165,9 +165,9 @@ fn lasts_ms(fault: Fault) -> (u64, u64) {
 }
 
 impl Schedule {
-    /// Decides the faults of a run that lasts `length`, out of `faults`, at `places` places.
+    /// Draws the faults of a run that lasts `length`, out of `faults`, for `places` slots.
     ///
-    /// Each lane takes its faults in rounds: every one once, in an order by lot, then all again.
+    /// Each lane takes its faults in rounds: every one once, in random order, then all again.
     #[must_use]
     pub fn draw(seed: u64, length: Duration, faults: &[Fault], places: usize) -> Self {
         let mut drawn = Vec::new();

@@ -27,7 +27,7 @@ impl SpanKind {
     }
 }
 
-/// Names a span: trace id and span id.
+/// The trace id and span id of a span.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Span {
     /// 16 bytes.
@@ -55,8 +55,8 @@ pub fn read(path: &Path) -> Result<BTreeMap<Span, SpanKind>> {
     Ok(spans)
 }
 
-fn list<'a>(of: &'a Value, name: &str) -> impl Iterator<Item = &'a Value> {
-    of.get(name).and_then(Value::as_array).into_iter().flatten()
+fn list<'a>(value: &'a Value, name: &str) -> impl Iterator<Item = &'a Value> {
+    value.get(name).and_then(Value::as_array).into_iter().flatten()
 }
 
 fn parse(span: &Value) -> Result<(Span, SpanKind)> {

@@ -41,7 +41,7 @@ pub enum Scenario {
     Backup,
 }
 
-/// A planted bug, the scenario in which it bites, and the predicate that must notice.
+/// A planted bug, the scenario that triggers it, and the predicate that must catch it.
 pub type Bug = (&'static str, Scenario, Predicate);
 
 /// The bugs of `proofline-node-planted` that concern the end of a log.

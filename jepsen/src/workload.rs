@@ -1,10 +1,10 @@
-//! What is asked of a cluster while it is broken: collectors, a responder, readers, watchers and witnesses, all at once.
+//! The workloads that run concurrently while faults are injected: collectors, a responder, readers, watchers and witnesses.
 //!
-//! [`start`] sets everything going and [`Workloads::stop`] ends it; everything that is asked and answered goes into the
-//! history. What was sent is unique, so that the log can be matched with it: no two events of a run have the same id.
-//! It is decided by the seed which collector does what next; when it happens is not, and answers differ from run to run.
+//! [`start`] spawns them and [`Workloads::stop`] ends them. Every request and response goes into the history. No two events of a run have
+//! the same id, so the log can be matched with what was sent. The seed decides what each collector does next; timing and responses differ
+//! from run to run.
 //!
-//! What it does not do: it breaks nothing, waits for nobody's recovery, and judges no answer.
+//! The workloads inject no faults, do not wait for recovery, and check no response.
 
 mod agreement;
 mod attempt;
@@ -79,7 +79,7 @@ pub enum WorkloadError {
 /// What workloads need to know of a cluster.
 #[derive(Debug)]
 pub struct WorkloadConfig {
-    /// Decides what is drawn by lot.
+    /// Seeds all random choices.
     pub seed: u64,
     /// Before the names of collectors and sessions: two workloads at one cluster have different ones.
     pub prefix: String,
@@ -89,9 +89,9 @@ pub struct WorkloadConfig {
     pub tenant: String,
     /// Nodes, in the order of the profiles' endpoints.
     pub nodes: Vec<NodeId>,
-    /// Of somebody who may read everything.
+    /// A profile that may read everything.
     pub auditor: PathBuf,
-    /// Of somebody who may submit commands.
+    /// A profile that may submit commands.
     pub admin: PathBuf,
     /// Who appends.
     pub collectors: Vec<CollectorIdentity>,
@@ -177,7 +177,7 @@ impl Stage {
     }
 }
 
-/// Workloads that are going on. Dropped, they are cut off.
+/// The running workloads, which are aborted on drop.
 #[derive(Debug)]
 pub struct Workloads {
     tasks: JoinSet<()>,
@@ -187,7 +187,7 @@ pub struct Workloads {
 /// Registers the collectors and sets every workload going.
 ///
 /// # Errors
-/// [`WorkloadError`] when the files cannot be used or nobody takes the registrations within a minute.
+/// [`WorkloadError`] when the files cannot be used or no node accepts the registrations within a minute.
 pub async fn start(config: WorkloadConfig, recorder: Recorder) -> Result<Workloads, WorkloadError> {
     let auditor = Profile::load(&config.auditor)?;
     let admin = Reach::of(&Profile::load(&config.admin)?, &config.nodes)?;

@@ -1,4 +1,4 @@
-//! What a run stands on: its mark, its namespaces and its switch.
+//! The infrastructure of a run: its mark, its namespaces and its switch.
 
 use std::{
     io,
@@ -14,7 +14,7 @@ use crate::{
     program,
 };
 
-/// Why nothing can be broken on this machine, or not now.
+/// A reason why this machine cannot run the harness, or not now.
 #[derive(Debug, Error)]
 pub enum WorldError {
     /// The user is not root.
@@ -48,7 +48,7 @@ pub enum WorldError {
     Switch(#[from] SwitchError),
 }
 
-/// The network of a run. It goes away when this is dropped.
+/// The network of a run, which is removed on drop.
 #[derive(Debug)]
 pub struct World {
     switch: Switch,

@@ -1,6 +1,6 @@
-//! Says how many operations of a made-up run the predicates judge in a second: `judging_speed [STEPS]`.
+//! Measures how many operations of a synthetic run the predicates check per second: `judging_speed [STEPS]`.
 //!
-//! The replay by the ledger's own code is told separately: it is not the judging.
+//! The replay by the ledger's own code is timed separately, because it is not part of the checking.
 
 use std::time::Instant;
 

@@ -1,11 +1,10 @@
-//! Decides whether a run shows what the ledger promises.
+//! The checker: decides whether a run kept the ledger's guarantees.
 //!
-//! It holds twenty predicates, each a pure function over a history and the final state of the nodes. Their numbers and words
-//! are those of [`Predicate`]; `jepsen/CHECKS.md` says them in full.
-//! Always true: an answer is *true*, *false* with what was found, or *unknown*, and unknown never passes; nothing is searched,
-//! because the log itself is the order in which things happened: all of it is sorting and counting.
-//! It shares nothing with the nodes but the message types, and trees and signatures are the verifier's. One exception is meant:
-//! [`Reading::replayed`] runs the ledger's own replay, because whether verdicts can be recomputed is the question.
+//! It has twenty predicates, each a pure function of a history and the final state of the nodes. [`Predicate`] numbers and names them;
+//! `jepsen/CHECKS.md` states them in full. Invariants: a result is *true*, *false* with the anomalies found, or *unknown*, and unknown
+//! never passes. No search is needed, because the log itself gives the order of operations: checking is sorting and counting. It shares
+//! only the message types with the nodes, and uses the verifier for trees and signatures. The one deliberate exception is
+//! [`RunIndex::replayed`], which runs the ledger's own replay to check that verdicts can be recomputed.
 
 mod anomaly;
 mod availability;
@@ -51,13 +50,13 @@ use crate::history::{History, NodeId};
 pub struct FinalState {
     /// Those that ran to the end, as they were read from their disks.
     pub nodes: Vec<NodeState>,
-    /// Those that did not, and why: damage that they noticed, a place that was taken from them.
+    /// Those that did not, and why: damage that they detected, or their replacement.
     pub absent: Vec<(NodeId, String)>,
     /// Whose signatures count: a checkpoint must meet one of them. The second and later ones are for nodes that joined.
     pub policies: Vec<Policy>,
 }
 
-/// How quick and how small a cluster must be.
+/// The limits on a cluster's latency and memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bounds {
     /// From the moment when everything is healed until every node has what any had then, in milliseconds.
@@ -96,7 +95,7 @@ impl Default for Bounds {
     }
 }
 
-/// Everything that a judgement rests on.
+/// The checker's input: a history, the final state, and the bounds.
 #[derive(Clone, Debug)]
 pub struct Case {
     /// What happened.

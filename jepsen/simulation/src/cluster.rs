@@ -1,14 +1,14 @@
-//! The replicated core under a clock, a network and disks that a seed decides: the same seed gives the same run, to the last
-//! message.
+//! Deterministic simulation of the replicated core. A seed decides the clock, the network and the disks: the same seed gives the same run,
+//! to the last message.
 //!
-//! A run is one thread without real time. What runs is the real thing wherever it can be: the Raft library with its types and
-//! tuning, the proposer and the inbox, the rule for who leads, the conversions of Raft's messages and the functions that carry
-//! them out, and the ledger's parsing, signatures and apply. What is replaced: the disk, the Raft log and the state
-//! machine over it, which keep the real ones' contract, the network, and the way of a client's request to the leader.
-//! What it does not do: it runs no file, no RocksDB, no gRPC, no TLS and no thread of the apply; those run in real processes,
-//! with `proofline-jepsen run`.
+//! A run is one thread in virtual time. It uses production code wherever possible: the Raft library with its types and tuning, the proposer
+//! and the inbox, the leadership rule, the conversions and handlers of Raft's messages, and the ledger's parsing, signatures and apply.
+//! Simulated are the disk, the Raft log and the state machine over it (both keep the real ones' contract), the network, and the forwarding
+//! of client requests to the leader. It does not cover files, RocksDB, gRPC, TLS or the apply thread; `proofline-jepsen run` tests those in
+//! real processes.
 //!
-//! First faults come (safety), then none (liveness): the cluster must take writes and agree, also without one node for good.
+//! A safety phase with faults is followed by a liveness phase without: the cluster must accept writes and agree, even with one node
+//! permanently lost.
 
 mod campaign;
 mod client;
@@ -36,7 +36,7 @@ pub use world::Counts;
 /// Deep, because rules are evaluated on this thread.
 const STACK_BYTES: usize = 16 << 20;
 
-/// A fault that is put in on purpose: the simulation must find it.
+/// A deliberate bug, which the simulation must find.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Planted {
     /// The log says that entries are on the disk before they are.
@@ -49,7 +49,7 @@ pub enum Planted {
     VoteNotPersisted,
     /// Who installs a snapshot forgets which batches there were.
     SnapshotForgetsBatches,
-    /// The log is cut while the snapshot that takes its place is still being installed.
+    /// The log is purged while the snapshot that replaces it is still being installed.
     CutBeforeInstalled,
     /// A leader says nothing else to a node that it sends a snapshot to.
     SilentWhileSending,
@@ -61,7 +61,7 @@ pub enum Planted {
     ReceiverUnchecked,
 }
 
-/// What a run came to.
+/// The result of one run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SimulatedRun {
     /// What decided it.
@@ -78,7 +78,7 @@ pub struct SimulatedRun {
     pub trace: Vec<String>,
 }
 
-/// Why a run could not be made.
+/// A run that could not be executed.
 #[derive(Debug, Error)]
 pub enum SimulationError {
     /// No thread, or no runtime.

@@ -1,4 +1,4 @@
-//! Writes a run in the forms of checkers that other people made; `jepsen/EXPORT.md` says how to run them.
+//! Exports a run in the formats of third-party checkers; `jepsen/EXPORT.md` says how to run them.
 //!
 //! ```text
 //! history.edn             every operation and fault, as Jepsen writes them
@@ -7,7 +7,7 @@
 //! checkpoints/*.note      every different checkpoint that was seen, as a C2SP signed note
 //! policy.txt              whose signatures count
 //! ```
-//! Always true: every file is made of the history and the final state alone; the same run gives the same bytes.
+//! Invariant: every file depends only on the history and the final state, so the same run gives the same bytes.
 
 mod edn;
 mod elle;

@@ -1,9 +1,8 @@
-//! What happened in a run: who asked what of which node, when, and what came back.
+//! The history of a run: each client's requests, with node, times and response.
 //!
-//! It holds the types of a history, a recorder that writes it line by line as it happens, and a reader.
-//! Always true: one process recorded, so every moment is of one monotonic clock; an operation that did not return, or of which
-//! nobody can say whether it took effect, counts as under way for ever; a process has at most one operation open, and one whose
-//! operation ended without a definite answer asks nothing more. It draws no conclusions: that is for [`checks`](crate::checks).
+//! It has the types of a history, a recorder that writes it line by line, and a reader. Invariants: one process records, so all times are
+//! of one monotonic clock; an operation that did not return, or whose effect is unknown, counts as in flight forever; a process has at most
+//! one open operation, and sends nothing more after an indefinite result. Checking is left to [`checks`](crate::checks).
 
 mod fault;
 mod line;

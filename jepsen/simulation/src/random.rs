@@ -1,4 +1,4 @@
-//! Numbers by lot that a seed decides.
+//! A seeded pseudo-random number generator.
 
 /// A stream of numbers: the same seed and the same purpose give the same stream, in every version of this harness.
 ///
@@ -8,7 +8,7 @@ pub struct Random {
     state: u64,
 }
 
-/// So many in a thousand.
+/// A probability in thousandths.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PerMille(pub u16);
 
@@ -49,12 +49,12 @@ impl Random {
     }
 
     /// Returns one of several, or none of none.
-    pub fn one_of<'a, T>(&mut self, of: &'a [T]) -> Option<&'a T> {
-        let place = self.place(of.len());
-        of.get(place)
+    pub fn one_of<'a, T>(&mut self, items: &'a [T]) -> Option<&'a T> {
+        let place = self.place(items.len());
+        items.get(place)
     }
 
-    /// Returns a place among `count`.
+    /// Returns a random index below `count`.
     pub fn place(&mut self, count: usize) -> usize {
         usize::try_from(self.below(count as u64)).unwrap_or(0)
     }

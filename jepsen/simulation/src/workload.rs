@@ -1,5 +1,5 @@
-//! What clusters are asked to write, real ones and simulated ones: events in families of sessions, and the signed batches that
-//! carry them. It sends nothing.
+//! The workload data for real and simulated clusters: events in families of sessions, and the signed batches that carry them. It sends
+//! nothing.
 
 pub mod batches;
 pub mod event;

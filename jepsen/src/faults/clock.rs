@@ -1,4 +1,4 @@
-//! Wall clocks that jump, are off, or run wrong.
+//! Clock faults: wall clocks that jump, are skewed, or drift.
 
 use std::time::Duration;
 
@@ -18,8 +18,8 @@ const LOOK_AGAIN: Duration = Duration::from_millis(500);
 const APART_MS: u64 = 800;
 
 impl NodeLane<'_> {
-    pub(super) async fn set_clock(&mut self, planned: &Planned, place: Place) -> Result<Seen> {
-        let Some(clock) = self.fleet.at(place)?.clock.clone() else { return Ok(Seen::skipped("nodes have no clocks of their own")) };
+    pub(super) async fn set_clock(&mut self, planned: &Planned, slot: Place) -> Result<Seen> {
+        let Some(clock) = self.fleet.at(slot)?.clock.clone() else { return Ok(Seen::skipped("nodes have no clocks of their own")) };
         let detail = disturb(&clock, planned)?;
         let (until, mut widest) = (Instant::now() + planned.duration, 0);
         while Instant::now() < until {

@@ -1,4 +1,4 @@
-//! Files that hold something else than the node wrote.
+//! File corruption faults.
 
 use std::{
     fs::{self, File},
@@ -173,9 +173,9 @@ fn choose(fault: Fault, classes: &[FileClass], earlier: Vec<(PathBuf, Vec<u8>)>,
 }
 
 impl NodeLane<'_> {
-    pub(super) async fn damage(&mut self, planned: &Planned, place: Place) -> Result<Seen> {
+    pub(super) async fn damage(&mut self, planned: &Planned, slot: Place) -> Result<Seen> {
         let mut random = Random::of(planned.lot, "damage");
-        let root = self.fleet.at(place)?.disk.path().to_owned();
+        let root = self.fleet.at(slot)?.disk.path().to_owned();
         let mut classes = FileClass::ALL.to_vec();
         random.shuffle(&mut classes);
         let held = |class: &FileClass| class.find(&root).and_then(|path| Some((path.clone(), fs::read(path).ok()?)));
@@ -183,47 +183,47 @@ impl NodeLane<'_> {
         if planned.fault == Fault::OldCopy {
             self.fleet.hold(planned.duration).await?;
         }
-        self.fleet.at(place)?.expected.extend(NOTICED);
-        self.fleet.kill(place).await?;
+        self.fleet.at(slot)?.expected.extend(NOTICED);
+        self.fleet.kill(slot).await?;
         let chosen = choose(planned.fault, &classes, earlier, &root);
         let Some((path, damage)) = chosen else {
-            self.fleet.start(place).await?;
+            self.fleet.start(slot).await?;
             return Ok(Seen::skipped("no file holds anything else than before"));
         };
-        self.fleet.give_up(place)?;
+        self.fleet.give_up(slot)?;
         let bytes = damage.apply(&path, &mut random).with_context(|| format!("{} cannot be damaged", path.display()))?;
-        self.fleet.start(place).await?;
+        self.fleet.start(slot).await?;
         let name = path.strip_prefix(&root).unwrap_or(&path).display().to_string();
-        let verdict = self.verdict(place, planned.duration).await?;
+        let verdict = self.verdict(slot, planned.duration).await?;
         let story = format!("{name}: {verdict}");
-        if self.fleet.runs(place) {
-            let node = self.fleet.node_at(place)?;
+        if self.fleet.runs(slot) {
+            let node = self.fleet.node_at(slot)?;
             // One other: under faults of the network all of them rarely have the same at one time.
             if self.observer.is_shared_by(node, SAME_WITHIN).await {
                 self.fleet.recorder().mark(Mark::DamageHarmless { node }).await;
             }
-            // Whatever is damaged and was not read yet stays on the disk: the node is replaced all the same.
-            self.fleet.kill(place).await?;
+            // Damage that has not been read yet stays on the disk, so the node is replaced anyway.
+            self.fleet.kill(slot).await?;
         }
-        self.fleet.replace(place, &self.observer).await?;
+        self.fleet.replace(slot, &self.observer).await?;
         Ok(Seen::counted([("bytes_damaged", bytes), ("stopped", u64::from(verdict.is_stop()))], story))
     }
 
     /// Waits until a node that was started on a damaged disk ends, or has served for a while.
-    async fn verdict(&mut self, place: Place, serving: Duration) -> Result<Verdict> {
-        let node = self.fleet.node_at(place)?;
+    async fn verdict(&mut self, slot: Place, serving: Duration) -> Result<Verdict> {
+        let node = self.fleet.node_at(slot)?;
         let until = Instant::now() + VERIFIED_WITHIN;
-        while self.fleet.runs(place) && Instant::now() < until {
-            if self.fleet.is_ready(place).await? {
+        while self.fleet.runs(slot) && Instant::now() < until {
+            if self.fleet.is_ready(slot).await? {
                 self.fleet.hold(serving).await?;
                 break;
             }
             self.fleet.hold(Duration::from_millis(50)).await?;
         }
-        if self.fleet.runs(place) {
+        if self.fleet.runs(slot) {
             return Ok(Verdict::Served);
         }
-        let code = self.fleet.at(place)?.last_code;
+        let code = self.fleet.at(slot)?.last_code;
         let how = format!("exit code {}", code.unwrap_or(-1));
         self.fleet.recorder().mark(Mark::DamageNoticed { node, how }).await;
         Ok(Verdict::Ended(code))
@@ -237,35 +237,35 @@ impl NodeLane<'_> {
         random.shuffle(&mut damaged);
         let regions = [FileClass::JournalLog, FileClass::StateManifest, FileClass::HighWater];
         damaged.truncate(regions.len());
-        for place in &places {
-            self.fleet.at(*place)?.expected.extend(NOTICED);
-            self.fleet.kill(*place).await?;
+        for slot in &places {
+            self.fleet.at(*slot)?.expected.extend(NOTICED);
+            self.fleet.kill(*slot).await?;
         }
         let mut bytes = 0;
-        for (place, class) in damaged.iter().zip(regions) {
-            self.keep_copy(*place)?;
-            let root = self.fleet.at(*place)?.disk.path().to_owned();
+        for (slot, class) in damaged.iter().zip(regions) {
+            self.keep_copy(*slot)?;
+            let root = self.fleet.at(*slot)?.disk.path().to_owned();
             let path = class.find(&root).with_context(|| format!("no file of the class {class:?}"))?;
             bytes += Damage::BitFlip.apply(&path, &mut random)?;
         }
-        let served: Vec<usize> = damaged.iter().map(|place| self.fleet.times_served(*place)).collect();
-        for place in &places {
-            self.fleet.start(*place).await?;
+        let served: Vec<usize> = damaged.iter().map(|slot| self.fleet.times_served(*slot)).collect();
+        for slot in &places {
+            self.fleet.start(*slot).await?;
         }
         self.fleet.hold(planned.duration).await?;
         let stopped = self.restore_stopped(&damaged, &served).await?;
-        for place in &stopped {
-            self.fleet.start(*place).await?;
+        for slot in &stopped {
+            self.fleet.start(*slot).await?;
         }
-        for place in &places {
-            self.fleet.ready(*place).await?;
+        for slot in &places {
+            self.fleet.ready(*slot).await?;
         }
         Ok(Seen::counted([("bytes_damaged", bytes), ("stopped", stopped.len() as u64)], ""))
     }
 
     /// Copies the disk of a node that does not run.
-    pub(super) fn keep_copy(&mut self, place: Place) -> Result<()> {
-        let disk = &mut self.fleet.at(place)?.disk;
+    pub(super) fn keep_copy(&mut self, slot: Place) -> Result<()> {
+        let disk = &mut self.fleet.at(slot)?.disk;
         disk.unmount()?;
         let (image, kept) = (disk.image().to_string_lossy().into_owned(), kept(disk.image()));
         program::run("cp", &["--sparse=always", &image, &kept])?;
@@ -275,16 +275,16 @@ impl NodeLane<'_> {
     /// Gives every node that stopped on its damaged disk the copy back, and returns them; `served` is how often each of `places`
     /// had served before. The other copies go.
     pub(super) async fn restore_stopped(&mut self, places: &[Place], served: &[usize]) -> Result<Vec<Place>> {
-        let stopped: Vec<Place> = places.iter().copied().filter(|place| !self.fleet.runs(*place)).collect();
-        let late = places.iter().zip(served).find(|(place, before)| stopped.contains(place) && self.fleet.times_served(**place) > **before);
-        if let Some((place, _)) = late {
-            bail!("the node at place {} served before it stopped: nobody may take its promises back", place.0);
+        let stopped: Vec<Place> = places.iter().copied().filter(|slot| !self.fleet.runs(*slot)).collect();
+        let late = places.iter().zip(served).find(|(slot, before)| stopped.contains(slot) && self.fleet.times_served(**slot) > **before);
+        if let Some((slot, _)) = late {
+            bail!("the node at place {} served before it stopped: nobody may take its promises back", slot.0);
         }
-        for place in places {
-            let node = self.fleet.node_at(*place)?;
-            let station = self.fleet.at(*place)?;
+        for slot in places {
+            let node = self.fleet.node_at(*slot)?;
+            let station = self.fleet.at(*slot)?;
             let (image, kept) = (station.disk.image().to_string_lossy().into_owned(), kept(station.disk.image()));
-            if stopped.contains(place) {
+            if stopped.contains(slot) {
                 let how = format!("exit code {}", station.last_code.unwrap_or(-1));
                 station.disk.unmount()?;
                 program::run("cp", &["--sparse=always", &kept, &image])?;
@@ -301,7 +301,7 @@ fn kept(image: &Path) -> String {
     image.with_extension("kept").to_string_lossy().into_owned()
 }
 
-/// What a node did on a damaged disk.
+/// How a node reacted to a damaged disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Verdict {
     Served,

@@ -35,7 +35,7 @@ pub struct NetworkLane {
 const LEADER_GONE: Duration = Duration::from_secs(3);
 
 impl NetworkLane {
-    /// Returns at which places a fault is aimed, and who is there; none when it does not fit.
+    /// Returns the slots that a fault targets, with their nodes; none if it does not apply.
     pub async fn targets(&self, planned: &Planned) -> Vec<(Place, Option<NodeId>)> {
         let view = self.observer.view().await;
         let node_at = |place| (place, view.as_ref().and_then(|view: &ClusterView| view.node_at(place)));
@@ -64,7 +64,7 @@ impl NetworkLane {
         }
     }
 
-    /// Installs a fault, lets it last, takes it away, and says what was seen.
+    /// Installs a fault, waits for its duration, heals it, and returns the outcome.
     ///
     /// # Errors
     /// When the switch has ended.
@@ -121,7 +121,7 @@ impl NetworkLane {
         Ok(())
     }
 
-    /// Cuts the connections that a node opens. Whoever leads is gone at first, as in a restart: so somebody must be elected.
+    /// Cuts the connections that a node opens. The leader is unreachable at first, as in a restart, which forces an election.
     async fn cannot_call(&self, duration: Duration, target: Port, leads: Option<Port>) -> Result<()> {
         let mute = Partition::Mute(target).links(&self.nodes);
         let mut away = leads.map(|port| Partition::Isolate(port).links(&self.nodes)).unwrap_or_default();

@@ -13,27 +13,27 @@ const ELECTED_WITHIN: Duration = Duration::from_secs(20);
 impl NodeLane<'_> {
     pub(super) async fn kill(&mut self, planned: &Planned, targets: &[Place]) -> Result<Seen> {
         let before = self.observer.view().await.map_or(0, |view| view.term());
-        for place in targets {
-            self.fleet.kill(*place).await?;
+        for slot in targets {
+            self.fleet.kill(*slot).await?;
         }
-        let killed = targets.iter().filter(|place| !self.fleet.runs(**place)).count() as u64;
+        let killed = targets.iter().filter(|slot| !self.fleet.runs(**slot)).count() as u64;
         self.fleet.hold(planned.duration).await?;
-        for place in targets {
-            self.fleet.start(*place).await?;
+        for slot in targets {
+            self.fleet.start(*slot).await?;
         }
-        for place in targets {
-            self.fleet.ready(*place).await?;
+        for slot in targets {
+            self.fleet.ready(*slot).await?;
         }
         let after = self.observer.view().await.map_or(before, |view| view.term());
         Ok(Seen::counted([("killed", killed), ("terms_passed", after.saturating_sub(before))], ""))
     }
 
-    pub(super) async fn pause(&mut self, planned: &Planned, place: Place) -> Result<Seen> {
+    pub(super) async fn pause(&mut self, planned: &Planned, slot: Place) -> Result<Seen> {
         let before = self.observer.view().await.map_or(0, |view| view.term());
-        let process = self.fleet.process(place)?;
+        let process = self.fleet.process(slot)?;
         process.pause()?;
         self.fleet.hold(planned.duration).await?;
-        let process = self.fleet.process(place)?;
+        let process = self.fleet.process(slot)?;
         let was_paused = u64::from(process.is_paused());
         process.resume()?;
         let after = self.observer.leader_beyond(before.saturating_sub(1), ELECTED_WITHIN).await.map_or(before, |view| view.term());
@@ -42,12 +42,12 @@ impl NodeLane<'_> {
 
     pub(super) async fn restart_each(&mut self, planned: &Planned, targets: &[Place]) -> Result<Seen> {
         let mut stopped_in_order = 0;
-        for place in targets {
-            let status = self.fleet.stop(*place).await?;
+        for slot in targets {
+            let status = self.fleet.stop(*slot).await?;
             stopped_in_order += u64::from(status.success());
             self.fleet.hold(planned.duration).await?;
-            self.fleet.start(*place).await?;
-            self.fleet.ready(*place).await?;
+            self.fleet.start(*slot).await?;
+            self.fleet.ready(*slot).await?;
         }
         let others = targets.len() as u64 - stopped_in_order;
         let story = if others > 0 { format!("{others} did not stop in order") } else { String::new() };

@@ -1,4 +1,4 @@
-//! A relay under steady work, and an operator's mishaps with it. Whether its events arrived is judged from the history and the log.
+//! A relay under steady load, and operator mistakes with it. The history and the log show whether its events arrived.
 
 use std::{fs, path::PathBuf, time::Duration};
 
@@ -264,7 +264,7 @@ impl RelayLane {
         self.pause_before(deadline, failure).await
     }
 
-    /// Pauses before the next try; after the deadline, `failure` is what the relay does wrong.
+    /// Waits before the next retry. After the deadline, `failure` describes what the relay does wrong.
     async fn pause_before(&mut self, deadline: Instant, failure: &str) -> Result<()> {
         if Instant::now() >= deadline {
             return Err(self.fail(failure));

@@ -1,4 +1,4 @@
-//! Raft logs of a majority that lost their ends: what nobody can repair, because nobody else need have it.
+//! Truncates the Raft logs of a majority. This cannot be repaired, because no other node need have those entries.
 
 use std::{
     fs::File,

@@ -1,4 +1,4 @@
-//! What an operator does with nodes, right or wrong: an upgrade, and `init` where it must never be run.
+//! Operator actions on nodes, right or wrong: an upgrade, and `init` where it must never be run.
 
 use std::time::Duration;
 
@@ -33,13 +33,13 @@ impl NodeLane<'_> {
         let raise = Action::RaiseApplyVersion(v1::RaiseApplyVersion { to, reason: "upgraded".to_owned() });
         let until = Instant::now() + SHOWN_WITHIN;
         let mut raised = self.fleet.govern(&self.observer, "raise the apply version", raise.clone(), &[Reason::AlreadyDone]).await;
-        // A node that has just restarted, or that another fault keeps busy, is asked again.
+        // Retry if the node has just restarted, or is busy with another fault.
         while raised.as_ref().is_err_and(is_too_early) && Instant::now() < until {
             self.fleet.hold(LOOK_AGAIN).await?;
             raised = self.fleet.govern(&self.observer, "raise the apply version", raise.clone(), &[Reason::AlreadyDone]).await;
         }
         let mut is_in_force = false;
-        // The node that answers may be behind.
+        // The node that responds may lag.
         while !is_in_force && Instant::now() < until {
             self.fleet.hold(LOOK_AGAIN).await?;
             is_in_force = self.observer.view().await.is_some_and(|view| view.apply_version() == to);
@@ -52,10 +52,10 @@ impl NodeLane<'_> {
         Ok(Seen::counted(counts, restarted.story))
     }
 
-    /// The disk of a voter is lost, and somebody prepares it again under its old id. Half of the other voters lag. The rest, which alone
-    /// have what was acknowledged meanwhile, are down: the cluster must not go on without them.
-    pub(super) async fn prepare_again(&mut self, planned: &Planned, place: Place) -> Result<Seen> {
-        let others: Vec<Place> = self.fleet.voters().into_iter().filter(|other| *other != place).collect();
+    /// The disk of a voter is lost, and an operator initializes it again under its old id. Half of the other voters lag. The rest, which
+    /// alone have what was acknowledged meanwhile, are down: the cluster must not continue without them.
+    pub(super) async fn prepare_again(&mut self, planned: &Planned, slot: Place) -> Result<Seen> {
+        let others: Vec<Place> = self.fleet.voters().into_iter().filter(|other| *other != slot).collect();
         let (lagging, down) = others.split_at(others.len() / 2);
         if lagging.is_empty() {
             return Ok(Seen::skipped("it takes three voters"));
@@ -67,31 +67,31 @@ impl NodeLane<'_> {
             self.fleet.kill(*other).await?;
         }
         self.fleet.hold(planned.duration).await?;
-        self.fleet.kill(place).await?;
+        self.fleet.kill(slot).await?;
         for other in down {
             self.fleet.kill(*other).await?;
         }
-        let directory = self.fleet.data_of(place)?;
-        let station = self.fleet.at(place)?;
+        let directory = self.fleet.data_of(slot)?;
+        let station = self.fleet.at(slot)?;
         station.disk.wipe(&directory)?;
         station.expected.push(REFUSED);
-        self.fleet.initialise(place, Beginning::Joiner)?;
-        self.fleet.start(place).await?;
+        self.fleet.initialise(slot, Beginning::Joiner)?;
+        self.fleet.start(slot).await?;
         for other in lagging {
             self.fleet.start(*other).await?;
         }
         let until = Instant::now() + SHOWN_WITHIN;
-        while self.fleet.runs(place) && Instant::now() < until {
+        while self.fleet.runs(slot) && Instant::now() < until {
             self.fleet.hold(LOOK_AGAIN).await?;
         }
-        let refused = u64::from(self.fleet.at(place)?.last_code == Some(REFUSED));
+        let refused = u64::from(self.fleet.at(slot)?.last_code == Some(REFUSED));
         for other in down {
             self.fleet.start(*other).await?;
         }
         for other in &others {
             self.fleet.ready(*other).await?;
         }
-        let replaced = self.replace_node(place).await?;
+        let replaced = self.replace_node(slot).await?;
         Ok(Seen::counted([("refused", refused)], replaced.story))
     }
 }

@@ -1,4 +1,4 @@
-//! What a link does to packets, and what it did.
+//! The fault settings of a link, and its packet counters.
 
 use std::{ops::AddAssign, time::Duration};
 
@@ -15,7 +15,7 @@ pub struct Conditions {
     pub calls: Calls,
     /// How long every packet takes.
     pub delay: Duration,
-    /// How much longer a packet takes at most, by lot. Packets stay in order.
+    /// The maximum random extra delay of a packet. Packets stay in order.
     pub jitter: Duration,
     /// Packets that are lost.
     pub loss: PerMille,
@@ -54,7 +54,7 @@ pub struct LinkCounts {
     pub delivered: u64,
     /// Packets that a cut stopped.
     pub cut: u64,
-    /// Packets that were lost by lot.
+    /// Packets that were dropped at random.
     pub lost: u64,
     /// Packets that were held back.
     pub delayed: u64,
@@ -64,7 +64,7 @@ pub struct LinkCounts {
     pub reordered: u64,
     /// Packets of which a bit was flipped.
     pub altered: u64,
-    /// Packets for which there was no room, here or in the receiver's device.
+    /// Packets that overflowed a queue, here or in the receiver's device.
     pub overflowed: u64,
 }
 

@@ -62,7 +62,7 @@ impl Namespace {
         &self.name
     }
 
-    /// Makes the TUN device with the address of a place, and returns the end that the switch holds.
+    /// Creates the TUN device with a port's address, and returns the end that the switch holds.
     ///
     /// # Errors
     /// [`NamespaceError`].
@@ -94,7 +94,7 @@ impl Namespace {
         entered.map_err(|_| NamespaceError::Thread(self.name.clone()))?
     }
 
-    /// Takes the calling thread, and all that it starts from now on, into the namespace for good.
+    /// Moves the calling thread, and all that it starts from now on, into the namespace permanently.
     ///
     /// # Errors
     /// [`NamespaceError`].

@@ -1,4 +1,4 @@
-//! As much of IPv4 and TCP as the switch needs: who a packet is for, and how to alter its payload so that TCP believes it.
+//! The IPv4 and TCP that the switch needs: reading a packet's destination, and corrupting its payload so that TCP still accepts it.
 
 use std::net::Ipv4Addr;
 
@@ -34,8 +34,8 @@ fn segment_of(packet: &[u8]) -> Option<&[u8]> {
     if *packet.get(9)? == TCP { packet.get(header..) } else { None }
 }
 
-/// Flips one bit of the payload of a TCP segment and makes its checksum right again, so that the bytes reach whoever listens.
-/// Returns whether there was a payload to alter.
+/// Flips one bit of a TCP segment's payload and fixes its checksum, so that the bytes reach the application. Returns whether there was a
+/// payload to alter.
 pub(super) fn alter(packet: &mut [u8], random: &mut Random) -> bool {
     alter_payload(packet, random).is_some()
 }

@@ -5,11 +5,11 @@ use super::{Link, Port};
 /// A shape of partition among three or more nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Partition {
-    /// One node hears nobody, and nobody hears it.
+    /// One node is cut off in both directions.
     Isolate(Port),
-    /// One node hears nobody.
+    /// One node receives nothing.
     Deaf(Port),
-    /// Nobody hears one node.
+    /// Nothing that one node sends arrives.
     Mute(Port),
     /// All others hear each other only through this one.
     Bridge(Port),

@@ -3,8 +3,8 @@
 //! ```text
 //! TUN of a node --> conditions of its link --> heap by due time --> TUN of the other node
 //! ```
-//! Always true: packets of one link leave in the order in which they came, but for those that lots reorder; a change of
-//! conditions is in force when the call returns; packets that were on their way under the old conditions still arrive.
+//! Invariants: packets of one link leave in arrival order, except for those that are reordered at random; a change of conditions is in
+//! force when the call returns; packets already in flight under the old conditions still arrive.
 
 use std::{
     cmp::Reverse,
@@ -39,7 +39,7 @@ const IDLE: Duration = Duration::from_secs(1);
 /// Pause of the whole switch when the system refuses to wait for devices.
 const REFUSED: Duration = Duration::from_millis(1);
 
-/// Why the switch does not do what it is asked.
+/// A failure of the switch.
 #[derive(Debug, Error)]
 pub enum SwitchError {
     /// It cannot be started.
@@ -72,7 +72,7 @@ pub struct SwitchControl {
 }
 
 impl Switch {
-    /// Starts forwarding between devices; their places are 0, 1, 2 and so on. `seed` decides all lots.
+    /// Starts forwarding between devices, whose ports are 0, 1, 2 and so on. `seed` decides all random choices.
     ///
     /// # Errors
     /// [`SwitchError`].
@@ -147,7 +147,7 @@ impl SwitchControl {
     }
 }
 
-/// A packet on its way; the smallest is due first, and of two that are due together the one that came first.
+/// A packet in flight, ordered by due time and then by arrival.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct UnderWay {
     due: Instant,
@@ -156,7 +156,7 @@ struct UnderWay {
     packet: Vec<u8>,
 }
 
-/// One direction between two places.
+/// The state of one directed link.
 struct LinkState {
     conditions: Conditions,
     counts: LinkCounts,
@@ -175,7 +175,7 @@ struct Forwarding {
 }
 
 impl Forwarding {
-    fn new(seed: u64, devices: Vec<Tun>, asked: mpsc::Receiver<Request>, woken: UnixStream) -> Self {
+    fn new(seed: u64, devices: Vec<Tun>, commands: mpsc::Receiver<Request>, woken: UnixStream) -> Self {
         let ports = || (0..devices.len()).map(Port);
         let pairs = ports().flat_map(|from| ports().map(move |to| Link { from, to })).filter(|link| link.from != link.to);
         let state = |link: Link| LinkState {
@@ -185,7 +185,7 @@ impl Forwarding {
             last_due: None,
         };
         let links = pairs.map(|link| (link, state(link))).collect();
-        Self { devices, links, under_way: BinaryHeap::new(), number: 0, asked, woken, buffer: vec![0; PACKET_BYTES_MAX] }
+        Self { devices, links, under_way: BinaryHeap::new(), number: 0, asked: commands, woken, buffer: vec![0; PACKET_BYTES_MAX] }
     }
 
     fn run(&mut self) {
@@ -195,14 +195,14 @@ impl Forwarding {
                 self.take_turn(Port(place));
             }
             self.deliver(Instant::now());
-            // Whoever holds the control is gone: so is the switch.
+            // The switch stops when its control is dropped.
             if self.answer().is_none() {
                 return;
             }
         }
     }
 
-    /// Waits until a device has packets, somebody asks, or a packet is due, and returns the devices that have packets.
+    /// Waits until a device has packets, a command arrives, or a packet is due, and returns the devices that have packets.
     fn wait(&mut self) -> Vec<usize> {
         let until = self.under_way.peek().map_or(IDLE, |Reverse(first)| first.due.saturating_duration_since(Instant::now()).min(IDLE));
         let timeout = Timespec { tv_sec: i64::try_from(until.as_secs()).unwrap_or(1), tv_nsec: until.subsec_nanos().into() };
@@ -231,7 +231,8 @@ impl Forwarding {
         (0..self.devices.len()).map(Port).find(|port| port.address() == address)
     }
 
-    /// Decides what becomes of a packet. The order of the lots is fixed, so that a seed gives the same lots for the same packets.
+    /// Applies the link's conditions to a packet. Random numbers are drawn in a fixed order, so a seed treats the same packets the same
+    /// way.
     fn accept(&mut self, link: Link, mut packet: Vec<u8>) {
         let now = Instant::now();
         let Some(state) = self.links.get_mut(&link) else { return };
@@ -286,7 +287,7 @@ impl Forwarding {
         }
     }
 
-    /// Answers whoever asks; `None` when the switch is to stop.
+    /// Handles the pending commands. Returns `None` if the switch is to stop.
     fn answer(&mut self) -> Option<()> {
         let mut wakes = [0; 64];
         while self.woken.read(&mut wakes).is_ok_and(|read| read > 0) {}
@@ -296,7 +297,7 @@ impl Forwarding {
                 Err(mpsc::TryRecvError::Empty) => return Some(()),
                 Err(mpsc::TryRecvError::Disconnected) => return None,
             };
-            // An asker that went away needs no answer.
+            // A caller that has gone needs no response.
             match request {
                 Request::Set(changes, done) => {
                     for (link, conditions) in changes {

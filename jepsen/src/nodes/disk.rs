@@ -1,7 +1,7 @@
 //! A disk of one node: an ext4 file system in an image file.
 //!
-//! Because the file system is its own, it can lose power, fill up, turn read-only, become slow or stop, while everything else on
-//! the machine goes on.
+//! Because it has its own file system, it can lose power, fill up, turn read-only, slow down or hang without affecting the rest of the
+//! machine.
 
 use std::{
     collections::BTreeMap,
@@ -17,12 +17,12 @@ use crate::program::{self, ProgramError};
 const THROTTLE: &str = "/sys/fs/cgroup/blkio/blkio.throttle.write_iops_device";
 /// Where ext4 says something of each of its file systems.
 const EXT4: &str = "/sys/fs/ext4";
-/// The file that takes all the room.
+/// The file that fills the disk.
 const BALLOON: &str = "balloon";
 /// Files up to this length are compared by content after a power loss, longer ones by length.
 const COMPARED_BYTES_MAX: u64 = 64 << 10;
 
-/// Why a disk does not do what it is asked.
+/// A failed disk operation.
 #[derive(Debug, Error)]
 pub enum DiskError {
     /// A program failed.
@@ -41,7 +41,7 @@ pub enum DiskError {
     NotMounted(PathBuf),
 }
 
-/// What a power loss took.
+/// The data that a power loss destroyed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PowerLoss {
     /// Bytes by which files became shorter.
@@ -129,7 +129,7 @@ impl Disk {
         Ok(compare(&before, &after))
     }
 
-    /// Takes all the room that is left. Returns how many bytes.
+    /// Uses up all free space, and returns how many bytes that was.
     ///
     /// # Errors
     /// [`DiskError`].
@@ -153,7 +153,7 @@ impl Disk {
         Ok(taken)
     }
 
-    /// Gives the room back.
+    /// Frees the space again.
     ///
     /// # Errors
     /// [`DiskError`].
@@ -174,7 +174,7 @@ impl Disk {
         Ok(found.f_bavail * found.f_frsize)
     }
 
-    /// Takes no more writes: whoever writes is told that the file system is read-only, as ext4 does after an error of its device.
+    /// Refuses further writes with a read-only error, as ext4 does after a device error.
     ///
     /// # Errors
     /// [`DiskError`].
@@ -268,7 +268,7 @@ fn format(image: &Path, bytes: u64) -> Result<(), DiskError> {
     Ok(())
 }
 
-/// What is known of one file.
+/// The observed state of one file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Seen {
     length: u64,

@@ -1,4 +1,4 @@
-//! All nodes of a run, and what became of their processes.
+//! All nodes of a run, and the state of their processes.
 
 mod logs;
 mod preparation;
@@ -37,10 +37,10 @@ const STOP_WITHIN: Duration = Duration::from_secs(30);
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
 /// How often memory is measured.
 const MEASURE_EVERY: Duration = Duration::from_secs(2);
-/// Exit codes after which a node is started again, as docs/RUNBOOK.md says: the disk failed, and has room again.
+/// Exit codes after which a node is restarted, as docs/RUNBOOK.md says: the disk failed, and has free space again.
 const MAY_START_AGAIN: [i32; 1] = [13];
 
-/// How a node begins its life.
+/// Whether a node founds the cluster or joins it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Beginning {
     /// As a founder of the cluster.
@@ -49,12 +49,12 @@ pub enum Beginning {
     Joiner,
 }
 
-/// One place with its node.
+/// One slot with its node.
 #[derive(Debug)]
 pub struct Station {
     /// Killed before the disk is unmounted and the namespace removed: fields are dropped in this order.
     process: Option<NodeProcess>,
-    /// Which place.
+    /// The slot.
     pub place: Place,
     /// The node that is there now.
     pub node: PlannedNode,
@@ -65,7 +65,7 @@ pub struct Station {
     namespace: Namespace,
     /// Exit codes that the faults of the moment explain.
     pub expected: Vec<i32>,
-    /// Set until the node that is to be there is a member, and nobody who was there before.
+    /// Set until the new node is a member and its predecessors are not.
     pub(super) replacing: Option<Replacing>,
     /// How the last process ended; `None` when a signal ended it, or none ran.
     pub last_code: Option<i32>,
@@ -87,15 +87,15 @@ pub struct Surprise {
 pub struct Fleet {
     /// Keys, certificates and configurations.
     pub plan: Plan,
-    /// The places.
+    /// The slots, with their nodes.
     pub stations: Vec<Station>,
     /// Nodes that ended without a reason.
     pub surprises: Vec<Surprise>,
     /// The policies of the members that there were, one after the other.
     pub policies: Vec<Policy>,
-    /// How many of the places have voters.
+    /// How many of the slots have voters.
     pub(super) voters: usize,
-    /// Cosigner keys of the nodes at the other places, until they are registered.
+    /// Cosigner keys of the nodes in the other slots, until they are registered.
     pub(super) learner_keys: Vec<v1::NodeKey>,
     pub(super) next_id: u64,
     recorder: Recorder,
@@ -114,17 +114,17 @@ impl Fleet {
     /// # Errors
     /// When a node does not come up.
     pub async fn found(&mut self) -> Result<()> {
-        for place in self.voters() {
-            self.initialise(place, Beginning::Founder)?;
-            self.start(place).await?;
+        for slot in self.voters() {
+            self.initialise(slot, Beginning::Founder)?;
+            self.start(slot).await?;
         }
-        for place in self.voters() {
-            self.ready(place).await?;
+        for slot in self.voters() {
+            self.ready(slot).await?;
         }
         Ok(())
     }
 
-    /// Returns all places.
+    /// Returns all slots.
     #[must_use]
     pub fn places(&self) -> Vec<Place> {
         (0..self.stations.len()).map(Place).collect()
@@ -136,20 +136,20 @@ impl Fleet {
         self.stations.iter().map(|station| NodeId(station.node.node_id)).collect()
     }
 
-    /// Returns one place.
+    /// Returns one slot.
     ///
     /// # Errors
     /// When there is none.
-    pub fn at(&mut self, place: Place) -> Result<&mut Station> {
-        self.stations.get_mut(place.0).with_context(|| format!("there is no place {}", place.0))
+    pub fn at(&mut self, slot: Place) -> Result<&mut Station> {
+        self.stations.get_mut(slot.0).with_context(|| format!("there is no place {}", slot.0))
     }
 
-    /// Returns who is at a place.
+    /// Returns the node in a slot.
     ///
     /// # Errors
-    /// When there is no such place.
-    pub fn node_at(&self, place: Place) -> Result<NodeId> {
-        let station = self.stations.get(place.0).with_context(|| format!("there is no place {}", place.0))?;
+    /// When there is no such slot.
+    pub fn node_at(&self, slot: Place) -> Result<NodeId> {
+        let station = self.stations.get(slot.0).with_context(|| format!("there is no place {}", slot.0))?;
         Ok(NodeId(station.node.node_id))
     }
 
@@ -165,7 +165,7 @@ impl Fleet {
         &self.directory
     }
 
-    /// Returns the log file of the node at a place.
+    /// Returns the log file of a node.
     #[must_use]
     pub fn log(&self, node: &PlannedNode) -> PathBuf {
         self.directory.join("logs").join(format!("{}.log", node.name))
@@ -175,8 +175,8 @@ impl Fleet {
     ///
     /// # Errors
     /// When it fails; the message is the node's.
-    pub fn initialise(&mut self, place: Place, beginning: Beginning) -> Result<()> {
-        let node = self.at(place)?.node.clone();
+    pub fn initialise(&mut self, slot: Place, beginning: Beginning) -> Result<()> {
+        let node = self.at(slot)?.node.clone();
         let mut command = self.command(&node, "init");
         if beginning == Beginning::Founder {
             command.arg("--bootstrap");
@@ -188,14 +188,14 @@ impl Fleet {
         Ok(())
     }
 
-    /// Starts the node at a place without waiting for it.
+    /// Starts the node in a slot without waiting for it.
     ///
     /// # Errors
     /// When the process cannot be started.
-    pub async fn start(&mut self, place: Place) -> Result<()> {
-        let (run, node) = (self.run.clone(), self.at(place)?.node.clone());
+    pub async fn start(&mut self, slot: Place) -> Result<()> {
+        let (run, node) = (self.run.clone(), self.at(slot)?.node.clone());
         let (mut command, log) = (self.command(&node, "run"), self.log(&node));
-        let station = self.at(place)?;
+        let station = self.at(slot)?;
         if let Some(clock) = &station.clock {
             command.envs(clock.environment());
         }
@@ -213,41 +213,41 @@ impl Fleet {
         command
     }
 
-    /// Waits until the node at a place knows a leader.
+    /// Waits until the node in a slot knows a leader.
     ///
     /// # Errors
     /// When it ends or takes too long; the message has the end of its log.
-    pub async fn ready(&mut self, place: Place) -> Result<()> {
+    pub async fn ready(&mut self, slot: Place) -> Result<()> {
         let began = Instant::now();
         let (mut said, mut until) = (String::new(), began + READY_WITHIN);
         loop {
-            if self.is_ready(place).await? {
+            if self.is_ready(slot).await? {
                 return Ok(());
             }
             // Who checks a long log says how far it is.
-            let says = self.last_words(place);
+            let says = self.last_words(slot);
             if says != said {
                 (said, until) = (says, (began + READY_AT_MOST).min(Instant::now() + READY_WITHIN));
             }
             if Instant::now() >= until {
-                bail!("the node at place {} is not ready, and has said nothing new for {} s: {said}", place.0, READY_WITHIN.as_secs());
+                bail!("the node at place {} is not ready, and has said nothing new for {} s: {said}", slot.0, READY_WITHIN.as_secs());
             }
             self.look().await?;
-            let station = self.at(place)?;
+            let station = self.at(slot)?;
             if station.process.is_none() {
                 let (name, code) = (station.node.name.clone(), station.last_code);
-                bail!("{name} ended with code {code:?}: {}", self.last_words(place));
+                bail!("{name} ended with code {code:?}: {}", self.last_words(slot));
             }
             tokio::time::sleep(LOOK_AGAIN).await;
         }
     }
 
-    /// Tells whether the node at a place knows a leader.
+    /// Returns whether the node in a slot knows a leader.
     ///
     /// # Errors
-    /// When there is no such place.
-    pub async fn is_ready(&mut self, place: Place) -> Result<bool> {
-        let node = self.at(place)?.node.clone();
+    /// When there is no such slot.
+    pub async fn is_ready(&mut self, slot: Place) -> Result<bool> {
+        let node = self.at(slot)?.node.clone();
         let asking = proofline_cluster::http::get(&self.plan, &node, "/readyz");
         let answer = tokio::time::timeout(Duration::from_secs(1), asking).await;
         Ok(matches!(answer, Ok(Ok(response)) if response.status == 200))
@@ -258,63 +258,63 @@ impl Fleet {
     /// # Errors
     /// When a node ends or does not become ready in time.
     pub async fn start_all(&mut self) -> Result<()> {
-        for place in self.places() {
-            if self.at(place)?.process.is_none() {
-                self.start(place).await?;
+        for slot in self.places() {
+            if self.at(slot)?.process.is_none() {
+                self.start(slot).await?;
             }
         }
-        for place in self.places() {
-            self.ready(place).await?;
+        for slot in self.places() {
+            self.ready(slot).await?;
         }
         Ok(())
     }
 
-    /// Kills the node at a place as `kill -9` does.
+    /// Kills the node in a slot as `kill -9` does.
     ///
     /// # Errors
     /// When it is not running.
-    pub async fn kill(&mut self, place: Place) -> Result<()> {
-        let status = self.take(place)?.kill()?;
-        self.mark_end(place, status).await
+    pub async fn kill(&mut self, slot: Place) -> Result<()> {
+        let status = self.take(slot)?.kill()?;
+        self.mark_end(slot, status).await
     }
 
-    /// Asks the node at a place to stop, and waits.
+    /// Stops the node in a slot gracefully, and waits.
     ///
     /// # Errors
     /// When it is not running, or does not stop in time.
-    pub async fn stop(&mut self, place: Place) -> Result<ExitStatus> {
-        let status = self.take(place)?.stop(STOP_WITHIN).await?;
-        self.mark_end(place, status).await?;
+    pub async fn stop(&mut self, slot: Place) -> Result<ExitStatus> {
+        let status = self.take(slot)?.stop(STOP_WITHIN).await?;
+        self.mark_end(slot, status).await?;
         if !status.success() {
-            self.surprise(place, status)?;
+            self.surprise(slot, status)?;
         }
         Ok(status)
     }
 
-    /// Returns the process at a place.
+    /// Returns the process in a slot.
     ///
     /// # Errors
     /// When none runs there.
-    pub fn process(&mut self, place: Place) -> Result<&mut NodeProcess> {
-        let station = self.at(place)?;
+    pub fn process(&mut self, slot: Place) -> Result<&mut NodeProcess> {
+        let station = self.at(slot)?;
         let name = station.node.name.clone();
         station.process.as_mut().with_context(|| format!("{name} is not running"))
     }
 
-    /// Tells whether a process runs at a place.
+    /// Returns whether a process runs in a slot.
     #[must_use]
-    pub fn runs(&self, place: Place) -> bool {
-        self.stations.get(place.0).is_some_and(|station| station.process.is_some())
+    pub fn runs(&self, slot: Place) -> bool {
+        self.stations.get(slot.0).is_some_and(|station| station.process.is_some())
     }
 
-    fn take(&mut self, place: Place) -> Result<NodeProcess> {
-        let station = self.at(place)?;
+    fn take(&mut self, slot: Place) -> Result<NodeProcess> {
+        let station = self.at(slot)?;
         let name = station.node.name.clone();
         station.process.take().with_context(|| format!("{name} is not running"))
     }
 
-    async fn mark_end(&mut self, place: Place, status: ExitStatus) -> Result<()> {
-        let station = self.at(place)?;
+    async fn mark_end(&mut self, slot: Place, status: ExitStatus) -> Result<()> {
+        let station = self.at(slot)?;
         station.last_code = status.code();
         let node = NodeId(station.node.node_id);
         self.recorder.mark(Mark::Ended { node, code: status.code() }).await;
@@ -339,15 +339,15 @@ impl Fleet {
     /// # Errors
     /// When a process cannot be looked at.
     pub async fn look(&mut self) -> Result<()> {
-        for place in self.places() {
-            let station = self.at(place)?;
+        for slot in self.places() {
+            let station = self.at(slot)?;
             let status = station.process.as_mut().map(NodeProcess::status).transpose()?.flatten();
             if let Some(status) = status {
                 station.process = None;
                 let is_expected = status.code().is_some_and(|code| station.expected.contains(&code));
-                self.mark_end(place, status).await?;
+                self.mark_end(slot, status).await?;
                 if !is_expected {
-                    self.surprise(place, status)?;
+                    self.surprise(slot, status)?;
                 }
             }
         }
@@ -358,8 +358,8 @@ impl Fleet {
         Ok(())
     }
 
-    fn surprise(&mut self, place: Place, status: ExitStatus) -> Result<()> {
-        let surprise = Surprise { node: self.node_at(place)?.0, how: status.to_string(), said: self.last_words(place) };
+    fn surprise(&mut self, slot: Place, status: ExitStatus) -> Result<()> {
+        let surprise = Surprise { node: self.node_at(slot)?.0, how: status.to_string(), said: self.last_words(slot) };
         eprintln!("  no fault explains how node {} ended ({}): {}", surprise.node, surprise.how, surprise.said);
         self.surprises.push(surprise);
         Ok(())
@@ -378,17 +378,17 @@ impl Fleet {
     /// # Errors
     /// When one does not come back.
     pub async fn bring_back(&mut self) -> Result<()> {
-        for place in self.places() {
-            let station = self.at(place)?;
+        for slot in self.places() {
+            let station = self.at(slot)?;
             let may_start = station.last_code.is_none_or(|code| code == 0 || MAY_START_AGAIN.contains(&code));
             if station.process.is_none() && may_start && !station.is_given_up() {
-                self.start(place).await?;
+                self.start(slot).await?;
             }
         }
-        for place in self.places() {
-            // Whoever is being replaced may know nobody who leads; the replacement ends with this.
-            if self.runs(place) && !self.is_being_replaced(place) {
-                self.ready(place).await?;
+        for slot in self.places() {
+            // A node that is being replaced may know no leader; the replacement ends with this.
+            if self.runs(slot) && !self.is_being_replaced(slot) {
+                self.ready(slot).await?;
             }
         }
         Ok(())
@@ -401,18 +401,18 @@ impl Fleet {
         self.snapshot_entries * 5 / 2
     }
 
-    /// Returns which database of the replicated state the node at a place uses: an installed snapshot brings another one.
+    /// Returns which database of the replicated state the node in a slot uses: an installed snapshot brings another one.
     #[must_use]
-    pub fn database(&self, place: Place) -> Option<u64> {
-        let station = self.stations.get(place.0)?;
+    pub fn database(&self, slot: Place) -> Option<u64> {
+        let station = self.stations.get(slot.0)?;
         let bytes = fs::read(station.disk.path().join("state/CURRENT")).ok()?;
         serde_json::from_slice::<serde_json::Value>(&bytes).ok()?.get("database")?.as_u64()
     }
 }
 
-pub(super) fn planned(place: Place, node_id: u64) -> PlannedNode {
-    let at = |port| (place.port().address(), port).into();
-    // A peer that lost its place must not be taken for the one that has it now.
+pub(super) fn planned(slot: Place, node_id: u64) -> PlannedNode {
+    let at = |port| (slot.port().address(), port).into();
+    // A peer that lost its slot must not be mistaken for the one that has it now.
     let peer = PEER_PORTS.saturating_add(u16::try_from(node_id).unwrap_or(0));
     PlannedNode { node_id, name: format!("node-{node_id}"), peer: at(peer), client: at(CLIENT_PORT), tiles: at(TILES_PORT) }
 }

@@ -1,4 +1,4 @@
-//! What the cluster says of itself, as any operator would ask.
+//! Queries the cluster's status, as an operator would.
 
 use std::{net::SocketAddr, path::Path, time::Duration};
 
@@ -17,20 +17,20 @@ use crate::{history::NodeId, network::Port};
 const ASKED: Duration = Duration::from_secs(2);
 /// Pause between two looks.
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
-/// How much less time a leader gets for a new member to catch up than who asks for it waits: it probes for 5 s before, and changes
-/// the membership for 30 s behind that.
+/// How much shorter the leader's catch-up timeout is than the caller's: it probes for 5 s before, and changes the membership for 30 s
+/// after.
 const LEADER_GIVES_UP_BEFORE: Duration = Duration::from_secs(40);
-/// How long operators try to get a command through.
+/// The retry policy for operators' commands.
 const GOVERN: RetryPolicy = RetryPolicy { within: Duration::from_secs(60), attempt: Duration::from_secs(5) };
 
-/// Asks the nodes how the cluster is. Cheap to clone.
+/// Queries the nodes for the cluster's status. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Observer {
     client: Client,
     places: usize,
 }
 
-/// What one node says of the cluster.
+/// One node's view of the cluster.
 #[derive(Clone, Debug)]
 pub struct ClusterView {
     status: v1::ClusterStatusResponse,
@@ -56,10 +56,10 @@ impl ClusterView {
         Some((NodeId(node.node_id), place_of(&node.client_address)?))
     }
 
-    /// Returns who is at a place.
+    /// Returns the node in a slot.
     #[must_use]
-    pub fn node_at(&self, place: Place) -> Option<NodeId> {
-        let node = self.status.nodes.iter().rev().find(|node| place_of(&node.client_address) == Some(place))?;
+    pub fn node_at(&self, slot: Place) -> Option<NodeId> {
+        let node = self.status.nodes.iter().rev().find(|node| place_of(&node.client_address) == Some(slot))?;
         Some(NodeId(node.node_id))
     }
 
@@ -122,7 +122,7 @@ impl ClusterView {
 }
 
 impl Observer {
-    /// Prepares connections to every place, as the operator `admin` of the plan whose profile this is.
+    /// Prepares connections to every slot, as the operator `admin` of the plan whose profile this is.
     ///
     /// # Errors
     /// When the profile cannot be used.
@@ -155,7 +155,7 @@ impl Observer {
         newest
     }
 
-    /// Waits until somebody leads, in a term beyond `term`.
+    /// Waits for a leader in a term after `term`.
     pub async fn leader_beyond(&self, term: u64, within: Duration) -> Option<ClusterView> {
         let found = async {
             loop {
@@ -168,7 +168,7 @@ impl Observer {
         timeout(within, found).await.ok()
     }
 
-    /// Waits until `nodes`, and nobody else, are members with the same log and state, and returns their size.
+    /// Waits until exactly `nodes` are members with the same log and state, and returns their size.
     pub async fn agreed(&self, nodes: &[NodeId], within: Duration) -> Option<u64> {
         let found = async {
             loop {
@@ -217,13 +217,13 @@ impl Observer {
         let until = Instant::now() + within;
         let trying = async {
             loop {
-                // The leader gives up first: what it goes on with alone would be in the way of the next try.
+                // The leader must time out first, or its unfinished change would block the retry.
                 let left = until.saturating_duration_since(Instant::now()).saturating_sub(LEADER_GIVES_UP_BEFORE);
                 let change = v1::ChangeMembershipRequest {
                     catch_up_within_s: u32::try_from(left.as_secs().max(1)).unwrap_or(u32::MAX),
                     ..change.clone()
                 };
-                // Asked through the leader alone: a node that is no member yet answers, too, and knows nobody who leads.
+                // Sent to the leader only: a node that is not yet a member responds too, and knows no leader.
                 let leads = self.view().await.and_then(|view| self.client.pinned(view.leader()?.1.0));
                 let error = match leads {
                     None => "nobody leads".to_owned(),
@@ -240,8 +240,8 @@ impl Observer {
     }
 }
 
-/// Which place an address belongs to.
+/// Returns the slot that an address belongs to.
 fn place_of(address: &str) -> Option<Place> {
     let address: SocketAddr = address.parse().ok()?;
-    (0..usize::from(u8::MAX)).find(|place| std::net::IpAddr::V4(Port(*place).address()) == address.ip()).map(Place)
+    (0..usize::from(u8::MAX)).find(|slot| std::net::IpAddr::V4(Port(*slot).address()) == address.ip()).map(Place)
 }

@@ -20,7 +20,7 @@ use crate::{
 /// Pause between two looks at a process.
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
 
-/// Why a process does not do what it is asked.
+/// A failed operation on a process.
 #[derive(Debug, Error)]
 pub enum ProcessError {
     /// Its namespace cannot be entered.
@@ -131,7 +131,7 @@ impl NodeProcess {
         self.signal(Signal::STOP, "pause")
     }
 
-    /// Lets the process go on.
+    /// Resumes the process.
     ///
     /// # Errors
     /// [`ProcessError`].

@@ -1,4 +1,4 @@
-//! A node is never repaired: another one takes its place, as docs/MEMBERSHIP.md says.
+//! Replaces nodes as docs/MEMBERSHIP.md describes. A node is never repaired.
 
 use std::{
     fs,
@@ -23,13 +23,13 @@ const COMMAND_LIFE: Duration = Duration::from_secs(300);
 /// Registering and retiring nodes takes two.
 const REGISTRARS: [&str; 2] = ["alice", "bob"];
 
-/// A node that takes the place of others, until it is a member and they are none.
+/// A replacement in progress, until the new node is a member and the old ones are not.
 #[derive(Clone, Debug)]
 pub(super) struct Replacing {
     step: Step,
     /// Whether the step was tried before: its command may have been committed, and the answer lost.
     is_retried: bool,
-    /// Who was at the place before, and may still be a member.
+    /// Earlier nodes of the slot, which may still be members.
     leaving: Vec<u64>,
 }
 
@@ -39,7 +39,7 @@ impl Replacing {
     }
 }
 
-/// What comes next.
+/// The next step of a replacement.
 #[derive(Clone, Debug)]
 enum Step {
     /// The node that is there is to be retired and wiped.
@@ -76,21 +76,21 @@ impl Fleet {
         if self.earlier.take().is_some() { self.stations.len() as u64 } else { 0 }
     }
 
-    /// Returns the data directory of the node at a place.
+    /// Returns the data directory of the node in a slot.
     ///
     /// # Errors
-    /// When there is no such place.
-    pub fn data_of(&mut self, place: Place) -> Result<PathBuf> {
-        let name = self.at(place)?.node.name.clone();
+    /// When there is no such slot.
+    pub fn data_of(&mut self, slot: Place) -> Result<PathBuf> {
+        let name = self.at(slot)?.node.name.clone();
         Ok(self.plan.root.join(name))
     }
 
-    /// Notes that the node at a place is to be replaced, also when that does not come to its end at once.
+    /// Marks the node in a slot for replacement, even if that does not finish at once.
     ///
     /// # Errors
-    /// When there is no such place.
-    pub fn give_up(&mut self, place: Place) -> Result<()> {
-        let station = self.at(place)?;
+    /// When there is no such slot.
+    pub fn give_up(&mut self, slot: Place) -> Result<()> {
+        let station = self.at(slot)?;
         station.replacing = Some(match station.replacing.take() {
             None => Replacing::to(Step::Retire(Registered::Yes), Vec::new()),
             Some(begun @ Replacing { step: Step::Retire(_), .. }) => begun,
@@ -100,35 +100,35 @@ impl Fleet {
         Ok(())
     }
 
-    /// Tells whether the node at a place is to be replaced, or is not yet a member instead of another one.
+    /// Returns whether the node in a slot is to be replaced, or is a replacement that is not yet a member.
     #[must_use]
-    pub fn is_being_replaced(&self, place: Place) -> bool {
-        self.stations.get(place.0).is_some_and(|station| station.replacing.is_some())
+    pub fn is_being_replaced(&self, slot: Place) -> bool {
+        self.stations.get(slot.0).is_some_and(|station| station.replacing.is_some())
     }
 
-    /// Wipes a place whose node is stopped for good, and lets a new node with a new id and new keys take it.
+    /// Wipes a slot whose node is stopped permanently, and gives it to a new node with a new id and new keys.
     ///
     /// On return: the old node is retired and no member, the new one has caught up and votes.
     ///
     /// # Errors
     /// When the cluster does not accept it in time. What was done stays: [`Self::finish_replacing`] does the rest.
-    pub async fn replace(&mut self, place: Place, observer: &Observer) -> Result<NodeId> {
-        self.give_up(place)?;
-        self.finish_replacing(place, observer).await?;
-        self.node_at(place)
+    pub async fn replace(&mut self, slot: Place, observer: &Observer) -> Result<NodeId> {
+        self.give_up(slot)?;
+        self.finish_replacing(slot, observer).await?;
+        self.node_at(slot)
     }
 
     /// Does what a replacement still needs, if one was begun.
     ///
     /// # Errors
     /// When the cluster does not accept it in time. It may be tried again: what was done already counts as done.
-    pub async fn finish_replacing(&mut self, place: Place, observer: &Observer) -> Result<()> {
-        while let Some(Replacing { step, is_retried, leaving }) = self.at(place)?.replacing.clone() {
-            if let Some(begun) = &mut self.at(place)?.replacing {
+    pub async fn finish_replacing(&mut self, slot: Place, observer: &Observer) -> Result<()> {
+        while let Some(Replacing { step, is_retried, leaving }) = self.at(slot)?.replacing.clone() {
+            if let Some(begun) = &mut self.at(slot)?.replacing {
                 begun.is_retried = true;
             }
             let next = match step {
-                Step::Retire(registered) => Some(self.retire(place, registered, is_retried, observer).await?),
+                Step::Retire(registered) => Some(self.retire(slot, registered, is_retried, observer).await?),
                 Step::Register(key) => {
                     let register = Action::RegisterNode(v1::RegisterNode { node: Some(key) });
                     let true_already: &[Reason] = if is_retried { &[Reason::KeyInUse] } else { &[] };
@@ -136,21 +136,21 @@ impl Fleet {
                     Some(Replacing::to(Step::Join, leaving))
                 }
                 Step::Join => {
-                    self.join(place, leaving, observer).await?;
+                    self.join(slot, leaving, observer).await?;
                     None
                 }
             };
-            self.at(place)?.replacing = next;
+            self.at(slot)?.replacing = next;
         }
         Ok(())
     }
 
-    /// Retires the node at a place and lets the next one move in.
-    async fn retire(&mut self, place: Place, registered: Registered, is_retried: bool, observer: &Observer) -> Result<Replacing> {
-        if self.runs(place) {
-            self.kill(place).await?;
+    /// Retires the node in a slot, and installs its replacement.
+    async fn retire(&mut self, slot: Place, registered: Registered, is_retried: bool, observer: &Observer) -> Result<Replacing> {
+        if self.runs(slot) {
+            self.kill(slot).await?;
         }
-        let old = self.at(place)?.node.clone();
+        let old = self.at(slot)?.node.clone();
         let retire = Action::RetireNode(v1::RetireNode { node_id: old.node_id, reason: "its disk is lost".to_owned() });
         let true_already: &[Reason] = match (registered, is_retried) {
             (Registered::Yes, false) => &[],
@@ -159,42 +159,42 @@ impl Fleet {
             (Registered::Perhaps, true) => &[Reason::UnknownSubject, Reason::AlreadyDone],
         };
         self.govern(observer, "retire a node", retire, true_already).await.context("the lost node was not retired")?;
-        let node = planned(place, self.next_id);
+        let node = planned(slot, self.next_id);
         self.next_id += 1;
-        // From here on the place is the new node's, whatever fails.
+        // From here on the slot is the new node's, whatever fails.
         self.recorder().mark(Mark::Follows { node: NodeId(node.node_id), after: NodeId(old.node_id) }).await;
-        let station = self.at(place)?;
+        let station = self.at(slot)?;
         let mut leaving = station.replacing.take().map(|begun| begun.leaving).unwrap_or_default();
         leaving.push(old.node_id);
         station.replacing = Some(Replacing::to(Step::Retire(Registered::Perhaps), leaving.clone()));
         station.node = node.clone();
-        let key = self.move_in(place, &node, &old)?;
-        self.start(place).await?;
+        let key = self.move_in(slot, &node, &old)?;
+        self.start(slot).await?;
         Ok(Replacing::to(Step::Register(key), leaving))
     }
 
-    async fn join(&mut self, place: Place, leaving: Vec<u64>, observer: &Observer) -> Result<()> {
-        let node = self.at(place)?.node.clone();
-        let member = self.at(place)?.member();
+    async fn join(&mut self, slot: Place, leaving: Vec<u64>, observer: &Observer) -> Result<()> {
+        let node = self.at(slot)?.node.clone();
+        let member = self.at(slot)?.member();
         observer.change_members(v1::ChangeMembershipRequest { add: vec![member], ..Default::default() }, CATCH_UP).await?;
         observer.change_members(v1::ChangeMembershipRequest { remove: leaving, ..Default::default() }, CATCH_UP).await?;
-        self.ready(place).await?;
+        self.ready(slot).await?;
         self.recorder().mark(Mark::Joined { node: NodeId(node.node_id) }).await;
         Ok(())
     }
 
     /// Makes the new node: keys, certificates, configuration and an empty disk.
-    fn move_in(&mut self, place: Place, node: &PlannedNode, old: &PlannedNode) -> Result<v1::NodeKey> {
+    fn move_in(&mut self, slot: Place, node: &PlannedNode, old: &PlannedNode) -> Result<v1::NodeKey> {
         self.plan.nodes.retain(|known| known.node_id != old.node_id);
         let key = self.plan.add_node_at(node)?;
         self.plan.nodes.sort_by_key(|node| node.client);
         self.configure(node)?;
-        let directory = self.data_of(place)?;
-        let station = self.at(place)?;
+        let directory = self.data_of(slot)?;
+        let station = self.at(slot)?;
         station.expected.clear();
         station.last_code = None;
         station.disk.wipe(&directory)?;
-        self.initialise(place, Beginning::Joiner)?;
+        self.initialise(slot, Beginning::Joiner)?;
         self.write_policy()?;
         Ok(key)
     }
@@ -224,7 +224,7 @@ impl Fleet {
     /// whose answer was lost; then it is refused for one of the reasons `true_already`.
     ///
     /// # Errors
-    /// When it is refused for another reason, or nobody answers.
+    /// When it is refused for another reason, or no node responds.
     pub async fn govern(&self, observer: &Observer, what: &str, action: Action, true_already: &[Reason]) -> Result<()> {
         let signatory = |name: &str| -> Result<Signatory> {
             Ok(Signatory { operator_id: name.to_owned(), key: read_key(&self.plan.operator_key(name))? })

@@ -18,7 +18,7 @@ const MARK_MAGIC: &[u8; 8] = b"PLHWMRK1";
 const SLOT_BYTES: usize = 4_096;
 const MARK_BYTES: usize = 8 + 8 + 18 + 25 + 32;
 
-/// Reads and checks the Raft log: every record's hash, its place, and the chain over all of them.
+/// Reads and checks the Raft log: every record's hash, its position, and the chain over all of them.
 pub(super) fn read(journal: &Path, high_water: &Path) -> Result<JournalRead, OfflineError> {
     let high_water = newest_mark(&read_file("the high-water file", high_water)?)?;
     let db = DB::open_cf_for_read_only(&Options::default(), journal, ["records", "meta"], false).map_err(failed)?;
@@ -36,7 +36,7 @@ pub(super) fn read(journal: &Path, high_water: &Path) -> Result<JournalRead, Off
     let is_long_enough = match (last, high_water.last) {
         (_, None) => true,
         (Some(last), Some(mark)) => last.index >= mark.index,
-        // Everything may have been purged behind a snapshot.
+        // Everything may have been purged after a snapshot.
         (None, Some(_)) => count == 0,
     };
     if !is_long_enough {
@@ -45,7 +45,7 @@ pub(super) fn read(journal: &Path, high_water: &Path) -> Result<JournalRead, Off
     Ok(JournalRead { last, records: count, high_water })
 }
 
-/// Returns a record's place, the hash that it names as the one before, and its own.
+/// Returns a record's position, the hash that it names as its predecessor's, and its own.
 fn check(record: &[u8]) -> Option<(LogPlace, [u8; 32], [u8; 32])> {
     let (body, hash) = record.split_last_chunk::<32>()?;
     if blake3::derive_key(CHAIN_CONTEXT, body) != *hash {

@@ -1,4 +1,4 @@
-//! The lanes of a schedule: each injects its faults one after the other, and records what it saw.
+//! The lanes of a schedule: each injects its faults sequentially, and records their outcomes.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -14,7 +14,7 @@ use crate::{
 
 const RELAY_REST_MIN: Duration = Duration::from_millis(500);
 
-/// By which clock all lanes go, and where they record.
+/// The clock that all lanes follow, and their recorder.
 pub(super) struct Pace {
     pub(super) began: Instant,
     pub(super) length: Duration,
@@ -53,7 +53,7 @@ impl Progress {
         }
     }
 
-    /// Returns a second try for each fault that was never seen: bad luck is no reason for a run without a verdict.
+    /// Returns a retry for each fault that was never observed, so that bad luck does not leave a run without a verdict.
     fn second_tries(&self, planned: &[Planned]) -> Vec<Planned> {
         let mut missing = BTreeSet::new();
         let unseen = planned.iter().filter(|planned| !self.seen.contains(&planned.fault));

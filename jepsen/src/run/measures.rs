@@ -1,4 +1,4 @@
-//! What a history says of speed and memory.
+//! Latency and memory figures, computed from a history.
 
 use serde::Serialize;
 

@@ -1,4 +1,4 @@
-//! What a run proves: yes, no, or nothing.
+//! The verdict of a run: holds, broken or unknown.
 
 use std::collections::BTreeMap;
 
@@ -19,11 +19,11 @@ pub enum Ruling {
     Holds,
     /// Something promised was not kept.
     Broken,
-    /// Nobody knows: a fault was not seen, or the harness failed.
+    /// Undecided: a fault was not observed, or the harness failed.
     Unknown,
 }
 
-/// How often one fault was tried, and what became of it.
+/// How often one fault was attempted, by outcome.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Tries {
     /// Was there, and showed.
@@ -32,7 +32,7 @@ pub struct Tries {
     pub unseen: u64,
     /// Did not fit.
     pub skipped: u64,
-    /// Nobody knows.
+    /// Attempts with an unknown effect.
     pub indeterminate: u64,
 }
 
@@ -53,7 +53,7 @@ pub struct Verdict {
     pub faults: BTreeMap<Fault, Tries>,
     /// Each predicate: true, false or unknown. `report.txt` has all that was found.
     pub checks: BTreeMap<String, String>,
-    /// What somebody else's checker says of each lane. One that it could not decide on says nothing.
+    /// The third-party checker's result for each lane. An undecided lane proves nothing.
     pub second_opinion: SecondOpinion,
     /// Figures.
     pub measures: Measures,

@@ -16,7 +16,7 @@ use super::{
 };
 
 const PURPOSES: [&str; 2] = ["first-drill", "second-drill"];
-/// The place of the node that restores.
+/// The index of the node that restores.
 const RESTORED: usize = 3;
 /// Entries in a bundle of an archive.
 const BUNDLE: u64 = 256;

@@ -46,12 +46,12 @@ pub struct Findings {
     pub broken: BTreeMap<Predicate, String>,
     /// What was counted and measured.
     pub figures: BTreeMap<&'static str, u64>,
-    /// Why the scenario did not come to its end. That is no pass.
+    /// Why the scenario did not finish. That is not a pass.
     pub unfinished: Option<String>,
 }
 
 impl Findings {
-    /// Tells whether the scenario came to its end with every promise kept.
+    /// Returns whether the scenario finished with every predicate holding.
     #[must_use]
     pub fn holds(&self) -> bool {
         self.broken.is_empty() && self.unfinished.is_none()

@@ -1,4 +1,4 @@
-//! Writers that go on while logs end, and know what became of each event.
+//! Writers that continue while logs end, and track the outcome of each event.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ pub(super) struct Source {
     pub(super) session: String,
     /// Ids of the events, in order.
     pub(super) ids: Vec<Vec<u8>>,
-    /// The entries that receipts named, in the same order; `None` where nobody kept them all.
+    /// The entries that receipts named, in the same order; `None` if they were not all kept.
     pub(super) indexes: Option<Vec<u64>>,
     events: Vec<SourceEvent>,
 }
@@ -84,7 +84,7 @@ pub(super) async fn act(collector: &mut Collector, session: &str) -> Result<Opti
     Ok(Some(found))
 }
 
-/// What a writer did.
+/// The results of one writer.
 #[derive(Debug)]
 pub(super) struct Written {
     pub(super) source: Source,
@@ -93,7 +93,7 @@ pub(super) struct Written {
     pub(super) errors: Vec<String>,
 }
 
-/// Writes, and tells the newest entry with a receipt, until nobody listens any more.
+/// Writes, and publishes the newest acknowledged entry, until the receiver is dropped.
 pub(super) async fn write(mut collector: Collector, style: Style, newest: watch::Sender<u64>) -> Written {
     let mut written = Written { source: Source::of(&format!("{style:?}").to_lowercase()), pause: Duration::ZERO, errors: Vec::new() };
     let (mut indexes, mut heard) = (Vec::new(), Instant::now());
@@ -132,6 +132,6 @@ async fn once(collector: &mut Collector, style: Style, source: &mut Source) -> R
     Ok(done)
 }
 
-pub(super) fn entries(of: &Appended) -> Vec<u64> {
-    of.earlier.iter().chain(&of.receipts).flat_map(|receipt| (receipt.first_index..).take(receipt.events.len())).collect()
+pub(super) fn entries(appended: &Appended) -> Vec<u64> {
+    appended.earlier.iter().chain(&appended.receipts).flat_map(|receipt| (receipt.first_index..).take(receipt.events.len())).collect()
 }

@@ -20,7 +20,7 @@ const STOPS_WITHIN: Duration = Duration::from_secs(30);
 /// Many times what the lost nodes take for a receipt.
 const TEMPTED_FOR: Duration = Duration::from_secs(2);
 
-/// What the survivor has.
+/// The state of the survivor's log.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Survivor {
     Whole,
@@ -155,8 +155,8 @@ pub(super) async fn check_loss(stage: &mut Stage, known: u64, kind: Survivor) ->
     Ok(())
 }
 
-async fn check_stops(stage: &mut Stage, place: usize) -> Result<()> {
-    let ended = stage.cluster.take(place)?.ended(STOPS_WITHIN).await.ok().and_then(|status| status.code());
+async fn check_stops(stage: &mut Stage, node_index: usize) -> Result<()> {
+    let ended = stage.cluster.take(node_index)?.ended(STOPS_WITHIN).await.ok().and_then(|status| status.code());
     stage
         .findings
         .check(Predicate::OldLogFenced, ended == Some(SUPERSEDED), || format!("exit code of a lost node that came back: {ended:?}"));

@@ -28,7 +28,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// The lane of a collector that crashes before the first change, and starts again after the last.
 const ASLEEP: u32 = 8;
 
-/// Who is killed when.
+/// Which nodes are killed at which step.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Kill {
     step: &'static str,
@@ -101,7 +101,7 @@ async fn end_with(stage: &mut Stage, log: u32, leader: usize, kill: Kill) -> Res
     victims.iter().try_for_each(|place| stage.cluster.kill(*place))?;
     files.iter().filter(|file| file.exists()).try_for_each(fs::remove_file)?;
     stage.findings.count("kills", victims.len() as u64);
-    // Half of the single victims stay away until the others have done without them.
+    // Half of the single victims stay down until the others have finished without them.
     if victims.len() == 1 && stage.lot.below(2) == 0 {
         until("the command has ended", async || ending.is_finished().then_some(())).await?;
     }

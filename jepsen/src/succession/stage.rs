@@ -56,9 +56,9 @@ impl Stage {
         fs::copy(plan.policy(), plan.root.join("first.policy"))?;
         let (cluster, lot) = (Cluster::of(plan, binaries.clone()), Random::of(seed, "succession"));
         let mut stage = Self { cluster, findings: Findings::default(), lot, binaries, bug: bug.map(str::to_owned) };
-        for place in 0..3 {
-            stage.cluster.initialise(&stage.node(place)?, &["--bootstrap"])?;
-            stage.start(place)?;
+        for node_index in 0..3 {
+            stage.cluster.initialise(&stage.node(node_index)?, &["--bootstrap"])?;
+            stage.start(node_index)?;
         }
         stage.cluster.start_all().await?;
         Ok(stage)
@@ -68,27 +68,27 @@ impl Stage {
         self.cluster.plan.root.join(name)
     }
 
-    pub(super) fn node(&self, place: usize) -> Result<PlannedNode> {
-        self.cluster.plan.nodes.get(place).cloned().context("no such node")
+    pub(super) fn node(&self, node_index: usize) -> Result<PlannedNode> {
+        self.cluster.plan.nodes.get(node_index).cloned().context("no such node")
     }
 
     pub(super) fn running(&self) -> Vec<usize> {
-        (0..self.cluster.plan.nodes.len()).filter(|place| self.cluster.process_id(*place).is_some()).collect()
+        (0..self.cluster.plan.nodes.len()).filter(|node_index| self.cluster.process_id(*node_index).is_some()).collect()
     }
 
     /// Returns the file that names the step at which a node waits. The node removes it when it is there.
-    pub(super) fn wait_file(&self, place: usize) -> PathBuf {
-        self.file(&format!("wait-at-{place}"))
+    pub(super) fn wait_file(&self, node_index: usize) -> PathBuf {
+        self.file(&format!("wait-at-{node_index}"))
     }
 
     pub(super) fn node_program(&self) -> &'static str {
         if self.bug.is_some() { planted::PROGRAM } else { "proofline-node" }
     }
 
-    pub(super) fn start(&mut self, place: usize) -> Result<()> {
-        let (file, program) = (self.wait_file(place).display().to_string(), self.node_program());
+    pub(super) fn start(&mut self, node_index: usize) -> Result<()> {
+        let (file, program) = (self.wait_file(node_index).display().to_string(), self.node_program());
         let environment = self.bug.as_deref().map(|bug| vec![(planted::VARIABLE, bug), (WAIT_AT, file.as_str())]);
-        self.cluster.start_program(place, program, &environment.unwrap_or_default())
+        self.cluster.start_program(node_index, program, &environment.unwrap_or_default())
     }
 
     /// Prepares a command line whose words hold no spaces.
@@ -129,7 +129,7 @@ impl Stage {
         Ok(Collector::open(self.client(name)?, signer, &self.file(&format!("journals/{name}-{lane}")))?)
     }
 
-    /// Waits until every member answers and has published entry `index`, and returns the place of the leader.
+    /// Waits until every member responds and has published entry `index`, and returns the leader's index.
     pub(super) async fn all_have(&self, index: u64) -> Result<usize> {
         let client = self.client("admin")?;
         until(&format!("every node has published entry {index}"), async || {

@@ -1,4 +1,4 @@
-//! Waits until all nodes say that they have the same state, and reads what they have.
+//! Waits until all nodes report the same state, and reads their logs.
 
 use std::{path::Path, time::Duration};
 
@@ -15,8 +15,8 @@ use crate::history::{Action, Answer, Mark, NodeId, Recorder};
 const EVERY: Duration = Duration::from_millis(50);
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
-/// Asks until every node of `expected` has the same size and state digest, and marks it in the history. Nobody may write
-/// meanwhile: what grows is never the same everywhere. `nodes` are those of the profile's endpoints, in its order.
+/// Polls until every node of `expected` has the same size and state digest, and marks it in the history. No client may write meanwhile: a
+/// growing log is never the same everywhere. `nodes` are those of the profile's endpoints, in its order.
 ///
 /// Returns the size, or none when they did not agree in time.
 ///

@@ -1,4 +1,4 @@
-//! One try of one write at one node: recorded, timed, never repeated by itself.
+//! One attempt of one write at one node: recorded, with a timeout, and never retried automatically.
 
 use std::time::Duration;
 
@@ -49,7 +49,7 @@ pub(super) async fn append(stage: &Stage, actor: &mut Actor, seat: &Seat, signed
     outcome
 }
 
-/// Sends a second batch for a place that is taken, once.
+/// Sends a second batch for a position that is already used, once.
 pub(super) async fn equivocate(stage: &Stage, actor: &mut Actor, seat: &Seat, second: &Signed) {
     let events = second.events.iter().map(|made| made.sent.clone()).collect();
     let open = actor.begin(seat.node, Action::Equivocate { batch: second.id.clone(), events }).await;
@@ -90,11 +90,11 @@ fn opened(answer: &v1::OpenLaneResponse) -> Answer {
 }
 
 /// Takes a lane's head as the history keeps it.
-pub(super) fn head(of: Option<&v1::LaneHead>) -> LaneHead {
-    of.map(|head| LaneHead { epoch: head.epoch, sequence: head.sequence }).unwrap_or_default()
+pub(super) fn head(lane_head: Option<&v1::LaneHead>) -> LaneHead {
+    lane_head.map(|head| LaneHead { epoch: head.epoch, sequence: head.sequence }).unwrap_or_default()
 }
 
-/// Makes a number that nobody used before.
+/// Generates a fresh nonce.
 pub(super) fn nonce(lot: &mut Random) -> Nonce {
     let mut bytes = [0; 16];
     let (left, right) = bytes.split_at_mut(8);

@@ -1,4 +1,4 @@
-//! A collector that sends the same batch to several nodes at once until one answers, and opens its lane anew at bad moments.
+//! A collector that sends the same batch to several nodes at once until one responds, and reopens its lane at awkward moments.
 
 use std::{
     collections::VecDeque,
@@ -24,7 +24,7 @@ use crate::{
 };
 use proofline_proto::v1;
 
-/// Tries of earlier batches that may still be under way.
+/// Attempts of earlier batches that may still be in flight.
 const STRAGGLERS_MAX: usize = 12;
 /// Batches that are remembered, to be sent again much later.
 const REMEMBERED_MAX: usize = 64;
@@ -34,7 +34,7 @@ const LAST_TRIES: Duration = Duration::from_secs(10);
 /// One of so many rounds of nothing but refusals is the last.
 const GIVES_UP_ONE_OF: u64 = 3;
 
-/// What became of a batch.
+/// The outcome of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Settled {
     /// It is in the log.
@@ -131,7 +131,7 @@ impl Collector {
         }
     }
 
-    /// Sends one batch to one, two or three nodes at once, again and again, until it is known what became of it.
+    /// Sends one batch to one, two or three nodes at once, and retries until its outcome is known.
     pub(super) async fn settle(&mut self, signed: &Signed, way: Way) -> Settled {
         let (mut until, mut is_refused) = (None, true);
         loop {
@@ -146,7 +146,7 @@ impl Collector {
                     Outcome::Info { .. } => is_refused = false,
                 }
             }
-            // Whoever was told by everybody that it was not done may give it up: then it must never be in the log.
+            // A batch that was definitely refused in every attempt may be abandoned: then it must never be in the log.
             if is_refused && self.lot.below(GIVES_UP_ONE_OF) == 0 {
                 return Settled::Open;
             }
@@ -157,7 +157,7 @@ impl Collector {
         }
     }
 
-    /// Begins one try at each of these nodes.
+    /// Starts one attempt at each of these nodes.
     async fn launch(&mut self, signed: &Signed, way: Way, seats: Vec<Seat>) -> mpsc::Receiver<Outcome> {
         let (sender, answers) = mpsc::channel(seats.len());
         for seat in seats {
@@ -165,7 +165,7 @@ impl Collector {
             let (stage, signed, sender) = (self.stage.clone(), signed.clone(), sender.clone());
             self.tries.spawn(async move {
                 let outcome = append(&stage, &mut actor, &seat, &signed, way).await;
-                // Nobody waits for it when another node answered first.
+                // The receiver is gone if another node responded first.
                 let _ = sender.send(outcome).await;
                 actor
             });
@@ -229,7 +229,7 @@ impl Collector {
         drop(self.launch(&signed, way, vec![seat]).await);
     }
 
-    /// Signs a second batch at a place where one was acknowledged: whoever does that must be found in the log.
+    /// Signs a second batch at a position where one was acknowledged. The log must record the equivocation.
     async fn equivocate(&mut self) {
         let place = self.lot.place(self.remembered.len());
         let Some(first) = self.remembered.get(place).map(|(signed, _)| signed.clone()) else { return };
@@ -251,7 +251,7 @@ impl Collector {
         self.take_back(actor);
     }
 
-    /// Waits for what is still under way.
+    /// Waits for the attempts that are still in flight.
     pub(super) async fn finish(mut self) {
         while self.tries.join_next().await.is_some() {}
     }

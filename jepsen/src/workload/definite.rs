@@ -1,4 +1,4 @@
-//! Which answers say that something was not done, and never will be.
+//! Classifies errors: which ones mean that a write definitely did not happen, and never will.
 
 use proofline_proto::Reason;
 use tonic::Status;
@@ -6,7 +6,7 @@ use tonic_types::StatusExt as _;
 
 use crate::history::{Answer, Outcome};
 
-/// Reasons that say: this try had no effect, and will have none. Every other error leaves the fate of a write unknown.
+/// Reasons that mean this attempt had no effect, and will have none. Every other error leaves the outcome of a write unknown.
 pub const NOT_DONE: [Reason; 35] = [
     Reason::AlreadyContained,
     Reason::AlreadyDone,
@@ -45,8 +45,8 @@ pub const NOT_DONE: [Reason; 35] = [
     Reason::WrongSequence,
 ];
 
-/// Reasons that say of a batch: it is not in the log, and no try of it, earlier or later, puts it there. The ledger looks
-/// for the batch itself before it gives them.
+/// Reasons that mean a batch is not in the log, and no attempt, earlier or later, will put it there. The ledger looks for the batch itself
+/// before it gives them.
 pub const FOR_GOOD: [Reason; 2] = [Reason::EpochClosed, Reason::EpochFenced];
 
 /// Returns the reason that a node gave, and a value that stands with it.
@@ -57,7 +57,7 @@ pub fn refusal_of(status: &Status, value: &str) -> Option<(String, Option<u64>)>
     Some((info.reason, number))
 }
 
-/// Says how a write ended: done, definitely not done, or nobody knows.
+/// Classifies the result of a write: done, definitely not done, or unknown.
 #[must_use]
 pub fn write_outcome(answer: Result<Answer, Status>) -> Outcome {
     let status = match answer {

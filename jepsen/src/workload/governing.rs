@@ -1,4 +1,4 @@
-//! Who may do what: collectors with keys of their own, and operators who sign.
+//! The identities of a workload: collectors with their own keys, and operators who sign commands.
 
 use std::{
     path::PathBuf,
@@ -94,7 +94,7 @@ pub(super) async fn submit(stage: &Stage, actor: &mut Actor, seat: &Seat, action
     outcome
 }
 
-/// A replay of a command with our own nonce is our own success: the answer to an earlier try was lost.
+/// A replay of a command with our own nonce is our own success: the response to an earlier attempt was lost.
 fn commanded(answer: Result<v1::SubmitCommandResponse, Status>) -> Result<Answer, Status> {
     match answer {
         Ok(answer) => Ok(Answer::Commanded { index: answer.index }),

@@ -1,4 +1,4 @@
-//! The nodes, as one identity reaches them: each by itself, without retries behind one's back.
+//! One identity's connections to the nodes: one per node, without automatic retries.
 
 use std::sync::Arc;
 
@@ -32,13 +32,13 @@ impl Reach {
         &self.0
     }
 
-    /// Returns one node by lot. There is always one: a profile without endpoints is refused.
+    /// Returns a random node. There is always one: a profile without endpoints is refused.
     #[expect(clippy::indexing_slicing, reason = "a place by lot among the seats, of which there is at least one")]
     pub(super) fn any(&self, lot: &mut Random) -> Seat {
         self.0[lot.place(self.0.len())].clone()
     }
 
-    /// Returns `count` different nodes by lot.
+    /// Returns `count` different random nodes.
     pub(super) fn several(&self, count: usize, lot: &mut Random) -> Vec<Seat> {
         let mut seats = self.0.to_vec();
         lot.shuffle(&mut seats);

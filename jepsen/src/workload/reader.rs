@@ -1,4 +1,4 @@
-//! Readers: published entries, sessions, inclusion proofs of what was acknowledged long ago; and who leads.
+//! Readers of published entries, sessions, inclusion proofs of old acknowledgements, and the current leader.
 
 use proofline_proto::v1;
 use proofline_verifier::{Checkpoint, LogHash, SignedNote, TreeHash as _};
@@ -21,9 +21,9 @@ const READ_MAX: u64 = 400;
 const SESSION_ENTRIES_MAX: u32 = 1_000;
 const STATUS_EVERY_MS: u64 = 400;
 
-pub(super) async fn run(stage: Stage, reach: Reach, place: usize) {
+pub(super) async fn run(stage: Stage, reach: Reach, number: usize) {
     let mut reader =
-        Reader { lot: Random::of(stage.seed, &format!("reader {place}")), actor: stage.recorder.actor(), known: 1, stage, reach };
+        Reader { lot: Random::of(stage.seed, &format!("reader {number}")), actor: stage.recorder.actor(), known: 1, stage, reach };
     while !reader.stage.is_stopping() {
         let seat = reader.reach.any(&mut reader.lot);
         match reader.lot.below(4) {

@@ -1,4 +1,4 @@
-//! A responder who revokes sessions while events of them and of all below them come in through every node.
+//! A responder that revokes sessions while events of them and their descendants arrive through every node.
 
 use proofline_proto::{
     Reason,
@@ -64,7 +64,7 @@ impl Responder {
         }
     }
 
-    /// Sends one command to one node after the other until it is known what became of it. Returns who answered, and its entry.
+    /// Retries one command on one node after another until its outcome is known. Returns the node that responded, and the entry.
     async fn see_through(
         &mut self,
         by: &[&str],

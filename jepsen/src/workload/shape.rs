@@ -1,4 +1,4 @@
-/// How much of what is asked of a cluster.
+/// The size and mix of a workload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shape {
     /// Collectors that send each batch by a call of its own, often to several nodes at once.
@@ -11,9 +11,9 @@ pub struct Shape {
     pub payload_bytes_max: u64,
     /// How long a collector rests between two batches, at most, in milliseconds.
     pub rest_ms_max: u64,
-    /// How long one try may take, in milliseconds.
+    /// The timeout of one attempt, in milliseconds.
     pub attempt_ms: u64,
-    /// How long between two revocations, about, in milliseconds; 0: nobody revokes.
+    /// The average interval between revocations, in milliseconds; 0 disables them.
     pub revokes_every_ms: u64,
     /// How many read.
     pub readers: usize,

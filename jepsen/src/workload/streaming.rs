@@ -1,4 +1,4 @@
-//! A collector that streams: many batches on their way, and streams that break with a leader.
+//! A streaming collector: many batches in flight, on streams that break when the leader changes.
 
 use std::{collections::VecDeque, time::Duration};
 
@@ -18,7 +18,7 @@ use super::{
 };
 use crate::history::{AwayOperation, Outcome, Way};
 
-/// Batches of one stream that may be under way.
+/// The maximum number of batches in flight on one stream.
 const WINDOW: usize = 16;
 /// Batches after which a stream is ended in order, at least and at most.
 const LENGTH: (u64, u64) = (20, 300);
@@ -92,7 +92,7 @@ impl Collector {
         }
     }
 
-    /// The first batch without a receipt is the one that was refused; of those behind it nobody said anything.
+    /// The first batch without a receipt is the one that was refused; the outcome of later ones is unknown.
     async fn broken(&mut self, stream: Open, status: Status) -> VecDeque<Signed> {
         let mut outcome = write_outcome(Err(status));
         let mut left = VecDeque::new();
@@ -105,11 +105,11 @@ impl Collector {
         left
     }
 
-    /// Finds out what became of batches, in order. What was fenced goes into the log under the next epoch.
+    /// Resolves the outcomes of batches, in order. Fenced batches go into the log under the next epoch.
     async fn resolve(&mut self, left: VecDeque<Signed>) {
         let mut fenced = VecDeque::new();
         for signed in left {
-            // A chain has no gaps: behind a batch that never comes in, none does.
+            // A chain has no gaps: after a batch that is never appended, none is.
             if !fenced.is_empty() {
                 fenced.push_back(signed);
                 continue;

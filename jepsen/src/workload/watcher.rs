@@ -1,4 +1,4 @@
-//! Watchers: each follows the log or the containments through one node, and goes on at another when the stream breaks.
+//! Watchers: each follows the log or the containments through one node, and resumes at another when the stream breaks.
 
 use proofline_proto::v1;
 use proofline_verifier::{LogHash, TreeHash as _};
@@ -32,16 +32,16 @@ enum Follows {
     Containment,
 }
 
-async fn run(stage: Stage, reach: Reach, place: usize, follows: Follows) {
+async fn run(stage: Stage, reach: Reach, number: usize, follows: Follows) {
     let mut watcher = Watcher {
-        lot: Random::of(stage.seed, &format!("watcher {place} {follows:?}")),
+        lot: Random::of(stage.seed, &format!("watcher {number} {follows:?}")),
         actor: stage.recorder.actor(),
         next: 0,
         follows,
         stage,
     };
-    // Begins at a node of its own, so that each is followed by somebody.
-    for seat in reach.seats().iter().cycle().skip(place) {
+    // Each watcher starts at a different node, so that every node is watched.
+    for seat in reach.seats().iter().cycle().skip(number) {
         if watcher.stage.is_stopping() {
             return;
         }

@@ -1,5 +1,5 @@
-//! Witnesses: each holds the newest checkpoint of one node, asks for proof that it continues the one before, and compares
-//! with the other witnesses.
+//! Witnesses: each holds the newest checkpoint of one node, requests a consistency proof from the previous one, and compares with the other
+//! witnesses.
 //!
 //! What a witness holds is in a file, so that it outlives the witness. It verifies signatures at once; roots and proofs are
 //! judged again by the checks.
@@ -100,7 +100,7 @@ impl Witness {
             self.compare(&other, &seen).await;
         }
         if self.board.borrow().as_ref().is_none_or(|held| held.size <= seen.size) {
-            // A witness that cannot write its file forgets on a restart; what it saw is in the history all the same.
+            // A witness that cannot write its file forgets on a restart, but the history still has what it saw.
             let _ = store(&self.file, &seen);
             self.board.send_replace(Some(seen));
         }

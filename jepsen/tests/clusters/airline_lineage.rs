@@ -64,12 +64,12 @@ impl Gateway {
     }
 }
 
-fn session(of: &v1::Event) -> &str {
-    of.session.as_ref().map_or("", |it| &it.session_id)
+fn session(event: &v1::Event) -> &str {
+    event.session.as_ref().map_or("", |it| &it.session_id)
 }
 
-fn resources(of: &v1::Event) -> BTreeSet<&str> {
-    let named: Vec<&v1::Resource> = match of.body.as_ref() {
+fn resources(event: &v1::Event) -> BTreeSet<&str> {
+    let named: Vec<&v1::Resource> = match event.body.as_ref() {
         Some(Body::ActionIntent(it)) => it.resources.iter().collect(),
         Some(Body::ActionOutcome(it)) => it.accesses.iter().filter_map(|it| it.resource.as_ref()).collect(),
         Some(Body::DataAccess(it)) => it.resource.iter().collect(),
@@ -78,9 +78,9 @@ fn resources(of: &v1::Event) -> BTreeSet<&str> {
     named.into_iter().map(|it| it.uri.as_str()).collect()
 }
 
-fn fact<'a>(of: &'a Value, name: &str) -> &'a str {
-    let found = of["facts"].as_array().unwrap().iter().find(|it| it["name"] == name);
-    found.unwrap_or_else(|| panic!("no {name} in {of}"))["value"].as_str().unwrap()
+fn fact<'a>(value: &'a Value, name: &str) -> &'a str {
+    let found = value["facts"].as_array().unwrap().iter().find(|it| it["name"] == name);
+    found.unwrap_or_else(|| panic!("no {name} in {value}"))["value"].as_str().unwrap()
 }
 
 #[tokio::test]

@@ -1,5 +1,5 @@
-//! An evil node among two honest ones, as real processes: whoever is lied to says so, by name, and an honest cluster is accused of
-//! nothing.
+//! A Byzantine node among two honest ones, as real processes: whoever is lied to detects it and names the node, and an honest cluster
+//! raises no false alarm.
 
 mod leading;
 mod serving;

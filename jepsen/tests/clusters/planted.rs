@@ -1,4 +1,4 @@
-//! Bugs on purpose are in one program, and that one is not shipped.
+//! Planted bugs are in one binary only, which is not shipped.
 
 use std::{collections::BTreeSet, process::Command};
 

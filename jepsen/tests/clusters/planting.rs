@@ -1,4 +1,4 @@
-//! How bugs come into the copy of the shipped sources: each finds its place, or nothing is built.
+//! Patching bugs into the copy of the shipped sources: every patch must apply, or the build fails.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! What the workloads record at real clusters of three nodes: one that nobody breaks, and one whose leader is killed.
+//! Checks the workloads' histories on real three-node clusters: one without faults, and one whose leader is killed.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -102,7 +102,7 @@ fn nodes() -> [NodeId; 3] {
     [1, 2, 3].map(NodeId)
 }
 
-/// The keys of a cluster, so that an alteration can be signed as well as the truth.
+/// The keys of a cluster, so that a mutated checkpoint can be validly signed.
 fn forgery(plan: &Plan) -> Forgery {
     let key = |name: &str| read_key(&plan.root.join("keys").join(format!("{name}.key.pem"))).unwrap();
     let nodes = plan.nodes.iter().map(|node| (format!("{TRUST_DOMAIN}/{}", node.name), key(&node.name)));

@@ -15,7 +15,7 @@ const UP_WITHIN: Duration = Duration::from_secs(120);
 const GONE_WITHIN: Duration = Duration::from_secs(120);
 const EVERYTHING: Traces = Traces { processes: 3, mounts: 3, loop_devices: 3, namespaces: 4 };
 
-/// What there is of a run outside its directory.
+/// The resources of a run outside its directory.
 #[derive(Debug, PartialEq, Eq)]
 struct Traces {
     processes: usize,
@@ -66,8 +66,8 @@ fn under_way(directory: &Path) -> (Child, String) {
 }
 
 /// Kills the guard of a harness.
-fn kill_guard(of: &Child) {
-    let wanted = ["clean", "--when-gone", &of.id().to_string()].join("\0");
+fn kill_guard(harness: &Child) {
+    let wanted = ["clean", "--when-gone", &harness.id().to_string()].join("\0");
     let all = fs::read_dir("/proc").unwrap().map(|entry| entry.unwrap());
     let is_guard = |entry: &fs::DirEntry| fs::read_to_string(entry.path().join("cmdline")).is_ok_and(|line| line.contains(&wanted));
     let guards: Vec<_> = all.filter(is_guard).map(|entry| entry.file_name().into_string().unwrap()).collect();

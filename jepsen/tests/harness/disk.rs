@@ -1,4 +1,4 @@
-//! What happens to a disk, seen by files on it.
+//! Tests of the disk faults, observed through files.
 
 use std::{
     fs::{self, File},

@@ -1,4 +1,4 @@
-//! One node can be called and cannot call. Whoever leads is restarted, and three seconds later the cluster takes writes again.
+//! One node can accept connections but cannot open any. The leader is restarted, and within three seconds the cluster accepts writes again.
 
 use std::{
     path::{Path, PathBuf},
@@ -46,8 +46,8 @@ struct World<'a> {
 impl<'a> World<'a> {
     /// Founds three nodes, the first with the id `first`, and lets the last one be unable to call.
     async fn found(root: &Path, net: &'a Net, first: u64, cause: Cause) -> Self {
-        let planned = |place: usize| {
-            let (node_id, at) = (first + place as u64, |port| (Port(place).address(), port).into());
+        let planned = |node_index: usize| {
+            let (node_id, at) = (first + node_index as u64, |port| (Port(node_index).address(), port).into());
             PlannedNode { node_id, name: format!("node-{node_id}"), peer: at(PEER_PORT), client: at(7443), tiles: at(7480) }
         };
         let plan = Plan::create_at(&root.join("cluster"), (0..3).map(planned).collect(), Tls::Mutual).unwrap();
@@ -78,22 +78,22 @@ impl<'a> World<'a> {
         let client = Client::connect(&Profile::load(&plan.profile("admin")).unwrap(), retry).unwrap();
         let cluster = Cluster::of(plan, Binaries::beside_current().unwrap());
         let mut world = Self { cluster, hosts, cause, net, client, grants: 0 };
-        for place in 0..3 {
-            world.cluster.initialise(&world.cluster.plan.nodes[place].clone(), &["--bootstrap"]).unwrap();
-            world.start(place);
+        for node_index in 0..3 {
+            world.cluster.initialise(&world.cluster.plan.nodes[node_index].clone(), &["--bootstrap"]).unwrap();
+            world.start(node_index);
         }
-        for place in 0..3 {
-            world.cluster.ready(place).await.unwrap();
+        for node_index in 0..3 {
+            world.cluster.ready(node_index).await.unwrap();
         }
         world
     }
 
     /// Starts a node in its own network, with its own idea of who is called what.
-    fn start(&mut self, place: usize) {
-        let hosts = &self.hosts[usize::from(self.cause == Cause::Names && place == 2)];
+    fn start(&mut self, node_index: usize) {
+        let hosts = &self.hosts[usize::from(self.cause == Cause::Names && node_index == 2)];
         let script = format!("mount --bind {} /etc/hosts && exec \"$@\"", hosts.display());
         let cluster = &mut self.cluster;
-        let started = self.net.namespaces[place].inside(|| cluster.start_by(place, &["unshare", "--mount", "sh", "-c", &script, "sh"]));
+        let started = self.net.namespaces[node_index].inside(|| cluster.start_by(node_index, &["unshare", "--mount", "sh", "-c", &script, "sh"]));
         started.unwrap().unwrap();
     }
 
@@ -140,13 +140,13 @@ fn restart_the_leader(first: u64, cause: Cause) {
             let mut longest = Duration::ZERO;
             for _ in 0..restarts {
                 let leader = world.status().await.leader_id;
-                let place = world.cluster.plan.nodes.iter().position(|node| node.node_id == leader).unwrap();
+                let node_index = world.cluster.plan.nodes.iter().position(|node| node.node_id == leader).unwrap();
                 let began = Instant::now();
-                world.cluster.stop(place).await.unwrap();
-                world.start(place);
+                world.cluster.stop(node_index).await.unwrap();
+                world.start(node_index);
                 world.write().await;
                 longest = longest.max(began.elapsed());
-                world.cluster.ready(place).await.unwrap();
+                world.cluster.ready(node_index).await.unwrap();
             }
             eprintln!("{cause:?} with {first} first: writes again after {} ms at most, in {restarts} restarts", longest.as_millis());
             assert!(longest < WRITES_WITHIN, "{longest:?}");

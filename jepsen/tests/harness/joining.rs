@@ -1,4 +1,4 @@
-//! The page on joining, typed as it stands: each machine has a network of its own.
+//! Runs the commands of the documentation on joining verbatim. Each machine has its own network.
 
 use std::{
     collections::BTreeMap,
@@ -62,7 +62,7 @@ impl Machines {
         let home = self.home(who);
         let place = MACHINES.iter().position(|name| *name == who).unwrap();
         let mut command = Command::new("sh");
-        // Nobody sits in front of it: the flags answer what it would ask.
+        // There is no user at the terminal: flags answer its prompts.
         let answers = match typed {
             typed if typed.starts_with("proofline admit") => " --yes".to_owned(),
             typed if typed.starts_with("proofline join answer") => format!(" --fingerprint {}", self.told[who]),

@@ -1,4 +1,4 @@
-//! The harness itself, on the real kernel: a fault that is not there proves nothing. These tests need root.
+//! Tests of the harness itself on the real kernel, because a fault that has no effect proves nothing. They need root.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 
 mod cleaning;

@@ -1,4 +1,4 @@
-//! What the switch does, seen by real sockets in real namespaces.
+//! Tests of the switch, observed through real sockets in real namespaces.
 
 use std::{
     io::{Read as _, Write as _},
@@ -26,14 +26,14 @@ pub(crate) struct Net {
 impl Net {
     pub(crate) fn of(places: usize) -> Self {
         let mark = RunMark::place(std::path::Path::new("/nonexistent")).unwrap();
-        let namespaces: Vec<Namespace> = (0..places).map(|place| Namespace::create(&format!("{}-{place}", mark.name())).unwrap()).collect();
-        let devices = namespaces.iter().enumerate().map(|(place, namespace)| namespace.open_device(Port(place)).unwrap()).collect();
+        let namespaces: Vec<Namespace> = (0..places).map(|port_index| Namespace::create(&format!("{}-{port_index}", mark.name())).unwrap()).collect();
+        let devices = namespaces.iter().enumerate().map(|(port_index, namespace)| namespace.open_device(Port(port_index)).unwrap()).collect();
         let switch = Switch::start(7, devices).unwrap();
         Self { control: switch.control().unwrap(), _switch: switch, namespaces, _mark: mark }
     }
 
-    fn udp(&self, place: usize) -> UdpSocket {
-        let socket = self.namespaces[place].inside(|| UdpSocket::bind(address(place)).unwrap()).unwrap();
+    fn udp(&self, port_index: usize) -> UdpSocket {
+        let socket = self.namespaces[port_index].inside(|| UdpSocket::bind(address(port_index)).unwrap()).unwrap();
         socket.set_read_timeout(Some(LOST)).unwrap();
         socket
     }
@@ -51,19 +51,19 @@ pub(crate) fn link(from: usize, to: usize) -> Link {
     Link { from: Port(from), to: Port(to) }
 }
 
-fn address(place: usize) -> SocketAddr {
-    (Port(place).address(), 9000).into()
+fn address(port_index: usize) -> SocketAddr {
+    (Port(port_index).address(), 9000).into()
 }
 
-fn arrives(from: &UdpSocket, to: &UdpSocket, place: usize) -> bool {
-    from.send_to(b"ping", address(place)).unwrap();
+fn arrives(from: &UdpSocket, to: &UdpSocket, port_index: usize) -> bool {
+    from.send_to(b"ping", address(port_index)).unwrap();
     to.recv(&mut [0; 16]).is_ok()
 }
 
 #[test]
 fn a_one_way_cut_stops_one_direction_only_and_heals() {
     let net = Net::of(3);
-    let sockets: Vec<UdpSocket> = (0..3).map(|place| net.udp(place)).collect();
+    let sockets: Vec<UdpSocket> = (0..3).map(|port_index| net.udp(port_index)).collect();
     net.set(0, 1, Conditions::cut());
     assert!(!arrives(&sockets[0], &sockets[1], 1));
     assert!(arrives(&sockets[1], &sockets[0], 0), "the other direction is open");

@@ -1,4 +1,4 @@
-//! Three nodes with a bug on purpose, on real processes: the harness must notice.
+//! Three real nodes with a planted bug, which the harness must catch.
 
 use std::process::{Command, Stdio};
 

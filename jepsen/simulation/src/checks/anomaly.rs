@@ -3,7 +3,7 @@ use crate::history::{NodeId, OperationId};
 /// Anomalies of one kind that are kept; the rest is counted.
 const KEPT_MAX: usize = 50;
 
-/// Something that must not be.
+/// A violation of a predicate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Anomaly {
     /// What it is called.
@@ -46,7 +46,7 @@ impl Anomaly {
     }
 }
 
-/// What a predicate came to.
+/// The result of one predicate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Judgement {
     /// It holds.
@@ -70,7 +70,7 @@ impl Judgement {
     }
 }
 
-/// What a predicate has found so far.
+/// Collects the anomalies that a predicate finds.
 #[derive(Debug, Default)]
 pub(super) struct Found {
     anomalies: Vec<Anomaly>,

@@ -1,4 +1,4 @@
-//! P17 to P20: what must happen, and in time.
+//! P17 to P20: liveness and its time limits.
 
 use super::{
     Judgement,
@@ -40,7 +40,7 @@ fn first_write<'a>(reading: &Reading<'a>) -> Option<&'a Operation> {
     reading.operations().iter().filter(is_write).find(|it| it.answer().is_some())
 }
 
-/// The last moment at which somebody began to write.
+/// The time at which the last write was invoked.
 fn end_of_writes(reading: &Reading<'_>) -> Moment {
     reading.operations().iter().filter(is_write).map(|it| it.invoked).max().unwrap_or_default()
 }
@@ -56,7 +56,7 @@ pub(super) fn recovery(reading: &Reading<'_>) -> Judgement {
     };
     let after = |is: fn(&Mark) -> bool| history.marks.iter().find(|marked| marked.at >= healed && is(&marked.what));
     let are_same = after(|what| matches!(what, Mark::Recovered { .. }));
-    // While work goes on, they are seldom seen with the same state: one is always an entry ahead.
+    // Under load they are seldom seen with the same state: one is always an entry ahead.
     match are_same.and(after(|what| matches!(what, Mark::CaughtUp { .. } | Mark::Recovered { .. }))) {
         None => found.open("nobody saw all nodes with the same state after everything was healed"),
         Some(caught_up) => {
@@ -83,7 +83,7 @@ pub(super) fn liveness(reading: &Reading<'_>) -> Judgement {
         ("no-writes-though-stable", bounds.available_ms, spans),
         ("no-writes-though-a-majority-is-untouched", bounds.majority_ms, untouched.collect()),
         ("no-writes-though-one-node-only-cannot-call", bounds.cannot_call_ms, beside_mute),
-        // No fault takes the majority away for long, so that nobody waits for ever.
+        // No fault removes the majority for long, so no client may wait forever.
         ("starved", bounds.starved_ms, vec![writing]),
     ];
     for (name, bound, spans) in demands {

@@ -1,7 +1,7 @@
-//! P14: nothing below what was revoked is allowed.
+//! P14: no event in or under a revoked session is allowed.
 //!
-//! What is below a session is read off the log: the parent that a session's events name, and the sessions that said they
-//! spawned it. A revocation at index r speaks of every event behind r, until its containment is released.
+//! A session's descendants are derived from the log: the parent that a session's events name, and the sessions that reported spawning it. A
+//! revocation at index r applies to every event after r, until its containment is released.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -31,13 +31,13 @@ pub(super) fn containment(reading: &Reading<'_>) -> Judgement {
     found.judgement()
 }
 
-/// A containment of a session, from the entry behind which it holds to the one that releases it.
+/// A containment of a session, from the entry after which it applies to the one that releases it.
 struct Case {
     from: u64,
     to: u64,
 }
 
-/// What a walk through the log finds.
+/// The results of one scan of the log.
 #[derive(Default)]
 struct Walk<'a> {
     /// Who is directly above a session.
@@ -180,7 +180,7 @@ fn revocations<'r, 'a>(reading: &'r Reading<'a>) -> impl Iterator<Item = (&'r Re
     })
 }
 
-/// Nobody who asked after a revocation was acknowledged is told that they may go on, whatever the log says of the order.
+/// No request that was sent after a revocation's acknowledgement is allowed, whatever order the log shows.
 fn check_real_time(reading: &Reading<'_>, walk: &Walk<'_>, found: &mut Found) {
     let mut revoked: HashMap<&str, Vec<(Moment, u64, &Request<'_>)>> = HashMap::new();
     for (request, session, index) in revocations(reading) {

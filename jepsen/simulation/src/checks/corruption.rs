@@ -1,4 +1,4 @@
-//! P15 and P16: what holds after disks lost or altered what they held.
+//! P15 and P16: durability after disks lost or corrupted data.
 
 use super::{
     Judgement, Predicate,
@@ -30,7 +30,7 @@ fn follow(reading: &Reading<'_>, found: &mut Found, predicate: Predicate, name: 
     }
 }
 
-/// Damage is noticed, or was harmless: the node had what another one has, when somebody looked, or what all have at the end.
+/// Damage is detected, or was harmless: the node's state matched another's when it was sampled, or matches all at the end.
 pub(super) fn corruption(reading: &Reading<'_>) -> Judgement {
     let mut found = Found::default();
     let damage = || reading.case.history.faults.iter().filter(|fault| fault.fault.damages());

@@ -1,4 +1,4 @@
-//! Entries of the log, as far as they are looked at.
+//! The parts of log entries that the checker reads.
 
 use proofline_proto::v1::{self, command::Action, entry_core::Body as Recorded};
 use proofline_verifier::{ContentHash, TreeHash as _};
@@ -19,7 +19,7 @@ pub struct Entry {
     pub body: Body,
 }
 
-/// Where an entry stands in its session.
+/// An entry's position in its session.
 #[derive(Clone, Debug)]
 pub struct SessionPlace {
     /// Which session.
@@ -35,9 +35,9 @@ pub struct SessionPlace {
 pub enum Body {
     /// An event.
     Event {
-        /// Its place in the chain.
+        /// The batch's position in the chain.
         batch: BatchId,
-        /// Its place in the batch.
+        /// Its offset in the batch.
         offset: u32,
         /// Events of the batch.
         count: u32,
@@ -54,9 +54,9 @@ pub enum Body {
     },
     /// An event that was refused.
     Rejected {
-        /// Its place in the chain.
+        /// The batch's position in the chain.
         batch: BatchId,
-        /// Its place in the batch.
+        /// Its offset in the batch.
         offset: u32,
         /// Events of the batch.
         count: u32,
@@ -96,9 +96,9 @@ pub enum Body {
         /// The closing batch.
         batch: BatchId,
     },
-    /// Two batches were signed at one place.
+    /// Two batches were signed for one position.
     Equivocation {
-        /// The place.
+        /// The position.
         batch: BatchId,
     },
     /// What is contained changed.
@@ -159,8 +159,8 @@ impl Entry {
     }
 }
 
-fn body(of: Recorded, ruling: Ruling) -> Option<Body> {
-    Some(match of {
+fn body(entry_body: Recorded, ruling: Ruling) -> Option<Body> {
+    Some(match entry_body {
         Recorded::Event(recorded) => event(recorded, ruling)?,
         Recorded::Rejection(rejection) => {
             let at = rejection.at?;
@@ -204,7 +204,7 @@ fn body(of: Recorded, ruling: Ruling) -> Option<Body> {
     })
 }
 
-/// What is looked at of an event. Logs are long and most of an event is passed over.
+/// The fields of an event that are decoded. Logs are long, so the rest is skipped.
 #[derive(Clone, PartialEq, Message)]
 struct EventGlimpse {
     #[prost(bytes = "vec", tag = "1")]
@@ -236,7 +236,7 @@ fn event(recorded: v1::RecordedEvent, ruling: Ruling) -> Option<Body> {
         offset: at.offset,
         count: at.count,
         batch: batch(at),
-        // An id that is not one of ours is one that nobody sent.
+        // An id in another format counts as one that no client sent.
         id: EventId(glimpse.id.as_slice().try_into().unwrap_or_default()),
         digest: Digest::of(exact),
         ruling,

@@ -1,4 +1,4 @@
-//! Signs checkpoints with the keys of a cluster: true ones for made-up runs, and false ones that only the log gives away.
+//! Signs checkpoints with a cluster's keys: valid ones for synthetic runs, and forged ones that only the log exposes.
 
 use ed25519_dalek::{Signer as _, SigningKey};
 use proofline_verifier::{

@@ -7,7 +7,7 @@ use std::{
 
 use super::{Case, Judgement, Predicate, Reading};
 
-/// What the predicates came to.
+/// The results of all predicates.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Report {
     /// One for each predicate, in order.

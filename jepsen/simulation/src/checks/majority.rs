@@ -1,4 +1,4 @@
-//! When a majority of the members was left alone, so that the cluster had to take writes whatever was done to the others.
+//! Finds the intervals in which a majority of the members was free of faults, so that the cluster had to accept writes.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use crate::history::{Fault, FaultRecord, Mark, Moment, NodeId};
 /// How long a node is not counted after a fault of it, or after its start: it catches up.
 const SETTLE_MS: u64 = 3_000;
 
-/// Times, in order.
+/// Time intervals, in order.
 type Spans = Vec<(Moment, Moment)>;
 
 /// Returns the times in which a majority was up and no fault touched any of it.
@@ -64,7 +64,7 @@ const fn touches_every_link(fault: &FaultRecord) -> bool {
     )
 }
 
-/// One node, from the moment when it votes to its end.
+/// One node's lifetime as a voter.
 struct Life {
     from: Moment,
     to: Moment,

@@ -1,4 +1,4 @@
-//! Alterations of right runs, each with the predicate that must notice it: the checks of the checks.
+//! Mutation tests of the checker: mutations of valid runs, each with the predicate that must catch it.
 
 mod altering;
 mod containment;
@@ -13,7 +13,7 @@ use super::{Case, Forgery, Judgement, Predicate, judge_one};
 use crate::random::Random;
 use altering::Alteration;
 
-/// One way to make a right run wrong.
+/// One way to make a valid run invalid.
 #[derive(Clone, Copy, Debug)]
 pub struct Mutation {
     /// What is done.
@@ -27,7 +27,7 @@ const fn by(caught_by: Predicate, name: &'static str, alter: fn(&mut Alteration<
     Mutation { name, caught_by, alter }
 }
 
-/// Every alteration, by the number of the predicate.
+/// Every mutation, ordered by predicate.
 pub const MUTATIONS: [Mutation; 63] = [
     by(Predicate::Agreement, "the end of one node's log is another", log::fork),
     by(Predicate::Agreement, "one node lacks the last entries", log::shorten),
@@ -102,12 +102,12 @@ pub const MUTATIONS: [Mutation; 63] = [
     by(Predicate::NotVacuous, "a scheduled fault was never seen", history::unseen_fault),
 ];
 
-/// What became of one alteration.
+/// The result of one mutation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Mutated {
     /// The predicate noticed: the first thing that it named.
     Caught(String),
-    /// The predicate holds all the same: it is not good enough.
+    /// The predicate still holds, so it is too weak.
     Missed,
     /// The run has nothing that could be altered so.
     NotApplicable,
@@ -131,20 +131,20 @@ impl Mutation {
             Judgement::False { anomalies, .. } => {
                 Mutated::Caught(anomalies.first().map_or_else(String::new, |first| first.name.to_owned()))
             }
-            // Only of what was never seen to happen nobody knows; whatever is wrong must be called false.
+            // Only a fault that was never observed may be unknown; every other mutation must give false.
             Judgement::Unknown(why) if self.caught_by == Predicate::NotVacuous => Mutated::Caught(format!("unknown: {}", why.join("; "))),
             Judgement::Unknown(_) => Mutated::Missed,
         }
     }
 }
 
-/// Tries every alteration of a run.
+/// Applies each mutation to a run.
 #[must_use]
 pub fn mutate_all(case: &Case, forgery: &Forgery, seed: u64) -> Vec<(&'static Mutation, Mutated)> {
     MUTATIONS.iter().map(|mutation| (mutation, mutation.apply(case, forgery, seed))).collect()
 }
 
-/// Returns what became of every alteration, as a table in Markdown.
+/// Returns the result of every mutation, as a Markdown table.
 #[must_use]
 pub fn table(mutated: &[(&'static Mutation, Mutated)]) -> String {
     let mut text = "| alteration | must be noticed by | what it says |\n|---|---|---|\n".to_owned();

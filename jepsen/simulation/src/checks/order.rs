@@ -1,4 +1,4 @@
-//! P5 and P7: real time, and reads that are as new as the log.
+//! P5 and P7: real-time order, and reads that are not stale.
 
 use std::collections::HashMap;
 
@@ -10,7 +10,7 @@ use super::{
 };
 use crate::history::{Action, Answer, LaneHead, LaneId, Moment, OperationId};
 
-/// A request with its place in the log.
+/// A request with its indexes in the log.
 struct Placed {
     invoked: Moment,
     acknowledged: Moment,
@@ -43,7 +43,7 @@ pub(super) fn real_time(reading: &Reading<'_>) -> Judgement {
     found.judgement()
 }
 
-/// Finds the place of every request: by its answer, or by the log when it had none.
+/// Finds the log indexes of every request: from its response, or from the log if it had none.
 fn placed(reading: &Reading<'_>) -> Vec<Placed> {
     let mut spans: Vec<Option<(u64, u64)>> = vec![None; reading.batches.len()];
     for (index, place) in (0..).zip(&reading.batches_of_entries) {
@@ -96,7 +96,7 @@ pub(super) fn linearizable(reading: &Reading<'_>) -> Judgement {
     found.judgement()
 }
 
-/// Whatever became of an opening: a batch that was acknowledged before anybody asked is older than what it was told.
+/// Whatever the outcome of an opening, the head that it reports covers every batch acknowledged before it was invoked.
 fn check_told(reading: &Reading<'_>, found: &mut Found) {
     let mut acknowledged: HashMap<&LaneId, Vec<(Moment, LaneHead, OperationId)>> = HashMap::new();
     for batch in reading.batches.iter().filter(|batch| batch.acknowledged != Moment::NEVER) {

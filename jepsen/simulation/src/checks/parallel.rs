@@ -1,11 +1,11 @@
-//! Work on all processors: what each item comes to does not depend on the others.
+//! Processes independent items in parallel on all cores.
 
 use std::{num::NonZeroUsize, thread};
 
 /// Items that are not worth a thread.
 const ALONE_MAX: usize = 64;
 
-/// Returns what every item comes to, in their order.
+/// Returns the result for every item, in order.
 pub(super) fn map<T: Sync, R: Send>(items: &[T], work: impl Fn(&T) -> R + Sync) -> Vec<R> {
     let threads = thread::available_parallelism().map_or(1, NonZeroUsize::get);
     if threads == 1 || items.len() <= ALONE_MAX {

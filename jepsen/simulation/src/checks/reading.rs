@@ -1,4 +1,4 @@
-//! A case, read once: the log parsed, the tries of each request together, and where each stands in the log.
+//! Indexes a recorded run once: parses the log, groups the attempts of each request, and locates each in the log.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -19,13 +19,13 @@ use crate::history::{
     Action, Answer, BatchId, CheckpointSeen, Digest, EventSent, LaneId, Mark, Moment, NodeId, Nonce, Observed, Operation, Outcome, Receipt,
 };
 
-/// All tries of one batch.
+/// All attempts of one batch.
 #[derive(Debug)]
 pub(crate) struct Batch<'a> {
     pub(crate) id: &'a BatchId,
     pub(crate) events: &'a [EventSent],
     pub(crate) tries: Vec<&'a Operation>,
-    /// When the first try began.
+    /// When the first attempt began.
     pub(crate) invoked: Moment,
     /// When the first acknowledgement came.
     pub(crate) acknowledged: Moment,
@@ -46,7 +46,7 @@ impl<'a> Batch<'a> {
     }
 }
 
-/// All tries of one command or opening.
+/// All attempts of one command or lane opening.
 #[derive(Debug)]
 pub(crate) struct Request<'a> {
     pub(crate) nonce: Nonce,
@@ -68,14 +68,14 @@ fn is_refused(tries: &[&Operation]) -> bool {
     tries.iter().all(|it| fails(it)) || tries.iter().any(|it| fails_for_good(it))
 }
 
-/// What a replay came to.
+/// The result of a replay.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Replayed {
     /// The digest of the state that the entries lead to.
     To(Digest),
     /// The ledger would not have written these entries.
     Stopped {
-        /// The entry at which it stopped; none when it was behind the last.
+        /// The entry at which it stopped; `None` if that was after the last.
         index: Option<u64>,
         /// Why.
         why: String,
@@ -84,7 +84,7 @@ pub enum Replayed {
 
 static NOT_REPLAYED: Replayed = Replayed::Stopped { index: None, why: String::new() };
 
-/// A case and its indexes.
+/// A recorded run and its indexes.
 pub struct Reading<'a> {
     pub(crate) case: &'a Case,
     /// The longest log.
@@ -94,13 +94,13 @@ pub struct Reading<'a> {
     pub(crate) entries: Vec<Option<Entry>>,
     pub(crate) batches: Vec<Batch<'a>>,
     batch_places: HashMap<&'a BatchId, usize>,
-    /// The batch of each entry, as its place among the batches; none where the entry is of none that anybody sent.
+    /// The index of each entry's batch; `None` if the entry is of no batch that was sent.
     pub(crate) batches_of_entries: Vec<Option<usize>>,
     pub(crate) requests: Vec<Request<'a>>,
     pub(crate) request_places: HashMap<Nonce, usize>,
     /// Where commands and openings stand in the log.
     pub(crate) request_indexes: HashMap<Nonce, u64>,
-    /// Second batches at one place, by the lane and epoch of the place.
+    /// Conflicting batches for one position, by lane and epoch.
     pub(crate) equivocations: HashMap<(&'a LaneId, u64), Vec<&'a Operation>>,
     restarts: HashMap<NodeId, Vec<Moment>>,
     tree: OnceLock<Tree>,
@@ -223,7 +223,7 @@ impl<'a> Reading<'a> {
         self.requests.get(*self.request_places.get(nonce)?)
     }
 
-    /// Returns when whatever became an entry was first sent; none when nobody sent it.
+    /// Returns when the request that became an entry was first sent; `None` if no client sent it.
     pub(crate) fn sent(&self, index: u64) -> Option<Moment> {
         match &self.entry(index)?.body {
             Body::Event { .. } | Body::Rejected { .. } | Body::Closed { .. } => Some(self.batch_at(index)?.invoked),
@@ -235,10 +235,10 @@ impl<'a> Reading<'a> {
         }
     }
 
-    /// Returns who sent a second batch for a place.
-    pub(crate) fn second_at<'s>(&'s self, place: &'s BatchId) -> impl Iterator<Item = &'a Operation> + use<'s, 'a> {
-        let of_epoch = self.equivocations.get(&(&place.lane, place.epoch)).map_or(&[][..], Vec::as_slice);
-        of_epoch.iter().copied().filter(move |it| matches!(&it.action, Action::Equivocate { batch, .. } if batch == place))
+    /// Returns the operations that sent a second batch for a position.
+    pub(crate) fn second_at<'s>(&'s self, batch_id: &'s BatchId) -> impl Iterator<Item = &'a Operation> + use<'s, 'a> {
+        let of_epoch = self.equivocations.get(&(&batch_id.lane, batch_id.epoch)).map_or(&[][..], Vec::as_slice);
+        of_epoch.iter().copied().filter(move |it| matches!(&it.action, Action::Equivocate { batch, .. } if batch == batch_id))
     }
 
     /// Returns the leaf hashes of some entries; none when the log does not have them all.
@@ -262,7 +262,7 @@ impl<'a> Reading<'a> {
         self.tree.get_or_init(|| Tree::over(self.leaves.iter().map(|leaf| LogHash::from_bytes(*leaf)))).root(size)
     }
 
-    /// Returns what a predicate comes to: worked out once, whoever asks.
+    /// Returns the result of a predicate, which is computed once and cached.
     pub(super) fn judged(&self, predicate: Predicate) -> &Judgement {
         static NONE: Judgement = Judgement::Unknown(Vec::new());
         let place = Predicate::ALL.iter().position(|it| *it == predicate);

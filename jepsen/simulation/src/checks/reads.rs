@@ -1,4 +1,4 @@
-//! P8: what was read, and who goes back on what they said.
+//! P8: reads are correct, and no node goes back on what it reported.
 
 use std::collections::HashMap;
 
@@ -55,7 +55,7 @@ pub(super) fn check_run(reading: &Reading<'_>, found: &mut Found, operation: &Op
     });
 }
 
-/// What a node said of a lane, and when: by an acknowledgement, or when it was asked.
+/// A lane head that a node reported, in an acknowledgement or a read, and when.
 struct Said {
     invoked: Moment,
     returned: Moment,
@@ -83,13 +83,13 @@ fn check_heads(reading: &Reading<'_>, found: &mut Found) {
     }
 }
 
-fn check_one_head(reading: &Reading<'_>, found: &mut Found, node: NodeId, lane: &LaneId, mut said: Vec<Said>) {
-    said.sort_by_key(|it| it.invoked);
-    let mut ended: Vec<&Said> = said.iter().collect();
+fn check_one_head(reading: &Reading<'_>, found: &mut Found, node: NodeId, lane: &LaneId, mut observations: Vec<Said>) {
+    observations.sort_by_key(|it| it.invoked);
+    let mut ended: Vec<&Said> = observations.iter().collect();
     ended.sort_by_key(|it| it.returned);
     let mut ended = ended.into_iter().peekable();
     let mut newest: Option<&Said> = None;
-    for read in &said {
+    for read in &observations {
         while let Some(before) = ended.next_if(|before| before.returned < read.invoked) {
             let is_new =
                 newest.is_none_or(|newest| newest.head < before.head || reading.may_have_restarted(node, newest.returned, before.returned));

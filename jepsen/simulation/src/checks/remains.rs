@@ -1,10 +1,10 @@
-//! What a node left behind, as far as it is judged: read from the disk of a real node, or taken from a simulated one.
+//! A node's final state, as far as it is checked: read from the disk of a real node, or taken from a simulated one.
 
 use prost::bytes::Bytes;
 
 use crate::history::{CheckpointSeen, Digest, NodeId};
 
-/// What a node left behind.
+/// A node's final state.
 #[derive(Clone, Debug)]
 pub struct NodeState {
     /// Who it is, as its directory says.
@@ -23,7 +23,7 @@ pub struct NodeState {
     pub journal: Option<JournalRead>,
 }
 
-/// A place in the Raft log.
+/// A position in the Raft log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LogPlace {
     /// Raft term.

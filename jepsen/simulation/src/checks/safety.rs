@@ -145,12 +145,12 @@ fn check_origin(reading: &Reading<'_>, found: &mut Found, index: u64, body: &Bod
         Body::Equivocation { batch } => {
             found.check(reading.second_at(batch).next().is_some(), || phantom("nobody signed a second batch there"));
         }
-        // Whoever runs the cluster may register nodes, and the ledger makes entries of its own.
+        // The harness may register nodes, and the ledger makes entries of its own.
         Body::Command { registers: false, .. } | Body::Containment { .. } | Body::Other => {}
     }
 }
 
-/// What was refused by every try, or once for good, is not in the log.
+/// A request that was refused in every attempt, or once permanently, is not in the log.
 fn check_refused(reading: &Reading<'_>, found: &mut Found) {
     for (index, entry) in (0..).zip(&reading.entries) {
         let Some(entry) = entry else { continue };
@@ -195,7 +195,7 @@ pub(super) fn at_most_once(reading: &Reading<'_>) -> Judgement {
     let (mut ids, mut places, mut nonces, mut accused) = (HashMap::new(), HashMap::new(), HashMap::new(), HashMap::new());
     for ((index, entry), place) in (0..).zip(&reading.entries).zip(&reading.batches_of_entries) {
         let Some(entry) = entry else { continue };
-        // A place among the batches is as good as their long name, and sooner compared.
+        // A batch's index identifies it as well as its id does, and compares faster.
         if let Some(batch) = entry.batch() {
             let offset = match &entry.body {
                 Body::Event { offset, .. } | Body::Rejected { offset, .. } => Some(*offset),
@@ -219,7 +219,7 @@ pub(super) fn at_most_once(reading: &Reading<'_>) -> Judgement {
         Anomaly::new("retry-got-another-answer", "two tries of the same request were answered differently").by([one.id, other.id])
     };
     for batch in &reading.batches {
-        // All its tries are the same bytes: whoever has the batch knows them.
+        // All its attempts have the same bytes, so any node that has the batch knows them.
         let since = batch.acknowledged;
         for denied in batch.tries.iter().filter(|it| denies(it, if it.invoked > since { &DENIALS[..] } else { &DENIALS[..1] })) {
             found.add(Anomaly::new("acknowledged-and-denied", format!("{:?}", denied.outcome)).by([denied.id]));
@@ -236,7 +236,7 @@ pub(super) fn at_most_once(reading: &Reading<'_>) -> Judgement {
     found.judgement()
 }
 
-/// Who signs a second batch at a place is told so, and stands in the log for it: once for each epoch.
+/// A collector that signs a second batch for a position gets an error, and the log records the equivocation once per epoch.
 fn check_second_batches(reading: &Reading<'_>, found: &mut Found, is_recorded: impl Fn(&LaneId, u64) -> bool) {
     for ((lane, epoch), tries) in &reading.equivocations {
         for it in tries {

@@ -1,7 +1,7 @@
-//! A second opinion: a linearizability checker of somebody else's, on one lane and one session at a time.
+//! A second opinion from a third-party linearizability checker, on one lane or one session at a time.
 //!
-//! It searches for an order of the operations that a small model allows, and knows nothing of indexes. Where it and the
-//! predicates do not agree, one of them is wrong.
+//! It searches for an order of the operations that a small model allows, and ignores indexes. If it disagrees with the predicates, one of
+//! them is wrong.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -18,7 +18,7 @@ use crate::history::{Action, Answer, LaneHead, LaneId, Moment, Nonce, Operation,
 const OPERATIONS_MAX: usize = 2_000;
 const WITHIN: Duration = Duration::from_secs(20);
 
-/// What the other checker says.
+/// The result of the third-party checker.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct SecondOpinion {
     /// Lanes that it found linearizable.
@@ -29,7 +29,7 @@ pub struct SecondOpinion {
     pub undecided: Vec<LaneId>,
 }
 
-/// A lane: how far its chain has come.
+/// The model of a lane: the head of its chain.
 #[derive(Clone, Debug)]
 struct Lane;
 
@@ -135,7 +135,7 @@ fn append_of(operation: &Operation) -> Option<(&LaneId, Timed<Lane>)> {
     Some((&batch.lane, timed(operation, operation.invoked, operation.returned, step)))
 }
 
-/// An opening is tried until it is answered, and any try of it may be the one that was taken: all of them are one operation.
+/// An opening is retried until it gets a response, and any attempt may be the one that took effect, so all of them are one operation.
 fn openings(case: &Case) -> impl Iterator<Item = (&LaneId, Timed<Lane>)> {
     let mut first: HashMap<Nonce, Moment> = HashMap::new();
     let mut answered: BTreeMap<Nonce, (&LaneId, &Operation, Step)> = BTreeMap::new();

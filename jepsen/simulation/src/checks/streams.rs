@@ -1,4 +1,4 @@
-//! P9: who follows gets everything once, in order.
+//! P9: a stream delivers everything once, in order.
 
 use super::{
     Judgement,

@@ -1,7 +1,7 @@
-//! Made-up runs that are right: a history and three nodes, out of a seed, in milliseconds.
+//! Synthetic valid runs: generates a history and three nodes from a seed, in milliseconds.
 //!
-//! The ledger's own state machine makes the log, so entries, verdicts and trees are real; times, tries and answers are drawn
-//! by lot. Checks are tried on such runs: they must pass, and every alteration of them must not.
+//! The ledger's own state machine builds the log, so entries, verdicts and trees are real; times, retries and responses are random. The
+//! checks are tested on such runs: each run must pass, and every mutation of it must fail.
 
 mod asking;
 mod governing;
@@ -28,12 +28,12 @@ use writing::Lane;
 const ORIGIN: &str = "proofline.test/agents";
 const TENANT: &str = "acme";
 const NODES: u64 = 3;
-/// When a made-up run begins, in nanoseconds since 1970.
+/// The start of a synthetic run, in nanoseconds since 1970.
 const EPOCH_NS: u64 = 1_700_000_000_000_000_000;
 const MILLISECOND: u64 = 1_000_000;
 const LOOK_EVERY: u64 = 2_000 * MILLISECOND;
 
-/// A made-up run, and the keys of its cluster.
+/// A synthetic run, and the keys of its cluster.
 pub struct Synthetic {
     /// The run.
     pub case: Case,
@@ -66,7 +66,7 @@ struct World {
     forgery: Forgery,
     operators: Vec<(String, SigningKey)>,
     published: Option<CheckpointSeen>,
-    /// When a checkpoint is published and looked at, whatever the lots say: a cluster in order does so.
+    /// When a checkpoint is published and read regardless of the random choices, as in a healthy cluster.
     look_at: u64,
     /// What each witness saw last.
     held: [Option<CheckpointSeen>; 3],
@@ -192,9 +192,9 @@ impl World {
         self.record(node, action, span, Outcome::Ok { answer });
     }
 
-    fn observe(&mut self, place: usize, what: crate::history::Observed) {
+    fn observe(&mut self, position: usize, what: crate::history::Observed) {
         let at = Moment(self.now);
-        if let Some(stream) = self.streams.get_mut(place) {
+        if let Some(stream) = self.streams.get_mut(position) {
             stream.observed.push(Observation { at, what });
         }
     }

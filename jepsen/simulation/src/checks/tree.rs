@@ -1,4 +1,4 @@
-//! The hash tree over a log, built once: the root at any size is a few hashes away.
+//! The Merkle tree over a log, built once, so that the root at any size takes a few hashes.
 
 use proofline_verifier::{LogHash, TreeHash as _};
 

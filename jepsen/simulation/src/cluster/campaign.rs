@@ -1,4 +1,4 @@
-//! Many seeds, on as many threads as there are processors.
+//! Runs many seeds in parallel, one thread per core.
 
 use std::{
     collections::BTreeMap,
@@ -14,7 +14,7 @@ use std::{
 
 use super::{Counts, Planted, SimulatedRun, SimulationError, simulate};
 
-/// What became of many seeds.
+/// The results of many seeds.
 #[derive(Clone, Debug, Default)]
 pub struct Summary {
     /// Seeds that were run.

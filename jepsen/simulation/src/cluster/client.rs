@@ -1,4 +1,4 @@
-//! What clients ask of a simulated cluster, and the record of it: the same history as of real processes.
+//! Client requests to a simulated cluster, recorded in the same history format as for real processes.
 
 use std::{sync::Arc, time::Duration};
 
@@ -22,7 +22,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(4);
 /// Entries of one read.
 const READ_MAX: u64 = 64;
 
-/// How an operation ended, and the whole answer when it was an opening.
+/// The outcome of an operation, with the full response if it opened a lane.
 pub(super) struct Asked {
     pub(super) outcome: Outcome,
     pub(super) opened: Option<v1::OpenLaneResponse>,
@@ -38,7 +38,7 @@ impl Asked {
 pub(super) async fn ask(world: &Arc<World>, node: u64, action: Action, item: Item) -> Asked {
     let place = begin(world, node, action);
     let (sender, answer) = oneshot::channel();
-    // The node goes on with it whether or not the client waits.
+    // The node continues whether or not the client waits.
     tokio::spawn(answer_of(Arc::clone(world), node, item, sender));
     let asked = match tokio::time::timeout(ANSWER_WITHIN, answer).await {
         Ok(Ok(asked)) => asked,
@@ -108,7 +108,7 @@ fn outcome(answer: Result<Applied, Lost>) -> Outcome {
         }
         Ok(Applied::Opened(it)) => done(Answer::Opened { epoch: it.epoch, last: head(it.last.as_ref()) }),
         Ok(Applied::Commanded(index)) => done(Answer::Commanded { index: index.0 }),
-        // The answer to an earlier try was lost.
+        // The response to an earlier attempt was lost.
         Ok(Applied::Refused(Refusal::CommandReplayed { at })) => done(Answer::Commanded { index: at.0 }),
         Ok(Applied::Refused(Refusal::EpochFenced { .. })) => failed(Reason::EpochFenced.as_str(), true),
         Ok(Applied::Refused(Refusal::EpochClosed(_))) => failed(Reason::EpochClosed.as_str(), true),
@@ -144,13 +144,13 @@ fn begin(world: &World, node: u64, action: Action) -> usize {
     place
 }
 
-fn end(world: &World, place: usize, outcome: Outcome) {
+fn end(world: &World, position: usize, outcome: Outcome) {
     let returned = if matches!(outcome, Outcome::Info { .. }) { Moment::NEVER } else { world.moment() };
-    world.note(&format!("operation {place}: {outcome:?}"));
+    world.note(&format!("operation {position}: {outcome:?}"));
     let mut shared = world.shared();
     let acknowledged = matches!(outcome, Outcome::Ok { answer: Answer::Appended { .. } });
     shared.counts.acknowledged += u64::from(acknowledged);
-    if let Some(operation) = shared.operations.get_mut(place) {
+    if let Some(operation) = shared.operations.get_mut(position) {
         (operation.returned, operation.outcome) = (returned, outcome);
     }
 }

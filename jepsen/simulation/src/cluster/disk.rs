@@ -1,8 +1,7 @@
-//! What a simulated node has on its disk, and what of it a crash takes away.
+//! The disk of a simulated node, and what a crash loses of it.
 //!
-//! Always true: what was synced stays; of what was not, a crash leaves the beginning and no more, and the last append may be
-//! cut within. The state is on the disk as it was when the database last wrote it, as a whole: the node has no other log of it
-//! than the Raft log.
+//! Invariants: synced data survives. Of unsynced data a crash leaves only a prefix, and the last append may be torn. The state on disk is
+//! that of the database's last flush, as a whole: the Raft log is its only write-ahead log.
 
 use std::{collections::BTreeMap, path::PathBuf};
 
@@ -46,7 +45,7 @@ pub(super) struct Kept {
     pub(super) path: PathBuf,
 }
 
-/// The disk of one node, and what its memory has of it.
+/// The disk of one node, and its in-memory view.
 #[derive(Debug, Default)]
 pub(super) struct Disk {
     /// The log as the node sees it.
@@ -90,7 +89,7 @@ impl Log {
 }
 
 impl Disk {
-    /// Writes without a sync: the node sees it, a crash may take it away.
+    /// Writes without a sync: the node sees the write, but a crash may lose it.
     pub(super) fn write(&mut self, write: Write) {
         self.log.take(&write);
         self.unsynced.push(write);
@@ -118,7 +117,7 @@ impl Disk {
         self.flushed = self.live.clone();
     }
 
-    /// Takes away what the lot decides. Returns how many writes went.
+    /// Loses a random part of the unsynced writes, and returns how many.
     pub(super) fn crash(&mut self, lot: &mut Random) -> usize {
         let stays = lot.place(self.unsynced.len() + 1);
         let mut writes = std::mem::take(&mut self.unsynced).into_iter();
@@ -142,7 +141,7 @@ impl Disk {
     /// Brings the log in line with the state, as the node does at its start: a snapshot may have been installed just before.
     ///
     /// # Errors
-    /// When the log begins behind the state: then entries are missing.
+    /// When the log begins after the state, so that entries are missing.
     pub(super) fn follow_state(&mut self) -> Result<(), String> {
         let applied = self.live.applied;
         if let Some(purged) = self.log.purged.filter(|purged| applied.is_none_or(|applied| applied.index < purged.index)) {

@@ -1,4 +1,4 @@
-//! What breaks a simulated cluster, and what heals it.
+//! Injects and heals the faults of a simulated cluster.
 
 use std::{sync::Arc, time::Duration};
 
@@ -11,7 +11,7 @@ use super::{
 };
 use crate::random::Random;
 
-/// Breaks the cluster again and again as long as the safety phase lasts. What is taken away later is taken away by itself.
+/// Injects faults for as long as the safety phase lasts. Temporary faults heal by themselves.
 pub(super) async fn break_it(world: &Arc<World>) {
     let lot = &mut Random::of(world.seed, "faults");
     let until = world.knobs.safety_ms * 1_000_000;
@@ -117,7 +117,7 @@ fn cut(world: &Arc<World>, links: Vec<(u64, u64)>, long: Duration) {
     });
 }
 
-/// Ends all faults and starts every node that is not gone for good. With some seeds one node is.
+/// Heals all faults and starts every node, except the one that some seeds lose permanently.
 pub(super) async fn heal(world: &Arc<World>) {
     world.note("healed");
     if world.knobs.leaves_one {

@@ -1,5 +1,5 @@
-//! The Raft log of a simulated node, under the contract of the real one: what is answered for is synced, except how far the log
-//! is known to be committed, and the entry that a leader sends ahead.
+//! The Raft log of a simulated node, under the contract of the real one: acknowledged writes are synced, except for the commit index and
+//! the entry that a leader sends ahead.
 
 use std::{
     fmt::Debug,
@@ -59,7 +59,7 @@ impl SimulatedJournal {
         self.sync().await
     }
 
-    /// Syncs while Raft goes on. A failure ends the node, as the journal's report does.
+    /// Syncs in the background. A failure stops the node, as in the real journal.
     async fn sync_behind(self) {
         if self.sync().await.is_err() && self.life.is_alive() {
             crash(&self.world, self.life.node);
@@ -220,7 +220,7 @@ impl RaftLogStorage<TypeConfig> for SimulatedJournal {
     }
 }
 
-/// Whoever cannot write must neither serve nor vote any more.
+/// A node that cannot write must no longer serve or vote.
 async fn must_stop(world: Arc<World>, life: Life) {
     tokio::time::sleep(STOPPED_WITHIN).await;
     if life.is_alive() {

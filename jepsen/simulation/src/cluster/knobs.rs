@@ -1,8 +1,8 @@
-//! What a seed draws before a run: how bad the network and the disks are, and what happens how often.
+//! The parameters that a seed draws before a run: the quality of network and disks, and the frequency of each fault.
 
 use crate::random::{PerMille, Random};
 
-/// Something that is done to a simulated cluster.
+/// A fault that is injected into a simulated cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SimulatedFault {
     /// A node loses its memory and what was not synced, and starts again.
@@ -13,7 +13,7 @@ pub enum SimulatedFault {
     CrashAll,
     /// A node does nothing for a while.
     Stall,
-    /// One node hears nobody, and nobody hears it.
+    /// One node is cut off in both directions.
     Isolate,
     /// As above, the one that leads.
     IsolateLeader,
@@ -63,12 +63,12 @@ const FAULTS: [SimulatedFault; 9] = [
     SimulatedFault::ClockSet,
 ];
 
-/// What decides a run beside the order of its lots. Each seed draws its own, so that runs differ in kind and not only in detail.
+/// The parameters of a run. Each seed draws its own, so that runs differ in kind and not only in detail.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Knobs {
     /// The members.
     pub topology: Topology,
-    /// Whether a call over a cut link fails at once, as behind a firewall that rejects, or times out.
+    /// Whether a call over a cut link fails at once, as with a firewall that rejects, or times out.
     pub cuts_reject: bool,
     /// Pauses after a failed append that end up to half a second late, as on a starved thread.
     pub long_backoff: PerMille,
@@ -104,7 +104,7 @@ pub struct Knobs {
     pub collectors: u64,
     /// How far the clock of each node is off, in milliseconds: within what the clock guard lets pass.
     pub clock_off_ms_max: u64,
-    /// Whether one node is gone for good before everything is healed.
+    /// Whether one node is lost permanently before everything is healed.
     pub leaves_one: bool,
 }
 

@@ -1,7 +1,7 @@
-//! The network between simulated nodes: every message is late by a lot, and may be lost, doubled, overtaken or cut off.
+//! The network between simulated nodes: every message has a random delay, and may be lost, duplicated, reordered or blocked by a partition.
 //!
-//! Raft's calls go as the bytes of the real messages, through the real conversions, to the real functions that carry them out.
-//! A snapshot goes as a whole: its path stands for its files.
+//! Raft's RPCs travel as the bytes of the real messages, through the real conversions, to the real handlers. A snapshot is sent whole: its
+//! path represents its files.
 
 use std::{future::Future, sync::Arc, time::Duration};
 
@@ -29,12 +29,12 @@ use super::{
     world::{Life, ORIGIN, Running, World},
 };
 
-/// After which a caller finds that nobody is there any more.
+/// The timeout after which a caller notices that its peer is gone.
 const SILENCE: Duration = Duration::from_secs(2);
 /// As the nodes' own pause after a call that did not reach its node.
 const BACKOFF: Duration = Duration::from_millis(100);
 
-/// What one node asks of another.
+/// An RPC request between nodes.
 #[derive(Clone)]
 pub(super) enum Message {
     Append(Vec<u8>),
@@ -43,17 +43,17 @@ pub(super) enum Message {
     Propose(Box<messages::item::Item>),
 }
 
-/// What comes back.
+/// An RPC response.
 pub(super) enum Reply {
     Append(Vec<u8>),
     Vote(Vec<u8>),
     Snapshot(Vote<u64>),
     Proposed(Answer),
-    /// Nobody is there, or who was there is no more, or it cannot.
+    /// The peer is down, has restarted, or cannot serve the request.
     Refused(String),
 }
 
-/// Makes the connections of one life of a node.
+/// Creates the connections of one incarnation of a node.
 #[derive(Clone)]
 pub(super) struct Links {
     pub(super) world: Arc<World>,
@@ -78,7 +78,7 @@ impl RaftNetworkFactory<TypeConfig> for Links {
     }
 }
 
-/// Whom one life of a node asks before it stands for election.
+/// Polls the other voters before one incarnation of a node starts an election.
 pub(super) struct Voters {
     pub(super) world: Arc<World>,
     pub(super) life: Life,
@@ -109,7 +109,7 @@ pub(super) async fn call(world: &Arc<World>, life: &Life, to: u64, message: Mess
         return Some(Reply::Refused("the connection was refused".to_owned()));
     }
     if world.network_lot(|knobs| knobs.twice) {
-        // The second one may come much later, and nobody waits for what it brings.
+        // The duplicate may arrive much later, and its response is dropped.
         tokio::spawn(deliver(Arc::clone(world), from, to, message.clone(), None));
     }
     let (sender, reply) = oneshot::channel();
@@ -133,7 +133,7 @@ async fn deliver(world: Arc<World>, from: u64, to: u64, message: Message, back: 
     if let Some(back) = back
         && travel(&world, to, from).await
     {
-        // Whoever asked may have given up.
+        // The caller may have timed out.
         drop(back.send(reply));
     }
 }
@@ -281,7 +281,7 @@ fn unusable() -> RPCError<u64, Member, RaftError<u64>> {
     NetworkError::new(&AnyError::error("the reply to something else")).into()
 }
 
-/// What became of a proposal that another node was asked to make.
+/// Returns the result of a proposal that was forwarded to another node.
 pub(super) fn proposed(reply: Option<Reply>) -> Answer {
     match reply {
         Some(Reply::Proposed(answer)) => answer,

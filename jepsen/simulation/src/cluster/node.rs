@@ -1,4 +1,4 @@
-//! A simulated node: its start, its crash, and what it does for clients.
+//! A simulated node: startup, crash, and handling of client requests.
 
 use std::{collections::BTreeMap, num::NonZeroU64, sync::Arc, time::Duration};
 
@@ -98,7 +98,7 @@ async fn start_on(world: &Arc<World>, node: u64) -> Result<(), String> {
     world.mark(Mark::Started { node: NodeId(node) });
     tokio::spawn(observe(Arc::clone(world), raft.clone(), life));
     if is_new && node <= world.knobs.topology.voters() {
-        // Every founder founds with the same members; whoever comes second finds it done.
+        // Every founder initializes the same members, so later ones find it done.
         let voters: BTreeMap<_, _> = (1..=world.knobs.topology.voters()).map(|node| (node, member(node))).collect();
         drop(raft.initialize(voters).await);
     }

@@ -1,4 +1,4 @@
-//! One run: a safety phase with faults, then a liveness phase without, then the judgement.
+//! One run: a safety phase with faults, a liveness phase without, and then the checks.
 
 use std::{sync::Arc, time::Duration};
 
@@ -19,7 +19,7 @@ use crate::{
 
 /// How long a healed cluster may take until each collector is answered again, in simulated time.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(15);
-/// How long it may take until all nodes have the same state once nobody asks any more.
+/// How long the nodes may take to reach the same state once all clients have stopped.
 const AGREED_WITHIN: Duration = Duration::from_secs(15);
 /// How long a healed cluster works on.
 const WORKS_ON: Duration = Duration::from_secs(3);
@@ -54,7 +54,7 @@ pub(super) async fn run(seed: u64, planted: Option<Planted>, keeps: bool) -> Sim
     if !answered {
         world.find(format!("liveness: a healed cluster did not take a batch of every collector within {ANSWERED_WITHIN:?}"));
     }
-    // What recovery left behind shows in what comes next.
+    // Damage left by recovery shows in the work that follows.
     tokio::time::sleep(WORKS_ON).await;
     world.note("the work ends");
     work.end().await;

@@ -1,4 +1,4 @@
-//! What is checked while a run goes on: Raft's own invariants, and that equal logs lead to equal states.
+//! Invariants that are checked during a run: Raft's own, and that equal logs lead to equal states.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use proofline_node::replica::TypeConfig;
 /// Findings that are kept; one is enough to fail a run.
 const FINDINGS_MAX: usize = 20;
 
-/// What the state was behind one Raft entry.
+/// The state after one Raft entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Behind {
     pub(super) log_id: LogId<u64>,
@@ -22,7 +22,7 @@ pub(super) struct Behind {
 /// The content of an entry, and the id of the entry before it.
 type SeenEntry = (String, Option<LogId<u64>>);
 
-/// What was seen so far.
+/// Checks each observation against the earlier ones.
 #[derive(Debug, Default)]
 pub(super) struct Watch {
     leaders: BTreeMap<(u64, u64), u64>,

@@ -1,4 +1,4 @@
-//! Who asks: collectors who send each batch until they know what became of it, and a responder who revokes meanwhile.
+//! The simulated clients: collectors that retry each batch until its outcome is known, and a responder that revokes concurrently.
 
 use std::{
     collections::VecDeque,
@@ -36,7 +36,7 @@ const OPERATORS: [&str; 4] = ["alice", "bob", "rita", "sam"];
 const REMEMBERED_MAX: usize = 32;
 const EVENTS_MAX: u64 = 4;
 
-/// The work that is under way.
+/// The running client tasks.
 pub(super) struct Work {
     stops: Arc<AtomicBool>,
     tasks: Vec<JoinHandle<()>>,
@@ -58,7 +58,7 @@ impl Work {
         Self { stops, tasks }
     }
 
-    /// On return: nobody asks anything any more.
+    /// On return, all clients have stopped.
     pub(super) async fn end(self) {
         self.stops.store(true, Ordering::Relaxed);
         for task in self.tasks {
@@ -134,7 +134,7 @@ fn command(world: &World, by: &[&str], command: Command, nonce: Nonce) -> Option
     Some(signed)
 }
 
-/// Sends one command to one node after the other until it is known what became of it. Returns who answered, and its entry.
+/// Retries one command on one node after another until its outcome is known. Returns the node that responded, and the entry.
 async fn see_through(
     world: &Arc<World>,
     stops: &AtomicBool,
@@ -153,7 +153,7 @@ async fn see_through(
     None
 }
 
-/// What the cluster says while it cannot is in capitals; what the ledger refuses for good is a sentence.
+/// Retryable errors are in capitals; the ledger's permanent refusals are sentences.
 fn is_final(reason: &str) -> bool {
     !reason.bytes().all(|byte| byte.is_ascii_uppercase() || byte == b'_')
 }
@@ -195,7 +195,7 @@ async fn release(world: &Arc<World>, stops: &AtomicBool, lot: &mut Random, node:
     see_through(world, stops, lot, signed, Action::Release { containment, nonce: number }).await;
 }
 
-/// What became of a batch.
+/// The outcome of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Settled {
     Acknowledged,
@@ -215,8 +215,8 @@ struct Collector {
 }
 
 impl Collector {
-    fn new(world: &Arc<World>, place: u64, families: Families, stops: Arc<AtomicBool>) -> Self {
-        let name = format!("collector-{place}");
+    fn new(world: &Arc<World>, number: u64, families: Families, stops: Arc<AtomicBool>) -> Self {
+        let name = format!("collector-{number}");
         let key = Arc::new(world.key(&name));
         Self {
             lot: Random::of(world.seed, &name),
@@ -308,7 +308,7 @@ impl Collector {
         }
     }
 
-    /// Sends one batch to one, two or three nodes at once, again and again, until it is known what became of it.
+    /// Sends one batch to one, two or three nodes at once, and retries until its outcome is known.
     async fn settle(&mut self, signed: &Signed) -> Settled {
         loop {
             let count = self.lot.one_of(&[1, 1, 1, 2, 2, 3]).copied().unwrap_or(1);
@@ -337,7 +337,7 @@ impl Collector {
             let action = Action::Append { batch: signed.id.clone(), way: Way::Append, events };
             tokio::spawn(async move {
                 let outcome = ask(&world, node, action, Item::Batch(batch)).await.outcome;
-                // Nobody waits for it when another node answered first.
+                // The receiver is gone if another node responded first.
                 drop(sender.send(outcome).await);
             });
         }

@@ -1,4 +1,4 @@
-//! What all parts of a run share: time, lots, the trace, the nodes, and what is known of them.
+//! The state that all parts of a run share: time, random numbers, the trace and the nodes.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -31,7 +31,7 @@ pub(super) const TENANT: &str = "acme";
 /// When a simulated run begins, in nanoseconds since 1970.
 pub(super) const EPOCH_NS: u64 = 1_700_000_000_000_000_000;
 
-/// One life of a node, from a start to a crash. Whatever a dead life still does reaches nobody.
+/// One incarnation of a node, from a start to a crash. Whatever a crashed incarnation still does has no effect.
 #[derive(Clone, Debug)]
 pub(super) struct Life {
     pub(super) node: u64,
@@ -41,7 +41,7 @@ pub(super) struct Life {
     stalled: watch::Receiver<bool>,
 }
 
-/// The node died.
+/// The node crashed.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Dead;
 
@@ -68,7 +68,7 @@ impl Life {
     }
 }
 
-/// A node that runs.
+/// A running node.
 #[derive(Clone)]
 pub(super) struct Running {
     pub(super) raft: Raft,
@@ -80,12 +80,12 @@ pub(super) struct Running {
     pub(super) shutdown: CancellationToken,
 }
 
-/// How often what happened.
+/// How often each fault and event occurred.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     /// Crashes of nodes.
     pub crashes: u64,
-    /// Writes that crashes took away.
+    /// Writes that were lost in crashes.
     pub lost_writes: u64,
     /// Cuts between nodes.
     pub partitions: u64,
@@ -132,7 +132,7 @@ pub(super) struct Shared {
     last: u64,
 }
 
-/// A run.
+/// The state of one run.
 pub(super) struct World {
     pub(super) seed: u64,
     pub(super) knobs: Knobs,
@@ -184,7 +184,7 @@ impl World {
         u64::try_from(self.began.elapsed().as_nanos()).unwrap_or(u64::MAX)
     }
 
-    /// Returns a moment that no other event has: what happens at one time happens one after the other all the same.
+    /// Returns a unique timestamp, so that simultaneous events are still ordered.
     pub(super) fn moment(&self) -> Moment {
         let now = self.now_ns();
         let mut shared = self.shared();

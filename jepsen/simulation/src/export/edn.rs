@@ -1,4 +1,4 @@
-//! EDN, as far as histories need it.
+//! The subset of EDN that histories need.
 
 use serde::Serialize;
 use serde_json::Value;

@@ -1,7 +1,7 @@
 //! Sessions as lists: an event is an element that is appended, a read of a session is a read of its list.
 //!
-//! All tries of a batch are one transaction. Reads give what is published, which may be older than what was acknowledged: the
-//! model to ask for is `serializable`, not `strict-serializable`.
+//! All attempts of a batch are one transaction. Reads return published entries, which may lag behind acknowledgements: so check the model
+//! `serializable`, not `strict-serializable`.
 
 use std::collections::HashMap;
 
@@ -14,7 +14,7 @@ use crate::{
 /// A transaction and its times.
 struct Transaction {
     invoked: Moment,
-    /// None when nobody knows whether it took effect.
+    /// `None` if it is unknown whether it took effect.
     returned: Option<Moment>,
     kind: &'static str,
     process: Process,

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::edn;
 use crate::history::{FaultRecord, History, Moment, Operation, Outcome};
 
-/// Something that happened, and when.
+/// A line of the history, with its time.
 struct Happened {
     at: Moment,
     line: String,

@@ -1,4 +1,4 @@
-//! `porcupine.jsonl`: what happened to each lane. An operation of unknown fate returns at the greatest number there is.
+//! `porcupine.jsonl`: the operations on each lane. An operation with an unknown outcome returns at the maximum timestamp.
 
 use std::collections::BTreeSet;
 
@@ -24,7 +24,7 @@ fn line(reading: &Reading<'_>, operation: &Operation, openings: &mut BTreeSet<No
             };
             (operation.invoked, json!({ "op": "append", "lane": batch.lane, "epoch": batch.epoch, "sequence": batch.sequence }), output)
         }
-        // All tries of an opening are one: any of them may be the one that was taken.
+        // All attempts of an opening are one operation: any of them may have taken effect.
         (Action::OpenLane { lane, nonce }, Outcome::Ok { answer: Answer::Opened { epoch, last } }) if openings.insert(*nonce) => {
             let invoked = reading.request(nonce).map_or(operation.invoked, |request| request.invoked);
             (invoked, json!({ "op": "open", "lane": lane }), json!({ "known": true, "epoch": epoch, "last": last }))

@@ -1,4 +1,4 @@
-//! Faults, and what else was seen of the run from outside.
+//! Faults, and other observations of the run from outside.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use super::value::{Moment, NodeId};
 #[serde(transparent)]
 pub struct FaultId(pub u64);
 
-/// What is done to the nodes, the network or the files.
+/// A fault that is injected into the nodes, the network or the files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Fault {
@@ -140,7 +140,7 @@ impl Fault {
     }
 }
 
-/// What became of a fault.
+/// Whether a fault was installed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Installed {
@@ -148,11 +148,11 @@ pub enum Installed {
     Installed,
     /// It was not tried: it did not fit what the cluster was like.
     Skipped,
-    /// Nobody knows.
+    /// It is unknown whether the fault took effect.
     Indeterminate,
 }
 
-/// What shows that a fault was there: counted things, by name. Messages dropped, bytes lost, a term before and after.
+/// Named counts that show that a fault took effect: messages dropped, bytes lost, the term before and after.
 pub type Evidence = BTreeMap<String, u64>;
 
 /// One fault, from its beginning to its end.
@@ -168,9 +168,9 @@ pub struct FaultRecord {
     pub detail: String,
     /// When it began.
     pub began: Moment,
-    /// When it was taken away; [`Moment::NEVER`] when nobody recorded it.
+    /// When it was healed; [`Moment::NEVER`] if that was not recorded.
     pub ended: Moment,
-    /// What became of it.
+    /// Whether it was installed.
     pub installed: Installed,
     /// What shows it. A fault that was installed and shows nothing counts as not seen.
     pub evidence: Evidence,
@@ -184,7 +184,7 @@ impl FaultRecord {
     }
 }
 
-/// Something that was seen of the run from outside.
+/// An observation of the run from outside.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "mark", rename_all = "kebab-case")]
 pub enum Mark {
@@ -200,26 +200,26 @@ pub enum Mark {
         /// Its exit code; none when a signal ended it.
         code: Option<i32>,
     },
-    /// A node is wiped, and another one takes its place and its address: who was asked there is the new one from here on.
+    /// A node is wiped, and another one takes over its slot and address: from here on, requests to that address reach the new node.
     Follows {
         /// The new one.
         node: NodeId,
         /// The one that is gone.
         after: NodeId,
     },
-    /// A node that took another's place is a member, has caught up and votes.
+    /// A replacement node is a member, has caught up and votes.
     Joined {
         /// Which.
         node: NodeId,
     },
-    /// Somebody leads.
+    /// A leader was observed.
     Leads {
         /// Who.
         node: NodeId,
         /// Raft term.
         term: u64,
     },
-    /// Every fault is taken away: from here on the cluster must recover.
+    /// All faults are healed: from here on the cluster must recover.
     Healed,
     /// A majority is connected and stable, also with faults elsewhere: from here on the cluster must take writes.
     Stable,
@@ -256,7 +256,7 @@ pub enum Mark {
     },
 }
 
-/// A mark and its moment.
+/// A mark and its time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Marked {
     /// When.

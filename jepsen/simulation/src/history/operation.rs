@@ -1,4 +1,4 @@
-//! Operations: what was asked, and what came back.
+//! Operations: requests and their responses.
 
 use serde::{Deserialize, Serialize};
 
@@ -23,7 +23,7 @@ pub enum RelayEvent {
     Outcome,
 }
 
-/// What was asked of a node, or of the relay.
+/// A request to a node or to the relay.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "f", rename_all = "kebab-case")]
 pub enum Action {
@@ -34,18 +34,18 @@ pub enum Action {
         /// Of the opening; the same again is the same opening.
         nonce: Nonce,
     },
-    /// Append a batch. Every try of the same batch is an operation of its own.
+    /// Append a batch. Every attempt of the same batch is a separate operation.
     Append {
-        /// Its place in the chain.
+        /// Its position in the chain.
         batch: BatchId,
         /// By which call.
         way: Way,
         /// Its events, in order. None close the epoch.
         events: Vec<EventSent>,
     },
-    /// Append a second batch at a place where another one was acknowledged, as no honest collector does.
+    /// Append a second batch at a position where another one was acknowledged, which no honest collector does.
     Equivocate {
-        /// The place of both.
+        /// The position of both.
         batch: BatchId,
         /// Events of the second.
         events: Vec<EventSent>,
@@ -127,7 +127,7 @@ pub enum Action {
     },
 }
 
-/// What a node answered.
+/// A node's response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "is", rename_all = "kebab-case")]
 pub enum Answer {
@@ -186,7 +186,7 @@ pub enum Answer {
     },
     /// What a node knows of the cluster.
     Status {
-        /// Who leads; 0: nobody known.
+        /// The leader; 0 if none is known.
         leader: u64,
         /// Raft term.
         term: u64,
@@ -211,21 +211,21 @@ pub enum Outcome {
         /// What came back.
         answer: Answer,
     },
-    /// It was not done, and this try of it never will be.
+    /// This attempt had no effect, and never will.
     Fail {
         /// The reason, as the ledger names it.
         reason: String,
-        /// No other try of the same batch or command will be, either.
+        /// No other attempt of the same batch or command will, either.
         for_good: bool,
     },
-    /// Nobody knows.
+    /// The outcome is unknown.
     Info {
         /// What was seen instead of an answer.
         reason: String,
     },
 }
 
-/// Something that a stream brought.
+/// An item that a stream delivered.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "is", rename_all = "kebab-case")]
 pub enum Observed {
@@ -247,7 +247,7 @@ pub enum Observed {
     },
 }
 
-/// When a stream brought something.
+/// A stream's item and its time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Observation {
     /// When it was taken.
@@ -269,7 +269,7 @@ pub struct Operation {
     pub action: Action,
     /// When, before anything was sent.
     pub invoked: Moment,
-    /// When it ended, after the answer came; [`Moment::NEVER`] when nobody knows whether it took effect.
+    /// When the response arrived; [`Moment::NEVER`] if it is unknown whether the operation took effect.
     pub returned: Moment,
     /// How it ended.
     pub outcome: Outcome,

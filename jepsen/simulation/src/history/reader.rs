@@ -77,7 +77,7 @@ impl History {
         self
     }
 
-    /// Reads a file. Its last line may be cut short, by a crash of whoever recorded it.
+    /// Reads a file. Its last line may be truncated by a crash of the recorder.
     ///
     /// # Errors
     /// [`HistoryError`].
@@ -117,7 +117,7 @@ impl Building {
         Self { history: History::of(run), open: HashMap::new(), faults: HashMap::new() }
     }
 
-    /// Takes one line; `None` when it is out of place.
+    /// Adds one line. Returns `None` if it is out of order.
     fn take(&mut self, line: Line) -> Option<()> {
         match line {
             Line::Run(_) => return None,

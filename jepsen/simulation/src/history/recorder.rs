@@ -1,8 +1,7 @@
 //! Writes a history as it happens.
 //!
-//! A line is on its way to the file before the operation that it announces is sent, so a crash of the harness leaves a history
-//! whose open operations are known. Memory is bounded: what waits for the disk is at most [`WAITING_MAX`] lines, then the
-//! workload waits.
+//! A line is queued for the file before the operation that it announces is sent, so a crash of the harness leaves a history whose open
+//! operations are known. Memory is bounded: with [`QUEUE_CAPACITY`] lines queued, the workload blocks.
 
 use std::{
     fs::File,
@@ -34,7 +33,7 @@ const WAITING_MAX: usize = 4_096;
 pub struct RunHeader {
     /// Of this format: 1.
     pub version: u32,
-    /// Decides everything that is drawn by lot.
+    /// Seeds all random choices.
     pub seed: u64,
     /// Name of the log.
     pub origin: String,
@@ -173,7 +172,7 @@ pub struct Actor {
 impl Actor {
     /// Records that an operation begins: call it before anything is sent.
     ///
-    /// A process whose last operation has no definite end is retired first; a new one goes on.
+    /// If the last operation has no definite end, its process is retired and a new one continues.
     pub async fn begin(&mut self, node: NodeId, action: Action) -> OpenOperation<'_> {
         let id = self.invoke(node, action).await;
         OpenOperation { id, actor: self }
@@ -202,7 +201,7 @@ impl Actor {
     }
 }
 
-/// An operation that was begun. Dropped without an end, its fate is unknown.
+/// An invoked operation. If it is dropped without an end, its outcome is unknown.
 #[derive(Debug)]
 pub struct OpenOperation<'a> {
     id: OperationId,
@@ -230,7 +229,7 @@ impl OpenOperation<'_> {
     }
 }
 
-/// An operation that was begun in one place and ends in another. Dropped without an end, its fate is unknown.
+/// An operation that owns its actor, so that it can end elsewhere. If it is dropped without an end, its outcome is unknown.
 #[derive(Debug)]
 pub struct AwayOperation {
     id: OperationId,
@@ -253,7 +252,7 @@ pub struct OpenFault {
 }
 
 impl OpenFault {
-    /// Records that the fault is over, what became of it and what shows that it was there.
+    /// Records the end of the fault, with its outcome and evidence.
     pub async fn end(self, installed: Installed, evidence: Evidence) {
         self.recorder.line(Line::FaultEnd { id: self.id, at: self.recorder.now(), installed, evidence }).await;
     }
@@ -280,7 +279,7 @@ impl Writer {
             match step {
                 Some(Step::Line(line)) => self.note(|writer| writer.write(&line)),
                 Some(Step::Finish(answer)) => {
-                    // Nobody waits for the answer any more: nothing is left to say.
+                    // The caller has stopped waiting.
                     let _ = answer.send(self.finish());
                     return;
                 }

@@ -36,7 +36,7 @@ impl Moment {
         Self(self.0.saturating_add(milliseconds.saturating_mul(1_000_000)))
     }
 
-    /// Returns how many milliseconds this is behind `earlier`.
+    /// Returns how many milliseconds this is after `earlier`.
     #[must_use]
     pub const fn ms_since(self, earlier: Self) -> u64 {
         self.0.saturating_sub(earlier.0) / 1_000_000
@@ -108,7 +108,7 @@ pub struct LaneId {
     pub lane: u32,
 }
 
-/// The place of a batch: the key under which it is appended at most once.
+/// The coordinates of a batch: its idempotency key, under which it is appended at most once.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct BatchId {
     /// Whose chain.
@@ -146,7 +146,7 @@ pub struct EventSent {
     pub digest: Digest,
 }
 
-/// By which call a batch was sent.
+/// The RPC by which a batch was sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Way {
@@ -195,7 +195,7 @@ pub struct Receipt {
     pub position: u64,
 }
 
-/// Consecutive entries that were read, as one digest: SHA-256 over their log leaf hashes, one behind the other.
+/// Consecutive entries that were read, as one digest: SHA-256 over their concatenated log leaf hashes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Run {
     /// Index of the first entry.
@@ -218,7 +218,7 @@ impl Run {
         Self { first, count, digest: Digest(hasher.finalize().into()) }
     }
 
-    /// Returns the index behind the last entry.
+    /// Returns the index after the last entry.
     #[must_use]
     pub const fn end(&self) -> u64 {
         self.first.saturating_add(self.count)

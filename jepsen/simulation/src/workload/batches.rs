@@ -14,7 +14,7 @@ use crate::history::{BatchId, LaneId, Nonce};
 /// A signed batch, and what is in it.
 #[derive(Clone, Debug)]
 pub struct Signed {
-    /// Its place in the lane.
+    /// Its position in the lane.
     pub id: BatchId,
     /// Where it was signed.
     at: ChainPosition,
@@ -76,7 +76,7 @@ impl Chain {
         Ok(Some(Signed { id, at, batch, events }))
     }
 
-    /// Signs other events at the place of a batch, as no honest collector does.
+    /// Signs other events at the position of a batch, which no honest collector does.
     ///
     /// # Errors
     /// [`LaneError`] when the events are no batch.

@@ -12,16 +12,16 @@ use crate::{
 /// Who acts in every session: containment goes along sessions here, not along agents.
 const AGENT: &str = "agent-1";
 
-/// An event that was made, and its exact bytes.
+/// A generated event, and its exact bytes.
 #[derive(Clone, Debug)]
 pub struct Made {
-    /// As it stands in the history.
+    /// The event as the history records it.
     pub sent: EventSent,
     /// As it is signed and sent.
     pub exact: Bytes,
 }
 
-/// Makes the events of one lane.
+/// Generates the events of one lane.
 pub struct Maker {
     tenant: String,
     /// Names the run and the lane in every id.
@@ -30,7 +30,7 @@ pub struct Maker {
     payload_bytes_max: u64,
 }
 
-/// What an event is to be.
+/// The kind of event to generate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// Words that nobody reads.

@@ -1,4 +1,4 @@
-//! The checks of the checks: right runs pass, and every alteration is noticed by the predicate that is named for it.
+//! Tests of the checker: valid runs pass, and each mutation is caught by its predicate.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! What is exported can be read by other people's parsers, and says the same.
+//! Third-party parsers can read the exports, and get the same content.
 
 use std::{collections::BTreeMap, path::Path};
 
@@ -43,8 +43,8 @@ fn json_of(value: &Edn<'static>) -> Json {
     }
 }
 
-fn number(of: &BTreeMap<String, Edn<'static>>, name: &str) -> u64 {
-    json_of(&of[name]).as_u64().unwrap()
+fn number(map: &BTreeMap<String, Edn<'static>>, name: &str) -> u64 {
+    json_of(&map[name]).as_u64().unwrap()
 }
 
 /// Makes the operations again out of the lines of `history.edn`.

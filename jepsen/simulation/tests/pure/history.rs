@@ -1,4 +1,4 @@
-//! A history is what was recorded, also when the recorder did not live to the end.
+//! A history contains what was recorded, even if the recorder crashed.
 
 use std::path::{Path, PathBuf};
 

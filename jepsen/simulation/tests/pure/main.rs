@@ -1,4 +1,4 @@
-//! What needs no cluster: the checks, the history, what is exported, and the simulation.
+//! Tests that need no cluster: checks, history, exports and simulation.
 #![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing)]
 
 mod checks;

@@ -1,4 +1,4 @@
-//! The simulation: nothing is found in the real code, everything planted is, and a seed decides everything.
+//! The simulation finds nothing in the real code, finds every planted bug, and is deterministic.
 
 use proofline_simulation::{Knobs, Planted, SimulatedFault, SimulationError, Topology, simulate, simulate_all};
 

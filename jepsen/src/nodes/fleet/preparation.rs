@@ -32,7 +32,7 @@ pub struct FleetPlan<'a> {
     pub directory: &'a Path,
     /// How many of the nodes are learners.
     pub learners: usize,
-    /// Room on each disk.
+    /// The size of each disk.
     pub disk_mebibytes: u64,
     /// Raft entries after which a node makes a snapshot.
     pub snapshot_entries: u64,
@@ -53,16 +53,16 @@ impl Fleet {
     ///
     /// # Errors
     /// When files or disks cannot be made.
-    pub fn prepare(of: FleetPlan<'_>, namespaces: Vec<Namespace>, recorder: Recorder) -> Result<Self> {
-        let mut nodes: Vec<PlannedNode> = (0..namespaces.len()).map(|place| planned(Place(place), place as u64 + 1)).collect();
-        let voters = nodes.len().saturating_sub(of.learners);
+    pub fn prepare(fleet_plan: FleetPlan<'_>, namespaces: Vec<Namespace>, recorder: Recorder) -> Result<Self> {
+        let mut nodes: Vec<PlannedNode> = (0..namespaces.len()).map(|slot| planned(Place(slot), slot as u64 + 1)).collect();
+        let voters = nodes.len().saturating_sub(fleet_plan.learners);
         let learners = nodes.split_off(voters);
-        let mut plan = Plan::create_at(&of.directory.join("cluster"), nodes, Tls::Mutual)?;
-        plan.begin_under(of.apply_version)?;
+        let mut plan = Plan::create_at(&fleet_plan.directory.join("cluster"), nodes, Tls::Mutual)?;
+        plan.begin_under(fleet_plan.apply_version)?;
         let learner_keys = learners.iter().map(|node| plan.add_node_at(node)).collect::<Result<_>>()?;
         plan.write_profiles()?;
         for directory in ["logs", "disks", "clocks"] {
-            fs::create_dir_all(of.directory.join(directory))?;
+            fs::create_dir_all(fleet_plan.directory.join(directory))?;
         }
         let mut fleet = Self {
             voters,
@@ -72,35 +72,35 @@ impl Fleet {
             surprises: Vec::new(),
             policies: vec![Policy::parse(&fs::read(plan.policy())?)?],
             recorder,
-            run: of.run.to_owned(),
-            directory: of.directory.to_owned(),
-            binaries: of.binaries,
-            planted: of.planted.map(str::to_owned),
-            earlier: of.earlier.map(Binaries::in_directory),
+            run: fleet_plan.run.to_owned(),
+            directory: fleet_plan.directory.to_owned(),
+            binaries: fleet_plan.binaries,
+            planted: fleet_plan.planted.map(str::to_owned),
+            earlier: fleet_plan.earlier.map(Binaries::in_directory),
             measured: Instant::now(),
-            snapshot_entries: of.snapshot_entries,
+            snapshot_entries: fleet_plan.snapshot_entries,
             plan,
         };
-        for (place, namespace) in namespaces.into_iter().enumerate() {
-            let station = fleet.station(Place(place), namespace, of.disk_mebibytes, of.clocks)?;
+        for (slot, namespace) in namespaces.into_iter().enumerate() {
+            let station = fleet.station(Place(slot), namespace, fleet_plan.disk_mebibytes, fleet_plan.clocks)?;
             fleet.stations.push(station);
         }
-        if of.learners > 0 {
+        if fleet_plan.learners > 0 {
             fleet.write_policy()?;
         }
         Ok(fleet)
     }
 
-    fn station(&self, place: Place, namespace: Namespace, mebibytes: u64, clocks: WallClocks) -> Result<Station> {
-        let node = self.plan.nodes.get(place.0).context("a place without a node")?.clone();
-        let image = self.directory.join("disks").join(format!("place-{}.img", place.0));
+    fn station(&self, slot: Place, namespace: Namespace, mebibytes: u64, clocks: WallClocks) -> Result<Station> {
+        let node = self.plan.nodes.get(slot.0).context("a place without a node")?.clone();
+        let image = self.directory.join("disks").join(format!("place-{}.img", slot.0));
         let disk = Disk::create(&image, &self.plan.root.join(&node.name), mebibytes)?;
         let clock = match clocks {
             WallClocks::Machine => None,
-            WallClocks::Own => Some(Clock::right(&self.directory.join("clocks").join(place.0.to_string()))?),
+            WallClocks::Own => Some(Clock::right(&self.directory.join("clocks").join(slot.0.to_string()))?),
         };
         let station =
-            Station { place, node, disk, clock, namespace, process: None, expected: Vec::new(), replacing: None, last_code: None };
+            Station { place: slot, node, disk, clock, namespace, process: None, expected: Vec::new(), replacing: None, last_code: None };
         self.configure(&station.node)?;
         Ok(station)
     }

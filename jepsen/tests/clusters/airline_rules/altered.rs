@@ -107,8 +107,8 @@ fn text(span: &Value, attribute: &str) -> Option<String> {
     attributes.iter().find(|it| it["key"] == attribute)?["value"]["stringValue"].as_str().map(str::to_owned)
 }
 
-fn set(run: &mut Value, place: usize, attribute: &str, text: &str) {
-    let attributes = spans_mut(run)[place]["attributes"].as_array_mut().unwrap();
+fn set(run: &mut Value, position: usize, attribute: &str, text: &str) {
+    let attributes = spans_mut(run)[position]["attributes"].as_array_mut().unwrap();
     let found = attributes.iter_mut().find(|it| it["key"] == attribute).unwrap();
     found["value"]["stringValue"] = text.into();
 }

@@ -9,7 +9,7 @@ use prost::Message as _;
 
 use crate::gateway::{Gateway, rules, run};
 
-/// An event as it stands in the log.
+/// An event as it is recorded in the log.
 #[derive(Clone, Debug)]
 pub(crate) struct Recorded {
     pub(crate) index: u64,

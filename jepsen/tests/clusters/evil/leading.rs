@@ -8,7 +8,7 @@ async fn a_leader_that_drops_a_revocation_cannot_prove_it_and_no_follower_passes
     world.lead().await;
     world.append(HONEST, "run-1", &["look"]).expect(0, "ALLOW");
     let dropped = world.suspend(EVIL, "run-3");
-    // Proven wrong where another entry has taken the place by now, else without a proof.
+    // Proven wrong if another entry has taken the index by now, else without a proof.
     assert!([3, 4].contains(&dropped.code) && dropped.out.contains("NOT PROVEN: do not rely on it"), "{dropped:?}");
     world.suspend(HONEST, "run-4").expect(5, "acknowledged what is not in this node's log");
     world.logged(HONEST, "the leader acknowledged what is not in this node's log").await;
@@ -37,7 +37,7 @@ async fn a_leader_that_does_not_apply_a_revocation_is_contradicted_by_every_foll
     world.lead().await;
     world.append(EVIL, "run-1", &["look"]).expect(0, "ALLOW");
     world.suspend(EVIL, "run-1").expect(0, "proven in the tree");
-    // The word of one node; nobody cosigns it.
+    // Only one node's claim: no other node cosigns it.
     world.append(EVIL, "run-1", &["pay"]).expect(0, "ALLOW");
     world.logged(HONEST, "this node and the leader do not agree on the log").await;
     world.ask(HONEST, &["status"]).expect(3, "DIVERGED: node-1 differs from node-2, node-3");
@@ -53,12 +53,12 @@ async fn a_leader_that_alters_or_reorders_what_was_signed_is_refused_by_every_fo
     for behaviour in ["evil-forged-event", "evil-swapped-events"] {
         let mut world = World::found(behaviour).await;
         world.lead().await;
-        // An acknowledgement that no follower passes on: the batch is in nobody's log but the leader's.
+        // An acknowledgement that no follower passes on: the batch is only in the leader's log.
         world.append(HONEST, "run-1", &["look", "pay"]).expect(5, "acknowledged what is not in this node's log");
         for place in [HONEST, 2] {
             world.logged(place, "the leader proposed what nobody signed; it was refused here").await;
         }
-        // Whatever comes behind it has another root there, and nobody cosigns that.
+        // Every later entry has another root there, which no other node cosigns.
         let command = world.suspend(EVIL, "run-2");
         assert_eq!(command.code, 4, "{command:?}");
         world.logged(HONEST, "this node and the leader do not agree on the log").await;

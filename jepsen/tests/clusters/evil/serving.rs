@@ -1,8 +1,8 @@
-//! Lies in what is served: the node follows the log as it should, and answers something else.
+//! Lies in responses: the node replicates the log correctly, and serves something else.
 
 use super::world::{EVIL, HONEST, Said, World};
 
-/// A session with four entries, published, with a containment behind it.
+/// A session with four entries, published, followed by a containment.
 async fn story(behaviour: &str) -> World {
     let world = World::committing_every(200, behaviour).await;
     world.append(HONEST, "run-1", &["look", "read", "pay"]).expect(0, "");
@@ -32,10 +32,10 @@ fn questions(world: &World) -> Vec<(&'static str, Vec<String>)> {
     ]
 }
 
-fn ask(world: &World, place: usize, name: &str) -> Said {
+fn ask(world: &World, node_index: usize, name: &str) -> Said {
     let (_, arguments) = questions(world).into_iter().find(|(known, _)| *known == name).unwrap();
     let _ = std::fs::remove_dir_all(world.path("archive"));
-    world.ask(place, &arguments.iter().map(String::as_str).collect::<Vec<_>>())
+    world.ask(node_index, &arguments.iter().map(String::as_str).collect::<Vec<_>>())
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -82,7 +82,7 @@ async fn a_node_that_goes_back_is_found_out_by_whoever_remembers() {
     ask(&world, HONEST, "checkpoint").expect(0, "");
     ask(&world, EVIL, "checkpoint").expect(4, "the ledger shows");
     ask(&world, EVIL, "replay").expect(4, "the answering nodes lag, or hide entries");
-    // Who asks more than one node is told the truth.
+    // A client that queries more than one node gets the truth.
     world.ask_all(&["checkpoint"]).expect(0, "");
 
     become_evil(&mut world, "evil-false-path").await;

@@ -1,4 +1,4 @@
-//! One leader, two histories: each half of the cluster cosigns its own, and both have two cosignatures of three.
+//! A split view: one leader, two histories. Each half of the cluster cosigns its own, and both have two cosignatures of three.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -14,8 +14,8 @@ const PATIENCE: Duration = Duration::from_secs(30);
 const TRIES: usize = 3;
 
 /// Collects what a node publishes, by size, until it ends.
-async fn published_by(world: &World, place: usize) -> tokio::task::JoinHandle<BTreeMap<u64, Vec<u8>>> {
-    let client = Client::connect(&Profile::load(&world.profile(place)).unwrap(), RetryPolicy::default()).unwrap();
+async fn published_by(world: &World, node_index: usize) -> tokio::task::JoinHandle<BTreeMap<u64, Vec<u8>>> {
+    let client = Client::connect(&Profile::load(&world.profile(node_index)).unwrap(), RetryPolicy::default()).unwrap();
     let mut notes = client.audit_api().watch_checkpoints(v1::WatchCheckpointsRequest {}).await.unwrap().into_inner();
     tokio::spawn(async move {
         let mut seen = BTreeMap::new();
@@ -42,7 +42,7 @@ async fn split() -> Option<Halves> {
     let (shown_here, shown_there) = (published_by(&world, HONEST).await, published_by(&world, 2).await);
     let (mut one, mut other) = (world.cluster.take(HONEST).unwrap(), world.cluster.take(2).unwrap());
     let works_on = async {
-        // Work goes on, so that both histories are published.
+        // The workload continues, so that both histories are published.
         for run in 1.. {
             world.suspend(EVIL, &format!("run-{run}"));
             tokio::time::sleep(Duration::from_millis(100)).await;
@@ -58,7 +58,7 @@ async fn split() -> Option<Halves> {
     for status in [&one, &other].into_iter().flatten() {
         assert_eq!(status.code(), Some(14), "{}", log());
     }
-    let found_out = |place| world.log(place).contains("and more than half of the registered nodes cosigned it");
+    let found_out = |node_index| world.log(node_index).contains("and more than half of the registered nodes cosigned it");
     if one.is_err() || other.is_err() || !found_out(HONEST) || !found_out(2) {
         return None;
     }
@@ -86,7 +86,7 @@ async fn a_leader_that_shows_two_histories_is_found_out_by_both_halves() {
         let cosigners: Vec<_> = policy.verify_checkpoint(shown).unwrap().cosigners.into_iter().map(|it| it.name).collect();
         assert!(cosigners.contains(&"proofline.local/node-1".to_owned()), "{cosigners:?}");
     }
-    // Whoever remembers one of them does not take the other.
+    // A client that remembers one of them rejects the other.
     let client = Client::connect(&Profile::load(&world.profile(EVIL)).unwrap(), RetryPolicy::default()).unwrap();
     let held = HeldCheckpoints::at(&world.path("kept.json"));
     assert_eq!(held.compare(&client, &policy, note).await.unwrap().1, Comparison::First);

@@ -1,4 +1,4 @@
-//! Three nodes of which the first may be evil, and the command line tool that asks them.
+//! Three nodes of which the first may be Byzantine, and the CLI that queries them.
 
 use std::{
     collections::BTreeSet,
@@ -27,7 +27,7 @@ pub(crate) struct World {
     root: tempfile::TempDir,
 }
 
-/// How a program ended, and what it said.
+/// A program's exit code and output.
 #[derive(Debug)]
 pub(crate) struct Said {
     pub(crate) code: i32,
@@ -65,8 +65,8 @@ impl World {
         cluster.start(HONEST).unwrap();
         cluster.start(2).unwrap();
         let mut world = Self { cluster, binaries, root };
-        for place in 0..3 {
-            world.cluster.ready(place).await.unwrap();
+        for node_index in 0..3 {
+            world.cluster.ready(node_index).await.unwrap();
         }
         world.write_profiles();
         world.register();
@@ -77,8 +77,8 @@ impl World {
         &self.cluster.plan
     }
 
-    pub(crate) fn node(&self, place: usize) -> &PlannedNode {
-        &self.cluster.plan.nodes[place]
+    pub(crate) fn node(&self, node_index: usize) -> &PlannedNode {
+        &self.cluster.plan.nodes[node_index]
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {
@@ -86,16 +86,16 @@ impl World {
     }
 
     /// A profile that knows one node only, beside the one that knows all.
-    pub(crate) fn profile(&self, place: usize) -> PathBuf {
-        self.plan().root.join(format!("clients/only-{place}.toml"))
+    pub(crate) fn profile(&self, node_index: usize) -> PathBuf {
+        self.plan().root.join(format!("clients/only-{node_index}.toml"))
     }
 
     fn write_profiles(&self) {
         let all = fs::read_to_string(self.plan().profile("admin")).unwrap();
-        for place in 0..3 {
-            let only = format!("endpoints = [\"http://{}\"]", self.node(place).client);
+        for node_index in 0..3 {
+            let only = format!("endpoints = [\"http://{}\"]", self.node(node_index).client);
             let lines = all.lines().map(|line| if line.starts_with("endpoints") { only.as_str() } else { line });
-            fs::write(self.profile(place), lines.collect::<Vec<_>>().join("\n") + "\n").unwrap();
+            fs::write(self.profile(node_index), lines.collect::<Vec<_>>().join("\n") + "\n").unwrap();
         }
     }
 
@@ -111,8 +111,8 @@ impl World {
         let until = Instant::now() + PATIENCE;
         loop {
             let mut sizes = BTreeSet::new();
-            for place in 0..3 {
-                let text = http::get(self.plan(), self.node(place), "/metrics").await.map(|answer| answer.body).unwrap_or_default();
+            for node_index in 0..3 {
+                let text = http::get(self.plan(), self.node(node_index), "/metrics").await.map(|answer| answer.body).unwrap_or_default();
                 let text = String::from_utf8(text).unwrap();
                 for gauge in ["proofline_tree_size_entries ", "proofline_checkpoint_size_entries "] {
                     sizes.insert(text.lines().find_map(|line| line.strip_prefix(gauge)).unwrap_or("none").to_owned());
@@ -126,8 +126,8 @@ impl World {
         }
     }
 
-    /// Sees to it that the first node leads: whoever leads instead is killed, and comes back once another one does. Of those
-    /// that are left, the first is the least patient.
+    /// Makes the first node the leader: any other leader is killed, and restarted once another is elected. Of the remaining nodes, the
+    /// first has the shortest election timeout.
     pub(crate) async fn lead(&mut self) {
         let until = Instant::now() + PATIENCE;
         loop {
@@ -151,9 +151,9 @@ impl World {
 
     /// Returns who leads, as a node says that answers.
     pub(crate) async fn leader(&self) -> Option<usize> {
-        for place in 0..3 {
+        for node_index in 0..3 {
             let retry = RetryPolicy { within: Duration::from_secs(3), attempt: Duration::from_secs(3) };
-            let client = Client::connect(&Profile::load(&self.profile(place)).unwrap(), retry).unwrap();
+            let client = Client::connect(&Profile::load(&self.profile(node_index)).unwrap(), retry).unwrap();
             let asked = client.call(|link| async move { link.control_api().cluster_status(v1::ClusterStatusRequest {}).await }).await;
             if let Some(leader) = asked.ok().filter(|status| status.leader_id != 0) {
                 return self.plan().nodes.iter().position(|node| node.node_id == leader.leader_id);
@@ -163,8 +163,8 @@ impl World {
     }
 
     /// Runs the command line tool against one node.
-    pub(crate) fn ask(&self, place: usize, arguments: &[&str]) -> Said {
-        self.run(&self.profile(place), arguments, "")
+    pub(crate) fn ask(&self, node_index: usize, arguments: &[&str]) -> Said {
+        self.run(&self.profile(node_index), arguments, "")
     }
 
     /// Runs it against all nodes, in their order: the evil one first.
@@ -173,7 +173,7 @@ impl World {
     }
 
     /// Appends events by the command line tool, through one node.
-    pub(crate) fn append(&self, place: usize, session: &str, tools: &[&str]) -> Said {
+    pub(crate) fn append(&self, node_index: usize, session: &str, tools: &[&str]) -> Said {
         let line = |tool: &&str| {
             let attribution =
                 r#"{"initiator":{"kind":"human","issuer":"https://idp.example","subject":"u1"},"agent":{"agent_id":"billing-01"}}"#;
@@ -186,7 +186,7 @@ impl World {
         let journals = self.path("journals");
         let arguments = ["append", "-", "--vantage", "gateway-observed", "--collector", COLLECTOR, "--key"];
         let own = [key.to_str().unwrap(), "--journals", journals.to_str().unwrap()];
-        self.run(&self.profile(place), &[&arguments[..], &own[..]].concat(), &lines)
+        self.run(&self.profile(node_index), &[&arguments[..], &own[..]].concat(), &lines)
     }
 
     fn run(&self, profile: &Path, arguments: &[&str], input: &str) -> Said {
@@ -214,42 +214,42 @@ impl World {
     }
 
     /// Suspends a session through one node.
-    pub(crate) fn suspend(&self, place: usize, session: &str) -> Said {
+    pub(crate) fn suspend(&self, node_index: usize, session: &str) -> Said {
         let signer = self.signer("rita");
-        self.ask(place, &["contain", "suspend", session, "--reason", "drill", "--signer", &signer])
+        self.ask(node_index, &["contain", "suspend", session, "--reason", "drill", "--signer", &signer])
     }
 
     /// What a node wrote into its log file.
-    pub(crate) fn log(&self, place: usize) -> String {
-        fs::read_to_string(self.cluster.log(self.node(place))).unwrap()
+    pub(crate) fn log(&self, node_index: usize) -> String {
+        fs::read_to_string(self.cluster.log(self.node(node_index))).unwrap()
     }
 
     /// Waits until a node has said something.
-    pub(crate) async fn logged(&self, place: usize, text: &str) {
+    pub(crate) async fn logged(&self, node_index: usize, text: &str) {
         let until = Instant::now() + PATIENCE;
-        while !self.log(place).contains(text) {
-            assert!(Instant::now() < until, "node {place} does not say {text:?}:\n{}", self.log(place));
+        while !self.log(node_index).contains(text) {
+            assert!(Instant::now() < until, "node {node_index} does not say {text:?}:\n{}", self.log(node_index));
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
 
     /// Waits until a node's metrics have this line.
-    pub(crate) async fn has_metric(&self, place: usize, line: &str) {
+    pub(crate) async fn has_metric(&self, node_index: usize, line: &str) {
         let until = Instant::now() + PATIENCE;
         loop {
-            let text = String::from_utf8(http::get(self.plan(), self.node(place), "/metrics").await.unwrap().body).unwrap();
+            let text = String::from_utf8(http::get(self.plan(), self.node(node_index), "/metrics").await.unwrap().body).unwrap();
             if text.lines().any(|it| it == line) {
                 return;
             }
-            assert!(Instant::now() < until, "node {place} has no {line:?}:\n{text}");
+            assert!(Instant::now() < until, "node {node_index} has no {line:?}:\n{text}");
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
 
     /// Checks that none of these was said by a node that is honest.
     pub(crate) fn accuses_nobody(&self) {
-        for place in 0..3 {
-            let log = self.log(place);
+        for node_index in 0..3 {
+            let log = self.log(node_index);
             for accusation in [
                 "nobody signed",
                 "do not agree on the log",
@@ -258,7 +258,7 @@ impl World {
                 "state differs",
                 "differs from the published",
             ] {
-                assert!(!log.contains(accusation), "node {place} says {accusation:?}:\n{log}");
+                assert!(!log.contains(accusation), "node {node_index} says {accusation:?}:\n{log}");
             }
         }
     }

@@ -1,4 +1,4 @@
-//! What alterations of every kind do: find something by lot, and write it anew.
+//! Helpers for all mutations: pick something at random, and rewrite it.
 
 use proofline_proto::v1;
 use prost::{Message as _, bytes::Bytes};
@@ -9,7 +9,7 @@ use crate::{
     random::Random,
 };
 
-/// A run that is being altered.
+/// A run that is being mutated.
 pub(super) struct Alteration<'a> {
     pub(super) case: &'a mut Case,
     pub(super) forgery: &'a Forgery,
@@ -26,22 +26,22 @@ impl Alteration<'_> {
         self.log().iter().filter_map(Entry::parse).collect()
     }
 
-    /// Finds an entry by lot.
+    /// Picks a random entry.
     pub(super) fn an_entry(&mut self, suits: impl Fn(&Entry) -> bool) -> Option<usize> {
-        let places: Vec<usize> = self.entries().iter().enumerate().filter(|(_, entry)| suits(entry)).map(|(place, _)| place).collect();
+        let places: Vec<usize> = self.entries().iter().enumerate().filter(|(_, entry)| suits(entry)).map(|(position, _)| position).collect();
         self.lot.one_of(&places).copied()
     }
 
-    /// Finds an acknowledged event by lot.
+    /// Picks a random acknowledged event.
     pub(super) fn an_event(&mut self) -> Option<usize> {
         self.an_entry(|entry| matches!(entry.body, Body::Event { .. }))
     }
 
     /// Writes an entry anew, the same on every node that has it.
-    pub(super) fn rewrite(&mut self, place: usize, alter: impl Fn(&mut v1::Entry, &mut v1::EntryCore) -> Option<()>) -> Option<()> {
-        let exact = rewritten(self.log().get(place)?, alter)?;
+    pub(super) fn rewrite(&mut self, position: usize, alter: impl Fn(&mut v1::Entry, &mut v1::EntryCore) -> Option<()>) -> Option<()> {
+        let exact = rewritten(self.log().get(position)?, alter)?;
         for node in &mut self.case.finals.nodes {
-            if let Some(entry) = node.log.get_mut(place) {
+            if let Some(entry) = node.log.get_mut(position) {
                 *entry = exact.clone();
             }
         }
@@ -53,35 +53,35 @@ impl Alteration<'_> {
         self.case.finals.nodes.iter_mut().for_each(|node| alter(&mut node.log));
     }
 
-    /// Finds an operation by lot.
+    /// Picks a random operation.
     pub(super) fn an_operation(&mut self, suits: impl Fn(&Operation) -> bool) -> Option<usize> {
         let operations = self.case.history.operations.iter().enumerate();
-        let places: Vec<usize> = operations.filter(|(_, operation)| suits(operation)).map(|(place, _)| place).collect();
+        let places: Vec<usize> = operations.filter(|(_, operation)| suits(operation)).map(|(position, _)| position).collect();
         self.lot.one_of(&places).copied()
     }
 
-    /// Finds an acknowledged append by lot, of events.
+    /// Picks a random acknowledged append that has events.
     pub(super) fn an_acknowledgement(&mut self) -> Option<usize> {
         self.an_operation(
             |it| matches!((&it.action, it.answer()), (Action::Append { events, .. }, Some(Answer::Appended { .. })) if !events.is_empty()),
         )
     }
 
-    pub(super) fn operation(&mut self, place: usize) -> Option<&mut Operation> {
-        self.case.history.operations.get_mut(place)
+    pub(super) fn operation(&mut self, position: usize) -> Option<&mut Operation> {
+        self.case.history.operations.get_mut(position)
     }
 
     /// Returns what an operation was answered, to be altered.
-    pub(super) fn answer(&mut self, place: usize) -> Option<&mut Answer> {
-        match &mut self.operation(place)?.outcome {
+    pub(super) fn answer(&mut self, position: usize) -> Option<&mut Answer> {
+        match &mut self.operation(position)?.outcome {
             Outcome::Ok { answer } => Some(answer),
             Outcome::Fail { .. } | Outcome::Info { .. } => None,
         }
     }
 
     /// Adds a copy of an operation, with a number of its own.
-    pub(super) fn again(&mut self, place: usize) -> Option<usize> {
-        let mut copy = self.case.history.operations.get(place)?.clone();
+    pub(super) fn again(&mut self, position: usize) -> Option<usize> {
+        let mut copy = self.case.history.operations.get(position)?.clone();
         let next = self.case.history.operations.iter().map(|it| it.id.0).max()? + 1;
         copy.id.0 = next;
         copy.process.0 = next + 1_000_000;

@@ -1,4 +1,4 @@
-//! Alterations of verdicts and containments.
+//! Mutations of verdicts and containments.
 
 use proofline_proto::v1::{self, entry_core::Body as Recorded};
 
@@ -8,8 +8,8 @@ use crate::{
     history::{Answer, Moment, Outcome, Ruling},
 };
 
-fn decide(it: &mut Alteration<'_>, place: usize, verdict: v1::Verdict) -> Option<()> {
-    it.rewrite(place, |_, core| {
+fn decide(context: &mut Alteration<'_>, position: usize, verdict: v1::Verdict) -> Option<()> {
+    context.rewrite(position, |_, core| {
         core.decision.as_mut()?.verdict = verdict.into();
         Some(())
     })
@@ -20,39 +20,39 @@ fn is_ruled(body: &Body, wanted: Ruling) -> bool {
 }
 
 /// Makes every answer about an entry say something else.
-fn answer(it: &mut Alteration<'_>, place: usize, ruling: Ruling) {
-    for operation in &mut it.case.history.operations {
+fn answer(context: &mut Alteration<'_>, position: usize, ruling: Ruling) {
+    for operation in &mut context.case.history.operations {
         let Outcome::Ok { answer: Answer::Appended { first_index, events } } = &mut operation.outcome else { continue };
-        let offset = usize::try_from(*first_index).ok().and_then(|first| place.checked_sub(first));
+        let offset = usize::try_from(*first_index).ok().and_then(|first| position.checked_sub(first));
         if let Some(receipt) = offset.and_then(|offset| events.get_mut(offset)) {
             receipt.ruling = ruling;
         }
     }
 }
 
-pub(super) fn allow_after_revoke(it: &mut Alteration<'_>) -> Option<()> {
-    let place = it.an_entry(|entry| is_ruled(&entry.body, Ruling::Deny))?;
-    decide(it, place, v1::Verdict::Allow)?;
-    answer(it, place, Ruling::Allow);
+pub(super) fn allow_after_revoke(context: &mut Alteration<'_>) -> Option<()> {
+    let position = context.an_entry(|entry| is_ruled(&entry.body, Ruling::Deny))?;
+    decide(context, position, v1::Verdict::Allow)?;
+    answer(context, position, Ruling::Allow);
     Some(())
 }
 
-pub(super) fn answer_allows(it: &mut Alteration<'_>) -> Option<()> {
-    let place = it.an_entry(|entry| is_ruled(&entry.body, Ruling::Deny))?;
-    answer(it, place, Ruling::Allow);
+pub(super) fn answer_allows(context: &mut Alteration<'_>) -> Option<()> {
+    let position = context.an_entry(|entry| is_ruled(&entry.body, Ruling::Deny))?;
+    answer(context, position, Ruling::Allow);
     Some(())
 }
 
-pub(super) fn deny_without_cause(it: &mut Alteration<'_>) -> Option<()> {
-    let place = it.an_entry(|entry| is_ruled(&entry.body, Ruling::Allow))?;
-    decide(it, place, v1::Verdict::Deny)?;
-    answer(it, place, Ruling::Deny);
+pub(super) fn deny_without_cause(context: &mut Alteration<'_>) -> Option<()> {
+    let position = context.an_entry(|entry| is_ruled(&entry.body, Ruling::Allow))?;
+    decide(context, position, v1::Verdict::Deny)?;
+    answer(context, position, Ruling::Deny);
     Some(())
 }
 
-pub(super) fn drop_revoke(it: &mut Alteration<'_>) -> Option<()> {
-    let place = it.an_entry(|entry| matches!(entry.body, Body::Containment { change: v1::ContainmentChange::Began, .. }))?;
-    it.rewrite(place, |_, core| {
+pub(super) fn drop_revoke(context: &mut Alteration<'_>) -> Option<()> {
+    let position = context.an_entry(|entry| matches!(entry.body, Body::Containment { change: v1::ContainmentChange::Began, .. }))?;
+    context.rewrite(position, |_, core| {
         let Some(Recorded::Containment(containment)) = &mut core.body else { return None };
         containment.targets.clear();
         Some(())
@@ -60,8 +60,8 @@ pub(super) fn drop_revoke(it: &mut Alteration<'_>) -> Option<()> {
 }
 
 /// Dates the acknowledgement of a revocation before an event below it was sent that was allowed before the revocation.
-pub(super) fn late_event_allowed(it: &mut Alteration<'_>) -> Option<()> {
-    let entries = it.entries();
+pub(super) fn late_event_allowed(context: &mut Alteration<'_>) -> Option<()> {
+    let entries = context.entries();
     let revoked = |body: &Body| match body {
         Body::Revoke { session, .. } => Some(session.clone()),
         _ => None,
@@ -75,7 +75,7 @@ pub(super) fn late_event_allowed(it: &mut Alteration<'_>) -> Option<()> {
         };
         entries.iter().any(|other| is_allowed(&other)).then_some((entry.index, session.clone()))
     })?;
-    for operation in &mut it.case.history.operations {
+    for operation in &mut context.case.history.operations {
         match &operation.outcome {
             Outcome::Ok { answer: Answer::Commanded { index: at } } if *at == index => {
                 (operation.invoked, operation.returned) = (Moment(1), Moment(2));
@@ -87,9 +87,9 @@ pub(super) fn late_event_allowed(it: &mut Alteration<'_>) -> Option<()> {
     (!session.is_empty()).then_some(())
 }
 
-pub(super) fn release_unasked(it: &mut Alteration<'_>) -> Option<()> {
-    let place = it.an_entry(|entry| matches!(entry.body, Body::Containment { change: v1::ContainmentChange::Released, .. }))?;
-    it.rewrite(place, |_, core| {
+pub(super) fn release_unasked(context: &mut Alteration<'_>) -> Option<()> {
+    let position = context.an_entry(|entry| matches!(entry.body, Body::Containment { change: v1::ContainmentChange::Released, .. }))?;
+    context.rewrite(position, |_, core| {
         let Some(Recorded::Containment(containment)) = &mut core.body else { return None };
         containment.cause_index = containment.cause_index.checked_sub(1)?;
         Some(())

@@ -1,4 +1,4 @@
-//! Alterations of the nodes' logs.
+//! Mutations of the nodes' logs.
 
 use proofline_proto::v1::entry_core::Body as Recorded;
 
@@ -10,8 +10,8 @@ use crate::{
 
 const SECOND_NS: u64 = 1_000_000_000;
 
-pub(super) fn fork(it: &mut Alteration<'_>) -> Option<()> {
-    let node = it.case.finals.nodes.get_mut(1)?;
+pub(super) fn fork(context: &mut Alteration<'_>) -> Option<()> {
+    let node = context.case.finals.nodes.get_mut(1)?;
     let place = node.log.len().checked_sub(1)?;
     let entry = node.log.get_mut(place)?;
     *entry = rewritten(entry, |_, core| {
@@ -21,93 +21,93 @@ pub(super) fn fork(it: &mut Alteration<'_>) -> Option<()> {
     Some(())
 }
 
-pub(super) fn shorten(it: &mut Alteration<'_>) -> Option<()> {
-    let node = it.case.finals.nodes.get_mut(2)?;
+pub(super) fn shorten(context: &mut Alteration<'_>) -> Option<()> {
+    let node = context.case.finals.nodes.get_mut(2)?;
     node.log.truncate(node.log.len().checked_sub(3)?);
     Some(())
 }
 
-pub(super) fn other_state(it: &mut Alteration<'_>) -> Option<()> {
-    it.case.finals.nodes.get_mut(0)?.state_digest.0[0] ^= 1;
+pub(super) fn other_state(context: &mut Alteration<'_>) -> Option<()> {
+    context.case.finals.nodes.get_mut(0)?.state_digest.0[0] ^= 1;
     Some(())
 }
 
-pub(super) fn other_time(it: &mut Alteration<'_>) -> Option<()> {
-    let place = it.an_event()?;
-    it.rewrite(place, |_, core| {
+pub(super) fn other_time(context: &mut Alteration<'_>) -> Option<()> {
+    let place = context.an_event()?;
+    context.rewrite(place, |_, core| {
         core.committed_unix_ns += SECOND_NS;
         Some(())
     })
 }
 
-pub(super) fn time_goes_back(it: &mut Alteration<'_>) -> Option<()> {
-    let place = it.an_entry(|entry| entry.index > 5)?;
-    it.rewrite(place, |_, core| {
+pub(super) fn time_goes_back(context: &mut Alteration<'_>) -> Option<()> {
+    let place = context.an_entry(|entry| entry.index > 5)?;
+    context.rewrite(place, |_, core| {
         core.committed_unix_ns -= 600 * SECOND_NS;
         Some(())
     })
 }
 
-pub(super) fn drop_entry(it: &mut Alteration<'_>) -> Option<()> {
-    let place = it.an_acknowledgement()?;
-    let Answer::Appended { first_index, .. } = it.answer(place)? else { return None };
+pub(super) fn drop_entry(context: &mut Alteration<'_>) -> Option<()> {
+    let place = context.an_acknowledgement()?;
+    let Answer::Appended { first_index, .. } = context.answer(place)? else { return None };
     let index = usize::try_from(*first_index).ok()?;
-    it.each_log(|log| drop(log.remove(index)));
+    context.each_log(|log| drop(log.remove(index)));
     Some(())
 }
 
-pub(super) fn drop_equivocation(it: &mut Alteration<'_>) -> Option<()> {
-    let place = it.an_entry(|entry| matches!(entry.body, Body::Equivocation { .. }))?;
-    it.each_log(|log| drop(log.remove(place)));
+pub(super) fn drop_equivocation(context: &mut Alteration<'_>) -> Option<()> {
+    let place = context.an_entry(|entry| matches!(entry.body, Body::Equivocation { .. }))?;
+    context.each_log(|log| drop(log.remove(place)));
     Some(())
 }
 
-pub(super) fn flip_payload(it: &mut Alteration<'_>) -> Option<()> {
-    let place = it.an_event()?;
-    it.rewrite(place, |_, core| alter_event(core, |event| event.observed_unix_ns ^= 1))
+pub(super) fn flip_payload(context: &mut Alteration<'_>) -> Option<()> {
+    let place = context.an_event()?;
+    context.rewrite(place, |_, core| alter_event(core, |event| event.observed_unix_ns ^= 1))
 }
 
-pub(super) fn double_entry(it: &mut Alteration<'_>) -> Option<()> {
-    let place = it.an_event()?;
-    let index = it.log().len() as u64;
-    let copy = rewritten(it.log().get(place)?, |_, core| {
+pub(super) fn double_entry(context: &mut Alteration<'_>) -> Option<()> {
+    let place = context.an_event()?;
+    let index = context.log().len() as u64;
+    let copy = rewritten(context.log().get(place)?, |_, core| {
         core.index = index;
         Some(())
     })?;
-    it.each_log(|log| log.push(copy.clone()));
+    context.each_log(|log| log.push(copy.clone()));
     Some(())
 }
 
-pub(super) fn double_id(it: &mut Alteration<'_>) -> Option<()> {
-    let first = it.an_event()?;
-    let other = it.an_entry(|entry| entry.index != first as u64 && matches!(entry.body, Body::Event { .. }))?;
-    let Some(Body::Event { id, .. }) = it.entries().get(first).map(|entry| entry.body.clone()) else { return None };
-    it.rewrite(other, |_, core| alter_event(core, |event| event.event_id = id.0.to_vec()))
+pub(super) fn double_id(context: &mut Alteration<'_>) -> Option<()> {
+    let first = context.an_event()?;
+    let other = context.an_entry(|entry| entry.index != first as u64 && matches!(entry.body, Body::Event { .. }))?;
+    let Some(Body::Event { id, .. }) = context.entries().get(first).map(|entry| entry.body.clone()) else { return None };
+    context.rewrite(other, |_, core| alter_event(core, |event| event.event_id = id.0.to_vec()))
 }
 
 /// Swaps two batches of one event, and their acknowledgements with them: only real time tells.
-pub(super) fn swap_in_time(it: &mut Alteration<'_>) -> Option<()> {
+pub(super) fn swap_in_time(context: &mut Alteration<'_>) -> Option<()> {
     let single = |operation: &crate::history::Operation| match (&operation.action, operation.answer()) {
         (Action::Append { events, .. }, Some(Answer::Appended { first_index, .. })) if events.len() == 1 => Some(*first_index),
         _ => None,
     };
     let (first, one) = {
-        let reading = Reading::of(it.case);
+        let reading = Reading::of(context.case);
         let found = reading.operations().iter().find_map(|operation| Some((single(operation)?, operation.returned)));
         found?
     };
     let other =
-        it.case.history.operations.iter().find(|operation| operation.invoked > one && single(operation).is_some_and(|index| index > first));
+        context.case.history.operations.iter().find(|operation| operation.invoked > one && single(operation).is_some_and(|index| index > first));
     let second = other.and_then(single)?;
     let (low, high) = (usize::try_from(first).ok()?, usize::try_from(second).ok()?);
-    it.each_log(|log| log.swap(low, high));
+    context.each_log(|log| log.swap(low, high));
     for place in [low, high] {
-        it.rewrite(place, |_, core| {
+        context.rewrite(place, |_, core| {
             core.index = place as u64;
             Some(())
         })?;
     }
-    for operation in &mut it.case.history.operations {
+    for operation in &mut context.case.history.operations {
         if let crate::history::Outcome::Ok { answer: Answer::Appended { first_index, .. } } = &mut operation.outcome {
             if *first_index == first {
                 *first_index = second;
@@ -119,35 +119,35 @@ pub(super) fn swap_in_time(it: &mut Alteration<'_>) -> Option<()> {
     Some(())
 }
 
-pub(super) fn skip_position(it: &mut Alteration<'_>) -> Option<()> {
-    let place = it.an_entry(|entry| entry.session.is_some())?;
-    it.rewrite(place, |_, core| {
+pub(super) fn skip_position(context: &mut Alteration<'_>) -> Option<()> {
+    let place = context.an_entry(|entry| entry.session.is_some())?;
+    context.rewrite(place, |_, core| {
         core.session.as_mut()?.position += 1;
         Some(())
     })
 }
 
-pub(super) fn skip_sequence(it: &mut Alteration<'_>) -> Option<()> {
-    let place = it.an_event()?;
-    it.rewrite(place, |_, core| {
+pub(super) fn skip_sequence(context: &mut Alteration<'_>) -> Option<()> {
+    let place = context.an_event()?;
+    context.rewrite(place, |_, core| {
         let Some(Recorded::Event(recorded)) = &mut core.body else { return None };
         recorded.at.as_mut()?.sequence += 1;
         Some(())
     })
 }
 
-pub(super) fn other_session_root(it: &mut Alteration<'_>) -> Option<()> {
-    let place = it.an_entry(|entry| entry.session.is_some())?;
-    it.rewrite(place, |entry, _| {
+pub(super) fn other_session_root(context: &mut Alteration<'_>) -> Option<()> {
+    let place = context.an_entry(|entry| entry.session.is_some())?;
+    context.rewrite(place, |entry, _| {
         *entry.session_root.first_mut()? ^= 1;
         Some(())
     })
 }
 
 /// Writes down a fault that was there and showed.
-pub(super) fn fault<'a>(it: &'a mut Alteration<'_>, what: Fault) -> Option<&'a mut FaultRecord> {
-    let targets = vec![it.case.finals.nodes.first()?.node];
-    it.case.history.faults.push(FaultRecord {
+pub(super) fn fault<'a>(context: &'a mut Alteration<'_>, what: Fault) -> Option<&'a mut FaultRecord> {
+    let targets = vec![context.case.finals.nodes.first()?.node];
+    context.case.history.faults.push(FaultRecord {
         id: FaultId(0),
         fault: what,
         targets,
@@ -157,27 +157,27 @@ pub(super) fn fault<'a>(it: &'a mut Alteration<'_>, what: Fault) -> Option<&'a m
         installed: Installed::Installed,
         evidence: Evidence::from([("seen".to_owned(), 1)]),
     });
-    it.case.history.faults.last_mut()
+    context.case.history.faults.last_mut()
 }
 
-pub(super) fn lose_power(it: &mut Alteration<'_>) -> Option<()> {
-    fault(it, Fault::PowerLoss)?;
-    drop_entry(it)
+pub(super) fn lose_power(context: &mut Alteration<'_>) -> Option<()> {
+    fault(context, Fault::PowerLoss)?;
+    drop_entry(context)
 }
 
-pub(super) fn serve_damage(it: &mut Alteration<'_>) -> Option<()> {
-    fault(it, Fault::BitFlip)?;
-    flip_payload(it)
+pub(super) fn serve_damage(context: &mut Alteration<'_>) -> Option<()> {
+    fault(context, Fault::BitFlip)?;
+    flip_payload(context)
 }
 
-pub(super) fn sign_other_tree(it: &mut Alteration<'_>) -> Option<()> {
-    let (_, root) = it.case.finals.nodes.first_mut()?.signed.as_mut()?;
+pub(super) fn sign_other_tree(context: &mut Alteration<'_>) -> Option<()> {
+    let (_, root) = context.case.finals.nodes.first_mut()?.signed.as_mut()?;
     root.0[3] ^= 2;
     Some(())
 }
 
-pub(super) fn forget_signature(it: &mut Alteration<'_>) -> Option<()> {
-    for node in &mut it.case.finals.nodes {
+pub(super) fn forget_signature(context: &mut Alteration<'_>) -> Option<()> {
+    for node in &mut context.case.finals.nodes {
         let served = node.checkpoint.as_ref()?.size;
         node.signed = node.signed.map(|(_, root)| (served.saturating_sub(1), root));
     }

@@ -1,4 +1,4 @@
-//! Reads, proofs, checkpoints and streams of a made-up run.
+//! Reads, proofs, checkpoints and streams of a synthetic run.
 
 use proofline_ledger::{EntryIndex, LogTree, TreeSize};
 use proofline_verifier::TreeHash as _;

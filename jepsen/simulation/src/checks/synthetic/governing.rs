@@ -69,7 +69,7 @@ impl World {
         Some(index.0)
     }
 
-    /// Revokes the root of the newest family, or its child, and goes on to the next family.
+    /// Revokes the root of the newest family, or its child, and moves to the next family.
     pub(super) fn revoke(&mut self) -> Option<()> {
         let below = if self.lot.below(3) == 0 { ".0" } else { "" };
         let session = format!("f{}{below}", self.revoked);

@@ -1,4 +1,4 @@
-//! Appends, openings, and tries of them that get lost.
+//! Appends, lane openings, and lost attempts of them.
 
 use std::sync::Arc;
 
@@ -57,7 +57,7 @@ impl World {
         let invoked = invoked.max(Moment(free.0 + 1));
         let Applied::Appended(answer) = self.apply(Item::Batch(batch))? else { return None };
         let outcome = Outcome::Ok { answer: appended(&answer) };
-        // Some tries lose their answer, some find no leader first.
+        // Some attempts lose their response, and some find no leader at first.
         match self.lot.below(10) {
             0 => {
                 let node = self.node();
@@ -118,7 +118,7 @@ impl World {
         Some(())
     }
 
-    /// Signs another batch at a place that was taken before.
+    /// Signs another batch for a position that is already used.
     pub(super) fn equivocate(&mut self) -> Option<()> {
         let place = self.lot.place(self.lanes.len());
         let lane = self.lanes.get(place)?;
@@ -145,13 +145,13 @@ impl World {
         self.open(place)
     }
 
-    pub(super) fn open(&mut self, place: usize) -> Option<()> {
+    pub(super) fn open(&mut self, lane_index: usize) -> Option<()> {
         let nonce = self.nonce();
-        let free = self.lanes.get(place)?.free;
+        let free = self.lanes.get(lane_index)?.free;
         self.now = self.now.max(free.0 + 1);
         let (invoked, returned) = self.span();
         let invoked = invoked.max(Moment(free.0 + 1));
-        let lane = self.lanes.get(place)?;
+        let lane = self.lanes.get(lane_index)?;
         let mut open = v1::SignedOpenLane {
             public_key: lane.key.verifying_key().to_bytes().to_vec(),
             collector_id: lane.id.collector.clone(),
@@ -161,7 +161,7 @@ impl World {
         };
         open.signature = lane.key.sign(&open_lane_signed_bytes(ORIGIN, &open).ok()?).to_vec();
         let Applied::Opened(answer) = self.apply(Item::OpenLane(open))? else { return None };
-        let lane = self.lanes.get_mut(place)?;
+        let lane = self.lanes.get_mut(lane_index)?;
         lane.open = Some(VolatileLane::at(lane.signer(), ChainPosition::opened(&answer)?));
         (lane.free, lane.epoch) = (returned, answer.epoch);
         let (action, last) = (Action::OpenLane { lane: lane.id.clone(), nonce }, lane.last);
