@@ -1,4 +1,4 @@
-//! Compiles the contract with protox, so that no system protoc is needed.
+//! Compiles the protobuf schema with protox, so that no system protoc is needed.
 
 #[path = "build/canonical.rs"]
 mod canonical;
@@ -40,7 +40,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         "proofline/v1/payload_service.proto",
     ];
     let out = PathBuf::from(env::var("OUT_DIR")?);
-    // What nodes say to each other is nobody else's contract.
+    // The peer protocol is not part of the public API.
     std::fs::write(out.join("descriptors.bin"), prost_bytes(&protox::compile(public, ["."])?))?;
     let descriptors = protox::compile(public.into_iter().chain(["proofline/peer/v1/peer.proto"]), ["."])?;
 

@@ -1,4 +1,4 @@
-//! Build script of every package with a program: tells it the commit that it is built from, for `--version` and `status`.
+//! Build script of every package with a binary: supplies the source commit for `--version` and `status`.
 //!
 //! `make` names the commit in the environment. Without it an optimised build, such as that of `cargo install --git`, asks git.
 //! A development build does not: cargo would compile these packages again after every commit.
@@ -6,7 +6,7 @@
 use std::{env, path::Path, process::Command};
 
 fn main() {
-    // Something that is there: without it cargo looks at every file of the package.
+    // Name an existing file; otherwise cargo watches every file of the package.
     println!("cargo::rerun-if-changed=Cargo.toml");
     if env::var("PROFILE").is_ok_and(|profile| profile == "debug") || env::var_os("PROOFLINE_COMMIT").is_some() {
         return;
@@ -20,7 +20,7 @@ fn main() {
     }
 }
 
-/// What git answers, when it is there and this is a checkout.
+/// Returns git's output, if git is installed and this is a checkout.
 fn git(arguments: &[&str]) -> Option<String> {
     let output = Command::new("git").args(arguments).output().ok().filter(|output| output.status.success())?;
     Some(String::from_utf8(output.stdout).ok()?.trim().to_owned())

@@ -1,20 +1,20 @@
-//! What an event did, in one shape for every kind of event.
+//! A uniform summary of what an event did, for every kind of event.
 
 use proofline_proto::v1;
 use v1::event::Body;
 use v1::{ActionVerb, OutcomeStatus};
 
-/// What rules can know of an event from the event alone; of an outcome, also what its intent said.
+/// What rules can learn from the event alone; for an outcome, also from its intent.
 #[derive(Debug, Default)]
 pub(crate) struct Act<'a> {
     pub(crate) action: &'static str,
-    /// It is something that an agent is about to do.
+    /// The agent is about to perform the action.
     pub(crate) is_intent: bool,
     pub(crate) verb: ActionVerb,
     pub(crate) tool: Option<&'a v1::Tool>,
     pub(crate) server: &'a str,
     pub(crate) resources: Vec<&'a v1::Resource>,
-    /// Of what has happened; unspecified for what is only wanted or reported.
+    /// The result of a completed action; unspecified for intents and plain reports.
     pub(crate) status: OutcomeStatus,
     pub(crate) error_type: &'a str,
     pub(crate) records: u64,
@@ -23,9 +23,9 @@ pub(crate) struct Act<'a> {
     pub(crate) amount: u64,
     pub(crate) tokens: u64,
     pub(crate) egress: bool,
-    /// The agent gave its answer: what comes next is another turn.
+    /// The agent gave its final response, so the next event starts a new turn.
     pub(crate) ends_turn: bool,
-    /// Somebody reported the same before: it counts once.
+    /// The same call was already reported; it counts only once.
     pub(crate) is_again: bool,
 }
 
@@ -75,7 +75,7 @@ pub(crate) enum Intent {
 }
 
 impl<'a> Act<'a> {
-    /// Reads an event; `intent` is what is known of the intent of an outcome.
+    /// Summarizes an event. For an outcome, `intent` is its intent, if known.
     pub(crate) fn of(event: &'a v1::Event, intent: Option<&'a v1::ActionIntent>) -> Self {
         match &event.body {
             Some(Body::ActionIntent(it)) => Self::intended(it),
@@ -101,23 +101,23 @@ impl<'a> Act<'a> {
         Self { action, ..Self::default() }
     }
 
-    fn intended(it: &'a v1::ActionIntent) -> Self {
+    fn intended(intent: &'a v1::ActionIntent) -> Self {
         Self {
-            action: verb_name(it.verb()),
+            action: verb_name(intent.verb()),
             is_intent: true,
-            verb: it.verb(),
-            tool: it.tool.as_ref(),
-            server: it.tool.as_ref().map_or("", |tool| &tool.server_id),
-            resources: it.resources.iter().collect(),
-            records: it.requested_records,
-            amount: it.amount_minor,
-            egress: sends_out(it),
+            verb: intent.verb(),
+            tool: intent.tool.as_ref(),
+            server: intent.tool.as_ref().map_or("", |tool| &tool.server_id),
+            resources: intent.resources.iter().collect(),
+            records: intent.requested_records,
+            amount: intent.amount_minor,
+            egress: sends_out(intent),
             ..Self::default()
         }
     }
 
-    fn happened(it: &'a v1::ActionOutcome, intent: Option<&'a v1::ActionIntent>) -> Self {
-        let accessed = it.accesses.iter().filter_map(|access| access.resource.as_ref());
+    fn happened(outcome: &'a v1::ActionOutcome, intent: Option<&'a v1::ActionIntent>) -> Self {
+        let accessed = outcome.accesses.iter().filter_map(|access| access.resource.as_ref());
         let resources = intent.into_iter().flat_map(|intent| &intent.resources).chain(accessed).collect();
         let tool = intent.and_then(|intent| intent.tool.as_ref());
         Self {
@@ -126,40 +126,40 @@ impl<'a> Act<'a> {
             tool,
             server: tool.map_or("", |tool| &tool.server_id),
             resources,
-            status: it.status(),
-            error_type: &it.error_type,
-            records: it.records.max(it.accesses.iter().fold(0, |sum, access| sum.saturating_add(access.records))),
-            bytes_read: it.bytes_in,
-            bytes_out: it.bytes_out,
-            amount: it.amount_minor,
+            status: outcome.status(),
+            error_type: &outcome.error_type,
+            records: outcome.records.max(outcome.accesses.iter().fold(0, |sum, access| sum.saturating_add(access.records))),
+            bytes_read: outcome.bytes_in,
+            bytes_out: outcome.bytes_out,
+            amount: outcome.amount_minor,
             egress: intent.is_some_and(sends_out),
             ..Self::default()
         }
     }
 
-    fn accessed(it: &'a v1::DataAccess) -> Self {
+    fn accessed(access: &'a v1::DataAccess) -> Self {
         Self {
-            verb: it.verb(),
-            resources: it.resource.iter().collect(),
-            status: it.status(),
-            records: it.records,
-            bytes_read: it.size_bytes,
+            verb: access.verb(),
+            resources: access.resource.iter().collect(),
+            status: access.status(),
+            records: access.records,
+            bytes_read: access.size_bytes,
             ..Self::named("data_access")
         }
     }
 
-    fn called_model(it: &'a v1::ModelCall) -> Self {
+    fn called_model(call: &'a v1::ModelCall) -> Self {
         let is_answer = |reason: &String| matches!(reason.as_str(), "stop" | "end_turn");
         Self {
-            status: it.status(),
-            error_type: &it.error_type,
-            tokens: it.input_tokens.saturating_add(it.output_tokens),
-            ends_turn: it.finish_reasons.iter().any(is_answer),
+            status: call.status(),
+            error_type: &call.error_type,
+            tokens: call.input_tokens.saturating_add(call.output_tokens),
+            ends_turn: call.finish_reasons.iter().any(is_answer),
             ..Self::named("model_call")
         }
     }
 
-    /// Whether what the event tells of changes something.
+    /// Whether the action modifies something.
     pub(crate) fn writes(&self) -> bool {
         is_write(self.verb) || matches!(self.tier(), v1::RiskTier::Write | v1::RiskTier::Destructive | v1::RiskTier::Provision)
     }
@@ -168,13 +168,13 @@ impl<'a> Act<'a> {
         self.tool.map(v1::Tool::tier).unwrap_or_default()
     }
 
-    /// Whether data came to the agent by it.
+    /// Whether the agent received data from the action.
     pub(crate) fn has_read(&self) -> bool {
         let succeeded = matches!(self.status, OutcomeStatus::Succeeded | OutcomeStatus::Unspecified);
         matches!(self.action, "action_outcome" | "data_access") && succeeded && !self.writes()
     }
 
-    /// Whether it happened, changed something and came to a good end.
+    /// Whether the event is the outcome of a successful write.
     pub(crate) fn has_written(&self) -> bool {
         self.action == "action_outcome" && self.status == OutcomeStatus::Succeeded && self.writes()
     }
@@ -183,7 +183,7 @@ impl<'a> Act<'a> {
         self.action == "action_outcome" && matches!(self.status, OutcomeStatus::Failed | OutcomeStatus::Denied | OutcomeStatus::TimedOut)
     }
 
-    /// Whether an untrusted source was read: one that is tagged so, or whatever a tool reaches that says it is open to the world.
+    /// Whether an untrusted source was read: one tagged as such, or anything reached by a tool that declares the open-world hint.
     pub(crate) fn has_read_untrusted(&self) -> bool {
         let is_open = self.tool.and_then(|tool| tool.declared_hints.as_ref()).is_some_and(|hints| hints.open_world);
         (self.has_read() || self.has_written()) && (is_open || self.resources.iter().any(|it| it.tags.iter().any(|tag| tag == "untrusted")))
@@ -199,18 +199,18 @@ fn is_write(verb: ActionVerb) -> bool {
     matches!(verb, ResourceWrite | ResourceDelete | Payment | MessageSend | ConfigChange)
 }
 
-/// A message goes to the outside unless it is said to stay inside.
-fn sends_out(it: &v1::ActionIntent) -> bool {
-    match it.verb() {
+/// A message counts as egress unless it is marked as internal.
+fn sends_out(intent: &v1::ActionIntent) -> bool {
+    match intent.verb() {
         ActionVerb::NetworkEgress => true,
-        ActionVerb::MessageSend => it.egress() != v1::Egress::Internal,
-        _ => it.egress() == v1::Egress::External,
+        ActionVerb::MessageSend => intent.egress() != v1::Egress::Internal,
+        _ => intent.egress() == v1::Egress::External,
     }
 }
 
 fn verb_name(verb: ActionVerb) -> &'static str {
     match verb {
-        // A verb that nobody names is a call of a tool: what an agent does, it does with tools.
+        // An unspecified verb is a tool call, because agents act through tools.
         ActionVerb::Unspecified | ActionVerb::ToolCall => "tool_call",
         ActionVerb::ResourceRead => "resource_read",
         ActionVerb::ResourceWrite => "resource_write",
@@ -226,7 +226,7 @@ fn verb_name(verb: ActionVerb) -> &'static str {
     }
 }
 
-/// Names the bodies of which nothing but the name is read here.
+/// Returns the action name of bodies whose fields are not read here.
 fn bare_name(body: Option<&Body>) -> &'static str {
     match body {
         Some(Body::SubAgentSpawned(_)) => "sub_agent_spawned",

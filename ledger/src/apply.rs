@@ -30,10 +30,10 @@ use crate::store::{Changes, Store, StoreFault, Table};
 use crate::versions;
 use crate::writes::{Memory, Writes};
 
-/// What one apply did. `changes` must be committed before the next apply.
+/// The result of one apply. `changes` must be committed before the next apply.
 #[derive(Debug)]
 pub struct Applied {
-    /// Rows to commit, as a whole.
+    /// Rows to commit atomically.
     pub changes: Changes,
     /// One outcome for each item of the group, in order.
     pub outcomes: Vec<Outcome>,
@@ -41,26 +41,26 @@ pub struct Applied {
     pub checkpoint: Option<Vec<u8>>,
 }
 
-/// The answer to one submission.
+/// The result of one submission.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Outcome {
-    /// The batch is in the log: now, or since it was first sent.
+    /// The batch is in the log, from this submission or an earlier attempt.
     Appended(v1::AppendResponse),
     /// The lane is open.
     Opened(v1::OpenLaneResponse),
     /// The command is in the log.
     Commanded(EntryIndex),
-    /// The ledger began.
+    /// The genesis entry was written.
     Began,
-    /// The checkpoint is the newest.
+    /// The checkpoint was published.
     Published,
-    /// What became of a message is in the log.
+    /// The delivery result is in the log.
     Delivered(EntryIndex),
     /// The state commitment is in the log.
     Committed(EntryIndex),
     /// The access is in the log.
     Recorded(EntryIndex),
-    /// Nothing happened.
+    /// The submission was refused.
     Refused(Refusal),
 }
 
@@ -86,7 +86,7 @@ impl Ledger {
         })
     }
 
-    /// Applies one group. Total over its input: whatever was replicated has an outcome.
+    /// Applies one group. Total over its input: every replicated item gets an outcome.
     ///
     /// # Errors
     /// [`StoreFault`] when the local store fails. The replica must stop: its memory may be ahead of its store.
@@ -99,7 +99,8 @@ impl Ledger {
         Ok(Applied { changes: self.written().collect(), outcomes, checkpoint })
     }
 
-    /// Applies one group as [`Self::apply`] does, and returns its outcomes. The rows to commit are not copied: [`Self::written`] lends them.
+    /// Applies one group like [`Self::apply`] and returns its outcomes. The rows to commit are not copied: borrow them with
+    /// [`Self::written`].
     ///
     /// # Errors
     /// As [`Self::apply`].
@@ -126,7 +127,7 @@ impl Ledger {
         Ok(outcomes)
     }
 
-    /// Finds the outcome of one item. What it changed of what is contained is recorded behind it, also when it is refused.
+    /// Applies one item. Its containment changes are recorded after it, even if it is refused.
     fn apply_item<S: Store>(
         &mut self,
         writes: &mut Writes<'_, S>,
@@ -178,8 +179,8 @@ impl Ledger {
         Ok(Outcome::Began)
     }
 
-    /// Keeps a note that more than half of the registered nodes cosigned. Its root is left to whoever serves it: a replica
-    /// whose own root is another has diverged, and must not go on as if there were no such note.
+    /// Stores a note cosigned by a majority of the registered nodes. The root is checked by the node that serves it: a replica with a
+    /// different root has diverged, and must not continue as if the note did not exist.
     fn publish<S: Store>(&self, writes: &mut Writes<'_, S>, note: &[u8]) -> Result<Outcome, Halt> {
         let parsed = Note::parse(note).filter(|parsed| parsed.origin == self.log.origin && parsed.size <= self.log.size().0);
         let Some(parsed) = parsed else { return Err(Refusal::Malformed("checkpoint").into()) };
@@ -200,7 +201,7 @@ impl Ledger {
     }
 }
 
-/// Reads the tree size from a checkpoint that is kept.
+/// Reads the tree size from a stored checkpoint.
 #[must_use]
 pub fn note_size(note: &[u8]) -> Option<u64> {
     logs::note_size(note)

@@ -1,7 +1,7 @@
-//! The keys that entries carry: found by the apply that makes the entries, or out of the entries.
+//! Postings for the key index: the keys that entries carry, collected during apply or read back from the entries.
 //!
-//! Always true: both find the same. What an apply finds is held for whoever indexes soon after it, while there is room; whoever
-//! comes later reads the entries.
+//! Invariant: both sources yield the same postings. Those collected during apply wait in a bounded queue for the indexer; an indexer that
+//! lags further reads the entries.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -17,30 +17,30 @@ use crate::hash::{Hash, is_spelled, map_keys, spell_map_key};
 use crate::ids::{EntryIndex, TreeSize};
 use crate::store::{Store, StoreFault};
 
-/// Entries that are gone through at once.
+/// Maximum entries per indexing step.
 const STEP_ENTRIES: u64 = 20_000;
-/// Keys of entries that are held at once, about: an entry can carry hundreds.
+/// Approximate limit on postings per step; one entry can carry hundreds of keys.
 const STEP_POSTINGS: usize = 250_000;
-/// Entries that are read at once.
+/// Entries per read.
 const READ_ENTRIES: usize = 256;
-/// Entries that are read at once where one with a key is looked for.
+/// Entries per read when searching for an entry that has a key.
 const LOOK_ENTRIES: u64 = 16;
-/// About how much memory keys take that wait to be indexed; the oldest go first.
+/// Approximate memory limit of the queue of postings to index; the oldest are evicted first.
 const WAITING_BYTES_MAX: usize = 12 << 20;
-/// What a key takes beside its letters, and what an apply takes beside its keys.
+/// Memory overhead per key and per apply.
 const KEY_BYTES: usize = 96;
 const APPLY_BYTES: usize = 320;
-/// No fewer than there are.
+/// Upper bound on the number of dimensions.
 const DIMENSIONS: usize = 16;
 
-/// Which of consecutive entries carry which keys. A key is held as the bytes that its place in the map is the hash of.
+/// Postings for a run of consecutive entries. Each key is stored in its encoded form, whose hash is its position in the map.
 #[derive(Clone, Debug, Default)]
 pub struct Carried {
     first: TreeSize,
     end: TreeSize,
-    /// By key: how far behind `first` the entries are that carry it, which rises.
+    /// For each key, the ascending offsets from `first` of the entries that carry it.
     lists: IndexMap<Box<[u8]>, Vec<u32>, RandomState>,
-    /// By dimension: the list that was added to last. Neighbours in the log share most of their keys.
+    /// For each dimension, the most recently used list. Adjacent entries share most of their keys.
     last: [usize; DIMENSIONS],
     spelled: Vec<u8>,
     postings: usize,
@@ -52,19 +52,19 @@ impl Carried {
         Self { first, end: first, bytes: APPLY_BYTES, ..Self::default() }
     }
 
-    /// Takes note of what entry `core` carries, which follows those before.
+    /// Adds the keys of `core`, which must be the next entry.
     pub(crate) fn add(&mut self, core: &v1::EntryCore, event: Option<&v1::Event>) {
         let behind = self.enter(EntryIndex(core.index));
         carried_by(core, event, |dimension, tenant, value| self.post(dimension, tenant, value, behind));
     }
 
-    /// The same for the entry of an event, from its parts.
+    /// Like `add`, for an event entry given by its parts.
     pub(crate) fn add_event(&mut self, index: EntryIndex, event: &v1::Event, collector: &str, findings: &[v1::Finding]) {
         let behind = self.enter(index);
         carried_by_event(event, collector, findings, |dimension, tenant, value| self.post(dimension, tenant, value, behind));
     }
 
-    /// Returns how far behind the first entry this one is.
+    /// Extends the run to `index` and returns its offset from the first entry.
     fn enter(&mut self, index: EntryIndex) -> u32 {
         if self.first == self.end {
             self.first = TreeSize(index.0);
@@ -73,18 +73,18 @@ impl Carried {
         u32::try_from(index.0.saturating_sub(self.first.0)).unwrap_or(u32::MAX)
     }
 
-    fn post(&mut self, dimension: Dimension, tenant: &str, value: Value<'_>, behind: u32) {
+    fn post(&mut self, dimension: Dimension, tenant: &str, value: Value<'_>, offset: u32) {
         let is_it = |place: &usize| self.lists.get_index(*place).is_some_and(|(key, _)| is_spelled(dimension, tenant, value.pieces(), key));
         let place = self.last.get(dimension as usize).copied().filter(is_it).unwrap_or_else(|| self.list_of(dimension, tenant, value));
         // An entry may name a key more than once.
-        if let Some((_, list)) = self.lists.get_index_mut(place).filter(|(_, list)| list.last() != Some(&behind)) {
-            list.push(behind);
+        if let Some((_, list)) = self.lists.get_index_mut(place).filter(|(_, list)| list.last() != Some(&offset)) {
+            list.push(offset);
             self.postings += 1;
             self.bytes += size_of::<u32>();
         }
     }
 
-    /// Returns the place of a key's list, which it makes if need be.
+    /// Returns the index of a key's list, creating the list if needed.
     fn list_of(&mut self, dimension: Dimension, tenant: &str, value: Value<'_>) -> usize {
         self.spelled.clear();
         spell_map_key(dimension, tenant, value.pieces(), &mut self.spelled);
@@ -96,7 +96,7 @@ impl Carried {
         place
     }
 
-    /// Takes what was found of the entries that came since, if any, and goes on behind them.
+    /// Takes the postings collected so far, if any, and starts a new run after them.
     pub(crate) fn take(&mut self) -> Option<Self> {
         if self.first == self.end {
             return None;
@@ -106,19 +106,19 @@ impl Carried {
     }
 }
 
-/// What applies found and nobody has indexed yet. Clones share it.
+/// A queue of postings collected during apply and not yet indexed. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub struct RecentKeys(Arc<Mutex<Waiting>>);
 
 #[derive(Debug, Default)]
 struct Waiting {
-    /// In the order of the log.
+    /// In log order.
     found: VecDeque<Carried>,
     bytes: usize,
 }
 
 impl RecentKeys {
-    /// Keeps what an apply found, while there is room for it.
+    /// Enqueues the postings of an apply, evicting the oldest when over the memory limit.
     pub fn push(&self, found: Carried) {
         let mut waiting = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         waiting.bytes += found.bytes;
@@ -128,7 +128,7 @@ impl RecentKeys {
         }
     }
 
-    /// Takes what begins at `next` and ends at `to` or before.
+    /// Dequeues the run that starts at `next` and ends at or before `to`.
     fn take(&self, next: TreeSize, to: TreeSize) -> Option<Carried> {
         let mut waiting = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         while waiting.found.front().is_some_and(|of| of.first < next) {
@@ -137,7 +137,7 @@ impl RecentKeys {
         if waiting.found.front().is_some_and(|of| of.first == next && of.end <= to) { waiting.pop() } else { None }
     }
 
-    /// Returns where what waits begins, behind `next`.
+    /// Returns the start of the first queued run after `next`.
     fn begins_behind(&self, next: TreeSize) -> Option<TreeSize> {
         let waiting = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         waiting.found.iter().map(|of| of.first).find(|first| *first > next)
@@ -152,10 +152,10 @@ impl Waiting {
     }
 }
 
-/// Places of keys in the map, each with the indexes of the entries that carry it, which rise.
+/// Key hashes, each with the ascending indexes of the entries that carry the key.
 pub(crate) type Lists = Vec<(Hash, Vec<u64>)>;
 
-/// Finds the keys of the entries from `from` on; and where it ended: at `to`, or where there were many.
+/// Collects the postings of the entries starting at `from`. Also returns where it stopped: at `to`, or earlier at a step limit.
 pub(crate) fn carried(store: &impl Store, recent: &RecentKeys, from: TreeSize, to: TreeSize) -> Result<(Lists, TreeSize), StoreFault> {
     let mut lists: HashMap<Box<[u8]>, Vec<u64>> = HashMap::new();
     let (mut next, mut postings) = (from, 0);
@@ -174,7 +174,7 @@ pub(crate) fn carried(store: &impl Store, recent: &RecentKeys, from: TreeSize, t
     Ok((map_keys(&keys).into_iter().zip(lists).collect(), next))
 }
 
-/// Finds the keys of some entries from `next` on in the entries themselves.
+/// Reads one batch of entries starting at `next` and collects their postings.
 fn read(store: &impl Store, next: TreeSize, to: TreeSize) -> Result<Carried, StoreFault> {
     let mut found = Carried::from(next);
     for entry in entry::entries(store, EntryIndex(next.0), EntryIndex(to.0), READ_ENTRIES)? {
@@ -185,7 +185,7 @@ fn read(store: &impl Store, next: TreeSize, to: TreeSize) -> Result<Carried, Sto
     if found.end == next { Err(damaged(EntryIndex(next.0))) } else { Ok(found) }
 }
 
-/// Tells whether an entry between two sizes carries a key. Usually one of the first does, or none.
+/// Returns whether any entry between two sizes carries a key. Usually one of the first does, or none.
 pub(crate) fn carries_keys(store: &impl Store, from: TreeSize, to: TreeSize) -> Result<bool, StoreFault> {
     let mut next = from;
     while next < to {

@@ -1,4 +1,4 @@
-//! What operators change: every command is signed, fresh, used once, and stands in the log with its exact bytes.
+//! Operator commands. Every command is signed, unexpired, used once, and recorded in the log with its exact bytes.
 
 pub(crate) mod access;
 pub(crate) mod activation;
@@ -44,7 +44,7 @@ fn spec_of(action: &Action) -> Spec<'_> {
     with_command!(action, it => it.spec())
 }
 
-/// Says whose a command is.
+/// Returns the tenant that a command belongs to.
 #[must_use]
 pub fn owner_of(action: &Action) -> Owner<'_> {
     spec_of(action).owner
@@ -55,7 +55,7 @@ pub(crate) fn needed_role(action: &Action) -> v1::OperatorRole {
     spec_of(action).authority.role
 }
 
-/// Carries out a command, or answers why not. A refused command changes nothing.
+/// Executes a command, or returns why it is refused. A refused command changes nothing.
 pub(crate) fn apply<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, command: &PreparedCommand) -> Result<EntryIndex, Halt> {
     let spec = spec_of(&command.action);
     versions::check_in_force(spec.version, ledger.log.version)?;
@@ -83,12 +83,12 @@ pub(crate) fn apply<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, c
     Ok(ledger.log.append(writes, Draft { session, ..Draft::of(Body::Command(signed.clone())) }))
 }
 
-/// Checks the signers of a command that is in no log: the order to continue after a loss.
+/// Checks the signers of a command that is in no log: the order to recover after a loss.
 pub(crate) fn check_signers<S: Store>(writes: &Writes<'_, S>, command: &PreparedCommand) -> Result<usize, Halt> {
     check_authority(writes, command, spec_of(&command.action).authority)
 }
 
-/// Carries out a change of operators whose entry was lost. The next entry takes its place.
+/// Reapplies an operator change whose entry was lost. It is attributed to the next entry.
 pub(crate) fn repeat_lost<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, command: &PreparedCommand) -> Result<(), Halt> {
     if !matches!(spec_of(&command.action).changed, spec::Changed::Operators) {
         return Err(Refusal::Malformed("a later command neither registers nor revokes an operator").into());
@@ -107,7 +107,7 @@ fn check_life(now: UnixNanos, expires: u64) -> Result<(), Refusal> {
     }
 }
 
-/// Checks who signed, and returns how many different keys did.
+/// Checks the signers, and returns the number of distinct keys.
 fn check_authority<S: Store>(writes: &Writes<'_, S>, command: &PreparedCommand, needed: Authority) -> Result<usize, Halt> {
     let mut signers = std::collections::BTreeSet::new();
     for one in &command.signed.signatures {

@@ -1,4 +1,4 @@
-//! Reads the events of a batch into the memory of those before them.
+//! Decodes a batch's events into buffers reused from earlier batches.
 
 use proofline_proto::{canonical::Refill as _, v1};
 use prost::Message as _;
@@ -7,9 +7,9 @@ use crate::event::{self, Content, Rejected};
 use crate::limits::EVENT_BYTES_MAX;
 use crate::prepare::PreparedEvent;
 
-/// Events whose memory is kept for the next batch.
+/// Maximum event buffers kept for the next batch.
 const KEPT_MAX: usize = 128;
-/// Bytes of events after which that memory is given back: each field keeps the room of its longest value.
+/// The buffers are freed after this many event bytes, because each field keeps the capacity of its longest value.
 const READ_BYTES_MAX: usize = 4 << 20;
 
 /// The events of the last batch.
@@ -20,7 +20,7 @@ pub(crate) struct Contents {
 }
 
 impl Contents {
-    /// Returns each event if it is well-formed in itself, or why it is not.
+    /// Returns each event if it passes the stateless checks, or its rejection.
     pub(crate) fn read(&mut self, batch: &[PreparedEvent]) -> &[Content] {
         self.events.resize_with(batch.len().max(self.events.len()), || Ok(v1::Event::default()));
         for (content, prepared) in self.events.iter_mut().zip(batch) {
@@ -49,9 +49,9 @@ fn read(exact: &[u8], into: &mut v1::Event) -> Result<(), Rejected> {
     if exact.len() > EVENT_BYTES_MAX {
         return Err(v1::RejectionReason::Oversize.into());
     }
-    // Protobuf has many encodings of one message; the ledger takes exactly one, and no unknown fields.
+    // Protobuf has many encodings of one message; the ledger accepts only the canonical one, without unknown fields.
     if exact.is_empty() || into.refill(exact).is_none() {
-        // Entries name a list that is too long before another encoding.
+        // An oversized list takes precedence over a non-canonical encoding as the recorded reason.
         let too_long = v1::Event::decode(exact).ok().and_then(|event| event::check_lists(&event).err());
         return Err(too_long.unwrap_or_else(Rejected::encoding));
     }

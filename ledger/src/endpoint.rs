@@ -1,28 +1,28 @@
-//! URLs that an outlet may name: checked once, where they enter the log, in the one form that is sent to.
+//! Outlet URLs, validated once when they enter the log, in the exact form used for sending.
 
 use crate::limits::URL_BYTES_MAX;
 
-/// Whether a URL leads out of the machine.
+/// Whether a URL is remote or local.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scheme {
     /// TLS.
     Https,
-    /// No TLS, and a host that is this machine: for development.
+    /// Plain HTTP to a loopback host, for development.
     HttpLoopback,
 }
 
 /// The parts of a URL without userinfo and fragment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Endpoint<'a> {
-    /// How it is reached.
+    /// The scheme.
     pub scheme: Scheme,
     /// Name or address; an IPv6 address without its brackets.
     pub host: &'a str,
     /// The named port, or that of the scheme.
     pub port: u16,
-    /// What a `Host` header says.
+    /// The value of the `Host` header.
     pub authority: &'a str,
-    /// Path and query, empty when the URL ends behind the authority.
+    /// Path and query; empty if the URL ends after the authority.
     pub path: &'a str,
 }
 

@@ -10,7 +10,7 @@ use crate::{
     store::{Direction, KeyRange, Store, StoreFault, Table},
 };
 
-/// Events of a receipt that are compared with their entries: what a gateway waits for is a batch of one.
+/// Maximum events of a receipt that are compared with their entries. A gateway only waits on batches of one.
 const COMPARED_MAX: usize = 16;
 
 /// Parses an entry and its core.
@@ -39,34 +39,34 @@ pub fn entries(store: &impl Store, from: EntryIndex, to: EntryIndex, limit: usiz
     Ok(rows.into_iter().map(|row| row.value).collect())
 }
 
-/// What a store is that has another row where an entry belongs.
+/// Returns the fault for a missing or invalid entry row.
 pub(crate) fn damaged(index: EntryIndex) -> StoreFault {
     StoreFault::Damaged { table: Table::Entries, key: key::entry(index).to_vec() }
 }
 
-/// Tells whether a receipt says what this log says: the first entries of the batch are where the receipt places them, and
-/// their verdicts are the receipt's. Looks at 16 events at most.
+/// Returns whether a receipt matches this log: the batch's first entries are at the receipt's indexes and have its verdicts. Checks at most
+/// 16 events.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn is_receipt_of(store: &impl Store, said: &v1::AppendResponse) -> Result<bool, StoreFault> {
-    let (first, compared) = (EntryIndex(said.first_index), said.events.len().clamp(1, COMPARED_MAX));
+pub fn is_receipt_of(store: &impl Store, response: &v1::AppendResponse) -> Result<bool, StoreFault> {
+    let (first, compared) = (EntryIndex(response.first_index), response.events.len().clamp(1, COMPARED_MAX));
     let entries = entries(store, first, EntryIndex(first.0.saturating_add(compared as u64)), compared)?;
-    let is_there = entries.len() == compared && entries.first().is_some_and(|entry| is_of(entry, said));
-    Ok(is_there && said.events.iter().zip(&entries).all(|(event, entry)| receipt(entry).as_ref() == Some(event)))
+    let is_there = entries.len() == compared && entries.first().is_some_and(|entry| is_of(entry, response));
+    Ok(is_there && response.events.iter().zip(&entries).all(|(event, entry)| receipt(entry).as_ref() == Some(event)))
 }
 
-fn is_of(entry: &[u8], said: &v1::AppendResponse) -> bool {
+fn is_of(entry: &[u8], response: &v1::AppendResponse) -> bool {
     let at = match parse(entry).and_then(|(_, core)| core.body) {
         Some(Body::Event(it)) => it.at,
         Some(Body::Rejection(it)) => it.at,
         Some(Body::LaneClosed(it)) => it.at,
         _ => None,
     };
-    at.is_some_and(|at| (at.epoch, at.sequence) == (said.epoch, said.sequence))
+    at.is_some_and(|at| (at.epoch, at.sequence) == (response.epoch, response.sequence))
 }
 
-/// Tells whether an entry of this log is this command.
+/// Returns whether an entry of this log is this command.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
@@ -76,18 +76,18 @@ pub fn is_command_at(store: &impl Store, index: EntryIndex, command: &v1::Signed
     Ok(matches!(body, Some(Body::Command(found)) if found == *command))
 }
 
-/// Tells whether an entry records an action that waited for an approval.
+/// Returns whether an entry records an action that required approval.
 #[must_use]
 pub fn asks_for_approval(entry: &[u8]) -> bool {
     receipt(entry).is_some_and(|receipt| receipt.verdict() == v1::Verdict::RequireApproval)
 }
 
-/// Derives the receipt that an event got from the entry that it became.
+/// Derives an event's receipt from its entry.
 pub(crate) fn receipt(entry: &[u8]) -> Option<v1::EventReceipt> {
     parse(entry).and_then(|(_, core)| receipt_of(core))
 }
 
-/// The same from what the entry says.
+/// Derives an event's receipt from its parsed entry.
 pub(crate) fn receipt_of(core: v1::EntryCore) -> Option<v1::EventReceipt> {
     match core.body? {
         Body::Event(_) => {

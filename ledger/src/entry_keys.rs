@@ -1,4 +1,4 @@
-//! Which keys an entry carries, and whereto an event leads: docs/FORMATS.md, sections 17.3 and 17.5.
+//! The keys that an entry carries, and the lineage edges of an event: docs/FORMATS.md, sections 17.3 and 17.5.
 
 use proofline_proto::v1;
 use prost::Message as _;
@@ -10,7 +10,7 @@ use v1::{Dimension, LineageDirection, TargetKind};
 
 use crate::hash::{self, Hash};
 
-/// What entries are found by. Sorted by dimension, tenant and value.
+/// A lookup key for entries. Sorted by dimension, tenant and value.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Key {
     pub(crate) dimension: Dimension,
@@ -18,7 +18,7 @@ pub(crate) struct Key {
     pub(crate) value: String,
 }
 
-/// The value of a key as an entry spells it: pieces that follow one another, because no memory is taken to find it.
+/// A key's value as borrowed pieces to concatenate, which avoids allocation.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Value<'a>([&'a str; 4]);
 
@@ -63,7 +63,7 @@ pub(crate) struct Carrier {
 }
 
 impl Carrier {
-    /// Parses the exact bytes of an entry; `None` when they are none.
+    /// Parses the exact bytes of an entry; `None` if they are invalid.
     pub(crate) fn parse(entry: Bytes) -> Option<Self> {
         let core = v1::EntryCore::decode(v1::Entry::decode(entry).ok()?.core).ok()?;
         let event = match &core.body {
@@ -74,7 +74,7 @@ impl Carrier {
     }
 }
 
-/// Calls `each` with dimension, tenant and value of every key of an entry; one may come more than once.
+/// Calls `each` with the dimension, tenant and value of every key of an entry. Keys may repeat.
 pub(crate) fn carried_by(core: &v1::EntryCore, event: Option<&v1::Event>, mut each: impl FnMut(Dimension, &str, Value<'_>)) {
     let mut found = |dimension, tenant: &str, value: Value<'_>| {
         if !value.is_empty() {
@@ -95,7 +95,7 @@ pub(crate) fn carried_by(core: &v1::EntryCore, event: Option<&v1::Event>, mut ea
     }
 }
 
-/// The same for the entry of an event, from its parts. The session of the entry is the event's.
+/// Like `carried_by`, for an event entry given by its parts. The entry's session is the event's.
 pub(crate) fn carried_by_event(
     event: &v1::Event,
     collector: &str,
@@ -116,7 +116,7 @@ fn collector(at: Option<&v1::BatchPosition>) -> Value<'_> {
     at.map_or("", |at| &at.collector_id).into()
 }
 
-/// Keys of an entry that is no event.
+/// Keys of a non-event entry.
 fn other_keys(body: &Body, mut found: impl FnMut(Dimension, &str, Value<'_>)) {
     match body {
         Body::Rejection(it) => found(Dimension::Collector, "", collector(it.at.as_ref())),
@@ -146,9 +146,9 @@ fn other_keys(body: &Body, mut found: impl FnMut(Dimension, &str, Value<'_>)) {
     }
 }
 
-/// A command is found by what its fields name.
+/// A command is indexed by the objects that its fields name.
 fn command_keys(action: &Action, mut found: impl FnMut(Dimension, &str, Value<'_>)) {
-    // Its entry stands in the session, and has that key already.
+    // Its entry is in the session, so it already has that key.
     if matches!(action, Action::SealSession(_)) {
         return;
     }
@@ -175,7 +175,7 @@ fn named(target: &v1::Target, found: &mut impl FnMut(Dimension, &str, Value<'_>)
     found(dimension, &target.tenant_id, value.into());
 }
 
-/// Keys of an event, its collector and the rules apart. Empty values may come, too.
+/// Keys of an event, excluding its collector and rules. Values may be empty.
 fn event_keys(event: &v1::Event, mut found: impl FnMut(Dimension, Value<'_>)) {
     found(Dimension::Session, own_session(event).into());
     found(Dimension::ParentSession, parent_session(event).into());
@@ -201,7 +201,7 @@ fn event_keys(event: &v1::Event, mut found: impl FnMut(Dimension, Value<'_>)) {
     }
 }
 
-/// Tools, servers, resources and systems of an event, but for the server of McpConnected.
+/// Tools, servers, resources and systems of an event, except the server of McpConnected.
 fn touched(event: &v1::Event, found: &mut impl FnMut(Dimension, Value<'_>)) {
     match &event.body {
         Some(EventBody::ActionIntent(it)) => {
@@ -223,7 +223,7 @@ fn touched(event: &v1::Event, found: &mut impl FnMut(Dimension, Value<'_>)) {
     }
 }
 
-/// Credentials and sessions that an event brought into being or passed on to.
+/// Credentials and sessions that an event created or handed off to.
 fn given(event: &v1::Event, found: &mut impl FnMut(Dimension, Value<'_>)) {
     match &event.body {
         Some(EventBody::CredentialIssued(it)) => found(Dimension::Credential, credential(it.credential.as_ref()).into()),
@@ -243,12 +243,12 @@ fn tool_keys(server: &str, name: &str, found: &mut impl FnMut(Dimension, Value<'
     found(Dimension::Server, server.into());
 }
 
-fn resource(of: &v1::Resource, found: &mut impl FnMut(Dimension, Value<'_>)) {
-    found(Dimension::Resource, of.uri.as_str().into());
-    found(Dimension::System, of.system.as_str().into());
+fn resource(resource_ref: &v1::Resource, found: &mut impl FnMut(Dimension, Value<'_>)) {
+    found(Dimension::Resource, resource_ref.uri.as_str().into());
+    found(Dimension::System, resource_ref.system.as_str().into());
 }
 
-/// Two texts with a slash between them, or the second alone.
+/// Joins two strings with a slash, or returns the second if the first is empty.
 fn joined<'a>(first: &'a str, second: &'a str) -> Value<'a> {
     if first.is_empty() { second.into() } else { Value([first, "/", second, ""]) }
 }
@@ -261,42 +261,42 @@ fn parent_session(event: &v1::Event) -> &str {
     event.session.as_ref().map_or("", |session| &session.parent_session_id)
 }
 
-fn agent(of: &v1::Attribution) -> &str {
-    of.agent.as_ref().map_or("", |agent| &agent.agent_id)
+fn agent(attribution: &v1::Attribution) -> &str {
+    attribution.agent.as_ref().map_or("", |agent| &agent.agent_id)
 }
 
-fn credential(of: Option<&v1::Credential>) -> &str {
-    of.map_or("", |credential| &credential.credential_id)
+fn credential(named_credential: Option<&v1::Credential>) -> &str {
+    named_credential.map_or("", |credential| &credential.credential_id)
 }
 
-/// Whom an event is done for: the initiator, and both ends of every delegation.
-fn attribution_principals(of: &v1::Attribution) -> impl Iterator<Item = &v1::Principal> {
-    of.initiator.iter().chain(of.delegation.iter().flat_map(|hop| hop.from.iter().chain(&hop.to)))
+/// The principals that an event acts for: the initiator, and both ends of every delegation.
+fn attribution_principals(attribution: &v1::Attribution) -> impl Iterator<Item = &v1::Principal> {
+    attribution.initiator.iter().chain(attribution.delegation.iter().flat_map(|hop| hop.from.iter().chain(&hop.to)))
 }
 
-fn principal(of: &v1::Principal) -> Value<'_> {
-    match (of.issuer.is_empty(), of.subject.is_empty()) {
+fn principal(identity: &v1::Principal) -> Value<'_> {
+    match (identity.issuer.is_empty(), identity.subject.is_empty()) {
         (_, true) => Value::default(),
-        (true, false) => of.subject.as_str().into(),
-        (false, false) => Value([&of.issuer, " ", &of.subject, ""]),
+        (true, false) => identity.subject.as_str().into(),
+        (false, false) => Value([&identity.issuer, " ", &identity.subject, ""]),
     }
 }
 
-/// What follows a node in a direction.
+/// The edges followed from a node in a given direction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Leads {
     /// Whose authority the session's events had.
     Authority,
-    /// What the session's events touched, and the sessions below it.
+    /// What the session's events accessed, and its child sessions.
     Effects,
     /// The session of every event.
     OwnSession,
-    /// Nowhere.
+    /// No edges.
     Nowhere,
 }
 
 impl Leads {
-    /// Reads the table of section 17.5.
+    /// Implements the table of section 17.5.
     pub(crate) fn of(dimension: Dimension, direction: LineageDirection) -> Self {
         use Dimension::{Agent, Collector, Credential, ParentSession, Principal, Resource, Rule, Server, Session, System, Tool};
         use LineageDirection::{Both, Down, Unspecified, Up};
@@ -313,7 +313,7 @@ impl Leads {
         }
     }
 
-    /// Returns the nodes behind an event that one of the lists of `from` gives, sorted by dimension and value.
+    /// Returns the nodes reached through an event in one of the lists of `from`, sorted by dimension and value.
     pub(crate) fn next(self, from: &Key, list: Dimension, event: &v1::Event) -> Vec<Key> {
         let mut next = Vec::new();
         let mut found = |dimension, value: Value<'_>| {

@@ -1,4 +1,4 @@
-//! What makes an event well-formed in itself, before any state is looked at.
+//! Stateless validation of events.
 
 mod lists;
 
@@ -9,32 +9,32 @@ use proofline_proto::v1;
 use crate::ids::UnixNanos;
 use crate::limits::{ID_BYTES_MAX, KEY_NAME_BYTES_MAX, OUTLET_ID_BYTES_MAX};
 
-/// How long ago an event happened, by its collector's clock; nothing where that said no time.
+/// Returns an event's age by its collector's clock; 0 if it has no timestamp.
 pub(crate) fn age_ns(event: &v1::Event, now: UnixNanos) -> u64 {
     if event.observed_unix_ns == 0 { 0 } else { now.0.saturating_sub(event.observed_unix_ns) }
 }
 
-/// Tells whether a text may name something: not empty, without control characters.
+/// Returns whether a string is a valid identifier: non-empty, within the length limit, without control characters.
 #[must_use]
 pub(crate) fn is_identifier(text: &str) -> bool {
     !text.is_empty() && text.len() <= ID_BYTES_MAX && !has_control(text)
 }
 
 fn has_control(text: &str) -> bool {
-    // Nearly every name is printable ASCII, which a loop without an early end finds out in vector registers.
+    // Nearly every name is printable ASCII. A loop without an early exit can be vectorized.
     let is_plain = text.bytes().fold(true, |is_plain, byte| is_plain & matches!(byte, b' '..=b'~'));
     !is_plain && text.chars().any(char::is_control)
 }
 
-/// Tells whether a text may name a key of a log or of a node: as the verifier and C2SP have it, so that what is registered
-/// can stand in a policy.
+/// Returns whether a string is a valid log or node key name by the rules of the verifier and C2SP, so that any registered name fits a
+/// policy file.
 #[must_use]
 pub(crate) fn is_key_name(text: &str) -> bool {
     let is_forbidden = |it: char| it.is_whitespace() || it.is_control() || it == '+';
     !text.is_empty() && text.len() <= KEY_NAME_BYTES_MAX && !text.contains(is_forbidden)
 }
 
-/// Tells whether a text may name an outlet or a key: it also names a file on every node.
+/// Returns whether a string is a valid outlet or key id. It is also used as a file name on every node.
 pub(crate) fn is_outlet_name(text: &str) -> bool {
     let is_inner = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || matches!(byte, b'.' | b'_' | b'-');
     let begins = text.bytes().next().is_some_and(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit());
@@ -45,15 +45,15 @@ fn is_optional_identifier(text: &str) -> bool {
     text.is_empty() || is_identifier(text)
 }
 
-/// Why an event is not recorded; it becomes the entry of the refusal.
+/// Why an event is rejected, as recorded in the rejection entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Rejected {
     pub(crate) reason: v1::RejectionReason,
-    /// Of what is malformed, the first field that is not as the contract says.
+    /// For a malformed event, the first invalid field.
     pub(crate) field: &'static str,
 }
 
-/// An event that is well-formed in itself, or why it is rejected.
+/// An event that passed the stateless checks, or its rejection.
 pub(crate) type Content = Result<v1::Event, Rejected>;
 
 impl From<v1::RejectionReason> for Rejected {
@@ -67,12 +67,12 @@ impl Rejected {
         Self { reason: v1::RejectionReason::Malformed, field }
     }
 
-    /// The bytes are not the one encoding of an event that the contract allows.
+    /// The bytes are not the canonical encoding of an event.
     pub(crate) fn encoding() -> Self {
         Self::malformed(ENCODING)
     }
 
-    /// Reads what an entry says. A field that this release does not name leads to another entry, which replay reports.
+    /// Rebuilds a rejection from its entry. A field unknown to this release produces a different entry, which replay reports.
     pub(crate) fn recorded(reason: v1::RejectionReason, field: &str) -> Self {
         let field = PARTS.iter().map(|(part, _)| field_of(part)).chain([ENCODING]).find(|name| *name == field).unwrap_or_default();
         Self { reason, field }
@@ -87,10 +87,10 @@ pub(crate) fn check_lists(event: &v1::Event) -> Result<(), Rejected> {
     if lists::are_short(event) { Ok(()) } else { Err(v1::RejectionReason::TooManyValues.into()) }
 }
 
-/// Checks form and attribution of an event.
+/// Checks the form and attribution of an event.
 ///
 /// # Errors
-/// `Malformed` or `Unattributed`, as the entry of the refusal will say.
+/// `Malformed` or `Unattributed`, as recorded in the rejection entry.
 pub(crate) fn check(event: &v1::Event) -> Result<(), Rejected> {
     match misformed(event) {
         None => check_attribution(event),
@@ -98,14 +98,14 @@ pub(crate) fn check(event: &v1::Event) -> Result<(), Rejected> {
     }
 }
 
-/// What is said of bytes that decode to no event, or to one with another encoding.
+/// The field reported for bytes that do not decode, or are not canonical.
 const ENCODING: &str = "encoding";
 
-/// Tells whether a part of an event is formed as the contract says.
+/// Returns whether a part of an event is valid.
 type Check = fn(&v1::Event) -> bool;
 
-/// What is looked at, in this order: a field, and what it should be. The names of the fields stand in entries: another name, or another
-/// order, needs an apply version.
+/// The checks in order, each with its field and requirement. Field names are recorded in entries, so changing a name or the order needs a
+/// new apply version.
 const PARTS: [(&str, Check); 17] = [
     ("event_id: 16 bytes", |it| it.event_id.len() == 16),
     ("tenant_id: an id", |it| is_identifier(&it.tenant_id)),
@@ -132,8 +132,8 @@ const PARTS: [(&str, Check); 17] = [
     ("body.ids: ids, or none", |it| it.body.as_ref().is_none_or(|body| names(body).into_iter().flatten().all(is_optional_identifier))),
 ];
 
-/// Names the first part of an event that is not formed as the contract says, with what it should be; `None` when all are. An id is
-/// 1 to 256 bytes without control characters. The ledger records such an event as rejected, and names the field.
+/// Returns the first invalid part of an event with its requirement; `None` if all are valid. An id is 1 to 256 bytes without control
+/// characters. The ledger records an invalid event as rejected, with the field.
 #[must_use]
 pub fn misformed(event: &v1::Event) -> Option<&'static str> {
     PARTS.iter().find(|(_, is_right)| !is_right(event)).map(|(part, _)| *part)
@@ -163,7 +163,7 @@ fn has_ids(agent: &v1::Agent) -> bool {
     is_optional_identifier(&agent.agent_id) && is_optional_identifier(&agent.instance_id)
 }
 
-/// Returns what a body says of things that can be contained.
+/// Returns the ids of the containable targets in a body.
 fn names(body: &v1::event::Body) -> [Option<&str>; 3] {
     use v1::event::Body;
     let one = |name| [name, None, None];
@@ -178,8 +178,8 @@ fn names(body: &v1::event::Body) -> [Option<&str>; 3] {
     }
 }
 
-fn credential_id(of: Option<&v1::Credential>) -> Option<&str> {
-    of.map(|it| it.credential_id.as_str())
+fn credential_id(credential: Option<&v1::Credential>) -> Option<&str> {
+    credential.map(|it| it.credential_id.as_str())
 }
 
 fn is_well_formed_commitment(payload: &v1::Commitment) -> bool {
@@ -187,10 +187,10 @@ fn is_well_formed_commitment(payload: &v1::Commitment) -> bool {
         && v1::CommitmentAlgorithm::try_from(payload.algorithm).is_ok_and(|it| it != v1::CommitmentAlgorithm::Unspecified)
 }
 
-/// A payload is found by entry and digest: committed to twice, for two subjects, it would outlive the erasure of one of them.
-fn is_each_content_named_once(of: &[v1::Commitment]) -> bool {
+/// Payloads are addressed by entry and digest. One committed to twice, for two subjects, would survive the erasure of one of them.
+fn is_each_content_named_once(commitments: &[v1::Commitment]) -> bool {
     let mut seen = BTreeSet::new();
-    of.len() < 2 || of.iter().all(|commitment| seen.insert(&commitment.digest))
+    commitments.len() < 2 || commitments.iter().all(|commitment| seen.insert(&commitment.digest))
 }
 
 /// A hop that claims to be verified must name the recorded event that shows it.

@@ -1,4 +1,4 @@
-//! Batches of events: whether a collector may add them, what is decided on each, and what the state learns from it.
+//! Event batches: admission, the decision on each event, and the resulting state updates.
 
 pub(crate) mod batch;
 pub(crate) mod decision;

@@ -7,7 +7,7 @@ use crate::row;
 use crate::store::{Store, StoreFault, Table};
 use crate::writes::{Found, Writes};
 
-/// A row of [`Table::SessionCounts`]: what nearly every event of a session changes.
+/// A row of [`Table::SessionCounts`]: the session state that nearly every event changes.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct SessionCounts {
     #[prost(uint64, tag = "1")]
@@ -54,20 +54,20 @@ pub(crate) struct SessionCounts {
     pub(crate) reach_systems: u64,
     #[prost(bool, tag = "22")]
     pub(crate) overflow: bool,
-    /// Money that was asked for and allowed.
+    /// The total amount of allowed intents.
     #[prost(uint64, tag = "25")]
     pub(crate) asked: u64,
-    /// Which turn it is, from 0.
+    /// The turn number, from 0.
     #[prost(uint64, tag = "23")]
     pub(crate) turn: u64,
     #[prost(uint64, tag = "24")]
     pub(crate) writes_failed: u64,
 }
 
-/// A row of [`Table::SessionTraits`]: what few events of a session change.
+/// A row of [`Table::SessionTraits`]: the session state that rarely changes.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct SessionTraits {
-    /// The session above: the declared parent, or the session that spawned this one.
+    /// The parent session: the declared parent, or the session that spawned this one.
     #[prost(string, tag = "1")]
     pub(crate) above: String,
     #[prost(string, repeated, tag = "2")]
@@ -112,10 +112,10 @@ pub(crate) struct RefusedTool {
     pub(crate) resource: String,
     #[prost(uint64, tag = "3")]
     pub(crate) times: u64,
-    /// By a verdict of the ledger.
+    /// Whether a ledger verdict denied it.
     #[prost(bool, tag = "4")]
     pub(crate) denied: bool,
-    /// How often of these it was tried and failed.
+    /// How many of these were attempted and failed.
     #[prost(uint64, tag = "5")]
     pub(crate) failures: u64,
 }
@@ -137,7 +137,7 @@ pub(crate) struct AgentCounts {
     pub(crate) new_resources: u64,
     #[prost(uint64, tag = "7")]
     pub(crate) new_credentials: u64,
-    /// Of all time: rows of the agent in the sets.
+    /// The agent's all-time number of set members.
     #[prost(uint64, tag = "8")]
     pub(crate) seen: u64,
 }
@@ -167,12 +167,12 @@ pub(crate) struct ToolRow {
     pub(crate) server: String,
     #[prost(string, tag = "5")]
     pub(crate) name: String,
-    /// Those that operators called good: while there are any, the first is good only when it is among them.
+    /// Definitions pinned by operators. If there are any, the first is accepted only if it is among them.
     #[prost(bytes = "vec", repeated, tag = "6")]
     pub(crate) pinned: Vec<Vec<u8>>,
 }
 
-/// A row of [`Table::MemoryRecords`]: who wrote a record last.
+/// A row of [`Table::MemoryRecords`]: the last writer of a record.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct MemoryRow {
     #[prost(string, tag = "1")]
@@ -182,7 +182,7 @@ pub(crate) struct MemoryRow {
 }
 
 impl SessionTraits {
-    /// Counts the first read of a resource of a system, and tells whether there was room to.
+    /// Counts the first read of a resource in a system, and returns whether it fit within the limit.
     pub(crate) fn count_read(&mut self, system: &str) -> bool {
         if let Some(known) = self.reads.iter_mut().find(|it| it.system == system) {
             known.resources = known.resources.saturating_add(1);
@@ -195,10 +195,10 @@ impl SessionTraits {
     }
 }
 
-/// What a text takes beside its letters.
+/// Memory overhead per string.
 const TEXT_BYTES: usize = 48;
 
-/// Traits as they were known last: few events change them, so that they are seldom read out of their row again.
+/// A cache of decoded traits. Few events change them, so the row rarely needs decoding again.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct KnownTraits {
     pub(crate) traits: SessionTraits,
@@ -211,7 +211,7 @@ impl KnownTraits {
         Box::new(Self { row, ..Self::default() })
     }
 
-    /// Returns about how much memory they take.
+    /// Returns their approximate memory use.
     pub(crate) fn bytes(&self) -> usize {
         let of = &self.traits;
         let texts = of.tools.len() + of.servers.len() + of.tags.len() + 2 * of.refusals.len() + of.reads.len();
@@ -221,7 +221,7 @@ impl KnownTraits {
     /// Decodes the traits from a row, unless the row is unchanged.
     pub(crate) fn read<S: Store>(&mut self, writes: &Writes<'_, S>, found: Found) -> Result<(), StoreFault> {
         writes.see(found, |key, row| {
-            // A row that is missing reads like one of nothing but defaults.
+            // A missing row reads as all defaults.
             let row = row.unwrap_or_default();
             if row != self.row {
                 *self = Self { traits: row::decode(Table::SessionTraits, key, row)?, row: row.to_vec() };
@@ -230,13 +230,13 @@ impl KnownTraits {
         })
     }
 
-    /// Writes the row, if they changed since they were read. `room` is for its bytes.
-    pub(crate) fn write<S: Store>(&mut self, writes: &mut Writes<'_, S>, key: &[u8], room: &mut Vec<u8>) {
-        room.clear();
-        self.traits.encode_raw(room);
-        if *room != self.row {
-            writes.put_bytes(Table::SessionTraits, key, &room);
-            self.row.clone_from(room);
+    /// Writes the row if the traits changed since they were read. `buffer` is scratch space for encoding.
+    pub(crate) fn write<S: Store>(&mut self, writes: &mut Writes<'_, S>, key: &[u8], buffer: &mut Vec<u8>) {
+        buffer.clear();
+        self.traits.encode_raw(buffer);
+        if *buffer != self.row {
+            writes.put_bytes(Table::SessionTraits, key, &buffer);
+            self.row.clone_from(buffer);
         }
     }
 }

@@ -12,9 +12,9 @@ pub struct Frontier<H> {
     hash: PhantomData<H>,
 }
 
-/// Nodes of one height that stand side by side.
+/// Adjacent nodes of one height.
 struct Level {
-    /// Which the first of them is.
+    /// The number of the first node.
     first: u64,
     nodes: Vec<Hash>,
 }
@@ -70,9 +70,8 @@ impl<H: TreeHash> Frontier<H> {
         self.size += 1;
     }
 
-    /// Adds leaf hashes, level by level, so that the nodes of a level are hashed side by side. Calls
-    /// `completed(height, number, root)` for every full subtree that they close, lowest first; subtrees of a height are numbered
-    /// from the left.
+    /// Adds leaf hashes level by level, so that each level is hashed as a batch. Calls `completed(height, number, root)` for every full
+    /// subtree that they close, lowest first; subtrees of a height are numbered from the left.
     pub fn extend(&mut self, leaves: Vec<Hash>, completed: impl FnMut(u32, u64, Hash)) {
         match leaves[..] {
             [leaf] => self.push_numbered(leaf, completed),
@@ -80,7 +79,7 @@ impl<H: TreeHash> Frontier<H> {
         }
     }
 
-    /// One leaf has nothing to be hashed beside, and the levels would cost more than its hashes.
+    /// Fast path for one leaf, where building the levels would cost more than the hashes.
     fn push_numbered(&mut self, leaf: Hash, mut completed: impl FnMut(u32, u64, Hash)) {
         let place = self.size;
         self.push(leaf, |height, root| completed(height, place >> height, root));
@@ -96,7 +95,7 @@ impl<H: TreeHash> Frontier<H> {
         let levels = self.grow(leaves, completed);
         let mut roots = vec![None; usize::try_from(self.size - before.size).unwrap_or_default()];
         for height in 0..u64::BITS - self.size.leading_zeros() {
-            // The peaks of this height, and of those roots that are begun already what stands to the right of it.
+            // The peaks of this height and, for roots already in progress, the partial hash to their right.
             let (mut begun, mut children) = (Vec::new(), Vec::new());
             for (size, root) in (before.size + 1..).zip(&mut roots).filter(|(size, _)| size >> height & 1 == 1) {
                 let peak = levels.get(height as usize).and_then(|level| level.get((size >> height) - 1));

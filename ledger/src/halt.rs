@@ -1,14 +1,14 @@
-//! What ends a submission early: an answer that refuses it, or a local store that failed.
+//! The errors that end a submission early: a refusal, or a local store failure.
 
 use crate::refusal::Refusal;
 use crate::store::StoreFault;
 
-/// Why something is not carried out. The two must not be mixed up: every replica refuses the same, but only one has the fault.
+/// Why a submission was not applied. The two must stay distinct: a refusal is deterministic across replicas, but a store fault is local.
 #[derive(Debug)]
 pub(crate) enum Halt {
-    /// The submission gets this answer.
+    /// The submission is refused.
     Refused(Refusal),
-    /// There is no answer, and the replica must stop.
+    /// There is no outcome, and the replica must stop.
     Store(StoreFault),
 }
 

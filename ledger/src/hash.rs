@@ -33,7 +33,7 @@ impl std::fmt::Debug for Hash {
     }
 }
 
-/// A member, by its digest: names can be long, and two that share 128 bits of BLAKE3 are not found.
+/// A set member, identified by a 128-bit BLAKE3 digest of its possibly long name. Collisions are infeasible.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Member(pub(crate) [u8; 16]);
 
@@ -50,7 +50,7 @@ pub trait TreeHash {
     fn leaf(data: &[u8]) -> Hash;
     /// Hashes two children.
     fn node(left: &Hash, right: &Hash) -> Hash;
-    /// Hashes pairs of children that stand one behind the other: as [`Self::node`] hashes each, perhaps side by side.
+    /// Hashes consecutive pairs of children like [`Self::node`], possibly as a SIMD batch.
     fn nodes(children: &[Hash]) -> Vec<Hash> {
         let (pairs, _) = children.as_chunks();
         pairs.iter().map(|[left, right]| Self::node(left, right)).collect()
@@ -102,7 +102,7 @@ static KEY_ENTRY: LazyLock<ContextKey> = LazyLock::new(|| hash_derive_key_contex
 static MAP_LEAF: LazyLock<ContextKey> = LazyLock::new(|| hash_derive_key_context("proofline/v1 map leaf"));
 static MAP_NODE: LazyLock<ContextKey> = LazyLock::new(|| hash_derive_key_context("proofline/v1 map node"));
 
-/// Hashes a few bytes. A hasher that is made of its key is cheaper than a copy of a prepared one, which is two kilobytes.
+/// Hashes a few bytes. Building a hasher from its key is cheaper than cloning a prepared one, which is two kilobytes.
 fn keyed(context: &ContextKey, parts: &[&[u8]]) -> Hash {
     let mut hasher = Hasher::new_from_context_key(context);
     for part in parts {
@@ -131,11 +131,11 @@ impl TreeHash for ContentHash {
 }
 
 impl ContentHash {
-    /// Hashes the exact bytes of several leaves: as [`TreeHash::leaf`] hashes each, side by side.
-    pub(crate) fn leaves(of: &[impl AsRef<[u8]>]) -> Vec<Hash> {
-        match of {
+    /// Hashes several leaves like [`TreeHash::leaf`], as a batch.
+    pub(crate) fn leaves(inputs: &[impl AsRef<[u8]>]) -> Vec<Hash> {
+        match inputs {
             [one] => vec![Self::leaf(one.as_ref())],
-            _ => LEAVES.texts(of),
+            _ => LEAVES.texts(inputs),
         }
     }
 }
@@ -154,11 +154,11 @@ pub fn facts_digest(facts: &[u8]) -> Hash {
 
 /// Digests the exact bytes of the facts of several events, as [`facts_digest`] does of one.
 #[must_use]
-pub(crate) fn facts_digests(of: &[impl AsRef<[u8]>]) -> Vec<Hash> {
-    MANY_FACTS.texts(of)
+pub(crate) fn facts_digests(inputs: &[impl AsRef<[u8]>]) -> Vec<Hash> {
+    MANY_FACTS.texts(inputs)
 }
 
-/// Digests texts that belong together, each with its length.
+/// Digests a sequence of length-prefixed strings.
 fn of_texts(context: &LazyLock<ContextKey>, texts: &[&[u8]]) -> Hash {
     let mut hasher = Hasher::new_from_context_key(context);
     for text in texts {
@@ -173,13 +173,13 @@ pub(crate) fn rule_set_digest(engine: &str, schema: &str, rules: &str) -> Hash {
     of_texts(&RULES, &[engine.as_bytes(), schema.as_bytes(), rules.as_bytes()])
 }
 
-/// Digests an action that asks for an approval: tenant, session, agent, and the intent without the id of its call.
+/// Digests an action for approval: tenant, session, agent, and the intent without its call id.
 #[must_use]
 pub(crate) fn action_digest(tenant: &str, session: &str, agent: &str, intent: &[u8]) -> Hash {
     of_texts(&ACTION, &[tenant.as_bytes(), session.as_bytes(), agent.as_bytes(), intent])
 }
 
-/// Names who reads the log, and what for.
+/// Digests a log reader and their purpose.
 #[must_use]
 pub(crate) fn reading_digest(reader: &str, purpose: &str) -> Hash {
     of_texts(&READING, &[reader.as_bytes(), purpose.as_bytes()])
@@ -188,7 +188,8 @@ pub(crate) fn reading_digest(reader: &str, purpose: &str) -> Hash {
 /// What [`state_digest`] puts before the writes of an entry.
 pub(crate) const STATE_HEAD_BYTES: usize = 80;
 
-/// Digests the state behind an entry: the digest before it, its leaf, and what it wrote. `written` begins with room for the rest.
+/// Computes the state digest after an entry from the previous digest, its leaf and its writes. `written` begins with space reserved for the
+/// header.
 #[must_use]
 pub(crate) fn state_digest(before: &Hash, index: EntryIndex, leaf: &Hash, next_session: u64, written: &mut [u8]) -> Hash {
     debug_assert!(written.len() >= STATE_HEAD_BYTES, "the digest would not cover the entry");
@@ -201,7 +202,7 @@ pub(crate) fn state_digest(before: &Hash, index: EntryIndex, leaf: &Hash, next_s
     STATES.one(written)
 }
 
-/// Hashes a key: its place in the map. Values are no longer than an event.
+/// Hashes a key to its position in the map. Values are no longer than an event.
 #[must_use]
 pub(crate) fn map_key(dimension: Dimension, tenant: &str, value: &str) -> Hash {
     let mut spelled = Vec::with_capacity(tenant.len() + value.len() + 5);
@@ -209,7 +210,7 @@ pub(crate) fn map_key(dimension: Dimension, tenant: &str, value: &str) -> Hash {
     keyed(&MAP_KEY, &[&spelled])
 }
 
-/// Writes what the hash of a key is over, the value in pieces.
+/// Encodes a key for hashing. The value is given in pieces.
 pub(crate) fn spell_map_key(dimension: Dimension, tenant: &str, value: &[&str], spelled: &mut Vec<u8>) {
     map_key_parts(dimension, tenant, value, |part| {
         spelled.extend_from_slice(part);
@@ -217,24 +218,24 @@ pub(crate) fn spell_map_key(dimension: Dimension, tenant: &str, value: &[&str], 
     });
 }
 
-/// Tells whether [`spell_map_key`] writes these bytes.
+/// Returns whether [`encode_map_key`] produces these bytes.
 #[inline]
 pub(crate) fn is_spelled(dimension: Dimension, tenant: &str, value: &[&str], mut spelled: &[u8]) -> bool {
     map_key_parts(dimension, tenant, value, |part| spelled.strip_prefix(part).map(|rest| spelled = rest).is_some()) && spelled.is_empty()
 }
 
-/// Shows the parts of a key to `goes_on` while it says so, and tells whether it did to the end.
+/// Passes each part of a key to `visit` until it returns false, and returns whether all were accepted.
 #[inline(always)]
-fn map_key_parts(dimension: Dimension, tenant: &str, value: &[&str], mut goes_on: impl FnMut(&[u8]) -> bool) -> bool {
+fn map_key_parts(dimension: Dimension, tenant: &str, value: &[&str], mut visit: impl FnMut(&[u8]) -> bool) -> bool {
     let length = |bytes: usize| u16::try_from(bytes).unwrap_or(u16::MAX).to_be_bytes();
-    goes_on(&[u8::try_from(i32::from(dimension)).unwrap_or_default()])
-        && goes_on(&length(tenant.len()))
-        && goes_on(tenant.as_bytes())
-        && goes_on(&length(value.iter().map(|piece| piece.len()).sum()))
-        && value.iter().all(|piece| piece.is_empty() || goes_on(piece.as_bytes()))
+    visit(&[u8::try_from(i32::from(dimension)).unwrap_or_default()])
+        && visit(&length(tenant.len()))
+        && visit(tenant.as_bytes())
+        && visit(&length(value.iter().map(|piece| piece.len()).sum()))
+        && value.iter().all(|piece| piece.is_empty() || visit(piece.as_bytes()))
 }
 
-/// Hashes keys that are written as [`spell_map_key`] writes them.
+/// Hashes keys encoded by [`encode_map_key`].
 pub(crate) fn map_keys(spelled: &[impl AsRef<[u8]>]) -> Vec<Hash> {
     MANY_KEYS.texts(spelled)
 }
@@ -245,7 +246,7 @@ pub(crate) fn key_entry(index: u64) -> Hash {
     KEY_ENTRIES.one(&index.to_be_bytes())
 }
 
-/// Hashes what the map says of a key.
+/// Hashes a key's leaf in the map.
 #[must_use]
 pub(crate) fn map_leaf(key: &Hash, count: u64, root: &Hash) -> Hash {
     keyed(&MAP_LEAF, &[&key.0, &count.to_be_bytes(), &root.0])

@@ -1,4 +1,4 @@
-//! Coordinates, each a type of its own: an entry index is never a session position, and neither is a size.
+//! Newtypes for coordinates, so that entry indexes, session positions and sizes cannot be mixed up.
 
 macro_rules! coordinate {
     ($(#[$doc:meta])* $name:ident($inner:ty)) => {
@@ -15,7 +15,7 @@ macro_rules! coordinate {
 }
 
 coordinate!(
-    /// Place of an entry, from 0 in the first log. It names its log: see [`proofline_proto::logs`]. Not a Raft log index.
+    /// The index of an entry, from 0 in the first log. It identifies its log: see [`proofline_proto::logs`]. Not a Raft log index.
     EntryIndex(u64)
 );
 coordinate!(
@@ -23,11 +23,11 @@ coordinate!(
     TreeSize(u64)
 );
 coordinate!(
-    /// Place of an entry in its session, dense from 0.
+    /// The position of an entry in its session, dense from 0.
     Position(u64)
 );
 coordinate!(
-    /// The ledger's own short name for a session: the order in which sessions were first seen.
+    /// The ledger's compact id for a session: the order in which sessions were first seen.
     SessionOrdinal(u64)
 );
 coordinate!(
@@ -39,7 +39,7 @@ coordinate!(
     Epoch(u64)
 );
 coordinate!(
-    /// Place of a batch in its epoch, from 1.
+    /// The sequence number of a batch in its epoch, from 1.
     Sequence(u64)
 );
 coordinate!(
@@ -66,7 +66,7 @@ impl TreeSize {
         proofline_proto::logs::within(self.0)
     }
 
-    /// Tells whether the tree of this size has an entry.
+    /// Returns whether the tree of this size has an entry.
     #[must_use]
     pub const fn contains(self, index: EntryIndex) -> bool {
         self.start().0 <= index.0 && index.0 < self.0

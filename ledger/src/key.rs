@@ -8,10 +8,10 @@ use crate::ids::{EntryIndex, Epoch, Lane, Position, Sequence, SessionOrdinal, Un
 /// The key of a table that has one row.
 pub(crate) const SINGLE: &[u8] = b"";
 
-/// A key that is built to be looked up: most need no memory of their own.
+/// A lookup key. Most are stored inline, without allocation.
 pub(crate) type RowKey = SmallVec<[u8; SHORT_BYTES]>;
 
-/// How long keys may be that need no memory of their own.
+/// The longest key that is stored inline.
 const SHORT_BYTES: usize = 96;
 
 /// Joins the pieces of a key.
@@ -27,7 +27,7 @@ pub(crate) fn join(pieces: &[&[u8]]) -> RowKey {
     RowKey::from_buf_and_len(short, length)
 }
 
-/// The length of a text, as it stands before it. Identifiers are at most ID_BYTES_MAX long where they enter.
+/// The length prefix of a string. Identifiers are limited to ID_BYTES_MAX on input.
 #[inline]
 pub(crate) fn length(text: &str) -> [u8; 2] {
     u16::try_from(text.len()).unwrap_or(u16::MAX).to_be_bytes()
@@ -51,7 +51,7 @@ pub(crate) fn entry(index: EntryIndex) -> [u8; 8] {
     index.0.to_be_bytes()
 }
 
-/// The proof of the last entry of an earlier log: behind every entry index in the same table.
+/// The key for the proof of an earlier log's last entry. It sorts after every entry index in the same table.
 pub(crate) fn last_entry(log: u32) -> RowKey {
     join(&[&[u8::MAX], &log.to_be_bytes()])
 }
@@ -62,14 +62,14 @@ pub(crate) fn lane(collector: &str, lane: Lane) -> RowKey {
     key
 }
 
-pub(crate) fn lane_epoch(collector: &str, of: Lane, epoch: Epoch) -> RowKey {
-    let mut key = lane(collector, of);
+pub(crate) fn lane_epoch(collector: &str, lane_id: Lane, epoch: Epoch) -> RowKey {
+    let mut key = lane(collector, lane_id);
     key.extend_from_slice(&epoch.0.to_be_bytes());
     key
 }
 
-pub(crate) fn statement(collector: &str, of: Lane, epoch: Epoch, sequence: Sequence) -> RowKey {
-    let mut key = lane_epoch(collector, of, epoch);
+pub(crate) fn statement(collector: &str, lane_id: Lane, epoch: Epoch, sequence: Sequence) -> RowKey {
+    let mut key = lane_epoch(collector, lane_id, epoch);
     key.extend_from_slice(&sequence.0.to_be_bytes());
     key
 }
@@ -112,7 +112,7 @@ pub(crate) fn command(subject: &str, index: EntryIndex) -> RowKey {
     key
 }
 
-/// What the grants of a role to an identity begin with, whatever their tenants.
+/// The key prefix of an identity's grants of one role, for all tenants.
 pub(crate) fn grants(spiffe_id: &str, role: i32) -> RowKey {
     let mut key = text(spiffe_id);
     key.extend_from_slice(&role.to_be_bytes());
@@ -125,7 +125,7 @@ pub(crate) fn grant(spiffe_id: &str, role: i32, tenant: &str) -> RowKey {
     key
 }
 
-/// Takes the key of a grant apart.
+/// Parses the key of a grant.
 pub(crate) fn parse_grant(key: &[u8]) -> Option<(String, i32, String)> {
     let (spiffe_id, rest) = split_text(key)?;
     let (role, rest) = rest.split_first_chunk()?;
@@ -139,7 +139,7 @@ fn split_text(key: &[u8]) -> Option<(String, &[u8])> {
     Some((String::from_utf8(text.to_vec()).ok()?, rest))
 }
 
-/// A message of an outlet: the change that it is about, and its place among the messages about it.
+/// The key of a queued message: its outlet, the change, and its ordinal among that change's messages.
 pub(crate) fn outbox(outlet: &str, index: EntryIndex, ordinal: u32) -> RowKey {
     let mut key = text(outlet);
     key.extend_from_slice(&index.0.to_be_bytes());
@@ -147,7 +147,7 @@ pub(crate) fn outbox(outlet: &str, index: EntryIndex, ordinal: u32) -> RowKey {
     key
 }
 
-/// Reads the end of a key that [`outbox`] made.
+/// Parses the entry index and ordinal from an [`outbox`] key.
 pub(crate) fn outbox_place(key: &[u8]) -> Option<(EntryIndex, u32)> {
     let (rest, ordinal) = key.split_last_chunk()?;
     let index = rest.last_chunk()?;
@@ -165,16 +165,16 @@ pub(crate) fn delivery(outlet: &str, index: EntryIndex) -> RowKey {
 }
 
 /// A block of the list of a key, by the key's hash.
-pub(crate) fn key_block(of: &Hash, number: u64) -> Vec<u8> {
-    [&of.0[..], &number.to_be_bytes()].concat()
+pub(crate) fn key_block(hashed_key: &Hash, number: u64) -> Vec<u8> {
+    [&hashed_key.0[..], &number.to_be_bytes()].concat()
 }
 
 /// A subtree of the list of a key, by the key's hash.
-pub(crate) fn key_hash(of: &Hash, level: u8, number: u64) -> Vec<u8> {
-    [&of.0[..], &[level], &number.to_be_bytes()].concat()
+pub(crate) fn key_hash(hashed_key: &Hash, level: u8, number: u64) -> Vec<u8> {
+    [&hashed_key.0[..], &[level], &number.to_be_bytes()].concat()
 }
 
-/// The first key behind every key that begins with `prefix`.
+/// Returns the exclusive upper bound of all keys that begin with `prefix`.
 pub(crate) fn behind(prefix: &[u8]) -> RowKey {
     let mut key = RowKey::from_slice(prefix);
     while let Some(last) = key.pop() {

@@ -1,9 +1,9 @@
 //! The replicated state machine of Proofline and its proof builder.
 //!
-//! What it holds: collectors' chains, the registry, sessions, and two kinds of Merkle trees over what was committed.
-//! What is always true: the same submissions in the same order at the same times give the same bytes everywhere; every
-//! change of state that can influence a later entry is itself an entry, so the entries alone re-derive everything.
-//! What it does not do: no I/O, no clock, no randomness, no threads. The store it reads through is a [`Store`].
+//! It holds collectors' chains, the registry, sessions, and two kinds of Merkle trees over committed entries. It is deterministic: the same
+//! submissions in the same order at the same times give the same bytes everywhere. Every state change that can influence a later entry is
+//! itself an entry, so all state can be re-derived from the entries. It uses no I/O, clock, randomness or threads, and reads state through
+//! a [`Store`].
 
 mod act;
 mod apply;

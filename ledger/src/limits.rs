@@ -2,97 +2,97 @@
 
 /// Longest entry, in bytes: an entry bundle of tlog-tiles carries 16-bit lengths.
 pub const ENTRY_BYTES_MAX: usize = 65_535;
-/// Longest event, in bytes: leaves room in its entry for the place, the decision and the session root.
+/// Longest event, in bytes. Leaves space in its entry for the position, the decision and the session root.
 pub const EVENT_BYTES_MAX: usize = 60_000;
-/// Most values of each repeated field of an event, wherever in it the field stands.
+/// Most values in any repeated field of an event, at any depth.
 pub const EVENT_LIST_MAX: usize = 64;
 /// Most events in one batch.
 pub const BATCH_EVENTS_MAX: usize = 4_096;
 /// Most bytes of events in one batch.
 pub const BATCH_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// Longest command, in bytes: a rule set and what stands around it.
+/// Longest command, in bytes: a rule set plus its envelope.
 pub const COMMAND_BYTES_MAX: usize = 52 * 1024;
 /// Longest identifier, in bytes.
 pub const ID_BYTES_MAX: usize = 256;
 /// Longest collector or operator id, in bytes.
 pub const SIGNER_ID_BYTES_MAX: usize = 128;
-/// Longest name of a key, which is a node's or the log's, in bytes: that of policy files.
+/// Longest name of a node or log key, in bytes: the limit in policy files.
 pub const KEY_NAME_BYTES_MAX: usize = 255;
 /// Longest name of the log, in bytes.
 pub const ORIGIN_BYTES_MAX: usize = 128;
 /// Lanes of one collector.
 pub const LANES_MAX: u32 = 64;
-/// Openings of a lane whose nonces are remembered: a nonce of one of them gets its first answer again.
+/// Recent openings of a lane whose nonces are stored, so that a retry gets the original response.
 pub const OPENINGS_KEPT: u64 = 16;
-/// Sessions above a session, itself included.
+/// Longest chain of a session and its ancestors.
 pub const SESSION_DEPTH_MAX: u32 = 32;
 /// Leaves of a session tree whose root is stored.
 pub const SESSION_CHUNK_LEAVES: u64 = 1_024;
-/// Longest life of a command, in nanoseconds: 24 hours.
+/// Longest validity of a command, in nanoseconds: 24 hours.
 pub const COMMAND_LIFE_MAX_NS: u64 = 24 * 3_600 * 1_000_000_000;
-/// How long a request for an approval waits for an answer, in nanoseconds: 24 hours. Before apply version 2 it waited for ever.
+/// Timeout of an approval request, in nanoseconds: 24 hours. Before apply version 2 there was none.
 pub const APPROVAL_WAITS_NS: u64 = 24 * 3_600 * 1_000_000_000;
-/// Distance of observed and committed time that is marked with a finding, in nanoseconds: one hour.
+/// Difference between observed time and commit time that triggers a finding, in nanoseconds: one hour.
 pub const OBSERVED_GAP_MAX_NS: u64 = 3_600 * 1_000_000_000;
-/// Events that a collector may append in an hour when its registration names no number.
+/// Default hourly quota of events per collector.
 pub const EVENTS_PER_HOUR_DEFAULT: u64 = 3_600_000;
-/// Sessions that a collector may open in an hour when its registration names no number.
+/// Default hourly quota of new sessions per collector.
 pub const SESSIONS_PER_HOUR_DEFAULT: u64 = 100_000;
-/// Bytes of payloads that the events of a collector may commit to in an hour when its registration names no number: 16 GiB.
+/// Default hourly quota of committed payload bytes per collector: 16 GiB.
 pub const PAYLOAD_BYTES_PER_HOUR_DEFAULT: u64 = 16 << 30;
-/// Targets of one containment: what was asked for, and what shares its identity.
+/// Targets of one containment: the requested one, and those that share its identity.
 pub const CONTAINMENT_TARGETS_MAX: usize = 256;
 /// Containments that one target can be under at once.
 pub const CONTAINMENT_CASES_MAX: usize = 64;
-/// Credentials, and agent instances, of one session that are remembered.
+/// Most credentials, and most agent instances, stored per session.
 pub const SESSION_USES_MAX: usize = 16;
-/// Sessions that are remembered to have spawned one session.
+/// Most spawning sessions stored per session.
 pub const SPAWNERS_MAX: usize = 4;
-/// Sessions that are looked at above one event.
+/// Most ancestor sessions visited per event.
 pub const SESSIONS_ABOVE_MAX: usize = 128;
 /// Longest reason of a containment or a release, in bytes.
 pub const REASON_BYTES_MAX: usize = 1_024;
-/// Where counters stop, so that sums of them in a rule cannot overflow: 2^53.
+/// The value at which counters saturate, so that sums in a rule cannot overflow: 2^53.
 pub const COUNT_MAX: u64 = 1 << 53;
 /// Members of one set of a session.
 pub const SESSION_SET_MAX: u64 = 4_096;
-/// Resources and systems that one event enters into the sets of its session and of those above it.
+/// Most resources and systems that one event inserts into the sets of its session and its ancestors.
 pub const MEMBERS_PER_EVENT_MAX: usize = 128;
-/// Findings of rules in one entry: the gravest.
+/// Most rule findings per entry; the most severe are kept.
 pub const FINDINGS_MAX: usize = 40;
-/// Bytes of facts that are kept beside the log; larger ones come out of a replay.
+/// Largest facts stored alongside the log, in bytes. Larger ones are recovered by replay.
 pub const FACTS_KEPT_BYTES_MAX: usize = 4_096;
-/// Resources, tools, servers and credentials of one agent that are remembered, over all its sessions.
+/// Most resources, tools, servers and credentials stored per agent, over all its sessions.
 pub const AGENT_SET_MAX: u64 = 65_536;
-/// Tools, servers, tags and refused actions of one session that are remembered.
+/// Most tools, servers, tags and refused actions stored per session.
 pub const SESSION_LIST_MAX: usize = 64;
-/// Longest life of a credential that is not called standing, in seconds: 12 hours.
+/// A credential with a longer lifetime is a standing credential. In seconds: 12 hours.
 pub const STANDING_CREDENTIAL_S: u64 = 12 * 3_600;
 /// Definitions of one tool that can be pinned at once.
 pub const TOOL_PINS_MAX: usize = 16;
 /// Most rules of a rule set.
 pub const RULES_MAX: usize = 200;
-/// Longest rule set, in bytes: it stands in its entry as a whole.
+/// Longest rule set, in bytes. The whole set is stored in its entry.
 pub const RULES_BYTES_MAX: usize = 48 * 1_024;
-/// Longest rule, in bytes, comments apart: what can be read without a stack beyond bounds.
+/// Longest rule, in bytes, excluding comments. This bounds the parser's stack use.
 pub const RULE_BYTES_MAX: usize = 4_096;
 /// Deepest nesting of the conditions of a rule.
 pub const RULE_DEPTH_MAX: usize = 32;
-/// The newest apply version that this build knows; it knows all before it.
+/// The highest apply version that this build supports. It supports all earlier ones.
 pub const APPLY_VERSION: u32 = 2;
-/// The newest one that will not change any more. What is beyond it is a draft, for development clusters alone.
+/// The highest frozen apply version. Later ones are drafts, for development clusters only.
 pub const APPLY_VERSION_FINAL: u32 = 2;
 /// Longest URL of an outlet, in bytes.
 pub const URL_BYTES_MAX: usize = 1_024;
-/// Longest id of an outlet or of its key, in bytes: they are names of files.
+/// Longest id of an outlet or of its key, in bytes. They are used as file names.
 pub const OUTLET_ID_BYTES_MAX: usize = 64;
 /// Outlets that can be registered.
 pub const OUTLETS_MAX: usize = 64;
-/// Messages of one outlet that may wait. What comes beyond is counted, not kept, except for one `stream-updated`.
+/// Queue capacity of one outlet. Further messages are counted and dropped, except for one `stream-updated`.
 pub const OUTBOX_MAX: u64 = 4_096;
-/// Messages behind which a stream is not verified.
+/// Queue length at which a stream's verification is refused.
 pub const VERIFIED_BEHIND_MAX: u64 = 16;
-/// Longest time after which an outlet may escalate, in seconds: a day.
+/// Longest escalation timeout of an outlet, in seconds: a day.
 pub const ESCALATE_AFTER_MAX_S: u32 = 86_400;
 /// Longest state of a verification event, in bytes.
 pub const VERIFICATION_STATE_BYTES_MAX: usize = 256;
@@ -100,33 +100,33 @@ pub const VERIFICATION_STATE_BYTES_MAX: usize = 256;
 pub const DELIVERY_ERROR_BYTES_MAX: usize = 64;
 /// Tenants without an old enough intent that one page of unresolved intents skips.
 pub const TENANTS_SKIPPED_MAX: usize = 256;
-/// Agents that one page of agents in one state looks at.
+/// Most agents scanned for one page when filtering by state.
 pub const LOOKED_AT_MAX: usize = 1_000;
-/// Keys that a question can begin with.
+/// Most start keys of a lineage query.
 pub const LINEAGE_STARTS_MAX: usize = 64;
-/// Steps that a question can go.
+/// Greatest depth of a lineage query.
 pub const LINEAGE_DEPTH_MAX: u32 = 32;
-/// Keys, once for each direction, that one answer can lead to.
+/// Most keys that one lineage query can reach, counted once per direction.
 pub const LINEAGE_STATES_MAX: usize = 100_000;
 /// Longest name of a reader, and longest purpose of reading, in bytes.
 pub const ACCESS_TEXT_BYTES_MAX: usize = 256;
 /// Longest payload, in bytes: 1 MiB.
 pub const PAYLOAD_BYTES_MAX: usize = 1 << 20;
-/// Subjects that the payloads of one event can be of.
+/// Most distinct subjects among the payloads of one event.
 pub const SUBJECTS_PER_EVENT_MAX: usize = 8;
-/// What the payloads of one subject stand under, as far as an erasure looks while holds are in force.
+/// Most targets linked to one subject that an erasure scans while holds are active.
 pub const SUBJECT_TIES_MAX: usize = 4_096;
-/// Holds of one tenant that an erasure looks at.
+/// Most holds of one tenant that an erasure scans.
 pub const HOLDS_LOOKED_AT_MAX: usize = 4_096;
 /// Shortest retention of payloads, in days: six months.
 pub const RETENTION_FLOOR_DAYS: u32 = 183;
 /// Longest retention of payloads, in days.
 pub const RETENTION_DAYS_MAX: u32 = 36_500;
-/// Longest recorded question, in bytes.
+/// Longest recorded query, in bytes.
 pub const ACCESS_QUESTION_BYTES_MAX: usize = 16 * 1_024;
 /// Bytes of the last checkpoint of a log: the genesis of the successor holds it.
 pub const LAST_CHECKPOINT_BYTES_MAX: usize = 24 * 1024;
 /// Bytes of the keys of operators and nodes in the genesis of a successor.
 pub const SUCCESSOR_KEYS_BYTES_MAX: usize = 32 * 1024;
-/// Last entries of a log that go to its successor even if nothing refers to them: late reports still find their intents.
+/// The last entries of a log that its successor inherits even if nothing refers to them, so that late reports still find their intents.
 pub const RECENT_ENTRIES_INHERITED: u64 = 20_000;

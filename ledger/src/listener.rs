@@ -1,9 +1,9 @@
-//! Outlets that ask for more than changes of what is contained: for requests for an approval, or for findings.
+//! Outlets that subscribe to approval requests or findings, in addition to containment changes.
 
 use proofline_proto::v1;
 use v1::Severity;
 
-/// An outlet that names approvals or findings.
+/// An outlet that subscribes to approval requests or findings.
 #[derive(Clone, Debug)]
 pub(crate) struct Listener {
     pub(crate) outlet_id: String,
@@ -32,7 +32,7 @@ impl Listener {
     }
 }
 
-/// Tells whether an outlet asks for anything but changes of what is contained.
+/// Returns whether an outlet subscribes to anything besides containment changes.
 pub(crate) fn wants_notices(outlet: &v1::Outlet) -> bool {
     outlet.approvals || outlet.findings_from != 0
 }

@@ -1,7 +1,7 @@
-//! What lists find their rows by: for each tenant the numbers of what is open, and of what is closed, in their order.
+//! Secondary indexes for listings: for each tenant, the ordered numbers of open rows and of closed rows.
 //!
-//! Always true: a row that is listed stands in exactly one place, and a page reads no more places than it answers with, from
-//! each range that it looks at. No decision reads a place: the entries alone determine them.
+//! Invariants: a listed row has exactly one position, and a page reads no more index rows from each range than it returns. No decision
+//! reads these indexes; they are derived from the entries alone.
 
 use crate::key::{self, RowKey};
 use crate::store::{Direction, KeyRange, Store, StoreFault, Table};
@@ -11,35 +11,35 @@ use crate::writes::Writes;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum List {
-    /// Requests for an approval, by the intent that asks; a place holds the key of its row.
+    /// Approval requests, by the requesting intent. The value is the request's row key.
     Approvals = 1,
     /// Holds, by their number.
     Holds = 2,
-    /// Containments, by their number, under the tenant of what was asked for.
+    /// Containments, by number, under the tenant of the requested target.
     Containments = 3,
-    /// The same once more, for who looks over all tenants.
+    /// Containments of all tenants, by number.
     ContainmentsOfAll = 4,
-    /// Events that came for a sealed session, by their entries, under [`session`]. From apply version 2 on.
+    /// Rejections for a sealed session, by entry, under [`session`]. From apply version 2 on.
     Rejected = 5,
-    /// Requests for an approval whose wait ended in an earlier log, by the intent; a place holds the index of the entry that ended it.
+    /// Approval requests whose wait ended in an earlier log, by intent. The value is the index of the entry that ended it.
     Over = 6,
 }
 
-/// Names a session where other lists have a tenant: ids have no control characters.
+/// Returns a session's scope, used in place of a tenant. It is unambiguous because ids have no control characters.
 pub(crate) fn session(tenant: &str, id: &str) -> String {
     format!("{tenant}\n{id}")
 }
 
-/// What of a list is wanted.
+/// Which rows a listing includes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wanted {
-    /// What still waits, or still holds.
+    /// Only pending or active rows.
     Open,
-    /// What was answered or released, too.
+    /// Also resolved or released rows.
     Everything,
 }
 
-/// How a row stands.
+/// Whether a row is open or closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum State {
@@ -47,7 +47,7 @@ pub(crate) enum State {
     Closed = 1,
 }
 
-/// Where a row is found.
+/// A row's position in a list index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Place<'a> {
     pub(crate) list: List,
@@ -71,19 +71,18 @@ impl Place<'_> {
         key
     }
 
-    /// Lists a row here.
+    /// Inserts a row at this position.
     pub(crate) fn enter<S: Store>(&self, writes: &mut Writes<'_, S>, row_key: &[u8]) {
         writes.put_bytes(Table::Listed, self.key(), row_key);
     }
 
-    /// Lists it here no longer.
+    /// Removes the row at this position.
     pub(crate) fn leave<S: Store>(&self, writes: &mut Writes<'_, S>) {
         writes.remove(Table::Listed, self.key());
     }
 }
 
-/// Returns the numbers behind `after` of what some tenants have in a list, in their order, at most `limit`, each with what its
-/// place holds.
+/// Returns at most `limit` numbers greater than `after` from the tenants' lists, in order, each with its value.
 pub(crate) fn page(
     store: &impl Store,
     list: List,

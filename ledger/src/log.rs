@@ -1,7 +1,7 @@
-//! The log itself: gives each entry its index, its place in the trees, and its share of the state digest.
+//! The log: assigns each entry its index and tree positions, and folds it into the state digest.
 //!
-//! What an entry says is known when it is appended. Its hashes are made with those of all others that were appended
-//! since: BLAKE3 hashes many side by side in little more than the time of one, and no decision waits for a hash.
+//! An entry's content is fixed when it is appended, but hashing is deferred and batched: BLAKE3 hashes many inputs in little more than the
+//! time of one, and no decision depends on a hash.
 
 mod encoding;
 
@@ -25,14 +25,14 @@ use crate::writes::Writes;
 pub(crate) const TILE_HASHES: u64 = 256;
 
 const _: () = assert!(logs::SPAN.is_multiple_of(TILE_HASHES), "every log begins at the edge of a tile");
-/// Bytes of room that are kept from one completion to the next.
+/// Buffer capacity retained between completions, in bytes.
 const ROOM_BYTES_MAX: usize = 1 << 20;
 
-/// What the log knows of itself between two applies.
+/// The log's in-memory state between applies.
 #[derive(Clone, Debug)]
 pub(crate) struct Log {
     pub(crate) origin: String,
-    /// By which rules entries are judged and written, 0 before the first.
+    /// The active apply version; 0 before the first entry.
     pub(crate) version: u32,
     pub(crate) next_session: u64,
     /// Targets that are contained now.
@@ -59,13 +59,13 @@ pub(crate) struct Log {
     digest: Hash,
     now: UnixNanos,
     appended: Vec<Appended>,
-    /// The entries that were appended, one behind the other, with zeros for the hashes that they wait for.
+    /// The appended entries, concatenated, with zeros in place of pending hashes.
     entries: Vec<u8>,
-    /// What the state digest covers of each, in the same way.
+    /// Their digested writes, concatenated.
     written: Vec<u8>,
     /// Their exact facts.
     facts: Vec<u8>,
-    /// Which keys entries carry, for who asks for that.
+    /// The postings of new entries, if collection is enabled.
     pub(crate) keys: Option<Carried>,
 }
 
@@ -81,7 +81,7 @@ struct Appended {
     written: usize,
 }
 
-/// An entry that is no event, before it has a place.
+/// A non-event entry that has no index yet.
 pub(crate) struct Draft<'a> {
     pub(crate) body: v1::entry_core::Body,
     pub(crate) session: Option<InSession<'a>>,
@@ -94,7 +94,7 @@ impl Draft<'_> {
     }
 }
 
-/// The session that an entry belongs to, from `Sessions::grow`.
+/// The session that an entry belongs to, from `SessionCache::grow`.
 pub(crate) struct InSession<'a> {
     pub(crate) tenant: &'a str,
     pub(crate) id: &'a str,
@@ -137,12 +137,12 @@ impl Log {
         TreeSize(self.first + self.tree.size() + self.appended.len() as u64)
     }
 
-    /// Tells whether the last entry of the log is appended.
+    /// Returns whether the last entry of the log is appended.
     pub(crate) fn has_ended(&self) -> bool {
         self.end.as_ref().is_some_and(|end| self.committed > end.order_index)
     }
 
-    /// Becomes the next log, before its genesis. The counters and the state digest go on.
+    /// Switches to the next log, before its genesis. The counters and the state digest continue.
     pub(crate) fn succeed(&mut self, origin: &str, now: UnixNanos) {
         debug_assert!(self.appended.is_empty(), "a log ends between two applies");
         if self.tree.size() > RECENT_ENTRIES_INHERITED {
@@ -163,7 +163,7 @@ impl Log {
         self.digest
     }
 
-    /// Committed time of the newest entry: what the ledger takes for now.
+    /// The commit time of the latest entry, which is the ledger's current time.
     pub(crate) fn now(&self) -> UnixNanos {
         self.now
     }
@@ -192,15 +192,15 @@ impl Log {
         index
     }
 
-    /// Appends the entry of an event, as [`Self::append`] does another.
-    pub(crate) fn append_event<S: Store>(&mut self, writes: &mut Writes<'_, S>, of: &Recorded<'_>, session: Option<InSession<'_>>) {
+    /// Like [`Self::append`], for an event entry.
+    pub(crate) fn append_event<S: Store>(&mut self, writes: &mut Writes<'_, S>, recorded: &Recorded<'_>, session: Option<InSession<'_>>) {
         let index = self.next();
-        let (session, slot) = session.map(|of| of.enter(index)).unzip();
+        let (session, slot) = session.map(|session| session.enter(index)).unzip();
         if let Some(keys) = &mut self.keys {
-            keys.add_event(index, of.event, &of.statement.collector_id, &of.decision.findings);
+            keys.add_event(index, recorded.event, &recorded.statement.collector_id, &recorded.decision.findings);
         }
-        of.facts.write_to(&mut self.facts);
-        let layout = encoding::event(&mut self.entries, (index, self.now), session.as_ref(), of);
+        recorded.facts.write_to(&mut self.facts);
+        let layout = encoding::event(&mut self.entries, (index, self.now), session.as_ref(), recorded);
         self.end_entry(writes, layout, slot);
     }
 
@@ -211,7 +211,7 @@ impl Log {
         self.appended.push(Appended { layout, facts, session, next_session: self.next_session, written });
     }
 
-    /// Returns what an entry says. Until it is complete, the digest of its facts is zeros.
+    /// Returns an entry's core. Its facts digest is zeros until the entry is complete.
     pub(crate) fn core<S: Store>(&self, writes: &Writes<'_, S>, index: EntryIndex) -> Result<Option<v1::EntryCore>, StoreFault> {
         let parsed = |exact: &[u8]| entry::parse(exact).map(|(_, core)| core).ok_or_else(|| damaged(index));
         let at = index.0.checked_sub(self.first + self.tree.size()).and_then(|at| usize::try_from(at).ok());
@@ -226,7 +226,7 @@ impl Log {
         self.appended.len()
     }
 
-    /// Makes the leaves and the digests of what was appended, and writes the entries.
+    /// Computes the leaves and digests of the appended entries, and writes them.
     pub(crate) fn complete<S: Store>(&mut self, writes: &mut Writes<'_, S>, sessions: &mut Sessions) {
         let mut appended = std::mem::take(&mut self.appended);
         let digests = facts_digests(&between(&self.facts, appended.iter().map(|of| of.facts)));
@@ -296,13 +296,13 @@ impl<'a> InSession<'a> {
     }
 }
 
-/// Empties room that is used again; what was unusually large is given back.
-fn empty(room: &mut Vec<u8>) {
-    room.clear();
-    room.shrink_to(ROOM_BYTES_MAX);
+/// Clears a reused buffer, shrinking it if it is unusually large.
+fn empty(buffer: &mut Vec<u8>) {
+    buffer.clear();
+    buffer.shrink_to(ROOM_BYTES_MAX);
 }
 
-/// Cuts what lies one behind the other, by where each ends.
+/// Splits concatenated bytes at the given end offsets.
 fn between(bytes: &[u8], ends: impl Iterator<Item = usize>) -> Vec<&[u8]> {
     let mut began = 0;
     ends.map(|end| {

@@ -1,7 +1,7 @@
 //! Reads a checkpoint far enough to tell whether the nodes of this ledger cosigned it: docs/FORMATS.md, section 7.
 //!
-//! What a checkpoint proves to others is decided by the verifier; this only keeps a note that nobody stands behind from
-//! becoming the published one.
+//! The verifier decides what a checkpoint proves to others. This module only prevents a note without enough cosignatures from being
+//! published.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -27,14 +27,14 @@ pub(crate) struct Note<'a> {
     lines: Vec<&'a str>,
 }
 
-/// What a cosignature line carries behind the key id.
+/// The content of a cosignature line after the key id.
 struct Cosignature {
     unix_s: u64,
     signature: [u8; 64],
 }
 
 impl<'a> Note<'a> {
-    /// Takes a note apart; `None` when it is no checkpoint. Says nothing about its signatures.
+    /// Parses a note; `None` if it is not a checkpoint. Does not check signatures.
     pub(crate) fn parse(note: &'a [u8]) -> Option<Self> {
         let note = std::str::from_utf8(note).ok().filter(|note| note.len() <= NOTE_BYTES_MAX && !note.contains(is_control))?;
         let (text, signatures) = note.split_at(note.rfind("\n\n")? + 1);
@@ -48,7 +48,7 @@ impl<'a> Note<'a> {
         is_form.then_some(Self { origin, size: logs::size(origin, number)?, text, lines })
     }
 
-    /// Tells whether a line of the note is the cosignature of this node.
+    /// Returns whether a line of the note is the cosignature of this node.
     pub(crate) fn is_cosigned_by(&self, node: &v1::NodeKey) -> bool {
         let id = key_id(node);
         self.lines.iter().filter_map(|line| cosignature(line, &node.name, id)).any(|cosignature| {
@@ -58,8 +58,8 @@ impl<'a> Note<'a> {
     }
 }
 
-fn is_control(of: char) -> bool {
-    of < ' ' && of != '\n'
+fn is_control(character: char) -> bool {
+    character < ' ' && character != '\n'
 }
 
 fn key_id(node: &v1::NodeKey) -> [u8; 4] {

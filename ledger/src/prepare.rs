@@ -1,8 +1,8 @@
-//! Parses what a group carries and checks its signatures: what is a pure function of the bytes and dear, so that it can run in
-//! parallel before the serial apply. Nothing here looks at replicated state.
+//! Parses a group and verifies its signatures. This work is expensive and a pure function of the bytes, so it runs in parallel before the
+//! serial apply. Nothing here reads replicated state.
 //!
-//! Events themselves are read by the apply that decides on them: read before, on another thread, they are cold when their turn
-//! comes, and are given back to an allocator that another thread took them from.
+//! Events are decoded by the apply that decides on them. Decoding them earlier on another thread would cause cache misses and cross-thread
+//! deallocation.
 
 use proofline_proto::{logs, peer, v1};
 use prost::Message;
@@ -20,7 +20,7 @@ use crate::question::check_question;
 use crate::refusal::Refusal;
 use crate::signed::{self, Signed};
 
-/// One Raft entry, parsed. Parsing is total: what cannot be read is an item that will be refused.
+/// One parsed Raft entry. Parsing is total: unreadable input becomes an item that will be refused.
 #[derive(Clone, Debug)]
 pub struct PreparedGroup {
     /// The time that the leader proposed.
@@ -42,13 +42,13 @@ pub enum PreparedItem {
     Genesis(Box<v1::Genesis>),
     /// A signed note to publish.
     Checkpoint(Bytes),
-    /// What became of a message.
+    /// A delivery result.
     Delivery(PreparedDelivery),
-    /// What the state is said to be.
+    /// A state commitment.
     Commitment(PreparedCommitment),
-    /// Somebody reads evidence.
+    /// An evidence access.
     Access(PreparedAccess),
-    /// Not readable, or not authentic: refused whatever the state is.
+    /// Unreadable or not authentic: refused regardless of state.
     Refused(Refusal),
 }
 
@@ -70,9 +70,9 @@ pub struct PreparedBatch {
 pub(crate) struct PreparedEvent {
     pub(crate) leaf: Hash,
     pub(crate) bytes: u64,
-    /// The exact bytes, or why it was rejected when it came first.
+    /// The exact bytes, or the reason why it was originally rejected.
     pub(crate) exact: Result<Bytes, Rejected>,
-    /// The sealed session that it came for, where that is why it was rejected and its entry says so.
+    /// The sealed session, if that was the reason for rejection and the entry records it.
     pub(crate) sealed_session: String,
 }
 
@@ -98,7 +98,7 @@ pub struct PreparedDelivery {
     pub(crate) delivery: v1::OutletDelivery,
 }
 
-/// A state commitment of the right form. Nobody signs it: it is true or it is not.
+/// A well-formed state commitment. It is unsigned, because each node can verify it.
 #[derive(Clone, Debug)]
 pub struct PreparedCommitment {
     pub(crate) commitment: v1::StateCommitment,
@@ -112,7 +112,7 @@ pub struct PreparedAccess {
 }
 
 impl PreparedGroup {
-    /// Tells whether all signatures were checked for this log of the ledger. If not, the log changed meanwhile: decode the group again.
+    /// Returns whether all signatures were checked for this log of the ledger. If not, the log changed meanwhile: decode the group again.
     #[must_use]
     pub fn is_for(&self, origin: &str) -> bool {
         let log = logs::number(origin);
@@ -137,14 +137,14 @@ impl PreparedGroup {
     }
 }
 
-/// An item of a group on its way to be prepared.
+/// A partly prepared item of a group.
 enum Parsed {
     Done(PreparedItem),
     Signed(SignedBatch),
 }
 
-/// Parses the items of a group and checks the signatures of its batches together, which takes half the time of checking
-/// each. When they do not hold together, each is checked by itself.
+/// Parses a group's items and batch-verifies their batch signatures, which takes half the time of checking each. On failure, falls back to
+/// individual checks.
 fn check_together(items: Vec<peer::Item>, origin: &str) -> Vec<PreparedItem> {
     let parsed: Vec<Parsed> = items.into_iter().map(|item| Parsed::new(item, origin)).collect();
     let claims = parsed.iter().filter_map(|parsed| match parsed {
@@ -250,7 +250,7 @@ impl PreparedBatch {
         SignedBatch::parse(batch, origin)?.check(origin)
     }
 
-    /// Checks a statement whose events are given apart, or not at hand (`events` empty).
+    /// Checks a statement whose events are supplied separately or unavailable (`events` empty).
     pub(crate) fn with_statement(statement: v1::BatchStatement, events: Vec<PreparedEvent>, origin: &str) -> Result<Self, Refusal> {
         SignedBatch::of(statement, events, origin)?.check(origin)
     }
@@ -357,7 +357,7 @@ impl PreparedCommand {
 }
 
 impl PreparedDelivery {
-    /// Parses what a node says became of a message, and checks its signature.
+    /// Parses a node's delivery result and checks its signature.
     ///
     /// # Errors
     /// [`Refusal`] when it is malformed or not authentic.
@@ -378,7 +378,7 @@ impl PreparedDelivery {
 }
 
 impl PreparedCommitment {
-    /// Takes what a leader says of the state.
+    /// Validates the form of a leader's state commitment.
     ///
     /// # Errors
     /// [`Refusal`] when it is malformed.
@@ -391,7 +391,7 @@ impl PreparedCommitment {
 }
 
 impl PreparedAccess {
-    /// Parses what a node says of a reader, and checks its signature.
+    /// Parses a node's access record and checks its signature.
     ///
     /// # Errors
     /// [`Refusal`] when it is malformed or not authentic.
@@ -425,15 +425,15 @@ fn is_canonical_question(bytes: &[u8]) -> bool {
     v1::LineageQuestion::decode(bytes).is_ok_and(|question| question.encode_to_vec() == bytes && check_question(&question).is_ok())
 }
 
-fn check_signatures(of: &v1::SignedCommand, origin: &str) -> Result<(), Refusal> {
-    let message = signed::command(of);
-    for one in &of.signatures {
+fn check_signatures(signed_command: &v1::SignedCommand, origin: &str) -> Result<(), Refusal> {
+    let message = signed::command(signed_command);
+    for one in &signed_command.signatures {
         signer_id(&one.operator_id)?;
         if signed::check(&one.public_key, &message, &one.signature) == Signed::Forged {
             return Err(Refusal::Forged { origin: origin.to_owned() });
         }
     }
-    if of.signatures.is_empty() {
+    if signed_command.signatures.is_empty() {
         return Err(Refusal::Malformed("the command is not signed"));
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! What may be asked about lineage, whatever the log holds.
+//! Stateless validation of lineage queries.
 
 use std::collections::BTreeSet;
 
@@ -9,13 +9,13 @@ use v1::{Dimension, LineageDirection};
 use crate::entry_keys::Key;
 use crate::limits::{LINEAGE_DEPTH_MAX, LINEAGE_STARTS_MAX};
 
-/// Why a question is none.
+/// Why a lineage query is invalid.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum QuestionProblem {
-    /// Too many keys to begin with.
-    #[error("the question has {0} keys to start from, and the limit is {LINEAGE_STARTS_MAX}")]
+    /// Too many start keys.
+    #[error("the query has {0} start keys, and the limit is {LINEAGE_STARTS_MAX}")]
     TooManyStarts(usize),
-    /// Too far to go.
+    /// The depth exceeds the limit.
     #[error("the depth is {0}, and the limit is {LINEAGE_DEPTH_MAX}")]
     TooDeep(u32),
     /// A key that no entry can carry.
@@ -24,7 +24,7 @@ pub enum QuestionProblem {
     /// The same key twice.
     #[error("start {0} is repeated")]
     Repeated(usize),
-    /// A direction or a kind that is not known.
+    /// An unknown direction or kind.
     #[error("the direction or a kind is unknown")]
     UnknownWord,
     /// The window ends before it begins.
@@ -32,44 +32,44 @@ pub enum QuestionProblem {
     Backwards {
         /// First entry of the window.
         from: u64,
-        /// First entry behind it.
+        /// First entry after the window.
         to: u64,
     },
-    /// One edge of the window as an index and as a time.
+    /// One bound of the window is given both as an index and as a time.
     #[error("an end of the window is given as an index and as a time: give only one of them")]
     EdgeTwice,
-    /// The window reaches beyond what is committed to.
-    #[error("the window ends at {to}, but answers reach only up to {covered} now")]
+    /// The window extends beyond the state commitment.
+    #[error("the window ends at {to}, but only {covered} entries can be queried now")]
     BeyondCommitment {
-        /// First entry behind the window.
+        /// First entry after the window.
         to: u64,
         /// What the commitment covers.
         covered: u64,
     },
-    /// The window reaches beyond what is published.
+    /// The window extends beyond the published checkpoint.
     #[error("the window ends at {to}, but the published checkpoint covers only {covered} entries")]
     BeyondCheckpoint {
-        /// First entry behind the window.
+        /// First entry after the window.
         to: u64,
         /// What the checkpoint covers.
         covered: u64,
     },
 }
 
-/// Checks what a question says, whatever the log holds.
-pub(crate) fn check_question(of: &v1::LineageQuestion) -> Result<(), QuestionProblem> {
-    if of.starts.len() > LINEAGE_STARTS_MAX {
-        return Err(QuestionProblem::TooManyStarts(of.starts.len()));
+/// Validates a query without reading the log.
+pub(crate) fn check_question(query: &v1::LineageQuestion) -> Result<(), QuestionProblem> {
+    if query.starts.len() > LINEAGE_STARTS_MAX {
+        return Err(QuestionProblem::TooManyStarts(query.starts.len()));
     }
-    if of.depth > LINEAGE_DEPTH_MAX {
-        return Err(QuestionProblem::TooDeep(of.depth));
+    if query.depth > LINEAGE_DEPTH_MAX {
+        return Err(QuestionProblem::TooDeep(query.depth));
     }
     let is_known = |kind: &i32| is_node(Dimension::try_from(*kind).unwrap_or_default());
-    if LineageDirection::try_from(of.direction).is_err() || !of.kinds.iter().all(is_known) {
+    if LineageDirection::try_from(query.direction).is_err() || !query.kinds.iter().all(is_known) {
         return Err(QuestionProblem::UnknownWord);
     }
     let mut seen = BTreeSet::new();
-    for (number, start) in of.starts.iter().enumerate() {
+    for (number, start) in query.starts.iter().enumerate() {
         let is_collector = start.dimension() == Dimension::Collector;
         if !is_node(start.dimension()) || start.value.is_empty() || start.tenant_id.is_empty() != is_collector || is_long(start) {
             return Err(QuestionProblem::NoKey(number));
@@ -81,7 +81,7 @@ pub(crate) fn check_question(of: &v1::LineageQuestion) -> Result<(), QuestionPro
     Ok(())
 }
 
-/// Tells whether keys of a dimension are nodes of the graph.
+/// Returns whether keys of a dimension are nodes of the graph.
 fn is_node(dimension: Dimension) -> bool {
     !matches!(dimension, Dimension::Unspecified | Dimension::ParentSession)
 }

@@ -1,4 +1,4 @@
-//! What can be read of a ledger, and proven. Nothing that decides about a submission reads through here.
+//! Reads and proofs. The code that decides on submissions never reads through this module.
 
 pub(crate) mod completeness;
 pub mod listing;

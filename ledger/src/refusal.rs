@@ -6,20 +6,20 @@ use thiserror::Error;
 use crate::hash::Hash;
 use crate::ids::{EntryIndex, Epoch, Sequence, TreeSize};
 
-/// A definite answer with no effect on the log, unless its variant says otherwise.
+/// A definitive rejection with no effect on the log, unless the variant says otherwise.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum Refusal {
-    /// The item is not what the contract describes.
+    /// The item is malformed.
     #[error("malformed: {0}")]
     Malformed(&'static str),
-    /// A limit of the contract is exceeded.
+    /// An API limit is exceeded.
     #[error("{what} is {actual}, the limit is {limit}")]
     TooLarge {
         /// What was measured.
         what: &'static str,
-        /// What came.
+        /// The actual value.
         actual: u64,
-        /// What is allowed.
+        /// The limit.
         limit: u64,
     },
     /// The signature does not verify under the key that came with it, or it was made for another origin.
@@ -28,38 +28,38 @@ pub enum Refusal {
         /// Origin of this ledger.
         origin: String,
     },
-    /// A later apply version than the one in force brought it.
+    /// The item needs a later apply version than the active one.
     #[error("this needs apply version {needed}, but version {in_force} is in force: `proofline upgrade` switches to a newer one")]
     LaterVersion {
-        /// From which one on it is taken.
+        /// The first version that accepts it.
         needed: u32,
-        /// By which one the ledger judges now.
+        /// The active version.
         in_force: u32,
     },
-    /// Nobody here knows the apply version.
+    /// This build does not support the apply version.
     #[error("this node does not know apply version {asked}; the newest that it knows is {known}")]
     UnknownVersion {
-        /// What was asked for.
+        /// The requested version.
         asked: u32,
-        /// What this build knows.
+        /// The highest version that this build supports.
         known: u32,
     },
     /// The ledger has no genesis entry yet.
     #[error("the ledger has no genesis entry yet")]
     NotBegun,
-    /// The ledger has its genesis entry already.
+    /// The ledger already has a genesis entry.
     #[error("the ledger has a genesis entry already, with origin {origin}")]
     AlreadyBegun {
         /// Origin of this ledger.
         origin: String,
     },
-    /// No registration names this collector.
+    /// The collector is not registered.
     #[error("collector {0:?} is not registered")]
     UnknownCollector(String),
     /// The collector was revoked.
     #[error("collector {collector:?} was revoked by entry {at}")]
     CollectorRevoked {
-        /// Who sent.
+        /// The collector's id.
         collector: String,
         /// The revoking entry.
         at: EntryIndex,
@@ -70,17 +70,17 @@ pub enum Refusal {
     /// The lane was never opened, or the epoch is one that the ledger never assigned.
     #[error("epoch {epoch} of this lane was never opened; the current epoch is {current}")]
     LaneNotOpen {
-        /// What the batch names.
+        /// The batch's epoch.
         epoch: Epoch,
-        /// What is open, 0 when nothing ever was.
+        /// The current epoch; 0 if the lane was never opened.
         current: Epoch,
     },
-    /// A newer opening of the lane fenced this epoch for good.
+    /// The lane was reopened, which permanently fenced this epoch.
     #[error("epoch {epoch} of this lane ended when epoch {current} was opened")]
     EpochFenced {
-        /// What the batch names.
+        /// The batch's epoch.
         epoch: Epoch,
-        /// What is open now.
+        /// The current epoch.
         current: Epoch,
     },
     /// The epoch ended with a closing batch.
@@ -89,9 +89,9 @@ pub enum Refusal {
     /// The batch is not the next one.
     #[error("expected sequence {expected}, not {sequence}")]
     WrongSequence {
-        /// What the batch names.
+        /// The batch's sequence number.
         sequence: Sequence,
-        /// What comes next in this epoch.
+        /// The next sequence number in this epoch.
         expected: Sequence,
         /// Digest that the next batch must name as `previous`.
         previous: Hash,
@@ -99,9 +99,9 @@ pub enum Refusal {
     /// The batch continues another chain.
     #[error("the batch names {actual:?} as the previous batch, but the newest batch of the lane is {expected:?}")]
     WrongPrevious {
-        /// What the batch names.
+        /// The batch's `previous` digest.
         actual: Hash,
-        /// What the lane ends in.
+        /// The digest of the lane's last batch.
         expected: Hash,
     },
     /// Another batch with a valid signature holds this position. The first such conflict of an epoch is recorded in the log.
@@ -114,17 +114,17 @@ pub enum Refusal {
         /// The entry that records the first conflict of the epoch.
         recorded: EntryIndex,
     },
-    /// A state commitment is not behind the one before it, or covers entries that are not there.
+    /// A state commitment does not advance past the previous one, or covers entries that do not exist.
     #[error("a state commitment over {size} entries cannot follow one over {committed}, in a log of {tree_size} entries")]
     CommitmentOutOfPlace {
-        /// What it covers.
+        /// The size that it covers.
         size: u64,
-        /// What the one before it covers.
+        /// The size that the previous one covers.
         committed: u64,
         /// Entries in the log.
         tree_size: TreeSize,
     },
-    /// The collector used up its hour.
+    /// The collector exhausted its hourly quota.
     #[error("the quota of {limit} {what} per hour is used up; it renews in {retry_after_s} s")]
     QuotaExceeded {
         /// Events or sessions.
@@ -134,7 +134,7 @@ pub enum Refusal {
         /// Until the next hour, by committed time.
         retry_after_s: u64,
     },
-    /// The batch is larger than the whole hour of its collector: it never fits until the registration allows more.
+    /// The batch exceeds its collector's entire hourly quota. Retries fail until the registered quota is raised.
     #[error("the batch has {actual} {what}, but the quota is {limit} per hour, so it can never fit")]
     BeyondQuota {
         /// Events or new sessions.
@@ -144,100 +144,100 @@ pub enum Refusal {
         /// Registered limit.
         limit: u64,
     },
-    /// An agent's life does not go that way.
+    /// The agent's lifecycle does not allow this transition.
     #[error("agent {agent:?} is {}, and cannot become {} now", state_name(*.from), state_name(*.to))]
     IllegalTransition {
-        /// Which agent.
+        /// The agent's id.
         agent: String,
-        /// What it is.
+        /// Its current state.
         from: v1::AgentState,
-        /// What was asked for.
+        /// The requested state.
         to: v1::AgentState,
     },
-    /// Nobody answers for the agent, or nobody knows how to stop it.
+    /// The agent lacks an owner or a revocation path.
     #[error("agent {agent:?} needs a business owner, a technical owner and a revocation path before it goes into production")]
     NotOwned {
-        /// Which agent.
+        /// The agent's id.
         agent: String,
     },
-    /// Nothing would stop the agent.
+    /// No rule set is active, so nothing would stop the agent.
     #[error("no rules are in force: activate a rule set before an agent goes into production")]
     NoRules,
-    /// The stages of an incident come in their order.
+    /// Incident stages must be reached in order.
     #[error("the next stage of incident {incident:?} is {}, not {}", stage_name(*.next), stage_name(*.asked))]
     WrongStage {
-        /// Which incident.
+        /// The incident's id.
         incident: String,
-        /// What was asked for.
+        /// The requested stage.
         asked: v1::IncidentStage,
-        /// What comes next.
+        /// The next stage.
         next: v1::IncidentStage,
     },
-    /// The incident is said to be contained, and has no containment.
+    /// The incident cannot be marked contained, because it has no containment.
     #[error(
         "incident {incident:?} has no containment: contain something with --incident, or link an earlier containment with --containment"
     )]
     NothingContained {
-        /// Which incident.
+        /// The incident's id.
         incident: String,
     },
-    /// The rules cannot be let in.
+    /// The rule set is invalid.
     #[error("the rules have {problems} problems; the first: {first}")]
     BadRules {
-        /// How many.
+        /// The number of problems.
         problems: usize,
-        /// The first of them, with its place.
+        /// The first problem, with its location.
         first: String,
     },
-    /// The rules would deny whatever happens, and the command does not say that this is meant.
+    /// The rules would deny every event, and the command does not confirm that this is intended.
     #[error("the rules deny every event, even the most harmless one, and the command does not say that this is intended")]
     RulesDenyEverything,
     /// The rules were written for another engine.
     #[error("the rules are for {asked:?}, but this ledger evaluates with {here:?}")]
     OtherRuleEngine {
-        /// What the command names.
+        /// The command's engine.
         asked: String,
-        /// What this ledger has.
+        /// This ledger's engine.
         here: &'static str,
     },
-    /// The approval ends too early or too late.
+    /// The approval's expiry is too early or too late.
     #[error("an approval must expire in the future, and within 24 hours")]
     ApprovalLife,
-    /// Nobody approves what they asked for.
+    /// Requesters cannot approve their own requests.
     #[error("the agent acts for operator {operator:?}, who cannot approve the action: somebody else must")]
     ApproverIsRequester {
-        /// Who signed.
+        /// The signer.
         operator: String,
     },
-    /// Who approves must be known as a person, so that nobody approves what their own agent asks.
+    /// An approver needs a registered subject, so that self-approval can be ruled out.
     #[error("operator {operator:?} may not approve without a registered subject, because the agent could be acting for them")]
     ApproverWithoutSubject {
-        /// Who signed.
+        /// The signer.
         operator: String,
     },
-    /// A hold forbids the erasure. That it was asked for is recorded.
+    /// A hold blocks the erasure. The request is recorded.
     #[error("hold {hold} covers payloads of the subject: nothing was erased, and entry {recorded} records the request")]
     ErasureDeferred {
         /// The hold, or the first of them.
         hold: u64,
-        /// The entry that says so.
+        /// The entry that records the request.
         recorded: EntryIndex,
     },
-    /// Payloads must be kept longer.
+    /// The requested retention is below the minimum.
     #[error("the retention must be at least {floor} days, not {days}")]
     BelowRetentionFloor {
-        /// What was asked for.
+        /// The requested number of days.
         days: u32,
-        /// What is allowed.
+        /// The minimum.
         floor: u32,
     },
-    /// The command's end of life has come.
+    /// The command has expired.
     #[error("the command expired")]
     CommandExpired,
-    /// The command names an end of life that is further away than 24 hours.
+    /// The command's expiry is more than 24 hours ahead.
     #[error("the command is valid for more than 24 hours")]
     CommandLivesTooLong,
-    /// A command with this nonce was accepted before. To whoever sent it and lost the answer, `at` is the answer.
+    /// A command with this nonce was already accepted. For a caller who retries after a lost response, `at` is the result.
     #[error("this command was accepted before, as entry {at}")]
     CommandReplayed {
         /// The entry that it became.
@@ -249,10 +249,10 @@ pub enum Refusal {
     /// A signer may not sign this command.
     #[error("operator {operator:?} does not have the role that this command needs")]
     OperatorLacksRole {
-        /// Who signed.
+        /// The signer.
         operator: String,
     },
-    /// The end of the log is ordered.
+    /// The log is ending.
     #[error("this log is ending, and {successor} begins in a moment: try again")]
     LogEnding {
         /// Origin of the next log.
@@ -264,7 +264,7 @@ pub enum Refusal {
     /// The key is malformed, not canonical or of small order.
     #[error("the key of {0:?} is malformed or weak")]
     WeakKey(String),
-    /// The key belongs to somebody already.
+    /// The key is already in use.
     #[error("the key of {0:?} is registered for another name")]
     KeyInUse(String),
     /// The command names something that the ledger does not know.
@@ -275,7 +275,7 @@ pub enum Refusal {
         /// Its name.
         name: String,
     },
-    /// The command names something that is in that state already.
+    /// The object is already in the requested state.
     #[error("{what} {name:?} is already {state}")]
     AlreadyDone {
         /// Kind of the subject.
@@ -285,16 +285,16 @@ pub enum Refusal {
         /// The state.
         state: &'static str,
     },
-    /// What the command would stop is stopped in that way already.
+    /// The target is already contained with that action.
     #[error("containment {containment} covers this already")]
     AlreadyContained {
         /// Number of the containment.
         containment: u64,
     },
-    /// The command would leave nobody who can change the registry.
+    /// The command would leave fewer than two registrars.
     #[error("this command would leave fewer than two registrars")]
     LastRegistrars,
-    /// The command would leave nobody who can cosign a checkpoint.
+    /// The command would leave no node that can cosign a checkpoint.
     #[error("this command would leave no node that can cosign")]
     LastNode,
     /// The note to publish covers less than the one that is published.
@@ -303,7 +303,7 @@ pub enum Refusal {
         /// Newest published size.
         published: u64,
     },
-    /// Too few of the registered nodes stand behind the note to publish.
+    /// Too few registered nodes cosigned the note to publish.
     #[error("only {cosigned} of {nodes} registered nodes cosigned the checkpoint; more than half are needed")]
     CheckpointNotCosigned {
         /// Nodes whose cosignature verifies.

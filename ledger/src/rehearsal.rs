@@ -1,6 +1,6 @@
-//! A ledger in memory that takes events and commands on trust: to see what rules do before anybody is stopped by them.
+//! An in-memory ledger that accepts unsigned events and commands, for a dry run of rules before they are enforced.
 //!
-//! It decides as the real one does, because it is the real one: only signatures are missing, and time is the caller's.
+//! It runs the real state machine, so its decisions are the same. Only signatures are skipped, and the caller controls time.
 
 use std::collections::BTreeSet;
 
@@ -33,10 +33,10 @@ pub struct Rehearsal {
 }
 
 impl Rehearsal {
-    /// Begins a ledger at a time, with these rules in force.
+    /// Starts a ledger at the given time, with these rules active.
     ///
     /// # Errors
-    /// [`Refusal`] when the rules are none.
+    /// [`Refusal`] if the rules are invalid.
     pub fn new(now: UnixNanos, rules: &str) -> Result<Self, Refusal> {
         let store = MapStore::default();
         let ledger = Ledger::open(&store).map_err(no_fault)?;
@@ -53,21 +53,21 @@ impl Rehearsal {
         Ok(rehearsal)
     }
 
-    /// Lets time pass.
+    /// Advances the clock.
     pub fn wait(&mut self, ns: u64) {
         self.now = UnixNanos(self.now.0.saturating_add(ns));
     }
 
-    /// Returns what time it is.
+    /// Returns the current time.
     #[must_use]
     pub fn now(&self) -> UnixNanos {
         self.now
     }
 
-    /// Carries out a command as if both operators of its role had signed it: as many as any command needs in any state.
+    /// Executes a command as if both operators of its role had signed it, which is enough for any command in any state.
     ///
     /// # Errors
-    /// [`Refusal`] as the ledger gives it.
+    /// The ledger's [`Refusal`].
     pub fn govern(&mut self, action: Action) -> Result<EntryIndex, Refusal> {
         let role = needed_role(&action);
         self.nonces += 1;
@@ -100,7 +100,7 @@ impl Rehearsal {
     /// Appends one event and returns its index with its receipt.
     ///
     /// # Errors
-    /// [`Refusal`] as the ledger gives it.
+    /// The ledger's [`Refusal`].
     pub fn append(&mut self, event: &v1::Event) -> Result<(EntryIndex, v1::EventReceipt), Refusal> {
         self.admit(&event.tenant_id)?;
         let head = listing::collector_head(&self.store, &event.tenant_id, Lane(0)).map_err(no_fault)?;
@@ -134,7 +134,7 @@ impl Rehearsal {
         }
     }
 
-    /// Returns the facts of an event on which a rule had something to say.
+    /// Returns the facts of an event on which a rule fired.
     ///
     /// # Errors
     /// None in practice: the store is a map in memory.
@@ -142,7 +142,7 @@ impl Rehearsal {
         listing::facts(&self.store, index)
     }
 
-    /// Returns the state that everything so far led to.
+    /// Returns the current state.
     #[must_use]
     pub fn store(&self) -> &MapStore {
         &self.store
@@ -182,14 +182,14 @@ impl Rehearsal {
     }
 }
 
-/// A map in memory does not fail; if it ever does, nothing was decided.
+/// The in-memory store does not fail; if it ever does, nothing was decided.
 fn no_fault(_: StoreFault) -> Refusal {
     Refusal::Malformed("the store of the rehearsal failed")
 }
 
 const GATEWAY: u8 = 1;
 
-/// Keys of nobody: good points of the curve, with which nothing is ever signed.
+/// Placeholder keys: valid curve points that never sign anything.
 fn key(seed: u8) -> Vec<u8> {
     ed25519_dalek::SigningKey::from_bytes(&[seed; 32]).verifying_key().to_bytes().to_vec()
 }

@@ -1,4 +1,4 @@
-//! Re-derives the whole state from the entries alone, and says where a log stops being one that this ledger would write.
+//! Re-derives the whole state from the entries alone, and reports the first entry that this ledger would not have written.
 
 mod states;
 
@@ -25,10 +25,10 @@ use crate::state::Ledger;
 use crate::store::{Change, Changes, MapStore, StoreFault, Table, WritableStore};
 use crate::succession::{Ending, NoSuccessor, Tally, close_log};
 
-/// The first difference between a log and what the state machine makes of it.
+/// The first difference between a log and its replay.
 #[derive(Debug, Error)]
 pub enum Divergence {
-    /// The bytes are no entry.
+    /// The bytes are not a valid entry.
     #[error("entry {0} cannot be read")]
     Unreadable(EntryIndex),
     /// The state machine would have refused what the entry records.
@@ -39,50 +39,50 @@ pub enum Divergence {
         /// Why.
         refusal: Refusal,
     },
-    /// The state machine makes other bytes of the same submission.
-    #[error("entry {0} differs from what the ledger makes of the same submission")]
+    /// The state machine produces different bytes for the same submission.
+    #[error("entry {0} differs from the entry that replaying its submission produces")]
     Different(EntryIndex),
-    /// The entries end inside a batch, or before what the ledger makes of the last submission.
-    #[error("the entries end inside what one submission became, at entry {0}")]
+    /// The entries end inside a batch, or before the last submission's derived entries.
+    #[error("the entries end in the middle of a submission, at entry {0}")]
     Incomplete(EntryIndex),
-    /// A state commitment has another map than the entries give.
+    /// A state commitment's map root differs from the recomputed one.
     #[error("entry {index} commits to the map {recorded:?} over {size} entries, which give {computed:?}")]
     OtherMap {
         /// The commitment.
         index: EntryIndex,
-        /// What it covers.
+        /// The size that it covers.
         size: TreeSize,
-        /// Root that it names.
+        /// The recorded root.
         recorded: Hash,
-        /// Root over the entries.
+        /// The recomputed root.
         computed: Hash,
     },
-    /// A state commitment has another state than the entries give.
-    #[error("entry {index} commits to the state {recorded:?} behind {size} entries, which give {computed:?}")]
+    /// A state commitment's state digest differs from the recomputed one.
+    #[error("entry {index} commits to the state {recorded:?} after {size} entries, which give {computed:?}")]
     OtherState {
         /// The commitment.
         index: EntryIndex,
-        /// What it covers.
+        /// The size that it covers.
         size: TreeSize,
-        /// Digest that it names.
+        /// The recorded digest.
         recorded: Hash,
-        /// Digest behind the entries.
+        /// The recomputed digest.
         computed: Hash,
     },
     /// A state commitment covers a size at which no submission ended.
-    #[error("entry {index} commits to a state behind {size} entries, where there is none")]
+    #[error("entry {index} commits to a state after {size} entries, but no submission ends there")]
     NoState {
         /// The commitment.
         index: EntryIndex,
-        /// What it covers.
+        /// The size that it covers.
         size: TreeSize,
     },
-    /// The map in memory failed.
+    /// The store failed.
     #[error(transparent)]
     Store(#[from] StoreFault),
 }
 
-/// A replay in progress: entries go in one by one, in order, and one log after the other.
+/// A replay in progress. Entries are pushed one by one, in order, log after log.
 #[derive(Debug)]
 pub struct Replay<S = MapStore> {
     ledger: Ledger,
@@ -90,13 +90,13 @@ pub struct Replay<S = MapStore> {
     origin: String,
     batch: Option<Pending>,
     states: States,
-    /// Of the batches to come, once somebody gave any.
+    /// The signatures of upcoming batches, once any were supplied.
     signatures: Option<VecDeque<Vec<u8>>>,
-    /// Entries that were pushed. The ledger may be ahead of it: some submissions make entries of their own behind theirs.
+    /// The number of entries pushed. The ledger may be ahead, because some submissions append derived entries.
     pushed: u64,
 }
 
-/// A batch of which entries are still to come.
+/// A batch whose entries are not all pushed yet.
 #[derive(Debug)]
 struct Pending {
     first: EntryIndex,
@@ -107,7 +107,7 @@ struct Pending {
 }
 
 impl Replay {
-    /// Starts from nothing.
+    /// Starts from an empty state.
     ///
     /// # Errors
     /// None in practice: the store is a map in memory.
@@ -129,7 +129,7 @@ impl Replay {
 }
 
 impl<S: WritableStore> Replay<S> {
-    /// Starts from nothing, and fills an empty store.
+    /// Starts from an empty state, and fills an empty store.
     ///
     /// # Errors
     /// [`Divergence::Store`] when the store fails.
@@ -145,12 +145,12 @@ impl<S: WritableStore> Replay<S> {
         })
     }
 
-    /// Takes the signatures of the batches that come next. From now on each batch needs one, which is checked and stored.
+    /// Supplies the signatures of the next batches. From now on each batch needs one, which is checked and stored.
     pub fn sign_with(&mut self, statements: Vec<v1::BatchStatement>) {
         self.signatures.get_or_insert_default().extend(statements.into_iter().map(|it| it.signature));
     }
 
-    /// Stores checkpoints of the log so far, which are no entries.
+    /// Stores the log's checkpoints, which are not entries.
     ///
     /// # Errors
     /// [`Divergence::Store`] when the store fails.
@@ -211,7 +211,7 @@ impl<S: WritableStore> Replay<S> {
                 self.apply(index, time, prepared, &[exact])?;
                 return self.states.check(&mut self.store, index, &claimed);
             }
-            // The submission before it has made it already.
+            // The previous submission already produced this entry.
             Body::Containment(_) | Body::LogEnded(_) | Body::InheritedCollector(_) => return self.check_made(index, &exact),
         };
         self.check_next(index)?;
@@ -245,14 +245,14 @@ impl<S: WritableStore> Replay<S> {
         if index.0 == self.ledger.tree_size().0 { Ok(()) } else { Err(Divergence::Different(index)) }
     }
 
-    /// Ends the replay and returns the state that the entries lead to.
+    /// Ends the replay and returns the resulting state.
     ///
     /// # Errors
     /// [`Divergence::Incomplete`] when the entries end inside a batch.
     pub fn finish(self) -> Result<(Ledger, S), Divergence> {
         match self.batch {
             Some(pending) => Err(Divergence::Incomplete(pending.first)),
-            // What the ledger makes of the last submission goes on behind the last entry.
+            // The last submission produces more entries than were pushed.
             None if self.pushed != self.ledger.tree_size().0 => Err(Divergence::Incomplete(EntryIndex(self.pushed))),
             None => Ok((self.ledger, self.store)),
         }
@@ -289,7 +289,7 @@ impl<S: WritableStore> Replay<S> {
         self.apply(pending.first, pending.time, item, &pending.entries)
     }
 
-    /// Rebuilds a batch from what the entries and the state before it say: the key from the registry, `previous` from the lane.
+    /// Rebuilds a batch from its entries and the prior state: the key from the registry, `previous` from the lane.
     fn committed_batch(
         &mut self,
         at: &v1::BatchPosition,

@@ -1,4 +1,4 @@
-//! The rows of the state tables, as they lie in the store.
+//! The stored row types of the state tables.
 
 use std::collections::BTreeMap;
 
@@ -124,7 +124,7 @@ pub(crate) struct AgentRow {
 }
 
 impl AgentRow {
-    /// Whether somebody answers for the agent, and it is known how to stop it.
+    /// Whether the agent has owners and a revocation path.
     pub(crate) fn is_owned(&self) -> bool {
         let of = self.registration.as_ref();
         of.is_some_and(|it| !it.business_owner.is_empty() && !it.technical_owner.is_empty() && !it.revocation_paths.is_empty())
@@ -184,10 +184,10 @@ pub(crate) struct UsesRow {
     pub(crate) credentials: Vec<String>,
     #[prost(string, repeated, tag = "2")]
     pub(crate) instances: Vec<String>,
-    /// More was shown than is remembered.
+    /// The session used more identities than are stored.
     #[prost(bool, tag = "3")]
     pub(crate) incomplete: bool,
-    /// By credential, who issued it, if it is a token.
+    /// The issuer of each credential that is a token.
     #[prost(btree_map = "string, string", tag = "4")]
     pub(crate) issuers: BTreeMap<String, String>,
 }
@@ -200,15 +200,15 @@ pub(crate) struct SpawnsRow {
 }
 
 impl SpawnsRow {
-    /// Returns the sessions that spawned this one for the agent that it has. Of one that has not begun nobody knows the agent:
-    /// until then everyone who spawned it is above it, or what begins below it before it does would escape.
+    /// Returns the sessions that spawned this one for its agent. Until the session starts, its agent is unknown, so all spawners count as
+    /// parents; otherwise a descendant that starts first would escape containment.
     pub(crate) fn above(self, agent: Option<&str>) -> impl Iterator<Item = String> {
         let spawned = self.spawners.into_iter().filter(move |of| agent.is_none_or(|agent| of.child_agent == agent));
         spawned.map(|of| of.session_id)
     }
 }
 
-/// A session that said it spawned another, and for which agent.
+/// A session that reported spawning another, and the child's agent.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Spawner {
     #[prost(string, tag = "1")]
@@ -241,16 +241,16 @@ pub(crate) struct CaseRow {
     pub(crate) reason: String,
     #[prost(string, tag = "7")]
     pub(crate) incident_id: String,
-    /// More shares the identity of what is contained than is held.
+    /// More targets share the contained identity than the case can hold.
     #[prost(bool, tag = "8")]
     pub(crate) incomplete: bool,
     /// The credentials and agent instances of the session are not contained with it.
     #[prost(bool, tag = "9")]
     pub(crate) is_of_session_alone: bool,
-    /// What these were when it began.
+    /// Those identities when the containment began.
     #[prost(message, repeated, tag = "10")]
     pub(crate) in_use: Vec<v1::IdentityInUse>,
-    /// Who issued the tokens among the targets.
+    /// The issuers of the tokens among the targets.
     #[prost(btree_map = "string, string", tag = "11")]
     pub(crate) issuers: BTreeMap<String, String>,
 }
@@ -267,19 +267,19 @@ pub(crate) struct OutletRow {
     pub(crate) state_by: u64,
     #[prost(fixed64, tag = "4")]
     pub(crate) active_since_unix_ns: u64,
-    /// Messages that wait.
+    /// The number of queued messages.
     #[prost(uint64, tag = "5")]
     pub(crate) pending: u64,
-    /// Messages that found no room.
+    /// Messages dropped because the queue was full.
     #[prost(uint64, tag = "6")]
     pub(crate) dropped: u64,
-    /// Changes about a subject that it cannot name.
+    /// Changes whose subject it cannot address.
     #[prost(uint64, tag = "7")]
     pub(crate) not_addressable: u64,
     /// Entry of its newest delivery, 0 before the first.
     #[prost(uint64, tag = "8")]
     pub(crate) last_index: u64,
-    /// A `stream-updated` is among the messages that wait. Never under apply version 1.
+    /// A `stream-updated` is queued. Never under apply version 1.
     #[prost(bool, tag = "9")]
     pub(crate) update_waits: bool,
 }
@@ -296,10 +296,10 @@ pub(crate) struct OutboxRow {
     pub(crate) committed_unix_ns: u64,
     #[prost(message, optional, tag = "4")]
     pub(crate) signal: Option<v1::Signal>,
-    /// Another outlet has it, too.
+    /// It was also enqueued for the escalation outlet.
     #[prost(bool, tag = "5")]
     pub(crate) escalated: bool,
-    /// The outlet that it came from; empty when it came from none.
+    /// The outlet that escalated it; empty if none did.
     #[prost(string, tag = "6")]
     pub(crate) escalated_from: String,
 }
@@ -335,7 +335,7 @@ pub(crate) struct ApprovalRow {
     pub(crate) session_id: String,
     #[prost(string, tag = "3")]
     pub(crate) agent_id: String,
-    /// The newest entry that asks.
+    /// The latest entry that requested the approval.
     #[prost(uint64, tag = "4")]
     pub(crate) intent_index: u64,
     /// For whom the agent acts.
@@ -345,19 +345,19 @@ pub(crate) struct ApprovalRow {
     pub(crate) rules: Vec<String>,
     #[prost(bytes = "vec", tag = "7")]
     pub(crate) action_digest: Vec<u8>,
-    /// Unspecified until somebody answers.
+    /// Unspecified until resolved.
     #[prost(enumeration = "v1::Verdict", tag = "8")]
     pub(crate) verdict: i32,
     #[prost(fixed64, tag = "9")]
     pub(crate) expires_unix_ns: u64,
     #[prost(uint64, tag = "10")]
     pub(crate) resolved_index: u64,
-    /// The entry that used the approval up.
+    /// The entry that consumed the approval.
     #[prost(uint64, optional, tag = "11")]
     pub(crate) used_by: Option<u64>,
     #[prost(fixed64, tag = "12")]
     pub(crate) asked_unix_ns: u64,
-    /// The entry that took the approval back.
+    /// The entry that withdrew the approval.
     #[prost(uint64, optional, tag = "13")]
     pub(crate) withdrawn_by: Option<u64>,
 }
@@ -389,7 +389,7 @@ pub(crate) struct HoldRow {
     pub(crate) authority: String,
     #[prost(uint64, tag = "4")]
     pub(crate) placed_index: u64,
-    /// The containment that placed it; 0: by hand.
+    /// The containment that placed it; 0 if placed manually.
     #[prost(uint64, tag = "5")]
     pub(crate) containment_id: u64,
     #[prost(uint64, optional, tag = "6")]

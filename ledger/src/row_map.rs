@@ -1,4 +1,4 @@
-//! Rows of one table in one block of memory: adding a row allocates nothing, and all are freed at once.
+//! An arena of one table's rows: adding a row needs no allocation of its own, and all rows are freed at once.
 
 use std::hash::BuildHasher as _;
 
@@ -6,29 +6,29 @@ use foldhash::fast::RandomState;
 use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;
 
-/// Bytes of room that an emptied map keeps.
+/// The capacity that a cleared map retains, in bytes.
 const ROOM_BYTES_MAX: usize = 4 << 20;
 
-/// Values by key, in the order in which the keys came. A value of `None` says that the row is not there.
+/// Values by key, in insertion order. A value of `None` marks an absent row.
 #[derive(Debug, Default)]
 pub struct RowMap {
-    /// Each key, and its value right behind it. A row that outgrows its room moves to the end.
+    /// Each key, followed by its value. A row that outgrows its capacity moves to the end.
     bytes: Vec<u8>,
     rows: Vec<Extent>,
     index: HashTable<Place>,
     hasher: RandomState,
 }
 
-/// Names a row of a map until the map is emptied.
+/// Identifies a row until the map is cleared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Place(usize);
 
-/// Where a row lies in the bytes.
+/// The offsets of a row in the arena.
 #[derive(Clone, Copy, Debug)]
 struct Extent {
     key: usize,
     value: usize,
-    /// `None` for a row that is not there.
+    /// `None` for an absent row.
     end: Option<usize>,
     room_end: usize,
 }
@@ -58,7 +58,7 @@ impl Extent {
             let key = bytes.len();
             bytes.extend_from_within(self.key..self.value);
             (self.key, self.value) = (key, bytes.len());
-            // What grew once grows again, and must not move each time.
+            // A row that grew is likely to grow again, so reserve extra capacity.
             self.room_end = self.value + new.len() + new.len() / 2;
             bytes.resize(self.room_end, 0);
         }
@@ -69,7 +69,7 @@ impl Extent {
 
 #[allow(clippy::indexing_slicing, reason = "places are made only here, of rows that are there")]
 impl RowMap {
-    /// Returns the value under `key`, if the map knows the key.
+    /// Returns the value under `key`, if the map has the key.
     #[must_use]
     pub fn get(&self, key: &[u8]) -> Option<Option<&[u8]>> {
         self.find(key).map(|place| self.value(place))
@@ -85,13 +85,13 @@ impl RowMap {
         self.rows.iter().map(|row| (row.key(&self.bytes), row.value(&self.bytes)))
     }
 
-    /// Tells whether the map knows no key.
+    /// Returns whether the map is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.rows.is_empty()
     }
 
-    /// Returns about how much memory the rows take.
+    /// Returns the approximate memory use of the rows.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes.len() + self.rows.len() * (size_of::<Extent>() + 2 * size_of::<Place>())
     }
@@ -102,17 +102,17 @@ impl RowMap {
     }
 
     #[inline]
-    pub(crate) fn key(&self, place: Place) -> &[u8] {
-        self.rows[place.0].key(&self.bytes)
+    pub(crate) fn key(&self, row_id: Place) -> &[u8] {
+        self.rows[row_id.0].key(&self.bytes)
     }
 
     #[inline]
-    pub(crate) fn value(&self, place: Place) -> Option<&[u8]> {
-        self.rows[place.0].value(&self.bytes)
+    pub(crate) fn value(&self, row_id: Place) -> Option<&[u8]> {
+        self.rows[row_id.0].value(&self.bytes)
     }
 
-    pub(crate) fn set(&mut self, place: Place, value: Option<&[u8]>) {
-        self.rows[place.0].set(&mut self.bytes, value);
+    pub(crate) fn set(&mut self, row_id: Place, value: Option<&[u8]>) {
+        self.rows[row_id.0].set(&mut self.bytes, value);
     }
 
     pub(crate) fn put(&mut self, key: &[u8], value: Option<&[u8]>) -> Place {
@@ -131,13 +131,13 @@ impl RowMap {
         }
     }
 
-    /// Adds a row that is not found by its key.
+    /// Adds a row without indexing its key.
     pub(crate) fn push(&mut self, key: &[u8], value: Option<&[u8]>) -> Place {
         self.rows.push(Extent::append(&mut self.bytes, key, value));
         Place(self.rows.len() - 1)
     }
 
-    /// Forgets all rows. Their room stays unless it is unusually large: pages that are given back return one fault at a time.
+    /// Removes all rows. Keeps the capacity unless it is unusually large, because released pages must be faulted in again.
     pub fn clear(&mut self) {
         if self.bytes() > ROOM_BYTES_MAX {
             *self = Self::default();

@@ -1,8 +1,8 @@
-//! Rule sets: Cedar policies that say what the ledger does about an event, given its facts.
+//! Rule sets: Cedar policies that determine the ledger's response to an event from its facts.
 //!
-//! A rule is a `forbid` with annotations that name it and say what follows. What is always true: a set that was checked
-//! evaluates to the same findings everywhere, because conditions are shallow, evaluation has a deep stack wherever it runs,
-//! counters cannot overflow, and what matches is sorted. A rule that errs is a finding, never silence.
+//! A rule is a `forbid` whose annotations give its id and consequence. Invariant: a checked set yields the same findings everywhere,
+//! because conditions are shallow, evaluation always has a deep stack, counters cannot overflow, and matches are sorted. An evaluation
+//! error produces a finding; it is never ignored.
 
 mod annotations;
 mod attributes;
@@ -28,12 +28,12 @@ use crate::hash::{Hash, rule_set_digest};
 /// The engine of this apply version: crate and version. Another one may decide differently, and needs an apply version of its own.
 pub const ENGINE: &str = "cedar-policy 4.14.1";
 
-/// Stack that an evaluation has at least, wherever it runs.
+/// The minimum free stack for an evaluation.
 const STACK_FREE_MIN: usize = 8 << 20;
-/// Stack that is made where there is less.
+/// The stack allocated when less is free.
 const STACK_BYTES: usize = 16 << 20;
 
-/// Stack for reading a rule set: a rule of [`RULE_BYTES_MAX`](crate::limits::RULE_BYTES_MAX) cannot use it up, whatever it says.
+/// The stack for parsing a rule set. No rule within [`RULE_BYTES_MAX`](crate::limits::RULE_BYTES_MAX) can exhaust it.
 const PARSING_STACK_BYTES: usize = 128 << 20;
 
 /// Runs with the stack that evaluation needs: Cedar skips a rule when its stack runs short.
@@ -41,7 +41,7 @@ pub(crate) fn on_deep_stack<T>(run: impl FnOnce() -> T) -> T {
     stacker::maybe_grow(STACK_FREE_MIN, STACK_BYTES, run)
 }
 
-/// A rule set that was checked.
+/// A validated rule set.
 #[derive(Debug)]
 pub struct RuleSet {
     text: String,
@@ -54,11 +54,11 @@ pub struct RuleSet {
     session: EntityTypeName,
 }
 
-/// What can match an action.
+/// The rules that can match one action.
 #[derive(Debug)]
 struct OfAction {
     uid: EntityUid,
-    /// Places in the list of candidates.
+    /// Indexes into the list of candidates.
     candidates: Vec<usize>,
 }
 
@@ -69,18 +69,18 @@ struct Candidate {
     guard: Guard,
     /// The policy, and the permit that lets everything else through.
     policies: PolicySet,
-    /// Attributes that the policy reads: nothing else is handed over.
+    /// The attributes that the policy reads; only these are passed to the engine.
     attributes: Vec<&'static Attribute>,
 }
 
-/// A rule that has something to say about an event.
+/// A rule that matched an event, or failed to evaluate.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Fired<'a> {
     pub(crate) rule: &'a Rule,
     pub(crate) because: Because,
 }
 
-/// Why a rule has something to say.
+/// Why a rule fired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Because {
     Matched,
@@ -88,7 +88,7 @@ pub(crate) enum Because {
 }
 
 impl Fired<'_> {
-    /// Returns what follows.
+    /// Returns the consequence.
     pub(crate) fn consequence(&self) -> Consequence {
         match self.because {
             Because::Matched => self.rule.consequence,
@@ -151,7 +151,7 @@ impl RuleSet {
         &self.text
     }
 
-    /// Returns the text of one rule, as it stands in the set.
+    /// Returns the source text of one rule.
     #[must_use]
     pub fn source(&self, id: &str) -> Option<&str> {
         // Candidates are in the order of the text, as statements are.
@@ -177,8 +177,8 @@ impl RuleSet {
         self.by_action.get(action).into_iter().flat_map(|of| self.of_action(of)).map(|candidate| candidate.id.as_str()).collect()
     }
 
-    fn of_action<'a>(&'a self, of: &'a OfAction) -> impl Iterator<Item = &'a Candidate> {
-        of.candidates.iter().filter_map(|at| self.candidates.get(*at))
+    fn of_action<'a>(&'a self, action_rules: &'a OfAction) -> impl Iterator<Item = &'a Candidate> {
+        action_rules.candidates.iter().filter_map(|at| self.candidates.get(*at))
     }
 
     /// Returns the schema that rules are checked against, in Cedar's notation.
@@ -187,25 +187,25 @@ impl RuleSet {
         &SCHEMA
     }
 
-    /// Tells whether the set denies an event of which nothing is to be said, whatever the event is.
+    /// Returns whether the set denies even an unremarkable event, for every action.
     #[must_use]
     pub fn denies_everything(&self) -> bool {
         on_deep_stack(|| ACTIONS.iter().all(|(action, _)| self.fired(&unremarkable(action)).iter().any(Fired::denies)))
     }
 
-    /// Returns the ids of the rules that have something to say about facts, whatever it is.
+    /// Returns the ids of the rules that fire on these facts, whatever their consequence.
     #[must_use]
     pub fn evaluate(&self, facts: &v1::Facts) -> BTreeSet<String> {
         on_deep_stack(|| self.fired(facts).iter().map(|it| it.rule.id.clone()).collect())
     }
 
-    /// Tells whether a rule denies an event with these facts.
+    /// Returns whether a rule denies an event with these facts.
     #[must_use]
     pub fn denies(&self, facts: &v1::Facts) -> bool {
         on_deep_stack(|| self.fired(facts).iter().any(Fired::denies))
     }
 
-    /// Evaluates the rules of the facts' action, and returns what has something to say, by rule id.
+    /// Evaluates the rules for the facts' action, and returns those that fire, sorted by id.
     pub(crate) fn fired(&self, facts: &v1::Facts) -> Vec<Fired<'_>> {
         let Some(of) = self.by_action.get(facts.action.as_str()) else { return Vec::new() };
         let mut fired: BTreeMap<&str, Fired<'_>> = BTreeMap::new();
@@ -217,9 +217,9 @@ impl RuleSet {
         fired.into_values().collect()
     }
 
-    /// Has the engine evaluate one rule.
+    /// Evaluates one rule with the engine.
     fn ask(&self, action: &EntityUid, candidate: &Candidate, facts: &v1::Facts) -> Option<Because> {
-        // No facts lead to no request. Were there some, the rule would have erred.
+        // Building the request cannot fail for any facts. If it did, that would be a rule error.
         let Some(request) = self.request(action, candidate, facts) else { return Some(Because::Erred) };
         let response = Authorizer::new().is_authorized(&request, &candidate.policies, &self.groups);
         let has_erred = response.diagnostics().errors().next().is_some();
@@ -233,7 +233,7 @@ impl RuleSet {
         let context = Context::from_pairs(candidate.attributes.iter().map(|it| (it.name.to_owned(), it.value(facts)))).ok()?;
         let named = |kind: &EntityTypeName, id: &str| EntityUid::from_type_name_and_id(kind.clone(), EntityId::new(id));
         let (agent, session) = (named(&self.agent, &facts.agent), named(&self.session, &facts.session));
-        // Without a schema: the attributes are those that the schema names, less those that nobody reads.
+        // No schema is needed: the attributes are the schema's, minus those that the rule does not read.
         Request::new(agent, action.clone(), session, context, None).ok()
     }
 }

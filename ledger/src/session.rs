@@ -1,4 +1,4 @@
-//! Sessions: what binds them, their trees, and the bounded cache of those in use.
+//! Sessions: their bindings, their trees, and a bounded cache of those in use.
 
 mod binding;
 
@@ -18,18 +18,18 @@ use crate::row::{self, AwaitedRow, SessionHeadRow, SessionRow, UsesRow};
 use crate::store::{Store, StoreFault, Table};
 use crate::writes::Writes;
 
-/// Sessions whose rows are held in memory; past this the cache starts again from nothing.
+/// Maximum cached sessions; past this the cache is cleared.
 const CACHED_MAX: usize = 50_000;
-/// About how much memory their known traits may take between two applies.
+/// Approximate memory limit of cached traits between applies.
 const TRAITS_BYTES_MAX: usize = 16 << 20;
-/// Traits of a session that take more are not held.
+/// Larger traits are not cached.
 const TRAITS_OF_ONE_MAX: usize = 4 << 10;
 
-/// A session as its rows have it.
+/// A cached session.
 #[derive(Clone, Debug)]
 pub(crate) struct OpenSession {
     binding: SessionRow,
-    /// Over the entries whose hashes are made.
+    /// The tree over the entries that are already hashed.
     tree: Frontier<ContentHash>,
     /// Entries that are not in the tree yet.
     entered: u64,
@@ -45,7 +45,7 @@ pub(crate) struct OpenSession {
     slot: Slot,
 }
 
-/// Where a session is among those in use, as long as an apply lasts.
+/// A session's index in the cache, valid for one apply.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Slot(usize);
 
@@ -95,28 +95,28 @@ impl OpenSession {
         &self.binding.agent_id
     }
 
-    /// Returns for whom the session is bound to have been begun, once an entry has said so.
+    /// Returns the session's bound initiator, once an entry has named one.
     pub(crate) fn initiator(&self) -> Option<&v1::Principal> {
         self.binding.initiator.as_ref()
     }
 
-    /// Returns the session above, as the session's first entry named it.
+    /// Returns the parent that the session's first entry declared.
     pub(crate) fn parent(&self) -> &str {
         &self.binding.parent
     }
 
-    /// Returns the credentials and agent instances that the session was seen with.
+    /// Returns the credentials and agent instances that the session used.
     pub(crate) fn uses(&self) -> impl Iterator<Item = (v1::TargetKind, &str)> {
         let credentials = self.uses.credentials.iter().map(|id| (v1::TargetKind::Credential, id.as_str()));
         credentials.chain(self.uses.instances.iter().map(|id| (v1::TargetKind::AgentInstance, id.as_str())))
     }
 
-    /// Returns who issued the session's tokens, as the first event said that named an issuer.
+    /// Returns the issuers of the session's tokens, each from the first event that named one.
     pub(crate) fn issuers(&self) -> &std::collections::BTreeMap<String, String> {
         &self.uses.issuers
     }
 
-    /// Remembers credentials and agent instances, while there is room, and returns those that were not known of the session.
+    /// Records credentials and agent instances up to the limit, and returns those that are new to the session.
     pub(crate) fn note_uses<'a, S: Store>(
         &mut self,
         writes: &mut Writes<'_, S>,
@@ -153,17 +153,17 @@ impl OpenSession {
         added
     }
 
-    /// Returns whether the session showed more than is remembered of it.
+    /// Returns whether the session used more identities than are stored.
     pub(crate) fn shows_more(&self) -> bool {
         self.uses.incomplete
     }
 
-    /// Returns the containments of what the session was seen with, if they were looked up since `generation` began.
+    /// Returns the cached containments of the session's identities, if they were looked up in `generation`.
     pub(crate) fn shared(&self, generation: u64) -> Option<Vec<u64>> {
         self.shared.as_ref().filter(|(at, _)| *at == generation).map(|(_, cases)| cases.clone())
     }
 
-    /// Keeps what was looked up: it holds until what is contained changes, or what the session was seen with.
+    /// Caches a lookup, until the containments or the session's identities change.
     pub(crate) fn keep_shared(&mut self, generation: u64, cases: Vec<u64>) {
         self.shared = Some((generation, cases));
     }
@@ -177,7 +177,7 @@ impl OpenSession {
         self.sealed_at = Some(by.0);
     }
 
-    /// Gives an entry its position. Its leaf comes with [`Sessions::extend`].
+    /// Gives an entry its position. Its leaf comes with [`SessionCache::extend`].
     pub(crate) fn enter(&mut self, index: EntryIndex) -> (Position, Slot) {
         let position = Position(self.size());
         self.entered += 1;
@@ -185,7 +185,7 @@ impl OpenSession {
         (position, self.slot)
     }
 
-    /// Adds the leaves of the entries that entered, and returns the root of the session after each.
+    /// Adds the leaves of the pending entries, and returns the session root after each.
     fn extend<S: Store>(&mut self, writes: &mut Writes<'_, S>, entries: &[(EntryIndex, Hash)]) -> Vec<Hash> {
         let ordinal = SessionOrdinal(self.binding.ordinal);
         for (position, (index, leaf)) in (self.tree.size()..).zip(entries) {
@@ -216,7 +216,7 @@ impl OpenSession {
     }
 }
 
-/// The sessions in use.
+/// A cache of the sessions in use.
 #[derive(Debug, Default)]
 pub(crate) struct Sessions {
     /// Number of the log.
@@ -225,7 +225,7 @@ pub(crate) struct Sessions {
     open: Vec<OpenSession>,
     /// Those that grew since their heads were written.
     grown: Vec<Slot>,
-    /// About how much memory the known traits take.
+    /// The approximate memory use of the cached traits.
     traits_bytes: usize,
 }
 
@@ -272,7 +272,7 @@ impl Sessions {
         self.open.get(slot.0)
     }
 
-    /// Keeps what is known of the traits of the session in a slot, where that is little.
+    /// Caches the traits of the session in a slot, if they are small.
     pub(crate) fn keep_traits(&mut self, slot: Slot, known: Box<KnownTraits>) {
         let Some(session) = self.open.get_mut(slot.0) else { return };
         let bytes = known.bytes();
@@ -282,15 +282,15 @@ impl Sessions {
         }
     }
 
-    /// Takes what is known of the traits of the session in a slot, to be given back.
+    /// Takes the cached traits of the session in a slot, to be returned later.
     pub(crate) fn take_traits(&mut self, slot: Slot) -> Box<KnownTraits> {
-        // What is not held was not counted.
+        // Uncached traits were not counted.
         let Some(known) = self.open.get_mut(slot.0).and_then(|session| session.traits.take()) else { return Box::default() };
         self.traits_bytes = self.traits_bytes.saturating_sub(known.bytes());
         known
     }
 
-    /// Adds the leaves of entries to the sessions that they entered, and returns the root of its session after each that has one.
+    /// Adds the leaves of entries to their sessions, and returns the session root after each entry that has a session.
     pub(crate) fn extend<S: Store>(
         &mut self,
         writes: &mut Writes<'_, S>,
@@ -333,7 +333,7 @@ impl Sessions {
         slot
     }
 
-    /// Returns the place of the session of a claim, creating it with its first entry, or the reason why the claim does not fit.
+    /// Returns the slot of a claim's session, creating the session on its first entry, or the reason for rejecting the claim.
     pub(crate) fn enter<S: Store>(
         &mut self,
         writes: &mut Writes<'_, S>,
@@ -363,8 +363,8 @@ impl Sessions {
         })
     }
 
-    /// Checks the chain above a new session. A parent may arrive later than its children (other collectors, other
-    /// clocks): then what hangs below it is remembered, so that its arrival can neither close a cycle nor exceed the depth.
+    /// Checks the ancestor chain of a new session. A parent may arrive after its children (other collectors, other clocks), so the height
+    /// of its subtree is stored. Its arrival can then neither close a cycle nor exceed the depth limit.
     fn place_below_parent<S: Store>(
         &mut self,
         writes: &mut Writes<'_, S>,

@@ -18,11 +18,11 @@ impl Subtree {
     }
 }
 
-/// Returns the hashes that, with those of the `listed` leaves, make the root of a tree of `leaves`. `listed` rises strictly and
-/// stays below `leaves`; for an empty list there is no proof, and none is made.
+/// Returns the set proof of the `listed` leaves in a tree of `leaves`. `listed` must be strictly ascending and below `leaves`; an empty
+/// list gives an empty proof.
 ///
 /// # Errors
-/// What `hash`, which gives the root of a subtree, fails with.
+/// Any error of `hash`, which returns the root of a subtree.
 pub(crate) fn set_proof<F>(leaves: u64, listed: &[u64], hash: &mut F) -> Result<Vec<Hash>, StoreFault>
 where
     F: FnMut(Subtree) -> Result<Hash, StoreFault>,
@@ -34,24 +34,24 @@ where
     Ok(path)
 }
 
-fn descend<F>(of: Subtree, listed: &[u64], hash: &mut F, path: &mut Vec<Hash>) -> Result<(), StoreFault>
+fn descend<F>(span: Subtree, listed: &[u64], hash: &mut F, path: &mut Vec<Hash>) -> Result<(), StoreFault>
 where
     F: FnMut(Subtree) -> Result<Hash, StoreFault>,
 {
     if listed.is_empty() {
-        path.push(hash(of)?);
+        path.push(hash(span)?);
         return Ok(());
     }
-    if of.count <= 1 {
+    if span.count <= 1 {
         return Ok(());
     }
-    let (left, right) = of.split();
+    let (left, right) = span.split();
     let (in_left, in_right) = listed.split_at(listed.partition_point(|position| *position < right.first));
     descend(left, in_left, hash, path)?;
     descend(right, in_right, hash, path)
 }
 
-/// Returns the root over leaf hashes that are at hand; `None` over none.
+/// Returns the root over the given leaf hashes; `None` if there are none.
 pub(crate) fn root_over(leaves: &[Hash]) -> Option<Hash> {
     match leaves {
         [] => None,

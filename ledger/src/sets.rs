@@ -1,4 +1,4 @@
-//! What a session or an agent has touched: exact sets on disk, a row for each member, bounded in number.
+//! What a session or an agent has accessed, as exact, bounded sets on disk with one row per member.
 
 use std::borrow::Cow;
 
@@ -9,13 +9,13 @@ use crate::limits::{AGENT_SET_MAX, ID_BYTES_MAX, SESSION_SET_MAX};
 use crate::store::{Store, StoreFault, Table};
 use crate::writes::Writes;
 
-/// Which set.
+/// The kind of set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Set {
-    /// Resources of a session and of what is below it.
+    /// Resources of a session and its descendants.
     SessionResources = 1,
-    /// Systems of a session and of what is below it.
+    /// Systems of a session and its descendants.
     SessionSystems = 2,
     SessionCredentials = 3,
     SessionScopes = 4,
@@ -27,18 +27,18 @@ pub(crate) enum Set {
     AgentCredentials = 9,
     /// Sessions that were seen with a credential or an agent instance; each is a target of containments.
     IdentitySessions = 10,
-    /// Calls of a session by id and by content, with who reported them.
+    /// Calls of a session by id and by content, with their reporters.
     SessionCalls = 11,
-    /// Rules whose findings in a session were named to people.
+    /// Rules for which a notice was sent in a session.
     SessionNotices = 12,
 }
 
 const _: () = assert!(matches!(crate::store::CALLS.1.from, [set] if *set == Set::SessionCalls as u8));
 
-/// Who touched a member of a session's set.
+/// Whether a session or only its descendants accessed a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Touched {
-    /// Only sessions below.
+    /// Only descendants.
     Below,
     /// The session itself.
     Here,
@@ -61,7 +61,7 @@ fn row_key(set: Set, scope: &[u8], member: Member) -> RowKey {
     key::join(&[&[set as u8], scope, &member.0])
 }
 
-/// Returns who of a session and those below it touched a member.
+/// Returns whether a session or only its descendants accessed a member.
 pub(crate) fn touched<S: Store>(writes: &Writes<'_, S>, set: Set, scope: &[u8], member: Member) -> Result<Option<Touched>, StoreFault> {
     let by = |value: &[u8]| if value.first() == Some(&Touched::Here.byte()) { Touched::Here } else { Touched::Below };
     writes.look(Table::Members, &row_key(set, scope, member), |row| Ok(row.map(by)))
@@ -89,16 +89,16 @@ pub(crate) fn first_members<S: Store>(writes: &Writes<'_, S>, set: Set, scope: &
 pub(crate) enum Entered {
     New,
     Known,
-    /// New, and the set is full: it does not remember it.
+    /// New, but not stored because the set is full.
     Full,
 }
 
-/// Tells whether a member is in a set.
+/// Returns whether a member is in a set.
 pub(crate) fn knows<S: Store>(writes: &Writes<'_, S>, set: Set, scope: &[u8], member: Member) -> Result<bool, StoreFault> {
     writes.has(Table::Members, &row_key(set, scope, member))
 }
 
-/// Enters a member into a set of which `size` members are known.
+/// Inserts a member into a set that has `size` members.
 pub(crate) fn enter<S: Store>(
     writes: &mut Writes<'_, S>,
     set: Set,
@@ -118,10 +118,10 @@ pub(crate) fn enter<S: Store>(
     Ok(Entered::New)
 }
 
-/// Stands for the turn of a resource that only a write of the session itself showed: no turn read it.
+/// The sentinel turn for a resource that the session only knows from its own write, and never read.
 const OWN_WRITE: u64 = u64::MAX;
 
-/// Returns the turn in which a session read a resource first, or the turn that never is when its own write showed it.
+/// Returns the turn in which a session first read a resource, or `OWN_WRITE`.
 pub(crate) fn turn_of_read<S: Store>(writes: &Writes<'_, S>, scope: &[u8], uri: &str) -> Result<Option<u64>, StoreFault> {
     turn_at(writes, &row_key(Set::SessionReads, scope, writes.member(uri)))
 }
@@ -130,7 +130,7 @@ fn turn_at<S: Store>(writes: &Writes<'_, S>, key: &[u8]) -> Result<Option<u64>, 
     writes.look(Table::Members, key, |row| Ok(row.and_then(|value| value.try_into().ok()).map(u64::from_be_bytes)))
 }
 
-/// Remembers the first read of a resource, and tells whether it was that.
+/// Records the first read of a resource, and returns whether this was it.
 pub(crate) fn note_read<S: Store>(writes: &mut Writes<'_, S>, scope: &[u8], uri: &str, turn: u64) -> Result<bool, StoreFault> {
     let key = row_key(Set::SessionReads, scope, writes.member(uri));
     let is_first = turn_at(writes, &key)?.is_none_or(|known| known == OWN_WRITE);
@@ -140,7 +140,7 @@ pub(crate) fn note_read<S: Store>(writes: &mut Writes<'_, S>, scope: &[u8], uri:
     Ok(is_first)
 }
 
-/// Remembers a resource that the outcome of a session's own write showed.
+/// Records a resource returned by the outcome of the session's own write.
 pub(crate) fn note_shown<S: Store>(writes: &mut Writes<'_, S>, scope: &[u8], uri: &str) -> Result<(), StoreFault> {
     let key = row_key(Set::SessionReads, scope, writes.member(uri));
     if turn_at(writes, &key)?.is_none() {
@@ -159,25 +159,25 @@ pub(crate) fn named<S: Store>(writes: &Writes<'_, S>, tenant: &str, name: &str) 
     of_member(tenant, writes.member(name))
 }
 
-/// The same by the digest of the name.
+/// Like `named`, given the digest of the name.
 pub(crate) fn of_member(tenant: &str, member: Member) -> RowKey {
     key::join(&[&key::length(tenant), tenant.as_bytes(), &member.0])
 }
 
-/// Returns a name that is short enough to be kept in a row that is written often: itself, or its digest.
+/// Returns a name short enough for a frequently written row: the name itself, or its digest.
 pub(crate) fn short(name: &str) -> String {
     shortened(name).into_owned()
 }
 
-/// The same, to be compared.
+/// Like `short`, but borrows where possible.
 pub(crate) fn shortened(name: &str) -> Cow<'_, str> {
     if name.len() <= ID_BYTES_MAX { name.into() } else { format!("blake3:{}", blake3::hash(name.as_bytes()).to_hex()).into() }
 }
 
-/// Digits of the length of a name, and what parts two of them.
+/// Space for a name's length digits and the separators.
 const LENGTH_DIGITS: usize = 8;
 
-/// Joins two names so that no other two give the same.
+/// Joins two names unambiguously.
 pub(crate) fn joined(one: &str, other: &str) -> String {
     let mut joined = String::with_capacity(one.len() + other.len() + LENGTH_DIGITS);
     joined.push_str(itoa::Buffer::new().format(one.len()));
@@ -188,7 +188,7 @@ pub(crate) fn joined(one: &str, other: &str) -> String {
     joined
 }
 
-/// Whether an intent was allowed. A row for each, so that nothing has to be read when one is written.
+/// Whether an intent was allowed. Each value has its own row, so a write needs no read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Granted {

@@ -1,5 +1,5 @@
-//! The fixed layouts that keys sign, and how signatures are checked: as by `verify_strict`, and many at once where
-//! somebody else has done so already.
+//! The fixed layouts that keys sign, and signature verification: strict, as by `verify_strict`, and batched where a strict check was
+//! already made.
 
 mod combined;
 
@@ -49,7 +49,7 @@ pub struct StatementFields<'a> {
     pub lane: u32,
     /// Opening of the lane.
     pub epoch: u64,
-    /// Place in the epoch.
+    /// Sequence number in the epoch.
     pub sequence: u64,
     /// Digest of the batch before it in the lane.
     pub previous: &'a [u8],
@@ -61,73 +61,73 @@ pub struct StatementFields<'a> {
 
 /// Returns the bytes that a batch signature covers.
 #[must_use]
-pub fn batch(origin: &str, of: &StatementFields<'_>) -> Vec<u8> {
+pub fn batch(origin: &str, fields: &StatementFields<'_>) -> Vec<u8> {
     Layout::new(BATCH_LABEL, origin)
-        .bytes(of.public_key)
-        .text(of.collector_id)
-        .bytes(&of.lane.to_be_bytes())
-        .bytes(&of.epoch.to_be_bytes())
-        .bytes(&of.sequence.to_be_bytes())
-        .bytes(of.previous)
-        .bytes(&of.event_count.to_be_bytes())
-        .bytes(&of.events_root.0)
+        .bytes(fields.public_key)
+        .text(fields.collector_id)
+        .bytes(&fields.lane.to_be_bytes())
+        .bytes(&fields.epoch.to_be_bytes())
+        .bytes(&fields.sequence.to_be_bytes())
+        .bytes(fields.previous)
+        .bytes(&fields.event_count.to_be_bytes())
+        .bytes(&fields.events_root.0)
         .0
 }
 
 /// Returns the bytes that an `OpenLane` signature covers.
 #[must_use]
-pub fn open_lane(origin: &str, of: &v1::SignedOpenLane) -> Vec<u8> {
-    Layout::new(OPEN_LANE_LABEL, origin).bytes(&of.public_key).text(&of.collector_id).bytes(&of.lane.to_be_bytes()).bytes(&of.nonce).0
+pub fn open_lane(origin: &str, request: &v1::SignedOpenLane) -> Vec<u8> {
+    Layout::new(OPEN_LANE_LABEL, origin).bytes(&request.public_key).text(&request.collector_id).bytes(&request.lane.to_be_bytes()).bytes(&request.nonce).0
 }
 
 /// Returns the bytes that each signature of a command covers.
 #[must_use]
-pub fn command(of: &v1::SignedCommand) -> Vec<u8> {
-    let length = u32::try_from(of.command.len()).unwrap_or(u32::MAX);
-    Layout::new(COMMAND_LABEL, &of.origin)
-        .bytes(&of.nonce)
-        .bytes(&of.expires_unix_ns.to_be_bytes())
+pub fn command(signed_command: &v1::SignedCommand) -> Vec<u8> {
+    let length = u32::try_from(signed_command.command.len()).unwrap_or(u32::MAX);
+    Layout::new(COMMAND_LABEL, &signed_command.origin)
+        .bytes(&signed_command.nonce)
+        .bytes(&signed_command.expires_unix_ns.to_be_bytes())
         .bytes(&length.to_be_bytes())
-        .bytes(&of.command)
+        .bytes(&signed_command.command)
         .0
 }
 
 /// Returns the bytes that a node's signature of a delivery covers.
 #[must_use]
-pub fn outlet_delivery(origin: &str, of: &v1::OutletDelivery) -> Vec<u8> {
+pub fn outlet_delivery(origin: &str, delivery: &v1::OutletDelivery) -> Vec<u8> {
     Layout::new(OUTLET_DELIVERY_LABEL, origin)
-        .bytes(&of.public_key)
-        .text(&of.outlet_id)
-        .bytes(&of.containment_id.to_be_bytes())
-        .bytes(&of.entry_index.to_be_bytes())
-        .bytes(&of.ordinal.to_be_bytes())
-        .text(&of.jti)
-        .bytes(&of.result.to_be_bytes())
-        .bytes(&of.http_status.to_be_bytes())
-        .text(&of.error)
-        .bytes(&of.attempts.to_be_bytes())
-        .bytes(&of.first_attempt_unix_ns.to_be_bytes())
-        .bytes(&of.answered_unix_ns.to_be_bytes())
-        .bytes(&of.node_id.to_be_bytes())
+        .bytes(&delivery.public_key)
+        .text(&delivery.outlet_id)
+        .bytes(&delivery.containment_id.to_be_bytes())
+        .bytes(&delivery.entry_index.to_be_bytes())
+        .bytes(&delivery.ordinal.to_be_bytes())
+        .text(&delivery.jti)
+        .bytes(&delivery.result.to_be_bytes())
+        .bytes(&delivery.http_status.to_be_bytes())
+        .text(&delivery.error)
+        .bytes(&delivery.attempts.to_be_bytes())
+        .bytes(&delivery.first_attempt_unix_ns.to_be_bytes())
+        .bytes(&delivery.answered_unix_ns.to_be_bytes())
+        .bytes(&delivery.node_id.to_be_bytes())
         .0
 }
 
 /// Returns the bytes that a node's signature of an access covers.
 #[must_use]
-pub fn access(origin: &str, of: &v1::AccessRecorded) -> Vec<u8> {
-    let length = u32::try_from(of.question.len()).unwrap_or(u32::MAX);
+pub fn access(origin: &str, record: &v1::AccessRecorded) -> Vec<u8> {
+    let length = u32::try_from(record.question.len()).unwrap_or(u32::MAX);
     Layout::new(ACCESS_LABEL, origin)
-        .bytes(&of.public_key)
-        .bytes(&of.kind.to_be_bytes())
-        .text(&of.reader)
+        .bytes(&record.public_key)
+        .bytes(&record.kind.to_be_bytes())
+        .text(&record.reader)
         .bytes(&length.to_be_bytes())
-        .bytes(&of.question)
-        .text(&of.purpose)
-        .bytes(&of.node_id.to_be_bytes())
+        .bytes(&record.question)
+        .text(&record.purpose)
+        .bytes(&record.node_id.to_be_bytes())
         .0
 }
 
-/// What a signature check found.
+/// The result of a signature check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Signed {
     /// The key signed these bytes.
@@ -136,7 +136,7 @@ pub enum Signed {
     Forged,
 }
 
-/// That the holder of a key signed a message.
+/// A claim that the holder of a key signed a message.
 #[derive(Clone, Copy, Debug)]
 pub struct Claim<'a> {
     /// Ed25519 key.
@@ -168,14 +168,15 @@ impl Claim<'_> {
 
 static OF_SMALL_ORDER: LazyLock<[[u8; 32]; 8]> = LazyLock::new(|| EIGHT_TORSION.map(|point| point.compress().0));
 
-/// Keys whose points are kept; past this they are computed again.
+/// Maximum cached key points; past this they are recomputed.
 const KEYS_MAX: usize = 1_024;
 
 thread_local! {
     static KEYS: RefCell<HashMap<[u8; 32], VerifyingKey>> = RefCell::default();
 }
 
-/// Returns the point that a key encodes, unless it is weak. That takes a fifth of a check, and is the same for each batch of a collector.
+/// Returns the point that a key encodes, unless it is weak. Cached, because this costs a fifth of a check and is the same for each batch of
+/// a collector.
 fn decompressed(bytes: &[u8; 32]) -> Option<VerifyingKey> {
     KEYS.with_borrow_mut(|keys| {
         if let Some(key) = keys.get(bytes) {
@@ -196,16 +197,15 @@ pub fn check(public_key: &[u8], message: &[u8], signature: &[u8]) -> Signed {
     Claim { public_key, message, signature }.check()
 }
 
-/// Claims below which checking each is as fast.
+/// Below this many claims, individual checks are as fast.
 const TOGETHER_MIN: usize = 4;
 
-/// Checks that every claim holds, by one random combination of all their equations, at less than half the price of checking
-/// each. The coefficients are derived from the claims, so this is a pure function of them.
+/// Batch-verifies the claims with one random linear combination of their equations, at less than half the cost of individual checks. The
+/// coefficients are derived from the claims, so this is a pure function of them.
 ///
-/// `Forged` says that the claims do not hold *together*, or are too few: check each. That can happen to claims of which each
-/// holds, if a key has a part of small order. What holds together holds each, with one exception, which only the holder of a
-/// key can make: a signature that differs from a valid one by a point of small order. So this may repeat a check that somebody
-/// made strictly, and not replace it.
+/// `Forged` means that the batch check failed or there are too few claims: check each individually. Individually valid claims can fail if a
+/// key has a small-order component. A passing batch implies that each claim is valid, with one exception that only the key holder can
+/// create: a signature that differs from a valid one by a small-order point. So this may repeat a strict check, but not replace it.
 #[must_use]
 pub fn check_together(claims: &[Claim<'_>]) -> Signed {
     if claims.len() < TOGETHER_MIN {
@@ -217,7 +217,7 @@ pub fn check_together(claims: &[Claim<'_>]) -> Signed {
     if combined::holds(&messages, &signatures, &keys) { Signed::Authentic } else { Signed::Forged }
 }
 
-/// Tells whether a key may be registered: a canonical point that is not of small order.
+/// Returns whether a key may be registered: a canonical point that is not of small order.
 #[must_use]
 pub fn is_strong_key(public_key: &[u8]) -> bool {
     public_key

@@ -1,7 +1,7 @@
-//! A candidate set of rules over what really happened: what it would have found, and what it would no longer find.
+//! Backtests a candidate rule set against the log: which findings it would add, and which it would remove.
 //!
-//! The facts are those of the log as it is: a candidate that contains more would have changed what came after. Each event is
-//! judged for itself.
+//! The facts are those of the actual log, although a candidate that contains more would have changed later events. Each event is evaluated
+//! independently.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,36 +13,36 @@ use crate::ids::EntryIndex;
 use crate::replay::{Divergence, Replay};
 use crate::rules::RuleSet;
 
-/// Entries that are named for each difference of a rule.
+/// Example entries kept per rule difference.
 const EXAMPLES_MAX: usize = 10;
 
-/// What a candidate does differently by one rule.
+/// The differences between the candidate and the log for one rule.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RuleDifference {
-    /// Events on which the rule speaks in the log and by the candidate.
+    /// Events on which the rule fires in both the log and the candidate.
     pub kept: u64,
-    /// Events on which only the candidate speaks.
+    /// Events on which it fires only in the candidate.
     pub added: u64,
-    /// Events on which only the log speaks.
+    /// Events on which it fires only in the log.
     pub removed: u64,
     /// The first entries of those that were added, or removed.
     pub examples: Vec<EntryIndex>,
 }
 
-/// A simulation in progress: all entries of a log go in, in order; those of the window are judged.
+/// A simulation in progress. All entries of a log are pushed in order; those in the window are evaluated.
 #[derive(Debug)]
 pub struct Simulation<'a> {
     candidate: &'a RuleSet,
     replay: Replay,
     window: std::ops::Range<u64>,
     differences: BTreeMap<String, RuleDifference>,
-    /// What entries of events in the window found, until their batch is whole and their facts are known.
+    /// The recorded findings of events in the window, held until their batch is complete and their facts are known.
     found: BTreeMap<EntryIndex, BTreeSet<String>>,
     judged: u64,
 }
 
 impl<'a> Simulation<'a> {
-    /// Starts from nothing; the window names entries.
+    /// Starts from an empty state. The window is a range of entry indexes.
     ///
     /// # Errors
     /// None in practice: the store is a map in memory.
@@ -82,14 +82,14 @@ impl<'a> Simulation<'a> {
         Ok(())
     }
 
-    /// Returns how many events were judged, and what each rule does differently.
+    /// Returns the number of evaluated events, and the differences for each rule.
     #[must_use]
     pub fn finish(self) -> (u64, BTreeMap<String, RuleDifference>) {
         (self.judged, self.differences)
     }
 }
 
-/// Returns the rules that spoke, those of the ledger itself apart.
+/// Returns the rules that fired, excluding built-in findings.
 fn of_rules(decision: &v1::Decision) -> BTreeSet<String> {
     let is_of_rules = |finding: &&v1::Finding| finding.kind() != v1::FindingKind::BuiltIn;
     decision.findings.iter().filter(is_of_rules).map(|finding| finding.rule_id.clone()).collect()

@@ -1,4 +1,4 @@
-//! What the state machine holds between two applies.
+//! The state machine's in-memory state between applies.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::session::Sessions;
 use crate::store::{ChangeRef, Changes, Store};
 use crate::writes::{Memory, Writes};
 
-/// Entries that are completed at once. Sixteen hashes go side by side, and those of a session's roots come from several entries.
+/// Entries hashed per batch. Sixteen hashes run in parallel, and those of session roots come from several entries.
 const COMPLETED_TOGETHER: usize = 64;
 
 /// The state machine between two applies.
@@ -24,24 +24,24 @@ pub struct Ledger {
     pub(crate) log: Log,
     pub(crate) sessions: Sessions,
     pub(crate) memory: Memory,
-    /// Changes of what is contained that the submission under way caused, until their entries are made.
+    /// Containment changes of the current submission that are not yet recorded as entries.
     pub(crate) changes: Vec<v1::Containment>,
-    /// Rises whenever what is contained changes, in this process: what was looked up before may hold no longer.
+    /// A process-local counter of containment changes, which invalidates cached lookups.
     pub(crate) generation: u64,
-    /// Rises whenever an outlet or what waits for it changes, in this process.
+    /// A process-local counter of changes to outlets and their queues.
     pub(crate) outlet_generation: u64,
-    /// Outlets that name approvals and findings, once they were looked up.
+    /// Cached outlets that subscribe to approvals or findings.
     pub(crate) listeners: Option<Arc<[Listener]>>,
-    /// Rises whenever somebody answers a request for an approval, in this process.
+    /// A process-local counter of resolved approval requests.
     pub(crate) approval_generation: u64,
     /// The active rules.
     pub(crate) rules: Option<RuleSet>,
-    /// Facts of each event, for who asks for them.
+    /// The facts of each event, if collection is enabled.
     pub(crate) observed: Option<Vec<(EntryIndex, v1::Facts)>>,
     pub(crate) room: Room,
 }
 
-/// What is made for every event, and whose memory the next one uses again.
+/// Buffers reused from one event to the next.
 #[derive(Debug, Default)]
 pub(crate) struct Room {
     pub(crate) events: Contents,
@@ -50,25 +50,25 @@ pub(crate) struct Room {
 }
 
 impl Ledger {
-    /// Completes what was appended once it is as much as is hashed well together; what waits longer grows cold in the processor.
-    /// Whatever appends many entries calls it.
+    /// Completes the appended entries once they fill a hash batch; waiting longer would evict them from the CPU cache. Code that appends
+    /// many entries must call this.
     pub(crate) fn complete_many<S: Store>(&mut self, writes: &mut Writes<'_, S>) {
         if self.log.incomplete() >= COMPLETED_TOGETHER {
             self.log.complete(writes, &mut self.sessions);
         }
     }
 
-    /// Finds out from now on which keys the entries carry.
+    /// Starts collecting the keys that new entries carry.
     pub fn note_keys(&mut self) {
         self.log.keys = Some(Carried::default());
     }
 
-    /// Takes what was found of keys since it was taken last; `None` when it was not asked for, or no entry came.
+    /// Takes the postings collected since the last call; `None` if collection is off or there are no new entries.
     pub fn take_keys(&mut self) -> Option<Carried> {
         self.log.keys.as_mut().and_then(Carried::take)
     }
 
-    /// Frees changes that were committed. [`Self::apply_in_place`] spares making them.
+    /// Frees committed changes. [`Self::apply_in_place`] avoids allocating them.
     pub fn recycle(&mut self, changes: Changes) {
         drop(changes);
     }
@@ -84,19 +84,19 @@ impl Ledger {
         &self.log.origin
     }
 
-    /// Returns a number that rises whenever what is contained changes, and says nothing else.
+    /// Returns an opaque counter that increases on every containment change.
     #[must_use]
     pub fn containment_generation(&self) -> u64 {
         self.generation
     }
 
-    /// Returns a number that rises whenever an outlet or what waits for it changes, and says nothing else.
+    /// Returns an opaque counter that increases whenever an outlet or its queue changes.
     #[must_use]
     pub fn outlet_generation(&self) -> u64 {
         self.outlet_generation
     }
 
-    /// Returns a number that rises whenever somebody answers a request for an approval, and says nothing else.
+    /// Returns an opaque counter that increases whenever an approval request is resolved.
     #[must_use]
     pub fn approval_generation(&self) -> u64 {
         self.approval_generation
@@ -108,7 +108,7 @@ impl Ledger {
         self.rules.as_ref()
     }
 
-    /// Returns the apply version in force, 0 before the first entry.
+    /// Returns the active apply version, 0 before the first entry.
     #[must_use]
     pub fn apply_version(&self) -> u32 {
         self.log.version
@@ -138,7 +138,7 @@ impl Ledger {
         TreeSize(self.log.committed)
     }
 
-    /// Tells whether the end of the log is ordered, and waits for the last state commitment.
+    /// Returns whether the log is ending and waits for its last state commitment.
     #[must_use]
     pub fn is_ending(&self) -> bool {
         self.log.end.is_some() && !self.log.has_ended()

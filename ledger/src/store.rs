@@ -1,4 +1,4 @@
-//! The small key-value contract through which the state machine reads its state, and the change set that it writes.
+//! The key-value interface through which the state machine reads its state, and the change set that it writes.
 //!
 //! There are two real implementations: RocksDB in the node, and [`MapStore`] for tests, replay and audit.
 
@@ -6,15 +6,15 @@ use std::collections::BTreeMap;
 
 use thiserror::Error;
 
-/// Declares the tables, each with its number, its name in a store, and four words. Numbers and names stand in digests and on disks:
+/// Declares the tables, each with its number, its name in a store, and four attributes. Numbers and names appear in digests and on disk, so
 /// they never change.
 ///
 /// - `Digested`: the state digest covers the rows, because later decisions read them. `Omitted`: the entries alone determine them, or no
 ///   decision reads them.
-/// - `Present` or `Absent`: whether a key that is looked up is mostly there.
-/// - `Held`: nearly every batch reads the rows again, so an apply leaves them in memory for the next one. `Read`: it does not.
-/// - `Inherited`: the next log begins with the rows. `Left`: they stay with their log, except those that `succession` picks.
-///   `Swept`: they remain in the state, and each node drops those that nothing refers to when it has time.
+/// - `Present` or `Absent`: whether lookups usually hit or miss.
+/// - `Held`: nearly every batch rereads the rows, so they are cached between applies. `Read`: they are not cached.
+/// - `Inherited`: the next log begins with the rows. `Left`: they stay with their log, except those that `succession` picks. `Swept`: they
+///   remain in the state, and each node garbage-collects unreferenced rows in the background.
 macro_rules! tables {
     ($($(#[$about:meta])* $table:ident = $number:literal $name:literal $digest:ident $lookups:ident $memory:ident $fate:ident;)*) => {
         /// Names one keyspace. Keys sort as bytes; every integer in a key is big-endian, every string is length-prefixed.
@@ -36,7 +36,7 @@ macro_rules! tables {
                 }
             }
 
-            /// Returns what a store can expect of the keys that are looked up.
+            /// Returns whether lookups in the table usually hit or miss.
             #[must_use]
             pub const fn lookups(self) -> Lookups {
                 match self {
@@ -65,12 +65,12 @@ macro_rules! tables {
     };
 }
 
-/// How a table is mostly read.
+/// Whether lookups in a table usually hit or miss.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lookups {
-    /// Keys that are there: a filter would answer nothing.
+    /// Lookups usually hit, so a Bloom filter would not help.
     Present,
-    /// Keys that often are not there.
+    /// Lookups often miss.
     Absent,
 }
 
@@ -81,7 +81,7 @@ enum Digest {
     Omitted,
 }
 
-/// Whether rows stay in memory from one apply to the next.
+/// Whether rows are cached between applies.
 #[derive(Clone, Copy)]
 enum Memory {
     Held,
@@ -109,7 +109,7 @@ tables! {
     Statements = 4 "statements" Omitted Absent Read Left;
     /// Collector and lane -> the lane's head.
     Lanes = 5 "lanes" Digested Absent Held Inherited;
-    /// Collector, lane and epoch, the newest of them -> nonce of the `OpenLane`, and the answer that it got.
+    /// Collector, lane and recent epoch -> nonce of the `OpenLane`, and its response.
     LaneNonces = 6 "lane_nonces" Digested Absent Read Left;
     /// Collector, lane and epoch -> the entry that recorded an equivocation.
     Equivocations = 7 "equivocations" Digested Absent Read Left;
@@ -127,7 +127,7 @@ tables! {
     Nodes = 13 "nodes" Digested Present Read Inherited;
     /// Expiry and nonce of a command that was accepted.
     CommandNonces = 14 "command_nonces" Digested Absent Read Left;
-    /// Subject and entry index of each command, to find the registrations that vouch for a key.
+    /// Subject and entry index of each command, to find the registrations of a key.
     Commands = 15 "commands" Omitted Present Read Inherited;
     /// Tenant and session id -> binding and ordinal.
     Sessions = 16 "sessions" Digested Absent Read Inherited;
@@ -137,7 +137,7 @@ tables! {
     SessionLeaves = 18 "session_leaves" Omitted Present Read Left;
     /// Session ordinal and chunk -> root of 1,024 leaves.
     SessionChunks = 19 "session_chunks" Omitted Present Read Left;
-    /// Tenant and session id that others named as their parent before it was seen -> height of what hangs below it.
+    /// Tenant and id of a declared parent session that has not been seen yet -> height of its subtree.
     AwaitedParents = 20 "awaited_parents" Digested Absent Read Inherited;
     /// The newest published checkpoint; and entry index of a change of nodes -> the one that was the newest then.
     /// Also the number of an earlier log -> the proof of its last entry.
@@ -146,21 +146,21 @@ tables! {
     SessionUses = 22 "session_uses" Digested Absent Read Inherited;
     /// Tenant and session id -> the sessions that said they spawned it.
     Spawns = 23 "spawns" Digested Absent Held Inherited;
-    /// What is contained -> the containments that hold it.
+    /// Contained target -> its containments.
     Contained = 24 "contained" Digested Absent Held Inherited;
-    /// Number of a containment -> what it is and what it holds.
+    /// Number of a containment -> its action and targets.
     ContainmentCases = 25 "containment_cases" Digested Present Read Inherited;
-    /// Entry index of each change of what is contained, to find them again.
+    /// Entry index of each containment change.
     ContainmentLog = 26 "containment_log" Omitted Present Read Inherited;
-    /// Tenant and session id -> what the session did so far, in numbers.
+    /// Tenant and session id -> the session's counters.
     SessionCounts = 27 "session_counts" Digested Absent Held Inherited;
-    /// Tenant and session id -> what the session showed of itself: tools, tags, taint, refusals.
+    /// Tenant and session id -> the session's traits: tools, tags, taint, refusals.
     SessionTraits = 28 "session_traits" Digested Absent Held Inherited;
     /// Set, owner of the set and member -> who touched it.
     Members = 29 "members" Digested Absent Held Inherited;
     /// Tenant and agent id -> what the agent did in the current hour.
     AgentCounts = 30 "agent_counts" Digested Absent Held Inherited;
-    /// Tenant and resource -> whose it is.
+    /// Tenant and resource -> its owner.
     ResourceOwners = 31 "resource_owners" Digested Absent Held Inherited;
     /// Tenant and credential -> the session it was issued to or first seen in.
     CredentialsSeen = 32 "credentials_seen" Digested Absent Held Inherited;
@@ -176,11 +176,11 @@ tables! {
     Unresolved = 37 "unresolved" Omitted Present Read Inherited;
     /// Tenant and purpose id -> what was declared.
     Purposes = 38 "purposes" Digested Absent Read Inherited;
-    /// Tenant, session and digest of an action -> who asked, and what was answered.
+    /// Tenant, session and action digest -> the approval request and its resolution.
     Approvals = 39 "approvals" Digested Absent Read Inherited;
     /// Entry index of an activation -> the rule set; the last is the active one.
     RuleSets = 40 "rule_sets" Digested Present Read Inherited;
-    /// Entry index of an event on which a rule had something to say -> its facts.
+    /// Entry index of an event on which a rule fired -> its facts.
     DecisionFacts = 41 "decision_facts" Omitted Present Read Left;
     /// Tenant and incident id -> the stages that it reached.
     Incidents = 42 "incidents" Digested Absent Read Inherited;
@@ -188,15 +188,15 @@ tables! {
     Holds = 43 "holds" Digested Present Read Inherited;
     /// Outlet id -> registration, state, counts.
     Outlets = 44 "outlets" Digested Present Read Inherited;
-    /// Outlet id, entry index of a change and ordinal -> a message that waits to be sent.
+    /// Outlet id, entry index of a change and ordinal -> a queued message.
     Outbox = 45 "outbox" Digested Absent Read Inherited;
-    /// Number of a containment and entry index -> nothing: an event that it covered, or a delivery that tells of it.
+    /// Number of a containment and entry index -> nothing: an event that it covered, or a delivery that reports it.
     AfterContainment = 46 "after_containment" Omitted Present Read Inherited;
     /// Outlet id and entry index -> nothing: a delivery of the outlet.
     Deliveries = 47 "deliveries" Omitted Present Read Inherited;
     /// Entry index of a state commitment -> what it committed to; the last is the newest.
     StateCommitments = 48 "state_commitments" Digested Present Read Left;
-    /// One row of this node alone: how far the tables below reach.
+    /// One node-local row: the log size that the tables below cover.
     KeyIndex = 49 "key_index" Omitted Present Read Left;
     /// Hash of a key -> its count, the frontier of its list, and the indexes of the block that is not full.
     KeyHeads = 50 "key_heads" Omitted Absent Read Left;
@@ -204,13 +204,13 @@ tables! {
     KeyBlocks = 51 "key_blocks" Omitted Present Read Left;
     /// Hash of a key, level (from 1) and number -> root of 64^level leaves of its list.
     KeyHashes = 52 "key_hashes" Omitted Present Read Left;
-    /// Depth and first half-bytes of a key's hash -> sixteen places of the map.
+    /// Depth and leading nibbles of a key's hash -> sixteen slots of the map.
     KeyMap = 53 "key_map" Omitted Absent Read Left;
-    /// List, tenant, state and number -> the key of the row that lists find there.
+    /// List, tenant, state and number -> the key of the listed row.
     Listed = 54 "listed" Omitted Present Read Inherited;
     /// Tenant, what a hold is on, and number of the hold -> nothing.
     HeldTargets = 55 "held_targets" Digested Absent Read Inherited;
-    /// Tenant, issuer, subject, and what a payload of the subject stands under -> nothing.
+    /// Tenant, issuer, subject, and a target linked to the subject's payloads -> nothing.
     SubjectTies = 56 "subject_ties" Digested Absent Held Inherited;
     /// Tenant, issuer and subject -> the newest erasure.
     Erasures = 57 "erasures" Digested Absent Read Inherited;
@@ -221,33 +221,33 @@ tables! {
 }
 
 impl Table {
-    /// The tables that each node makes for itself out of the entries, and believes from nobody else.
+    /// The tables that each node builds locally from the entries, and never accepts from another node.
     pub const OF_ONE_NODE: [Self; 5] = [Self::KeyIndex, Self::KeyHeads, Self::KeyBlocks, Self::KeyHashes, Self::KeyMap];
 
-    /// Tells whether the state digest covers the rows of the table.
+    /// Returns whether the state digest covers the rows of the table.
     pub(crate) const fn is_digested(self) -> bool {
         matches!(self.digest(), Digest::Digested)
     }
 
-    /// Tells whether the next log begins with the rows of the table.
+    /// Returns whether the next log begins with the rows of the table.
     #[must_use]
     pub const fn is_inherited(self) -> bool {
         matches!(self.fate(), Fate::Inherited)
     }
 
-    /// Tells whether the next log begins with this table empty.
+    /// Returns whether the next log begins with this table empty.
     #[must_use]
     pub const fn is_left(self) -> bool {
         matches!(self.fate(), Fate::Left)
     }
 
-    /// Tells whether an apply leaves rows of the table in memory for the next one.
+    /// Returns whether rows of the table are cached between applies.
     pub(crate) const fn is_held(self) -> bool {
         matches!(self.memory(), Memory::Held)
     }
 }
 
-/// A local store that could not answer. It says nothing about the input: the replica that sees it must stop.
+/// A failure of the local store. It says nothing about the input, and the replica that sees it must stop.
 #[derive(Debug, Error)]
 pub enum StoreFault {
     /// The disk or the database failed.
@@ -255,18 +255,18 @@ pub enum StoreFault {
     Unreadable {
         /// Table that was read.
         table: Table,
-        /// What the store said.
+        /// The store's error message.
         reason: String,
     },
-    /// The store holds something else than was written to it.
+    /// The store's data differs from what was written.
     #[error("reading table {table} failed: {reason}", table = table.name())]
     Corrupted {
         /// Table that was read.
         table: Table,
-        /// What the store said.
+        /// The store's error message.
         reason: String,
     },
-    /// A row is there, but it is not what this ledger writes.
+    /// A row exists, but is not one that this ledger writes.
     #[error("table {table} holds a damaged row under key {key:02x?}", table = table.name())]
     Damaged {
         /// Table of the row.
@@ -299,11 +299,11 @@ pub enum Direction {
 pub struct KeyRange<'a> {
     /// First key.
     pub from: &'a [u8],
-    /// First key behind the range.
+    /// First key after the range.
     pub to: &'a [u8],
 }
 
-/// Reads state. An implementation answers from one consistent state: what the last committed [`Changes`] left.
+/// Reads state. An implementation serves one consistent state: the result of the last committed [`Changes`].
 pub trait Store {
     /// Returns the value under `key`.
     ///
@@ -314,7 +314,7 @@ pub trait Store {
     /// Returns at most `limit` rows of `range`.
     ///
     /// # Errors
-    /// [`StoreFault`] when the store itself fails; an empty range is an empty answer.
+    /// [`StoreFault`] when the store itself fails; an empty range gives an empty result.
     fn scan(&self, table: Table, range: KeyRange<'_>, direction: Direction, limit: usize) -> Result<Vec<Row>, StoreFault>;
 }
 
@@ -323,7 +323,7 @@ pub(crate) const CALLS: (Table, KeyRange<'static>) = (Table::Members, KeyRange {
 
 /// A store that a replay can fill.
 pub trait WritableStore: Store {
-    /// Commits `changes` as a whole.
+    /// Commits `changes` atomically.
     ///
     /// # Errors
     /// [`StoreFault`] when the store fails.
@@ -347,7 +347,7 @@ pub struct Change {
     pub value: Option<Vec<u8>>,
 }
 
-/// What one apply leaves behind: to be committed as a whole or not at all. No key occurs twice.
+/// The writes of one apply, to be committed atomically. No key occurs twice.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Changes {
     /// The rows, in no promised order.
@@ -378,7 +378,7 @@ pub struct MapStore {
 }
 
 impl MapStore {
-    /// Commits `changes` as a whole.
+    /// Commits `changes` atomically.
     pub fn commit(&mut self, changes: Changes) {
         for Change { table, key, value } in changes.rows {
             match value {
@@ -401,7 +401,7 @@ impl WritableStore for MapStore {
     }
 }
 
-/// Tells whether a row goes to the next log whatever refers to it.
+/// Returns whether the next log inherits a row unconditionally.
 pub(crate) fn is_inherited(table: Table, key: &[u8]) -> bool {
     let (of_calls, calls) = CALLS;
     table.is_inherited() && !(table == of_calls && (calls.from..calls.to).contains(&key))

@@ -1,4 +1,5 @@
-//! Whose a payload is: said by the entry alone, so that an erasure can be matched with what it destroyed without asking anybody.
+//! The data subject of a payload. It is determined by the entry alone, so an erasure can be matched to what it destroyed without outside
+//! information.
 
 use proofline_proto::v1;
 use smallvec::SmallVec;
@@ -7,7 +8,7 @@ use crate::event::is_identifier;
 use crate::key::{self, RowKey};
 use crate::limits::SUBJECTS_PER_EVENT_MAX;
 
-/// What the reference of a commitment begins with when it names a subject.
+/// The prefix of a commitment's reference that names a subject.
 const PREFIX: &str = "subject:";
 
 /// A principal within a tenant, as a pseudonym.
@@ -15,14 +16,14 @@ const PREFIX: &str = "subject:";
 pub struct Subject {
     /// Tenant.
     pub tenant: String,
-    /// Who issued the pseudonym; may be empty.
+    /// The issuer of the pseudonym; may be empty.
     pub issuer: String,
     /// The pseudonym.
     pub subject: String,
 }
 
 impl Subject {
-    /// Takes a name; `None` when it is none that an event could have.
+    /// Validates a subject; `None` if no event could name it.
     #[must_use]
     pub fn new(tenant: &str, issuer: &str, subject: &str) -> Option<Self> {
         is_subject(tenant, issuer, subject).then(|| Self {
@@ -32,8 +33,8 @@ impl Subject {
         })
     }
 
-    /// Returns whose the content behind a commitment of an event is: whom its reference names, else the event's initiator.
-    /// `None` where neither is named, and for a subject beyond the first that an event may name.
+    /// Returns the subject of an event's commitment: the one in its reference, or else the event's initiator. `None` if neither is named,
+    /// or if the subject is beyond the event's limit of subjects.
     #[must_use]
     pub fn of(event: &v1::Event, commitment: &v1::Commitment) -> Option<Self> {
         let (issuer, subject) = names(event, commitment)?;

@@ -1,8 +1,8 @@
 //! Begins the next log from the state of one that has ended.
 //!
-//! Most tables are inherited as they are: an index names its log, so no row needs to change. Old entries stay in place until a [`Sweep`]
-//! drops them, so the change copies next to nothing. The successor is a function of the old entries and the [`Ending`]: every node derives
-//! it by itself, and so does a replay.
+//! Most tables are inherited unchanged, because an index identifies its log. Old entries stay in place until a [`Sweep`] drops them, so
+//! almost nothing is copied. The successor is a function of the old entries and the [`LogEnd`], so every node and every replay derives it
+//! independently.
 
 mod inheritance;
 mod picked;
@@ -35,7 +35,7 @@ use crate::state::Ledger;
 use crate::store::{Change, Changes, Store, StoreFault, Table, WritableStore};
 use crate::writes::{Memory, Writes};
 
-/// What an entry takes beside its body, at most.
+/// The maximum overhead of an entry beyond its body.
 const FRAME_BYTES: usize = 64;
 
 /// How a log ended.
@@ -47,7 +47,7 @@ pub struct Ending {
     pub checkpoint: Vec<u8>,
 }
 
-/// Why no successor began.
+/// Why the successor could not start.
 #[derive(Debug, Error)]
 pub enum NoSuccessor {
     /// The order is not valid for this log.
@@ -86,10 +86,11 @@ impl Ledger {
         }
     }
 
-    /// Becomes the next log. Returns the rows to commit after [`WritableStore::leave_log`]. A `tally` that followed the store saves time.
+    /// Switches to the next log. Returns the rows to commit after [`WritableStore::leave_log`]. A `tally` that has tracked the store saves
+    /// time.
     ///
     /// # Errors
-    /// [`NoSuccessor`]. Open the ledger again afterwards: its memory may be ahead of its store.
+    /// [`SuccessionError`]. Reopen the ledger afterwards: its memory may be ahead of its store.
     pub fn succeed(&mut self, store: &impl Store, tally: Tally, ending: Ending) -> Result<Changes, NoSuccessor> {
         let order = PreparedCommand::new(ending.order.clone(), &self.log.origin)?;
         let end = self.check_order(store, &order, &ending.checkpoint)?;
@@ -176,8 +177,8 @@ impl Ledger {
     }
 }
 
-/// Makes the last state of a log answer questions about all of its entries under `checkpoint`, and returns the root of the map.
-/// A log that was `lost` has no commitment over its last entries: it gets one that is in no entry.
+/// Makes a log's final state serve queries over all its entries under `checkpoint`, and returns the map root. A `lost` log has no
+/// commitment over its last entries, so it gets one that is in no entry.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.

@@ -1,4 +1,4 @@
-//! What can be contained, by its names in events and in commands.
+//! Containment targets, as named in events and commands.
 
 use proofline_proto::v1;
 use v1::{ContainmentAction, TargetKind};
@@ -20,7 +20,7 @@ pub fn event_targets(event: &v1::Event, agent: &str) -> Vec<v1::Target> {
     targets
 }
 
-/// Returns what an event shows of whom it was done as, and which a session may share with others.
+/// Returns the identities that an event acted as, which its session may share with others.
 pub(crate) fn shown(event: &v1::Event, agent: &str) -> Vec<(TargetKind, String)> {
     let attribution = event.attribution.as_ref();
     let credentials = credentials(event).map(|it| &it.credential_id).filter(|id| !id.is_empty());
@@ -69,9 +69,9 @@ pub(crate) fn target(kind: TargetKind, tenant: &str, id: &str) -> v1::Target {
     v1::Target { kind: kind.into(), tenant_id: tenant.to_owned(), id: id.to_owned() }
 }
 
-pub(crate) fn target_key(of: &v1::Target) -> Vec<u8> {
-    let mut key = of.kind.to_be_bytes().to_vec();
-    key.extend(key::scoped(&of.tenant_id, &of.id));
+pub(crate) fn target_key(target: &v1::Target) -> Vec<u8> {
+    let mut key = target.kind.to_be_bytes().to_vec();
+    key.extend(key::scoped(&target.tenant_id, &target.id));
     key
 }
 
@@ -80,12 +80,12 @@ pub(crate) fn is_short(reason: &str, incident: &str) -> bool {
 }
 
 /// Checks that a command names a target that its action can stop.
-pub(crate) fn check(it: &v1::Contain) -> Result<&v1::Target, Refusal> {
-    let target = it.target.as_ref().ok_or(Refusal::Malformed("the containment names no target"))?;
-    if it.reason.is_empty() || !is_short(&it.reason, &it.incident_id) {
+pub(crate) fn check(request: &v1::Contain) -> Result<&v1::Target, Refusal> {
+    let target = request.target.as_ref().ok_or(Refusal::Malformed("the containment names no target"))?;
+    if request.reason.is_empty() || !is_short(&request.reason, &request.incident_id) {
         return Err(Refusal::Malformed("a containment gives no reason, or a reason or an incident that is too long"));
     }
-    let fits = match it.action() {
+    let fits = match request.action() {
         ContainmentAction::SuspendSession | ContainmentAction::RevokeSession => target.kind() == TargetKind::Session,
         ContainmentAction::RevokeCredential => target.kind() == TargetKind::Credential,
         ContainmentAction::QuarantineAgent => matches!(target.kind(), TargetKind::Agent | TargetKind::AgentInstance),
@@ -99,7 +99,7 @@ pub(crate) fn check(it: &v1::Contain) -> Result<&v1::Target, Refusal> {
     if names_something(target) { Ok(target) } else { Err(Refusal::Malformed("the containment names no target")) }
 }
 
-/// Tells whether an event can show what a target names: with another name it would stop, or hold, nothing.
+/// Returns whether an event could name this target. Otherwise a containment or hold on it would have no effect.
 pub(crate) fn names_something(target: &v1::Target) -> bool {
     let is_id = match target.kind() {
         TargetKind::Unspecified => false,

@@ -1,4 +1,4 @@
-//! The writes of one apply, readable before they are committed, and the part of them that each entry's digest covers.
+//! The write set of one apply: readable before it is committed, and split by entry for the state digest.
 
 mod memory;
 
@@ -16,20 +16,20 @@ use crate::row;
 use crate::row_map::Place;
 use crate::store::{Direction, KeyRange, Store, StoreFault, Table};
 
-/// A row that was [found](Writes::find), whether it is there or not. Valid until the apply ends.
+/// A handle to a row, present or absent, returned by `find`. Valid until the apply ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Found(Table, Place);
 
-/// Reads through to the store; holds everything written since the apply began.
+/// A read-through view of the store that buffers all writes of the current apply.
 pub(crate) struct Writes<'a, S> {
     store: &'a S,
-    /// Reading fills it too.
+    /// Reads fill the cache too.
     memory: RefCell<&'a mut Memory>,
-    /// The rows that the entry under way changed.
+    /// The rows that the current entry changed.
     of_entry: Vec<Found>,
     /// Keys of [`Table::Members`] that were written, in their order.
     members: BTreeSet<Vec<u8>>,
-    /// Room for a row.
+    /// Scratch buffer for encoding a row.
     encoded: Vec<u8>,
 }
 
@@ -43,22 +43,22 @@ impl<'a, S: Store> Writes<'a, S> {
         self.store
     }
 
-    /// Returns the row under `key`, as the writes so far leave it.
+    /// Returns the row under `key`, including uncommitted writes.
     pub(crate) fn read<T: Message + Default>(&self, table: Table, key: &[u8]) -> Result<Option<T>, StoreFault> {
         self.look(table, key, |value| value.map(|value| row::decode(table, key, value)).transpose())
     }
 
-    /// Returns the exact value under `key`, as the writes so far leave it.
+    /// Returns the exact value under `key`, including uncommitted writes.
     pub(crate) fn bytes(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, StoreFault> {
         self.look(table, key, |value| Ok(value.map(<[u8]>::to_vec)))
     }
 
-    /// Tells whether there is a row under `key`.
+    /// Returns whether there is a row under `key`.
     pub(crate) fn has(&self, table: Table, key: &[u8]) -> Result<bool, StoreFault> {
         self.look(table, key, |value| Ok(value.is_some()))
     }
 
-    /// Shows the value under `key` to `see`, where it lies. `see` looks nothing up itself.
+    /// Passes the value under `key` to `see` without copying. `see` must not do lookups itself.
     #[inline]
     pub(crate) fn look<T>(
         &self,
@@ -75,7 +75,7 @@ impl<'a, S: Store> Writes<'a, S> {
         self.see(found, |_, value| see(value))
     }
 
-    /// Brings the row under `key` into memory, so that it can be read and written without another search.
+    /// Loads the row under `key` into the cache, so that it can be read and written without another lookup.
     #[inline]
     pub(crate) fn find(&self, table: Table, key: &[u8]) -> Result<Found, StoreFault> {
         let known = self.memory.borrow().of(table).map.find(key);
@@ -88,7 +88,7 @@ impl<'a, S: Store> Writes<'a, S> {
         Ok(Found(table, self.memory.borrow_mut().of_mut(table).map.put(key, value.as_deref())))
     }
 
-    /// Shows key and value of a row to `see`, which looks nothing up itself.
+    /// Passes a row's key and value to `see`, which must not do lookups itself.
     #[inline]
     pub(crate) fn see<T>(&self, Found(table, place): Found, see: impl FnOnce(&[u8], Option<&[u8]>) -> T) -> T {
         let memory = self.memory.borrow();
@@ -102,7 +102,7 @@ impl<'a, S: Store> Writes<'a, S> {
         self.see(found, |key, value| value.map(|value| row::decode(found.0, key, value)).transpose())
     }
 
-    /// Returns a row of a held table that many events read and few change. It is decoded once.
+    /// Returns a row of a cached table that many events read and few change. It is decoded once.
     pub(crate) fn shared<T: Message + Default + Any>(&self, found: Found) -> Result<Option<Arc<T>>, StoreFault> {
         let Found(table, place) = found;
         debug_assert!(table.is_held(), "places of other tables are given out again");
@@ -113,13 +113,12 @@ impl<'a, S: Store> Writes<'a, S> {
         Ok(row.inspect(|row| self.memory.borrow_mut().of_mut(table).keep_decoded(place, Arc::clone(row))))
     }
 
-    /// Returns every row of a small table, as the writes so far leave it, in key order.
+    /// Returns every row of a small table in key order, including uncommitted writes.
     pub(crate) fn whole(&self, table: Table, limit: usize) -> Result<BTreeMap<Vec<u8>, Vec<u8>>, StoreFault> {
         self.below(table, &[], limit)
     }
 
-    /// Returns the rows whose keys begin with `prefix`, as the writes so far leave them, in key order. `limit` is no less than
-    /// their number.
+    /// Returns the rows whose keys begin with `prefix` in key order, including uncommitted writes. `limit` must be at least their number.
     pub(crate) fn below(&self, table: Table, prefix: &[u8], limit: usize) -> Result<BTreeMap<Vec<u8>, Vec<u8>>, StoreFault> {
         let range = KeyRange { from: prefix, to: &key::behind(prefix) };
         let committed = self.store.scan(table, range, Direction::Ascending, limit)?;
@@ -133,7 +132,7 @@ impl<'a, S: Store> Writes<'a, S> {
         Ok(rows)
     }
 
-    /// Returns the keys of members under a prefix, as the writes so far leave them, in their order. Members are never removed.
+    /// Returns the member keys under a prefix in order, including uncommitted writes. Members are never removed.
     pub(crate) fn members_under(&self, prefix: &[u8], limit: usize) -> Result<BTreeSet<Vec<u8>>, StoreFault> {
         let range = KeyRange { from: prefix, to: &key::behind(prefix) };
         let committed = self.store.scan(Table::Members, range, Direction::Ascending, limit)?;
@@ -158,7 +157,7 @@ impl<'a, S: Store> Writes<'a, S> {
         self.write(table, key.as_ref(), Some(value.as_ref()));
     }
 
-    /// Writes a row if it changed. A row that is missing reads like one of nothing but defaults.
+    /// Writes a row if it changed. A missing row reads as all defaults.
     pub(crate) fn update(&mut self, found: Found, row: &impl Message) {
         self.encoded.clear();
         row.encode_raw(&mut self.encoded);
@@ -199,7 +198,7 @@ impl<'a, S: Store> Writes<'a, S> {
         rows.note_written(place);
     }
 
-    /// Returns the digest of a name, which is known where the name came lately.
+    /// Returns the digest of a name, from the cache if it was used recently.
     pub(crate) fn member(&self, name: &str) -> Member {
         self.memory.borrow_mut().names.member(name)
     }
@@ -219,7 +218,7 @@ impl<'a, S: Store> Writes<'a, S> {
         }
     }
 
-    /// Ends the apply. What it [wrote](Memory::written) is to be committed before the next one.
+    /// Ends the apply. Its [writes](RowCache::written) must be committed before the next one.
     pub(crate) fn finish(self) {
         debug_assert!(self.of_entry.is_empty(), "every digested write belongs to an entry");
         self.memory.into_inner().finish();

@@ -41,7 +41,7 @@ fn read(field: &FieldDescriptorProto) -> Result<String, String> {
     Ok(format!("reader.{method}({}, &mut self.r#{})?;\n", field.number(), field.name()))
 }
 
-/// Reads the one oneof of a message. Its members are messages, named after their types and numbered behind all other fields.
+/// Reads a message's only oneof. Its members are messages, named after their types and numbered after all other fields.
 fn one_of(message: &DescriptorProto, fields: &[&FieldDescriptorProto], members: &[&FieldDescriptorProto]) -> Result<String, String> {
     let Some(name) = message.oneof_decl.first().map(|it| it.name()) else { return Ok(String::new()) };
     let (first, rest) = name.split_at(1);

@@ -1,18 +1,18 @@
-//! The one encoding of a message that the ledger accepts and hashes, read and written without allocating. Not part of the contract.
+//! Allocation-free reading and writing of the canonical encoding, the only one that the ledger accepts and hashes. Not part of the public
+//! API.
 //!
 //! It is what prost writes: fields in the order of their numbers, the shortest varints, no default values and no unknown fields.
 //! `build/canonical.rs` generates the calls for each message. The ledger's tests compare both directions with prost.
 //!
-//! Only the check whether a field is there is inlined. Most fields are absent, and inlining the rest made the code larger and no faster.
+//! Only the field presence check is inlined. Most fields are absent, and inlining the rest made the code larger and no faster.
 
 use std::ops::Range;
 
 use prost::encoding::{WireType, encoded_len_varint};
 
-/// A message that can be read over an older one, whose memory it uses again.
+/// A message that can be decoded in place, reusing the allocations of its previous value.
 pub trait Refill: Default {
-    /// Becomes the message that `bytes` are the canonical encoding of. `None` if there is no such message; `self` is then
-    /// partly overwritten.
+    /// Decodes the canonical encoding `bytes` into `self`. Returns `None` if it is not canonical; `self` is then partly overwritten.
     fn refill(&mut self, bytes: &[u8]) -> Option<()>;
 }
 
@@ -20,9 +20,9 @@ const fn key(number: u32, wire_type: WireType) -> u64 {
     (number as u64) << 3 | wire_type as u64
 }
 
-/// Reads the fields of one message. Ask for all of them, in the order of their numbers, and then for the [end](Self::end).
+/// Reads the fields of one message. Read all of them in field number order, then call [end](Self::end).
 pub(crate) struct Reader<'a> {
-    /// Of the next field; 0 at the end.
+    /// The key of the next field; 0 at the end.
     key: u64,
     rest: &'a [u8],
 }
@@ -34,7 +34,7 @@ impl<'a> Reader<'a> {
         reader.advance().map(|()| reader)
     }
 
-    /// A field that is unknown, repeated or out of order is left over.
+    /// Fails if input remains: an unknown, duplicate or out-of-order field.
     #[inline]
     pub(crate) fn end(self) -> Option<()> {
         (self.key == 0).then_some(())
@@ -70,7 +70,7 @@ impl<'a> Reader<'a> {
         self.advance().map(|()| content)
     }
 
-    /// Reads a field with `read` if the reader is at it. If not, `into` is as `clear` leaves it.
+    /// Reads a field with `read` if it is next. Otherwise resets `into` with `clear`.
     #[inline(always)]
     fn field<T>(&mut self, key: u64, into: &mut T, clear: fn(&mut T), read: fn(&mut Self, &mut T) -> Option<()>) -> Option<()> {
         if self.key == key {
@@ -197,7 +197,7 @@ impl Writer<'_> {
         self.0.push(value.to_le_bytes()[0]);
     }
 
-    /// Writes a key and the varint behind it.
+    /// Writes a key followed by a varint.
     #[inline(never)]
     fn head(&mut self, key: u64, value: u64) {
         self.varint(key);
@@ -231,14 +231,15 @@ impl Writer<'_> {
         }
     }
 
-    /// Writes one value of a list, or an encoded message: also an empty one.
+    /// Writes one list element or an encoded message, even if it is empty.
     #[inline(never)]
     pub fn element(&mut self, number: u32, value: &[u8]) {
         self.head(key(number, WireType::LengthDelimited), value.len() as u64);
         self.0.extend_from_slice(value);
     }
 
-    /// Writes the message that `fields` writes. If its length needs more bytes than `at_least` does, it is moved to make room.
+    /// Writes the nested message that `fields` produces. If its length prefix needs more bytes than `at_least` does, the message is
+    /// shifted.
     #[inline(always)]
     pub fn message<T>(&mut self, number: u32, at_least: usize, fields: impl FnOnce(&mut Self) -> T) -> T {
         self.head(key(number, WireType::LengthDelimited), at_least as u64);
@@ -248,7 +249,7 @@ impl Writer<'_> {
         made
     }
 
-    /// Replaces a guess by the length of what follows it.
+    /// Replaces the estimated length prefix with the actual length of the bytes after it.
     #[inline(never)]
     fn set_length(&mut self, guess: Range<usize>) {
         let length = (self.0.len() - guess.end) as u64;

@@ -1,4 +1,4 @@
-//! Links into `proofline console`. Each person runs their own on the same port, so one link works for everybody.
+//! Links into `proofline console`. Each user runs a local console on the same port, so one link works for all users.
 
 /// The console's port on 127.0.0.1.
 pub const PORT: u16 = 7470;

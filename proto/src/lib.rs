@@ -1,7 +1,7 @@
-//! The Proofline contract: message types, the reasons of refusals, and with the feature `grpc` the client and server stubs.
+//! The Proofline API: message types, error reasons, and, with the `grpc` feature, the client and server stubs.
 //!
-//! Nothing here decides anything. What the messages mean, and which of their bytes are hashed and signed, is in
-//! `docs/FORMATS.md`; the sources of the types are the `.proto` files of this crate.
+//! This crate holds no decision logic. `docs/FORMATS.md` specifies what the messages mean and which bytes are hashed and signed. The types
+//! are generated from this crate's `.proto` files.
 
 #[doc(hidden)]
 pub mod canonical;
@@ -9,7 +9,7 @@ pub mod console;
 pub mod logs;
 mod reason;
 
-/// The contract as generated: lints speak of code that people write.
+/// Generated code, exempt from lints.
 #[allow(clippy::all, clippy::pedantic, clippy::restriction, unreachable_pub)]
 #[rustfmt::skip]
 mod generated {
@@ -34,5 +34,5 @@ pub use generated::proofline::peer::v1 as peer;
 pub use generated::proofline::v1;
 pub use reason::Reason;
 
-/// The public contract as a serialised `FileDescriptorSet`, for gRPC reflection.
+/// The public API as a serialised `FileDescriptorSet`, for gRPC reflection.
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));

@@ -1,12 +1,12 @@
-//! How the contract names the logs of a ledger, and the entries in them.
+//! Naming and numbering of a ledger's logs and their entries.
 //!
-//! Logs are numbered from 0. An index is the number of its log times [`SPAN`], plus the entry's place in that log. So every index names
-//! its log, and indexes sort by log first. A size is the index after the last entry. Only Merkle trees, tiles and the text of a
-//! checkpoint count from the start of their own log.
+//! Logs are numbered from 0. An index is the log number times [`SPAN`], plus the entry's position in that log. So every index identifies
+//! its log, and indexes sort by log first. A size is the index after the last entry. Only Merkle trees, tiles and checkpoint text count
+//! from the start of their own log.
 
-/// Indexes that each log has to itself. Decimal, so that people can read an index: 2000000000017 is entry 17 of log 2.
+/// The number of indexes reserved for each log. Decimal for readability: 2000000000017 is entry 17 of log 2.
 pub const SPAN: u64 = 1_000_000_000_000;
-/// The greatest number of a log. Its indexes are still exact as JSON numbers.
+/// The highest log number. Its indexes are still exact as JSON numbers.
 pub const NUMBER_MAX: u32 = 9_000;
 /// gRPC metadata: the number of the newest log that the caller knows.
 pub const NEWEST_LOG: &str = "proofline-newest-log";
@@ -23,7 +23,7 @@ pub fn log_of(index: u64) -> u32 {
     u32::try_from(index / SPAN).unwrap_or(u32::MAX)
 }
 
-/// Returns an index or a size as the tree of its own log counts it.
+/// Converts an index or a size to an offset within its own log.
 #[must_use]
 pub const fn within(index: u64) -> u64 {
     index % SPAN
@@ -60,7 +60,7 @@ pub fn number(origin: &str) -> u32 {
     split(origin).1
 }
 
-/// Returns the size that a checkpoint of this origin means by its count of entries; `None` if no log has so many.
+/// Converts the entry count of a checkpoint with this origin to a size; `None` if the count exceeds what a log can hold.
 #[must_use]
 pub fn size(origin: &str, entries: u64) -> Option<u64> {
     (entries < SPAN).then(|| first(number(origin)) + entries)
@@ -75,7 +75,7 @@ pub fn successor(origin: &str, log_public_key: &[u8]) -> String {
 }
 
 impl crate::v1::Predecessor {
-    /// Returns what the registrars signed; `None` if the order is no `EndLog`. Checks no signature.
+    /// Returns the `EndLog` command that the registrars signed; `None` if the order is another command. Checks no signature.
     #[must_use]
     pub fn end_log(&self) -> Option<crate::v1::EndLog> {
         let command: crate::v1::Command = prost::Message::decode(&self.order.as_ref()?.command[..]).ok()?;
@@ -101,7 +101,7 @@ impl crate::v1::Loss {
 }
 
 impl crate::v1::BackupHead {
-    /// Returns every node that the log registered, retired ones too.
+    /// Returns every node that the log registered, including retired ones.
     #[must_use]
     pub fn nodes(&self) -> Vec<crate::v1::NodeKey> {
         use prost::Message as _;
@@ -120,13 +120,13 @@ impl crate::v1::BackupHead {
     }
 }
 
-/// Returns where a backup has the `BackupHead` of a log.
+/// Returns the path of a log's `BackupHead` in a backup.
 #[must_use]
 pub fn backup_head(log: u32) -> String {
     format!("signatures/{log}/head")
 }
 
-/// Returns where a backup has the `SignaturesPage` that begins at an index.
+/// Returns the backup path of the `SignaturesPage` that begins at an index.
 #[must_use]
 pub fn backup_page(index: u64) -> String {
     format!("signatures/{}/{}/{:06}", log_of(index), within(index) / 1_000_000, index % 1_000_000)

@@ -1,20 +1,20 @@
-//! Why a node refuses, as both sides of the contract name it. `docs/ERRORS.md` says what each reason means and what to do.
+//! Error reasons shared by nodes and clients. `docs/ERRORS.md` explains each reason and what to do about it.
 
 macro_rules! reasons {
     ($($(#[$doc:meta])* $name:ident = $code:literal,)*) => {
-        /// Why the ledger refused, as its error details say it.
+        /// The reason for a refusal, from the error details.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Reason {
             $($(#[$doc])* $name,)*
-            /// The answer names no reason that this version knows; its gRPC code and message still say something.
+            /// The response has no reason that this version knows. Its gRPC code and message still apply.
             Unnamed,
         }
 
         impl Reason {
-            /// Every reason that a node of this version may give.
+            /// Every reason that a node of this version may return.
             pub const ALL: &'static [Self] = &[$(Self::$name,)*];
 
-            /// Reads a reason as `google.rpc.ErrorInfo` has it.
+            /// Parses the reason code of a `google.rpc.ErrorInfo`.
             #[must_use]
             pub fn parse(code: &str) -> Self {
                 match code {
@@ -23,7 +23,7 @@ macro_rules! reasons {
                 }
             }
 
-            /// Returns the reason as the contract writes it.
+            /// Returns the reason code used on the wire.
             #[must_use]
             pub const fn as_str(self) -> &'static str {
                 match self {
@@ -36,9 +36,9 @@ macro_rules! reasons {
 }
 
 reasons! {
-    /// The request is not what the contract describes.
+    /// The request is malformed.
     Malformed = "MALFORMED",
-    /// A limit of the contract is exceeded.
+    /// An API limit is exceeded.
     TooLarge = "TOO_LARGE",
     /// A key is malformed or of small order.
     WeakKey = "WEAK_KEY",
@@ -46,9 +46,9 @@ reasons! {
     SignatureDoesNotVerify = "SIGNATURE_DOES_NOT_VERIFY",
     /// The ledger has no genesis entry yet.
     NotBegun = "NOT_BEGUN",
-    /// The ledger has its genesis entry already.
+    /// The ledger already has a genesis entry.
     AlreadyBegun = "ALREADY_BEGUN",
-    /// The log is ending, and its successor begins in a moment.
+    /// The log is ending, and its successor will start shortly.
     LogEnding = "LOG_ENDING",
     /// The request is for a log that has a successor.
     LogEnded = "LOG_ENDED",
@@ -56,9 +56,9 @@ reasons! {
     LogNotHere = "LOG_NOT_HERE",
     /// Voters or witnesses are not ready for the next log.
     SuccessorNotReady = "SUCCESSOR_NOT_READY",
-    /// Only the members that would leave keep an ended log.
+    /// The members to be removed hold the only copies of an ended log.
     LastCopyOfLog = "LAST_COPY_OF_LOG",
-    /// No registration names the collector.
+    /// The collector is not registered.
     UnknownCollector = "UNKNOWN_COLLECTOR",
     /// The collector was revoked.
     CollectorRevoked = "COLLECTOR_REVOKED",
@@ -66,183 +66,184 @@ reasons! {
     KeyNotRegistered = "KEY_NOT_REGISTERED",
     /// The ledger never assigned this epoch.
     LaneNotOpen = "LANE_NOT_OPEN",
-    /// A newer opening of the lane fenced this epoch for good.
+    /// The lane was reopened, which permanently fenced this epoch.
     EpochFenced = "EPOCH_FENCED",
     /// The epoch ended with a closing batch.
     EpochClosed = "EPOCH_CLOSED",
-    /// The batch is not the next one.
+    /// The batch does not have the next sequence number.
     WrongSequence = "WRONG_SEQUENCE",
-    /// The batch continues another chain.
+    /// The batch's previous digest belongs to a different chain.
     WrongPrevious = "WRONG_PREVIOUS",
     /// Another batch with a valid signature holds this position.
     Equivocation = "EQUIVOCATION",
-    /// The collector used up its hour.
+    /// The collector exhausted its hourly quota.
     QuotaExceeded = "QUOTA_EXCEEDED",
-    /// The batch is larger than the collector's whole hour: it never fits until an operator registers a larger quota.
+    /// The batch exceeds the collector's entire hourly quota. Retries fail until an operator registers a larger quota.
     BeyondQuota = "BEYOND_QUOTA",
-    /// The command's end of life has come.
+    /// The command has expired.
     CommandExpired = "COMMAND_EXPIRED",
-    /// The command lives longer than the contract allows.
+    /// The command's expiry is further ahead than allowed.
     CommandLivesTooLong = "COMMAND_LIVES_TOO_LONG",
-    /// This very command was accepted before.
+    /// The same command was already accepted.
     CommandReplayed = "COMMAND_REPLAYED",
-    /// A signer is no registered operator with that key.
+    /// A signer is not a registered operator with that key.
     UnknownOperator = "UNKNOWN_OPERATOR",
-    /// A signer lacks the role.
+    /// A signer's operator key lacks the required role.
     OperatorLacksRole = "OPERATOR_LACKS_ROLE",
     /// The command needs two operators.
     SecondOperatorNeeded = "SECOND_OPERATOR_NEEDED",
-    /// The key belongs to somebody already.
+    /// The key is already in use.
     KeyInUse = "KEY_IN_USE",
-    /// What the command names is unknown.
+    /// The command refers to an unknown object.
     UnknownSubject = "UNKNOWN_SUBJECT",
-    /// What the command names is in that state already.
+    /// The object is already in the requested state.
     AlreadyDone = "ALREADY_DONE",
     /// The command would leave fewer than two registrars.
     LastRegistrars = "LAST_REGISTRARS",
     /// The command would leave no node that can cosign.
     LastNode = "LAST_NODE",
-    /// What the command would stop is stopped in that way already.
+    /// The target is already contained with that action.
     AlreadyContained = "ALREADY_CONTAINED",
-    /// An agent's life does not go that way.
+    /// The agent's lifecycle does not allow this transition.
     IllegalTransition = "ILLEGAL_TRANSITION",
-    /// An agent without owners or without a revocation path does not go into production.
+    /// An agent cannot enter production without owners and a revocation path.
     NotOwned = "NOT_OWNED",
-    /// No rules are in force.
+    /// No rule set is active.
     NoRules = "NO_RULES",
-    /// The stages of an incident come in their order.
+    /// Incident stages must be reached in order.
     WrongStage = "WRONG_STAGE",
-    /// No containment names the incident.
+    /// No containment refers to the incident.
     NothingContained = "NOTHING_CONTAINED",
-    /// The rule set cannot be let in; the message says what is wrong, and where.
+    /// The rule set is invalid; the message gives the problem and its location.
     BadRules = "BAD_RULES",
-    /// The rules would deny every event, and the command does not say that this is meant.
+    /// The rules would deny every event, and the command does not confirm that this is intended.
     RulesDenyEverything = "RULES_DENY_EVERYTHING",
-    /// The rules were written for another engine than the ledger's.
+    /// The rules were written for a different engine than the ledger's.
     OtherRuleEngine = "OTHER_RULE_ENGINE",
-    /// A later apply version than the one in force brought it.
+    /// The request needs a later apply version than the active one.
     LaterApplyVersion = "LATER_APPLY_VERSION",
-    /// A node does not know the apply version that is asked for.
+    /// A node does not support the requested apply version.
     UnknownApplyVersion = "UNKNOWN_APPLY_VERSION",
-    /// The approval ends too early or too late.
+    /// The approval's expiry is too early or too late.
     ApprovalLife = "APPROVAL_LIFE",
-    /// Nobody approves what they asked for.
+    /// Requesters cannot approve their own requests.
     ApproverIsRequester = "APPROVER_IS_REQUESTER",
-    /// The operator has no registered subject, so nobody can tell whether the agent acts for them.
+    /// The operator has no registered subject, so self-approval cannot be ruled out.
     ApproverWithoutSubject = "APPROVER_WITHOUT_SUBJECT",
-    /// A hold covers payloads of the subject: nothing was erased, and the log says that it was asked for.
+    /// A hold covers payloads of the subject. Nothing was erased, and the request was recorded.
     ErasureDeferred = "ERASURE_DEFERRED",
-    /// Payloads are kept longer than was asked for.
+    /// The requested retention is below the minimum.
     BelowRetentionFloor = "BELOW_RETENTION_FLOOR",
-    /// The content, the salt or the size is not what the event committed to.
+    /// The content, salt or size does not match the event's commitment.
     WrongPayload = "WRONG_PAYLOAD",
-    /// The entry has no such commitment, or is another collector's.
+    /// The entry has no such commitment, or belongs to another collector.
     UnknownCommitment = "UNKNOWN_COMMITMENT",
-    /// The entry does not say whose the payload is, so nobody could have it erased.
+    /// The entry names no subject for the payload, so it could never be erased.
     NoSubject = "NO_SUBJECT",
-    /// The subject was erased by an entry behind that of the payload.
+    /// The subject was erased by an entry after the payload's.
     PayloadErased = "PAYLOAD_ERASED",
     /// The payload is past the tenant's retention.
     PayloadExpired = "PAYLOAD_EXPIRED",
-    /// Nobody handed the payload over.
+    /// The payload was never uploaded.
     PayloadNotUploaded = "PAYLOAD_NOT_UPLOADED",
     /// The node has not applied the entry yet.
     EntryNotApplied = "ENTRY_NOT_APPLIED",
     /// Too few voters have the payload on their disks.
     PayloadNotDurable = "PAYLOAD_NOT_DURABLE",
-    /// Nodes that may have the payload do not answer.
+    /// The nodes that may have the payload are unreachable.
     PayloadNotAtHand = "PAYLOAD_NOT_AT_HAND",
-    /// The node handles as many payloads as it does at once.
+    /// The node is at its concurrency limit for payloads.
     TooManyPayloads = "TOO_MANY_PAYLOADS",
-    /// Acknowledged payloads would be on too few voters after the change of members.
+    /// The membership change would leave acknowledged payloads on too few voters.
     PayloadsNotRepaired = "PAYLOADS_NOT_REPAIRED",
-    /// The disks of too many nodes have no room for payloads.
+    /// Too many nodes are out of disk space for payloads.
     PayloadStoreFull = "PAYLOAD_STORE_FULL",
     /// The node's payload store failed.
     PayloadStoreFault = "PAYLOAD_STORE_FAULT",
     /// Only a batch of one intent can be proposed.
     NotAProposal = "NOT_A_PROPOSAL",
-    /// No facts are kept of the entry.
+    /// No facts are stored for the entry.
     NoFacts = "NO_FACTS",
     /// No rule set was activated by the entry.
     UnknownRuleSet = "UNKNOWN_RULE_SET",
-    /// A newer checkpoint is published already.
+    /// A newer checkpoint is already published.
     CheckpointNotNewer = "CHECKPOINT_NOT_NEWER",
-    /// The inbox of the node is full; nothing happened.
+    /// The node's submission queue is full; the request had no effect.
     InboxFull = "INBOX_FULL",
-    /// No node leads; nothing happened.
+    /// There is no leader; the request had no effect.
     NoLeader = "NO_LEADER",
-    /// The leader's clock is too far from those of the others, or cannot be compared; nothing happened.
+    /// The leader's clock skew is too large or cannot be measured; the request had no effect.
     ClockNotTrusted = "CLOCK_NOT_TRUSTED",
-    /// The request may or may not have been carried out.
+    /// The outcome is unknown: the request may or may not have been applied.
     FateUnknown = "FATE_UNKNOWN",
-    /// The leader acknowledged what is not in the log of the node that was asked: one of the two is wrong, or lies.
+    /// The leader acknowledged something that is missing from the log of the node that received the request. One of the two is faulty or
+    /// dishonest.
     LeaderContradicted = "LEADER_CONTRADICTED",
-    /// The node is shutting down; nothing happened.
+    /// The node is shutting down; the request had no effect.
     ShuttingDown = "SHUTTING_DOWN",
-    /// What was asked for is not covered by a published checkpoint yet.
+    /// No published checkpoint covers the requested data yet.
     BeyondCheckpoint = "BEYOND_CHECKPOINT",
-    /// The log does not have as many entries.
+    /// The request is beyond the end of the log.
     BeyondLog = "BEYOND_LOG",
     /// No checkpoint is published yet.
     NotPublished = "NOT_PUBLISHED",
-    /// The window of the question reaches beyond what a published state commitment covers.
+    /// The query window extends beyond the published state commitments.
     BeyondCommitment = "BEYOND_COMMITMENT",
-    /// What was in the log when the question came is not covered by a published state commitment in time.
+    /// Timed out waiting for a published state commitment that covers the log as of the query.
     CommitmentBehind = "COMMITMENT_BEHIND",
-    /// No published checkpoint covers yet what was in the log when it was asked for.
+    /// No published checkpoint covers the log as of the request yet.
     CheckpointBehind = "CHECKPOINT_BEHIND",
-    /// A state commitment is not behind the one before it, or covers entries that are not there.
+    /// A state commitment does not advance past the previous one, or covers entries that do not exist.
     CommitmentOutOfPlace = "COMMITMENT_OUT_OF_PLACE",
-    /// The node has no confirmed and published state commitment to answer from yet.
+    /// The node has no confirmed and published state commitment to serve queries from yet.
     NothingCommitted = "NOTHING_COMMITTED",
-    /// The question is not one; the message says why.
+    /// The query is malformed; the message says why.
     MalformedQuestion = "MALFORMED_QUESTION",
-    /// The question leads to more keys than one answer shows.
+    /// The query reaches more keys than one result can hold.
     LineageTooWide = "LINEAGE_TOO_WIDE",
-    /// The node is giving as many answers as it does at once.
+    /// The node is at its concurrency limit for queries.
     TooManyQuestions = "TOO_MANY_QUESTIONS",
-    /// The answer was under way for as long as one may be.
+    /// The response exceeded its time limit.
     AnswerTooLong = "ANSWER_TOO_LONG",
-    /// It could not be recorded who asks, and so nothing is answered.
+    /// The access could not be recorded, so no data is returned.
     NotRecorded = "NOT_RECORDED",
     /// No event has named the session.
     UnknownSession = "UNKNOWN_SESSION",
-    /// The caller's certificate lacks the role.
+    /// The caller's certificate lacks the required role.
     LacksRole = "LACKS_ROLE",
     /// The caller is not the collector that the request names.
     OtherCollector = "OTHER_COLLECTOR",
-    /// The membership is changed at the node that leads.
+    /// Membership changes must be sent to the leader.
     NotTheLeader = "NOT_THE_LEADER",
-    /// The membership cannot be changed so.
+    /// The membership change is invalid.
     Membership = "MEMBERSHIP",
-    /// The node to be added does not answer at its address.
+    /// The node to be added is unreachable at its address.
     MemberUnreachable = "MEMBER_UNREACHABLE",
-    /// Another node answers at the address.
+    /// A different node responds at the address.
     OtherNode = "OTHER_NODE",
-    /// A member does not know the apply version that is to be raised, or does not answer.
+    /// A member does not support the new apply version, or is unreachable.
     NotKnownEverywhere = "NOT_KNOWN_EVERYWHERE",
-    /// The node to be added does not know the apply version in force.
+    /// The node to be added does not support the active apply version.
     OldRelease = "OLD_RELEASE",
-    /// Between nodes: another data directory is meant than the one of the node that was called.
+    /// Between nodes: the request is for a different data directory than the called node's.
     OtherDirectory = "OTHER_DIRECTORY",
-    /// Between nodes: the node that was called has nothing of the log.
+    /// Between nodes: the called node has no log data yet.
     NothingYet = "NOTHING_YET",
-    /// The node is a member already, in another way.
+    /// The node is already a member, with different settings.
     OtherMember = "OTHER_MEMBER",
-    /// The node to be added did not catch up in time, and was taken out again.
+    /// The node to be added did not catch up before the timeout, and was removed again.
     DidNotCatchUp = "DID_NOT_CATCH_UP",
     /// Raft has stopped at the node.
     RaftStopped = "RAFT_STOPPED",
     /// The node's own store failed.
     StoreFault = "STORE_FAULT",
-    /// Between nodes: the caller is no member of the cluster, or the node that is to be called is none.
+    /// Between nodes: the caller or the target node is not a cluster member.
     NotAMember = "NOT_A_MEMBER",
-    /// Between nodes: a checkpoint is to be recorded without the signatures of a majority.
+    /// Between nodes: the checkpoint lacks the cosignatures of a majority.
     CheckpointNotCosigned = "CHECKPOINT_NOT_COSIGNED",
-    /// Between nodes: the tree is not what this node has, so it does not sign.
+    /// Between nodes: the tree differs from this node's, so it does not cosign.
     NotCosigned = "NOT_COSIGNED",
-    /// Between nodes: this node is not as far as the tree that it is to sign.
+    /// Between nodes: this node has not yet reached the tree size to cosign.
     NotYetCosigned = "NOT_YET_COSIGNED",
 }
 

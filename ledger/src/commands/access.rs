@@ -1,4 +1,4 @@
-//! Who read evidence: an entry, signed by the node that answered, before anything is answered.
+//! Audit records of evidence access. The serving node signs an entry before it sends any response.
 
 use proofline_proto::v1;
 use v1::entry_core::Body;
@@ -14,8 +14,8 @@ use crate::state::Ledger;
 use crate::store::{Store, StoreFault, Table};
 use crate::writes::Writes;
 
-/// Records an access that a registered node vouches for. Reading the log is recorded once an hour for each reader and purpose:
-/// later ones of that hour are answered with the first.
+/// Records an access signed by a registered node. Log reads are deduplicated per reader, purpose and hour: later ones return the first
+/// entry.
 pub(crate) fn record<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, prepared: &PreparedAccess) -> Result<EntryIndex, Halt> {
     let it = &prepared.access;
     registry::check_node(writes, it.node_id, &it.public_key)?;
@@ -32,7 +32,8 @@ pub(crate) fn record<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, 
 
 const HOUR_NS: u64 = 3_600 * 1_000_000_000;
 
-/// Until when a reading is remembered, beside the nonces of commands, which are shorter. It is forgotten as they are.
+/// When the deduplication row of a log read expires. These rows share the table and the expiry sweep of command nonces, whose keys are
+/// shorter.
 fn hour_end(now: UnixNanos) -> UnixNanos {
     UnixNanos((now.0 / HOUR_NS + 1).saturating_mul(HOUR_NS))
 }

@@ -1,4 +1,4 @@
-//! Which rules are in force: the set of the newest activation, and the newest apply version, from the entry behind it on.
+//! Activation of rule sets and apply versions. Each takes effect at the entry after its command.
 
 use proofline_proto::v1;
 
@@ -22,7 +22,7 @@ commands! { |ledger, writes, given|
         raise_version(ledger, it);
 }
 
-/// Reads the set that is in force.
+/// Loads the active rule set.
 pub(crate) fn active(store: &impl Store) -> Result<Option<RuleSet>, StoreFault> {
     let range = KeyRange { from: &[], to: &key::behind(&[]) };
     let Some(newest) = store.scan(Table::RuleSets, range, Direction::Descending, 1)?.pop() else { return Ok(None) };
@@ -32,28 +32,28 @@ pub(crate) fn active(store: &impl Store) -> Result<Option<RuleSet>, StoreFault> 
     if rules.digest().0.as_slice() == row.digest { Ok(Some(rules)) } else { Err(damaged()) }
 }
 
-/// Puts a set in force, by the command that becomes entry `index`.
-fn activate<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, it: &v1::ActivateRules, index: EntryIndex) -> Result<(), Refusal> {
-    if it.engine != ENGINE {
-        return Err(Refusal::OtherRuleEngine { asked: it.engine.clone(), here: ENGINE });
+/// Activates a rule set. The command becomes entry `index`.
+fn activate<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, request: &v1::ActivateRules, index: EntryIndex) -> Result<(), Refusal> {
+    if request.engine != ENGINE {
+        return Err(Refusal::OtherRuleEngine { asked: request.engine.clone(), here: ENGINE });
     }
-    if it.simulation_digest.len() != 32 || it.reason.is_empty() || it.reason.len() > REASON_BYTES_MAX {
+    if request.simulation_digest.len() != 32 || request.reason.is_empty() || request.reason.len() > REASON_BYTES_MAX {
         return Err(Refusal::Malformed("an activation gives the 32-byte digest of a simulation, and a reason of at most 1,024 bytes"));
     }
-    let rules = RuleSet::parse(&it.rules).map_err(|problems| Refusal::BadRules {
+    let rules = RuleSet::parse(&request.rules).map_err(|problems| Refusal::BadRules {
         problems: problems.len(),
         first: problems.first().map(ToString::to_string).unwrap_or_default(),
     })?;
     if rules.rules().any(|rule| rule.with_identities) {
         versions::check_in_force(2, ledger.log.version)?;
     }
-    if !it.denies_everything && rules.denies_everything() {
+    if !request.denies_everything && rules.denies_everything() {
         return Err(Refusal::RulesDenyEverything);
     }
     let row = RuleSetRow {
-        rules: it.rules.clone(),
+        rules: request.rules.clone(),
         digest: rules.digest().0.to_vec(),
-        simulation_digest: it.simulation_digest.clone(),
+        simulation_digest: request.simulation_digest.clone(),
         activated_unix_ns: ledger.log.now().0,
     };
     writes.put(Table::RuleSets, key::entry(index), &row);
@@ -61,9 +61,9 @@ fn activate<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, it: &v1::
     Ok(())
 }
 
-/// Raises the apply version: by the new one the next entry is judged.
-fn raise_version(ledger: &mut Ledger, it: &v1::RaiseApplyVersion) -> Result<(), Refusal> {
-    versions::check_raise(it, ledger.log.version)?;
-    ledger.log.version = it.to;
+/// Raises the apply version, effective from the next entry.
+fn raise_version(ledger: &mut Ledger, request: &v1::RaiseApplyVersion) -> Result<(), Refusal> {
+    versions::check_raise(request, ledger.log.version)?;
+    ledger.log.version = request.to;
     Ok(())
 }

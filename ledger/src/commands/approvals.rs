@@ -1,4 +1,4 @@
-//! Approvals: one exact action, in one session, once, by somebody else than whoever asks.
+//! Approvals. Each is valid once, for one exact action in one session, and must not come from the requester.
 
 use proofline_proto::v1;
 use prost::Message as _;
@@ -36,35 +36,35 @@ pub(crate) struct Asked {
     row: ApprovalRow,
 }
 
-/// How an action that needs an approval stands.
+/// The status of an approval request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Standing {
-    /// Somebody said yes, and nobody has used it.
+    /// Approved and not yet used.
     Approved,
-    /// Somebody said no.
+    /// Denied.
     Denied,
-    /// Nobody said anything that holds now.
+    /// No resolution is currently valid.
     Open,
 }
 
-/// Returns the digest that an approval names: of one exact action of an agent in a session.
+/// Returns the digest that an approval references: that of one exact action by an agent in a session.
 #[must_use]
 pub fn approval_digest(tenant: &str, session: &str, agent: &str, intent: &v1::ActionIntent) -> Hash {
     let mut exact = intent.clone();
     if let Some(tool) = &mut exact.tool {
-        // Each try is a call of its own.
+        // Each retry has a new call id.
         tool.call_id.clear();
     }
     action_digest(tenant, session, agent, &exact.encode_to_vec())
 }
 
 impl Asked {
-    /// Returns what an event asks for; only an intent with a digest of its arguments can be approved: without it, the approval
-    /// would be for anything that the tool can do.
+    /// Returns the approval request for an event. Only an intent with an argument digest can be approved; otherwise the approval would
+    /// cover anything the tool can do.
     pub(crate) fn of<S: Store>(writes: &Writes<'_, S>, event: &v1::Event, agent: &str) -> Result<Option<Self>, StoreFault> {
         let Some(Body::ActionIntent(intent)) = &event.body else { return Ok(None) };
         let Some(session) = event.session.as_ref().filter(|_| intent.action_digest.len() == DIGEST_BYTES) else { return Ok(None) };
-        // Whom the session is bound to, not whom this event names: nobody gets around themselves by leaving a name out.
+        // Use the session's bound initiator, not the event's, so that omitting the name cannot bypass the self-approval check.
         let bound = writes.read::<SessionRow>(Table::Sessions, &key::scoped(&event.tenant_id, &session.session_id))?;
         let Some(requester) = bound.and_then(|row| row.initiator) else { return Ok(None) };
         let digest = approval_digest(&event.tenant_id, &session.session_id, agent, intent);
@@ -81,7 +81,7 @@ impl Asked {
         Ok(Some(Self { key, digest, row }))
     }
 
-    /// Tells how the action stands with the rules that ask now: an answer is good for those that asked when it was given.
+    /// Returns the status for the rules that require approval now. An approval covers only the rules that required it when it was given.
     pub(crate) fn standing(&self, now: UnixNanos, rules: &[&str]) -> Standing {
         let holds = self.row.used_by.is_none() && self.row.withdrawn_by.is_none() && self.row.expires_unix_ns > now.0;
         match self.row.verdict() {
@@ -91,16 +91,16 @@ impl Asked {
         }
     }
 
-    /// Uses the approval up, by the entry that is recorded next.
+    /// Consumes the approval on behalf of the next entry.
     pub(crate) fn use_up<S: Store>(mut self, writes: &mut Writes<'_, S>, index: EntryIndex) {
         self.row.used_by = Some(index.0);
         writes.put(Table::Approvals, self.key, &self.row);
     }
 
-    /// Asks for an approval, by the entry that is recorded next.
+    /// Requests an approval on behalf of the next entry.
     pub(crate) fn ask<S: Store>(self, writes: &mut Writes<'_, S>, rules: Vec<String>, index: EntryIndex, (now, version): (UnixNanos, u32)) {
         let was_listed = self.row.clone();
-        // An agent that waits and asks again does not move what a responder is about to answer.
+        // A retry by a waiting agent must not change the request that a responder is about to resolve.
         let waits = self.row.verdict() == v1::Verdict::Unspecified
             && self.row.intent_index != 0
             && self.row.rules == rules
@@ -112,12 +112,12 @@ impl Asked {
     }
 }
 
-/// Tells whether a request has waited for so long that the agent must ask anew.
-fn is_lapsed(of: &ApprovalRow, now: UnixNanos, version: u32) -> bool {
-    version >= 2 && now.0.saturating_sub(of.asked_unix_ns) > APPROVAL_WAITS_NS
+/// Returns whether a request has timed out, so that the agent must request again.
+fn is_lapsed(approval: &ApprovalRow, now: UnixNanos, version: u32) -> bool {
+    version >= 2 && now.0.saturating_sub(approval.asked_unix_ns) > APPROVAL_WAITS_NS
 }
 
-/// Tells whether an event, which becomes entry `index`, was the one that began to wait for an approval.
+/// Returns whether the event that becomes entry `index` opened an approval request.
 pub(crate) fn began_to_wait<S: Store>(
     writes: &Writes<'_, S>,
     event: &v1::Event,
@@ -130,50 +130,50 @@ pub(crate) fn began_to_wait<S: Store>(
     Ok(writes.read::<ApprovalRow>(Table::Approvals, &key)?.is_some_and(|row| row.intent_index == index.0))
 }
 
-/// Carries out a responder's answer, which becomes entry `index`.
+/// Applies a responder's resolution, which becomes entry `index`.
 fn resolve<S: Store>(
     ledger: &mut Ledger,
     writes: &mut Writes<'_, S>,
-    it: &v1::ResolveApproval,
+    request: &v1::ResolveApproval,
     signed: &v1::SignedCommand,
     index: EntryIndex,
 ) -> Result<(), Halt> {
     let (now, version) = (ledger.log.now(), ledger.log.version);
-    if !matches!(it.verdict(), v1::Verdict::Allow | v1::Verdict::Deny) || it.reason.is_empty() || it.reason.len() > REASON_BYTES_MAX {
+    if !matches!(request.verdict(), v1::Verdict::Allow | v1::Verdict::Deny) || request.reason.is_empty() || request.reason.len() > REASON_BYTES_MAX {
         return Err(Refusal::Malformed("an approval says ALLOW or DENY, and gives a reason of at most 1,024 bytes").into());
     }
-    if it.expires_unix_ns <= now.0 || it.expires_unix_ns - now.0 > COMMAND_LIFE_MAX_NS {
+    if request.expires_unix_ns <= now.0 || request.expires_unix_ns - now.0 > COMMAND_LIFE_MAX_NS {
         return Err(Refusal::ApprovalLife.into());
     }
-    let mut key = key::scoped(&it.tenant_id, &it.session_id);
-    key.extend_from_slice(&it.action_digest);
+    let mut key = key::scoped(&request.tenant_id, &request.session_id);
+    key.extend_from_slice(&request.action_digest);
     let known = writes.read::<ApprovalRow>(Table::Approvals, &key)?;
-    let Some(mut row) = known.filter(|row| row.intent_index == it.intent_index) else {
-        return Err(Refusal::UnknownSubject { what: "request for an approval in entry", name: it.intent_index.to_string() }.into());
+    let Some(mut row) = known.filter(|row| row.intent_index == request.intent_index) else {
+        return Err(Refusal::UnknownSubject { what: "request for an approval in entry", name: request.intent_index.to_string() }.into());
     };
     if row.verdict() != v1::Verdict::Unspecified {
-        return Err(Refusal::AlreadyDone { what: "approval of entry", name: it.intent_index.to_string(), state: "answered" }.into());
+        return Err(Refusal::AlreadyDone { what: "approval of entry", name: request.intent_index.to_string(), state: "answered" }.into());
     }
     if is_lapsed(&row, now, version) {
         return Err(
-            Refusal::AlreadyDone { what: "request for an approval in entry", name: it.intent_index.to_string(), state: "lapsed" }.into()
+            Refusal::AlreadyDone { what: "request for an approval in entry", name: request.intent_index.to_string(), state: "lapsed" }.into()
         );
     }
-    let requester = row.requester.as_ref().map_or("", |it| it.subject.as_str());
+    let requester = row.requester.as_ref().map_or("", |principal| principal.subject.as_str());
     for signer in &signed.signatures {
         let operator = writes.read::<OperatorRow>(Table::Operators, &key::text(&signer.operator_id))?.and_then(|row| row.key);
         let subject = operator.map(|key| key.subject).unwrap_or_default();
         if !requester.is_empty() && (signer.operator_id == requester || subject == requester) {
             return Err(Refusal::ApproverIsRequester { operator: signer.operator_id.clone() }.into());
         }
-        // Of an operator without a subject nobody can tell for whom the agent acts. A no does no harm.
-        if version >= 2 && subject.is_empty() && it.verdict() == v1::Verdict::Allow {
+        // Self-approval cannot be ruled out for an operator without a subject. A denial is harmless.
+        if version >= 2 && subject.is_empty() && request.verdict() == v1::Verdict::Allow {
             return Err(Refusal::ApproverWithoutSubject { operator: signer.operator_id.clone() }.into());
         }
     }
     let was_listed = row.clone();
-    row.verdict = it.verdict;
-    row.expires_unix_ns = it.expires_unix_ns;
+    row.verdict = request.verdict;
+    row.expires_unix_ns = request.expires_unix_ns;
     row.resolved_index = index.0;
     list(writes, &key, was_listed, &row);
     writes.put(Table::Approvals, key, &row);
@@ -181,16 +181,16 @@ fn resolve<S: Store>(
     Ok(())
 }
 
-/// Takes back a yes that nobody has used, by the command that becomes entry `index`.
-fn withdraw<S: Store>(writes: &mut Writes<'_, S>, it: &v1::WithdrawApproval, index: EntryIndex, now: UnixNanos) -> Result<(), Halt> {
-    if it.reason.is_empty() || it.reason.len() > REASON_BYTES_MAX {
+/// Withdraws an unused approval. The command becomes entry `index`.
+fn withdraw<S: Store>(writes: &mut Writes<'_, S>, request: &v1::WithdrawApproval, index: EntryIndex, now: UnixNanos) -> Result<(), Halt> {
+    if request.reason.is_empty() || request.reason.len() > REASON_BYTES_MAX {
         return Err(Refusal::Malformed("a withdrawal gives no reason, or one that is too long").into());
     }
-    let mut key = key::scoped(&it.tenant_id, &it.session_id);
-    key.extend_from_slice(&it.action_digest);
-    let name = it.intent_index.to_string();
+    let mut key = key::scoped(&request.tenant_id, &request.session_id);
+    key.extend_from_slice(&request.action_digest);
+    let name = request.intent_index.to_string();
     let known = writes.read::<ApprovalRow>(Table::Approvals, &key)?;
-    let is_it = |row: &ApprovalRow| row.intent_index == it.intent_index && row.verdict() != v1::Verdict::Unspecified;
+    let is_it = |row: &ApprovalRow| row.intent_index == request.intent_index && row.verdict() != v1::Verdict::Unspecified;
     let Some(mut row) = known.filter(is_it) else {
         return Err(Refusal::UnknownSubject { what: "approval of what was asked in entry", name }.into());
     };
@@ -209,7 +209,7 @@ fn withdraw<S: Store>(writes: &mut Writes<'_, S>, it: &v1::WithdrawApproval, ind
     Ok(())
 }
 
-/// Lists a request where it is to be found now.
+/// Moves a request to its current position in the list index.
 fn list<S: Store>(writes: &mut Writes<'_, S>, key: &[u8], was: ApprovalRow, is: &ApprovalRow) {
     if was.intent_index != 0 {
         place(&was).leave(writes);
@@ -217,7 +217,7 @@ fn list<S: Store>(writes: &mut Writes<'_, S>, key: &[u8], was: ApprovalRow, is: 
     place(is).enter(writes, key);
 }
 
-fn place(of: &ApprovalRow) -> Place<'_> {
-    let state = if of.verdict() == v1::Verdict::Unspecified { State::Open } else { State::Closed };
-    Place { list: List::Approvals, tenant: &of.tenant_id, state, number: of.intent_index }
+fn place(approval: &ApprovalRow) -> Place<'_> {
+    let state = if approval.verdict() == v1::Verdict::Unspecified { State::Open } else { State::Closed };
+    Place { list: List::Approvals, tenant: &approval.tenant_id, state, number: approval.intent_index }
 }

@@ -1,6 +1,6 @@
-//! Records what a leader says the map and the state were.
+//! Records the leader's state commitment: the map root and the state digest.
 //!
-//! It is a claim. Whether it is true each node finds out by itself, before it cosigns a tree that covers it.
+//! It is only a claim. Each node verifies it independently before cosigning a tree that covers it.
 
 use proofline_proto::v1::entry_core::Body;
 use prost::Message;
@@ -15,7 +15,7 @@ use crate::state::Ledger;
 use crate::store::{Store, Table};
 use crate::writes::Writes;
 
-/// Records a commitment over entries that are there, behind the one before it. If the log is ending, its last entry follows.
+/// Records a commitment that covers existing entries and advances past the previous one. If the log is ending, its last entry follows.
 pub(crate) fn commit<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, prepared: &PreparedCommitment) -> Result<EntryIndex, Halt> {
     let (said, committed) = (&prepared.commitment, ledger.log.committed);
     if said.size <= committed || said.size > ledger.log.size().0 {

@@ -1,9 +1,9 @@
-//! Containment: what is stopped, what that reaches, and how it is lifted.
+//! Containment: starting one, its scope, and releasing it.
 //!
-//! A containment is a case with a number, and stops its first target. Sessions below a contained session are found by walking up
-//! from them, so that one which begins later is covered by its first event. The credentials and agent instances that a session was
-//! seen with serve other sessions, too: they are named, and stopped only where that was asked for; then also those that the session
-//! comes to be seen with. Under apply version 1 they always were.
+//! A containment is a numbered case that stops its first target. Descendants of a contained session are found by walking up from them, so
+//! one that starts later is covered from its first event. A session's credentials and agent instances may also serve other sessions, so
+//! they are only listed, unless the command asks to contain them; then those that the session uses later are contained too. Under apply
+//! version 1 they were always contained.
 
 mod above;
 mod cover;
@@ -42,19 +42,19 @@ commands! { |ledger, writes, given|
         release(ledger, writes, it, given.index);
 }
 
-/// Targets in one entry: more are spread over several.
+/// Maximum targets per entry; more are split over several entries.
 const ENTRY_TARGETS_MAX: usize = 64;
-/// Other sessions with a credential or an instance are counted up to here.
+/// Limit when counting the other sessions that use a credential or an instance.
 const OTHER_SESSIONS_MAX: usize = 1_000;
 
-/// Takes note of an event that becomes entry `index`, for whoever asks what happened after a containment.
+/// Indexes the event that becomes entry `index` under its containments, for `AfterContainment` queries.
 pub(crate) fn note_covered<S: Store>(writes: &mut Writes<'_, S>, cover: &Cover, index: EntryIndex) {
     for case in cover.all.iter().take(CONTAINMENT_CASES_MAX) {
         writes.put_bytes(Table::AfterContainment, key::after_containment(*case, index), Vec::new());
     }
 }
 
-/// Takes note of an event that is rejected next, because its session is sealed: under the session, and under what contains it.
+/// Indexes the next entry, a rejection for a sealed session, under the session and under the containments that cover it.
 pub(crate) fn note_rejected<S: Store>(
     ledger: &mut Ledger,
     writes: &mut Writes<'_, S>,
@@ -64,7 +64,7 @@ pub(crate) fn note_rejected<S: Store>(
     let index = ledger.log.next();
     let owner = lists::session(tenant, session);
     Place { list: List::Rejected, tenant: &owner, state: State::Open, number: index.0 }.enter(writes, &[]);
-    // Of the event itself the log keeps nothing else, and a replay comes to the same.
+    // The log keeps nothing else of the event, so a replay gets the same result.
     let session = Some(v1::SessionRef { session_id: session.to_owned(), ..Default::default() });
     let named = v1::Event { tenant_id: tenant.to_owned(), session, ..Default::default() };
     let cover = cover(ledger, writes, &named, "")?;
@@ -72,9 +72,9 @@ pub(crate) fn note_rejected<S: Store>(
     Ok(())
 }
 
-/// Takes note of whom an event shows its session to be. What a contained session shows is drawn into its containments.
+/// Records the identities that an event's session uses. Those of a contained session are added to its containments.
 ///
-/// What an agent says of itself is no evidence of what it shares: it could name anybody's credential.
+/// Self-reported events are ignored, because an agent could name any credential.
 pub(crate) fn note<S: Store>(
     ledger: &mut Ledger,
     writes: &mut Writes<'_, S>,
@@ -102,11 +102,11 @@ pub(crate) fn note<S: Store>(
     Ok(())
 }
 
-/// Carries out a responder's command, which becomes entry `cause`.
-fn contain<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, it: &v1::Contain, cause: EntryIndex) -> Result<(), Halt> {
-    let asked = check(it)?;
+/// Executes a responder's command, which becomes entry `cause`.
+fn contain<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, request: &v1::Contain, cause: EntryIndex) -> Result<(), Halt> {
+    let asked = check(request)?;
     let held_by = cases(writes, asked)?;
-    if let Some(containment) = same_case(writes, &held_by, it, asked)? {
+    if let Some(containment) = same_case(writes, &held_by, request, asked)? {
         return Err(Refusal::AlreadyContained { containment }.into());
     }
     if held_by.len() >= CONTAINMENT_CASES_MAX {
@@ -117,33 +117,33 @@ fn contain<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, it: &v1::C
         }
         .into());
     }
-    begin(ledger, writes, it, asked, cause)?;
+    begin(ledger, writes, request, asked, cause)?;
     Ok(())
 }
 
-/// Carries out what a rule decided about the event that becomes entry `cause`, and returns the containment that holds now.
+/// Executes a rule's containment for the event that becomes entry `cause`, and returns the containment now in effect.
 pub(crate) fn by_rule<S: Store>(
     ledger: &mut Ledger,
     writes: &mut Writes<'_, S>,
-    it: &v1::Contain,
+    request: &v1::Contain,
     cause: EntryIndex,
 ) -> Result<u64, StoreFault> {
-    let Ok(asked) = check(it) else { return Ok(0) };
+    let Ok(asked) = check(request) else { return Ok(0) };
     let held_by = cases(writes, asked)?;
-    match same_case(writes, &held_by, it, asked)? {
+    match same_case(writes, &held_by, request, asked)? {
         Some(known) => Ok(known),
-        // Under so many containments one more changes nothing.
+        // The target is at its containment limit; one more would change nothing.
         None if held_by.len() >= CONTAINMENT_CASES_MAX => Ok(held_by.into_iter().min().unwrap_or_default()),
-        None => begin(ledger, writes, it, asked, cause),
+        None => begin(ledger, writes, request, asked, cause),
     }
 }
 
-/// Returns the containment in force that does the same to the same target.
-fn same_case<S: Store>(writes: &Writes<'_, S>, held_by: &[u64], it: &v1::Contain, asked: &v1::Target) -> Result<Option<u64>, StoreFault> {
+/// Returns the active containment with the same action and target.
+fn same_case<S: Store>(writes: &Writes<'_, S>, held_by: &[u64], request: &v1::Contain, requested: &v1::Target) -> Result<Option<u64>, StoreFault> {
     for id in held_by {
         let case = writes.read::<CaseRow>(Table::ContainmentCases, &id.to_be_bytes())?.unwrap_or_default();
-        let does_less = case.is_of_session_alone && it.with_identities;
-        if case.action == it.action && case.targets.first() == Some(asked) && !does_less {
+        let does_less = case.is_of_session_alone && request.with_identities;
+        if case.action == request.action && case.targets.first() == Some(requested) && !does_less {
             return Ok(Some(*id));
         }
     }
@@ -153,21 +153,21 @@ fn same_case<S: Store>(writes: &Writes<'_, S>, held_by: &[u64], it: &v1::Contain
 fn begin<S: Store>(
     ledger: &mut Ledger,
     writes: &mut Writes<'_, S>,
-    it: &v1::Contain,
-    asked: &v1::Target,
+    request: &v1::Contain,
+    requested: &v1::Target,
     cause: EntryIndex,
 ) -> Result<u64, StoreFault> {
-    let mut targets = vec![asked.clone()];
+    let mut targets = vec![requested.clone()];
     let mut incomplete = false;
     let (mut in_use, mut issuers) = (Vec::new(), BTreeMap::new());
-    let is_of_session_alone = asked.kind() == TargetKind::Session && ledger.log.version >= 2 && !it.with_identities;
-    if asked.kind() == TargetKind::Session
-        && let Some(session) = ledger.sessions.find(writes, &key::scoped(&asked.tenant_id, &asked.id))?
+    let is_of_session_alone = requested.kind() == TargetKind::Session && ledger.log.version >= 2 && !request.with_identities;
+    if requested.kind() == TargetKind::Session
+        && let Some(session) = ledger.sessions.find(writes, &key::scoped(&requested.tenant_id, &requested.id))?
     {
         incomplete = session.shows_more();
-        let identities = session.uses().map(|(kind, id)| target(kind, &asked.tenant_id, id));
+        let identities = session.uses().map(|(kind, id)| target(kind, &requested.tenant_id, id));
         if is_of_session_alone {
-            in_use = identities.map(|identity| used_by_others(writes, identity, &asked.id)).collect::<Result<_, _>>()?;
+            in_use = identities.map(|identity| used_by_others(writes, identity, &requested.id)).collect::<Result<_, _>>()?;
         } else {
             targets.extend(identities);
             issuers.clone_from(session.issuers());
@@ -176,13 +176,13 @@ fn begin<S: Store>(
     ledger.log.containments += 1;
     let id = ledger.log.containments;
     let mut case = CaseRow {
-        action: it.action,
+        action: request.action,
         targets: Vec::new(),
         cause_index: cause.0,
         began_unix_ns: ledger.log.now().0,
         released_by: None,
-        reason: it.reason.clone(),
-        incident_id: it.incident_id.clone(),
+        reason: request.reason.clone(),
+        incident_id: request.incident_id.clone(),
         incomplete,
         is_of_session_alone,
         in_use: in_use.clone(),
@@ -194,24 +194,24 @@ fn begin<S: Store>(
     }
     writes.put(Table::ContainmentCases, id.to_be_bytes(), &case);
     ledger.changes.push(v1::Containment { in_use, ..case.change(ContainmentChange::Began, id, added, cause) });
-    // What was stopped is evidence from now on.
+    // Preserve the contained target's evidence.
     let hold = HoldRow {
-        target: Some(asked.clone()),
+        target: Some(requested.clone()),
         matter: format!("containment {id}"),
-        authority: it.reason.clone(),
+        authority: request.reason.clone(),
         placed_index: cause.0,
         containment_id: id,
         released_by: None,
     };
     incidents::hold(ledger, writes, &hold);
-    incidents::note_containment(writes, &asked.tenant_id, &it.incident_id, id)?;
+    incidents::note_containment(writes, &requested.tenant_id, &request.incident_id, id)?;
     Ok(id)
 }
 
-/// Counts the other sessions that were seen with an identity of a session.
+/// Counts the other sessions that used one of a session's identities.
 fn used_by_others<S: Store>(writes: &Writes<'_, S>, identity: v1::Target, session: &str) -> Result<v1::IdentityInUse, StoreFault> {
     let sessions = sets::first_members(writes, Set::IdentitySessions, &target_key(&identity), OTHER_SESSIONS_MAX + 1)?;
-    // Beyond the bound it depends on the store which of them were read.
+    // Past the limit, which members were read depends on the store.
     let others = if sessions.len() > OTHER_SESSIONS_MAX {
         OTHER_SESSIONS_MAX
     } else {
@@ -260,7 +260,7 @@ fn extend<S: Store>(
     Ok(())
 }
 
-/// Puts targets under a case, as far as it and they have room, and returns those that it did not hold before.
+/// Adds targets to a case, within the limits of both, and returns the newly added ones.
 fn add_targets<S: Store>(
     ledger: &mut Ledger,
     writes: &mut Writes<'_, S>,
@@ -290,13 +290,13 @@ fn add_targets<S: Store>(
     Ok(added)
 }
 
-/// Lifts a containment, by the command that becomes entry `cause`. What another containment holds stays contained.
-fn release<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, it: &v1::Release, cause: EntryIndex) -> Result<(), Halt> {
-    if it.reason.is_empty() || !is_short(&it.reason, &it.incident_id) {
+/// Releases a containment. The command becomes entry `cause`. Targets of other containments stay contained.
+fn release<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, request: &v1::Release, cause: EntryIndex) -> Result<(), Halt> {
+    if request.reason.is_empty() || !is_short(&request.reason, &request.incident_id) {
         return Err(Refusal::Malformed("a release gives no reason, or a reason or an incident that is too long").into());
     }
-    let key = it.containment_id.to_be_bytes().to_vec();
-    let name = it.containment_id.to_string();
+    let key = request.containment_id.to_be_bytes().to_vec();
+    let name = request.containment_id.to_string();
     let Some(mut case) = writes.read::<CaseRow>(Table::ContainmentCases, &key)? else {
         return Err(Refusal::UnknownSubject { what: "containment", name }.into());
     };
@@ -306,7 +306,7 @@ fn release<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, it: &v1::R
     for target in &case.targets {
         let key = target_key(target);
         let mut row = writes.read::<TargetRow>(Table::Contained, &key)?.unwrap_or_default();
-        row.cases.retain(|id| *id != it.containment_id);
+        row.cases.retain(|id| *id != request.containment_id);
         if row.cases.is_empty() {
             ledger.log.contained = ledger.log.contained.saturating_sub(1);
             writes.remove(Table::Contained, key);
@@ -316,20 +316,20 @@ fn release<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, it: &v1::R
     }
     ledger.generation += 1;
     case.released_by = Some(cause.0);
-    for place in listed(&case, State::Open, it.containment_id) {
+    for place in listed(&case, State::Open, request.containment_id) {
         place.leave(writes);
     }
-    for place in listed(&case, State::Closed, it.containment_id) {
+    for place in listed(&case, State::Closed, request.containment_id) {
         place.enter(writes, &[]);
     }
     writes.put(Table::ContainmentCases, key, &case);
     let targets = case.targets.clone();
-    let change = case.change(ContainmentChange::Released, it.containment_id, targets, cause);
-    ledger.changes.push(v1::Containment { reason: it.reason.clone(), incident_id: it.incident_id.clone(), ..change });
+    let change = case.change(ContainmentChange::Released, request.containment_id, targets, cause);
+    ledger.changes.push(v1::Containment { reason: request.reason.clone(), incident_id: request.incident_id.clone(), ..change });
     Ok(())
 }
 
-/// Records what the submission before changed: an entry for each change, in the session that it is about.
+/// Records the containment changes of the last submission: one entry per change, in the affected session.
 pub(crate) fn record_changes<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>) -> Result<(), StoreFault> {
     for change in std::mem::take(&mut ledger.changes).into_iter().flat_map(in_entries) {
         let index = ledger.log.next();
@@ -350,7 +350,7 @@ pub(crate) fn record_changes<S: Store>(ledger: &mut Ledger, writes: &mut Writes<
     Ok(())
 }
 
-/// Spreads a change over as many entries as its targets need.
+/// Splits a change into as many entries as its targets need.
 fn in_entries(change: v1::Containment) -> impl Iterator<Item = v1::Containment> {
     let parts: Vec<Vec<v1::Target>> = change.targets.chunks(ENTRY_TARGETS_MAX).map(<[v1::Target]>::to_vec).collect();
     parts.into_iter().map(move |targets| v1::Containment { targets, ..change.clone() })

@@ -1,6 +1,7 @@
-//! The end of a log, as far as the log itself sees it. `succession` begins the next one.
+//! Ending a log. `succession` starts the next one.
 //!
-//! After the order, the log takes only a state commitment over all entries, which the last entry follows, and checkpoints.
+//! After the `EndLog` command, the log accepts only checkpoints and one state commitment over all entries, which is followed by the last
+//! entry.
 
 use proofline_proto::{logs, v1};
 use prost::Message as _;
@@ -25,20 +26,20 @@ commands! { |ledger, writes, given|
         confirm(&mut ledger.log, it);
 }
 
-fn order<S: Store>(log: &mut Log, writes: &Writes<'_, S>, it: &v1::EndLog, index: EntryIndex) -> Result<(), Halt> {
-    if it.loss.is_some() {
+fn order<S: Store>(log: &mut Log, writes: &Writes<'_, S>, request: &v1::EndLog, index: EntryIndex) -> Result<(), Halt> {
+    if request.loss.is_some() {
         return Err(Refusal::Malformed("this order is for `proofline-node recover`: a log that takes commands has its majority").into());
     }
-    check_successor(log, writes, it)?;
-    let (successor_origin, log_public_key) = (it.successor_origin.clone(), it.log_public_key.clone());
+    check_successor(log, writes, request)?;
+    let (successor_origin, log_public_key) = (request.successor_origin.clone(), request.log_public_key.clone());
     log.end = Some(v1::LogEnded { successor_origin, log_public_key, order_index: index.0 });
     Ok(())
 }
 
-/// Checks everything that could keep the successor from beginning: an end cannot be taken back.
-pub(crate) fn check_successor<S: Store>(log: &Log, writes: &Writes<'_, S>, it: &v1::EndLog) -> Result<(), Halt> {
-    check_reason(&it.reason)?;
-    let (origin, key, number) = (&it.successor_origin, &it.log_public_key, log.size().log());
+/// Checks everything that could prevent the successor from starting, because ending a log is irreversible.
+pub(crate) fn check_successor<S: Store>(log: &Log, writes: &Writes<'_, S>, request: &v1::EndLog) -> Result<(), Halt> {
+    check_reason(&request.reason)?;
+    let (origin, key, number) = (&request.successor_origin, &request.log_public_key, log.size().log());
     if *origin != logs::successor(&log.origin, key) || logs::number(origin) != number + 1 {
         return Err(Refusal::Malformed("the successor's origin does not follow from this log's origin and the new key").into());
     }
@@ -46,7 +47,7 @@ pub(crate) fn check_successor<S: Store>(log: &Log, writes: &Writes<'_, S>, it: &
         return Err(Refusal::WeakKey(origin.clone()).into());
     }
     let signers = signers(writes)?;
-    let mut is_used = signers.operators.iter().any(|it| it.public_key == *key) || signers.nodes.iter().any(|it| it.public_key == *key);
+    let mut is_used = signers.operators.iter().any(|signer| signer.public_key == *key) || signers.nodes.iter().any(|signer| signer.public_key == *key);
     for earlier in 0..=number {
         let first = log.core(writes, EntryIndex(logs::first(earlier)))?;
         let body = first.as_ref().and_then(|core| core.body.as_ref());
@@ -65,7 +66,7 @@ pub(crate) fn signers<S: Store>(writes: &Writes<'_, S>) -> Result<v1::Genesis, S
     Ok(v1::Genesis { operators, nodes: registry::cosigners_now(writes)?, ..v1::Genesis::default() })
 }
 
-/// Refuses what a log no longer takes once its end is ordered.
+/// Refuses items that an ending log no longer accepts.
 pub(crate) fn check_open(log: &Log, item: &PreparedItem) -> Result<(), Refusal> {
     let Some(end) = &log.end else { return Ok(()) };
     match item {
@@ -75,8 +76,8 @@ pub(crate) fn check_open(log: &Log, item: &PreparedItem) -> Result<(), Refusal> 
     }
 }
 
-fn confirm(log: &mut Log, it: &v1::ConfirmRecovery) -> Result<(), Refusal> {
-    check_reason(&it.reason)?;
+fn confirm(log: &mut Log, request: &v1::ConfirmRecovery) -> Result<(), Refusal> {
+    check_reason(&request.reason)?;
     if !log.unconfirmed {
         return Err(Refusal::AlreadyDone { what: "log", name: log.origin.clone(), state: "allowing actions: no recovery is unconfirmed" });
     }

@@ -1,6 +1,6 @@
-//! Forgetting: the commands that erase a subject's payloads and that say how long payloads are kept.
+//! Commands that erase a subject's payloads and set payload retention.
 //!
-//! Apply decides and remembers; what is destroyed lies outside of it, on each node. Entries, trees and proofs stay as they are.
+//! Apply only decides and records; each node destroys the data outside of apply. Entries, trees and proofs are unchanged.
 
 use proofline_proto::v1;
 use v1::command::Action;
@@ -24,31 +24,30 @@ use crate::subject::Subject;
 use crate::writes::Writes;
 
 commands! { |ledger, writes, given|
-    // Two persons decide what is gone for good, and what goes by itself.
+    // Permanent and automatic deletion both require two signers.
     [2 Registrar from 1] EraseSubject(it) of Tenant(&it.tenant_id), changes NoSigner =>
         erase(ledger, writes, it, given.command, given.index);
     [2 Registrar from 1] SetRetention(it) of Tenant(&it.tenant_id), changes NoSigner =>
         retain(writes, it, given.index);
 }
 
-/// Decides on an erasure by a command that becomes entry `index`, and remembers it. Where a hold forbids it, the entry says that it was
-/// asked for.
+/// Decides and records an erasure. The command becomes entry `index`. If a hold blocks it, the entry records the deferred request.
 fn erase<S: Store>(
     ledger: &mut Ledger,
     writes: &mut Writes<'_, S>,
-    it: &v1::EraseSubject,
+    request: &v1::EraseSubject,
     command: &PreparedCommand,
     index: EntryIndex,
 ) -> Result<(), Halt> {
     let now = ledger.log.now();
-    let Some(subject) = Subject::new(&it.tenant_id, &it.issuer, &it.subject) else {
+    let Some(subject) = Subject::new(&request.tenant_id, &request.issuer, &request.subject) else {
         return Err(Refusal::Malformed("the erasure names no tenant or no subject").into());
     };
-    if it.ground.is_empty() || it.ground.len() > REASON_BYTES_MAX {
+    if request.ground.is_empty() || request.ground.len() > REASON_BYTES_MAX {
         return Err(Refusal::Malformed("an erasure gives no ground, or one that is too long").into());
     }
     if !holding::is_known(writes, &subject)? {
-        return Err(Refusal::UnknownSubject { what: "subject of a payload", name: it.subject.clone() }.into());
+        return Err(Refusal::UnknownSubject { what: "subject of a payload", name: request.subject.clone() }.into());
     }
     if let Some(hold) = holding::on_subject(writes, &subject)? {
         nonces::remember(writes, &command.signed, index, now)?;
@@ -68,14 +67,15 @@ fn erase<S: Store>(
     Ok(())
 }
 
-/// Records that an erasure was asked for which a hold forbids, and returns the refusal.
+/// Records an erasure request that a hold blocks, and returns the refusal.
 fn defer<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, command: &PreparedCommand, hold: u64) -> Refusal {
     let body = Body::ErasureDeferred(v1::ErasureDeferred { command: Some(command.signed.clone()), hold_id: hold });
     let recorded = ledger.log.append(writes, Draft::of(body));
     Refusal::ErasureDeferred { hold, recorded }
 }
 
-/// Returns the first answer to an erasure that was deferred by entry `at`: whoever lost that answer must not take the entry for an erasure.
+/// Returns the original refusal of an erasure deferred by entry `at`, so that a caller who retries does not mistake that entry for an
+/// erasure.
 pub(crate) fn deferred_by<S: Store>(
     ledger: &Ledger,
     writes: &Writes<'_, S>,
@@ -91,21 +91,21 @@ pub(crate) fn deferred_by<S: Store>(
     })
 }
 
-/// Sets how long payloads of a tenant are kept.
-fn retain<S: Store>(writes: &mut Writes<'_, S>, it: &v1::SetRetention, index: EntryIndex) -> Result<(), Refusal> {
-    if !is_identifier(&it.tenant_id) || it.tenant_id == "*" || it.reason.is_empty() || it.reason.len() > REASON_BYTES_MAX {
+/// Sets a tenant's payload retention.
+fn retain<S: Store>(writes: &mut Writes<'_, S>, request: &v1::SetRetention, index: EntryIndex) -> Result<(), Refusal> {
+    if !is_identifier(&request.tenant_id) || request.tenant_id == "*" || request.reason.is_empty() || request.reason.len() > REASON_BYTES_MAX {
         return Err(Refusal::Malformed("a retention names no tenant, gives no reason, or one that is too long"));
     }
-    if it.days < RETENTION_FLOOR_DAYS {
-        return Err(Refusal::BelowRetentionFloor { days: it.days, floor: RETENTION_FLOOR_DAYS });
+    if request.days < RETENTION_FLOOR_DAYS {
+        return Err(Refusal::BelowRetentionFloor { days: request.days, floor: RETENTION_FLOOR_DAYS });
     }
-    if it.days > RETENTION_DAYS_MAX {
-        return Err(Refusal::TooLarge { what: "days of retention", actual: it.days.into(), limit: RETENTION_DAYS_MAX.into() });
+    if request.days > RETENTION_DAYS_MAX {
+        return Err(Refusal::TooLarge { what: "days of retention", actual: request.days.into(), limit: RETENTION_DAYS_MAX.into() });
     }
     writes.put(
         Table::Retention,
-        key::text(&it.tenant_id),
-        &RetentionRow { tenant_id: it.tenant_id.clone(), days: it.days, set_by: index.0 },
+        key::text(&request.tenant_id),
+        &RetentionRow { tenant_id: request.tenant_id.clone(), days: request.days, set_by: index.0 },
     );
     Ok(())
 }

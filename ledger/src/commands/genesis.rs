@@ -1,4 +1,4 @@
-//! The first entry: who runs the ledger, and under which name.
+//! The genesis entry: the ledger's origin, operators and nodes.
 
 use proofline_proto::{logs, v1};
 
@@ -11,10 +11,10 @@ use crate::signed::is_strong_key;
 use crate::store::{Store, Table};
 use crate::writes::Writes;
 
-/// Checks the first entry: a name, strong keys that differ, two registrars, and at least one node.
+/// Validates a genesis: an origin, distinct strong keys, two registrars, and at least one node.
 ///
 /// # Errors
-/// [`Refusal`]: what is wrong with it. No ledger begins with it.
+/// [`Refusal`] if the genesis is invalid.
 pub fn check_genesis(genesis: &v1::Genesis) -> Result<(), Refusal> {
     if !is_key_name(&genesis.origin) || genesis.origin.len() > ORIGIN_BYTES_MAX {
         return Err(Refusal::Malformed("the origin is empty or too long, or has white space, a plus sign or control characters"));

@@ -1,8 +1,8 @@
-//! What a hold in force covers: whether a payload may go, and whether a subject may be erased.
+//! The scope of active holds: whether a payload may be deleted, and whether a subject may be erased.
 //!
-//! A hold is about a tenant, a session, an agent, an instance, a credential or a server. It covers what stands in an event of
-//! that; a session's also what stands in the sessions below it. Two kinds of rows answer that without a walk over the log:
-//! targets with a hold on them, and for each subject the targets that its payloads stand under.
+//! A hold targets a tenant, session, agent, instance, credential or server, and covers the payloads of that target's events. A hold on a
+//! session also covers its descendants. Two tables avoid a log scan: the held targets, and for each subject the targets linked to its
+//! payloads.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,21 +21,21 @@ use crate::writes::Writes;
 /// A kind of target and its id, within a tenant.
 type Named = (TargetKind, String);
 
-/// Takes note that a hold is on a target now.
+/// Records a hold on a target.
 pub(crate) fn begin<S: Store>(writes: &mut Writes<'_, S>, target: &v1::Target, hold: u64) {
     writes.put_bytes(Table::HeldTargets, row_key(target, hold), Vec::new());
 }
 
-/// Takes note that a hold is on a target no longer.
+/// Removes a hold from a target.
 pub(crate) fn end<S: Store>(writes: &mut Writes<'_, S>, target: &v1::Target, hold: u64) {
     writes.remove(Table::HeldTargets, row_key(target, hold));
 }
 
-/// Takes note of what the payloads of an event stand under, for each subject that they are of.
+/// Links each subject of an event's payloads to the event's targets.
 pub(crate) fn note<S: Store>(writes: &mut Writes<'_, S>, event: &v1::Event, agent: &str) -> Result<(), StoreFault> {
     for mut key in Subject::row_keys(event) {
         let of_subject = key.len();
-        // By the tenant the subject is known even where an event names nothing else.
+        // The tenant link makes the subject known even if the event names no other target.
         for (kind, id) in direct(event, agent).chain([(TargetKind::Tenant, Cow::Borrowed(""))]) {
             key.truncate(of_subject);
             push_named(&mut key, kind, &id);
@@ -47,7 +47,7 @@ pub(crate) fn note<S: Store>(writes: &mut Writes<'_, S>, event: &v1::Event, agen
     Ok(())
 }
 
-/// Tells whether an event ever committed to a payload of a subject.
+/// Returns whether any event committed to a payload of a subject.
 pub(crate) fn is_known<S: Store>(writes: &Writes<'_, S>, subject: &Subject) -> Result<bool, StoreFault> {
     Ok(!writes.below(Table::SubjectTies, &subject.key(), 1)?.is_empty())
 }
@@ -70,7 +70,7 @@ pub(crate) fn on_event<S: Store>(writes: &Writes<'_, S>, event: &v1::Event) -> R
     }
 }
 
-/// Returns a hold that covers anything of a subject. Where there is too much to look through, the first hold of the tenant counts.
+/// Returns a hold that covers any data of a subject. If a scan limit is exceeded, falls back to the tenant's first hold.
 pub(crate) fn on_subject<S: Store>(writes: &Writes<'_, S>, subject: &Subject) -> Result<Option<u64>, StoreFault> {
     let tenant = subject.tenant.as_str();
     if let Some(hold) = on_tenant(writes, tenant)? {
@@ -88,7 +88,7 @@ pub(crate) fn on_subject<S: Store>(writes: &Writes<'_, S>, subject: &Subject) ->
         Looked::Held(hold) => return Ok(Some(hold)),
         Looked::TooWide => return Ok(Some(first)),
     }
-    // A session that was begun for the subject is held as a whole, payloads or not.
+    // A held session that the subject initiated counts even if it has no payloads.
     for key in held.keys() {
         let Some((TargetKind::Session, id)) = target_of(key, tenant) else { continue };
         let row = writes.read::<SessionRow>(Table::Sessions, &key::scoped(tenant, &id))?;
@@ -109,15 +109,15 @@ fn on_tenant<S: Store>(writes: &Writes<'_, S>, tenant: &str) -> Result<Option<u6
     Ok(None)
 }
 
-/// What a look for holds found.
+/// The result of a hold lookup.
 enum Looked {
     Free,
     Held(u64),
-    /// More sessions are above than are looked at: nobody knows.
+    /// Unknown: there are more ancestors than the scan limit.
     TooWide,
 }
 
-/// Looks for a hold on one of these targets, on a session above one of them, or on the agent of such a session.
+/// Looks for a hold on one of these targets, on an ancestor session, or on the agent of such a session.
 fn on_any<S: Store>(writes: &Writes<'_, S>, tenant: &str, targets: Vec<Named>, sessions_max: usize) -> Result<Looked, StoreFault> {
     let (mut sessions, mut seen) = (Vec::new(), BTreeSet::new());
     for (kind, id) in targets {
@@ -154,7 +154,7 @@ fn held_under<S: Store>(writes: &Writes<'_, S>, prefix: &[u8], wanted: usize) ->
     writes.below(Table::HeldTargets, prefix, wanted + writes.removed(Table::HeldTargets).len())
 }
 
-/// Returns the agent of a session, and the sessions directly above it: the parent that it names, and those that spawned it.
+/// Returns a session's agent and its direct parents: the declared parent and the sessions that spawned it.
 fn agent_and_above<S: Store>(writes: &Writes<'_, S>, tenant: &str, session: &str) -> Result<(String, Vec<String>), StoreFault> {
     let key = key::scoped(tenant, session);
     let begun = writes.read::<SessionRow>(Table::Sessions, &key)?;
@@ -165,7 +165,7 @@ fn agent_and_above<S: Store>(writes: &Writes<'_, S>, tenant: &str, session: &str
     Ok((begun.map(|of| of.agent_id).unwrap_or_default(), above))
 }
 
-/// Returns what the payloads of an event stand under themselves.
+/// Returns the targets that an event's payloads are directly linked to.
 fn direct<'e>(event: &'e v1::Event, agent: &'e str) -> impl Iterator<Item = (TargetKind, Cow<'e, str>)> {
     let session = event.session.as_ref().map(|session| (TargetKind::Session, session.session_id.as_str()));
     let agent_itself = Some((TargetKind::Agent, agent)).filter(|_| !agent.is_empty());

@@ -1,4 +1,4 @@
-//! Incidents and holds: what responders do about what was stopped, and what must be kept for those who ask later.
+//! Incidents, which track the response to containments, and holds, which preserve evidence.
 
 use proofline_proto::v1;
 use v1::{IncidentCause, IncidentStage};
@@ -31,7 +31,7 @@ commands! { |ledger, writes, given|
 }
 
 const HOUR_NS: u64 = 3_600 * 1_000_000_000;
-/// Containments that an incident names.
+/// Maximum containments per incident.
 const CONTAINMENTS_MAX: usize = 256;
 
 /// The stages in their order.
@@ -46,13 +46,13 @@ const STAGES: [IncidentStage; 8] = [
     IncidentStage::Closed,
 ];
 
-/// Returns the stage behind one.
+/// Returns the next stage.
 pub(crate) fn stage_after(reached: IncidentStage) -> IncidentStage {
     let at = STAGES.iter().position(|stage| *stage == reached);
     at.and_then(|at| STAGES.get(at + 1)).copied().unwrap_or_default()
 }
 
-/// Returns when a stage is due, counted from the opening; `None` where no time is set.
+/// Returns a stage's due time, counted from the opening; `None` if it has none.
 pub(crate) fn due(stage: IncidentStage, opened: UnixNanos) -> Option<UnixNanos> {
     let hours = match stage {
         IncidentStage::Contained | IncidentStage::Preserved => 24,
@@ -62,51 +62,51 @@ pub(crate) fn due(stage: IncidentStage, opened: UnixNanos) -> Option<UnixNanos> 
     Some(UnixNanos(opened.0.saturating_add(hours * HOUR_NS)))
 }
 
-/// Opens an incident, by the command that becomes entry `index`.
-fn open<S: Store>(writes: &mut Writes<'_, S>, it: &v1::OpenIncident, index: EntryIndex, now: UnixNanos) -> Result<(), Halt> {
-    if !is_identifier(&it.tenant_id) || !is_identifier(&it.incident_id) || it.title.is_empty() || it.title.len() > REASON_BYTES_MAX {
+/// Opens an incident. The command becomes entry `index`.
+fn open<S: Store>(writes: &mut Writes<'_, S>, request: &v1::OpenIncident, index: EntryIndex, now: UnixNanos) -> Result<(), Halt> {
+    if !is_identifier(&request.tenant_id) || !is_identifier(&request.incident_id) || request.title.is_empty() || request.title.len() > REASON_BYTES_MAX {
         return Err(Refusal::Malformed("the incident has no tenant, no id or no title").into());
     }
-    let key = key::scoped(&it.tenant_id, &it.incident_id);
+    let key = key::scoped(&request.tenant_id, &request.incident_id);
     if let Some(known) = writes.read::<IncidentRow>(Table::Incidents, &key)?
         && !known.steps.is_empty()
     {
-        return Err(Refusal::AlreadyDone { what: "incident", name: it.incident_id.clone(), state: "opened" }.into());
+        return Err(Refusal::AlreadyDone { what: "incident", name: request.incident_id.clone(), state: "opened" }.into());
     }
     let mut row = writes.read::<IncidentRow>(Table::Incidents, &key)?.unwrap_or_default();
-    include(writes, &mut row, &it.tenant_id, &it.containment_ids)?;
-    row.title.clone_from(&it.title);
-    row.severity = it.severity;
+    include(writes, &mut row, &request.tenant_id, &request.containment_ids)?;
+    row.title.clone_from(&request.title);
+    row.severity = request.severity;
     row.steps.push(step(IncidentStage::Opened, index, now, String::new()));
     writes.put(Table::Incidents, key, &row);
     Ok(())
 }
 
-/// Takes note that an incident reached its next stage.
-fn advance<S: Store>(writes: &mut Writes<'_, S>, it: &v1::AdvanceIncident, index: EntryIndex, now: UnixNanos) -> Result<(), Halt> {
-    if it.note.len() > REASON_BYTES_MAX {
+/// Advances an incident to its next stage.
+fn advance<S: Store>(writes: &mut Writes<'_, S>, request: &v1::AdvanceIncident, index: EntryIndex, now: UnixNanos) -> Result<(), Halt> {
+    if request.note.len() > REASON_BYTES_MAX {
         return Err(Refusal::Malformed("the note is too long").into());
     }
-    let key = key::scoped(&it.tenant_id, &it.incident_id);
+    let key = key::scoped(&request.tenant_id, &request.incident_id);
     let known = writes.read::<IncidentRow>(Table::Incidents, &key)?.filter(|row| !row.steps.is_empty());
     let Some(mut row) = known else {
-        return Err(Refusal::UnknownSubject { what: "incident", name: it.incident_id.clone() }.into());
+        return Err(Refusal::UnknownSubject { what: "incident", name: request.incident_id.clone() }.into());
     };
     let next = stage_after(row.reached());
-    if it.stage() != next || next == IncidentStage::Unspecified {
-        return Err(Refusal::WrongStage { incident: it.incident_id.clone(), asked: it.stage(), next }.into());
+    if request.stage() != next || next == IncidentStage::Unspecified {
+        return Err(Refusal::WrongStage { incident: request.incident_id.clone(), asked: request.stage(), next }.into());
     }
-    if (it.cause() == IncidentCause::Unspecified) == (next == IncidentStage::Classified) {
+    if (request.cause() == IncidentCause::Unspecified) == (next == IncidentStage::Classified) {
         return Err(Refusal::Malformed("a cause is named with CLASSIFIED, and with nothing else").into());
     }
-    include(writes, &mut row, &it.tenant_id, &it.containment_ids)?;
+    include(writes, &mut row, &request.tenant_id, &request.containment_ids)?;
     if next == IncidentStage::Contained && row.containments.is_empty() {
-        return Err(Refusal::NothingContained { incident: it.incident_id.clone() }.into());
+        return Err(Refusal::NothingContained { incident: request.incident_id.clone() }.into());
     }
     if next == IncidentStage::Classified {
-        row.cause = it.cause;
+        row.cause = request.cause;
     }
-    row.steps.push(step(next, index, now, it.note.clone()));
+    row.steps.push(step(next, index, now, request.note.clone()));
     writes.put(Table::Incidents, key, &row);
     Ok(())
 }
@@ -115,7 +115,7 @@ fn step(stage: IncidentStage, index: EntryIndex, now: UnixNanos, note: String) -
     v1::IncidentStep { stage: stage.into(), index: index.0, at_unix_ns: now.0, note }
 }
 
-/// Takes containments of the tenant in that began without the incident: by a rule, or before anybody opened one.
+/// Attaches containments of the tenant that began without the incident: by a rule, or before it was opened.
 fn include<S: Store>(writes: &Writes<'_, S>, row: &mut IncidentRow, tenant: &str, containments: &[u64]) -> Result<(), Halt> {
     for id in containments {
         if row.containments.contains(id) {
@@ -135,7 +135,7 @@ fn include<S: Store>(writes: &Writes<'_, S>, row: &mut IncidentRow, tenant: &str
     Ok(())
 }
 
-/// Names a containment in the incident that it belongs to, whether or not that was opened by now.
+/// Links a containment to its incident, even if the incident is not yet open.
 pub(crate) fn note_containment<S: Store>(
     writes: &mut Writes<'_, S>,
     tenant: &str,
@@ -154,7 +154,7 @@ pub(crate) fn note_containment<S: Store>(
     Ok(())
 }
 
-/// Places a hold, by the command or the containment that entry `index` records.
+/// Places a hold for a command or a containment.
 pub(crate) fn hold<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, row: &HoldRow) {
     ledger.log.holds += 1;
     listed(row, State::Open, ledger.log.holds).enter(writes, &[]);
@@ -164,20 +164,20 @@ pub(crate) fn hold<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, ro
     }
 }
 
-fn listed(of: &HoldRow, state: State, number: u64) -> Place<'_> {
-    Place { list: List::Holds, tenant: of.target.as_ref().map_or("*", |it| &it.tenant_id), state, number }
+fn listed(hold_row: &HoldRow, state: State, number: u64) -> Place<'_> {
+    Place { list: List::Holds, tenant: hold_row.target.as_ref().map_or("*", |it| &it.tenant_id), state, number }
 }
 
-/// Carries out a responder's command to keep evidence.
-fn place<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, it: &v1::PlaceHold, index: EntryIndex) -> Result<(), Refusal> {
-    let short = [&it.matter, &it.authority].iter().all(|text| !text.is_empty() && text.len() <= REASON_BYTES_MAX);
-    let Some(target) = it.target.as_ref().filter(|target| names_something(target)).filter(|_| short) else {
+/// Executes a responder's command to place a hold.
+fn place<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, request: &v1::PlaceHold, index: EntryIndex) -> Result<(), Refusal> {
+    let short = [&request.matter, &request.authority].iter().all(|text| !text.is_empty() && text.len() <= REASON_BYTES_MAX);
+    let Some(target) = request.target.as_ref().filter(|target| names_something(target)).filter(|_| short) else {
         return Err(Refusal::Malformed("a hold names what is held, in which matter, and by whose authority"));
     };
     let row = HoldRow {
         target: Some(target.clone()),
-        matter: it.matter.clone(),
-        authority: it.authority.clone(),
+        matter: request.matter.clone(),
+        authority: request.authority.clone(),
         placed_index: index.0,
         containment_id: 0,
         released_by: None,
@@ -186,13 +186,13 @@ fn place<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, it: &v1::Pla
     Ok(())
 }
 
-/// Lifts a hold. What another hold covers stays held.
-fn release<S: Store>(writes: &mut Writes<'_, S>, it: &v1::ReleaseHold, index: EntryIndex) -> Result<(), Halt> {
-    if it.reason.is_empty() || it.reason.len() > REASON_BYTES_MAX {
+/// Releases a hold. Data covered by another hold stays held.
+fn release<S: Store>(writes: &mut Writes<'_, S>, request: &v1::ReleaseHold, index: EntryIndex) -> Result<(), Halt> {
+    if request.reason.is_empty() || request.reason.len() > REASON_BYTES_MAX {
         return Err(Refusal::Malformed("a release gives no reason, or one that is too long").into());
     }
-    let key = it.hold_id.to_be_bytes().to_vec();
-    let name = it.hold_id.to_string();
+    let key = request.hold_id.to_be_bytes().to_vec();
+    let name = request.hold_id.to_string();
     let Some(mut row) = writes.read::<HoldRow>(Table::Holds, &key)? else {
         return Err(Refusal::UnknownSubject { what: "hold", name }.into());
     };
@@ -200,11 +200,11 @@ fn release<S: Store>(writes: &mut Writes<'_, S>, it: &v1::ReleaseHold, index: En
         return Err(Refusal::AlreadyDone { what: "hold", name, state: "released" }.into());
     }
     row.released_by = Some(index.0);
-    listed(&row, State::Open, it.hold_id).leave(writes);
-    listed(&row, State::Closed, it.hold_id).enter(writes, &[]);
+    listed(&row, State::Open, request.hold_id).leave(writes);
+    listed(&row, State::Closed, request.hold_id).enter(writes, &[]);
     writes.put(Table::Holds, key, &row);
     if let Some(target) = &row.target {
-        holding::end(writes, target, it.hold_id);
+        holding::end(writes, target, request.hold_id);
     }
     Ok(())
 }

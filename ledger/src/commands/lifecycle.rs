@@ -1,4 +1,4 @@
-//! The life of an agent: who may be let into production, and the way there.
+//! The agent lifecycle: states, transitions, and the conditions for production.
 
 use proofline_proto::v1;
 use v1::AgentState;
@@ -15,12 +15,12 @@ use crate::store::{Store, Table};
 use crate::writes::Writes;
 
 commands! { |ledger, writes, given|
-    // Two, where the agent is suspended: its row knows.
+    // Two signers if the agent is suspended, which depends on its row.
     [1 Registrar from 1] ChangeAgentState(it) of Tenant(&it.tenant_id), changes NoSigner =>
         change(ledger, writes, it, given.signers);
 }
 
-/// Tells whether an agent may go from one state to another by a change of state.
+/// Returns whether `ChangeAgentState` allows this transition.
 pub(crate) fn is_legal(from: AgentState, to: AgentState) -> bool {
     use AgentState::{Approved, Decommissioned, Production, Registered, Suspended, Unregistered, Unspecified};
     match (from, to) {
@@ -33,7 +33,7 @@ pub(crate) fn is_legal(from: AgentState, to: AgentState) -> bool {
     }
 }
 
-/// Tells how many persons must want a change. What was stopped goes back to work on the word of two.
+/// Returns the number of signers that a transition needs. Reinstating a suspended agent needs two.
 fn persons(from: AgentState) -> usize {
     use AgentState::{Approved, Decommissioned, Production, Registered, Suspended, Unregistered, Unspecified};
     match from {
@@ -42,30 +42,30 @@ fn persons(from: AgentState) -> usize {
     }
 }
 
-/// Carries out a change of state that so many persons signed.
-fn change<S: Store>(ledger: &Ledger, writes: &mut Writes<'_, S>, it: &v1::ChangeAgentState, signers: usize) -> Result<(), Halt> {
-    if it.reason.is_empty() || it.reason.len() > REASON_BYTES_MAX {
+/// Executes a state change signed by `signers` operators.
+fn change<S: Store>(ledger: &Ledger, writes: &mut Writes<'_, S>, request: &v1::ChangeAgentState, signers: usize) -> Result<(), Halt> {
+    if request.reason.is_empty() || request.reason.len() > REASON_BYTES_MAX {
         return Err(Refusal::Malformed("a change of state gives no reason, or one that is too long").into());
     }
-    let key = key::scoped(&it.tenant_id, &it.agent_id);
+    let key = key::scoped(&request.tenant_id, &request.agent_id);
     let Some(mut row) = writes.read::<AgentRow>(Table::Agents, &key)? else {
-        return Err(Refusal::UnknownSubject { what: "agent", name: it.agent_id.clone() }.into());
+        return Err(Refusal::UnknownSubject { what: "agent", name: request.agent_id.clone() }.into());
     };
-    if !is_legal(row.state(), it.state()) {
-        return Err(Refusal::IllegalTransition { agent: it.agent_id.clone(), from: row.state(), to: it.state() }.into());
+    if !is_legal(row.state(), request.state()) {
+        return Err(Refusal::IllegalTransition { agent: request.agent_id.clone(), from: row.state(), to: request.state() }.into());
     }
     if signers < persons(row.state()) {
         return Err(Refusal::SecondOperatorNeeded.into());
     }
-    if it.state() == AgentState::Production {
+    if request.state() == AgentState::Production {
         if !row.is_owned() {
-            return Err(Refusal::NotOwned { agent: it.agent_id.clone() }.into());
+            return Err(Refusal::NotOwned { agent: request.agent_id.clone() }.into());
         }
         if ledger.rules.as_ref().is_none_or(|rules| rules.rules().next().is_none()) {
             return Err(Refusal::NoRules.into());
         }
     }
-    row.state = it.state;
+    row.state = request.state;
     writes.put(Table::Agents, key, &row);
     Ok(())
 }

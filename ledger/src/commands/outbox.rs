@@ -1,7 +1,6 @@
-//! The outbox: what apply leaves for the leader to send, and the results that come back as entries.
+//! The outbox: messages that apply queues for the leader to send, and the delivery results that return as entries.
 //!
-//! Always true: what stands in the outbox follows from the entries; a message leaves it with the entry that says what became
-//! of it. Nothing is sent here.
+//! Invariant: the outbox is derived from the entries, and a message is dequeued by the entry that records its result. Nothing is sent here.
 
 use proofline_proto::v1;
 use sha2::{Digest as _, Sha256};
@@ -23,7 +22,7 @@ use crate::state::Ledger;
 use crate::store::{Store, StoreFault, Table};
 use crate::writes::Writes;
 
-/// Returns the id of a message: the same whichever node sends it, however often, and from whichever log of the ledger.
+/// Returns a message's idempotency id, which is the same across nodes, retries and logs of the ledger.
 #[must_use]
 pub fn message_id(origin: &str, entry: EntryIndex, outlet: &str, ordinal: u32) -> String {
     let mut input = key::text(proofline_proto::logs::split(origin).0);
@@ -34,7 +33,7 @@ pub fn message_id(origin: &str, entry: EntryIndex, outlet: &str, ordinal: u32) -
     digest.iter().take(16).map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Puts the messages about a change, which becomes entry `index`, where every outlet of the tenant will find them.
+/// Enqueues the messages for the change that becomes entry `index`, for every outlet of the tenant.
 pub(crate) fn enqueue<S: Store>(
     ledger: &mut Ledger,
     writes: &mut Writes<'_, S>,
@@ -79,7 +78,7 @@ pub(crate) fn enqueue<S: Store>(
     Ok(())
 }
 
-/// A webhook can speak of anything; another stream of the same form could not name the subject either.
+/// A webhook can address any subject; another stream of the same form could not address it either.
 fn is_webhook(row: Option<&OutletRow>) -> bool {
     matches!(row.and_then(|row| row.outlet.as_ref()).and_then(|outlet| outlet.kind.as_ref()), Some(Kind::Webhook(_)))
 }
@@ -88,41 +87,41 @@ fn is_told(outlet: &v1::Outlet, main: &v1::Target) -> bool {
     !outlet.escalations_only && (outlet.tenant_id == "*" || main.tenant_id == "*" || outlet.tenant_id == main.tenant_id)
 }
 
-pub(crate) fn put<S: Store>(writes: &mut Writes<'_, S>, of: &mut OutletRow, index: EntryIndex, ordinal: u32, row: &OutboxRow) {
+pub(crate) fn put<S: Store>(writes: &mut Writes<'_, S>, outlet_row: &mut OutletRow, index: EntryIndex, ordinal: u32, row: &OutboxRow) {
     if is_update(row) {
-        // It needs no room, because at most one waits: a second would say the same.
-        if of.update_waits {
+        // Exempt from the queue limit, because at most one is queued: a second would be a duplicate.
+        if outlet_row.update_waits {
             return;
         }
-        of.update_waits = true;
-    } else if of.pending >= OUTBOX_MAX {
-        of.dropped += 1;
+        outlet_row.update_waits = true;
+    } else if outlet_row.pending >= OUTBOX_MAX {
+        outlet_row.dropped += 1;
         return;
     }
-    of.pending += 1;
-    writes.put(Table::Outbox, key::outbox(of.id(), index, ordinal), row);
+    outlet_row.pending += 1;
+    writes.put(Table::Outbox, key::outbox(outlet_row.id(), index, ordinal), row);
 }
 
 fn is_update(row: &OutboxRow) -> bool {
     row.signal.as_ref().is_some_and(|it| it.kind() == SignalKind::StreamEnabled)
 }
 
-/// Puts a message about the stream itself where its outlet will find it.
+/// Enqueues a message about the stream itself.
 pub(crate) fn put_about_stream<S: Store>(
     ledger: &Ledger,
     writes: &mut Writes<'_, S>,
-    of: &mut OutletRow,
+    outlet_row: &mut OutletRow,
     kind: SignalKind,
     index: EntryIndex,
 ) {
     let signal = v1::Signal { kind: kind.into(), ..v1::Signal::default() };
     let waiting = OutboxRow { committed_unix_ns: ledger.log.now().0, signal: Some(signal), ..OutboxRow::default() };
-    put(writes, of, index, 0, &waiting);
+    put(writes, outlet_row, index, 0, &waiting);
 }
 
-/// Forgets what waits for an outlet.
+/// Discards an outlet's queued messages.
 pub(crate) fn forget<S: Store>(writes: &mut Writes<'_, S>, outlet: &str) -> Result<(), StoreFault> {
-    // A `stream-updated` may wait beyond the limit.
+    // A `stream-updated` may be queued beyond the limit.
     let limit = usize::try_from(OUTBOX_MAX + 1).unwrap_or(usize::MAX);
     for key in writes.below(Table::Outbox, &key::text(outlet), limit)?.into_keys() {
         writes.remove(Table::Outbox, key);
@@ -130,7 +129,7 @@ pub(crate) fn forget<S: Store>(writes: &mut Writes<'_, S>, outlet: &str) -> Resu
     Ok(())
 }
 
-/// Whom a message is about, as far as the ledger knows.
+/// The subject of a message, as far as the ledger knows it.
 #[derive(Default)]
 pub(crate) struct About {
     issuer: String,
@@ -187,20 +186,20 @@ pub fn foretell(outlet: &v1::Outlet, change: &v1::Containment, session: &v1::Ses
     main.map_or_else(Vec::new, |main| signals(outlet, change, main, &About::of(main, &session.agent_id, session.initiator.as_ref())))
 }
 
-/// Where something about a change can be said.
+/// Which outlet delivers a signal.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Said {
-    /// By the outlet itself.
+    /// The outlet itself.
     Here(v1::Signal),
-    /// Not in the form of the outlet: where it would escalate to.
+    /// Its escalation outlet, because this outlet's subject form cannot express the signal.
     Elsewhere(v1::Signal),
 }
 
-/// Returns what is to be said of a change, in the order of its targets.
+/// Returns the signals for a change, in target order.
 fn signals(outlet: &v1::Outlet, change: &v1::Containment, main: &v1::Target, about: &About) -> Vec<Said> {
     let form = match &outlet.kind {
         Some(Kind::Webhook(_)) => return vec![Said::Here(about.signal(SignalKind::ContainmentChange, None))],
-        // What an identity provider revoked it does not give back by itself.
+        // A release does not undo a revocation at an identity provider.
         Some(Kind::SharedSignals(_)) if change.change() == ContainmentChange::Released => return Vec::new(),
         Some(Kind::SharedSignals(stream)) => stream.subject_form(),
         None => return Vec::new(),
@@ -212,15 +211,15 @@ fn signals(outlet: &v1::Outlet, change: &v1::Containment, main: &v1::Target, abo
     said.collect()
 }
 
-/// Returns the event that says what a containment did to one of its targets; nothing for what identity providers do not know.
+/// Returns the signal kind for one target of a containment; `None` for targets unknown to identity providers.
 fn signal_kind(action: ContainmentAction, target: &v1::Target, main: &v1::Target) -> Option<SignalKind> {
     match target.kind() {
-        // The same for a suspension: there is no event for one, and a session that is not ended goes on.
+        // Also for a suspension: CAEP has no event for one, and a session that is not revoked would continue.
         TargetKind::Session | TargetKind::Agent | TargetKind::Tenant => Some(SignalKind::SessionRevoked),
-        // Drawn in with its session, an instance is no more than its credentials are.
+        // An instance contained along with its session is covered by the signals for its credentials.
         TargetKind::AgentInstance => (target == main).then_some(SignalKind::SessionRevoked),
         TargetKind::Credential => Some(match action {
-            // To be lifted again: the credential stays, and what it allows is nothing.
+            // Reversible: the credential stays, but loses all permissions.
             ContainmentAction::SuspendSession => SignalKind::TokenClaimsChange,
             ContainmentAction::Unspecified
             | ContainmentAction::RevokeSession
@@ -237,7 +236,7 @@ fn is_addressable(form: SubjectForm, target: &v1::Target, main: &v1::Target, abo
     match form {
         SubjectForm::Complex => true,
         SubjectForm::Simple | SubjectForm::Unspecified => match target.kind() {
-            // By its own name when it is not known whose it is.
+            // Addressed by its own id when its principal is unknown.
             TargetKind::Credential => target == main || about.has_principal(),
             TargetKind::Session => about.has_principal(),
             TargetKind::Agent | TargetKind::AgentInstance | TargetKind::Server | TargetKind::Tenant | TargetKind::Unspecified => false,
@@ -245,7 +244,7 @@ fn is_addressable(form: SubjectForm, target: &v1::Target, main: &v1::Target, abo
     }
 }
 
-/// Records what became of a message, once. A result that is recorded already changes nothing.
+/// Records a delivery result. Idempotent: a result that is already recorded changes nothing.
 pub(crate) fn deliver<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, prepared: &PreparedDelivery) -> Result<EntryIndex, Halt> {
     let it = &prepared.delivery;
     registry::check_node(writes, it.node_id, &it.public_key)?;
@@ -279,57 +278,57 @@ pub(crate) fn deliver<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>,
     Ok(ledger.log.append(writes, Draft::of(Body::OutletDelivery(it.clone()))))
 }
 
-/// Does what a result means for its outlet and, when it goes on from there, for another one.
+/// Applies a delivery result to its outlet and, on escalation, to the escalation outlet.
 fn settle<S: Store>(
     ledger: &Ledger,
     writes: &mut Writes<'_, S>,
-    it: &v1::OutletDelivery,
-    of: &mut OutletRow,
+    delivery: &v1::OutletDelivery,
+    outlet_row: &mut OutletRow,
     waiting: &mut OutboxRow,
 ) -> Result<(), Halt> {
-    let state = match it.result() {
+    let state = match delivery.result() {
         DeliveryResult::Delivered => return Ok(()),
         DeliveryResult::DeadLetter => {
-            // Given up here: whoever is there for that case hears of it now, not when the time is over.
-            escalate(writes, it, of, waiting)?;
+            // Dead letter: escalate now instead of waiting for the timeout.
+            escalate(writes, delivery, outlet_row, waiting)?;
             return Ok(());
         }
-        DeliveryResult::Escalated => return escalate_late(ledger, writes, it, of, waiting),
+        DeliveryResult::Escalated => return escalate_late(ledger, writes, delivery, outlet_row, waiting),
         DeliveryResult::Paused => v1::OutletState::Paused,
         DeliveryResult::Disabled => v1::OutletState::Disabled,
         DeliveryResult::Unspecified => return Err(Refusal::Malformed("the delivery has no result").into()),
     };
-    if of.state() != v1::OutletState::Active {
-        return Err(Refusal::AlreadyDone { what: "outlet", name: it.outlet_id.clone(), state: "paused or disabled" }.into());
+    if outlet_row.state() != v1::OutletState::Active {
+        return Err(Refusal::AlreadyDone { what: "outlet", name: delivery.outlet_id.clone(), state: "paused or disabled" }.into());
     }
-    of.set_state(state);
-    of.state_by = ledger.log.next().0;
+    outlet_row.set_state(state);
+    outlet_row.state_by = ledger.log.next().0;
     Ok(())
 }
 
-/// Passes on what was not acknowledged in time.
+/// Escalates a message whose acknowledgement timed out.
 fn escalate_late<S: Store>(
     ledger: &Ledger,
     writes: &mut Writes<'_, S>,
-    it: &v1::OutletDelivery,
-    of: &OutletRow,
+    delivery: &v1::OutletDelivery,
+    outlet_row: &OutletRow,
     waiting: &mut OutboxRow,
 ) -> Result<(), Halt> {
-    let due = of.outlet.as_ref().and_then(|outlet| escalation_due(outlet, waiting));
+    let due = outlet_row.outlet.as_ref().and_then(|outlet| escalation_due(outlet, waiting));
     if waiting.escalated {
-        return Err(Refusal::AlreadyDone { what: "message", name: it.jti.clone(), state: "escalated" }.into());
+        return Err(Refusal::AlreadyDone { what: "message", name: delivery.jti.clone(), state: "escalated" }.into());
     }
     if due.is_none_or(|due| due > ledger.log.now()) {
         return Err(Refusal::Malformed("the message is not due to be escalated").into());
     }
-    match escalate(writes, it, of, waiting)? {
+    match escalate(writes, delivery, outlet_row, waiting)? {
         Escalation::Passed => Ok(()),
         Escalation::Nowhere => Err(Refusal::Malformed("the outlet has nowhere to escalate to").into()),
     }
 }
 
-/// When a message is passed on unless it was acknowledged; never, where its outlet has nowhere to pass it on to, for releases,
-/// and for messages about the stream itself.
+/// Returns when an unacknowledged message escalates. `None` if there is no escalation outlet, for releases, and for messages about the
+/// stream itself.
 pub(crate) fn escalation_due(outlet: &v1::Outlet, waiting: &OutboxRow) -> Option<UnixNanos> {
     let is_about_stream =
         waiting.signal.as_ref().is_some_and(|it| matches!(it.kind(), SignalKind::Verification | SignalKind::StreamEnabled));
@@ -339,7 +338,7 @@ pub(crate) fn escalation_due(outlet: &v1::Outlet, waiting: &OutboxRow) -> Option
     Some(UnixNanos(waiting.committed_unix_ns.saturating_add(u64::from(outlet.escalate_after_s) * 1_000_000_000)))
 }
 
-/// Whether a message went on to another outlet.
+/// Whether a message was forwarded to another outlet.
 enum Escalation {
     Passed,
     Nowhere,
@@ -347,17 +346,17 @@ enum Escalation {
 
 fn escalate<S: Store>(
     writes: &mut Writes<'_, S>,
-    it: &v1::OutletDelivery,
-    of: &OutletRow,
+    delivery: &v1::OutletDelivery,
+    outlet_row: &OutletRow,
     waiting: &mut OutboxRow,
 ) -> Result<Escalation, StoreFault> {
-    let Some(from) = of.outlet.as_ref().filter(|from| escalation_due(from, waiting).is_some()) else { return Ok(Escalation::Nowhere) };
-    let passed = pass_on(writes, from, EntryIndex(it.entry_index), it.ordinal, waiting)?;
+    let Some(from) = outlet_row.outlet.as_ref().filter(|from| escalation_due(from, waiting).is_some()) else { return Ok(Escalation::Nowhere) };
+    let passed = pass_on(writes, from, EntryIndex(delivery.entry_index), delivery.ordinal, waiting)?;
     waiting.escalated = matches!(passed, Escalation::Passed);
     Ok(passed)
 }
 
-/// Puts a message where its outlet escalates to, unless it is there already.
+/// Enqueues a message for the escalation outlet, unless it is already queued there.
 fn pass_on<S: Store>(
     writes: &mut Writes<'_, S>,
     from: &v1::Outlet,

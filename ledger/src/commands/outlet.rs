@@ -1,4 +1,4 @@
-//! The registry of outlets: who hears of containment, and in which form.
+//! The outlet registry: who is notified of containments, and in which format.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +23,7 @@ use crate::store::{Store, Table};
 use crate::writes::Writes;
 
 commands! { |ledger, writes, given|
-    // Two persons decide what leaves the ledger, and what stops to leave it.
+    // Starting or stopping an outbound flow of data requires two signers.
     [2 Registrar from 1, 2 if it.outlet.as_ref().is_some_and(wants_notices)]
     RegisterOutlet(it) of Owner::of_outlet(it.outlet.as_ref()), changes NoSigner =>
         register(ledger, writes, it.outlet.as_ref(), given.index);
@@ -35,25 +35,25 @@ commands! { |ledger, writes, given|
         verify(ledger, writes, it, given.index);
 }
 
-/// Registers an outlet, or replaces it, by the command that becomes entry `index`.
-fn register<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, it: Option<&v1::Outlet>, index: EntryIndex) -> Result<(), Halt> {
-    let Some(it) = it else { return Err(Refusal::Malformed("the registration names no outlet").into()) };
-    check(it)?;
+/// Registers or replaces an outlet. The command becomes entry `index`.
+fn register<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, config: Option<&v1::Outlet>, index: EntryIndex) -> Result<(), Halt> {
+    let Some(config) = config else { return Err(Refusal::Malformed("the registration names no outlet").into()) };
+    check(config)?;
     let known = all(writes)?;
-    check_escalation(it, &known)?;
-    let before = known.get(&it.outlet_id);
+    check_escalation(config, &known)?;
+    let before = known.get(&config.outlet_id);
     if before.is_none() && known.len() >= OUTLETS_MAX {
         return Err(Refusal::TooLarge { what: "outlets", actual: known.len() as u64 + 1, limit: OUTLETS_MAX as u64 }.into());
     }
-    if before.and_then(|row| row.outlet.as_ref()).is_some_and(|was| was.tenant_id != it.tenant_id || !is_same_kind(was, it)) {
-        // What waits was made for the other one.
+    if before.and_then(|row| row.outlet.as_ref()).is_some_and(|was| was.tenant_id != config.tenant_id || !is_same_kind(was, config)) {
+        // The queued messages were built for the previous registration.
         return Err(
-            Refusal::AlreadyDone { what: "outlet", name: it.outlet_id.clone(), state: "another tenant's, or of another kind" }.into()
+            Refusal::AlreadyDone { what: "outlet", name: config.outlet_id.clone(), state: "another tenant's, or of another kind" }.into()
         );
     }
-    let mut row = OutletRow { outlet: Some(it.clone()), ..before.cloned().unwrap_or_default() };
+    let mut row = OutletRow { outlet: Some(config.clone()), ..before.cloned().unwrap_or_default() };
     activate(ledger, writes, &mut row, index);
-    writes.put(Table::Outlets, key::text(&it.outlet_id), &row);
+    writes.put(Table::Outlets, key::text(&config.outlet_id), &row);
     ledger.listeners = None;
     Ok(())
 }
@@ -72,10 +72,10 @@ fn activate<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, row: &mut
     ledger.outlet_generation += 1;
 }
 
-/// Removes an outlet with what waits for it.
-fn remove<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, it: &v1::RemoveOutlet) -> Result<(), Halt> {
-    let id = it.outlet_id.as_str();
-    check_reason(&it.reason)?;
+/// Removes an outlet and its queued messages.
+fn remove<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, request: &v1::RemoveOutlet) -> Result<(), Halt> {
+    let id = request.outlet_id.as_str();
+    check_reason(&request.reason)?;
     let known = all(writes)?;
     if !known.contains_key(id) {
         return Err(unknown(id).into());
@@ -90,10 +90,10 @@ fn remove<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, it: &v1::Re
     Ok(())
 }
 
-/// Ends a pause, by the command that becomes entry `index`.
-fn resume<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, it: &v1::ResumeOutlet, index: EntryIndex) -> Result<(), Halt> {
-    let id = it.outlet_id.as_str();
-    check_reason(&it.reason)?;
+/// Resumes a paused outlet. The command becomes entry `index`.
+fn resume<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, request: &v1::ResumeOutlet, index: EntryIndex) -> Result<(), Halt> {
+    let id = request.outlet_id.as_str();
+    check_reason(&request.reason)?;
     let Some(mut row) = find(writes, id)? else { return Err(unknown(id).into()) };
     if row.state() == v1::OutletState::Active {
         return Err(Refusal::AlreadyDone { what: "outlet", name: id.to_owned(), state: "active" }.into());
@@ -103,11 +103,11 @@ fn resume<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, it: &v1::Re
     Ok(())
 }
 
-/// Puts a verification event into the outbox of a stream, by the command that becomes entry `index`.
-fn verify<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, it: &v1::VerifyOutlet, index: EntryIndex) -> Result<(), Halt> {
-    let id = it.outlet_id.as_str();
-    check_reason(&it.reason)?;
-    if it.state.len() > VERIFICATION_STATE_BYTES_MAX {
+/// Enqueues a verification event for a stream. The command becomes entry `index`.
+fn verify<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, request: &v1::VerifyOutlet, index: EntryIndex) -> Result<(), Halt> {
+    let id = request.outlet_id.as_str();
+    check_reason(&request.reason)?;
+    if request.state.len() > VERIFICATION_STATE_BYTES_MAX {
         return Err(Refusal::Malformed("the state of a verification has at most 256 bytes").into());
     }
     let Some(mut row) = find(writes, id)? else { return Err(unknown(id).into()) };
@@ -117,7 +117,7 @@ fn verify<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, it: &v1::Ve
     if row.state() != v1::OutletState::Active {
         return Err(Refusal::AlreadyDone { what: "outlet", name: id.to_owned(), state: "paused or disabled: resume it first" }.into());
     }
-    // What waits already tells how the stream is; the room is for what is contained.
+    // A backlog already shows the stream's health; keep the queue capacity for containments.
     if row.pending >= VERIFIED_BEHIND_MAX {
         let (what, limit) = ("messages that wait for the outlet before a verification", VERIFIED_BEHIND_MAX);
         return Err(Refusal::TooLarge { what, actual: row.pending + 1, limit }.into());
@@ -133,14 +133,14 @@ fn check_reason(reason: &str) -> Result<(), Refusal> {
     if is_reason { Ok(()) } else { Err(Refusal::Malformed("the command gives no reason, or one that is too long")) }
 }
 
-fn check(it: &v1::Outlet) -> Result<(), Refusal> {
-    if !is_outlet_name(&it.outlet_id) || !is_identifier(&it.tenant_id) {
+fn check(config: &v1::Outlet) -> Result<(), Refusal> {
+    if !is_outlet_name(&config.outlet_id) || !is_identifier(&config.tenant_id) {
         return Err(Refusal::Malformed("the outlet has no proper name, or no tenant"));
     }
-    if wants_notices(it) && (it.escalations_only || !matches!(it.kind, Some(Kind::Webhook(_)))) {
+    if wants_notices(config) && (config.escalations_only || !matches!(config.kind, Some(Kind::Webhook(_)))) {
         return Err(Refusal::Malformed("only a webhook that is not for escalations alone says what waits for an approval or was found"));
     }
-    match &it.kind {
+    match &config.kind {
         Some(Kind::SharedSignals(stream)) => check_stream(stream),
         Some(Kind::Webhook(webhook)) if !is_outlet_name(&webhook.key_id) => {
             Err(Refusal::Malformed("the key of the outlet has no proper name"))
@@ -150,18 +150,18 @@ fn check(it: &v1::Outlet) -> Result<(), Refusal> {
     }
 }
 
-fn check_stream(it: &v1::SharedSignals) -> Result<(), Refusal> {
-    let is_specified = it.algorithm() != v1::SigningAlgorithm::Unspecified
-        && it.subject_form() != v1::SubjectForm::Unspecified
-        && it.authorization() != v1::ReceiverAuthorization::Unspecified;
+fn check_stream(stream: &v1::SharedSignals) -> Result<(), Refusal> {
+    let is_specified = stream.algorithm() != v1::SigningAlgorithm::Unspecified
+        && stream.subject_form() != v1::SubjectForm::Unspecified
+        && stream.authorization() != v1::ReceiverAuthorization::Unspecified;
     if !is_specified {
         return Err(Refusal::Malformed("the outlet names no algorithm, no form of subjects, or no authorization"));
     }
-    if !is_outlet_name(&it.key_id) || !is_identifier(&it.audience) {
+    if !is_outlet_name(&stream.key_id) || !is_identifier(&stream.audience) {
         return Err(Refusal::Malformed("the outlet names no audience, or its key has no proper name"));
     }
-    let is_issuer = Endpoint::parse(&it.issuer).is_some_and(|of| !of.path.contains('?'));
-    if is_issuer { check_endpoint(&it.endpoint) } else { Err(Refusal::Malformed("the issuer is no https URL without a query")) }
+    let is_issuer = Endpoint::parse(&stream.issuer).is_some_and(|of| !of.path.contains('?'));
+    if is_issuer { check_endpoint(&stream.endpoint) } else { Err(Refusal::Malformed("the issuer is no https URL without a query")) }
 }
 
 fn check_endpoint(url: &str) -> Result<(), Refusal> {
@@ -171,20 +171,20 @@ fn check_endpoint(url: &str) -> Result<(), Refusal> {
     }
 }
 
-/// A message goes on to an outlet that can say it, and no further than that.
-fn check_escalation(it: &v1::Outlet, known: &BTreeMap<String, OutletRow>) -> Result<(), Refusal> {
-    if others_escalating_to(&it.outlet_id, known).any(|other| !can_take(it, other)) {
-        return Err(Refusal::AlreadyDone { what: "outlet", name: it.outlet_id.clone(), state: "where another outlet escalates to" });
+/// The escalation outlet must be able to express the message, and must not escalate further.
+fn check_escalation(config: &v1::Outlet, known: &BTreeMap<String, OutletRow>) -> Result<(), Refusal> {
+    if others_escalating_to(&config.outlet_id, known).any(|other| !can_take(config, other)) {
+        return Err(Refusal::AlreadyDone { what: "outlet", name: config.outlet_id.clone(), state: "where another outlet escalates to" });
     }
-    match (it.escalate_to.as_str(), it.escalate_after_s) {
+    match (config.escalate_to.as_str(), config.escalate_after_s) {
         ("", 0) => Ok(()),
         ("", _) | (_, 0) => Err(Refusal::Malformed("an escalation needs both an outlet and a time")),
         (_, after) if after > ESCALATE_AFTER_MAX_S => {
             Err(Refusal::TooLarge { what: "seconds before an escalation", actual: after.into(), limit: ESCALATE_AFTER_MAX_S.into() })
         }
-        _ if it.escalations_only => Err(Refusal::Malformed("an outlet for escalations escalates nowhere")),
+        _ if config.escalations_only => Err(Refusal::Malformed("an outlet for escalations escalates nowhere")),
         (to, _) => match known.get(to).and_then(|row| row.outlet.as_ref()) {
-            Some(target) if can_take(target, it) => Ok(()),
+            Some(target) if can_take(target, config) => Ok(()),
             Some(_) => {
                 Err(Refusal::Malformed("the outlet to escalate to is not for escalations, of another tenant, or cannot say the same"))
             }

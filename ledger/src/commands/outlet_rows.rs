@@ -1,4 +1,4 @@
-//! Outlets as the writes so far leave them, and which of them may be sent what another could not deliver.
+//! Outlet lookups that include uncommitted writes, and the compatibility check for escalation.
 
 use std::collections::BTreeMap;
 
@@ -12,19 +12,19 @@ use crate::row::{OutletRow, decode};
 use crate::store::{Store, StoreFault, Table};
 use crate::writes::Writes;
 
-/// Returns one outlet, as the writes so far leave it.
+/// Returns one outlet, including uncommitted writes.
 pub(crate) fn find<S: Store>(writes: &Writes<'_, S>, id: &str) -> Result<Option<OutletRow>, StoreFault> {
     writes.read(Table::Outlets, &key::text(id))
 }
 
-/// Returns every outlet by its id, as the writes so far leave them.
+/// Returns all outlets by id, including uncommitted writes.
 pub(crate) fn all<S: Store>(writes: &Writes<'_, S>) -> Result<BTreeMap<String, OutletRow>, StoreFault> {
     let rows = writes.whole(Table::Outlets, 2 * OUTLETS_MAX)?.into_iter();
     let rows = rows.map(|(key, value)| decode::<OutletRow>(Table::Outlets, &key, &value));
     Ok(rows.collect::<Result<Vec<_>, _>>()?.into_iter().map(|row| (row.id().to_owned(), row)).collect())
 }
 
-/// Tells whether `target` may be sent what `from` could not deliver.
+/// Returns whether `target` may be sent what `from` could not deliver.
 pub(crate) fn can_take(target: &v1::Outlet, from: &v1::Outlet) -> bool {
     let can_say = match (&target.kind, &from.kind) {
         (Some(Kind::Webhook(_)), _) => true,

@@ -1,8 +1,8 @@
-//! Whose a command is, by its own words.
+//! The tenant that a command belongs to, determined from its fields alone.
 
 use proofline_proto::v1;
 
-/// Whose a command is.
+/// The tenant that a command belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Owner<'a> {
     /// The tenant that it names; `*`: all of them.

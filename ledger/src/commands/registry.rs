@@ -1,4 +1,4 @@
-//! Who is known to the ledger: collectors, agents, operators, role grants and the nodes that cosign.
+//! The registry of collectors, agents, operators, role grants and cosigning nodes.
 
 use proofline_proto::v1;
 
@@ -16,7 +16,7 @@ use crate::store::{Direction, KeyRange, Store, StoreFault, Table};
 use crate::writes::Writes;
 
 commands! { |ledger, writes, given|
-    // Two persons where the command decides who holds authority.
+    // Commands that change who holds authority require two signers.
     [2 Registrar from 1] RegisterOperator(it) of NoTenant, changes Operators =>
         register_operator(writes, it.operator.as_ref());
     [2 Registrar from 1] RevokeOperator(it) of NoTenant, changes Operators =>
@@ -43,38 +43,38 @@ commands! { |ledger, writes, given|
         register_server(writes, it, given.now);
 }
 
-/// Most agents or vantages that one registration lists.
+/// Maximum agents or vantages per registration.
 const LISTED_MAX: usize = 256;
-/// Rows of a registry that is small by its nature: operators and nodes.
+/// Row limit for the inherently small registries: operators and nodes.
 const SMALL_TABLE_MAX: usize = 4_096;
 
-fn register_collector<S: Store>(writes: &mut Writes<'_, S>, it: &v1::RegisterCollector, index: EntryIndex) -> Result<(), Halt> {
-    check_registration(it)?;
-    let key = key::text(&it.collector_id);
-    let row = CollectorRow { registration: Some(it.clone()), valid_from: index.0, revoked_at: None };
+fn register_collector<S: Store>(writes: &mut Writes<'_, S>, registration: &v1::RegisterCollector, index: EntryIndex) -> Result<(), Halt> {
+    check_registration(registration)?;
+    let key = key::text(&registration.collector_id);
+    let row = CollectorRow { registration: Some(registration.clone()), valid_from: index.0, revoked_at: None };
     if let Some(known) = writes.read::<CollectorRow>(Table::Collectors, &key)? {
-        // A tenant's collector stays that tenant's: its lanes and receipts are.
-        if known.registration.is_some_and(|known| known.tenant_id != it.tenant_id) {
-            return Err(Refusal::AlreadyDone { what: "collector", name: it.collector_id.clone(), state: "another tenant's" }.into());
+        // A collector cannot change tenants, because its lanes and receipts belong to the tenant.
+        if known.registration.is_some_and(|known| known.tenant_id != registration.tenant_id) {
+            return Err(Refusal::AlreadyDone { what: "collector", name: registration.collector_id.clone(), state: "another tenant's" }.into());
         }
     }
     writes.put(Table::Collectors, key, &row);
     Ok(())
 }
 
-fn check_registration(it: &v1::RegisterCollector) -> Result<(), Refusal> {
-    let is_named = is_identifier(&it.collector_id) && it.collector_id.len() <= SIGNER_ID_BYTES_MAX;
-    if !is_named || !is_identifier(&it.spiffe_id) || !is_identifier(&it.tenant_id) || it.tenant_id == "*" {
+fn check_registration(registration: &v1::RegisterCollector) -> Result<(), Refusal> {
+    let is_named = is_identifier(&registration.collector_id) && registration.collector_id.len() <= SIGNER_ID_BYTES_MAX;
+    if !is_named || !is_identifier(&registration.spiffe_id) || !is_identifier(&registration.tenant_id) || registration.tenant_id == "*" {
         return Err(Refusal::Malformed("the registration names no collector, no identity or no tenant"));
     }
-    if it.agents.is_empty() || it.agents.len() > LISTED_MAX || !it.agents.iter().all(|agent| is_identifier(agent)) {
+    if registration.agents.is_empty() || registration.agents.len() > LISTED_MAX || !registration.agents.iter().all(|agent| is_identifier(agent)) {
         return Err(Refusal::Malformed("the registration names no agents, or too many"));
     }
-    let is_vantage = |it: &i32| v1::Vantage::try_from(*it).is_ok_and(|vantage| vantage != v1::Vantage::Unspecified);
-    if it.vantages.is_empty() || it.vantages.len() > LISTED_MAX || !it.vantages.iter().all(is_vantage) {
+    let is_vantage = |number: &i32| v1::Vantage::try_from(*number).is_ok_and(|vantage| vantage != v1::Vantage::Unspecified);
+    if registration.vantages.is_empty() || registration.vantages.len() > LISTED_MAX || !registration.vantages.iter().all(is_vantage) {
         return Err(Refusal::Malformed("the registration names no vantage, or an unknown one"));
     }
-    if is_strong_key(&it.public_key) { Ok(()) } else { Err(Refusal::WeakKey(it.collector_id.clone())) }
+    if is_strong_key(&registration.public_key) { Ok(()) } else { Err(Refusal::WeakKey(registration.collector_id.clone())) }
 }
 
 fn revoke_collector<S: Store>(writes: &mut Writes<'_, S>, id: &str, index: EntryIndex) -> Result<(), Halt> {
@@ -89,83 +89,83 @@ fn revoke_collector<S: Store>(writes: &mut Writes<'_, S>, id: &str, index: Entry
     Ok(())
 }
 
-fn register_agent<S: Store>(writes: &mut Writes<'_, S>, it: &v1::RegisterAgent, index: EntryIndex, now: UnixNanos) -> Result<(), Halt> {
-    if !is_identifier(&it.tenant_id) || !is_identifier(&it.agent_id) || it.revocation_paths.len() > LISTED_MAX {
+fn register_agent<S: Store>(writes: &mut Writes<'_, S>, request: &v1::RegisterAgent, index: EntryIndex, now: UnixNanos) -> Result<(), Halt> {
+    if !is_identifier(&request.tenant_id) || !is_identifier(&request.agent_id) || request.revocation_paths.len() > LISTED_MAX {
         return Err(Refusal::Malformed("the registration names no tenant or no agent").into());
     }
-    let key = key::scoped(&it.tenant_id, &it.agent_id);
+    let key = key::scoped(&request.tenant_id, &request.agent_id);
     let known = writes.read::<AgentRow>(Table::Agents, &key)?;
     if known.as_ref().is_some_and(|row| row.state() == v1::AgentState::Decommissioned) {
-        return Err(already("agent", &it.agent_id, "decommissioned").into());
+        return Err(already("agent", &request.agent_id, "decommissioned").into());
     }
-    // A registration changes what is known of an agent, not how far it came; but production keeps its conditions.
+    // Re-registering changes an agent's details but not its state; the conditions for production still apply.
     let state = known.as_ref().map_or(v1::AgentState::Unregistered, AgentRow::state);
     let state = if state == v1::AgentState::Unregistered { v1::AgentState::Registered } else { state };
     let seen = known.map_or((index.0, now.0), |row| (row.first_seen_index, row.first_seen_unix_ns));
-    let row = AgentRow { state: state.into(), first_seen_index: seen.0, first_seen_unix_ns: seen.1, registration: Some(it.clone()) };
+    let row = AgentRow { state: state.into(), first_seen_index: seen.0, first_seen_unix_ns: seen.1, registration: Some(request.clone()) };
     if state == v1::AgentState::Production && !row.is_owned() {
-        return Err(Refusal::NotOwned { agent: it.agent_id.clone() }.into());
+        return Err(Refusal::NotOwned { agent: request.agent_id.clone() }.into());
     }
     writes.put(Table::Agents, key, &row);
     Ok(())
 }
 
-fn revoke_agent<S: Store>(writes: &mut Writes<'_, S>, it: &v1::RevokeAgent) -> Result<(), Halt> {
-    let key = key::scoped(&it.tenant_id, &it.agent_id);
+fn revoke_agent<S: Store>(writes: &mut Writes<'_, S>, request: &v1::RevokeAgent) -> Result<(), Halt> {
+    let key = key::scoped(&request.tenant_id, &request.agent_id);
     let Some(mut row) = writes.read::<AgentRow>(Table::Agents, &key)? else {
-        return Err(unknown("agent", &it.agent_id).into());
+        return Err(unknown("agent", &request.agent_id).into());
     };
     if row.state() == v1::AgentState::Decommissioned {
-        return Err(already("agent", &it.agent_id, "decommissioned").into());
+        return Err(already("agent", &request.agent_id, "decommissioned").into());
     }
     row.state = v1::AgentState::Decommissioned.into();
     writes.put(Table::Agents, key, &row);
     Ok(())
 }
 
-fn declare_purpose<S: Store>(writes: &mut Writes<'_, S>, it: &v1::DeclarePurpose) -> Result<(), Refusal> {
-    if !is_identifier(&it.tenant_id) || !is_identifier(&it.purpose_id) || it.description.len() > REASON_BYTES_MAX {
+fn declare_purpose<S: Store>(writes: &mut Writes<'_, S>, request: &v1::DeclarePurpose) -> Result<(), Refusal> {
+    if !is_identifier(&request.tenant_id) || !is_identifier(&request.purpose_id) || request.description.len() > REASON_BYTES_MAX {
         return Err(Refusal::Malformed("the purpose has no tenant or no id, or is described at too great a length"));
     }
-    let lists = [&it.allowed_tools, &it.allowed_resources, &it.regions];
+    let lists = [&request.allowed_tools, &request.allowed_resources, &request.regions];
     if lists.iter().any(|list| list.len() > LISTED_MAX || list.iter().any(|one| one.is_empty() || one.chars().any(char::is_control))) {
         return Err(Refusal::Malformed("the purpose lists nothing by name, or too much"));
     }
-    writes.put(Table::Purposes, key::scoped(&it.tenant_id, &it.purpose_id), it);
+    writes.put(Table::Purposes, key::scoped(&request.tenant_id, &request.purpose_id), request);
     Ok(())
 }
 
-fn register_server<S: Store>(writes: &mut Writes<'_, S>, it: &v1::RegisterServer, now: UnixNanos) -> Result<(), Halt> {
-    if !is_identifier(&it.tenant_id) || !is_identifier(&it.server_id) {
+fn register_server<S: Store>(writes: &mut Writes<'_, S>, request: &v1::RegisterServer, now: UnixNanos) -> Result<(), Halt> {
+    if !is_identifier(&request.tenant_id) || !is_identifier(&request.server_id) {
         return Err(Refusal::Malformed("the registration names no tenant or no server").into());
     }
-    let key = key::scoped(&it.tenant_id, &it.server_id);
+    let key = key::scoped(&request.tenant_id, &request.server_id);
     let known = writes.read::<ServerRow>(Table::Servers, &key)?;
     let first_seen_unix_ns = known.map_or(now.0, |row| row.first_seen_unix_ns);
-    writes.put(Table::Servers, key, &ServerRow { registration: Some(it.clone()), first_seen_unix_ns });
+    writes.put(Table::Servers, key, &ServerRow { registration: Some(request.clone()), first_seen_unix_ns });
     Ok(())
 }
 
-fn register_operator<S: Store>(writes: &mut Writes<'_, S>, it: Option<&v1::OperatorKey>) -> Result<(), Halt> {
-    let Some(it) = it.filter(|it| is_identifier(&it.operator_id) && it.operator_id.len() <= SIGNER_ID_BYTES_MAX && !it.roles.is_empty())
+fn register_operator<S: Store>(writes: &mut Writes<'_, S>, operator_key: Option<&v1::OperatorKey>) -> Result<(), Halt> {
+    let Some(operator_key) = operator_key.filter(|operator_key| is_identifier(&operator_key.operator_id) && operator_key.operator_id.len() <= SIGNER_ID_BYTES_MAX && !operator_key.roles.is_empty())
     else {
         return Err(Refusal::Malformed("the registration names no operator or no role").into());
     };
-    if !is_strong_key(&it.public_key) {
-        return Err(Refusal::WeakKey(it.operator_id.clone()).into());
+    if !is_strong_key(&operator_key.public_key) {
+        return Err(Refusal::WeakKey(operator_key.operator_id.clone()).into());
     }
-    for (_, key) in operators(writes)?.into_iter().filter(|(_, key)| key.operator_id != it.operator_id) {
+    for (_, key) in operators(writes)?.into_iter().filter(|(_, key)| key.operator_id != operator_key.operator_id) {
         // Two names on one key would let one person sign for two.
-        if key.public_key == it.public_key {
-            return Err(Refusal::KeyInUse(it.operator_id.clone()).into());
+        if key.public_key == operator_key.public_key {
+            return Err(Refusal::KeyInUse(operator_key.operator_id.clone()).into());
         }
     }
     let registrar = v1::OperatorRole::Registrar.into();
-    let others = operators(writes)?.iter().filter(|(_, key)| key.operator_id != it.operator_id && key.roles.contains(&registrar)).count();
-    if others + usize::from(it.roles.contains(&registrar)) < 2 {
+    let others = operators(writes)?.iter().filter(|(_, key)| key.operator_id != operator_key.operator_id && key.roles.contains(&registrar)).count();
+    if others + usize::from(operator_key.roles.contains(&registrar)) < 2 {
         return Err(Refusal::LastRegistrars.into());
     }
-    writes.put(Table::Operators, key::text(&it.operator_id), &OperatorRow { key: Some(it.clone()), revoked_at: None });
+    writes.put(Table::Operators, key::text(&operator_key.operator_id), &OperatorRow { key: Some(operator_key.clone()), revoked_at: None });
     Ok(())
 }
 
@@ -186,7 +186,7 @@ fn revoke_operator<S: Store>(writes: &mut Writes<'_, S>, id: &str, index: EntryI
     Ok(())
 }
 
-/// Lists the operators that are not revoked, as the writes so far leave them.
+/// Lists unrevoked operators, including uncommitted writes.
 pub(crate) fn operators<S: Store>(writes: &Writes<'_, S>) -> Result<Vec<(Vec<u8>, v1::OperatorKey)>, StoreFault> {
     let mut found = Vec::new();
     for (key, value) in writes.whole(Table::Operators, SMALL_TABLE_MAX)? {
@@ -198,44 +198,44 @@ pub(crate) fn operators<S: Store>(writes: &Writes<'_, S>) -> Result<Vec<(Vec<u8>
     Ok(found)
 }
 
-fn grant(it: Option<&v1::RoleGrant>) -> Result<RowKey, Refusal> {
+fn grant(role_grant: Option<&v1::RoleGrant>) -> Result<RowKey, Refusal> {
     let is_role = |role| v1::Role::try_from(role).is_ok_and(|role| role != v1::Role::Unspecified);
-    match it {
-        Some(it) if is_identifier(&it.spiffe_id) && is_identifier(&it.tenant_id) && is_role(it.role) => {
-            Ok(key::grant(&it.spiffe_id, it.role, &it.tenant_id))
+    match role_grant {
+        Some(role_grant) if is_identifier(&role_grant.spiffe_id) && is_identifier(&role_grant.tenant_id) && is_role(role_grant.role) => {
+            Ok(key::grant(&role_grant.spiffe_id, role_grant.role, &role_grant.tenant_id))
         }
         Some(_) | None => Err(Refusal::Malformed("the grant names no identity, role or tenant")),
     }
 }
 
-fn grant_role<S: Store>(writes: &mut Writes<'_, S>, it: Option<&v1::RoleGrant>) -> Result<(), Refusal> {
-    writes.put_bytes(Table::Grants, grant(it)?, Vec::new());
+fn grant_role<S: Store>(writes: &mut Writes<'_, S>, role_grant: Option<&v1::RoleGrant>) -> Result<(), Refusal> {
+    writes.put_bytes(Table::Grants, grant(role_grant)?, Vec::new());
     Ok(())
 }
 
-fn revoke_role<S: Store>(writes: &mut Writes<'_, S>, it: Option<&v1::RoleGrant>) -> Result<(), Halt> {
-    let key = grant(it)?;
+fn revoke_role<S: Store>(writes: &mut Writes<'_, S>, role_grant: Option<&v1::RoleGrant>) -> Result<(), Halt> {
+    let key = grant(role_grant)?;
     if writes.bytes(Table::Grants, &key)?.is_none() {
-        return Err(unknown("role grant of", it.map_or("", |it| &it.spiffe_id)).into());
+        return Err(unknown("role grant of", role_grant.map_or("", |role_grant| &role_grant.spiffe_id)).into());
     }
     writes.remove(Table::Grants, key);
     Ok(())
 }
 
-fn register_node<S: Store>(writes: &mut Writes<'_, S>, it: Option<&v1::NodeKey>) -> Result<(), Halt> {
-    let Some(it) = it.filter(|it| is_key_name(&it.name) && it.node_id != 0) else {
+fn register_node<S: Store>(writes: &mut Writes<'_, S>, node_key: Option<&v1::NodeKey>) -> Result<(), Halt> {
+    let Some(node_key) = node_key.filter(|node_key| is_key_name(&node_key.name) && node_key.node_id != 0) else {
         return Err(Refusal::Malformed("the registration names no node, or by a name that no policy can have").into());
     };
-    if !is_strong_key(&it.public_key) {
-        return Err(Refusal::WeakKey(it.name.clone()).into());
+    if !is_strong_key(&node_key.public_key) {
+        return Err(Refusal::WeakKey(node_key.name.clone()).into());
     }
     for (key, value) in writes.whole(Table::Nodes, SMALL_TABLE_MAX)? {
         let row: NodeRow = decode(Table::Nodes, &key, &value)?;
-        if row.key.is_some_and(|known| known.node_id == it.node_id || known.name == it.name || known.public_key == it.public_key) {
-            return Err(Refusal::KeyInUse(it.name.clone()).into());
+        if row.key.is_some_and(|known| known.node_id == node_key.node_id || known.name == node_key.name || known.public_key == node_key.public_key) {
+            return Err(Refusal::KeyInUse(node_key.name.clone()).into());
         }
     }
-    writes.put(Table::Nodes, it.node_id.to_be_bytes(), &NodeRow { key: Some(it.clone()), retired_at: None });
+    writes.put(Table::Nodes, node_key.node_id.to_be_bytes(), &NodeRow { key: Some(node_key.clone()), retired_at: None });
     Ok(())
 }
 
@@ -255,14 +255,15 @@ fn retire_node<S: Store>(writes: &mut Writes<'_, S>, node_id: u64, index: EntryI
     Ok(())
 }
 
-/// Makes `nodes` the registered nodes, by the entry `index`.
+/// Replaces the registered nodes with `nodes`, as of entry `index`.
 pub(crate) fn replace_nodes<S: Store>(writes: &mut Writes<'_, S>, nodes: &[v1::NodeKey], index: EntryIndex) -> Result<(), Halt> {
     let before = cosigners_now(writes)?;
     nodes.iter().filter(|node| !before.contains(node)).try_for_each(|node| register_node(writes, Some(node)))?;
     before.iter().filter(|node| !nodes.contains(node)).try_for_each(|node| retire_node(writes, node.node_id, index))
 }
 
-/// Keeps the last checkpoint of the set of nodes that the command at `index` replaces. No digest covers it: checkpoints are no entries.
+/// Stores the last checkpoint of the node set that the command at `index` replaces. No digest covers it, because checkpoints are not
+/// entries.
 pub(crate) fn keep_checkpoint<S: Store>(writes: &mut Writes<'_, S>, index: EntryIndex) -> Result<(), StoreFault> {
     if let Some(note) = writes.bytes(Table::Checkpoint, key::SINGLE)?.as_deref().map(<[u8]>::to_vec) {
         writes.put_bytes(Table::Checkpoint, index.0.to_be_bytes(), note);
@@ -280,12 +281,12 @@ pub fn cosigners(store: &impl Store) -> Result<Vec<v1::NodeKey>, StoreFault> {
     not_retired(rows.into_iter().map(|row| (row.key, row.value)))
 }
 
-/// As [`cosigners`], as the writes so far leave them.
+/// Like [`cosigners`], including uncommitted writes.
 pub(crate) fn cosigners_now<S: Store>(writes: &Writes<'_, S>) -> Result<Vec<v1::NodeKey>, StoreFault> {
     not_retired(writes.whole(Table::Nodes, SMALL_TABLE_MAX)?.into_iter())
 }
 
-/// Checks that a key is the one of a node that is registered and not retired.
+/// Checks that a key belongs to a registered, unretired node.
 pub(crate) fn check_node<S: Store>(writes: &Writes<'_, S>, node_id: u64, public_key: &[u8]) -> Result<(), Halt> {
     let row: Option<NodeRow> = writes.read(Table::Nodes, &node_id.to_be_bytes())?;
     let key = row.filter(|row| row.retired_at.is_none()).and_then(|row| row.key);

@@ -20,12 +20,12 @@ commands! { |ledger, writes, given|
 }
 
 /// Seals a session by the command that becomes entry `index`.
-fn seal<S: Store>(ledger: &mut Ledger, writes: &Writes<'_, S>, it: &v1::SealSession, index: EntryIndex) -> Result<(), Halt> {
-    let Some(session) = ledger.sessions.grow(writes, &key::scoped(&it.tenant_id, &it.session_id))? else {
-        return Err(Refusal::UnknownSubject { what: "session", name: it.session_id.clone() }.into());
+fn seal<S: Store>(ledger: &mut Ledger, writes: &Writes<'_, S>, request: &v1::SealSession, index: EntryIndex) -> Result<(), Halt> {
+    let Some(session) = ledger.sessions.grow(writes, &key::scoped(&request.tenant_id, &request.session_id))? else {
+        return Err(Refusal::UnknownSubject { what: "session", name: request.session_id.clone() }.into());
     };
     if session.is_sealed() {
-        return Err(Refusal::AlreadyDone { what: "session", name: it.session_id.clone(), state: "sealed" }.into());
+        return Err(Refusal::AlreadyDone { what: "session", name: request.session_id.clone(), state: "sealed" }.into());
     }
     session.seal(index);
     Ok(())
@@ -35,8 +35,8 @@ fn seal<S: Store>(ledger: &mut Ledger, writes: &Writes<'_, S>, it: &v1::SealSess
 pub(crate) fn in_session<'a, S: Store>(
     sessions: &'a mut Sessions,
     writes: &Writes<'_, S>,
-    it: &'a v1::SealSession,
+    request: &'a v1::SealSession,
 ) -> Result<Option<InSession<'a>>, StoreFault> {
-    let session = sessions.grow(writes, &key::scoped(&it.tenant_id, &it.session_id))?;
-    Ok(session.map(|session| InSession { tenant: &it.tenant_id, id: &it.session_id, session }))
+    let session = sessions.grow(writes, &key::scoped(&request.tenant_id, &request.session_id))?;
+    Ok(session.map(|session| InSession { tenant: &request.tenant_id, id: &request.session_id, session }))
 }

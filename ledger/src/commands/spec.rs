@@ -1,4 +1,4 @@
-//! How a command is declared: one row, beside the function that carries it out.
+//! Command declarations: one row per command, next to the function that executes it.
 
 use proofline_proto::v1;
 
@@ -10,7 +10,7 @@ use crate::state::Ledger;
 use crate::store::Store;
 use crate::writes::Writes;
 
-/// The message of a command. The dispatch is generated from the contract, so a command without a row does not compile.
+/// A command's message. The dispatch is generated from the protobuf schema, so a command without a row does not compile.
 #[diagnostic::on_unimplemented(message = "the command `{Self}` has no row: declare it with `commands!`, beside its function")]
 pub(super) trait Command {
     fn spec(&self) -> Spec<'_>;
@@ -18,10 +18,10 @@ pub(super) trait Command {
     fn carry_out<S: Store>(&self, ledger: &mut Ledger, writes: &mut Writes<'_, S>, given: &Given<'_>) -> Result<(), Halt>;
 }
 
-/// What is known of a command without the state.
+/// The properties of a command that do not depend on state.
 pub(super) struct Spec<'a> {
     pub(super) authority: Authority,
-    /// From which apply version on the ledger takes it.
+    /// The first apply version that accepts it.
     pub(super) version: u32,
     pub(super) owner: Owner<'a>,
     pub(super) changed: Changed<'a>,
@@ -34,16 +34,16 @@ pub(super) struct Authority {
     pub(super) signers: usize,
 }
 
-/// A command that was found authentic, fresh and authorised, and becomes entry `index`.
+/// An authenticated, unexpired and authorised command, which becomes entry `index`.
 pub(super) struct Given<'a> {
     pub(super) command: &'a PreparedCommand,
-    /// How many different keys signed it.
+    /// The number of distinct keys that signed it.
     pub(super) signers: usize,
     pub(super) index: EntryIndex,
     pub(super) now: UnixNanos,
 }
 
-/// Whose right to sign a command changes. Whoever needs what vouches for a key finds the entry under that.
+/// Whose signing authority a command changes. The entry is indexed under that, for lookups of a key's registrations.
 pub(super) enum Changed<'a> {
     NoSigner,
     Operators,
@@ -52,7 +52,7 @@ pub(super) enum Changed<'a> {
 }
 
 impl Changed<'_> {
-    /// Under what the entry is found again.
+    /// Returns the index key of the entry.
     pub(super) fn subject(&self) -> Option<String> {
         match self {
             Self::NoSigner => None,
@@ -63,10 +63,10 @@ impl Changed<'_> {
     }
 }
 
-/// Declares commands. Each row says how many operators in which role must sign, from which apply version on the ledger takes the
-/// command (and from which a later one of its fields), whose the command is, whose right to sign it changes, and what it does.
+/// Declares commands. Each row gives the required number and role of signers, the first apply version that accepts the command (and any
+/// later field), its tenant, whose signing authority it changes, and its handler.
 ///
-/// A new command is `from` the version that brings it: earlier releases cannot read it, and must not meet it in a log before.
+/// A new command is `from` the version that introduces it: earlier releases cannot read it, so it must not appear in a log before then.
 macro_rules! commands {
     (|$ledger:ident, $writes:ident, $given:ident| $(
         [$signers:literal $role:ident from $first:literal $(, $later:literal if $condition:expr)*]

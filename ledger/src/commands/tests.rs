@@ -12,7 +12,7 @@ use crate::entry_keys::carried_by;
 /// The commands that every release reads, by their numbers in `Command`.
 const OF_VERSION_1: [std::ops::RangeInclusive<u32>; 5] = [1..=17, 20..=24, 30..=35, 50..=51, 60..=60];
 
-/// Fields whose content must find the entry again, and under what. A target is a session here.
+/// Fields whose value must index the entry, with the dimension. Targets are sessions here.
 const NAMING: [(&str, Dimension); 6] = [
     ("session_id", Dimension::Session),
     ("agent_id", Dimension::Agent),
@@ -22,7 +22,7 @@ const NAMING: [(&str, Dimension); 6] = [
     ("target", Dimension::Session),
 ];
 
-/// Commands that `proofline` does not call by their own words: `revoke_agent` is `agent revoke`.
+/// Commands whose CLI name is irregular. The regular form of `revoke_agent` is `agent revoke`.
 const CALLED: [(&str, &str); 6] = [
     ("confirm_recovery", "log confirm"),
     ("release", "containment release"),
@@ -32,9 +32,9 @@ const CALLED: [(&str, &str); 6] = [
     ("raise_apply_version", "upgrade"),
 ];
 
-/// A command of the contract in which every text is the name of its field.
+/// A sample command in which every string is the name of its field.
 struct Sample {
-    /// Its place in `Command`.
+    /// Its field in `Command`.
     field: FieldDescriptor,
     message: MessageDescriptor,
     action: Action,
@@ -53,9 +53,9 @@ fn every_command() -> Vec<Sample> {
     command.fields().map(sample).collect()
 }
 
-fn named_throughout(of: &MessageDescriptor) -> DynamicMessage {
-    let mut message = DynamicMessage::new(of.clone());
-    for field in of.fields().filter(|field| !field.is_list()) {
+fn named_throughout(descriptor: &MessageDescriptor) -> DynamicMessage {
+    let mut message = DynamicMessage::new(descriptor.clone());
+    for field in descriptor.fields().filter(|field| !field.is_list()) {
         let value = match field.kind() {
             Kind::String => Value::String(field.name().to_owned()),
             Kind::Enum(_) => Value::EnumNumber(1),
@@ -67,7 +67,7 @@ fn named_throughout(of: &MessageDescriptor) -> DynamicMessage {
     message
 }
 
-/// Reads the table in a section of a page: what is named, the role of every key, and how many must sign.
+/// Parses the table in a section of a page: the commands, the role of every key, and the number of signers.
 fn signers_in(page: &str, heading: &str) -> Vec<(String, String, usize)> {
     let text = std::fs::read_to_string(std::env::var("CARGO_MANIFEST_DIR").unwrap() + "/../docs/" + page).unwrap();
     let section = text.split(heading).nth(1).unwrap().split("\n##").next().unwrap();
@@ -102,7 +102,7 @@ fn the_verifier_and_the_formats_ask_for_the_same_signers() {
 #[test]
 fn the_page_on_roles_says_who_signs() {
     let rows = signers_in("ROLES.md", "\n## Commands and signers\n");
-    // The state of an agent decides, too, which no table of commands knows.
+    // It also depends on the agent's state, which the command table does not know.
     let row = |called: &str| rows.iter().find(|(names, ..)| !names.contains(", when ") && names.contains(&format!("`{called}`")));
     for Sample { field, action, .. } in every_command() {
         let own = field.name().split_once('_').map_or_else(|| field.name().to_owned(), |(verb, noun)| format!("{noun} {verb}"));
@@ -136,7 +136,7 @@ fn a_command_that_names_a_tenant_is_of_that_tenant() {
 #[test]
 fn a_command_is_found_by_everything_that_it_names() {
     for Sample { message, action, .. } in every_command() {
-        // Its entry stands in the session.
+        // Its entry is in the session.
         if matches!(action, Action::SealSession(_)) {
             continue;
         }

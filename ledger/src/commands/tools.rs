@@ -1,4 +1,4 @@
-//! Definitions of tools: which of them are good.
+//! Pinning of accepted tool definitions.
 
 use proofline_proto::v1;
 
@@ -21,42 +21,42 @@ commands! { |ledger, writes, given|
 /// Length of the digest of a definition.
 const DIGEST_BYTES: usize = 32;
 
-/// Carries out an operator's word on which definition of a tool is good.
-fn pin<S: Store>(writes: &mut Writes<'_, S>, it: &v1::PinTool) -> Result<(), Halt> {
-    check(it)?;
-    let key = sets::named(writes, &it.tenant_id, &sets::joined(&it.server_id, &it.tool_name));
+/// Executes an operator's command to pin a tool definition.
+fn pin<S: Store>(writes: &mut Writes<'_, S>, request: &v1::PinTool) -> Result<(), Halt> {
+    check(request)?;
+    let key = sets::named(writes, &request.tenant_id, &sets::joined(&request.server_id, &request.tool_name));
     let mut row = Held::<ToolRow>::read(writes, Table::ToolDefinitions, &key)?;
-    let mut pinned = if it.beside_others { row.now.good() } else { Vec::new() };
-    if !pinned.contains(&it.definition_sha256) {
-        pinned.push(it.definition_sha256.clone());
+    let mut pinned = if request.beside_others { row.now.good() } else { Vec::new() };
+    if !pinned.contains(&request.definition_sha256) {
+        pinned.push(request.definition_sha256.clone());
     }
     if pinned == row.now.pinned {
-        return Err(Refusal::AlreadyDone { what: "definition of tool", name: it.tool_name.clone(), state: "pinned" }.into());
+        return Err(Refusal::AlreadyDone { what: "definition of tool", name: request.tool_name.clone(), state: "pinned" }.into());
     }
     if pinned.len() > TOOL_PINS_MAX {
         let (actual, limit) = (pinned.len() as u64, TOOL_PINS_MAX as u64);
         return Err(Refusal::TooLarge { what: "pinned definitions of one tool", actual, limit }.into());
     }
     row.now.pinned = pinned;
-    row.now.call(&it.server_id, &it.tool_name);
+    row.now.call(&request.server_id, &request.tool_name);
     row.write(writes);
     Ok(())
 }
 
-fn check(it: &v1::PinTool) -> Result<(), Refusal> {
-    let is_server = it.server_id.is_empty() || is_identifier(&it.server_id);
-    if !is_identifier(&it.tenant_id) || !is_server || !is_identifier(&it.tool_name) {
+fn check(request: &v1::PinTool) -> Result<(), Refusal> {
+    let is_server = request.server_id.is_empty() || is_identifier(&request.server_id);
+    if !is_identifier(&request.tenant_id) || !is_server || !is_identifier(&request.tool_name) {
         return Err(Refusal::Malformed("the pin names no tenant or no tool, or its server by no proper name"));
     }
-    if it.definition_sha256.len() != DIGEST_BYTES {
+    if request.definition_sha256.len() != DIGEST_BYTES {
         return Err(Refusal::Malformed("the definition is named by its SHA-256, 32 bytes"));
     }
-    let is_reason = !it.reason.is_empty() && it.reason.len() <= REASON_BYTES_MAX;
+    let is_reason = !request.reason.is_empty() && request.reason.len() <= REASON_BYTES_MAX;
     if is_reason { Ok(()) } else { Err(Refusal::Malformed("the pin gives no reason, or one that is too long")) }
 }
 
 impl ToolRow {
-    /// Tells whether a definition is another than a good one. Of a tool that shows none there is nothing to compare.
+    /// Returns whether a definition differs from the accepted ones. An absent definition is never drift.
     pub(crate) fn drifts(&self, definition: &[u8]) -> bool {
         let is_good = match self.pinned.as_slice() {
             [] => self.first.is_empty() || self.first == definition,
@@ -65,12 +65,12 @@ impl ToolRow {
         !definition.is_empty() && !is_good
     }
 
-    /// What was pinned; where nothing was, what was seen first.
+    /// Returns the accepted definitions: the pinned ones, or else the first one seen.
     pub(crate) fn good(&self) -> Vec<Vec<u8>> {
         if self.pinned.is_empty() && !self.first.is_empty() { vec![self.first.clone()] } else { self.pinned.clone() }
     }
 
-    /// Remembers what the tool is called.
+    /// Records the tool's name.
     pub(crate) fn call(&mut self, server: &str, name: &str) {
         if self.name.is_empty() {
             self.name = name.chars().take(ID_BYTES_MAX).collect();
@@ -78,7 +78,7 @@ impl ToolRow {
         }
     }
 
-    /// Returns what people are shown of it.
+    /// Returns the summary for listings.
     pub(crate) fn summary(self) -> v1::ToolSummary {
         v1::ToolSummary {
             drift: self.drifts(&self.newest),

@@ -3,7 +3,7 @@ use std::collections::BTreeSet;
 
 use super::*;
 
-/// Returns the keys of an entry; each is hashed in its pieces as it is whole.
+/// Returns the keys of an entry, checking that each hashes the same in pieces as whole.
 fn keys(core: v1::EntryCore) -> BTreeSet<(Dimension, String, String)> {
     let entry = v1::Entry { core: core.encode_to_vec().into(), session_root: Vec::new() };
     let mut found = BTreeSet::new();
@@ -26,12 +26,12 @@ fn of_body(body: Body) -> BTreeSet<(Dimension, String, String)> {
     keys(v1::EntryCore { body: Some(body), ..Default::default() })
 }
 
-fn set(of: &[(Dimension, &str, &str)]) -> BTreeSet<(Dimension, String, String)> {
-    of.iter().map(|(dimension, tenant, value)| (*dimension, (*tenant).to_owned(), (*value).to_owned())).collect()
+fn set(items: &[(Dimension, &str, &str)]) -> BTreeSet<(Dimension, String, String)> {
+    items.iter().map(|(dimension, tenant, value)| (*dimension, (*tenant).to_owned(), (*value).to_owned())).collect()
 }
 
-fn text(of: &str) -> String {
-    of.to_owned()
+fn text(value: &str) -> String {
+    value.to_owned()
 }
 
 fn person(issuer: &str, subject: &str) -> Option<v1::Principal> {

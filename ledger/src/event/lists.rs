@@ -1,12 +1,12 @@
-//! How many values the repeated fields of an event may have. Two bytes of an event can become a message of hundreds of
-//! bytes in memory: a short event must not become a large one.
+//! Length limits for an event's repeated fields. Two encoded bytes can decode to hundreds of bytes in memory, so the limits prevent memory
+//! amplification.
 
 use proofline_proto::v1;
 use v1::event::Body;
 
 use crate::limits::EVENT_LIST_MAX;
 
-/// Tells whether no repeated field of the event has too many values.
+/// Returns whether no repeated field of the event has too many values.
 pub(super) fn are_short(event: &v1::Event) -> bool {
     is_short(&event.payloads)
         && event.session.as_ref().is_none_or(|session| is_short(&session.aliases))
@@ -18,20 +18,20 @@ fn is_short<T>(list: &[T]) -> bool {
     list.len() <= EVENT_LIST_MAX
 }
 
-fn of_attribution(of: &v1::Attribution) -> bool {
-    is_short(&of.delegation) && of.delegation.iter().all(|hop| is_short(&hop.scopes)) && of_credential(of.credential.as_ref())
+fn of_attribution(attribution: &v1::Attribution) -> bool {
+    is_short(&attribution.delegation) && attribution.delegation.iter().all(|hop| is_short(&hop.scopes)) && of_credential(attribution.credential.as_ref())
 }
 
-fn of_credential(of: Option<&v1::Credential>) -> bool {
-    of.is_none_or(|credential| is_short(&credential.scopes))
+fn of_credential(named: Option<&v1::Credential>) -> bool {
+    named.is_none_or(|credential| is_short(&credential.scopes))
 }
 
-fn of_resource(of: &v1::Resource) -> bool {
-    is_short(&of.tags)
+fn of_resource(resource_ref: &v1::Resource) -> bool {
+    is_short(&resource_ref.tags)
 }
 
-fn of_access(of: &v1::DataAccess) -> bool {
-    is_short(&of.document_ids) && of.resource.as_ref().is_none_or(of_resource)
+fn of_access(access: &v1::DataAccess) -> bool {
+    is_short(&access.document_ids) && access.resource.as_ref().is_none_or(of_resource)
 }
 
 fn of_body(body: &Body) -> bool {

@@ -1,4 +1,4 @@
-//! Collector chains: each signed batch is taken once, in its place, whatever is retried, replayed or forked.
+//! Collector chains: each signed batch is applied exactly once and in sequence, despite retries, replays and forks.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ use crate::state::Ledger;
 use crate::store::{Store, StoreFault, Table};
 use crate::writes::Writes;
 
-/// Takes a batch, or answers why not. A batch that was taken before gets its first receipt again.
+/// Applies a batch, or returns why it is refused. Idempotent: a retried batch gets its original receipt.
 pub(crate) fn apply<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, batch: &PreparedBatch) -> Result<v1::AppendResponse, Halt> {
     let row = collector(writes, &batch.statement.collector_id)?;
     let Some(collector) = Registered::of(row.as_deref()) else {
@@ -39,7 +39,7 @@ pub(crate) fn apply<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, b
     let lane_key = key::lane(&batch.statement.collector_id, batch.lane);
     let lane: LaneRow = writes.read(Table::Lanes, &lane_key)?.unwrap_or_default();
     if let Err(misplaced) = check_place(&lane, batch) {
-        // Only a position that is not the next one can be taken already.
+        // Only a position other than the next one can already be occupied.
         return match held_position(writes, batch)? {
             Some(held) => repeated(ledger, writes, batch, &held),
             None => Err(check_key(&collector, &batch.statement.public_key).err().unwrap_or(misplaced).into()),
@@ -114,7 +114,7 @@ fn last_digest(lane: &LaneRow) -> Hash {
     lane.last.as_ref().and_then(|last| Hash::from_slice(&last.digest)).unwrap_or(Hash::ZERO)
 }
 
-/// An event that is recorded next, its exact bytes, and its session, which exists.
+/// The next event to record, with its exact bytes and its existing session.
 #[derive(Clone, Copy)]
 struct Admitted<'a> {
     event: &'a v1::Event,
@@ -122,7 +122,7 @@ struct Admitted<'a> {
     session: Option<Slot>,
 }
 
-/// A batch that is next in its lane.
+/// Applies the next batch of a lane.
 struct Taking<'a> {
     batch: &'a PreparedBatch,
     collector: Registered<'a>,
@@ -143,9 +143,9 @@ impl Taking<'_> {
         let last = self.batch.events.len().saturating_sub(1);
         for (offset, (prepared, content)) in self.batch.events.iter().zip(contents).enumerate() {
             let judged = self.judge(ledger, writes, prepared, content)?;
-            // What is rejected commits to nothing, and entries do not show what it would have committed to.
+            // A rejected event commits to no payloads, and its entry does not show their sizes.
             self.quota.payload_bytes += judged.map_or(0, |admitted| quota::payload_bytes(admitted.event));
-            // The rows of the batch as a whole belong to its last entry, so that entries alone re-derive them.
+            // Batch-level rows belong to the batch's last entry, so that they can be re-derived from entries alone.
             if offset == last {
                 self.close_batch(writes, first_index);
             }
@@ -190,8 +190,8 @@ impl Taking<'_> {
         Ok(entered.map_err(Rejected::from))
     }
 
-    /// Tells whether an event that names no agent may stand in its session: the session's agent speaks for it. A session
-    /// without an agent, also one that is yet to begin, is open only to a collector of every agent.
+    /// Returns whether an event without an agent may join its session, judged by the session's agent. A session without an agent, including
+    /// a new one, is open only to a collector scoped to all agents.
     fn may_write_for_agent_of<S: Store>(&self, ledger: &mut Ledger, writes: &Writes<'_, S>, claim: Claim<'_>) -> Result<bool, StoreFault> {
         let session = ledger.sessions.find(writes, &key::scoped(claim.tenant, claim.id))?;
         let agent = session.map_or("", |session| session.agent());
@@ -236,8 +236,8 @@ impl Taking<'_> {
         Ok(v1::EventReceipt { verdict, session_position, rejection: 0, findings, action_digest, field: String::new() })
     }
 
-    /// Records that an event is rejected, and why. From the second apply version on the entry says what is wrong with it, or which sealed
-    /// session it came for: a seal does not stop an agent, and what it goes on to do is found there.
+    /// Records an event's rejection and the reason. From apply version 2 on, the entry names the invalid field or the sealed session. A
+    /// seal does not stop an agent, so this shows what it did afterwards.
     fn reject<S: Store>(
         &self,
         ledger: &mut Ledger,
@@ -290,7 +290,7 @@ impl Taking<'_> {
         writes.put(Table::Quotas, key::text(&batch.statement.collector_id), &self.quota);
         let row = StatementRow { statement: Some(batch.statement.clone()), digest, first_index: first_index.0 };
         let key = statement_key(batch);
-        // Not digested: the signature is evidence beside the log, everything else follows from the entries.
+        // Not digested: the signature is evidence outside the log, and the rest is derived from the entries.
         writes.put(Table::Statements, key, &row);
     }
 }
@@ -299,21 +299,21 @@ fn place_in_batch(offset: usize) -> u32 {
     u32::try_from(offset).unwrap_or(u32::MAX)
 }
 
-fn check_scope(of: &v1::RegisterCollector, event: &v1::Event) -> Result<(), v1::RejectionReason> {
-    if event.tenant_id != of.tenant_id {
+fn check_scope(registration: &v1::RegisterCollector, event: &v1::Event) -> Result<(), v1::RejectionReason> {
+    if event.tenant_id != registration.tenant_id {
         return Err(v1::RejectionReason::TenantOutOfScope);
     }
-    if !of.vantages.contains(&event.vantage) {
+    if !registration.vantages.contains(&event.vantage) {
         return Err(v1::RejectionReason::VantageOutOfScope);
     }
     let agent = named_agent(event);
-    if agent.is_empty() || is_agent_in_scope(of, agent) { Ok(()) } else { Err(v1::RejectionReason::AgentOutOfScope) }
+    if agent.is_empty() || is_agent_in_scope(registration, agent) { Ok(()) } else { Err(v1::RejectionReason::AgentOutOfScope) }
 }
 
-/// Returns the agent that an event is judged by: the event's, which is the session's, or else the session's.
-fn agent_of<'a>(ledger: &Ledger, of: Admitted<'a>) -> Cow<'a, str> {
-    let named = named_agent(of.event);
-    let session = of.session.filter(|_| named.is_empty()).and_then(|slot| ledger.sessions.at(slot));
+/// Returns the agent that an event is evaluated for: the event's (which matches the session's), or else the session's.
+fn agent_of<'a>(ledger: &Ledger, admitted: Admitted<'a>) -> Cow<'a, str> {
+    let named = named_agent(admitted.event);
+    let session = admitted.session.filter(|_| named.is_empty()).and_then(|slot| ledger.sessions.at(slot));
     session.map_or(Cow::Borrowed(named), |session| Cow::Owned(session.agent().to_owned()))
 }
 
@@ -325,11 +325,11 @@ fn session_id(event: &v1::Event) -> &str {
     event.session.as_ref().map_or("", |session| &session.session_id)
 }
 
-fn is_agent_in_scope(of: &v1::RegisterCollector, agent: &str) -> bool {
-    of.agents.iter().any(|allowed| allowed == "*" || allowed == agent)
+fn is_agent_in_scope(registration: &v1::RegisterCollector, agent: &str) -> bool {
+    registration.agents.iter().any(|allowed| allowed == "*" || allowed == agent)
 }
 
-/// Answers a batch whose position is taken: the first receipt for the same batch, a recorded conflict for another.
+/// Handles a batch at an occupied position: a retry gets the original receipt, and a different batch is recorded as an equivocation.
 fn repeated<S: Store>(
     ledger: &mut Ledger,
     writes: &mut Writes<'_, S>,
@@ -364,7 +364,7 @@ fn record_equivocation<S: Store>(
     Ok(ledger.log.append(writes, Draft::of(Body::Equivocation(body))))
 }
 
-/// Re-derives a receipt from the entries that the batch became.
+/// Re-derives a receipt from the batch's entries.
 fn first_receipt<S: Store>(
     ledger: &Ledger,
     writes: &Writes<'_, S>,
@@ -379,8 +379,8 @@ fn first_receipt<S: Store>(
     Ok(v1::AppendResponse { epoch: batch.epoch.0, sequence: batch.sequence.0, first_index: first.0, events })
 }
 
-/// Opens a lane: assigns the next epoch and so fences the one before. The same nonce gets its first answer again, for as
-/// long as it is among the newest of the lane.
+/// Opens a lane: assigns the next epoch, which fences the previous one. Idempotent: a nonce among the lane's most recent gets its original
+/// response.
 pub(crate) fn open_lane<S: Store>(
     ledger: &mut Ledger,
     writes: &mut Writes<'_, S>,
@@ -407,7 +407,7 @@ pub(crate) fn open_lane<S: Store>(
     Ok(answer)
 }
 
-/// Looks for the nonce among the newest openings of the lane.
+/// Looks up the nonce among the lane's most recent openings.
 fn first_answer<S: Store>(
     writes: &Writes<'_, S>,
     open: &PreparedOpenLane,
@@ -423,7 +423,7 @@ fn first_answer<S: Store>(
     Ok(None)
 }
 
-/// Keeps the answer beside its nonce, in the place of the one that is too old now.
+/// Stores the response with its nonce, evicting the oldest.
 fn remember_opening<S: Store>(writes: &mut Writes<'_, S>, open: &PreparedOpenLane, answer: &v1::OpenLaneResponse) {
     let key = |epoch| key::lane_epoch(open.collector(), open.lane, Epoch(epoch));
     let row = OpeningRow { nonce: open.request.nonce.clone(), answer: Some(answer.clone()) };

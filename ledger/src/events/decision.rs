@@ -1,4 +1,4 @@
-//! The decision that stands in each event's entry: the verdict, and the findings that led to it.
+//! The decision in each event's entry: the verdict, and the findings that led to it.
 
 use proofline_proto::v1;
 use v1::{AgentState, ContainmentAction, FindingKind, TargetKind, Verdict};
@@ -18,8 +18,8 @@ use crate::store::{Store, StoreFault, Table};
 use crate::target;
 use crate::writes::{Found, Writes};
 
-/// Decides on an event that is recorded next. `agent` is the event's, or the one that its session is bound to; `cover` is
-/// what of containments covers the event. What a rule contains is contained for the very next event.
+/// Decides on the next event. `agent` is the event's or its session's; `cover` holds the containments that cover the event. A rule's
+/// containment applies from the very next event.
 pub(crate) fn decide<S: Store>(
     ledger: &mut Ledger,
     writes: &mut Writes<'_, S>,
@@ -54,7 +54,7 @@ struct Deciding<'a> {
     verdict: Verdict,
 }
 
-/// A rule that matched, and what follows from it.
+/// A rule that fired, and its consequence.
 struct Consequent {
     rule: Rule,
     because: Because,
@@ -62,7 +62,7 @@ struct Consequent {
 }
 
 impl Deciding<'_> {
-    /// What the ledger says of itself, whatever the rules are.
+    /// Applies the built-in checks, which are independent of the rule set.
     fn built_in(&mut self, ledger: &Ledger, cover: &Cover, observed: &Observed<'_>) {
         match observed.agent_state {
             Some(AgentState::Decommissioned) => self.deny("built-in/agent-decommissioned", 0),
@@ -89,8 +89,7 @@ impl Deciding<'_> {
         }
     }
 
-    /// Decides as on the first report of the same call: nothing is contained or approved twice. What the ledger says of itself counts
-    /// all the same.
+    /// Reuses the decision on the first report of the same call, so nothing is contained or approved twice. Built-in checks still apply.
     fn as_before(&mut self, before: &v1::Decision) -> Option<Hash> {
         self.verdict = stronger(self.verdict, before.verdict());
         let is_new = |it: &&v1::Finding| !self.findings.iter().any(|known| known.rule_id == it.rule_id);
@@ -99,7 +98,7 @@ impl Deciding<'_> {
         None
     }
 
-    /// Sorts the findings; keeps the gravest when there are more than an entry has room for.
+    /// Sorts the findings, keeping the most severe if they exceed the limit per entry.
     fn bound_findings(&mut self) {
         if self.findings.len() > FINDINGS_MAX {
             self.findings.sort_by_key(|it| (std::cmp::Reverse(it.containment_id != 0), std::cmp::Reverse(it.severity)));
@@ -114,7 +113,7 @@ impl Deciding<'_> {
         self.verdict = Verdict::Deny;
     }
 
-    /// Lets the active rules speak. Returns the digest of the action when it needs an approval.
+    /// Evaluates the active rules. Returns the action digest if the action needs an approval.
     fn by_rules<S: Store>(
         &mut self,
         ledger: &mut Ledger,
@@ -154,7 +153,7 @@ impl Deciding<'_> {
         }
         if spoke {
             let facts = observed.encoded();
-            // Not digested: the digest of the facts stands in the entry.
+            // Not digested: the facts digest is in the entry.
             if facts.len() <= FACTS_KEPT_BYTES_MAX {
                 writes.put_bytes(Table::DecisionFacts, key::entry(self.index), facts);
             }
@@ -162,7 +161,7 @@ impl Deciding<'_> {
         self.approve(ledger, writes, to_approve)
     }
 
-    /// Asks for an approval, or uses one up where nothing else stands against the event.
+    /// Requests an approval, or consumes one if nothing else blocks the event.
     fn approve<S: Store>(
         &mut self,
         ledger: &Ledger,
@@ -173,7 +172,7 @@ impl Deciding<'_> {
             return Ok(None);
         }
         let now = ledger.log.now();
-        // Nobody can answer for what was over before it was recorded: an import asks nothing.
+        // An action that ended before it was recorded cannot be approved, so imports create no requests.
         let is_past = ledger.log.version >= 2 && age_ns(self.event, now) > APPROVAL_WAITS_NS;
         let asked = if is_past { None } else { Asked::of(writes, self.event, self.agent)? };
         let ids: Vec<&str> = rules.iter().map(|(rule, _)| rule.as_str()).collect();
@@ -190,7 +189,7 @@ impl Deciding<'_> {
                 return Ok(None);
             }
             Some(Standing::Denied) => self.verdict = Verdict::Deny,
-            // The yes stays good for when nothing else is in the way.
+            // Keep the approval for when nothing else blocks the action.
             Some(Standing::Approved) => return Ok(None),
             Some(Standing::Open) | None => self.verdict = stronger(self.verdict, Verdict::RequireApproval),
         }
@@ -202,7 +201,7 @@ impl Deciding<'_> {
         Ok(digest.filter(|_| self.verdict == Verdict::RequireApproval))
     }
 
-    /// Returns what a rule contains. What an agent says of itself is no ground to stop others: then its session is stopped.
+    /// Returns a rule's containment. A self-reported event must not stop others, so only its session is contained.
     fn contained_by(&self, rule: &Rule, action: ContainmentAction) -> Option<v1::Contain> {
         let tenant = &self.event.tenant_id;
         let attribution = self.event.attribution.as_ref();
@@ -223,7 +222,7 @@ impl Deciding<'_> {
         let session = self.event.session.as_ref().map_or("", |it| it.session_id.as_str());
         let (kind, id, action) = match (kind, id, action) {
             (TargetKind::Session, _, ContainmentAction::SuspendSession) => (TargetKind::Session, session, action),
-            // What the event does not name cannot be stopped by name; its session can.
+            // If the event does not name the target, fall back to its session.
             (TargetKind::Session, ..) | (_, "", _) => (TargetKind::Session, session, ContainmentAction::RevokeSession),
             named => named,
         };
@@ -255,7 +254,7 @@ impl Consequent {
     }
 }
 
-/// Returns the verdict that lets less through.
+/// Returns the stricter verdict.
 fn stronger(one: Verdict, other: Verdict) -> Verdict {
     let strength = |verdict| match verdict {
         Verdict::Unspecified | Verdict::Allow => 0,

@@ -1,7 +1,7 @@
-//! Facts: what the ledger itself knows when it decides on an event.
+//! Facts: the inputs that the ledger computes for its decision on an event.
 //!
-//! Everything here follows from the log: counters, sets and first sights, committed times, and what was registered. What a
-//! rule sees is one [`v1::Facts`], whose digest stands in the entry, so that whoever has the facts can decide again.
+//! All are derived from the log: counters, sets, first-seen times, commit times and registrations. A rule sees one [`v1::Facts`], whose
+//! digest is in the entry, so anyone with the facts can reproduce the decision.
 
 mod authority;
 pub(crate) mod calls;
@@ -38,7 +38,7 @@ pub(crate) struct Observed<'a> {
     event: &'a v1::Event,
     session: Option<SessionState>,
     agent: Option<Held<AgentCounts>>,
-    /// How the agent stands, if there is one. Rules read its name in the facts.
+    /// The agent's state, if there is an agent. Rules see its name in the facts.
     pub(crate) agent_state: Option<v1::AgentState>,
     /// Its row in the registry.
     pub(crate) agent_row: Option<Found>,
@@ -50,12 +50,12 @@ pub(crate) struct Observed<'a> {
     has_failed: bool,
     ends_turn: bool,
     resolves: Option<EntryIndex>,
-    /// Of a call that was reported before: its first report.
+    /// For a duplicate report of a call, the first report.
     pub(crate) first: Option<First>,
     now: UnixNanos,
 }
 
-/// Finds out what is to be known of an event that is recorded next.
+/// Computes the facts of the next event.
 pub(crate) fn observe<'a, S: Store>(
     ledger: &mut Ledger,
     writes: &mut Writes<'_, S>,
@@ -132,14 +132,14 @@ pub(crate) fn observe<'a, S: Store>(
 }
 
 impl Observed<'_> {
-    /// Returns the exact facts.
+    /// Returns the encoded facts.
     pub(crate) fn encoded(&self) -> Vec<u8> {
         self.facts.encode_to_vec()
     }
 
-    /// Writes what the event changes, with its verdict, as part of its entry, and returns the facts.
+    /// Writes the event's state changes for its verdict, as part of its entry, and returns the facts.
     ///
-    /// What waits for a yes is not denied, and what a containment denies says nothing new of the agent.
+    /// Pending approvals do not count as denials, and neither do denials by a containment, which say nothing new about the agent.
     pub(crate) fn settle<S: Store>(
         mut self,
         ledger: &mut Ledger,
@@ -151,7 +151,7 @@ impl Observed<'_> {
         let is_allowed = decision.verdict() == v1::Verdict::Allow;
         let is_new = self.first.is_none();
         let is_denied = self.is_intent && is_new && decision.verdict() == v1::Verdict::Deny && contained == Contained::No;
-        // What a person let through is known, also where it is the agent that reports it.
+        // An approved access counts as known, even if it is self-reported.
         let is_approved = ledger.log.version >= 2 && decision.findings.iter().any(|it| it.kind() == v1::FindingKind::Approved);
         if is_allowed && (is_approved || self.event.vantage() != v1::Vantage::SelfReported) {
             self.learn(writes)?;
@@ -193,7 +193,7 @@ impl Observed<'_> {
         Ok(self.facts)
     }
 
-    /// Remembers what the agent was allowed to touch. What it asked for in vain, or reports of itself unasked, stays new to it.
+    /// Records what the agent was allowed to access. Denied and unapproved self-reported accesses stay first-seen.
     fn learn<S: Store>(&mut self, writes: &mut Writes<'_, S>) -> Result<(), StoreFault> {
         let Some(row) = &mut self.agent else { return Ok(()) };
         for (set, member) in &self.learns {
@@ -219,7 +219,7 @@ impl Observed<'_> {
     }
 }
 
-/// Whether what denied an event was a containment that held already.
+/// Whether an existing containment denied the event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Contained {
     Yes,
@@ -237,7 +237,7 @@ fn intended<S: Store>(ledger: &Ledger, writes: &Writes<'_, S>, event: &v1::Event
     Ok(Some(Intended { index, verdict: decision.verdict(), same_call_as: decision.same_call_as, action }))
 }
 
-/// Reads the intent in an entry, and what was decided about it.
+/// Reads the intent in an entry, and its decision.
 fn intent_in<S: Store>(
     ledger: &Ledger,
     writes: &Writes<'_, S>,
@@ -255,14 +255,14 @@ fn first_report<S: Store>(ledger: &Ledger, writes: &mut Writes<'_, S>, event: &v
     event.session.as_ref().map_or(Ok(None), |session| calls::report(ledger, writes, event, &session.session_id))
 }
 
-/// Tells whether decisions know of an intent. Each node sweeps the settled intents of earlier logs at its own pace, so they must count as
-/// gone on all nodes.
+/// Returns whether decisions may use an intent. Nodes sweep the resolved intents of earlier logs at different times, so those must count as
+/// absent on all nodes.
 fn is_remembered<S: Store>(ledger: &Ledger, writes: &Writes<'_, S>, tenant: &str, index: u64) -> Result<bool, StoreFault> {
     Ok(index >= ledger.log.kept_from || writes.has(Table::Unresolved, &sets::unresolved(tenant, EntryIndex(index)))?)
 }
 
-/// Finds the entry of an intent. Under one id in one session the strictest counts: nothing that comes later makes good what was
-/// not allowed.
+/// Finds the entry of an intent. If a session reuses an event id, the strictest verdict wins: a later intent cannot legitimize a denied
+/// one.
 fn intent_at<S: Store>(
     ledger: &Ledger,
     writes: &Writes<'_, S>,
@@ -283,7 +283,7 @@ fn intent_at<S: Store>(
     Ok(None)
 }
 
-/// Returns facts that say nothing, in the room of earlier ones: their texts are of nearly the same lengths.
+/// Returns empty facts that reuse the previous allocation, since string lengths are similar between events.
 fn room(ledger: &mut Ledger) -> Box<v1::Facts> {
     let mut facts = ledger.room.facts.take().unwrap_or_default();
     let kept = lists(&mut facts).map(std::mem::take);
@@ -292,9 +292,9 @@ fn room(ledger: &mut Ledger) -> Box<v1::Facts> {
     facts
 }
 
-/// The lists that each event writes over.
-fn lists(of: &mut v1::Facts) -> [&mut Vec<String>; 6] {
-    [&mut of.resources, &mut of.systems, &mut of.tags, &mut of.regions, &mut of.session_tool_names, &mut of.session_tags]
+/// The lists that each event overwrites.
+fn lists(facts: &mut v1::Facts) -> [&mut Vec<String>; 6] {
+    [&mut facts.resources, &mut facts.systems, &mut facts.tags, &mut facts.regions, &mut facts.session_tool_names, &mut facts.session_tags]
 }
 
 fn of_event(facts: &mut v1::Facts, event: &v1::Event, act: &Act<'_>, agent: &str, now: UnixNanos) {
@@ -370,7 +370,7 @@ fn distinct<'a>(list: &mut Vec<String>, names: impl Iterator<Item = &'a str>) {
     for name in names.filter(|name| !name.is_empty()) {
         match list.get_mut(count) {
             Some(room) if room.capacity() <= ID_BYTES_MAX => name.clone_into(room),
-            // A long name must not keep its room: a list has thousands of places.
+            // Do not retain the capacity of a long name: a list can have thousands of elements.
             Some(room) => *room = name.to_owned(),
             None => list.push(name.to_owned()),
         }
@@ -383,7 +383,7 @@ fn distinct<'a>(list: &mut Vec<String>, names: impl Iterator<Item = &'a str>) {
     }
 }
 
-/// Adds to a counter, which stops where sums of it in a rule could overflow.
+/// Adds to a counter, saturating at a bound that keeps sums in rules from overflowing.
 fn add(count: u64, more: u64) -> u64 {
     count.saturating_add(more).min(COUNT_MAX)
 }

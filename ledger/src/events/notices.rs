@@ -1,7 +1,7 @@
-//! Notices: what webhooks say of decisions to people who have to act on them.
+//! Notices: webhook messages about decisions that need human attention.
 //!
-//! An action that begins to wait for an approval, and a finding of a severity that an outlet asked for. What happened long before it was
-//! recorded wakes nobody, and a rule is named once in a session, however often it speaks there.
+//! They report new approval requests, and findings at or above an outlet's severity. Events recorded long after they happened send no
+//! notice, and each rule is reported once per session.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use crate::state::Ledger;
 use crate::store::{Store, StoreFault, Table};
 use crate::writes::Writes;
 
-/// Puts what people are to know of a decision, which the next entry records, into the outboxes.
+/// Enqueues the notices for the decision in the next entry.
 pub(crate) fn enqueue<S: Store>(
     ledger: &mut Ledger,
     writes: &mut Writes<'_, S>,
@@ -31,7 +31,7 @@ pub(crate) fn enqueue<S: Store>(
     decision: &v1::Decision,
 ) -> Result<(), StoreFault> {
     let is_late = age_ns(event, ledger.log.now()) > OBSERVED_GAP_MAX_NS;
-    // Only outlets of version 2 can ask for notices. What was found of a call is named at its first report.
+    // Notices exist from apply version 2 on. A call's findings are sent with its first report only.
     if ledger.log.version < 2 || decision.findings.is_empty() || decision.same_call_as != 0 || is_late {
         return Ok(());
     }
@@ -68,7 +68,7 @@ fn listeners<S: Store>(ledger: &mut Ledger, writes: &Writes<'_, S>) -> Result<Ar
     Ok(found)
 }
 
-/// Returns the findings that somebody wants to hear of and that are new in the session, the gravest first, and remembers them.
+/// Returns the subscribed findings that are new in the session, most severe first, and marks them as sent.
 fn new_findings<'a, S: Store>(
     writes: &mut Writes<'_, S>,
     event: &v1::Event,
@@ -88,7 +88,7 @@ fn new_findings<'a, S: Store>(
     Ok(found)
 }
 
-/// A rule that is tried out wakes nobody, an approval that was used settles the matter, and a containment is named by its own message.
+/// Observe-only findings and consumed approvals send no notice, and a containment has its own message.
 fn speaks(finding: &v1::Finding) -> bool {
     let is_loud = matches!(finding.kind(), FindingKind::Match | FindingKind::RuleError | FindingKind::BuiltIn);
     is_loud && finding.containment_id == 0

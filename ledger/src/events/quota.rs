@@ -1,8 +1,8 @@
-//! What a collector may make the log grow by in an hour of committed time.
+//! Rate limits: how much a collector may add to the log per hour of commit time.
 //!
-//! Counted are events, new sessions, openings of lanes, each as one event, and the bytes of payloads that events commit to: every
-//! node keeps what is handed over of them. A closing batch and an equivocation come
-//! at most once for an epoch, so the openings bound them. Commands need an operator, and are not counted.
+//! The quota counts events, new sessions, lane openings (one event each), and the bytes of committed payloads, which every node stores once
+//! uploaded. A closing batch and an equivocation occur at most once per epoch, so openings bound them. Commands need an operator and are
+//! not counted.
 
 use std::collections::BTreeSet;
 
@@ -21,22 +21,22 @@ use crate::writes::Writes;
 
 const HOUR_NS: u64 = 3_600 * 1_000_000_000;
 
-/// Counts a batch of `events` against its collector's hour; it is refused whole when it does not fit, before anything is read
-/// of it. Nothing is written: the row belongs to the entry that the caller makes.
-pub(crate) fn reserve<S: Store>(ledger: &Ledger, writes: &Writes<'_, S>, of: &v1::RegisterCollector, events: usize) -> Result<Hour, Halt> {
-    let mut hour = Hour::of(ledger, writes, of)?;
+/// Charges a batch of `events` to its collector's hourly quota. A batch that does not fit is refused whole, before it is decoded. Writes
+/// nothing: the row belongs to the caller's entry.
+pub(crate) fn reserve<S: Store>(ledger: &Ledger, writes: &Writes<'_, S>, registration: &v1::RegisterCollector, events: usize) -> Result<Hour, Halt> {
+    let mut hour = Hour::of(ledger, writes, registration)?;
     hour.take_events(events as u64)?;
     Ok(hour)
 }
 
-/// Counts the opening of a lane against its collector's hour: it is an entry, and each allows two more that are not counted.
-pub(crate) fn reserve_opening<S: Store>(ledger: &Ledger, writes: &Writes<'_, S>, of: &v1::RegisterCollector) -> Result<QuotaRow, Halt> {
-    let mut hour = Hour::of(ledger, writes, of)?;
+/// Charges a lane opening to its collector's hourly quota. It is an entry, and allows two more that are not counted.
+pub(crate) fn reserve_opening<S: Store>(ledger: &Ledger, writes: &Writes<'_, S>, registration: &v1::RegisterCollector) -> Result<QuotaRow, Halt> {
+    let mut hour = Hour::of(ledger, writes, registration)?;
     hour.take_events(1)?;
     Ok(hour.row)
 }
 
-/// A collector's current hour.
+/// A collector's quota for the current hour.
 pub(crate) struct Hour {
     row: QuotaRow,
     events_max: u64,
@@ -46,15 +46,15 @@ pub(crate) struct Hour {
 }
 
 impl Hour {
-    fn of<S: Store>(ledger: &Ledger, writes: &Writes<'_, S>, of: &v1::RegisterCollector) -> Result<Self, StoreFault> {
+    fn of<S: Store>(ledger: &Ledger, writes: &Writes<'_, S>, registration: &v1::RegisterCollector) -> Result<Self, StoreFault> {
         let now = ledger.log.now().0;
         let hour = now / HOUR_NS;
-        let row: QuotaRow = writes.read(Table::Quotas, &key::text(&of.collector_id))?.unwrap_or_default();
+        let row: QuotaRow = writes.read(Table::Quotas, &key::text(&registration.collector_id))?.unwrap_or_default();
         Ok(Self {
             row: if row.hour == hour { row } else { QuotaRow { hour, ..QuotaRow::default() } },
-            events_max: limit(of.events_per_hour, EVENTS_PER_HOUR_DEFAULT),
-            sessions_max: limit(of.sessions_per_hour, SESSIONS_PER_HOUR_DEFAULT),
-            payload_bytes_max: limit(of.payload_bytes_per_hour, PAYLOAD_BYTES_PER_HOUR_DEFAULT),
+            events_max: limit(registration.events_per_hour, EVENTS_PER_HOUR_DEFAULT),
+            sessions_max: limit(registration.sessions_per_hour, SESSIONS_PER_HOUR_DEFAULT),
+            payload_bytes_max: limit(registration.payload_bytes_per_hour, PAYLOAD_BYTES_PER_HOUR_DEFAULT),
             renews_in_s: ((hour + 1) * HOUR_NS - now).div_ceil(1_000_000_000),
         })
     }
@@ -65,23 +65,23 @@ impl Hour {
         Ok(())
     }
 
-    /// Checks what the events of the batch say of payloads and sessions.
+    /// Checks the batch against the payload and session quotas.
     pub(crate) fn admit<S: Store>(self, ledger: &mut Ledger, writes: &Writes<'_, S>, batch: &[Content]) -> Result<QuotaRow, Halt> {
         self.check_payloads(batch)?;
-        // No batch begins more sessions than it has events, so the sessions are only looked for when they might be too many.
+        // A batch opens at most one session per event, so look up sessions only if the quota might be exceeded.
         if self.row.sessions.saturating_add(batch.len() as u64) > self.sessions_max {
             self.check_sessions(new_sessions(ledger, writes, batch)?)?;
         }
         Ok(self.row)
     }
 
-    /// Payloads are counted when their events are recorded; here they only have to fit.
+    /// Only checks the quota; payloads are charged when their events are recorded.
     fn check_payloads(&self, batch: &[Content]) -> Result<(), Refusal> {
         let bytes = batch.iter().flatten().map(payload_bytes).sum();
         self.check("bytes of payloads", self.row.payload_bytes, bytes, self.payload_bytes_max)
     }
 
-    /// Sessions are counted when they begin; here they only have to fit.
+    /// Only checks the quota; sessions are charged when they start.
     fn check_sessions(&self, new: u64) -> Result<(), Refusal> {
         self.check("sessions", self.row.sessions, new, self.sessions_max)
     }
@@ -101,7 +101,7 @@ fn limit(registered: u64, default: u64) -> u64 {
     if registered == 0 { default } else { registered }
 }
 
-/// Counts what could be handed over of the payloads of an event. What is longer than any payload is kept somewhere else.
+/// Returns the uploadable bytes of an event's payloads. Content above the payload size limit is stored elsewhere and not counted.
 pub(crate) fn payload_bytes(event: &v1::Event) -> u64 {
     let sizes = event.payloads.iter().map(|commitment| commitment.size_bytes);
     sizes.filter(|bytes| *bytes <= PAYLOAD_BYTES_MAX as u64).sum()

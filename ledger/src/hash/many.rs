@@ -1,7 +1,7 @@
-//! Many hashes under one context at once: BLAKE3 compresses up to sixteen inputs side by side in little more than the time of one.
+//! Batch hashing under one context. With SIMD, BLAKE3 compresses up to sixteen inputs in little more than the time of one.
 //!
-//! Always true: each is what [`blake3::Hasher`] makes of that input alone. How the library compresses side by side it does not
-//! promise to keep, so its version is pinned, and a test compares the two.
+//! Invariant: each result equals that of [`blake3::Hasher`] on the input alone. The library's batch API is unstable, so its version is
+//! pinned and a test compares the two.
 
 use blake3::IncrementCounter;
 use blake3::hazmat::ContextKey;
@@ -9,7 +9,7 @@ use blake3::platform::{Platform, le_bytes_from_words_32, words_from_le_bytes_32}
 
 use super::Hash;
 
-// Section 2.2 of the BLAKE3 paper: what a block is.
+// Block flags, from section 2.2 of the BLAKE3 paper.
 const CHUNK_START: u8 = 1;
 const CHUNK_END: u8 = 1 << 1;
 const ROOT: u8 = 1 << 3;
@@ -17,12 +17,12 @@ const DERIVE_KEY_MATERIAL: u8 = 1 << 6;
 
 const BLOCK_LENGTH: u8 = 64;
 const BLOCK: usize = BLOCK_LENGTH as usize;
-/// Inputs that the widest registers take.
+/// The number of lanes in the widest SIMD registers.
 const LANES: usize = 16;
-/// What is longer is a tree of its own, which the library hashes side by side by itself.
+/// Longer inputs form a tree, which the library already hashes with SIMD.
 const CHUNK: usize = 16 * BLOCK;
 
-/// One context, under which inputs are hashed side by side.
+/// Hashes batches of inputs under one context.
 pub(super) struct SideBySide {
     key: ContextKey,
     words: [u32; 8],
@@ -66,7 +66,7 @@ impl SideBySide {
     pub(super) fn texts(&self, inputs: &[impl AsRef<[u8]>]) -> Vec<Hash> {
         let mut hashes = vec![Hash::ZERO; inputs.len()];
         let mut waiting: Vec<(&[u8], &mut Hash)> = inputs.iter().map(AsRef::as_ref).zip(&mut hashes).collect();
-        // Those of one number of blocks before the last one go side by side.
+        // Inputs with the same number of blocks are batched together.
         waiting.sort_unstable_by_key(|(input, _)| blocks_before_last(input));
         for alike in waiting.chunk_by_mut(|one, other| blocks_before_last(one.0) == blocks_before_last(other.0)) {
             alike.chunks_mut(LANES).for_each(|lanes| self.alike(lanes));
@@ -74,7 +74,7 @@ impl SideBySide {
         hashes
     }
 
-    /// Hashes some inputs that have as many blocks.
+    /// Hashes inputs that have the same number of blocks.
     fn alike(&self, lanes: &mut [(&[u8], &mut Hash)]) {
         macro_rules! side_by_side {
             ($($count:literal)*) => {
@@ -87,7 +87,7 @@ impl SideBySide {
         side_by_side!(1 2 3 4 5 6 7 8 9 10 11 12 13 14 15);
     }
 
-    /// Hashes inputs whose last block begins behind `N` bytes.
+    /// Hashes inputs whose last block starts after `N` bytes.
     fn behind<const N: usize>(&self, lanes: &mut [(&[u8], &mut Hash)]) {
         let beginnings = std::array::from_fn(|lane| lanes.get(lane).and_then(|(input, _)| input.first_chunk()).unwrap_or(&[0; N]));
         for (begun, (input, hash)) in self.full(&beginnings, lanes.len(), 0).iter().zip(lanes) {
@@ -97,7 +97,7 @@ impl SideBySide {
 
     /// Compresses the first `count` inputs.
     fn full<const N: usize>(&self, inputs: &[&[u8; N]; LANES], count: usize, end: u8) -> [[u8; 32]; LANES] {
-        // The library has code for 16, 8 and 4 inputs. It would hash what is left over one by one, so idle lanes are cheaper.
+        // The library has code for 16, 8 and 4 inputs. It would hash the remainder one by one, so idle lanes are cheaper.
         let inputs = inputs.get(..if count > 1 { count.next_power_of_two().max(4) } else { count }).unwrap_or(inputs);
         let mut out = [[0; 32]; LANES];
         self.platform.hash_many(

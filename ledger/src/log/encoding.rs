@@ -10,11 +10,11 @@ use prost::Message as _;
 use crate::hash::Hash;
 use crate::ids::{EntryIndex, UnixNanos};
 
-/// An event and what was decided about it.
+/// An event and its decision.
 pub(crate) struct Recorded<'a> {
     pub(crate) event: &'a v1::Event,
     pub(crate) exact: &'a [u8],
-    /// Of its batch.
+    /// The statement of its batch.
     pub(crate) statement: &'a v1::BatchStatement,
     pub(crate) offset: u32,
     /// Without the digests of facts and rules.
@@ -45,7 +45,7 @@ impl Position<'_> {
     }
 }
 
-/// Where an entry and its parts lie in the bytes that it was written to.
+/// The offsets of an entry and its parts in the output buffer.
 #[derive(Clone, Debug)]
 pub(super) struct Layout {
     entry: Range<usize>,
@@ -75,7 +75,7 @@ impl Layout {
     }
 }
 
-/// Writes an entry that is no event.
+/// Writes a non-event entry.
 pub(super) fn other(out: &mut Vec<u8>, core: &v1::EntryCore) -> Layout {
     framed(out, core.encoded_len(), core.session.is_some(), |to| {
         core.encode_raw(to.0);
@@ -84,22 +84,22 @@ pub(super) fn other(out: &mut Vec<u8>, core: &v1::EntryCore) -> Layout {
 }
 
 /// Writes the entry of an event.
-pub(super) fn event(out: &mut Vec<u8>, (index, now): (EntryIndex, UnixNanos), session: Option<&Position<'_>>, of: &Recorded<'_>) -> Layout {
-    framed(out, of.exact.len(), session.is_some(), |to| {
+pub(super) fn event(out: &mut Vec<u8>, (index, now): (EntryIndex, UnixNanos), session: Option<&Position<'_>>, recorded: &Recorded<'_>) -> Layout {
+    framed(out, recorded.exact.len(), session.is_some(), |to| {
         to.uint64(1, index.0);
         to.fixed64(2, now.0);
         session.iter().for_each(|session| to.message(3, 0, |to| session.write(to)));
-        let behind_digest = to.message(4, 0, |to| decision(to, of));
+        let behind_digest = to.message(4, 0, |to| decision(to, recorded));
         let decided = to.0.len();
-        to.message(10, of.exact.len(), |to| {
-            to.message(1, 0, |to| place(to, of));
-            to.bytes(2, of.exact);
+        to.message(10, recorded.exact.len(), |to| {
+            to.message(1, 0, |to| place(to, recorded));
+            to.bytes(2, recorded.exact);
         });
         Some(behind_digest + to.0.len() - decided)
     })
 }
 
-/// Writes the entry around a core. `core` returns how many of its bytes follow the digest of its facts: its beginning may yet move.
+/// Writes the entry around a core. `core` returns how many of its bytes follow the facts digest, because its start may still shift.
 fn framed(out: &mut Vec<u8>, at_least: usize, has_session: bool, core: impl FnOnce(&mut Writer<'_>) -> Option<usize>) -> Layout {
     let (begin, mut to) = (out.len(), Writer(out));
     let (behind_digest, length) = to.message(1, at_least, |to| {
@@ -114,9 +114,9 @@ fn framed(out: &mut Vec<u8>, at_least: usize, has_session: bool, core: impl FnOn
 }
 
 /// Returns how many bytes follow the digest of the facts.
-fn decision(to: &mut Writer<'_>, of: &Recorded<'_>) -> usize {
-    to.enumeration(1, of.decision.verdict);
-    for v1::Finding { rule_id, severity, kind, containment_id } in &of.decision.findings {
+fn decision(to: &mut Writer<'_>, recorded: &Recorded<'_>) -> usize {
+    to.enumeration(1, recorded.decision.verdict);
+    for v1::Finding { rule_id, severity, kind, containment_id } in &recorded.decision.findings {
         to.message(2, 0, |to| {
             to.bytes(1, rule_id.as_bytes());
             to.enumeration(2, *severity);
@@ -126,19 +126,19 @@ fn decision(to: &mut Writer<'_>, of: &Recorded<'_>) -> usize {
     }
     to.bytes(3, &Hash::ZERO.0);
     let digested = to.0.len();
-    of.rule_set.iter().for_each(|digest| to.bytes(4, &digest.0));
-    to.bytes(5, &of.decision.action_digest);
-    to.uint64(6, of.decision.same_call_as);
+    recorded.rule_set.iter().for_each(|digest| to.bytes(4, &digest.0));
+    to.bytes(5, &recorded.decision.action_digest);
+    to.uint64(6, recorded.decision.same_call_as);
     to.0.len() - digested
 }
 
-fn place(to: &mut Writer<'_>, of: &Recorded<'_>) {
-    to.bytes(1, of.statement.collector_id.as_bytes());
-    to.uint64(2, of.statement.lane.into());
-    to.uint64(3, of.statement.epoch);
-    to.uint64(4, of.statement.sequence);
-    to.uint64(5, of.offset.into());
-    to.uint64(6, of.statement.event_count.into());
+fn place(to: &mut Writer<'_>, recorded: &Recorded<'_>) {
+    to.bytes(1, recorded.statement.collector_id.as_bytes());
+    to.uint64(2, recorded.statement.lane.into());
+    to.uint64(3, recorded.statement.epoch);
+    to.uint64(4, recorded.statement.sequence);
+    to.uint64(5, recorded.offset.into());
+    to.uint64(6, recorded.statement.event_count.into());
 }
 
 #[cfg(test)]
@@ -151,7 +151,7 @@ mod tests {
     const DIGEST: Hash = Hash([5; 32]);
     const ROOT: Hash = Hash([7; 32]);
 
-    /// Asserts that what was written behind other bytes is the encoding of `core`, once its hashes are set.
+    /// Asserts that the bytes written after a prefix are the encoding of `core`, once its hashes are set.
     fn compare(core: &v1::EntryCore, write: impl FnOnce(&mut Vec<u8>) -> Layout) {
         let mut bytes = vec![9; 3];
         let layout = write(&mut bytes);

@@ -1,9 +1,8 @@
-//! Which entries carry a key, and that there are no others: lists of entries by key, one map over all of them, commitments to
-//! the map in the log, and answers that prove themselves.
+//! Completeness proofs: which entries carry a key, and that no others do. Consists of per-key entry lists, one map over all lists,
+//! commitments to the map in the log, and self-verifying query results.
 //!
-//! What it holds: the tables of [`Table::OF_ONE_NODE`](crate::Table::OF_ONE_NODE), which a node makes for itself out of the
-//! entries. What is always true: rows and roots follow from the entries alone. What it does not do: decide when to commit, or
-//! whom to believe.
+//! It owns the tables of [`Table::OF_ONE_NODE`](crate::Table::OF_ONE_NODE), which each node builds locally. Invariant: rows and roots are
+//! derived from the entries alone. It does not decide when to commit or whom to trust.
 
 mod commitment;
 mod counts;

@@ -1,4 +1,4 @@
-//! Reads the registry page by page: sessions, agents, collectors, roles, and the commands that vouch for keys.
+//! Paginated reads of the registry: sessions, agents, collectors, roles, and the commands that register keys.
 
 mod containment;
 mod deciding;
@@ -30,7 +30,7 @@ pub use signatures::signatures;
 pub use succession::{command_index, first_receipt, genesis, grants_of, is_unconfirmed, logs, registrar_keys};
 pub use waiting::over_by;
 
-/// Entries that are read before their bytes are counted.
+/// Entries read between checks of the byte limit.
 const ENTRIES_AT_ONCE: usize = 16;
 
 /// Returns the name of the log, empty before genesis.
@@ -41,7 +41,7 @@ pub fn origin(store: &impl Store) -> Result<String, StoreFault> {
     Ok(row::read::<HeadRow>(store, Table::Head, key::SINGLE)?.unwrap_or_default().origin)
 }
 
-/// Returns the apply version in force, 0 before genesis.
+/// Returns the active apply version, 0 before genesis.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
@@ -49,7 +49,7 @@ pub fn apply_version(store: &impl Store) -> Result<u32, StoreFault> {
     Ok(row::read::<HeadRow>(store, Table::Head, key::SINGLE)?.unwrap_or_default().apply_version)
 }
 
-/// What a state says of itself.
+/// The head of a state: its size, root and digest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Head {
     /// Entries in the log.
@@ -73,7 +73,7 @@ pub fn head(store: &impl Store) -> Result<Head, StoreFault> {
     Ok(Head { size: TreeSize(head.size), root: tree.root(), state_digest })
 }
 
-/// Returns when an entry was committed; `None` when it is not there.
+/// Returns an entry's commit time; `None` if the entry is missing.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
@@ -90,8 +90,8 @@ pub fn last_committed(store: &impl Store) -> Result<UnixNanos, StoreFault> {
     Ok(UnixNanos(row::read::<HeadRow>(store, Table::Head, key::SINGLE)?.unwrap_or_default().last_unix_ns))
 }
 
-/// Returns the exact bytes of entries from `from` on and before `to`: as many as come to `bytes`, the last one whole, and at
-/// most `limit`. Reads little more than it returns, however large the entries are.
+/// Returns the exact bytes of the entries `from..to`, stopping at `limit` entries or after the entry that reaches `bytes`. Reads little
+/// more than it returns, however large the entries are.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
@@ -163,7 +163,7 @@ fn collector_summary(row: CollectorRow) -> v1::CollectorSummary {
     v1::CollectorSummary { registration: row.registration, valid_from_index: row.valid_from, revoked_at_index: row.revoked_at.unwrap_or(0) }
 }
 
-/// Lists collectors whose key stands behind that of `after`.
+/// Lists collectors after the cursor `after`, in key order.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
@@ -173,7 +173,7 @@ pub fn collectors(store: &impl Store, after: &str, limit: usize) -> Result<Vec<v
     rows.iter().map(|row| decode(Table::Collectors, &row.key, &row.value).map(collector_summary)).collect()
 }
 
-/// Lists operators whose key stands behind that of `after`, revoked ones too.
+/// Lists operators, including revoked ones, after the cursor `after`, in key order.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
@@ -184,7 +184,7 @@ pub fn operators(store: &impl Store, after: &str, limit: usize) -> Result<Vec<v1
     rows.iter().map(|row| decode(Table::Operators, &row.key, &row.value).map(summary)).collect()
 }
 
-/// Lists the roles that client certificates hold, behind the row `after`, and says behind which the next page begins.
+/// Lists the role grants of client certificates after the cursor `after`, and returns the next cursor.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails or a row is damaged.
@@ -200,8 +200,8 @@ pub fn grants(store: &impl Store, after: &[u8], limit: usize) -> Result<(Vec<v1:
     Ok((rows.iter().map(grant).collect::<Result<_, _>>()?, next))
 }
 
-/// Lists the agents of a tenant in one state, or in any when `state` is unspecified, and says behind which the next page begins.
-/// Looks at no more than [`LOOKED_AT_MAX`] of them: a page may be short, or empty, and not be the last.
+/// Lists a tenant's agents in one state, or in any if `state` is unspecified, and returns the next cursor. Scans at most [`LOOKED_AT_MAX`]
+/// agents, so a page may be short or empty without being the last.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
@@ -284,7 +284,7 @@ pub fn collectors_of(store: &impl Store, tenant: &str, after: &str, limit: usize
     Ok(found)
 }
 
-/// Tells whether an identity holds a role for a tenant, or for all of them.
+/// Returns whether an identity holds a role for a tenant, or for all of them.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
@@ -297,7 +297,7 @@ pub fn holds_role(store: &impl Store, spiffe_id: &str, role: v1::Role, tenant: &
     Ok(Held::No)
 }
 
-/// Tells whether an identity holds a role for any tenant.
+/// Returns whether an identity holds a role for any tenant.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
@@ -311,14 +311,14 @@ pub fn holds_role_anywhere(store: &impl Store, spiffe_id: &str, role: v1::Role) 
 /// Whether a role is held.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Held {
-    /// It is.
+    /// The role is held.
     Yes,
-    /// It is not.
+    /// The role is not held.
     No,
 }
 
-/// Returns the indexes of the entries that vouch for the keys of a collector: genesis, then commands on operators, nodes
-/// and the collector itself, in the tree of `size`.
+/// Returns the indexes of the entries that establish a collector's keys in the tree of `size`: genesis, then commands on operators, nodes
+/// and the collector itself.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.

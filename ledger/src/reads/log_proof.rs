@@ -1,4 +1,4 @@
-//! Reads the log tree out of its tiles: roots, paths and tiles of any size that was ever reached.
+//! Reads the log tree from its tiles: roots, paths and tiles at any past size.
 //!
 //! A full level-0 tile is one row, the hashes of higher levels are a row each, and the tile that is not full is hashed
 //! from its entries: so a proof reads a handful of rows, and an append adds a 256th of a row.
@@ -44,12 +44,12 @@ impl Leaves {
 }
 
 impl<'a, S: Store> LogTree<'a, S> {
-    /// Looks at the first `size` entries of `store`. The caller has made sure that there are as many.
+    /// Opens the tree over the first `size` entries of `store`. The caller must ensure that they exist.
     pub fn new(store: &'a S, size: TreeSize) -> Self {
         Self { store, first: size.start().0, size: size.leaves(), tiles: HashMap::new() }
     }
 
-    /// Returns the place of an entry in the tree; `None` beyond the size, and for an entry of another log.
+    /// Returns an entry's leaf position; `None` beyond the size, or for an entry of another log.
     fn place(&self, index: EntryIndex) -> Option<u64> {
         index.0.checked_sub(self.first).filter(|place| *place < self.size)
     }
@@ -88,8 +88,7 @@ impl<'a, S: Store> LogTree<'a, S> {
         Ok(Some(path))
     }
 
-    /// Returns the hashes that, with those of the listed leaves, make the root; nothing when none is listed. `indexes` rise
-    /// strictly, all below the size.
+    /// Returns the set proof for the listed leaves; empty if none is listed. `indexes` must be strictly ascending and below the size.
     ///
     /// # Errors
     /// As [`Self::root`].

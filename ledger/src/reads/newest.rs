@@ -27,22 +27,22 @@ const LAST_ENTRIES: u64 = 400;
 /// [`StoreFault`] when the store fails or holds damaged rows.
 pub fn find_sessions(
     store: &impl Store,
-    asked: &v1::FindSessionsRequest,
+    request: &v1::FindSessionsRequest,
     limit: usize,
     size: TreeSize,
 ) -> Result<v1::FindSessionsResponse, StoreFault> {
-    let filter = asked.filter.clone().unwrap_or_default();
+    let filter = request.filter.clone().unwrap_or_default();
     let keys = [(Dimension::Tool, &filter.tool), (Dimension::Resource, &filter.resource)];
     let keys: Vec<_> =
-        keys.iter().filter(|(_, value)| !value.is_empty()).map(|(of, value)| map_key(*of, &asked.tenant_id, value)).collect();
+        keys.iter().filter(|(_, value)| !value.is_empty()).map(|(of, value)| map_key(*of, &request.tenant_id, value)).collect();
     let size = if keys.is_empty() { size } else { size.min(KeyIndex::open(store)?.size()) };
     let lists = keys.into_iter().map(|key| List::open(store, key)).collect::<Result<Vec<_>, _>>()?;
     let mut page = v1::FindSessionsResponse { size: size.0, ..Default::default() };
     if lists.iter().any(|list| list.count() == 0) {
         return Ok(page);
     }
-    let mut search = Search { store, tenant: &asked.tenant_id, filter: &filter, lists, size, read: 0 };
-    let before = if asked.before == 0 { u64::MAX } else { asked.before };
+    let mut search = Search { store, tenant: &request.tenant_id, filter: &filter, lists, size, read: 0 };
+    let before = if request.before == 0 { u64::MAX } else { request.before };
     let range = KeyRange { from: &0_u64.to_be_bytes(), to: &before.to_be_bytes() };
     for (looked_at, row) in (1..).zip(store.scan(Table::SessionHeads, range, Direction::Descending, LOOKED_AT_MAX)?) {
         page.sessions.extend(search.look_at(&decode(Table::SessionHeads, &row.key, &row.value)?)?);
@@ -151,12 +151,12 @@ fn any(store: &impl Store, session: &SessionAt, mut is_it: impl FnMut(EntryIndex
     Ok(false)
 }
 
-fn happened(of: &Carrier) -> u64 {
-    of.event.as_ref().map_or(of.core.committed_unix_ns, |event| event.observed_unix_ns)
+fn happened(carrier: &Carrier) -> u64 {
+    carrier.event.as_ref().map_or(carrier.core.committed_unix_ns, |event| event.observed_unix_ns)
 }
 
-fn purpose(of: &v1::Event) -> &str {
-    match (&of.attribution, &of.body) {
+fn purpose(event: &v1::Event) -> &str {
+    match (&event.attribution, &event.body) {
         (Some(it), _) if !it.purpose_id.is_empty() => &it.purpose_id,
         (_, Some(Body::IntentDeclared(it))) => &it.declared_purpose,
         (_, Some(Body::ActionIntent(it))) => &it.declared_purpose,

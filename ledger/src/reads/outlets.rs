@@ -1,4 +1,4 @@
-//! Reads outlets, their outboxes and what followed a containment, page by page.
+//! Paginated reads of outlets, their outboxes, and the entries that followed a containment.
 
 use proofline_proto::v1;
 
@@ -10,49 +10,49 @@ use crate::limits::OUTLETS_MAX;
 use crate::row::{self, CaseRow, OutboxRow, OutletRow, decode};
 use crate::store::{Direction, KeyRange, Store, StoreFault, Table};
 
-/// An outlet and how it stands.
+/// An outlet and its status.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OutletAt {
     /// Its registration.
     pub outlet: v1::Outlet,
-    /// Whether it is sent to.
+    /// Its delivery state.
     pub state: v1::OutletState,
     /// The entry that put it into that state.
     pub state_by: EntryIndex,
-    /// Since when it is sent to, or was.
+    /// When it last became active.
     pub active_since: UnixNanos,
-    /// Messages that wait.
+    /// The number of queued messages.
     pub pending: u64,
     /// Whether a `stream-updated` is among them.
     pub update_waits: bool,
-    /// Messages that found no room.
+    /// Messages dropped because the queue was full.
     pub dropped: u64,
-    /// Changes about a subject that it cannot name.
+    /// Changes whose subject it cannot address.
     pub not_addressable: u64,
     /// Its newest delivery.
     pub last: Option<EntryIndex>,
 }
 
-/// A message that waits.
+/// A message in an outbox.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Waiting {
-    /// Its id, for ever the same.
+    /// Its stable id.
     pub jti: String,
     /// The change that it is about.
     pub entry: EntryIndex,
-    /// Its place among the messages about that change.
+    /// Its ordinal among the messages about that change.
     pub ordinal: u32,
     /// Number of the containment.
     pub containment: u64,
     /// When the change was committed.
     pub committed: UnixNanos,
-    /// What it says beside the change.
+    /// Its content, in addition to the change.
     pub signal: v1::Signal,
-    /// Another outlet has it, too.
+    /// It was also enqueued for the escalation outlet.
     pub is_escalated: bool,
-    /// The outlet that it came from, empty when it came from none.
+    /// The outlet that escalated it; empty if none did.
     pub escalated_from: String,
-    /// When it goes on to another outlet, unless it is acknowledged before.
+    /// When it escalates unless acknowledged first.
     pub escalates_at: Option<UnixNanos>,
 }
 
@@ -80,7 +80,7 @@ fn standing(row: OutletRow) -> OutletAt {
     }
 }
 
-/// Returns messages that wait for an outlet, at most `limit` of them: the oldest first, or the newest.
+/// Returns at most `limit` queued messages of an outlet, oldest or newest first.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
@@ -114,7 +114,7 @@ pub fn waiting(
         .collect()
 }
 
-/// Returns the entries that record deliveries of an outlet, behind `after`, at most `limit` of them.
+/// Returns at most `limit` entries that record deliveries of an outlet, after `after`.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
@@ -124,7 +124,7 @@ pub fn deliveries_of_outlet(store: &impl Store, outlet: &str, after: EntryIndex,
     indexes(store, Table::Deliveries, KeyRange { from: &from, to: &key::behind(&prefix) }, limit)
 }
 
-/// Returns the entries of what followed a containment, behind `after`: events that it covered, and deliveries.
+/// Returns the entries that followed a containment, after `after`: events that it covered, and deliveries.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.

@@ -1,4 +1,4 @@
-//! What the log says about payloads, for whoever keeps them: what was committed to, what is erased, what is past its time, what is held.
+//! Payload status for the payload store: what is committed to, erased, past retention, or held.
 
 use proofline_proto::v1;
 use prost::Message as _;
@@ -24,39 +24,39 @@ pub struct CommittedPayload {
     pub index: EntryIndex,
     /// When it was committed.
     pub committed: UnixNanos,
-    /// Whose event it is.
+    /// The collector of the event.
     pub collector: String,
     /// Tenant of the event.
     pub tenant: String,
-    /// Whose the content is; `None` where the entry does not say.
+    /// The data subject; `None` if the entry names none.
     pub subject: Option<Subject>,
-    /// What was promised.
+    /// The commitment.
     pub commitment: v1::Commitment,
     event: v1::Event,
     entry: Vec<u8>,
 }
 
-/// Why some bytes are not what was committed to.
+/// Why a payload does not match its commitment.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum WrongPayload {
-    /// Another length.
+    /// The length differs.
     #[error("the content has {actual} bytes, the commitment says {committed}")]
     Size {
-        /// What came.
+        /// The actual length.
         actual: u64,
-        /// What was promised.
+        /// The committed length.
         committed: u64,
     },
-    /// Not 32 bytes.
+    /// The salt is not 32 bytes.
     #[error("the salt has {0} bytes, and must have 32")]
     Salt(usize),
-    /// Another content, or another salt.
+    /// The content or the salt differs.
     #[error("content and salt do not give the digest of the commitment")]
     Digest,
 }
 
 impl CommittedPayload {
-    /// Finds the commitment with a digest in an event; `None` when the entry is no event, or does not have it.
+    /// Finds the commitment with a digest in an event; `None` if the entry is not an event or has no such commitment.
     ///
     /// # Errors
     /// [`StoreFault`] when the store fails.
@@ -65,7 +65,7 @@ impl CommittedPayload {
         Ok(entry.and_then(|entry| Self::of(&entry, digest)))
     }
 
-    /// The same in the exact bytes of an entry.
+    /// Like [`Self::find`], in the exact bytes of an entry.
     #[must_use]
     pub fn of(entry: &[u8], digest: &[u8]) -> Option<Self> {
         let (_, core) = entry::parse(entry)?;
@@ -104,7 +104,7 @@ impl CommittedPayload {
         if is_promised { Ok(()) } else { Err(WrongPayload::Digest) }
     }
 
-    /// Returns a hold in force that covers it.
+    /// Returns an active hold that covers it.
     ///
     /// # Errors
     /// [`StoreFault`] when the store fails.
@@ -122,7 +122,7 @@ impl CommittedPayload {
         Ok(erasure.filter(|erasure| erasure.index > self.index))
     }
 
-    /// Tells whether its tenant's retention lets it go: it is past its time, and nothing holds it.
+    /// Returns its retention status. It may be deleted once it is past retention and no hold covers it.
     ///
     /// # Errors
     /// [`StoreFault`] when the store fails.
@@ -139,27 +139,27 @@ impl CommittedPayload {
     }
 }
 
-/// What retention says of a payload.
+/// The retention status of a payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
     /// It is kept.
     InTime,
-    /// It would go, and a hold keeps it.
+    /// It is past retention, but a hold preserves it.
     Held,
-    /// It goes.
+    /// It is past retention and may be deleted.
     Past,
 }
 
 /// An erasure that was granted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Erasure {
-    /// Which one of all, from 1.
+    /// Its ordinal among all erasures, from 1.
     pub ordinal: u64,
-    /// Its entry: what entries before it committed to is gone.
+    /// Its entry. It erases the payloads that earlier entries committed to.
     pub index: EntryIndex,
     /// When it was committed.
     pub committed: UnixNanos,
-    /// Who was forgotten.
+    /// The erased subject.
     pub subject: Subject,
 }
 
@@ -170,7 +170,7 @@ impl Erasure {
     }
 }
 
-/// Returns the newest erasure of a subject; its ordinal is not looked up, and 0.
+/// Returns the latest erasure of a subject. Its ordinal is not looked up and is 0.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
@@ -178,7 +178,7 @@ pub fn erasure(store: &impl Store, subject: &Subject) -> Result<Option<Erasure>,
     Ok(row::read::<ErasureRow>(store, Table::Erasures, &subject.key())?.map(|row| Erasure::of(0, row)))
 }
 
-/// Returns erasures behind the one with the ordinal `after`, in the order of the log.
+/// Returns the erasures after the ordinal `after`, in log order.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
@@ -206,7 +206,7 @@ pub struct Retention {
 }
 
 impl Retention {
-    /// Returns the time before which payloads are past theirs, counted from the newest committed time.
+    /// Returns the time before which payloads are past retention, counted from the latest commit time.
     #[must_use]
     pub fn cutoff(&self, now: UnixNanos) -> UnixNanos {
         UnixNanos(now.0.saturating_sub(u64::from(self.days).saturating_mul(DAY_NS)))
@@ -225,7 +225,7 @@ pub fn retention(store: &impl Store, tenant: &str) -> Result<Option<Retention>, 
     Ok(row::read::<RetentionRow>(store, Table::Retention, &key::text(tenant))?.map(Retention::of))
 }
 
-/// Lists the retention of tenants behind one, in the order of their keys.
+/// Lists the retention settings of the tenants after `after`, in key order.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
@@ -235,7 +235,7 @@ pub fn retentions(store: &impl Store, after: &str, limit: usize) -> Result<Vec<R
     rows.iter().map(|row| Ok(Retention::of(decode(Table::Retention, &row.key, &row.value)?))).collect()
 }
 
-/// Returns holds in force on a tenant's things, and on every tenant, at most `limit` of each.
+/// Returns the active holds within a tenant and the global ones, at most `limit` of each.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.

@@ -16,7 +16,7 @@ use crate::row::{self, SessionHeadRow, SessionRow, StatementRow};
 use crate::set_proof::{Subtree, root_over, set_proof};
 use crate::store::{Direction, KeyRange, Store, StoreFault, Table};
 
-/// Our hashes in the shape that `rs_merkle` wants.
+/// Adapts our hashes to `rs_merkle`.
 #[derive(Clone)]
 struct Content;
 
@@ -236,7 +236,7 @@ impl SignedBatch {
         path(&self.leaves, usize::try_from(offset).ok()?)
     }
 
-    /// Returns the hashes that, with those of the events at `offsets`, which rise, make the root that the collector signed.
+    /// Returns the set proof from the events at the ascending `offsets` to the root that the collector signed.
     ///
     /// # Errors
     /// [`StoreFault`] when the batch has fewer events than its statement says.
@@ -252,7 +252,7 @@ impl SignedBatch {
 
 /// Returns the batch leaf of an entry that came in a batch.
 fn event_leaf(entry: Bytes) -> Option<Hash> {
-    // Without a copy of the event: a page may need the leaves of many thousands.
+    // Avoid copying the event: a page may need many thousands of leaves.
     match v1::EntryCore::decode(v1::Entry::decode(entry).ok()?.core).ok()?.body? {
         Body::Event(event) => Some(ContentHash::leaf(&event.event)),
         Body::Rejection(rejection) => Hash::from_slice(&rejection.event_leaf),

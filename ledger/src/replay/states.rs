@@ -1,4 +1,4 @@
-//! What a replay compares state commitments with: the map over the entries, and the digests of the states behind them.
+//! The values that a replay checks state commitments against: the map over the entries, and the state digests.
 
 use std::collections::BTreeMap;
 
@@ -17,21 +17,21 @@ pub(super) struct States {
 }
 
 impl States {
-    /// Takes note of the state behind a submission.
+    /// Records the state digest after a submission.
     pub(super) fn reached(&mut self, size: TreeSize, digest: Hash) {
         self.digests.insert(size.0, digest);
     }
 
-    /// Compares a commitment, entry `index`, with what the entries that it covers give.
+    /// Checks the commitment in entry `index` against the entries that it covers.
     pub(super) fn check(
         &mut self,
         store: &mut impl WritableStore,
         index: EntryIndex,
-        said: &v1::StateCommitment,
+        commitment: &v1::StateCommitment,
     ) -> Result<(), Divergence> {
-        let size = TreeSize(said.size);
+        let size = TreeSize(commitment.size);
         let recorded = |bytes: &[u8]| Hash::from_slice(bytes).ok_or(Divergence::Unreadable(index));
-        let (map_root, state_digest) = (recorded(&said.map_root)?, recorded(&said.state_digest)?);
+        let (map_root, state_digest) = (recorded(&commitment.map_root)?, recorded(&commitment.state_digest)?);
         let computed = *self.digests.get(&size.0).ok_or(Divergence::NoState { index, size })?;
         if computed != state_digest {
             return Err(Divergence::OtherState { index, size, recorded: state_digest, computed });

@@ -1,18 +1,18 @@
-//! What the annotations of a rule say.
+//! Parses the annotations of a rule.
 
 use cedar_policy::Policy;
 use proofline_proto::v1;
 
 use super::check::RuleFault;
 
-/// What follows when a rule matches, the milder first.
+/// The consequence of a match, mildest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Consequence {
     /// A finding, nothing else.
     Alert,
-    /// The person must authenticate anew.
+    /// The user must re-authenticate.
     StepUp,
-    /// Somebody else must approve the exact action.
+    /// Another person must approve the exact action.
     RequireApproval,
     /// The event is denied.
     Deny,
@@ -68,25 +68,25 @@ impl Consequence {
     }
 }
 
-/// Whether a rule acts.
+/// Whether a rule is enforced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// What it says follows.
+    /// Its consequence applies.
     Enforce,
-    /// It leaves a finding, and nothing follows.
+    /// It only produces a finding.
     Observe,
 }
 
-/// What is said of a rule beside its conditions.
+/// A rule's metadata, from its annotations.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rule {
-    /// `@id`: stands in every finding.
+    /// `@id`, recorded in every finding.
     pub id: String,
     /// `@containment`.
     pub consequence: Consequence,
     /// `@severity`.
     pub severity: v1::Severity,
-    /// `@on_error`; without it, a critical rule does when it errs what it does when it matches, and any other alerts.
+    /// `@on_error`. By default, an error in a critical rule has the rule's own consequence, and an error in any other rule alerts.
     pub on_error: Consequence,
     /// `@mode`.
     pub mode: Mode,
@@ -94,7 +94,7 @@ pub struct Rule {
     pub asi: String,
     /// `@description`.
     pub description: String,
-    /// `@with_identities`: what contains a session also contains the credentials and agent instances that it is seen with.
+    /// `@with_identities`: containing a session also contains the credentials and agent instances that it uses.
     pub with_identities: bool,
 }
 
@@ -175,7 +175,7 @@ fn severity(policy: &Policy, faults: &mut Vec<RuleFault>) -> v1::Severity {
     }
 }
 
-/// Ids sort as they read, and none can be taken for a finding of the ledger's own, which has a slash.
+/// Ids sort as they read, and cannot be confused with built-in findings, whose ids have a slash.
 fn is_rule_id(id: &str) -> bool {
     let is_allowed = |it: u8| it.is_ascii_alphanumeric() || matches!(it, b'-' | b'_' | b'.');
     !id.is_empty() && id.len() <= 64 && id.bytes().all(is_allowed)

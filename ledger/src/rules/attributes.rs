@@ -1,4 +1,4 @@
-//! The attributes that rules may use, each read from the facts under its own name; and the schema that follows from them.
+//! The attributes available to rules, each read from the fact of the same name, and the schema derived from them.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -19,7 +19,7 @@ enum Read {
     Set(fn(&Facts) -> &[String]),
 }
 
-/// What an attribute is over some facts.
+/// An attribute's value for some facts.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Reading<'a> {
     Bool(bool),
@@ -83,7 +83,7 @@ macro_rules! attributes {
     (@ Set $name:ident) => { Attribute { name: stringify!($name), read: Read::Set(|facts| &facts.$name) } };
 }
 
-/// Every fact is an attribute; a test compares this list with the contract.
+/// Every fact is an attribute; a test compares this list with the protobuf schema.
 pub(super) const ATTRIBUTES: &[Attribute] = attributes! {
     Text {
         action tenant agent session vantage tool server status error_type environment credential_kind credential_audience purpose

@@ -1,4 +1,4 @@
-//! Checks a rule set before it is let in: a set that is wrong is refused whole, with the place and the reason of every fault.
+//! Validates a rule set before activation. An invalid set is refused whole, with the location and reason of every fault.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr as _;
@@ -17,11 +17,11 @@ use crate::limits::{RULE_BYTES_MAX, RULE_DEPTH_MAX, RULES_BYTES_MAX, RULES_MAX};
 /// What is wrong with a rule set, and where.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub struct RuleProblem {
-    /// Line of the text, from 1; 0 when the fault is of the set as a whole.
+    /// Line of the text, from 1; 0 if the fault concerns the whole set.
     pub line: usize,
     /// Column of the line, from 1.
     pub column: usize,
-    /// Id of the rule; empty when it has none, or the text could not be read so far.
+    /// Id of the rule; empty if it has none, or parsing failed before it.
     pub rule: String,
     /// What is wrong.
     pub fault: RuleFault,
@@ -42,38 +42,38 @@ impl std::fmt::Display for RuleProblem {
 /// What can be wrong with a rule set.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum RuleFault {
-    /// It is no Cedar.
+    /// The text is not valid Cedar.
     #[error("{0}")]
     Syntax(String),
-    /// It does not fit the schema: a name that does not exist, a comparison of two kinds, an action that is none.
+    /// It violates the schema: an unknown name, a type mismatch, or an unknown action.
     #[error("{0}")]
     Schema(String),
-    /// Only `forbid` says what follows.
+    /// The policy is a `permit`; rules must be `forbid`.
     #[error("a rule must be a `forbid`: what no rule forbids is allowed")]
     Permit,
-    /// Templates have no place to get their values from.
+    /// Templates are not supported, because nothing supplies their values.
     #[error("templates (`?principal`, `?resource`) are not supported")]
     Template,
-    /// Two rules of one name.
+    /// Two rules have the same id.
     #[error("another rule has this id")]
     DuplicateId,
     /// The id is missing or not usable.
     #[error("`@id` must be 1 to 64 letters, digits, `-`, `_` or `.`, and is {0:?}")]
     BadId(String),
-    /// An annotation that every rule has is missing.
+    /// A required annotation is missing.
     #[error("`@{0}` is missing")]
     MissingAnnotation(&'static str),
-    /// An annotation that no rule has.
+    /// An unknown annotation.
     #[error("`@{0}` is not an annotation of rules; these are id, containment, severity, on_error, asi, mode, description, with_identities")]
     UnknownAnnotation(String),
-    /// The value of an annotation is none of those it can have.
+    /// An annotation has an invalid value.
     #[error("`@{name}({value:?})` must be one of: {allowed}")]
     BadValue {
         /// Name of the annotation.
         name: &'static str,
-        /// What stands there.
+        /// The actual value.
         value: String,
-        /// What may stand there.
+        /// The allowed values.
         allowed: String,
     },
     /// The conditions nest too deep.
@@ -93,7 +93,7 @@ pub enum RuleFault {
     TooLong(usize),
 }
 
-/// A text that passed, in parts.
+/// The parts of a validated rule set.
 #[derive(Debug)]
 pub(super) struct Checked {
     pub(super) policies: Vec<(Policy, Rule)>,
@@ -102,7 +102,7 @@ pub(super) struct Checked {
     pub(super) session: EntityTypeName,
 }
 
-/// What does not depend on the text.
+/// The Cedar objects shared by all rule sets.
 struct Frame {
     schema: Schema,
     groups: Entities,
@@ -227,7 +227,7 @@ fn against_schema(frame: &Frame, text: &str, found: &[(Policy, Rule)]) -> Vec<Ru
     errors.collect()
 }
 
-/// Turns what Cedar says into a problem with its place.
+/// Converts a Cedar diagnostic into a problem with its location.
 fn problem(text: &str, rule: &str, error: &(impl Diagnostic + ?Sized), fault: impl FnOnce(String) -> RuleFault) -> RuleProblem {
     let label = error.labels().and_then(|mut labels| labels.next());
     let (line, column) = label.map_or((0, 0), |label| place(text, label.offset()));
@@ -255,7 +255,7 @@ impl Checked {
     }
 }
 
-/// Whether a policy can match an action, by what it says of actions.
+/// Whether a policy's action constraint can match an action.
 pub(super) fn applies(policy: &Policy, action: &EntityUid, groups: &Entities) -> bool {
     let covers = |named: &EntityUid| named == action || groups.is_ancestor_of(named, action);
     match policy.action_constraint() {

@@ -1,8 +1,8 @@
-//! Finds out cheaply that a rule cannot match, so that the engine is asked only where it may.
+//! A cheap prefilter that rules out non-matching rules without calling the engine.
 //!
-//! A guard is as much of a rule's conditions as can be decided without the engine: comparisons of facts with constants, and
-//! what joins them. It says *no* only where the engine would find the conditions false, and without an error: operands are
-//! looked at in the engine's own order, and whatever is not understood, or could err, is left to the engine.
+//! A guard is the part of a rule's conditions that can be decided without the engine: comparisons of facts with constants, and their
+//! connectives. It rules a match out only if the engine would find the conditions false without an error. Operands are evaluated in the
+//! engine's order, and anything unsupported or fallible is left to the engine.
 
 use cedar_policy::Policy;
 use proofline_proto::v1::Facts;
@@ -10,7 +10,7 @@ use serde_json::Value as Json;
 
 use super::attributes::{ATTRIBUTES, Attribute, Reading};
 
-/// The conditions of a rule, as far as they are understood: tests, each of which says what comes next.
+/// The supported part of a rule's conditions, as tests with a branch for each result.
 #[derive(Debug)]
 pub(super) struct Guard {
     steps: Vec<Step>,
@@ -27,7 +27,7 @@ struct Step {
 #[derive(Clone, Copy, Debug)]
 enum Next {
     Step(usize),
-    /// The engine must say: the conditions may be true, or err.
+    /// The engine must decide: the conditions may be true, or fail.
     Engine,
     /// They are false.
     RuledOut,
@@ -57,7 +57,7 @@ impl Guard {
     pub(super) fn of(policy: &Policy) -> Self {
         let mut guard = Self { steps: Vec::new(), first: Next::Engine };
         let json = policy.to_json().unwrap_or_default();
-        // From the last to the first: a step names those that follow it.
+        // Built in reverse, because a step refers to its successors.
         for condition in json.get("conditions").and_then(Json::as_array).into_iter().flatten().rev() {
             guard.first = match condition.get("kind").and_then(Json::as_str) {
                 Some("when") => guard.add(condition.get("body"), guard.first, Next::RuledOut),
@@ -68,7 +68,7 @@ impl Guard {
         guard
     }
 
-    /// Adds the steps of an expression, and returns the first. As in the engine, the right side counts only where the left lets it.
+    /// Adds the steps of an expression, and returns the first. Short-circuits as the engine does.
     fn add(&mut self, json: Option<&Json>, if_true: Next, if_false: Next) -> Next {
         let Some(json) = json else { return Next::Engine };
         let Some((operator, of)) = json.as_object().filter(|it| it.len() == 1).and_then(|it| it.iter().next()) else { return Next::Engine };
@@ -94,7 +94,7 @@ impl Guard {
         Next::Step(self.steps.len() - 1)
     }
 
-    /// Tells whether the rule may match, or err, over facts.
+    /// Returns whether the rule may match or fail on these facts.
     #[inline]
     pub(super) fn may_match(&self, facts: &Facts) -> bool {
         let mut next = self.first;
@@ -108,7 +108,7 @@ impl Guard {
 }
 
 impl Test {
-    /// `None` where the engine must say.
+    /// `None` if the engine must decide.
     #[inline]
     fn holds(&self, facts: &Facts) -> Option<bool> {
         match self {
@@ -183,8 +183,7 @@ mod tests {
     use super::super::RuleSet;
     use super::*;
 
-    /// Rules in which a guard could go wrong: an error before what is false, and behind it; operators of every kind, and some
-    /// that no guard knows.
+    /// Rules that could mislead a guard: errors before and after a false condition, every kind of operator, and some unsupported ones.
     const TRAPS: &str = r#"
         @id("errs-first") @containment("deny") @severity("low") forbid(principal, action, resource)
             when { context.session_calls * 9223372036854775807 * 2 > 0 && context.tainted };

@@ -1,4 +1,4 @@
-//! Finds the statements of a text without parsing it, so that nothing is parsed that would need a stack without bounds.
+//! Splits a text into statements without parsing it, to reject input that would need unbounded stack.
 
 use super::check::{RuleFault, RuleProblem, place};
 use crate::limits::{RULE_BYTES_MAX, RULE_DEPTH_MAX};
@@ -8,7 +8,7 @@ use crate::limits::{RULE_BYTES_MAX, RULE_DEPTH_MAX};
 pub(super) struct Statement {
     /// Where it begins in the text.
     pub(super) start: usize,
-    /// Where it ends there, behind its semicolon.
+    /// Its end offset, after the semicolon.
     pub(super) end: usize,
     /// How long it is, without comments.
     bytes: usize,
@@ -17,7 +17,7 @@ pub(super) struct Statement {
 }
 
 impl Statement {
-    /// Tells what is too large to be parsed. Each level of an expression takes two brackets at most: its own, and one around it.
+    /// Reports a statement that is too large to parse. Each expression level uses at most two brackets: its own, and one around it.
     pub(super) fn too_large(&self, text: &str) -> Option<RuleProblem> {
         let fault = if self.nesting > 2 * RULE_DEPTH_MAX {
             RuleFault::TooDeep { depth: self.nesting }

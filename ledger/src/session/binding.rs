@@ -1,4 +1,4 @@
-//! What binds a session: its parent, its agent and its initiator.
+//! A session's binding: its parent, agent and initiator.
 
 use proofline_proto::v1;
 
@@ -6,7 +6,7 @@ use super::OpenSession;
 use crate::ids::EntryIndex;
 use crate::row::SessionRow;
 
-/// What an event says about the session that it belongs to.
+/// What an event claims about its session.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Claim<'a> {
     pub(crate) tenant: &'a str,
@@ -37,8 +37,8 @@ pub(super) enum Rebound {
 }
 
 impl OpenSession {
-    /// Compares a claim with what binds the session. An agent or initiator that the first entry left open is bound by the
-    /// first entry that names it; a parent is bound by the first entry alone.
+    /// Checks a claim against the session's binding. An agent or initiator that the first entry omitted is bound by the first entry that
+    /// names it; the parent is bound only by the first entry.
     pub(super) fn admit(&mut self, claim: Claim<'_>) -> Result<Rebound, v1::RejectionReason> {
         if self.is_sealed() {
             return Err(v1::RejectionReason::SessionSealed);

@@ -21,7 +21,7 @@ thread_local! {
     static PRIME_ORDER: RefCell<HashMap<VerifyingKey, bool>> = RefCell::default();
 }
 
-/// Tells whether the equation holds. The three lists run in parallel.
+/// Returns whether the equation holds. The three lists run in parallel.
 pub(super) fn holds(messages: &[&[u8]], signatures: &[Signature], keys: &[VerifyingKey]) -> bool {
     let hash = |((message, signature), key): ((&&[u8], &Signature), &VerifyingKey)| {
         Sha512::new().chain_update(signature.r_bytes()).chain_update(key).chain_update(message).finalize().into()

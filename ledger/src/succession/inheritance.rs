@@ -1,7 +1,7 @@
 //! The tree over all rows that a log leaves to its successor.
 //!
-//! Its leaves are the roots of the [chunks](super::tally) that have rows, then the [picked](super::picked) rows, each in the order of
-//! table numbers and keys. It has the shape of RFC 6962, as each chunk has.
+//! Its leaves are the roots of the non-empty [chunks](super::tally), then the [picked](super::picked) rows, each ordered by table number
+//! and key. Like each chunk, it has the shape of RFC 6962.
 
 use proofline_proto::v1;
 
@@ -10,7 +10,7 @@ use super::tally::{self, Place, Tally};
 use crate::hash::{ContentHash, Hash, TreeHash as _};
 use crate::store::{Change, Store, StoreFault, Table};
 
-/// What the last state of a log leaves to the next log.
+/// The rows that the next log inherits from a log's final state.
 #[derive(Debug)]
 pub struct Inheritance {
     chunks: Vec<Place>,

@@ -1,4 +1,4 @@
-//! The few rows that the next log needs out of the tables that are left behind.
+//! The few rows that the next log needs from tables that it does not inherit.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ use crate::store::{Store, StoreFault, Table};
 
 type Rows = BTreeMap<Place, Vec<u8>>;
 
-/// Returns the counters, the proof of each last entry that names a successor, and the waits that are over.
+/// Returns the counters, the proof of each last entry that names a successor, and the approval waits that have ended.
 pub(super) fn rows(store: &impl Store) -> Result<Rows, StoreFault> {
     let head: HeadRow = row::read(store, Table::Head, key::SINGLE)?.unwrap_or_default();
     let HeadRow { size, next_session, contained, containments, holds, erasures, unconfirmed, .. } = head;
@@ -41,7 +41,7 @@ pub(super) fn rows(store: &impl Store) -> Result<Rows, StoreFault> {
     Ok(rows)
 }
 
-/// Whether anybody still waits for an approval is read from its session's entries, which stay behind. So it is written down.
+/// Whether an agent still waits for an approval is derived from its session's entries, which are not inherited, so the result is stored.
 fn waits_over(store: &impl Store, now: u64, rows: &mut Rows) -> Result<(), StoreFault> {
     each_row(store, Table::Approvals, |found| {
         let asked = row::decode::<ApprovalRow>(Table::Approvals, &found.key, &found.value)?.summary();

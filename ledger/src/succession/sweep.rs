@@ -1,6 +1,6 @@
-//! Which entries of earlier logs a state no longer needs, and the rows that only find those entries.
+//! Garbage collection of earlier logs' unreferenced entries and their index rows.
 //!
-//! Always true: no decision depends on whether such a row is still there. What refers to an old entry can end, but never begins anew.
+//! Invariant: no decision depends on whether such a row still exists. References to an old entry can end, but new ones are never created.
 
 use proofline_proto::{logs, v1::entry_core::Body};
 use prost::Message as _;
@@ -16,11 +16,11 @@ use crate::store::{CALLS, Direction, KeyRange, Row, Store, StoreFault, Table, is
 const REFERRING: [Table; 5] = [Table::Commands, Table::ContainmentLog, Table::Unresolved, Table::AfterContainment, Table::Deliveries];
 const ROWS_AT_ONCE: usize = 4_096;
 
-/// Decides which rows a store may drop. It stays valid as the state goes on.
+/// Decides which rows a store may drop. It stays valid as the state advances.
 #[derive(Debug)]
 pub struct Sweep {
     kept_from: u64,
-    /// The entries before that which something refers to, in order.
+    /// The referenced entries before `kept_from`, in order.
     referred: Vec<u64>,
 }
 
@@ -54,7 +54,7 @@ impl Sweep {
         Ok(Self { kept_from, referred })
     }
 
-    /// Returns the keys from which and up to which a table has rows to drop.
+    /// Returns the key range in which a table has rows to drop.
     #[must_use]
     pub fn range(&self, table: Table) -> (Vec<u8>, Vec<u8>) {
         match table {
@@ -64,7 +64,7 @@ impl Sweep {
         }
     }
 
-    /// Tells whether a row may go. One that cannot be read stays.
+    /// Returns whether a row may be dropped. An unreadable row is kept.
     #[must_use]
     pub fn drops(&self, table: Table, key: &[u8], value: &[u8]) -> bool {
         let is_gone = |index: u64| index < self.kept_from && self.referred.binary_search(&index).is_err();
@@ -76,7 +76,7 @@ impl Sweep {
     }
 }
 
-/// Returns the cause of a containment, or the entry that a delivery told of.
+/// Returns the cause of a containment, or the entry that a delivery reported.
 fn named_by(store: &impl Store, index: EntryIndex) -> Result<Option<u64>, StoreFault> {
     Ok(match outlets::core(store, index)?.and_then(|core| core.body) {
         Some(Body::Containment(change)) => Some(change.cause_index),

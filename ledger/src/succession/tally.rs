@@ -1,4 +1,4 @@
-//! Hashes the inherited tables while the log still runs, so that its end has to hash only what changed last.
+//! Incrementally hashes the inherited tables while the log runs, so that ending it only needs to hash the latest changes.
 //!
 //! The rows of each table, in the order of their keys, are cut into chunks. A chunk begins with the table, and at each row whose key has a
 //! BLAKE3 hash that begins with a zero byte. So the chunks depend on the rows alone, and a changed row touches at most two of them.
@@ -19,10 +19,10 @@ pub(super) type Place = (Table, Vec<u8>);
 /// The roots of the chunks of the inherited tables.
 #[derive(Clone, Debug)]
 pub struct Tally {
-    /// By where each starts: its root and its number of rows.
+    /// The root and row count of each chunk, by its start key.
     pub(super) chunks: BTreeMap<Place, (Hash, u64)>,
     stale: BTreeSet<Place>,
-    /// Stale chunks are hashed in rounds, so that busy ones keep no other waiting.
+    /// Stale chunks are hashed round-robin, so that busy ones do not starve the others.
     reached: Place,
     is_warm: bool,
 }
@@ -36,7 +36,7 @@ impl Default for Tally {
 }
 
 impl Tally {
-    /// Takes note of changes. It must see all that are committed to the store.
+    /// Marks the chunks of changed rows as stale. Must be called with every change committed to the store.
     pub fn note(&mut self, changes: &Changes) {
         for row in changes.rows.iter().filter(|row| is_inherited(row.table, &row.key)) {
             self.touch((row.table, row.key.clone()));
@@ -77,7 +77,7 @@ impl Tally {
             self.stale.insert(next);
         }
         if !first.is_empty() && rows.first().is_none_or(|row| row.key != *first) {
-            // The row that began it is gone: the chunk before it takes the rest.
+            // Its first row is gone, so the chunk merges into the previous one.
             self.chunks.remove(start);
             self.touch(start.clone());
             return Ok(());

@@ -1,4 +1,4 @@
-//! What lasts from one apply to the next: the rows that it wrote, the rows that are read again, and digests of names.
+//! The cache that persists between applies: the last apply's writes, frequently read rows, and name digests.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -9,14 +9,14 @@ use crate::hash::Member;
 use crate::row_map::{Place, RowMap};
 use crate::store::{ChangeRef, Table};
 
-/// Bytes of rows that are held between applies; past this they are read again.
+/// Bytes of rows cached between applies; past this they are evicted.
 const HELD_BYTES_MAX: usize = 48 << 20;
-/// What a decoded row takes, about: beside its bytes, and for each of them.
+/// Approximate memory use of a decoded row: a fixed overhead, and a factor per encoded byte.
 const DECODED_BYTES: (usize, usize) = (384, 4);
 
-/// Names whose digests are remembered; past this the memory of them begins again.
+/// Maximum cached name digests; past this the cache is cleared.
 const NAMES_MAX: usize = 8_192;
-/// Longer ones are digested each time.
+/// Longer names are not cached.
 const NAME_BYTES_MAX: usize = 256;
 
 #[derive(Debug, Default)]
@@ -24,15 +24,15 @@ pub(crate) struct Memory {
     /// By the number of the table; none before the first apply.
     tables: Vec<Rows>,
     pub(super) names: Names,
-    /// An apply began and did not finish, so rows may say what the store does not.
+    /// An apply started and did not finish, so the cache may differ from the store.
     is_open: bool,
 }
 
-/// Rows of one table, as the writes so far leave them.
+/// The cached rows of one table, including uncommitted writes.
 #[derive(Debug, Default)]
 pub(super) struct Rows {
     pub(super) map: RowMap,
-    /// Those that this apply wrote; until it finishes, one may occur again.
+    /// The rows that this apply wrote; may have duplicates until it finishes.
     written: Vec<Place>,
     decoded: HashMap<Place, Arc<dyn Any + Send + Sync>>,
     decoded_bytes: usize,
@@ -50,7 +50,7 @@ impl Memory {
         &mut self.tables[table as usize]
     }
 
-    /// Forgets what the last apply wrote, and bounds what is held.
+    /// Clears the last apply's write list, and bounds the cache.
     pub(super) fn begin(&mut self) {
         let held = Table::ALL.into_iter().zip(&self.tables).filter(|(table, _)| table.is_held());
         if self.is_open || held.map(|(_, rows)| rows.map.bytes() + rows.decoded_bytes).sum::<usize>() > HELD_BYTES_MAX {
@@ -70,8 +70,8 @@ impl Memory {
         for Rows { map, written, .. } in self.tables.iter_mut().filter(|rows| rows.written.len() > 1) {
             written.sort_unstable();
             written.dedup();
-            // In the order of keys a store's sorted memory finds the place of each row beside the last one's. This sort gains
-            // from the runs in which most keys come.
+            // In key order, a store's memtable inserts each row next to the previous one. This sort exploits the runs in which most keys
+            // arrive.
             written.sort_by_key(|place| map.key(*place));
         }
         self.is_open = false;
@@ -90,28 +90,27 @@ impl Rows {
     }
 
     #[inline]
-    pub(super) fn note_written(&mut self, place: Place) {
-        if self.written.last() != Some(&place) {
-            self.written.push(place);
+    pub(super) fn note_written(&mut self, row_id: Place) {
+        if self.written.last() != Some(&row_id) {
+            self.written.push(row_id);
         }
         if !self.decoded.is_empty() {
-            self.decoded.remove(&place);
+            self.decoded.remove(&row_id);
         }
     }
 
     #[inline]
-    pub(super) fn decoded<T: Any + Send + Sync>(&self, place: Place) -> Option<Arc<T>> {
-        Arc::clone(self.decoded.get(&place)?).downcast().ok()
+    pub(super) fn decoded<T: Any + Send + Sync>(&self, row_id: Place) -> Option<Arc<T>> {
+        Arc::clone(self.decoded.get(&row_id)?).downcast().ok()
     }
 
-    pub(super) fn keep_decoded<T: Any + Send + Sync>(&mut self, place: Place, row: Arc<T>) {
-        self.decoded_bytes += DECODED_BYTES.0 + DECODED_BYTES.1 * self.map.value(place).map_or(0, <[u8]>::len);
-        self.decoded.insert(place, row);
+    pub(super) fn keep_decoded<T: Any + Send + Sync>(&mut self, row_id: Place, row: Arc<T>) {
+        self.decoded_bytes += DECODED_BYTES.0 + DECODED_BYTES.1 * self.map.value(row_id).map_or(0, <[u8]>::len);
+        self.decoded.insert(row_id, row);
     }
 }
 
-/// Digests of names that came lately: the same few tools, resources and servers come again and again, and a look costs a tenth of a
-/// digest.
+/// Caches the digests of recent names. The same few tools, resources and servers recur, and a lookup costs a tenth of a digest.
 #[derive(Debug, Default)]
 pub(super) struct Names(HashMap<Box<str>, Member>);
 

@@ -77,7 +77,7 @@ pub(super) fn cases<S: Store>(writes: &Writes<'_, S>, target: &v1::Target) -> Re
 
 struct Lookup<'a, 'w, S> {
     sessions: &'a mut Sessions,
-    /// Results that a session has cached under another generation are stale.
+    /// Results that a session cached under another generation are stale.
     generation: u64,
     writes: &'a Writes<'w, S>,
 }
@@ -97,7 +97,7 @@ impl<S: Store> Lookup<'_, '_, S> {
         Ok(Cover { sessions, ..cover })
     }
 
-    /// Adds the containments of one session, of its agent, and of the credentials and instances that it was seen with.
+    /// Adds the containments of one session, its agent, and the credentials and instances that it used.
     fn session(&mut self, tenant: &str, id: &str, cover: &mut Cover) -> Result<(), StoreFault> {
         let writes = self.writes;
         let cases_of = |kind, id: &str| if id.is_empty() { Ok(Vec::new()) } else { cases(writes, &target(kind, tenant, id)) };

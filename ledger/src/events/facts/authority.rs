@@ -1,4 +1,4 @@
-//! What was declared and registered about an event: its purpose, its agent, and who answers for that.
+//! Facts from declarations and registrations: an event's purpose, its agent, and the agent's owners.
 
 use proofline_proto::v1;
 
@@ -10,7 +10,7 @@ use crate::row::{AgentRow, SessionRow};
 use crate::store::{Store, StoreFault, Table};
 use crate::writes::{Found, Writes};
 
-/// Compares an event with the purpose that it names. What is not declared is not exceeded.
+/// Compares an event with its declared purpose. A limit that is not declared is never exceeded.
 pub(super) fn purpose<S: Store>(
     writes: &Writes<'_, S>,
     event: &v1::Event,
@@ -39,12 +39,13 @@ pub(super) fn purpose<S: Store>(
     Ok(())
 }
 
-/// Whether an allowed URI, or the beginning of URIs before a star, covers one.
+/// Whether an allowed URI, or a prefix followed by a star, matches a URI.
 fn covers(allowed: &str, uri: &str) -> bool {
     allowed.strip_suffix('*').map_or(allowed == uri, |beginning| uri.starts_with(beginning))
 }
 
-/// Says what is registered of the agent, and returns its state. Who owns the agent of a session above owns what it spawned.
+/// Fills in the agent's registration facts and returns its state. Ownership is inherited from the agents of ancestor sessions that spawned
+/// it.
 pub(super) fn agent<S: Store>(
     writes: &Writes<'_, S>,
     event: &v1::Event,

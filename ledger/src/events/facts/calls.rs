@@ -1,8 +1,8 @@
-//! One call that several report: the hook that asked, the proxy that passed it on, the telemetry that tells of it afterwards. It counts
-//! once, and gets one decision.
+//! Deduplication of calls with several reporters, such as a hook, a proxy and later telemetry. Such a call counts once and gets one
+//! decision.
 //!
-//! Always true: a call counts as often as any one reporter saw it, so that nobody hides calls behind an id that was used before; and a
-//! report that says more than the first is a call of its own, so that nobody announces a call as less than it is.
+//! Invariants: a call counts as often as any single reporter saw it, so reusing an id cannot hide calls; and a report that claims more than
+//! the first is a separate call, so a call cannot be understated in advance.
 
 use proofline_proto::v1;
 use prost::Message;
@@ -19,13 +19,13 @@ use crate::writes::Writes;
 /// Length of the digest of an action's arguments.
 const DIGEST_BYTES: usize = 32;
 
-/// Calls of one id, or of one content, that are remembered: the newest.
+/// How many of the most recent calls are kept per id or content.
 const CALLS_MAX: usize = 16;
-/// Reporters of one call that are remembered.
+/// Maximum reporters kept per call.
 const REPORTERS_MAX: usize = 8;
-/// Reports without a common id are of one call only when they tell of nearly the same time.
+/// Reports without a common id are duplicates only if their observed times are within this window.
 const TOGETHER_NS: u64 = 60 * SECOND_NS;
-/// The protocol of telemetry. It tells of a call afterwards, so nothing runs on its verdict.
+/// The telemetry protocol. It reports calls after the fact, so nothing runs on its verdict.
 const TELEMETRY: &str = "otlp";
 
 /// A row of [`sets::Set::SessionCalls`]: the calls of one id, or of one content.
@@ -35,7 +35,7 @@ pub(crate) struct CallsRow {
     calls: Vec<CallSeen>,
 }
 
-/// A call, and who reported it.
+/// A call and its reporters.
 #[derive(Clone, PartialEq, Message)]
 struct CallSeen {
     /// The entry of its first report.
@@ -58,31 +58,31 @@ struct Reporter {
     protocol: String,
 }
 
-/// The first report of a call that is reported again.
+/// The first report of a duplicated call.
 #[derive(Clone, Debug)]
 pub(crate) struct First {
     pub(crate) index: EntryIndex,
-    /// What was decided then, where it holds for this report, too.
+    /// The original decision, if it also applies to this report.
     pub(crate) decision: Option<v1::Decision>,
 }
 
-/// What is known of the intent of an outcome, from its entry.
+/// The intent of an outcome, read from its entry.
 #[derive(Clone, Debug)]
 pub(crate) struct Intended {
     pub(crate) index: EntryIndex,
     pub(crate) verdict: v1::Verdict,
-    /// The first report of its call, where this was not the first; else 0.
+    /// The entry of the call's first report; 0 if this was the first.
     pub(crate) same_call_as: u64,
     pub(crate) action: v1::ActionIntent,
 }
 
 impl Intended {
-    /// Returns the intent that an outcome settles: the one that counts.
+    /// Returns the intent that an outcome resolves: the call's first report.
     pub(crate) fn resolves(&self) -> EntryIndex {
         if self.same_call_as == 0 { self.index } else { EntryIndex(self.same_call_as) }
     }
 
-    /// Returns the first report where the outcome of its call is known already.
+    /// Returns the first report if the call already has an outcome.
     pub(crate) fn first<S: Store>(&self, writes: &Writes<'_, S>, event: &v1::Event) -> Result<Option<First>, StoreFault> {
         let first = self.resolves();
         let is_open = || writes.has(Table::Unresolved, &sets::unresolved(&event.tenant_id, first));
@@ -90,7 +90,7 @@ impl Intended {
     }
 }
 
-/// Finds the first report of the call that an intent tells of, and remembers this one.
+/// Finds the first report of an intent's call, and records this report.
 pub(super) fn report<S: Store>(
     ledger: &Ledger,
     writes: &mut Writes<'_, S>,
@@ -113,14 +113,14 @@ pub(super) fn report<S: Store>(
     };
     let [of_id, of_content] = keys(writes, &key::scoped(&event.tenant_id, session), intent).map(|key| key.map(open).transpose());
     let (of_id, of_content) = (of_id?, of_content?);
-    // Who is not remembered could report without end.
+    // A reporter that cannot be stored could otherwise match without limit.
     let is_new_to = |it: &CallSeen| it.reporters.len() < REPORTERS_MAX && !it.reporters.contains(&reporter);
     let is_alike = |it: &CallSeen| {
         let is_together = it.observed_unix_ns.abs_diff(event.observed_unix_ns) <= TOGETHER_NS;
-        // Two ids are two calls, and what one vantage saw twice happened twice.
+        // Different ids are different calls, and so are two reports from one vantage.
         (id.is_empty() || !it.has_id) && is_new_to(it) && is_together && it.reporters.iter().all(|by| by.vantage != event.vantage)
     };
-    // The newest: a call that was asked for again is the one that ran.
+    // Take the latest: of a retried call, the last attempt is the one that ran.
     let by_id = of_id.as_ref().and_then(|(_, row)| row.calls.iter().rfind(|it| is_new_to(it)));
     let by_content = || of_content.as_ref().and_then(|(_, row)| row.calls.iter().rfind(|it| is_alike(it)));
     let first = match by_id.or_else(by_content) {
@@ -140,7 +140,7 @@ pub(super) fn report<S: Store>(
     Ok(first)
 }
 
-/// Returns the keys of the rows that remember a call: by its id, and by its content.
+/// Returns a call's row keys: by id, and by content.
 fn keys<S: Store>(writes: &Writes<'_, S>, scope: &[u8], intent: &v1::ActionIntent) -> [Option<RowKey>; 2] {
     let (id, name) = intent.tool.as_ref().map_or(("", ""), |tool| (&tool.call_id, &tool.name));
     let key = |kind: &str, name: &str| sets::calls(writes, scope, &sets::joined(kind, name));
@@ -171,7 +171,7 @@ impl CallsRow {
 }
 
 impl First {
-    /// Reads the first report; `None` when this one says more.
+    /// Reads the first report; `None` if this one claims more.
     fn read<S: Store>(
         ledger: &Ledger,
         writes: &Writes<'_, S>,
@@ -185,23 +185,23 @@ impl First {
         let holds = match decision.verdict() {
             v1::Verdict::Deny => true,
             v1::Verdict::Allow if is_inexact(event, again) => true,
-            // A yes is for one exact action.
+            // An ALLOW applies to one exact action.
             v1::Verdict::Allow => first.action_digest == again.action_digest && again.action_digest.len() == DIGEST_BYTES,
-            // Meanwhile somebody may have approved it, or signed in.
+            // An approval or a step-up may have happened since.
             v1::Verdict::Unspecified | v1::Verdict::RequireApproval | v1::Verdict::StepUp => false,
         };
         Ok(Some(Self { index, decision: Some(decision).filter(|_| holds) }))
     }
 }
 
-/// Tells whether a report is telemetry whose arguments prove nothing: exporters leave them out, and those of agents also cut and
-/// rewrite them.
+/// Returns whether a report is telemetry with unreliable arguments: exporters omit them, and agents' exporters also truncate and rewrite
+/// them.
 fn is_inexact(event: &v1::Event, intent: &v1::ActionIntent) -> bool {
     let is_telemetry = event.correlation.as_ref().is_some_and(|it| it.protocol == TELEMETRY);
     is_telemetry && (intent.action_digest.is_empty() || event.vantage() == v1::Vantage::SelfReported)
 }
 
-/// Tells whether a report claims nothing that the first did not: telemetry often knows less than a hook or a proxy.
+/// Returns whether a report claims nothing that the first did not: telemetry often knows less than a hook or a proxy.
 fn says_no_more(again: &v1::ActionIntent, first: &v1::ActionIntent) -> bool {
     let tool = |of: &v1::ActionIntent| of.tool.clone().unwrap_or_default();
     let (tool, known) = (tool(again), tool(first));

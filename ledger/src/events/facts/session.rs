@@ -1,4 +1,4 @@
-//! What is known of one session, and of those above it.
+//! Facts about a session and its ancestors.
 
 use proofline_proto::v1;
 use v1::event::Body;
@@ -17,7 +17,7 @@ use crate::state::Ledger;
 use crate::store::{Store, StoreFault, Table};
 use crate::writes::Writes;
 
-/// A session's rows, and its sessions above, the nearest first.
+/// A session's rows and its ancestors, nearest first.
 #[derive(Debug)]
 pub(super) struct SessionState {
     pub(super) key: RowKey,
@@ -34,8 +34,8 @@ pub(super) struct Above {
     pub(super) key: RowKey,
     pub(super) tainted: bool,
     pub(super) classification: u64,
-    /// The session below is known to belong here: this one recorded the spawn, or has the same agent, or is yet to begin. A
-    /// parent is otherwise only what a child says.
+    /// The link to the child is confirmed: this session recorded the spawn, has the same agent, or has not started yet. Otherwise the
+    /// parent is only the child's claim.
     pub(super) is_vouched: bool,
 }
 
@@ -56,7 +56,7 @@ impl SessionState {
         let counts = Held::<SessionCounts>::read(writes, Table::SessionCounts, &key)?;
         let was_alone = traits.above.is_empty();
         if was_alone {
-            // A spawn may be recorded when what it spawned is long under way.
+            // A spawn may be recorded long after the child session started.
             traits.above = above_of(writes, claim, &key, agent)?;
         }
         let above = sessions_above(writes, claim, agent, &traits.above)?;
@@ -126,7 +126,7 @@ impl SessionState {
         Ok(())
     }
 
-    /// Says what a write means in its turn: whether what it writes was ever read, and whether anybody had the time to look.
+    /// Computes the turn facts of a write: whether its target was ever read, and whether it was first read in this same turn.
     fn turn<S: Store>(&self, writes: &Writes<'_, S>, act: &Act<'_>, facts: &mut v1::Facts) -> Result<(), StoreFault> {
         if act.writes() {
             for uri in &facts.resources {
@@ -153,7 +153,7 @@ impl SessionState {
         facts.denied_by_other_tool = here().any(|it| it.denied && it.tool != tool && !it.resource.is_empty());
     }
 
-    /// Remembers what the session shows of itself by this event.
+    /// Updates the session's traits from this event.
     fn note<S: Store>(
         &mut self,
         writes: &mut Writes<'_, S>,
@@ -168,7 +168,7 @@ impl SessionState {
         let mut is_full = remember(&mut traits.tools, &facts.tool);
         is_full |= remember(&mut traits.servers, &facts.server);
         if act.has_read() {
-            // Whose data it was is another fact.
+            // Ownership is a separate fact.
             for tag in facts.tags.iter().filter(|tag| !tag.starts_with("owner:")) {
                 is_full |= remember(&mut traits.tags, tag);
             }
@@ -193,7 +193,7 @@ impl SessionState {
                 row.write(writes);
             }
         }
-        // Whoever can say that somebody authenticated is the identity provider, not the agent.
+        // Only the identity provider can attest authentication, not the agent.
         if let Some(Body::StepUpCleared(it)) = &event.body
             && event.vantage() == v1::Vantage::IdpObserved
             && it.authenticated_unix_ns > traits.stepped_up_unix_ns
@@ -262,7 +262,7 @@ impl SessionState {
     }
 }
 
-/// Returns the session above one that begins: the parent that it names, or the session that said it spawned it.
+/// Returns a new session's parent: the declared one, or the session that reported spawning it.
 fn above_of<S: Store>(writes: &Writes<'_, S>, claim: Claim<'_>, key: &[u8], agent: &str) -> Result<String, StoreFault> {
     if !claim.parent.is_empty() {
         return Ok(claim.parent.to_owned());
@@ -278,7 +278,7 @@ fn sessions_above<S: Store>(writes: &Writes<'_, S>, claim: Claim<'_>, agent: &st
         return Ok(found);
     }
     let (mut next, mut below, mut agent) = (first.to_owned(), claim.id.to_owned(), agent.to_owned());
-    // Spawns may contradict what sessions say of their parents: the walk ends where it would go round.
+    // Spawn records may contradict declared parents, so stop at a cycle.
     while is_identifier(&next) && found.len() < SESSION_DEPTH_MAX as usize && found.iter().all(|it| it.id != next) {
         let key = key::scoped(tenant, &next);
         let traits: SessionTraits = writes.read(Table::SessionTraits, &key)?.unwrap_or_default();
@@ -287,7 +287,7 @@ fn sessions_above<S: Store>(writes: &Writes<'_, S>, claim: Claim<'_>, agent: &st
         let is_vouched = found.last().is_none_or(|it| it.is_vouched)
             && (bound.as_ref().is_none_or(|bound| *bound == agent && !agent.is_empty())
                 || is_spawned(writes, tenant, &next, &below, &agent)?);
-        // One that was spawned and has not begun hides nothing of what is above it.
+        // A spawned session that has not started does not hide its ancestors.
         let above = match &bound {
             Some(_) => traits.above,
             None => writes.read::<SpawnsRow>(Table::Spawns, &key)?.and_then(|row| row.above(None).next()).unwrap_or_default(),
@@ -299,13 +299,13 @@ fn sessions_above<S: Store>(writes: &Writes<'_, S>, claim: Claim<'_>, agent: &st
     Ok(found)
 }
 
-/// Tells whether a session recorded that it spawned another for its agent.
+/// Returns whether a session recorded that it spawned another for its agent.
 fn is_spawned<S: Store>(writes: &Writes<'_, S>, tenant: &str, above: &str, below: &str, agent: &str) -> Result<bool, StoreFault> {
     let spawns = writes.read::<SpawnsRow>(Table::Spawns, &key::scoped(tenant, below))?.unwrap_or_default();
     Ok(spawns.spawners.iter().any(|it| it.session_id == above && it.child_agent == agent))
 }
 
-/// Adds to a short sorted list, and tells whether there was no room.
+/// Inserts into a bounded sorted list, and returns whether it was full.
 fn remember(list: &mut Vec<String>, name: &str) -> bool {
     if name.is_empty() {
         return false;

@@ -1,4 +1,4 @@
-//! What an event touches, and what is known of that: for the first time or not, whose it is, how far a session reaches.
+//! Facts about what an event accesses: first use, ownership, and the session's reach.
 
 use proofline_proto::v1;
 use v1::event::Body;
@@ -15,7 +15,7 @@ use crate::sets::{self, Entered, Set, Touched};
 use crate::store::{Store, StoreFault, Table};
 use crate::writes::Writes;
 
-/// One event on its way through what is known.
+/// Tracks the accesses of one event.
 pub(super) struct Touching<'w, 's, 'e, S> {
     pub(super) writes: &'w mut Writes<'s, S>,
     pub(super) event: &'e v1::Event,
@@ -28,14 +28,14 @@ pub(super) struct Touching<'w, 's, 'e, S> {
     pub(super) now: UnixNanos,
     pub(super) session: Option<&'e mut SessionState>,
     pub(super) row: Option<&'e mut Held<AgentCounts>>,
-    /// What the agent will know once the event is allowed.
+    /// Members to add to the agent's sets if the event is allowed.
     pub(super) learns: Vec<(Set, Member)>,
-    /// Members that the event may yet enter into sets of sessions.
+    /// How many more members the event may insert into session sets.
     pub(super) room: usize,
 }
 
 impl<S: Store> Touching<'_, '_, '_, S> {
-    /// Enters resources, systems, tool and server into the sets of the session, of those above it, and of the agent.
+    /// Inserts resources, systems, tool and server into the sets of the session, its ancestors and the agent.
     pub(super) fn sets(&mut self, facts: &mut v1::Facts) -> Result<(), StoreFault> {
         for uri in &facts.resources {
             let member = self.writes.member(uri);
@@ -55,7 +55,7 @@ impl<S: Store> Touching<'_, '_, '_, S> {
         Ok(())
     }
 
-    /// Tells whether the agent never had to do with a name. It learns it when the event is allowed: asking twice is no knowledge.
+    /// Returns whether a name is new to the agent. It is recorded only if the event is allowed, so a retry is still a first use.
     fn is_first(&mut self, set: Set, member: Member) -> Result<bool, StoreFault> {
         if self.row.is_none() {
             return Ok(false);
@@ -67,7 +67,7 @@ impl<S: Store> Touching<'_, '_, '_, S> {
         Ok(is_first)
     }
 
-    /// Enters a resource or system into what the session and those above it reach. Above the first that has it, all have it.
+    /// Inserts a resource or system into the reach of the session and its ancestors. Once an ancestor has it, all higher ones do.
     fn reach(&mut self, set: Set, member: Member) -> Result<Entered, StoreFault> {
         let Some(session) = &mut self.session else { return Ok(Entered::New) };
         let before = sets::touched(self.writes, set, &session.key, member)?;
@@ -92,8 +92,7 @@ impl<S: Store> Touching<'_, '_, '_, S> {
         Ok(Entered::New)
     }
 
-    /// Finds out whose the resources are. Owners are learned from what came back, of a read or of a write, not from what an agent
-    /// says of itself.
+    /// Determines resource owners. They are learned from the results of reads and writes, not from the agent's own claims.
     pub(super) fn owners(&mut self, facts: &mut v1::Facts) -> Result<(), StoreFault> {
         let initiator = self.event.attribution.as_ref().and_then(|it| it.initiator.as_ref()).map(|it| it.subject.as_str());
         let learns = (self.act.has_read() || self.act.has_written()) && self.event.vantage() != v1::Vantage::SelfReported;
@@ -101,7 +100,7 @@ impl<S: Store> Touching<'_, '_, '_, S> {
             let told = resource.tags.iter().find_map(|tag| tag.strip_prefix("owner:"));
             let key = sets::named(self.writes, &self.event.tenant_id, &resource.uri);
             let known = self.writes.look(Table::ResourceOwners, &key, |row| Ok(row.and_then(|it| String::from_utf8(it.to_vec()).ok())))?;
-            // What an agent claims beforehand does not change whose it is known to be.
+            // An agent's claim in advance does not override the known owner.
             let told = told.map(sets::short);
             let owner = if learns { told.clone().or_else(|| known.clone()) } else { known.clone().or_else(|| told.clone()) };
             let Some(owner) = owner else {
@@ -123,10 +122,10 @@ impl<S: Store> Touching<'_, '_, '_, S> {
         Ok(())
     }
 
-    /// Follows what sessions write into memories for others to read.
+    /// Tracks taint through memory stores that other sessions read.
     pub(super) fn memory(&mut self, facts: &mut v1::Facts) -> Result<(), StoreFault> {
         let Some(Body::MemoryAccess(it)) = &self.event.body else { return Ok(()) };
-        // A search names no record: whatever tainted the store may come back.
+        // A search names no record, so it may return anything that tainted the store.
         let key = sets::named(self.writes, &self.event.tenant_id, &sets::joined(&it.store_id, &it.record_id));
         let mut row = Held::<MemoryRow>::read(self.writes, Table::MemoryRecords, &key)?;
         facts.memory_tainted = row.now.tainted;
@@ -134,7 +133,7 @@ impl<S: Store> Touching<'_, '_, '_, S> {
         if matches!(it.verb(), v1::MemoryVerb::Create | v1::MemoryVerb::Update | v1::MemoryVerb::Upsert) {
             let above_tainted = |session: &SessionState| session.known.traits.tainted || session.above.iter().any(|it| it.tainted);
             row.now = MemoryRow { agent: self.agent.to_owned(), tainted: self.session.as_deref().is_some_and(above_tainted) };
-            // What a session writes into a record itself does not taint it.
+            // A session's own write to a record does not taint the session.
             facts.memory_tainted = false;
             if row.now.tainted && !it.record_id.is_empty() {
                 let key = sets::named(self.writes, &self.event.tenant_id, &sets::joined(&it.store_id, ""));
@@ -147,7 +146,7 @@ impl<S: Store> Touching<'_, '_, '_, S> {
         Ok(())
     }
 
-    /// Knows servers and the definitions of their tools; a server that nobody registered is listed from now on.
+    /// Tracks servers and their tool definitions. An unregistered server is listed from now on.
     pub(super) fn tools(&mut self, facts: &mut v1::Facts) -> Result<(), StoreFault> {
         let tenant = &self.event.tenant_id;
         if !self.act.server.is_empty() {
@@ -170,7 +169,7 @@ impl<S: Store> Touching<'_, '_, '_, S> {
         let member = self.tool.unwrap_or_else(|| self.writes.member(&sets::joined(self.act.server, name)));
         let found = self.writes.find(Table::ToolDefinitions, &sets::of_member(tenant, member))?;
         let known = self.writes.shared::<ToolRow>(found)?;
-        // A call that names no definition is one of the newest that was seen; what an agent reports of itself teaches nothing.
+        // A call without a definition is assumed to use the latest one seen. Self-reported events do not update it.
         let teaches = !definition.is_empty() && definition.len() <= 32 && self.event.vantage() != v1::Vantage::SelfReported;
         if !teaches || known.as_ref().is_some_and(|row| !row.first.is_empty() && row.newest == definition) {
             facts.tool_drift = known.is_some_and(|row| row.drifts(if definition.is_empty() { &row.newest } else { definition }));
@@ -219,7 +218,7 @@ impl<S: Store> Touching<'_, '_, '_, S> {
         let Some(session) = self.event.session.as_ref().filter(|_| !id.is_empty()) else { return Ok(()) };
         let mut row =
             Held::<CredentialRow>::read(self.writes, Table::CredentialsSeen, &sets::named(self.writes, &self.event.tenant_id, id))?;
-        // Whom a credential was issued to is said once, by whoever issues it.
+        // The issuer sets a credential's session only once.
         if row.now.first_seen_unix_ns == 0 {
             row.now = CredentialRow { session: session.session_id.clone(), first_seen_unix_ns: self.now.0 };
         }
@@ -227,7 +226,7 @@ impl<S: Store> Touching<'_, '_, '_, S> {
         Ok(())
     }
 
-    /// Takes note of a credential and returns when it was seen first.
+    /// Records a credential and returns when it was first seen.
     fn seen(&mut self, credential: &v1::Credential, facts: &mut v1::Facts) -> Result<u64, StoreFault> {
         if credential.credential_id.is_empty() {
             return Ok(self.now.0);
@@ -257,17 +256,17 @@ impl<S: Store> Touching<'_, '_, '_, S> {
         Ok(first_seen)
     }
 
-    fn spawn(&self, it: &v1::SubAgentSpawned, facts: &mut v1::Facts) {
-        facts.child_agent.clone_from(&it.child_agent_id);
-        let own = self.event.attribution.as_ref().and_then(|it| it.credential.as_ref()).map_or(&[][..], |it| &it.scopes);
-        let given = it.child_credential.as_ref().map_or(&[][..], |it| &it.scopes);
-        let is_shown = self.event.attribution.as_ref().is_some_and(|it| it.credential.is_some());
-        facts.scopes_widened = is_shown && it.inherited_scopes.iter().chain(given).any(|scope| !own.contains(scope));
+    fn spawn(&self, spawned: &v1::SubAgentSpawned, facts: &mut v1::Facts) {
+        facts.child_agent.clone_from(&spawned.child_agent_id);
+        let own = self.event.attribution.as_ref().and_then(|attribution| attribution.credential.as_ref()).map_or(&[][..], |credential| &credential.scopes);
+        let given = spawned.child_credential.as_ref().map_or(&[][..], |credential| &credential.scopes);
+        let is_shown = self.event.attribution.as_ref().is_some_and(|attribution| attribution.credential.is_some());
+        facts.scopes_widened = is_shown && spawned.inherited_scopes.iter().chain(given).any(|scope| !own.contains(scope));
     }
 }
 
 impl SessionCounts {
-    /// Returns how many of a set the session touched itself, and with those below it.
+    /// Returns a set's counters: for the session alone, and including its descendants.
     fn of(&mut self, set: Set) -> (&mut u64, &mut u64) {
         if set == Set::SessionResources {
             (&mut self.resources, &mut self.reach_resources)
@@ -277,23 +276,23 @@ impl SessionCounts {
     }
 }
 
-/// Enters a member into the sets of the sessions above, up to the first that has it, as far as those below were spawned by
-/// those above. Returns the room that is left; `None` when it was not enough.
+/// Inserts a member into the ancestors' sets along confirmed spawns, up to the first that has it. Returns the remaining budget; `None` if
+/// it ran out.
 fn spread<S: Store>(
     writes: &mut Writes<'_, S>,
     set: Set,
     member: Member,
     above: &[Above],
-    mut room: usize,
+    mut budget: usize,
 ) -> Result<Option<usize>, StoreFault> {
     for session in above.iter().take_while(|it| it.is_vouched) {
         if sets::touched(writes, set, &session.key, member)?.is_some() {
             break;
         }
-        if room == 0 {
+        if budget == 0 {
             return Ok(None);
         }
-        room -= 1;
+        budget -= 1;
         let mut counts = Held::<SessionCounts>::read(writes, Table::SessionCounts, &session.key)?;
         let (_, reach) = counts.now.of(set);
         if *reach >= SESSION_SET_MAX {
@@ -304,10 +303,10 @@ fn spread<S: Store>(
         }
         counts.write(writes);
     }
-    Ok(Some(room))
+    Ok(Some(budget))
 }
 
-/// Carries what sessions below have touched to those above a session that begins only now.
+/// When a session starts after its descendants, propagates their accesses to its ancestors.
 pub(super) fn reach_from_below<S: Store>(writes: &mut Writes<'_, S>, key: &[u8], above: &[Above]) -> Result<(), StoreFault> {
     if above.is_empty() || !writes.has(Table::SessionCounts, key)? {
         return Ok(());

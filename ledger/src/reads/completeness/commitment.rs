@@ -1,4 +1,4 @@
-//! State commitments in the log: what a leader said the map and the state were, and where that stands.
+//! Lookup of the state commitments in the log.
 
 use proofline_proto::v1;
 
@@ -8,7 +8,7 @@ use crate::key;
 use crate::row;
 use crate::store::{Direction, KeyRange, Row, Store, StoreFault, Table};
 
-/// A state commitment and the entry that it is.
+/// A state commitment and its entry index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CommitmentAt {
     /// The entry.
@@ -17,7 +17,7 @@ pub struct CommitmentAt {
     pub size: TreeSize,
     /// Root of the map over them.
     pub map_root: Hash,
-    /// Digest of the state behind them.
+    /// The state digest after them.
     pub state_digest: Hash,
 }
 
@@ -49,7 +49,7 @@ pub fn newest_commitment(store: &impl Store, size: TreeSize) -> Result<Option<Co
     within(store, EntryIndex(0), EntryIndex(size.0), Direction::Descending)
 }
 
-/// Returns the first state commitment at or behind an index.
+/// Returns the first state commitment at or after an index.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.

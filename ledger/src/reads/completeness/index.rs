@@ -1,7 +1,7 @@
-//! Brings the lists and the map from one size of the log to another.
+//! Advances the key lists and the map from one log size to another.
 //!
-//! Always true: what [`KeyIndex`] says is a function of the entries below its size alone, however many steps led there. What
-//! it found out and did not write yet, it holds.
+//! Invariant: a [`KeyIndex`] is a function of the entries below its size alone, regardless of the steps taken. It buffers changes until
+//! they are written.
 
 use prost::Message;
 
@@ -23,7 +23,7 @@ pub(crate) struct KeyIndexRow {
     size: u64,
     #[prost(uint64, tag = "2")]
     keys: u64,
-    /// The newest commitment that was found to be true. The rows are its map when it covers as many entries as they do.
+    /// The latest verified commitment. The rows are its map if both cover the same number of entries.
     #[prost(uint64, optional, tag = "3")]
     confirmed: Option<u64>,
 }
@@ -39,7 +39,7 @@ pub struct KeyIndex {
 }
 
 impl KeyIndex {
-    /// Takes up what a store holds, which is nothing at first.
+    /// Opens the index in a store; initially empty.
     ///
     /// # Errors
     /// [`StoreFault`] when the store fails or holds damaged rows.
@@ -56,7 +56,7 @@ impl KeyIndex {
         self.size
     }
 
-    /// Returns how many entries the rows cover that were written.
+    /// Returns how many entries the written rows cover.
     #[must_use]
     pub fn stored(&self) -> TreeSize {
         self.stored
@@ -74,14 +74,14 @@ impl KeyIndex {
         self.root
     }
 
-    /// Returns about how many bytes it holds that are not written.
+    /// Returns the approximate size of the unwritten changes, in bytes.
     #[must_use]
     pub fn held_bytes(&self) -> usize {
         self.pending.bytes()
     }
 
-    /// Goes on towards `to`, over no more entries at once than memory should hold the keys of, as the entries have them. Nothing
-    /// behind its size is ever taken back. Where the steps end changes nothing of the map.
+    /// Advances one step towards `to`, bounded by the memory that the entries' keys need. The index never moves backwards. Step boundaries
+    /// do not affect the map.
     ///
     /// # Errors
     /// [`StoreFault`] when the store fails, or lacks entries below `to`.
@@ -89,7 +89,7 @@ impl KeyIndex {
         self.advance_with(store, &RecentKeys::default(), to)
     }
 
-    /// Goes on as [`Self::advance`] does, with the keys that applies found where they are still held: those entries are not read.
+    /// Like [`Self::advance`], but uses the postings queued by apply where available instead of reading those entries.
     ///
     /// # Errors
     /// [`StoreFault`] when the store fails, or lacks entries that have to be read.
@@ -99,7 +99,7 @@ impl KeyIndex {
         }
         let mut leaves = Vec::new();
         let (found, to) = carried(store, recent, self.size, to)?;
-        // An entry has one leaf, in however many lists it is.
+        // An entry has one leaf, however many lists it is in.
         let hashes = Leaves::of(self.size, to);
         for (of, indexes) in found {
             let mut list = ListHead::read(&self.pending, store, &of)?;
@@ -115,8 +115,8 @@ impl KeyIndex {
         Ok(())
     }
 
-    /// Takes everything that is not written, to be committed as a whole, with the newest commitment that was found to be true.
-    /// Questions are answered from the rows while that one covers as many entries as they do.
+    /// Takes all unwritten changes, to be committed atomically, with the latest verified commitment. Queries are served from the rows while
+    /// both cover the same number of entries.
     #[must_use]
     pub fn take_changes(&mut self, confirmed: Option<EntryIndex>) -> Changes {
         let row = KeyIndexRow { size: self.size.0, keys: self.keys, confirmed: confirmed.map(|index| index.0) };
@@ -127,7 +127,7 @@ impl KeyIndex {
     }
 }
 
-/// Returns the newest commitment that was found to be true when the rows were written.
+/// Returns the latest commitment that was verified when the rows were written.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails or holds damaged rows.
@@ -137,7 +137,7 @@ pub fn confirmed_commitment(store: &impl Store) -> Result<Option<CommitmentAt>, 
     CommitmentAt::read(store, EntryIndex(index))?.ok_or_else(damaged).map(Some)
 }
 
-/// Returns the state commitment whose map the rows of a store are; `None` while they are on the way to one.
+/// Returns the state commitment whose map the stored rows represent; `None` while they are between commitments.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails or holds damaged rows.

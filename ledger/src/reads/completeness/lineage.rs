@@ -1,7 +1,7 @@
-//! Follows a question through the lists of keys, page by page: docs/FORMATS.md, sections 17.5 and 17.6.
+//! Executes a lineage query over the key lists, page by page: docs/FORMATS.md, sections 17.5 and 17.6.
 //!
-//! Always true: a page is full before the next one is begun, and what a page needs to be verified stands on it. Memory is
-//! bounded by the states that were reached and by one page.
+//! Invariants: a page is full before the next one starts, and holds everything needed to verify it. Memory is bounded by the visited states
+//! plus one page.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 
@@ -22,22 +22,22 @@ use crate::question::{QuestionProblem, check_question};
 use crate::reads::listing;
 use crate::store::{Store, StoreFault, Table};
 
-/// Places that are looked at between two questions whether to go on.
+/// List positions scanned between cancellation checks.
 const LOOKED_AT_ONCE: usize = 1_024;
 
-/// Why a question has no answer, or no further page.
+/// Why a lineage query failed.
 #[derive(Debug, Error)]
 pub enum LineageFault {
-    /// It is no question.
+    /// The query is invalid.
     #[error(transparent)]
     Question(#[from] QuestionProblem),
-    /// A question by key, and nothing is committed to that could answer it.
+    /// The query has keys, but there is no state commitment to serve it from.
     #[error("no state commitment is published here yet: the ledger may have no events")]
     NothingCommitted,
-    /// More hangs together than one answer shows.
-    #[error("the question leads to more than {LINEAGE_STATES_MAX} keys: narrow it by depth, kinds or time")]
+    /// The query reaches more keys than one result can hold.
+    #[error("the query reaches more than {LINEAGE_STATES_MAX} keys: narrow it by depth, kinds or time")]
     TooWide,
-    /// Whoever has the page made did not want it any more.
+    /// The caller cancelled the query.
     #[error("the page was cancelled")]
     Stopped,
     /// The store failed.
@@ -45,27 +45,27 @@ pub enum LineageFault {
     Store(#[from] StoreFault),
 }
 
-/// What an answer stands on. The store must not change under it.
+/// The checkpoint and commitment that a result is proven against. The store must not change during the query.
 #[derive(Clone, Debug)]
 pub struct Under {
     /// The published checkpoint, as a signed note.
     pub note: Vec<u8>,
     /// Entries that it covers.
     pub size: TreeSize,
-    /// The commitment that the rows of the store are the map of, covered by the checkpoint.
+    /// The commitment whose map the stored rows represent. The checkpoint covers it.
     pub commitment: Option<CommitmentAt>,
     /// Entries of one page, at least 1.
     pub page_entries: usize,
 }
 
-/// A node of the graph, and where to go from it.
+/// A graph node and the direction to traverse from it.
 #[derive(Clone, Debug)]
 struct State {
     key: Key,
     direction: LineageDirection,
 }
 
-/// One list of a state that is being read.
+/// A cursor over one list of a traversal state.
 struct Reading<'a, S> {
     list: List<'a, S>,
     listed: Listed,
@@ -73,53 +73,53 @@ struct Reading<'a, S> {
     node: Key,
     leads: Leads,
     direction: LineageDirection,
-    /// Distance of what it leads to; `None` when that is too far.
+    /// The depth of the nodes that it leads to; `None` if beyond the query's depth.
     next_distance: Option<u32>,
-    /// The list stands on earlier pages already, or on this one.
+    /// The list was already emitted, on this page or an earlier one.
     was_given: bool,
     next: u64,
     end: u64,
 }
 
-/// An answer on its way.
+/// A lineage query in progress.
 pub struct Lineage<'a, S> {
     store: &'a S,
     under: Under,
     question: v1::LineageQuestion,
-    /// States that are still to be read, with their distances.
+    /// States still to visit, with their depths.
     queue: VecDeque<(State, u32)>,
     reached: HashSet<(Hash, LineageDirection)>,
     lists_given: HashSet<Hash>,
-    /// Which entries stood on a page, a bit each.
+    /// A bitmap of the entries already emitted.
     entries_given: HashMap<u64, u64>,
-    /// Lists of the state that is read, and the one that is being read.
+    /// The remaining lists of the current state, including the one being read.
     lists: VecDeque<Reading<'a, S>>,
-    /// Where a question without keys is.
+    /// The next index of a query without keys.
     dense: Option<u64>,
     number: u64,
     is_done: bool,
-    /// Places that were looked at since it was last asked whether to go on.
+    /// Positions scanned since the last cancellation check.
     looked: usize,
 }
 
 impl<'a, S: Store> Lineage<'a, S> {
-    /// Begins an answer.
+    /// Starts a query.
     ///
     /// # Errors
-    /// [`LineageFault`] when the question is none, or nothing is there to answer it from.
-    pub fn begin(store: &'a S, question: v1::LineageQuestion, under: Under) -> Result<Self, LineageFault> {
+    /// [`LineageFault`] if the query is invalid, or there is nothing to serve it from.
+    pub fn begin(store: &'a S, question: v1::LineageQuestion, basis: Under) -> Result<Self, LineageFault> {
         check_question(&question)?;
         let by_key = !question.starts.is_empty();
-        let under = Under { commitment: under.commitment.filter(|_| by_key), ..under };
-        let covered = match under.commitment {
+        let basis = Under { commitment: basis.commitment.filter(|_| by_key), ..basis };
+        let covered = match basis.commitment {
             Some(commitment) => commitment.size,
             None if by_key => return Err(LineageFault::NothingCommitted),
-            None => under.size,
+            None => basis.size,
         };
         let question = resolve(store, question, covered)??;
         let mut lineage = Self {
             store,
-            under,
+            under: basis,
             queue: VecDeque::new(),
             reached: HashSet::new(),
             lists_given: HashSet::new(),
@@ -135,7 +135,7 @@ impl<'a, S: Store> Lineage<'a, S> {
         Ok(lineage)
     }
 
-    /// Returns the question with what its times mean filled in.
+    /// Returns the query with its times resolved to indexes.
     #[must_use]
     pub fn question(&self) -> &v1::LineageQuestion {
         &self.question
@@ -157,19 +157,19 @@ impl<'a, S: Store> Lineage<'a, S> {
         Ok(())
     }
 
-    /// Returns the next page, or `None` behind the last. A page may be long in coming, where what it could hold was given before:
-    /// `goes_on` is asked now and then.
+    /// Returns the next page, or `None` after the last. Skipping entries that were already emitted can take long, so `should_continue` is
+    /// polled for cancellation.
     ///
     /// # Errors
-    /// [`LineageFault`] when the answer gets too wide, is stopped, or the store fails. There is no further page then.
-    pub fn next_page(&mut self, goes_on: &mut dyn FnMut() -> bool) -> Result<Option<v1::LineagePage>, LineageFault> {
+    /// [`LineageFault`] if the result is too wide, the query is cancelled, or the store fails. No further page follows.
+    pub fn next_page(&mut self, should_continue: &mut dyn FnMut() -> bool) -> Result<Option<v1::LineagePage>, LineageFault> {
         if self.is_done {
             return Ok(None);
         }
         self.is_done = true;
         let mut page = Draft::new(self.under.page_entries);
         self.open(&mut page)?;
-        let is_last = if self.dense.is_some() { self.fill_densely(&mut page)? } else { self.fill(&mut page, goes_on)? };
+        let is_last = if self.dense.is_some() { self.fill_densely(&mut page)? } else { self.fill(&mut page, should_continue)? };
         let frame = v1::LineagePage {
             number: self.number,
             last: is_last,
@@ -184,9 +184,9 @@ impl<'a, S: Store> Lineage<'a, S> {
         Ok(Some(made))
     }
 
-    /// Puts onto a page what stands there whatever the lists give.
+    /// Adds the content that a page holds regardless of the lists.
     fn open(&mut self, page: &mut Draft) -> Result<(), LineageFault> {
-        // After a loss, the last commitment is in the order of the registrars, and in no entry.
+        // After a loss, the last commitment is in the registrars' `EndLog` command, not in an entry.
         if let Some(commitment) = self.under.commitment.filter(|it| self.under.size.contains(it.index)) {
             page.add(commitment.index.0, self.entry(commitment.index.0)?);
         }
@@ -201,7 +201,7 @@ impl<'a, S: Store> Lineage<'a, S> {
         Ok(())
     }
 
-    /// Fills a page with the entries of the window, one after the other. Tells whether nothing is left.
+    /// Fills a page with consecutive entries of the window. Returns whether the query is done.
     fn fill_densely(&mut self, page: &mut Draft) -> Result<bool, LineageFault> {
         while let Some(next) = self.dense.filter(|next| *next < self.question.to_index) {
             if page.is_full() {
@@ -216,11 +216,11 @@ impl<'a, S: Store> Lineage<'a, S> {
         Ok(true)
     }
 
-    /// Fills a page from the lists. Tells whether nothing is left.
-    fn fill(&mut self, page: &mut Draft, goes_on: &mut dyn FnMut() -> bool) -> Result<bool, LineageFault> {
+    /// Fills a page from the lists. Returns whether the query is done.
+    fn fill(&mut self, page: &mut Draft, should_continue: &mut dyn FnMut() -> bool) -> Result<bool, LineageFault> {
         loop {
             if let Some(mut reading) = self.lists.pop_front() {
-                let read = self.read(&mut reading, page, goes_on)?;
+                let read = self.read(&mut reading, page, should_continue)?;
                 if read == Read::PageFull {
                     self.lists.push_front(reading);
                     return Ok(false);
@@ -233,7 +233,7 @@ impl<'a, S: Store> Lineage<'a, S> {
         }
     }
 
-    /// Opens the lists of a state that is to be read.
+    /// Opens the lists of the next state.
     fn open_lists(&mut self, state: &State, distance: u32) -> Result<(), LineageFault> {
         let leads = Leads::of(state.key.dimension, state.direction);
         let next_distance = (leads != Leads::Nowhere && distance < self.question.depth).then_some(distance + 1);
@@ -260,52 +260,52 @@ impl<'a, S: Store> Lineage<'a, S> {
         Ok(())
     }
 
-    /// Reads a list on, until it ends or needs room that the page does not have.
-    fn read(&mut self, of: &mut Reading<'a, S>, page: &mut Draft, goes_on: &mut dyn FnMut() -> bool) -> Result<Read, LineageFault> {
-        if of.was_given && of.next_distance.is_none() {
+    /// Continues reading a list until it ends or the page is full.
+    fn read(&mut self, cursor: &mut Reading<'a, S>, page: &mut Draft, should_continue: &mut dyn FnMut() -> bool) -> Result<Read, LineageFault> {
+        if cursor.was_given && cursor.next_distance.is_none() {
             return Ok(Read::Whole);
         }
         // There is a range even if it lists no index.
-        if !of.was_given {
+        if !cursor.was_given {
             if page.is_full() {
                 return Ok(Read::PageFull);
             }
-            page.begin_range(self.store, &of.listed, of.next)?;
+            page.begin_range(self.store, &cursor.listed, cursor.next)?;
         }
         let mut has_listed = false;
-        while of.next < of.end {
-            // A range without an index would prove nothing: its first one has its place on the page where it began.
-            if !of.was_given && has_listed && page.is_full() {
-                // The next page goes on with a range of its own.
-                page.end_range(&mut of.list)?;
+        while cursor.next < cursor.end {
+            // A range without an index would prove nothing, so its first index always goes on the page where it began.
+            if !cursor.was_given && has_listed && page.is_full() {
+                // The next page continues with a new range.
+                page.end_range(&mut cursor.list)?;
                 return Ok(Read::PageFull);
             }
-            self.ask(goes_on)?;
-            let index = of.list.index(of.next)?;
-            if !of.was_given {
+            self.ask(should_continue)?;
+            let index = cursor.list.index(cursor.next)?;
+            if !cursor.was_given {
                 page.list(index);
             }
             if (self.question.from_index..self.question.to_index).contains(&index) {
-                self.visit(of, index, page)?;
+                self.visit(cursor, index, page)?;
             }
-            of.next += 1;
+            cursor.next += 1;
             has_listed = true;
         }
-        if !of.was_given {
-            page.end_range(&mut of.list)?;
+        if !cursor.was_given {
+            page.end_range(&mut cursor.list)?;
         }
         Ok(Read::Whole)
     }
 
-    fn ask(&mut self, goes_on: &mut dyn FnMut() -> bool) -> Result<(), LineageFault> {
+    fn ask(&mut self, should_continue: &mut dyn FnMut() -> bool) -> Result<(), LineageFault> {
         self.looked += 1;
-        if self.looked.is_multiple_of(LOOKED_AT_ONCE) && !goes_on() { Err(LineageFault::Stopped) } else { Ok(()) }
+        if self.looked.is_multiple_of(LOOKED_AT_ONCE) && !should_continue() { Err(LineageFault::Stopped) } else { Ok(()) }
     }
 
-    /// Gives an entry of the window, and follows it.
-    fn visit(&mut self, of: &Reading<'a, S>, index: u64, page: &mut Draft) -> Result<(), LineageFault> {
-        let is_new = !of.was_given && self.give(index);
-        if !is_new && of.next_distance.is_none() {
+    /// Emits an entry of the window, and follows its edges.
+    fn visit(&mut self, cursor: &Reading<'a, S>, index: u64, page: &mut Draft) -> Result<(), LineageFault> {
+        let is_new = !cursor.was_given && self.give(index);
+        if !is_new && cursor.next_distance.is_none() {
             return Ok(());
         }
         let entry = self.entry(index)?;
@@ -313,11 +313,11 @@ impl<'a, S: Store> Lineage<'a, S> {
             page.add(index, entry.clone());
             page.count_entry();
         }
-        let Some(distance) = of.next_distance else { return Ok(()) };
+        let Some(distance) = cursor.next_distance else { return Ok(()) };
         let carrier = Carrier::parse(entry).ok_or_else(|| damaged(index))?;
-        let next = carrier.event.map(|event| of.leads.next(&of.node, of.listed.key.dimension, &event));
+        let next = carrier.event.map(|event| cursor.leads.next(&cursor.node, cursor.listed.key.dimension, &event));
         for key in next.into_iter().flatten() {
-            self.reach(State { key, direction: of.direction }, distance)?;
+            self.reach(State { key, direction: cursor.direction }, distance)?;
         }
         Ok(())
     }
@@ -341,7 +341,7 @@ impl<'a, S: Store> Lineage<'a, S> {
         down.map_or(Ok(()), |down| self.reach(down, distance))
     }
 
-    /// Takes note that an entry is given; tells whether it was not before.
+    /// Marks an entry as emitted, and returns whether it is new.
     fn give(&mut self, index: u64) -> bool {
         let (word, bit) = (self.entries_given.entry(index / 64).or_default(), 1 << (index % 64));
         let is_new = *word & bit == 0;

@@ -1,4 +1,4 @@
-//! The list of one key: the indexes of the entries that carry it, as a tree that only grows.
+//! The list of one key: the indexes of the entries that carry it, as an append-only tree.
 //!
 //! The head row has the count, the frontier and the indexes of the block that is not full; 64 indexes that are complete are
 //! one row, and so is every root of 64^level leaves. An interval writes the head once, and what it completed.
@@ -29,10 +29,10 @@ pub(crate) struct ListHead {
 
 impl ListHead {
     /// Reads the head of a list; empty for a key that no entry carries.
-    pub(crate) fn read(pending: &Pending, store: &impl Store, of: &Hash) -> Result<Self, StoreFault> {
-        match pending.get(store, Table::KeyHeads, &of.0)? {
+    pub(crate) fn read(pending: &Pending, store: &impl Store, hashed_key: &Hash) -> Result<Self, StoreFault> {
+        match pending.get(store, Table::KeyHeads, &hashed_key.0)? {
             None => Ok(Self::default()),
-            Some(row) => Self::decode(&row).ok_or_else(|| damaged(Table::KeyHeads, &of.0)),
+            Some(row) => Self::decode(&row).ok_or_else(|| damaged(Table::KeyHeads, &hashed_key.0)),
         }
     }
 
@@ -60,21 +60,21 @@ impl ListHead {
         self.tree.root()
     }
 
-    /// Adds indexes, which rise, behind those that the list has.
-    pub(crate) fn append(&mut self, pending: &mut Pending, of: &Hash, indexes: &[u64], hashes: &Leaves) {
+    /// Appends ascending indexes to the list.
+    pub(crate) fn append(&mut self, pending: &mut Pending, hashed_key: &Hash, indexes: &[u64], hashes: &Leaves) {
         let first_block = self.tree.size() / BLOCK;
         self.tree.extend(hashes.at(indexes), |height, number, root| {
             if let (Ok(level @ 1..), 0) = (u8::try_from(height / BLOCK_HEIGHT), height % BLOCK_HEIGHT) {
-                pending.put(Table::KeyHashes, key::key_hash(of, level, number), root.0.to_vec());
+                pending.put(Table::KeyHashes, key::key_hash(hashed_key, level, number), root.0.to_vec());
             }
         });
         self.tail.extend(indexes);
         let (full, rest) = self.tail.as_chunks::<BLOCK_INDEXES>();
         for (number, block) in (first_block..).zip(full) {
-            pending.put(Table::KeyBlocks, key::key_block(of, number), block.iter().copied().flat_map(u64::to_be_bytes).collect());
+            pending.put(Table::KeyBlocks, key::key_block(hashed_key, number), block.iter().copied().flat_map(u64::to_be_bytes).collect());
         }
         self.tail = rest.to_vec();
-        pending.put(Table::KeyHeads, of.0.to_vec(), self.encode());
+        pending.put(Table::KeyHeads, hashed_key.0.to_vec(), self.encode());
     }
 }
 
@@ -105,7 +105,7 @@ fn damaged(table: Table, key: &[u8]) -> StoreFault {
     StoreFault::Damaged { table, key: key.to_vec() }
 }
 
-/// A list to read from: any position, and proofs of them.
+/// A key's list, with random access and range proofs.
 pub(crate) struct List<'a, S> {
     store: &'a S,
     of: Hash,
@@ -113,13 +113,13 @@ pub(crate) struct List<'a, S> {
     blocks: HashMap<u64, Vec<u64>>,
 }
 
-/// Blocks that are kept of one list while it is read.
+/// Blocks cached per list while it is read.
 const BLOCKS_HELD: usize = 256;
 
 impl<'a, S: Store> List<'a, S> {
-    pub(crate) fn open(store: &'a S, of: Hash) -> Result<Self, StoreFault> {
-        let head = ListHead::read(&Pending::default(), store, &of)?;
-        Ok(Self { store, of, head, blocks: HashMap::new() })
+    pub(crate) fn open(store: &'a S, hashed_key: Hash) -> Result<Self, StoreFault> {
+        let head = ListHead::read(&Pending::default(), store, &hashed_key)?;
+        Ok(Self { store, of: hashed_key, head, blocks: HashMap::new() })
     }
 
     pub(crate) fn count(&self) -> u64 {
@@ -174,24 +174,24 @@ impl<'a, S: Store> List<'a, S> {
         Ok(self.blocks.get(&number).map_or(&[], Vec::as_slice))
     }
 
-    fn subtree(&mut self, of: Subtree) -> Result<Hash, StoreFault> {
-        if !of.count.is_power_of_two() {
-            let (left, right) = of.split();
+    fn subtree(&mut self, span: Subtree) -> Result<Hash, StoreFault> {
+        if !span.count.is_power_of_two() {
+            let (left, right) = span.split();
             let (left, right) = (self.subtree(left)?, self.subtree(right)?);
             return Ok(<ContentHash as crate::hash::TreeHash>::node(&left, &right));
         }
-        let height = of.count.ilog2();
+        let height = span.count.ilog2();
         let level = u8::try_from(height / BLOCK_HEIGHT).unwrap_or(u8::MAX);
         let hashes = match level {
-            0 => self.leaves(of)?,
-            _ => self.roots(level, of.first >> (u32::from(level) * BLOCK_HEIGHT), 1 << (height % BLOCK_HEIGHT))?,
+            0 => self.leaves(span)?,
+            _ => self.roots(level, span.first >> (u32::from(level) * BLOCK_HEIGHT), 1 << (height % BLOCK_HEIGHT))?,
         };
         root_over(&hashes).ok_or_else(|| damaged(Table::KeyHashes, &self.of.0))
     }
 
     /// Hashes at most one block of indexes.
-    fn leaves(&mut self, of: Subtree) -> Result<Vec<Hash>, StoreFault> {
-        (of.first..of.first + of.count).map(|position| Ok(key_entry(self.index(position)?))).collect()
+    fn leaves(&mut self, span: Subtree) -> Result<Vec<Hash>, StoreFault> {
+        (span.first..span.first + span.count).map(|position| Ok(key_entry(self.index(position)?))).collect()
     }
 
     fn roots(&self, level: u8, first: u64, count: u64) -> Result<Vec<Hash>, StoreFault> {
@@ -237,13 +237,13 @@ mod tests {
         Some(ContentHash::node(&left, &set_root(lo + k, n - k, &within, path)?))
     }
 
-    fn stored(groups: &[Vec<u64>], of: &Hash) -> MapStore {
+    fn stored(groups: &[Vec<u64>], hashed_key: &Hash) -> MapStore {
         let mut store = MapStore::default();
         for group in groups {
             let mut pending = Pending::default();
-            let mut head = ListHead::read(&pending, &store, of).unwrap();
+            let mut head = ListHead::read(&pending, &store, hashed_key).unwrap();
             let (from, to) = (group.first().unwrap(), group.last().unwrap() + 1);
-            head.append(&mut pending, of, group, &Leaves::of(TreeSize(*from), TreeSize(to)));
+            head.append(&mut pending, hashed_key, group, &Leaves::of(TreeSize(*from), TreeSize(to)));
             store.commit(Changes { rows: pending.take() });
         }
         store

@@ -1,17 +1,17 @@
 //! The map over all keys: a binary trie over the bits of their hashes, in which a subtree with one key is that key's leaf.
 //!
-//! Four levels are one page, of sixteen places: empty, a leaf, or the root of the page below. What the map is depends on the
-//! keys alone, never on the order in which they came.
+//! A page holds four levels as sixteen slots, each empty, a leaf, or the root of a child page. The map depends only on the keys, never on
+//! insertion order.
 
 use super::pending::Pending;
 use crate::hash::{Hash, map_leaf, map_node};
 use crate::store::{Store, StoreFault, Table};
 
-/// Half-bytes of a key's hash: no page lies deeper.
+/// The number of nibbles in a key's hash, which bounds the page depth.
 const DEPTH_MAX: usize = 64;
 const PLACES: usize = 16;
 
-/// What the map says of one key.
+/// The map's value for one key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Leaf {
     /// Hash of the key.
@@ -28,13 +28,13 @@ impl Leaf {
     }
 }
 
-/// One place of a page.
+/// One slot of a page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 enum Place {
     #[default]
     Empty,
     Leaf(Leaf),
-    /// Root of the page below, which has two keys or more.
+    /// The root of a child page, which has two or more keys.
     Inner(Hash),
 }
 
@@ -62,7 +62,7 @@ impl Subtree {
     }
 }
 
-/// Sixteen places: the next half-byte of a key says which is its.
+/// Sixteen slots, indexed by the next nibble of a key.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 struct Page([Place; PLACES]);
 
@@ -129,12 +129,12 @@ impl Page {
     }
 }
 
-fn fold(of: &[Subtree]) -> Subtree {
-    match of {
+fn fold(subtrees: &[Subtree]) -> Subtree {
+    match subtrees {
         [] => Subtree::Empty,
         [one] => *one,
         _ => {
-            let (left, right) = of.split_at(of.len() / 2);
+            let (left, right) = subtrees.split_at(subtrees.len() / 2);
             Subtree::join(fold(left), fold(right))
         }
     }
@@ -145,7 +145,7 @@ fn half_byte(key: &Hash, depth: usize) -> usize {
     if depth.is_multiple_of(2) { byte >> 4 } else { byte & 15 }
 }
 
-/// Row key of the page that `key` lies in at `depth`.
+/// Returns the row key of the page that holds `key` at `depth`.
 fn page_key(key: &Hash, depth: usize) -> Vec<u8> {
     let mut at = vec![u8::try_from(depth).unwrap_or(u8::MAX)];
     at.extend(key.0.iter().take(depth / 2));
@@ -155,19 +155,19 @@ fn page_key(key: &Hash, depth: usize) -> Vec<u8> {
     at
 }
 
-/// Puts leaves into the map, which replace those of the same keys, and returns its root. `leaves` are sorted by key, none twice.
+/// Upserts leaves into the map and returns its root. `leaves` must be sorted by key, without duplicates.
 pub(crate) fn update(pending: &mut Pending, store: &impl Store, leaves: &[Leaf]) -> Result<Hash, StoreFault> {
     let Some(first) = leaves.first() else { return root(pending, store) };
     let page = Page::read(pending, store, &page_key(&first.key, 0))?;
     Ok(update_page(pending, store, page, 0, leaves)?.hash())
 }
 
-/// Returns the root of the map as it is.
+/// Returns the current root of the map.
 pub(crate) fn root(pending: &Pending, store: &impl Store) -> Result<Hash, StoreFault> {
     Ok(Page::read(pending, store, &page_key(&Hash::ZERO, 0))?.root().hash())
 }
 
-/// Updates the page at `depth` in which all of `leaves`, at least one, lie.
+/// Updates the page at `depth` that holds all of `leaves`, which must not be empty.
 fn update_page(pending: &mut Pending, store: &impl Store, mut page: Page, depth: usize, leaves: &[Leaf]) -> Result<Subtree, StoreFault> {
     let Some(first) = leaves.first() else { return Ok(page.root()) };
     for of_place in leaves.chunk_by(|one, other| half_byte(&one.key, depth) == half_byte(&other.key, depth)) {
@@ -189,7 +189,7 @@ fn update_page(pending: &mut Pending, store: &impl Store, mut page: Page, depth:
 }
 
 fn below(pending: &mut Pending, store: &impl Store, page: Page, depth: usize, leaves: &[Leaf]) -> Result<Place, StoreFault> {
-    // Two keys with one hash are the same key, so the last half-byte parts them at the latest.
+    // Keys with equal hashes are the same key, so distinct keys differ by the last nibble at the latest.
     debug_assert!(depth < DEPTH_MAX, "two keys have the same hash");
     Ok(Place::Inner(update_page(pending, store, page, depth, leaves)?.hash()))
 }
@@ -203,7 +203,7 @@ fn with(former: Leaf, leaves: &[Leaf]) -> Vec<Leaf> {
     all
 }
 
-/// What proves that a key is in the map, or is not.
+/// A proof of a key's presence or absence in the map.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct MapProof {
     /// From the leaf's side to the root.
@@ -212,7 +212,7 @@ pub(crate) struct MapProof {
     pub(crate) leaf: Option<Leaf>,
 }
 
-/// Proves what the map, as the store has it, says of a key.
+/// Proves a key's presence or absence in the stored map.
 pub(crate) fn prove(store: &impl Store, key: &Hash) -> Result<MapProof, StoreFault> {
     let (pending, mut path) = (Pending::default(), Vec::new());
     for depth in 0..DEPTH_MAX {
@@ -265,7 +265,7 @@ mod tests {
         key.0[depth / 8] >> (7 - depth % 8) & 1
     }
 
-    /// The fold of section 17.6: what `leaf` and the path say the root is.
+    /// The fold of section 17.6: the root implied by `leaf` and the path.
     fn folded(key: &Hash, leaf: Option<Leaf>, path: &[Hash]) -> Hash {
         let begin = leaf.map_or(Hash::ZERO, |leaf| leaf.hash());
         let depths = (0..path.len()).rev();
@@ -275,7 +275,7 @@ mod tests {
         })
     }
 
-    /// Keys that share beginnings of every length, and half-bytes of every value.
+    /// Keys with shared prefixes of every length, and nibbles of every value.
     fn key() -> impl Strategy<Value = Hash> {
         let prefix = prop_oneof![Just(0_u8), Just(1), Just(0x10), Just(0xf0), Just(0xff), any::<u8>()];
         (prop::collection::vec(prefix, 1..4), any::<u8>()).prop_map(|(prefix, last)| {

@@ -1,4 +1,4 @@
-//! One page of an answer, while it is filled and when it is proven.
+//! Builds and proves one page of a lineage result.
 
 use std::collections::BTreeMap;
 
@@ -16,14 +16,14 @@ use crate::reads::log_proof::LogTree;
 use crate::reads::session_proof::SignedBatch;
 use crate::store::{Store, StoreFault};
 
-/// Bytes of a page, about: what stands on it and what proves it.
+/// Approximate size limit of a page, including its proofs.
 const BYTES_MAX: usize = 1 << 20;
-/// What an entry, a range and an index cost beside their bytes: paths, statements, frames.
+/// Overhead per entry, range and index: paths, statements and framing.
 const ENTRY_FRAME: usize = 1_024;
 const RANGE_FRAME: usize = 2_048;
 const INDEX_BYTES: usize = 8;
 
-/// A key's list, as the map has it.
+/// A key's list as summarized in the map.
 #[derive(Clone, Debug)]
 pub(super) struct Listed {
     pub(super) key: Key,
@@ -47,31 +47,31 @@ impl Draft {
         Self { entries: BTreeMap::new(), ranges: Vec::new(), open: None, counted: 0, counted_max: entries.max(1), bytes: 0 }
     }
 
-    /// Tells whether nothing that counts has room. A page that holds nothing is never full.
+    /// Returns whether the page has reached its count or byte limit. An empty page is never full.
     pub(super) fn is_full(&self) -> bool {
         self.counted >= self.counted_max || self.bytes >= BYTES_MAX
     }
 
-    /// Puts an entry onto the page.
+    /// Adds an entry to the page.
     pub(super) fn add(&mut self, index: u64, entry: Bytes) {
         self.bytes += entry.len() + ENTRY_FRAME;
         self.entries.insert(index, entry);
     }
 
-    /// Counts an entry that the answer consists of.
+    /// Counts a result entry towards the page limit.
     pub(super) fn count_entry(&mut self) {
         self.counted += 1;
     }
 
-    /// Begins a range of a list at a position, and proves what the map says of its key.
-    pub(super) fn begin_range(&mut self, store: &impl Store, of: &Listed, from: u64) -> Result<(), StoreFault> {
-        let proof = map::prove(store, &of.hash)?;
-        let other = proof.leaf.filter(|leaf| leaf.key != of.hash);
+    /// Starts a range of a list at a position, with the map proof for its key.
+    pub(super) fn begin_range(&mut self, store: &impl Store, summary: &Listed, from: u64) -> Result<(), StoreFault> {
+        let proof = map::prove(store, &summary.hash)?;
+        let other = proof.leaf.filter(|leaf| leaf.key != summary.hash);
         self.bytes += RANGE_FRAME;
         self.open = Some(v1::KeyRange {
-            key: Some(of.key.message()),
-            count: of.count,
-            root: if of.count == 0 { Vec::new() } else { of.root.0.to_vec() },
+            key: Some(summary.key.message()),
+            count: summary.count,
+            root: if summary.count == 0 { Vec::new() } else { summary.root.0.to_vec() },
             map_path: proof.path.iter().map(|hash| hash.0.to_vec()).collect(),
             other_key: other.map(|leaf| leaf.key.0.to_vec()).unwrap_or_default(),
             other_value: other.map(|leaf| [&leaf.count.to_be_bytes()[..], &leaf.root.0].concat()).unwrap_or_default(),
@@ -99,7 +99,7 @@ impl Draft {
         Ok(())
     }
 
-    /// Proves what stands on the page under a checkpoint of `size` entries, and puts it into `frame`.
+    /// Proves the page's content under a checkpoint of `size` entries, and stores it in `frame`.
     pub(super) fn finish(self, store: &impl Store, size: TreeSize, frame: v1::LineagePage) -> Result<v1::LineagePage, StoreFault> {
         let indexes: Vec<EntryIndex> = self.entries.keys().copied().map(EntryIndex).collect();
         let path = LogTree::new(store, size).set_path(&indexes)?;
@@ -110,7 +110,7 @@ impl Draft {
     }
 }
 
-/// Where a batch stands. Sorted by collector, lane, epoch and sequence.
+/// Identifies a batch. Sorted by collector, lane, epoch and sequence.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct BatchPlace {
     collector: String,
@@ -119,7 +119,7 @@ struct BatchPlace {
     sequence: u64,
 }
 
-/// Returns what collectors signed of the events among `entries`, in the order of the batches' places.
+/// Returns the signed batch statements for the events among `entries`, in batch id order.
 fn statements(store: &impl Store, entries: &BTreeMap<u64, Bytes>) -> Result<Vec<v1::StatementPart>, StoreFault> {
     let mut batches: BTreeMap<BatchPlace, Vec<u64>> = BTreeMap::new();
     for entry in entries.values() {

@@ -1,4 +1,4 @@
-//! Rows that are not written yet, over a store that holds the rows before them.
+//! A write buffer layered over a store.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -26,7 +26,7 @@ impl Pending {
         }
     }
 
-    /// About how much memory the rows take.
+    /// The approximate memory use of the rows.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }

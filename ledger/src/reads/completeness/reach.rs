@@ -1,4 +1,4 @@
-//! How far a question reaches, and what its times mean as indexes.
+//! How much of the log a query can cover, and the resolution of its times to indexes.
 
 use proofline_proto::v1;
 
@@ -9,65 +9,65 @@ use crate::ids::{EntryIndex, TreeSize};
 use crate::question::{QuestionProblem, check_question};
 use crate::store::{Store, StoreFault};
 
-/// How far a question by key is answered, of the log that it is about.
+/// How much of the log a key query can cover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reach {
-    /// As far as it asks.
+    /// The whole requested window.
     Whole,
-    /// Over so many entries, and one behind them carries a key.
+    /// Only this many entries, and a later entry carries a key.
     Short(TreeSize),
-    /// There is nothing to answer from.
+    /// There is no commitment to serve the query from.
     Nothing,
 }
 
-/// Tells whether a question by key that names no last entry would miss some of a log of `size` entries. What is no question
-/// reaches as far as it asks: it is refused by whoever begins to answer.
+/// Returns whether an open-ended key query would miss part of a log of `size` entries. An invalid query counts as fully covered; it is
+/// refused when it starts.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails, holds damaged rows, or has fewer entries.
-pub fn reach(store: &impl Store, of: &v1::LineageQuestion, size: TreeSize) -> Result<Reach, StoreFault> {
-    let has_edge_twice = of.from_unix_ns != 0 && of.from_index != 0;
-    if of.to_index != 0 || has_edge_twice || check_question(of).is_err() {
+pub fn reach(store: &impl Store, query: &v1::LineageQuestion, size: TreeSize) -> Result<Reach, StoreFault> {
+    let has_edge_twice = query.from_unix_ns != 0 && query.from_index != 0;
+    if query.to_index != 0 || has_edge_twice || check_question(query).is_err() {
         return Ok(Reach::Whole);
     }
     let Some(commitment) = indexed_commitment(store)? else { return Ok(Reach::Nothing) };
     let covered = commitment.size;
-    // What ends at a time ends within what is covered when an entry there is as late.
-    let ends_before = of.to_unix_ns != 0 && first_at(store, of.to_unix_ns, covered)? < covered.0;
+    // A window that ends at a time is covered if a covered entry is at least that late.
+    let ends_before = query.to_unix_ns != 0 && first_at(store, query.to_unix_ns, covered)? < covered.0;
     Ok(if ends_before || !carries_keys(store, covered, size)? { Reach::Whole } else { Reach::Short(covered) })
 }
 
-/// Fills in what the times of a question mean in a log of which `covered` entries can be asked about.
+/// Resolves a query's times to indexes, within the `covered` entries that can be queried.
 pub(super) fn resolve(
     store: &impl Store,
-    mut of: v1::LineageQuestion,
+    mut query: v1::LineageQuestion,
     covered: TreeSize,
 ) -> Result<Result<v1::LineageQuestion, QuestionProblem>, StoreFault> {
-    if (of.from_unix_ns != 0 && of.from_index != 0) || (of.to_unix_ns != 0 && of.to_index != 0) {
+    if (query.from_unix_ns != 0 && query.from_index != 0) || (query.to_unix_ns != 0 && query.to_index != 0) {
         return Ok(Err(QuestionProblem::EdgeTwice));
     }
-    if of.from_unix_ns != 0 {
-        of.from_index = first_at(store, of.from_unix_ns, covered)?;
+    if query.from_unix_ns != 0 {
+        query.from_index = first_at(store, query.from_unix_ns, covered)?;
     }
-    of.from_index = of.from_index.max(covered.start().0);
-    if of.to_unix_ns != 0 {
-        of.to_index = first_at(store, of.to_unix_ns, covered)?;
-    } else if of.to_index == 0 {
-        of.to_index = covered.0;
+    query.from_index = query.from_index.max(covered.start().0);
+    if query.to_unix_ns != 0 {
+        query.to_index = first_at(store, query.to_unix_ns, covered)?;
+    } else if query.to_index == 0 {
+        query.to_index = covered.0;
     }
-    let (to, covered) = (of.to_index, covered.0);
-    Ok(if to > covered && of.starts.is_empty() {
+    let (to, covered) = (query.to_index, covered.0);
+    Ok(if to > covered && query.starts.is_empty() {
         Err(QuestionProblem::BeyondCheckpoint { to, covered })
     } else if to > covered {
         Err(QuestionProblem::BeyondCommitment { to, covered })
-    } else if of.from_index > of.to_index {
-        Err(QuestionProblem::Backwards { from: of.from_index, to: of.to_index })
+    } else if query.from_index > query.to_index {
+        Err(QuestionProblem::Backwards { from: query.from_index, to: query.to_index })
     } else {
-        Ok(of)
+        Ok(query)
     })
 }
 
-/// Returns the first of `covered` entries that was committed at a time or later; their number when none was.
+/// Returns the first of `covered` entries committed at or after a time; `covered` if there is none.
 pub(super) fn first_at(store: &impl Store, unix_ns: u64, covered: TreeSize) -> Result<u64, StoreFault> {
     let (mut low, mut high) = (covered.start().0, covered.0);
     while low < high {

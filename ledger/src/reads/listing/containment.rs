@@ -13,7 +13,7 @@ use crate::store::{Direction, KeyRange, Store, StoreFault, Table};
 use crate::target::target;
 use crate::writes::{Memory, Writes};
 
-/// Returns the containments in force that cover each subject of a tenant, by the function that decides verdicts.
+/// Returns the active containments that cover each subject of a tenant, using the same function as verdicts.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
@@ -47,7 +47,7 @@ pub struct ContainmentEntry {
     pub containment: v1::Containment,
 }
 
-/// Returns the changes of what is contained in the entries `from..to`, at most `limit` of them.
+/// Returns at most `limit` containment changes in the entries `from..to`.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
@@ -72,8 +72,7 @@ fn containment_change(store: &impl Store, key: Vec<u8>) -> Result<ContainmentEnt
     }
 }
 
-/// Returns containments of a tenant, and those of everybody, by their number, from behind `after` on, at most `limit` of them;
-/// with the tenant `*`, all there are.
+/// Lists at most `limit` containments of a tenant, including global ones, by number, after `after`. The tenant `*` lists all.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.

@@ -1,4 +1,4 @@
-//! Reads what stands around decisions: facts, rule sets, approvals, intents without an outcome, servers, tools, holds.
+//! Reads decision-related state: facts, rule sets, approvals, unresolved intents, servers, tools and holds.
 
 use proofline_proto::v1;
 use prost::Message as _;
@@ -14,7 +14,7 @@ use crate::row::{self, ApprovalRow, HoldRow, IncidentRow, RuleSetRow, ServerRow,
 use crate::sets;
 use crate::store::{Direction, KeyRange, Row, Store, StoreFault, Table};
 
-/// Returns the facts of an event on which a rule had something to say.
+/// Returns the facts of an event on which a rule fired.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
@@ -23,7 +23,7 @@ pub fn facts(store: &impl Store, index: EntryIndex) -> Result<Option<v1::Facts>,
     store.get(Table::DecisionFacts, &key)?.map(|exact| decode(Table::DecisionFacts, &key, &exact)).transpose()
 }
 
-/// Returns the rule sets that were ever put in force, the newest first, at most `limit` of them.
+/// Returns at most `limit` activated rule sets, newest first.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
@@ -51,7 +51,7 @@ pub fn rule_sets(store: &impl Store, limit: usize) -> Result<Vec<(v1::RuleSetSum
         .collect()
 }
 
-/// Returns what asks, or asked, for an approval in a tenant, from behind the intent `after` on, at most `limit` of them.
+/// Lists at most `limit` approval requests of a tenant, after the intent `after`.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
@@ -78,16 +78,16 @@ pub fn approvals(
     found.into_iter().map(approval).collect()
 }
 
-/// Which unresolved intents are asked for.
+/// A query for unresolved intents.
 #[derive(Clone, Debug)]
 pub struct UnresolvedQuery<'a> {
-    /// Whose; `None`: everybody's, one tenant after the other.
+    /// The tenant; `None` lists all tenants, one after another.
     pub tenant: Option<&'a str>,
-    /// Where the page before ended.
+    /// The cursor from the previous page.
     pub after: Option<(&'a str, EntryIndex)>,
-    /// Only what was committed before.
+    /// Only intents committed before this time.
     pub before: Option<UnixNanos>,
-    /// At most so many.
+    /// The page size.
     pub limit: usize,
 }
 
@@ -96,40 +96,40 @@ pub struct UnresolvedQuery<'a> {
 pub struct UnresolvedPage {
     /// In log order for each tenant.
     pub intents: Vec<v1::UnresolvedIntent>,
-    /// Where the next page goes on; `None`: this was the last.
+    /// The cursor of the next page; `None` on the last page.
     pub next: Option<(String, EntryIndex)>,
 }
 
-/// Returns intents that were allowed and have no outcome. Reads the entries of what it answers with, and no others; of every
-/// tenant it skips at most [`TENANTS_SKIPPED_MAX`] that have nothing old enough, and then says where to go on.
+/// Returns allowed intents that have no outcome. Reads only the entries that it returns. When listing all tenants, it skips at most
+/// [`TENANTS_SKIPPED_MAX`] with nothing old enough, then returns a cursor.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn unresolved(store: &impl Store, asked: &UnresolvedQuery<'_>) -> Result<UnresolvedPage, StoreFault> {
+pub fn unresolved(store: &impl Store, query: &UnresolvedQuery<'_>) -> Result<UnresolvedPage, StoreFault> {
     let everybody = (RowKey::new(), key::behind(&[]));
-    let (first, end) = asked.tenant.map_or(everybody, |tenant| (key::text(tenant), key::behind(&key::text(tenant))));
-    let mut from = asked.after.map_or(first, |(tenant, index)| next_key(sets::unresolved(tenant, index)));
+    let (first, end) = query.tenant.map_or(everybody, |tenant| (key::text(tenant), key::behind(&key::text(tenant))));
+    let mut from = query.after.map_or(first, |(tenant, index)| next_key(sets::unresolved(tenant, index)));
     let mut page = UnresolvedPage::default();
     for _ in 0..TENANTS_SKIPPED_MAX {
-        let room = asked.limit - page.intents.len();
+        let room = query.limit - page.intents.len();
         let rows = store.scan(Table::Unresolved, KeyRange { from: &from, to: &end }, Direction::Ascending, room)?;
         let mut young = None;
         for row in rows {
             let (tenant, index, committed) = unresolved_row(&row)?;
-            if asked.before.is_some_and(|before| committed >= before) {
-                // Committed times never fall: what this tenant has behind it is younger still.
+            if query.before.is_some_and(|before| committed >= before) {
+                // Commit times are monotonic, so this tenant's later intents are newer still.
                 young = Some(tenant.to_owned());
                 break;
             }
             page.next = Some((tenant.to_owned(), index));
             page.intents.push(unresolved_intent(store, index)?);
         }
-        match young.filter(|_| asked.tenant.is_none()) {
+        match young.filter(|_| query.tenant.is_none()) {
             Some(tenant) => {
                 from = key::behind(&key::text(&tenant));
                 page.next = Some((tenant, EntryIndex(u64::MAX)));
             }
-            None if page.intents.len() < asked.limit => return Ok(UnresolvedPage { next: None, ..page }),
+            None if page.intents.len() < query.limit => return Ok(UnresolvedPage { next: None, ..page }),
             None => return Ok(page),
         }
     }
@@ -153,8 +153,8 @@ pub(super) fn recorded_at(store: &impl Store, index: EntryIndex) -> Result<(v1::
     Ok((core, event))
 }
 
-/// Returns the entries that record what came for a session after its seal, at most `limit` of them. Those from before apply version 2
-/// do not say for which session it came.
+/// Returns at most `limit` entries that record events rejected after a session's seal. Rejections before apply version 2 do not record
+/// their session.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
@@ -164,7 +164,7 @@ pub fn rejected(store: &impl Store, tenant: &str, session: &str, limit: usize) -
     Ok(found.into_iter().map(|(index, _)| EntryIndex(index)).collect())
 }
 
-/// Returns the intent that an outcome names, with its entry, where the action succeeded although it was denied.
+/// If an outcome succeeded although its intent was denied, returns that intent and its entry.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
@@ -180,7 +180,7 @@ pub fn carried_out(store: &impl Store, outcome: &v1::EntryCore) -> Result<Option
     let Some(index) = store.get(Table::Intents, &key)? else { return Ok(None) };
     let index = index.try_into().map(u64::from_be_bytes);
     let index = index.map_err(|_| StoreFault::Damaged { table: Table::Intents, key: key.to_vec() })?;
-    // A sweep may be between the entry and the row that finds it.
+    // A sweep may have dropped the entry but not yet its index row.
     if entry::entry(store, EntryIndex(index))?.is_none() {
         return Ok(None);
     }
@@ -211,8 +211,7 @@ fn unresolved_intent(store: &impl Store, index: EntryIndex) -> Result<v1::Unreso
     })
 }
 
-/// Returns which collector recorded an intent that needed an approval, and how the approval of its action stands; `None` where the
-/// entry asked for none.
+/// Returns the collector and the approval request of an intent; `None` if the entry requested no approval.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
@@ -222,12 +221,12 @@ pub fn asked_in(store: &impl Store, index: EntryIndex) -> Result<Option<(String,
     let Some(v1::entry_core::Body::Event(v1::RecordedEvent { at: Some(at), .. })) = body else { return Ok(None) };
     let mut key = key::scoped(&session.tenant_id, &session.session_id);
     key.extend_from_slice(&decision.action_digest);
-    // Only a decision that asks for an approval names an action, and under the session alone there is no row.
+    // Only a decision that requires approval has an action digest, and the session prefix alone matches no row.
     let row = row::read::<ApprovalRow>(store, Table::Approvals, &key)?;
     Ok(row.map(|row| (at.collector_id, row.summary())))
 }
 
-/// Returns the MCP servers of a tenant, registered or only seen, from behind `after` on, at most `limit` of them.
+/// Lists at most `limit` MCP servers of a tenant, registered or only observed, after `after`.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
@@ -246,7 +245,7 @@ pub fn servers(store: &impl Store, tenant: &str, after: &str, limit: usize) -> R
         .collect()
 }
 
-/// Returns the purposes that a tenant declared, from behind `after` on, at most `limit` of them.
+/// Lists at most `limit` declared purposes of a tenant, after `after`.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
@@ -256,7 +255,7 @@ pub fn purposes(store: &impl Store, tenant: &str, after: &str, limit: usize) -> 
     rows.iter().map(|row| decode(Table::Purposes, &row.key, &row.value)).collect()
 }
 
-/// Returns the incidents of a tenant, from behind `after` on, at most `limit` of them.
+/// Lists at most `limit` incidents of a tenant, after `after`.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
@@ -266,8 +265,8 @@ pub fn incidents(store: &impl Store, tenant: &str, after: &str, limit: usize) ->
     rows.iter().map(|row| Ok(decode::<IncidentRow>(Table::Incidents, &row.key, &row.value)?.summary(scoped_id(tenant, row)))).collect()
 }
 
-/// Returns tools of a tenant with the definitions that were seen and pinned, from behind the cursor `after` on, at most `limit`
-/// of them, and the cursor of the next page; an empty one when this was the last.
+/// Lists at most `limit` tools of a tenant with their observed and pinned definitions, after the cursor `after`. Also returns the next
+/// cursor, which is empty on the last page.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
@@ -281,7 +280,7 @@ pub fn tools(store: &impl Store, tenant: &str, after: &[u8], limit: usize) -> Re
     Ok((found.collect::<Result<_, StoreFault>>()?, next))
 }
 
-/// Returns holds of a tenant, and those of everybody, by their number, from behind `after` on, at most `limit` of them.
+/// Lists at most `limit` holds of a tenant, including global ones, by number, after `after`.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.

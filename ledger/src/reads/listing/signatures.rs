@@ -1,4 +1,4 @@
-//! Reads what is stored beside the entries: the signatures of batches, and the facts behind findings.
+//! Reads the data stored alongside the entries: batch signatures, and the facts of findings.
 
 use proofline_proto::v1::{self, entry_core::Body};
 use prost::Message as _;
@@ -9,7 +9,7 @@ use crate::key;
 use crate::row::{self, StatementRow};
 use crate::store::{Direction, KeyRange, Store, StoreFault, Table};
 
-/// A page ends with the batch that takes it beyond one of these.
+/// A page ends with the batch that exceeds one of these limits.
 const PAGE_ENTRIES: u64 = 16_384;
 const PAGE_BYTES: usize = 1 << 20;
 

@@ -1,4 +1,4 @@
-//! Reads what a state knows of the logs before it, and what an ended log answered.
+//! Reads a state's record of earlier logs, and the original responses of an ended log.
 
 use proofline_proto::{logs, v1};
 
@@ -41,7 +41,7 @@ pub fn logs(store: &impl Store) -> Result<Vec<v1::LogSummary>, StoreFault> {
     Ok(found)
 }
 
-/// Tells whether entries were lost, and responders have not confirmed the recovery yet.
+/// Returns whether entries were lost, and responders have not confirmed the recovery yet.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.

@@ -1,4 +1,4 @@
-//! Whether anybody still waits for the answer to a question.
+//! Determines whether an agent is still waiting for an approval.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,35 +14,35 @@ use crate::lists::{List, Place, State};
 use crate::reads::session_proof::{session_at, session_entries};
 use crate::store::{Store, StoreFault, Table};
 
-/// Entries of its session after a question that are read. An action that ends later still counts as open.
+/// Session entries scanned after an approval request. An action that ends later still counts as pending.
 const LOOKED_AT_MAX: usize = 128;
 
-/// Returns the entry that ended the wait for an approval: the action was carried out or given up, or its run or session ended. `None` while
-/// somebody may wait, after an answer, and for an event that had happened long before the ledger heard of it.
+/// Returns the entry that ended the wait for an approval: the action ran or was abandoned, or its run or session ended. `None` if the agent
+/// may still be waiting, if the request is resolved, or if the event was recorded long after it happened.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn over_by(store: &impl Store, asked: &v1::Approval) -> Result<Option<EntryIndex>, StoreFault> {
-    let is_past = asked.asked_unix_ns.saturating_sub(asked.observed_unix_ns) > APPROVAL_WAITS_NS;
-    if asked.verdict() != v1::Verdict::Unspecified || is_past {
+pub fn over_by(store: &impl Store, approval: &v1::Approval) -> Result<Option<EntryIndex>, StoreFault> {
+    let is_past = approval.asked_unix_ns.saturating_sub(approval.observed_unix_ns) > APPROVAL_WAITS_NS;
+    if approval.verdict() != v1::Verdict::Unspecified || is_past {
         return Ok(None);
     }
-    let (core, event) = recorded_at(store, EntryIndex(asked.intent_index))?;
-    let place = Place { list: List::Over, tenant: &asked.tenant_id, state: State::Closed, number: asked.intent_index };
+    let (core, event) = recorded_at(store, EntryIndex(approval.intent_index))?;
+    let place = Place { list: List::Over, tenant: &approval.tenant_id, state: State::Closed, number: approval.intent_index };
     if let Some(index) = store.get(Table::Listed, &place.key())?.and_then(|value| value.try_into().ok()) {
         return Ok(Some(EntryIndex(u64::from_be_bytes(index))));
     }
     let size = super::head(store)?.size;
-    let Some(session) = session_at(store, &asked.tenant_id, &asked.session_id, size)? else { return Ok(None) };
+    let Some(session) = session_at(store, &approval.tenant_id, &approval.session_id, size)? else { return Ok(None) };
     let next = Position(core.session.filter(|_| size.contains(EntryIndex(core.index))).map_or(0, |at| at.position + 1));
-    let mut callers = Callers::new(event.event_id, asked.intent_index);
+    let mut callers = Callers::new(event.event_id, approval.intent_index);
     let mut over = None;
     for (index, _) in session_entries(store, &session, next, LOOKED_AT_MAX)? {
         let Some((_, core)) = super::entry(store, index)?.and_then(|exact| entry::parse(&exact)) else { continue };
         match core.body {
             Some(entry_core::Body::Event(recorded)) => {
                 let Ok(event) = v1::Event::decode(recorded.event) else { continue };
-                callers.hear(index.0, event, &core.decision.unwrap_or_default(), &asked.action_digest);
+                callers.hear(index.0, event, &core.decision.unwrap_or_default(), &approval.action_digest);
             }
             // The only command in a session is its seal.
             Some(entry_core::Body::Command(_)) => return Ok(Some(index)),
@@ -53,9 +53,9 @@ pub fn over_by(store: &impl Store, asked: &v1::Approval) -> Result<Option<EntryI
     Ok(over)
 }
 
-/// Who asks for one action: an agent may ask for it again, and others may report the same call.
+/// The intents for one action: an agent may retry it, and other collectors may report the same call.
 struct Callers {
-    /// The intents that wait, by their entries.
+    /// The waiting intents, by entry index.
     waiting: BTreeSet<u64>,
     /// By event id, the intent that an outcome ends.
     intents: BTreeMap<Vec<u8>, u64>,
