@@ -82,7 +82,17 @@ pub(crate) async fn grow_and_ask(bench: &Bench, running: &RunningCluster, size: 
     ensure!(report.integrity() == Integrity::Verified, "the evidence does not verify: {report}");
     let memory_after_mib = memory();
     let evidence_bytes = bytes.len();
-    Ok(Questions { of: size, session_proof, page, pages, exported_within, verified_within, evidence_bytes, memory_before_mib, memory_after_mib })
+    Ok(Questions {
+        of: size,
+        session_proof,
+        page,
+        pages,
+        exported_within,
+        verified_within,
+        evidence_bytes,
+        memory_before_mib,
+        memory_after_mib,
+    })
 }
 
 /// Distributes events round-robin over the open sessions, interleaved with those of the exported session.

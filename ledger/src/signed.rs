@@ -77,7 +77,12 @@ pub fn batch(origin: &str, fields: &StatementFields<'_>) -> Vec<u8> {
 /// Returns the bytes that an `OpenLane` signature covers.
 #[must_use]
 pub fn open_lane(origin: &str, request: &v1::SignedOpenLane) -> Vec<u8> {
-    Layout::new(OPEN_LANE_LABEL, origin).bytes(&request.public_key).text(&request.collector_id).bytes(&request.lane.to_be_bytes()).bytes(&request.nonce).0
+    Layout::new(OPEN_LANE_LABEL, origin)
+        .bytes(&request.public_key)
+        .text(&request.collector_id)
+        .bytes(&request.lane.to_be_bytes())
+        .bytes(&request.nonce)
+        .0
 }
 
 /// Returns the bytes that each signature of a command covers.

@@ -362,7 +362,8 @@ fn exact(store: &impl Store, index: u64) -> Result<Vec<u8>, NotAuthentic> {
 }
 
 fn is_of(at: &v1::BatchPosition, statement: &v1::BatchStatement) -> bool {
-    at.collector_id == statement.collector_id && (at.lane, at.epoch, at.sequence, at.count) == (statement.lane, statement.epoch, statement.sequence, statement.event_count)
+    at.collector_id == statement.collector_id
+        && (at.lane, at.epoch, at.sequence, at.count) == (statement.lane, statement.epoch, statement.sequence, statement.event_count)
 }
 
 /// Tells whether the event that caused a containment has the finding of the rule that it gives as its reason.

@@ -125,7 +125,8 @@ pub fn open_lane_signed_bytes(origin: &str, request: &v1::SignedOpenLane) -> Res
 pub fn command_signed_bytes(command: &v1::SignedCommand) -> Result<Vec<u8>, SignedError> {
     let wrong = |_| SignedError::FieldLength { field: "command", bytes: command.command.len(), expected: "at most 4294967295" };
     let length = u32::try_from(command.command.len()).map_err(wrong)?;
-    let mut layout = Layout::new(COMMAND_LABEL, &command.origin)?.exactly::<16>("nonce", &command.nonce)?.u64(command.expires_unix_ns).u32(length);
+    let mut layout =
+        Layout::new(COMMAND_LABEL, &command.origin)?.exactly::<16>("nonce", &command.nonce)?.u64(command.expires_unix_ns).u32(length);
     layout.0.extend_from_slice(&command.command);
     Ok(layout.0)
 }
@@ -193,7 +194,12 @@ pub fn verify_command_signature(command: &v1::SignedCommand, by: &v1::CommandSig
 /// # Errors
 /// [`SignedError`].
 pub fn verify_outlet_delivery(origin: &str, delivery: &v1::OutletDelivery) -> Result<(), SignedError> {
-    verify_signature(&format!("node {}", delivery.node_id), &delivery.public_key, &outlet_delivery_signed_bytes(origin, delivery)?, &delivery.signature)
+    verify_signature(
+        &format!("node {}", delivery.node_id),
+        &delivery.public_key,
+        &outlet_delivery_signed_bytes(origin, delivery)?,
+        &delivery.signature,
+    )
 }
 
 fn verify_signature(signer: &str, public_key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), SignedError> {

@@ -200,7 +200,11 @@ pub(crate) fn command_detail(signed: &v1::SignedCommand) -> String {
 pub(crate) fn delivery(delivery: &v1::OutletDelivery) -> String {
     let status = if delivery.http_status == 0 { String::new() } else { format!(" status {}", delivery.http_status) };
     let error = if delivery.error.is_empty() { String::new() } else { format!(" {}", delivery.error) };
-    let what = if delivery.containment_id == 0 { format!("entry {}", delivery.entry_index) } else { format!("containment {}", delivery.containment_id) };
+    let what = if delivery.containment_id == 0 {
+        format!("entry {}", delivery.entry_index)
+    } else {
+        format!("containment {}", delivery.containment_id)
+    };
     format!("{what} to {}: {}{status}{error}, attempt {}", delivery.outlet_id, delivery_result(delivery.result()), delivery.attempts)
 }
 
@@ -212,7 +216,13 @@ pub(crate) fn delivery_result(result: v1::DeliveryResult) -> String {
 pub(crate) fn containment(containment: &v1::Containment) -> String {
     let change = containment.change().as_str_name().trim_start_matches("CONTAINMENT_CHANGE_").to_ascii_lowercase();
     let targets: Vec<_> = containment.targets.iter().map(target).collect();
-    format!("containment {} {change}: {} {} ({})", containment.containment_id, containment_action(containment.action()), targets.join(", "), containment.reason)
+    format!(
+        "containment {} {change}: {} {} ({})",
+        containment.containment_id,
+        containment_action(containment.action()),
+        targets.join(", "),
+        containment.reason
+    )
 }
 
 pub(crate) fn containment_action(action: v1::ContainmentAction) -> String {
@@ -237,8 +247,11 @@ fn outlet(outlet: &v1::Outlet) -> String {
         Some(v1::outlet::Kind::Webhook(it)) => format!("webhook to {} with key {}", it.endpoint, it.key_id),
         None => "nothing".to_owned(),
     };
-    let escalates =
-        if outlet.escalate_to.is_empty() { String::new() } else { format!(", after {} s to {}", outlet.escalate_after_s, outlet.escalate_to) };
+    let escalates = if outlet.escalate_to.is_empty() {
+        String::new()
+    } else {
+        format!(", after {} s to {}", outlet.escalate_after_s, outlet.escalate_to)
+    };
     let only = if outlet.escalations_only { ", escalations only" } else { "" };
     let approvals = if outlet.approvals { ", approvals too" } else { "" };
     let findings = match outlet.findings_from() {

@@ -347,7 +347,9 @@ fn hint_of_reason(reason: Reason) -> Option<&'static str> {
 
 fn hint_of_code(code: Code) -> Option<&'static str> {
     match code {
-        Code::PermissionDenied => Some("use a profile whose certificate has the right role, or have a registrar grant it: `proofline role grant`"),
+        Code::PermissionDenied => {
+            Some("use a profile whose certificate has the right role, or have a registrar grant it: `proofline role grant`")
+        }
         Code::Unauthenticated => Some("the node requires a client certificate: check [tls] in the profile"),
         Code::NotFound => Some("check the spelling and the tenant; something written just now may take a second to appear"),
         _ => None,

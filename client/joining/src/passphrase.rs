@@ -19,7 +19,10 @@ pub fn passphrase(label: &str) -> Result<Zeroizing<String>> {
     match env::var(PASSPHRASE) {
         Ok(passphrase) => Ok(Zeroizing::new(passphrase)),
         Err(_) => {
-            ensure!(io::stdin().is_terminal(), "{label} is encrypted, and there is no terminal to ask for the passphrase: set {PASSPHRASE}");
+            ensure!(
+                io::stdin().is_terminal(),
+                "{label} is encrypted, and there is no terminal to ask for the passphrase: set {PASSPHRASE}"
+            );
             Ok(Zeroizing::new(rpassword::prompt_password(format!("Passphrase of {label}: "))?))
         }
     }

@@ -72,7 +72,9 @@ impl Client {
                         return Ok(Some(RenewedCertificate { not_after_unix_s, endpoint: link.endpoint().to_owned() }));
                     }
                     // Another node may have a better one.
-                    Err(error @ RenewalError::NotOurs { .. }) => tracing::warn!(endpoint = link.endpoint(), %error, "ignoring an invalid renewed certificate"),
+                    Err(error @ RenewalError::NotOurs { .. }) => {
+                        tracing::warn!(endpoint = link.endpoint(), %error, "ignoring an invalid renewed certificate")
+                    }
                     Err(error) => return Err(error),
                 }
             }

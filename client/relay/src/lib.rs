@@ -69,7 +69,10 @@ struct Relay {
 pub async fn run(config: Config, stop: CancellationToken) -> Result<()> {
     let mut tenants = BTreeMap::new();
     for tenant_config in &config.tenants {
-        tenants.insert(tenant_config.id.clone(), Tenant::open(tenant_config, &config.data_dir, &stop).with_context(|| format!("tenant {:?}", tenant_config.id))?);
+        tenants.insert(
+            tenant_config.id.clone(),
+            Tenant::open(tenant_config, &config.data_dir, &stop).with_context(|| format!("tenant {:?}", tenant_config.id))?,
+        );
     }
     let (identities, mcp) = (identity::Identities::new(&config.identities)?, mcp::Servers::new(&config.mcp_servers)?);
     let relay = Arc::new(Relay { callers: caller::Callers::new(&config.callers)?, tenants, identities, mcp });

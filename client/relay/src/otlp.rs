@@ -109,7 +109,14 @@ async fn by_path(
     }
 }
 
-async fn export(relay: &Relay, signal: Signal, authorization: Option<String>, origin: Origin, headers: &HeaderMap, body: Bytes) -> Response<Body> {
+async fn export(
+    relay: &Relay,
+    signal: Signal,
+    authorization: Option<String>,
+    origin: Origin,
+    headers: &HeaderMap,
+    body: Bytes,
+) -> Response<Body> {
     let is = |name, value: &str| headers.get(name).is_some_and(|it| it.as_bytes().starts_with(value.as_bytes()));
     let form = if is(header::CONTENT_TYPE, JSON) { Form::Json } else { Form::Protobuf };
     let taking = async {
@@ -128,7 +135,14 @@ async fn export(relay: &Relay, signal: Signal, authorization: Option<String>, or
 }
 
 /// Ingests a message. On return, its records about agents are on disk.
-async fn take(relay: &Relay, signal: Signal, authorization: Option<&str>, origin: Origin, form: Form, body: Bytes) -> Result<Refused, Problem> {
+async fn take(
+    relay: &Relay,
+    signal: Signal,
+    authorization: Option<&str>,
+    origin: Origin,
+    form: Form,
+    body: Bytes,
+) -> Result<Refused, Problem> {
     let (caller, tenant) = relay.caller_with(authorization, origin)?;
     if body.is_empty() {
         return Ok(Refused::default());

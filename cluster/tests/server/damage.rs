@@ -62,7 +62,7 @@ async fn a_flipped_bit_in_the_raft_log_is_storage_damaged() {
     flip(&log, fs::metadata(&log).unwrap().len() / 2);
     let (code, message) = exit(&mut world, 0).await;
     assert_eq!(code, 10, "{message}");
-    assert!(message.contains("the journal") && says_what_to_do(&message), "it says what is damaged, and what to do: {message}");
+    assert!(message.contains("the Raft log") && says_what_to_do(&message), "it says what is damaged, and what to do: {message}");
 }
 
 #[tokio::test]

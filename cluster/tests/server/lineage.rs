@@ -210,7 +210,7 @@ async fn people_see_why_an_answer_is_short(world: &World, gateway: &mut Collecto
     expect(&ask(&["session", "show", "s-9"]), 1, "did you mean \"s-0\"?");
 
     let before = ask(&["lineage", "--session", "s-1", "--to", "2020-01-01T00:00:00Z"]);
-    expect(&before, 0, "the window counts by time of commit; 100 entries of the same question were committed outside it");
+    expect(&before, 0, "the window counts by time of commit; 100 entries of the same query were committed outside it");
 
     let signer = format!("rita={}", world.plan().operator_key("rita").display());
     expect(&ask(&["contain", "suspend", "s-2", "--reason", "a test", "--signer", &signer]), 0, "in force");

@@ -93,7 +93,8 @@ impl<'a> World<'a> {
         let hosts = &self.hosts[usize::from(self.cause == Cause::Names && node_index == 2)];
         let script = format!("mount --bind {} /etc/hosts && exec \"$@\"", hosts.display());
         let cluster = &mut self.cluster;
-        let started = self.net.namespaces[node_index].inside(|| cluster.start_by(node_index, &["unshare", "--mount", "sh", "-c", &script, "sh"]));
+        let started =
+            self.net.namespaces[node_index].inside(|| cluster.start_by(node_index, &["unshare", "--mount", "sh", "-c", &script, "sh"]));
         started.unwrap().unwrap();
     }
 

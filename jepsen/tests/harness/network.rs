@@ -26,8 +26,10 @@ pub(crate) struct Net {
 impl Net {
     pub(crate) fn of(places: usize) -> Self {
         let mark = RunMark::place(std::path::Path::new("/nonexistent")).unwrap();
-        let namespaces: Vec<Namespace> = (0..places).map(|port_index| Namespace::create(&format!("{}-{port_index}", mark.name())).unwrap()).collect();
-        let devices = namespaces.iter().enumerate().map(|(port_index, namespace)| namespace.open_device(Port(port_index)).unwrap()).collect();
+        let namespaces: Vec<Namespace> =
+            (0..places).map(|port_index| Namespace::create(&format!("{}-{port_index}", mark.name())).unwrap()).collect();
+        let devices =
+            namespaces.iter().enumerate().map(|(port_index, namespace)| namespace.open_device(Port(port_index)).unwrap()).collect();
         let switch = Switch::start(7, devices).unwrap();
         Self { control: switch.control().unwrap(), _switch: switch, namespaces, _mark: mark }
     }

@@ -33,7 +33,12 @@ pub(crate) fn active(store: &impl Store) -> Result<Option<RuleSet>, StoreFault> 
 }
 
 /// Activates a rule set. The command becomes entry `index`.
-fn activate<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, request: &v1::ActivateRules, index: EntryIndex) -> Result<(), Refusal> {
+fn activate<S: Store>(
+    ledger: &mut Ledger,
+    writes: &mut Writes<'_, S>,
+    request: &v1::ActivateRules,
+    index: EntryIndex,
+) -> Result<(), Refusal> {
     if request.engine != ENGINE {
         return Err(Refusal::OtherRuleEngine { asked: request.engine.clone(), here: ENGINE });
     }

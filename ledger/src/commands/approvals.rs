@@ -139,7 +139,10 @@ fn resolve<S: Store>(
     index: EntryIndex,
 ) -> Result<(), Halt> {
     let (now, version) = (ledger.log.now(), ledger.log.version);
-    if !matches!(request.verdict(), v1::Verdict::Allow | v1::Verdict::Deny) || request.reason.is_empty() || request.reason.len() > REASON_BYTES_MAX {
+    if !matches!(request.verdict(), v1::Verdict::Allow | v1::Verdict::Deny)
+        || request.reason.is_empty()
+        || request.reason.len() > REASON_BYTES_MAX
+    {
         return Err(Refusal::Malformed("an approval says ALLOW or DENY, and gives a reason of at most 1,024 bytes").into());
     }
     if request.expires_unix_ns <= now.0 || request.expires_unix_ns - now.0 > COMMAND_LIFE_MAX_NS {
@@ -155,9 +158,12 @@ fn resolve<S: Store>(
         return Err(Refusal::AlreadyDone { what: "approval of entry", name: request.intent_index.to_string(), state: "answered" }.into());
     }
     if is_lapsed(&row, now, version) {
-        return Err(
-            Refusal::AlreadyDone { what: "request for an approval in entry", name: request.intent_index.to_string(), state: "lapsed" }.into()
-        );
+        return Err(Refusal::AlreadyDone {
+            what: "request for an approval in entry",
+            name: request.intent_index.to_string(),
+            state: "lapsed",
+        }
+        .into());
     }
     let requester = row.requester.as_ref().map_or("", |principal| principal.subject.as_str());
     for signer in &signed.signatures {

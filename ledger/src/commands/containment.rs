@@ -139,7 +139,12 @@ pub(crate) fn by_rule<S: Store>(
 }
 
 /// Returns the active containment with the same action and target.
-fn same_case<S: Store>(writes: &Writes<'_, S>, held_by: &[u64], request: &v1::Contain, requested: &v1::Target) -> Result<Option<u64>, StoreFault> {
+fn same_case<S: Store>(
+    writes: &Writes<'_, S>,
+    held_by: &[u64],
+    request: &v1::Contain,
+    requested: &v1::Target,
+) -> Result<Option<u64>, StoreFault> {
     for id in held_by {
         let case = writes.read::<CaseRow>(Table::ContainmentCases, &id.to_be_bytes())?.unwrap_or_default();
         let does_less = case.is_of_session_alone && request.with_identities;

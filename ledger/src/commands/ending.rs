@@ -47,7 +47,8 @@ pub(crate) fn check_successor<S: Store>(log: &Log, writes: &Writes<'_, S>, reque
         return Err(Refusal::WeakKey(origin.clone()).into());
     }
     let signers = signers(writes)?;
-    let mut is_used = signers.operators.iter().any(|signer| signer.public_key == *key) || signers.nodes.iter().any(|signer| signer.public_key == *key);
+    let mut is_used =
+        signers.operators.iter().any(|signer| signer.public_key == *key) || signers.nodes.iter().any(|signer| signer.public_key == *key);
     for earlier in 0..=number {
         let first = log.core(writes, EntryIndex(logs::first(earlier)))?;
         let body = first.as_ref().and_then(|core| core.body.as_ref());

@@ -93,7 +93,11 @@ pub(crate) fn deferred_by<S: Store>(
 
 /// Sets a tenant's payload retention.
 fn retain<S: Store>(writes: &mut Writes<'_, S>, request: &v1::SetRetention, index: EntryIndex) -> Result<(), Refusal> {
-    if !is_identifier(&request.tenant_id) || request.tenant_id == "*" || request.reason.is_empty() || request.reason.len() > REASON_BYTES_MAX {
+    if !is_identifier(&request.tenant_id)
+        || request.tenant_id == "*"
+        || request.reason.is_empty()
+        || request.reason.len() > REASON_BYTES_MAX
+    {
         return Err(Refusal::Malformed("a retention names no tenant, gives no reason, or one that is too long"));
     }
     if request.days < RETENTION_FLOOR_DAYS {

@@ -64,7 +64,11 @@ pub(crate) fn due(stage: IncidentStage, opened: UnixNanos) -> Option<UnixNanos> 
 
 /// Opens an incident. The command becomes entry `index`.
 fn open<S: Store>(writes: &mut Writes<'_, S>, request: &v1::OpenIncident, index: EntryIndex, now: UnixNanos) -> Result<(), Halt> {
-    if !is_identifier(&request.tenant_id) || !is_identifier(&request.incident_id) || request.title.is_empty() || request.title.len() > REASON_BYTES_MAX {
+    if !is_identifier(&request.tenant_id)
+        || !is_identifier(&request.incident_id)
+        || request.title.is_empty()
+        || request.title.len() > REASON_BYTES_MAX
+    {
         return Err(Refusal::Malformed("the incident has no tenant, no id or no title").into());
     }
     let key = key::scoped(&request.tenant_id, &request.incident_id);

@@ -350,7 +350,9 @@ fn escalate<S: Store>(
     outlet_row: &OutletRow,
     waiting: &mut OutboxRow,
 ) -> Result<Escalation, StoreFault> {
-    let Some(from) = outlet_row.outlet.as_ref().filter(|from| escalation_due(from, waiting).is_some()) else { return Ok(Escalation::Nowhere) };
+    let Some(from) = outlet_row.outlet.as_ref().filter(|from| escalation_due(from, waiting).is_some()) else {
+        return Ok(Escalation::Nowhere);
+    };
     let passed = pass_on(writes, from, EntryIndex(delivery.entry_index), delivery.ordinal, waiting)?;
     waiting.escalated = matches!(passed, Escalation::Passed);
     Ok(passed)

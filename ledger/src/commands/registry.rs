@@ -55,7 +55,9 @@ fn register_collector<S: Store>(writes: &mut Writes<'_, S>, registration: &v1::R
     if let Some(known) = writes.read::<CollectorRow>(Table::Collectors, &key)? {
         // A collector cannot change tenants, because its lanes and receipts belong to the tenant.
         if known.registration.is_some_and(|known| known.tenant_id != registration.tenant_id) {
-            return Err(Refusal::AlreadyDone { what: "collector", name: registration.collector_id.clone(), state: "another tenant's" }.into());
+            return Err(
+                Refusal::AlreadyDone { what: "collector", name: registration.collector_id.clone(), state: "another tenant's" }.into()
+            );
         }
     }
     writes.put(Table::Collectors, key, &row);
@@ -67,7 +69,10 @@ fn check_registration(registration: &v1::RegisterCollector) -> Result<(), Refusa
     if !is_named || !is_identifier(&registration.spiffe_id) || !is_identifier(&registration.tenant_id) || registration.tenant_id == "*" {
         return Err(Refusal::Malformed("the registration names no collector, no identity or no tenant"));
     }
-    if registration.agents.is_empty() || registration.agents.len() > LISTED_MAX || !registration.agents.iter().all(|agent| is_identifier(agent)) {
+    if registration.agents.is_empty()
+        || registration.agents.len() > LISTED_MAX
+        || !registration.agents.iter().all(|agent| is_identifier(agent))
+    {
         return Err(Refusal::Malformed("the registration names no agents, or too many"));
     }
     let is_vantage = |number: &i32| v1::Vantage::try_from(*number).is_ok_and(|vantage| vantage != v1::Vantage::Unspecified);
@@ -89,7 +94,12 @@ fn revoke_collector<S: Store>(writes: &mut Writes<'_, S>, id: &str, index: Entry
     Ok(())
 }
 
-fn register_agent<S: Store>(writes: &mut Writes<'_, S>, request: &v1::RegisterAgent, index: EntryIndex, now: UnixNanos) -> Result<(), Halt> {
+fn register_agent<S: Store>(
+    writes: &mut Writes<'_, S>,
+    request: &v1::RegisterAgent,
+    index: EntryIndex,
+    now: UnixNanos,
+) -> Result<(), Halt> {
     if !is_identifier(&request.tenant_id) || !is_identifier(&request.agent_id) || request.revocation_paths.len() > LISTED_MAX {
         return Err(Refusal::Malformed("the registration names no tenant or no agent").into());
     }
@@ -147,8 +157,9 @@ fn register_server<S: Store>(writes: &mut Writes<'_, S>, request: &v1::RegisterS
 }
 
 fn register_operator<S: Store>(writes: &mut Writes<'_, S>, operator_key: Option<&v1::OperatorKey>) -> Result<(), Halt> {
-    let Some(operator_key) = operator_key.filter(|operator_key| is_identifier(&operator_key.operator_id) && operator_key.operator_id.len() <= SIGNER_ID_BYTES_MAX && !operator_key.roles.is_empty())
-    else {
+    let Some(operator_key) = operator_key.filter(|operator_key| {
+        is_identifier(&operator_key.operator_id) && operator_key.operator_id.len() <= SIGNER_ID_BYTES_MAX && !operator_key.roles.is_empty()
+    }) else {
         return Err(Refusal::Malformed("the registration names no operator or no role").into());
     };
     if !is_strong_key(&operator_key.public_key) {
@@ -161,7 +172,8 @@ fn register_operator<S: Store>(writes: &mut Writes<'_, S>, operator_key: Option<
         }
     }
     let registrar = v1::OperatorRole::Registrar.into();
-    let others = operators(writes)?.iter().filter(|(_, key)| key.operator_id != operator_key.operator_id && key.roles.contains(&registrar)).count();
+    let others =
+        operators(writes)?.iter().filter(|(_, key)| key.operator_id != operator_key.operator_id && key.roles.contains(&registrar)).count();
     if others + usize::from(operator_key.roles.contains(&registrar)) < 2 {
         return Err(Refusal::LastRegistrars.into());
     }
@@ -231,7 +243,9 @@ fn register_node<S: Store>(writes: &mut Writes<'_, S>, node_key: Option<&v1::Nod
     }
     for (key, value) in writes.whole(Table::Nodes, SMALL_TABLE_MAX)? {
         let row: NodeRow = decode(Table::Nodes, &key, &value)?;
-        if row.key.is_some_and(|known| known.node_id == node_key.node_id || known.name == node_key.name || known.public_key == node_key.public_key) {
+        if row.key.is_some_and(|known| {
+            known.node_id == node_key.node_id || known.name == node_key.name || known.public_key == node_key.public_key
+        }) {
             return Err(Refusal::KeyInUse(node_key.name.clone()).into());
         }
     }

@@ -19,7 +19,9 @@ fn is_short<T>(list: &[T]) -> bool {
 }
 
 fn of_attribution(attribution: &v1::Attribution) -> bool {
-    is_short(&attribution.delegation) && attribution.delegation.iter().all(|hop| is_short(&hop.scopes)) && of_credential(attribution.credential.as_ref())
+    is_short(&attribution.delegation)
+        && attribution.delegation.iter().all(|hop| is_short(&hop.scopes))
+        && of_credential(attribution.credential.as_ref())
 }
 
 fn of_credential(named: Option<&v1::Credential>) -> bool {

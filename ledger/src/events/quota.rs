@@ -23,14 +23,23 @@ const HOUR_NS: u64 = 3_600 * 1_000_000_000;
 
 /// Charges a batch of `events` to its collector's hourly quota. A batch that does not fit is refused whole, before it is decoded. Writes
 /// nothing: the row belongs to the caller's entry.
-pub(crate) fn reserve<S: Store>(ledger: &Ledger, writes: &Writes<'_, S>, registration: &v1::RegisterCollector, events: usize) -> Result<Hour, Halt> {
+pub(crate) fn reserve<S: Store>(
+    ledger: &Ledger,
+    writes: &Writes<'_, S>,
+    registration: &v1::RegisterCollector,
+    events: usize,
+) -> Result<Hour, Halt> {
     let mut hour = Hour::of(ledger, writes, registration)?;
     hour.take_events(events as u64)?;
     Ok(hour)
 }
 
 /// Charges a lane opening to its collector's hourly quota. It is an entry, and allows two more that are not counted.
-pub(crate) fn reserve_opening<S: Store>(ledger: &Ledger, writes: &Writes<'_, S>, registration: &v1::RegisterCollector) -> Result<QuotaRow, Halt> {
+pub(crate) fn reserve_opening<S: Store>(
+    ledger: &Ledger,
+    writes: &Writes<'_, S>,
+    registration: &v1::RegisterCollector,
+) -> Result<QuotaRow, Halt> {
     let mut hour = Hour::of(ledger, writes, registration)?;
     hour.take_events(1)?;
     Ok(hour.row)

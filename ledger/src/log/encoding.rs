@@ -84,7 +84,12 @@ pub(super) fn other(out: &mut Vec<u8>, core: &v1::EntryCore) -> Layout {
 }
 
 /// Writes the entry of an event.
-pub(super) fn event(out: &mut Vec<u8>, (index, now): (EntryIndex, UnixNanos), session: Option<&Position<'_>>, recorded: &Recorded<'_>) -> Layout {
+pub(super) fn event(
+    out: &mut Vec<u8>,
+    (index, now): (EntryIndex, UnixNanos),
+    session: Option<&Position<'_>>,
+    recorded: &Recorded<'_>,
+) -> Layout {
     framed(out, recorded.exact.len(), session.is_some(), |to| {
         to.uint64(1, index.0);
         to.fixed64(2, now.0);

@@ -95,7 +95,12 @@ impl Leaf {
 
 impl From<Chain> for Certificate {
     fn from(chain: Chain) -> Self {
-        Self { public_key_sha256: chain.leaf.key.to_vec(), pem: chain.encode(), spiffe_id: chain.leaf.title(), not_after_unix_s: chain.leaf.not_after }
+        Self {
+            public_key_sha256: chain.leaf.key.to_vec(),
+            pem: chain.encode(),
+            spiffe_id: chain.leaf.title(),
+            not_after_unix_s: chain.leaf.not_after,
+        }
     }
 }
 

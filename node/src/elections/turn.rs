@@ -60,7 +60,17 @@ pub(super) struct Turn {
 
 impl Turn {
     pub(super) fn new(slice: ElectionSlice, jitter: u64, now: Instant) -> Self {
-        Self { slice, lot: jitter, began: now, not_before: now, has_stood: false, saved_at: now, had_vote: false, given_way: 0, again_at: None }
+        Self {
+            slice,
+            lot: jitter,
+            began: now,
+            not_before: now,
+            has_stood: false,
+            saved_at: now,
+            had_vote: false,
+            given_way: 0,
+            again_at: None,
+        }
     }
 
     /// Returns when this node should start a pre-vote, if nothing changes until then.

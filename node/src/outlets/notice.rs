@@ -52,7 +52,8 @@ pub(super) fn payload(origin: &str, message: &Waiting, (event, decision): &(Even
         "" if signal.rule_id.starts_with("built-in/") => rule_description(&signal.rule_id).unwrap_or_default(),
         own => own,
     };
-    let answer_until = if is_approval_request { to_the_second(message.committed.0.saturating_add(APPROVAL_WAITS_NS)) } else { String::new() };
+    let answer_until =
+        if is_approval_request { to_the_second(message.committed.0.saturating_add(APPROVAL_WAITS_NS)) } else { String::new() };
     let command = if is_approval_request {
         format!("proofline approval grant {} --tenant {} --reason REASON --signer NAME=KEY_FILE", message.entry, quoted(&event.tenant_id))
     } else {
@@ -96,9 +97,13 @@ fn text(data: &Data<'_>, is_approval_request: bool) -> String {
         0 => String::new(),
         more => format!(" and {more} more"),
     };
-    let why = if data.rule_description.is_empty() { data.rule_id.to_owned() } else { format!("{} ({})", data.rule_description, data.rule_id) };
+    let why =
+        if data.rule_description.is_empty() { data.rule_id.to_owned() } else { format!("{} ({})", data.rule_description, data.rule_id) };
     let text = if is_approval_request {
-        format!("{agent} asks for an approval{whom}: {}{on}{more}. {why}. Answer until {}: {}", data.action, data.answer_until, data.command)
+        format!(
+            "{agent} asks for an approval{whom}: {}{on}{more}. {why}. Answer until {}: {}",
+            data.action, data.answer_until, data.command
+        )
     } else {
         format!("{agent}{whom}: {}{on}{more}. {} finding, {}: {why}. See: {}", data.action, data.severity, data.verdict, data.command)
     };

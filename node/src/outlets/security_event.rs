@@ -136,7 +136,13 @@ struct Caep<'a> {
 }
 
 /// Returns the claims of a message as JSON.
-pub(super) fn claims(origin: &str, stream: &SharedSignals, message: &Waiting, change: &Containment, by: Initiator) -> Result<String, String> {
+pub(super) fn claims(
+    origin: &str,
+    stream: &SharedSignals,
+    message: &Waiting,
+    change: &Containment,
+    by: Initiator,
+) -> Result<String, String> {
     let signal = &message.signal;
     let target = signal.target.as_ref().ok_or("the message is about nothing that a stream can name")?;
     let seconds = message.committed.0 / 1_000_000_000;

@@ -216,7 +216,9 @@ impl Vault {
 
     /// Finds a payload's location and key. The payload counts as missing if its key is gone, or was regenerated after a loss.
     fn place(&self, payload: &CommittedPayload) -> Result<Option<(PlaceRow, SubjectKey)>, VaultError> {
-        let Some(place) = self.row::<PlaceRow>(PLACES, &place_key(&payload.tenant, payload.index, &payload.commitment.digest))? else { return Ok(None) };
+        let Some(place) = self.row::<PlaceRow>(PLACES, &place_key(&payload.tenant, payload.index, &payload.commitment.digest))? else {
+            return Ok(None);
+        };
         let Ok(subject) = place.subject.as_slice().try_into() else { return Err(VaultError::Damaged { what: PLACES }) };
         let key = self.keys.load(KeyId { subject, since: place.since })?;
         // Rows of an earlier version have no fingerprint: a wrong key is only detected on decryption.

@@ -129,7 +129,11 @@ pub fn parse_vote_response(response: peer::VoteResponse) -> Result<VoteResponse<
     Ok(VoteResponse { vote, vote_granted: response.granted, last_log_id: response.last.map(parse_log_id) })
 }
 
-pub(super) fn snapshot_header(leader_vote: Vote<u64>, meta: &SnapshotMeta<u64, Member>, files: u32) -> Result<peer::SnapshotHeader, PeerError> {
+pub(super) fn snapshot_header(
+    leader_vote: Vote<u64>,
+    meta: &SnapshotMeta<u64, Member>,
+    files: u32,
+) -> Result<peer::SnapshotHeader, PeerError> {
     Ok(peer::SnapshotHeader { vote: Some(vote(leader_vote)), meta: serde_json::to_vec(meta)?, files })
 }
 

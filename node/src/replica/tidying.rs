@@ -46,7 +46,13 @@ struct Needed {
 }
 
 /// Takes snapshots and purges the entries they cover as the log grows. Ends when Raft does.
-pub async fn keep_log_short(raft: Raft, journal: JournalReader, store: StateStore, entries: SnapshotEntries, has_disk_space: impl Fn() -> bool) {
+pub async fn keep_log_short(
+    raft: Raft,
+    journal: JournalReader,
+    store: StateStore,
+    entries: SnapshotEntries,
+    has_disk_space: impl Fn() -> bool,
+) {
     let mut metrics = raft.data_metrics();
     let (mut late, mut applied_before) = (Late::default(), None);
     while metrics.changed().await.is_ok() {

@@ -50,7 +50,8 @@ impl Api {
         self.check_role(caller, Rpc::GetRules, Scope::AnyTenant)?;
         let sets = self.read_applied(|applied| listing::rule_sets(applied, ACTIVATIONS_MAX)).await?;
         let activations: Vec<RuleSetSummary> = sets.iter().map(|(summary, _)| summary.clone()).collect();
-        let wanted = sets.into_iter().find(|(summary, _)| request.activated_index == 0 || summary.activated_index == request.activated_index);
+        let wanted =
+            sets.into_iter().find(|(summary, _)| request.activated_index == 0 || summary.activated_index == request.activated_index);
         if wanted.is_none() && request.activated_index != 0 {
             let message = format!(
                 "entry {} did not activate rules, or is older than the newest {ACTIVATIONS_MAX} activations",
@@ -91,7 +92,8 @@ impl Api {
     pub(super) async fn servers(&self, caller: &Caller, request: ListServersRequest) -> Result<ListServersResponse, Status> {
         self.check_role(caller, Rpc::ListServers, Scope::Tenant(&request.tenant_id))?;
         let limit = page(request.page_size)?;
-        let servers = self.read_applied(move |applied| listing::servers(applied, &request.tenant_id, &request.after_server_id, limit)).await?;
+        let servers =
+            self.read_applied(move |applied| listing::servers(applied, &request.tenant_id, &request.after_server_id, limit)).await?;
         let last = servers.last().filter(|_| servers.len() == limit);
         Ok(ListServersResponse { next_after: last.map(|it| it.server_id.clone()).unwrap_or_default(), servers })
     }
@@ -102,7 +104,8 @@ impl Api {
         if !matches!(request.after.len(), 0 | TOOL_CURSOR_BYTES) {
             return Err(Status::invalid_argument("`after` must be the `next_after` of the previous page"));
         }
-        let (tools, next_after) = self.read_applied(move |applied| listing::tools(applied, &request.tenant_id, &request.after, limit)).await?;
+        let (tools, next_after) =
+            self.read_applied(move |applied| listing::tools(applied, &request.tenant_id, &request.after, limit)).await?;
         Ok(ListToolsResponse { tools, next_after })
     }
 

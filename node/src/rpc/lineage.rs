@@ -46,7 +46,8 @@ pub(super) type Pages = Pin<Box<dyn Stream<Item = Result<LineagePage, Status>> +
 impl Reading {
     /// Runs a lineage query, after recording the access.
     pub(super) async fn lineage(&self, caller: &Caller, request: TraceLineageRequest) -> Result<Pages, Status> {
-        let question = request.question.clone().ok_or_else(|| malformed(Reason::MalformedQuestion, "the request has no query (field `question`)"))?;
+        let question =
+            request.question.clone().ok_or_else(|| malformed(Reason::MalformedQuestion, "the request has no query (field `question`)"))?;
         let page_entries = page(request.page_entries)?;
         let kind = request.kind();
         if !matches!(kind, AccessKind::Lineage | AccessKind::EvidenceExport) {
@@ -63,7 +64,8 @@ impl Reading {
         let (resolved, to_record) = oneshot::channel();
         let (recorded, may_answer) = oneshot::channel();
         let (pages, taken) = mpsc::channel(PAGES_AHEAD);
-        let answer = Answer { log: self.clone(), caller: caller.clone(), question, page_entries, resolved, may_answer, pages, _room: permit };
+        let answer =
+            Answer { log: self.clone(), caller: caller.clone(), question, page_entries, resolved, may_answer, pages, _room: permit };
         tokio::task::spawn_blocking(move || answer.give(&Handle::current()));
         let question = to_record.await.map_err(|_| Status::internal("the query was interrupted"))??;
         self.record(caller, kind, &request.purpose, question).await?;

@@ -108,7 +108,11 @@ impl Api {
 
     /// Probes new members, adds them as learners, waits until they have caught up and have all acknowledged payloads, and promotes them to
     /// voters. Then removes the departing members, once a majority of the others has their payloads.
-    pub(super) async fn change_members(&self, caller: &Caller, request: ChangeMembershipRequest) -> Result<ChangeMembershipResponse, Status> {
+    pub(super) async fn change_members(
+        &self,
+        caller: &Caller,
+        request: ChangeMembershipRequest,
+    ) -> Result<ChangeMembershipResponse, Status> {
         if let Route::Node(leader) = self.route().await? {
             let address = self.peers.members().remove(&leader).map(|member| member.client_address).unwrap_or_default();
             return Err(refused(Reason::NotTheLeader, format!("the leader is node {leader}: ask it, at {address}")));

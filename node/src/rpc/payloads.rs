@@ -240,9 +240,10 @@ impl Api {
         }
         match self.standing(committed).await? {
             Standing::Past => Err(expired(committed.index)),
-            Standing::InTime | Standing::Held => {
-                Err(unknown(Reason::PayloadNotUploaded, format!("the payload of entry {} was never uploaded, or it has expired", committed.index)))
-            }
+            Standing::InTime | Standing::Held => Err(unknown(
+                Reason::PayloadNotUploaded,
+                format!("the payload of entry {} was never uploaded, or it has expired", committed.index),
+            )),
         }
     }
 

@@ -108,7 +108,9 @@ mod tests {
     }
 
     fn survey(progress: &[(u64, PayloadProgress)]) -> Survey {
-        Survey(progress.iter().map(|(node, it)| (*node, PayloadProgress { incarnation: node.to_be_bytes().to_vec(), ..it.clone() })).collect())
+        Survey(
+            progress.iter().map(|(node, it)| (*node, PayloadProgress { incarnation: node.to_be_bytes().to_vec(), ..it.clone() })).collect(),
+        )
     }
 
     fn set(ids: &[u64]) -> BTreeSet<u64> {

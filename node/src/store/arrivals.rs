@@ -46,7 +46,8 @@ impl Arrivals {
 
     pub(crate) fn keep(&self, file: &Path, header: &FileHeader) -> io::Result<()> {
         fs::create_dir_all(&self.root)?;
-        fs::hard_link(file, self.path(header)).or_else(|error| if error.kind() == io::ErrorKind::AlreadyExists { Ok(()) } else { Err(error) })
+        fs::hard_link(file, self.path(header))
+            .or_else(|error| if error.kind() == io::ErrorKind::AlreadyExists { Ok(()) } else { Err(error) })
     }
 
     pub(crate) fn link(&self, header: &FileHeader, to: &Path) -> io::Result<()> {

@@ -29,7 +29,8 @@ impl EntryKey {
         let dimension = Dimension::try_from(message.dimension).ok().filter(|it| *it != Dimension::Unspecified)?;
         let fits = |text: &str| u16::try_from(text.len()).is_ok();
         let is_anybodys = dimension == Dimension::Collector;
-        let is_key = !message.value.is_empty() && fits(&message.value) && fits(&message.tenant_id) && message.tenant_id.is_empty() == is_anybodys;
+        let is_key =
+            !message.value.is_empty() && fits(&message.value) && fits(&message.tenant_id) && message.tenant_id.is_empty() == is_anybodys;
         is_key.then(|| Self { dimension, tenant_id: message.tenant_id.clone(), value: message.value.clone() })
     }
 

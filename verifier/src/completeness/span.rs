@@ -255,6 +255,12 @@ impl SpanVerifier {
             starts.push(key);
         }
         let direction = if goes_down { LineageDirection::Down } else { LineageDirection::Unspecified };
-        v1::LineageQuestion { starts, direction: direction.into(), from_index: segment.from.0, to_index: segment.to.0, ..Default::default() }
+        v1::LineageQuestion {
+            starts,
+            direction: direction.into(),
+            from_index: segment.from.0,
+            to_index: segment.to.0,
+            ..Default::default()
+        }
     }
 }

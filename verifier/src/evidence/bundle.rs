@@ -215,5 +215,11 @@ fn window_in_words(query: &Question) -> String {
         0 => String::new(),
         _ => format!("; committed {name} {}", rfc3339::of_nanoseconds(unix_ns)),
     };
-    format!("entries {} to {}, the last excluded{}{}", query.from, query.to, time("from", query.from_unix_ns), time("before", query.to_unix_ns))
+    format!(
+        "entries {} to {}, the last excluded{}{}",
+        query.from,
+        query.to,
+        time("from", query.from_unix_ns),
+        time("before", query.to_unix_ns)
+    )
 }

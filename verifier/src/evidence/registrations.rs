@@ -74,8 +74,9 @@ pub(super) fn verify(registrations: &[v1::ProvenEntry], checkpoint: &VerifiedChe
 /// Verifies the registrations of an evidence file with one set proof. Indexes must be strictly increasing.
 pub(super) fn verify_set(registrations: &v1::Registrations, checkpoint: &VerifiedCheckpoint) -> Result<Vec<LogEntry>, RegistrationError> {
     let leaves: Vec<_> = registrations.entries.iter().map(|one| (checkpoint.size.leaf_of(one.index), LogHash::leaf(&one.entry))).collect();
-    let computed =
-        parse_path::<LogHash>(&registrations.log_path).map_err(Into::into).and_then(|path| fold_set(checkpoint.size.within_log(), &leaves, &path));
+    let computed = parse_path::<LogHash>(&registrations.log_path)
+        .map_err(Into::into)
+        .and_then(|path| fold_set(checkpoint.size.within_log(), &leaves, &path));
     let computed = computed.map_err(RegistrationError::SetNotIncluded)?;
     if computed != checkpoint.root {
         let mismatch = TreeError::RootMismatch { computed: computed.to_string(), expected: checkpoint.root.to_string() };

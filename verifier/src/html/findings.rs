@@ -75,7 +75,8 @@ impl Findings {
         let rows: String = stopped.into_iter().map(|(row, more)| denial(row, *more, options)).collect();
         let further =
             if self.further > 0 { format!("<p class=\"note\">{} more in the timeline.</p>", self.further) } else { String::new() };
-        let head = "<tr><th>Entry</th><th>Observed</th><th>Agent</th><th>On behalf of</th><th>Action</th><th>Verdict</th><th>Reason</th></tr>";
+        let head =
+            "<tr><th>Entry</th><th>Observed</th><th>Agent</th><th>On behalf of</th><th>Action</th><th>Verdict</th><th>Reason</th></tr>";
         format!("<h2>Denials</h2><table><thead>{head}</thead><tbody>{rows}</tbody></table>{further}\n")
     }
 

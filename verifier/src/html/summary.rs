@@ -137,7 +137,10 @@ impl Summary {
         sentences.push(extent(report).to_owned());
         sentences.extend(report.facts.iter().filter(|it| it.name == STRETCH).map(|it| format!("From {}.", safe(&it.value))));
         if question.is_some_and(Question::has_time) {
-            sentences.push("The query filters by commit time: events that occurred in this period but were committed later are not included.".to_owned());
+            sentences.push(
+                "The query filters by commit time: events that occurred in this period but were committed later are not included."
+                    .to_owned(),
+            );
         }
         if self.events > 0 {
             sentences.extend(unwatched(report));
@@ -153,8 +156,11 @@ impl Summary {
                 "" => "an unidentified agent".to_owned(),
                 name => format!("agent <strong>{}</strong>", short(name, NAME_CHARACTERS)),
             };
-            let initiator =
-                if initiator.is_named() { format!("<strong>{}</strong>", initiator.html(options)) } else { "an unidentified initiator".to_owned() };
+            let initiator = if initiator.is_named() {
+                format!("<strong>{}</strong>", initiator.html(options))
+            } else {
+                "an unidentified initiator".to_owned()
+            };
             format!("{agent} acted for {initiator}")
         };
         let mut parts: Vec<String> = acted.iter().take(NAMED_MAX).map(said).collect();
@@ -179,7 +185,9 @@ impl Summary {
             (0, 0) => format!("{recorded} and denied none."),
             (denied, 0) => format!("{recorded} and denied <strong>{denied}</strong>."),
             (denied, waiting) => {
-                format!("{recorded}, denied <strong>{denied}</strong>, and required approval or a new sign-in for <strong>{waiting}</strong>.")
+                format!(
+                    "{recorded}, denied <strong>{denied}</strong>, and required approval or a new sign-in for <strong>{waiting}</strong>."
+                )
             }
         }
     }

@@ -119,7 +119,8 @@ impl Row {
 
     /// Returns the group header: day, agent and initiator. Consecutive rows with the same header are listed under it.
     fn group(&self, options: Shown) -> String {
-        let session = if options.sessions && !self.session.is_empty() { format!(", session {}", safe(&self.session)) } else { String::new() };
+        let session =
+            if options.sessions && !self.session.is_empty() { format!(", session {}", safe(&self.session)) } else { String::new() };
         let agent = if self.agent.is_empty() { String::new() } else { format!(", {}", safe(&self.agent)) };
         let initiator = if self.initiator.is_named() { format!(" on behalf of {}", self.initiator.html(options)) } else { String::new() };
         format!("{}{session}{agent}{initiator}", day_in_words(self.time()))

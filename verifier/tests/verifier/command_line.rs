@@ -229,7 +229,7 @@ fn a_page_for_people_shows_verdicts_timeline_lineage_findings_and_checks() {
     let (_, page) = html_of(&bytes);
     let page = page.unwrap();
     let parts = ["Integrity: verified", "Completeness: complete", "<h2>Timeline", "<h2>Lineage", "<svg viewBox", "D02-new-production-data"];
-    for part in parts.into_iter().chain(["<h2>Control mapping", "SOC2-CC7.2", "keys-carried", "<h3>What is not proven", "cosigned by"]) {
+    for part in parts.into_iter().chain(["<h2>Control mapping", "SOC2-CC7.2", "keys-carried", "<h3>Not proven", "cosigned by"]) {
         assert!(page.contains(part), "{part}");
     }
 }
@@ -237,8 +237,8 @@ fn a_page_for_people_shows_verdicts_timeline_lineage_findings_and_checks() {
 #[test]
 fn the_page_of_a_file_that_is_not_verified_says_so_and_shows_nothing_of_it() {
     let refused = [
-        ("key-hidden.evidence.zip", 3, "<h1>This file is not what the ledger committed</h1>"),
-        ("version.tlog-proof", 4, "<h1>This file is not shown to be what the ledger committed</h1>"),
+        ("key-hidden.evidence.zip", 3, "<h1>Verification failed</h1>"),
+        ("version.tlog-proof", 4, "<h1>This file could not be verified</h1>"),
     ];
     for (name, expected, title) in refused {
         let (exit_code, page) = html_of(&std::fs::read(vector(name)).unwrap());

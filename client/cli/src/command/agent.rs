@@ -145,8 +145,12 @@ pub(super) async fn run(command: AgentCommand, connection: &Connection) -> Resul
 }
 
 async fn register(arguments: AgentRegistration, connection: &Connection) -> Result<Answer> {
-    let deployment =
-        v1::Deployment { repository: arguments.repository, revision: arguments.revision, image_digest: arguments.image_digest, pipeline_run: arguments.pipeline_run };
+    let deployment = v1::Deployment {
+        repository: arguments.repository,
+        revision: arguments.revision,
+        image_digest: arguments.image_digest,
+        pipeline_run: arguments.pipeline_run,
+    };
     let action = Action::RegisterAgent(v1::RegisterAgent {
         tenant_id: arguments.tenant,
         agent_id: arguments.id,

@@ -269,7 +269,8 @@ fn row(request: v1::Approval, call: String) -> [String; 8] {
 
 async fn answer(arguments: AnswerArguments, verdict: v1::Verdict, connection: &Connection) -> Result<Answer> {
     let asked = asked_in(arguments.intent, &arguments.tenant, false, connection).await?;
-    let asked = asked.with_context(|| format!("entry {} of tenant {} does not wait for an approval", arguments.intent, arguments.tenant))?;
+    let asked =
+        asked.with_context(|| format!("entry {} of tenant {} does not wait for an approval", arguments.intent, arguments.tenant))?;
     // Show the call before signing, so that the approver knows what they approve.
     let call = Call::read(&asked, connection).await?;
     anstream::eprintln!("{} {}: {call}", if verdict == v1::Verdict::Allow { "lets through" } else { "refuses" }, arguments.intent);

@@ -120,7 +120,8 @@ fn check(arguments: &BackupArguments, global: &Global) -> Result<Answer> {
     } else if !found.missing.is_empty() {
         (format!("INCOMPLETE: {repair}"), Exit::Undecided)
     } else if let Some((log, error)) = found.untrusted {
-        return Err(error).with_context(|| format!("every file is intact, but the trust policy does not accept the checkpoint of log {log}"));
+        return Err(error)
+            .with_context(|| format!("every file is intact, but the trust policy does not accept the checkpoint of log {log}"));
     } else if has_policy {
         ("VERIFIED: every file is intact, and the policy trusts every checkpoint".to_owned(), Exit::Done)
     } else {

@@ -115,7 +115,9 @@ fn take(file: Option<PathBuf>, expected: Option<Fingerprint>, directory: Option<
     ensure!(keys.tls().exists(), "{} does not exist: give the directory of the request's keys with --dir", keys.tls().display());
     // An attacker who can replace the trust policy can forge the log.
     match expected {
-        Some(expected) => ensure!(expected == found, "do not use this answer: its fingerprint is {found}, so the registrar did not write it"),
+        Some(expected) => {
+            ensure!(expected == found, "do not use this answer: its fingerprint is {found}, so the registrar did not write it")
+        }
         None => {
             anstream::eprintln!("{}", facts([("ledger", answer.origin.clone()), ("fingerprint", found.to_string())]));
             let question = "Did the registrar tell you this fingerprint, by phone or in person?";

@@ -20,7 +20,8 @@ use crate::{
     output::{Answer, facts},
 };
 
-pub(super) const UNCONFIRMED: &str = "\nENTRIES WERE LOST: every action is denied until two people with responder keys run `proofline log confirm`\n";
+pub(super) const UNCONFIRMED: &str =
+    "\nENTRIES WERE LOST: every action is denied until two people with responder keys run `proofline log confirm`\n";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum LogCommand {

@@ -353,7 +353,8 @@ pub(super) fn row(status: &v1::OutletStatus) -> [String; 7] {
         endpoint,
         status.state().as_str_name().trim_start_matches("OUTLET_STATE_").to_ascii_lowercase(),
         status.pending.to_string(),
-        status.last
+        status
+            .last
             .as_ref()
             .map_or_else(|| "-".to_owned(), |last| format!("{} (entry {})", describe::delivery_result(last.result()), status.last_index)),
     ]

@@ -202,7 +202,8 @@ fn access(report: &AccessReview, summary: &Traced) -> Answer {
 }
 
 fn coverage(report: &Coverage, summary: &Traced) -> Answer {
-    let share = |count: u64| if report.events == 0 { "-".to_owned() } else { format!("{:.1} %", 100.0 * count as f64 / report.events as f64) };
+    let share =
+        |count: u64| if report.events == 0 { "-".to_owned() } else { format!("{:.1} %", 100.0 * count as f64 / report.events as f64) };
     let row = |name: &str, count: u64| [name.to_owned(), count.to_string(), share(count)];
     let mut rows = vec![
         row("events", report.events),

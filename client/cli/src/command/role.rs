@@ -86,5 +86,9 @@ pub(super) async fn list(connection: &Connection) -> Result<Answer> {
 }
 
 fn grant(arguments: &RoleArguments) -> v1::RoleGrant {
-    v1::RoleGrant { spiffe_id: arguments.spiffe_id.clone(), role: v1::Role::from(arguments.role).into(), tenant_id: arguments.tenant.clone() }
+    v1::RoleGrant {
+        spiffe_id: arguments.spiffe_id.clone(),
+        role: v1::Role::from(arguments.role).into(),
+        tenant_id: arguments.tenant.clone(),
+    }
 }

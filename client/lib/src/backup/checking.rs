@@ -109,7 +109,8 @@ impl Checking {
         if position != (&at.collector_id, at.lane, at.epoch, at.sequence, at.count) || statement.events_root != root.as_bytes() {
             return Err("the signature is of another batch".to_owned());
         }
-        if !matches!(self.registry.collector(&at.collector_id, EntryIndex(index)), Tenure::Current(it) if it.public_key == statement.public_key) {
+        if !matches!(self.registry.collector(&at.collector_id, EntryIndex(index)), Tenure::Current(it) if it.public_key == statement.public_key)
+        {
             return Err("the key is not the one registered for the collector".to_owned());
         }
         verify_statement(&self.origin, statement).map(drop).map_err(|error| error.to_string())

@@ -75,9 +75,7 @@ impl Explanation {
 
 /// The entry does not describe an action.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
-#[error(
-    "entry {0} is not among the session's entries, or is not an action: choose an intent, an outcome, a data access or a model call"
-)]
+#[error("entry {0} is not among the session's entries, or is not an action: choose an intent, an outcome, a data access or a model call")]
 pub struct NotAnAction(pub EntryIndex);
 
 /// Explains the action that the entry at `at` describes, from all entries of its session.

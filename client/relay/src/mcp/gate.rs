@@ -246,7 +246,8 @@ impl Gate {
     /// is unreachable, the next such response retries.
     pub(super) fn note(self: &Arc<Self>, client: &Speaker, result: &Value) {
         let tools = result.get("tools").and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default();
-        let mut news: Vec<News> = client.connected(result).into_iter().chain(tools.iter().filter_map(|tool| client.defined(tool))).collect();
+        let mut news: Vec<News> =
+            client.connected(result).into_iter().chain(tools.iter().filter_map(|tool| client.defined(tool))).collect();
         let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
         if told.len() > TOLD_MAX {
             told.clear();

@@ -258,7 +258,12 @@ impl<S: Store> Touching<'_, '_, '_, S> {
 
     fn spawn(&self, spawned: &v1::SubAgentSpawned, facts: &mut v1::Facts) {
         facts.child_agent.clone_from(&spawned.child_agent_id);
-        let own = self.event.attribution.as_ref().and_then(|attribution| attribution.credential.as_ref()).map_or(&[][..], |credential| &credential.scopes);
+        let own = self
+            .event
+            .attribution
+            .as_ref()
+            .and_then(|attribution| attribution.credential.as_ref())
+            .map_or(&[][..], |credential| &credential.scopes);
         let given = spawned.child_credential.as_ref().map_or(&[][..], |credential| &credential.scopes);
         let is_shown = self.event.attribution.as_ref().is_some_and(|attribution| attribution.credential.is_some());
         facts.scopes_widened = is_shown && spawned.inherited_scopes.iter().chain(given).any(|scope| !own.contains(scope));

@@ -261,7 +261,12 @@ impl<'a, S: Store> Lineage<'a, S> {
     }
 
     /// Continues reading a list until it ends or the page is full.
-    fn read(&mut self, cursor: &mut Reading<'a, S>, page: &mut Draft, should_continue: &mut dyn FnMut() -> bool) -> Result<Read, LineageFault> {
+    fn read(
+        &mut self,
+        cursor: &mut Reading<'a, S>,
+        page: &mut Draft,
+        should_continue: &mut dyn FnMut() -> bool,
+    ) -> Result<Read, LineageFault> {
         if cursor.was_given && cursor.next_distance.is_none() {
             return Ok(Read::Whole);
         }

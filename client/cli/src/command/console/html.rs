@@ -166,13 +166,16 @@ impl Visit {
 
     pub(super) fn person(&self, principal: Option<&v1::Principal>) -> Markup {
         let Some(principal) = principal.filter(|it| !it.subject.is_empty()) else { return text_or("", "nobody named") };
-        let key = if principal.issuer.is_empty() { principal.subject.clone() } else { format!("{} {}", principal.issuer, principal.subject) };
+        let key =
+            if principal.issuer.is_empty() { principal.subject.clone() } else { format!("{} {}", principal.issuer, principal.subject) };
         html! { a href=(self.address_of(Dimension::Principal, &key)) { (text(&principal.subject)) } }
     }
 
     pub(super) fn named_target(&self, target: &v1::Target) -> Markup {
         match key_of(target) {
-            Some((dimension, value)) => html! { (words(target.kind())) " " a href=(self.address_of(dimension, value)) { (text(&target.id)) } },
+            Some((dimension, value)) => {
+                html! { (words(target.kind())) " " a href=(self.address_of(dimension, value)) { (text(&target.id)) } }
+            }
             None if target.tenant_id == "*" => html! { "every agent of every tenant" },
             None => html! { "every agent of " (text(&target.tenant_id)) },
         }

@@ -114,8 +114,8 @@ impl Feed<'_> {
         ensure!(self.next <= newest.size.0, "the log ends at entry {}, before entry {}: {ELSEWHERE}", newest.size, self.next);
         for log in logs::log_of(self.next)..newest.log() {
             let ended = self.connection.ended_logs()?.into_iter().find(|it| it.number() == log);
-            let ended =
-                ended.with_context(|| format!("the trust policy does not say where log {log} ends: run `proofline node policy --out FILE`"))?;
+            let ended = ended
+                .with_context(|| format!("the trust policy does not say where log {log} ends: run `proofline node policy --out FILE`"))?;
             let ends_at = ended.last().size;
             ensure!(
                 self.next <= ends_at.0 || ended.end().is_loss(),

@@ -28,7 +28,8 @@ impl Alteration<'_> {
 
     /// Picks a random entry.
     pub(super) fn an_entry(&mut self, suits: impl Fn(&Entry) -> bool) -> Option<usize> {
-        let places: Vec<usize> = self.entries().iter().enumerate().filter(|(_, entry)| suits(entry)).map(|(position, _)| position).collect();
+        let places: Vec<usize> =
+            self.entries().iter().enumerate().filter(|(_, entry)| suits(entry)).map(|(position, _)| position).collect();
         self.lot.one_of(&places).copied()
     }
 

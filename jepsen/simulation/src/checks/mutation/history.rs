@@ -28,8 +28,8 @@ pub(super) fn other_sessions_index(context: &mut Alteration<'_>) -> Option<()> {
     let position = context.an_acknowledgement()?;
     let Action::Append { events, .. } = context.operation(position)?.action.clone() else { return None };
     let session = &events.first()?.session;
-    let other =
-        context.an_entry(|entry| matches!(entry.body, Body::Event { .. }) && entry.session.as_ref().is_some_and(|at| at.session != *session))?;
+    let other = context
+        .an_entry(|entry| matches!(entry.body, Body::Event { .. }) && entry.session.as_ref().is_some_and(|at| at.session != *session))?;
     let Answer::Appended { first_index, .. } = context.answer(position)? else { return None };
     *first_index = other as u64;
     Some(())

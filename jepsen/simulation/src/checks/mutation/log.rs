@@ -96,8 +96,12 @@ pub(super) fn swap_in_time(context: &mut Alteration<'_>) -> Option<()> {
         let found = reading.operations().iter().find_map(|operation| Some((single(operation)?, operation.returned)));
         found?
     };
-    let other =
-        context.case.history.operations.iter().find(|operation| operation.invoked > one && single(operation).is_some_and(|index| index > first));
+    let other = context
+        .case
+        .history
+        .operations
+        .iter()
+        .find(|operation| operation.invoked > one && single(operation).is_some_and(|index| index > first));
     let second = other.and_then(single)?;
     let (low, high) = (usize::try_from(first).ok()?, usize::try_from(second).ok()?);
     context.each_log(|log| log.swap(low, high));

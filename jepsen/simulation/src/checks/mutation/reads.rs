@@ -74,7 +74,8 @@ fn change(observed: &[Observation]) -> Option<usize> {
 
 /// Finds a watch that delivered a change and something after it.
 fn watch<'a>(context: &'a mut Alteration<'_>) -> Option<(&'a mut Vec<Observation>, usize)> {
-    let position = context.an_operation(|it| is_watch(&it.action) && change(&it.observed).is_some_and(|position| position + 1 < it.observed.len()))?;
+    let position =
+        context.an_operation(|it| is_watch(&it.action) && change(&it.observed).is_some_and(|position| position + 1 < it.observed.len()))?;
     let observed = &mut context.operation(position)?.observed;
     let position = change(observed)?;
     Some((observed, position))
