@@ -1,12 +1,12 @@
 //! Checks the workloads' histories on real three-node clusters: one without faults, and one whose leader is killed.
 
-use std::{path::PathBuf, time::Duration};
+use std::{collections::BTreeSet, path::PathBuf, time::Duration};
 
 use proofline_client::{Client, Link, Profile, RetryPolicy, read_key};
 use proofline_cluster::{Binaries, Cluster, ORIGIN, Plan, TENANT, TRUST_DOMAIN, Tls};
 use proofline_jepsen::{
     checks::{Bounds, Case, FinalState, Forgery, Mutated, judge, mutate_all, second_opinion, table},
-    history::{Evidence, Fault, History, Installed, Mark, NodeId, Recorder, RunHeader},
+    history::{Action, Answer, Evidence, Fault, History, Installed, Mark, Moment, NodeId, Recorder, RunHeader},
     offline,
     workload::{self, Shape, WorkloadConfig, Workloads},
 };
@@ -15,6 +15,8 @@ use proofline_verifier::Policy;
 use tempfile::TempDir;
 
 const SEED: u64 = 7;
+const WORKLOAD_TIMEOUT: Duration = Duration::from_secs(90);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A cluster with workloads, and where their history is.
 struct World {
@@ -53,6 +55,22 @@ impl World {
         self.cluster.ready(place).await.unwrap();
         fault.end(Installed::Installed, Evidence::from([("processes killed".to_owned(), 1)])).await;
         self.recorder.mark(Mark::Stable).await;
+    }
+
+    /// Waits until the history is long enough for every predicate to reach a result, with the cluster stable from now on.
+    async fn await_enough_history(&self) {
+        let (stable_since, deadline) = (self.recorder.now(), tokio::time::Instant::now() + WORKLOAD_TIMEOUT);
+        loop {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            let file = self.file.clone();
+            // Off this thread, which runs the workloads. A read fails if the last line is completed meanwhile.
+            let missing = match tokio::task::spawn_blocking(move || History::read(&file)).await.unwrap() {
+                Ok(history) => missing_from(&history, stable_since).map(str::to_owned),
+                Err(error) => Some(error.to_string()),
+            };
+            let Some(missing) = missing else { return };
+            assert!(tokio::time::Instant::now() < deadline, "after {WORKLOAD_TIMEOUT:?}: {missing}");
+        }
     }
 
     /// Records what each node holds in memory.
@@ -98,6 +116,35 @@ impl World {
     }
 }
 
+/// Returns what a history still lacks for the liveness and non-vacuity predicates, and for the mutation that delays a revocation.
+fn missing_from(history: &History, stable_since: Moment) -> Option<&'static str> {
+    let bounds = Bounds::default();
+    let (mut batches, mut first_stable, mut last_write) = (BTreeSet::new(), Moment::NEVER, Moment(0));
+    let (mut first_revocation, mut has_read) = (Moment::NEVER, false);
+    for operation in &history.operations {
+        match (&operation.action, operation.answer()) {
+            (Action::Append { batch, .. }, Some(_)) => {
+                batches.insert(batch);
+                last_write = last_write.max(operation.invoked);
+                if operation.returned >= stable_since {
+                    first_stable = first_stable.min(operation.returned);
+                }
+            }
+            (Action::Revoke { .. }, Some(_)) => first_revocation = first_revocation.min(operation.returned),
+            (_, Some(Answer::Entries(run))) => has_read |= run.count > 0,
+            _ => {}
+        }
+    }
+    let has_written_for = |since: Moment, milliseconds: u64| since < last_write && last_write.ms_since(since) > milliseconds;
+    let conditions = [
+        (batches.len() >= bounds.acknowledged_min, "too few batches were acknowledged"),
+        (has_written_for(first_stable, bounds.available_ms), "the stable cluster has not accepted writes for long enough"),
+        (has_written_for(first_revocation, bounds.revoked_ms + 1_000), "no revocation was followed by enough writes"),
+        (has_read, "no entries were read"),
+    ];
+    conditions.into_iter().find(|(is_met, _)| !is_met).map(|(_, missing)| missing)
+}
+
 fn nodes() -> [NodeId; 3] {
     [1, 2, 3].map(NodeId)
 }
@@ -112,7 +159,7 @@ fn forgery(plan: &Plan) -> Forgery {
 #[tokio::test]
 async fn a_cluster_that_nobody_breaks_passes_every_check_and_no_alteration_of_its_run_does() {
     let world = World::begin(Vec::new()).await;
-    tokio::time::sleep(Duration::from_secs(9)).await;
+    world.await_enough_history().await;
     let (case, forgery) = world.end().await;
     let report = judge(&case);
     assert!(report.passes(), "{report}");
@@ -134,7 +181,7 @@ async fn a_cluster_whose_leader_is_killed_passes_every_check() {
         world.kill_leader().await;
     }
     world.measure().await;
-    tokio::time::sleep(Duration::from_secs(6)).await;
+    world.await_enough_history().await;
     let (case, _) = world.end().await;
     let report = judge(&case);
     assert!(report.passes(), "{report}");

@@ -113,22 +113,24 @@ fn a_frozen_disk_lets_writers_wait_until_it_is_thawed() {
     writer.join().unwrap();
 }
 
-#[test]
-fn a_slow_disk_takes_its_time_for_every_fsync() {
-    if !Disk::can_be_slow() {
-        // A machine without the controller has no such fault: the harness says that it was skipped.
-        return;
+/// Needs the cgroup v1 `blkio` controller, which many machines lack.
+mod acceptance {
+    use super::*;
+
+    #[test]
+    fn a_slow_disk_takes_its_time_for_every_fsync() {
+        assert!(Disk::can_be_slow(), "this test needs the cgroup v1 `blkio` controller");
+        let mounted = mounted();
+        let path = mounted.disk.path().join("file");
+        let ten_fsyncs = || {
+            let began = Instant::now();
+            (0..10).for_each(|_| write(&path, &[1; 4_096]).sync_all().unwrap());
+            began.elapsed()
+        };
+        mounted.disk.limit_writes(10).unwrap();
+        let slow = ten_fsyncs();
+        mounted.disk.limit_writes(0).unwrap();
+        let fast = ten_fsyncs();
+        assert!(slow > Duration::from_millis(900) && fast < slow / 2, "slow {slow:?}, fast {fast:?}");
     }
-    let mounted = mounted();
-    let path = mounted.disk.path().join("file");
-    let ten_fsyncs = || {
-        let began = Instant::now();
-        (0..10).for_each(|_| write(&path, &[1; 4_096]).sync_all().unwrap());
-        began.elapsed()
-    };
-    mounted.disk.limit_writes(10).unwrap();
-    let slow = ten_fsyncs();
-    mounted.disk.limit_writes(0).unwrap();
-    let fast = ten_fsyncs();
-    assert!(slow > Duration::from_millis(900) && fast < slow / 2, "slow {slow:?}, fast {fast:?}");
 }
