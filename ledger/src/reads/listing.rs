@@ -69,7 +69,8 @@ pub fn head(store: &impl Store) -> Result<Head, StoreFault> {
     let damaged = || StoreFault::Damaged { table: Table::Head, key: Vec::new() };
     let peaks = row::split(&head.peaks).ok_or_else(damaged)?;
     let tree = Frontier::<LogHash>::restore(TreeSize(head.size).leaves(), peaks).ok_or_else(damaged)?;
-    let state_digest = Hash::from_slice(&head.state_digest).unwrap_or_default();
+    // Only an empty log has no state digest.
+    let state_digest = Hash::from_slice(&head.state_digest).or((head.size == 0).then_some(Hash::ZERO)).ok_or_else(damaged)?;
     Ok(Head { size: TreeSize(head.size), root: tree.root(), state_digest })
 }
 
@@ -359,4 +360,21 @@ fn next_key(mut key: RowKey) -> RowKey {
 fn scoped_id(tenant: &str, row: &Row) -> String {
     let id = row.key.get(tenant.len() + 4..).unwrap_or_default();
     String::from_utf8_lossy(id).into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use prost::Message as _;
+
+    use super::*;
+    use crate::store::{Change, Changes, MapStore};
+
+    #[test]
+    fn a_truncated_state_digest_is_a_fault() {
+        let mut store = MapStore::default();
+        assert!(head(&store).is_ok());
+        let row = HeadRow { size: 1, peaks: vec![1; 32], state_digest: vec![2; 31], ..HeadRow::default() };
+        store.commit(Changes { rows: vec![Change { table: Table::Head, key: Vec::new(), value: Some(row.encode_to_vec()) }] });
+        assert!(matches!(head(&store), Err(StoreFault::Damaged { table: Table::Head, .. })));
+    }
 }

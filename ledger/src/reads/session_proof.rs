@@ -188,6 +188,10 @@ fn chunk_leaves(store: &impl Store, session: &SessionAt, chunk: u64) -> Result<V
     let from = chunk * SESSION_CHUNK_LEAVES;
     let to = session.size.min(from + SESSION_CHUNK_LEAVES);
     let rows = leaves(store, session.ordinal(), from, to, usize::MAX)?;
+    if rows.len() as u64 != to.saturating_sub(from) {
+        let key = key::session_leaf(session.ordinal(), Position(from)).to_vec();
+        return Err(StoreFault::Damaged { table: Table::SessionLeaves, key });
+    }
     Ok(rows.into_iter().map(|(_, leaf)| leaf).collect())
 }
 
