@@ -101,7 +101,8 @@ impl Keeper {
     /// When the name is taken by other keys, or the request does not prove possession of its keys.
     pub fn sign(&self, request: &mut Request, days: u32) -> Result<()> {
         let known = self.issue_file(request);
-        if let Ok(bytes) = fs::read(&known) {
+        if known.try_exists().with_context(|| known.display().to_string())? {
+            let bytes = fs::read(&known).with_context(|| known.display().to_string())?;
             let issue: Issue = serde_json::from_slice(&bytes).with_context(|| known.display().to_string())?;
             ensure!(
                 issue.request.keys == request.keys,

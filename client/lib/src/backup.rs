@@ -90,18 +90,59 @@ impl Backup {
         self.directory.archive()
     }
 
-    /// Returns the genesis of the first log, if the backup has it.
-    #[must_use]
-    pub fn genesis(&self) -> Option<v1::Genesis> {
+    /// Returns the genesis of the first log, or `None` if the file is missing.
+    ///
+    /// # Errors
+    /// [`BackupError`] when the file is unreadable or damaged.
+    pub fn try_genesis(&self) -> Result<Option<v1::Genesis>, BackupError> {
         self.read(GENESIS)
     }
 
     /// Returns every node that any of its logs registered.
-    pub fn nodes(&self) -> impl Iterator<Item = v1::NodeKey> {
-        (0..).map_while(|log| self.read::<v1::BackupHead>(&logs::backup_head(log))).flat_map(|head| head.nodes())
+    ///
+    /// # Errors
+    /// [`BackupError`] when the head of a log is unreadable or damaged.
+    pub fn try_nodes(&self) -> Result<Vec<v1::NodeKey>, BackupError> {
+        let heads = (0..).map_while(|log| self.read::<v1::BackupHead>(&logs::backup_head(log)).transpose());
+        Ok(heads.collect::<Result<Vec<_>, _>>()?.iter().flat_map(v1::BackupHead::nodes).collect())
     }
 
-    fn read<T: Message + Default>(&self, name: &str) -> Option<T> {
-        T::decode(&fs::read(self.directory.root.join(name)).ok()?[..]).ok()
+    /// Like [`Self::try_genesis`], but treats an unreadable or damaged file as missing.
+    #[must_use]
+    pub fn genesis(&self) -> Option<v1::Genesis> {
+        self.try_genesis().ok().flatten()
+    }
+
+    /// Like [`Self::try_nodes`], but stops silently at the first log whose head is unreadable or damaged.
+    pub fn nodes(&self) -> impl Iterator<Item = v1::NodeKey> {
+        (0..).map_while(|log| self.read::<v1::BackupHead>(&logs::backup_head(log)).ok().flatten()).flat_map(|head| head.nodes())
+    }
+
+    fn read<T: Message + Default>(&self, name: &str) -> Result<Option<T>, BackupError> {
+        let path = self.directory.root.join(name);
+        let decode = |bytes: Vec<u8>| T::decode(&bytes[..]).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error));
+        match fs::read(&path).and_then(decode) {
+            Ok(message) => Ok(Some(message)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(source) => Err(TileArchiveError::File { path, source }.into()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_damaged_file_is_an_error_and_a_missing_one_is_not() {
+        let root = tempfile::tempdir().unwrap();
+        let backup = Backup::at(root.path());
+        assert!(backup.try_genesis().unwrap().is_none() && backup.try_nodes().unwrap().is_empty());
+
+        backup.directory.write(GENESIS, &[0xff]).unwrap();
+        backup.directory.write(&logs::backup_head(0), &[]).unwrap();
+        backup.directory.write(&logs::backup_head(1), &[0xff]).unwrap();
+        assert!(backup.try_genesis().unwrap_err().to_string().contains(GENESIS));
+        assert!(backup.try_nodes().unwrap_err().to_string().contains("signatures/1/head"));
     }
 }

@@ -127,6 +127,7 @@ impl Journal {
         for record in records {
             state.apply(record).map_err(|why| JournalError::Contradiction { path: path.clone(), why })?;
         }
+        state.check_intents().map_err(|why| JournalError::Contradiction { path: path.clone(), why })?;
         let bytes = file.metadata().map_err(at(&path))?.len();
         let (file, boot) = (Arc::new(file), boot::id().to_vec());
         let mut journal = Self { directory: directory.to_owned(), file, _lock: lock, state, bytes, health: Health::Sound, boot };

@@ -111,6 +111,14 @@ impl State {
         self.sources.len()
     }
 
+    /// Checks that every intent that may still need an outcome decodes: the outcome is built from it.
+    pub(crate) fn check_intents(&self) -> Result<(), &'static str> {
+        let proposed =
+            self.waiting.values().filter(|pending| pending.purpose == Purpose::Propose).flat_map(|pending| &pending.batch.events);
+        let mut intents = self.allowed.values().map(|allowed| &allowed.event).chain(proposed);
+        if intents.all(|event| v1::Event::decode(event.clone()).is_ok()) { Ok(()) } else { Err("an intent cannot be decoded") }
+    }
+
     /// Applies the next record.
     pub(crate) fn apply(&mut self, record: Record) -> Result<(), &'static str> {
         match (record.step.ok_or("a record is empty")?, &self.founded) {

@@ -5,6 +5,9 @@ use tempfile::TempDir;
 
 use super::*;
 
+/// An event with every field at its default.
+const INTENT: &str = "";
+
 fn lane() -> LaneName {
     LaneName { origin: "ledger.example/agents".to_owned(), collector_id: "gateway".to_owned(), lane: 0 }
 }
@@ -257,7 +260,7 @@ async fn an_intent_that_was_allowed_stays_until_its_outcome_is_signed() {
         v1::AppendResponse { events: vec![event], ..receipt(sequence) }
     };
     for (submission, purpose) in [(0, Purpose::Record), (1, Purpose::Propose), (2, Purpose::Propose)] {
-        journal.signed(Submission(submission), batch(submission + 1, "intent"), &[], purpose).unwrap();
+        journal.signed(Submission(submission), batch(submission + 1, INTENT), &[], purpose).unwrap();
     }
     journal.acknowledged(Submission(0), allowed(1)).unwrap();
     journal.told(Submission(1), allowed(2), 7).unwrap();
@@ -269,7 +272,7 @@ async fn an_intent_that_was_allowed_stays_until_its_outcome_is_signed() {
     let left = |journal: &Journal| journal.state().allowed().map(|(of, it)| (of.0, it.told_until_unix_s)).collect::<Vec<_>>();
     assert_eq!(left(&journal), [(1, 7), (2, 0)], "what only happened needs none");
     journal.signed(Submission(3), batch(4, "outcome"), &[], Purpose::Resolve(Submission(1))).unwrap();
-    journal.signed(Submission(4), batch(5, "intent"), &[], Purpose::Propose).unwrap();
+    journal.signed(Submission(4), batch(5, INTENT), &[], Purpose::Propose).unwrap();
     journal.orphaned(Submission(3)).await.unwrap();
     journal.orphaned(Submission(4)).await.unwrap();
     drop(journal);
@@ -284,7 +287,7 @@ async fn a_receipt_that_the_system_may_have_lost_may_have_been_heard_of() {
         let mut journal = world.open().unwrap();
         journal.boot = boot.to_vec();
         journal.opened(Epoch(1)).unwrap();
-        journal.signed(Submission(0), batch(1, "intent"), &[], Purpose::Propose).unwrap();
+        journal.signed(Submission(0), batch(1, INTENT), &[], Purpose::Propose).unwrap();
         journal.compact().unwrap();
         drop(journal);
         let mut journal = world.open().unwrap();
@@ -333,4 +336,19 @@ fn a_repair_keeps_the_record_whose_write_failed() {
     journal.signed(Submission(1), batch(2, "b"), &[], Purpose::Record).unwrap();
     drop(journal);
     assert_eq!(world.open().unwrap().state().waiting_count(), 2);
+}
+
+#[test]
+fn a_journal_with_an_intent_that_does_not_decode_is_refused() {
+    for is_allowed in [false, true] {
+        let world = World::new();
+        let mut journal = world.open().unwrap();
+        journal.signed(Submission(0), batch(1, "intent"), &[], Purpose::Propose).unwrap();
+        if is_allowed {
+            let event = v1::EventReceipt { verdict: v1::Verdict::Allow.into(), ..Default::default() };
+            journal.acknowledged(Submission(0), v1::AppendResponse { events: vec![event], ..receipt(1) }).unwrap();
+        }
+        drop(journal);
+        assert!(matches!(world.open(), Err(JournalError::Contradiction { why: "an intent cannot be decoded", .. })), "{is_allowed}");
+    }
 }

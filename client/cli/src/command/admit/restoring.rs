@@ -13,7 +13,7 @@ pub(super) fn admit(asked: &[Asked], directory: &Path, node_id: Option<u64>) -> 
     let [asked] = asked else { bail!("one node restores a backup: admit the others once it runs") };
     let (peer_address, client_address) = addresses(&asked.request.wants).context("the request is not from a node")?;
     let backup = Backup::at(directory);
-    let found = backup.genesis().zip(backup.nodes().map(|node| node.node_id).max());
+    let found = backup.try_genesis()?.zip(backup.try_nodes()?.iter().map(|node| node.node_id).max());
     let (genesis, last_id) =
         found.with_context(|| format!("{} is not a backup, or `proofline backup` never finished there", directory.display()))?;
     let node_id = node_id.unwrap_or(last_id.saturating_add(1));
