@@ -231,7 +231,10 @@ fn ending(own: &OwnCredentials, store: &Store, until_s: u64) -> Vec<EndingCertif
             used.push((side, leaf.key));
             all.push(told(leaf.title(), kind, leaf.not_after));
         }
-        let roots = certificates(&credentials.files().roots).unwrap_or_default();
+        let roots = certificates(&credentials.files().roots).unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot read the root certificates: their expiry is not monitored");
+            Vec::new()
+        });
         let ends = roots.iter().filter_map(|root| Leaf::of(std::slice::from_ref(root)).ok());
         all.extend(ends.map(|leaf| told(root.to_owned(), "root", leaf.not_after)));
     }

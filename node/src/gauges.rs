@@ -37,7 +37,6 @@ fn of_log(node: &Context, gauges: &mut Registry) {
     let progress = *node.progress.borrow();
     let published = node.published.borrow().as_ref().map_or(0, |published| published.size.leaves());
     let confirmed = node.confirmed.borrow().size.max(progress.tree_size.start());
-    let waiting = outlets::all(&*node.state.view()).map(|all| all.iter().map(|it| it.pending).sum());
     add(
         gauges,
         [
@@ -51,9 +50,12 @@ fn of_log(node: &Context, gauges: &mut Registry) {
             ("raft_applied_log_index", "Last applied Raft entry", progress.applied.map_or(0, |at| at.0)),
             ("apply_version", "Apply version in force", progress.apply_version.into()),
             ("inbox_depth_submissions", "Submissions queued for the next group", node.inbox.depth() as u64),
-            ("outlet_pending_messages", "Messages queued for delivery", waiting.unwrap_or_default()),
         ],
     );
+    // An unreadable outbox is not an empty one: leave the gauge out.
+    if let Ok(all) = outlets::all(&*node.state.view()) {
+        add(gauges, [("outlet_pending_messages", "Messages queued for delivery", all.iter().map(|it| it.pending).sum())]);
+    }
     let help = "Time between the newest entry and the newest one that the state commitment covers";
     gauges.register("commitment_lag_seconds", help, ConstGauge::new(seconds_behind(node, confirmed)));
 }
@@ -88,8 +90,9 @@ fn of_cluster(node: &Context, gauges: &mut Registry) {
 }
 
 fn of_machine(node: &Context, gauges: &mut Registry) {
-    let room = node.payloads.vault().room().unwrap_or_default();
-    add(gauges, [("payload_room_bytes", "Bytes that the disk has left for payloads, without the reserve", room)]);
+    if let Ok(free) = node.payloads.vault().room() {
+        add(gauges, [("payload_room_bytes", "Bytes that the disk has left for payloads, without the reserve", free)]);
+    }
     if let Ok(disk) = rustix::fs::statvfs(&*node.data_dir) {
         add(
             gauges,

@@ -45,10 +45,16 @@ const C_ARENAS: &str = "MALLOC_ARENA_MAX";
 fn main() -> ProcessExitCode {
     let matches = Cli::command().version(VERSION).get_matches();
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
-    let filter = EnvFilter::try_from_env("PROOFLINE_LOG").unwrap_or_else(|_| EnvFilter::new(LOGGED));
+    let (filter, filter_error) = match EnvFilter::try_from_env("PROOFLINE_LOG") {
+        Ok(filter) => (filter, None),
+        Err(error) => (EnvFilter::new(LOGGED), env::var_os("PROOFLINE_LOG").map(|value| (value, error))),
+    };
     // Log files are searched with grep: use colours only on a terminal, unless `NO_COLOR` is set.
     let has_colours = io::stderr().is_terminal() && env::var_os("NO_COLOR").is_none_or(|no| no.is_empty());
     tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr).with_ansi(has_colours).init();
+    if let Some((value, error)) = filter_error {
+        tracing::warn!(?value, %error, "PROOFLINE_LOG is not a valid log filter: using the default");
+    }
     let code = match cli.command {
         Command::Init { source, bootstrap } => {
             let founding = if bootstrap { Founding::Bootstrap } else { Founding::Join };

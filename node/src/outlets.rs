@@ -85,7 +85,14 @@ impl Dispatcher {
 
     /// Logs at startup what would keep this node from sending, before it becomes the leader.
     fn tell_what_is_missing(&self) {
-        let known = outlets::all(&*self.state.view()).unwrap_or_default().into_iter().map(|it| it.outlet).collect::<Vec<_>>();
+        let known = match outlets::all(&*self.state.view()) {
+            Ok(all) => all.into_iter().map(|it| it.outlet).collect::<Vec<_>>(),
+            Err(fault) => {
+                tracing::error!(%fault, "cannot read the outlets to check their configuration");
+                self.metrics.outlet_alarm();
+                return;
+            }
+        };
         for (outlet, problem) in self.settings.problems(&known) {
             tracing::error!(outlet, problem, "as leader, this node could not send to an outlet, or receivers would not find its keys");
             self.metrics.outlet_alarm();
