@@ -104,7 +104,11 @@ pub(crate) fn own(log_key: Option<&SigningKey>, outlet_keys: Option<&Path>) -> i
     let log_key = log_key.map(|key| key.to_pkcs8_der()).transpose().map_err(|error| io::Error::other(error.to_string()))?;
     let mut files = Vec::new();
     // A directory that is not there yet holds nothing.
-    for file in outlet_keys.and_then(|directory| fs::read_dir(directory).ok()).into_iter().flatten() {
+    let listed = match outlet_keys.map(fs::read_dir).transpose() {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+        listed => listed?,
+    };
+    for file in listed.into_iter().flatten() {
         let file = file?;
         let Some(name) = file.file_name().to_str().filter(|name| is_name(name)).map(str::to_owned) else { continue };
         let metadata = fs::metadata(file.path())?;
@@ -206,6 +210,15 @@ mod tests {
         }
         assert!(!ours.join("notes.txt").exists());
         assert_eq!(fs::metadata(places.log_key).unwrap().permissions().mode() & 0o777, 0o600);
+    }
+
+    #[test]
+    fn a_missing_directory_of_outlet_keys_is_empty_and_an_unreadable_one_is_an_error() {
+        let root = tempfile::tempdir().unwrap();
+        let path = root.path().join("keys");
+        assert!(own(None, Some(&path)).unwrap().outlet_keys.is_empty());
+        fs::write(&path, "not a directory").unwrap();
+        assert_eq!(own(None, Some(&path)).unwrap_err().kind(), io::ErrorKind::NotADirectory);
     }
 
     #[test]

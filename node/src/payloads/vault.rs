@@ -107,7 +107,8 @@ impl Vault {
         let vault = Self { db, keys, last_number: AtomicU64::new(0), has_all_entries: AtomicBool::new(false), synced, root, reserve };
         let last = vault.db.iterator_cf(vault.family(ARRIVALS)?, IteratorMode::End).next().transpose();
         let last = last.map_err(|error| VaultError::database("reading", error))?;
-        let last = last.and_then(|(key, _)| Some(u64::from_be_bytes(key.first_chunk().copied()?)));
+        let last = last.map(|(key, _)| key.first_chunk::<8>().copied().ok_or(VaultError::Damaged { what: "the order of payloads" }));
+        let last = last.transpose()?.map(u64::from_be_bytes);
         vault.last_number.store(last.unwrap_or(0), Ordering::Release);
         Ok(vault)
     }

@@ -86,7 +86,10 @@ impl Backup {
         let diverged = |divergence: Divergence| NodeError::Refused(format!("cannot restore {}: {divergence}", self.root.display()));
         let (mut replay, mut told) = (Replay::over(Restoring::begin(&dir)?).map_err(diverged)?, Instant::now());
         for (log, head) in (0..).zip(&self.heads) {
-            let (archived, size) = (Archived::open(&self.archive(), log)?, logs::note_size(&head.checkpoint).unwrap_or(0));
+            let archived = Archived::open(&self.archive(), log)?;
+            let Some(size) = logs::note_size(&head.checkpoint) else {
+                return refuse(format!("{} is damaged: its checkpoint cannot be read", self.root.join(logs::backup_head(log)).display()));
+            };
             let mut signed_to = logs::first(log);
             archived.each(signed_to..size, |index, entry| {
                 if index == signed_to {

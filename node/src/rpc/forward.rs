@@ -82,8 +82,12 @@ mod tests {
         let forwarding = Forwarding::new(100, LONG);
         let (requests, mut taken) = mpsc::channel(1);
         let (refused, _refusals) = mpsc::channel(1);
-        tokio::spawn(forwarding.pass_on(stream::iter([batch(900)]), requests, refused));
-        taken.recv().await.unwrap();
+        let mut forwarded = std::pin::pin!(forwarding.clone().pass_on(stream::iter([batch(900)]), requests, refused));
+        assert!(futures::FutureExt::now_or_never(forwarded.as_mut()).is_none(), "it waits until the connection takes the batch");
+        assert_eq!(forwarding.room.available_permits(), 0);
+        taken.try_recv().unwrap();
+        forwarded.await;
+        assert_eq!(forwarding.room.available_permits(), 100);
     }
 
     #[tokio::test]

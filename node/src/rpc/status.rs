@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use proofline_ledger::{Refusal, StoreFault};
+use proofline_ledger::{EntryIndex, Refusal, StoreFault};
 use proofline_proto::{Reason, v1::LineageQuestion};
 use tonic::{Code, Status};
 
@@ -16,6 +16,25 @@ use crate::{
     inbox::{Lost, NotAdmitted},
     payloads::VaultError,
 };
+
+/// The `ErrorInfo` metadata key that carries the entry index of a replayed command. Leaders of release 0.2.0 send it too.
+const REPLAYED_ENTRY: &str = "entry";
+
+/// A `COMMAND_REPLAYED` status without a valid entry index.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the leader refused a command as replayed, but sent no valid entry index: {0:?}")]
+pub(super) struct InvalidReplayIndex(Option<String>);
+
+/// Returns the entry that a replayed command became the first time; `None` if the status has another reason.
+pub(super) fn replayed_entry(status: &Status) -> Result<Option<EntryIndex>, InvalidReplayIndex> {
+    let info = tonic_types::StatusExt::get_details_error_info(status);
+    let Some(mut info) = info.filter(|info| info.reason == Reason::CommandReplayed.as_str()) else { return Ok(None) };
+    let value = info.metadata.remove(REPLAYED_ENTRY);
+    match value.as_deref().map(str::parse::<u64>) {
+        Some(Ok(index)) => Ok(Some(EntryIndex(index))),
+        Some(Err(_)) | None => Err(InvalidReplayIndex(value)),
+    }
+}
 
 /// Maps a refusal by the state machine to a gRPC status.
 #[must_use]
@@ -56,7 +75,7 @@ fn answer(refusal: &Refusal) -> Answer {
         Refusal::BelowRetentionFloor { floor, .. } => Answer::new(InvalidArgument, Reason::BelowRetentionFloor).with("floor_days", floor),
         Refusal::CommandExpired => Answer::new(FailedPrecondition, Reason::CommandExpired),
         Refusal::CommandLivesTooLong => Answer::new(InvalidArgument, Reason::CommandLivesTooLong),
-        Refusal::CommandReplayed { at } => Answer::new(AlreadyExists, Reason::CommandReplayed).with("entry", at),
+        Refusal::CommandReplayed { at } => Answer::new(AlreadyExists, Reason::CommandReplayed).with(REPLAYED_ENTRY, at),
         Refusal::UnknownOperator(_) => Answer::new(PermissionDenied, Reason::UnknownOperator),
         Refusal::OperatorLacksRole { .. } => Answer::new(PermissionDenied, Reason::OperatorLacksRole),
         Refusal::SecondOperatorNeeded => Answer::new(PermissionDenied, Reason::SecondOperatorNeeded),
@@ -256,4 +275,37 @@ pub(super) fn fault_status(fault: &StoreFault) -> Status {
     };
     tracing::error!(%fault, "a read failed");
     Answer::new(code, Reason::StoreFault).status(fault.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn replayed() -> Answer {
+        Answer::new(Code::AlreadyExists, Reason::CommandReplayed)
+    }
+
+    #[test]
+    fn the_index_of_a_replayed_command_survives_the_status() {
+        for at in [EntryIndex(7), EntryIndex(proofline_proto::logs::first(1) + 7)] {
+            assert_eq!(replayed_entry(&refusal_status(&Refusal::CommandReplayed { at })), Ok(Some(at)));
+        }
+    }
+
+    #[test]
+    fn the_index_is_read_as_release_0_2_0_sends_it() {
+        assert_eq!(replayed_entry(&replayed().with("entry", "7").status(String::new())), Ok(Some(EntryIndex(7))));
+    }
+
+    #[test]
+    fn the_entry_of_another_refusal_is_no_replay() {
+        assert_eq!(replayed_entry(&erased(7)), Ok(None));
+    }
+
+    #[test]
+    fn an_absent_or_malformed_index_is_an_error() {
+        assert_eq!(replayed_entry(&replayed().status("entry 7".to_owned())), Err(InvalidReplayIndex(None)));
+        let malformed_index = replayed().with("entry", "seven").status(String::new());
+        assert_eq!(replayed_entry(&malformed_index), Err(InvalidReplayIndex(Some("seven".to_owned()))));
+    }
 }

@@ -5,7 +5,6 @@ use std::time::Duration;
 use futures::{Stream, StreamExt as _, stream};
 use proofline_ledger::{EntryIndex, Outcome, PreparedItem, Refusal, entry};
 use proofline_proto::{
-    Reason,
     peer::{Item, ProposeRequest, ProposeResponse, item, propose_response},
     v1,
 };
@@ -17,7 +16,7 @@ use tonic_types::StatusExt as _;
 
 use super::{
     Api,
-    status::{contradicted, fault_status, no_leader, refusal_status, unanswered},
+    status::{contradicted, fault_status, no_leader, refusal_status, replayed_entry, unanswered},
 };
 use crate::{
     clock::ClockVerdict,
@@ -141,14 +140,20 @@ impl Api {
     /// Makes commands idempotent: a retry of an accepted command gets the original response, with its entry. The caller may lack read
     /// access, but has signed everything in that entry. Other refusals are returned unchanged.
     pub(super) async fn taken_before(&self, command: v1::SignedCommand, refusal: Status) -> Result<v1::SubmitCommandResponse, Status> {
-        let named = refusal.get_details_error_info().filter(|info| info.reason == Reason::CommandReplayed.as_str());
-        let Some(index) = named.and_then(|info| info.metadata.get("entry")?.parse().ok()) else { return Err(refusal) };
+        let index = match replayed_entry(&refusal) {
+            Ok(Some(index)) => index,
+            Ok(None) => return Err(refusal),
+            Err(error) => {
+                tracing::error!(%error, "cannot return the original response to a replayed command");
+                return Err(refusal);
+            }
+        };
         let mut progress = self.progress.clone();
         // If this node does not catch up in time, the check below fails.
-        drop(tokio::time::timeout(APPLIED_WITHIN, progress.wait_for(|seen| seen.tree_size.0 > index)).await);
-        let entry = self.entry_in_any_log(EntryIndex(index)).await?;
+        drop(tokio::time::timeout(APPLIED_WITHIN, progress.wait_for(|seen| seen.tree_size.0 > index.0)).await);
+        let entry = self.entry_in_any_log(index).await?;
         let is_it = entry::parse(&entry).is_some_and(|(_, core)| core.body == Some(v1::entry_core::Body::Command(command)));
-        if is_it { Ok(v1::SubmitCommandResponse { index, entry }) } else { Err(refusal) }
+        if is_it { Ok(v1::SubmitCommandResponse { index: index.0, entry }) } else { Err(refusal) }
     }
 
     /// Submits a stream of batches to this node's own inbox. Responses are in batch order.

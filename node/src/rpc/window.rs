@@ -67,7 +67,10 @@ impl Api {
         let here = self.progress.borrow().tree_size;
         Ok(match self.route().await? {
             Route::Here => here,
-            Route::Node(leader) => here.max(TreeSize(self.peers.status(leader).await?.status.unwrap_or_default().tree_size)),
+            Route::Node(leader) => {
+                let status = self.peers.status(leader).await?.status;
+                here.max(TreeSize(status.ok_or_else(|| no_leader("the leader did not report the log's size"))?.tree_size))
+            }
         })
     }
 
