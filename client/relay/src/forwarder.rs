@@ -142,7 +142,12 @@ impl Forwarder {
 
     /// Finishes whatever the last step left, then sends one batch or waits for events.
     async fn step(&mut self, conflicts: u32) -> Result<(), Failure> {
-        let (free, fault) = (self.records.free_bytes().unwrap_or(u64::MAX), self.progress.fault());
+        let free = match self.records.free_bytes() {
+            Ok(free) => free.unwrap_or(u64::MAX),
+            // `check_disk` reports the error and stops intake. What is queued is still delivered, as on a nearly full disk.
+            Err(_) => LOW_DISK_BYTES - 1,
+        };
+        let fault = self.progress.fault();
         let has_failed = fault.is_some();
         if has_failed || free < LOW_DISK_BYTES {
             self.collector.repair_journal()?;

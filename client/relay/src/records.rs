@@ -136,16 +136,19 @@ impl Records {
         self.waiting_bytes() >= self.waiting_max / 2
     }
 
-    /// Returns `None` where the file system does not say.
-    pub(crate) fn free_bytes(&self) -> Option<u64> {
+    /// Returns `None` for a file system without a size.
+    pub(crate) fn free_bytes(&self) -> Result<Option<u64>, Fault> {
         self.database.free_bytes()
     }
 
     /// Checks that the disk works, and has room for `bytes` beside the reserve.
     pub(crate) fn check_disk(&self, bytes: usize) -> Result<(), Fault> {
+        if self.orders.is_closed() {
+            return Err(writer_ended());
+        }
         // The database rounds a large value up to a power of two.
         let needed = RESERVE_BYTES + 2 * bytes as u64;
-        match self.free_bytes() {
+        match self.free_bytes()? {
             Some(free) if free < needed => {
                 let (free, needed) = (free >> 10, needed >> 10);
                 Err(Fault::new(Cause::DiskFull, format!("the disk of the relay's `data_dir` has {free} KiB free, and needs {needed} KiB")))
@@ -166,15 +169,17 @@ impl Records {
     /// Applies the operations atomically. On return they are on disk.
     pub(crate) async fn write(&self, writes: Vec<Write>) -> Result<(), Fault> {
         let (done, is_done) = oneshot::channel();
-        let ended = || Fault::new(Cause::DiskError, "the thread that writes to the relay's disk has ended");
-        self.orders.send(Order { writes, done: Some(done) }).await.map_err(|_| ended())?;
-        is_done.await.map_err(|_| ended())?
+        self.orders.send(Order { writes, done: Some(done) }).await.map_err(|_| writer_ended())?;
+        is_done.await.map_err(|_| writer_ended())?
     }
 
     /// Queues writes that may be lost in a crash or on a full disk. Even an empty list lets the writer recover from a failure.
     pub(crate) async fn write_soon(&self, writes: Vec<Write>) {
-        // The writer has ended, which the next confirmed write reports.
-        let _ = self.orders.send(Order { writes, done: None }).await;
+        let count = writes.len();
+        // Callers can do nothing about it. `check_disk` fails from now on, so no further call is allowed.
+        if self.orders.send(Order { writes, done: None }).await.is_err() && count > 0 {
+            tracing::error!(count, "writes were lost: {}", writer_ended());
+        }
     }
 
     /// Stores an idempotency record. On return it is on disk.
@@ -233,6 +238,10 @@ impl Records {
     }
 }
 
+fn writer_ended() -> Fault {
+    Fault::new(Cause::DiskError, "the thread that writes to the relay's disk has ended: restart the relay")
+}
+
 fn decode(position: u64, row: &[u8]) -> Result<Prepared, redb::Error> {
     Prepared::decode(row).map_err(|error| redb::Error::Corrupted(format!("event {position} of the queue: {error}")))
 }
@@ -267,6 +276,25 @@ mod tests {
         assert_eq!((positions(&records, 0), records.waiting_events()), (vec![3, 4], 2), "positions continue");
         assert_eq!(records.remembered("billing/1").unwrap(), None);
         assert_eq!(records.after(0, BatchLimit { event_bytes: 0, ..ALL }).unwrap().len(), 1, "one always fits");
+    }
+
+    #[test]
+    fn unreadable_free_space_is_a_disk_error() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("records.redb");
+        let records = Records::open(&path, 1_000, 0).unwrap();
+        assert_eq!(records.check_disk(0), Ok(()));
+        std::fs::remove_file(&path).unwrap();
+        assert_eq!(records.check_disk(0).unwrap_err().cause, Cause::DiskError);
+    }
+
+    #[test]
+    fn an_ended_writer_is_a_disk_error() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut records = Records::open(&directory.path().join("records.redb"), 1_000, 0).unwrap();
+        let (closed, _) = mpsc::channel(1);
+        records.orders = closed;
+        assert_eq!(records.check_disk(0), Err(writer_ended()));
     }
 
     #[tokio::test]

@@ -17,7 +17,7 @@ use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use proofline_proto::v1::{self, event::Body};
 use proofline_traces::{
-    Document, Instance, Live, Mark, Own, Patience, Place, Pseudonyms, Source, Span, Taken, Unreadable, read_json, read_protobuf,
+    Document, Instance, Live, Mark, Own, Patience, Place, Pseudonyms, Source, Span, Taken, ToolMap, Unreadable, read_json, read_protobuf,
     read_senders,
 };
 use prost::Message as _;
@@ -125,6 +125,7 @@ pub(crate) struct Teller {
     /// By caller, too.
     watching: HashMap<String, Watching>,
     config: TenantConfig,
+    tools: ToolMap,
     addresses: Addresses,
     records: Arc<Records>,
 }
@@ -188,6 +189,7 @@ impl Telemetry {
             speakers: HashMap::new(),
             watching: HashMap::new(),
             config: config.clone(),
+            tools: tools(config)?,
             addresses: Addresses::open(&directory.join("pseudonym.key"))?,
             records: Arc::clone(records),
         };
@@ -294,8 +296,7 @@ impl Teller {
                 issuer: String::new(),
                 vantage: config.vantage,
                 pseudonyms: Pseudonyms::AsGiven,
-                // They were read a moment ago, when the relay began.
-                tools: tools(config).unwrap_or_default(),
+                tools: self.tools.clone(),
                 own: Own::default(),
             },
             live: Live::default(),

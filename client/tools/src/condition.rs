@@ -14,7 +14,7 @@ use crate::{
 const MATCHES_MAX: usize = 10_000;
 
 /// A condition: its match targets, its patterns, and the effect of a match.
-#[derive(Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Condition {
     #[serde(deserialize_with = "one_or_more")]
@@ -45,7 +45,7 @@ pub(crate) struct Condition {
 }
 
 /// The part of a call that a condition is matched against.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 enum Subject {
     /// Each command that a shell is given.
     Commands,
@@ -83,7 +83,7 @@ fn one_or_more<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<Subject>, D::Er
 }
 
 /// A regular expression that matches in linear time, for any pattern and input.
-#[derive(Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize)]
 #[serde(try_from = "String")]
 struct Pattern(Regex);
 

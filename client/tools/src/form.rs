@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// The description of one tool.
-#[derive(Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Tool {
     #[serde(default = "tool_call", deserialize_with = "enums::verb")]
@@ -39,7 +39,7 @@ pub(crate) struct Tool {
 }
 
 /// A resource that a tool accesses.
-#[derive(Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ToolResource {
     pub(crate) uri: Template,
@@ -62,7 +62,7 @@ pub(crate) struct ToolResource {
 }
 
 /// Where to find the amount of money that a call moves.
-#[derive(Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize)]
 #[serde(try_from = "WrittenAmount")]
 pub(crate) enum Amount {
     /// The sum of what is paid.
@@ -108,7 +108,7 @@ fn one() -> u64 {
 }
 
 /// Tags a call whose values at two JSON paths differ.
-#[derive(Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Comparison {
     pub(crate) tag: String,
@@ -120,7 +120,7 @@ pub(crate) struct Comparison {
 }
 
 /// Tags a call that has more matching values than allowed.
-#[derive(Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Limit {
     pub(crate) tag: String,

@@ -23,7 +23,7 @@ const SHIPPED: [(&str, &str); 4] = [
 /// The tools that are known, by name.
 ///
 /// The form is in `docs/TOOLS.md`. Maps that were written for the first release read as they did.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ToolMap {
     #[serde(default)]
@@ -36,7 +36,7 @@ pub struct ToolMap {
 }
 
 /// The tools of one server.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Server {
     #[serde(default)]

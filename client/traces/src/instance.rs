@@ -35,7 +35,7 @@ impl Instance {
 #[derive(Clone, PartialEq, Message)]
 struct Metrics {
     #[prost(message, repeated, tag = "1")]
-    of: Vec<OfResource>,
+    resources: Vec<OfResource>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -56,7 +56,7 @@ pub fn read_senders(metrics: &[u8]) -> Result<BTreeSet<Instance>, Unreadable> {
         attributes.into_iter().for_each(|(name, value)| instance.learn(name, value));
         instance
     };
-    Ok(metrics.of.iter().map(sender).collect())
+    Ok(metrics.resources.iter().map(sender).collect())
 }
 
 #[cfg(test)]
@@ -77,7 +77,7 @@ mod tests {
             KeyValue { key: "process.pid".to_owned(), value: Some(AnyValue { value: Some(Value::IntValue(7)) }), ..Default::default() };
         let of = |attributes| OfResource { resource: Some(Resource { attributes, ..Default::default() }) };
         let metrics = Metrics {
-            of: vec![of(vec![text("service.name", "shop"), pid]), of(vec![text("service.name", "shop"), text("host.name", "b")])],
+            resources: vec![of(vec![text("service.name", "shop"), pid]), of(vec![text("service.name", "shop"), text("host.name", "b")])],
         };
         let senders = read_senders(&metrics.encode_to_vec()).unwrap();
         assert_eq!(senders.len(), 2);

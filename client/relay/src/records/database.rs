@@ -65,10 +65,13 @@ impl Database {
         *locked(&self.backlog)
     }
 
-    pub(super) fn free_bytes(&self) -> Option<u64> {
-        // A file system without a size, such as ramfs, reports no blocks at all.
-        let space = rustix::fs::statvfs(&self.path).ok().filter(|space| space.f_blocks > 0)?;
-        Some(space.f_bavail.saturating_mul(space.f_frsize))
+    /// Returns `None` for a file system without a size, such as ramfs, which reports no blocks or does not implement the call.
+    pub(super) fn free_bytes(&self) -> Result<Option<u64>, Fault> {
+        match rustix::fs::statvfs(&self.path) {
+            Ok(space) => Ok((space.f_blocks > 0).then(|| space.f_bavail.saturating_mul(space.f_frsize))),
+            Err(error) if error == rustix::io::Errno::NOSYS => Ok(None),
+            Err(error) => Err(Fault::of_disk(&format!("cannot read the free space at {}: {error}", self.path.display()), None)),
+        }
     }
 
     pub(super) fn read<T>(&self, read: impl FnOnce(&ReadTransaction) -> Result<T, redb::Error>) -> Result<T, Fault> {

@@ -99,7 +99,7 @@ impl Writer {
         if self.database.backlog().events > 0 {
             self.compact_from.get_or_insert_with(Instant::now);
         } else if self.compact_from.is_some_and(|from| from <= Instant::now())
-            && self.database.free_bytes().is_some_and(|free| free < 4 * RESERVE_BYTES)
+            && matches!(self.database.free_bytes(), Ok(Some(free)) if free < 4 * RESERVE_BYTES)
         {
             self.compact_from = self.database.compact().err().map(|fault| {
                 tracing::warn!(%fault, "the queue's file cannot be compacted");
