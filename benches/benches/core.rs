@@ -6,8 +6,8 @@ use std::hint::black_box;
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
 use ed25519_dalek::{Signer as _, SigningKey};
 use proofline_ledger::{
-    ContentHash, EntryIndex, Frontier, Hash, KeyIndex, Ledger, Lineage, LogHash, LogTree, MapStore, Outcome, Position, PreparedGroup,
-    PreparedItem, TreeHash, Under, UnixNanos, batch_digest, indexed_commitment, session_at, session_path, signed,
+    ContentHash, EntryIndex, Frontier, Hash, KeyIndex, Ledger, Lineage, LineageBasis, LogHash, LogTree, MapStore, Outcome, Position,
+    PreparedGroup, PreparedItem, TreeHash, UnixNanos, batch_digest, indexed_commitment, session_at, session_path, signed,
 };
 use proofline_proto::{peer, v1};
 use proofline_verifier as verifier;
@@ -65,14 +65,14 @@ fn event(session: &str) -> Bytes {
     .into()
 }
 
-struct World {
+struct CoreFixture {
     ledger: Ledger,
     store: MapStore,
     sequence: u64,
     previous: Hash,
 }
 
-impl World {
+impl CoreFixture {
     fn new() -> Self {
         let store = MapStore::default();
         let mut world = Self { ledger: Ledger::open(&store).unwrap(), store, sequence: 0, previous: Hash::ZERO };
@@ -162,7 +162,7 @@ impl World {
     }
 }
 
-fn hundred(world: &mut World, sessions: usize) -> v1::Batch {
+fn hundred(world: &mut CoreFixture, sessions: usize) -> v1::Batch {
     world.batch((0..100).map(|n| event(&format!("session-{}", n % sessions))).collect())
 }
 
@@ -170,13 +170,13 @@ fn applying(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("a batch of 100 events");
     group.throughput(Throughput::Elements(100));
     group.bench_function("parse and check the signature", |bench| {
-        let batch = hundred(&mut World::new(), 10);
+        let batch = hundred(&mut CoreFixture::new(), 10);
         let item = peer::Item { item: Some(peer::item::Item::Batch(batch)) };
         bench.iter(|| black_box(PreparedItem::new(item.clone(), ORIGIN)));
     });
     for size in [10_000, 100_000] {
         group.bench_function(format!("apply at {size} entries"), |bench| {
-            let mut world = World::new();
+            let mut world = CoreFixture::new();
             world.grow(size, 100);
             bench.iter_custom(|times| {
                 let mut spent = std::time::Duration::ZERO;
@@ -231,7 +231,7 @@ fn trees(criterion: &mut Criterion) {
 }
 
 fn proofs(criterion: &mut Criterion) {
-    let mut world = World::new();
+    let mut world = CoreFixture::new();
     world.grow(200_000, 1);
     let size = world.ledger.tree_size();
     let index = EntryIndex(123_456);
@@ -267,7 +267,7 @@ fn keyed_event(number: usize, sessions: usize) -> Bytes {
     event.encode_to_vec().into()
 }
 
-fn grow_keyed(world: &mut World, events: std::ops::Range<usize>, sessions: usize) {
+fn grow_keyed(world: &mut CoreFixture, events: std::ops::Range<usize>, sessions: usize) {
     for from in events.clone().step_by(100) {
         let batch = world.batch((from..events.end.min(from + 100)).map(|number| keyed_event(number, sessions)).collect());
         world.item(peer::item::Item::Batch(batch));
@@ -275,7 +275,7 @@ fn grow_keyed(world: &mut World, events: std::ops::Range<usize>, sessions: usize
 }
 
 fn keys(criterion: &mut Criterion) {
-    let mut world = World::new();
+    let mut world = CoreFixture::new();
     grow_keyed(&mut world, 0..60_000, 1_000);
     let indexed = indexed(&mut world);
     grow_keyed(&mut world, 60_000..80_000, 1_000);
@@ -295,7 +295,7 @@ fn keys(criterion: &mut Criterion) {
 }
 
 /// Indexes everything, has it committed to and written.
-fn indexed(world: &mut World) -> KeyIndex {
+fn indexed(world: &mut CoreFixture) -> KeyIndex {
     let size = world.ledger.tree_size();
     let mut index = KeyIndex::open(&world.store).unwrap();
     while index.size() < size {
@@ -309,13 +309,13 @@ fn indexed(world: &mut World) -> KeyIndex {
 }
 
 fn lineage(criterion: &mut Criterion) {
-    let mut world = World::new();
+    let mut world = CoreFixture::new();
     grow_keyed(&mut world, 0..200_000, 20_000);
     indexed(&mut world);
     let start = v1::Key { dimension: v1::Dimension::Agent.into(), tenant_id: "acme".to_owned(), value: "agent-7".to_owned() };
     let question =
         v1::LineageQuestion { starts: vec![start], direction: v1::LineageDirection::Down.into(), depth: 2, ..Default::default() };
-    let under = Under {
+    let under = LineageBasis {
         note: vec![0; 600],
         size: world.ledger.tree_size(),
         commitment: indexed_commitment(&world.store).unwrap(),

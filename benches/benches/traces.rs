@@ -5,7 +5,7 @@ use std::{fs::File, hint::black_box, io::Read as _, path::Path};
 
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 use flate2::read::GzDecoder;
-use proofline_traces::{Own, Place, Pseudonyms, Source, ToolMap, Traces, read_json};
+use proofline_traces::{InputPosition, KnownIdentity, Pseudonyms, ToolMap, TraceAssembler, TraceSource, read_json};
 
 /// Runs of a real agent, a request of OTLP/JSON a line.
 fn lines() -> Vec<String> {
@@ -15,10 +15,10 @@ fn lines() -> Vec<String> {
     text.lines().map(str::to_owned).collect()
 }
 
-fn read(lines: &[String]) -> Traces {
-    let mut traces = Traces::default();
+fn read(lines: &[String]) -> TraceAssembler {
+    let mut traces = TraceAssembler::default();
     for (line, number) in lines.iter().zip(1..) {
-        for span in read_json(line, Place { file: 0, line: number }).unwrap().spans {
+        for span in read_json(line, InputPosition { file: 0, line: number }).unwrap().spans {
             traces.push(span);
         }
     }
@@ -27,13 +27,13 @@ fn read(lines: &[String]) -> Traces {
 
 fn importing(criterion: &mut Criterion) {
     let lines = lines();
-    let source = |tools: &str| Source {
+    let source = |tools: &str| TraceSource {
         tenant_id: "acme".to_owned(),
         issuer: "https://idp.acme.example".to_owned(),
         vantage: proofline_proto::v1::Vantage::SelfReported,
         pseudonyms: Pseudonyms::Keyed(Box::new([1; 32])),
         tools: tools.parse::<ToolMap>().unwrap(),
-        own: Own::default(),
+        own: KnownIdentity::default(),
     };
     let spans: usize = read(&lines).take_all().iter().map(proofline_traces::Trace::len).sum();
     let mut group = criterion.benchmark_group(format!("{spans} spans of an agent"));

@@ -7,7 +7,7 @@ use proofline_client::VolatileLane;
 use proofline_proto::v1;
 use prost::bytes::Bytes;
 
-use crate::events::Template;
+use crate::events::EventTemplate;
 
 /// Sessions that each lane writes to.
 const SESSIONS_PER_LANE: usize = 4;
@@ -21,7 +21,7 @@ const EVENTS_AHEAD: usize = 400_000;
 
 /// How many distinct keys the events of a load have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Breadth {
+pub(crate) enum KeyDiversity {
     /// One agent and one resource, four sessions a lane, a batch of one session.
     Narrow,
     /// 100 agents, 1,000 sessions, 5,000 resources, each event of a batch about others.
@@ -30,17 +30,17 @@ pub(crate) enum Breadth {
     Bare,
 }
 
-impl Breadth {
-    fn templates(self, number: usize, lanes: usize) -> Vec<Template> {
+impl KeyDiversity {
+    fn templates(self, number: usize, lanes: usize) -> Vec<EventTemplate> {
         match self {
-            Self::Narrow => (0..SESSIONS_PER_LANE).map(|n| Template::new(&format!("session-{number:03}-{n}"))).collect(),
-            Self::Bare => (0..SESSIONS_PER_LANE).map(|n| Template::bare(&format!("session-{number:03}-{n}"))).collect(),
+            Self::Narrow => (0..SESSIONS_PER_LANE).map(|n| EventTemplate::new(&format!("session-{number:03}-{n}"))).collect(),
+            Self::Bare => (0..SESSIONS_PER_LANE).map(|n| EventTemplate::bare(&format!("session-{number:03}-{n}"))).collect(),
             Self::Wide => (number..RESOURCES)
                 .step_by(lanes.max(1))
                 .map(|resource| {
                     let session = resource % SESSIONS;
                     let uri = format!("file:///srv/app/{resource:04}.toml");
-                    Template::of(&format!("session-{session:04}"), &format!("agent-{}", session % AGENTS), &uri)
+                    EventTemplate::of(&format!("session-{session:04}"), &format!("agent-{}", session % AGENTS), &uri)
                 })
                 .collect(),
         }
@@ -49,19 +49,19 @@ impl Breadth {
 
 /// Generates the batches of one lane, in chain order.
 #[derive(Debug)]
-pub(crate) struct Batches {
+pub(crate) struct BatchGenerator {
     lane: VolatileLane,
     number: usize,
     events_each: usize,
-    templates: Vec<Template>,
-    breadth: Breadth,
+    templates: Vec<EventTemplate>,
+    breadth: KeyDiversity,
     count: u128,
     ahead: VecDeque<v1::Batch>,
 }
 
-impl Batches {
+impl BatchGenerator {
     /// Takes an open lane, its number among the `lanes` of a load, and how many events a batch has.
-    pub(crate) fn new(lane: VolatileLane, number: usize, lanes: usize, events_each: usize, breadth: Breadth) -> Self {
+    pub(crate) fn new(lane: VolatileLane, number: usize, lanes: usize, events_each: usize, breadth: KeyDiversity) -> Self {
         let templates = breadth.templates(number, lanes);
         Self { lane, number, events_each, templates, breadth, count: 0, ahead: VecDeque::new() }
     }
@@ -95,8 +95,8 @@ impl Batches {
         let base = (self.number as u128) << 64 | self.count << 16;
         let count = usize::try_from(self.count).unwrap_or(0);
         let (from, step) = match self.breadth {
-            Breadth::Narrow | Breadth::Bare => (count, 0),
-            Breadth::Wide => (count * self.events_each, 1),
+            KeyDiversity::Narrow | KeyDiversity::Bare => (count, 0),
+            KeyDiversity::Wide => (count * self.events_each, 1),
         };
         let template = |n: usize| self.templates.get((from + n * step) % self.templates.len());
         (0..self.events_each).filter_map(|n| Some(template(n)?.event(base + n as u128))).collect()

@@ -11,11 +11,11 @@ use proofline_cluster::{Binaries, Tls};
 use proofline_ledger::limits::APPLY_VERSION;
 
 use crate::{
-    batches::Breadth,
+    batches::KeyDiversity,
     conditions, etcd, immudb,
     latency::Row,
-    load::{Bench, PACK, RunningCluster, Scenario},
-    questions::{Grown, grow},
+    load::{BenchOptions, PACK, RunningCluster, Scenario},
+    questions::{LedgerSize, grow},
     report,
     usage::peak_mib,
 };
@@ -59,7 +59,7 @@ pub(crate) struct Comparison {
     data: PathBuf,
 }
 
-enum System<'a> {
+enum SystemUnderTest<'a> {
     /// A new cluster in each round, under an apply version.
     Fresh(Binaries, u32),
     Floor,
@@ -70,7 +70,7 @@ enum System<'a> {
 
 impl Comparison {
     pub(crate) async fn run(&self) -> Result<()> {
-        let bench = Bench::new(self.data.clone(), Duration::from_secs(self.seconds))?;
+        let bench = BenchOptions::new(self.data.clone(), Duration::from_secs(self.seconds))?;
         let read = |path: &PathBuf| std::fs::read_to_string(path).with_context(|| path.display().to_string());
         let rules = self.rules.as_ref().map_or_else(|| Ok(PACK.to_owned()), read)?;
         report::print_conditions(&conditions::measure(bench.data())?);
@@ -87,48 +87,49 @@ impl Comparison {
         }
         report::print_rows("medians", &medians(&rounds));
         for (name, system) in &systems {
-            if let System::Grown(running) = system {
+            if let SystemUnderTest::Grown(running) = system {
                 println!("\n{name}: the nodes held at most {:?} MiB", running.processes().into_iter().map(peak_mib).collect::<Vec<_>>());
             }
         }
         Ok(())
     }
 
-    async fn systems(&self, bench: &Bench, rules: &str) -> Result<Vec<(String, System<'_>)>> {
-        let mut systems = vec![("this build".to_owned(), System::Fresh(Binaries::beside_current()?, APPLY_VERSION))];
-        systems.extend(self.floor.then(|| ("this build, notes without rules".to_owned(), System::Floor)));
+    async fn systems(&self, bench: &BenchOptions, rules: &str) -> Result<Vec<(String, SystemUnderTest<'_>)>> {
+        let mut systems = vec![("this build".to_owned(), SystemUnderTest::Fresh(Binaries::beside_current()?, APPLY_VERSION))];
+        systems.extend(self.floor.then(|| ("this build, notes without rules".to_owned(), SystemUnderTest::Floor)));
         for (builds, version) in [(&self.build, APPLY_VERSION), (&self.build_v1, 1)] {
-            let system =
-                |it: &PathBuf| (format!("{}, apply version {version}", it.display()), System::Fresh(Binaries::in_directory(it), version));
+            let system = |it: &PathBuf| {
+                (format!("{}, apply version {version}", it.display()), SystemUnderTest::Fresh(Binaries::in_directory(it), version))
+            };
             systems.extend(builds.iter().map(system));
         }
-        systems.extend(self.etcd.iter().map(|it| (it.display().to_string(), System::Etcd(it))));
-        systems.extend(self.immudb.iter().map(|it| (it.display().to_string(), System::Immudb(it))));
+        systems.extend(self.etcd.iter().map(|it| (it.display().to_string(), SystemUnderTest::Etcd(it))));
+        systems.extend(self.immudb.iter().map(|it| (it.display().to_string(), SystemUnderTest::Immudb(it))));
         if let Some(entries) = self.entries {
             let running = bench.cluster(3, Tls::Off).await?;
             let admin = running.client("admin")?;
             let (client, lane) = running.lanes(&admin, 1).await?.pop().context("no lane")?;
             let sessions = entries / ENTRIES_PER_SESSION;
-            grow(&client, lane, Grown { entries, sessions, at_once: sessions.min(SESSIONS_AT_ONCE), exported: 1 }).await?;
+            grow(&client, lane, LedgerSize { entries, sessions, at_once: sessions.min(SESSIONS_AT_ONCE), exported: 1 }).await?;
             running.catch_up(&admin).await?;
             running.activate(&admin, rules).await?;
-            systems.push((format!("this build at {entries} entries"), System::Grown(Box::new(running))));
+            systems.push((format!("this build at {entries} entries"), SystemUnderTest::Grown(Box::new(running))));
         }
         Ok(systems)
     }
 }
 
-impl System<'_> {
-    async fn measure(&self, bench: &Bench, rules: &str) -> Result<Vec<Row>> {
+impl SystemUnderTest<'_> {
+    async fn measure(&self, bench: &BenchOptions, rules: &str) -> Result<Vec<Row>> {
         match self {
             Self::Fresh(build, version) => {
                 let running = bench.cluster_of(build.clone(), 3, Tls::Off, |plan| plan.begin_under(*version)).await?;
                 running.activate(&running.client("admin")?, rules).await?;
-                shapes(bench, &running, Breadth::Narrow).await
+                shapes(bench, &running, KeyDiversity::Narrow).await
             }
-            Self::Floor => shapes(bench, &bench.cluster(3, Tls::Off).await?, Breadth::Bare).await,
+            Self::Floor => shapes(bench, &bench.cluster(3, Tls::Off).await?, KeyDiversity::Bare).await,
             Self::Grown(running) => {
-                let rows = shapes(bench, running, Breadth::Narrow).await?;
+                let rows = shapes(bench, running, KeyDiversity::Narrow).await?;
                 // It stays, and must not work during the next system's turn.
                 running.catch_up(&running.client("admin")?).await.map(|_| rows)
             }
@@ -138,7 +139,7 @@ impl System<'_> {
     }
 }
 
-async fn shapes(bench: &Bench, running: &RunningCluster, breadth: Breadth) -> Result<Vec<Row>> {
+async fn shapes(bench: &BenchOptions, running: &RunningCluster, breadth: KeyDiversity) -> Result<Vec<Row>> {
     let mut rows = Vec::new();
     for (batch, in_flight) in SHAPES {
         rows.push(bench.load(running, Scenario { batch, in_flight, breadth, ..Scenario::USUAL }).await?);

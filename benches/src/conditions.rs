@@ -39,16 +39,16 @@ pub(crate) fn measure(data: &Path) -> Result<Conditions> {
         fsyncs_per_second: fsyncs.events() / 2,
         fsync_p50_ms: fsyncs.p50_ms(),
         fsync_p99_ms: fsyncs.p99_ms(),
-        event_bytes: crate::events::Template::new("session-000").len(),
+        event_bytes: crate::events::EventTemplate::new("session-000").len(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
     })
 }
 
-fn fsyncs(data: &Path, over: Duration) -> Result<crate::latency::Tally> {
+fn fsyncs(data: &Path, over: Duration) -> Result<crate::latency::LatencySamples> {
     fs::create_dir_all(data)?;
     let path = data.join("fsync-probe");
     let mut file = fs::File::create(&path)?;
-    let mut tally = crate::latency::Tally::new();
+    let mut tally = crate::latency::LatencySamples::new();
     let started = Instant::now();
     while started.elapsed() < over {
         let one = Instant::now();

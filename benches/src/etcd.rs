@@ -7,42 +7,42 @@ use prost::Message;
 
 use crate::{
     latency::Row,
-    load::Bench,
-    peer::{Caller, Pair, Servers, when_ready},
+    load::BenchOptions,
+    peer::{GrpcClient, KeyValuePair, PeerCluster, when_ready},
 };
 
 /// The used part of `StatusResponse`.
 #[derive(Clone, PartialEq, Message)]
-struct Status {
+struct StatusResponse {
     #[prost(message, optional, tag = "1")]
-    header: Option<Header>,
+    header: Option<ResponseHeader>,
     #[prost(uint64, tag = "4")]
     leader: u64,
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct Header {
+struct ResponseHeader {
     #[prost(uint64, tag = "2")]
     member_id: u64,
 }
 
 /// The used part of `TxnRequest`: without conditions, these operations always run.
 #[derive(Clone, PartialEq, Message)]
-struct Transaction {
+struct TxnRequest {
     #[prost(message, repeated, tag = "2")]
-    success: Vec<Operation>,
+    success: Vec<RequestOp>,
 }
 
 /// The used part of `RequestOp`.
 #[derive(Clone, PartialEq, Message)]
-struct Operation {
+struct RequestOp {
     #[prost(message, optional, tag = "2")]
-    put: Option<Pair>,
+    put: Option<KeyValuePair>,
 }
 
 /// Measures one row for each shape: puts in a call, and calls in flight.
-pub(crate) async fn measure(bench: &Bench, program: &Path, shapes: &[(usize, usize)]) -> Result<Vec<Row>> {
-    let mut servers = Servers::new(bench)?;
+pub(crate) async fn measure(bench: &BenchOptions, program: &Path, shapes: &[(usize, usize)]) -> Result<Vec<Row>> {
+    let mut servers = PeerCluster::new(bench)?;
     let ports = servers.ports(6)?;
     let (clients, peers) = ports.split_at(3);
     let members: Vec<String> = peers.iter().enumerate().map(|(n, port)| format!("n{n}=http://127.0.0.1:{port}")).collect();
@@ -68,14 +68,14 @@ pub(crate) async fn measure(bench: &Bench, program: &Path, shapes: &[(usize, usi
     Ok(rows)
 }
 
-fn transaction(puts: Vec<Pair>) -> Transaction {
-    Transaction { success: puts.into_iter().map(|put| Operation { put: Some(put) }).collect() }
+fn transaction(puts: Vec<KeyValuePair>) -> TxnRequest {
+    TxnRequest { success: puts.into_iter().map(|put| RequestOp { put: Some(put) }).collect() }
 }
 
-async fn leader(ports: &[u16]) -> Result<Caller> {
+async fn leader(ports: &[u16]) -> Result<GrpcClient> {
     for port in ports {
-        let caller = Caller::to(*port)?;
-        let status: Status = caller.call("/etcdserverpb.Maintenance/Status", ()).await?;
+        let caller = GrpcClient::to(*port)?;
+        let status: StatusResponse = caller.call("/etcdserverpb.Maintenance/Status", ()).await?;
         if status.header.is_some_and(|it| it.member_id == status.leader) {
             return Ok(caller);
         }

@@ -8,7 +8,7 @@ use prost::{Message as _, bytes::Bytes};
 
 /// An encoded event whose id is replaced for each copy.
 #[derive(Clone, Debug)]
-pub(crate) struct Template {
+pub(crate) struct EventTemplate {
     encoded: Vec<u8>,
 }
 
@@ -18,7 +18,7 @@ pub(crate) const SERVER: &str = "mcp-files";
 /// The event id is the first field: one byte of key, one of length, then sixteen.
 const ID: std::ops::Range<usize> = 2..18;
 
-impl Template {
+impl EventTemplate {
     /// Makes the template of one session.
     pub(crate) fn new(session: &str) -> Self {
         Self::of(session, "agent-7", "file:///srv/app/config.toml")

@@ -9,10 +9,10 @@ use proofline_proto::v1;
 use serde::Serialize;
 
 use crate::{
-    events::Template,
+    events::EventTemplate,
     growing::fill,
-    latency::Tally,
-    load::{Bench, RunningCluster},
+    latency::LatencySamples,
+    load::{BenchOptions, RunningCluster},
     usage::memory_mib,
 };
 
@@ -42,7 +42,7 @@ pub(crate) struct Growth {
     pub(crate) events_per_second: f64,
 }
 
-pub(crate) async fn measure(bench: &Bench, entries: u64) -> Result<Grown> {
+pub(crate) async fn measure(bench: &BenchOptions, entries: u64) -> Result<Grown> {
     let running = bench.cluster(3, Tls::Off).await?;
     let admin = running.client("admin")?;
     let growth = grow(&running, &admin, entries).await?;
@@ -62,7 +62,7 @@ pub(crate) async fn measure(bench: &Bench, entries: u64) -> Result<Grown> {
 
 async fn grow(running: &RunningCluster, admin: &Client, entries: u64) -> Result<Vec<Growth>> {
     let (client, mut lane) = running.lanes(admin, 1).await?.pop().context("no lane")?;
-    let template = Template::new("the-one-session");
+    let template = EventTemplate::new("the-one-session");
     let batches = (0..entries / BATCH).map(|count| {
         let events = (0..BATCH).map(|n| template.event(u128::from(count * BATCH + n))).collect();
         Ok(v1::AppendRequest { batch: Some(lane.sign(events)?) })
@@ -99,8 +99,8 @@ fn scattered(entries: u64) -> impl Iterator<Item = u64> {
     (0..PROOFS).map(move |n| n.wrapping_mul(0x9e37_79b9_7f4a_7c15) % entries)
 }
 
-async fn log_proofs(admin: &Client, entries: u64) -> Result<Tally> {
-    let (mut audit, mut tally) = (admin.audit_api(), Tally::new());
+async fn log_proofs(admin: &Client, entries: u64) -> Result<LatencySamples> {
+    let (mut audit, mut tally) = (admin.audit_api(), LatencySamples::new());
     for index in scattered(entries) {
         let asked = Instant::now();
         audit.get_inclusion_proof(v1::GetInclusionProofRequest { index }).await?;
@@ -109,8 +109,8 @@ async fn log_proofs(admin: &Client, entries: u64) -> Result<Tally> {
     Ok(tally)
 }
 
-async fn session_proofs(admin: &Client, entries: u64) -> Result<Tally> {
-    let (mut audit, mut tally) = (admin.audit_api(), Tally::new());
+async fn session_proofs(admin: &Client, entries: u64) -> Result<LatencySamples> {
+    let (mut audit, mut tally) = (admin.audit_api(), LatencySamples::new());
     for position in scattered(entries) {
         let request = v1::GetSessionProofRequest { tenant_id: TENANT.to_owned(), session_id: "the-one-session".to_owned(), position };
         let asked = Instant::now();

@@ -12,14 +12,14 @@ use proofline_cluster::{Binaries, PlannedRelay, RelaySettings, Tls};
 use serde_json::json;
 
 use crate::{
-    latency::{Row, Tally},
-    load::Bench,
+    latency::{LatencySamples, Row},
+    load::BenchOptions,
 };
 
 /// Not measured: files are read for the first time.
 const WARM_UP: u64 = 20;
 
-pub(crate) async fn measure(bench: &Bench, calls: u64) -> Result<[Row; 2]> {
+pub(crate) async fn measure(bench: &BenchOptions, calls: u64) -> Result<[Row; 2]> {
     let running = bench.cluster(3, Tls::Mutual).await?;
     let relay = PlannedRelay::add(&running.cluster.plan, RelaySettings::default()).await?;
     running.ask_leader_first("relay").await?;
@@ -37,7 +37,7 @@ pub(crate) async fn measure(bench: &Bench, calls: u64) -> Result<[Row; 2]> {
 
 /// One after the other, as an agent does.
 fn each(calls: u64, program: &OsStr, arguments: &[&OsStr], note: &str) -> Result<Row> {
-    let (mut tally, mut over) = (Tally::new(), Duration::ZERO);
+    let (mut tally, mut over) = (LatencySamples::new(), Duration::ZERO);
     for call in 0..WARM_UP + calls {
         let heard = json!({
             "session_id": "hooked", "cwd": "/", "hook_event_name": "PreToolUse", "tool_name": "Bash",

@@ -7,8 +7,8 @@ use prost::Message;
 
 use crate::{
     latency::Row,
-    load::Bench,
-    peer::{Caller, Pair, Servers, when_ready},
+    load::BenchOptions,
+    peer::{GrpcClient, KeyValuePair, PeerCluster, when_ready},
 };
 
 /// As many transactions as it takes at once.
@@ -17,13 +17,13 @@ const IN_FLIGHT: usize = 30;
 const ADMIN: &str = "immudb";
 
 #[derive(Clone, PartialEq, Message)]
-struct Set {
+struct SetRequest {
     #[prost(message, repeated, tag = "1")]
-    pairs: Vec<Pair>,
+    pairs: Vec<KeyValuePair>,
 }
 
-pub(crate) async fn measure(bench: &Bench, program: &Path, batch: usize) -> Result<Row> {
-    let mut servers = Servers::new(bench)?;
+pub(crate) async fn measure(bench: &BenchOptions, program: &Path, batch: usize) -> Result<Row> {
+    let mut servers = PeerCluster::new(bench)?;
     let ports = servers.ports(2)?;
     let primary = *ports.first().context("no port")?;
     let of_replica = [
@@ -42,13 +42,16 @@ pub(crate) async fn measure(bench: &Bench, program: &Path, batch: usize) -> Resu
                 .arg(servers.next_directory()),
         )?;
         // A replica that finds no primary waits a long time before it retries.
-        when_ready(async || Caller::to(primary)?.call::<()>("/immudb.schema.ImmuService/Health", ()).await).await?;
+        when_ready(async || GrpcClient::to(primary)?.call::<()>("/immudb.schema.ImmuService/Health", ()).await).await?;
     }
-    let mut caller = Caller::to(primary)?;
+    let mut caller = GrpcClient::to(primary)?;
     // The request has the fields of a pair, and the answer begins as a string does.
-    let token: String = caller.call("/immudb.schema.ImmuService/Login", Pair { key: ADMIN.into(), value: ADMIN.into() }).await?;
+    let token: String = caller.call("/immudb.schema.ImmuService/Login", KeyValuePair { key: ADMIN.into(), value: ADMIN.into() }).await?;
     caller.metadata.insert("authorization", token.parse()?);
     let set = "/immudb.schema.ImmuService/Set";
-    when_ready(async || caller.call::<()>(set, Set { pairs: vec![Pair { key: "ready".into(), value: "yes".into() }] }).await).await?;
-    servers.load(bench, (&caller, set), (batch, IN_FLIGHT), |pairs| Set { pairs }).await
+    when_ready(async || {
+        caller.call::<()>(set, SetRequest { pairs: vec![KeyValuePair { key: "ready".into(), value: "yes".into() }] }).await
+    })
+    .await?;
+    servers.load(bench, (&caller, set), (batch, IN_FLIGHT), |pairs| SetRequest { pairs }).await
 }

@@ -24,12 +24,12 @@ pub(crate) struct Row {
 
 /// Latencies of acknowledged requests, and the events in them.
 #[derive(Debug)]
-pub(crate) struct Tally {
+pub(crate) struct LatencySamples {
     micros: Histogram<u64>,
     events: u64,
 }
 
-impl Tally {
+impl LatencySamples {
     pub(crate) fn new() -> Self {
         // One microsecond to ten minutes, three digits: bounds that the constructor accepts.
         let micros = Histogram::new_with_bounds(1, 600_000_000, 3).unwrap_or_else(|_| unreachable_bounds());

@@ -20,9 +20,9 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use crate::{
-    batches::{Batches, Breadth},
-    latency::{Row, Tally},
-    usage::Span,
+    batches::{BatchGenerator, KeyDiversity},
+    latency::{LatencySamples, Row},
+    usage::MeasurementWindow,
 };
 
 const WARM_UP: Duration = Duration::from_secs(2);
@@ -37,9 +37,9 @@ pub(crate) struct Scenario {
     pub(crate) batch: usize,
     pub(crate) in_flight: usize,
     pub(crate) tls: Tls,
-    pub(crate) rules: Rules,
-    pub(crate) commitments: Commitments,
-    pub(crate) breadth: Breadth,
+    pub(crate) rules: RuleMode,
+    pub(crate) commitments: CommitmentMode,
+    pub(crate) breadth: KeyDiversity,
     /// Events a second that are offered; none: as many as are taken.
     pub(crate) offered: Option<u64>,
 }
@@ -50,16 +50,16 @@ impl Scenario {
         batch: 100,
         in_flight: 64,
         tls: Tls::Off,
-        rules: Rules::None,
-        commitments: Commitments::AsShipped,
-        breadth: Breadth::Narrow,
+        rules: RuleMode::None,
+        commitments: CommitmentMode::AsShipped,
+        breadth: KeyDiversity::Narrow,
         offered: None,
     };
 }
 
 /// Whether rules decide on what is appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Rules {
+pub(crate) enum RuleMode {
     None,
     /// The shipped pack, of which most rules look at each event of the load, and none matches.
     Pack,
@@ -67,7 +67,7 @@ pub(crate) enum Rules {
 
 /// Whether the cluster commits to its map over all keys meanwhile.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Commitments {
+pub(crate) enum CommitmentMode {
     AsShipped,
     /// After so many milliseconds.
     Every(u64),
@@ -81,12 +81,12 @@ pub(crate) const PACK: &str = include_str!("../../client/rules/proofline.cedar")
 
 /// The data directory and the duration of a measurement.
 #[derive(Clone, Debug)]
-pub(crate) struct Bench {
+pub(crate) struct BenchOptions {
     data: PathBuf,
     pub(crate) over: Duration,
 }
 
-impl Bench {
+impl BenchOptions {
     pub(crate) fn new(data: PathBuf, over: Duration) -> Result<Self> {
         std::fs::create_dir_all(&data).with_context(|| format!("cannot create {}", data.display()))?;
         Ok(Self { data: data.canonicalize()?, over })
@@ -96,21 +96,21 @@ impl Bench {
         &self.data
     }
 
-    pub(crate) fn span(&self) -> Span {
+    pub(crate) fn span(&self) -> MeasurementWindow {
         let from = Instant::now() + WARM_UP;
-        Span { from, to: from + self.over }
+        MeasurementWindow { from, to: from + self.over }
     }
 
     /// Starts a fresh cluster.
     pub(crate) async fn cluster(&self, nodes: u64, tls: Tls) -> Result<RunningCluster> {
-        self.cluster_with(nodes, tls, Commitments::AsShipped).await
+        self.cluster_with(nodes, tls, CommitmentMode::AsShipped).await
     }
 
-    async fn cluster_with(&self, nodes: u64, tls: Tls, commitments: Commitments) -> Result<RunningCluster> {
+    async fn cluster_with(&self, nodes: u64, tls: Tls, commitments: CommitmentMode) -> Result<RunningCluster> {
         let settings = |plan: &Plan| match commitments {
-            Commitments::AsShipped => Ok(()),
-            Commitments::Every(milliseconds) => plan.commit_every(milliseconds),
-            Commitments::None => plan.commit_every(NEVER_MS),
+            CommitmentMode::AsShipped => Ok(()),
+            CommitmentMode::Every(milliseconds) => plan.commit_every(milliseconds),
+            CommitmentMode::None => plan.commit_every(NEVER_MS),
         };
         self.cluster_of(Binaries::beside_current()?, nodes, tls, settings).await
     }
@@ -131,20 +131,20 @@ impl Bench {
     pub(crate) async fn run(&self, scenario: Scenario) -> Result<Row> {
         let running = self.cluster_with(scenario.nodes, scenario.tls, scenario.commitments).await?;
         let client = running.client("admin")?;
-        if scenario.rules == Rules::Pack {
+        if scenario.rules == RuleMode::Pack {
             running.activate(&client, PACK).await?;
         }
         let mut row = self.load(&running, scenario).await?;
         if scenario.tls == Tls::Mutual {
             "mutual TLS".clone_into(&mut row.note);
         }
-        if scenario.rules == Rules::Pack {
+        if scenario.rules == RuleMode::Pack {
             "rules".clone_into(&mut row.note);
         }
-        if scenario.breadth == Breadth::Wide {
+        if scenario.breadth == KeyDiversity::Wide {
             row.note.push_str(if row.note.is_empty() { "wide" } else { ", wide" });
         }
-        if scenario.commitments == Commitments::None {
+        if scenario.commitments == CommitmentMode::None {
             row.note.push_str(if row.note.is_empty() { "no commitments" } else { ", no commitments" });
         } else if scenario.nodes > 1 {
             let (behind, caught_up) = running.catch_up(&client).await?;
@@ -163,20 +163,20 @@ impl Bench {
             scenario.offered.map(|offered| Duration::from_secs((scenario.batch * lanes.len()) as u64).div_f64(offered.max(1) as f64));
         let count = lanes.len();
         let signing = lanes.into_iter().enumerate().map(|(number, (client, lane))| {
-            let batches = Batches::new(lane, number, count, scenario.batch, scenario.breadth);
+            let batches = BatchGenerator::new(lane, number, count, scenario.batch, scenario.breadth);
             tokio::task::spawn_blocking(move || Ok((client, batches.sign_ahead(count)?)))
         });
-        let signed: Vec<(Client, Batches)> = try_join_all(signing).await?.into_iter().collect::<Result<_>>()?;
+        let signed: Vec<(Client, BatchGenerator)> = try_join_all(signing).await?.into_iter().collect::<Result<_>>()?;
         let span = self.span();
         let loads: Vec<_> = signed
             .into_iter()
             .map(|(client, batches)| {
-                let load = Load { client, batches, batch: scenario.batch, window, every, span };
+                let load = LaneLoad { client, batches, batch: scenario.batch, window, every, span };
                 tokio::spawn(if scenario.batch == 1 { Either::Left(load.unary()) } else { Either::Right(load.stream()) })
             })
             .collect();
         let used = span.processor_time(&running.processes()).await;
-        let mut total = Tally::new();
+        let mut total = LatencySamples::new();
         for load in loads {
             total.merge(&load.await??);
         }
@@ -313,20 +313,20 @@ impl RunningCluster {
 }
 
 /// One lane under load.
-struct Load {
+struct LaneLoad {
     client: Client,
-    batches: Batches,
+    batches: BatchGenerator,
     batch: usize,
     window: usize,
     /// Between two batches, when they are not to come as fast as they are taken.
     every: Option<Duration>,
-    span: Span,
+    span: MeasurementWindow,
 }
 
-impl Load {
+impl LaneLoad {
     /// One batch at a time; the next is sent when the last is acknowledged.
-    async fn unary(mut self) -> Result<Tally> {
-        let (mut tally, mut ingest) = (Tally::new(), self.client.ingest_api());
+    async fn unary(mut self) -> Result<LatencySamples> {
+        let (mut tally, mut ingest) = (LatencySamples::new(), self.client.ingest_api());
         loop {
             let batch = self.batches.next()?;
             let sent = Instant::now();
@@ -343,8 +343,8 @@ impl Load {
     }
 
     /// As many batches on their way as the window holds.
-    async fn stream(mut self) -> Result<Tally> {
-        let mut tally = Tally::new();
+    async fn stream(mut self) -> Result<LatencySamples> {
+        let mut tally = LatencySamples::new();
         let (sender, requests) = mpsc::channel(self.window.max(1));
         let mut receipts = self.client.ingest_api().append_stream(ReceiverStream::new(requests)).await?.into_inner();
         let mut under_way = VecDeque::new();

@@ -30,9 +30,9 @@ use clap::{Parser, Subcommand};
 use proofline_cluster::Tls;
 
 use crate::{
-    batches::Breadth,
+    batches::KeyDiversity,
     latency::Row,
-    load::{Bench, Commitments, Rules, Scenario},
+    load::{BenchOptions, CommitmentMode, RuleMode, Scenario},
     report::Results,
 };
 
@@ -184,51 +184,51 @@ enum Command {
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
     match Cli::parse().command {
-        Command::Run { data, out, seconds } => run(&Bench::new(data, Duration::from_secs(seconds))?, &out).await,
+        Command::Run { data, out, seconds } => run(&BenchOptions::new(data, Duration::from_secs(seconds))?, &out).await,
         Command::Compare(comparison) => comparison.run().await,
         Command::Load { nodes, batch, in_flight, tls, rules, no_commitments, commit_every, wide, offered, data, seconds } => {
-            let rules = if rules { Rules::Pack } else { Rules::None };
+            let rules = if rules { RuleMode::Pack } else { RuleMode::None };
             let tls = if tls { Tls::Mutual } else { Tls::Off };
             let commitments = match commit_every {
-                _ if no_commitments => Commitments::None,
-                Some(milliseconds) => Commitments::Every(milliseconds),
-                None => Commitments::AsShipped,
+                _ if no_commitments => CommitmentMode::None,
+                Some(milliseconds) => CommitmentMode::Every(milliseconds),
+                None => CommitmentMode::AsShipped,
             };
-            let breadth = if wide { Breadth::Wide } else { Breadth::Narrow };
+            let breadth = if wide { KeyDiversity::Wide } else { KeyDiversity::Narrow };
             let scenario = Scenario { nodes, batch, in_flight, tls, rules, commitments, breadth, offered };
-            let row = Bench::new(data, Duration::from_secs(seconds))?.run(scenario).await?;
+            let row = BenchOptions::new(data, Duration::from_secs(seconds))?.run(scenario).await?;
             report::print_rows("append", &[row]);
             Ok(())
         }
         Command::Revoke { events_per_second, sessions, data } => {
-            let revoked = revoke::measure(&Bench::new(data, Duration::from_secs(5))?, events_per_second, sessions).await?;
+            let revoked = revoke::measure(&BenchOptions::new(data, Duration::from_secs(5))?, events_per_second, sessions).await?;
             report::print_revoked(&revoked);
             Ok(())
         }
         Command::Overload { times, seconds, data } => {
-            let bench = Bench::new(data, Duration::from_secs(5))?;
+            let bench = BenchOptions::new(data, Duration::from_secs(5))?;
             let overload = overload::measure(&bench, times, Duration::from_secs(seconds)).await?;
             overload.print();
             anyhow::ensure!(overload.is_bounded(), "a node held more than it may");
             Ok(())
         }
         Command::Questions { entries, sessions, exported, data } => {
-            let world = questions::Grown { entries, sessions, at_once: sessions, exported };
-            questions::measure(&Bench::new(data, Duration::from_secs(5))?, world).await?.print();
+            let world = questions::LedgerSize { entries, sessions, at_once: sessions, exported };
+            questions::measure(&BenchOptions::new(data, Duration::from_secs(5))?, world).await?.print();
             Ok(())
         }
         Command::Varied(load) => load.run().await,
-        Command::Upkeep { entries, data } => upkeep::measure(&Bench::new(data, Duration::from_secs(10))?, entries).await,
+        Command::Upkeep { entries, data } => upkeep::measure(&BenchOptions::new(data, Duration::from_secs(10))?, entries).await,
         Command::Relay { data, seconds } => {
-            relay::measure(&Bench::new(data, Duration::from_secs(seconds))?).await?.print();
+            relay::measure(&BenchOptions::new(data, Duration::from_secs(seconds))?).await?.print();
             Ok(())
         }
         Command::Hooks { data, calls } => {
-            report::print_rows("hooks of coding agents", &hooks::measure(&Bench::new(data, Duration::from_secs(5))?, calls).await?);
+            report::print_rows("hooks of coding agents", &hooks::measure(&BenchOptions::new(data, Duration::from_secs(5))?, calls).await?);
             Ok(())
         }
         Command::Grown { entries, data } => {
-            let grown = grown::measure(&Bench::new(data, Duration::from_secs(5))?, entries).await?;
+            let grown = grown::measure(&BenchOptions::new(data, Duration::from_secs(5))?, entries).await?;
             report::print_grown(&grown);
             Ok(())
         }
@@ -246,10 +246,10 @@ fn scenarios() -> Vec<Scenario> {
     let shapes = [(1, 1), (1, 16), (1, 64), (1, 256), (100, 16), (100, 64), (1000, 8), (1000, 32)];
     let plain = [3, 1].into_iter().flat_map(|nodes| shapes.map(move |(batch, in_flight)| Scenario { nodes, batch, in_flight, ..usual }));
     let loaded = Scenario { tls: Tls::Mutual, ..usual };
-    plain.chain([loaded, Scenario { rules: Rules::Pack, ..usual }, Scenario { commitments: Commitments::None, ..usual }]).collect()
+    plain.chain([loaded, Scenario { rules: RuleMode::Pack, ..usual }, Scenario { commitments: CommitmentMode::None, ..usual }]).collect()
 }
 
-async fn run(bench: &Bench, out: &std::path::Path) -> Result<()> {
+async fn run(bench: &BenchOptions, out: &std::path::Path) -> Result<()> {
     let mut results = Results { conditions: conditions::measure(bench.data())?, ..Default::default() };
     report::print_conditions(&results.conditions);
     for scenario in scenarios() {

@@ -13,9 +13,9 @@ use tokio::time::MissedTickBehavior;
 use tonic::Code;
 
 use crate::{
-    batches::{Batches, Breadth},
-    load::{Bench, Commitments, Rules, RunningCluster, Scenario},
-    usage::{Span, memory_mib},
+    batches::{BatchGenerator, KeyDiversity},
+    load::{BenchOptions, CommitmentMode, RuleMode, RunningCluster, Scenario},
+    usage::{MeasurementWindow, memory_mib},
 };
 
 /// Events of a batch.
@@ -29,7 +29,7 @@ const SAME_WITHIN: Duration = Duration::from_secs(300);
 
 /// The results of the overload benchmark.
 #[derive(Debug)]
-pub(crate) struct Overload {
+pub(crate) struct OverloadResult {
     frozen_for: Duration,
     sustained_per_second: f64,
     offered_per_second: f64,
@@ -44,14 +44,14 @@ pub(crate) struct Overload {
 
 /// One client's request counts.
 #[derive(Clone, Copy, Debug, Default)]
-struct Calls {
+struct CallCounts {
     made: u64,
     accepted: u64,
     refused: u64,
     untold: u64,
 }
 
-impl std::ops::AddAssign for Calls {
+impl std::ops::AddAssign for CallCounts {
     fn add_assign(&mut self, more: Self) {
         self.made += more.made;
         self.accepted += more.accepted;
@@ -60,8 +60,8 @@ impl std::ops::AddAssign for Calls {
     }
 }
 
-pub(crate) async fn measure(bench: &Bench, times: u64, frozen_for: Duration) -> Result<Overload> {
-    let (rules, commitments, breadth) = (Rules::None, Commitments::AsShipped, Breadth::Wide);
+pub(crate) async fn measure(bench: &BenchOptions, times: u64, frozen_for: Duration) -> Result<OverloadResult> {
+    let (rules, commitments, breadth) = (RuleMode::None, CommitmentMode::AsShipped, KeyDiversity::Wide);
     let usual = Scenario { nodes: 3, batch: BATCH, in_flight: IN_FLIGHT, tls: Tls::Off, rules, commitments, breadth, offered: None };
     let sustained_per_second = bench.run(usual).await?.events_per_second;
     eprintln!("three nodes sustain {sustained_per_second:.0} events/s; now {times} times that, with a follower that stands still");
@@ -72,15 +72,15 @@ pub(crate) async fn measure(bench: &Bench, times: u64, frozen_for: Duration) -> 
     let every = Duration::from_secs_f64((callers * BATCH) as f64 / (sustained_per_second * times as f64));
     let lanes = running.lanes(&admin, callers).await?;
     let signing = lanes.into_iter().enumerate().map(|(number, (client, lane))| {
-        let batches = Batches::new(lane, number, callers, BATCH, breadth);
+        let batches = BatchGenerator::new(lane, number, callers, BATCH, breadth);
         tokio::task::spawn_blocking(move || anyhow::Ok((client, batches.sign_ahead(callers)?)))
     });
-    let signed: Vec<(Client, Batches)> = try_join_all(signing).await?.into_iter().collect::<Result<_>>()?;
+    let signed: Vec<(Client, BatchGenerator)> = try_join_all(signing).await?.into_iter().collect::<Result<_>>()?;
     let nodes = processes(&running, &admin).await?;
     let frozen = *nodes.first().context("no follower")?;
     kill_process(frozen, Signal::STOP)?;
     let from = Instant::now();
-    let span = Span { from, to: from + frozen_for };
+    let span = MeasurementWindow { from, to: from + frozen_for };
     let calls: Vec<_> = signed.into_iter().map(|(client, batches)| tokio::spawn(call(client, batches, every, span))).collect();
     let mut memory_max_mib = vec![0; nodes.len()];
     let mut seconds = tokio::time::interval(Duration::from_secs(1));
@@ -90,7 +90,7 @@ pub(crate) async fn measure(bench: &Bench, times: u64, frozen_for: Duration) -> 
     }
     kill_process(frozen, Signal::CONT)?;
     let resumed = Instant::now();
-    let mut total = Calls::default();
+    let mut total = CallCounts::default();
     for caller in calls {
         total += caller.await??;
     }
@@ -100,7 +100,7 @@ pub(crate) async fn measure(bench: &Bench, times: u64, frozen_for: Duration) -> 
         note(&nodes, &mut memory_max_mib);
     }
     let rate = |calls: u64| (calls * BATCH as u64) as f64 / frozen_for.as_secs_f64();
-    Ok(Overload {
+    Ok(OverloadResult {
         frozen_for,
         sustained_per_second,
         offered_per_second: rate(total.made),
@@ -113,8 +113,8 @@ pub(crate) async fn measure(bench: &Bench, times: u64, frozen_for: Duration) -> 
 }
 
 /// Sends a batch as often as it is due; one that is refused is sent again.
-async fn call(client: Client, mut batches: Batches, every: Duration, span: Span) -> Result<Calls> {
-    let (mut ingest, mut calls, mut beats) = (client.ingest_api(), Calls::default(), tokio::time::interval(every));
+async fn call(client: Client, mut batches: BatchGenerator, every: Duration, span: MeasurementWindow) -> Result<CallCounts> {
+    let (mut ingest, mut calls, mut beats) = (client.ingest_api(), CallCounts::default(), tokio::time::interval(every));
     beats.set_missed_tick_behavior(MissedTickBehavior::Skip);
     let mut waiting = None;
     while Instant::now() < span.to {
@@ -166,7 +166,7 @@ async fn same(admin: &Client) -> Result<bool> {
     Ok(sizes.len() == status.nodes.len() && sizes.iter().max().zip(sizes.iter().min()).is_some_and(|(most, least)| most - least < 64))
 }
 
-impl Overload {
+impl OverloadResult {
     pub(crate) fn print(&self) {
         println!("\nthree nodes, one of them stopped for {} s, batches of {BATCH}", self.frozen_for.as_secs());
         println!("  sustained without that     {:.0} events/s", self.sustained_per_second);

@@ -9,7 +9,7 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use hyper_util::rt::TokioIo;
-use proofline_client::Gathering;
+use proofline_client::CoalescingStream;
 use proofline_cluster::Port;
 use prost::{Message, bytes::Bytes};
 use tokio::net::TcpStream;
@@ -19,16 +19,16 @@ use tonic::{
 };
 
 use crate::{
-    events::Template,
-    latency::{Row, Tally},
-    load::Bench,
+    events::EventTemplate,
+    latency::{LatencySamples, Row},
+    load::BenchOptions,
 };
 
 const READY_WITHIN: Duration = Duration::from_secs(60);
 
 /// The first fields of etcd's `PutRequest`, and of immudb's `KeyValue`.
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct Pair {
+pub(crate) struct KeyValuePair {
     #[prost(bytes = "bytes", tag = "1")]
     pub(crate) key: Bytes,
     #[prost(bytes = "bytes", tag = "2")]
@@ -36,18 +36,18 @@ pub(crate) struct Pair {
 }
 
 #[derive(Clone)]
-pub(crate) struct Caller {
+pub(crate) struct GrpcClient {
     channel: Channel,
     pub(crate) metadata: MetadataMap,
 }
 
-impl Caller {
+impl GrpcClient {
     pub(crate) fn to(port: u16) -> Result<Self> {
         // As Proofline's own client connects: small calls that are made together leave together.
         let connect = tower::service_fn(move |_| async move {
             let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await?;
             stream.set_nodelay(true)?;
-            std::io::Result::Ok(TokioIo::new(Gathering(stream)))
+            std::io::Result::Ok(TokioIo::new(CoalescingStream(stream)))
         });
         let channel = Endpoint::from_shared(format!("http://127.0.0.1:{port}"))?.connect_with_connector_lazy(connect);
         Ok(Self { channel, metadata: MetadataMap::new() })
@@ -63,13 +63,13 @@ impl Caller {
 }
 
 /// Server processes, their ports and their directory. All are released on drop.
-pub(crate) struct Servers {
+pub(crate) struct PeerCluster {
     children: Vec<Child>,
     held: Vec<Port>,
     directory: tempfile::TempDir,
 }
 
-impl Drop for Servers {
+impl Drop for PeerCluster {
     fn drop(&mut self) {
         for child in &mut self.children {
             // Already gone is fine.
@@ -79,8 +79,8 @@ impl Drop for Servers {
     }
 }
 
-impl Servers {
-    pub(crate) fn new(bench: &Bench) -> Result<Self> {
+impl PeerCluster {
+    pub(crate) fn new(bench: &BenchOptions) -> Result<Self> {
         Ok(Self { children: Vec::new(), held: Vec::new(), directory: tempfile::tempdir_in(bench.data())? })
     }
 
@@ -105,17 +105,17 @@ impl Servers {
     /// Keeps calls in flight, each of which writes `batch` events under new keys.
     pub(crate) async fn load<M: Message + 'static>(
         &self,
-        bench: &Bench,
-        (caller, path): (&Caller, &'static str),
+        bench: &BenchOptions,
+        (caller, path): (&GrpcClient, &'static str),
         (batch, in_flight): (usize, usize),
-        request: fn(Vec<Pair>) -> M,
+        request: fn(Vec<KeyValuePair>) -> M,
     ) -> Result<Row> {
         let span = bench.span();
         let writer = |number: usize| {
-            let (caller, template) = (caller.clone(), Template::new(&format!("session-{number:03}-0")));
+            let (caller, template) = (caller.clone(), EventTemplate::new(&format!("session-{number:03}-0")));
             tokio::spawn(async move {
-                let mut tally = Tally::new();
-                let mut pairs = (0_u128..).map(|count| Pair {
+                let mut tally = LatencySamples::new();
+                let mut pairs = (0_u128..).map(|count| KeyValuePair {
                     key: format!("{batch}x{in_flight}/{number:03}/{count:012}").into(),
                     value: template.event((number as u128) << 64 | count),
                 });
@@ -132,7 +132,7 @@ impl Servers {
         };
         let writers: Vec<_> = (0..in_flight).map(writer).collect();
         let used = span.processor_time(&self.children.iter().map(Child::id).collect::<Vec<_>>()).await;
-        let mut total = Tally::new();
+        let mut total = LatencySamples::new();
         for writer in writers {
             total.merge(&writer.await??);
         }

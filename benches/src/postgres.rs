@@ -14,23 +14,23 @@ use proofline_cluster::Port;
 use tokio_postgres::{Client, Config, NoTls};
 
 use crate::{
-    events::Template,
-    latency::{Row, Tally},
-    load::Bench,
-    usage::Span,
+    events::EventTemplate,
+    latency::{LatencySamples, Row},
+    load::BenchOptions,
+    usage::MeasurementWindow,
 };
 
 const TABLE: &str = "create table audit (id bigserial primary key, at timestamptz not null default now(), session text not null, event bytea not null); \
                      create index on audit (session, id)";
 
 /// The server and its directory. Both are removed on drop.
-struct Postgres {
+struct PostgresServer {
     child: Child,
     port: u16,
     directory: PathBuf,
 }
 
-impl Drop for Postgres {
+impl Drop for PostgresServer {
     fn drop(&mut self) {
         // SIGINT is PostgreSQL's fast shutdown: its children go with it.
         let _ = Command::new("kill").args(["-INT", &self.child.id().to_string()]).status();
@@ -39,23 +39,23 @@ impl Drop for Postgres {
     }
 }
 
-pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>> {
-    let server = Postgres::start(bench.data()).await?;
+pub(crate) async fn measure(bench: &BenchOptions) -> Result<Vec<Row>> {
+    let server = PostgresServer::start(bench.data()).await?;
     server.connect().await?.batch_execute(TABLE).await?;
-    let mut inserts = server.load(bench, 64, Work::Insert).await?.row(1, 1, 64, bench.over);
+    let mut inserts = server.load(bench, 64, WriteMode::Insert).await?.row(1, 1, 64, bench.over);
     "one insert per event".clone_into(&mut inserts.note);
-    let mut copies = server.load(bench, 4, Work::Copy).await?.row(1, 1000, 4, bench.over);
+    let mut copies = server.load(bench, 4, WriteMode::Copy).await?.row(1, 1000, 4, bench.over);
     "COPY of 1000 rows".clone_into(&mut copies.note);
     Ok(vec![inserts, copies])
 }
 
 #[derive(Clone, Copy)]
-enum Work {
+enum WriteMode {
     Insert,
     Copy,
 }
 
-impl Postgres {
+impl PostgresServer {
     /// PostgreSQL refuses to run as root, so it runs as the user that Debian made for it, in a directory that is its own.
     async fn start(data: &Path) -> Result<Self> {
         let bin = fs::read_dir("/usr/lib/postgresql").context("PostgreSQL is not installed; `make bench` installs it")?;
@@ -119,7 +119,7 @@ impl Postgres {
         Ok(client)
     }
 
-    async fn load(&self, bench: &Bench, clients: usize, work: Work) -> Result<Tally> {
+    async fn load(&self, bench: &BenchOptions, clients: usize, work: WriteMode) -> Result<LatencySamples> {
         let mut connected = Vec::new();
         for _ in 0..clients {
             connected.push(self.connect().await?);
@@ -127,7 +127,7 @@ impl Postgres {
         let span = bench.span();
         let loads: Vec<_> =
             connected.into_iter().enumerate().map(|(number, client)| tokio::spawn(write(client, number, span, work))).collect();
-        let mut total = Tally::new();
+        let mut total = LatencySamples::new();
         for load in loads {
             total.merge(&load.await??);
         }
@@ -141,20 +141,20 @@ fn as_postgres(program: &Path) -> Command {
     command
 }
 
-async fn write(client: Client, number: usize, span: Span, work: Work) -> Result<Tally> {
+async fn write(client: Client, number: usize, span: MeasurementWindow, work: WriteMode) -> Result<LatencySamples> {
     let session = format!("session-{number:03}-0");
-    let template = Template::new(&session);
+    let template = EventTemplate::new(&session);
     let insert = client.prepare("insert into audit (session, event) values ($1, $2)").await?;
-    let mut tally = Tally::new();
+    let mut tally = LatencySamples::new();
     for count in 0_u128.. {
         let base = (number as u128) << 64 | count << 16;
         let sent = Instant::now();
         let events = match work {
-            Work::Insert => {
+            WriteMode::Insert => {
                 client.execute(&insert, &[&session, &template.event(base).as_ref()]).await?;
                 1
             }
-            Work::Copy => copy(&client, &session, &template, base).await?,
+            WriteMode::Copy => copy(&client, &session, &template, base).await?,
         };
         let now = Instant::now();
         if now >= span.to {
@@ -167,7 +167,7 @@ async fn write(client: Client, number: usize, span: Span, work: Work) -> Result<
     Ok(tally)
 }
 
-async fn copy(client: &Client, session: &str, template: &Template, base: u128) -> Result<u64> {
+async fn copy(client: &Client, session: &str, template: &EventTemplate, base: u128) -> Result<u64> {
     let mut text = String::with_capacity(1000 * (template.len() * 2 + 32));
     for n in 0..1000 {
         text.push_str(session);

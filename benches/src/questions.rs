@@ -3,17 +3,17 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use proofline_client::{Client, EvidenceOrder, Existing, PayloadsWanted, Profile, VolatileLane};
+use proofline_client::{Client, EvidenceRequest, IfExists, IncludePayloads, Profile, VolatileLane};
 use proofline_cluster::{TENANT, Tls};
 use proofline_proto::v1;
 use proofline_verifier::{Integrity, Policy, verify};
 
 use crate::{
-    events::Template,
+    events::EventTemplate,
     growing::fill,
     grown::wait_published,
-    latency::Tally,
-    load::{Bench, RunningCluster},
+    latency::LatencySamples,
+    load::{BenchOptions, RunningCluster},
     usage::memory_mib,
 };
 
@@ -32,7 +32,7 @@ const EXPORTED: &str = "session-exported";
 
 /// How large the ledger is.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Grown {
+pub(crate) struct LedgerSize {
     pub(crate) entries: u64,
     pub(crate) sessions: u64,
     /// Concurrent sessions. When they have their share of the entries, the next ones begin.
@@ -42,10 +42,10 @@ pub(crate) struct Grown {
 
 /// The results of the query benchmark.
 #[derive(Debug)]
-pub(crate) struct Questions {
-    of: Grown,
-    session_proof: Tally,
-    page: Tally,
+pub(crate) struct QueryResults {
+    size: LedgerSize,
+    session_proof: LatencySamples,
+    page: LatencySamples,
     pages: u64,
     exported_within: Duration,
     verified_within: Duration,
@@ -54,11 +54,11 @@ pub(crate) struct Questions {
     memory_after_mib: Vec<u64>,
 }
 
-pub(crate) async fn measure(bench: &Bench, size: Grown) -> Result<Questions> {
-    grow_and_ask(bench, &bench.cluster(3, Tls::Off).await?, size).await
+pub(crate) async fn measure(bench: &BenchOptions, size: LedgerSize) -> Result<QueryResults> {
+    grow_and_query(bench, &bench.cluster(3, Tls::Off).await?, size).await
 }
 
-pub(crate) async fn grow_and_ask(bench: &Bench, running: &RunningCluster, size: Grown) -> Result<Questions> {
+pub(crate) async fn grow_and_query(bench: &BenchOptions, running: &RunningCluster, size: LedgerSize) -> Result<QueryResults> {
     ensure!(size.sessions > 0 && size.exported < size.entries, "there must be sessions, and fewer exported events than entries");
     let admin = running.client("admin")?;
     let (client, lane) = running.lanes(&admin, 1).await?.pop().context("no lane")?;
@@ -82,8 +82,8 @@ pub(crate) async fn grow_and_ask(bench: &Bench, running: &RunningCluster, size: 
     ensure!(report.integrity() == Integrity::Verified, "the evidence does not verify: {report}");
     let memory_after_mib = memory();
     let evidence_bytes = bytes.len();
-    Ok(Questions {
-        of: size,
+    Ok(QueryResults {
+        size,
         session_proof,
         page,
         pages,
@@ -96,15 +96,15 @@ pub(crate) async fn grow_and_ask(bench: &Bench, running: &RunningCluster, size: 
 }
 
 /// Distributes events round-robin over the open sessions, interleaved with those of the exported session.
-pub(crate) async fn grow(client: &Client, mut lane: VolatileLane, size: Grown) -> Result<()> {
+pub(crate) async fn grow(client: &Client, mut lane: VolatileLane, size: LedgerSize) -> Result<()> {
     let every = size.entries / size.exported.max(1);
-    let exported = Template::of(EXPORTED, "agent-7", "file:///srv/app/exported.toml");
+    let exported = EventTemplate::of(EXPORTED, "agent-7", "file:///srv/app/exported.toml");
     let template = |number: u64| {
         let session = number % size.sessions;
         let resource = format!("file:///srv/app/{:04}.toml", session % RESOURCES);
-        Template::of(&format!("session-{session:05}"), &format!("agent-{}", session % AGENTS), &resource)
+        EventTemplate::of(&format!("session-{session:05}"), &format!("agent-{}", session % AGENTS), &resource)
     };
-    let templates: Vec<Template> = (0..size.sessions).map(template).collect();
+    let templates: Vec<EventTemplate> = (0..size.sessions).map(template).collect();
     let batches = (0..size.entries).step_by(usize::try_from(BATCH)?).map(|from| {
         let event = |number: u64| {
             // Those of the exported session come between the turns of the others.
@@ -131,8 +131,8 @@ fn scattered(below: u64) -> impl Iterator<Item = u64> {
     (1..=PROOFS).map(move |n| n.wrapping_mul(0x9e37_79b9_7f4a_7c15) % below)
 }
 
-async fn session_proofs(admin: &Client, size: Grown) -> Result<Tally> {
-    let (mut audit, mut tally) = (admin.audit_api(), Tally::new());
+async fn session_proofs(admin: &Client, size: LedgerSize) -> Result<LatencySamples> {
+    let (mut audit, mut tally) = (admin.audit_api(), LatencySamples::new());
     for session in scattered(size.sessions) {
         let session_id = format!("session-{session:05}");
         let request = v1::GetSessionProofRequest { tenant_id: TENANT.to_owned(), session_id, position: session % 7 };
@@ -144,9 +144,9 @@ async fn session_proofs(admin: &Client, size: Grown) -> Result<Tally> {
 }
 
 /// Reads what agents did, page by page, each verified when it came.
-async fn pages(running: &RunningCluster, policy: &Policy) -> Result<(Tally, u64)> {
+async fn pages(running: &RunningCluster, policy: &Policy) -> Result<(LatencySamples, u64)> {
     let auditor = Client::connect(&Profile::load(&running.cluster.plan.profile("auditor"))?, proofline_client::RetryPolicy::default())?;
-    let (mut tally, mut pages) = (Tally::new(), 0);
+    let (mut tally, mut pages) = (LatencySamples::new(), 0);
     for agent in 0..AGENTS {
         let key = v1::Key { dimension: v1::Dimension::Agent.into(), tenant_id: TENANT.to_owned(), value: format!("agent-{agent}") };
         let request = v1::TraceLineageRequest {
@@ -167,7 +167,7 @@ async fn pages(running: &RunningCluster, policy: &Policy) -> Result<(Tally, u64)
     Ok((tally, pages))
 }
 
-fn order(out: &std::path::Path) -> EvidenceOrder {
+fn order(out: &std::path::Path) -> EvidenceRequest {
     let key = v1::Key { dimension: v1::Dimension::Session.into(), tenant_id: TENANT.to_owned(), value: EXPORTED.to_owned() };
     let request = v1::TraceLineageRequest {
         question: Some(v1::LineageQuestion { starts: vec![key], ..Default::default() }),
@@ -175,21 +175,21 @@ fn order(out: &std::path::Path) -> EvidenceOrder {
         purpose: "a measurement".to_owned(),
         page_entries: 500,
     };
-    EvidenceOrder {
+    EvidenceRequest {
         request,
         asked: format!("everything of {EXPORTED}"),
         exported_unix_ns: 1_763_690_000_000_000_000,
-        payloads: PayloadsWanted::No,
+        payloads: IncludePayloads::No,
         consistent_with: None,
         out: out.to_owned(),
-        existing: Existing::Replaced,
+        existing: IfExists::Replaced,
     }
 }
 
-impl Questions {
+impl QueryResults {
     pub(crate) fn print(&self) {
         let memory = |size: &[u64]| size.iter().map(ToString::to_string).collect::<Vec<_>>().join(" / ");
-        println!("\na ledger of {} entries in {} sessions, three nodes", self.of.entries, self.of.sessions);
+        println!("\na ledger of {} entries in {} sessions, three nodes", self.size.entries, self.size.sessions);
         println!("  session proof             p50 {:.2} ms, p99 {:.2} ms", self.session_proof.p50_ms(), self.session_proof.p99_ms());
         println!(
             "  page of {PAGE} entries        p50 {:.2} ms, p99 {:.2} ms, asked, sent and verified ({} pages of {AGENTS} answers)",
@@ -199,7 +199,7 @@ impl Questions {
         );
         println!(
             "  evidence of {} events  exported in {:.2} s, verified in {:.2} s, {} bytes",
-            self.of.exported,
+            self.size.exported,
             self.exported_within.as_secs_f64(),
             self.verified_within.as_secs_f64(),
             self.evidence_bytes

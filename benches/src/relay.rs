@@ -20,10 +20,10 @@ use serde_json::{Value, json};
 use tokio::net::TcpStream;
 
 use crate::{
-    latency::{Row, Tally},
-    load::Bench,
+    latency::{LatencySamples, Row},
+    load::BenchOptions,
     telemetry,
-    usage::{Span, memory_mib},
+    usage::{MeasurementWindow, memory_mib},
 };
 
 /// One caller shows what the relay adds, many what it takes.
@@ -33,13 +33,13 @@ const LANES: &str = "lanes = 63\n";
 
 /// The results of the relay benchmark.
 #[derive(Debug)]
-pub(crate) struct Relayed {
+pub(crate) struct RelayResults {
     pub(crate) rows: Vec<Row>,
     memory_mib: u64,
     spans: Row,
 }
 
-pub(crate) async fn measure(bench: &Bench) -> Result<Relayed> {
+pub(crate) async fn measure(bench: &BenchOptions) -> Result<RelayResults> {
     let mut running = bench.cluster(3, Tls::Mutual).await?;
     let admin = running.client("admin")?;
     let relay = PlannedRelay::add(&running.cluster.plan, RelaySettings { lines: LANES, ..Default::default() }).await?;
@@ -63,11 +63,15 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Relayed> {
     let spans = telemetry::measure(bench, relay.address, token.trim()).await?;
     process.kill()?;
     process.wait()?;
-    Ok(Relayed { rows, memory_mib, spans })
+    Ok(RelayResults { rows, memory_mib, spans })
 }
 
-async fn together(asking: impl Iterator<Item = impl Future<Output = Result<Tally>>>, callers: usize, over: Duration) -> Result<Row> {
-    let mut total = Tally::new();
+async fn together(
+    asking: impl Iterator<Item = impl Future<Output = Result<LatencySamples>>>,
+    callers: usize,
+    over: Duration,
+) -> Result<Row> {
+    let mut total = LatencySamples::new();
     for tally in try_join_all(asking).await? {
         total.merge(&tally);
     }
@@ -75,7 +79,7 @@ async fn together(asking: impl Iterator<Item = impl Future<Output = Result<Tally
 }
 
 /// Counts an answer if it came within what is measured; `None` once that is over.
-fn counted(tally: &mut Tally, started: Instant, span: Span) -> Option<()> {
+fn counted(tally: &mut LatencySamples, started: Instant, span: MeasurementWindow) -> Option<()> {
     let now = Instant::now();
     if now >= span.from && now < span.to {
         tally.add(now - started, 1);
@@ -83,8 +87,8 @@ fn counted(tally: &mut Tally, started: Instant, span: Span) -> Option<()> {
     (now < span.to).then_some(())
 }
 
-async fn ask_ledger(client: Client, mut lane: VolatileLane, caller: usize, span: Span) -> Result<Tally> {
-    let (mut tally, mut ingest) = (Tally::new(), client.ingest_api());
+async fn ask_ledger(client: Client, mut lane: VolatileLane, caller: usize, span: MeasurementWindow) -> Result<LatencySamples> {
+    let (mut tally, mut ingest) = (LatencySamples::new(), client.ingest_api());
     for number in 0_u128.. {
         let id = (((caller as u128) << 64) + number).to_be_bytes().to_vec();
         let intent = v1::ActionIntent {
@@ -123,12 +127,12 @@ fn event(caller: usize, event_id: Vec<u8>, body: Body) -> Bytes {
     event.encode_to_vec().into()
 }
 
-async fn ask_relay(address: SocketAddr, token: String, caller: usize, span: Span) -> Result<Tally> {
+async fn ask_relay(address: SocketAddr, token: String, caller: usize, span: MeasurementWindow) -> Result<LatencySamples> {
     let stream = TcpStream::connect(address).await?;
     stream.set_nodelay(true)?;
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
     let driving = tokio::spawn(connection);
-    let mut tally = Tally::new();
+    let mut tally = LatencySamples::new();
     for number in 0_u64.. {
         let id = format!("{caller}-{number}");
         let question = json!({ "id": id, "session": format!("relayed-{caller}"), "tool": "search", "timeout_ms": 30_000 });
@@ -154,7 +158,7 @@ async fn post(sender: &mut SendRequest<Full<Bytes>>, token: &str, path: &str, bo
     serde_json::from_slice(&said).context("no JSON")
 }
 
-impl Relayed {
+impl RelayResults {
     pub(crate) fn print(&self) {
         crate::report::print_rows("questions, each with its outcome", &self.rows);
         println!("  memory of the relay       {} MiB", self.memory_mib);

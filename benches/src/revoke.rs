@@ -16,8 +16,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    batches::{Batches, Breadth},
-    load::Bench,
+    batches::{BatchGenerator, KeyDiversity},
+    load::BenchOptions,
 };
 
 const STREAMS: usize = 8;
@@ -34,14 +34,14 @@ pub(crate) struct Revoked {
     pub(crate) watched_p99_ms: f64,
 }
 
-pub(crate) async fn measure(bench: &Bench, events_per_second: u64, sessions: u64) -> Result<Revoked> {
+pub(crate) async fn measure(bench: &BenchOptions, events_per_second: u64, sessions: u64) -> Result<Revoked> {
     let running = bench.cluster(3, Tls::Off).await?;
     let admin = running.client("admin")?;
     running.activate(&admin, crate::load::PACK).await?;
     let stop = CancellationToken::new();
     let mut loads = Vec::new();
     for (number, (client, lane)) in running.lanes(&admin, STREAMS).await?.into_iter().enumerate() {
-        let batches = Batches::new(lane, number, STREAMS, EVENTS_EACH, Breadth::Narrow);
+        let batches = BatchGenerator::new(lane, number, STREAMS, EVENTS_EACH, KeyDiversity::Narrow);
         loads.push(tokio::spawn(paced(client, batches, pause(events_per_second), stop.clone())));
     }
     let status = admin.control_api().cluster_status(v1::ClusterStatusRequest {}).await?.into_inner();
@@ -97,7 +97,7 @@ fn pause(events_per_second: u64) -> Duration {
 }
 
 /// Sends a batch in each beat, and reads what comes back.
-async fn paced(client: Client, mut batches: Batches, every: Duration, stop: CancellationToken) -> Result<u64> {
+async fn paced(client: Client, mut batches: BatchGenerator, every: Duration, stop: CancellationToken) -> Result<u64> {
     let (sender, requests) = mpsc::channel(64);
     let mut receipts = client.ingest_api().append_stream(ReceiverStream::new(requests)).await?.into_inner();
     let reading = tokio::spawn(async move {

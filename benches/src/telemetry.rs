@@ -16,8 +16,8 @@ use prost::{Message as _, bytes::Bytes};
 use tokio::net::TcpStream;
 
 use crate::{
-    latency::{Row, Tally},
-    load::Bench,
+    latency::{LatencySamples, Row},
+    load::BenchOptions,
 };
 
 /// Spans in a request, as the SDKs send them by default.
@@ -26,14 +26,14 @@ const SENDERS: usize = 4;
 /// Stands for the trace until a batch is sent.
 const MARK: [u8; 16] = *b"the trace's id..";
 
-pub(crate) async fn measure(bench: &Bench, address: SocketAddr, token: &str) -> Result<Row> {
+pub(crate) async fn measure(bench: &BenchOptions, address: SocketAddr, token: &str) -> Result<Row> {
     let span = bench.span();
     let senders = (0..SENDERS).map(async |sender| {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
         let (mut requests, connection) = http1::handshake(TokioIo::new(stream)).await?;
         let driving = tokio::spawn(connection);
-        let (template, mut tally) = (batch().encode_to_vec(), Tally::new());
+        let (template, mut tally) = (batch().encode_to_vec(), LatencySamples::new());
         let places: Vec<_> = template.windows(MARK.len()).enumerate().filter(|(_, part)| *part == MARK).map(|(at, _)| at).collect();
         for number in 1_u64.. {
             let mut body = template.clone();
@@ -57,7 +57,7 @@ pub(crate) async fn measure(bench: &Bench, address: SocketAddr, token: &str) -> 
         driving.abort();
         Ok::<_, anyhow::Error>(tally)
     });
-    let mut total = Tally::new();
+    let mut total = LatencySamples::new();
     for tally in try_join_all(senders).await? {
         total.merge(&tally);
     }

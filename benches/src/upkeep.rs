@@ -13,10 +13,10 @@ use proofline_cluster::{Binaries, ORIGIN, PlannedNode, Tls};
 use tokio::process::Command;
 
 use crate::{
-    events::Template,
-    latency::Tally,
-    load::{Bench, RunningCluster},
-    questions::{Grown, grow_and_ask},
+    events::EventTemplate,
+    latency::LatencySamples,
+    load::{BenchOptions, RunningCluster},
+    questions::{LedgerSize, grow_and_query},
 };
 
 const REGISTRARS: &str = "--signer alice=keys/alice.key.pem --signer bob=keys/bob.key.pem";
@@ -24,13 +24,16 @@ const REGISTRARS: &str = "--signer alice=keys/alice.key.pem --signer bob=keys/bo
 const BATCH: u64 = 50;
 const EVERY: Duration = Duration::from_millis(50);
 
-pub(crate) async fn measure(bench: &Bench, entries: u64) -> Result<()> {
+pub(crate) async fn measure(bench: &BenchOptions, entries: u64) -> Result<()> {
     let mut running = bench.cluster(3, Tls::Mutual).await?;
-    let (admin, shell) = (running.client("admin")?, Shell(running.cluster.plan.root.clone()));
-    grow_and_ask(bench, &running, Grown { entries, sessions: 20_000, at_once: 20_000, exported: 10_000.min(entries / 100) }).await?.print();
+    let (admin, shell) = (running.client("admin")?, CommandRunner(running.cluster.plan.root.clone()));
+    grow_and_query(bench, &running, LedgerSize { entries, sessions: 20_000, at_once: 20_000, exported: 10_000.min(entries / 100) })
+        .await?
+        .print();
     let name = LaneName { origin: ORIGIN.to_owned(), collector_id: "steady".to_owned(), lane: 0 };
     let signer = LaneSigner::new(name, Arc::new(running.register(&admin, "steady").await?));
-    let mut load = Load { collector: Collector::open(running.client("steady")?, signer, &shell.0.join("steady"))?, sent: 0, failed: 0 };
+    let mut load =
+        BackgroundLoad { collector: Collector::open(running.client("steady")?, signer, &shell.0.join("steady"))?, sent: 0, failed: 0 };
 
     println!("a node's state has {} MiB", shell.mib("node-1/state").await?);
     load.during("nothing", async {
@@ -67,7 +70,7 @@ async fn lose(running: &mut RunningCluster, node_index: usize) -> Result<u64> {
     Ok(node.node_id)
 }
 
-async fn replace(running: &mut RunningCluster, shell: &Shell) -> Result<()> {
+async fn replace(running: &mut RunningCluster, shell: &CommandRunner) -> Result<()> {
     let follower = (running.leader().await? + 1) % 3;
     let lost = lose(running, follower).await?;
     let (PlannedNode { node_id, name, peer, client, .. }, key) = running.cluster.add_node()?;
@@ -90,12 +93,12 @@ async fn cosigned(admin: &Client) -> Result<()> {
     Ok(())
 }
 
-async fn renew_policy(shell: &Shell) -> Result<()> {
+async fn renew_policy(shell: &CommandRunner) -> Result<()> {
     shell.run("proofline node policy --out new.policy").await?;
     Ok(std::fs::rename(shell.0.join("new.policy"), shell.0.join("policy.txt"))?)
 }
 
-async fn restore(running: &mut RunningCluster, shell: &Shell) -> Result<()> {
+async fn restore(running: &mut RunningCluster, shell: &CommandRunner) -> Result<()> {
     let (node, _) = running.cluster.add_node()?;
     shell.run(&format!("proofline-node recover plan --config {}.toml --backup backup --reason bench --out plan", node.name)).await?;
     shell.run(&format!("proofline log sign plan/order --yes {REGISTRARS}")).await?;
@@ -105,9 +108,9 @@ async fn restore(running: &mut RunningCluster, shell: &Shell) -> Result<()> {
 }
 
 /// The cluster's directory, where the commands run.
-struct Shell(PathBuf);
+struct CommandRunner(PathBuf);
 
-impl Shell {
+impl CommandRunner {
     async fn run(&self, line: &str) -> Result<()> {
         let mut words = line.split(' ');
         let mut command = Command::new(Binaries::beside_current()?.path(words.next().unwrap_or_default()));
@@ -124,16 +127,16 @@ impl Shell {
 }
 
 /// A collector that sends at a steady pace.
-struct Load {
+struct BackgroundLoad {
     collector: Collector,
     sent: u64,
     failed: u32,
 }
 
-impl Load {
+impl BackgroundLoad {
     /// A step that fails does not end the run: the ledger took long to grow.
     async fn during(&mut self, what: &str, work: impl Future<Output = Result<()>>) {
-        let (began, took, template, mut tally) = (Instant::now(), Cell::new(None), Template::new("steady"), Tally::new());
+        let (began, took, template, mut tally) = (Instant::now(), Cell::new(None), EventTemplate::new("steady"), LatencySamples::new());
         let working = async { work.await.map(|()| took.set(Some(began.elapsed()))) };
         let sending = async {
             let mut beats = tokio::time::interval(EVERY);

@@ -4,12 +4,12 @@ use std::time::{Duration, Instant};
 
 /// The start and end of a measurement.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Span {
+pub(crate) struct MeasurementWindow {
     pub(crate) from: Instant,
     pub(crate) to: Instant,
 }
 
-impl Span {
+impl MeasurementWindow {
     /// Waits for the end, and returns the processor time that the processes used in the span, in the kernel too.
     pub(crate) async fn processor_time(self, processes: &[u32]) -> Duration {
         tokio::time::sleep_until(self.from.into()).await;

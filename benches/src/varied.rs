@@ -16,9 +16,9 @@ use prost::{Message as _, bytes::Bytes};
 
 use crate::{
     conditions,
-    events::Template,
+    events::EventTemplate,
     growing::fill,
-    load::{Bench, PACK},
+    load::{BenchOptions, PACK},
     report,
     usage::{peak_mib, total_processor_time},
 };
@@ -51,21 +51,21 @@ pub(crate) struct VariedLoad {
 
 /// A sample of the run's progress.
 #[derive(Clone, Copy)]
-struct Mark {
+struct ProgressSample {
     entries: u64,
     at: Instant,
     processor_time: Duration,
 }
 
 /// The result between two samples.
-struct Stretch {
+struct IntervalResult {
     events_per_second: f64,
     processor_us: f64,
 }
 
 impl VariedLoad {
     pub(crate) async fn run(&self) -> Result<()> {
-        let bench = Bench::new(self.data.clone(), Duration::ZERO)?;
+        let bench = BenchOptions::new(self.data.clone(), Duration::ZERO)?;
         report::print_conditions(&conditions::measure(bench.data())?);
         let this_build = Binaries::beside_current()?;
         let first_build = self.written_by.as_deref().map_or_else(|| this_build.clone(), Binaries::in_directory);
@@ -90,12 +90,12 @@ impl VariedLoad {
                 Ok(v1::AppendRequest { batch: Some(lane.sign(events)?) })
             });
             let processes = running.processes();
-            let mark = |entries| Mark { entries, at: Instant::now(), processor_time: total_processor_time(&processes) };
+            let mark = |entries| ProgressSample { entries, at: Instant::now(), processor_time: total_processor_time(&processes) };
             let mut since = mark(from);
             let measure = |done| {
                 if ends.next_if(|end| from + done >= *end).is_some() {
                     let now = mark(from + done);
-                    stretches.push(Stretch::printed(since, now));
+                    stretches.push(IntervalResult::printed(since, now));
                     since = now;
                 }
             };
@@ -115,8 +115,8 @@ impl VariedLoad {
     }
 }
 
-impl Stretch {
-    fn printed(from: Mark, to: Mark) -> Self {
+impl IntervalResult {
+    fn printed(from: ProgressSample, to: ProgressSample) -> Self {
         let events = (to.entries - from.entries) as f64;
         let events_per_second = events / (to.at - from.at).as_secs_f64();
         let processor_us = to.processor_time.saturating_sub(from.processor_time).as_secs_f64() * 1e6 / events;
@@ -132,7 +132,7 @@ fn call(number: u64) -> [Bytes; 2] {
     let resource = format!("file:///srv/app/{:05}.toml", scatter(number, 3) % RESOURCES);
     let id = |salt| [scatter(number, salt).to_be_bytes(), number.to_be_bytes()].concat();
 
-    let mut intent = Template::intent(&format!("session-{:016x}", scatter(session, 4)), &format!("agent-{agent}"), &resource);
+    let mut intent = EventTemplate::intent(&format!("session-{:016x}", scatter(session, 4)), &format!("agent-{agent}"), &resource);
     intent.event_id = id(5);
     if let Some(initiator) = intent.attribution.as_mut().and_then(|attribution| attribution.initiator.as_mut()) {
         initiator.subject = format!("person-{person}");

@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Subcommand;
-use proofline_client::{Client, Existing, Profile, RetryPolicy, write_file};
-use proofline_joining::{Keeper, Request, new_passphrase, passphrase};
+use proofline_client::{Client, IfExists, Profile, RetryPolicy, write_file};
+use proofline_joining::{JoinRequest, RootStore, new_passphrase, passphrase};
 
 const DAY_S: i64 = 86_400;
 
@@ -78,16 +78,16 @@ pub(crate) async fn run(command: CertificatesCommand) -> Result<()> {
     match command {
         CertificatesCommand::Init { domain, passphrase: has_passphrase, roots } => {
             let chosen = has_passphrase.then(|| new_passphrase("the roots")).transpose()?;
-            Keeper::create(&roots, &domain, chosen.as_deref().map(String::as_str))?;
+            RootStore::create(&roots, &domain, chosen.as_deref().map(String::as_str))?;
             print_line!("the root keys of {domain} are in {}", roots.display());
             print_line!("next: `proofline join` on each machine and for each person, then `proofline admit`");
         }
         CertificatesCommand::Sign { requests, days, roots } => {
             let keeper = open(&roots)?;
             for path in requests {
-                let mut request = Request::read(&path)?;
+                let mut request = JoinRequest::read(&path)?;
                 keeper.sign(&mut request, days).with_context(|| path.display().to_string())?;
-                request.write(&path, Existing::Replaced)?;
+                request.write(&path, IfExists::Replaced)?;
                 print_line!("{}  {}, {}, fingerprint {}", path.display(), request.name, request.summary(), request.fingerprint());
             }
         }
@@ -129,12 +129,12 @@ async fn renew(profile: &Path, ending_within: u32, days: u32, roots: &Path) -> R
 
 fn new_peer_root(survivor: &str, out: &Path, days: u32, roots: &Path) -> Result<()> {
     let mut typed = None;
-    let mut keeper = Keeper::open(roots, || Ok(typed.insert(passphrase("the roots")?).to_string()))?;
+    let mut keeper = RootStore::open(roots, || Ok(typed.insert(passphrase("the roots")?).to_string()))?;
     std::fs::create_dir_all(out).with_context(|| out.display().to_string())?;
     let made = keeper.replace_peer_root(survivor, days, typed.as_deref().map(String::as_str))?;
     for (name, pem) in [("peers-root.pem".to_owned(), made.peers_root), (format!("{survivor}.peer-tls.pem"), made.peer)] {
         let path = out.join(name);
-        write_file(&path, pem.context("the survivor is not a node")?.as_bytes(), Existing::Replaced)
+        write_file(&path, pem.context("the survivor is not a node")?.as_bytes(), IfExists::Replaced)
             .with_context(|| path.display().to_string())?;
         print_line!("wrote {}", path.display());
     }
@@ -142,6 +142,6 @@ fn new_peer_root(survivor: &str, out: &Path, days: u32, roots: &Path) -> Result<
     Ok(())
 }
 
-fn open(roots: &Path) -> Result<Keeper> {
-    Keeper::open(roots, || Ok(passphrase("the roots")?.to_string()))
+fn open(roots: &Path) -> Result<RootStore> {
+    RootStore::open(roots, || Ok(passphrase("the roots")?.to_string()))
 }

@@ -24,7 +24,7 @@ use crate::incident::{self, AGENT, CHILD_SESSION, SESSION, Scene};
 
 const COLLECTOR: &str = "mcp-gateway";
 /// The default output directory.
-const KEPT: &str = "proofline-demo";
+const DEFAULT_DIRECTORY: &str = "proofline-demo";
 const SESSION_FILE: &str = "db-helper.session-evidence";
 const INCIDENT_FILE: &str = "incident.evidence.zip";
 const FORGED_FILE: &str = "forged.session-evidence";
@@ -35,7 +35,7 @@ const REPORT_FILE: &str = "report.html";
 pub(crate) async fn run(keep: Option<PathBuf>) -> Result<()> {
     let temporary = tempfile::tempdir()?;
     let root = keep.as_deref().unwrap_or(temporary.path());
-    let mut demo = Demo::start(root, keep.clone().unwrap_or_else(|| PathBuf::from(KEPT))).await?;
+    let mut demo = Demo::start(root, keep.clone().unwrap_or_else(|| PathBuf::from(DEFAULT_DIRECTORY))).await?;
     demo.register().await?;
     demo.tell_the_story().await?;
     let seal = demo.stop_the_agent().await?;

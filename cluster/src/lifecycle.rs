@@ -16,7 +16,7 @@ use proofline_proto::v1;
 const PROCESSES: &str = "processes";
 /// File with the relay's process id.
 const RELAY_PROCESS: &str = "relay-process";
-const STOP_WITHIN: Duration = Duration::from_secs(20);
+const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 /// The documented exit code for a degraded cluster.
 const DEGRADED: u8 = 7;
 
@@ -44,10 +44,10 @@ pub(crate) async fn up(root: &Path, nodes: u64, tls: Tls, apply_version: u32) ->
     fs::write(plan.root.join(PROCESSES), ids.join("\n"))?;
     // A relay may have outlived its nodes, and would hold the port and the journal.
     stop(|| recorded(&plan, RELAY_PROCESS))?;
-    let relay = match PlannedRelay::again(&plan, |had| eprintln!("{had} is taken, so the relay moves to another port"))? {
+    let relay = match PlannedRelay::reopen(&plan, |had| eprintln!("{had} is taken, so the relay moves to another port"))? {
         Some(relay) => relay,
         None => {
-            let settings = RelaySettings { is_usual: true, lines: "tools = [\"claude-code\"]", ..Default::default() };
+            let settings = RelaySettings { prefers_default_address: true, lines: "tools = [\"claude-code\"]", ..Default::default() };
             PlannedRelay::add(&plan, settings).await?
         }
     };
@@ -59,7 +59,7 @@ pub(crate) async fn up(root: &Path, nodes: u64, tls: Tls, apply_version: u32) ->
     }
     print_line!("\nNext:\n  export PROOFLINE_PROFILE={}\n  proofline status", quoted(&plan.profile("admin")));
     print_line!("\nYour agents report to the relay at http://{}. Their first event:\n  {}", relay.address, first_event(&relay));
-    if !relay.is_usual() {
+    if !relay.has_default_address() {
         print_line!("\nThat is not the default address, so hooks and guards need:\n  export PROOFLINE_RELAY=http://{}", relay.address);
     }
     let endpoint = format!("http://{}/otlp/$(cat {})", relay.address, quoted(&relay.token));
@@ -161,10 +161,10 @@ fn stop(running: impl Fn() -> Vec<u32>) -> Result<()> {
         // One that is gone by now has stopped; one that stays is named below.
         let _ = terminate(process);
     }
-    let until = Instant::now() + STOP_WITHIN;
+    let until = Instant::now() + STOP_TIMEOUT;
     while !running().is_empty() {
         if Instant::now() > until {
-            bail!("processes {:?} did not stop within {} s", running(), STOP_WITHIN.as_secs());
+            bail!("processes {:?} did not stop within {} s", running(), STOP_TIMEOUT.as_secs());
         }
         std::thread::sleep(Duration::from_millis(50));
     }

@@ -87,14 +87,14 @@ enum Command {
 
 #[tokio::main]
 async fn main() -> ExitCode {
-    done(Cli::parse().command).await.unwrap_or_else(|error| {
+    run_until_signal(Cli::parse().command).await.unwrap_or_else(|error| {
         eprintln!("error: {error:#}");
         ExitCode::FAILURE
     })
 }
 
 /// Runs a command. On a signal, stops the processes that it started and removes its temporary directory.
-async fn done(command: Command) -> Result<ExitCode> {
+async fn run_until_signal(command: Command) -> Result<ExitCode> {
     if !matches!(command, Command::Up { .. } | Command::Demo { .. }) {
         return run(command).await;
     }

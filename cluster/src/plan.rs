@@ -173,7 +173,7 @@ impl Plan {
     /// # Errors
     /// When the files cannot be written.
     pub fn add_client(&self, identity: &str) -> Result<PathBuf> {
-        self.client_authority()?.issue(&spiffe(identity), Validity::usual())?.write(&self.root.join("clients"), identity)?;
+        self.client_authority()?.issue(&spiffe(identity), Validity::development())?.write(&self.root.join("clients"), identity)?;
         self.write_profile(identity)?;
         Ok(self.profile(identity))
     }
@@ -226,7 +226,7 @@ impl Plan {
         let peers = Authority::new("Proofline development peers")?;
         peers.write(&directory, "peers-root")?;
         peers
-            .issue(&spiffe(&format!("node/{}", survivor.name)), Validity::usual())?
+            .issue(&spiffe(&format!("node/{}", survivor.name)), Validity::development())?
             .write(&directory, &format!("{}-peer", survivor.name))?;
         write(&self.root.join("cluster.json"), serde_json::to_vec_pretty(self)?)
     }
@@ -283,8 +283,8 @@ impl Plan {
 
     fn issue_node(&self, peers: &Authority, clients: &Authority, node: &PlannedNode) -> Result<()> {
         let (directory, id) = (self.root.join("tls"), spiffe(&format!("node/{}", node.name)));
-        peers.issue(&id, Validity::usual())?.write(&directory, &format!("{}-peer", node.name))?;
-        clients.issue_at(&id, Validity::usual(), node.client.ip())?.write(&directory, &format!("{}-client", node.name))
+        peers.issue(&id, Validity::development())?.write(&directory, &format!("{}-peer", node.name))?;
+        clients.issue_at(&id, Validity::development(), node.client.ip())?.write(&directory, &format!("{}-client", node.name))
     }
 
     fn write_keys(&self) -> Result<()> {
@@ -326,7 +326,7 @@ impl Plan {
             self.issue_node(&peers, &clients, node)?;
         }
         for identity in ["admin", "auditor"] {
-            clients.issue(&spiffe(identity), Validity::usual())?.write(&self.root.join("clients"), identity)?;
+            clients.issue(&spiffe(identity), Validity::development())?.write(&self.root.join("clients"), identity)?;
         }
         Ok(())
     }

@@ -14,13 +14,13 @@ use tokio::time::Instant;
 use crate::plan::{Plan, PlannedNode, Tls};
 
 /// Timeout for a node to become ready.
-const READY_WITHIN: Duration = Duration::from_secs(60);
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for a graceful stop.
-const STOP_WITHIN: Duration = Duration::from_secs(20);
+const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 /// The program of a node.
 const NODE: &str = "proofline-node";
 /// Interval for polling a condition that has no event to wait for.
-const LOOK_AGAIN: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The directory of the programs.
 #[derive(Clone, Debug)]
@@ -83,7 +83,7 @@ impl NodeProcess {
     /// When it does not stop in time; it is killed then.
     pub async fn stop(mut self) -> Result<ExitStatus> {
         terminate(self.child.id())?;
-        self.ended(STOP_WITHIN).await
+        self.ended(STOP_TIMEOUT).await
     }
 
     /// Waits until the process ends by itself.
@@ -101,7 +101,7 @@ impl NodeProcess {
             if is_over {
                 break;
             }
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         self.child.kill()?;
         bail!("process {} did not end within {} s", self.child.id(), within.as_secs())
@@ -285,12 +285,12 @@ impl Cluster {
     /// On timeout.
     pub async fn alive(&self, index: usize) -> Result<()> {
         let node = self.node(index)?;
-        let until = Instant::now() + READY_WITHIN;
+        let until = Instant::now() + READY_TIMEOUT;
         while crate::http::get(&self.plan, node, "/livez").await.is_err() {
             if Instant::now() > until {
                 bail!("{} does not serve:\n{}", node.name, self.end_of_log(node));
             }
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
@@ -301,7 +301,7 @@ impl Cluster {
     /// When it exits or times out; the message includes the end of its log.
     pub async fn ready(&mut self, index: usize) -> Result<()> {
         let node = self.node(index)?.clone();
-        let until = Instant::now() + READY_WITHIN;
+        let until = Instant::now() + READY_TIMEOUT;
         while Instant::now() < until {
             let process = self.running.get_mut(index).and_then(Option::as_mut).context("the node is not running")?;
             if let Some(status) = process.status()? {
@@ -310,9 +310,9 @@ impl Cluster {
             if knows_a_leader(&self.plan, &node).await {
                 return Ok(());
             }
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
-        bail!("{} is not ready after {} s:\n{}", node.name, READY_WITHIN.as_secs(), self.end_of_log(&node))
+        bail!("{} is not ready after {} s:\n{}", node.name, READY_TIMEOUT.as_secs(), self.end_of_log(&node))
     }
 
     fn end_of_log(&self, node: &PlannedNode) -> String {

@@ -10,7 +10,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
-use proofline_client::{Client, Existing, Profile, RetryPolicy, Signatory, generate_key, read_key, sign_command, write_file, write_key};
+use proofline_client::{Client, IfExists, Profile, RetryPolicy, Signatory, generate_key, read_key, sign_command, write_file, write_key};
 use proofline_proto::v1::{self, command::Action};
 use serde::Deserialize;
 use tokio::net::TcpStream;
@@ -25,8 +25,8 @@ use crate::{
 const RELAY: &str = "relay";
 const CONFIG: &str = "relay.toml";
 /// The relay's default address.
-const USUAL: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 7460);
-const READY_WITHIN: Duration = Duration::from_secs(20);
+const DEFAULT_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 7460);
+const READY_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The used part of a relay's configuration.
 #[derive(Deserialize)]
@@ -48,14 +48,14 @@ pub struct RelaySettings<'a> {
     /// Its vantage.
     pub vantage: v1::Vantage,
     /// Whether it listens on the default address, if that is free. Otherwise it takes any port.
-    pub is_usual: bool,
+    pub prefers_default_address: bool,
     /// Additional lines for its tenant's configuration.
     pub lines: &'a str,
 }
 
 impl Default for RelaySettings<'_> {
     fn default() -> Self {
-        Self { name: RELAY, vantage: v1::Vantage::SelfReported, is_usual: false, lines: "" }
+        Self { name: RELAY, vantage: v1::Vantage::SelfReported, prefers_default_address: false, lines: "" }
     }
 }
 
@@ -77,7 +77,7 @@ impl PlannedRelay {
     ///
     /// # Errors
     /// When its configuration cannot be read or written.
-    pub fn again(plan: &Plan, moved: impl FnOnce(SocketAddr)) -> Result<Option<Self>> {
+    pub fn reopen(plan: &Plan, moved: impl FnOnce(SocketAddr)) -> Result<Option<Self>> {
         let directory = plan.root.join(RELAY);
         let path = directory.join(CONFIG);
         if !path.exists() {
@@ -85,13 +85,17 @@ impl PlannedRelay {
         }
         // People edit the configuration, so it alone says where the relay listens.
         let text = fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
-        let had = toml::from_str::<Config>(&text).with_context(|| format!("cannot read {}", path.display()))?.listen.http.unwrap_or(USUAL);
+        let had = toml::from_str::<Config>(&text)
+            .with_context(|| format!("cannot read {}", path.display()))?
+            .listen
+            .http
+            .unwrap_or(DEFAULT_ADDRESS);
         if let Some(port) = Port::at(had) {
             return Self::at(&directory, port).map(Some);
         }
         let (port, written) = (Port::any()?, format!("\"{had}\""));
         ensure!(text.contains(&written), "{had} is taken: give the relay another address as `listen.http` in {}", path.display());
-        write_file(&path, text.replace(&written, &format!("\"{}\"", port.address())).as_bytes(), Existing::Replaced)?;
+        write_file(&path, text.replace(&written, &format!("\"{}\"", port.address())).as_bytes(), IfExists::Replaced)?;
         moved(had);
         Self::at(&directory, port).map(Some)
     }
@@ -107,7 +111,7 @@ impl PlannedRelay {
     /// # Errors
     /// When a file cannot be written, or the cluster does not take the registration.
     pub async fn add(plan: &Plan, settings: RelaySettings<'_>) -> Result<Self> {
-        let RelaySettings { name, vantage, is_usual, lines } = settings;
+        let RelaySettings { name, vantage, prefers_default_address: is_usual, lines } = settings;
         let directory = plan.root.join(name);
         fs::create_dir_all(&directory)?;
         let profile = plan.add_client(name)?;
@@ -132,11 +136,11 @@ impl PlannedRelay {
         client.submit(sign_command(ORIGIN, Action::RegisterCollector(registration), expires, by)?).await?;
         client.submit(sign_command(ORIGIN, Action::GrantRole(v1::GrantRole { grant: Some(role) }), expires, by)?).await?;
 
-        let usual = if is_usual { Port::at(USUAL) } else { None };
+        let usual = if is_usual { Port::at(DEFAULT_ADDRESS) } else { None };
         let relay = Self::at(&directory, usual.map_or_else(Port::any, Ok)?)?;
         let mut token = [0; 32];
         getrandom::fill(&mut token).context("the system has no random numbers")?;
-        write_file(&relay.token, hex::encode(token).as_bytes(), Existing::Replaced)?;
+        write_file(&relay.token, hex::encode(token).as_bytes(), IfExists::Replaced)?;
         fs::set_permissions(&relay.token, std::os::unix::fs::PermissionsExt::from_mode(0o600))?;
         let vantage = vantage.as_str_name().trim_start_matches("VANTAGE_").replace('_', "-").to_ascii_lowercase();
         let config = format!(
@@ -150,8 +154,8 @@ impl PlannedRelay {
 
     /// Returns whether it listens on the default address.
     #[must_use]
-    pub fn is_usual(&self) -> bool {
-        self.address == USUAL
+    pub fn has_default_address(&self) -> bool {
+        self.address == DEFAULT_ADDRESS
     }
 
     /// Starts the relay, and waits until it listens. It outlives this process.
@@ -163,7 +167,7 @@ impl PlannedRelay {
         let mut command = Command::new(binaries.path("proofline-relay"));
         command.args(["run", "--config"]).arg(&self.config).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).process_group(0);
         let mut child = command.spawn().context("cannot start the relay")?;
-        let until = Instant::now() + READY_WITHIN;
+        let until = Instant::now() + READY_TIMEOUT;
         while TcpStream::connect(self.address).await.is_err() {
             let log = self.config.with_extension("log");
             ensure!(child.try_wait()?.is_none(), "the relay ended: {}", log.display());

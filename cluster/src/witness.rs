@@ -19,7 +19,7 @@ use proofline_verifier::{
 use thiserror::Error;
 
 pub use http::serve;
-use memory::{Memory, Turn};
+use memory::{CheckpointStore, StoreGuard};
 
 /// Hashes in the longest consistency proof: RFC 6962 over 2^63 leaves.
 const PROOF_HASHES_MAX: usize = 63;
@@ -51,7 +51,7 @@ pub enum WitnessError {
 
 /// Why a checkpoint is not cosigned. The variants correspond to the status codes of C2SP tlog-witness.
 #[derive(Debug, Error)]
-pub enum NotCosigned {
+pub enum CosignError {
     /// 400: the request cannot be read, or its old size is beyond the checkpoint's.
     #[error("{0}")]
     Malformed(&'static str),
@@ -84,11 +84,11 @@ pub struct Witness {
     logs: Policy,
     key: SigningKey,
     name: VerifierKey,
-    memory: Memory,
+    store: CheckpointStore,
 }
 
 /// A parsed `add-checkpoint` request.
-struct Asked<'a> {
+struct AddCheckpointRequest<'a> {
     old: u64,
     proof: Vec<LogHash>,
     note: &'a [u8],
@@ -112,8 +112,8 @@ impl Witness {
             return Err(WitnessError::NoLogs);
         }
         let name = VerifierKey::new(KeyName::parse(name)?, SignatureType::CosignatureV1, key.verifying_key().as_bytes())?;
-        let memory = Memory::open(directory).map_err(|source| WitnessError::Directory { path: directory.to_owned(), source })?;
-        Ok(Self { logs, key, name, memory })
+        let memory = CheckpointStore::open(directory).map_err(|source| WitnessError::Directory { path: directory.to_owned(), source })?;
+        Ok(Self { logs, key, name, store: memory })
     }
 
     /// Returns the key that identifies this witness in a trust policy.
@@ -126,22 +126,22 @@ impl Witness {
     ///
     /// # Errors
     /// [`CosignError`]; nothing was signed or stored then.
-    pub async fn add_checkpoint(&self, request: &[u8]) -> Result<String, NotCosigned> {
-        let parsed = Asked::parse(request)?;
-        let signed = SignedNote::parse(parsed.note).map_err(|_| NotCosigned::Malformed("the checkpoint is not a signed note"))?;
+    pub async fn add_checkpoint(&self, request: &[u8]) -> Result<String, CosignError> {
+        let parsed = AddCheckpointRequest::parse(request)?;
+        let signed = SignedNote::parse(parsed.note).map_err(|_| CosignError::Malformed("the checkpoint is not a signed note"))?;
         let checkpoint = self.check_log(&signed)?;
         if parsed.old > checkpoint.head().size.0 {
-            return Err(NotCosigned::Malformed("the old size is beyond the checkpoint's"));
+            return Err(CosignError::Malformed("the old size is beyond the checkpoint's"));
         }
         // The lock makes the comparison and the replacement atomic.
-        let mut store = self.memory.turn().await;
+        let mut store = self.store.lock().await;
         let newest = store.newest(&checkpoint.origin)?;
         let older = newest.map_or(TreeHead { size: TreeSize(0), root: LogHash::empty() }, |it| it.head());
         if checkpoint.head().size > older.size {
             self.check_not_ended(&checkpoint, &store)?;
         }
         if parsed.old != older.size.0 {
-            return Err(NotCosigned::Conflict { newest: older.size.0 });
+            return Err(CosignError::Conflict { newest: older.size.0 });
         }
         verify_consistency(older, checkpoint.head(), &parsed.proof)?;
         if checkpoint.head().size.0 == 0 && checkpoint.root != LogHash::empty() {
@@ -154,11 +154,11 @@ impl Witness {
         let line = NoteSignature::of_cosigner(&self.name, unix_s, &signature);
         let of_log = signed.signatures().iter().filter(|it| it.name == checkpoint.origin).cloned();
         let note = SignedNote::new(text.clone(), of_log.chain([line.clone()]).collect());
-        let note = note.map_err(|_| NotCosigned::Malformed("the checkpoint is not a signed note"))?;
-        store.keep(&checkpoint.origin, &note.encode())?;
+        let note = note.map_err(|_| CosignError::Malformed("the checkpoint is not a signed note"))?;
+        store.save(&checkpoint.origin, &note.encode())?;
         SignedNote::new(text, vec![line])
             .map(|alone| alone.encode().rsplit("\n\n").next().unwrap_or_default().to_owned())
-            .map_err(|_| NotCosigned::Malformed("the checkpoint is not a signed note"))
+            .map_err(|_| CosignError::Malformed("the checkpoint is not a signed note"))
     }
 
     /// Returns the newest note that was cosigned for the log whose origin has this SHA-256, in hexadecimal digits.
@@ -166,34 +166,34 @@ impl Witness {
     /// # Errors
     /// When it cannot be read.
     pub fn newest(&self, origin_sha256: &str) -> std::io::Result<Option<String>> {
-        self.memory.named(origin_sha256)
+        self.store.named(origin_sha256)
     }
 
     /// A log has ended once a later log of its ledger has entries. An empty checkpoint only probes whether its key is known.
-    fn check_not_ended(&self, checkpoint: &Checkpoint, store: &Turn<'_>) -> Result<(), NotCosigned> {
+    fn check_not_ended(&self, checkpoint: &Checkpoint, store: &StoreGuard<'_>) -> Result<(), CosignError> {
         let (ledger, number) = logs::split(checkpoint.origin.as_str());
         for other in self.logs.logs().iter().map(|log| log.key.name()) {
             let (its_ledger, its_number) = logs::split(other.as_str());
             if its_ledger == ledger && its_number > number && store.newest(other)?.is_some_and(|newest| newest.head().size.0 > 0) {
-                return Err(NotCosigned::Ended(checkpoint.origin.clone()));
+                return Err(CosignError::Ended(checkpoint.origin.clone()));
             }
         }
         Ok(())
     }
 
-    fn check_log(&self, note: &SignedNote) -> Result<Checkpoint, NotCosigned> {
+    fn check_log(&self, note: &SignedNote) -> Result<Checkpoint, CosignError> {
         match self.logs.verify_extended(note) {
             Ok(it) => Ok(Checkpoint { origin: it.origin, size: it.size, root: it.root }),
-            Err(TrustError::UnknownOrigin { origin } | TrustError::UnknownSuccessor { origin }) => Err(NotCosigned::UnknownLog(origin)),
-            Err(TrustError::Checkpoint(_)) => Err(NotCosigned::Malformed("the checkpoint cannot be read")),
-            Err(other) => Err(NotCosigned::NotSigned(other)),
+            Err(TrustError::UnknownOrigin { origin } | TrustError::UnknownSuccessor { origin }) => Err(CosignError::UnknownLog(origin)),
+            Err(TrustError::Checkpoint(_)) => Err(CosignError::Malformed("the checkpoint cannot be read")),
+            Err(other) => Err(CosignError::NotSigned(other)),
         }
     }
 }
 
-impl<'a> Asked<'a> {
-    fn parse(request: &'a [u8]) -> Result<Self, NotCosigned> {
-        let malformed = NotCosigned::Malformed;
+impl<'a> AddCheckpointRequest<'a> {
+    fn parse(request: &'a [u8]) -> Result<Self, CosignError> {
+        let malformed = CosignError::Malformed;
         let end = request.windows(2).position(|window| window == b"\n\n").ok_or(malformed("no empty line ends the proof"))?;
         let (head, note) = request.split_at(end);
         let head = std::str::from_utf8(head).map_err(|_| malformed("the request is not text"))?;

@@ -6,7 +6,7 @@ use anyhow::{Result, bail};
 use clap::{Args, Parser, Subcommand, ValueEnum as _};
 use proofline_jepsen::{
     planted::{BUGS, Campaign},
-    run::RunOrder,
+    run::RunOptions,
     schedule::{Fault, FaultGroup},
     succession::Scenario,
 };
@@ -41,7 +41,7 @@ pub(crate) enum Command {
     /// End logs as planned under kill -9, and after a lost majority; needs no root
     Succession(SuccessionArguments),
     /// Print the faults of a seed without a run
-    Schedule(Chosen),
+    Schedule(ScheduleArguments),
     /// Simulate the replicated core once for each seed, and check the result
     Simulate(SimulateArguments),
     /// Remove what killed runs left
@@ -70,7 +70,7 @@ pub(crate) struct SuccessionArguments {
 
 /// The arguments that determine a schedule.
 #[derive(Clone, Debug, Args)]
-pub(crate) struct Chosen {
+pub(crate) struct ScheduleArguments {
     /// Seed of all random choices
     #[arg(long, default_value_t = 1)]
     pub(crate) seed: u64,
@@ -91,7 +91,7 @@ pub(crate) struct Chosen {
 #[derive(Debug, Args)]
 pub(crate) struct RunArguments {
     #[command(flatten)]
-    chosen: Chosen,
+    chosen: ScheduleArguments,
     /// Directory for the results [default: a new one in jepsen-results]
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
@@ -154,7 +154,7 @@ pub(crate) struct SimulateArguments {
     pub(crate) trace: Option<PathBuf>,
 }
 
-impl Chosen {
+impl ScheduleArguments {
     /// Returns the number of nodes, with the learner.
     pub(crate) fn nodes(&self) -> usize {
         self.nodes + usize::from(self.learner)
@@ -189,9 +189,9 @@ fn names() -> String {
 }
 
 impl RunArguments {
-    pub(crate) fn order(&self) -> Result<RunOrder> {
+    pub(crate) fn order(&self) -> Result<RunOptions> {
         let command = std::env::args().collect::<Vec<_>>().join(" ");
-        Ok(RunOrder {
+        Ok(RunOptions {
             seed: self.chosen.seed,
             length: self.chosen.length(),
             faults: self.chosen.faults()?,

@@ -22,27 +22,27 @@ pub use network::NetworkLane;
 pub use relay::RelayLane;
 
 use crate::{
-    history::{Evidence, Installed, NodeId},
-    nodes::{Fleet, Observer, Place},
+    history::{FaultEvidence, Installed, NodeId},
+    nodes::{ClusterObserver, Fleet, Place},
     schedule::{Fault, Planned},
 };
 
 /// The outcome of injecting a fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Seen {
+pub struct FaultOutcome {
     /// Whether it was there.
     pub installed: Installed,
     /// What shows it.
-    pub evidence: Evidence,
+    pub evidence: FaultEvidence,
     /// For people.
     pub story: String,
 }
 
-impl Seen {
+impl FaultOutcome {
     /// A fault that was there, and what was counted. When nothing was, it does not count as seen.
     #[must_use]
     pub fn counted<const N: usize>(counts: [(&str, u64); N], story: impl Into<String>) -> Self {
-        let evidence: Evidence = counts.into_iter().map(|(name, count)| (name.to_owned(), count)).collect();
+        let evidence: FaultEvidence = counts.into_iter().map(|(name, count)| (name.to_owned(), count)).collect();
         Self { installed: Installed::Installed, evidence, story: story.into() }
     }
 
@@ -55,13 +55,13 @@ impl Seen {
     /// A fault that did not fit what the cluster was like.
     #[must_use]
     pub fn skipped(why: impl Into<String>) -> Self {
-        Self { installed: Installed::Skipped, evidence: Evidence::new(), story: why.into() }
+        Self { installed: Installed::Skipped, evidence: FaultEvidence::new(), story: why.into() }
     }
 
     /// A fault of which it is unknown whether it took effect.
     #[must_use]
     pub fn indeterminate(why: impl Into<String>) -> Self {
-        Self { installed: Installed::Indeterminate, evidence: Evidence::new(), story: why.into() }
+        Self { installed: Installed::Indeterminate, evidence: FaultEvidence::new(), story: why.into() }
     }
 
     /// Returns what was counted, for people.
@@ -87,7 +87,7 @@ pub struct NodeLane<'a> {
     /// The nodes.
     pub fleet: &'a mut Fleet,
     /// Asks them how they are.
-    pub observer: Observer,
+    pub observer: ClusterObserver,
 }
 
 impl NodeLane<'_> {
@@ -101,7 +101,7 @@ impl NodeLane<'_> {
                 self.observer.view().await.and_then(|view| Some(view.leader()?.1)).into_iter().collect()
             }
             Fault::KillAll | Fault::PowerLossAll | Fault::RollingRestart | Fault::Upgrade | Fault::Helix => places,
-            Fault::LostTails => majority_behind(&voters, voter),
+            Fault::LostTails => majority_after(&voters, voter),
             Fault::BitFlip | Fault::Truncate | Fault::OldCopy | Fault::Delete | Fault::ReplaceNode | Fault::InitAgain => vec![voter],
             Fault::PowerLossTwo => places.into_iter().filter(|place| *place != planned.place).collect(),
             _ => vec![planned.place],
@@ -118,10 +118,10 @@ impl NodeLane<'_> {
     ///
     /// # Errors
     /// When the harness itself failed, so that the fault's effect is unknown.
-    pub async fn inject(&mut self, planned: &Planned, targets: &[Place]) -> Result<Seen> {
-        let Some(first) = targets.first().copied() else { return Ok(Seen::skipped("nobody leads")) };
+    pub async fn inject(&mut self, planned: &Planned, targets: &[Place]) -> Result<FaultOutcome> {
+        let Some(first) = targets.first().copied() else { return Ok(FaultOutcome::skipped("nobody leads")) };
         if targets.iter().any(|place| !self.fleet.runs(*place)) {
-            return Ok(Seen::skipped("not all of them run"));
+            return Ok(FaultOutcome::skipped("not all of them run"));
         }
         match planned.fault {
             Fault::Kill | Fault::KillLeader | Fault::KillAll => self.kill(planned, targets).await,
@@ -156,9 +156,9 @@ impl NodeLane<'_> {
             | Fault::UnorderedNetwork
             | Fault::AlteredPackets
             | Fault::CannotCall
-            | Fault::CutClients => Ok(Seen::skipped("a fault of the network")),
+            | Fault::CutClients => Ok(FaultOutcome::skipped("a fault of the network")),
             Fault::RelayOversized | Fault::RelayOldCopy | Fault::RelayClone | Fault::RelayDiskFull | Fault::RelayPowerLoss => {
-                Ok(Seen::skipped("a fault of the relay"))
+                Ok(FaultOutcome::skipped("a fault of the relay"))
             }
         }
     }
@@ -183,7 +183,7 @@ impl NodeLane<'_> {
 }
 
 /// Returns a majority of the slots, starting after `spared`.
-fn majority_behind(places: &[Place], spared: Place) -> Vec<Place> {
+fn majority_after(places: &[Place], spared: Place) -> Vec<Place> {
     let behind = places.iter().position(|place| *place == spared).map_or(0, |at| at + 1);
     places.iter().cycle().skip(behind).take(places.len() / 2 + 1).copied().collect()
 }
@@ -195,8 +195,8 @@ mod tests {
     #[test]
     fn a_majority_spares_who_is_to_be_spared() {
         let places = |of: &[usize]| of.iter().map(|place| Place(*place)).collect::<Vec<_>>();
-        assert_eq!(majority_behind(&places(&[0, 1, 2]), Place(1)), places(&[2, 0]));
-        assert_eq!(majority_behind(&places(&[0, 1, 2, 3, 4]), Place(4)), places(&[0, 1, 2]));
-        assert_eq!(majority_behind(&places(&[]), Place(0)), places(&[]));
+        assert_eq!(majority_after(&places(&[0, 1, 2]), Place(1)), places(&[2, 0]));
+        assert_eq!(majority_after(&places(&[0, 1, 2, 3, 4]), Place(4)), places(&[0, 1, 2]));
+        assert_eq!(majority_after(&places(&[]), Place(0)), places(&[]));
     }
 }

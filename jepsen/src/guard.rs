@@ -14,9 +14,9 @@ use rustix::{
 
 /// The process that waits. It ends when this is dropped: then there is nothing to clean.
 #[derive(Debug)]
-pub struct Guard(Child);
+pub struct CleanupGuard(Child);
 
-impl Guard {
+impl CleanupGuard {
     /// Starts `clean --when-gone` of this program for this process, in a group of its own: what interrupts the harness from a
     /// terminal does not interrupt the guard.
     ///
@@ -30,7 +30,7 @@ impl Guard {
     }
 }
 
-impl Drop for Guard {
+impl Drop for CleanupGuard {
     fn drop(&mut self) {
         // It may have exited already. Killing it is harmless, because the next harness sweeps.
         let _ = self.0.kill();

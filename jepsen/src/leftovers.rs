@@ -60,7 +60,7 @@ pub struct RunMark {
 
 /// The resources of one run that were found and removed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Removed {
+pub struct CleanupReport {
     /// Name of the run.
     pub run: String,
     /// Processes that were killed.
@@ -115,7 +115,7 @@ impl Drop for RunMark {
 ///
 /// # Errors
 /// [`LeftoversError`] when something resists.
-pub fn sweep() -> Result<Vec<Removed>, LeftoversError> {
+pub fn sweep() -> Result<Vec<CleanupReport>, LeftoversError> {
     let mut removed = Vec::new();
     let Ok(marks) = fs::read_dir(MARKS) else { return Ok(removed) };
     // Two that sweep at once would each find gone what the other removes. Held until this returns.
@@ -138,8 +138,8 @@ pub fn sweep() -> Result<Vec<Removed>, LeftoversError> {
 }
 
 /// In this order: processes keep file systems busy, file systems keep loop devices.
-fn remove(run: &str, directory: &Path) -> Result<Removed, LeftoversError> {
-    Ok(Removed {
+fn remove(run: &str, directory: &Path) -> Result<CleanupReport, LeftoversError> {
+    Ok(CleanupReport {
         run: run.to_owned(),
         processes: kill_processes(run),
         mounts: unmount(directory)?,

@@ -25,6 +25,6 @@ pub mod succession;
 pub mod workload;
 pub mod world;
 
-pub use census::{Census, Difference};
+pub use census::{Census, CensusMismatch};
 pub use proofline_simulation::{self as simulation, checks, export, history, random};
-pub use spans::{Span, SpanKind};
+pub use spans::{SpanKey, SpanKind};

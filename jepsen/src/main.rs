@@ -12,18 +12,18 @@ use std::{
 use anyhow::{Context as _, Result, bail};
 use clap::{Parser as _, ValueEnum as _};
 use proofline_jepsen::{
-    guard::{self, Guard},
-    leftovers::{self, Removed},
+    guard::{self, CleanupGuard},
+    leftovers::{self, CleanupReport},
     planted::{Finding, campaign, table},
-    run::{Ground, Ruling, RunOrder, Verdict, run},
+    run::{Ruling, RunEnvironment, RunOptions, Verdict, run},
     schedule::Schedule,
     simulation::{simulate, simulate_all},
     succession::{self, Scenario},
-    world::World,
+    world::RunNetwork,
 };
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::arguments::{Chosen, Cli, Command, PlantedArguments, RunArguments, SimulateArguments, SuccessionArguments};
+use crate::arguments::{Cli, Command, PlantedArguments, RunArguments, ScheduleArguments, SimulateArguments, SuccessionArguments};
 
 /// A promise was broken.
 const BROKEN: u8 = 3;
@@ -47,7 +47,7 @@ fn main() -> ExitCode {
     })
 }
 
-fn show(chosen: &Chosen) -> Result<ExitCode> {
+fn show(chosen: &ScheduleArguments) -> Result<ExitCode> {
     let schedule = Schedule::draw(chosen.seed, chosen.length(), &chosen.faults()?, chosen.nodes());
     // The schedule is long, and `head` may close the pipe before its end.
     writeln!(std::io::stdout(), "{}", serde_json::to_string_pretty(&schedule)?)
@@ -129,7 +129,7 @@ fn clean(when_gone: Option<u32>) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn say_removed(removed: &[Removed]) {
+fn say_removed(removed: &[CleanupReport]) {
     for run in removed {
         eprintln!(
             "removed what run {} left behind: {} processes, {} mounts, {} loop devices, {} namespaces",
@@ -142,12 +142,13 @@ fn say_removed(removed: &[Removed]) {
 fn start(arguments: &RunArguments) -> Result<ExitCode> {
     let order = arguments.order()?;
     let directory = arguments.directory(seconds_now());
-    let (mut world, removed) = World::raise(&directory, order.nodes, order.seed)?;
+    let (mut world, removed) = RunNetwork::raise(&directory, order.nodes, order.seed)?;
     say_removed(&removed);
     // Made before this thread goes to where the clients are, and dropped when all is removed.
-    let guard = Guard::post().context("nobody can be posted who cleans up after a crash")?;
+    let guard = CleanupGuard::post().context("nobody can be posted who cleans up after a crash")?;
     let namespaces = world.take_nodes();
-    let ground = Ground { name: world.name().to_owned(), directory: world.directory().to_owned(), namespaces, control: world.control()? };
+    let ground =
+        RunEnvironment { name: world.name().to_owned(), directory: world.directory().to_owned(), namespaces, control: world.control()? };
     world.enter()?;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let verdict = runtime.block_on(until_interrupted(run(&order, ground)));
@@ -167,7 +168,7 @@ async fn until_interrupted<T>(work: impl Future<Output = Result<T>>) -> Result<T
     }
 }
 
-fn finish(order: &RunOrder, directory: &Path, verdict: Result<Verdict>, keep: bool) -> Result<ExitCode> {
+fn finish(order: &RunOptions, directory: &Path, verdict: Result<Verdict>, keep: bool) -> Result<ExitCode> {
     let repeat = || eprintln!("kept: {}\nrepeat it: {}", directory.display(), order.command);
     let verdict = verdict.inspect_err(|_| repeat())?;
     for reason in &verdict.reasons {

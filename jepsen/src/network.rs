@@ -12,7 +12,7 @@ mod switch;
 
 use std::net::Ipv4Addr;
 
-pub use conditions::{Calls, Conditions, LinkCounts};
+pub use conditions::{ConnectionPolicy, LinkConditions, LinkCounts};
 pub(crate) use namespace::NAMES as NAMESPACE_NAMES;
 pub use namespace::{Namespace, NamespaceError};
 pub use partition::Partition;

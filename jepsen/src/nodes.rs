@@ -10,8 +10,8 @@ mod replacement;
 
 pub use clock::{Clock, ClockError};
 pub use disk::{Disk, DiskError, PowerLoss};
-pub use fleet::{Beginning, Fleet, FleetPlan, Station, Surprise, WallClocks};
-pub use observer::{ClusterView, Observer};
+pub use fleet::{Fleet, FleetPlan, NodeHost, StartMode, Surprise, WallClocks};
+pub use observer::{ClusterObserver, ClusterView};
 pub use process::{NodeProcess, ProcessError};
 
 use crate::network::Port;

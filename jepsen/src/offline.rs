@@ -12,7 +12,7 @@ use std::{io, path::Path};
 use serde::Deserialize;
 use thiserror::Error;
 
-pub use crate::checks::{HighWater, JournalRead, LogPlace, NodeState};
+pub use crate::checks::{HighWater, NodeState, RaftLogSummary, RaftPosition};
 
 use crate::history::{Digest, NodeId};
 
@@ -97,9 +97,9 @@ fn parse_json<'a, T: Deserialize<'a>>(what: &'static str, bytes: &'a [u8]) -> Re
 }
 
 /// Fixed-size big-endian pieces off the front of a slice; `None` when it is too short.
-struct Pieces<'a>(&'a [u8]);
+struct ByteReader<'a>(&'a [u8]);
 
-impl Pieces<'_> {
+impl ByteReader<'_> {
     fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
         let (head, tail) = self.0.split_first_chunk::<N>()?;
         self.0 = tail;
@@ -110,7 +110,7 @@ impl Pieces<'_> {
         self.array().map(u64::from_be_bytes)
     }
 
-    fn place(&mut self) -> Option<LogPlace> {
-        Some(LogPlace { term: self.number()?, leader: self.number()?, index: self.number()? })
+    fn place(&mut self) -> Option<RaftPosition> {
+        Some(RaftPosition { term: self.number()?, leader: self.number()?, index: self.number()? })
     }
 }

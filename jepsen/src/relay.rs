@@ -144,12 +144,12 @@ impl Relay {
 
 /// Sends events to relays, each in a session of its own, and records the answers in the history.
 #[derive(Debug)]
-pub struct Caller {
+pub struct RelayCaller {
     actor: Actor,
     sessions: u64,
 }
 
-impl Caller {
+impl RelayCaller {
     /// Records as `actor`.
     #[must_use]
     pub fn new(actor: Actor) -> Self {

@@ -19,15 +19,15 @@ pub use measures::Measures;
 pub use verdict::{Ruling, Verdict};
 
 use crate::{
-    checks::{Bounds, Case, FinalState, judge, second_opinion},
+    checks::{Bounds, FinalState, RecordedRun, judge, second_opinion},
     export,
     faults::{NetworkLane, NodeLane, RelayLane},
     history::{History, Mark, NodeId, Recorder, RunHeader},
     network::{Namespace, Port, SwitchControl},
-    nodes::{Fleet, FleetPlan, Observer, WallClocks},
+    nodes::{ClusterObserver, Fleet, FleetPlan, WallClocks},
     offline,
     schedule::{Fault, FaultGroup, Lane, Schedule},
-    workload::{self, Shape, WorkloadConfig, Workloads},
+    workload::{self, WorkloadConfig, WorkloadShape, Workloads},
 };
 
 /// How long a healed cluster may take until all nodes have the same state.
@@ -39,7 +39,7 @@ const WORKS_ON: Duration = Duration::from_secs(10);
 
 /// The options of a run.
 #[derive(Clone, Debug)]
-pub struct RunOrder {
+pub struct RunOptions {
     /// Seeds all random choices.
     pub seed: u64,
     /// How long faults come.
@@ -64,7 +64,7 @@ pub struct RunOrder {
 
 /// The parts of a run that exist before it begins.
 #[derive(Debug)]
-pub struct Ground {
+pub struct RunEnvironment {
     /// Name of the run.
     pub name: String,
     /// Its directory.
@@ -79,7 +79,7 @@ pub struct Ground {
 ///
 /// # Errors
 /// When the harness could not do its part: then there is no verdict.
-pub async fn run(order: &RunOrder, ground: Ground) -> Result<Verdict> {
+pub async fn run(order: &RunOptions, ground: RunEnvironment) -> Result<Verdict> {
     let schedule = Schedule::draw(order.seed, order.length, &order.faults, order.nodes);
     write_json(&ground.directory.join("schedule.json"), &schedule)?;
     let voters = (1..=order.nodes.saturating_sub(order.learners) as u64).map(NodeId).collect();
@@ -89,12 +89,12 @@ pub async fn run(order: &RunOrder, ground: Ground) -> Result<Verdict> {
     let mut fleet = prepare(order, &ground.name, &ground.directory, ground.namespaces, &recorder)?;
     eprintln!("founding a cluster of {} nodes, run {}", order.nodes, ground.name);
     fleet.found().await?;
-    let observer = Observer::of(&fleet.plan.profile("admin"), order.nodes)?;
+    let observer = ClusterObserver::of(&fleet.plan.profile("admin"), order.nodes)?;
     fleet.add_learners(&observer, &ground.control).await?;
     let has_relay = !schedule.lane(Lane::Relay).is_empty();
     let mut relay = if has_relay { Some(RelayLane::start(&fleet, &ground.name, order.seed).await?) } else { None };
 
-    let work = WorkloadConfig::of_plan(&fleet.plan, order.seed, "run", Shape::USUAL)?;
+    let work = WorkloadConfig::of_plan(&fleet.plan, order.seed, "run", WorkloadShape::USUAL)?;
     let work = workload::start(work, recorder.clone()).await.context("no work for the cluster")?;
 
     let broken = break_it(&schedule, order, &mut fleet, relay.as_mut(), &observer, &ground.control).await;
@@ -105,7 +105,7 @@ pub async fn run(order: &RunOrder, ground: Ground) -> Result<Verdict> {
     let history = History::read(&history)?.by_tenant();
     let finals = finals(&fleet, &history)?;
     let measures = Measures::of(&history, recovered_ms.as_ref().ok().copied());
-    let case = Case { history, finals, bounds: Bounds::default() };
+    let case = RecordedRun { history, finals, bounds: Bounds::default() };
     let judged = tokio::task::spawn_blocking(move || (judge(&case), second_opinion(&case), case)).await;
     let (report, opinion, case) = judged.context("the checks ended early")?;
     fs::write(ground.directory.join("report.txt"), report.to_string())?;
@@ -118,7 +118,7 @@ pub async fn run(order: &RunOrder, ground: Ground) -> Result<Verdict> {
 
 /// Reads what the stopped nodes left on their disks.
 fn finals(fleet: &Fleet, history: &History) -> Result<FinalState> {
-    let read = |station: &crate::nodes::Station| {
+    let read = |station: &crate::nodes::NodeHost| {
         offline::read_node(station.disk.path()).with_context(|| format!("{} cannot be read", station.node.name))
     };
     let nodes = fleet.stations.iter().map(read).collect::<Result<Vec<_>>>()?;
@@ -131,7 +131,7 @@ fn finals(fleet: &Fleet, history: &History) -> Result<FinalState> {
     Ok(FinalState { nodes, absent, policies: fleet.policies.clone() })
 }
 
-fn prepare(order: &RunOrder, name: &str, directory: &Path, namespaces: Vec<Namespace>, recorder: &Recorder) -> Result<Fleet> {
+fn prepare(order: &RunOptions, name: &str, directory: &Path, namespaces: Vec<Namespace>, recorder: &Recorder) -> Result<Fleet> {
     let wants_clocks = order.faults.iter().any(|fault| FaultGroup::of(*fault) == FaultGroup::Clock);
     let plan = FleetPlan {
         run: name,
@@ -152,10 +152,10 @@ fn prepare(order: &RunOrder, name: &str, directory: &Path, namespaces: Vec<Names
 /// Injects the faults of every lane, and returns when all lanes have finished.
 async fn break_it(
     schedule: &Schedule,
-    order: &RunOrder,
+    order: &RunOptions,
     fleet: &mut Fleet,
     relay: Option<&mut RelayLane>,
-    observer: &Observer,
+    observer: &ClusterObserver,
     control: &SwitchControl,
 ) -> Result<()> {
     let began = Instant::now();
@@ -165,7 +165,7 @@ async fn break_it(
         nodes: (0..order.nodes).map(Port).collect(),
         clients: Port(order.nodes),
     };
-    let pace = lanes::Pace { began, length: order.length, recorder: fleet.recorder().clone() };
+    let pace = lanes::LaneClock { began, length: order.length, recorder: fleet.recorder().clone() };
     let nodes = NodeLane { fleet, observer: observer.clone() };
     let (over_network, over_nodes, over_relay) = tokio::join!(
         lanes::network(network, schedule.lane(Lane::Network), &pace),
@@ -181,7 +181,7 @@ async fn break_it(
 async fn recover(
     fleet: &mut Fleet,
     relay: Option<&mut RelayLane>,
-    observer: &Observer,
+    observer: &ClusterObserver,
     control: &SwitchControl,
     work: Workloads,
 ) -> Result<u64> {

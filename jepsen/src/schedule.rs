@@ -215,7 +215,7 @@ fn draw_lane(seed: u64, lane: Lane, length: Duration, faults: &[Fault], places: 
         let Some(fault) = round.pop() else { return drawn };
         let (from, to) = lasts_ms(fault);
         let duration = Duration::from_millis(random.between(from, to));
-        let planned = Planned { number: 0, at, fault, place: Place(random.place(places)), duration, lot: random.next() };
+        let planned = Planned { number: 0, at, fault, place: Place(random.index_below(places)), duration, lot: random.next() };
         at += duration + Duration::from_millis(random.between(REST_MS.0, REST_MS.1));
         if at + QUIET > length {
             return drawn;

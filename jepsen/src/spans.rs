@@ -29,7 +29,7 @@ impl SpanKind {
 
 /// The trace id and span id of a span.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Span {
+pub struct SpanKey {
     /// 16 bytes.
     pub trace_id: Vec<u8>,
     /// 8 bytes.
@@ -40,7 +40,7 @@ pub struct Span {
 ///
 /// # Errors
 /// When the file is missing, or a line is not what OTLP/JSON says.
-pub fn read(path: &Path) -> Result<BTreeMap<Span, SpanKind>> {
+pub fn read(path: &Path) -> Result<BTreeMap<SpanKey, SpanKind>> {
     let file = std::fs::File::open(path).with_context(|| format!("cannot open {}", path.display()))?;
     let mut text = String::new();
     flate2::read::GzDecoder::new(file).read_to_string(&mut text)?;
@@ -59,7 +59,7 @@ fn list<'a>(value: &'a Value, name: &str) -> impl Iterator<Item = &'a Value> {
     value.get(name).and_then(Value::as_array).into_iter().flatten()
 }
 
-fn parse(span: &Value) -> Result<(Span, SpanKind)> {
+fn parse(span: &Value) -> Result<(SpanKey, SpanKind)> {
     let id = |name: &str| Ok::<_, anyhow::Error>(hex::decode(span.get(name).and_then(Value::as_str).context("a span without an id")?)?);
     let operation = list(span, "attributes")
         .find(|it| it.get("key").and_then(Value::as_str) == Some("gen_ai.operation.name"))
@@ -71,5 +71,5 @@ fn parse(span: &Value) -> Result<(Span, SpanKind)> {
         Some("execute_tool") => SpanKind::ExecuteTool,
         other => anyhow::bail!("a span of an unknown operation: {other:?}"),
     };
-    Ok((Span { trace_id: id("traceId")?, span_id: id("spanId")? }, kind))
+    Ok((SpanKey { trace_id: id("traceId")?, span_id: id("spanId")? }, kind))
 }

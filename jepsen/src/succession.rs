@@ -18,8 +18,8 @@ use anyhow::Result;
 pub use self::findings::{Findings, Predicate};
 pub use self::planned::STEPS;
 use self::{
-    loss::{Afterwards, Survivor},
-    stage::Stage,
+    loss::{AfterRecovery, SurvivorState},
+    stage::ScenarioCluster,
 };
 
 /// What is done to a cluster.
@@ -42,10 +42,10 @@ pub enum Scenario {
 }
 
 /// A planted bug, the scenario that triggers it, and the predicate that must catch it.
-pub type Bug = (&'static str, Scenario, Predicate);
+pub type SuccessionBug = (&'static str, Scenario, Predicate);
 
 /// The bugs of `proofline-node-planted` that concern the end of a log.
-pub const BUGS: [Bug; 10] = [
+pub const BUGS: [SuccessionBug; 10] = [
     ("lane-heads-left-behind", Scenario::Planned, Predicate::NoneTwice),
     ("ended-log-acknowledges", Scenario::Planned, Predicate::NoneLost),
     ("containments-left-behind", Scenario::Planned, Predicate::StillInForce),
@@ -65,19 +65,19 @@ pub const BUGS: [Bug; 10] = [
 pub async fn run(scenario: Scenario, seed: u64, bug: Option<&str>, directory: &Path) -> Result<Findings> {
     // Only the planted program can wait at a step to be killed there.
     let waits = matches!(scenario, Scenario::OneKill | Scenario::EveryKill);
-    let mut stage = Stage::found(directory, seed, bug.or(waits.then_some(crate::planted::NONE))).await?;
+    let mut stage = ScenarioCluster::found(directory, seed, bug.or(waits.then_some(crate::planted::NONE))).await?;
     let ended = match scenario {
         Scenario::Planned => planned::run(&mut stage, &[None; 3]).await,
         Scenario::OneKill | Scenario::EveryKill => {
             let mut kills = planned::every_kill();
-            stage.lot.shuffle(&mut kills);
+            stage.rng.shuffle(&mut kills);
             kills.truncate(if scenario == Scenario::OneKill { 1 } else { usize::MAX });
             planned::run(&mut stage, &kills).await
         }
         Scenario::Backup => backup::run(&mut stage).await,
-        Scenario::WholeSurvivor => loss::run(&mut stage, Survivor::Whole, Afterwards::Grows).await,
-        Scenario::LaggingSurvivor => loss::run(&mut stage, Survivor::Lagging, Afterwards::OneReturns).await,
-        Scenario::UncommittedSurvivor => loss::run(&mut stage, Survivor::Uncommitted, Afterwards::BothReturn).await,
+        Scenario::WholeSurvivor => loss::run(&mut stage, SurvivorState::Whole, AfterRecovery::Grows).await,
+        Scenario::LaggingSurvivor => loss::run(&mut stage, SurvivorState::Lagging, AfterRecovery::OneReturns).await,
+        Scenario::UncommittedSurvivor => loss::run(&mut stage, SurvivorState::Uncommitted, AfterRecovery::BothReturn).await,
     };
     stage.findings.unfinished = ended.err().map(|error| format!("{error:#}"));
     Ok(stage.findings)

@@ -23,23 +23,23 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use proofline_client::{Profile, ProfileError, TlsError};
 use proofline_cluster::{ORIGIN, Plan, TENANT};
-use proofline_simulation::workload::families::Families;
+use proofline_simulation::workload::families::SessionFamilies;
 use proofline_verifier::Policy;
 use thiserror::Error;
 use tokio::{sync::watch, task::JoinSet};
 
 pub use agreement::{await_agreement, read_everything};
-pub use definite::{FOR_GOOD, NOT_DONE, refusal_of, write_outcome};
+pub use definite::{DEFINITE_REFUSALS, PERMANENT_REFUSALS, refusal_of, write_outcome};
 pub use governing::CollectorIdentity;
-pub use shape::Shape;
+pub use shape::WorkloadShape;
 
 use crate::{
     history::{NodeId, Recorder},
-    workload::reach::Reach,
+    workload::reach::NodeConnections,
 };
 
 /// How long workloads may take to end after they were told to.
-const STOP_WITHIN: Duration = Duration::from_secs(45);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// Why workloads cannot begin.
 #[derive(Debug, Error)]
@@ -100,7 +100,7 @@ pub struct WorkloadConfig {
     /// Where witnesses keep their last checkpoint.
     pub witness_dir: PathBuf,
     /// How much of what.
-    pub shape: Shape,
+    pub shape: WorkloadShape,
 }
 
 impl WorkloadConfig {
@@ -108,7 +108,7 @@ impl WorkloadConfig {
     ///
     /// # Errors
     /// When files cannot be written.
-    pub fn of_plan(plan: &Plan, seed: u64, prefix: &str, shape: Shape) -> Result<Self, WorkloadError> {
+    pub fn of_plan(plan: &Plan, seed: u64, prefix: &str, shape: WorkloadShape) -> Result<Self, WorkloadError> {
         let collectors = governing::add_collectors(plan, seed, prefix, &shape)?;
         let operator = |name: &str| (name.to_owned(), plan.operator_key(name));
         let witness_dir = plan.root.join("witnesses");
@@ -132,21 +132,21 @@ impl WorkloadConfig {
 
 /// What every workload of a run shares.
 #[derive(Clone)]
-struct Stage {
+struct WorkloadContext {
     seed: u64,
     origin: Arc<str>,
     tenant: Arc<str>,
-    shape: Shape,
+    shape: WorkloadShape,
     recorder: Recorder,
     policy: Arc<Policy>,
     /// Where the policy is read again: nodes are replaced meanwhile.
     auditor: Arc<Profile>,
-    families: Families,
+    families: SessionFamilies,
     /// True once everything is to end.
     stopping: watch::Receiver<bool>,
 }
 
-impl Stage {
+impl WorkloadContext {
     fn is_stopping(&self) -> bool {
         *self.stopping.borrow()
     }
@@ -190,10 +190,10 @@ pub struct Workloads {
 /// [`WorkloadError`] when the files cannot be used or no node accepts the registrations within a minute.
 pub async fn start(config: WorkloadConfig, recorder: Recorder) -> Result<Workloads, WorkloadError> {
     let auditor = Profile::load(&config.auditor)?;
-    let admin = Reach::of(&Profile::load(&config.admin)?, &config.nodes)?;
-    let reading = Reach::of(&auditor, &config.nodes)?;
+    let admin = NodeConnections::of(&Profile::load(&config.admin)?, &config.nodes)?;
+    let reading = NodeConnections::of(&auditor, &config.nodes)?;
     let (stop, stopping) = watch::channel(false);
-    let stage = Stage {
+    let stage = WorkloadContext {
         seed: config.seed,
         origin: config.origin.as_str().into(),
         tenant: config.tenant.as_str().into(),
@@ -201,7 +201,7 @@ pub async fn start(config: WorkloadConfig, recorder: Recorder) -> Result<Workloa
         recorder,
         policy: Arc::new(auditor.load_policy()?),
         auditor: Arc::new(auditor),
-        families: Families::new(&config.prefix),
+        families: SessionFamilies::new(&config.prefix),
         stopping,
     };
     let operators = governing::Operators::load(&config.operators)?;
@@ -237,7 +237,7 @@ impl Workloads {
     pub async fn stop(mut self) {
         self.stop.send_replace(true);
         let ended = async { while self.tasks.join_next().await.is_some() {} };
-        if tokio::time::timeout(STOP_WITHIN, ended).await.is_err() {
+        if tokio::time::timeout(SHUTDOWN_TIMEOUT, ended).await.is_err() {
             self.tasks.shutdown().await;
         }
     }

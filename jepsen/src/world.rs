@@ -9,7 +9,7 @@ use proofline_cluster::Binaries;
 use thiserror::Error;
 
 use crate::{
-    leftovers::{self, LeftoversError, Removed, RunMark},
+    leftovers::{self, CleanupReport, LeftoversError, RunMark},
     network::{Namespace, NamespaceError, Port, Switch, SwitchControl, SwitchError},
     program,
 };
@@ -50,7 +50,7 @@ pub enum WorldError {
 
 /// The network of a run, which is removed on drop.
 #[derive(Debug)]
-pub struct World {
+pub struct RunNetwork {
     switch: Switch,
     clients: Namespace,
     nodes: Vec<Namespace>,
@@ -58,13 +58,13 @@ pub struct World {
     mark: RunMark,
 }
 
-impl World {
+impl RunNetwork {
     /// Removes what dead runs left behind, and makes the network of a new one: a namespace for each of `nodes` nodes, and one for
     /// the clients.
     ///
     /// # Errors
     /// [`WorldError`].
-    pub fn raise(directory: &Path, nodes: usize, seed: u64) -> Result<(Self, Vec<Removed>), WorldError> {
+    pub fn raise(directory: &Path, nodes: usize, seed: u64) -> Result<(Self, Vec<CleanupReport>), WorldError> {
         check_machine()?;
         let removed = leftovers::sweep()?;
         let directory = empty(directory)?;

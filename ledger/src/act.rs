@@ -6,7 +6,7 @@ use v1::{ActionVerb, OutcomeStatus};
 
 /// What rules can learn from the event alone; for an outcome, also from its intent.
 #[derive(Debug, Default)]
-pub(crate) struct Act<'a> {
+pub(crate) struct EventSummary<'a> {
     pub(crate) action: &'static str,
     /// The agent is about to perform the action.
     pub(crate) is_intent: bool,
@@ -26,7 +26,7 @@ pub(crate) struct Act<'a> {
     /// The agent gave its final response, so the next event starts a new turn.
     pub(crate) ends_turn: bool,
     /// The same call was already reported; it counts only once.
-    pub(crate) is_again: bool,
+    pub(crate) is_duplicate: bool,
 }
 
 /// Every action that a rule can name, and whether it is an intent.
@@ -74,7 +74,7 @@ pub(crate) enum Intent {
     No,
 }
 
-impl<'a> Act<'a> {
+impl<'a> EventSummary<'a> {
     /// Summarizes an event. For an outcome, `intent` is its intent, if known.
     pub(crate) fn of(event: &'a v1::Event, intent: Option<&'a v1::ActionIntent>) -> Self {
         match &event.body {

@@ -15,24 +15,24 @@ use crate::commands::outbox;
 use crate::commands::registry;
 use crate::commands::{self, genesis};
 use crate::events::batch;
-use crate::halt::Halt;
+use crate::halt::ApplyError;
 use crate::ids::{EntryIndex, TreeSize, UnixNanos};
 use crate::key;
 use crate::limits::{ENTRY_BYTES_MAX, LAST_CHECKPOINT_BYTES_MAX};
-use crate::log::{Draft, Log};
+use crate::log::{EntryDraft, Log};
 use crate::note::Note;
 use crate::prepare::{PreparedGroup, PreparedItem};
 use crate::refusal::Refusal;
 use crate::rules;
-use crate::session::Sessions;
-use crate::state::{Ledger, Room};
+use crate::session::SessionCache;
+use crate::state::{Ledger, ScratchBuffers};
 use crate::store::{Changes, Store, StoreFault, Table};
 use crate::versions;
-use crate::writes::{Memory, Writes};
+use crate::writes::{RowCache, WriteSet};
 
 /// The result of one apply. `changes` must be committed before the next apply.
 #[derive(Debug)]
-pub struct Applied {
+pub struct ApplyOutput {
     /// Rows to commit atomically.
     pub changes: Changes,
     /// One outcome for each item of the group, in order.
@@ -72,9 +72,9 @@ impl Ledger {
     pub fn open(store: &impl Store) -> Result<Self, StoreFault> {
         let log = Log::open(store)?;
         Ok(Self {
-            sessions: Sessions::of_log(log.size().log()),
+            sessions: SessionCache::of_log(log.size().log()),
             log,
-            memory: Memory::default(),
+            memory: RowCache::default(),
             changes: Vec::new(),
             generation: 0,
             outlet_generation: 0,
@@ -82,7 +82,7 @@ impl Ledger {
             approval_generation: 0,
             rules: activation::active(store)?,
             observed: None,
-            room: Room::default(),
+            scratch: ScratchBuffers::default(),
         })
     }
 
@@ -90,13 +90,13 @@ impl Ledger {
     ///
     /// # Errors
     /// [`StoreFault`] when the local store fails. The replica must stop: its memory may be ahead of its store.
-    pub fn apply(&mut self, store: &impl Store, group: &PreparedGroup) -> Result<Applied, StoreFault> {
+    pub fn apply(&mut self, store: &impl Store, group: &PreparedGroup) -> Result<ApplyOutput, StoreFault> {
         let outcomes = self.apply_in_place(store, group)?;
         let checkpoint = group.items.iter().zip(&outcomes).rev().find_map(|of| match of {
             (PreparedItem::Checkpoint(note), Outcome::Published) => Some(note.to_vec()),
             _ => None,
         });
-        Ok(Applied { changes: self.written().collect(), outcomes, checkpoint })
+        Ok(ApplyOutput { changes: self.written().collect(), outcomes, checkpoint })
     }
 
     /// Applies one group like [`Self::apply`] and returns its outcomes. The rows to commit are not copied: borrow them with
@@ -111,8 +111,8 @@ impl Ledger {
         outcomes
     }
 
-    fn apply_items(&mut self, store: &impl Store, group: &PreparedGroup, memory: &mut Memory) -> Result<Vec<Outcome>, StoreFault> {
-        let mut writes = Writes::new(store, memory);
+    fn apply_items(&mut self, store: &impl Store, group: &PreparedGroup, memory: &mut RowCache) -> Result<Vec<Outcome>, StoreFault> {
+        let mut writes = WriteSet::new(store, memory);
         let mut outcomes = Vec::with_capacity(group.items.len());
         self.sessions.trim();
         for item in &group.items {
@@ -130,20 +130,25 @@ impl Ledger {
     /// Applies one item. Its containment changes are recorded after it, even if it is refused.
     fn apply_item<S: Store>(
         &mut self,
-        writes: &mut Writes<'_, S>,
+        writes: &mut WriteSet<'_, S>,
         proposed: UnixNanos,
         item: &PreparedItem,
     ) -> Result<Outcome, StoreFault> {
-        let outcome = match self.carry_out(writes, proposed, item) {
+        let outcome = match self.execute_item(writes, proposed, item) {
             Ok(outcome) => outcome,
-            Err(Halt::Refused(refusal)) => Outcome::Refused(refusal),
-            Err(Halt::Store(fault)) => return Err(fault),
+            Err(ApplyError::Refused(refusal)) => Outcome::Refused(refusal),
+            Err(ApplyError::Store(fault)) => return Err(fault),
         };
         containment::record_changes(self, writes)?;
         Ok(outcome)
     }
 
-    fn carry_out<S: Store>(&mut self, writes: &mut Writes<'_, S>, proposed: UnixNanos, item: &PreparedItem) -> Result<Outcome, Halt> {
+    fn execute_item<S: Store>(
+        &mut self,
+        writes: &mut WriteSet<'_, S>,
+        proposed: UnixNanos,
+        item: &PreparedItem,
+    ) -> Result<Outcome, ApplyError> {
         if let PreparedItem::Genesis(genesis) = item {
             return self.begin(writes, proposed, genesis);
         }
@@ -166,7 +171,7 @@ impl Ledger {
         }
     }
 
-    fn begin<S: Store>(&mut self, writes: &mut Writes<'_, S>, proposed: UnixNanos, genesis: &v1::Genesis) -> Result<Outcome, Halt> {
+    fn begin<S: Store>(&mut self, writes: &mut WriteSet<'_, S>, proposed: UnixNanos, genesis: &v1::Genesis) -> Result<Outcome, ApplyError> {
         if self.log.size() != TreeSize(0) {
             return Err(Refusal::AlreadyBegun { origin: self.log.origin.clone() }.into());
         }
@@ -175,13 +180,13 @@ impl Ledger {
         self.log.origin.clone_from(&genesis.origin);
         self.log.version = genesis.apply_version;
         genesis::write(writes, genesis);
-        self.log.append(writes, Draft::of(v1::entry_core::Body::Genesis(genesis.clone())));
+        self.log.append(writes, EntryDraft::of(v1::entry_core::Body::Genesis(genesis.clone())));
         Ok(Outcome::Began)
     }
 
     /// Stores a note cosigned by a majority of the registered nodes. The root is checked by the node that serves it: a replica with a
     /// different root has diverged, and must not continue as if the note did not exist.
-    fn publish<S: Store>(&self, writes: &mut Writes<'_, S>, note: &[u8]) -> Result<Outcome, Halt> {
+    fn publish<S: Store>(&self, writes: &mut WriteSet<'_, S>, note: &[u8]) -> Result<Outcome, ApplyError> {
         let parsed = Note::parse(note).filter(|parsed| parsed.origin == self.log.origin && parsed.size <= self.log.size().0);
         let Some(parsed) = parsed else { return Err(Refusal::Malformed("checkpoint").into()) };
         if self.log.has_ended() && note.len() > LAST_CHECKPOINT_BYTES_MAX {

@@ -12,8 +12,8 @@ use proofline_proto::v1::{self, Dimension};
 use prost::bytes::Bytes;
 
 use crate::entry::{self, damaged};
-use crate::entry_keys::{Carrier, Value, carried_by, carried_by_event};
-use crate::hash::{Hash, is_spelled, map_keys, spell_map_key};
+use crate::entry_keys::{ParsedEntry, Value, carried_by, carried_by_event};
+use crate::hash::{Hash, encode_map_key, is_encoded_key, map_keys};
 use crate::ids::{EntryIndex, TreeSize};
 use crate::store::{Store, StoreFault};
 
@@ -26,7 +26,7 @@ const READ_ENTRIES: usize = 256;
 /// Entries per read when searching for an entry that has a key.
 const LOOK_ENTRIES: u64 = 16;
 /// Approximate memory limit of the queue of postings to index; the oldest are evicted first.
-const WAITING_BYTES_MAX: usize = 12 << 20;
+const QUEUE_BYTES_MAX: usize = 12 << 20;
 /// Memory overhead per key and per apply.
 const KEY_BYTES: usize = 96;
 const APPLY_BYTES: usize = 320;
@@ -35,7 +35,7 @@ const DIMENSIONS: usize = 16;
 
 /// Postings for a run of consecutive entries. Each key is stored in its encoded form, whose hash is its position in the map.
 #[derive(Clone, Debug, Default)]
-pub struct Carried {
+pub struct KeyPostings {
     first: TreeSize,
     end: TreeSize,
     /// For each key, the ascending offsets from `first` of the entries that carry it.
@@ -47,7 +47,7 @@ pub struct Carried {
     bytes: usize,
 }
 
-impl Carried {
+impl KeyPostings {
     fn from(first: TreeSize) -> Self {
         Self { first, end: first, bytes: APPLY_BYTES, ..Self::default() }
     }
@@ -74,7 +74,8 @@ impl Carried {
     }
 
     fn post(&mut self, dimension: Dimension, tenant: &str, value: Value<'_>, offset: u32) {
-        let is_it = |place: &usize| self.lists.get_index(*place).is_some_and(|(key, _)| is_spelled(dimension, tenant, value.pieces(), key));
+        let is_it =
+            |place: &usize| self.lists.get_index(*place).is_some_and(|(key, _)| is_encoded_key(dimension, tenant, value.pieces(), key));
         let place = self.last.get(dimension as usize).copied().filter(is_it).unwrap_or_else(|| self.list_of(dimension, tenant, value));
         // An entry may name a key more than once.
         if let Some((_, list)) = self.lists.get_index_mut(place).filter(|(_, list)| list.last() != Some(&offset)) {
@@ -87,7 +88,7 @@ impl Carried {
     /// Returns the index of a key's list, creating the list if needed.
     fn list_of(&mut self, dimension: Dimension, tenant: &str, value: Value<'_>) -> usize {
         self.spelled.clear();
-        spell_map_key(dimension, tenant, value.pieces(), &mut self.spelled);
+        encode_map_key(dimension, tenant, value.pieces(), &mut self.spelled);
         let place = self.lists.get_index_of(self.spelled.as_slice()).unwrap_or_else(|| {
             self.bytes += KEY_BYTES + self.spelled.len();
             self.lists.insert_full(self.spelled.as_slice().into(), Vec::new()).0
@@ -108,28 +109,28 @@ impl Carried {
 
 /// A queue of postings collected during apply and not yet indexed. Clones share it.
 #[derive(Clone, Debug, Default)]
-pub struct RecentKeys(Arc<Mutex<Waiting>>);
+pub struct RecentKeys(Arc<Mutex<PostingsQueue>>);
 
 #[derive(Debug, Default)]
-struct Waiting {
+struct PostingsQueue {
     /// In log order.
-    found: VecDeque<Carried>,
+    found: VecDeque<KeyPostings>,
     bytes: usize,
 }
 
 impl RecentKeys {
     /// Enqueues the postings of an apply, evicting the oldest when over the memory limit.
-    pub fn push(&self, found: Carried) {
+    pub fn push(&self, found: KeyPostings) {
         let mut waiting = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         waiting.bytes += found.bytes;
         waiting.found.push_back(found);
-        while waiting.bytes > WAITING_BYTES_MAX {
+        while waiting.bytes > QUEUE_BYTES_MAX {
             waiting.pop();
         }
     }
 
     /// Dequeues the run that starts at `next` and ends at or before `to`.
-    fn take(&self, next: TreeSize, to: TreeSize) -> Option<Carried> {
+    fn take(&self, next: TreeSize, to: TreeSize) -> Option<KeyPostings> {
         let mut waiting = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         while waiting.found.front().is_some_and(|of| of.first < next) {
             waiting.pop();
@@ -138,14 +139,14 @@ impl RecentKeys {
     }
 
     /// Returns the start of the first queued run after `next`.
-    fn begins_behind(&self, next: TreeSize) -> Option<TreeSize> {
+    fn first_start_after(&self, next: TreeSize) -> Option<TreeSize> {
         let waiting = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         waiting.found.iter().map(|of| of.first).find(|first| *first > next)
     }
 }
 
-impl Waiting {
-    fn pop(&mut self) -> Option<Carried> {
+impl PostingsQueue {
+    fn pop(&mut self) -> Option<KeyPostings> {
         let oldest = self.found.pop_front()?;
         self.bytes = self.bytes.saturating_sub(oldest.bytes);
         Some(oldest)
@@ -153,16 +154,21 @@ impl Waiting {
 }
 
 /// Key hashes, each with the ascending indexes of the entries that carry the key.
-pub(crate) type Lists = Vec<(Hash, Vec<u64>)>;
+pub(crate) type PostingLists = Vec<(Hash, Vec<u64>)>;
 
 /// Collects the postings of the entries starting at `from`. Also returns where it stopped: at `to`, or earlier at a step limit.
-pub(crate) fn carried(store: &impl Store, recent: &RecentKeys, from: TreeSize, to: TreeSize) -> Result<(Lists, TreeSize), StoreFault> {
+pub(crate) fn collect_postings(
+    store: &impl Store,
+    recent: &RecentKeys,
+    from: TreeSize,
+    to: TreeSize,
+) -> Result<(PostingLists, TreeSize), StoreFault> {
     let mut lists: HashMap<Box<[u8]>, Vec<u64>> = HashMap::new();
     let (mut next, mut postings) = (from, 0);
     while next < to && next.0 - from.0 < STEP_ENTRIES && postings < STEP_POSTINGS {
         let found = match recent.take(next, to) {
             Some(found) => found,
-            None => read(store, next, recent.begins_behind(next).map_or(to, |begin| begin.min(to)))?,
+            None => read(store, next, recent.first_start_after(next).map_or(to, |begin| begin.min(to)))?,
         };
         for (key, list) in found.lists {
             lists.entry(key).or_default().extend(list.into_iter().map(|behind| found.first.0 + u64::from(behind)));
@@ -175,10 +181,10 @@ pub(crate) fn carried(store: &impl Store, recent: &RecentKeys, from: TreeSize, t
 }
 
 /// Reads one batch of entries starting at `next` and collects their postings.
-fn read(store: &impl Store, next: TreeSize, to: TreeSize) -> Result<Carried, StoreFault> {
-    let mut found = Carried::from(next);
+fn read(store: &impl Store, next: TreeSize, to: TreeSize) -> Result<KeyPostings, StoreFault> {
+    let mut found = KeyPostings::from(next);
     for entry in entry::entries(store, EntryIndex(next.0), EntryIndex(to.0), READ_ENTRIES)? {
-        let carrier = Carrier::parse(Bytes::from(entry)).filter(|carrier| carrier.core.index == found.end.0);
+        let carrier = ParsedEntry::parse(Bytes::from(entry)).filter(|carrier| carrier.core.index == found.end.0);
         let carrier = carrier.ok_or_else(|| damaged(EntryIndex(found.end.0)))?;
         found.add(&carrier.core, carrier.event.as_ref());
     }

@@ -26,21 +26,21 @@ use v1::command::Action;
 use v1::entry_core::Body;
 
 use self::owner::Owner;
-use self::spec::{Authority, Command as _, Given, Spec};
-use crate::halt::Halt;
+use self::spec::{Command as _, CommandContext, CommandSpec, SignerRequirement};
+use crate::halt::ApplyError;
 use crate::ids::{EntryIndex, UnixNanos};
 use crate::key;
 use crate::limits::COMMAND_LIFE_MAX_NS;
-use crate::log::Draft;
+use crate::log::EntryDraft;
 use crate::prepare::PreparedCommand;
 use crate::refusal::Refusal;
 use crate::row::OperatorRow;
 use crate::state::Ledger;
 use crate::store::{Store, Table};
 use crate::versions;
-use crate::writes::Writes;
+use crate::writes::WriteSet;
 
-fn spec_of(action: &Action) -> Spec<'_> {
+fn spec_of(action: &Action) -> CommandSpec<'_> {
     with_command!(action, it => it.spec())
 }
 
@@ -56,7 +56,11 @@ pub(crate) fn needed_role(action: &Action) -> v1::OperatorRole {
 }
 
 /// Executes a command, or returns why it is refused. A refused command changes nothing.
-pub(crate) fn apply<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, command: &PreparedCommand) -> Result<EntryIndex, Halt> {
+pub(crate) fn apply<S: Store>(
+    ledger: &mut Ledger,
+    writes: &mut WriteSet<'_, S>,
+    command: &PreparedCommand,
+) -> Result<EntryIndex, ApplyError> {
     let spec = spec_of(&command.action);
     versions::check_in_force(spec.version, ledger.log.version)?;
     let signed = &command.signed;
@@ -65,12 +69,12 @@ pub(crate) fn apply<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, c
         return Err(deferred.unwrap_or(Refusal::CommandReplayed { at }).into());
     }
     let (index, now) = (ledger.log.next(), ledger.log.now());
-    check_life(now, signed.expires_unix_ns)?;
+    check_expiry(now, signed.expires_unix_ns)?;
     let signers = check_authority(writes, command, spec.authority)?;
-    let given = Given { command, signers, index, now };
+    let given = CommandContext { command, signers, index, now };
     with_command!(&command.action, it => it.carry_out(ledger, writes, &given))?;
     nonces::remember(writes, signed, index, now)?;
-    if matches!(spec.changed, spec::Changed::Nodes) {
+    if matches!(spec.changed, spec::SignerChange::Nodes) {
         registry::keep_checkpoint(writes, index)?;
     }
     if let Some(subject) = spec.changed.subject() {
@@ -80,24 +84,28 @@ pub(crate) fn apply<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, c
         Action::SealSession(it) => sealing::in_session(&mut ledger.sessions, writes, it)?,
         _ => None,
     };
-    Ok(ledger.log.append(writes, Draft { session, ..Draft::of(Body::Command(signed.clone())) }))
+    Ok(ledger.log.append(writes, EntryDraft { session, ..EntryDraft::of(Body::Command(signed.clone())) }))
 }
 
 /// Checks the signers of a command that is in no log: the order to recover after a loss.
-pub(crate) fn check_signers<S: Store>(writes: &Writes<'_, S>, command: &PreparedCommand) -> Result<usize, Halt> {
+pub(crate) fn check_signers<S: Store>(writes: &WriteSet<'_, S>, command: &PreparedCommand) -> Result<usize, ApplyError> {
     check_authority(writes, command, spec_of(&command.action).authority)
 }
 
 /// Reapplies an operator change whose entry was lost. It is attributed to the next entry.
-pub(crate) fn repeat_lost<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, command: &PreparedCommand) -> Result<(), Halt> {
-    if !matches!(spec_of(&command.action).changed, spec::Changed::Operators) {
+pub(crate) fn reapply_lost<S: Store>(
+    ledger: &mut Ledger,
+    writes: &mut WriteSet<'_, S>,
+    command: &PreparedCommand,
+) -> Result<(), ApplyError> {
+    if !matches!(spec_of(&command.action).changed, spec::SignerChange::Operators) {
         return Err(Refusal::Malformed("a later command neither registers nor revokes an operator").into());
     }
-    let given = Given { command, signers: check_signers(writes, command)?, index: ledger.log.next(), now: ledger.log.now() };
+    let given = CommandContext { command, signers: check_signers(writes, command)?, index: ledger.log.next(), now: ledger.log.now() };
     with_command!(&command.action, it => it.carry_out(ledger, writes, &given))
 }
 
-fn check_life(now: UnixNanos, expires: u64) -> Result<(), Refusal> {
+fn check_expiry(now: UnixNanos, expires: u64) -> Result<(), Refusal> {
     if expires <= now.0 {
         Err(Refusal::CommandExpired)
     } else if expires - now.0 > COMMAND_LIFE_MAX_NS {
@@ -108,7 +116,7 @@ fn check_life(now: UnixNanos, expires: u64) -> Result<(), Refusal> {
 }
 
 /// Checks the signers, and returns the number of distinct keys.
-fn check_authority<S: Store>(writes: &Writes<'_, S>, command: &PreparedCommand, needed: Authority) -> Result<usize, Halt> {
+fn check_authority<S: Store>(writes: &WriteSet<'_, S>, command: &PreparedCommand, needed: SignerRequirement) -> Result<usize, ApplyError> {
     let mut signers = std::collections::BTreeSet::new();
     for one in &command.signed.signatures {
         let row = writes.read::<OperatorRow>(Table::Operators, &key::text(&one.operator_id))?;

@@ -3,7 +3,7 @@
 use proofline_proto::{canonical::Refill as _, v1};
 use prost::Message as _;
 
-use crate::event::{self, Content, Rejected};
+use crate::event::{self, EventRejection, ParsedEvent};
 use crate::limits::EVENT_BYTES_MAX;
 use crate::prepare::PreparedEvent;
 
@@ -14,14 +14,14 @@ const READ_BYTES_MAX: usize = 4 << 20;
 
 /// The events of the last batch.
 #[derive(Debug, Default)]
-pub(crate) struct Contents {
-    events: Vec<Content>,
+pub(crate) struct EventBuffer {
+    events: Vec<ParsedEvent>,
     read_bytes: usize,
 }
 
-impl Contents {
+impl EventBuffer {
     /// Returns each event if it passes the stateless checks, or its rejection.
-    pub(crate) fn read(&mut self, batch: &[PreparedEvent]) -> &[Content] {
+    pub(crate) fn read(&mut self, batch: &[PreparedEvent]) -> &[ParsedEvent] {
         self.events.resize_with(batch.len().max(self.events.len()), || Ok(v1::Event::default()));
         for (content, prepared) in self.events.iter_mut().zip(batch) {
             let exact = prepared.exact.as_deref().map_err(|rejected| *rejected);
@@ -45,7 +45,7 @@ impl Contents {
     }
 }
 
-fn read(exact: &[u8], into: &mut v1::Event) -> Result<(), Rejected> {
+fn read(exact: &[u8], into: &mut v1::Event) -> Result<(), EventRejection> {
     if exact.len() > EVENT_BYTES_MAX {
         return Err(v1::RejectionReason::Oversize.into());
     }
@@ -53,7 +53,7 @@ fn read(exact: &[u8], into: &mut v1::Event) -> Result<(), Rejected> {
     if exact.is_empty() || into.refill(exact).is_none() {
         // An oversized list takes precedence over a non-canonical encoding as the recorded reason.
         let too_long = v1::Event::decode(exact).ok().and_then(|event| event::check_lists(&event).err());
-        return Err(too_long.unwrap_or_else(Rejected::encoding));
+        return Err(too_long.unwrap_or_else(EventRejection::encoding));
     }
     event::check_lists(into)?;
     event::check(into)

@@ -57,12 +57,12 @@ impl Key {
 }
 
 /// An entry, parsed as far as keys need it.
-pub(crate) struct Carrier {
+pub(crate) struct ParsedEntry {
     pub(crate) core: v1::EntryCore,
     pub(crate) event: Option<v1::Event>,
 }
 
-impl Carrier {
+impl ParsedEntry {
     /// Parses the exact bytes of an entry; `None` if they are invalid.
     pub(crate) fn parse(entry: Bytes) -> Option<Self> {
         let core = v1::EntryCore::decode(v1::Entry::decode(entry).ok()?.core).ok()?;
@@ -284,7 +284,7 @@ fn principal(identity: &v1::Principal) -> Value<'_> {
 
 /// The edges followed from a node in a given direction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Leads {
+pub(crate) enum EdgeKind {
     /// Whose authority the session's events had.
     Authority,
     /// What the session's events accessed, and its child sessions.
@@ -295,7 +295,7 @@ pub(crate) enum Leads {
     Nowhere,
 }
 
-impl Leads {
+impl EdgeKind {
     /// Implements the table of section 17.5.
     pub(crate) fn of(dimension: Dimension, direction: LineageDirection) -> Self {
         use Dimension::{Agent, Collector, Credential, ParentSession, Principal, Resource, Rule, Server, Session, System, Tool};

@@ -47,22 +47,22 @@ fn is_optional_identifier(text: &str) -> bool {
 
 /// Why an event is rejected, as recorded in the rejection entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Rejected {
+pub(crate) struct EventRejection {
     pub(crate) reason: v1::RejectionReason,
     /// For a malformed event, the first invalid field.
     pub(crate) field: &'static str,
 }
 
 /// An event that passed the stateless checks, or its rejection.
-pub(crate) type Content = Result<v1::Event, Rejected>;
+pub(crate) type ParsedEvent = Result<v1::Event, EventRejection>;
 
-impl From<v1::RejectionReason> for Rejected {
+impl From<v1::RejectionReason> for EventRejection {
     fn from(reason: v1::RejectionReason) -> Self {
         Self { reason, field: "" }
     }
 }
 
-impl Rejected {
+impl EventRejection {
     fn malformed(field: &'static str) -> Self {
         Self { reason: v1::RejectionReason::Malformed, field }
     }
@@ -83,7 +83,7 @@ impl Rejected {
 ///
 /// # Errors
 /// `TooManyValues`.
-pub(crate) fn check_lists(event: &v1::Event) -> Result<(), Rejected> {
+pub(crate) fn check_lists(event: &v1::Event) -> Result<(), EventRejection> {
     if lists::are_short(event) { Ok(()) } else { Err(v1::RejectionReason::TooManyValues.into()) }
 }
 
@@ -91,10 +91,10 @@ pub(crate) fn check_lists(event: &v1::Event) -> Result<(), Rejected> {
 ///
 /// # Errors
 /// `Malformed` or `Unattributed`, as recorded in the rejection entry.
-pub(crate) fn check(event: &v1::Event) -> Result<(), Rejected> {
+pub(crate) fn check(event: &v1::Event) -> Result<(), EventRejection> {
     match misformed(event) {
         None => check_attribution(event),
-        Some(part) => Err(Rejected::malformed(field_of(part))),
+        Some(part) => Err(EventRejection::malformed(field_of(part))),
     }
 }
 
@@ -202,7 +202,7 @@ fn is_well_formed_hop(hop: &v1::DelegationHop) -> bool {
     }
 }
 
-fn check_attribution(event: &v1::Event) -> Result<(), Rejected> {
+fn check_attribution(event: &v1::Event) -> Result<(), EventRejection> {
     let attribution = event.attribution.as_ref();
     if attribution.is_some_and(|it| it.unattributed() != v1::UnattributedReason::Unspecified) {
         return Ok(());

@@ -5,7 +5,7 @@ use prost::Message;
 use crate::limits::{ID_BYTES_MAX, SESSION_LIST_MAX};
 use crate::row;
 use crate::store::{Store, StoreFault, Table};
-use crate::writes::{Found, Writes};
+use crate::writes::{RowHandle, WriteSet};
 
 /// A row of [`Table::SessionCounts`]: the session state that nearly every event changes.
 #[derive(Clone, PartialEq, Message)]
@@ -200,12 +200,12 @@ const TEXT_BYTES: usize = 48;
 
 /// A cache of decoded traits. Few events change them, so the row rarely needs decoding again.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct KnownTraits {
+pub(crate) struct CachedTraits {
     pub(crate) traits: SessionTraits,
     pub(crate) row: Vec<u8>,
 }
 
-impl KnownTraits {
+impl CachedTraits {
     #[cfg(test)]
     pub(crate) fn of_row(row: Vec<u8>) -> Box<Self> {
         Box::new(Self { row, ..Self::default() })
@@ -219,7 +219,7 @@ impl KnownTraits {
     }
 
     /// Decodes the traits from a row, unless the row is unchanged.
-    pub(crate) fn read<S: Store>(&mut self, writes: &Writes<'_, S>, found: Found) -> Result<(), StoreFault> {
+    pub(crate) fn read<S: Store>(&mut self, writes: &WriteSet<'_, S>, found: RowHandle) -> Result<(), StoreFault> {
         writes.see(found, |key, row| {
             // A missing row reads as all defaults.
             let row = row.unwrap_or_default();
@@ -231,7 +231,7 @@ impl KnownTraits {
     }
 
     /// Writes the row if the traits changed since they were read. `buffer` is scratch space for encoding.
-    pub(crate) fn write<S: Store>(&mut self, writes: &mut Writes<'_, S>, key: &[u8], buffer: &mut Vec<u8>) {
+    pub(crate) fn write<S: Store>(&mut self, writes: &mut WriteSet<'_, S>, key: &[u8], buffer: &mut Vec<u8>) {
         buffer.clear();
         self.traits.encode_raw(buffer);
         if *buffer != self.row {
@@ -243,20 +243,20 @@ impl KnownTraits {
 
 /// A row that may be missing, and is written only when it changed.
 #[derive(Debug)]
-pub(crate) struct Held<T> {
-    found: Found,
+pub(crate) struct TrackedRow<T> {
+    found: RowHandle,
     pub(crate) now: T,
 }
 
-impl<T: Message + Default> Held<T> {
+impl<T: Message + Default> TrackedRow<T> {
     #[inline]
-    pub(crate) fn read<S: Store>(writes: &Writes<'_, S>, table: Table, key: &[u8]) -> Result<Self, StoreFault> {
+    pub(crate) fn read<S: Store>(writes: &WriteSet<'_, S>, table: Table, key: &[u8]) -> Result<Self, StoreFault> {
         let mut held = Self { found: writes.find(table, key)?, now: T::default() };
         let merged = writes.see(held.found, |_, row| held.now.merge(row.unwrap_or_default()));
         merged.map(|()| held).map_err(|_| StoreFault::Damaged { table, key: key.to_vec() })
     }
 
-    pub(crate) fn write<S: Store>(&self, writes: &mut Writes<'_, S>) {
+    pub(crate) fn write<S: Store>(&self, writes: &mut WriteSet<'_, S>) {
         writes.update(self.found, &self.now);
     }
 }

@@ -7,7 +7,7 @@ use blake3::hazmat::{ContextKey, HasherExt as _, hash_derive_key_context};
 use proofline_proto::v1::Dimension;
 use sha2::{Digest as _, Sha256};
 
-use self::many::SideBySide;
+use self::many::BatchHasher;
 use crate::ids::EntryIndex;
 
 mod many;
@@ -83,12 +83,12 @@ impl TreeHash for LogHash {
 #[derive(Clone, Copy, Debug)]
 pub enum ContentHash {}
 
-static LEAVES: LazyLock<SideBySide> = LazyLock::new(|| SideBySide::new(&LEAF));
-static NODES: LazyLock<SideBySide> = LazyLock::new(|| SideBySide::new(&NODE));
-static MANY_FACTS: LazyLock<SideBySide> = LazyLock::new(|| SideBySide::new(&FACTS));
-static STATES: LazyLock<SideBySide> = LazyLock::new(|| SideBySide::new(&STATE));
-static KEY_ENTRIES: LazyLock<SideBySide> = LazyLock::new(|| SideBySide::new(&KEY_ENTRY));
-static MANY_KEYS: LazyLock<SideBySide> = LazyLock::new(|| SideBySide::new(&MAP_KEY));
+static LEAVES: LazyLock<BatchHasher> = LazyLock::new(|| BatchHasher::new(&LEAF));
+static NODES: LazyLock<BatchHasher> = LazyLock::new(|| BatchHasher::new(&NODE));
+static MANY_FACTS: LazyLock<BatchHasher> = LazyLock::new(|| BatchHasher::new(&FACTS));
+static STATES: LazyLock<BatchHasher> = LazyLock::new(|| BatchHasher::new(&STATE));
+static KEY_ENTRIES: LazyLock<BatchHasher> = LazyLock::new(|| BatchHasher::new(&KEY_ENTRY));
+static MANY_KEYS: LazyLock<BatchHasher> = LazyLock::new(|| BatchHasher::new(&MAP_KEY));
 static LEAF: LazyLock<ContextKey> = LazyLock::new(|| hash_derive_key_context("proofline/v1 tree leaf"));
 static NODE: LazyLock<ContextKey> = LazyLock::new(|| hash_derive_key_context("proofline/v1 tree node"));
 static BATCH: LazyLock<ContextKey> = LazyLock::new(|| hash_derive_key_context("proofline/v1 batch statement"));
@@ -181,7 +181,7 @@ pub(crate) fn action_digest(tenant: &str, session: &str, agent: &str, intent: &[
 
 /// Digests a log reader and their purpose.
 #[must_use]
-pub(crate) fn reading_digest(reader: &str, purpose: &str) -> Hash {
+pub(crate) fn log_read_digest(reader: &str, purpose: &str) -> Hash {
     of_texts(&READING, &[reader.as_bytes(), purpose.as_bytes()])
 }
 
@@ -206,12 +206,12 @@ pub(crate) fn state_digest(before: &Hash, index: EntryIndex, leaf: &Hash, next_s
 #[must_use]
 pub(crate) fn map_key(dimension: Dimension, tenant: &str, value: &str) -> Hash {
     let mut spelled = Vec::with_capacity(tenant.len() + value.len() + 5);
-    spell_map_key(dimension, tenant, &[value], &mut spelled);
+    encode_map_key(dimension, tenant, &[value], &mut spelled);
     keyed(&MAP_KEY, &[&spelled])
 }
 
 /// Encodes a key for hashing. The value is given in pieces.
-pub(crate) fn spell_map_key(dimension: Dimension, tenant: &str, value: &[&str], spelled: &mut Vec<u8>) {
+pub(crate) fn encode_map_key(dimension: Dimension, tenant: &str, value: &[&str], spelled: &mut Vec<u8>) {
     map_key_parts(dimension, tenant, value, |part| {
         spelled.extend_from_slice(part);
         true
@@ -220,7 +220,7 @@ pub(crate) fn spell_map_key(dimension: Dimension, tenant: &str, value: &[&str], 
 
 /// Returns whether [`encode_map_key`] produces these bytes.
 #[inline]
-pub(crate) fn is_spelled(dimension: Dimension, tenant: &str, value: &[&str], mut spelled: &[u8]) -> bool {
+pub(crate) fn is_encoded_key(dimension: Dimension, tenant: &str, value: &[&str], mut spelled: &[u8]) -> bool {
     map_key_parts(dimension, tenant, value, |part| spelled.strip_prefix(part).map(|rest| spelled = rest).is_some()) && spelled.is_empty()
 }
 

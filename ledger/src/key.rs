@@ -148,7 +148,7 @@ pub(crate) fn outbox(outlet: &str, index: EntryIndex, ordinal: u32) -> RowKey {
 }
 
 /// Parses the entry index and ordinal from an [`outbox`] key.
-pub(crate) fn outbox_place(key: &[u8]) -> Option<(EntryIndex, u32)> {
+pub(crate) fn parse_outbox(key: &[u8]) -> Option<(EntryIndex, u32)> {
     let (rest, ordinal) = key.split_last_chunk()?;
     let index = rest.last_chunk()?;
     Some((EntryIndex(u64::from_be_bytes(*index)), u32::from_be_bytes(*ordinal)))
@@ -175,7 +175,7 @@ pub(crate) fn key_hash(hashed_key: &Hash, level: u8, number: u64) -> Vec<u8> {
 }
 
 /// Returns the exclusive upper bound of all keys that begin with `prefix`.
-pub(crate) fn behind(prefix: &[u8]) -> RowKey {
+pub(crate) fn prefix_end(prefix: &[u8]) -> RowKey {
     let mut key = RowKey::from_slice(prefix);
     while let Some(last) = key.pop() {
         if last < u8::MAX {

@@ -31,6 +31,7 @@ mod question;
 mod reads;
 mod refusal;
 mod rehearsal;
+mod renamed;
 mod replay;
 mod row;
 mod row_map;
@@ -48,11 +49,11 @@ mod target;
 mod versions;
 mod writes;
 
-pub use apply::{Applied, Outcome, note_size};
-pub use carried::{Carried, RecentKeys};
+pub use apply::{ApplyOutput, Outcome, note_size};
+pub use carried::{KeyPostings, RecentKeys};
 pub use commands::approvals::approval_digest;
 pub use commands::genesis::check_genesis;
-pub use commands::outbox::{Said, foretell, message_id};
+pub use commands::outbox::{SignalRoute, foretell, message_id};
 pub use commands::owner::Owner;
 pub use commands::owner_of;
 pub use commands::registry::cosigners;
@@ -61,24 +62,25 @@ pub use event::misformed;
 pub use frontier::Frontier;
 pub use hash::{ContentHash, Hash, LogHash, TreeHash, batch_digest, facts_digest};
 pub use ids::{EntryIndex, Epoch, Lane, Position, Sequence, SessionOrdinal, TreeSize, UnixNanos};
-pub use lists::Wanted;
+pub use lists::ListFilter;
 pub use prepare::{
     PreparedAccess, PreparedBatch, PreparedCommand, PreparedCommitment, PreparedDelivery, PreparedGroup, PreparedItem, PreparedOpenLane,
 };
 pub use question::QuestionProblem;
 pub use reads::completeness::{
-    CommitmentAt, KeyIndex, Lineage, LineageFault, Reach, Under, confirmed_commitment, count_keys, indexed_commitment, newest_commitment,
-    next_commitment, reach,
+    CommitmentAt, KeyIndex, Lineage, LineageBasis, LineageFault, QueryCoverage, confirmed_commitment, count_keys, indexed_commitment,
+    newest_commitment, next_commitment, reach,
 };
 pub use reads::listing::ContainmentEntry;
 pub use reads::log_proof::LogTree;
 pub use reads::newest::find_sessions;
-pub use reads::outlets::{OutletAt, Waiting};
-pub use reads::payloads::{CommittedPayload, Erasure, Retention, Standing, WrongPayload};
+pub use reads::outlets::{OutletAt, QueuedMessage};
+pub use reads::payloads::{CommittedPayload, Erasure, Retention, RetentionStatus, WrongPayload};
 pub use reads::session_proof::{SessionAt, SignedBatch, session_at, session_entries, session_path};
 pub use reads::{listing, outlets, payloads};
 pub use refusal::Refusal;
 pub use rehearsal::Rehearsal;
+pub use renamed::*;
 pub use replay::{Divergence, Replay};
 pub use row_map::RowMap;
 pub use rules::{Consequence, ENGINE, Mode, Rule, RuleFault, RuleProblem, RuleSet};
@@ -86,5 +88,5 @@ pub use simulation::{RuleDifference, Simulation};
 pub use state::Ledger;
 pub use store::{Change, ChangeRef, Changes, Direction, KeyRange, Lookups, MapStore, Row, Store, StoreFault, Table, WritableStore};
 pub use subject::Subject;
-pub use succession::{Ending, Inheritance, NoSuccessor, Sweep, Tally, close_log};
+pub use succession::{ChunkHasher, Inheritance, LogEnd, SuccessionError, Sweep, close_log};
 pub use target::event_targets;

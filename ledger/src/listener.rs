@@ -5,14 +5,14 @@ use v1::Severity;
 
 /// An outlet that subscribes to approval requests or findings.
 #[derive(Clone, Debug)]
-pub(crate) struct Listener {
+pub(crate) struct NoticeSubscriber {
     pub(crate) outlet_id: String,
     tenant_id: String,
     pub(crate) approvals: bool,
     findings_from: Option<Severity>,
 }
 
-impl Listener {
+impl NoticeSubscriber {
     pub(crate) fn of(outlet: &v1::Outlet) -> Option<Self> {
         let findings_from = Some(outlet.findings_from()).filter(|from| *from != Severity::Unspecified);
         wants_notices(outlet).then(|| Self {

@@ -5,12 +5,12 @@
 
 use crate::key::{self, RowKey};
 use crate::store::{Direction, KeyRange, Store, StoreFault, Table};
-use crate::writes::Writes;
+use crate::writes::WriteSet;
 
 /// Which list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-pub(crate) enum List {
+pub(crate) enum ListKind {
     /// Approval requests, by the requesting intent. The value is the request's row key.
     Approvals = 1,
     /// Holds, by their number.
@@ -32,7 +32,7 @@ pub(crate) fn session(tenant: &str, id: &str) -> String {
 
 /// Which rows a listing includes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Wanted {
+pub enum ListFilter {
     /// Only pending or active rows.
     Open,
     /// Also resolved or released rows.
@@ -42,21 +42,21 @@ pub enum Wanted {
 /// Whether a row is open or closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-pub(crate) enum State {
+pub(crate) enum ListState {
     Open = 0,
     Closed = 1,
 }
 
 /// A row's position in a list index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Place<'a> {
-    pub(crate) list: List,
+pub(crate) struct ListPosition<'a> {
+    pub(crate) list: ListKind,
     pub(crate) tenant: &'a str,
-    pub(crate) state: State,
+    pub(crate) state: ListState,
     pub(crate) number: u64,
 }
 
-impl Place<'_> {
+impl ListPosition<'_> {
     fn range(&self) -> RowKey {
         let mut key = RowKey::new();
         key.push(self.list as u8);
@@ -72,12 +72,12 @@ impl Place<'_> {
     }
 
     /// Inserts a row at this position.
-    pub(crate) fn enter<S: Store>(&self, writes: &mut Writes<'_, S>, row_key: &[u8]) {
+    pub(crate) fn enter<S: Store>(&self, writes: &mut WriteSet<'_, S>, row_key: &[u8]) {
         writes.put_bytes(Table::Listed, self.key(), row_key);
     }
 
     /// Removes the row at this position.
-    pub(crate) fn leave<S: Store>(&self, writes: &mut Writes<'_, S>) {
+    pub(crate) fn leave<S: Store>(&self, writes: &mut WriteSet<'_, S>) {
         writes.remove(Table::Listed, self.key());
     }
 }
@@ -85,21 +85,21 @@ impl Place<'_> {
 /// Returns at most `limit` numbers greater than `after` from the tenants' lists, in order, each with its value.
 pub(crate) fn page(
     store: &impl Store,
-    list: List,
+    list: ListKind,
     tenants: &[&str],
-    wanted: Wanted,
+    wanted: ListFilter,
     after: u64,
     limit: usize,
 ) -> Result<Vec<(u64, Vec<u8>)>, StoreFault> {
-    let states: &[State] = match wanted {
-        Wanted::Open => &[State::Open],
-        Wanted::Everything => &[State::Open, State::Closed],
+    let states: &[ListState] = match wanted {
+        ListFilter::Open => &[ListState::Open],
+        ListFilter::Everything => &[ListState::Open, ListState::Closed],
     };
     let mut found = Vec::new();
     for tenant in tenants.iter().copied() {
         for state in states.iter().copied() {
-            let from = Place { list, tenant, state, number: after.saturating_add(1) };
-            let range = KeyRange { from: &from.key(), to: &key::behind(&from.range()) };
+            let from = ListPosition { list, tenant, state, number: after.saturating_add(1) };
+            let range = KeyRange { from: &from.key(), to: &key::prefix_end(&from.range()) };
             for row in store.scan(Table::Listed, range, Direction::Ascending, limit)? {
                 let number = row.key.last_chunk().map(|number| u64::from_be_bytes(*number));
                 let damaged = || StoreFault::Damaged { table: Table::Listed, key: row.key.clone() };

@@ -7,9 +7,9 @@ mod encoding;
 
 use proofline_proto::{logs, v1};
 
-pub(crate) use self::encoding::Recorded;
-use self::encoding::{Layout, Position};
-use crate::carried::Carried;
+pub(crate) use self::encoding::EventEntry;
+use self::encoding::{EntryLayout, Position};
+use crate::carried::KeyPostings;
 use crate::entry::{self, damaged};
 use crate::frontier::Frontier;
 use crate::hash::{ContentHash, Hash, LogHash, STATE_HEAD_BYTES, TreeHash, facts_digests, state_digest};
@@ -17,16 +17,16 @@ use crate::ids::{EntryIndex, TreeSize, UnixNanos};
 use crate::key;
 use crate::limits::RECENT_ENTRIES_INHERITED;
 use crate::row::{self, HeadRow};
-use crate::session::{OpenSession, Sessions, Slot};
+use crate::session::{OpenSession, SessionCache, Slot};
 use crate::store::{Direction, KeyRange, Store, StoreFault, Table};
-use crate::writes::Writes;
+use crate::writes::WriteSet;
 
 /// Hashes in a tile row: C2SP tlog-tiles.
 pub(crate) const TILE_HASHES: u64 = 256;
 
 const _: () = assert!(logs::SPAN.is_multiple_of(TILE_HASHES), "every log begins at the edge of a tile");
 /// Buffer capacity retained between completions, in bytes.
-const ROOM_BYTES_MAX: usize = 1 << 20;
+const BUFFER_BYTES_MAX: usize = 1 << 20;
 
 /// The log's in-memory state between applies.
 #[derive(Clone, Debug)]
@@ -58,7 +58,7 @@ pub(crate) struct Log {
     edge: Vec<Hash>,
     digest: Hash,
     now: UnixNanos,
-    appended: Vec<Appended>,
+    appended: Vec<PendingEntry>,
     /// The appended entries, concatenated, with zeros in place of pending hashes.
     entries: Vec<u8>,
     /// Their digested writes, concatenated.
@@ -66,13 +66,13 @@ pub(crate) struct Log {
     /// Their exact facts.
     facts: Vec<u8>,
     /// The postings of new entries, if collection is enabled.
-    pub(crate) keys: Option<Carried>,
+    pub(crate) keys: Option<KeyPostings>,
 }
 
 /// An entry that has its index, without its hashes.
 #[derive(Clone, Debug)]
-struct Appended {
-    layout: Layout,
+struct PendingEntry {
+    layout: EntryLayout,
     /// Where its facts end.
     facts: usize,
     session: Option<Slot>,
@@ -82,12 +82,12 @@ struct Appended {
 }
 
 /// A non-event entry that has no index yet.
-pub(crate) struct Draft<'a> {
+pub(crate) struct EntryDraft<'a> {
     pub(crate) body: v1::entry_core::Body,
     pub(crate) session: Option<InSession<'a>>,
 }
 
-impl Draft<'_> {
+impl EntryDraft<'_> {
     /// An entry of no session.
     pub(crate) fn of(body: v1::entry_core::Body) -> Self {
         Self { body, session: None }
@@ -152,7 +152,7 @@ impl Log {
         self.first = logs::first(logs::number(origin));
         (self.tree, self.committed, self.end, self.now) = (Frontier::default(), self.first, None, now);
         self.edge.clear();
-        self.keys = self.keys.take().map(|_| Carried::default());
+        self.keys = self.keys.take().map(|_| KeyPostings::default());
     }
 
     pub(crate) fn root(&self) -> Hash {
@@ -179,7 +179,7 @@ impl Log {
     }
 
     /// Appends one entry. It is written once [`Self::complete`] made its hashes.
-    pub(crate) fn append<S: Store>(&mut self, writes: &mut Writes<'_, S>, draft: Draft<'_>) -> EntryIndex {
+    pub(crate) fn append<S: Store>(&mut self, writes: &mut WriteSet<'_, S>, draft: EntryDraft<'_>) -> EntryIndex {
         let index = self.next();
         let (session, slot) = draft.session.map(|of| of.enter(index)).unzip();
         let session = session.map(Position::into_message);
@@ -193,7 +193,12 @@ impl Log {
     }
 
     /// Like [`Self::append`], for an event entry.
-    pub(crate) fn append_event<S: Store>(&mut self, writes: &mut Writes<'_, S>, recorded: &Recorded<'_>, session: Option<InSession<'_>>) {
+    pub(crate) fn append_event<S: Store>(
+        &mut self,
+        writes: &mut WriteSet<'_, S>,
+        recorded: &EventEntry<'_>,
+        session: Option<InSession<'_>>,
+    ) {
         let index = self.next();
         let (session, slot) = session.map(|session| session.enter(index)).unzip();
         if let Some(keys) = &mut self.keys {
@@ -204,15 +209,15 @@ impl Log {
         self.end_entry(writes, layout, slot);
     }
 
-    fn end_entry<S: Store>(&mut self, writes: &mut Writes<'_, S>, layout: Layout, session: Option<Slot>) {
+    fn end_entry<S: Store>(&mut self, writes: &mut WriteSet<'_, S>, layout: EntryLayout, session: Option<Slot>) {
         self.written.extend_from_slice(&[0; STATE_HEAD_BYTES]);
         writes.end_entry(&mut self.written);
         let (facts, written) = (self.facts.len(), self.written.len());
-        self.appended.push(Appended { layout, facts, session, next_session: self.next_session, written });
+        self.appended.push(PendingEntry { layout, facts, session, next_session: self.next_session, written });
     }
 
     /// Returns an entry's core. Its facts digest is zeros until the entry is complete.
-    pub(crate) fn core<S: Store>(&self, writes: &Writes<'_, S>, index: EntryIndex) -> Result<Option<v1::EntryCore>, StoreFault> {
+    pub(crate) fn core<S: Store>(&self, writes: &WriteSet<'_, S>, index: EntryIndex) -> Result<Option<v1::EntryCore>, StoreFault> {
         let parsed = |exact: &[u8]| entry::parse(exact).map(|(_, core)| core).ok_or_else(|| damaged(index));
         let at = index.0.checked_sub(self.first + self.tree.size()).and_then(|at| usize::try_from(at).ok());
         match at.and_then(|at| self.appended.get(at)) {
@@ -227,7 +232,7 @@ impl Log {
     }
 
     /// Computes the leaves and digests of the appended entries, and writes them.
-    pub(crate) fn complete<S: Store>(&mut self, writes: &mut Writes<'_, S>, sessions: &mut Sessions) {
+    pub(crate) fn complete<S: Store>(&mut self, writes: &mut WriteSet<'_, S>, sessions: &mut SessionCache) {
         let mut appended = std::mem::take(&mut self.appended);
         let digests = facts_digests(&between(&self.facts, appended.iter().map(|of| of.facts)));
         appended.iter().zip(digests).for_each(|(of, digest)| of.layout.set_facts_digest(&mut self.entries, &digest));
@@ -250,7 +255,7 @@ impl Log {
         self.appended = appended;
     }
 
-    fn grow<S: Store>(&mut self, writes: &mut Writes<'_, S>, leaf: Hash) {
+    fn grow<S: Store>(&mut self, writes: &mut WriteSet<'_, S>, leaf: Hash) {
         let size = self.tree.size() + 1;
         self.edge.push(leaf);
         self.tree.push(leaf, |height, root| {
@@ -267,7 +272,7 @@ impl Log {
     }
 
     /// Writes the head row; once per apply, of entries that are complete.
-    pub(crate) fn save<S: Store>(&self, writes: &mut Writes<'_, S>) {
+    pub(crate) fn save<S: Store>(&self, writes: &mut WriteSet<'_, S>) {
         let head = HeadRow {
             origin: self.origin.clone(),
             apply_version: self.version,
@@ -299,7 +304,7 @@ impl<'a> InSession<'a> {
 /// Clears a reused buffer, shrinking it if it is unusually large.
 fn empty(buffer: &mut Vec<u8>) {
     buffer.clear();
-    buffer.shrink_to(ROOM_BYTES_MAX);
+    buffer.shrink_to(BUFFER_BYTES_MAX);
 }
 
 /// Splits concatenated bytes at the given end offsets.

@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use proofline_proto::{logs, v1};
 use sha2::{Digest as _, Sha256};
 
-use crate::signed::{self, Signed};
+use crate::signed::{self, SignatureCheck};
 
 /// Longest note, and most signature lines of it.
 const NOTE_BYTES_MAX: usize = 256 * 1024;
@@ -53,7 +53,7 @@ impl<'a> Note<'a> {
         let id = key_id(node);
         self.lines.iter().filter_map(|line| cosignature(line, &node.name, id)).any(|cosignature| {
             let message = format!("cosignature/v1\ntime {}\n{}", cosignature.unix_s, self.text);
-            signed::check(&node.public_key, message.as_bytes(), &cosignature.signature) == Signed::Authentic
+            signed::check(&node.public_key, message.as_bytes(), &cosignature.signature) == SignatureCheck::Authentic
         })
     }
 }

@@ -8,7 +8,7 @@ use proofline_proto::{logs, peer, v1};
 use prost::Message;
 use prost::bytes::Bytes;
 
-use crate::event::Rejected;
+use crate::event::EventRejection;
 use crate::frontier::Frontier;
 use crate::hash::{ContentHash, Hash, TreeHash, batch_digest};
 use crate::ids::{Epoch, Lane, Sequence, UnixNanos};
@@ -18,7 +18,7 @@ use crate::limits::{
 };
 use crate::question::check_question;
 use crate::refusal::Refusal;
-use crate::signed::{self, Signed};
+use crate::signed::{self, SignatureCheck};
 
 /// One parsed Raft entry. Parsing is total: unreadable input becomes an item that will be refused.
 #[derive(Clone, Debug)]
@@ -71,7 +71,7 @@ pub(crate) struct PreparedEvent {
     pub(crate) leaf: Hash,
     pub(crate) bytes: u64,
     /// The exact bytes, or the reason why it was originally rejected.
-    pub(crate) exact: Result<Bytes, Rejected>,
+    pub(crate) exact: Result<Bytes, EventRejection>,
     /// The sealed session, if that was the reason for rejection and the entry records it.
     pub(crate) sealed_session: String,
 }
@@ -138,7 +138,7 @@ impl PreparedGroup {
 }
 
 /// A partly prepared item of a group.
-enum Parsed {
+enum ParsedItem {
     Done(PreparedItem),
     Signed(SignedBatch),
 }
@@ -146,21 +146,21 @@ enum Parsed {
 /// Parses a group's items and batch-verifies their batch signatures, which takes half the time of checking each. On failure, falls back to
 /// individual checks.
 fn check_together(items: Vec<peer::Item>, origin: &str) -> Vec<PreparedItem> {
-    let parsed: Vec<Parsed> = items.into_iter().map(|item| Parsed::new(item, origin)).collect();
+    let parsed: Vec<ParsedItem> = items.into_iter().map(|item| ParsedItem::new(item, origin)).collect();
     let claims = parsed.iter().filter_map(|parsed| match parsed {
-        Parsed::Signed(batch) => Some(batch.claim()),
-        Parsed::Done(_) => None,
+        ParsedItem::Signed(batch) => Some(batch.claim()),
+        ParsedItem::Done(_) => None,
     });
     let together = signed::check_together(&claims.collect::<Vec<_>>());
     let item = |parsed| match (parsed, together) {
-        (Parsed::Done(item), _) => item,
-        (Parsed::Signed(batch), Signed::Authentic) => PreparedItem::Batch(batch.authentic()),
-        (Parsed::Signed(batch), Signed::Forged) => batch.check(origin).map_or_else(PreparedItem::Refused, PreparedItem::Batch),
+        (ParsedItem::Done(item), _) => item,
+        (ParsedItem::Signed(batch), SignatureCheck::Authentic) => PreparedItem::Batch(batch.authentic()),
+        (ParsedItem::Signed(batch), SignatureCheck::Forged) => batch.check(origin).map_or_else(PreparedItem::Refused, PreparedItem::Batch),
     };
     parsed.into_iter().map(item).collect()
 }
 
-impl Parsed {
+impl ParsedItem {
     fn new(item: peer::Item, origin: &str) -> Self {
         match item.item {
             Some(peer::item::Item::Batch(batch)) => {
@@ -212,8 +212,8 @@ impl SignedBatch {
 
     fn check(self, origin: &str) -> Result<PreparedBatch, Refusal> {
         match self.claim().check() {
-            Signed::Authentic => Ok(self.authentic()),
-            Signed::Forged => Err(Refusal::Forged { origin: origin.to_owned() }),
+            SignatureCheck::Authentic => Ok(self.authentic()),
+            SignatureCheck::Forged => Err(Refusal::Forged { origin: origin.to_owned() }),
         }
     }
 
@@ -326,8 +326,8 @@ impl PreparedOpenLane {
             return Err(Refusal::Malformed("nonce is not 16 bytes"));
         }
         match signed::check(&request.public_key, &signed::open_lane(origin, &request), &request.signature) {
-            Signed::Authentic => Ok(Self { log: logs::number(origin), request, lane }),
-            Signed::Forged => Err(Refusal::Forged { origin: origin.to_owned() }),
+            SignatureCheck::Authentic => Ok(Self { log: logs::number(origin), request, lane }),
+            SignatureCheck::Forged => Err(Refusal::Forged { origin: origin.to_owned() }),
         }
     }
 }
@@ -371,8 +371,8 @@ impl PreparedDelivery {
             return Err(Refusal::Malformed("the delivery has no result"));
         }
         match signed::check(&delivery.public_key, &signed::outlet_delivery(origin, &delivery), &delivery.signature) {
-            Signed::Authentic => Ok(Self { log: logs::number(origin), delivery }),
-            Signed::Forged => Err(Refusal::Forged { origin: origin.to_owned() }),
+            SignatureCheck::Authentic => Ok(Self { log: logs::number(origin), delivery }),
+            SignatureCheck::Forged => Err(Refusal::Forged { origin: origin.to_owned() }),
         }
     }
 }
@@ -415,8 +415,8 @@ impl PreparedAccess {
             return Err(Refusal::Malformed("the access has no kind, or its question is not what that kind asks"));
         }
         match signed::check(&access.public_key, &signed::access(origin, &access), &access.signature) {
-            Signed::Authentic => Ok(Self { log: logs::number(origin), access }),
-            Signed::Forged => Err(Refusal::Forged { origin: origin.to_owned() }),
+            SignatureCheck::Authentic => Ok(Self { log: logs::number(origin), access }),
+            SignatureCheck::Forged => Err(Refusal::Forged { origin: origin.to_owned() }),
         }
     }
 }
@@ -429,7 +429,7 @@ fn check_signatures(signed_command: &v1::SignedCommand, origin: &str) -> Result<
     let message = signed::command(signed_command);
     for one in &signed_command.signatures {
         signer_id(&one.operator_id)?;
-        if signed::check(&one.public_key, &message, &one.signature) == Signed::Forged {
+        if signed::check(&one.public_key, &message, &one.signature) == SignatureCheck::Forged {
             return Err(Refusal::Forged { origin: origin.to_owned() });
         }
     }

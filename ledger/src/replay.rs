@@ -10,7 +10,7 @@ use thiserror::Error;
 use v1::entry_core::Body;
 
 use crate::entry;
-use crate::event::Rejected;
+use crate::event::EventRejection;
 use crate::hash::Hash;
 use crate::ids::{EntryIndex, TreeSize, UnixNanos};
 use crate::key;
@@ -20,10 +20,10 @@ use crate::prepare::{
 };
 use crate::reads::listing;
 use crate::refusal::Refusal;
-use crate::replay::states::States;
+use crate::replay::states::StateDigests;
 use crate::state::Ledger;
 use crate::store::{Change, Changes, MapStore, StoreFault, Table, WritableStore};
-use crate::succession::{Ending, NoSuccessor, Tally, close_log};
+use crate::succession::{ChunkHasher, LogEnd, SuccessionError, close_log};
 
 /// The first difference between a log and its replay.
 #[derive(Debug, Error)]
@@ -88,8 +88,8 @@ pub struct Replay<S = MapStore> {
     ledger: Ledger,
     store: S,
     origin: String,
-    batch: Option<Pending>,
-    states: States,
+    batch: Option<PendingBatch>,
+    states: StateDigests,
     /// The signatures of upcoming batches, once any were supplied.
     signatures: Option<VecDeque<Vec<u8>>>,
     /// The number of entries pushed. The ledger may be ahead, because some submissions append derived entries.
@@ -98,7 +98,7 @@ pub struct Replay<S = MapStore> {
 
 /// A batch whose entries are not all pushed yet.
 #[derive(Debug)]
-struct Pending {
+struct PendingBatch {
     first: EntryIndex,
     at: v1::BatchPosition,
     time: UnixNanos,
@@ -139,7 +139,7 @@ impl<S: WritableStore> Replay<S> {
             store,
             origin: String::new(),
             batch: None,
-            states: States::default(),
+            states: StateDigests::default(),
             signatures: None,
             pushed: 0,
         })
@@ -175,7 +175,7 @@ impl<S: WritableStore> Replay<S> {
             Body::Event(event) => return self.push_event(index, time, event.at, PreparedEvent::new(event.event), exact),
             Body::Rejection(it) => {
                 let leaf = Hash::from_slice(&it.event_leaf).ok_or(Divergence::Unreadable(index))?;
-                let rejected = Err(Rejected::recorded(it.reason(), &it.field));
+                let rejected = Err(EventRejection::recorded(it.reason(), &it.field));
                 let event = PreparedEvent { leaf, bytes: it.event_bytes, exact: rejected, sealed_session: it.session_id };
                 return self.push_event(index, time, it.at, event, exact);
             }
@@ -229,10 +229,10 @@ impl<S: WritableStore> Replay<S> {
                 return Err(Divergence::OtherMap { index, size: TreeSize(end.0), recorded, computed });
             }
         }
-        let ending = Ending { order: before.order.ok_or(Divergence::Unreadable(index))?, checkpoint: before.checkpoint };
-        let changes = self.ledger.succeed(&self.store, Tally::default(), ending).map_err(|error| match error {
-            NoSuccessor::Refused(refusal) => Divergence::Refused { index, refusal },
-            NoSuccessor::Store(fault) => fault.into(),
+        let ending = LogEnd { order: before.order.ok_or(Divergence::Unreadable(index))?, checkpoint: before.checkpoint };
+        let changes = self.ledger.succeed(&self.store, ChunkHasher::default(), ending).map_err(|error| match error {
+            SuccessionError::Refused(refusal) => Divergence::Refused { index, refusal },
+            SuccessionError::Store(fault) => fault.into(),
         })?;
         self.store.leave_log()?;
         self.store.write(changes)?;
@@ -276,7 +276,7 @@ impl<S: WritableStore> Replay<S> {
         if self.batch.is_none() && index.0 != self.ledger.tree_size().0 {
             return Err(Divergence::Different(index));
         }
-        let new = || Pending { first: index, at, time, events: Vec::new(), entries: Vec::new() };
+        let new = || PendingBatch { first: index, at, time, events: Vec::new(), entries: Vec::new() };
         let pending = self.batch.get_or_insert_with(new);
         pending.events.push(event);
         pending.entries.push(exact);

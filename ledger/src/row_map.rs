@@ -7,7 +7,7 @@ use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;
 
 /// The capacity that a cleared map retains, in bytes.
-const ROOM_BYTES_MAX: usize = 4 << 20;
+const RETAINED_BYTES_MAX: usize = 4 << 20;
 
 /// Values by key, in insertion order. A value of `None` marks an absent row.
 #[derive(Debug, Default)]
@@ -15,13 +15,13 @@ pub struct RowMap {
     /// Each key, followed by its value. A row that outgrows its capacity moves to the end.
     bytes: Vec<u8>,
     rows: Vec<Extent>,
-    index: HashTable<Place>,
+    index: HashTable<RowId>,
     hasher: RandomState,
 }
 
 /// Identifies a row until the map is cleared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct Place(usize);
+pub(crate) struct RowId(usize);
 
 /// The offsets of a row in the arena.
 #[derive(Clone, Copy, Debug)]
@@ -30,7 +30,7 @@ struct Extent {
     value: usize,
     /// `None` for an absent row.
     end: Option<usize>,
-    room_end: usize,
+    capacity_end: usize,
 }
 
 #[allow(clippy::indexing_slicing, reason = "extents are made only here, of bytes that are there")]
@@ -39,7 +39,7 @@ impl Extent {
         let begin = bytes.len();
         bytes.extend_from_slice(key);
         bytes.extend_from_slice(value.unwrap_or_default());
-        Self { key: begin, value: begin + key.len(), end: value.map(|_| bytes.len()), room_end: bytes.len() }
+        Self { key: begin, value: begin + key.len(), end: value.map(|_| bytes.len()), capacity_end: bytes.len() }
     }
 
     #[inline]
@@ -54,13 +54,13 @@ impl Extent {
 
     fn set(&mut self, bytes: &mut Vec<u8>, value: Option<&[u8]>) {
         let new = value.unwrap_or_default();
-        if self.value + new.len() > self.room_end {
+        if self.value + new.len() > self.capacity_end {
             let key = bytes.len();
             bytes.extend_from_within(self.key..self.value);
             (self.key, self.value) = (key, bytes.len());
             // A row that grew is likely to grow again, so reserve extra capacity.
-            self.room_end = self.value + new.len() + new.len() / 2;
-            bytes.resize(self.room_end, 0);
+            self.capacity_end = self.value + new.len() + new.len() / 2;
+            bytes.resize(self.capacity_end, 0);
         }
         bytes[self.value..self.value + new.len()].copy_from_slice(new);
         self.end = value.map(|value| self.value + value.len());
@@ -93,31 +93,31 @@ impl RowMap {
 
     /// Returns the approximate memory use of the rows.
     pub(crate) fn bytes(&self) -> usize {
-        self.bytes.len() + self.rows.len() * (size_of::<Extent>() + 2 * size_of::<Place>())
+        self.bytes.len() + self.rows.len() * (size_of::<Extent>() + 2 * size_of::<RowId>())
     }
 
     #[inline]
-    pub(crate) fn find(&self, key: &[u8]) -> Option<Place> {
+    pub(crate) fn find(&self, key: &[u8]) -> Option<RowId> {
         self.index.find(self.hasher.hash_one(key), |place| self.key(*place) == key).copied()
     }
 
     #[inline]
-    pub(crate) fn key(&self, row_id: Place) -> &[u8] {
+    pub(crate) fn key(&self, row_id: RowId) -> &[u8] {
         self.rows[row_id.0].key(&self.bytes)
     }
 
     #[inline]
-    pub(crate) fn value(&self, row_id: Place) -> Option<&[u8]> {
+    pub(crate) fn value(&self, row_id: RowId) -> Option<&[u8]> {
         self.rows[row_id.0].value(&self.bytes)
     }
 
-    pub(crate) fn set(&mut self, row_id: Place, value: Option<&[u8]>) {
+    pub(crate) fn set(&mut self, row_id: RowId, value: Option<&[u8]>) {
         self.rows[row_id.0].set(&mut self.bytes, value);
     }
 
-    pub(crate) fn put(&mut self, key: &[u8], value: Option<&[u8]>) -> Place {
+    pub(crate) fn put(&mut self, key: &[u8], value: Option<&[u8]>) -> RowId {
         let Self { bytes, rows, index, hasher } = self;
-        let key_at = |place: &Place| rows[place.0].key(bytes);
+        let key_at = |place: &RowId| rows[place.0].key(bytes);
         match index.entry(hasher.hash_one(key), |place| key_at(place) == key, |place| hasher.hash_one(key_at(place))) {
             Entry::Occupied(found) => {
                 let place = *found.get();
@@ -125,21 +125,21 @@ impl RowMap {
                 place
             }
             Entry::Vacant(room) => {
-                room.insert(Place(rows.len()));
+                room.insert(RowId(rows.len()));
                 self.push(key, value)
             }
         }
     }
 
     /// Adds a row without indexing its key.
-    pub(crate) fn push(&mut self, key: &[u8], value: Option<&[u8]>) -> Place {
+    pub(crate) fn push(&mut self, key: &[u8], value: Option<&[u8]>) -> RowId {
         self.rows.push(Extent::append(&mut self.bytes, key, value));
-        Place(self.rows.len() - 1)
+        RowId(self.rows.len() - 1)
     }
 
     /// Removes all rows. Keeps the capacity unless it is unusually large, because released pages must be faulted in again.
     pub fn clear(&mut self) {
-        if self.bytes() > ROOM_BYTES_MAX {
+        if self.bytes() > RETAINED_BYTES_MAX {
             *self = Self::default();
         }
         self.bytes.clear();

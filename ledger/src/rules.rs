@@ -48,7 +48,7 @@ pub struct RuleSet {
     digest: Hash,
     rules: BTreeMap<String, Rule>,
     candidates: Vec<Candidate>,
-    by_action: HashMap<&'static str, OfAction>,
+    by_action: HashMap<&'static str, ActionRules>,
     groups: Entities,
     agent: EntityTypeName,
     session: EntityTypeName,
@@ -56,7 +56,7 @@ pub struct RuleSet {
 
 /// The rules that can match one action.
 #[derive(Debug)]
-struct OfAction {
+struct ActionRules {
     uid: EntityUid,
     /// Indexes into the list of candidates.
     candidates: Vec<usize>,
@@ -75,24 +75,24 @@ struct Candidate {
 
 /// A rule that matched an event, or failed to evaluate.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Fired<'a> {
+pub(crate) struct FiredRule<'a> {
     pub(crate) rule: &'a Rule,
-    pub(crate) because: Because,
+    pub(crate) because: FireReason,
 }
 
 /// Why a rule fired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Because {
+pub(crate) enum FireReason {
     Matched,
     Erred,
 }
 
-impl Fired<'_> {
+impl FiredRule<'_> {
     /// Returns the consequence.
     pub(crate) fn consequence(&self) -> Consequence {
         match self.because {
-            Because::Matched => self.rule.consequence,
-            Because::Erred => self.rule.on_error,
+            FireReason::Matched => self.rule.consequence,
+            FireReason::Erred => self.rule.on_error,
         }
     }
 
@@ -119,7 +119,7 @@ impl RuleSet {
             let applies = |(_, (policy, _)): &(usize, &(Policy, Rule))| check::applies(policy, &uid, &checked.groups);
             let candidates: Vec<usize> = checked.policies.iter().enumerate().filter(applies).map(|(at, _)| at).collect();
             if !candidates.is_empty() {
-                by_action.insert(action, OfAction { uid, candidates });
+                by_action.insert(action, ActionRules { uid, candidates });
             }
         }
         let candidate = |(policy, rule): &(Policy, Rule)| {
@@ -177,7 +177,7 @@ impl RuleSet {
         self.by_action.get(action).into_iter().flat_map(|of| self.of_action(of)).map(|candidate| candidate.id.as_str()).collect()
     }
 
-    fn of_action<'a>(&'a self, action_rules: &'a OfAction) -> impl Iterator<Item = &'a Candidate> {
+    fn of_action<'a>(&'a self, action_rules: &'a ActionRules) -> impl Iterator<Item = &'a Candidate> {
         action_rules.candidates.iter().filter_map(|at| self.candidates.get(*at))
     }
 
@@ -190,7 +190,7 @@ impl RuleSet {
     /// Returns whether the set denies even an unremarkable event, for every action.
     #[must_use]
     pub fn denies_everything(&self) -> bool {
-        on_deep_stack(|| ACTIONS.iter().all(|(action, _)| self.fired(&unremarkable(action)).iter().any(Fired::denies)))
+        on_deep_stack(|| ACTIONS.iter().all(|(action, _)| self.fired(&unremarkable(action)).iter().any(FiredRule::denies)))
     }
 
     /// Returns the ids of the rules that fire on these facts, whatever their consequence.
@@ -202,30 +202,30 @@ impl RuleSet {
     /// Returns whether a rule denies an event with these facts.
     #[must_use]
     pub fn denies(&self, facts: &v1::Facts) -> bool {
-        on_deep_stack(|| self.fired(facts).iter().any(Fired::denies))
+        on_deep_stack(|| self.fired(facts).iter().any(FiredRule::denies))
     }
 
     /// Evaluates the rules for the facts' action, and returns those that fire, sorted by id.
-    pub(crate) fn fired(&self, facts: &v1::Facts) -> Vec<Fired<'_>> {
+    pub(crate) fn fired(&self, facts: &v1::Facts) -> Vec<FiredRule<'_>> {
         let Some(of) = self.by_action.get(facts.action.as_str()) else { return Vec::new() };
-        let mut fired: BTreeMap<&str, Fired<'_>> = BTreeMap::new();
+        let mut fired: BTreeMap<&str, FiredRule<'_>> = BTreeMap::new();
         for candidate in self.of_action(of).filter(|it| it.guard.may_match(facts)) {
-            if let (Some(because), Some(rule)) = (self.ask(&of.uid, candidate, facts), self.rules.get(&candidate.id)) {
-                fired.insert(&rule.id, Fired { rule, because });
+            if let (Some(because), Some(rule)) = (self.evaluate_rule(&of.uid, candidate, facts), self.rules.get(&candidate.id)) {
+                fired.insert(&rule.id, FiredRule { rule, because });
             }
         }
         fired.into_values().collect()
     }
 
     /// Evaluates one rule with the engine.
-    fn ask(&self, action: &EntityUid, candidate: &Candidate, facts: &v1::Facts) -> Option<Because> {
+    fn evaluate_rule(&self, action: &EntityUid, candidate: &Candidate, facts: &v1::Facts) -> Option<FireReason> {
         // Building the request cannot fail for any facts. If it did, that would be a rule error.
-        let Some(request) = self.request(action, candidate, facts) else { return Some(Because::Erred) };
+        let Some(request) = self.request(action, candidate, facts) else { return Some(FireReason::Erred) };
         let response = Authorizer::new().is_authorized(&request, &candidate.policies, &self.groups);
         let has_erred = response.diagnostics().errors().next().is_some();
         match response.decision() {
-            Decision::Deny => Some(Because::Matched),
-            Decision::Allow => has_erred.then_some(Because::Erred),
+            Decision::Deny => Some(FireReason::Matched),
+            Decision::Allow => has_erred.then_some(FireReason::Erred),
         }
     }
 

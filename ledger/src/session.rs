@@ -6,9 +6,9 @@ use foldhash::{HashMap, HashMapExt as _};
 
 use proofline_proto::{logs, v1};
 
-use self::binding::Rebound;
-pub(crate) use self::binding::{Claim, NextSession};
-use crate::fact_rows::KnownTraits;
+use self::binding::BindingChange;
+pub(crate) use self::binding::{NextSession, SessionClaim};
+use crate::fact_rows::CachedTraits;
 use crate::frontier::Frontier;
 use crate::hash::{ContentHash, Hash};
 use crate::ids::{EntryIndex, Position, SessionOrdinal};
@@ -16,7 +16,7 @@ use crate::key::{self, RowKey};
 use crate::limits::{SESSION_CHUNK_LEAVES, SESSION_DEPTH_MAX, SESSION_USES_MAX};
 use crate::row::{self, AwaitedRow, SessionHeadRow, SessionRow, UsesRow};
 use crate::store::{Store, StoreFault, Table};
-use crate::writes::Writes;
+use crate::writes::WriteSet;
 
 /// Maximum cached sessions; past this the cache is cleared.
 const CACHED_MAX: usize = 50_000;
@@ -39,7 +39,7 @@ pub(crate) struct OpenSession {
     pub(crate) earlier: Option<Box<v1::EarlierSession>>,
     uses: UsesRow,
     shared: Option<(u64, Vec<u64>)>,
-    traits: Option<Box<KnownTraits>>,
+    traits: Option<Box<CachedTraits>>,
     /// An entry was added since the head row was written.
     has_grown: bool,
     slot: Slot,
@@ -66,7 +66,7 @@ impl OpenSession {
         }
     }
 
-    fn load<S: Store>(writes: &Writes<'_, S>, key: &[u8]) -> Result<Option<Self>, StoreFault> {
+    fn load<S: Store>(writes: &WriteSet<'_, S>, key: &[u8]) -> Result<Option<Self>, StoreFault> {
         let Some(binding) = writes.read::<SessionRow>(Table::Sessions, key)? else { return Ok(None) };
         let head_key = key::session_head(SessionOrdinal(binding.ordinal));
         let head: SessionHeadRow = writes.read(Table::SessionHeads, &head_key)?.unwrap_or_default();
@@ -119,7 +119,7 @@ impl OpenSession {
     /// Records credentials and agent instances up to the limit, and returns those that are new to the session.
     pub(crate) fn note_uses<'a, S: Store>(
         &mut self,
-        writes: &mut Writes<'_, S>,
+        writes: &mut WriteSet<'_, S>,
         shown: &'a [(v1::TargetKind, String)],
         tokens: impl Iterator<Item = (&'a String, &'a String)>,
     ) -> Vec<&'a (v1::TargetKind, String)> {
@@ -186,7 +186,7 @@ impl OpenSession {
     }
 
     /// Adds the leaves of the pending entries, and returns the session root after each.
-    fn extend<S: Store>(&mut self, writes: &mut Writes<'_, S>, entries: &[(EntryIndex, Hash)]) -> Vec<Hash> {
+    fn extend<S: Store>(&mut self, writes: &mut WriteSet<'_, S>, entries: &[(EntryIndex, Hash)]) -> Vec<Hash> {
         let ordinal = SessionOrdinal(self.binding.ordinal);
         for (position, (index, leaf)) in (self.tree.size()..).zip(entries) {
             let value = key::join(&[&index.0.to_be_bytes(), &leaf.0]);
@@ -203,7 +203,7 @@ impl OpenSession {
     }
 
     /// Writes the head row, which the entries determine.
-    fn save<S: Store>(&mut self, writes: &mut Writes<'_, S>) {
+    fn save<S: Store>(&mut self, writes: &mut WriteSet<'_, S>) {
         self.has_grown = false;
         let head = SessionHeadRow {
             size: self.tree.size(),
@@ -218,7 +218,7 @@ impl OpenSession {
 
 /// A cache of the sessions in use.
 #[derive(Debug, Default)]
-pub(crate) struct Sessions {
+pub(crate) struct SessionCache {
     /// Number of the log.
     log: u32,
     slots: HashMap<Vec<u8>, Slot>,
@@ -229,7 +229,7 @@ pub(crate) struct Sessions {
     traits_bytes: usize,
 }
 
-impl Sessions {
+impl SessionCache {
     pub(crate) fn of_log(log: u32) -> Self {
         Self { log, ..Self::default() }
     }
@@ -246,14 +246,14 @@ impl Sessions {
     }
 
     /// Writes the heads of the sessions that grew; once per apply.
-    pub(crate) fn save<S: Store>(&mut self, writes: &mut Writes<'_, S>) {
+    pub(crate) fn save<S: Store>(&mut self, writes: &mut WriteSet<'_, S>) {
         for slot in std::mem::take(&mut self.grown) {
             self.open.get_mut(slot.0).into_iter().for_each(|session| session.save(writes));
         }
     }
 
     /// Returns a session that exists, to which an entry is added next.
-    pub(crate) fn grow<S: Store>(&mut self, writes: &Writes<'_, S>, key: &[u8]) -> Result<Option<&mut OpenSession>, StoreFault> {
+    pub(crate) fn grow<S: Store>(&mut self, writes: &WriteSet<'_, S>, key: &[u8]) -> Result<Option<&mut OpenSession>, StoreFault> {
         Ok(self.slot(writes, key)?.and_then(|slot| self.grow_at(slot)))
     }
 
@@ -273,7 +273,7 @@ impl Sessions {
     }
 
     /// Caches the traits of the session in a slot, if they are small.
-    pub(crate) fn keep_traits(&mut self, slot: Slot, known: Box<KnownTraits>) {
+    pub(crate) fn keep_traits(&mut self, slot: Slot, known: Box<CachedTraits>) {
         let Some(session) = self.open.get_mut(slot.0) else { return };
         let bytes = known.bytes();
         if bytes <= TRAITS_OF_ONE_MAX {
@@ -283,7 +283,7 @@ impl Sessions {
     }
 
     /// Takes the cached traits of the session in a slot, to be returned later.
-    pub(crate) fn take_traits(&mut self, slot: Slot) -> Box<KnownTraits> {
+    pub(crate) fn take_traits(&mut self, slot: Slot) -> Box<CachedTraits> {
         // Uncached traits were not counted.
         let Some(known) = self.open.get_mut(slot.0).and_then(|session| session.traits.take()) else { return Box::default() };
         self.traits_bytes = self.traits_bytes.saturating_sub(known.bytes());
@@ -293,7 +293,7 @@ impl Sessions {
     /// Adds the leaves of entries to their sessions, and returns the session root after each entry that has a session.
     pub(crate) fn extend<S: Store>(
         &mut self,
-        writes: &mut Writes<'_, S>,
+        writes: &mut WriteSet<'_, S>,
         entries: impl Iterator<Item = (Option<Slot>, EntryIndex, Hash)>,
     ) -> Vec<Option<Hash>> {
         let (mut roots, mut of_sessions) = (Vec::new(), Vec::new());
@@ -315,11 +315,11 @@ impl Sessions {
     }
 
     /// Returns a session that exists.
-    pub(crate) fn find<S: Store>(&mut self, writes: &Writes<'_, S>, key: &[u8]) -> Result<Option<&mut OpenSession>, StoreFault> {
+    pub(crate) fn find<S: Store>(&mut self, writes: &WriteSet<'_, S>, key: &[u8]) -> Result<Option<&mut OpenSession>, StoreFault> {
         Ok(self.slot(writes, key)?.and_then(|slot| self.open.get_mut(slot.0)))
     }
 
-    fn slot<S: Store>(&mut self, writes: &Writes<'_, S>, key: &[u8]) -> Result<Option<Slot>, StoreFault> {
+    fn slot<S: Store>(&mut self, writes: &WriteSet<'_, S>, key: &[u8]) -> Result<Option<Slot>, StoreFault> {
         if let Some(slot) = self.slots.get(key) {
             return Ok(Some(*slot));
         }
@@ -336,8 +336,8 @@ impl Sessions {
     /// Returns the slot of a claim's session, creating the session on its first entry, or the reason for rejecting the claim.
     pub(crate) fn enter<S: Store>(
         &mut self,
-        writes: &mut Writes<'_, S>,
-        claim: Claim<'_>,
+        writes: &mut WriteSet<'_, S>,
+        claim: SessionClaim<'_>,
         next: &mut NextSession<'_>,
     ) -> Result<Result<Slot, v1::RejectionReason>, StoreFault> {
         let key = key::scoped(claim.tenant, claim.id);
@@ -354,8 +354,8 @@ impl Sessions {
             return Err(StoreFault::Damaged { table: Table::Sessions, key: key.to_vec() });
         };
         Ok(match session.admit(claim) {
-            Ok(Rebound::Nothing) => Ok(session.slot),
-            Ok(Rebound::Late) => {
+            Ok(BindingChange::Nothing) => Ok(session.slot),
+            Ok(BindingChange::Late) => {
                 writes.put(Table::Sessions, key, &session.binding);
                 Ok(session.slot)
             }
@@ -367,8 +367,8 @@ impl Sessions {
     /// of its subtree is stored. Its arrival can then neither close a cycle nor exceed the depth limit.
     fn place_below_parent<S: Store>(
         &mut self,
-        writes: &mut Writes<'_, S>,
-        claim: Claim<'_>,
+        writes: &mut WriteSet<'_, S>,
+        claim: SessionClaim<'_>,
         key: &[u8],
     ) -> Result<Result<(), v1::RejectionReason>, StoreFault> {
         let below = writes.read::<AwaitedRow>(Table::AwaitedParents, key)?.map_or(0, |row| row.height);
@@ -398,7 +398,7 @@ impl Sessions {
     }
 }
 
-fn await_parent<S: Store>(writes: &mut Writes<'_, S>, key: RowKey, height: u32) -> Result<(), StoreFault> {
+fn await_parent<S: Store>(writes: &mut WriteSet<'_, S>, key: RowKey, height: u32) -> Result<(), StoreFault> {
     let known = writes.read::<AwaitedRow>(Table::AwaitedParents, &key)?.map_or(0, |row| row.height);
     if height > known {
         writes.put(Table::AwaitedParents, key, &AwaitedRow { height });
@@ -410,21 +410,21 @@ fn await_parent<S: Store>(writes: &mut Writes<'_, S>, key: RowKey, height: u32) 
 mod tests {
     use super::*;
 
-    fn hold(sessions: &mut Sessions, number: usize) -> Slot {
+    fn hold(sessions: &mut SessionCache, number: usize) -> Slot {
         sessions.hold(&number.to_be_bytes(), OpenSession::new(SessionRow::default()))
     }
 
     #[test]
     fn traits_are_counted_as_long_as_they_are_held() {
-        let mut sessions = Sessions::default();
+        let mut sessions = SessionCache::default();
         let (one, other) = (hold(&mut sessions, 1), hold(&mut sessions, 2));
-        sessions.keep_traits(one, KnownTraits::of_row(vec![1; 100]));
+        sessions.keep_traits(one, CachedTraits::of_row(vec![1; 100]));
         let held = sessions.traits_bytes;
-        assert_eq!(held, KnownTraits::of_row(vec![1; 100]).bytes());
+        assert_eq!(held, CachedTraits::of_row(vec![1; 100]).bytes());
         for _ in 0..9 {
             let unknown = sessions.take_traits(other);
-            assert_eq!(unknown.bytes(), KnownTraits::default().bytes());
-            sessions.keep_traits(other, KnownTraits::of_row(vec![1; TRAITS_OF_ONE_MAX]));
+            assert_eq!(unknown.bytes(), CachedTraits::default().bytes());
+            sessions.keep_traits(other, CachedTraits::of_row(vec![1; TRAITS_OF_ONE_MAX]));
             assert_eq!(sessions.traits_bytes, held, "what is not held is not counted, in or out");
         }
         assert_eq!(sessions.take_traits(one).bytes(), held);
@@ -434,10 +434,10 @@ mod tests {
     #[test]
     fn too_much_of_traits_is_forgotten_between_two_applies() {
         let row = vec![1; TRAITS_OF_ONE_MAX / 2 - 512];
-        let mut sessions = Sessions::default();
+        let mut sessions = SessionCache::default();
         for number in 0..TRAITS_BYTES_MAX / (2 * row.len()) {
             let slot = hold(&mut sessions, number);
-            sessions.keep_traits(slot, KnownTraits::of_row(row.clone()));
+            sessions.keep_traits(slot, CachedTraits::of_row(row.clone()));
         }
         assert!(sessions.traits_bytes > TRAITS_BYTES_MAX, "{}", sessions.traits_bytes);
         sessions.trim();

@@ -7,7 +7,7 @@ use crate::ids::EntryIndex;
 use crate::key::{self, RowKey};
 use crate::limits::{AGENT_SET_MAX, ID_BYTES_MAX, SESSION_SET_MAX};
 use crate::store::{Store, StoreFault, Table};
-use crate::writes::Writes;
+use crate::writes::WriteSet;
 
 /// The kind of set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,14 +37,14 @@ const _: () = assert!(matches!(crate::store::CALLS.1.from, [set] if *set == Set:
 
 /// Whether a session or only its descendants accessed a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Touched {
+pub(crate) enum AccessScope {
     /// Only descendants.
     Below,
     /// The session itself.
     Here,
 }
 
-impl Touched {
+impl AccessScope {
     fn byte(self) -> u8 {
         match self {
             Self::Below => 1,
@@ -62,22 +62,27 @@ fn row_key(set: Set, scope: &[u8], member: Member) -> RowKey {
 }
 
 /// Returns whether a session or only its descendants accessed a member.
-pub(crate) fn touched<S: Store>(writes: &Writes<'_, S>, set: Set, scope: &[u8], member: Member) -> Result<Option<Touched>, StoreFault> {
-    let by = |value: &[u8]| if value.first() == Some(&Touched::Here.byte()) { Touched::Here } else { Touched::Below };
+pub(crate) fn touched<S: Store>(
+    writes: &WriteSet<'_, S>,
+    set: Set,
+    scope: &[u8],
+    member: Member,
+) -> Result<Option<AccessScope>, StoreFault> {
+    let by = |value: &[u8]| if value.first() == Some(&AccessScope::Here.byte()) { AccessScope::Here } else { AccessScope::Below };
     writes.look(Table::Members, &row_key(set, scope, member), |row| Ok(row.map(by)))
 }
 
-pub(crate) fn touch<S: Store>(writes: &mut Writes<'_, S>, set: Set, scope: &[u8], member: Member, by: Touched) {
+pub(crate) fn touch<S: Store>(writes: &mut WriteSet<'_, S>, set: Set, scope: &[u8], member: Member, by: AccessScope) {
     writes.put_bytes(Table::Members, row_key(set, scope, member), vec![by.byte()]);
 }
 
 /// Returns every member of a set of a session.
-pub(crate) fn members<S: Store>(writes: &Writes<'_, S>, set: Set, scope: &[u8]) -> Result<Vec<Member>, StoreFault> {
+pub(crate) fn members<S: Store>(writes: &WriteSet<'_, S>, set: Set, scope: &[u8]) -> Result<Vec<Member>, StoreFault> {
     first_members(writes, set, scope, usize::try_from(SESSION_SET_MAX).unwrap_or(usize::MAX))
 }
 
 /// Returns members of a set, at most `limit` of them.
-pub(crate) fn first_members<S: Store>(writes: &Writes<'_, S>, set: Set, scope: &[u8], limit: usize) -> Result<Vec<Member>, StoreFault> {
+pub(crate) fn first_members<S: Store>(writes: &WriteSet<'_, S>, set: Set, scope: &[u8], limit: usize) -> Result<Vec<Member>, StoreFault> {
     let prefix = prefix(set, scope);
     let rows = writes.members_under(&prefix, limit)?;
     let member = |key: &Vec<u8>| key.get(prefix.len()..).and_then(|tail| tail.try_into().ok()).map(Member);
@@ -86,7 +91,7 @@ pub(crate) fn first_members<S: Store>(writes: &Writes<'_, S>, set: Set, scope: &
 
 /// Whether a member was new to a set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Entered {
+pub(crate) enum InsertOutcome {
     New,
     Known,
     /// New, but not stored because the set is full.
@@ -94,44 +99,44 @@ pub(crate) enum Entered {
 }
 
 /// Returns whether a member is in a set.
-pub(crate) fn knows<S: Store>(writes: &Writes<'_, S>, set: Set, scope: &[u8], member: Member) -> Result<bool, StoreFault> {
+pub(crate) fn knows<S: Store>(writes: &WriteSet<'_, S>, set: Set, scope: &[u8], member: Member) -> Result<bool, StoreFault> {
     writes.has(Table::Members, &row_key(set, scope, member))
 }
 
 /// Inserts a member into a set that has `size` members.
 pub(crate) fn enter<S: Store>(
-    writes: &mut Writes<'_, S>,
+    writes: &mut WriteSet<'_, S>,
     set: Set,
     scope: &[u8],
     member: Member,
     size: u64,
-) -> Result<Entered, StoreFault> {
+) -> Result<InsertOutcome, StoreFault> {
     let key = row_key(set, scope, member);
     if writes.has(Table::Members, &key)? {
-        return Ok(Entered::Known);
+        return Ok(InsertOutcome::Known);
     }
     let is_of_agent = matches!(set, Set::AgentResources | Set::AgentTools | Set::AgentServers | Set::AgentCredentials);
     if size >= if is_of_agent { AGENT_SET_MAX } else { SESSION_SET_MAX } {
-        return Ok(Entered::Full);
+        return Ok(InsertOutcome::Full);
     }
-    writes.put_bytes(Table::Members, key, vec![Touched::Here.byte()]);
-    Ok(Entered::New)
+    writes.put_bytes(Table::Members, key, vec![AccessScope::Here.byte()]);
+    Ok(InsertOutcome::New)
 }
 
 /// The sentinel turn for a resource that the session only knows from its own write, and never read.
 const OWN_WRITE: u64 = u64::MAX;
 
 /// Returns the turn in which a session first read a resource, or `OWN_WRITE`.
-pub(crate) fn turn_of_read<S: Store>(writes: &Writes<'_, S>, scope: &[u8], uri: &str) -> Result<Option<u64>, StoreFault> {
+pub(crate) fn turn_of_read<S: Store>(writes: &WriteSet<'_, S>, scope: &[u8], uri: &str) -> Result<Option<u64>, StoreFault> {
     turn_at(writes, &row_key(Set::SessionReads, scope, writes.member(uri)))
 }
 
-fn turn_at<S: Store>(writes: &Writes<'_, S>, key: &[u8]) -> Result<Option<u64>, StoreFault> {
+fn turn_at<S: Store>(writes: &WriteSet<'_, S>, key: &[u8]) -> Result<Option<u64>, StoreFault> {
     writes.look(Table::Members, key, |row| Ok(row.and_then(|value| value.try_into().ok()).map(u64::from_be_bytes)))
 }
 
 /// Records the first read of a resource, and returns whether this was it.
-pub(crate) fn note_read<S: Store>(writes: &mut Writes<'_, S>, scope: &[u8], uri: &str, turn: u64) -> Result<bool, StoreFault> {
+pub(crate) fn note_read<S: Store>(writes: &mut WriteSet<'_, S>, scope: &[u8], uri: &str, turn: u64) -> Result<bool, StoreFault> {
     let key = row_key(Set::SessionReads, scope, writes.member(uri));
     let is_first = turn_at(writes, &key)?.is_none_or(|known| known == OWN_WRITE);
     if is_first {
@@ -141,7 +146,7 @@ pub(crate) fn note_read<S: Store>(writes: &mut Writes<'_, S>, scope: &[u8], uri:
 }
 
 /// Records a resource returned by the outcome of the session's own write.
-pub(crate) fn note_shown<S: Store>(writes: &mut Writes<'_, S>, scope: &[u8], uri: &str) -> Result<(), StoreFault> {
+pub(crate) fn note_shown<S: Store>(writes: &mut WriteSet<'_, S>, scope: &[u8], uri: &str) -> Result<(), StoreFault> {
     let key = row_key(Set::SessionReads, scope, writes.member(uri));
     if turn_at(writes, &key)?.is_none() {
         writes.put_bytes(Table::Members, key, OWN_WRITE.to_be_bytes());
@@ -150,12 +155,12 @@ pub(crate) fn note_shown<S: Store>(writes: &mut Writes<'_, S>, scope: &[u8], uri
 }
 
 /// The key of the calls of a session that share an id or a content.
-pub(crate) fn calls<S: Store>(writes: &Writes<'_, S>, scope: &[u8], name: &str) -> RowKey {
+pub(crate) fn calls<S: Store>(writes: &WriteSet<'_, S>, scope: &[u8], name: &str) -> RowKey {
     row_key(Set::SessionCalls, scope, writes.member(name))
 }
 
 /// The key of a row about a name that may be long.
-pub(crate) fn named<S: Store>(writes: &Writes<'_, S>, tenant: &str, name: &str) -> RowKey {
+pub(crate) fn named<S: Store>(writes: &WriteSet<'_, S>, tenant: &str, name: &str) -> RowKey {
     of_member(tenant, writes.member(name))
 }
 
@@ -191,13 +196,13 @@ pub(crate) fn joined(one: &str, other: &str) -> String {
 /// Whether an intent was allowed. Each value has its own row, so a write needs no read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-pub(crate) enum Granted {
+pub(crate) enum IntentAllowed {
     No = 0,
     Yes = 1,
 }
 
 /// The key of an intent.
-pub(crate) fn intent(tenant: &str, session: &str, event_id: &[u8], granted: Granted) -> RowKey {
+pub(crate) fn intent(tenant: &str, session: &str, event_id: &[u8], granted: IntentAllowed) -> RowKey {
     key::join(&[&key::length(tenant), tenant.as_bytes(), &key::length(session), session.as_bytes(), event_id, &[granted as u8]])
 }
 
@@ -206,7 +211,7 @@ pub(crate) fn unresolved(tenant: &str, index: EntryIndex) -> RowKey {
 }
 
 /// Reads a key that [`unresolved`] made.
-pub(crate) fn unresolved_place(key: &[u8]) -> Option<(&str, EntryIndex)> {
+pub(crate) fn parse_unresolved(key: &[u8]) -> Option<(&str, EntryIndex)> {
     let (tenant, index) = key.split_last_chunk()?;
     let tenant = std::str::from_utf8(tenant.get(2..)?).ok()?;
     Some((tenant, EntryIndex(u64::from_be_bytes(*index))))

@@ -134,7 +134,7 @@ pub fn access(origin: &str, record: &v1::AccessRecorded) -> Vec<u8> {
 
 /// The result of a signature check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Signed {
+pub enum SignatureCheck {
     /// The key signed these bytes.
     Authentic,
     /// It did not, or the key or the signature is malformed or weak.
@@ -155,13 +155,13 @@ pub struct Claim<'a> {
 impl Claim<'_> {
     /// Checks the signature as `verify_strict` does. A pure function of the claim.
     #[must_use]
-    pub fn check(&self) -> Signed {
+    pub fn check(&self) -> SignatureCheck {
         // `verify` passes only the canonical encoding of R, so its bytes tell whether it has small order. `verify_strict` takes a
         // square root for that: a fifth of the check.
         let holds = |(key, signature): &(VerifyingKey, Signature)| key.verify(self.message, signature).is_ok();
         match self.parse().filter(holds) {
-            Some((_, signature)) if !OF_SMALL_ORDER.contains(signature.r_bytes()) => Signed::Authentic,
-            _ => Signed::Forged,
+            Some((_, signature)) if !OF_SMALL_ORDER.contains(signature.r_bytes()) => SignatureCheck::Authentic,
+            _ => SignatureCheck::Forged,
         }
     }
 
@@ -198,7 +198,7 @@ fn decompressed(bytes: &[u8; 32]) -> Option<VerifyingKey> {
 
 /// Checks one Ed25519 signature as `verify_strict` does. A pure function of its arguments.
 #[must_use]
-pub fn check(public_key: &[u8], message: &[u8], signature: &[u8]) -> Signed {
+pub fn check(public_key: &[u8], message: &[u8], signature: &[u8]) -> SignatureCheck {
     Claim { public_key, message, signature }.check()
 }
 
@@ -212,14 +212,14 @@ const TOGETHER_MIN: usize = 4;
 /// key has a small-order component. A passing batch implies that each claim is valid, with one exception that only the key holder can
 /// create: a signature that differs from a valid one by a small-order point. So this may repeat a strict check, but not replace it.
 #[must_use]
-pub fn check_together(claims: &[Claim<'_>]) -> Signed {
+pub fn check_together(claims: &[Claim<'_>]) -> SignatureCheck {
     if claims.len() < TOGETHER_MIN {
-        return Signed::Forged;
+        return SignatureCheck::Forged;
     }
     let parsed = claims.iter().map(Claim::parse);
-    let Some((keys, signatures)) = parsed.collect::<Option<(Vec<_>, Vec<_>)>>() else { return Signed::Forged };
+    let Some((keys, signatures)) = parsed.collect::<Option<(Vec<_>, Vec<_>)>>() else { return SignatureCheck::Forged };
     let messages: Vec<&[u8]> = claims.iter().map(|claim| claim.message).collect();
-    if combined::holds(&messages, &signatures, &keys) { Signed::Authentic } else { Signed::Forged }
+    if combined::holds(&messages, &signatures, &keys) { SignatureCheck::Authentic } else { SignatureCheck::Forged }
 }
 
 /// Returns whether a key may be registered: a canonical point that is not of small order.
@@ -231,6 +231,10 @@ pub fn is_strong_key(public_key: &[u8]) -> bool {
         .and_then(|bytes| VerifyingKey::from_bytes(bytes).ok())
         .is_some_and(|key| !key.is_weak() && key.to_edwards().compress().as_bytes() == public_key)
 }
+
+// The name in earlier releases.
+#[doc(hidden)]
+pub use self::SignatureCheck as Signed;
 
 #[cfg(test)]
 mod tests {
@@ -259,7 +263,7 @@ mod tests {
         (0..count).map(make).collect()
     }
 
-    fn together(made: &[Made]) -> Signed {
+    fn together(made: &[Made]) -> SignatureCheck {
         let claims = made.iter().map(|of| Claim { public_key: &of.public_key, message: &of.message, signature: &of.signature });
         check_together(&claims.collect::<Vec<_>>())
     }
@@ -278,7 +282,11 @@ mod tests {
                 let signature = Signature::from_components(r, (Scalar::from(nonce) + k * Scalar::from(secret)).to_bytes());
                 let key = VerifyingKey::from_bytes(&public_key).unwrap();
                 let is_strict = key.verify_strict(&message, &signature).is_ok();
-                assert_eq!(check(&public_key, &message, &signature.to_bytes()) == Signed::Authentic, is_strict, "{key:?} {signature:?}");
+                assert_eq!(
+                    check(&public_key, &message, &signature.to_bytes()) == SignatureCheck::Authentic,
+                    is_strict,
+                    "{key:?} {signature:?}"
+                );
                 passed += usize::from(is_strict);
                 only_lax.extend((nonce == 0 && key.verify(&message, &signature).is_ok()).then_some(r));
             }
@@ -290,7 +298,7 @@ mod tests {
     #[test]
     fn claims_that_hold_each_hold_together() {
         for count in 4..=70 {
-            assert_eq!(together(&made(count)), Signed::Authentic, "{count}");
+            assert_eq!(together(&made(count)), SignatureCheck::Authentic, "{count}");
         }
     }
 
@@ -300,14 +308,14 @@ mod tests {
             for byte in [0, 31, 32, 63] {
                 let mut claims = made(9);
                 claims[place].signature[byte] ^= 1;
-                assert_eq!(together(&claims), Signed::Forged, "signature {place}, byte {byte}");
+                assert_eq!(together(&claims), SignatureCheck::Forged, "signature {place}, byte {byte}");
             }
             let mut claims = made(9);
             claims[place].message[7] ^= 1;
-            assert_eq!(together(&claims), Signed::Forged, "message {place}");
+            assert_eq!(together(&claims), SignatureCheck::Forged, "message {place}");
             let mut claims = made(9);
             claims[place].public_key = claims[(place + 1) % 9].public_key;
-            assert_eq!(together(&claims), Signed::Forged, "key {place}");
+            assert_eq!(together(&claims), SignatureCheck::Forged, "key {place}");
         }
     }
 
@@ -318,6 +326,6 @@ mod tests {
         let mut signature = [0; 64];
         signature[0] = 1;
         claims[4] = Made { public_key: WEAK_KEY, message: b"anything".to_vec(), signature };
-        assert_eq!(together(&claims), Signed::Forged);
+        assert_eq!(together(&claims), SignatureCheck::Forged);
     }
 }

@@ -4,26 +4,26 @@ use std::sync::Arc;
 
 use proofline_proto::v1;
 
-use crate::carried::Carried;
-use crate::contents::Contents;
+use crate::carried::KeyPostings;
+use crate::contents::EventBuffer;
 use crate::hash::Hash;
 use crate::ids::{EntryIndex, TreeSize, UnixNanos};
-use crate::listener::Listener;
+use crate::listener::NoticeSubscriber;
 use crate::log::Log;
 use crate::rules::RuleSet;
-use crate::session::Sessions;
+use crate::session::SessionCache;
 use crate::store::{ChangeRef, Changes, Store};
-use crate::writes::{Memory, Writes};
+use crate::writes::{RowCache, WriteSet};
 
 /// Entries hashed per batch. Sixteen hashes run in parallel, and those of session roots come from several entries.
-const COMPLETED_TOGETHER: usize = 64;
+const HASH_BATCH_ENTRIES: usize = 64;
 
 /// The state machine between two applies.
 #[derive(Debug)]
 pub struct Ledger {
     pub(crate) log: Log,
-    pub(crate) sessions: Sessions,
-    pub(crate) memory: Memory,
+    pub(crate) sessions: SessionCache,
+    pub(crate) memory: RowCache,
     /// Containment changes of the current submission that are not yet recorded as entries.
     pub(crate) changes: Vec<v1::Containment>,
     /// A process-local counter of containment changes, which invalidates cached lookups.
@@ -31,20 +31,20 @@ pub struct Ledger {
     /// A process-local counter of changes to outlets and their queues.
     pub(crate) outlet_generation: u64,
     /// Cached outlets that subscribe to approvals or findings.
-    pub(crate) listeners: Option<Arc<[Listener]>>,
+    pub(crate) listeners: Option<Arc<[NoticeSubscriber]>>,
     /// A process-local counter of resolved approval requests.
     pub(crate) approval_generation: u64,
     /// The active rules.
     pub(crate) rules: Option<RuleSet>,
     /// The facts of each event, if collection is enabled.
     pub(crate) observed: Option<Vec<(EntryIndex, v1::Facts)>>,
-    pub(crate) room: Room,
+    pub(crate) scratch: ScratchBuffers,
 }
 
 /// Buffers reused from one event to the next.
 #[derive(Debug, Default)]
-pub(crate) struct Room {
-    pub(crate) events: Contents,
+pub(crate) struct ScratchBuffers {
+    pub(crate) events: EventBuffer,
     pub(crate) facts: Option<Box<v1::Facts>>,
     pub(crate) row: Vec<u8>,
 }
@@ -52,20 +52,20 @@ pub(crate) struct Room {
 impl Ledger {
     /// Completes the appended entries once they fill a hash batch; waiting longer would evict them from the CPU cache. Code that appends
     /// many entries must call this.
-    pub(crate) fn complete_many<S: Store>(&mut self, writes: &mut Writes<'_, S>) {
-        if self.log.incomplete() >= COMPLETED_TOGETHER {
+    pub(crate) fn complete_many<S: Store>(&mut self, writes: &mut WriteSet<'_, S>) {
+        if self.log.incomplete() >= HASH_BATCH_ENTRIES {
             self.log.complete(writes, &mut self.sessions);
         }
     }
 
     /// Starts collecting the keys that new entries carry.
     pub fn note_keys(&mut self) {
-        self.log.keys = Some(Carried::default());
+        self.log.keys = Some(KeyPostings::default());
     }
 
     /// Takes the postings collected since the last call; `None` if collection is off or there are no new entries.
-    pub fn take_keys(&mut self) -> Option<Carried> {
-        self.log.keys.as_mut().and_then(Carried::take)
+    pub fn take_keys(&mut self) -> Option<KeyPostings> {
+        self.log.keys.as_mut().and_then(KeyPostings::take)
     }
 
     /// Frees committed changes. [`Self::apply_in_place`] avoids allocating them.

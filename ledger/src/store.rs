@@ -242,7 +242,7 @@ impl Table {
     }
 
     /// Returns whether rows of the table are cached between applies.
-    pub(crate) const fn is_held(self) -> bool {
+    pub(crate) const fn is_cached(self) -> bool {
         matches!(self.memory(), Memory::Held)
     }
 }

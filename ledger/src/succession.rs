@@ -16,31 +16,31 @@ use v1::entry_core::Body;
 
 pub use self::inheritance::Inheritance;
 pub use self::sweep::Sweep;
-pub use self::tally::Tally;
+pub use self::tally::ChunkHasher;
 use crate::apply::note_size;
 use crate::commands::{self, ending, registry};
 use crate::entry::damaged;
-use crate::halt::Halt;
+use crate::halt::ApplyError;
 use crate::hash::Hash;
 use crate::ids::{EntryIndex, UnixNanos};
 use crate::key;
 use crate::limits::ENTRY_BYTES_MAX;
-use crate::log::Draft;
+use crate::log::EntryDraft;
 use crate::prepare::PreparedCommand;
 use crate::reads::completeness::{KeyIndex, newest_commitment};
 use crate::reads::{listing, outlets};
 use crate::refusal::Refusal;
-use crate::session::Sessions;
+use crate::session::SessionCache;
 use crate::state::Ledger;
 use crate::store::{Change, Changes, Store, StoreFault, Table, WritableStore};
-use crate::writes::{Memory, Writes};
+use crate::writes::{RowCache, WriteSet};
 
 /// The maximum overhead of an entry beyond its body.
 const FRAME_BYTES: usize = 64;
 
 /// How a log ended.
 #[derive(Clone, Debug)]
-pub struct Ending {
+pub struct LogEnd {
     /// The signed `EndLog`.
     pub order: v1::SignedCommand,
     /// The checkpoint over all of its entries.
@@ -49,7 +49,7 @@ pub struct Ending {
 
 /// Why the successor could not start.
 #[derive(Debug, Error)]
-pub enum NoSuccessor {
+pub enum SuccessionError {
     /// The order is not valid for this log.
     #[error(transparent)]
     Refused(#[from] Refusal),
@@ -58,11 +58,11 @@ pub enum NoSuccessor {
     Store(#[from] StoreFault),
 }
 
-impl From<Halt> for NoSuccessor {
-    fn from(halt: Halt) -> Self {
+impl From<ApplyError> for SuccessionError {
+    fn from(halt: ApplyError) -> Self {
         match halt {
-            Halt::Refused(refusal) => refusal.into(),
-            Halt::Store(fault) => fault.into(),
+            ApplyError::Refused(refusal) => refusal.into(),
+            ApplyError::Store(fault) => fault.into(),
         }
     }
 }
@@ -72,10 +72,10 @@ impl Ledger {
     ///
     /// # Errors
     /// [`StoreFault`] when the store fails.
-    pub fn ending(&self, store: &impl Store) -> Result<Option<Ending>, StoreFault> {
+    pub fn ending(&self, store: &impl Store) -> Result<Option<LogEnd>, StoreFault> {
         let Some(order) = self.planned_order(store)? else { return Ok(None) };
         let last = listing::checkpoint(store)?.filter(|note| note_size(note) == Some(self.log.size().0));
-        Ok(last.map(|checkpoint| Ending { order, checkpoint }))
+        Ok(last.map(|checkpoint| LogEnd { order, checkpoint }))
     }
 
     fn planned_order(&self, store: &impl Store) -> Result<Option<v1::SignedCommand>, StoreFault> {
@@ -91,7 +91,7 @@ impl Ledger {
     ///
     /// # Errors
     /// [`SuccessionError`]. Reopen the ledger afterwards: its memory may be ahead of its store.
-    pub fn succeed(&mut self, store: &impl Store, tally: Tally, ending: Ending) -> Result<Changes, NoSuccessor> {
+    pub fn succeed(&mut self, store: &impl Store, tally: ChunkHasher, ending: LogEnd) -> Result<Changes, SuccessionError> {
         let order = PreparedCommand::new(ending.order.clone(), &self.log.origin)?;
         let end = self.check_order(store, &order, &ending.checkpoint)?;
         let (size, last) = (self.log.size(), EntryIndex(self.log.size().0.saturating_sub(1)));
@@ -106,13 +106,13 @@ impl Ledger {
             rows: inheritance.rows(),
             order: Some(ending.order),
         };
-        let mut memory = Memory::default();
-        let mut writes = Writes::new(store, &mut memory);
+        let mut memory = RowCache::default();
+        let mut writes = WriteSet::new(store, &mut memory);
         ending::check_successor(&self.log, &writes, end)?;
         // Not the time of the head: refusals advance that, and a replay does not see them.
         let now = listing::committed(store, last)?.ok_or_else(|| damaged(last))?;
         self.log.succeed(&end.successor_origin, now.max(UnixNanos(end.loss.as_ref().map_or(0, |loss| loss.at_unix_ns))));
-        (self.sessions, self.memory) = (Sessions::of_log(size.log() + 1), Memory::default());
+        (self.sessions, self.memory) = (SessionCache::of_log(size.log() + 1), RowCache::default());
         if let Some(loss) = &end.loss {
             self.recover(&mut writes, &order, loss)?;
         }
@@ -123,7 +123,7 @@ impl Ledger {
         Ok(changes)
     }
 
-    fn check_order<'a>(&self, store: &impl Store, order: &'a PreparedCommand, checkpoint: &[u8]) -> Result<&'a v1::EndLog, Halt> {
+    fn check_order<'a>(&self, store: &impl Store, order: &'a PreparedCommand, checkpoint: &[u8]) -> Result<&'a v1::EndLog, ApplyError> {
         let v1::command::Action::EndLog(end) = &order.action else { return Err(Refusal::Malformed("the order ends no log").into()) };
         let ends_here = match &end.loss {
             None => self.planned_order(store)?.as_ref() == Some(&order.signed),
@@ -135,9 +135,9 @@ impl Ledger {
         Ok(end)
     }
 
-    fn recover<S: Store>(&mut self, writes: &mut Writes<'_, S>, order: &PreparedCommand, loss: &v1::Loss) -> Result<(), Halt> {
+    fn recover<S: Store>(&mut self, writes: &mut WriteSet<'_, S>, order: &PreparedCommand, loss: &v1::Loss) -> Result<(), ApplyError> {
         for later in &loss.later_commands {
-            commands::repeat_lost(self, writes, &PreparedCommand::new(later.clone(), &order.signed.origin)?)?;
+            commands::reapply_lost(self, writes, &PreparedCommand::new(later.clone(), &order.signed.origin)?)?;
         }
         commands::check_signers(writes, order)?;
         self.log.version = self.log.version.max(2);
@@ -149,10 +149,10 @@ impl Ledger {
     /// Appends the genesis, and the collectors: evidence from this log must not need an earlier one to know their keys.
     fn begin_successor<S: Store>(
         &mut self,
-        writes: &mut Writes<'_, S>,
+        writes: &mut WriteSet<'_, S>,
         end: &v1::EndLog,
         predecessor: v1::Predecessor,
-    ) -> Result<(), Halt> {
+    ) -> Result<(), ApplyError> {
         let genesis = v1::Genesis {
             origin: end.successor_origin.clone(),
             apply_version: self.log.version,
@@ -164,12 +164,12 @@ impl Ledger {
         if actual > limit {
             return Err(Refusal::TooLarge { what: "bytes of the genesis", actual, limit }.into());
         }
-        self.log.append(writes, Draft::of(Body::Genesis(genesis)));
+        self.log.append(writes, EntryDraft::of(Body::Genesis(genesis)));
         let collectors = listing::collectors(writes.store(), "", usize::MAX)?;
         for collector in collectors.into_iter().filter(|it| it.revoked_at_index == 0).filter_map(|it| it.registration) {
             let subject = format!("collector/{}", collector.collector_id);
             writes.put_bytes(Table::Commands, key::command(&subject, self.log.next()), Vec::new());
-            self.log.append(writes, Draft::of(Body::InheritedCollector(collector)));
+            self.log.append(writes, EntryDraft::of(Body::InheritedCollector(collector)));
         }
         self.log.complete(writes, &mut self.sessions);
         self.log.save(writes);

@@ -9,32 +9,32 @@ use std::sync::Arc;
 
 use prost::Message;
 
-pub(crate) use self::memory::Memory;
+pub(crate) use self::memory::RowCache;
 use crate::hash::Member;
 use crate::key;
 use crate::row;
-use crate::row_map::Place;
+use crate::row_map::RowId;
 use crate::store::{Direction, KeyRange, Store, StoreFault, Table};
 
 /// A handle to a row, present or absent, returned by `find`. Valid until the apply ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Found(Table, Place);
+pub(crate) struct RowHandle(Table, RowId);
 
 /// A read-through view of the store that buffers all writes of the current apply.
-pub(crate) struct Writes<'a, S> {
+pub(crate) struct WriteSet<'a, S> {
     store: &'a S,
     /// Reads fill the cache too.
-    memory: RefCell<&'a mut Memory>,
+    memory: RefCell<&'a mut RowCache>,
     /// The rows that the current entry changed.
-    of_entry: Vec<Found>,
+    of_entry: Vec<RowHandle>,
     /// Keys of [`Table::Members`] that were written, in their order.
     members: BTreeSet<Vec<u8>>,
     /// Scratch buffer for encoding a row.
     encoded: Vec<u8>,
 }
 
-impl<'a, S: Store> Writes<'a, S> {
-    pub(crate) fn new(store: &'a S, memory: &'a mut Memory) -> Self {
+impl<'a, S: Store> WriteSet<'a, S> {
+    pub(crate) fn new(store: &'a S, memory: &'a mut RowCache) -> Self {
         memory.begin();
         Self { store, memory: RefCell::new(memory), of_entry: Vec::new(), members: BTreeSet::new(), encoded: Vec::new() }
     }
@@ -68,8 +68,8 @@ impl<'a, S: Store> Writes<'a, S> {
     ) -> Result<T, StoreFault> {
         let known = self.memory.borrow().of(table).map.find(key);
         let found = match known {
-            Some(place) => Found(table, place),
-            None if table.is_held() => self.load(table, key)?,
+            Some(place) => RowHandle(table, place),
+            None if table.is_cached() => self.load(table, key)?,
             None => return see(self.store.get(table, key)?.as_deref()),
         };
         self.see(found, |_, value| see(value))
@@ -77,20 +77,20 @@ impl<'a, S: Store> Writes<'a, S> {
 
     /// Loads the row under `key` into the cache, so that it can be read and written without another lookup.
     #[inline]
-    pub(crate) fn find(&self, table: Table, key: &[u8]) -> Result<Found, StoreFault> {
+    pub(crate) fn find(&self, table: Table, key: &[u8]) -> Result<RowHandle, StoreFault> {
         let known = self.memory.borrow().of(table).map.find(key);
-        known.map_or_else(|| self.load(table, key), |place| Ok(Found(table, place)))
+        known.map_or_else(|| self.load(table, key), |place| Ok(RowHandle(table, place)))
     }
 
     #[cold]
-    fn load(&self, table: Table, key: &[u8]) -> Result<Found, StoreFault> {
+    fn load(&self, table: Table, key: &[u8]) -> Result<RowHandle, StoreFault> {
         let value = self.store.get(table, key)?;
-        Ok(Found(table, self.memory.borrow_mut().of_mut(table).map.put(key, value.as_deref())))
+        Ok(RowHandle(table, self.memory.borrow_mut().of_mut(table).map.put(key, value.as_deref())))
     }
 
     /// Passes a row's key and value to `see`, which must not do lookups itself.
     #[inline]
-    pub(crate) fn see<T>(&self, Found(table, place): Found, see: impl FnOnce(&[u8], Option<&[u8]>) -> T) -> T {
+    pub(crate) fn see<T>(&self, RowHandle(table, place): RowHandle, see: impl FnOnce(&[u8], Option<&[u8]>) -> T) -> T {
         let memory = self.memory.borrow();
         let rows = &memory.of(table).map;
         see(rows.key(place), rows.value(place))
@@ -98,14 +98,14 @@ impl<'a, S: Store> Writes<'a, S> {
 
     /// Decodes a row.
     #[inline]
-    pub(crate) fn decode<T: Message + Default>(&self, found: Found) -> Result<Option<T>, StoreFault> {
+    pub(crate) fn decode<T: Message + Default>(&self, found: RowHandle) -> Result<Option<T>, StoreFault> {
         self.see(found, |key, value| value.map(|value| row::decode(found.0, key, value)).transpose())
     }
 
     /// Returns a row of a cached table that many events read and few change. It is decoded once.
-    pub(crate) fn shared<T: Message + Default + Any>(&self, found: Found) -> Result<Option<Arc<T>>, StoreFault> {
-        let Found(table, place) = found;
-        debug_assert!(table.is_held(), "places of other tables are given out again");
+    pub(crate) fn shared<T: Message + Default + Any>(&self, found: RowHandle) -> Result<Option<Arc<T>>, StoreFault> {
+        let RowHandle(table, place) = found;
+        debug_assert!(table.is_cached(), "places of other tables are given out again");
         if let Some(known) = self.memory.borrow().of(table).decoded(place) {
             return Ok(Some(known));
         }
@@ -115,12 +115,12 @@ impl<'a, S: Store> Writes<'a, S> {
 
     /// Returns every row of a small table in key order, including uncommitted writes.
     pub(crate) fn whole(&self, table: Table, limit: usize) -> Result<BTreeMap<Vec<u8>, Vec<u8>>, StoreFault> {
-        self.below(table, &[], limit)
+        self.scan_prefix(table, &[], limit)
     }
 
     /// Returns the rows whose keys begin with `prefix` in key order, including uncommitted writes. `limit` must be at least their number.
-    pub(crate) fn below(&self, table: Table, prefix: &[u8], limit: usize) -> Result<BTreeMap<Vec<u8>, Vec<u8>>, StoreFault> {
-        let range = KeyRange { from: prefix, to: &key::behind(prefix) };
+    pub(crate) fn scan_prefix(&self, table: Table, prefix: &[u8], limit: usize) -> Result<BTreeMap<Vec<u8>, Vec<u8>>, StoreFault> {
+        let range = KeyRange { from: prefix, to: &key::prefix_end(prefix) };
         let committed = self.store.scan(table, range, Direction::Ascending, limit)?;
         let mut rows: BTreeMap<_, _> = committed.into_iter().map(|row| (row.key, row.value)).collect();
         for (key, value) in self.memory.borrow().of(table).written().filter(|(key, _)| key.starts_with(prefix)) {
@@ -134,9 +134,9 @@ impl<'a, S: Store> Writes<'a, S> {
 
     /// Returns the member keys under a prefix in order, including uncommitted writes. Members are never removed.
     pub(crate) fn members_under(&self, prefix: &[u8], limit: usize) -> Result<BTreeSet<Vec<u8>>, StoreFault> {
-        let range = KeyRange { from: prefix, to: &key::behind(prefix) };
+        let range = KeyRange { from: prefix, to: &key::prefix_end(prefix) };
         let committed = self.store.scan(Table::Members, range, Direction::Ascending, limit)?;
-        let staged = self.members.range(prefix.to_vec()..key::behind(prefix).into_vec()).cloned();
+        let staged = self.members.range(prefix.to_vec()..key::prefix_end(prefix).into_vec()).cloned();
         Ok(committed.into_iter().map(|row| row.key).chain(staged).collect())
     }
 
@@ -150,7 +150,7 @@ impl<'a, S: Store> Writes<'a, S> {
         self.encoded.clear();
         row.encode_raw(&mut self.encoded);
         let place = self.memory.get_mut().of_mut(table).map.put(key.as_ref(), Some(&self.encoded));
-        self.note(Found(table, place));
+        self.note(RowHandle(table, place));
     }
 
     pub(crate) fn put_bytes(&mut self, table: Table, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) {
@@ -158,7 +158,7 @@ impl<'a, S: Store> Writes<'a, S> {
     }
 
     /// Writes a row if it changed. A missing row reads as all defaults.
-    pub(crate) fn update(&mut self, found: Found, row: &impl Message) {
+    pub(crate) fn update(&mut self, found: RowHandle, row: &impl Message) {
         self.encoded.clear();
         row.encode_raw(&mut self.encoded);
         let rows = &mut self.memory.get_mut().of_mut(found.0).map;
@@ -175,11 +175,11 @@ impl<'a, S: Store> Writes<'a, S> {
 
     fn write(&mut self, table: Table, key: &[u8], value: Option<&[u8]>) {
         let place = self.memory.get_mut().of_mut(table).map.put(key, value);
-        self.note(Found(table, place));
+        self.note(RowHandle(table, place));
     }
 
-    fn note(&mut self, found: Found) {
-        let Found(table, place) = found;
+    fn note(&mut self, found: RowHandle) {
+        let RowHandle(table, place) = found;
         let rows = self.memory.get_mut().of_mut(table);
         rows.note_written(place);
         if table == Table::Members {
@@ -206,7 +206,7 @@ impl<'a, S: Store> Writes<'a, S> {
     /// Adds the entry's sorted write set to `written`, as the state digest covers it, and starts the next entry's.
     pub(crate) fn end_entry(&mut self, written: &mut Vec<u8>) {
         let memory = &**self.memory.get_mut();
-        let key = |Found(table, place): &Found| memory.of(*table).map.key(*place);
+        let key = |RowHandle(table, place): &RowHandle| memory.of(*table).map.key(*place);
         self.of_entry.sort_unstable_by(|one, other| one.0.cmp(&other.0).then_with(|| key(one).cmp(key(other))));
         self.of_entry.dedup();
         for found in self.of_entry.drain(..) {

@@ -6,7 +6,7 @@ use std::{fmt, sync::Arc};
 
 use proofline_ledger::{
     StoreFault,
-    listing::{self, Held},
+    listing::{self, RoleHeld},
 };
 use proofline_proto::v1::{CollectorSummary, Role};
 use thiserror::Error;
@@ -136,7 +136,7 @@ pub enum Rpc {
 
 /// What an RPC requires of its caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Needs {
+pub enum AccessRequirement {
     /// A valid client certificate: the response holds only hashes or certificates, which are public.
     Certificate,
     /// The collector that the request names, by the identity in its registration.
@@ -210,7 +210,7 @@ impl Rpc {
 
     /// Returns what the RPC requires of its caller.
     #[must_use]
-    pub const fn needs(self) -> Needs {
+    pub const fn needs(self) -> AccessRequirement {
         match self {
             Self::OpenLane
             | Self::Append
@@ -219,7 +219,7 @@ impl Rpc {
             | Self::AppendStream
             | Self::GetCollectorHead
             | Self::ListLaneEvents
-            | Self::PutPayload => Needs::ThatCollector,
+            | Self::PutPayload => AccessRequirement::ThatCollector,
             Self::GetCheckpoint
             | Self::WatchCheckpoints
             | Self::GetInclusionProof
@@ -227,7 +227,7 @@ impl Rpc {
             | Self::GetConsistencyProof
             | Self::ListLogs
             | Self::GetOwnRoles
-            | Self::GetCertificates => Needs::Certificate,
+            | Self::GetCertificates => AccessRequirement::Certificate,
             Self::GetEntry
             | Self::ReadEntries
             | Self::ListSessions
@@ -238,17 +238,17 @@ impl Rpc {
             | Self::FindSessions
             | Self::CountKeys
             | Self::FollowTenant
-            | Self::AfterContainment => Needs::AnyOf(&[Role::Auditor, Role::Responder]),
+            | Self::AfterContainment => AccessRequirement::AnyOf(&[Role::Auditor, Role::Responder]),
             Self::GetRegistrations
             | Self::EntryBundle
             | Self::GetPayload
             | Self::AdmitReader
             | Self::ProveRows
             | Self::BeginBackup
-            | Self::ReadSignatures => Needs::AnyOf(&[Role::Auditor]),
-            Self::SubmitCommand | Self::PutCertificates => Needs::AnyOf(&[Role::Operator, Role::Responder]),
+            | Self::ReadSignatures => AccessRequirement::AnyOf(&[Role::Auditor]),
+            Self::SubmitCommand | Self::PutCertificates => AccessRequirement::AnyOf(&[Role::Operator, Role::Responder]),
             Self::GetContainmentStatus | Self::WatchContainment => {
-                Needs::AnyOf(&[Role::Collector, Role::Auditor, Role::Responder, Role::Operator])
+                AccessRequirement::AnyOf(&[Role::Collector, Role::Auditor, Role::Responder, Role::Operator])
             }
             Self::ListAgents
             | Self::ListCollectors
@@ -267,8 +267,8 @@ impl Rpc {
             | Self::ListOperators
             | Self::ListGrants
             | Self::GetErasure
-            | Self::GetRetention => Needs::AnyOf(&[Role::Auditor, Role::Responder, Role::Operator]),
-            Self::ChangeMembership | Self::PrepareSuccessor => Needs::AnyOf(&[Role::Operator]),
+            | Self::GetRetention => AccessRequirement::AnyOf(&[Role::Auditor, Role::Responder, Role::Operator]),
+            Self::ChangeMembership | Self::PrepareSuccessor => AccessRequirement::AnyOf(&[Role::Operator]),
         }
     }
 }
@@ -305,23 +305,23 @@ impl fmt::Display for Caller {
 
 /// The tenant that a call is about.
 #[derive(Clone, Copy, Debug)]
-pub enum Scope<'a> {
+pub enum TenantScope<'a> {
     /// One tenant, which the request names.
     Tenant(&'a str),
     /// The tenant that owns the object named by number or id: an entry, a containment, a hold, a collector. `None` (no owner, or not known
     /// here) requires all tenants. The error does not reveal the owner to a caller who lacks the role.
-    Of(Option<&'a str>),
+    OwnerTenant(Option<&'a str>),
     /// Any of them will do.
     AnyTenant,
     /// All of them, or what belongs to none.
     Everything,
 }
 
-impl Scope<'_> {
-    fn held(self, state: &StateDb, spiffe_id: &str, role: Role) -> Result<Held, StoreFault> {
+impl TenantScope<'_> {
+    fn held(self, state: &StateDb, spiffe_id: &str, role: Role) -> Result<RoleHeld, StoreFault> {
         let tenant = match self {
-            Self::Tenant(tenant) | Self::Of(Some(tenant)) => tenant,
-            Self::Everything | Self::Of(None) => "*",
+            Self::Tenant(tenant) | Self::OwnerTenant(Some(tenant)) => tenant,
+            Self::Everything | Self::OwnerTenant(None) => "*",
             Self::AnyTenant => return listing::holds_role_anywhere(state, spiffe_id, role),
         };
         listing::holds_role(state, spiffe_id, role, tenant)
@@ -330,7 +330,7 @@ impl Scope<'_> {
     fn named(self) -> String {
         match self {
             Self::Tenant(tenant) => format!("tenant {tenant:?}"),
-            Self::Of(_) => "the tenant that this belongs to".to_owned(),
+            Self::OwnerTenant(_) => "the tenant that this belongs to".to_owned(),
             Self::AnyTenant => "any tenant".to_owned(),
             Self::Everything => "all tenants (\"*\")".to_owned(),
         }
@@ -339,16 +339,16 @@ impl Scope<'_> {
 
 /// Why a call is not authorized.
 #[derive(Debug, Error)]
-pub enum Denied {
+pub enum AccessError {
     /// The caller lacks the role.
-    #[error("{caller} may not call {rpc:?}: it needs the role {} for {of}", in_words(.roles))]
+    #[error("{caller} may not call {rpc:?}: it needs the role {} for {scope}", format_roles(.roles))]
     LacksRole {
         /// The caller.
         caller: Caller,
         /// The RPC.
         rpc: Rpc,
         /// The tenant scope, as text.
-        of: String,
+        scope: String,
         /// Any of these roles would suffice.
         roles: &'static [Role],
     },
@@ -369,7 +369,7 @@ pub enum Denied {
 }
 
 /// Formats alternative roles with their API names.
-fn in_words(roles: &[Role]) -> String {
+fn format_roles(roles: &[Role]) -> String {
     let names: Vec<_> = roles.iter().map(|role| role.as_str_name().trim_start_matches("ROLE_")).collect();
     names.join(" or ")
 }
@@ -377,38 +377,43 @@ fn in_words(roles: &[Role]) -> String {
 /// Checks that `caller` may call `rpc` about `scope`.
 ///
 /// # Errors
-/// [`Denied`] when it may not.
-pub fn check_role(state: &StateDb, caller: &Caller, rpc: Rpc, scope: Scope<'_>) -> Result<(), Denied> {
-    let (Caller::Certified(spiffe_id), Needs::AnyOf(roles)) = (caller, rpc.needs()) else { return Ok(()) };
+/// [`AccessError`] when it may not.
+pub fn check_role(state: &StateDb, caller: &Caller, rpc: Rpc, scope: TenantScope<'_>) -> Result<(), AccessError> {
+    let (Caller::Certified(spiffe_id), AccessRequirement::AnyOf(roles)) = (caller, rpc.needs()) else { return Ok(()) };
     for role in roles {
-        if scope.held(state, spiffe_id, *role)? == Held::Yes {
+        if scope.held(state, spiffe_id, *role)? == RoleHeld::Yes {
             return Ok(());
         }
     }
-    Err(Denied::LacksRole { caller: caller.clone(), rpc, of: scope.named(), roles })
+    Err(AccessError::LacksRole { caller: caller.clone(), rpc, scope: scope.named(), roles })
 }
 
 /// Like [`check_role`], but against the caller's grants as the newest log listed them.
-pub(crate) fn check_grants(grants: &[proofline_proto::v1::RoleGrant], caller: &Caller, rpc: Rpc, scope: Scope<'_>) -> Result<(), Denied> {
-    let (Caller::Certified(_), Needs::AnyOf(roles)) = (caller, rpc.needs()) else { return Ok(()) };
+pub(crate) fn check_grants(
+    grants: &[proofline_proto::v1::RoleGrant],
+    caller: &Caller,
+    rpc: Rpc,
+    scope: TenantScope<'_>,
+) -> Result<(), AccessError> {
+    let (Caller::Certified(_), AccessRequirement::AnyOf(roles)) = (caller, rpc.needs()) else { return Ok(()) };
     let covers = |granted: &str| match scope {
-        Scope::Tenant(tenant) | Scope::Of(Some(tenant)) => granted == tenant || granted == "*",
-        Scope::Everything | Scope::Of(None) => granted == "*",
-        Scope::AnyTenant => true,
+        TenantScope::Tenant(tenant) | TenantScope::OwnerTenant(Some(tenant)) => granted == tenant || granted == "*",
+        TenantScope::Everything | TenantScope::OwnerTenant(None) => granted == "*",
+        TenantScope::AnyTenant => true,
     };
     let is_held = grants.iter().any(|grant| roles.contains(&grant.role()) && covers(&grant.tenant_id));
-    if is_held { Ok(()) } else { Err(Denied::LacksRole { caller: caller.clone(), rpc, of: scope.named(), roles }) }
+    if is_held { Ok(()) } else { Err(AccessError::LacksRole { caller: caller.clone(), rpc, scope: scope.named(), roles }) }
 }
 
 /// Checks that `caller` is the collector `id`, and returns its registration.
 ///
 /// # Errors
-/// [`Denied`] when the caller is not that collector, or the collector is not registered.
-pub fn check_collector(state: &StateDb, caller: &Caller, id: &str) -> Result<CollectorSummary, Denied> {
-    let found = listing::collector(state, id)?.ok_or_else(|| Denied::UnknownCollector(id.to_owned()))?;
+/// [`AccessError`] when the caller is not that collector, or the collector is not registered.
+pub fn check_collector(state: &StateDb, caller: &Caller, id: &str) -> Result<CollectorSummary, AccessError> {
+    let found = listing::collector(state, id)?.ok_or_else(|| AccessError::UnknownCollector(id.to_owned()))?;
     let is_caller = match caller {
         Caller::Loopback => true,
         Caller::Certified(spiffe_id) => found.registration.as_ref().is_some_and(|it| *it.spiffe_id == **spiffe_id),
     };
-    if is_caller { Ok(found) } else { Err(Denied::OtherCollector { caller: caller.clone(), collector: id.to_owned() }) }
+    if is_caller { Ok(found) } else { Err(AccessError::OtherCollector { caller: caller.clone(), collector: id.to_owned() }) }
 }

@@ -8,17 +8,17 @@ use tonic_types::{ErrorDetails, StatusExt as _};
 
 const DOMAIN: &str = "proofline";
 /// The retry delay suggested to clients after a full inbox or a missing leader.
-pub(crate) const SOON: Duration = Duration::from_millis(200);
+pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// Builds a `Status`: a code, and the details that a program needs to act on it.
-pub(crate) struct Answer {
+pub(crate) struct StatusBuilder {
     code: Code,
     reason: Reason,
     values: Vec<(&'static str, String)>,
     retry: Option<Duration>,
 }
 
-impl Answer {
+impl StatusBuilder {
     pub(crate) fn new(code: Code, reason: Reason) -> Self {
         Self { code, reason, values: Vec::new(), retry: None }
     }
@@ -44,6 +44,6 @@ impl Answer {
 }
 
 /// Returns a retryable `UNAVAILABLE` status: the request had no effect.
-pub(crate) fn again(reason: Reason, message: impl Into<String>) -> Status {
-    Answer::new(Code::Unavailable, reason).retry(SOON).status(message.into())
+pub(crate) fn retryable_status(reason: Reason, message: impl Into<String>) -> Status {
+    StatusBuilder::new(Code::Unavailable, reason).retry(RETRY_DELAY).status(message.into())
 }

@@ -13,14 +13,14 @@ use proofline_proto::logs;
 const WIDTH: u64 = 256;
 
 /// One log of an archive.
-pub(crate) struct Archived {
+pub(crate) struct TileArchiveReader {
     directory: PathBuf,
     /// Its checkpoint.
     pub(crate) note: Vec<u8>,
     pub(crate) size: u64,
 }
 
-impl Archived {
+impl TileArchiveReader {
     pub(crate) fn open(archive: &Path, log: u32) -> io::Result<Self> {
         let directory = if log == 0 { archive.to_owned() } else { archive.join(format!("log/{log}")) };
         let path = directory.join("checkpoint");

@@ -14,7 +14,7 @@ use tokio::sync::watch;
 
 use crate::{
     failure::{Failure, FailureReporter},
-    recheck::{NotAuthentic, Recheck},
+    recheck::{RecheckError, SnapshotRecheck},
     replica::Progress,
     signed_tree::SignedTree,
     store::{StateDb, StateStore},
@@ -23,47 +23,51 @@ use crate::{
 /// How often progress is published to other tasks.
 const STEP: Duration = Duration::from_secs(1);
 /// How often progress is logged.
-const TOLD_EVERY: Duration = Duration::from_secs(10);
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
 const ACTION: &str = "verifying the signatures in a snapshot";
 /// Entries between two deadline checks.
 const ENTRIES: u64 = 256;
 
 /// The verification status of entries that this node did not apply itself.
 #[derive(Clone, Debug)]
-pub(crate) struct Authentic {
+pub(crate) struct SnapshotAuthenticity {
     /// Entries up to here were verified here, or are in a tree that this node signed.
     pub(crate) checked: SignedTree,
     /// The snapshot that this status applies to.
-    of: Option<Trusted>,
+    snapshot: Option<UnverifiedSnapshot>,
     /// Why the entries after `checked` failed verification.
-    refuted: Option<Arc<NotAuthentic>>,
+    refuted: Option<Arc<RecheckError>>,
 }
 
 /// Identifies an installed snapshot and the number of entries accepted from it unverified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Trusted {
+pub(crate) struct UnverifiedSnapshot {
     taken: TreeSize,
     installed: u64,
 }
 
-impl Trusted {
+impl UnverifiedSnapshot {
     pub(crate) fn in_state(at: &Progress) -> Self {
         Self { taken: at.taken, installed: at.installed }
     }
 }
 
-impl Authentic {
+impl SnapshotAuthenticity {
     /// Returns the initial status: only the tree that this node signed is verified.
     pub(crate) fn of(signed: SignedTree) -> Self {
-        Self { checked: signed, of: None, refuted: None }
+        Self { checked: signed, snapshot: None, refuted: None }
     }
 
     /// Returns the verified tree, which must cover all entries of the snapshot.
     ///
     /// # Errors
     /// The size verified so far, and the verification error if there is one.
-    pub(crate) fn vouched(&self, snapshot: Trusted, signed: SignedTree) -> Result<SignedTree, (TreeSize, Option<Arc<NotAuthentic>>)> {
-        let current = self.of == Some(snapshot);
+    pub(crate) fn verified_tree(
+        &self,
+        snapshot: UnverifiedSnapshot,
+        signed: SignedTree,
+    ) -> Result<SignedTree, (TreeSize, Option<Arc<RecheckError>>)> {
+        let current = self.snapshot == Some(snapshot);
         let checked = if current && self.checked.size > signed.size { self.checked } else { signed };
         if snapshot.taken <= checked.size {
             return Ok(checked);
@@ -73,29 +77,29 @@ impl Authentic {
 }
 
 /// Verifies the entries received in a snapshot.
-pub(crate) struct Authenticator {
+pub(crate) struct SnapshotAuthenticator {
     pub(crate) genesis: Genesis,
     pub(crate) state: StateStore,
     pub(crate) progress: watch::Receiver<Progress>,
     /// The tree that this node signed: entries in it are skipped.
     pub(crate) signed: watch::Receiver<SignedTree>,
-    pub(crate) found: watch::Sender<Authentic>,
+    pub(crate) found: watch::Sender<SnapshotAuthenticity>,
     pub(crate) failures: FailureReporter,
 }
 
-impl Authenticator {
+impl SnapshotAuthenticator {
     /// Runs until the node shuts down.
     pub(crate) async fn run(mut self) {
         loop {
-            let snapshot = Trusted::in_state(&self.progress.borrow_and_update());
+            let snapshot = UnverifiedSnapshot::in_state(&self.progress.borrow_and_update());
             // `u64::MAX` means that a snapshot is being installed.
             if snapshot.taken != TreeSize(u64::MAX)
-                && let Err(failure) = self.find_out(snapshot).await
+                && let Err(failure) = self.verify_snapshot(snapshot).await
             {
                 self.failures.report(failure);
                 return;
             }
-            if self.progress.wait_for(|seen| Trusted::in_state(seen) != snapshot).await.is_err() {
+            if self.progress.wait_for(|seen| UnverifiedSnapshot::in_state(seen) != snapshot).await.is_err() {
                 return;
             }
         }
@@ -105,14 +109,14 @@ impl Authenticator {
     ///
     /// # Errors
     /// A fatal failure: the state cannot be read.
-    async fn find_out(&mut self, snapshot: Trusted) -> Result<(), Failure> {
+    async fn verify_snapshot(&mut self, snapshot: UnverifiedSnapshot) -> Result<(), Failure> {
         let from = *self.signed.borrow();
-        self.found.send_replace(Authentic { checked: from, of: Some(snapshot), refuted: None });
+        self.found.send_replace(SnapshotAuthenticity { checked: from, snapshot: Some(snapshot), refuted: None });
         let (mut walk, mut logged_at) = (None, Instant::now());
         while self.found.borrow().checked.size < snapshot.taken {
             let (state, genesis) = (self.state.view(), self.genesis.clone());
-            let step = tokio::task::spawn_blocking(move || go_on(&state, walk.take(), genesis, from, snapshot.taken)).await;
-            if self.is_over(snapshot) {
+            let step = tokio::task::spawn_blocking(move || verify_slice(&state, walk.take(), genesis, from, snapshot.taken)).await;
+            if self.is_superseded(snapshot) {
                 return Ok(());
             }
             match step {
@@ -120,14 +124,14 @@ impl Authenticator {
                     self.found.send_modify(|found| found.checked = checked);
                     walk = Some(further);
                 }
-                Ok(Err(NotAuthentic::Store(fault))) => return Err(unreadable(&fault)),
+                Ok(Err(RecheckError::Store(fault))) => return Err(unreadable(&fault)),
                 Ok(Err(why)) => {
                     self.found.send_modify(|found| found.refuted = Some(Arc::new(why)));
                     return Ok(());
                 }
                 Err(interrupted) => return Err(Failure::DiskFailed { action: ACTION, reason: interrupted.to_string() }),
             }
-            if logged_at.elapsed() >= TOLD_EVERY {
+            if logged_at.elapsed() >= LOG_INTERVAL {
                 tracing::info!(checked = %self.found.borrow().checked.size, snapshot = %snapshot.taken, "{ACTION}");
                 logged_at = Instant::now();
             }
@@ -136,26 +140,26 @@ impl Authenticator {
     }
 
     /// Returns whether that snapshot was superseded, or the node shuts down.
-    fn is_over(&self, snapshot: Trusted) -> bool {
-        self.progress.has_changed().is_err() || Trusted::in_state(&self.progress.borrow()) != snapshot
+    fn is_superseded(&self, snapshot: UnverifiedSnapshot) -> bool {
+        self.progress.has_changed().is_err() || UnverifiedSnapshot::in_state(&self.progress.borrow()) != snapshot
     }
 }
 
 /// Scans for one time slice. Returns the scan, and the largest tree whose entries are all verified and whose batches are all complete.
-fn go_on(
+fn verify_slice(
     state: &StateDb,
-    walk: Option<Recheck>,
+    walk: Option<SnapshotRecheck>,
     genesis: Genesis,
     from: SignedTree,
     taken: TreeSize,
-) -> Result<(Recheck, SignedTree), NotAuthentic> {
+) -> Result<(SnapshotRecheck, SignedTree), RecheckError> {
     let until = Instant::now() + STEP;
     let mut walk = match walk {
         Some(walk) => walk,
         None => {
             let target = tree(state, taken)?;
             extends(state, from, target).map_err(|error| other_log(from.size, error))?;
-            Recheck::begin(state, genesis, from.size, target)?
+            SnapshotRecheck::begin(state, genesis, from.size, target)?
         }
     };
     while !walk.is_done() && Instant::now() < until {
@@ -175,10 +179,10 @@ fn unreadable(fault: &StoreFault) -> Failure {
     }
 }
 
-fn other_log(size: TreeSize, error: NotExtended) -> NotAuthentic {
+fn other_log(size: TreeSize, error: ConsistencyCheckError) -> RecheckError {
     match error {
-        NotExtended::Tree(source) => NotAuthentic::OtherLog { size, source },
-        NotExtended::Store(fault) => NotAuthentic::Store(fault),
+        ConsistencyCheckError::Tree(source) => RecheckError::OtherLog { size, source },
+        ConsistencyCheckError::Store(fault) => RecheckError::Store(fault),
     }
 }
 
@@ -188,7 +192,7 @@ fn tree(state: &StateDb, size: TreeSize) -> Result<SignedTree, StoreFault> {
 
 /// Why one tree is not known to extend another.
 #[derive(Debug, thiserror::Error)]
-pub enum NotExtended {
+pub enum ConsistencyCheckError {
     /// The verifier rejects the consistency proof: the proof builder and the verifier disagree.
     #[error(transparent)]
     Tree(#[from] TreeError),
@@ -198,7 +202,7 @@ pub enum NotExtended {
 }
 
 /// Checks with the verifier that one tree is a prefix of the other.
-pub(crate) fn extends(state: &StateDb, older: SignedTree, newer: SignedTree) -> Result<(), NotExtended> {
+pub(crate) fn extends(state: &StateDb, older: SignedTree, newer: SignedTree) -> Result<(), ConsistencyCheckError> {
     if older.size.log() < newer.size.log() {
         return ends_after(state, older);
     }
@@ -208,7 +212,7 @@ pub(crate) fn extends(state: &StateDb, older: SignedTree, newer: SignedTree) -> 
 }
 
 /// The tree of an ended log is not in the state. Only its final head, which the next genesis names, can be compared.
-fn ends_after(state: &StateDb, older: SignedTree) -> Result<(), NotExtended> {
+fn ends_after(state: &StateDb, older: SignedTree) -> Result<(), ConsistencyCheckError> {
     let end = proofline_ledger::listing::genesis(state, older.size.log() + 1)?.and_then(|it| it.predecessor).unwrap_or_default();
     if older.size.0 < end.size {
         return Ok(());

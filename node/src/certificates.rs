@@ -23,24 +23,24 @@ use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::chain::KEY_HASH_BYTES;
 use self::{
-    chain::{Chain, ChainError, Leaf},
-    store::{Side, Store},
+    chain::{CertificateChain, ChainError, LeafCertificate},
+    store::{CertificateStore, TrustRoot},
 };
 use crate::{
     clock::unix_ns,
     durable,
-    tls::{Credentials, ShownBy, certificates},
+    tls::{CertificateUsage, Credentials, certificates},
 };
 
 /// Directory in the data directory.
 const DIRECTORY: &str = "certificates";
 /// Marks a private key in a PEM file.
 const PRIVATE_KEY: &[u8] = b"PRIVATE KEY-----";
-const LOOK_EVERY: Duration = Duration::from_mins(1);
+const CHECK_INTERVAL: Duration = Duration::from_mins(1);
 /// Certificates that expire within this time are reported.
-const TOLD_WITHIN: Duration = Duration::from_hours(14 * 24);
+const EXPIRY_WARNING_WINDOW: Duration = Duration::from_hours(14 * 24);
 /// The maximum number of expiring certificates reported.
-const TOLD_MAX: usize = 64;
+const EXPIRY_WARNINGS_MAX: usize = 64;
 
 /// The credentials of a node's two secured listeners.
 #[derive(Clone, Debug)]
@@ -53,21 +53,21 @@ pub struct OwnCredentials {
 
 /// The node's own certificates and those that it stores for others. Clones are cheap.
 #[derive(Clone, Debug)]
-pub struct Certificates(Arc<Kept>);
+pub struct Certificates(Arc<CertificatesInner>);
 
 #[derive(Debug)]
-struct Kept {
+struct CertificatesInner {
     directory: PathBuf,
     /// `None` without TLS: then there are no roots to verify against.
     own: Option<OwnCredentials>,
     /// Opened on first use.
-    store: Mutex<Option<Store>>,
+    store: Mutex<Option<CertificateStore>>,
     ending: ArcSwap<Vec<EndingCertificate>>,
 }
 
 /// Why a certificate was rejected. Nothing was changed.
 #[derive(Debug, Error)]
-pub(crate) enum NotTaken {
+pub(crate) enum PutCertificateError {
     #[error(transparent)]
     Chain(#[from] ChainError),
     #[error("this node has no TLS, so it has no root certificates")]
@@ -87,19 +87,19 @@ impl Certificates {
     #[must_use]
     pub fn new(data_dir: &std::path::Path, own: Option<OwnCredentials>) -> Self {
         let directory = data_dir.join(DIRECTORY);
-        Self(Arc::new(Kept { directory, own, store: Mutex::default(), ending: ArcSwap::default() }))
+        Self(Arc::new(CertificatesInner { directory, own, store: Mutex::default(), ending: ArcSwap::default() }))
     }
 
     /// Renews the node's own certificates and checks expiry, at once and then every minute.
     pub async fn keep(self, shutdown: CancellationToken) {
-        let mut ticks = tokio::time::interval(LOOK_EVERY);
+        let mut ticks = tokio::time::interval(CHECK_INTERVAL);
         loop {
             tokio::select! {
                 () = shutdown.cancelled() => return,
                 _ = ticks.tick() => (),
             }
             let kept = self.clone();
-            if tokio::task::spawn_blocking(move || kept.look()).await.is_err() {
+            if tokio::task::spawn_blocking(move || kept.refresh()).await.is_err() {
                 tracing::error!("could not check this node's certificates this time");
             }
         }
@@ -116,7 +116,7 @@ impl Certificates {
             }
         }
         if taken > 0 {
-            self.look();
+            self.refresh();
         }
         (taken, refused)
     }
@@ -125,84 +125,86 @@ impl Certificates {
     pub(crate) fn get(&self, keys: &[[u8; KEY_HASH_BYTES]]) -> io::Result<Vec<Certificate>> {
         let mut guard = self.store();
         let store = self.opened(&mut guard)?;
-        let all = keys.iter().flat_map(|key| Side::BOTH.map(|side| (side, *key)));
+        let all = keys.iter().flat_map(|key| TrustRoot::BOTH.map(|side| (side, *key)));
         let found = all.filter_map(|(side, key)| store.read(side, key));
         Ok(found.map(Certificate::from).collect())
     }
 
     /// Returns the certificates that expired or expire soon, the earliest first.
-    pub(crate) fn ending(&self) -> Vec<EndingCertificate> {
+    pub(crate) fn expiring(&self) -> Vec<EndingCertificate> {
         self.0.ending.load().to_vec()
     }
 
     /// Returns the seconds until each of the node's own certificates expires.
-    pub(crate) fn own_end(&self) -> Vec<(&'static str, i64)> {
+    pub(crate) fn own_expiry(&self) -> Vec<(&'static str, i64)> {
         let now = now_s().cast_signed();
-        let end = |name, of: &Credentials| Some((name, Leaf::of(&of.chain()).ok()?.not_after.cast_signed() - now));
+        let end = |name, of: &Credentials| Some((name, LeafCertificate::of(&of.chain()).ok()?.not_after.cast_signed() - now));
         self.0.own.iter().flat_map(|own| [end("peer", &own.peers), end("client", &own.clients)]).flatten().collect()
     }
 
-    fn take(&self, pem: &[u8]) -> Result<(), NotTaken> {
-        let chain = Chain::parse(pem)?;
+    fn take(&self, pem: &[u8]) -> Result<(), PutCertificateError> {
+        let chain = CertificateChain::parse(pem)?;
         if chain.leaf.identity.is_none() {
             return Err(ChainError::Nameless.into());
         }
-        let own = self.0.own.as_ref().ok_or(NotTaken::NoRoots)?;
-        let side = own.side_of(&chain).map_err(NotTaken::NotUnderRoots)?;
+        let own = self.0.own.as_ref().ok_or(PutCertificateError::NoRoots)?;
+        let side = own.side_of(&chain).map_err(PutCertificateError::NotUnderRoots)?;
         self.opened(&mut self.store())?.put(side, &chain)
     }
 
-    fn store(&self) -> MutexGuard<'_, Option<Store>> {
+    fn store(&self) -> MutexGuard<'_, Option<CertificateStore>> {
         // A panicked thread leaves the store consistent: files are replaced, never modified.
         self.0.store.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn opened<'a>(&self, store: &'a mut Option<Store>) -> io::Result<&'a mut Store> {
+    fn opened<'a>(&self, store: &'a mut Option<CertificateStore>) -> io::Result<&'a mut CertificateStore> {
         match store {
             Some(store) => Ok(store),
-            none => Ok(none.insert(Store::open(&self.0.directory)?)),
+            none => Ok(none.insert(CertificateStore::open(&self.0.directory)?)),
         }
     }
 
     /// Installs renewals for the node's own keys, removes expired certificates, and records those that expire soon.
-    fn look(&self) {
+    fn refresh(&self) {
         let Some(own) = &self.0.own else { return };
         let mut guard = self.store();
         let store = match self.opened(&mut guard) {
             Ok(store) => store,
             Err(error) => return tracing::warn!(%error, directory = %self.0.directory.display(), "cannot store certificates for others"),
         };
-        store.forget_ended(now_s());
+        store.remove_expired(now_s());
         // The peer certificate is used as both server and client; the one for clients only as server.
-        let uses =
-            [(Side::Peers, &own.peers, &[ShownBy::Server, ShownBy::Client][..]), (Side::Clients, &own.clients, &[ShownBy::Server][..])];
+        let uses = [
+            (TrustRoot::Peers, &own.peers, &[CertificateUsage::Server, CertificateUsage::Client][..]),
+            (TrustRoot::Clients, &own.clients, &[CertificateUsage::Server][..]),
+        ];
         for (side, credentials, shown_by) in uses {
             if let Err(reason) = renew(store, side, credentials, shown_by) {
                 let certificate = credentials.files().certificate.display();
                 tracing::warn!(%certificate, reason, "there is a renewed certificate for this node, but it cannot be used");
             }
         }
-        self.0.ending.store(Arc::new(ending(own, store, now_s() + TOLD_WITHIN.as_secs())));
+        self.0.ending.store(Arc::new(ending(own, store, now_s() + EXPIRY_WARNING_WINDOW.as_secs())));
     }
 }
 
 impl OwnCredentials {
     /// Returns the root that a chain leads to. Under the clients' root it may be a client or a server certificate.
-    fn side_of(&self, chain: &Chain) -> Result<Side, rustls::Error> {
+    fn side_of(&self, chain: &CertificateChain) -> Result<TrustRoot, rustls::Error> {
         let under = |of: &Credentials, shown_by| of.check(&chain.certificates, shown_by);
-        let for_clients = under(&self.clients, ShownBy::Client).or_else(|_| under(&self.clients, ShownBy::Server));
-        let for_peers = || under(&self.peers, ShownBy::Server).and_then(|()| under(&self.peers, ShownBy::Client));
+        let for_clients = under(&self.clients, CertificateUsage::Client).or_else(|_| under(&self.clients, CertificateUsage::Server));
+        let for_peers = || under(&self.peers, CertificateUsage::Server).and_then(|()| under(&self.peers, CertificateUsage::Client));
         match for_clients {
-            Ok(()) => Ok(Side::Clients),
-            Err(error) => for_peers().map(|()| Side::Peers).map_err(|_| error),
+            Ok(()) => Ok(TrustRoot::Clients),
+            Err(error) => for_peers().map(|()| TrustRoot::Peers).map_err(|_| error),
         }
     }
 }
 
 /// Replaces the node's certificate file if a later certificate for the same key was uploaded.
-fn renew(store: &Store, side: Side, credentials: &Credentials, shown_by: &[ShownBy]) -> Result<(), String> {
-    let Ok(present) = Leaf::of(&credentials.chain()) else { return Ok(()) };
-    let later = store.end(side, present.key).is_some_and(|end| end > present.not_after);
+fn renew(store: &CertificateStore, side: TrustRoot, credentials: &Credentials, shown_by: &[CertificateUsage]) -> Result<(), String> {
+    let Ok(present) = LeafCertificate::of(&credentials.chain()) else { return Ok(()) };
+    let later = store.expiry(side, present.key).is_some_and(|end| end > present.not_after);
     let Some(newer) = later.then(|| store.read(side, present.key)).flatten() else { return Ok(()) };
     if let Some(missing) = present.names.difference(&newer.leaf.names).next() {
         return Err(format!("it lacks the name {missing}, which the current one has"));
@@ -221,13 +223,14 @@ fn renew(store: &Store, side: Side, credentials: &Credentials, shown_by: &[Shown
 }
 
 /// Lists the certificates that expire by `until_s`: the node's own, its roots, and those stored for others.
-fn ending(own: &OwnCredentials, store: &Store, until_s: u64) -> Vec<EndingCertificate> {
+fn ending(own: &OwnCredentials, store: &CertificateStore, until_s: u64) -> Vec<EndingCertificate> {
     let told = |what: String, kind: &str, end| EndingCertificate { what, not_after_unix_s: end, kind: kind.to_owned() };
     let mut used = Vec::new();
     let mut all = Vec::new();
-    let sides = [(Side::Peers, &own.peers, "peer_tls", "peers' root"), (Side::Clients, &own.clients, "client_tls", "clients' root")];
+    let sides =
+        [(TrustRoot::Peers, &own.peers, "peer_tls", "peers' root"), (TrustRoot::Clients, &own.clients, "client_tls", "clients' root")];
     for (side, credentials, kind, root) in sides {
-        if let Ok(leaf) = Leaf::of(&credentials.chain()) {
+        if let Ok(leaf) = LeafCertificate::of(&credentials.chain()) {
             used.push((side, leaf.key));
             all.push(told(leaf.title(), kind, leaf.not_after));
         }
@@ -235,7 +238,7 @@ fn ending(own: &OwnCredentials, store: &Store, until_s: u64) -> Vec<EndingCertif
             tracing::warn!(%error, "cannot read the root certificates: their expiry is not monitored");
             Vec::new()
         });
-        let ends = roots.iter().filter_map(|root| Leaf::of(std::slice::from_ref(root)).ok());
+        let ends = roots.iter().filter_map(|root| LeafCertificate::of(std::slice::from_ref(root)).ok());
         all.extend(ends.map(|leaf| told(root.to_owned(), "root", leaf.not_after)));
     }
     all.retain(|of| of.not_after_unix_s <= until_s);
@@ -244,10 +247,10 @@ fn ending(own: &OwnCredentials, store: &Store, until_s: u64) -> Vec<EndingCertif
     let earliest_first = |a: &EndingCertificate, b: &EndingCertificate| (a.not_after_unix_s, &a.what).cmp(&(b.not_after_unix_s, &b.what));
     kept.sort_by(earliest_first);
     // The node's own are always reported, however many others expire.
-    kept.truncate(TOLD_MAX.saturating_sub(all.len()));
+    kept.truncate(EXPIRY_WARNINGS_MAX.saturating_sub(all.len()));
     all.extend(kept);
     all.sort_by(earliest_first);
-    all.truncate(TOLD_MAX);
+    all.truncate(EXPIRY_WARNINGS_MAX);
     all
 }
 

@@ -16,14 +16,14 @@ use tokio_util::sync::CancellationToken;
 
 pub use crate::moment::unix_ns;
 use crate::{
-    moment::{DISAGREEMENT_MAX_NS, Moment},
-    neighbours::Round,
+    moment::{CLOCK_SKEW_MAX_NS, ClockInstant},
+    neighbours::ProbeRound,
     peers::Peers,
     replica::Raft,
 };
 
 /// Older measurements are stale.
-const FRESH_FOR: Duration = Duration::from_secs(10);
+const SAMPLE_TTL: Duration = Duration::from_secs(10);
 
 /// What the last measurement showed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -39,24 +39,24 @@ pub enum ClockVerdict {
 
 /// A verdict and when it was reached.
 #[derive(Clone, Copy, Debug)]
-pub struct ClockReading {
+pub struct ClockStatus {
     verdict: ClockVerdict,
-    at: Moment,
+    at: ClockInstant,
     /// By how much the median of the voters' clocks was ahead of this one.
     median_ns: Option<i128>,
 }
 
-impl Default for ClockReading {
+impl Default for ClockStatus {
     fn default() -> Self {
         Self::judged(ClockVerdict::default())
     }
 }
 
-impl ClockReading {
+impl ClockStatus {
     /// Returns a verdict dated now.
     #[must_use]
     pub fn judged(verdict: ClockVerdict) -> Self {
-        Self { verdict, at: Moment::now(), median_ns: None }
+        Self { verdict, at: ClockInstant::now(), median_ns: None }
     }
 
     /// Returns how far this clock was ahead of the median; `None` if too few voters responded.
@@ -68,17 +68,17 @@ impl ClockReading {
     /// Returns the current verdict: a clock that was stepped since the measurement is not trusted.
     #[must_use]
     pub fn now(&self) -> ClockVerdict {
-        self.at(Moment::now())
+        self.at(ClockInstant::now())
     }
 
-    fn at(&self, now: Moment) -> ClockVerdict {
-        if self.at.was_set_until(now) { ClockVerdict::Disagrees } else { self.verdict }
+    fn at(&self, now: ClockInstant) -> ClockVerdict {
+        if self.at.was_stepped_before(now) { ClockVerdict::Disagrees } else { self.verdict }
     }
 }
 
 /// One measurement of a peer's clock offset.
 #[derive(Clone, Copy, Debug)]
-struct Measured {
+struct ClockOffsetSample {
     offset_ns: i128,
     at: Instant,
 }
@@ -114,29 +114,39 @@ impl fmt::Debug for WallClock {
 }
 
 /// Compares this clock with the other voters' after each probe round, until shutdown.
-pub async fn guard(peers: Peers, mut rounds: watch::Receiver<Round>, reading: watch::Sender<ClockReading>, shutdown: CancellationToken) {
+pub async fn guard(
+    peers: Peers,
+    mut rounds: watch::Receiver<ProbeRound>,
+    reading: watch::Sender<ClockStatus>,
+    shutdown: CancellationToken,
+) {
     let mut offsets = BTreeMap::new();
-    let mut before = Moment::now();
+    let mut before = ClockInstant::now();
     loop {
         tokio::select! {
             () = shutdown.cancelled() => return,
             changed = rounds.changed() => if changed.is_err() { return },
         }
         let voters = peers.voters();
-        let Round { begun: at, answers, .. } = rounds.borrow_and_update().clone();
-        if std::mem::replace(&mut before, at).was_set_until(at) {
+        let ProbeRound { begun: at, responses: answers, .. } = rounds.borrow_and_update().clone();
+        if std::mem::replace(&mut before, at).was_stepped_before(at) {
             tracing::warn!("this machine's clock was set: measuring the other clocks again");
             offsets.clear();
         }
-        offsets.extend(answers.iter().map(|(node, answer)| (*node, Measured { offset_ns: answer.offset_ns, at: answer.at })));
-        offsets.retain(|node_id, measured: &mut Measured| voters.contains(node_id) && measured.at.elapsed() < FRESH_FOR);
+        offsets.extend(answers.iter().map(|(node, answer)| (*node, ClockOffsetSample { offset_ns: answer.offset_ns, at: answer.at })));
+        offsets.retain(|node_id, measured: &mut ClockOffsetSample| voters.contains(node_id) && measured.at.elapsed() < SAMPLE_TTL);
         let seen: Vec<i128> = offsets.values().map(|measured| measured.offset_ns).collect();
-        reading.send_replace(ClockReading { verdict: judge(&seen, voters.len()), at, median_ns: median(&seen, voters.len()) });
+        reading.send_replace(ClockStatus { verdict: judge(&seen, voters.len()), at, median_ns: median(&seen, voters.len()) });
     }
 }
 
 /// Steps down and stays out of elections while this node's clock is skewed, so that another node can lead.
-pub async fn stand_aside(raft: Raft, aside: watch::Sender<bool>, mut reading: watch::Receiver<ClockReading>, shutdown: CancellationToken) {
+pub async fn step_down_on_skew(
+    raft: Raft,
+    aside: watch::Sender<bool>,
+    mut reading: watch::Receiver<ClockStatus>,
+    shutdown: CancellationToken,
+) {
     let mut stands_aside = false;
     loop {
         tokio::select! {
@@ -167,7 +177,7 @@ pub async fn stand_aside(raft: Raft, aside: watch::Sender<bool>, mut reading: wa
 fn judge(offsets: &[i128], voters: usize) -> ClockVerdict {
     match median(offsets, voters) {
         None => ClockVerdict::Unknown,
-        Some(median) if median.abs() <= DISAGREEMENT_MAX_NS => ClockVerdict::Agrees,
+        Some(median) if median.abs() <= CLOCK_SKEW_MAX_NS => ClockVerdict::Agrees,
         Some(_) => ClockVerdict::Disagrees,
     }
 }
@@ -193,9 +203,12 @@ mod tests {
 
     #[test]
     fn a_clock_that_was_set_since_it_was_judged_is_not_trusted() {
-        let judged = Moment::now();
-        let reading = ClockReading { verdict: ClockVerdict::Agrees, at: judged, median_ns: None };
-        let after = |ran: u64, shown: i128| Moment { running: judged.running + Duration::from_secs(ran), wall_ns: judged.wall_ns + shown };
+        let judged = ClockInstant::now();
+        let reading = ClockStatus { verdict: ClockVerdict::Agrees, at: judged, median_ns: None };
+        let after = |ran: u64, shown: i128| ClockInstant {
+            monotonic: judged.monotonic + Duration::from_secs(ran),
+            wall_ns: judged.wall_ns + shown,
+        };
         assert_eq!(reading.at(after(9, 9_000_000_000)), ClockVerdict::Agrees);
         assert_eq!(reading.at(after(1, YEAR)), ClockVerdict::Disagrees);
         assert_eq!(reading.at(after(1, -YEAR)), ClockVerdict::Disagrees);

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand};
 
-use crate::config::Source;
+use crate::config::ConfigSource;
 
 /// The command line.
 #[derive(Debug, Parser)]
@@ -27,7 +27,7 @@ pub enum Command {
     Init {
         /// Which node.
         #[command(flatten)]
-        source: Source,
+        source: ConfigSource,
         /// Create a new cluster with the members in the configuration, instead of waiting to be added to one
         #[arg(long)]
         bootstrap: bool,
@@ -36,7 +36,7 @@ pub enum Command {
     Run {
         /// Which node.
         #[command(flatten)]
-        source: Source,
+        source: ConfigSource,
     },
     /// Serve a log that has ended, read-only and without Raft
     #[command(after_help = "Example:\n  proofline-node serve-log --config log-0.toml\n\ndocs/LOGS.md describes the file.")]
@@ -55,19 +55,19 @@ pub enum Command {
                       proofline log sign plan/order --signer alice=alice.key.pem --signer bob=bob.key.pem\n  \
                       proofline-node recover begin --config node-1.toml --plan plan\n\ndocs/LOGS.md has all steps."
     )]
-    Recover(Recover),
+    Recover(RecoverCommand),
 }
 
 /// The two steps of a recovery.
 #[derive(Debug, Subcommand)]
-pub enum Recover {
+pub enum RecoverCommand {
     /// Report what would be lost, and write the order for two registrars to sign. The node's log does not change
-    Plan(Planning),
+    Plan(RecoverPlanArgs),
     /// Make this node the only member of the next log, by a signed order
     Begin {
         /// Which node.
         #[command(flatten)]
-        source: Source,
+        source: ConfigSource,
         /// The directory that `recover plan` wrote
         #[arg(long, value_name = "DIR")]
         plan: PathBuf,
@@ -76,10 +76,10 @@ pub enum Recover {
 
 /// The arguments of `recover plan`.
 #[derive(Debug, Args)]
-pub struct Planning {
+pub struct RecoverPlanArgs {
     /// Which node.
     #[command(flatten)]
-    pub source: Source,
+    pub source: ConfigSource,
     /// Start from this backup, when no node survived. The configuration is that of a new node, with a new id and key
     #[arg(long, value_name = "DIR", conflicts_with = "survivor")]
     pub backup: Option<PathBuf>,

@@ -17,18 +17,18 @@ use proofline_proto::peer::PublishedCheckpoint;
 use proofline_verifier::{KeyName, LogHash, NOTE_BYTES_MAX, Policy, SignatureType, Threshold, TreeHash as _, VerifierKey};
 use tokio_util::sync::CancellationToken;
 
-pub use crate::context::Ahead;
-use crate::{context::Context, failure::Failure, published::Diverged, store::StateDb};
+pub use crate::context::PendingCheckpoints;
+use crate::{context::NodeContext, failure::Failure, published::DivergenceError, store::StateDb};
 
 /// Interval between two rounds.
 const PERIOD: Duration = Duration::from_secs(1);
 /// Timeout of one exchange.
-const ANSWER_WITHIN: Duration = Duration::from_millis(500);
+const EXCHANGE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Timeout of the final exchange before this node stops.
-const LAST_ANSWER_WITHIN: Duration = Duration::from_secs(2);
+const FINAL_EXCHANGE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Exchanges published checkpoints with every other member once a second until shutdown. Both ends compare.
-pub async fn run(context: Context, shutdown: CancellationToken) {
+pub async fn run(context: NodeContext, shutdown: CancellationToken) {
     let mut ticks = tokio::time::interval(PERIOD);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     // The last checkpoint of each peer that was compared with this tree.
@@ -38,11 +38,11 @@ pub async fn run(context: Context, shutdown: CancellationToken) {
             () = shutdown.cancelled() => return,
             _ = ticks.tick() => (),
         }
-        for (node, note) in context.ahead.take() {
+        for (node, note) in context.pending_checkpoints.take() {
             context.compare(node, note).await;
         }
         let Some(own) = context.published_note() else { continue };
-        for (node, note) in context.show_others(&own, ANSWER_WITHIN).await {
+        for (node, note) in context.exchange_checkpoints(&own, EXCHANGE_TIMEOUT).await {
             if note != own && compared.get(&node) != Some(&note) {
                 context.compare(node, note.clone()).await;
                 compared.insert(node, note);
@@ -51,7 +51,7 @@ pub async fn run(context: Context, shutdown: CancellationToken) {
     }
 }
 
-impl Context {
+impl NodeContext {
     /// Compares a peer's checkpoint with this node's tree; a larger one is kept for later.
     pub(crate) async fn compare(&self, shown_by: u64, note: Vec<u8>) {
         if note.len() > NOTE_BYTES_MAX {
@@ -60,27 +60,27 @@ impl Context {
         let (state, own) = (self.state.view(), self.published_note());
         let shown = note.clone();
         match tokio::task::spawn_blocking(move || compare(&state, shown, own)).await {
-            Ok(Ok(Compared::Same | Compared::NotPublishedByMany)) => (),
-            Ok(Ok(Compared::NotYet(size))) => {
+            Ok(Ok(CheckpointComparison::Same | CheckpointComparison::NotPublishedByMany)) => (),
+            Ok(Ok(CheckpointComparison::NotYet(size))) => {
                 if self.peers.members().contains_key(&shown_by) {
-                    self.ahead.keep(shown_by, size, note);
+                    self.pending_checkpoints.keep(shown_by, size, note);
                 }
             }
-            Ok(Ok(Compared::OtherTree(histories))) => self.failures.report(histories.failure(shown_by)),
+            Ok(Ok(CheckpointComparison::OtherTree(histories))) => self.failures.report(histories.failure(shown_by)),
             Ok(Err(fault)) => self.failures.report(Failure::StorageDamaged { reason: fault.to_string() }),
             Err(error) => tracing::error!(%error, shown_by, "could not compare a checkpoint"),
         }
     }
 
     /// Sends this node's checkpoint to its peers, if it is stopping because it diverged. Unreachable peers are not retried.
-    pub(crate) async fn show_others_before_end(&self, failure: &Failure) {
+    pub(crate) async fn gossip_before_exit(&self, failure: &Failure) {
         if let (Failure::Diverged { .. }, Some(own)) = (failure, self.published_note()) {
-            self.show_others(&own, LAST_ANSWER_WITHIN).await;
+            self.exchange_checkpoints(&own, FINAL_EXCHANGE_TIMEOUT).await;
         }
     }
 
     /// Sends a checkpoint to every other member and returns the checkpoints of those that respond in time.
-    async fn show_others(&self, note: &[u8], timeout: Duration) -> Vec<(u64, Vec<u8>)> {
+    async fn exchange_checkpoints(&self, note: &[u8], timeout: Duration) -> Vec<(u64, Vec<u8>)> {
         let others = self.peers.members().into_keys().filter(|node| *node != self.peers.node_id());
         let asked = others.map(|node| {
             let shown = PublishedCheckpoint { checkpoint: note.to_vec(), node_id: self.peers.node_id() };
@@ -100,7 +100,7 @@ impl Context {
 
 /// The result of a comparison.
 #[derive(Debug)]
-enum Compared {
+enum CheckpointComparison {
     /// It matches this node's tree.
     Same,
     /// Too few registered nodes cosigned it, or it cannot be parsed: it proves nothing.
@@ -108,12 +108,12 @@ enum Compared {
     /// Its tree, of this size, is larger than this node's.
     NotYet(TreeSize),
     /// It conflicts with this node's tree.
-    OtherTree(TwoHistories),
+    OtherTree(SplitView),
 }
 
 /// A checkpoint that more than half of the registered nodes cosigned.
 #[derive(Debug)]
-struct Cosigned {
+struct MajorityCheckpoint {
     note: String,
     size: TreeSize,
     cosigners: BTreeSet<String>,
@@ -121,13 +121,13 @@ struct Cosigned {
 
 /// A peer's conflicting checkpoint, and this node's own.
 #[derive(Debug)]
-struct TwoHistories {
-    diverged: Diverged,
-    shown: Cosigned,
-    own: Option<Cosigned>,
+struct SplitView {
+    diverged: DivergenceError,
+    shown: MajorityCheckpoint,
+    own: Option<MajorityCheckpoint>,
 }
 
-impl TwoHistories {
+impl SplitView {
     fn failure(self, shown_by: u64) -> Failure {
         let reason = format!(
             "{}; node {shown_by} shows it, and more than half of the registered nodes cosigned it: {}. Showing it accuses nobody, cosigning \
@@ -141,7 +141,7 @@ impl TwoHistories {
 
     /// A smaller checkpoint of this node may cover only the common prefix of both histories.
     fn accused(&self) -> String {
-        let both = |own: &Cosigned| listed(&self.shown.cosigners.intersection(&own.cosigners).cloned().collect());
+        let both = |own: &MajorityCheckpoint| listed(&self.shown.cosigners.intersection(&own.cosigners).cloned().collect());
         match &self.own {
             Some(own) if own.size >= self.shown.size => {
                 format!("{} cosigned this node's checkpoint of size {} as well", both(own), own.size)
@@ -155,22 +155,22 @@ fn listed(names: &BTreeSet<String>) -> String {
     if names.is_empty() { "nobody".to_owned() } else { names.iter().map(String::as_str).collect::<Vec<_>>().join(", ") }
 }
 
-fn compare(state: &StateDb, note: Vec<u8>, own: Option<Vec<u8>>) -> Result<Compared, StoreFault> {
-    let Some((shown, root)) = published_by_many(state, note)? else { return Ok(Compared::NotPublishedByMany) };
+fn compare(state: &StateDb, note: Vec<u8>, own: Option<Vec<u8>>) -> Result<CheckpointComparison, StoreFault> {
+    let Some((shown, root)) = published_by_many(state, note)? else { return Ok(CheckpointComparison::NotPublishedByMany) };
     if shown.size > listing::head(state)?.size {
-        return Ok(Compared::NotYet(shown.size));
+        return Ok(CheckpointComparison::NotYet(shown.size));
     }
     let computed = LogTree::new(state, shown.size).root()?;
     if computed.0 == *root.as_bytes() {
-        return Ok(Compared::Same);
+        return Ok(CheckpointComparison::Same);
     }
-    let diverged = Diverged::OtherTree { size: shown.size, published: root, computed };
+    let diverged = DivergenceError::OtherTree { size: shown.size, published: root, computed };
     let own = own.map(|own| published_by_many(state, own)).transpose()?.flatten();
-    Ok(Compared::OtherTree(TwoHistories { diverged, shown, own: own.map(|(own, _)| own) }))
+    Ok(CheckpointComparison::OtherTree(SplitView { diverged, shown, own: own.map(|(own, _)| own) }))
 }
 
 /// Verifies a note under this log's key and the keys of more than half of the registered nodes.
-fn published_by_many(state: &StateDb, note: Vec<u8>) -> Result<Option<(Cosigned, LogHash)>, StoreFault> {
+fn published_by_many(state: &StateDb, note: Vec<u8>) -> Result<Option<(MajorityCheckpoint, LogHash)>, StoreFault> {
     let (origin, nodes) = (listing::origin(state)?, cosigners(state)?);
     let log_key = &listing::genesis(state, state.log())?.unwrap_or_default().log_public_key;
     let policy = || {
@@ -186,7 +186,7 @@ fn published_by_many(state: &StateDb, note: Vec<u8>) -> Result<Option<(Cosigned,
     let cosigners = verified.cosigners.into_iter().map(|it| it.name).collect();
     // A verified note is valid UTF-8.
     let note = String::from_utf8_lossy(&note).into_owned();
-    Ok(Some((Cosigned { note, size: TreeSize(verified.size.0), cosigners }, verified.root)))
+    Ok(Some((MajorityCheckpoint { note, size: TreeSize(verified.size.0), cosigners }, verified.root)))
 }
 
 #[cfg(test)]
@@ -195,13 +195,13 @@ mod tests {
 
     use super::*;
 
-    fn cosigned(size: u64, by: &[&str]) -> Cosigned {
-        Cosigned { note: format!("note {size}\n"), size: TreeSize(size), cosigners: by.iter().map(ToString::to_string).collect() }
+    fn cosigned(size: u64, by: &[&str]) -> MajorityCheckpoint {
+        MajorityCheckpoint { note: format!("note {size}\n"), size: TreeSize(size), cosigners: by.iter().map(ToString::to_string).collect() }
     }
 
-    fn failure(own: Option<Cosigned>) -> (String, Vec<String>) {
-        let diverged = Diverged::OtherTree { size: TreeSize(7), published: LogHash::from_bytes([1; 32]), computed: Hash([2; 32]) };
-        match (TwoHistories { diverged, shown: cosigned(7, &["a", "c"]), own }).failure(3) {
+    fn failure(own: Option<MajorityCheckpoint>) -> (String, Vec<String>) {
+        let diverged = DivergenceError::OtherTree { size: TreeSize(7), published: LogHash::from_bytes([1; 32]), computed: Hash([2; 32]) };
+        match (SplitView { diverged, shown: cosigned(7, &["a", "c"]), own }).failure(3) {
             Failure::Diverged { reason, checkpoints } => (reason, checkpoints),
             other => panic!("{other}"),
         }

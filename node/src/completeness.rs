@@ -24,29 +24,29 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-pub use self::opinion::{Checker, Question, Voters};
+pub use self::opinion::{CommitmentCheckRequest, CommitmentChecker, Voters};
 use self::{
-    opinion::Verdict,
-    work::{Found, Work},
+    opinion::PollResult,
+    work::{ConfirmOutcome, IndexWorker},
 };
 use crate::{
     failure::{Failure, FailureReporter},
-    inbox::{Applied, Inbox, Submission},
+    inbox::{AppliedSubmission, Inbox, Submission},
     leadership::Leadership,
     metrics::Metrics,
-    published::Published,
+    published::LatestCheckpoint,
     replica::{Progress, StateAt},
     store::{StateStore, StoreError},
 };
 
 /// Retry interval for a commitment that appends or queries wait for: the last of a log, and the first of the next.
-const URGENTLY: Duration = Duration::from_millis(30);
+const URGENT_RETRY_INTERVAL: Duration = Duration::from_millis(30);
 /// State digests kept for comparison with commitments.
 const STATES_MAX: usize = 8_192;
 
 /// How far this node has verified the state commitments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Confirmed {
+pub struct ConfirmedCommitment {
     /// [`Progress::taken`] of the verified state: this value is stale once another snapshot is installed.
     pub taken: TreeSize,
     /// The newest verified commitment; all before it are verified too.
@@ -55,7 +55,7 @@ pub struct Confirmed {
     pub size: TreeSize,
 }
 
-impl Confirmed {
+impl ConfirmedCommitment {
     /// Nothing is verified.
     pub const NOTHING: Self = Self { taken: TreeSize(u64::MAX), through: None, size: TreeSize(0) };
 
@@ -68,7 +68,7 @@ impl Confirmed {
 
 /// A fatal error of the indexer.
 #[derive(Debug, Error)]
-pub enum Untrue {
+pub enum IndexerError {
     /// A commitment names another map.
     #[error(
         "state commitment {commitment} says that the map over {size} entries is {claimed:?}, but this node computed {computed:?}. Do not \
@@ -125,17 +125,17 @@ pub enum Untrue {
     Interrupted,
 }
 
-impl From<Untrue> for Failure {
-    fn from(error: Untrue) -> Self {
+impl From<IndexerError> for Failure {
+    fn from(error: IndexerError) -> Self {
         let reason = error.to_string();
         match error {
-            Untrue::Map { .. } => Self::OtherMap { reason },
-            Untrue::State { .. } | Untrue::Outvoted { .. } => Self::OtherState { reason },
-            Untrue::Unreadable(StoreFault::Damaged { .. } | StoreFault::Corrupted { .. })
-            | Untrue::Store(StoreError::Corrupted { .. } | StoreError::PositionDamaged { .. } | StoreError::PointerDamaged { .. }) => {
+            IndexerError::Map { .. } => Self::OtherMap { reason },
+            IndexerError::State { .. } | IndexerError::Outvoted { .. } => Self::OtherState { reason },
+            IndexerError::Unreadable(StoreFault::Damaged { .. } | StoreFault::Corrupted { .. })
+            | IndexerError::Store(StoreError::Corrupted { .. } | StoreError::PositionDamaged { .. } | StoreError::PointerDamaged { .. }) => {
                 Self::StorageDamaged { reason }
             }
-            Untrue::Unreadable(StoreFault::Unreadable { .. }) | Untrue::Store(_) | Untrue::Interrupted => {
+            IndexerError::Unreadable(StoreFault::Unreadable { .. }) | IndexerError::Store(_) | IndexerError::Interrupted => {
                 Self::DiskFailed { action: "indexing entries by key", reason }
             }
         }
@@ -149,7 +149,7 @@ pub struct Indexer {
     /// The apply progress.
     pub progress: watch::Receiver<Progress>,
     /// The newest published checkpoint.
-    pub published: watch::Receiver<Option<Published>>,
+    pub published: watch::Receiver<Option<LatestCheckpoint>>,
     /// Whether this node leads.
     pub leadership: watch::Receiver<Leadership>,
     /// The state digest after each applied group.
@@ -161,11 +161,11 @@ pub struct Indexer {
     /// The other voters.
     pub voters: Arc<dyn Voters>,
     /// Check requests from a leader that is about to propose.
-    pub questions: mpsc::Receiver<Question>,
+    pub check_requests: mpsc::Receiver<CommitmentCheckRequest>,
     /// Publishes which commitments are verified.
-    pub confirmed: watch::Sender<Confirmed>,
+    pub confirmed: watch::Sender<ConfirmedCommitment>,
     /// Signals that queries by key now cover more entries.
-    pub answers: watch::Sender<()>,
+    pub index_updates: watch::Sender<()>,
     /// How often a commitment is proposed while entries with keys arrive.
     pub interval: Duration,
     /// The node's metrics.
@@ -184,11 +184,11 @@ impl Indexer {
         }
     }
 
-    async fn work(mut self, shutdown: CancellationToken) -> Result<(), Untrue> {
+    async fn work(mut self, shutdown: CancellationToken) -> Result<(), IndexerError> {
         let mut ticks = tokio::time::interval(self.interval);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut states = KnownStates::default();
-        let mut work = Work::open(&self.state, &self.keys, *self.progress.borrow())?;
+        let mut work = IndexWorker::open(&self.state, &self.keys, *self.progress.borrow())?;
         states.push(head(&self.state)?);
         loop {
             let seen = *self.progress.borrow_and_update();
@@ -206,11 +206,11 @@ impl Indexer {
             };
             let woken = tokio::select! {
                 () = shutdown.cancelled() => return Ok(()),
-                _ = ticks.tick() => Woken::Tick,
-                () = tokio::time::sleep(URGENTLY), if is_urgent(&seen) => Woken::Tick,
-                Some(question) = self.questions.recv() => Woken::Asked(question),
-                changed = news(&mut self.progress) => if changed.is_err() { return Ok(()) } else { Woken::News },
-                changed = self.published.changed() => if changed.is_err() { return Ok(()) } else { Woken::News },
+                _ = ticks.tick() => IndexerWakeup::Tick,
+                () = tokio::time::sleep(URGENT_RETRY_INTERVAL), if is_urgent(&seen) => IndexerWakeup::Tick,
+                Some(question) = self.check_requests.recv() => IndexerWakeup::Asked(question),
+                changed = news(&mut self.progress) => if changed.is_err() { return Ok(()) } else { IndexerWakeup::News },
+                changed = self.published.changed() => if changed.is_err() { return Ok(()) } else { IndexerWakeup::News },
             };
             let is_leading = *self.leadership.borrow() == Leadership::Here;
             let Progress { tree_size: size, taken, .. } = *self.progress.borrow();
@@ -220,51 +220,61 @@ impl Indexer {
             }
             states.drain(&mut self.states);
             work = match woken {
-                Woken::Tick if work.is_far_behind(size) => work.go_ahead(size, shutdown.clone()).await?,
-                Woken::Tick if is_leading => self.propose(work, &states, &shutdown).await?,
-                Woken::Asked(Question { said, reply }) if !work.is_far_behind(size) => {
+                IndexerWakeup::Tick if work.is_far_behind(size) => work.index_backlog(size, shutdown.clone()).await?,
+                IndexerWakeup::Tick if is_leading => self.propose(work, &states, &shutdown).await?,
+                IndexerWakeup::Asked(CommitmentCheckRequest { commitment: said, reply }) if !work.is_far_behind(size) => {
                     let (opinion, work) = work.opinion(said, states.clone(), shutdown.clone()).await?;
                     // The requester may have timed out.
                     let _gave_up = reply.send(opinion);
                     work
                 }
-                Woken::Tick | Woken::Asked(_) | Woken::News => work,
+                IndexerWakeup::Tick | IndexerWakeup::Asked(_) | IndexerWakeup::News => work,
             };
         }
     }
 
     /// Verifies every commitment in the state, and writes the map that is published.
-    async fn step(&mut self, mut work: Work, states: &KnownStates, shutdown: &CancellationToken) -> Result<Work, Untrue> {
+    async fn step(
+        &mut self,
+        mut work: IndexWorker,
+        states: &KnownStates,
+        shutdown: &CancellationToken,
+    ) -> Result<IndexWorker, IndexerError> {
         let progress = *self.progress.borrow();
         if work.taken() != progress.taken {
-            self.confirmed.send_replace(Confirmed::NOTHING);
-            work = Work::open(&self.state, &self.keys, progress)?;
+            self.confirmed.send_replace(ConfirmedCommitment::NOTHING);
+            work = IndexWorker::open(&self.state, &self.keys, progress)?;
         }
         loop {
             let (found, of) = work.confirm_next(states.clone(), shutdown.clone()).await?;
             work = of;
-            self.tell(&work);
+            self.publish_progress(&work);
             match found {
-                Found::True(commitment) => tracing::debug!(%commitment, "confirmed a state commitment"),
-                Found::Nothing | Found::Stopped => break,
+                ConfirmOutcome::True(commitment) => tracing::debug!(%commitment, "confirmed a state commitment"),
+                ConfirmOutcome::Nothing | ConfirmOutcome::Stopped => break,
             }
         }
         let covered = self.published.borrow().as_ref().map_or(TreeSize(0), |published| published.size);
         let (is_written, work) = work.write_covered(covered).await?;
         if is_written {
-            self.answers.send_replace(());
+            self.index_updates.send_replace(());
         }
         Ok(work)
     }
 
-    fn tell(&self, work: &Work) {
+    fn publish_progress(&self, work: &IndexWorker) {
         let news = work.confirmed();
         self.confirmed.send_if_modified(|known| std::mem::replace(known, news) != news);
         self.metrics.keys.set(work.keys());
     }
 
     /// Proposes a commitment to the current state, if the previous one is published and there are new entries with keys.
-    async fn propose(&mut self, work: Work, states: &KnownStates, shutdown: &CancellationToken) -> Result<Work, Untrue> {
+    async fn propose(
+        &mut self,
+        work: IndexWorker,
+        states: &KnownStates,
+        shutdown: &CancellationToken,
+    ) -> Result<IndexWorker, IndexerError> {
         let Some(at) = states.newest() else { return Ok(work) };
         let covered = self.published.borrow().as_ref().map_or(TreeSize(0), |published| published.size);
         if at.size.log() != work.log() || !work.may_propose(at.size, covered) {
@@ -276,17 +286,17 @@ impl Indexer {
         let Some(root) = root else { return Ok(work) };
         self.metrics.interval_seconds.set(began.elapsed().as_secs_f64());
         let said = StateCommitment { size: at.size.0, map_root: root.0.to_vec(), state_digest: at.digest.0.to_vec() };
-        match opinion::ask(&*self.voters, &said).await {
-            Verdict::Shared => (),
-            Verdict::Outvoted => return Err(Untrue::Outvoted { size: at.size, map_root: root, state_digest: at.digest }),
-            Verdict::Open => return Ok(work),
+        match opinion::poll_voters(&*self.voters, &said).await {
+            PollResult::Shared => (),
+            PollResult::Outvoted => return Err(IndexerError::Outvoted { size: at.size, map_root: root, state_digest: at.digest }),
+            PollResult::Open => return Ok(work),
         }
         if let Ok(prepared) = PreparedCommitment::new(said.clone()) {
             let item = Item { item: Some(item::Item::Commitment(said)) };
             let admitted = self.inbox.admit_command(Submission::new(item, PreparedItem::Commitment(prepared)));
             if let Ok(ticket) = admitted {
                 // Lost with leadership, or superseded by another: either way the next tick retries.
-                if let Ok(Applied { outcome: Outcome::Refused(refusal), .. }) = ticket.answer().await {
+                if let Ok(AppliedSubmission { outcome: Outcome::Refused(refusal), .. }) = ticket.result().await {
                     tracing::warn!(%refusal, "the state commitment was not accepted");
                 }
             }
@@ -300,10 +310,10 @@ fn is_urgent(at: &Progress) -> bool {
 }
 
 /// Why the indexer woke up.
-enum Woken {
+enum IndexerWakeup {
     Tick,
     News,
-    Asked(Question),
+    Asked(CommitmentCheckRequest),
 }
 
 fn head(state: &StateStore) -> Result<StateAt, StoreFault> {

@@ -18,10 +18,10 @@ use prost::Message as _;
 use serde::Deserialize;
 use thiserror::Error;
 
-use crate::log_keys::KeyFiles;
+use crate::log_keys::LogKeyFiles;
 use crate::{
-    outlets::{OutletSettings, Plaintext},
-    payloads::Reserve,
+    outlets::{OutletSettings, PlaintextPolicy},
+    payloads::DiskReserve,
     replica::{ElectionSlice, SnapshotEntries},
     tls::TlsFiles,
     witnesses::{Witness, WitnessEntry, WitnessError},
@@ -29,7 +29,7 @@ use crate::{
 
 /// Where the configuration comes from.
 #[derive(Debug, Args)]
-pub struct Source {
+pub struct ConfigSource {
     /// Configuration file (TOML)
     #[arg(long, env = "PROOFLINE_CONFIG", value_name = "FILE")]
     pub config: PathBuf,
@@ -47,7 +47,7 @@ pub struct Source {
 /// The configuration file. Paths are relative to it.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct File {
+struct NodeConfigFile {
     node_id: u64,
     data_dir: PathBuf,
     genesis: PathBuf,
@@ -130,7 +130,7 @@ pub struct Config {
     /// The listen address for tiles and metrics.
     pub tiles_listen: SocketAddr,
     /// How listeners and connections are secured.
-    pub security: Secured,
+    pub security: TransportSecurity,
     /// Outlet keys, timeouts and retry settings.
     pub outlets: OutletSettings,
     /// How often a leader commits to the state while entries with keys come.
@@ -140,7 +140,7 @@ pub struct Config {
     /// How long the Raft log grows before a snapshot is made.
     pub snapshot_entries: SnapshotEntries,
     /// Disk space that payloads must leave free for the log.
-    pub payload_reserve: Reserve,
+    pub payload_reserve: DiskReserve,
     /// The maximum number of concurrent client connections.
     pub client_connections: usize,
     /// Members of a new cluster.
@@ -159,7 +159,7 @@ pub enum LogKey {
 
 /// How a node is secured.
 #[derive(Debug)]
-pub enum Secured {
+pub enum TransportSecurity {
     /// Not at all; loopback only.
     Loopback,
     /// By certificates under two separate roots.
@@ -244,7 +244,7 @@ impl Config {
     #[must_use]
     pub fn election_slice(&self) -> ElectionSlice {
         let nodes = NonZeroU64::new(self.members.len() as u64).unwrap_or(NonZeroU64::MIN);
-        ElectionSlice { place: self.node_id.saturating_sub(1), nodes }
+        ElectionSlice { position: self.node_id.saturating_sub(1), nodes }
     }
 
     /// Returns the members but this node.
@@ -256,7 +256,7 @@ impl Config {
     ///
     /// # Errors
     /// [`ConfigError`].
-    pub fn load(source: &Source) -> Result<Self, ConfigError> {
+    pub fn load(source: &ConfigSource) -> Result<Self, ConfigError> {
         Self::read(source, false)
     }
 
@@ -264,21 +264,21 @@ impl Config {
     ///
     /// # Errors
     /// [`ConfigError`].
-    pub fn load_to_recover(source: &Source) -> Result<Self, ConfigError> {
+    pub fn load_to_recover(source: &ConfigSource) -> Result<Self, ConfigError> {
         Self::read(source, true)
     }
 
-    fn read(source: &Source, is_recovery: bool) -> Result<Self, ConfigError> {
+    fn read(source: &ConfigSource, is_recovery: bool) -> Result<Self, ConfigError> {
         let text = String::from_utf8_lossy(&read(&source.config)?).into_owned();
         let syntax = |error: toml::de::Error| ConfigError::Syntax { path: source.config.clone(), reason: error.to_string() };
-        let file: File = toml::from_str(&text).map_err(syntax)?;
+        let file: NodeConfigFile = toml::from_str(&text).map_err(syntax)?;
         let base = source.config.parent().unwrap_or(Path::new("."));
         let genesis_path = base.join(&file.genesis);
         let genesis = Genesis::decode(&read(&genesis_path)?[..]).map_err(|_| ConfigError::Genesis { path: genesis_path.clone() })?;
         check_genesis(&genesis).map_err(|refusal| ConfigError::GenesisRefused { path: genesis_path, refusal: Box::new(refusal) })?;
         let data_dir = source.data_dir.clone().unwrap_or_else(|| base.join(&file.data_dir));
         let log_key = match base.join(&file.log_key) {
-            path if !path.exists() && (is_recovery || KeyFiles::of(&data_dir).has_first_ended()) => LogKey::Ended,
+            path if !path.exists() && (is_recovery || LogKeyFiles::of(&data_dir).has_first_ended()) => LogKey::Ended,
             path => log_key(&path, file.members.iter().any(|member| member.node_id != file.node_id))?,
         };
         let config = Self {
@@ -295,7 +295,7 @@ impl Config {
             commitment_interval: commitment_interval(file.commitment_interval_ms)?,
             witnesses: Witness::of(&file.witnesses, plaintext(source))?,
             snapshot_entries: snapshot_entries(file.snapshot_entries)?,
-            payload_reserve: file.payload_reserve_mib.map_or(Reserve::Usual, |mib| Reserve::Bytes(u64::from(mib) << 20)),
+            payload_reserve: file.payload_reserve_mib.map_or(DiskReserve::Default, |mib| DiskReserve::Bytes(u64::from(mib) << 20)),
             client_connections: client_connections(file.client_connections_max)?,
             members: file.members,
         };
@@ -327,7 +327,7 @@ fn commitment_interval(milliseconds: Option<u64>) -> Result<Duration, ConfigErro
 }
 
 fn snapshot_entries(given: Option<u64>) -> Result<SnapshotEntries, ConfigError> {
-    given.map_or(Some(SnapshotEntries::USUAL), SnapshotEntries::new).ok_or(ConfigError::SnapshotEntries)
+    given.map_or(Some(SnapshotEntries::DEFAULT), SnapshotEntries::new).ok_or(ConfigError::SnapshotEntries)
 }
 
 /// The default limit on concurrent client connections: about 64 MiB of memory.
@@ -338,21 +338,26 @@ fn client_connections(given: Option<u64>) -> Result<usize, ConfigError> {
     given.and_then(|given| usize::try_from(given).ok()).ok_or(ConfigError::ClientConnections)
 }
 
-fn secured(source: &Source, base: &Path, peers: Option<TlsPaths>, clients: Option<TlsPaths>) -> Result<Secured, ConfigError> {
+fn secured(
+    source: &ConfigSource,
+    base: &Path,
+    peers: Option<TlsPaths>,
+    clients: Option<TlsPaths>,
+) -> Result<TransportSecurity, ConfigError> {
     match (source.insecure_loopback, peers, clients) {
-        (true, _, _) => Ok(Secured::Loopback),
-        (false, Some(peers), Some(clients)) => Ok(Secured::Mutual { peers: peers.below(base), clients: clients.below(base) }),
+        (true, _, _) => Ok(TransportSecurity::Loopback),
+        (false, Some(peers), Some(clients)) => Ok(TransportSecurity::Mutual { peers: peers.below(base), clients: clients.below(base) }),
         (false, _, _) => Err(ConfigError::NoTls),
     }
 }
 
-const fn plaintext(source: &Source) -> Plaintext {
-    if source.insecure_loopback { Plaintext::Loopback } else { Plaintext::Refused }
+const fn plaintext(source: &ConfigSource) -> PlaintextPolicy {
+    if source.insecure_loopback { PlaintextPolicy::Loopback } else { PlaintextPolicy::Refused }
 }
 
 const MILLISECOND: Duration = Duration::from_millis(1);
 
-fn outlets(source: &Source, base: &Path, entry: OutletEntry) -> Result<OutletSettings, ConfigError> {
+fn outlets(source: &ConfigSource, base: &Path, entry: OutletEntry) -> Result<OutletSettings, ConfigError> {
     let is_issuer = |url: &String| Endpoint::parse(url).is_some_and(|url| matches!(url.path, "" | "/"));
     if let Some(issuer) = entry.issuer.as_ref().filter(|issuer| !is_issuer(issuer)) {
         return Err(ConfigError::Issuer(issuer.clone()));
@@ -403,14 +408,14 @@ mod tests {
     use super::*;
 
     fn of(text: &str) -> Result<OutletSettings, ConfigError> {
-        let source = Source { config: "node.toml".into(), data_dir: None, outlet_keys: None, insecure_loopback: false };
+        let source = ConfigSource { config: "node.toml".into(), data_dir: None, outlet_keys: None, insecure_loopback: false };
         outlets(&source, Path::new("/etc/proofline"), toml::from_str(text).unwrap())
     }
 
     #[test]
     fn outlets_have_defaults_and_paths_beside_the_file() {
         let settings = of("").unwrap();
-        assert_eq!((settings.keys, settings.issuer, settings.plaintext), (None, None, Plaintext::Refused));
+        assert_eq!((settings.keys, settings.issuer, settings.plaintext), (None, None, PlaintextPolicy::Refused));
         assert_eq!((settings.retry_first, settings.timeout), (Duration::from_secs(5), Duration::from_secs(10)));
         assert_eq!(settings.give_up_after, Duration::from_hours(72));
         let settings = of("keys = 'outlets'\nissuer = 'https://ledger.example/'\nretry_first_ms = 50").unwrap();

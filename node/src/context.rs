@@ -13,23 +13,25 @@ use proofline_ledger::TreeSize;
 use proofline_proto::v1;
 use tokio::sync::watch;
 
-pub(crate) use self::answering::{NoRoom, Room};
-pub use self::{ahead::Ahead, answering::Answering, forwarding::Forwarding, readers::Readers, waiters::Waiters};
+pub(crate) use self::answering::{QueryLimitError, QueryPermit};
+pub use self::{
+    ahead::PendingCheckpoints, answering::QueryLimiter, forwarding::ForwardLimiter, readers::RecentReaderCache, waiters::ApplyWaiters,
+};
 use crate::{
     certificates::Certificates,
-    clock::{ClockReading, ClockVerdict},
-    completeness::{Checker, Confirmed},
+    clock::{ClockStatus, ClockVerdict},
+    completeness::{CommitmentChecker, ConfirmedCommitment},
     cosigner::CosignerHandle,
-    directories::Directories,
+    directories::DirectoryIds,
     failure::FailureReporter,
     inbox::Inbox,
     leadership::Leadership,
     metrics::Metrics,
-    neighbours::Round,
+    neighbours::ProbeRound,
     outlets::OutletSettings,
     payloads::Payloads,
     peers::Peers,
-    published::Published,
+    published::LatestCheckpoint,
     replica::{Progress, Raft, StateHistory},
     store::StateStore,
 };
@@ -37,7 +39,7 @@ use crate::{log_keys::LogKeys, witnesses::Witnesses};
 
 /// The handles that the parts of a node share; clones are cheap.
 #[derive(Clone)]
-pub struct Context {
+pub struct NodeContext {
     /// Name of the first log.
     pub origin: Arc<str>,
     /// The commit that this program was built from; empty when unknown.
@@ -51,17 +53,17 @@ pub struct Context {
     /// Its states after the most recent Raft entries.
     pub history: watch::Receiver<StateHistory>,
     /// The newest published checkpoint.
-    pub published: watch::Receiver<Option<Published>>,
+    pub published: watch::Receiver<Option<LatestCheckpoint>>,
     /// The current leader.
     pub leadership: watch::Receiver<Leadership>,
     /// Whether this node's clock agrees with the others'.
-    pub clock: watch::Receiver<ClockReading>,
+    pub clock: watch::Receiver<ClockStatus>,
     /// The queue of submissions.
     pub inbox: Inbox,
     /// The ids of the members' data directories.
-    pub directories: Directories,
+    pub directories: DirectoryIds,
     /// The latest probe results of the other members.
-    pub neighbours: watch::Receiver<Round>,
+    pub neighbours: watch::Receiver<ProbeRound>,
     /// The other nodes.
     pub peers: Peers,
     /// Raft.
@@ -69,19 +71,19 @@ pub struct Context {
     /// This node's cosigner.
     pub cosigner: CosignerHandle,
     /// Checks the commitments that a leader is about to propose.
-    pub checker: Checker,
+    pub checker: CommitmentChecker,
     /// The node's metrics.
     pub metrics: Arc<Metrics>,
     /// Limits the buffered bytes of streams forwarded to the leader.
-    pub forwarding: Forwarding,
+    pub forwarding: ForwardLimiter,
     /// Whether callers here wait for applies.
-    pub waiters: Waiters,
+    pub waiters: ApplyWaiters,
     /// Outlet keys, timeouts and retry settings.
     pub outlets: Arc<OutletSettings>,
     /// The state commitments that this node verified.
-    pub confirmed: watch::Receiver<Confirmed>,
+    pub confirmed: watch::Receiver<ConfirmedCommitment>,
     /// Changes when queries by key cover more entries than before.
-    pub answers: watch::Receiver<()>,
+    pub index_updates: watch::Receiver<()>,
     /// The nodes in the genesis file: the registered nodes before there is a state.
     pub founders: Arc<[v1::NodeKey]>,
     /// Sign checkpoints and receipts.
@@ -89,37 +91,37 @@ pub struct Context {
     /// The external witnesses.
     pub witnesses: Arc<Witnesses>,
     /// How far this node has prepared for the end of the log.
-    pub preparation: watch::Sender<Preparation>,
+    pub preparation: watch::Sender<SuccessorPreparation>,
     /// Signs the records of who reads evidence.
     pub node_key: Arc<SigningKey>,
     /// Limits the lineage queries that wait for a commitment.
-    pub asking: Answering,
+    pub lineage_wait_limiter: QueryLimiter,
     /// Limits the lineage queries being executed.
-    pub answering: Answering,
+    pub lineage_limiter: QueryLimiter,
     /// Limits the concurrent sequential reads of the log.
-    pub reading: Answering,
+    pub read_limiter: QueryLimiter,
     /// The readers whose access was recorded recently.
-    pub readers: Readers,
+    pub readers: RecentReaderCache,
     /// The payloads, which are stored outside the log.
     pub payloads: Payloads,
     /// Renewed certificates, and the expiry of this node's own.
     pub certificates: Certificates,
     /// Peers' checkpoints that are too new to compare yet.
-    pub ahead: Ahead,
+    pub pending_checkpoints: PendingCheckpoints,
     /// Receives fatal failures.
     pub failures: FailureReporter,
 }
 
 /// The hashing of the rows that the next log will inherit.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Preparation {
+pub struct SuccessorPreparation {
     /// The log whose end is being prepared, and the time of the last request.
-    pub(crate) asked: Option<(u32, std::time::Instant)>,
+    pub(crate) requested: Option<(u32, std::time::Instant)>,
     /// Whether so little is left that the end can hash it at once.
     pub(crate) is_tallied: bool,
 }
 
-impl Context {
+impl NodeContext {
     /// Returns the origin of the newest log.
     pub(crate) fn newest_origin(&self) -> Arc<str> {
         self.state.view().origin(&self.origin)
@@ -133,7 +135,7 @@ impl Context {
 
     /// Returns why this node accepts no writes, if so. `/readyz`, gRPC health and `proofline_ready` all use this.
     pub(crate) fn readiness(&self) -> Result<(), &'static str> {
-        use Leadership::{Alone, Here, Nobody, Other, Rising};
+        use Leadership::{Elected, Here, NoLeader, NoQuorum, Other};
         if self.clock.borrow().now() == ClockVerdict::Disagrees {
             return Err("this node's clock differs from the other voters'");
         }
@@ -141,8 +143,8 @@ impl Context {
         match leadership {
             Here | Other(_) if self.has_begun() => Ok(()),
             Here | Other(_) => Err("the ledger has no genesis entry here yet"),
-            Alone => Err("this node is the leader, but no majority answers it: writes are refused"),
-            Nobody | Rising => Err("no leader is known"),
+            NoQuorum => Err("this node is the leader, but no majority answers it: writes are refused"),
+            NoLeader | Elected => Err("no leader is known"),
         }
     }
 }

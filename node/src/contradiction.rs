@@ -17,8 +17,8 @@ const FILE: &str = "contradiction";
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Note {
-    what: What,
+struct ContradictionMarker {
+    what: ContradictionKind,
     reason: String,
     /// Signed notes; files of earlier releases have none.
     #[serde(default)]
@@ -27,7 +27,7 @@ struct Note {
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-enum What {
+enum ContradictionKind {
     Map,
     State,
     Tree,
@@ -39,10 +39,10 @@ enum What {
 /// On return: the marker is durable. A crash before that loses it, as if the contradiction had not been found yet.
 fn note(root: &Path, failure: &Failure) -> io::Result<()> {
     let (what, reason, checkpoints) = match failure {
-        Failure::OtherMap { reason } => (What::Map, reason, &[][..]),
-        Failure::OtherState { reason } => (What::State, reason, &[][..]),
-        Failure::Diverged { reason, checkpoints } => (What::Tree, reason, &checkpoints[..]),
-        Failure::LogEnded { successor } => (What::Ended, successor, &[][..]),
+        Failure::OtherMap { reason } => (ContradictionKind::Map, reason, &[][..]),
+        Failure::OtherState { reason } => (ContradictionKind::State, reason, &[][..]),
+        Failure::Diverged { reason, checkpoints } => (ContradictionKind::Tree, reason, &checkpoints[..]),
+        Failure::LogEnded { successor } => (ContradictionKind::Ended, successor, &[][..]),
         Failure::DiskFailed { .. }
         | Failure::StorageDamaged { .. }
         | Failure::PayloadsDamaged { .. }
@@ -50,12 +50,12 @@ fn note(root: &Path, failure: &Failure) -> io::Result<()> {
         | Failure::OtherGenesis { .. }
         | Failure::GenesisRefused { .. } => return Ok(()),
     };
-    let note = Note { what, reason: reason.clone(), checkpoints: checkpoints.to_vec() };
+    let note = ContradictionMarker { what, reason: reason.clone(), checkpoints: checkpoints.to_vec() };
     durable::replace(&root.join(FILE), &serde_json::to_vec_pretty(&note)?)
 }
 
 /// Records why the process exits.
-pub(crate) async fn noted(root: PathBuf, failure: Failure) {
+pub(crate) async fn record(root: PathBuf, failure: Failure) {
     let noted = tokio::task::spawn_blocking(move || note(&root, &failure)).await;
     if let Err(error) = noted.unwrap_or_else(|ended| Err(io::Error::other(ended))) {
         tracing::error!(%error, "cannot record why this node stops: do not start it again, and replace it");
@@ -68,15 +68,15 @@ pub(crate) async fn noted(root: PathBuf, failure: Failure) {
 /// The failure that ended this node before.
 pub(crate) fn check(root: &Path) -> Result<(), Failure> {
     let noted = match fs::read(root.join(FILE)) {
-        Ok(bytes) => serde_json::from_slice::<Note>(&bytes).map_err(|error| error.to_string()),
+        Ok(bytes) => serde_json::from_slice::<ContradictionMarker>(&bytes).map_err(|error| error.to_string()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         Err(error) => Err(error.to_string()),
     };
     Err(match noted {
-        Ok(Note { what: What::Map, reason, .. }) => Failure::OtherMap { reason },
-        Ok(Note { what: What::State, reason, .. }) => Failure::OtherState { reason },
-        Ok(Note { what: What::Ended, reason, .. }) => Failure::LogEnded { successor: reason },
-        Ok(Note { what: What::Tree, reason, checkpoints }) => Failure::Diverged { reason, checkpoints },
+        Ok(ContradictionMarker { what: ContradictionKind::Map, reason, .. }) => Failure::OtherMap { reason },
+        Ok(ContradictionMarker { what: ContradictionKind::State, reason, .. }) => Failure::OtherState { reason },
+        Ok(ContradictionMarker { what: ContradictionKind::Ended, reason, .. }) => Failure::LogEnded { successor: reason },
+        Ok(ContradictionMarker { what: ContradictionKind::Tree, reason, checkpoints }) => Failure::Diverged { reason, checkpoints },
         Err(error) => Failure::StorageDamaged { reason: format!("cannot read the record of why this node ended: {error}") },
     })
 }

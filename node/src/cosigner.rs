@@ -17,30 +17,30 @@ use thiserror::Error;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::{
-    authentic::{Authentic, Authenticator, NotExtended, Trusted, extends},
+    authentic::{ConsistencyCheckError, SnapshotAuthenticator, SnapshotAuthenticity, UnverifiedSnapshot, extends},
     clock::unix_ns,
-    completeness::Confirmed,
+    completeness::ConfirmedCommitment,
     failure::{Failure, FailureReporter},
-    recheck::NotAuthentic,
+    recheck::RecheckError,
     replica::Progress,
     signed_tree::{SignedTree, SignedTreeError, SignedTreeFile},
     store::{StateDb, StateStore},
 };
 
 /// Timeout for this node to apply the requested size, and to verify what it did not apply itself.
-const READY_WITHIN: Duration = Duration::from_secs(2);
+const READY_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for the verification of a snapshot, which may be nearly done.
-const CHECKED_WITHIN: Duration = Duration::from_millis(200);
+const SNAPSHOT_CHECK_TIMEOUT: Duration = Duration::from_millis(200);
 /// How far committed time may be ahead of this node's clock.
 const AHEAD_MAX_NS: u64 = 60_000_000_000;
 /// Minimum interval between two log lines with the same reason.
-const TOLD_EVERY: Duration = Duration::from_secs(60);
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// Capacity of the request queue; a leader has one in flight.
-const WAITING_MAX: usize = 8;
+const QUEUE_CAPACITY: usize = 8;
 
 /// Why a tree head is not cosigned.
 #[derive(Debug, Error)]
-pub enum NotCosigned {
+pub enum CosignError {
     /// This node has not applied as much.
     #[error("this node has applied only {applied} of {size} entries")]
     Behind {
@@ -100,7 +100,7 @@ pub enum NotCosigned {
     },
     /// Entries that came in a snapshot are not what collectors and operators signed.
     #[error("an installed snapshot is not authentic: {0}")]
-    NotAuthentic(Arc<NotAuthentic>),
+    NotAuthentic(Arc<RecheckError>),
     /// The state could not be read.
     #[error(transparent)]
     Store(#[from] StoreFault),
@@ -124,31 +124,31 @@ pub struct Cosignature {
     pub signature: [u8; 64],
 }
 
-struct Request {
+struct QueuedCosignRequest {
     tree: SignedTree,
-    reply: oneshot::Sender<Result<Cosignature, NotCosigned>>,
+    reply: oneshot::Sender<Result<Cosignature, CosignError>>,
 }
 
 /// A handle to this node's cosigner. Requests are signed one at a time, but each waits for its preconditions separately, so one that can
 /// never be satisfied blocks no other.
 #[derive(Clone, Debug)]
 pub struct CosignerHandle {
-    requests: mpsc::Sender<Request>,
+    requests: mpsc::Sender<QueuedCosignRequest>,
     state: StateStore,
     progress: watch::Receiver<Progress>,
-    confirmed: watch::Receiver<Confirmed>,
-    authentic: watch::Receiver<Authentic>,
+    confirmed: watch::Receiver<ConfirmedCommitment>,
+    authentic: watch::Receiver<SnapshotAuthenticity>,
     signed: watch::Receiver<SignedTree>,
-    told: watch::Sender<Told>,
+    log_limiter: watch::Sender<RefusalLogLimiter>,
 }
 
 /// Rate-limits the log lines for each reason not to cosign: requests arrive several times a second.
 #[derive(Debug, Default)]
-struct Told(HashMap<Discriminant<NotCosigned>, Instant>);
+struct RefusalLogLimiter(HashMap<Discriminant<CosignError>, Instant>);
 
-impl Told {
-    fn is_due(&mut self, why: &NotCosigned, now: Instant) -> bool {
-        let is_due = self.0.get(&discriminant(why)).is_none_or(|told| now.duration_since(*told) >= TOLD_EVERY);
+impl RefusalLogLimiter {
+    fn is_due(&mut self, why: &CosignError, now: Instant) -> bool {
+        let is_due = self.0.get(&discriminant(why)).is_none_or(|told| now.duration_since(*told) >= LOG_INTERVAL);
         if is_due {
             self.0.insert(discriminant(why), now);
         }
@@ -160,42 +160,42 @@ impl CosignerHandle {
     /// Cosigns a tree head.
     ///
     /// # Errors
-    /// [`NotCosigned`].
-    pub async fn cosign(&self, tree: SignedTree) -> Result<Cosignature, NotCosigned> {
-        let answer = self.asked(tree).await;
+    /// [`CosignError`].
+    pub async fn cosign(&self, tree: SignedTree) -> Result<Cosignature, CosignError> {
+        let answer = self.request_cosignature(tree).await;
         if let Err(why) = &answer
-            && self.told.send_if_modified(|told| told.is_due(why, Instant::now()))
+            && self.log_limiter.send_if_modified(|told| told.is_due(why, Instant::now()))
         {
             tracing::warn!(reason = %why, "this node did not cosign; logged once a minute");
         }
         answer
     }
 
-    async fn asked(&self, tree: SignedTree) -> Result<Cosignature, NotCosigned> {
+    async fn request_cosignature(&self, tree: SignedTree) -> Result<Cosignature, CosignError> {
         self.clone().ready(tree.size).await?;
         let (reply, answer) = oneshot::channel();
-        self.requests.send(Request { tree, reply }).await.map_err(|_| NotCosigned::ShuttingDown)?;
-        answer.await.map_err(|_| NotCosigned::ShuttingDown)?
+        self.requests.send(QueuedCosignRequest { tree, reply }).await.map_err(|_| CosignError::ShuttingDown)?;
+        answer.await.map_err(|_| CosignError::ShuttingDown)?
     }
 
     /// Waits until this node has applied `size` entries, verified those it did not apply itself, and verified every commitment among them.
-    async fn ready(mut self, size: TreeSize) -> Result<(), NotCosigned> {
-        let until = tokio::time::Instant::now() + READY_WITHIN;
+    async fn ready(mut self, size: TreeSize) -> Result<(), CosignError> {
+        let until = tokio::time::Instant::now() + READY_TIMEOUT;
         let reached = self.progress.wait_for(|seen| seen.tree_size >= size);
         if !matches!(tokio::time::timeout_at(until, reached).await, Ok(Ok(_))) {
-            return Err(NotCosigned::Behind { applied: self.progress.borrow().tree_size, size });
+            return Err(CosignError::Behind { applied: self.progress.borrow().tree_size, size });
         }
         let taken = self.progress.borrow().taken;
         // Wait only briefly, because the leader waits for every voter. The response reports the outcome.
         let signed = self.signed.borrow().to_owned();
-        let of = Trusted::in_state(&self.progress.borrow());
-        let known = self.authentic.wait_for(|known| !matches!(known.vouched(of, signed), Err((_, None))));
-        drop(tokio::time::timeout(CHECKED_WITHIN, known).await);
+        let of = UnverifiedSnapshot::in_state(&self.progress.borrow());
+        let known = self.authentic.wait_for(|known| !matches!(known.verified_tree(of, signed), Err((_, None))));
+        drop(tokio::time::timeout(SNAPSHOT_CHECK_TIMEOUT, known).await);
         let Some(commitment) = newest_commitment(&*self.state.view(), size)?.map(|of| of.index) else { return Ok(()) };
         let confirmed = self.confirmed.wait_for(|known| known.covers(taken, commitment));
         match tokio::time::timeout_at(until, confirmed).await {
             Ok(Ok(_)) => Ok(()),
-            Ok(Err(_)) | Err(_) => Err(NotCosigned::Unconfirmed { size, commitment }),
+            Ok(Err(_)) | Err(_) => Err(CosignError::Unconfirmed { size, commitment }),
         }
     }
 }
@@ -211,7 +211,7 @@ pub struct Cosigner {
     /// The apply progress.
     pub progress: watch::Receiver<Progress>,
     /// The state commitments that this node verified.
-    pub confirmed: watch::Receiver<Confirmed>,
+    pub confirmed: watch::Receiver<ConfirmedCommitment>,
     /// The last signed tree.
     pub signed: SignedTreeFile,
     /// Receives disk failures.
@@ -221,11 +221,11 @@ pub struct Cosigner {
 impl Cosigner {
     /// Serves requests until every handle is dropped.
     pub fn start(self) -> (CosignerHandle, impl Future<Output = ()>) {
-        let (sender, mut requests) = mpsc::channel::<Request>(WAITING_MAX);
+        let (sender, mut requests) = mpsc::channel::<QueuedCosignRequest>(QUEUE_CAPACITY);
         let Self { genesis, key, state, progress, confirmed, signed, failures } = self;
-        let (found, authentic) = watch::channel(Authentic::of(signed.newest()));
+        let (found, authentic) = watch::channel(SnapshotAuthenticity::of(signed.newest()));
         let (signed_now, signed_before) = watch::channel(signed.newest());
-        let authenticator = Authenticator {
+        let authenticator = SnapshotAuthenticator {
             genesis: genesis.clone(),
             state: state.clone(),
             progress: progress.clone(),
@@ -240,25 +240,25 @@ impl Cosigner {
             confirmed: confirmed.clone(),
             authentic: authentic.clone(),
             signed: signed_before.clone(),
-            told: watch::Sender::default(),
+            log_limiter: watch::Sender::default(),
         };
-        let mut signer = Signer { genesis, key, state, progress, confirmed, authentic, signed, signed_now };
+        let mut signer = CosignWorker { genesis, key, state, progress, confirmed, authentic, signed, signed_now };
         let answering = async move {
-            while let Some(Request { tree, reply }) = requests.recv().await {
+            while let Some(QueuedCosignRequest { tree, reply }) = requests.recv().await {
                 if reply.is_closed() {
                     continue;
                 }
                 // Signing reads entries and syncs a file: on an async thread, those milliseconds would delay every append.
-                let signing = tokio::task::spawn_blocking(move || (signer.answer(tree), signer));
+                let signing = tokio::task::spawn_blocking(move || (signer.cosign(tree), signer));
                 let Ok((answer, after)) = signing.await else { return };
                 signer = after;
-                if let Err(error @ (NotCosigned::OtherRoot { .. } | NotCosigned::Inconsistent { .. })) = &answer {
+                if let Err(error @ (CosignError::OtherRoot { .. } | CosignError::Inconsistent { .. })) = &answer {
                     tracing::error!(%error, "refused to cosign: this node and the leader do not agree on the log");
                 }
-                if let Err(NotCosigned::NotAuthentic(error)) = &answer {
+                if let Err(CosignError::NotAuthentic(error)) = &answer {
                     tracing::error!(%error, "refused to cosign: the entries of a snapshot failed verification; examine and replace this node");
                 }
-                if let Err(NotCosigned::SignedTree(error)) = &answer {
+                if let Err(CosignError::SignedTree(error)) = &answer {
                     failures.report(Failure::DiskFailed { action: "recording a signed tree head", reason: error.to_string() });
                 }
                 drop(reply.send(answer));
@@ -275,28 +275,28 @@ impl Cosigner {
 }
 
 /// The state of the running cosigner.
-struct Signer {
+struct CosignWorker {
     genesis: Genesis,
     key: SigningKey,
     state: StateStore,
     progress: watch::Receiver<Progress>,
-    confirmed: watch::Receiver<Confirmed>,
-    authentic: watch::Receiver<Authentic>,
+    confirmed: watch::Receiver<ConfirmedCommitment>,
+    authentic: watch::Receiver<SnapshotAuthenticity>,
     signed: SignedTreeFile,
     signed_now: watch::Sender<SignedTree>,
 }
 
-impl Signer {
-    fn answer(&mut self, tree: SignedTree) -> Result<Cosignature, NotCosigned> {
+impl CosignWorker {
+    fn cosign(&mut self, tree: SignedTree) -> Result<Cosignature, CosignError> {
         let applied = self.progress.borrow().tree_size;
         if applied < tree.size {
-            return Err(NotCosigned::Behind { applied, size: tree.size });
+            return Err(CosignError::Behind { applied, size: tree.size });
         }
         // Use one view throughout, taken before checking how much of it was applied locally.
         let state = self.state.view();
         let signed = self.signed.newest();
         if tree.size.log() != state.log() {
-            return Err(NotCosigned::Ended(tree.size.log()));
+            return Err(CosignError::Ended(tree.size.log()));
         }
         let checked = self.vouched(signed)?;
         self.check_commitment(&state, tree.size)?;
@@ -316,43 +316,43 @@ impl Signer {
     }
 
     /// Returns the verified tree, which must cover all entries that this node did not apply itself.
-    fn vouched(&self, signed: SignedTree) -> Result<SignedTree, NotCosigned> {
-        let of = Trusted::in_state(&self.progress.borrow());
-        self.authentic.borrow().vouched(of, signed).map_err(|(checked, refuted)| match refuted {
-            Some(why) => NotCosigned::NotAuthentic(why),
-            None => NotCosigned::Unchecked { checked },
+    fn vouched(&self, signed: SignedTree) -> Result<SignedTree, CosignError> {
+        let of = UnverifiedSnapshot::in_state(&self.progress.borrow());
+        self.authentic.borrow().verified_tree(of, signed).map_err(|(checked, refuted)| match refuted {
+            Some(why) => CosignError::NotAuthentic(why),
+            None => CosignError::Unchecked { checked },
         })
     }
 
     /// Checks that this node verified every commitment that the tree covers.
-    fn check_commitment(&self, state: &StateDb, size: TreeSize) -> Result<(), NotCosigned> {
+    fn check_commitment(&self, state: &StateDb, size: TreeSize) -> Result<(), CosignError> {
         let Some(commitment) = newest_commitment(state, size)?.map(|of| of.index) else { return Ok(()) };
         let taken = self.progress.borrow().taken;
         let is_true = self.confirmed.borrow().covers(taken, commitment);
-        if is_true { Ok(()) } else { Err(NotCosigned::Unconfirmed { size, commitment }) }
+        if is_true { Ok(()) } else { Err(CosignError::Unconfirmed { size, commitment }) }
     }
 }
 
 /// Compares the requested tree with this node's own tree, its clock, and what it signed and verified before.
-fn check(state: &StateDb, requested: SignedTree, signed: SignedTree, checked: SignedTree) -> Result<(), NotCosigned> {
+fn check(state: &StateDb, requested: SignedTree, signed: SignedTree, checked: SignedTree) -> Result<(), CosignError> {
     let computed = LogTree::new(state, requested.size).root()?;
     if computed != requested.root {
-        return Err(NotCosigned::OtherRoot { size: requested.size, computed, asked: requested.root });
+        return Err(CosignError::OtherRoot { size: requested.size, computed, asked: requested.root });
     }
     if requested.size < signed.size {
-        return Err(NotCosigned::BehindSigned { signed: signed.size, size: requested.size });
+        return Err(CosignError::BehindSigned { signed: signed.size, size: requested.size });
     }
     extends(state, signed, requested).map_err(|error| inconsistent(requested.size, error))?;
     let (older, newer) = if requested.size < checked.size { (requested, checked) } else { (checked, requested) };
     extends(state, older, newer).map_err(|error| inconsistent(newer.size, error))?;
     let ahead_ns = committed_ns(state, requested.size)?.saturating_sub(unix_ns());
-    if ahead_ns > AHEAD_MAX_NS { Err(NotCosigned::AheadOfTime { ahead_s: ahead_ns / 1_000_000_000 }) } else { Ok(()) }
+    if ahead_ns > AHEAD_MAX_NS { Err(CosignError::AheadOfTime { ahead_s: ahead_ns / 1_000_000_000 }) } else { Ok(()) }
 }
 
-fn inconsistent(size: TreeSize, error: NotExtended) -> NotCosigned {
+fn inconsistent(size: TreeSize, error: ConsistencyCheckError) -> CosignError {
     match error {
-        NotExtended::Tree(reason) => NotCosigned::Inconsistent { size, reason },
-        NotExtended::Store(fault) => NotCosigned::Store(fault),
+        ConsistencyCheckError::Tree(reason) => CosignError::Inconsistent { size, reason },
+        ConsistencyCheckError::Store(fault) => CosignError::Store(fault),
     }
 }
 
@@ -369,12 +369,12 @@ mod tests {
 
     #[test]
     fn each_reason_for_not_cosigning_is_said_once_a_minute() {
-        let (mut told, began) = (Told::default(), Instant::now());
-        let behind = |applied| NotCosigned::Behind { applied: TreeSize(applied), size: TreeSize(9) };
-        let mut due = |why: &NotCosigned, second| told.is_due(why, began + Duration::from_secs(second));
+        let (mut told, began) = (RefusalLogLimiter::default(), Instant::now());
+        let behind = |applied| CosignError::Behind { applied: TreeSize(applied), size: TreeSize(9) };
+        let mut due = |why: &CosignError, second| told.is_due(why, began + Duration::from_secs(second));
         assert!(due(&behind(1), 0));
         assert!(!due(&behind(2), 59), "how far it is does not make another reason");
-        assert!(due(&NotCosigned::AheadOfTime { ahead_s: 61 }, 59));
+        assert!(due(&CosignError::AheadOfTime { ahead_s: 61 }, 59));
         assert!(due(&behind(3), 60));
     }
 }

@@ -31,7 +31,7 @@ use crate::{damage::REPLACE, durable};
 /// The identity of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Identity {
+pub struct NodeIdentity {
     /// Name of the log, the same on every node of the cluster.
     pub origin: String,
     /// Raft id of this node; never used again once its directory is wiped.
@@ -42,8 +42,8 @@ pub struct Identity {
 #[derive(Clone, Debug)]
 pub struct DataDir {
     root: PathBuf,
-    identity: Identity,
-    _lock: Arc<Locked>,
+    identity: NodeIdentity,
+    _lock: Arc<DataDirLock>,
 }
 
 /// Why a data directory cannot be used.
@@ -58,9 +58,9 @@ pub enum DataDirError {
         /// The directory.
         path: PathBuf,
         /// Its owner.
-        found: Identity,
+        found: NodeIdentity,
         /// This node.
-        expected: Identity,
+        expected: NodeIdentity,
     },
     /// The identity file cannot be read as one.
     #[error("{path} is damaged ({reason}); {REPLACE}")]
@@ -83,7 +83,7 @@ pub enum DataDirError {
         path: PathBuf,
     },
     /// An I/O operation failed.
-    #[error("cannot use the data directory {path}: {source}{}", whose(source))]
+    #[error("cannot use the data directory {path}: {source}{}", permission_hint(source))]
     File {
         /// The directory.
         path: PathBuf,
@@ -93,7 +93,7 @@ pub enum DataDirError {
 }
 
 /// Returns a hint for a permission error, which is probably not a failing disk, though only a person can tell.
-fn whose(source: &io::Error) -> &'static str {
+fn permission_hint(source: &io::Error) -> &'static str {
     match source.kind() {
         io::ErrorKind::PermissionDenied => "; the disk may be fine: check that the directory belongs to the user of this node",
         _ => "",
@@ -107,7 +107,7 @@ impl DataDir {
     ///
     /// # Errors
     /// [`DataDirError`] when the directory is foreign, damaged or not accessible.
-    pub fn open(root: &Path, identity: Identity) -> Result<Self, DataDirError> {
+    pub fn open(root: &Path, identity: NodeIdentity) -> Result<Self, DataDirError> {
         let failed = |source| DataDirError::File { path: root.to_owned(), source };
         fs::create_dir_all(root).map_err(failed)?;
         match fs::read(identity_file(root)) {
@@ -116,7 +116,7 @@ impl DataDir {
             Err(error) => return Err(failed(error)),
         }
         let dir = Self { root: root.to_owned(), identity, _lock: lock(root)? };
-        durable::create_directory(&dir.journal()).map_err(failed)?;
+        durable::create_directory(&dir.raft_log()).map_err(failed)?;
         durable::create_directory(&dir.state()).map_err(failed)?;
         durable::create_directory(&dir.payloads()).map_err(failed)?;
         Ok(dir)
@@ -126,8 +126,9 @@ impl DataDir {
     pub(crate) fn open_any(root: &Path, origin: &str) -> Result<Self, DataDirError> {
         let path = identity_file(root);
         let bytes = fs::read(&path).map_err(|source| DataDirError::File { path: root.to_owned(), source })?;
-        let found: Identity = serde_json::from_slice(&bytes).map_err(|error| DataDirError::Damaged { path, reason: error.to_string() })?;
-        Self::open(root, Identity { origin: origin.to_owned(), ..found })
+        let found: NodeIdentity =
+            serde_json::from_slice(&bytes).map_err(|error| DataDirError::Damaged { path, reason: error.to_string() })?;
+        Self::open(root, NodeIdentity { origin: origin.to_owned(), ..found })
     }
 
     /// Returns whether a directory was initialised for some node.
@@ -150,13 +151,13 @@ impl DataDir {
 
     /// Returns who owns the directory.
     #[must_use]
-    pub fn identity(&self) -> &Identity {
+    pub fn identity(&self) -> &NodeIdentity {
         &self.identity
     }
 
     /// Returns the directory of the Raft log.
     #[must_use]
-    pub fn journal(&self) -> PathBuf {
+    pub fn raft_log(&self) -> PathBuf {
         self.root.join("journal")
     }
 
@@ -195,8 +196,8 @@ fn holds_data(root: &Path) -> bool {
     ["journal", "high-water", "state", "payloads", "signed-tree"].iter().any(|name| root.join(name).exists())
 }
 
-fn check(root: &Path, expected: &Identity, bytes: &[u8]) -> Result<(), DataDirError> {
-    let found: Identity =
+fn check(root: &Path, expected: &NodeIdentity, bytes: &[u8]) -> Result<(), DataDirError> {
+    let found: NodeIdentity =
         serde_json::from_slice(bytes).map_err(|error| DataDirError::Damaged { path: identity_file(root), reason: error.to_string() })?;
     if found == *expected {
         return Ok(());
@@ -205,7 +206,7 @@ fn check(root: &Path, expected: &Identity, bytes: &[u8]) -> Result<(), DataDirEr
 }
 
 /// On return: the directory belongs to `identity`. A crash inside leaves it empty.
-fn claim(root: &Path, identity: &Identity) -> Result<(), DataDirError> {
+fn claim(root: &Path, identity: &NodeIdentity) -> Result<(), DataDirError> {
     if holds_data(root) {
         return Err(DataDirError::Unidentified { path: root.to_owned() });
     }
@@ -216,9 +217,9 @@ fn claim(root: &Path, identity: &Identity) -> Result<(), DataDirError> {
 
 /// The lock on the identity file. It is released explicitly, because a child process being spawned briefly has the file open too.
 #[derive(Debug)]
-struct Locked(File);
+struct DataDirLock(File);
 
-impl Drop for Locked {
+impl Drop for DataDirLock {
     fn drop(&mut self) {
         // If this fails, the lock is released with the last handle.
         let _ = self.0.unlock();
@@ -226,11 +227,11 @@ impl Drop for Locked {
 }
 
 /// Locks the directory until the returned file is closed, however the process exits.
-fn lock(root: &Path) -> Result<Arc<Locked>, DataDirError> {
+fn lock(root: &Path) -> Result<Arc<DataDirLock>, DataDirError> {
     let failed = |source| DataDirError::File { path: root.to_owned(), source };
     let file = File::open(identity_file(root)).map_err(failed)?;
     match file.try_lock() {
-        Ok(()) => Ok(Arc::new(Locked(file))),
+        Ok(()) => Ok(Arc::new(DataDirLock(file))),
         Err(TryLockError::WouldBlock) => Err(DataDirError::InUse { path: root.to_owned() }),
         Err(TryLockError::Error(source)) => Err(failed(source)),
     }
@@ -240,8 +241,8 @@ fn lock(root: &Path) -> Result<Arc<Locked>, DataDirError> {
 mod tests {
     use super::*;
 
-    fn identity(origin: &str, node_id: u64) -> Identity {
-        Identity { origin: origin.to_owned(), node_id }
+    fn identity(origin: &str, node_id: u64) -> NodeIdentity {
+        NodeIdentity { origin: origin.to_owned(), node_id }
     }
 
     #[test]

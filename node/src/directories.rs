@@ -27,10 +27,10 @@ const KNOWN: &str = "directory-ids-of-members";
 
 /// The ids of directories that this node knows, its own among them. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub struct Directories(Arc<Inner>);
+pub struct DirectoryIds(Arc<DirectoryIdsInner>);
 
 #[derive(Debug, Default)]
-struct Inner {
+struct DirectoryIdsInner {
     own: String,
     /// None where nothing is kept on a disk.
     root: Option<PathBuf>,
@@ -41,17 +41,17 @@ struct Inner {
 
 /// Whether a request is addressed to this directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Meant {
+pub enum DirectoryMatch {
     /// It is, or it names none.
     This,
     /// It names another one, as did all recent requests that named any.
     Another {
         /// For how long.
-        for_so_long: Duration,
+        duration: Duration,
     },
 }
 
-impl Directories {
+impl DirectoryIds {
     /// Reads the ids stored in the data directory `root`, and generates its own if it has none.
     ///
     /// On return: the id is durable.
@@ -68,7 +68,12 @@ impl Directories {
             }
         };
         let members = read(&root.join(KNOWN))?.map(|text| serde_json::from_slice(&text)).transpose()?.unwrap_or_default();
-        Ok(Self(Arc::new(Inner { own, root: Some(root.to_owned()), members: ArcSwap::from_pointee(members), mistaken: Mutex::default() })))
+        Ok(Self(Arc::new(DirectoryIdsInner {
+            own,
+            root: Some(root.to_owned()),
+            members: ArcSwap::from_pointee(members),
+            mistaken: Mutex::default(),
+        })))
     }
 
     /// Returns the id of this node's own directory.
@@ -109,14 +114,14 @@ impl Directories {
 
     /// Returns whether a request with this metadata is addressed to this node's directory.
     #[must_use]
-    pub fn meant(&self, metadata: &MetadataMap) -> Meant {
-        let Some(named) = metadata.get(NAMED) else { return Meant::This };
+    pub fn match_request(&self, metadata: &MetadataMap) -> DirectoryMatch {
+        let Some(named) = metadata.get(NAMED) else { return DirectoryMatch::This };
         let mut mistaken = self.0.mistaken.lock().unwrap_or_else(PoisonError::into_inner);
         if named.as_bytes() == self.own().as_bytes() {
             *mistaken = None;
-            return Meant::This;
+            return DirectoryMatch::This;
         }
-        Meant::Another { for_so_long: mistaken.get_or_insert_with(Instant::now).elapsed() }
+        DirectoryMatch::Another { duration: mistaken.get_or_insert_with(Instant::now).elapsed() }
     }
 }
 
@@ -135,15 +140,19 @@ mod tests {
     #[test]
     fn a_directory_keeps_its_id_and_remembers_those_of_members() {
         let (one, two) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-        let (first, second) = (Directories::open(one.path()).unwrap(), Directories::open(two.path()).unwrap());
+        let (first, second) = (DirectoryIds::open(one.path()).unwrap(), DirectoryIds::open(two.path()).unwrap());
         assert_ne!(first.own(), second.own());
         first.learn([(2, Some(second.own().to_owned())), (3, None)]).unwrap();
-        let first = Directories::open(one.path()).unwrap();
+        let first = DirectoryIds::open(one.path()).unwrap();
         first.learn([(2, Some("of an empty disk".to_owned()))]).unwrap();
         let call = first.request(2, ());
-        assert_eq!(second.meant(call.metadata()), Meant::This, "the first one that was seen counts");
-        assert!(matches!(first.meant(call.metadata()), Meant::Another { .. }));
-        assert_eq!(first.meant(first.request(3, ()).metadata()), Meant::This, "nobody knows node 3, so nobody is excluded");
+        assert_eq!(second.match_request(call.metadata()), DirectoryMatch::This, "the first one that was seen counts");
+        assert!(matches!(first.match_request(call.metadata()), DirectoryMatch::Another { .. }));
+        assert_eq!(
+            first.match_request(first.request(3, ()).metadata()),
+            DirectoryMatch::This,
+            "nobody knows node 3, so nobody is excluded"
+        );
         first.learn([]).unwrap();
         assert!(first.request(2, ()).metadata().is_empty(), "node 2 is no member any more");
     }

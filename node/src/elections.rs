@@ -20,23 +20,23 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use self::turn::{Leader, Seen, Turn};
+use self::turn::{ElectionTimer, ElectionView, KnownLeader};
 use crate::replica::{ELECTION_MAX, ElectionSlice, HEARTBEAT, Member, Raft};
 
 /// Timeout of a pre-vote round.
-const ASKED_WITHIN: Duration = Duration::from_millis(500);
+const PRE_VOTE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Sends pre-vote requests to other voters. No response counts as a rejection.
-pub trait Electors: Send + Sync {
+pub trait PreVoteClient: Send + Sync {
     /// Sends a pre-vote request, which changes no state on `voter`.
     fn would_vote(&self, voter: u64, request: VoteRequest<u64>) -> impl Future<Output = bool> + Send;
 }
 
 /// Whether the leader that Raft names has timed out. Raft itself keeps a leader until another vote is granted. Clones share it.
 #[derive(Clone, Debug, Default)]
-pub struct Silence(watch::Sender<bool>);
+pub struct LeaderSilence(watch::Sender<bool>);
 
-impl Silence {
+impl LeaderSilence {
     /// Subscribes to the flag.
     #[must_use]
     pub fn watch(&self) -> watch::Receiver<bool> {
@@ -50,29 +50,29 @@ impl Silence {
 
 /// Starts an election when there is no leader, or the leader was silent for the timeout given by `slice` and random jitter, until shutdown.
 /// Starts none while this node has stepped aside. Reports a leader timeout to `silence`.
-pub async fn stand(
+pub async fn run_election_timer(
     raft: Raft,
-    electors: impl Electors,
+    electors: impl PreVoteClient,
     slice: ElectionSlice,
     mut jitter: impl FnMut() -> u64,
     stands_aside: watch::Receiver<bool>,
-    silence: Silence,
+    silence: LeaderSilence,
     shutdown: CancellationToken,
 ) {
     let mut changes = raft.server_metrics();
     // The server metrics report id 0 until Raft has first run.
     let node_id = raft.metrics().borrow().id;
-    let mut turn = Turn::new(slice, jitter(), Instant::now());
+    let mut turn = ElectionTimer::new(slice, jitter(), Instant::now());
     loop {
         changes.mark_unchanged();
         // Raft handles this after its queued messages, so a slow disk is not mistaken for a silent leader.
         let looked = tokio::select! {
             () = shutdown.cancelled() => return,
-            looked = raft.with_raft_state(move |state| look(state, node_id)) => looked,
+            looked = raft.with_raft_state(move |state| election_view(state, node_id)) => looked,
         };
         let Ok((seen, halves)) = looked else { return };
-        let until = turn.comes_at(seen, Instant::now());
-        silence.is(seen.leader == Leader::Other && turn.is_late(seen, Instant::now()));
+        let until = turn.deadline(seen, Instant::now());
+        silence.is(seen.leader == KnownLeader::Other && turn.leader_timed_out(seen, Instant::now()));
         if until > Instant::now() {
             tokio::select! {
                 () = shutdown.cancelled() => return,
@@ -91,9 +91,9 @@ pub async fn stand(
                 is_wanted = would_win(&raft, &electors, node_id, &halves) => is_wanted,
             };
         if !is_wanted {
-            turn.put_off(jitter(), Instant::now());
+            turn.postpone(jitter(), Instant::now());
         } else if raft.trigger().elect().await.is_ok() {
-            turn.stood(jitter());
+            turn.election_started(jitter());
         } else {
             return;
         }
@@ -101,7 +101,7 @@ pub async fn stand(
 }
 
 /// Runs a pre-vote: returns whether a majority would vote for this node, in both halves of a joint membership.
-async fn would_win(raft: &Raft, electors: &impl Electors, node_id: u64, halves: &[BTreeSet<u64>]) -> bool {
+async fn would_win(raft: &Raft, electors: &impl PreVoteClient, node_id: u64, halves: &[BTreeSet<u64>]) -> bool {
     let request = {
         let (term, last) = (raft.metrics().borrow().current_term, raft.data_metrics().borrow().last_log);
         VoteRequest::new(Vote::new(term + 1, node_id), last)
@@ -114,7 +114,7 @@ async fn would_win(raft: &Raft, electors: &impl Electors, node_id: u64, halves: 
     let mut answers: FuturesUnordered<_> = others.into_iter().map(ask).collect();
     let mut willing = BTreeSet::from([node_id]);
     let is_majority = |willing: &BTreeSet<u64>| halves.iter().all(|half| half.intersection(willing).count() > half.len() / 2);
-    let counted = timeout(ASKED_WITHIN, async {
+    let counted = timeout(PRE_VOTE_TIMEOUT, async {
         while !is_majority(&willing) {
             match answers.next().await {
                 Some((voter, true)) => drop(willing.insert(voter)),
@@ -148,9 +148,9 @@ pub async fn would_vote(raft: &Raft, request: VoteRequest<u64>) -> Result<VoteRe
 
 /// When the local Raft task last confirmed that this node leads and is eligible to. Clones share it.
 #[derive(Clone, Debug, Default)]
-pub struct Leads(watch::Sender<Option<Instant>>);
+pub struct LeaderLiveness(watch::Sender<Option<Instant>>);
 
-impl Leads {
+impl LeaderLiveness {
     /// Returns whether Raft confirmed it just now. False while Raft's single task is blocked, typically by a hung disk.
     #[must_use]
     pub fn now(&self) -> bool {
@@ -158,11 +158,11 @@ impl Leads {
     }
 
     /// Polls Raft until shutdown.
-    pub async fn keep_asking(self, raft: Raft, node_id: u64, stands_aside: watch::Receiver<bool>, shutdown: CancellationToken) {
+    pub async fn poll_raft(self, raft: Raft, node_id: u64, stands_aside: watch::Receiver<bool>, shutdown: CancellationToken) {
         loop {
             let leads = tokio::select! {
                 () = shutdown.cancelled() => return,
-                looked = raft.with_raft_state(move |state| look(state, node_id)) => looked.map(|(seen, _)| seen.leader == Leader::Here),
+                looked = raft.with_raft_state(move |state| election_view(state, node_id)) => looked.map(|(seen, _)| seen.leader == KnownLeader::Here),
             };
             match leads {
                 Err(_) => return,
@@ -178,22 +178,22 @@ impl Leads {
 
 /// Returns random election jitter. If there is no randomness, nodes of the same slice only tie more often.
 #[must_use]
-pub fn any_lot() -> u64 {
+pub fn random_jitter() -> u64 {
     getrandom::u64().unwrap_or_default()
 }
 
 /// Reads the leader from Raft's state, and the voters in each half of a joint membership.
-fn look(state: &RaftState<u64, Member, Instant>, node_id: u64) -> (Seen, Vec<BTreeSet<u64>>) {
+fn election_view(state: &RaftState<u64, Member, Instant>, node_id: u64) -> (ElectionView, Vec<BTreeSet<u64>>) {
     let vote = state.vote_ref();
     let is_own = vote.leader_id().voted_for() == Some(node_id);
     let halves = state.membership_state.effective().membership().get_joint_config().clone();
     let leader = match (vote.is_committed(), is_own) {
-        (true, true) => Leader::Here,
-        (true, false) => Leader::Other,
-        (false, true) => Leader::NobodyAndStood,
-        (false, false) => Leader::Nobody,
+        (true, true) => KnownLeader::Here,
+        (true, false) => KnownLeader::Other,
+        (false, true) => KnownLeader::Candidate,
+        (false, false) => KnownLeader::NoLeader,
     };
     let is_voter = halves.iter().any(|half| half.contains(&node_id));
     let is_alone = is_voter && halves.iter().all(|half| half.len() == 1);
-    (Seen { leader, since: state.vote_last_modified(), is_voter, is_alone }, halves)
+    (ElectionView { leader, since: state.vote_last_modified(), is_voter, is_alone }, halves)
 }

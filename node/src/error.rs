@@ -9,7 +9,7 @@ use crate::{
     exit::ExitCode,
     failure::Failure,
     genesis::GenesisError,
-    journal::JournalError,
+    journal::RaftLogError,
     payloads::VaultError,
     replica::{ApplyError, RecoveryError},
     shared_keys::SharedKeysError,
@@ -32,7 +32,7 @@ pub enum NodeError {
     NotInitialised(String),
     /// The Raft log cannot be used.
     #[error(transparent)]
-    Journal(#[from] JournalError),
+    RaftLog(#[from] RaftLogError),
     /// The state cannot be used.
     #[error(transparent)]
     Store(#[from] StoreError),
@@ -102,7 +102,7 @@ impl From<&NodeError> for ExitCode {
     fn from(error: &NodeError) -> Self {
         match error {
             NodeError::DataDir(error) => error.into(),
-            NodeError::Journal(error) | NodeError::Recovery(RecoveryError::Journal(error)) => error.into(),
+            NodeError::RaftLog(error) | NodeError::Recovery(RecoveryError::Journal(error)) => error.into(),
             NodeError::Store(error)
             | NodeError::Recovery(RecoveryError::Store(error))
             | NodeError::Apply(ApplyError::Store(error))

@@ -5,7 +5,7 @@
 
 use std::process;
 
-use crate::{data_dir::DataDirError, failure::Failure, journal::JournalError, store::StoreError};
+use crate::{data_dir::DataDirError, failure::Failure, journal::RaftLogError, store::StoreError};
 
 /// Why the process ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,26 +40,26 @@ impl From<ExitCode> for process::ExitCode {
     }
 }
 
-impl From<&JournalError> for ExitCode {
-    fn from(error: &JournalError) -> Self {
+impl From<&RaftLogError> for ExitCode {
+    fn from(error: &RaftLogError) -> Self {
         match error {
-            JournalError::Corrupted { .. }
-            | JournalError::RecordDamaged { .. }
-            | JournalError::ChainBroken { .. }
-            | JournalError::Hole { .. }
-            | JournalError::MarkMissing { .. }
-            | JournalError::Gone { .. }
-            | JournalError::MarkDamaged { .. }
-            | JournalError::MarkContradicted { .. } => Self::StorageDamaged,
-            JournalError::Regressed { .. } | JournalError::VoteRegressed { .. } | JournalError::StateBehind { .. } => {
+            RaftLogError::Corrupted { .. }
+            | RaftLogError::RecordDamaged { .. }
+            | RaftLogError::ChainBroken { .. }
+            | RaftLogError::Hole { .. }
+            | RaftLogError::MarkMissing { .. }
+            | RaftLogError::Gone { .. }
+            | RaftLogError::MarkDamaged { .. }
+            | RaftLogError::MarkContradicted { .. } => Self::StorageDamaged,
+            RaftLogError::Regressed { .. } | RaftLogError::VoteRegressed { .. } | RaftLogError::StateBehind { .. } => {
                 Self::StorageRegressed
             }
-            JournalError::File { .. } | JournalError::Database { .. } | JournalError::StateNotFlushed { .. } => Self::DiskFailed,
-            JournalError::OutOfOrder { .. }
-            | JournalError::NotInLog { .. }
-            | JournalError::Payload { .. }
-            | JournalError::Thread { .. }
-            | JournalError::Stopped => Self::Generic,
+            RaftLogError::File { .. } | RaftLogError::Database { .. } | RaftLogError::StateNotFlushed { .. } => Self::DiskFailed,
+            RaftLogError::OutOfOrder { .. }
+            | RaftLogError::NotInLog { .. }
+            | RaftLogError::Payload { .. }
+            | RaftLogError::Thread { .. }
+            | RaftLogError::Stopped => Self::Generic,
         }
     }
 }

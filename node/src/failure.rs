@@ -90,23 +90,23 @@ pub enum Failure {
 }
 
 #[derive(Debug, Default)]
-struct Shared {
+struct FailureSlot {
     first: OnceLock<Failure>,
     reported: Notify,
 }
 
 /// Reports a failure; clones share one channel.
 #[derive(Clone, Debug)]
-pub struct FailureReporter(Arc<Shared>);
+pub struct FailureReporter(Arc<FailureSlot>);
 
 /// Waits for the first failure.
 #[derive(Debug)]
-pub struct FailureWatch(Arc<Shared>);
+pub struct FailureWatch(Arc<FailureSlot>);
 
 /// Creates both ends of the channel.
 #[must_use]
 pub fn channel() -> (FailureReporter, FailureWatch) {
-    let shared = Arc::new(Shared::default());
+    let shared = Arc::new(FailureSlot::default());
     (FailureReporter(Arc::clone(&shared)), FailureWatch(shared))
 }
 

@@ -11,16 +11,16 @@ use prometheus_client::{
 };
 use proofline_ledger::{EntryIndex, TreeSize, cosigners, entry, listing, outlets};
 
-use crate::{context::Context, leadership::Leadership, metrics};
+use crate::{context::NodeContext, leadership::Leadership, metrics};
 
-type Labelled<const N: usize> = Family<[(&'static str, &'static str); N], Gauge>;
+type GaugeFamily<const N: usize> = Family<[(&'static str, &'static str); N], Gauge>;
 
 /// Returns all metrics of a node as OpenMetrics text.
-pub(crate) fn scrape(node: &Context) -> String {
+pub(crate) fn scrape(node: &NodeContext) -> String {
     let mut gauges = Registry::with_prefix(metrics::PREFIX);
-    of_log(node, &mut gauges);
-    of_cluster(node, &mut gauges);
-    of_machine(node, &mut gauges);
+    add_log_gauges(node, &mut gauges);
+    add_cluster_gauges(node, &mut gauges);
+    add_machine_gauges(node, &mut gauges);
     for cosigner in cosigners(&*node.state.view()).unwrap_or_default() {
         node.metrics.nodes.expect(&cosigner.name);
     }
@@ -33,7 +33,7 @@ fn add<const N: usize>(gauges: &mut Registry, rows: [(&str, &str, u64); N]) {
     }
 }
 
-fn of_log(node: &Context, gauges: &mut Registry) {
+fn add_log_gauges(node: &NodeContext, gauges: &mut Registry) {
     let progress = *node.progress.borrow();
     let published = node.published.borrow().as_ref().map_or(0, |published| published.size.leaves());
     let confirmed = node.confirmed.borrow().size.max(progress.tree_size.start());
@@ -60,16 +60,16 @@ fn of_log(node: &Context, gauges: &mut Registry) {
     gauges.register("commitment_lag_seconds", help, ConstGauge::new(seconds_behind(node, confirmed)));
 }
 
-fn of_cluster(node: &Context, gauges: &mut Registry) {
+fn add_cluster_gauges(node: &NodeContext, gauges: &mut Registry) {
     let (own, voters) = (node.peers.node_id(), node.peers.voters());
     let leadership = *node.leadership.borrow();
     let leader = match leadership {
-        Leadership::Here | Leadership::Rising | Leadership::Alone => Some(own),
+        Leadership::Here | Leadership::Elected | Leadership::NoQuorum => Some(own),
         Leadership::Other(other) => Some(other),
-        Leadership::Nobody => None,
+        Leadership::NoLeader => None,
     };
     let round = node.neighbours.borrow().clone();
-    let reached = voters.iter().filter(|voter| **voter == own || round.answers.contains_key(voter)).count();
+    let reached = voters.iter().filter(|voter| **voter == own || round.responses.contains_key(voter)).count();
     let term = node.raft.metrics().borrow().current_term;
     add(
         gauges,
@@ -89,8 +89,8 @@ fn of_cluster(node: &Context, gauges: &mut Registry) {
     gauges.register("clock_offset_seconds", "This node's clock minus the median of the voters' clocks", ConstGauge::new(offset));
 }
 
-fn of_machine(node: &Context, gauges: &mut Registry) {
-    if let Ok(free) = node.payloads.vault().room() {
+fn add_machine_gauges(node: &NodeContext, gauges: &mut Registry) {
+    if let Ok(free) = node.payloads.vault().available_bytes() {
         add(gauges, [("payload_room_bytes", "Bytes that the disk has left for payloads, without the reserve", free)]);
     }
     if let Ok(disk) = rustix::fs::statvfs(&*node.data_dir) {
@@ -102,16 +102,16 @@ fn of_machine(node: &Context, gauges: &mut Registry) {
             ],
         );
     }
-    let ends: Labelled<1> = metrics::new(gauges, "certificate_ends_seconds", "Time until a certificate of this node expires");
-    for (name, seconds) in node.certificates.own_end() {
+    let ends: GaugeFamily<1> = metrics::new(gauges, "certificate_ends_seconds", "Time until a certificate of this node expires");
+    for (name, seconds) in node.certificates.own_expiry() {
         ends.get_or_create(&[("certificate", name)]).set(seconds);
     }
-    let build: Labelled<2> = metrics::new(gauges, "build_info", "Always 1; the labels name this program's version and commit");
+    let build: GaugeFamily<2> = metrics::new(gauges, "build_info", "Always 1; the labels name this program's version and commit");
     build.get_or_create(&[("version", env!("CARGO_PKG_VERSION")), ("commit", node.commit)]).set(1);
 }
 
 /// Returns the time between the last entry below `size` and the newest entry.
-fn seconds_behind(node: &Context, size: TreeSize) -> f64 {
+fn seconds_behind(node: &NodeContext, size: TreeSize) -> f64 {
     let newest = node.progress.borrow().last_committed.0;
     let covered = size.0.checked_sub(1).and_then(|last| listing::entry(&*node.state.view(), EntryIndex(last)).ok().flatten());
     let covered = covered.as_deref().and_then(entry::parse).map_or(newest, |(_, core)| core.committed_unix_ns);

@@ -15,14 +15,14 @@ use thiserror::Error;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    context::Context,
+    context::NodeContext,
     failure::{Failure, FailureReporter},
     inbox::{Inbox, Submission},
     leadership::Leadership,
 };
 
 /// Delay before a proposal that got no response is retried.
-const AGAIN: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// Why the log does not match the genesis file.
 #[derive(Debug, Error)]
@@ -75,7 +75,7 @@ pub fn check(store: &impl Store, given: &Genesis) -> Result<(), GenesisError> {
 }
 
 /// Proposes the genesis entry while this node leads an empty ledger, and compares it once it exists.
-pub async fn begin(genesis: Genesis, context: Context, failures: FailureReporter, shutdown: CancellationToken) {
+pub async fn begin(genesis: Genesis, context: NodeContext, failures: FailureReporter, shutdown: CancellationToken) {
     let (mut leadership, mut progress) = (context.leadership.clone(), context.progress.clone());
     while progress.borrow_and_update().tree_size == TreeSize(0) {
         if *leadership.borrow_and_update() == Leadership::Here {
@@ -86,7 +86,7 @@ pub async fn begin(genesis: Genesis, context: Context, failures: FailureReporter
                 }
                 None => tokio::select! {
                     () = shutdown.cancelled() => return,
-                    () = tokio::time::sleep(AGAIN) => continue,
+                    () = tokio::time::sleep(RETRY_DELAY) => continue,
                 },
             }
         }
@@ -105,7 +105,7 @@ async fn propose(inbox: &Inbox, genesis: &Genesis) -> Option<Outcome> {
     let item = Item { item: Some(item::Item::Genesis(genesis.clone())) };
     let submission = Submission::new(item, PreparedItem::Genesis(Box::new(genesis.clone())));
     let ticket = inbox.admit_command(submission).ok()?;
-    Some(ticket.answer().await.ok()?.outcome)
+    Some(ticket.result().await.ok()?.outcome)
 }
 
 #[cfg(test)]

@@ -22,16 +22,16 @@ const BYTES_MAX: usize = 16 << 20;
 /// The fixed overhead of an event, as an entry and as rows: a batch of empty events is not free.
 const EVENT_FRAME_BYTES: usize = 300;
 /// Yields to the runtime without a new submission after which a group is closed.
-const TURNS_WITHOUT_NEWS: usize = 16;
+const IDLE_YIELDS_MAX: usize = 16;
 /// Bytes of one group: one Raft entry, one fsync. A group is closed once it reaches this size.
 const GROUP_BYTES_MAX: usize = 1 << 20;
 
 /// The result of an admitted submission.
-pub type Answer = Result<Applied, Lost>;
+pub type SubmissionResult = Result<AppliedSubmission, SubmissionError>;
 
 /// A submission that was committed and applied here.
 #[derive(Clone, Debug)]
-pub struct Applied {
+pub struct AppliedSubmission {
     /// Raft entry that carried it.
     pub log_index: LogIndex,
     /// The state machine's result.
@@ -40,7 +40,7 @@ pub struct Applied {
 
 /// Why an admitted submission has no outcome.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
-pub enum Lost {
+pub enum SubmissionError {
     /// This node is not the leader; nothing was appended here.
     #[error("this node is not the leader")]
     NotLeader,
@@ -57,7 +57,7 @@ pub enum Lost {
 
 /// A submission that was not admitted: definitely without effect.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
-pub enum NotAdmitted {
+pub enum AdmissionError {
     /// The inbox is full.
     #[error("too many requests are queued: nothing was appended, retry later")]
     Full,
@@ -88,33 +88,33 @@ impl Submission {
 
 /// Resolves when the submission was applied, or lost.
 #[derive(Debug)]
-pub struct Ticket(oneshot::Receiver<Answer>);
+pub struct SubmissionTicket(oneshot::Receiver<SubmissionResult>);
 
-impl Ticket {
+impl SubmissionTicket {
     /// Waits for the result.
-    pub async fn answer(self) -> Answer {
-        self.0.await.unwrap_or(Err(Lost::FateUnknown))
+    pub async fn result(self) -> SubmissionResult {
+        self.0.await.unwrap_or(Err(SubmissionError::FateUnknown))
     }
 }
 
 /// A submission in the queue.
 #[derive(Debug)]
-struct Waiting {
+struct QueuedSubmission {
     submission: Submission,
-    reply: Reply,
+    reply: SubmissionReply,
 }
 
 /// The response channel of one submission.
 #[derive(Debug)]
-pub struct Reply {
-    sender: oneshot::Sender<Answer>,
+pub struct SubmissionReply {
+    sender: oneshot::Sender<SubmissionResult>,
     /// Held until the response is sent, so that in-flight bytes count as well as queued ones.
     _bytes_held: Option<OwnedSemaphorePermit>,
 }
 
-impl Reply {
+impl SubmissionReply {
     /// Sends the result of the submission.
-    pub fn resolve(self, result: Answer) {
+    pub fn resolve(self, result: SubmissionResult) {
         // A caller that has gone does not change what was committed.
         drop(self.sender.send(result));
     }
@@ -122,18 +122,18 @@ impl Reply {
 
 /// The submissions of one Raft entry, as three parallel lists.
 #[derive(Debug, Default)]
-pub struct Gathered {
+pub struct SubmissionGroup {
     /// The items to propose.
     pub items: Vec<Item>,
     /// The parsed forms.
     pub prepared: Vec<PreparedItem>,
     /// The response channels.
-    pub replies: Vec<Reply>,
+    pub replies: Vec<SubmissionReply>,
     bytes: usize,
 }
 
-impl Gathered {
-    fn push(&mut self, waiting: Waiting) {
+impl SubmissionGroup {
+    fn push(&mut self, waiting: QueuedSubmission) {
         self.bytes += waiting.submission.bytes;
         self.items.push(waiting.submission.item);
         self.prepared.push(waiting.submission.prepared);
@@ -144,47 +144,47 @@ impl Gathered {
 /// The sending side.
 #[derive(Clone, Debug)]
 pub struct Inbox {
-    batches: mpsc::Sender<Waiting>,
-    commands: mpsc::Sender<Waiting>,
+    batches: mpsc::Sender<QueuedSubmission>,
+    commands: mpsc::Sender<QueuedSubmission>,
     bytes: Arc<Semaphore>,
 }
 
 /// The receiving side; there is one.
 #[derive(Debug)]
-pub struct Outbox {
-    batches: mpsc::Receiver<Waiting>,
-    commands: mpsc::Receiver<Waiting>,
+pub struct InboxReceiver {
+    batches: mpsc::Receiver<QueuedSubmission>,
+    commands: mpsc::Receiver<QueuedSubmission>,
     /// The last group held more than one submission.
     is_busy: bool,
 }
 
 /// Creates an inbox.
 #[must_use]
-pub fn inbox() -> (Inbox, Outbox) {
+pub fn inbox() -> (Inbox, InboxReceiver) {
     let (batches, waiting_batches) = mpsc::channel(BATCHES_MAX);
     let (commands, waiting_commands) = mpsc::channel(COMMANDS_MAX);
     let bytes = Arc::new(Semaphore::new(BYTES_MAX));
-    (Inbox { batches, commands, bytes }, Outbox { batches: waiting_batches, commands: waiting_commands, is_busy: false })
+    (Inbox { batches, commands, bytes }, InboxReceiver { batches: waiting_batches, commands: waiting_commands, is_busy: false })
 }
 
 impl Inbox {
     /// Admits a batch or a lane opening, or rejects it at once.
     ///
     /// # Errors
-    /// [`NotAdmitted`]: nothing happened.
-    pub fn admit(&self, submission: Submission) -> Result<Ticket, NotAdmitted> {
-        let held = Arc::clone(&self.bytes).try_acquire_many_owned(weight(&submission)).map_err(|_| NotAdmitted::Full)?;
+    /// [`AdmissionError`]: nothing happened.
+    pub fn admit(&self, submission: Submission) -> Result<SubmissionTicket, AdmissionError> {
+        let held = Arc::clone(&self.bytes).try_acquire_many_owned(weight(&submission)).map_err(|_| AdmissionError::Full)?;
         send(&self.batches, submission, Some(held))
     }
 
     /// Admits a batch as soon as there is capacity: streams get backpressure instead of a rejection.
     ///
     /// # Errors
-    /// [`NotAdmitted::ShuttingDown`]: nothing happened.
-    pub async fn admit_when_room(&self, submission: Submission) -> Result<Ticket, NotAdmitted> {
+    /// [`AdmissionError::ShuttingDown`]: nothing happened.
+    pub async fn admit_with_backpressure(&self, submission: Submission) -> Result<SubmissionTicket, AdmissionError> {
         let held = Arc::clone(&self.bytes).acquire_many_owned(weight(&submission)).await;
-        let held = held.map_err(|_| NotAdmitted::ShuttingDown)?;
-        let permit = self.batches.reserve().await.map_err(|_| NotAdmitted::ShuttingDown)?;
+        let held = held.map_err(|_| AdmissionError::ShuttingDown)?;
+        let permit = self.batches.reserve().await.map_err(|_| AdmissionError::ShuttingDown)?;
         let (waiting, ticket) = queued(submission, Some(held));
         permit.send(waiting);
         Ok(ticket)
@@ -193,8 +193,8 @@ impl Inbox {
     /// Admits a command, the genesis or a checkpoint: drained before any batch.
     ///
     /// # Errors
-    /// [`NotAdmitted`]: nothing happened.
-    pub fn admit_command(&self, submission: Submission) -> Result<Ticket, NotAdmitted> {
+    /// [`AdmissionError`]: nothing happened.
+    pub fn admit_command(&self, submission: Submission) -> Result<SubmissionTicket, AdmissionError> {
         send(&self.commands, submission, None)
     }
 
@@ -209,36 +209,40 @@ fn weight(submission: &Submission) -> u32 {
     u32::try_from(submission.bytes).unwrap_or(u32::MAX)
 }
 
-fn queued(submission: Submission, held: Option<OwnedSemaphorePermit>) -> (Waiting, Ticket) {
+fn queued(submission: Submission, held: Option<OwnedSemaphorePermit>) -> (QueuedSubmission, SubmissionTicket) {
     let (sender, ticket) = oneshot::channel();
-    (Waiting { submission, reply: Reply { sender, _bytes_held: held } }, Ticket(ticket))
+    (QueuedSubmission { submission, reply: SubmissionReply { sender, _bytes_held: held } }, SubmissionTicket(ticket))
 }
 
-fn send(queue: &mpsc::Sender<Waiting>, submission: Submission, held: Option<OwnedSemaphorePermit>) -> Result<Ticket, NotAdmitted> {
+fn send(
+    queue: &mpsc::Sender<QueuedSubmission>,
+    submission: Submission,
+    held: Option<OwnedSemaphorePermit>,
+) -> Result<SubmissionTicket, AdmissionError> {
     let (waiting, ticket) = queued(submission, held);
     match queue.try_send(waiting) {
         Ok(()) => Ok(ticket),
-        Err(mpsc::error::TrySendError::Full(_)) => Err(NotAdmitted::Full),
-        Err(mpsc::error::TrySendError::Closed(_)) => Err(NotAdmitted::ShuttingDown),
+        Err(mpsc::error::TrySendError::Full(_)) => Err(AdmissionError::Full),
+        Err(mpsc::error::TrySendError::Closed(_)) => Err(AdmissionError::ShuttingDown),
     }
 }
 
-impl Outbox {
+impl InboxReceiver {
     /// Waits for a submission, then drains the queues into one group, up to its size limit, commands first. `None` when every sender is
     /// gone.
-    pub async fn group(&mut self) -> Option<Gathered> {
+    pub async fn group(&mut self) -> Option<SubmissionGroup> {
         let first = tokio::select! {
             biased;
             Some(command) = self.commands.recv() => command,
             Some(batch) = self.batches.recv() => batch,
             else => return None,
         };
-        let mut group = Gathered::default();
+        let mut group = SubmissionGroup::default();
         group.push(first);
         // Callers of the last group send again at once: a few yields to the runtime let them join this one. For a lone caller that would
         // only add latency.
         let mut turns = 0;
-        while group.bytes < GROUP_BYTES_MAX && turns < TURNS_WITHOUT_NEWS {
+        while group.bytes < GROUP_BYTES_MAX && turns < IDLE_YIELDS_MAX {
             match self.commands.try_recv().or_else(|_| self.batches.try_recv()) {
                 Ok(next) => {
                     group.push(next);
@@ -260,7 +264,7 @@ impl Outbox {
         self.commands.close();
         self.batches.close();
         while let Ok(waiting) = self.commands.try_recv().or_else(|_| self.batches.try_recv()) {
-            waiting.reply.resolve(Err(Lost::ShuttingDown));
+            waiting.reply.resolve(Err(SubmissionError::ShuttingDown));
         }
     }
 }
@@ -277,8 +281,8 @@ mod tests {
         Submission::new(item, PreparedItem::Refused(Refusal::Malformed("only its size matters here")))
     }
 
-    fn applied() -> Answer {
-        Ok(Applied { log_index: LogIndex(1), outcome: Outcome::Began })
+    fn applied() -> SubmissionResult {
+        Ok(AppliedSubmission { log_index: LogIndex(1), outcome: Outcome::Began })
     }
 
     #[tokio::test]
@@ -291,9 +295,9 @@ mod tests {
                 Err(refused) => break refused,
             }
         };
-        assert_eq!((refused, tickets.len()), (NotAdmitted::Full, 3), "16 MiB hold three batches of 4 MiB and their frames");
+        assert_eq!((refused, tickets.len()), (AdmissionError::Full, 3), "16 MiB hold three batches of 4 MiB and their frames");
         let group = outbox.group().await.unwrap();
-        assert_eq!(inbox.admit(submission(4 << 20)).unwrap_err(), NotAdmitted::Full, "what is under way counts too");
+        assert_eq!(inbox.admit(submission(4 << 20)).unwrap_err(), AdmissionError::Full, "what is under way counts too");
         group.replies.into_iter().for_each(|reply| reply.resolve(applied()));
         inbox.admit(submission(4 << 20)).unwrap();
     }
@@ -316,7 +320,7 @@ mod tests {
         assert_eq!(group.items.len(), 1000);
         group.replies.into_iter().for_each(|reply| reply.resolve(applied()));
         for ticket in tickets {
-            ticket.answer().await.unwrap();
+            ticket.result().await.unwrap();
         }
         let _held: Vec<_> = (0..4).map(|_| inbox.admit(submission(2 << 20)).unwrap()).collect();
         assert_eq!(outbox.group().await.unwrap().items.len(), 1, "a group is closed once it holds 1 MiB");
@@ -327,16 +331,16 @@ mod tests {
         let (inbox, mut outbox) = inbox();
         let ticket = inbox.admit(submission(1)).unwrap();
         outbox.close();
-        assert_eq!(ticket.answer().await.unwrap_err(), Lost::ShuttingDown);
-        assert_eq!(inbox.admit(submission(1)).unwrap_err(), NotAdmitted::ShuttingDown);
-        assert_eq!(inbox.admit_when_room(submission(1)).await.unwrap_err(), NotAdmitted::ShuttingDown);
+        assert_eq!(ticket.result().await.unwrap_err(), SubmissionError::ShuttingDown);
+        assert_eq!(inbox.admit(submission(1)).unwrap_err(), AdmissionError::ShuttingDown);
+        assert_eq!(inbox.admit_with_backpressure(submission(1)).await.unwrap_err(), AdmissionError::ShuttingDown);
     }
 
     #[tokio::test]
     async fn a_stream_waits_for_room_instead_of_being_refused() {
         let (inbox, mut outbox) = inbox();
         while inbox.admit(submission(4 << 20)).is_ok() {}
-        let waiting = inbox.admit_when_room(submission(4 << 20));
+        let waiting = inbox.admit_with_backpressure(submission(4 << 20));
         tokio::pin!(waiting);
         assert!(futures::poll!(waiting.as_mut()).is_pending());
         outbox.group().await.unwrap().replies.into_iter().for_each(|reply| reply.resolve(applied()));

@@ -27,13 +27,13 @@ use openraft::{
 };
 use tokio::sync::watch;
 
-pub use self::{error::JournalError, extent::LogExtent, record::RecordDamage, unsynced::Unsynced, writer::FlushState};
+pub use self::{error::RaftLogError, extent::LogExtent, record::RecordDamage, unsynced::UnsyncedIndex, writer::FlushState};
 use self::{
-    handle::{Command, WriterHandle},
-    mark::HighWater,
-    recent::{Recent, RecentWriter, payload_bytes},
-    records::Records,
-    writer::{Bounds, Writer},
+    handle::{RaftLogCommand, WriterHandle},
+    mark::HighWaterFile,
+    recent::{EntryCache, EntryCacheWriter, payload_bytes},
+    records::RecordDb,
+    writer::{LogBounds, RaftLogWriter},
 };
 use crate::{data_dir::DataDir, failure::FailureReporter, raft_types::TypeConfig};
 
@@ -42,20 +42,20 @@ const APPEND_BYTES_MAX: usize = 4 << 20;
 
 /// The Raft log, as Raft writes it. Its thread ends when this is dropped.
 #[derive(Debug)]
-pub struct Journal {
-    reader: JournalReader,
+pub struct RaftLog {
+    reader: RaftEntryReader,
     writer: WriterHandle,
-    recent: RecentWriter,
+    recent: EntryCacheWriter,
     // Keeps the directory locked as long as this writes to it.
     dir: DataDir,
     committed: Option<LogId<u64>>,
-    unsynced: Unsynced,
+    unsynced: UnsyncedIndex,
     vote: watch::Sender<Option<Vote<u64>>>,
 }
 
 /// What a directory contains of a Raft log, before it is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum JournalTrace {
+pub enum RaftLogPresence {
     /// Nothing: it was never created, or everything is gone.
     None,
     /// It was created, and nothing was ever acknowledged from it.
@@ -66,19 +66,19 @@ pub enum JournalTrace {
 
 /// The Raft log, as replication and apply read it. Clones are cheap.
 #[derive(Clone)]
-pub struct JournalReader {
-    records: Arc<Records>,
-    recent: Recent,
-    bounds: Arc<ArcSwap<Bounds>>,
+pub struct RaftEntryReader {
+    records: Arc<RecordDb>,
+    recent: EntryCache,
+    bounds: Arc<ArcSwap<LogBounds>>,
 }
 
-impl Journal {
+impl RaftLog {
     /// Inspects the directory without opening the database.
     ///
     /// # Errors
     /// [`RaftLogError`] when there is a high-water file that cannot be read.
-    pub fn trace(dir: &DataDir) -> Result<JournalTrace, JournalError> {
-        opening::trace(&dir.journal(), &dir.high_water())
+    pub fn trace(dir: &DataDir) -> Result<RaftLogPresence, RaftLogError> {
+        opening::trace(&dir.raft_log(), &dir.high_water())
     }
 
     /// Creates the high-water file of a new Raft log.
@@ -87,8 +87,8 @@ impl Journal {
     ///
     /// # Errors
     /// [`RaftLogError`] when the disk failed.
-    pub fn create(dir: &DataDir) -> Result<(), JournalError> {
-        HighWater::create(&dir.high_water())
+    pub fn create(dir: &DataDir) -> Result<(), RaftLogError> {
+        HighWaterFile::create(&dir.high_water())
     }
 
     /// Opens the Raft log of `dir` and verifies all of it, or creates an empty one. `flush_state` is called on the writer thread before
@@ -96,19 +96,19 @@ impl Journal {
     ///
     /// # Errors
     /// [`RaftLogError`] when the log is damaged, shorter than what was acknowledged, or not accessible.
-    pub fn open(dir: &DataDir, flush_state: FlushState, failures: FailureReporter) -> Result<(Self, JoinHandle<()>), JournalError> {
-        let recent = Recent::new();
-        let opened = opening::open(&dir.journal(), &dir.high_water())?;
+    pub fn open(dir: &DataDir, flush_state: FlushState, failures: FailureReporter) -> Result<(Self, JoinHandle<()>), RaftLogError> {
+        let recent = EntryCache::new();
+        let opened = opening::open(&dir.raft_log(), &dir.high_water())?;
         let committed = opened.committed;
-        let (thread, writer) = Writer::new(opened, flush_state, failures);
-        let reader = JournalReader { records: Arc::clone(&thread.records), recent: recent.clone(), bounds: Arc::clone(&thread.bounds) };
-        let (recent, unsynced) = (RecentWriter::new(recent), writer.unsynced());
+        let (thread, writer) = RaftLogWriter::new(opened, flush_state, failures);
+        let reader = RaftEntryReader { records: Arc::clone(&thread.records), recent: recent.clone(), bounds: Arc::clone(&thread.bounds) };
+        let (recent, unsynced) = (EntryCacheWriter::new(recent), writer.unsynced());
         let vote = watch::Sender::new(reader.bounds().vote);
         Ok((Self { reader, writer, recent, dir: dir.clone(), committed, unsynced, vote }, thread.start()?))
     }
 
     /// Returns the sync barrier that a commit must pass before it is sent to another node.
-    pub fn unsynced(&self) -> Unsynced {
+    pub fn unsynced(&self) -> UnsyncedIndex {
         self.unsynced.clone()
     }
 
@@ -119,7 +119,7 @@ impl Journal {
 
     /// Returns a reader.
     #[must_use]
-    pub fn reader(&self) -> JournalReader {
+    pub fn reader(&self) -> RaftEntryReader {
         self.reader.clone()
     }
 
@@ -136,10 +136,10 @@ impl Journal {
     ///
     /// # Errors
     /// [`RaftLogError::StateBehind`] when the state ends before the log begins.
-    pub async fn follow_state(&mut self, applied: Option<LogId<u64>>) -> Result<(), JournalError> {
+    pub async fn follow_state(&mut self, applied: Option<LogId<u64>>) -> Result<(), RaftLogError> {
         let bounds = self.reader.bounds();
         if let Some(purged) = bounds.purged.filter(|purged| applied.is_none_or(|applied| applied.index < purged.index)) {
-            return Err(JournalError::StateBehind { applied, purged });
+            return Err(RaftLogError::StateBehind { applied, purged });
         }
         match applied {
             Some(applied) if !self.reader.holds(&applied)? => self.purge_through(applied).await,
@@ -147,35 +147,35 @@ impl Journal {
         }
     }
 
-    async fn add(&mut self, entries: Vec<Entry<TypeConfig>>) -> Result<(), JournalError> {
+    async fn add(&mut self, entries: Vec<Entry<TypeConfig>>) -> Result<(), RaftLogError> {
         self.writer.synced().await?;
         let bounds = self.reader.bounds();
-        let may_go_ahead = Unsynced::is_allowed(&entries, bounds.vote, self.dir.identity().node_id);
+        let may_go_ahead = UnsyncedIndex::is_allowed(&entries, bounds.vote, self.dir.identity().node_id);
         match entries.first().filter(|entry| may_go_ahead && entry.log_id.index == bounds.next()) {
             Some(entry) => self.writer.append_ahead(entry.clone())?,
-            None => self.writer.run(Command::Append(entries.clone())).await?,
+            None => self.writer.run(RaftLogCommand::Append(entries.clone())).await?,
         }
         // The cache always keeps its newest entry, so no reader queries the database for one that is not synced yet.
         entries.into_iter().for_each(|entry| self.recent.push(entry));
         Ok(())
     }
 
-    async fn truncate_since(&mut self, since: LogId<u64>) -> Result<(), JournalError> {
+    async fn truncate_since(&mut self, since: LogId<u64>) -> Result<(), RaftLogError> {
         self.writer.synced().await?;
         self.recent.truncate(since.index);
-        self.writer.run(Command::Truncate(since)).await
+        self.writer.run(RaftLogCommand::Truncate(since)).await
     }
 
-    async fn purge_through(&mut self, upto: LogId<u64>) -> Result<(), JournalError> {
+    async fn purge_through(&mut self, upto: LogId<u64>) -> Result<(), RaftLogError> {
         self.writer.synced().await?;
         // A purge may contradict the log, and remove its end too. Purges are rare.
         self.recent.clear();
-        self.writer.run(Command::Purge(upto)).await
+        self.writer.run(RaftLogCommand::Purge(upto)).await
     }
 }
 
-impl JournalReader {
-    fn bounds(&self) -> Bounds {
+impl RaftEntryReader {
+    fn bounds(&self) -> LogBounds {
         **self.bounds.load()
     }
 
@@ -186,7 +186,7 @@ impl JournalReader {
     }
 
     /// Returns whether the log holds `log_id`, or ended with it when it was purged.
-    fn holds(&self, log_id: &LogId<u64>) -> Result<bool, JournalError> {
+    fn holds(&self, log_id: &LogId<u64>) -> Result<bool, RaftLogError> {
         if self.bounds().purged == Some(*log_id) {
             return Ok(true);
         }
@@ -194,12 +194,12 @@ impl JournalReader {
     }
 
     /// Returns the entries in `from..to`, up to `bytes_max`, but at least one if there is one.
-    async fn read(&self, from: u64, to: u64, bytes_max: usize) -> Result<Vec<Entry<TypeConfig>>, JournalError> {
+    async fn read(&self, from: u64, to: u64, bytes_max: usize) -> Result<Vec<Entry<TypeConfig>>, RaftLogError> {
         let bounds = self.bounds();
         let from = from.max(bounds.purged.map_or(0, |at| at.index.saturating_add(1)));
         // A leader's newest entry may be only in the cache.
         let to = to.min(bounds.next().saturating_add(self.recent.entry(bounds.next()).is_some().into()));
-        let mut batch = Reading { entries: Vec::new(), bytes: 0, bytes_max };
+        let mut batch = EntryBatch { entries: Vec::new(), bytes: 0, bytes_max };
         let missing = (from..to).find(|index| match self.recent.entry(*index) {
             Some(entry) => !batch.take(Entry::clone(&entry)),
             None => true,
@@ -207,15 +207,15 @@ impl JournalReader {
         let Some(from) = missing.filter(|_| !batch.is_full()) else { return Ok(batch.entries) };
         let reader = self.clone();
         let removals = bounds.removals;
-        tokio::task::spawn_blocking(move || reader.read_on(batch, from, to, removals)).await.map_err(|_| JournalError::Stopped)?
+        tokio::task::spawn_blocking(move || reader.read_on(batch, from, to, removals)).await.map_err(|_| RaftLogError::Stopped)?
     }
 
-    fn read_on(&self, mut batch: Reading, from: u64, to: u64, removals: u64) -> Result<Vec<Entry<TypeConfig>>, JournalError> {
+    fn read_on(&self, mut batch: EntryBatch, from: u64, to: u64, removals: u64) -> Result<Vec<Entry<TypeConfig>>, RaftLogError> {
         for index in from..to {
             let taken = match self.entry(index)? {
                 Some(entry) => batch.take(entry),
                 // A record that is missing although nothing was removed since this read began.
-                None if self.bounds().removals == removals => return Err(JournalError::Hole { missing: index }),
+                None if self.bounds().removals == removals => return Err(RaftLogError::Hole { missing: index }),
                 None => false,
             };
             if !taken {
@@ -225,23 +225,23 @@ impl JournalReader {
         Ok(batch.entries)
     }
 
-    fn entry(&self, index: u64) -> Result<Option<Entry<TypeConfig>>, JournalError> {
+    fn entry(&self, index: u64) -> Result<Option<Entry<TypeConfig>>, RaftLogError> {
         if let Some(entry) = self.recent.entry(index) {
             return Ok(Some(Entry::clone(&entry)));
         }
         let Some(bytes) = self.records.record(index)? else { return Ok(None) };
-        record::decode(index, bytes).map(Some).map_err(|damage| JournalError::RecordDamaged { index, damage })
+        record::decode(index, bytes).map(Some).map_err(|damage| RaftLogError::RecordDamaged { index, damage })
     }
 }
 
 /// A size-limited batch of entries being read.
-struct Reading {
+struct EntryBatch {
     entries: Vec<Entry<TypeConfig>>,
     bytes: usize,
     bytes_max: usize,
 }
 
-impl Reading {
+impl EntryBatch {
     /// Adds `entry` unless the limit is reached; returns whether it did.
     fn take(&mut self, entry: Entry<TypeConfig>) -> bool {
         if self.is_full() {
@@ -257,25 +257,25 @@ impl Reading {
     }
 }
 
-impl RaftLogReader<TypeConfig> for JournalReader {
+impl RaftLogReader<TypeConfig> for RaftEntryReader {
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: RB,
     ) -> Result<Vec<Entry<TypeConfig>>, StorageError<u64>> {
         let (from, to) = half_open(&range);
-        self.read(from, to, usize::MAX).await.map_err(|error| reading(&error))
+        self.read(from, to, usize::MAX).await.map_err(|error| read_error(&error))
     }
 
     /// Returns nothing when the entry `start` was purged: a replication task may still request it, after losing leadership or during the
     /// purge, and entries after a gap must not be sent.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry<TypeConfig>>, StorageError<u64>> {
-        let entries = self.read(start, end, APPEND_BYTES_MAX).await.map_err(|error| reading(&error))?;
+        let entries = self.read(start, end, APPEND_BYTES_MAX).await.map_err(|error| read_error(&error))?;
         let is_whole = entries.first().is_some_and(|first| first.log_id.index == start);
         Ok(if is_whole { entries } else { Vec::new() })
     }
 }
 
-impl RaftLogReader<TypeConfig> for Journal {
+impl RaftLogReader<TypeConfig> for RaftLog {
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: RB,
@@ -288,22 +288,22 @@ impl RaftLogReader<TypeConfig> for Journal {
     }
 }
 
-impl RaftLogStorage<TypeConfig> for Journal {
-    type LogReader = JournalReader;
+impl RaftLogStorage<TypeConfig> for RaftLog {
+    type LogReader = RaftEntryReader;
 
     async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, StorageError<u64>> {
-        self.writer.synced().await.map_err(|error| reading(&error))?;
-        let Bounds { purged, last, .. } = self.reader.bounds();
+        self.writer.synced().await.map_err(|error| read_error(&error))?;
+        let LogBounds { purged, last, .. } = self.reader.bounds();
         Ok(LogState { last_purged_log_id: purged, last_log_id: last })
     }
 
-    async fn get_log_reader(&mut self) -> JournalReader {
+    async fn get_log_reader(&mut self) -> RaftEntryReader {
         self.reader()
     }
 
     async fn save_vote(&mut self, vote: &Vote<u64>) -> Result<(), StorageError<u64>> {
         self.vote.send_replace(Some(*vote));
-        let saved = self.writer.run(Command::SaveVote(*vote)).await;
+        let saved = self.writer.run(RaftLogCommand::SaveVote(*vote)).await;
         saved.map_err(|error| StorageIOError::write_vote(AnyError::new(&error)).into())
     }
 
@@ -322,10 +322,10 @@ impl RaftLogStorage<TypeConfig> for Journal {
     }
 
     async fn save_committed(&mut self, committed: Option<LogId<u64>>) -> Result<(), StorageError<u64>> {
-        self.unsynced.wait_for(committed).await.map_err(|error| writing(&error))?;
+        self.unsynced.wait_for(committed).await.map_err(|error| write_error(&error))?;
         self.committed = committed;
         let Some(committed) = committed else { return Ok(()) };
-        self.writer.leave_committed(committed).map_err(|error| writing(&error))
+        self.writer.queue_committed(committed).map_err(|error| write_error(&error))
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogId<u64>>, StorageError<u64>> {
@@ -337,17 +337,17 @@ impl RaftLogStorage<TypeConfig> for Journal {
         I: IntoIterator<Item = Entry<TypeConfig>> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        self.add(entries.into_iter().collect()).await.map_err(|error| writing(&error))?;
+        self.add(entries.into_iter().collect()).await.map_err(|error| write_error(&error))?;
         callback.log_io_completed(Ok(()));
         Ok(())
     }
 
     async fn truncate(&mut self, since: LogId<u64>) -> Result<(), StorageError<u64>> {
-        self.truncate_since(since).await.map_err(|error| writing(&error))
+        self.truncate_since(since).await.map_err(|error| write_error(&error))
     }
 
     async fn purge(&mut self, upto: LogId<u64>) -> Result<(), StorageError<u64>> {
-        self.purge_through(upto).await.map_err(|error| writing(&error))
+        self.purge_through(upto).await.map_err(|error| write_error(&error))
     }
 }
 
@@ -366,15 +366,15 @@ fn half_open(range: &impl RangeBounds<u64>) -> (u64, u64) {
     (from, to)
 }
 
-fn reading(error: &JournalError) -> StorageError<u64> {
+fn read_error(error: &RaftLogError) -> StorageError<u64> {
     StorageIOError::read_logs(AnyError::new(error)).into()
 }
 
-fn writing(error: &JournalError) -> StorageError<u64> {
+fn write_error(error: &RaftLogError) -> StorageError<u64> {
     StorageIOError::write_logs(AnyError::new(error)).into()
 }
 
-impl Debug for JournalReader {
+impl Debug for RaftEntryReader {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         out.debug_struct("JournalReader").field("bounds", &self.bounds()).finish_non_exhaustive()
     }

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    elections::Silence,
+    elections::LeaderSilence,
     replica::{Group, Raft},
 };
 
@@ -20,22 +20,22 @@ use crate::{
 pub enum Leadership {
     /// No leader is known.
     #[default]
-    Nobody,
+    NoLeader,
     /// Another node leads.
     Other(u64),
     /// This node was elected and has yet to apply an entry of its own.
-    Rising,
+    Elected,
     /// This node leads, and serves.
     Here,
     /// This node was elected, but no quorum has responded for a while: it can commit nothing.
-    Alone,
+    NoQuorum,
 }
 
 /// How long a quorum may be silent before the leader counts as having lost it. Usually longer than a slow disk takes.
-const SILENT_MAX: Duration = Duration::from_secs(2);
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Follows Raft's metrics until shutdown, and commits the barrier entry after each election of this node.
-pub async fn follow(raft: Raft, node_id: u64, silence: Silence, leadership: watch::Sender<Leadership>, shutdown: CancellationToken) {
+pub async fn follow(raft: Raft, node_id: u64, silence: LeaderSilence, leadership: watch::Sender<Leadership>, shutdown: CancellationToken) {
     let (mut metrics, mut silence) = (raft.metrics(), silence.watch());
     let mut served_term = None;
     loop {
@@ -44,18 +44,18 @@ pub async fn follow(raft: Raft, node_id: u64, silence: Silence, leadership: watc
             (seen.current_leader, seen.current_term, seen.millis_since_quorum_ack.map(Duration::from_millis))
         };
         let now = match leader {
-            None => Leadership::Nobody,
-            Some(leader) if leader != node_id && *silence.borrow_and_update() => Leadership::Nobody,
+            None => Leadership::NoLeader,
+            Some(leader) if leader != node_id && *silence.borrow_and_update() => Leadership::NoLeader,
             Some(leader) if leader != node_id => Leadership::Other(leader),
-            Some(_) if served_term == Some(term) && silent.is_some_and(|silent| silent > SILENT_MAX) => Leadership::Alone,
+            Some(_) if served_term == Some(term) && silent.is_some_and(|silent| silent > QUORUM_TIMEOUT) => Leadership::NoQuorum,
             Some(_) if served_term == Some(term) => Leadership::Here,
-            Some(_) => Leadership::Rising,
+            Some(_) => Leadership::Elected,
         };
-        if matches!(now, Leadership::Nobody | Leadership::Other(_)) {
+        if matches!(now, Leadership::NoLeader | Leadership::Other(_)) {
             served_term = None;
         }
         leadership.send_if_modified(|held| std::mem::replace(held, now) != now);
-        if now == Leadership::Rising {
+        if now == Leadership::Elected {
             let mut lost = raft.metrics();
             let written = tokio::select! {
                 () = shutdown.cancelled() => return,

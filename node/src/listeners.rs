@@ -12,12 +12,12 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tonic::{Status, service::Routes, transport::Server};
 
-use self::{deadline::answer_within, open_http::HttpLimits, unfinished::Unfinished};
+use self::{deadline::enforce_deadline, open_http::HttpLimits, unfinished::PartialMessageLimiter};
 use crate::{
     error::NodeError,
     open_files,
     rpc::Api,
-    tls::{Room, Security, incoming},
+    tls::{ConnectionLimiter, Security, incoming},
 };
 
 /// Concurrent calls on one client connection.
@@ -33,7 +33,7 @@ const WINDOW_BYTES: u32 = 4 << 20;
 /// Limit on the bytes of all partially received messages.
 const UNFINISHED_BYTES_MAX: usize = 128 << 20;
 /// Timeout until the response to a call begins.
-const ANSWER_WITHIN: std::time::Duration = std::time::Duration::from_secs(30);
+const RESPONSE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(30);
 /// Connections between nodes: each has a few to each other one.
 const PEER_CONNECTIONS: usize = 256;
 /// Connections to the tile listener, including those still in their handshakes.
@@ -45,7 +45,7 @@ const TILES_PART: usize = 8;
 /// The tile listener accepts unauthenticated clients, so none may hold many resources for long.
 const TILE_LIMITS: HttpLimits = HttpLimits {
     connections: 512,
-    head_within: std::time::Duration::from_secs(10),
+    header_timeout: std::time::Duration::from_secs(10),
     idle: std::time::Duration::from_secs(30),
     age: std::time::Duration::from_secs(600),
 };
@@ -82,13 +82,13 @@ pub(crate) fn serve_public(
     connections: usize,
     shutdown: CancellationToken,
 ) -> Result<impl Future<Output = ()> + Send, NodeError> {
-    let connections = incoming(socket, security, Room::of(open_files::connections(connections, CLIENTS_PART)))?;
+    let connections = incoming(socket, security, ConnectionLimiter::new(open_files::connections(connections, CLIENTS_PART)))?;
     let reflection = tonic_reflection::server::Builder::configure()
         .register_encoded_file_descriptor_set(DESCRIPTORS)
         .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
         .build_v1()?;
-    let unfinished = Unfinished::of(UNFINISHED_BYTES_MAX);
-    let in_time = middleware::from_fn(move |request, next| answer_within(ANSWER_WITHIN, unfinished.clone().count(request), next));
+    let unfinished = PartialMessageLimiter::of(UNFINISHED_BYTES_MAX);
+    let in_time = middleware::from_fn(move |request, next| enforce_deadline(RESPONSE_TIMEOUT, unfinished.clone().count(request), next));
     let bounded = routes.add_service(reflection).prepare().into_axum_router().layer(in_time);
     let server = Server::builder()
         .max_concurrent_streams(STREAMS_PER_CONNECTION)
@@ -144,7 +144,7 @@ pub fn serve_peers(
     api: &Api,
     shutdown: CancellationToken,
 ) -> Result<impl Future<Output = ()> + Send + use<>, NodeError> {
-    let connections = incoming(socket, security, Room::of(open_files::connections(PEER_CONNECTIONS, PEERS_PART)))?;
+    let connections = incoming(socket, security, ConnectionLimiter::new(open_files::connections(PEER_CONNECTIONS, PEERS_PART)))?;
     let server = Server::builder()
         .initial_stream_window_size(WINDOW_BYTES * 2)
         .initial_connection_window_size(WINDOW_BYTES * 4)
@@ -166,7 +166,7 @@ pub fn serve_waiting(
     security: Security,
     shutdown: CancellationToken,
 ) -> Result<impl Future<Output = ()> + Send + use<>, NodeError> {
-    let connections = incoming(socket, security, Room::of(open_files::connections(PEER_CONNECTIONS, PEERS_PART)))?;
+    let connections = incoming(socket, security, ConnectionLimiter::new(open_files::connections(PEER_CONNECTIONS, PEERS_PART)))?;
     let waiting = || async { Status::unavailable("this node has no log key itself, and is waiting for one").into_http::<Body>() };
     let server = Server::builder().add_routes(axum::Router::new().fallback(waiting).into());
     Ok(async move {
@@ -186,6 +186,6 @@ pub fn serve_tiles(
     routes: axum::Router,
     shutdown: CancellationToken,
 ) -> Result<impl Future<Output = ()> + Send, NodeError> {
-    let connections = incoming(socket, security, Room::of(open_files::connections(TILE_CONNECTIONS, TILES_PART)))?;
+    let connections = incoming(socket, security, ConnectionLimiter::new(open_files::connections(TILE_CONNECTIONS, TILES_PART)))?;
     Ok(open_http::serve(connections, routes, TILE_LIMITS, shutdown))
 }

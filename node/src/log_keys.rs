@@ -24,13 +24,13 @@ pub struct LogKeys {
     /// Not needed once the first log has ended.
     first: Option<Arc<SigningKey>>,
     /// The keys of successors.
-    pub(crate) files: KeyFiles,
+    pub(crate) files: LogKeyFiles,
     used_last: Arc<ArcSwapOption<SigningKey>>,
 }
 
 impl LogKeys {
     pub(crate) fn new(first: Option<SigningKey>, data_dir: &Path) -> Self {
-        Self { first: first.map(Arc::new), files: KeyFiles::of(data_dir), used_last: Arc::default() }
+        Self { first: first.map(Arc::new), files: LogKeyFiles::of(data_dir), used_last: Arc::default() }
     }
 
     pub(crate) fn first(&self) -> Option<&SigningKey> {
@@ -49,9 +49,9 @@ impl LogKeys {
 
 /// `log-keys/`: a file for each key, named after its public half.
 #[derive(Clone, Debug)]
-pub(crate) struct KeyFiles(PathBuf);
+pub(crate) struct LogKeyFiles(PathBuf);
 
-impl KeyFiles {
+impl LogKeyFiles {
     pub(crate) fn of(data_dir: &Path) -> Self {
         Self(data_dir.join("log-keys"))
     }
@@ -67,7 +67,7 @@ impl KeyFiles {
     }
 
     /// On return: the key is durable.
-    pub(crate) fn keep(&self, key: &SigningKey) -> io::Result<()> {
+    pub(crate) fn store(&self, key: &SigningKey) -> io::Result<()> {
         let pem = key.to_pkcs8_pem(Default::default()).map_err(|error| io::Error::other(error.to_string()))?;
         durable::create_directory(&self.0)?;
         durable::write_secret(&self.path(key.verifying_key().as_bytes()), pem.as_bytes())?;
@@ -89,11 +89,11 @@ impl KeyFiles {
     }
 
     /// Generates and stores a new key.
-    pub(crate) fn draw(&self) -> io::Result<SigningKey> {
+    pub(crate) fn generate(&self) -> io::Result<SigningKey> {
         let mut seed = Zeroizing::new([0; 32]);
         getrandom::fill(&mut *seed).map_err(|error| io::Error::other(error.to_string()))?;
         let key = SigningKey::from_bytes(&seed);
-        self.keep(&key).map(|()| key)
+        self.store(&key).map(|()| key)
     }
 }
 

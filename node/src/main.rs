@@ -10,11 +10,11 @@ use std::{
 
 use clap::{CommandFactory as _, FromArgMatches as _};
 use proofline_node::{
-    command_line::{Cli, Command, Recover},
+    command_line::{Cli, Command, RecoverCommand},
     config::{Config, ConfigError},
     exit::ExitCode,
     recover, serve_log,
-    server::{self, Founding, NodeError},
+    server::{self, InitMode, NodeError},
 };
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
@@ -37,7 +37,7 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// The default log filter, unless `PROOFLINE_LOG` is set. openraft's replication logs an unreachable node ten times a second, without its
 /// name; the node itself logs it once.
-const LOGGED: &str = "info,openraft=error,openraft::replication=off";
+const DEFAULT_LOG_FILTER: &str = "info,openraft=error,openraft::replication=off";
 
 /// The maximum number of malloc arenas, which glibc reads at process start.
 const C_ARENAS: &str = "MALLOC_ARENA_MAX";
@@ -47,7 +47,7 @@ fn main() -> ProcessExitCode {
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let (filter, filter_error) = match EnvFilter::try_from_env("PROOFLINE_LOG") {
         Ok(filter) => (filter, None),
-        Err(error) => (EnvFilter::new(LOGGED), env::var_os("PROOFLINE_LOG").map(|value| (value, error))),
+        Err(error) => (EnvFilter::new(DEFAULT_LOG_FILTER), env::var_os("PROOFLINE_LOG").map(|value| (value, error))),
     };
     // Log files are searched with grep: use colours only on a terminal, unless `NO_COLOR` is set.
     let has_colours = io::stderr().is_terminal() && env::var_os("NO_COLOR").is_none_or(|no| no.is_empty());
@@ -57,7 +57,7 @@ fn main() -> ProcessExitCode {
     }
     let code = match cli.command {
         Command::Init { source, bootstrap } => {
-            let founding = if bootstrap { Founding::Bootstrap } else { Founding::Join };
+            let founding = if bootstrap { InitMode::Bootstrap } else { InitMode::Join };
             with_config(Config::load(&source), |config| {
                 let output = server::initialise(&config, founding)?;
                 // Standard output may be closed.
@@ -66,7 +66,7 @@ fn main() -> ProcessExitCode {
             })
         }
         Command::Run { source } => {
-            if let Err(error) = begin_with_one_arena() {
+            if let Err(error) = reexec_with_one_arena() {
                 tracing::warn!(%error, "cannot configure the allocator: this node will use more memory");
             }
             with_config(Config::load(&source), run)
@@ -74,11 +74,11 @@ fn main() -> ProcessExitCode {
         Command::ServeLog { config, insecure_loopback } => {
             exit_code(until_signal(async |shutdown| serve_log::run(&config, insecure_loopback, shutdown).await))
         }
-        Command::Recover(Recover::Plan(args)) => {
-            with_config(Config::load_to_recover(&args.source), |config| tell(recover::plan(&config, &args)))
+        Command::Recover(RecoverCommand::Plan(args)) => {
+            with_config(Config::load_to_recover(&args.source), |config| print_result(recover::plan(&config, &args)))
         }
-        Command::Recover(Recover::Begin { source, plan }) => {
-            with_config(Config::load_to_recover(&source), |config| tell(recover::begin(&config, &plan)))
+        Command::Recover(RecoverCommand::Begin { source, plan }) => {
+            with_config(Config::load_to_recover(&source), |config| print_result(recover::begin(&config, &plan)))
         }
     };
     code.into()
@@ -95,7 +95,7 @@ fn with_config(loaded: Result<Config, ConfigError>, act: impl FnOnce(Config) -> 
     exit_code(act(config))
 }
 
-fn tell(work: impl Future<Output = Result<String, NodeError>>) -> Result<(), NodeError> {
+fn print_result(work: impl Future<Output = Result<String, NodeError>>) -> Result<(), NodeError> {
     let output = runtime()?.block_on(work)?;
     drop(writeln!(io::stdout(), "{output}"));
     Ok(())
@@ -114,7 +114,7 @@ fn exit_code(done: Result<(), NodeError>) -> ExitCode {
 /// Re-executes this process with one malloc arena, unless the variable is already set. Only RocksDB uses that heap, and it allocates large
 /// blocks on some threads and frees them on others: with an arena for each thread, a third of a node's memory was lost to fragmentation
 /// (DECISIONS.md, "One heap arena"). Returns only when it does not re-execute.
-fn begin_with_one_arena() -> io::Result<()> {
+fn reexec_with_one_arena() -> io::Result<()> {
     let program = env::current_exe()?;
     // When a loader was named on the command line, the current executable is the loader.
     let is_ours = program.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"proofline-node"));
@@ -127,7 +127,7 @@ fn begin_with_one_arena() -> io::Result<()> {
 }
 
 fn run(config: Config) -> Result<(), NodeError> {
-    if matches!(config.security, proofline_node::config::Secured::Loopback) {
+    if matches!(config.security, proofline_node::config::TransportSecurity::Loopback) {
         tracing::warn!("############################################################################");
         tracing::warn!("# INSECURE: no TLS. Every process on this machine has every role.          #");
         tracing::warn!("# For development on loopback addresses only.                              #");

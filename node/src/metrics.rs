@@ -32,18 +32,18 @@ const DELIVERY_RESULTS: [(DeliveryResult, &str); 5] = [
 ];
 
 /// Counters by gRPC status code.
-type ByCode = Family<[(&'static str, String); 1], Counter>;
+type CountersByCode = Family<[(&'static str, String); 1], Counter>;
 /// Counters by delivery result.
-type ByResult = Family<[(&'static str, &'static str); 1], Counter>;
+type CountersByResult = Family<[(&'static str, &'static str); 1], Counter>;
 
 /// How often each node, or each witness, did and did not cosign.
 #[derive(Debug)]
-pub(crate) struct Cosignatures {
+pub(crate) struct CosignatureCounters {
     label: &'static str,
     counts: Family<[(&'static str, String); 2], Counter>,
 }
 
-impl Cosignatures {
+impl CosignatureCounters {
     fn add(&self, name: &str, has_cosigned: bool, times: u64) {
         let result = if has_cosigned { "cosigned" } else { "not_cosigned" };
         self.counts.get_or_create(&[(self.label, name.to_owned()), ("result", result.to_owned())]).inc_by(times);
@@ -64,14 +64,14 @@ impl Cosignatures {
 #[derive(Debug)]
 pub struct Metrics {
     registry: Registry,
-    append_requests: ByCode,
+    append_requests: CountersByCode,
     append_duration: Histogram,
     events: Counter,
-    outlet_deliveries: ByResult,
+    outlet_deliveries: CountersByResult,
     outlet_attempts_failed: Counter,
     outlet_alarms: Counter,
-    pub(crate) nodes: Cosignatures,
-    pub(crate) witnesses: Cosignatures,
+    pub(crate) nodes: CosignatureCounters,
+    pub(crate) witnesses: CosignatureCounters,
     /// Payloads that were refused because the disk has no space beyond the reserve.
     pub payloads_refused_full: Counter,
     /// The number of indexed keys.
@@ -105,11 +105,11 @@ impl Default for Metrics {
                 "outlet_alarms",
                 "Messages given up, outlets paused or disabled, and faults that keep this node from sending",
             ),
-            nodes: Cosignatures {
+            nodes: CosignatureCounters {
                 label: "cosigner",
                 counts: new(of, "cosignatures", "Responses of nodes to cosign requests, by node and result"),
             },
-            witnesses: Cosignatures {
+            witnesses: CosignatureCounters {
                 label: "witness",
                 counts: new(of, "witness_answers", "Responses of witnesses to cosign requests, by witness and result"),
             },
@@ -119,7 +119,7 @@ impl Default for Metrics {
             registry,
         };
         for code in [Code::Ok, Code::ResourceExhausted, Code::Unavailable, Code::DeadlineExceeded] {
-            made.answered(code, 0);
+            made.count_responses(code, 0);
         }
         for (_, name) in DELIVERY_RESULTS {
             made.outlet_deliveries.get_or_create(&[("result", name)]).inc_by(0);
@@ -129,18 +129,18 @@ impl Default for Metrics {
 }
 
 impl Metrics {
-    fn answered(&self, code: Code, times: u64) {
+    fn count_responses(&self, code: Code, times: u64) {
         self.append_requests.get_or_create(&[("code", format!("{code:?}"))]).inc_by(times);
     }
 
     /// Counts a request of a collector that was refused before it got to the ledger.
     pub fn refused(&self, status: &Status) {
-        self.answered(status.code(), 1);
+        self.count_responses(status.code(), 1);
     }
 
     /// Counts a completed append request.
     pub fn appended(&self, settled: &Result<ProposeResponse, Status>, took: Duration) {
-        self.answered(settled.as_ref().map_or_else(Status::code, |_| Code::Ok), 1);
+        self.count_responses(settled.as_ref().map_or_else(Status::code, |_| Code::Ok), 1);
         if let Ok(ProposeResponse { outcome: Some(propose_response::Outcome::Appended(receipt)), .. }) = settled {
             self.events.inc_by(receipt.events.len() as u64);
             self.append_duration.observe(took.as_secs_f64());

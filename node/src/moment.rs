@@ -3,25 +3,25 @@
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 /// The maximum clock skew, in nanoseconds.
-pub(crate) const DISAGREEMENT_MAX_NS: i128 = 5_000_000_000;
+pub(crate) const CLOCK_SKEW_MAX_NS: i128 = 5_000_000_000;
 
 /// One instant on both the monotonic clock and the wall clock.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Moment {
-    pub(crate) running: Instant,
+pub(crate) struct ClockInstant {
+    pub(crate) monotonic: Instant,
     pub(crate) wall_ns: i128,
 }
 
-impl Moment {
+impl ClockInstant {
     pub(crate) fn now() -> Self {
-        Self { running: Instant::now(), wall_ns: unix_ns().into() }
+        Self { monotonic: Instant::now(), wall_ns: unix_ns().into() }
     }
 
     /// Returns whether the wall clock was stepped between this instant and `later`, by more than the maximum skew.
-    pub(crate) fn was_set_until(self, later: Self) -> bool {
-        let ran = later.running.saturating_duration_since(self.running).as_nanos();
+    pub(crate) fn was_stepped_before(self, later: Self) -> bool {
+        let ran = later.monotonic.saturating_duration_since(self.monotonic).as_nanos();
         let shown = later.wall_ns - self.wall_ns;
-        (shown - i128::try_from(ran).unwrap_or(i128::MAX)).abs() > DISAGREEMENT_MAX_NS
+        (shown - i128::try_from(ran).unwrap_or(i128::MAX)).abs() > CLOCK_SKEW_MAX_NS
     }
 }
 

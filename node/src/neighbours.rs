@@ -21,23 +21,23 @@ use tokio_util::sync::CancellationToken;
 
 use self::divergence::DivergenceDetector;
 use crate::{
-    directories::Directories,
-    moment::{Moment, unix_ns},
+    directories::DirectoryIds,
+    moment::{ClockInstant, unix_ns},
     peer::root_cause,
     peers::Peers,
     replica::{Progress, StateHistory},
 };
 
 const PERIOD: Duration = Duration::from_secs(1);
-const ANSWER_WITHIN: Duration = Duration::from_millis(800);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(800);
 
 /// The results of the last probe round.
 #[derive(Clone, Debug)]
-pub struct Round {
+pub struct ProbeRound {
     /// When it began.
-    pub(crate) begun: Moment,
+    pub(crate) begun: ClockInstant,
     /// The responses, by node.
-    pub(crate) answers: Arc<BTreeMap<u64, Answer>>,
+    pub(crate) responses: Arc<BTreeMap<u64, ProbeResponse>>,
     /// Members that failed two probes in a row, and why.
     pub(crate) unreached: Arc<Vec<Unreached>>,
     /// Members whose state differs from this node's.
@@ -46,37 +46,37 @@ pub struct Round {
 
 /// A member's response to a probe.
 #[derive(Clone, Debug)]
-pub(crate) struct Answer {
-    pub(crate) said: GetStatusResponse,
+pub(crate) struct ProbeResponse {
+    pub(crate) response: GetStatusResponse,
     /// By how much its clock is ahead of this one.
     pub(crate) offset_ns: i128,
     pub(crate) at: Instant,
 }
 
-impl Default for Round {
+impl Default for ProbeRound {
     fn default() -> Self {
-        Self { begun: Moment::now(), answers: Arc::default(), unreached: Arc::default(), diverged: Arc::default() }
+        Self { begun: ClockInstant::now(), responses: Arc::default(), unreached: Arc::default(), diverged: Arc::default() }
     }
 }
 
 /// Probes the other members until shutdown.
-pub async fn ask(
+pub async fn probe_peers(
     peers: Peers,
-    directories: Directories,
+    directories: DirectoryIds,
     progress: watch::Receiver<Progress>,
     history: watch::Receiver<StateHistory>,
-    rounds: watch::Sender<Round>,
+    rounds: watch::Sender<ProbeRound>,
     shutdown: CancellationToken,
 ) {
     let mut ticks = tokio::time::interval(PERIOD);
     let mut failed_before = BTreeSet::new();
-    let (mut told, mut detector) = (Told::default(), DivergenceDetector::default());
+    let (mut told, mut detector) = (PeerProblemLog::default(), DivergenceDetector::default());
     loop {
         tokio::select! {
             () = shutdown.cancelled() => return,
             _ = ticks.tick() => (),
         }
-        let begun = Moment::now();
+        let begun = ClockInstant::now();
         let (mut responses, mut failed) = (BTreeMap::new(), BTreeMap::new());
         for (node, answer) in round(&peers).await {
             match answer {
@@ -96,21 +96,21 @@ pub async fn ask(
         }
         let unreached = failed.iter().filter(|(node, _)| failed_before.contains(*node));
         let unreached: Vec<_> = unreached.map(|(node, reason)| Unreached { node_id: *node, reason: reason.clone() }).collect();
-        told.tell(peers.node_id(), &responses, &unreached);
-        told.tell_old(&responses, progress.borrow().apply_version);
+        told.log_unreachable(peers.node_id(), &responses, &unreached);
+        told.log_outdated(&responses, progress.borrow().apply_version);
         failed_before = failed.into_keys().collect();
-        rounds.send_replace(Round { begun, answers: Arc::new(responses), unreached: Arc::new(unreached), diverged });
+        rounds.send_replace(ProbeRound { begun, responses: Arc::new(responses), unreached: Arc::new(unreached), diverged });
     }
 }
 
 /// Returns the members whose state differs from this node's, and logs each of them once.
 fn compare_states(
     detector: &mut DivergenceDetector,
-    responses: &BTreeMap<u64, Answer>,
+    responses: &BTreeMap<u64, ProbeResponse>,
     history: &watch::Receiver<StateHistory>,
 ) -> Vec<Divergence> {
     let known = detector.diverged();
-    for (node, status) in responses.iter().filter_map(|(node, answer)| Some((node, answer.said.status.as_ref()?))) {
+    for (node, status) in responses.iter().filter_map(|(node, answer)| Some((node, answer.response.status.as_ref()?))) {
         detector.observe(*node, status, &history.borrow());
     }
     let diverged = detector.diverged();
@@ -125,22 +125,22 @@ fn compare_states(
 }
 
 /// Returns the directory of a member that has some of the log: one without may have lost its disk.
-fn directory(answer: &Answer) -> Option<String> {
-    let has_log = answer.said.status.as_ref().is_some_and(|status| status.applied_log_index > 0);
-    Some(answer.said.directory.clone()).filter(|id| has_log && !id.is_empty())
+fn directory(answer: &ProbeResponse) -> Option<String> {
+    let has_log = answer.response.status.as_ref().is_some_and(|status| status.applied_log_index > 0);
+    Some(answer.response.directory.clone()).filter(|id| has_log && !id.is_empty())
 }
 
-async fn round(peers: &Peers) -> Vec<(u64, Result<Answer, String>)> {
+async fn round(peers: &Peers) -> Vec<(u64, Result<ProbeResponse, String>)> {
     let others = peers.members().into_keys().filter(|node| *node != peers.node_id());
     let asked = others.map(|node| async move {
         let before = unix_ns();
-        let answer = match tokio::time::timeout(ANSWER_WITHIN, peers.status(node)).await {
+        let answer = match tokio::time::timeout(PROBE_TIMEOUT, peers.status(node)).await {
             Ok(Ok(said)) => {
                 let middle = i128::midpoint(before.into(), unix_ns().into());
-                Ok(Answer { offset_ns: i128::from(said.clock_unix_ns) - middle, said, at: Instant::now() })
+                Ok(ProbeResponse { offset_ns: i128::from(said.clock_unix_ns) - middle, response: said, at: Instant::now() })
             }
             Ok(Err(status)) => Err(root_cause(&status)),
-            Err(_) => Err(format!("no response within {} ms", ANSWER_WITHIN.as_millis())),
+            Err(_) => Err(format!("no response within {} ms", PROBE_TIMEOUT.as_millis())),
         };
         (node, answer)
     });
@@ -148,22 +148,23 @@ async fn round(peers: &Peers) -> Vec<(u64, Result<Answer, String>)> {
 }
 
 /// A member, and one that it cannot call.
-type Pair = (u64, u64);
+type NodePair = (u64, u64);
 
 /// The connectivity problems that were logged, so that each is logged once.
 #[derive(Debug, Default)]
-struct Told {
-    told: BTreeSet<Pair>,
+struct PeerProblemLog {
+    logged: BTreeSet<NodePair>,
     /// Those of the previous round: a node that has just started responds before all others notice.
-    seen: BTreeSet<Pair>,
+    seen: BTreeSet<NodePair>,
     /// Members whose release is older than the log's apply version.
     old: BTreeSet<u64>,
 }
 
-impl Told {
+impl PeerProblemLog {
     /// Logs the members whose release does not know the apply version in force.
-    fn tell_old(&mut self, responses: &BTreeMap<u64, Answer>, in_force: u32) {
-        let is_old = |answer: &Answer| answer.said.status.as_ref().is_some_and(|status| status.apply_version_known.max(1) < in_force);
+    fn log_outdated(&mut self, responses: &BTreeMap<u64, ProbeResponse>, in_force: u32) {
+        let is_old =
+            |answer: &ProbeResponse| answer.response.status.as_ref().is_some_and(|status| status.apply_version_known.max(1) < in_force);
         let old: BTreeSet<u64> = responses.iter().filter(|(_, answer)| is_old(answer)).map(|(node, _)| *node).collect();
         for node in old.difference(&self.old) {
             tracing::error!(
@@ -176,26 +177,26 @@ impl Told {
     }
 
     /// Logs the members that this node cannot call, and each running member that cannot call another running one.
-    fn tell(&mut self, node_id: u64, responses: &BTreeMap<u64, Answer>, unreached: &[Unreached]) {
+    fn log_unreachable(&mut self, node_id: u64, responses: &BTreeMap<u64, ProbeResponse>, unreached: &[Unreached]) {
         let own = unreached.iter().map(|of| (node_id, of));
         let theirs = responses.iter().flat_map(|(node, answer)| {
-            let of_node = answer.said.status.iter().flat_map(|status| &status.unreached);
+            let of_node = answer.response.status.iter().flat_map(|status| &status.unreached);
             let is_up = |of: &&Unreached| of.node_id == node_id || responses.contains_key(&of.node_id);
             of_node.filter(is_up).map(|of| (*node, of))
         });
-        let now: BTreeMap<Pair, &str> = own.chain(theirs).map(|(node, of)| ((node, of.node_id), of.reason.as_str())).collect();
+        let now: BTreeMap<NodePair, &str> = own.chain(theirs).map(|(node, of)| ((node, of.node_id), of.reason.as_str())).collect();
         let seen = std::mem::replace(&mut self.seen, now.keys().copied().collect());
-        let lasting: BTreeMap<Pair, &str> = now.into_iter().filter(|(pair, _)| seen.contains(pair)).collect();
-        for ((node, cannot_call), reason) in lasting.iter().filter(|(pair, _)| !self.told.contains(pair)) {
+        let lasting: BTreeMap<NodePair, &str> = now.into_iter().filter(|(pair, _)| seen.contains(pair)).collect();
+        for ((node, cannot_call), reason) in lasting.iter().filter(|(pair, _)| !self.logged.contains(pair)) {
             if *node == node_id {
                 tracing::warn!(node = cannot_call, reason, "this node cannot call another node");
             } else {
                 tracing::warn!(node, cannot_call, reason, "a node cannot call another running node, so it cannot lead");
             }
         }
-        for (node, called) in self.told.iter().filter(|pair| !lasting.contains_key(pair)) {
+        for (node, called) in self.logged.iter().filter(|pair| !lasting.contains_key(pair)) {
             tracing::info!(node, called, "a node can call the other node again, or one of them is gone");
         }
-        self.told = lasting.into_keys().collect();
+        self.logged = lasting.into_keys().collect();
     }
 }

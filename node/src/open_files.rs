@@ -4,11 +4,11 @@
 //! must stop. So connections get only a share, whatever the configuration says.
 
 /// The limit assumed when it cannot be read.
-const USUAL: usize = 1_024;
+const DEFAULT_LIMIT: usize = 1_024;
 
 /// Returns the soft limit of open files of this process.
 fn limit() -> usize {
-    std::fs::read_to_string("/proc/self/limits").ok().as_deref().and_then(parse).unwrap_or(USUAL)
+    std::fs::read_to_string("/proc/self/limits").ok().as_deref().and_then(parse).unwrap_or(DEFAULT_LIMIT)
 }
 
 fn parse(limits: &str) -> Option<usize> {

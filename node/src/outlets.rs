@@ -23,19 +23,19 @@ use proofline_ledger::{StoreFault, outlets};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use self::worker::Worker;
+use self::worker::OutletWorker;
 pub use self::{
-    settings::{OutletSettings, Plaintext},
+    settings::{OutletSettings, PlaintextPolicy},
     transmitter::{key_set, transmitter},
 };
 use crate::{inbox::Inbox, leadership::Leadership, metrics::Metrics, replica::Progress, store::StateStore};
 
 /// Delay before a failed read of the state is retried.
-const AGAIN: Duration = Duration::from_secs(5);
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// Delivers outlet messages; clones are cheap.
 #[derive(Clone)]
-pub struct Dispatcher {
+pub struct OutletDispatcher {
     /// Name of the log.
     pub origin: Arc<str>,
     /// Raft id of this node.
@@ -56,10 +56,10 @@ pub struct Dispatcher {
     pub metrics: Arc<Metrics>,
 }
 
-impl Dispatcher {
+impl OutletDispatcher {
     /// Sends until shutdown, whenever this node leads. Deliveries in flight are dropped with leadership: the next leader retries them.
     pub async fn run(self, shutdown: CancellationToken) {
-        self.tell_what_is_missing();
+        self.log_config_problems();
         let mut leadership = self.leadership.clone();
         loop {
             let leading = async { leadership.wait_for(|seen| *seen == Leadership::Here).await.map(|_| ()) };
@@ -76,7 +76,7 @@ impl Dispatcher {
                     self.metrics.outlet_alarm();
                     tokio::select! {
                         () = shutdown.cancelled() => return,
-                        () = tokio::time::sleep(AGAIN) => (),
+                        () = tokio::time::sleep(RETRY_DELAY) => (),
                     }
                 }
             }
@@ -84,7 +84,7 @@ impl Dispatcher {
     }
 
     /// Logs at startup what would keep this node from sending, before it becomes the leader.
-    fn tell_what_is_missing(&self) {
+    fn log_config_problems(&self) {
         let known = match outlets::all(&*self.state.view()) {
             Ok(all) => all.into_iter().map(|it| it.outlet).collect::<Vec<_>>(),
             Err(fault) => {
@@ -122,7 +122,7 @@ impl Dispatcher {
             for it in known {
                 let id = it.outlet.outlet_id;
                 if served.insert(id.clone()) {
-                    workers.push(Worker::new(self.clone(), id, post.clone()).run());
+                    workers.push(OutletWorker::new(self.clone(), id, post.clone()).run());
                 }
             }
             let changed = async { progress.wait_for(|now| now.outlet_generation != seen).await.map(|_| ()) };

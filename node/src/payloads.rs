@@ -23,14 +23,14 @@ use std::{io, path::PathBuf};
 use proofline_ledger::StoreFault;
 use thiserror::Error;
 
-pub(crate) use self::repair::{fetch, fetch_entry, in_time};
+pub(crate) use self::repair::{fetch, fetch_entry, with_peer_timeout};
 pub use self::{
-    chores::{Chores, Step},
-    forgetting::{Destroyed, Swept},
-    keeper::{Keeper, Payloads},
-    repair::Repair,
-    reserve::Reserve,
-    vault::{Opened, Put, Totals, Vault},
+    chores::{MaintenanceStep, PayloadMaintenance},
+    forgetting::{ErasureStatus, SweepResult},
+    keeper::{PayloadWriter, Payloads},
+    repair::PayloadRepair,
+    reserve::DiskReserve,
+    vault::{DecryptedPayload, PayloadTotals, PutOutcome, Vault},
 };
 use crate::failure::Failure;
 

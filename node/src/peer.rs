@@ -19,9 +19,9 @@ use thiserror::Error;
 
 pub(crate) use self::reach::root_cause;
 pub use self::{
-    gated::Gated,
+    gated::GatedNetwork,
     inbound::{append_entries, arrivals, install_snapshot, request_vote},
-    network::{MESSAGE_BYTES_MAX, PeerConnection, PeerNetwork, give_signs_of_life},
+    network::{MESSAGE_BYTES_MAX, PeerConnection, PeerNetwork, send_heartbeats},
     transfer::TransferError,
     validation::InvalidLog,
 };

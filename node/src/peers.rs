@@ -16,9 +16,9 @@ use proofline_proto::{
 use tonic::{Status, Streaming, transport::Channel};
 
 use crate::{
-    answer::again,
-    directories::Directories,
-    elections::{Electors, Silence},
+    answer::retryable_status,
+    directories::DirectoryIds,
+    elections::{LeaderSilence, PreVoteClient},
     peer::{MESSAGE_BYTES_MAX, convert},
     replica::{Member, Raft},
     tls::{self, Transport},
@@ -26,22 +26,22 @@ use crate::{
 
 /// A cached connection and its member.
 #[derive(Clone, Debug)]
-struct Line {
+struct CachedChannel {
     member: Member,
     channel: Channel,
 }
 
 /// A caller's membership status, according to this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum PeerMembership {
     /// It is a member.
     Member,
     /// This node knows no membership yet: it is waiting to be added.
-    NobodyKnown,
+    MembershipUnknown,
     /// It is not a member, and a member is the leader.
-    StrangerToLedCluster,
+    NonMemberWithLeader,
     /// It is not a member, and this node knows no leader, so its membership may be stale.
-    Stranger,
+    NonMember,
 }
 
 /// Calls the members of the cluster. Clones are cheap; connections are opened lazily and cached.
@@ -50,16 +50,16 @@ pub struct Peers {
     node_id: u64,
     raft: Raft,
     transport: Transport,
-    directories: Directories,
-    silence: Silence,
-    lines: Arc<ArcSwap<BTreeMap<u64, Line>>>,
+    directories: DirectoryIds,
+    silence: LeaderSilence,
+    channels: Arc<ArcSwap<BTreeMap<u64, CachedChannel>>>,
 }
 
 impl Peers {
     /// Creates the client for the node `node_id`. Membership comes from `raft`; `silence` tells whether the leader is silent.
     #[must_use]
-    pub fn new(node_id: u64, raft: Raft, transport: Transport, directories: Directories, silence: Silence) -> Self {
-        Self { node_id, raft, transport, directories, silence, lines: Arc::default() }
+    pub fn new(node_id: u64, raft: Raft, transport: Transport, directories: DirectoryIds, silence: LeaderSilence) -> Self {
+        Self { node_id, raft, transport, directories, silence, channels: Arc::default() }
     }
 
     /// Returns the id of this node.
@@ -199,7 +199,7 @@ impl Peers {
     /// # Errors
     /// `UNAVAILABLE` when it cannot be reached, or is not the node that its certificate must name.
     pub async fn probe(&self, member: &Member) -> Result<GetStatusResponse, Status> {
-        let channel = self.transport.channel(member).map_err(|error| again(Reason::MemberUnreachable, error.to_string()))?;
+        let channel = self.transport.channel(member).map_err(|error| retryable_status(Reason::MemberUnreachable, error.to_string()))?;
         Ok(PeerClient::new(channel).get_status(GetStatusRequest { outlets: false }).await?.into_inner())
     }
 
@@ -217,25 +217,25 @@ impl Peers {
 
     /// Returns the membership status of the node with this name.
     #[must_use]
-    pub fn standing(&self, name: &str) -> Standing {
+    pub fn membership_of(&self, name: &str) -> PeerMembership {
         let metrics = self.raft.metrics();
         let seen = metrics.borrow();
         let members = seen.membership_config.membership();
         if members.nodes().next().is_none() {
-            return Standing::NobodyKnown;
+            return PeerMembership::MembershipUnknown;
         }
         if members.nodes().any(|(_, member)| member.name == name) {
-            return Standing::Member;
+            return PeerMembership::Member;
         }
         let is_led =
             !*self.silence.watch().borrow() && seen.current_leader.is_some_and(|leader| members.nodes().any(|(id, _)| *id == leader));
-        if is_led { Standing::StrangerToLedCluster } else { Standing::Stranger }
+        if is_led { PeerMembership::NonMemberWithLeader } else { PeerMembership::NonMember }
     }
 
     fn client(&self, node: u64) -> Result<PeerClient<Channel>, Status> {
         let members = self.members();
-        let member = members.get(&node).ok_or_else(|| again(Reason::NotAMember, format!("node {node} is not a member")))?;
-        let channel = match self.lines.load().get(&node).filter(|line| line.member == *member) {
+        let member = members.get(&node).ok_or_else(|| retryable_status(Reason::NotAMember, format!("node {node} is not a member")))?;
+        let channel = match self.channels.load().get(&node).filter(|line| line.member == *member) {
             Some(line) => line.channel.clone(),
             None => self.connect(node, member)?,
         };
@@ -243,9 +243,9 @@ impl Peers {
     }
 
     fn connect(&self, node: u64, member: &Member) -> Result<Channel, Status> {
-        let channel = self.transport.channel(member).map_err(|error| again(Reason::MemberUnreachable, error.to_string()))?;
-        let line = Line { member: member.clone(), channel: channel.clone() };
-        self.lines.rcu(|lines| {
+        let channel = self.transport.channel(member).map_err(|error| retryable_status(Reason::MemberUnreachable, error.to_string()))?;
+        let line = CachedChannel { member: member.clone(), channel: channel.clone() };
+        self.channels.rcu(|lines| {
             let mut lines = BTreeMap::clone(lines);
             lines.insert(node, line.clone());
             lines
@@ -254,7 +254,7 @@ impl Peers {
     }
 }
 
-impl Electors for Peers {
+impl PreVoteClient for Peers {
     async fn would_vote(&self, voter: u64, request: VoteRequest<u64>) -> bool {
         let asked = peer::VoteRequest { only_asks: true, ..convert::vote_request(&request) };
         let Ok(mut client) = self.client(voter) else { return false };

@@ -29,18 +29,18 @@ use tokio_rustls::TlsConnector;
 use tokio_util::task::AbortOnDropHandle;
 
 /// Size limit of a response body.
-const ANSWER_BYTES_MAX: usize = 8 << 10;
+const RESPONSE_BYTES_MAX: usize = 8 << 10;
 /// Size limit of a response's headers.
 const HEAD_BYTES_MAX: usize = 16 << 10;
 /// Caps `Retry-After`, so that a receiver cannot stop deliveries indefinitely.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(24 * 3_600);
 /// After a minute, a firewall may have silently dropped an idle connection.
-const IDLE_MAX: Duration = Duration::from_secs(50);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(50);
 const USER_AGENT: &str = concat!("proofline/", env!("CARGO_PKG_VERSION"));
 
 /// A POST request, or a GET if the body is empty.
 #[derive(Debug)]
-pub(crate) struct Message {
+pub(crate) struct HttpRequest {
     pub(crate) endpoint: String,
     pub(crate) headers: Vec<(&'static str, String)>,
     pub(crate) body: String,
@@ -48,14 +48,14 @@ pub(crate) struct Message {
 
 /// Sends HTTP requests.
 #[derive(Clone)]
-pub(crate) struct Post {
+pub(crate) struct HttpClient {
     tls: Arc<ClientConfig>,
     timeout: Duration,
     /// One open connection per endpoint; `None` if each request opens its own.
-    kept: Option<Arc<Mutex<HashMap<String, Connection>>>>,
+    pool: Option<Arc<Mutex<HashMap<String, PooledConnection>>>>,
 }
 
-struct Connection {
+struct PooledConnection {
     sender: http1::SendRequest<Full<Bytes>>,
     used: Instant,
     _driver: AbortOnDropHandle<hyper::Result<()>>,
@@ -63,7 +63,7 @@ struct Connection {
 
 /// An HTTP response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Answer {
+pub(crate) struct HttpResponse {
     pub(crate) status: u16,
     pub(crate) retry_after: Option<Duration>,
     /// `None` if the caller did not want it, or it exceeds the size limit.
@@ -72,7 +72,7 @@ pub(crate) struct Answer {
 
 /// Why a request got no response.
 #[derive(Debug, Error)]
-pub(crate) enum NoAnswer {
+pub(crate) enum HttpError {
     #[error("no answer within {0:?}")]
     Timeout(Duration),
     #[error("cannot connect: {0}")]
@@ -87,7 +87,7 @@ pub(crate) enum NoAnswer {
     Endpoint,
 }
 
-impl NoAnswer {
+impl HttpError {
     /// The code that is recorded.
     pub(crate) const fn code(&self) -> &'static str {
         match self {
@@ -100,7 +100,7 @@ impl NoAnswer {
     }
 }
 
-impl Post {
+impl HttpClient {
     /// Trusts the roots of a file, or the system's.
     pub(crate) fn new(trusted: Option<&Path>, timeout: Duration) -> Result<Self, String> {
         let config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
@@ -108,29 +108,29 @@ impl Post {
             .map_err(|error| error.to_string())?
             .with_root_certificates(roots(trusted)?)
             .with_no_client_auth();
-        Ok(Self { tls: Arc::new(config), timeout, kept: None })
+        Ok(Self { tls: Arc::new(config), timeout, pool: None })
     }
 
     /// Enables keep-alive. A request may then arrive twice: if a pooled connection breaks, it is retried on a new one.
-    pub(crate) fn keeping_connections(self) -> Self {
-        Self { kept: Some(Arc::default()), ..self }
+    pub(crate) fn with_keep_alive(self) -> Self {
+        Self { pool: Some(Arc::default()), ..self }
     }
 
     /// Sends one request. `reads` selects the status codes whose response body is read.
-    pub(crate) async fn send(&self, message: &Message, reads: fn(u16) -> bool) -> Result<Answer, NoAnswer> {
+    pub(crate) async fn send(&self, message: &HttpRequest, reads: fn(u16) -> bool) -> Result<HttpResponse, HttpError> {
         let sent = tokio::time::timeout(self.timeout, self.connect_and_send(message, reads)).await;
-        sent.unwrap_or(Err(NoAnswer::Timeout(self.timeout)))
+        sent.unwrap_or(Err(HttpError::Timeout(self.timeout)))
     }
 
     /// Fetches a short document.
-    pub(crate) async fn get(&self, endpoint: String) -> Result<Answer, NoAnswer> {
-        self.send(&Message { endpoint, headers: Vec::new(), body: String::new() }, |_| true).await
+    pub(crate) async fn get(&self, endpoint: String) -> Result<HttpResponse, HttpError> {
+        self.send(&HttpRequest { endpoint, headers: Vec::new(), body: String::new() }, |_| true).await
     }
 
-    async fn connect_and_send(&self, message: &Message, reads: fn(u16) -> bool) -> Result<Answer, NoAnswer> {
-        let to = Endpoint::parse(&message.endpoint).ok_or(NoAnswer::Endpoint)?;
-        let kept = || self.kept.as_ref().map(|kept| kept.lock().unwrap_or_else(PoisonError::into_inner));
-        let mut open = kept().and_then(|mut kept| kept.remove(&message.endpoint)).filter(|it| it.used.elapsed() < IDLE_MAX);
+    async fn connect_and_send(&self, message: &HttpRequest, reads: fn(u16) -> bool) -> Result<HttpResponse, HttpError> {
+        let to = Endpoint::parse(&message.endpoint).ok_or(HttpError::Endpoint)?;
+        let kept = || self.pool.as_ref().map(|kept| kept.lock().unwrap_or_else(PoisonError::into_inner));
+        let mut open = kept().and_then(|mut kept| kept.remove(&message.endpoint)).filter(|it| it.used.elapsed() < IDLE_TIMEOUT);
         loop {
             let (mut connection, is_new) = match open.take() {
                 Some(connection) => (connection, false),
@@ -149,27 +149,32 @@ impl Post {
         }
     }
 
-    async fn connect(&self, to: &Endpoint<'_>) -> Result<Connection, NoAnswer> {
-        let addresses = lookup_host((to.host, to.port)).await.map_err(NoAnswer::Connect)?;
-        let stream = TcpStream::connect(addresses.collect::<Vec<_>>().as_slice()).await.map_err(NoAnswer::Connect)?;
-        stream.set_nodelay(true).map_err(NoAnswer::Connect)?;
+    async fn connect(&self, to: &Endpoint<'_>) -> Result<PooledConnection, HttpError> {
+        let addresses = lookup_host((to.host, to.port)).await.map_err(HttpError::Connect)?;
+        let stream = TcpStream::connect(addresses.collect::<Vec<_>>().as_slice()).await.map_err(HttpError::Connect)?;
+        stream.set_nodelay(true).map_err(HttpError::Connect)?;
         match to.scheme {
             Scheme::HttpLoopback => handshake(stream).await,
             Scheme::Https => {
-                let name = ServerName::try_from(to.host.to_owned()).map_err(|_| NoAnswer::Endpoint)?;
+                let name = ServerName::try_from(to.host.to_owned()).map_err(|_| HttpError::Endpoint)?;
                 let connector = TlsConnector::from(Arc::clone(&self.tls));
-                handshake(connector.connect(name, stream).await.map_err(NoAnswer::Tls)?).await
+                handshake(connector.connect(name, stream).await.map_err(HttpError::Tls)?).await
             }
         }
     }
 }
 
-async fn handshake(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static) -> Result<Connection, NoAnswer> {
+async fn handshake(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static) -> Result<PooledConnection, HttpError> {
     let (sender, driver) = http1::Builder::new().max_buf_size(HEAD_BYTES_MAX).handshake(TokioIo::new(stream)).await?;
-    Ok(Connection { sender, used: Instant::now(), _driver: AbortOnDropHandle::new(tokio::spawn(driver)) })
+    Ok(PooledConnection { sender, used: Instant::now(), _driver: AbortOnDropHandle::new(tokio::spawn(driver)) })
 }
 
-async fn exchange(over: &mut Connection, to: &Endpoint<'_>, message: &Message, reads: fn(u16) -> bool) -> Result<Answer, NoAnswer> {
+async fn exchange(
+    over: &mut PooledConnection,
+    to: &Endpoint<'_>,
+    message: &HttpRequest,
+    reads: fn(u16) -> bool,
+) -> Result<HttpResponse, HttpError> {
     let path = if to.path.starts_with('/') { to.path.to_owned() } else { format!("/{}", to.path) };
     let mut request = Request::builder().method(if message.body.is_empty() { Method::GET } else { Method::POST }).uri(path);
     request = request.header(header::HOST, to.authority).header(header::USER_AGENT, USER_AGENT);
@@ -183,11 +188,11 @@ async fn exchange(over: &mut Connection, to: &Endpoint<'_>, message: &Message, r
     let retry_after = response.headers().get(header::RETRY_AFTER).and_then(|value| value.to_str().ok()).and_then(retry_after);
     let body = if reads(status) { read(response.into_body()).await } else { None };
     over.used = Instant::now();
-    Ok(Answer { status, retry_after, body })
+    Ok(HttpResponse { status, retry_after, body })
 }
 
 async fn read(body: hyper::body::Incoming) -> Option<Bytes> {
-    Some(Limited::new(body, ANSWER_BYTES_MAX).collect().await.ok()?.to_bytes())
+    Some(Limited::new(body, RESPONSE_BYTES_MAX).collect().await.ok()?.to_bytes())
 }
 
 /// Reads seconds or a date.
@@ -232,17 +237,17 @@ mod tests {
 
     #[tokio::test]
     async fn a_kept_connection_is_used_again_until_the_server_closes_it() {
-        // Answers with the caller's port, and with the body of the request as its `Connection` header.
+        // Answers with the caller's port, and with the body of the request as its `PooledConnection` header.
         let port = async |ConnectInfo(from): ConnectInfo<SocketAddr>, body: String| ([(header::CONNECTION, body)], from.port().to_string());
         let socket = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let endpoint = format!("http://{}/", socket.local_addr().unwrap());
         let routes = axum::Router::new().fallback(port).into_make_service_with_connect_info::<SocketAddr>();
         tokio::spawn(axum::serve(socket, routes).into_future());
 
-        let post = Post::new(None, Duration::from_secs(30)).unwrap().keeping_connections();
+        let post = HttpClient::new(None, Duration::from_secs(30)).unwrap().with_keep_alive();
         let mut ports = Vec::new();
         for body in ["keep-alive", "close", "keep-alive", "keep-alive"] {
-            let message = Message { endpoint: endpoint.clone(), headers: Vec::new(), body: body.to_owned() };
+            let message = HttpRequest { endpoint: endpoint.clone(), headers: Vec::new(), body: body.to_owned() };
             ports.push(post.send(&message, |_| true).await.unwrap().body.unwrap());
         }
         assert!(ports[0] == ports[1] && ports[1] != ports[2] && ports[2] == ports[3], "{ports:?}");

@@ -10,43 +10,45 @@ use tokio::sync::{Semaphore, oneshot, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
-    clock::{ClockReading, ClockVerdict, WallClock},
-    inbox::{Applied, Gathered, Lost, Outbox, Reply},
+    clock::{ClockStatus, ClockVerdict, WallClock},
+    inbox::{AppliedSubmission, InboxReceiver, SubmissionError, SubmissionGroup, SubmissionReply},
     leadership::Leadership,
     replica::{Group, LogIndex, Member, Raft, TypeConfig},
 };
 
 /// Receives the result of a Raft write.
-type Written = oneshot::Receiver<Result<ClientWriteResponse<TypeConfig>, ClientWriteError<u64, Member>>>;
+type WriteReceiver = oneshot::Receiver<Result<ClientWriteResponse<TypeConfig>, ClientWriteError<u64, Member>>>;
 
 /// The conditions that the proposer checks before it proposes.
 #[derive(Clone, Debug)]
-pub struct Gates {
+pub struct ProposalGates {
     /// Whether this node serves as the leader.
     pub leadership: watch::Receiver<Leadership>,
     /// Whether this node's clock agrees with its peers'.
-    pub clock: watch::Receiver<ClockReading>,
+    pub clock: watch::Receiver<ClockStatus>,
     /// The clock that timestamps groups.
     pub wall: WallClock,
 }
 
-impl Gates {
+impl ProposalGates {
     /// Returns why nothing may be proposed now, if so.
-    fn closed(&self) -> Option<Lost> {
+    fn closed(&self) -> Option<SubmissionError> {
         match (*self.leadership.borrow(), self.clock.borrow().now()) {
             (Leadership::Here, ClockVerdict::Agrees) => None,
-            (Leadership::Here, ClockVerdict::Disagrees | ClockVerdict::Unknown) => Some(Lost::ClockNotTrusted),
-            (Leadership::Nobody | Leadership::Other(_) | Leadership::Rising | Leadership::Alone, _) => Some(Lost::NotLeader),
+            (Leadership::Here, ClockVerdict::Disagrees | ClockVerdict::Unknown) => Some(SubmissionError::ClockNotTrusted),
+            (Leadership::NoLeader | Leadership::Other(_) | Leadership::Elected | Leadership::NoQuorum, _) => {
+                Some(SubmissionError::NotLeader)
+            }
         }
     }
 }
 
 /// Groups in flight: while one is applied, the next is written and replicated.
-const UNDER_WAY_MAX: usize = 2;
+const IN_FLIGHT_MAX: usize = 2;
 
 /// Proposes groups until shutdown, in the order in which they were gathered.
-pub async fn propose(raft: Raft, mut outbox: Outbox, gates: Gates, shutdown: CancellationToken) {
-    let permits = Arc::new(Semaphore::new(UNDER_WAY_MAX));
+pub async fn propose(raft: Raft, mut outbox: InboxReceiver, gates: ProposalGates, shutdown: CancellationToken) {
+    let permits = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
     let answering = TaskTracker::new();
     loop {
         let next = async {
@@ -62,16 +64,16 @@ pub async fn propose(raft: Raft, mut outbox: Outbox, gates: Gates, shutdown: Can
             resolve_all(gathered.replies, lost);
             continue;
         }
-        let (group, replies) = dated(gathered, &gates.wall);
+        let (group, replies) = timestamped_group(gathered, &gates.wall);
         match raft.client_write_ff(group).await {
             Ok(written) => {
                 let leadership = gates.leadership.clone();
                 answering.spawn(async move {
-                    answer(written, replies, leadership).await;
+                    respond(written, replies, leadership).await;
                     drop(permit);
                 });
             }
-            Err(_) => resolve_all(replies, Lost::FateUnknown),
+            Err(_) => resolve_all(replies, SubmissionError::FateUnknown),
         }
     }
     outbox.close();
@@ -80,8 +82,8 @@ pub async fn propose(raft: Raft, mut outbox: Outbox, gates: Gates, shutdown: Can
 }
 
 /// Builds a group from the queued submissions, with the current time.
-fn dated(gathered: Gathered, wall: &WallClock) -> (Group, Vec<Reply>) {
-    let Gathered { items, prepared, replies, .. } = gathered;
+fn timestamped_group(gathered: SubmissionGroup, wall: &WallClock) -> (Group, Vec<SubmissionReply>) {
+    let SubmissionGroup { items, prepared, replies, .. } = gathered;
     let proposed = wall.now();
     let bytes = GroupMessage { proposed_unix_ns: proposed.0, items }.encode_to_vec().into();
     (Group::with_prepared(bytes, Arc::new(PreparedGroup { proposed, items: prepared })), replies)
@@ -89,26 +91,26 @@ fn dated(gathered: Gathered, wall: &WallClock) -> (Group, Vec<Reply>) {
 
 /// Responds to a group's submissions. Raft drops the response to an entry that a snapshot overtook, so the wait ends when this node loses
 /// leadership.
-async fn answer(written: Written, replies: Vec<Reply>, mut leadership: watch::Receiver<Leadership>) {
+async fn respond(written: WriteReceiver, replies: Vec<SubmissionReply>, mut leadership: watch::Receiver<Leadership>) {
     let written = tokio::select! {
         written = written => written,
-        _ = leadership.wait_for(|seen| *seen != Leadership::Here) => return resolve_all(replies, Lost::FateUnknown),
+        _ = leadership.wait_for(|seen| *seen != Leadership::Here) => return resolve_all(replies, SubmissionError::FateUnknown),
     };
     match written {
         Ok(Ok(written)) => {
             let log_index = LogIndex(written.log_id.index);
             for (reply, outcome) in replies.into_iter().zip(written.data.into_vec()) {
-                reply.resolve(Ok(Applied { log_index, outcome }));
+                reply.resolve(Ok(AppliedSubmission { log_index, outcome }));
             }
         }
         // Raft returns this before it appends, but also when it loses leadership with the entry in flight.
         Ok(Err(ClientWriteError::ForwardToLeader(_) | ClientWriteError::ChangeMembershipError(_))) | Err(_) => {
-            resolve_all(replies, Lost::FateUnknown);
+            resolve_all(replies, SubmissionError::FateUnknown);
         }
     }
 }
 
-fn resolve_all(replies: Vec<Reply>, lost: Lost) {
+fn resolve_all(replies: Vec<SubmissionReply>, lost: SubmissionError) {
     for reply in replies {
         reply.resolve(Err(lost));
     }

@@ -14,7 +14,7 @@ use crate::{
 
 /// The newest published checkpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Published {
+pub struct LatestCheckpoint {
     /// The signed note.
     pub note: Vec<u8>,
     /// Entries that it covers.
@@ -23,7 +23,7 @@ pub struct Published {
 
 /// An error after which this node must stop.
 #[derive(Debug, Error)]
-pub enum Diverged {
+pub enum DivergenceError {
     /// A majority signed another tree than this node has.
     #[error("at size {size} the cluster published {published}, but this node computed {computed:?}")]
     OtherTree {
@@ -40,29 +40,29 @@ pub enum Diverged {
 }
 
 /// Why a replicated checkpoint is not served.
-enum NotServed {
+enum CheckpointCheckError {
     /// Verifiers could not parse it.
     Unreadable,
     /// It is about another tree than this node has.
-    Diverged(Diverged),
+    Diverged(DivergenceError),
 }
 
-impl From<StoreFault> for NotServed {
+impl From<StoreFault> for CheckpointCheckError {
     fn from(fault: StoreFault) -> Self {
         Self::Diverged(fault.into())
     }
 }
 
-impl Published {
-    fn check(state: &crate::store::StateDb, note: Vec<u8>) -> Result<Self, NotServed> {
-        let parsed = SignedNote::parse(&note).map_err(|_| NotServed::Unreadable)?;
-        let checkpoint = Checkpoint::parse_text(parsed.text()).map_err(|_| NotServed::Unreadable)?;
+impl LatestCheckpoint {
+    fn check(state: &crate::store::StateDb, note: Vec<u8>) -> Result<Self, CheckpointCheckError> {
+        let parsed = SignedNote::parse(&note).map_err(|_| CheckpointCheckError::Unreadable)?;
+        let checkpoint = Checkpoint::parse_text(parsed.text()).map_err(|_| CheckpointCheckError::Unreadable)?;
         let size = TreeSize(checkpoint.size.0);
         let computed = LogTree::new(state, size).root()?;
         if computed.0 == *checkpoint.root.as_bytes() {
             Ok(Self { note, size })
         } else {
-            Err(NotServed::Diverged(Diverged::OtherTree { size, published: checkpoint.root, computed }))
+            Err(CheckpointCheckError::Diverged(DivergenceError::OtherTree { size, published: checkpoint.root, computed }))
         }
     }
 }
@@ -72,9 +72,9 @@ impl Published {
 pub async fn follow_published(
     state: StateStore,
     mut progress: watch::Receiver<Progress>,
-    published: watch::Sender<Option<Published>>,
+    published: watch::Sender<Option<LatestCheckpoint>>,
     shutdown: CancellationToken,
-) -> Result<(), Diverged> {
+) -> Result<(), DivergenceError> {
     let mut seen = None;
     let version = |of: &Progress| (of.installed, of.checkpoint_generation);
     loop {
@@ -83,10 +83,10 @@ pub async fn follow_published(
         let note = listing::checkpoint(&*view)?;
         if note != seen {
             seen.clone_from(&note);
-            match note.map(|note| Published::check(&view, note)).transpose() {
+            match note.map(|note| LatestCheckpoint::check(&view, note)).transpose() {
                 Ok(news) => drop(published.send_replace(news)),
-                Err(NotServed::Unreadable) => tracing::error!("cannot read the replicated checkpoint, so it is not served"),
-                Err(NotServed::Diverged(diverged)) => return Err(diverged),
+                Err(CheckpointCheckError::Unreadable) => tracing::error!("cannot read the replicated checkpoint, so it is not served"),
+                Err(CheckpointCheckError::Diverged(diverged)) => return Err(diverged),
             }
         }
         drop(view);
@@ -101,7 +101,7 @@ pub async fn follow_published(
 pub(crate) async fn watch_published(
     state: StateStore,
     progress: watch::Receiver<Progress>,
-    published: watch::Sender<Option<Published>>,
+    published: watch::Sender<Option<LatestCheckpoint>>,
     failures: FailureReporter,
     shutdown: CancellationToken,
 ) {
@@ -110,14 +110,14 @@ pub(crate) async fn watch_published(
     if let Err(error) = followed {
         let reason = error.to_string();
         failures.report(match error {
-            Diverged::OtherTree { .. } => Failure::Diverged { reason, checkpoints: kept(&state, own.borrow().as_ref()) },
-            Diverged::Store(_) => Failure::StorageDamaged { reason },
+            DivergenceError::OtherTree { .. } => Failure::Diverged { reason, checkpoints: kept(&state, own.borrow().as_ref()) },
+            DivergenceError::Store(_) => Failure::StorageDamaged { reason },
         });
     }
 }
 
 /// The checkpoint that the cluster published, and the one before it that this node served.
-fn kept(state: &StateStore, own: Option<&Published>) -> Vec<String> {
+fn kept(state: &StateStore, own: Option<&LatestCheckpoint>) -> Vec<String> {
     let replicated = listing::checkpoint(&*state.view()).ok().flatten();
     let notes = replicated.into_iter().chain(own.map(|own| own.note.clone()));
     notes.map(|note| String::from_utf8_lossy(&note).into_owned()).collect()

@@ -22,10 +22,10 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::log_keys::LogKeys;
-pub use crate::published::{Diverged, Published, follow_published};
+pub use crate::published::{DivergenceError, LatestCheckpoint, follow_published};
 use crate::{
     cosigner::{Cosignature, CosignerHandle},
-    inbox::{Applied, Inbox, Submission},
+    inbox::{AppliedSubmission, Inbox, Submission},
     leadership::Leadership,
     metrics::Metrics,
     peers::Peers,
@@ -38,17 +38,17 @@ use crate::{
 /// Interval between checkpoints while the log grows.
 const PERIOD: Duration = Duration::from_millis(200);
 /// Timeout for a voter's cosignature.
-const COSIGN_WITHIN: Duration = Duration::from_secs(2);
+const COSIGN_TIMEOUT: Duration = Duration::from_secs(2);
 /// Grace period for the remaining nodes once a majority has cosigned. Without a limit, a hung node would delay every checkpoint.
 const GRACE: Duration = Duration::from_millis(500);
 /// How often the remaining nodes get the full [`COSIGN_TIMEOUT`] anyway, so that a slow node also cosigns.
-const ALL_ASKED_EVERY: Duration = Duration::from_secs(10);
+const FULL_WAIT_INTERVAL: Duration = Duration::from_secs(10);
 /// Minimum interval between log lines about one node's failure to cosign.
-const TOLD_EVERY: Duration = Duration::from_secs(60);
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Why nothing was published this time.
 #[derive(Debug, Error)]
-enum NotPublished {
+enum PublishError {
     #[error("this node does not have the key of this log yet")]
     NoKey,
     #[error("only {cosigned} of {total} {who} cosigned size {size}; a majority is needed")]
@@ -88,7 +88,7 @@ impl Publisher {
     pub async fn run(mut self, shutdown: CancellationToken) {
         let mut ticks = tokio::time::interval(PERIOD);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let mut history = Asked::default();
+        let mut history = CosignHistory::default();
         loop {
             tokio::select! {
                 () = shutdown.cancelled() => return,
@@ -103,7 +103,7 @@ impl Publisher {
         }
     }
 
-    async fn publish(&self, history: &mut Asked) -> Result<(), NotPublished> {
+    async fn publish(&self, history: &mut CosignHistory) -> Result<(), PublishError> {
         let size = self.progress.borrow().tree_size;
         let state = self.state.view();
         let published = listing::checkpoint(&*state)?.as_deref().and_then(note_size).unwrap_or(0);
@@ -112,7 +112,7 @@ impl Publisher {
         }
         let tree = SignedTree { size, root: LogTree::new(&*state, size).root()? };
         let nodes = cosigners(&*state)?;
-        let key = self.log_keys.of(&state).ok_or(NotPublished::NoKey)?;
+        let key = self.log_keys.of(&state).ok_or(PublishError::NoKey)?;
         let note = self.cosigned_note(listing_origin(&state)?, &key, tree, &nodes, history).await?;
         let witnessed = self.witnesses.cosign(&state, tree, &note).await;
         let signatures = note.signatures().iter().cloned().chain(witnessed).collect();
@@ -120,7 +120,7 @@ impl Publisher {
         let item = Item { item: Some(item::Item::Checkpoint(note.clone())) };
         if let Ok(ticket) = self.inbox.admit_command(Submission::new(item, PreparedItem::Checkpoint(note.into()))) {
             // Refused if a newer one was published, lost if leadership was. Either way the next round retries.
-            if let Ok(Applied { outcome: Outcome::Refused(refusal), .. }) = ticket.answer().await {
+            if let Ok(AppliedSubmission { outcome: Outcome::Refused(refusal), .. }) = ticket.result().await {
                 tracing::warn!(%refusal, "the checkpoint was not accepted");
             }
         }
@@ -133,8 +133,8 @@ impl Publisher {
         key: &SigningKey,
         tree: SignedTree,
         nodes: &[NodeKey],
-        before: &mut Asked,
-    ) -> Result<SignedNote, NotPublished> {
+        before: &mut CosignHistory,
+    ) -> Result<SignedNote, PublishError> {
         let checkpoint =
             Checkpoint { origin: origin.clone(), size: proofline_verifier::TreeSize(tree.size.0), root: LogHash::from_bytes(tree.root.0) };
         let text = checkpoint.note_text();
@@ -146,17 +146,17 @@ impl Publisher {
             check_majority("registered nodes", &registered, cosigned, tree.size)?;
             check_majority("registered voters", &voters, cosigned, tree.size)
         };
-        let asked = nodes.iter().map(|node| async { (node.node_id, self.ask(node, tree, &text).await) });
+        let asked = nodes.iter().map(|node| async { (node.node_id, self.request_cosignature(node, tree, &text).await) });
         let grace = before.grace(Instant::now());
         let answered = gather(asked, grace, |given| check(&cosigners_of(given)).is_ok()).await;
         for node in nodes {
             self.metrics.nodes.count(&node.name, answered.get(&node.node_id).is_some_and(Result::is_ok));
             match answered.get(&node.node_id) {
                 Some(Ok(signature)) => signatures.push(signature.clone()),
-                Some(Err(reason)) => before.tell(node, reason, Instant::now()),
+                Some(Err(reason)) => before.log_failure(node, reason, Instant::now()),
                 None => {
                     before.missed = Some(Instant::now());
-                    before.tell(node, &format!("no answer {} ms after a majority had cosigned", grace.as_millis()), Instant::now());
+                    before.log_failure(node, &format!("no answer {} ms after a majority had cosigned", grace.as_millis()), Instant::now());
                 }
             }
         }
@@ -165,7 +165,7 @@ impl Publisher {
     }
 
     /// Asks a node to cosign, and returns its signature line, or why there is none.
-    async fn ask(&self, node: &NodeKey, tree: SignedTree, text: &str) -> Result<NoteSignature, String> {
+    async fn request_cosignature(&self, node: &NodeKey, tree: SignedTree, text: &str) -> Result<NoteSignature, String> {
         let asked = async {
             if node.node_id == self.peers.node_id() {
                 return self.cosigner.cosign(tree).await.map_err(|error| error.to_string());
@@ -176,7 +176,7 @@ impl Publisher {
             Ok(Cosignature { unix_s: answer.unix_s, signature })
         };
         let cosignature =
-            tokio::time::timeout(COSIGN_WITHIN, asked).await.map_err(|_| format!("no answer within {} s", COSIGN_WITHIN.as_secs()))??;
+            tokio::time::timeout(COSIGN_TIMEOUT, asked).await.map_err(|_| format!("no answer within {} s", COSIGN_TIMEOUT.as_secs()))??;
         if !is_by(node, &cosignature, text) {
             tracing::error!(voter = node.name, "a cosignature does not verify under the registered key of its node; it is ignored");
             return Err("its cosignature does not verify".to_owned());
@@ -188,16 +188,16 @@ impl Publisher {
 }
 
 /// The responses so far, by node id.
-type Answers<T> = BTreeMap<u64, Result<T, String>>;
+type CosignResponses<T> = BTreeMap<u64, Result<T, String>>;
 
 /// Collects responses until all have arrived, or until `grace` has passed since there were enough.
 async fn gather<T>(
     requests: impl Iterator<Item = impl Future<Output = (u64, Result<T, String>)>>,
     grace: Duration,
-    is_enough: impl Fn(&Answers<T>) -> bool,
-) -> Answers<T> {
+    is_enough: impl Fn(&CosignResponses<T>) -> bool,
+) -> CosignResponses<T> {
     let mut coming: FuturesUnordered<_> = requests.collect();
-    let mut given = Answers::new();
+    let mut given = CosignResponses::new();
     while !is_enough(&given) {
         match coming.next().await {
             Some((node, answer)) => drop(given.insert(node, answer)),
@@ -214,43 +214,43 @@ async fn gather<T>(
     given
 }
 
-fn cosigners_of<T>(answers: &Answers<T>) -> BTreeSet<u64> {
+fn cosigners_of<T>(answers: &CosignResponses<T>) -> BTreeSet<u64> {
     answers.iter().filter(|(_, answer)| answer.is_ok()).map(|(node, _)| *node).collect()
 }
 
 /// State kept across publishing rounds.
 #[derive(Debug, Default)]
-struct Asked {
+struct CosignHistory {
     /// When each node's failure to cosign was last logged. Nodes are asked several times a second.
-    told: BTreeMap<u64, Instant>,
+    logged: BTreeMap<u64, Instant>,
     /// When a node last missed the grace period.
     missed: Option<Instant>,
     /// When all nodes last got the full timeout.
-    all_asked: Option<Instant>,
+    last_full_wait: Option<Instant>,
 }
 
-impl Asked {
+impl CosignHistory {
     /// Returns how long this round waits for the remaining nodes once a majority has cosigned.
     fn grace(&mut self, now: Instant) -> Duration {
-        let is_recent = |at: Instant| now.duration_since(at) < ALL_ASKED_EVERY;
+        let is_recent = |at: Instant| now.duration_since(at) < FULL_WAIT_INTERVAL;
         // If checkpoints are rare, a hung node would otherwise delay every one of them.
-        if !self.missed.is_some_and(is_recent) || self.all_asked.is_some_and(is_recent) {
+        if !self.missed.is_some_and(is_recent) || self.last_full_wait.is_some_and(is_recent) {
             return GRACE;
         }
-        self.all_asked = Some(now);
-        COSIGN_WITHIN
+        self.last_full_wait = Some(now);
+        COSIGN_TIMEOUT
     }
 
-    fn tell(&mut self, node: &NodeKey, reason: &str, now: Instant) {
+    fn log_failure(&mut self, node: &NodeKey, reason: &str, now: Instant) {
         if self.is_due(node.node_id, now) {
             tracing::warn!(node = node.node_id, name = node.name, reason, "a node did not cosign; logged once a minute");
         }
     }
 
     fn is_due(&mut self, node: u64, now: Instant) -> bool {
-        let is_due = self.told.get(&node).is_none_or(|told| now.duration_since(*told) >= TOLD_EVERY);
+        let is_due = self.logged.get(&node).is_none_or(|told| now.duration_since(*told) >= LOG_INTERVAL);
         if is_due {
-            self.told.insert(node, now);
+            self.logged.insert(node, now);
         }
         is_due
     }
@@ -258,18 +258,18 @@ impl Asked {
 
 /// Checks for a majority of `nodes`. Verifiers require a majority of the registered nodes. A majority of the voters is required too, so
 /// that nodes that left the cluster without being retired cannot decide what it publishes.
-fn check_majority(who: &'static str, nodes: &BTreeSet<u64>, cosigned: &BTreeSet<u64>, size: TreeSize) -> Result<(), NotPublished> {
+fn check_majority(who: &'static str, nodes: &BTreeSet<u64>, cosigned: &BTreeSet<u64>, size: TreeSize) -> Result<(), PublishError> {
     let cosigned = cosigned.intersection(nodes).count();
-    if cosigned > nodes.len() / 2 { Ok(()) } else { Err(NotPublished::NoMajority { cosigned, total: nodes.len(), who, size }) }
+    if cosigned > nodes.len() / 2 { Ok(()) } else { Err(PublishError::NoMajority { cosigned, total: nodes.len(), who, size }) }
 }
 
 /// Checks a cosignature: one bad line would make the whole note proven wrong.
 fn is_by(voter: &NodeKey, cosignature: &Cosignature, text: &str) -> bool {
     let message = proofline_verifier::cosignature_signed_bytes(cosignature.unix_s, text);
-    signed::check(&voter.public_key, &message, &cosignature.signature) == signed::Signed::Authentic
+    signed::check(&voter.public_key, &message, &cosignature.signature) == signed::SignatureCheck::Authentic
 }
 
-fn listing_origin(state: &crate::store::StateDb) -> Result<KeyName, NotPublished> {
+fn listing_origin(state: &crate::store::StateDb) -> Result<KeyName, PublishError> {
     Ok(KeyName::parse(&listing::origin(state)?)?)
 }
 
@@ -279,7 +279,7 @@ mod tests {
 
     #[test]
     fn why_a_node_does_not_cosign_is_said_once_a_minute() {
-        let (mut asked, began) = (Asked::default(), Instant::now());
+        let (mut asked, began) = (CosignHistory::default(), Instant::now());
         let due: Vec<bool> = [0, 1, 59, 60, 61].iter().map(|second| asked.is_due(3, began + Duration::from_secs(*second))).collect();
         assert_eq!(due, [true, false, false, true, false]);
         assert!(asked.is_due(4, began), "another node is another matter");
@@ -292,7 +292,7 @@ mod tests {
             tokio::time::sleep(Duration::from_millis(ms)).await;
             (node, if node == 9 { Err("it refuses".to_owned()) } else { Ok(()) })
         };
-        let is_enough = |given: &Answers<()>| cosigners_of(given).len() >= 2;
+        let is_enough = |given: &CosignResponses<()>| cosigners_of(given).len() >= 2;
         let gathered = async |asked: [(u64, u64); 3]| {
             let given = gather(asked.into_iter().map(|(node, ms)| after(node, ms)), GRACE, is_enough).await;
             (given.into_keys().collect::<Vec<_>>(), tokio::time::Instant::now())
@@ -307,7 +307,7 @@ mod tests {
 
     #[test]
     fn a_slow_node_has_its_whole_time_now_and_then() {
-        let (mut asked, began) = (Asked::default(), Instant::now());
+        let (mut asked, began) = (CosignHistory::default(), Instant::now());
         let mut graces = |seconds: [u64; 5]| {
             seconds.map(|second| {
                 let now = began + Duration::from_secs(second);
@@ -316,7 +316,7 @@ mod tests {
                 grace
             })
         };
-        assert_eq!(graces([0, 1, 2, 10, 11]), [GRACE, COSIGN_WITHIN, GRACE, GRACE, COSIGN_WITHIN], "much is published");
+        assert_eq!(graces([0, 1, 2, 10, 11]), [GRACE, COSIGN_TIMEOUT, GRACE, GRACE, COSIGN_TIMEOUT], "much is published");
         assert_eq!(graces([30, 50, 70, 90, 110]), [GRACE; 5], "little is published: nobody waits long for a node that hangs");
     }
 

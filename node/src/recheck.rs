@@ -8,14 +8,14 @@ use std::ops::Range;
 
 use proofline_ledger::{
     EntryIndex, LogTree, SignedBatch, Store, StoreFault, TreeSize, listing, next_commitment,
-    signed::{self, Signed},
+    signed::{self, SignatureCheck},
 };
 use proofline_proto::logs;
 use proofline_proto::v1::{self, command::Action, entry_core::Body};
 use proofline_verifier::SuccessionError;
 use proofline_verifier::{
-    CommandError, ContentHash, EntryError, Frontier, LeafIndex, LogEntry, LogHash, Registry, SignedError, Tenure, TreeError, TreeHash as _,
-    fold_set, parse_hash, verify_inclusion, verify_open_lane, verify_outlet_delivery, verify_statement,
+    CommandError, ContentHash, EntryError, Frontier, LeafIndex, LogEntry, LogHash, RegistrationStatus, Registry, SignedError, TreeError,
+    TreeHash as _, fold_set, parse_hash, verify_inclusion, verify_open_lane, verify_outlet_delivery, verify_statement,
 };
 use thiserror::Error;
 
@@ -23,7 +23,7 @@ use crate::signed_tree::SignedTree;
 
 /// Why entries of a snapshot are not what collectors and operators signed.
 #[derive(Debug, Error)]
-pub enum NotAuthentic {
+pub enum RecheckError {
     /// A containment change names an invalid cause.
     #[error("entry {0} changes what is contained, and what it names as the cause does not")]
     Groundless(u64),
@@ -105,7 +105,7 @@ struct OpenBatch {
 }
 
 /// An incremental check of the entries from the last signed tree to the end of the unverified ones.
-pub(crate) struct Recheck {
+pub(crate) struct SnapshotRecheck {
     origin: String,
     registry: Registry,
     genesis: v1::Genesis,
@@ -116,12 +116,12 @@ pub(crate) struct Recheck {
     batch: Option<OpenBatch>,
 }
 
-impl Recheck {
+impl SnapshotRecheck {
     /// Starts after the first `signed` entries, and loads the registrations from them.
     ///
     /// # Errors
-    /// [`NotAuthentic`] when one of the registrations is not in the tree, or was not given by operators.
-    pub(crate) fn begin(store: &impl Store, genesis: v1::Genesis, signed: TreeSize, target: SignedTree) -> Result<Self, NotAuthentic> {
+    /// [`RecheckError`] when one of the registrations is not in the tree, or was not given by operators.
+    pub(crate) fn begin(store: &impl Store, genesis: v1::Genesis, signed: TreeSize, target: SignedTree) -> Result<Self, RecheckError> {
         let (first, signed) = (target.size.start().0, signed.max(target.size.start()));
         let (registry, genesis) = inherited(store, genesis, target.size.log())?;
         let mut walk = Self { origin: genesis.origin.clone(), registry, genesis, target, next: signed.0, settled: signed.0, batch: None };
@@ -154,7 +154,7 @@ impl Recheck {
     ///
     /// # Errors
     /// [`RecheckError`] at the first entry that is not authentic.
-    pub(crate) fn advance(&mut self, store: &impl Store, limit: u64) -> Result<(), NotAuthentic> {
+    pub(crate) fn advance(&mut self, store: &impl Store, limit: u64) -> Result<(), RecheckError> {
         let mut tree = LogTree::new(store, self.target.size);
         let end = self.next.saturating_add(limit).min(self.target.size.0);
         for entry in self.all_included(store, &mut tree, self.next..end)? {
@@ -169,15 +169,15 @@ impl Recheck {
             }
         }
         match &self.batch {
-            Some(_) if self.is_done() => Err(NotAuthentic::OtherBatch(self.next)),
+            Some(_) if self.is_done() => Err(RecheckError::OtherBatch(self.next)),
             Some(_) | None => Ok(()),
         }
     }
 
     /// A containment change is unsigned; the command that caused it is signed. A change triggered by an event has that event as its cause,
     /// whose batch is checked like any other.
-    fn check_cause<S: Store>(&self, store: &S, tree: &mut LogTree<'_, S>, change: &v1::Containment) -> Result<(), NotAuthentic> {
-        let groundless = || NotAuthentic::Groundless(self.next);
+    fn check_cause<S: Store>(&self, store: &S, tree: &mut LogTree<'_, S>, change: &v1::Containment) -> Result<(), RecheckError> {
+        let groundless = || RecheckError::Groundless(self.next);
         if change.cause_index >= self.next {
             return Err(groundless());
         }
@@ -197,7 +197,7 @@ impl Recheck {
     }
 
     /// Reads entries that follow one another, and checks that all are in the tree, by one proof for all.
-    fn all_included<S: Store>(&self, store: &S, tree: &mut LogTree<'_, S>, range: Range<u64>) -> Result<Vec<Vec<u8>>, NotAuthentic> {
+    fn all_included<S: Store>(&self, store: &S, tree: &mut LogTree<'_, S>, range: Range<u64>) -> Result<Vec<Vec<u8>>, RecheckError> {
         let entries = range.clone().map(|index| exact(store, index)).collect::<Result<Vec<_>, _>>()?;
         if entries.is_empty() {
             return Ok(entries);
@@ -214,43 +214,43 @@ impl Recheck {
         for index in range.clone() {
             self.included(store, tree, index)?;
         }
-        Err(NotAuthentic::Missing(range.start))
+        Err(RecheckError::Missing(range.start))
     }
 
-    fn included<S: Store>(&self, store: &S, tree: &mut LogTree<'_, S>, index: u64) -> Result<LogEntry, NotAuthentic> {
+    fn included<S: Store>(&self, store: &S, tree: &mut LogTree<'_, S>, index: u64) -> Result<LogEntry, RecheckError> {
         let exact = exact(store, index)?;
         let path = tree.inclusion_path(EntryIndex(index))?.unwrap_or_default();
         let path: Vec<LogHash> = path.iter().map(|hash| LogHash::from_bytes(hash.0)).collect();
         let (size, root) = (proofline_verifier::TreeSize(self.target.size.leaves()), LogHash::from_bytes(self.target.root.0));
         verify_inclusion(LogHash::leaf(&exact), LeafIndex(logs::within(index)), size, root, &path)
-            .map_err(|source| NotAuthentic::NotIncluded { index, source })?;
+            .map_err(|source| RecheckError::NotIncluded { index, source })?;
         parse(&exact, index)
     }
 
-    fn check(&mut self, store: &impl Store, entry: &LogEntry) -> Result<(), NotAuthentic> {
+    fn check(&mut self, store: &impl Store, entry: &LogEntry) -> Result<(), RecheckError> {
         let index = self.next;
-        let signature = |source| NotAuthentic::Signature { index, source };
+        let signature = |source| RecheckError::Signature { index, source };
         if self.batch.is_some() && !matches!(entry.body, Body::Event(_) | Body::Rejection(_)) {
-            return Err(NotAuthentic::OtherBatch(index));
+            return Err(RecheckError::OtherBatch(index));
         }
         match &entry.body {
             Body::Genesis(genesis) if logs::within(index) == 0 && *genesis == self.genesis => Ok(()),
-            Body::Genesis(_) => Err(NotAuthentic::Genesis(index)),
+            Body::Genesis(_) => Err(RecheckError::Genesis(index)),
             Body::Command(command) => Ok(self.registry.admit(entry, command)?),
             Body::Equivocation(it) => {
-                let second = it.second.as_ref().ok_or(NotAuthentic::OtherBatch(index))?;
+                let second = it.second.as_ref().ok_or(RecheckError::OtherBatch(index))?;
                 verify_statement(&self.origin, second).map(drop).map_err(signature)
             }
             Body::LaneOpened(it) => {
-                let request = it.request.as_ref().ok_or(NotAuthentic::OtherBatch(index))?;
+                let request = it.request.as_ref().ok_or(RecheckError::OtherBatch(index))?;
                 verify_open_lane(&self.origin, request).map_err(signature)?;
                 self.check_key(&request.collector_id, &request.public_key)
             }
             // Unsigned: the ledger derives it from the entries before it.
             Body::Containment(_) | Body::LogEnded(_) => Ok(()),
             Body::InheritedCollector(it) => match self.registry.collector(&it.collector_id, entry.index) {
-                Tenure::Current(known) if known == it => Ok(()),
-                _ => Err(NotAuthentic::OtherKey { index, collector: it.collector_id.clone() }),
+                RegistrationStatus::Current(known) if known == it => Ok(()),
+                _ => Err(RecheckError::OtherKey { index, collector: it.collector_id.clone() }),
             },
             // Unsigned: this node verifies the commitment itself, and needs its row for that.
             Body::StateCommitment(it) => {
@@ -258,16 +258,16 @@ impl Recheck {
                 let is_known = known.is_some_and(|known| {
                     (known.size.0, &known.map_root.0[..], &known.state_digest.0[..]) == (it.size, &it.map_root, &it.state_digest)
                 });
-                if is_known { Ok(()) } else { Err(NotAuthentic::UnknownCommitment(index)) }
+                if is_known { Ok(()) } else { Err(RecheckError::UnknownCommitment(index)) }
             }
             // Authorized operators requested it. It had no effect, so it must not contain any other command.
             Body::ErasureDeferred(it) => {
-                let command = it.command.as_ref().filter(|command| is_erasure(command)).ok_or(NotAuthentic::OtherBatch(index))?;
+                let command = it.command.as_ref().filter(|command| is_erasure(command)).ok_or(RecheckError::OtherBatch(index))?;
                 Ok(self.registry.admit(entry, command)?)
             }
             Body::AccessRecorded(it) => match signed::check(&it.public_key, &signed::access(&self.origin, it), &it.signature) {
-                Signed::Authentic => self.check_node(it.node_id, &it.public_key),
-                Signed::Forged => Err(signature(SignedError::Forged { signer: format!("node {}", it.node_id) })),
+                SignatureCheck::Authentic => self.check_node(it.node_id, &it.public_key),
+                SignatureCheck::Forged => Err(signature(SignedError::Forged { signer: format!("node {}", it.node_id) })),
             },
             Body::OutletDelivery(it) => {
                 verify_outlet_delivery(&self.origin, it).map_err(signature)?;
@@ -275,18 +275,18 @@ impl Recheck {
             }
             Body::LaneClosed(it) => {
                 let batch = self.open(store, it.at.as_ref())?;
-                if batch.statement.event_count == 0 { self.close(batch) } else { Err(NotAuthentic::OtherBatch(index)) }
+                if batch.statement.event_count == 0 { self.close(batch) } else { Err(RecheckError::OtherBatch(index)) }
             }
             Body::Event(it) => self.check_event(store, it.at.as_ref(), ContentHash::leaf(&it.event)),
             Body::Rejection(it) => {
-                let leaf = parse_hash(&it.event_leaf).map_err(|source| NotAuthentic::NotIncluded { index, source })?;
+                let leaf = parse_hash(&it.event_leaf).map_err(|source| RecheckError::NotIncluded { index, source })?;
                 self.check_event(store, it.at.as_ref(), leaf)
             }
         }
     }
 
-    fn check_event(&mut self, store: &impl Store, at: Option<&v1::BatchPosition>, leaf: ContentHash) -> Result<(), NotAuthentic> {
-        let other = NotAuthentic::OtherBatch(self.next);
+    fn check_event(&mut self, store: &impl Store, at: Option<&v1::BatchPosition>, leaf: ContentHash) -> Result<(), RecheckError> {
+        let other = RecheckError::OtherBatch(self.next);
         let mut batch = match self.batch.take() {
             Some(batch) => batch,
             None => self.open(store, at)?,
@@ -304,41 +304,41 @@ impl Recheck {
     }
 
     /// Finds the batch statement for a position, and checks its signature and key.
-    fn open(&self, store: &impl Store, at: Option<&v1::BatchPosition>) -> Result<OpenBatch, NotAuthentic> {
-        let at = at.ok_or(NotAuthentic::OtherBatch(self.next))?;
+    fn open(&self, store: &impl Store, at: Option<&v1::BatchPosition>) -> Result<OpenBatch, RecheckError> {
+        let at = at.ok_or(RecheckError::OtherBatch(self.next))?;
         let statement = SignedBatch::find(store, at)?.statement;
         if !is_of(at, &statement) {
-            return Err(NotAuthentic::OtherBatch(self.next));
+            return Err(RecheckError::OtherBatch(self.next));
         }
-        verify_statement(&self.origin, &statement).map_err(|source| NotAuthentic::Signature { index: self.next, source })?;
+        verify_statement(&self.origin, &statement).map_err(|source| RecheckError::Signature { index: self.next, source })?;
         self.check_key(&statement.collector_id, &statement.public_key)?;
         Ok(OpenBatch { statement, leaves: Frontier::default() })
     }
 
-    fn close(&self, batch: OpenBatch) -> Result<(), NotAuthentic> {
+    fn close(&self, batch: OpenBatch) -> Result<(), RecheckError> {
         let is_signed = batch.leaves.root().as_bytes()[..] == batch.statement.events_root[..];
-        if is_signed { Ok(()) } else { Err(NotAuthentic::OtherBatch(self.next)) }
+        if is_signed { Ok(()) } else { Err(RecheckError::OtherBatch(self.next)) }
     }
 
-    fn check_node(&self, node_id: u64, public_key: &[u8]) -> Result<(), NotAuthentic> {
+    fn check_node(&self, node_id: u64, public_key: &[u8]) -> Result<(), RecheckError> {
         match self.registry.node(node_id) {
             Some(known) if known.public_key == public_key => Ok(()),
-            Some(_) | None => Err(NotAuthentic::OtherNode { index: self.next, node_id }),
+            Some(_) | None => Err(RecheckError::OtherNode { index: self.next, node_id }),
         }
     }
 
-    fn check_key(&self, collector: &str, public_key: &[u8]) -> Result<(), NotAuthentic> {
+    fn check_key(&self, collector: &str, public_key: &[u8]) -> Result<(), RecheckError> {
         match self.registry.collector(collector, proofline_verifier::EntryIndex(self.next)) {
-            Tenure::Current(known) if known.public_key == public_key => Ok(()),
-            Tenure::Current(_) | Tenure::Ended(_) | Tenure::Unknown => {
-                Err(NotAuthentic::OtherKey { index: self.next, collector: collector.to_owned() })
+            RegistrationStatus::Current(known) if known.public_key == public_key => Ok(()),
+            RegistrationStatus::Current(_) | RegistrationStatus::Ended(_) | RegistrationStatus::Unknown => {
+                Err(RecheckError::OtherKey { index: self.next, collector: collector.to_owned() })
             }
         }
     }
 }
 
 /// Follows the signed commands from the first genesis to that of `log`. The state keeps them for this.
-fn inherited(store: &impl Store, mut genesis: v1::Genesis, log: u32) -> Result<(Registry, v1::Genesis), NotAuthentic> {
+fn inherited(store: &impl Store, mut genesis: v1::Genesis, log: u32) -> Result<(Registry, v1::Genesis), RecheckError> {
     let (mut registry, commands) = (Registry::begin(&genesis), listing::registry_commands(store)?);
     for earlier in 0..log {
         for index in commands.iter().filter(|index| logs::log_of(index.0) == earlier) {
@@ -347,18 +347,18 @@ fn inherited(store: &impl Store, mut genesis: v1::Genesis, log: u32) -> Result<(
                 registry.admit(&entry, command)?;
             }
         }
-        genesis = listing::genesis(store, earlier + 1)?.ok_or(NotAuthentic::Missing(logs::first(earlier + 1)))?;
+        genesis = listing::genesis(store, earlier + 1)?.ok_or(RecheckError::Missing(logs::first(earlier + 1)))?;
         registry = registry.succeed(&genesis)?;
     }
     Ok((registry, genesis))
 }
 
-fn parse(exact: &[u8], index: u64) -> Result<LogEntry, NotAuthentic> {
-    LogEntry::parse_at(exact, proofline_verifier::EntryIndex(index)).map_err(|source| NotAuthentic::Entry { index, source })
+fn parse(exact: &[u8], index: u64) -> Result<LogEntry, RecheckError> {
+    LogEntry::parse_at(exact, proofline_verifier::EntryIndex(index)).map_err(|source| RecheckError::Entry { index, source })
 }
 
-fn exact(store: &impl Store, index: u64) -> Result<Vec<u8>, NotAuthentic> {
-    listing::entry(store, EntryIndex(index))?.ok_or(NotAuthentic::Missing(index))
+fn exact(store: &impl Store, index: u64) -> Result<Vec<u8>, RecheckError> {
+    listing::entry(store, EntryIndex(index))?.ok_or(RecheckError::Missing(index))
 }
 
 fn is_of(at: &v1::BatchPosition, statement: &v1::BatchStatement) -> bool {

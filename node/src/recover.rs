@@ -11,31 +11,31 @@ mod survivor;
 
 use std::{collections::BTreeSet, fs, io, path::Path, time::Duration};
 
-use proofline_ledger::{Ending, Hash, TreeSize, cosigners, limits::REASON_BYTES_MAX, listing};
+use proofline_ledger::{Hash, LogEnd, TreeSize, cosigners, limits::REASON_BYTES_MAX, listing};
 use proofline_proto::{logs, v1};
 use prost::Message as _;
 use serde::{Deserialize, Serialize};
 
-use self::{backup::Backup, known::Known, survivor::Survivor};
+use self::{backup::Backup, known::KnownCheckpoints, survivor::Survivor};
 use crate::{
     archive::read,
     clock::unix_ns,
-    command_line::Planning,
-    config::{Config, LogKey, Secured},
+    command_line::RecoverPlanArgs,
+    config::{Config, LogKey, TransportSecurity},
     data_dir::DataDir,
     error::NodeError,
-    log_keys::{KeyFiles, signed_alone},
+    log_keys::{LogKeyFiles, signed_alone},
     signed_tree::SignedTree,
 };
 
 const ORDER: &str = "order";
 const NOTES: &str = "plan.json";
-const ORDER_LIVES: Duration = Duration::from_hours(24);
+const ORDER_TTL: Duration = Duration::from_hours(24);
 
 /// What `begin` needs beside the order.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Notes {
+struct PlanMetadata {
     /// Term and index of the Raft log's last record.
     journal_end: (u64, u64),
     /// The first Raft entry that is not continued.
@@ -52,7 +52,7 @@ fn refuse<T>(message: impl Into<String>) -> Result<T, NodeError> {
 ///
 /// # Errors
 /// [`NodeError`] when the node runs, is damaged, is not the newest survivor, or contradicts a checkpoint with what it committed.
-pub async fn plan(config: &Config, options: &Planning) -> Result<String, NodeError> {
+pub async fn plan(config: &Config, options: &RecoverPlanArgs) -> Result<String, NodeError> {
     if options.reason.is_empty() || options.reason.len() > REASON_BYTES_MAX {
         return refuse(format!("the reason must have 1 to {REASON_BYTES_MAX} bytes"));
     }
@@ -64,7 +64,7 @@ pub async fn plan(config: &Config, options: &Planning) -> Result<String, NodeErr
     let mut survivor = Survivor::of(config).await?;
     check_newest(&survivor, config, options).await?;
     let whole = survivor.rebuild(u64::MAX).await?;
-    let known = Known::gather(config, options, backup.as_ref().map(Backup::archive), &whole.state(), whole.committed).await?;
+    let known = KnownCheckpoints::gather(config, options, backup.as_ref().map(Backup::archive), &whole.state(), whole.committed).await?;
     let (continued_to, size) = whole.end_within(known.kept);
     let set_aside = whole.entries_from(size)?;
     let kept = if set_aside.is_empty() { whole } else { survivor.rebuild_instead(whole, continued_to).await? };
@@ -88,7 +88,7 @@ pub async fn plan(config: &Config, options: &Planning) -> Result<String, NodeErr
     };
     let order = order(config, &listing::origin(&*state)?, &options.reason, &loss)?;
     let peer_roots = backup.map_or_else(|| peer_roots(config), |it| Ok(it.peer_roots().map(hex::encode).collect()))?;
-    let notes = Notes { journal_end: survivor.journal_end(), continued_to, peer_roots };
+    let notes = PlanMetadata { journal_end: survivor.raft_log_end(), continued_to, peer_roots };
     write(&options.out, NOTES, &serde_json::to_vec_pretty(&notes).map_err(io::Error::from)?)?;
     if !set_aside.is_empty() {
         write(&options.out, "set-aside", &v1::ReadEntriesResponse { first_index: size.0, entries: set_aside }.encode_to_vec())?;
@@ -98,11 +98,11 @@ pub async fn plan(config: &Config, options: &Planning) -> Result<String, NodeErr
 }
 
 /// Raft's own order: the survivor with the highest term, then the highest index, has everything that the others committed.
-async fn check_newest(survivor: &Survivor, config: &Config, options: &Planning) -> Result<(), NodeError> {
+async fn check_newest(survivor: &Survivor, config: &Config, options: &RecoverPlanArgs) -> Result<(), NodeError> {
     let own = fs::canonicalize(&config.data_dir).ok();
     for path in options.survivor.iter().filter(|path| fs::canonicalize(path).ok() != own) {
         let other = Survivor::open(DataDir::open_any(path, &config.genesis.origin)?).await?;
-        let ((term, index), (own_term, own_index)) = (other.journal_end(), survivor.journal_end());
+        let ((term, index), (own_term, own_index)) = (other.raft_log_end(), survivor.raft_log_end());
         if (term, index) > (own_term, own_index) {
             return refuse(format!(
                 "{} is newer: its journal ends in term {term} at {index}, and this one in term {own_term} at {own_index}. Plan with the \
@@ -116,7 +116,7 @@ async fn check_newest(survivor: &Survivor, config: &Config, options: &Planning) 
 
 /// Makes the key of the next log, and the order without signatures.
 fn order(config: &Config, origin: &str, reason: &str, loss: &v1::Loss) -> io::Result<v1::SignedCommand> {
-    let log_public_key = KeyFiles::of(&config.data_dir).draw()?.verifying_key().to_bytes().to_vec();
+    let log_public_key = LogKeyFiles::of(&config.data_dir).generate()?.verifying_key().to_bytes().to_vec();
     // The key is random, and is used once.
     let nonce = log_public_key.iter().take(16).copied().collect();
     let successor_origin = logs::successor(origin, &log_public_key);
@@ -124,7 +124,7 @@ fn order(config: &Config, origin: &str, reason: &str, loss: &v1::Loss) -> io::Re
     Ok(v1::SignedCommand {
         origin: origin.to_owned(),
         nonce,
-        expires_unix_ns: loss.at_unix_ns.saturating_add(u64::try_from(ORDER_LIVES.as_nanos()).unwrap_or(u64::MAX)),
+        expires_unix_ns: loss.at_unix_ns.saturating_add(u64::try_from(ORDER_TTL.as_nanos()).unwrap_or(u64::MAX)),
         command: v1::Command { action: Some(v1::command::Action::EndLog(end)) }.encode_to_vec(),
         signatures: Vec::new(),
     })
@@ -137,7 +137,7 @@ fn write(directory: &Path, name: &str, content: &[u8]) -> io::Result<()> {
 }
 
 fn peer_roots(config: &Config) -> Result<BTreeSet<String>, NodeError> {
-    let Secured::Mutual { peers, .. } = &config.security else { return Ok(BTreeSet::new()) };
+    let TransportSecurity::Mutual { peers, .. } = &config.security else { return Ok(BTreeSet::new()) };
     Ok(peers.root_digests()?.iter().map(hex::encode).collect())
 }
 
@@ -147,7 +147,7 @@ fn peer_roots(config: &Config) -> Result<BTreeSet<String>, NodeError> {
 /// [`NodeError`] when the order lacks signatures, the node has run since the plan, or its peers' root is the old one.
 pub async fn begin(config: &Config, plan: &Path) -> Result<String, NodeError> {
     let unreadable = |name: &str| NodeError::Refused(format!("{} is not what `recover plan` wrote", plan.join(name).display()));
-    let notes: Notes = serde_json::from_slice(&read(&plan.join(NOTES))?).map_err(|_| unreadable(NOTES))?;
+    let notes: PlanMetadata = serde_json::from_slice(&read(&plan.join(NOTES))?).map_err(|_| unreadable(NOTES))?;
     let order = v1::SignedCommand::decode(&read(&plan.join(ORDER))?[..]).map_err(|_| unreadable(ORDER))?;
     let ordered = v1::Predecessor { order: Some(order.clone()), ..Default::default() };
     let (end, loss) = ordered.end_log().zip(ordered.loss()).ok_or_else(|| unreadable(ORDER))?;
@@ -155,10 +155,10 @@ pub async fn begin(config: &Config, plan: &Path) -> Result<String, NodeError> {
     if survivor.origin()? == end.successor_origin {
         return Ok(report::begun(&end.successor_origin, &loss));
     }
-    let Some(key) = KeyFiles::of(&config.data_dir).read(&end.log_public_key) else {
+    let Some(key) = LogKeyFiles::of(&config.data_dir).read(&end.log_public_key) else {
         return refuse("this plan was made with another data directory, which has the key of the new log");
     };
-    if survivor.journal_end() != notes.journal_end || order.expires_unix_ns <= unix_ns() {
+    if survivor.raft_log_end() != notes.journal_end || order.expires_unix_ns <= unix_ns() {
         return refuse("the journal has changed since this plan was made, or the plan is older than 24 hours: plan again");
     }
     if order.signatures.len() < 2 {
@@ -174,9 +174,9 @@ pub async fn begin(config: &Config, plan: &Path) -> Result<String, NodeError> {
     // Not with the old keys: a reader who trusts only those must not mistake a shorter history for the newest.
     let note = signed_alone(&order.origin, tree, &end.successor_origin, &key).ok_or_else(|| unreadable(ORDER))?;
     if matches!(config.log_key, LogKey::Ended) {
-        KeyFiles::of(&config.data_dir).note_first_ended()?;
+        LogKeyFiles::of(&config.data_dir).note_first_ended()?;
     }
     let kept = survivor.rebuild(notes.continued_to).await?;
-    survivor.continue_with(kept, Ending { order, checkpoint: note.encode().into_bytes() }, config).await?;
+    survivor.continue_with(kept, LogEnd { order, checkpoint: note.encode().into_bytes() }, config).await?;
     Ok(report::begun(&end.successor_origin, &loss))
 }

@@ -13,16 +13,16 @@ mod recovery;
 mod tidying;
 
 pub(crate) use self::config::{ELECTION_MAX, HEARTBEAT};
-pub(crate) use self::history::Comparison;
+pub(crate) use self::history::StateComparison;
 pub(crate) use self::preparing::start_preparing;
 pub use self::{
-    applier::{ApplyError, Tallying},
+    applier::{ApplyError, TallyHandle},
     config::{ElectionSlice, SnapshotEntries, raft_config},
     history::StateHistory,
-    machine::{Machine, SnapshotBuilder},
-    progress::{Applies, LogIndex, Progress, StateAt},
+    machine::{SnapshotBuilder, StateMachine},
+    progress::{ApplyFeed, LogIndex, Progress, StateAt},
     recovery::{RecoveryError, recover},
-    tidying::keep_log_short,
+    tidying::compact_log,
 };
 pub use crate::{
     member::Member,

@@ -34,17 +34,17 @@ use proofline_ledger::Refusal;
 use proofline_proto::{Reason, peer::peer_server::PeerServer, v1};
 use tonic::{Request, Status};
 
-use self::peer::PeerRpc;
+use self::peer::PeerService;
 pub(crate) use self::readers::PURPOSE;
 pub(crate) use self::{
-    desk::Desk,
-    reading::Reading,
-    shelf::{Newest, Shelf},
-    status::{log_not_here, no_answer},
+    desk::LogRouter,
+    reading::OpenLog,
+    shelf::{ArchivedLogServer, LiveClusterClient},
+    status::{log_not_here, request_timed_out},
 };
-pub use crate::context::{Answering, Context as Api, Forwarding, Readers};
+pub use crate::context::{ForwardLimiter, NodeContext as Api, QueryLimiter, RecentReaderCache};
 use crate::{
-    access::{Caller, Denied, Rpc, Scope, check_role},
+    access::{AccessError, Caller, Rpc, TenantScope, check_role},
     tls,
 };
 
@@ -58,7 +58,7 @@ const PEER_MESSAGE_BYTES_MAX: usize = 64 << 20;
 impl Api {
     /// Makes the public services.
     pub(crate) fn public(&self) -> tonic::service::Routes {
-        Desk::Node(std::sync::Arc::new(self.clone()))
+        LogRouter::Node(std::sync::Arc::new(self.clone()))
             .services()
             .add_service(v1::ingest_server::IngestServer::new(self.clone()).max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX))
             .add_service(v1::control_server::ControlServer::new(self.clone()).max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX))
@@ -67,13 +67,13 @@ impl Api {
 
     /// Makes the service that other nodes call.
     #[must_use]
-    pub fn between_nodes(&self) -> PeerServer<PeerRpc> {
-        PeerServer::new(PeerRpc::new(self.clone()))
+    pub fn between_nodes(&self) -> PeerServer<PeerService> {
+        PeerServer::new(PeerService::new(self.clone()))
             .max_decoding_message_size(PEER_MESSAGE_BYTES_MAX)
             .max_encoding_message_size(PEER_MESSAGE_BYTES_MAX)
     }
 
-    fn check_role(&self, caller: &Caller, rpc: Rpc, scope: Scope<'_>) -> Result<(), Status> {
+    fn check_role(&self, caller: &Caller, rpc: Rpc, scope: TenantScope<'_>) -> Result<(), Status> {
         self.check_begun()?;
         Ok(check_role(&self.state.view(), caller, rpc, scope)?)
     }
@@ -94,13 +94,13 @@ fn caller<T>(request: &Request<T>) -> Result<Caller, Status> {
     })
 }
 
-impl From<Denied> for Status {
-    fn from(denied: Denied) -> Self {
+impl From<AccessError> for Status {
+    fn from(denied: AccessError) -> Self {
         match denied {
-            Denied::LacksRole { .. } => status::denied(Reason::LacksRole, denied.to_string()),
-            Denied::OtherCollector { .. } => status::denied(Reason::OtherCollector, denied.to_string()),
-            Denied::UnknownCollector(_) => status::unknown(Reason::UnknownCollector, denied.to_string()),
-            Denied::Store(fault) => status::fault_status(&fault),
+            AccessError::LacksRole { .. } => status::denied(Reason::LacksRole, denied.to_string()),
+            AccessError::OtherCollector { .. } => status::denied(Reason::OtherCollector, denied.to_string()),
+            AccessError::UnknownCollector(_) => status::unknown(Reason::UnknownCollector, denied.to_string()),
+            AccessError::Store(fault) => status::fault_status(&fault),
         }
     }
 }

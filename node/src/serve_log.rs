@@ -14,24 +14,24 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    archive::{Archived, read},
+    archive::{TileArchiveReader, read},
     config::{CLIENT_CONNECTIONS, TlsPaths},
     error::NodeError,
     listeners,
     member::Member,
-    rpc::{Desk, Newest, Shelf},
+    rpc::{ArchivedLogServer, LiveClusterClient, LogRouter},
     store::{EndedLog, StateDb},
     tiles,
     tls::{Credentials, Security, Transport},
 };
 
-const ASKED_AGAIN: Duration = Duration::from_secs(2);
-const TOLD_EVERY_ENTRIES: u64 = 1_000_000;
+const RETRY_DELAY: Duration = Duration::from_secs(2);
+const LOG_EVERY_ENTRIES: u64 = 1_000_000;
 
 /// The configuration file. Paths are relative to it.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct File {
+struct ServeLogConfig {
     log: u32,
     /// A copy of `logs/N`, or of a whole data directory.
     directory: PathBuf,
@@ -40,13 +40,13 @@ struct File {
     client_listen: SocketAddr,
     tiles_listen: Option<SocketAddr>,
     client_tls: Option<TlsPaths>,
-    nodes: Vec<Node>,
+    nodes: Vec<NodeAddress>,
 }
 
 /// A node of the newest log.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Node {
+struct NodeAddress {
     name: String,
     client_address: String,
 }
@@ -57,7 +57,7 @@ struct Node {
 /// [`NodeError`] when the configuration cannot be used, or the copy is not the log that it names.
 pub async fn run(config: &Path, insecure_loopback: bool, shutdown: CancellationToken) -> Result<(), NodeError> {
     let wrong = |problem: &dyn std::fmt::Display| NodeError::Refused(format!("{}: {problem}", config.display()));
-    let file: File = toml::from_str(&String::from_utf8_lossy(&read(config)?)).map_err(|error| wrong(&error))?;
+    let file: ServeLogConfig = toml::from_str(&String::from_utf8_lossy(&read(config)?)).map_err(|error| wrong(&error))?;
     let base = config.parent().unwrap_or(Path::new("."));
     let (transport, clients, anybody) = match (insecure_loopback, file.client_tls) {
         (true, _) => (Transport::Plaintext, Security::Plaintext, Security::Plaintext),
@@ -67,11 +67,11 @@ pub async fn run(config: &Path, insecure_loopback: bool, shutdown: CancellationT
             (Transport::mutual(Arc::clone(&own))?, Security::Mutual(Arc::clone(&own)), Security::Optional(own))
         }
     };
-    let connect = |Node { name, client_address }| {
+    let connect = |NodeAddress { name, client_address }| {
         let member = Member { name, client_address, ..Member::default() };
         transport.channel_for_clients(&member).map(|channel| (member.name, channel)).map_err(|error| wrong(&error))
     };
-    let newest = Newest::new(file.nodes.into_iter().map(connect).collect::<Result<_, _>>()?);
+    let newest = LiveClusterClient::new(file.nodes.into_iter().map(connect).collect::<Result<_, _>>()?);
     let directory = state_in(&base.join(file.directory), file.log)?;
     let Some(ends) = shutdown.run_until_cancelled(ends(&newest, file.log)).await else { return Ok(()) };
     let end =
@@ -80,7 +80,7 @@ pub async fn run(config: &Path, insecure_loopback: bool, shutdown: CancellationT
         let archive = file.archive.ok_or_else(|| wrong(&format!("{} does not exist, and no archive is named", directory.display())))?;
         EndedLog::rebuild(&directory, end, |empty| replay(&base.join(archive), &ends, empty, &shutdown))?;
     }
-    let desk = Desk::Shelf(Arc::new(Shelf::new(EndedLog::open(&directory, end)?, newest)));
+    let desk = LogRouter::Archive(Arc::new(ArchivedLogServer::new(EndedLog::open(&directory, end)?, newest)));
     let bind = async |address| TcpListener::bind(address).await.map_err(|source| NodeError::Bind { address, source });
     if let Some(address) = file.tiles_listen {
         tokio::spawn(listeners::serve_tiles(bind(address).await?, anybody, tiles::routes_of(desk.clone()), shutdown.clone())?);
@@ -104,13 +104,13 @@ fn state_in(copy: &Path, log: u32) -> Result<PathBuf, NodeError> {
 }
 
 /// Waits until a node says how the logs up to `log` ended.
-async fn ends(newest: &Newest, log: u32) -> Vec<v1::Predecessor> {
+async fn ends(newest: &LiveClusterClient, log: u32) -> Vec<v1::Predecessor> {
     loop {
         match newest.logs().await {
             Ok(listed) => return (0..=log).zip(listed.logs).filter_map(|(_, log)| log.end).collect(),
             Err(status) => tracing::warn!("waiting: {}", status.message()),
         }
-        tokio::time::sleep(ASKED_AGAIN).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }
 
@@ -120,8 +120,8 @@ fn replay(archive: &Path, ends: &[v1::Predecessor], empty: StateDb, shutdown: &C
     let mut replay = Replay::over(empty).map_err(diverged)?;
     for end in ends {
         let (log, entries) = (logs::log_of(end.size), logs::within(end.size));
-        Archived::open(archive, log)?.each(logs::first(log)..end.size, |index, entry| {
-            if index.is_multiple_of(TOLD_EVERY_ENTRIES) {
+        TileArchiveReader::open(archive, log)?.each(logs::first(log)..end.size, |index, entry| {
+            if index.is_multiple_of(LOG_EVERY_ENTRIES) {
                 tracing::info!(log, done = logs::within(index), of = entries, "rebuilding from tiles");
             }
             if shutdown.is_cancelled() {

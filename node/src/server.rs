@@ -15,43 +15,43 @@ use proofline_proto::v1::Predecessor;
 use tokio::{net::TcpListener, sync::watch, task::JoinHandle};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-pub use self::founding::{Founding, initialise};
-use self::secure::Secure;
+pub use self::founding::{InitMode, initialise};
+use self::secure::NodeTls;
 use self::{
-    founding::{SIGNED_TREE, found, identity},
+    founding::{SIGNED_TREE, bootstrap_cluster, identity},
     parts::{cosigner, indexing, publishing},
 };
 pub use crate::error::NodeError;
 use crate::{
     certificates::Certificates,
-    clock::{self, ClockReading, WallClock},
+    clock::{self, ClockStatus, WallClock},
     comparing,
-    completeness::{Checker, Confirmed, Indexer},
+    completeness::{CommitmentChecker, ConfirmedCommitment, Indexer},
     config::Config,
-    context::{Ahead, Answering, Context, Forwarding, Readers, Waiters},
+    context::{ApplyWaiters, ForwardLimiter, NodeContext, PendingCheckpoints, QueryLimiter, RecentReaderCache},
     contradiction,
     data_dir::{DataDir, DataDirError},
-    directories::Directories,
-    elections::{self, Leads, Silence},
+    directories::DirectoryIds,
+    elections::{self, LeaderLiveness, LeaderSilence},
     failure::{self, FailureReporter, FailureWatch},
     genesis, inbox,
-    journal::{Journal, JournalError, JournalReader, JournalTrace},
+    journal::{RaftEntryReader, RaftLog, RaftLogError, RaftLogPresence},
     leadership::{self, Leadership},
     listeners,
     metrics::Metrics,
-    neighbours::{self, Round},
-    outlets::Dispatcher,
-    payloads::{Keeper, Payloads, Repair, Vault, VaultError},
-    peer::{Gated, PeerNetwork},
+    neighbours::{self, ProbeRound},
+    outlets::OutletDispatcher,
+    payloads::{PayloadRepair, PayloadWriter, Payloads, Vault, VaultError},
+    peer::{GatedNetwork, PeerNetwork},
     peers::Peers,
-    proposer::{self, Gates},
-    published::{Published, watch_published},
-    replica::{Applies, Machine, Raft, keep_log_short, raft_config, recover},
+    proposer::{self, ProposalGates},
+    published::{LatestCheckpoint, watch_published},
+    replica::{ApplyFeed, Raft, StateMachine, compact_log, raft_config, recover},
     signed_tree::SignedTreeFile,
     store::StateStore,
     witnesses::Witnesses,
 };
-use crate::{log_keys::LogKeys, member::Member, replica::Tallying, succession, superseded};
+use crate::{log_keys::LogKeys, member::Member, replica::TallyHandle, succession, superseded};
 
 /// Serves until `shutdown`, or until a fatal failure. `commit` is the git commit of this build.
 ///
@@ -61,7 +61,7 @@ pub async fn run(config: Config, commit: &'static str, shutdown: CancellationTok
     if !DataDir::is_initialised(&config.data_dir)? {
         return Err(NodeError::NotInitialised(config.data_dir.display().to_string()));
     }
-    let secure = Secure::of(&config.security)?;
+    let secure = NodeTls::of(&config.security)?;
     let Some(log_keys) = joining::log_key(&config, &secure, &shutdown).await? else { return Ok(()) };
     let metrics = Arc::new(Metrics::default());
     let witnesses = Witnesses::new(config.witnesses.clone(), Arc::clone(&metrics)).map_err(NodeError::Witnesses)?;
@@ -71,17 +71,17 @@ pub async fn run(config: Config, commit: &'static str, shutdown: CancellationTok
     let (failures, failed) = failure::channel();
     let storage = Storage::open(&config, failures.clone()).await?.unless_superseded(&config, &secure, losses).await?;
     let running = storage.start_raft(&config, &secure).await?;
-    let given = Given { log_keys, commit, metrics, witnesses };
+    let given = StartupInputs { log_keys, commit, metrics, witnesses };
     Node::assemble(config, given, running, &secure, failures).serve(sockets, secure, failed, shutdown).await
 }
 
 /// The node's open storage.
 struct Storage {
     dir: DataDir,
-    directories: Directories,
+    directories: DirectoryIds,
     state: StateStore,
-    journal: Journal,
-    machine: Machine,
+    journal: RaftLog,
+    machine: StateMachine,
     signed: SignedTreeFile,
     payloads: Payloads,
     threads: Vec<std::thread::JoinHandle<()>>,
@@ -93,14 +93,14 @@ impl Storage {
         contradiction::check(dir.root())?;
         let directories = open_directories(&dir)?;
         let signed = SignedTreeFile::open(&dir.root().join(SIGNED_TREE))?;
-        if Journal::trace(&dir)? == JournalTrace::None {
-            return Err(JournalError::Gone { path: dir.high_water() }.into());
+        if RaftLog::trace(&dir)? == RaftLogPresence::None {
+            return Err(RaftLogError::Gone { path: dir.high_water() }.into());
         }
         let (state, writer) = StateStore::open(&dir)?;
         let flushed = state.clone();
         let flush = Box::new(move |index| flushed.flush_through(index).map_err(|error| error.to_string()));
-        let (mut journal, writing) = Journal::open(&dir, flush, failures.clone())?;
-        let (machine, applying) = match Machine::start(state.clone(), writer, &config.genesis.origin, failures.clone()) {
+        let (mut journal, writing) = RaftLog::open(&dir, flush, failures.clone())?;
+        let (machine, applying) = match StateMachine::start(state.clone(), writer, &config.genesis.origin, failures.clone()) {
             Ok(started) => started,
             Err(error) => {
                 drop(journal);
@@ -132,35 +132,35 @@ impl Storage {
     }
 
     /// Aborts the start of a node that was declared lost. `losses` is what the members in its configuration reported.
-    async fn unless_superseded(self, config: &Config, secure: &Secure, mut losses: Vec<Predecessor>) -> Result<Self, NodeError> {
+    async fn unless_superseded(self, config: &Config, secure: &NodeTls, mut losses: Vec<Predecessor>) -> Result<Self, NodeError> {
         let membership = self.state.view().position().unwrap_or_default().membership;
         let later = membership.nodes().filter(|(id, _)| **id != config.node_id && config.members.iter().all(|it| it.node_id != **id));
         losses.extend(secure.losses(later.map(|(_, member)| member.clone()).collect()).await);
         let Err(failure) = superseded::check(&*self.state.view(), &losses) else { return Ok(self) };
-        contradiction::noted(config.data_dir.clone(), failure.clone()).await;
+        contradiction::record(config.data_dir.clone(), failure.clone()).await;
         drop((self.journal, self.machine, self.payloads));
         join(self.threads).await;
         Err(failure.into())
     }
 
-    async fn start_raft(self, config: &Config, secure: &Secure) -> Result<Running, NodeError> {
+    async fn start_raft(self, config: &Config, secure: &NodeTls) -> Result<RunningRaft, NodeError> {
         let Self { dir, directories, state, journal, machine, signed, payloads, threads } = self;
         let (progress, applies, tallying, log) = (machine.progress(), machine.applies(), machine.tallying(), journal.reader());
         let raft_config = raft_config(&config.genesis.origin, config.election_slice(), config.snapshot_entries)
             .map_err(|error| NodeError::Raft(error.to_string()))?;
-        let raft_leads = Leads::default();
+        let raft_leads = LeaderLiveness::default();
         let network = PeerNetwork::new(secure.transport.clone(), raft_leads.clone(), directories.clone());
-        let network = Gated { network, unsynced: journal.unsynced(), vote: journal.vote() };
+        let network = GatedNetwork { network, unsynced: journal.unsynced(), vote: journal.vote() };
         let raft = Raft::new(config.node_id, Arc::new(raft_config), network, journal, machine)
             .await
             .map_err(|error| NodeError::Raft(error.to_string()))?;
-        found(&raft, dir.root(), &config.members).await?;
-        Ok(Running { raft, raft_leads, directories, state, log, progress, applies, tallying, signed, payloads, threads })
+        bootstrap_cluster(&raft, dir.root(), &config.members).await?;
+        Ok(RunningRaft { raft, raft_leads, directories, state, log, progress, applies, tallying, signed, payloads, threads })
     }
 }
 
-fn open_directories(dir: &DataDir) -> Result<Directories, DataDirError> {
-    Directories::open(dir.root()).map_err(|source| DataDirError::File { path: dir.root().to_owned(), source })
+fn open_directories(dir: &DataDir) -> Result<DirectoryIds, DataDirError> {
+    DirectoryIds::open(dir.root()).map_err(|source| DataDirError::File { path: dir.root().to_owned(), source })
 }
 
 /// Opens the payload store, and applies every known erasure before any request is served.
@@ -171,7 +171,7 @@ fn keep_payloads(
     failures: FailureReporter,
 ) -> Result<(Payloads, std::thread::JoinHandle<()>), NodeError> {
     let vault = Vault::open(&dir.payloads(), config.payload_reserve)?;
-    let (keeper, payloads) = Keeper::open(vault, state.clone(), failures)?;
+    let (keeper, payloads) = PayloadWriter::open(vault, state.clone(), failures)?;
     let thread = keeper.start().map_err(|source| VaultError::File { action: "starting a thread over", path: dir.payloads(), source })?;
     Ok((payloads, thread))
 }
@@ -179,26 +179,26 @@ fn keep_payloads(
 /// Joins threads: the process would crash if it exited while one still uses a database.
 async fn join(threads: Vec<std::thread::JoinHandle<()>>) {
     let joined = tokio::task::spawn_blocking(move || threads.into_iter().for_each(|thread| drop(thread.join())));
-    drop(tokio::time::timeout(DRAIN, joined).await);
+    drop(tokio::time::timeout(DRAIN_TIMEOUT, joined).await);
 }
 
 /// Raft over its storage.
-struct Running {
+struct RunningRaft {
     raft: Raft,
-    raft_leads: Leads,
-    directories: Directories,
+    raft_leads: LeaderLiveness,
+    directories: DirectoryIds,
     state: StateStore,
-    log: JournalReader,
+    log: RaftEntryReader,
     progress: watch::Receiver<crate::replica::Progress>,
-    applies: Applies,
-    tallying: Tallying,
+    applies: ApplyFeed,
+    tallying: TallyHandle,
     signed: SignedTreeFile,
     payloads: Payloads,
     threads: Vec<std::thread::JoinHandle<()>>,
 }
 
 /// What a node has before it opens its directory.
-struct Given {
+struct StartupInputs {
     log_keys: LogKeys,
     commit: &'static str,
     metrics: Arc<Metrics>,
@@ -208,15 +208,15 @@ struct Given {
 /// A fully assembled node.
 struct Node {
     config: Config,
-    context: Context,
-    raft_leads: Leads,
-    log: JournalReader,
-    outbox: inbox::Outbox,
+    context: NodeContext,
+    raft_leads: LeaderLiveness,
+    log: RaftEntryReader,
+    outbox: inbox::InboxReceiver,
     cosigning: std::pin::Pin<Box<dyn Future<Output = ()> + Send>>,
     indexer: Indexer,
-    tallying: Tallying,
-    standing: Standing,
-    published: watch::Sender<Option<Published>>,
+    tallying: TallyHandle,
+    standing: LeadershipChannels,
+    published: watch::Sender<Option<LatestCheckpoint>>,
     failures: FailureReporter,
     threads: Vec<std::thread::JoinHandle<()>>,
 }
@@ -224,25 +224,25 @@ struct Node {
 impl Node {
     fn assemble(
         config: Config,
-        Given { log_keys, commit, metrics, witnesses }: Given,
-        running: Running,
-        secure: &Secure,
+        StartupInputs { log_keys, commit, metrics, witnesses }: StartupInputs,
+        running: RunningRaft,
+        secure: &NodeTls,
         failures: FailureReporter,
     ) -> Self {
-        let Running { raft, raft_leads, directories, state, log, progress, applies, tallying, signed, payloads, threads } = running;
+        let RunningRaft { raft, raft_leads, directories, state, log, progress, applies, tallying, signed, payloads, threads } = running;
         let (inbox, outbox) = inbox::inbox();
         let (leadership, leads) = watch::channel(Leadership::default());
         let (published, newest) = watch::channel(None);
-        let (reading, clock) = watch::channel(ClockReading::default());
-        let (rounds, neighbours) = watch::channel(Round::default());
-        let silence = Silence::default();
-        let (confirming, confirmed) = watch::channel(Confirmed::NOTHING);
+        let (reading, clock) = watch::channel(ClockStatus::default());
+        let (rounds, neighbours) = watch::channel(ProbeRound::default());
+        let silence = LeaderSilence::default();
+        let (confirming, confirmed) = watch::channel(ConfirmedCommitment::NOTHING);
         let (answering, answers) = watch::channel(());
         let peers = Peers::new(config.node_id, raft.clone(), secure.transport.clone(), directories.clone(), silence.clone());
         let cosigner = cosigner(&config, &state, &progress, &confirmed, signed, &failures);
         let (cosigner, cosigning) = cosigner.start();
-        let (checker, questions) = Checker::new(progress.clone());
-        let context = Context {
+        let (checker, questions) = CommitmentChecker::new(progress.clone());
+        let context = NodeContext {
             origin: config.genesis.origin.as_str().into(),
             commit,
             data_dir: config.data_dir.as_path().into(),
@@ -260,51 +260,51 @@ impl Node {
             cosigner,
             checker,
             metrics,
-            forwarding: Forwarding::default(),
-            waiters: Waiters::default(),
+            forwarding: ForwardLimiter::default(),
+            waiters: ApplyWaiters::default(),
             outlets: Arc::new(config.outlets.clone()),
             confirmed,
-            answers,
+            index_updates: answers,
             log_keys,
             witnesses: Arc::new(witnesses),
             preparation: watch::Sender::default(),
             founders: config.genesis.nodes.as_slice().into(),
             node_key: Arc::new(config.node_key.clone()),
-            asking: Answering::waiting(),
-            answering: Answering::lineage(),
-            reading: Answering::reading(),
-            readers: Readers::default(),
+            lineage_wait_limiter: QueryLimiter::waiting(),
+            lineage_limiter: QueryLimiter::lineage(),
+            read_limiter: QueryLimiter::reading(),
+            readers: RecentReaderCache::default(),
             payloads,
             certificates: Certificates::new(&config.data_dir, secure.own.clone()),
-            ahead: Ahead::default(),
+            pending_checkpoints: PendingCheckpoints::default(),
             failures: failures.clone(),
         };
         let indexer = indexing(&context, config.commitment_interval, applies, questions, confirming, answering);
-        let (cosigning, standing) = (Box::pin(cosigning), Standing { leadership, reading, rounds, silence });
+        let (cosigning, standing) = (Box::pin(cosigning), LeadershipChannels { leadership, reading, rounds, silence });
         Self { config, context, raft_leads, log, outbox, cosigning, indexer, tallying, standing, published, failures, threads }
     }
 
-    async fn serve(self, sockets: Sockets, secure: Secure, failed: FailureWatch, shutdown: CancellationToken) -> Result<(), NodeError> {
+    async fn serve(self, sockets: Sockets, secure: NodeTls, failed: FailureWatch, shutdown: CancellationToken) -> Result<(), NodeError> {
         let Self { config, context, raft_leads, log, outbox, cosigning, indexer, tallying, standing, published, failures, threads } = self;
         let (clients, core) = (CancellationToken::new(), CancellationToken::new());
         let tasks = TaskTracker::new();
         tasks.spawn(cosigning);
         standing.begin(&config, &context, raft_leads, &tasks, &core);
-        let gates = Gates { leadership: context.leadership.clone(), clock: context.clock.clone(), wall: WallClock::machine() };
+        let gates = ProposalGates { leadership: context.leadership.clone(), clock: context.clock.clone(), wall: WallClock::machine() };
         let proposing = tasks.spawn(proposer::propose(context.raft.clone(), outbox, gates, core.clone()));
         tasks.spawn(indexer.run(core.clone()));
         tasks.spawn(publishing(&context).run(core.clone()));
-        tasks.spawn(Dispatcher::of(&config, &context).run(core.clone()));
+        tasks.spawn(OutletDispatcher::of(&config, &context).run(core.clone()));
         tasks.spawn(genesis::begin(config.genesis.clone(), context.clone(), failures.clone(), core.clone()));
         tasks.spawn(watch_published(context.state.clone(), context.progress.clone(), published, failures.clone(), core.clone()));
         tasks.spawn(comparing::run(context.clone(), core.clone()));
         tasks.spawn(context.certificates.clone().keep(core.clone()));
         let vault = Arc::clone(context.payloads.vault());
-        let has_room = move || vault.room().is_ok_and(|bytes| bytes > 0);
-        let tidying = keep_log_short(context.raft.clone(), log, context.state.clone(), config.snapshot_entries, has_room);
+        let has_room = move || vault.available_bytes().is_ok_and(|bytes| bytes > 0);
+        let tidying = compact_log(context.raft.clone(), log, context.state.clone(), config.snapshot_entries, has_room);
         tasks.spawn(core.clone().run_until_cancelled_owned(tidying));
         tasks.spawn(core.clone().run_until_cancelled_owned(succession::keep_tally(context.clone(), tallying)));
-        tasks.spawn(core.clone().run_until_cancelled_owned(succession::tidy(context.clone())));
+        tasks.spawn(core.clone().run_until_cancelled_owned(succession::maintain_ended_logs(context.clone())));
         tasks.spawn(core.clone().run_until_cancelled_owned(succession::sweep(context.clone())));
         if let Some(transport) = secure.as_client() {
             tasks.spawn(core.clone().run_until_cancelled_owned(superseded::watch(context.clone(), transport)));
@@ -313,7 +313,7 @@ impl Node {
         tasks.spawn(watching::damage(context.state.damage(), failures.clone(), core.clone()));
         tasks.spawn(context.payloads.clone().follow(context.progress.clone(), core.clone()));
         let (payloads, peers, state) = (context.payloads.clone(), context.peers.clone(), context.state.clone());
-        tasks.spawn(Repair { payloads, peers, state, failures: failures.clone() }.run(core.clone()));
+        tasks.spawn(PayloadRepair { payloads, peers, state, failures: failures.clone() }.run(core.clone()));
         let listening = [
             tokio::spawn(listeners::serve_clients(
                 sockets.clients,
@@ -333,34 +333,42 @@ impl Node {
         };
         clients.cancel();
         if let Some(failure) = &ended {
-            tokio::join!(contradiction::noted(config.data_dir.clone(), failure.clone()), context.show_others_before_end(failure));
+            tokio::join!(contradiction::record(config.data_dir.clone(), failure.clone()), context.gossip_before_exit(failure));
         }
-        stop(Stopping { clients, core, listening, proposing, between, tasks, context, threads }).await;
+        stop(ShutdownHandles { clients, core, listening, proposing, between, tasks, context, threads }).await;
         ended.map_or(Ok(()), |failure| Err(failure.into()))
     }
 }
 
 /// The channels that publish leadership, and the inputs that determine it.
-struct Standing {
+struct LeadershipChannels {
     leadership: watch::Sender<Leadership>,
-    reading: watch::Sender<ClockReading>,
-    rounds: watch::Sender<Round>,
-    silence: Silence,
+    reading: watch::Sender<ClockStatus>,
+    rounds: watch::Sender<ProbeRound>,
+    silence: LeaderSilence,
 }
 
-impl Standing {
+impl LeadershipChannels {
     /// Starts the tasks that poll peers, compare clocks, track the leader, and run elections.
-    fn begin(self, config: &Config, context: &Context, raft_leads: Leads, tasks: &TaskTracker, core: &CancellationToken) {
+    fn begin(self, config: &Config, context: &NodeContext, raft_leads: LeaderLiveness, tasks: &TaskTracker, core: &CancellationToken) {
         let Self { leadership, reading, rounds, silence } = self;
         tasks.spawn(leadership::follow(context.raft.clone(), config.node_id, silence.clone(), leadership, core.clone()));
         let (progress, history) = (context.progress.clone(), context.history.clone());
-        tasks.spawn(neighbours::ask(context.peers.clone(), context.directories.clone(), progress, history, rounds, core.clone()));
+        tasks.spawn(neighbours::probe_peers(context.peers.clone(), context.directories.clone(), progress, history, rounds, core.clone()));
         tasks.spawn(clock::guard(context.peers.clone(), context.neighbours.clone(), reading, core.clone()));
         let (aside, stands_aside) = watch::channel(false);
-        tasks.spawn(clock::stand_aside(context.raft.clone(), aside, context.clock.clone(), core.clone()));
-        tasks.spawn(raft_leads.keep_asking(context.raft.clone(), config.node_id, stands_aside.clone(), core.clone()));
+        tasks.spawn(clock::step_down_on_skew(context.raft.clone(), aside, context.clock.clone(), core.clone()));
+        tasks.spawn(raft_leads.poll_raft(context.raft.clone(), config.node_id, stands_aside.clone(), core.clone()));
         let (slice, electors) = (config.election_slice(), context.peers.clone());
-        tasks.spawn(elections::stand(context.raft.clone(), electors, slice, elections::any_lot, stands_aside, silence, core.clone()));
+        tasks.spawn(elections::run_election_timer(
+            context.raft.clone(),
+            electors,
+            slice,
+            elections::random_jitter,
+            stands_aside,
+            silence,
+            core.clone(),
+        ));
     }
 }
 
@@ -382,41 +390,41 @@ impl Sockets {
 }
 
 /// Everything that shutdown has to stop.
-struct Stopping {
+struct ShutdownHandles {
     clients: CancellationToken,
     core: CancellationToken,
     listening: [JoinHandle<()>; 2],
     proposing: JoinHandle<()>,
     between: JoinHandle<()>,
     tasks: TaskTracker,
-    context: Context,
+    context: NodeContext,
     threads: Vec<std::thread::JoinHandle<()>>,
 }
 
 /// Timeout for draining connections and tasks.
-const DRAIN: std::time::Duration = std::time::Duration::from_secs(3);
+const DRAIN_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3);
 
-async fn stop(handles: Stopping) {
-    let Stopping { clients, core, listening, proposing, between, tasks, context, threads } = handles;
+async fn stop(handles: ShutdownHandles) {
+    let ShutdownHandles { clients, core, listening, proposing, between, tasks, context, threads } = handles;
     clients.cancel();
     for listener in listening {
-        abandon(listener).await;
+        join_or_abort(listener).await;
     }
     core.cancel();
-    abandon(proposing).await;
+    join_or_abort(proposing).await;
     // An error here means that Raft had stopped already.
     drop(context.raft.shutdown().await);
     context.state.view().stop_sweeping();
-    abandon(between).await;
+    join_or_abort(between).await;
     tasks.close();
     drop(context);
-    drop(tokio::time::timeout(DRAIN, tasks.wait()).await);
+    drop(tokio::time::timeout(DRAIN_TIMEOUT, tasks.wait()).await);
     join(threads).await;
 }
 
 /// Waits for a task, and aborts it after the drain timeout, so that an open client stream cannot block shutdown.
-async fn abandon(mut task: JoinHandle<()>) {
-    if tokio::time::timeout(DRAIN, &mut task).await.is_err() {
+async fn join_or_abort(mut task: JoinHandle<()>) {
+    if tokio::time::timeout(DRAIN_TIMEOUT, &mut task).await.is_err() {
         task.abort();
     }
 }

@@ -24,7 +24,7 @@ use crate::durable;
 /// Domain separation label of the request's signature.
 const LABEL: &str = "proofline/shared-keys/v1";
 /// Maximum clock skew between the two nodes.
-const OFF_NS_MAX: u64 = 60_000_000_000;
+const CLOCK_SKEW_NS_MAX: u64 = 60_000_000_000;
 /// Suffixes of the outlet key files that are shared.
 const SUFFIXES: [&str; 3] = [".key.pem", ".secret", ".token"];
 const FILES_MAX: usize = 1_024;
@@ -32,9 +32,9 @@ const FILE_BYTES_MAX: u64 = 16 << 10;
 
 /// Why a key request is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-pub(crate) enum NotShared {
+pub(crate) enum KeyRequestError {
     #[error("the clocks of the two nodes are more than a minute apart")]
-    OtherTime,
+    ClockSkew,
     #[error("no key is registered for this node id, or the key was retired")]
     NotRegistered,
     #[error("the request is not signed with the key that is registered for this node id")]
@@ -62,7 +62,7 @@ pub enum SharedKeysError {
 
 /// Where the keys go.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Places<'a> {
+pub(crate) struct KeyPaths<'a> {
     pub(crate) log_key: &'a Path,
     /// `None`: this node has no outlet key directory configured.
     pub(crate) outlet_keys: Option<&'a Path>,
@@ -88,15 +88,15 @@ pub(crate) fn request(key: &SigningKey, origin: &str, node_id: u64, at_unix_ns: 
 }
 
 /// Checks that a request is fresh, and signed by a registered node.
-pub(crate) fn check(request: &GetSharedKeysRequest, origin: &str, registered: &[NodeKey], now_unix_ns: u64) -> Result<(), NotShared> {
-    if request.at_unix_ns.abs_diff(now_unix_ns) > OFF_NS_MAX {
-        return Err(NotShared::OtherTime);
+pub(crate) fn check(request: &GetSharedKeysRequest, origin: &str, registered: &[NodeKey], now_unix_ns: u64) -> Result<(), KeyRequestError> {
+    if request.at_unix_ns.abs_diff(now_unix_ns) > CLOCK_SKEW_NS_MAX {
+        return Err(KeyRequestError::ClockSkew);
     }
-    let node = registered.iter().find(|node| node.node_id == request.node_id).ok_or(NotShared::NotRegistered)?;
+    let node = registered.iter().find(|node| node.node_id == request.node_id).ok_or(KeyRequestError::NotRegistered)?;
     let key = node.public_key.as_slice().try_into().ok().and_then(|bytes| VerifyingKey::from_bytes(bytes).ok());
-    let (key, signature) = key.zip(Signature::from_slice(&request.signature).ok()).ok_or(NotShared::Forged)?;
+    let (key, signature) = key.zip(Signature::from_slice(&request.signature).ok()).ok_or(KeyRequestError::Forged)?;
     let message = signed_bytes(origin, request.node_id, request.at_unix_ns);
-    key.verify_strict(&message, &signature).map_err(|_| NotShared::Forged)
+    key.verify_strict(&message, &signature).map_err(|_| KeyRequestError::Forged)
 }
 
 /// Reads this node's shared keys. Blocks on the disk.
@@ -121,7 +121,11 @@ pub(crate) fn own(log_key: Option<&SigningKey>, outlet_keys: Option<&Path>) -> i
 
 /// Writes the received keys, readable only by this node's user, without overwriting existing files. The log key is written last, so an
 /// interrupted start retries. Returns the log key. Blocks on the disk.
-pub(crate) fn keep(given: GetSharedKeysResponse, log_public_key: &[u8], paths: Places<'_>) -> Result<Option<SigningKey>, SharedKeysError> {
+pub(crate) fn keep(
+    given: GetSharedKeysResponse,
+    log_public_key: &[u8],
+    paths: KeyPaths<'_>,
+) -> Result<Option<SigningKey>, SharedKeysError> {
     let der = Zeroizing::new(given.log_key);
     let key = SigningKey::from_pkcs8_der(&der).ok().filter(|key| key.verifying_key().as_bytes() == log_public_key);
     if key.is_none() && !der.is_empty() {
@@ -176,17 +180,19 @@ mod tests {
             [NodeKey { node_id: 4, name: "example.org/node-4".to_owned(), public_key: key(4).verifying_key().to_bytes().to_vec() }];
         let check = |asked: &GetSharedKeysRequest, now| check(asked, ORIGIN, &registered, now);
         let asked = request(&key(4), ORIGIN, 4, NOW);
-        for (now, answer) in [(NOW, Ok(())), (NOW + OFF_NS_MAX, Ok(())), (NOW - OFF_NS_MAX - 1, Err(NotShared::OtherTime))] {
+        for (now, answer) in
+            [(NOW, Ok(())), (NOW + CLOCK_SKEW_NS_MAX, Ok(())), (NOW - CLOCK_SKEW_NS_MAX - 1, Err(KeyRequestError::ClockSkew))]
+        {
             assert_eq!(check(&asked, now), answer, "{now}");
         }
-        assert_eq!(check(&request(&key(4), ORIGIN, 5, NOW), NOW), Err(NotShared::NotRegistered));
+        assert_eq!(check(&request(&key(4), ORIGIN, 5, NOW), NOW), Err(KeyRequestError::NotRegistered));
         for forged in [
             request(&key(5), ORIGIN, 4, NOW),
             request(&key(4), "example.org/other", 4, NOW),
             GetSharedKeysRequest { at_unix_ns: NOW + 1, ..asked.clone() },
             GetSharedKeysRequest { signature: Vec::new(), ..asked },
         ] {
-            assert_eq!(check(&forged, NOW), Err(NotShared::Forged));
+            assert_eq!(check(&forged, NOW), Err(KeyRequestError::Forged));
         }
     }
 
@@ -200,7 +206,7 @@ mod tests {
         }
         fs::create_dir(&ours).unwrap();
         fs::write(ours.join("old.key.pem"), "ours").unwrap();
-        let places = Places { log_key: &root.path().join("keys/log.key.pem"), outlet_keys: Some(&ours) };
+        let places = KeyPaths { log_key: &root.path().join("keys/log.key.pem"), outlet_keys: Some(&ours) };
         let given = own(Some(&key(1)), Some(&theirs)).unwrap();
         let public = key(1).verifying_key();
         assert!(matches!(keep(given.clone(), key(2).verifying_key().as_bytes(), places), Err(SharedKeysError::OtherLogKey)));
@@ -224,7 +230,7 @@ mod tests {
     #[test]
     fn a_name_that_leads_elsewhere_is_refused() {
         let root = tempfile::tempdir().unwrap();
-        let places = Places { log_key: &root.path().join("log.key.pem"), outlet_keys: Some(root.path()) };
+        let places = KeyPaths { log_key: &root.path().join("log.key.pem"), outlet_keys: Some(root.path()) };
         for name in ["../up.key.pem", "/etc/a.key.pem", "a/b.token", "..key.pem", ".key.pem", "", "a.txt", "a\0.token"] {
             let files = vec![SharedFile { name: name.to_owned(), content: Vec::new() }];
             let given = GetSharedKeysResponse { outlet_keys: files, ..own(Some(&key(1)), None).unwrap() };

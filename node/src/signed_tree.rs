@@ -50,13 +50,13 @@ pub enum SignedTreeError {
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Record {
+struct SignedTreeRecord {
     size: u64,
     root: String,
     check: String,
 }
 
-impl Record {
+impl SignedTreeRecord {
     fn of(tree: SignedTree) -> Self {
         let root = hex::encode(tree.root.0);
         Self { check: check(tree.size.0, &root), size: tree.size.0, root }
@@ -114,7 +114,7 @@ impl SignedTreeFile {
     /// [`SignedTreeError::File`] when the disk failed.
     pub fn advance(&mut self, tree: SignedTree) -> Result<(), SignedTreeError> {
         let failed = |source| SignedTreeError::File { path: self.path.clone(), source };
-        let bytes = serde_json::to_vec(&Record::of(tree)).map_err(|error| failed(error.into()))?;
+        let bytes = serde_json::to_vec(&SignedTreeRecord::of(tree)).map_err(|error| failed(error.into()))?;
         durable::replace(&self.path, &bytes).map_err(failed)?;
         self.newest = tree;
         Ok(())
@@ -122,7 +122,7 @@ impl SignedTreeFile {
 }
 
 fn parse(bytes: &[u8]) -> Option<SignedTree> {
-    let record: Record = serde_json::from_slice(bytes).ok()?;
+    let record: SignedTreeRecord = serde_json::from_slice(bytes).ok()?;
     let root = Hash::from_slice(&hex::decode(&record.root).ok()?)?;
     (record.check == check(record.size, &record.root)).then_some(SignedTree { size: TreeSize(record.size), root })
 }

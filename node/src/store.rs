@@ -34,39 +34,39 @@ use arc_swap::{ArcSwap, ArcSwapOption};
 use proofline_ledger::limits::APPLY_VERSION;
 use tokio::sync::watch;
 
-pub(crate) use self::restoring::Restoring;
+pub(crate) use self::restoring::RestoreTarget;
 pub use self::{
-    arrivals::Arrivals,
-    database::{Frozen, StateDb, Successor},
+    arrivals::ReceivedFiles,
+    database::{FrozenState, StateDb, Successor},
     ended::{EndedLog, EndedLogs},
     error::StoreError,
-    position::Position,
+    position::AppliedPosition,
     snapshot::{SnapshotFile, SnapshotFiles, StoredSnapshot},
     writer::StateWriter,
 };
 use self::{
     database::Caches,
     directory::Directory,
-    lending::Lending,
-    pointer::{Numbers, Pointer},
+    lending::SnapshotLeases,
+    pointer::{DirectoryCounter, StatePointer},
 };
 use crate::data_dir::DataDir;
 
 /// How long a snapshot may take to be installed after Raft decided on it.
-const INSTALLED_WITHIN: Duration = Duration::from_secs(120);
+const INSTALL_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Shares the state with readers. Clones are cheap; a view taken before a snapshot was installed stays valid after it.
 #[derive(Clone, Debug)]
 pub struct StateStore {
     current: Arc<ArcSwap<StateDb>>,
     snapshot: Arc<ArcSwapOption<StoredSnapshot>>,
-    numbers: Arc<Numbers>,
+    numbers: Arc<DirectoryCounter>,
     caches: Caches,
     /// Woken when a snapshot was installed.
     installed: Arc<(Mutex<()>, Condvar)>,
-    lending: Arc<Lending>,
+    lending: Arc<SnapshotLeases>,
     ended: EndedLogs,
-    arrivals: Arrivals,
+    arrivals: ReceivedFiles,
     root: PathBuf,
 }
 
@@ -78,17 +78,17 @@ impl StateStore {
     /// [`StoreError`] when the state is damaged or not accessible.
     pub fn open(dir: &DataDir) -> Result<(Self, StateWriter), StoreError> {
         let root = dir.state();
-        let pointer = Pointer::read(&root)?;
+        let pointer = StatePointer::read(&root)?;
         if let Some(later) = pointer.apply_version.filter(|version| *version > APPLY_VERSION) {
             return Err(StoreError::LaterVersion(later));
         }
-        let numbers = Numbers::clean(&root, &pointer)?;
+        let numbers = DirectoryCounter::clean(&root, &pointer)?;
         let caches = Caches::new();
-        let directory = Arc::new(Directory::kept(pointer.database_path(&root)));
+        let directory = Arc::new(Directory::persistent(pointer.database_path(&root)));
         let current = Arc::new(StateDb::open(directory, &caches)?);
         let snapshot = match pointer.snapshot {
             Some(number) => {
-                let directory = Arc::new(Directory::kept(Pointer::snapshot_name(&root, number)));
+                let directory = Arc::new(Directory::persistent(StatePointer::snapshot_name(&root, number)));
                 Some(Arc::new(StoredSnapshot::load(number, directory)?))
             }
             None => None,
@@ -98,7 +98,7 @@ impl StateStore {
             current: Arc::new(ArcSwap::new(current)),
             snapshot: Arc::new(ArcSwapOption::new(snapshot)),
             numbers: Arc::new(numbers),
-            arrivals: Arrivals::new(dir.root().join("arriving")),
+            arrivals: ReceivedFiles::new(dir.root().join("arriving")),
             ended: EndedLogs::new(dir.logs(), caches.apart()),
             caches,
             installed: Arc::default(),
@@ -122,7 +122,7 @@ impl StateStore {
 
     /// Returns the files of a snapshot that arrived before its transfer broke off.
     #[must_use]
-    pub fn arrivals(&self) -> &Arrivals {
+    pub fn arrivals(&self) -> &ReceivedFiles {
         &self.arrivals
     }
 
@@ -139,7 +139,7 @@ impl StateStore {
 
     /// Copies this state to an empty data directory on the same file system. Files are hard-linked, so it takes hardly any space.
     pub(crate) fn copy_to(&self, dir: &DataDir) -> Result<(), StoreError> {
-        self.view().checkpoint(&Pointer::read(&dir.state())?.database_path(&dir.state()))
+        self.view().checkpoint(&StatePointer::read(&dir.state())?.database_path(&dir.state()))
     }
 
     /// Returns the newest snapshot.
@@ -150,7 +150,7 @@ impl StateStore {
 
     /// Leases the newest snapshot for sending to another node. It counts as in transfer until its files are dropped.
     #[must_use]
-    pub fn lend_snapshot(&self) -> Option<StoredSnapshot> {
+    pub fn lease_snapshot(&self) -> Option<StoredSnapshot> {
         let stored = self.snapshot()?;
         let end = stored.meta.last_log_id.map_or(0, |last| last.index);
         Some(StoredSnapshot { files: stored.files.lent(self.lending.lend(end)), ..StoredSnapshot::clone(&stored) })
@@ -158,7 +158,7 @@ impl StateStore {
 
     /// Returns the last Raft index of the oldest snapshot in transfer.
     #[must_use]
-    pub fn oldest_lent(&self) -> Option<u64> {
+    pub fn oldest_leased(&self) -> Option<u64> {
         self.lending.oldest()
     }
 
@@ -187,7 +187,7 @@ impl StateStore {
     /// [`StoreError`] when the flush fails, or nothing was installed for two minutes.
     pub fn flush_through(&self, index: u64) -> Result<(), StoreError> {
         let (installs, installed) = &*self.installed;
-        let until = Instant::now() + INSTALLED_WITHIN;
+        let until = Instant::now() + INSTALL_TIMEOUT;
         let mut held = installs.lock().unwrap_or_else(PoisonError::into_inner);
         while self.view().position()?.applied.is_none_or(|at| at.index < index) {
             let left = until.saturating_duration_since(Instant::now());
@@ -215,7 +215,7 @@ impl StateStore {
     /// # Errors
     /// [`StoreError`] when the directory cannot be created.
     pub fn incoming(&self) -> Result<SnapshotFiles, StoreError> {
-        let directory = Directory::passing(self.root.join(format!("incoming-{}", self.numbers.next())));
+        let directory = Directory::temporary(self.root.join(format!("incoming-{}", self.numbers.next())));
         directory.create()?;
         Ok(SnapshotFiles::new(Arc::new(directory)).arriving(self.arrivals.clone()))
     }
@@ -229,7 +229,7 @@ impl StateStore {
     /// [`StoreError`] when the files cannot be written.
     pub fn build_snapshot(&self) -> Result<StoredSnapshot, StoreError> {
         let number = self.numbers.next();
-        let directory = Directory::passing(Pointer::snapshot_name(&self.root, number));
+        let directory = Directory::temporary(StatePointer::snapshot_name(&self.root, number));
         self.view().checkpoint(directory.path())?;
         directory.sync()?;
         StoredSnapshot::load(number, Arc::new(directory))

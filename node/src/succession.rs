@@ -9,23 +9,23 @@ use zeroize::Zeroizing;
 
 use crate::{
     clock::unix_ns,
-    context::{Context, Preparation},
-    replica::{ApplyError, Tallying},
+    context::{NodeContext, SuccessorPreparation},
+    replica::{ApplyError, TallyHandle},
     shared_keys,
 };
 
 /// How long a node stays ready after the last request: the lifetime of a signed command.
-const READY_FOR: Duration = Duration::from_hours(24);
+const READY_TTL: Duration = Duration::from_hours(24);
 /// Chunks of rows that the end of a log may still have to hash.
 const CHUNKS_LEFT_MAX: usize = 1_024;
 /// Entries that the last state commitment may still have to index.
 const UNINDEXED_MAX: u64 = 200_000;
 /// How long a ready node batches changed rows before rehashing: most change repeatedly.
-const GATHERED_FOR: Duration = Duration::from_millis(250);
-const ANSWER_WITHIN: Duration = Duration::from_secs(1);
-const TIDIED_EVERY: Duration = Duration::from_secs(2);
+const TALLY_INTERVAL: Duration = Duration::from_millis(250);
+const PEER_TIMEOUT: Duration = Duration::from_secs(1);
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(2);
 
-impl Context {
+impl NodeContext {
     /// Gets ready for a successor with this key, and says what is still missing.
     pub(crate) async fn prepare_log(&self, log_public_key: &[u8]) -> Readiness {
         let not_ready = |problem: &str, working| Readiness { name: String::new(), problem: problem.to_owned(), working };
@@ -34,11 +34,11 @@ impl Context {
         }
         let size = self.progress.borrow().tree_size;
         self.preparation.send_modify(|it| {
-            it.is_tallied &= it.asked.is_some_and(|(log, _)| log == size.log());
-            it.asked = Some((size.log(), Instant::now()));
+            it.is_tallied &= it.requested.is_some_and(|(log, _)| log == size.log());
+            it.requested = Some((size.log(), Instant::now()));
         });
         let mut preparation = self.preparation.subscribe();
-        if tokio::time::timeout(ANSWER_WITHIN, preparation.wait_for(|it| it.is_tallied)).await.is_err() {
+        if tokio::time::timeout(PEER_TIMEOUT, preparation.wait_for(|it| it.is_tallied)).await.is_err() {
             return not_ready("it is hashing the rows that the next log inherits", true);
         }
         if size.0.saturating_sub(self.confirmed.borrow().size.max(size.start()).0) > UNINDEXED_MAX {
@@ -58,13 +58,13 @@ impl Context {
         }
         let signed = shared_keys::request(&self.node_key, &self.origin, own, unix_ns());
         let request = GetSharedKeysRequest { log_public_key: public_key.to_vec(), ..signed };
-        let ask = |node| tokio::time::timeout(ANSWER_WITHIN, self.peers.shared_keys(node, request.clone()));
+        let ask = |node| tokio::time::timeout(PEER_TIMEOUT, self.peers.shared_keys(node, request.clone()));
         let mut answers: FuturesUnordered<_> = self.peers.members().into_keys().filter(|node| *node != own).map(ask).collect();
         while let Some(answer) = answers.next().await {
             let Ok(Ok(given)) = answer else { continue };
             let key = SigningKey::from_pkcs8_der(&Zeroizing::new(given.log_key)).ok();
             let Some(key) = key.filter(|key| key.verifying_key().as_bytes() == public_key) else { continue };
-            let kept = tokio::task::spawn_blocking(move || files.keep(&key).map(|()| key)).await.unwrap_or_else(|error| Err(error.into()));
+            let kept = tokio::task::spawn_blocking(move || files.store(&key).map(|()| key)).await.unwrap_or_else(|error| Err(error.into()));
             return kept.map_err(|error| format!("cannot write the log key: {error}"));
         }
         Err(format!("no member that answers has the log key {}", hex::encode(public_key)))
@@ -72,16 +72,17 @@ impl Context {
 }
 
 /// Keeps the inherited rows hashed while the end of the log is being prepared. Ends with the apply thread.
-pub(crate) async fn keep_tally(context: Context, tallying: Tallying) -> Result<(), ApplyError> {
+pub(crate) async fn keep_tally(context: NodeContext, tallying: TallyHandle) -> Result<(), ApplyError> {
     let mut preparation = context.preparation.subscribe();
-    let is_wanted = |it: &Preparation| it.asked.is_some_and(|(log, at)| log == context.state.view().log() && at.elapsed() < READY_FOR);
+    let is_wanted =
+        |it: &SuccessorPreparation| it.requested.is_some_and(|(log, at)| log == context.state.view().log() && at.elapsed() < READY_TTL);
     let tell = |now| context.preparation.send_if_modified(|it| std::mem::replace(&mut it.is_tallied, now) != now);
     while preparation.wait_for(is_wanted).await.is_ok() {
         while is_wanted(&preparation.borrow()) {
             let behind = tallying.advance().await?;
             tell(behind.is_some_and(|chunks| chunks <= CHUNKS_LEFT_MAX));
             if behind.is_some_and(|chunks| chunks <= CHUNKS_LEFT_MAX / 2) {
-                tokio::time::sleep(GATHERED_FOR).await;
+                tokio::time::sleep(TALLY_INTERVAL).await;
             }
         }
         tell(false);
@@ -91,7 +92,7 @@ pub(crate) async fn keep_tally(context: Context, tallying: Tallying) -> Result<(
 }
 
 /// Fetches the newest log's key if this node missed it, finishes ended logs, and closes those that were moved away.
-pub(crate) async fn tidy(context: Context) {
+pub(crate) async fn maintain_ended_logs(context: NodeContext) {
     let (mut progress, mut told) = (context.progress.clone(), Ok(()));
     loop {
         let (state, ended) = (context.state.view(), context.state.ended().clone());
@@ -107,14 +108,14 @@ pub(crate) async fn tidy(context: Context) {
             }
             told = now;
         }
-        if let Ok(Err(_)) = tokio::time::timeout(TIDIED_EVERY, progress.wait_for(|now| now.tree_size.log() > log)).await {
+        if let Ok(Err(_)) = tokio::time::timeout(MAINTENANCE_INTERVAL, progress.wait_for(|now| now.tree_size.log() > log)).await {
             return;
         }
     }
 }
 
 /// Frees the disk space that entries of ended logs take in the state.
-pub(crate) async fn sweep(context: Context) {
+pub(crate) async fn sweep(context: NodeContext) {
     let mut progress = context.progress.clone();
     loop {
         let (installed, state) = (progress.borrow().installed, context.state.view());

@@ -11,16 +11,16 @@ use proofline_proto::{
     v1::{self, logs_client::LogsClient},
 };
 
-use crate::{context::Context, failure::Failure, member::Member, tls::Transport};
+use crate::{context::NodeContext, failure::Failure, member::Member, tls::Transport};
 
-const ANSWER_WITHIN: Duration = Duration::from_secs(1);
-const ASKED_EVERY: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Returns the logs that ended with a loss, according to the members that respond in time.
 pub(crate) async fn losses(transport: &Transport, members: Vec<Member>) -> Vec<v1::Predecessor> {
     let ask = |member: Member| async move {
         let mut client = LogsClient::new(transport.channel_for_clients(&member).ok()?);
-        Some(tokio::time::timeout(ANSWER_WITHIN, client.list_logs(v1::ListLogsRequest {})).await.ok()?.ok()?.into_inner().logs)
+        Some(tokio::time::timeout(REQUEST_TIMEOUT, client.list_logs(v1::ListLogsRequest {})).await.ok()?.ok()?.into_inner().logs)
     };
     let answers = futures::future::join_all(members.into_iter().map(ask)).await;
     answers.into_iter().flatten().flatten().filter_map(|log| log.end).filter(|end| end.loss().is_some()).collect()
@@ -42,9 +42,9 @@ fn is_ordered(state: &impl Store, order: &v1::SignedCommand) -> Option<()> {
 }
 
 /// Polls the members that this node cannot reach as peers.
-pub(crate) async fn watch(context: Context, transport: Transport) {
+pub(crate) async fn watch(context: NodeContext, transport: Transport) {
     loop {
-        tokio::time::sleep(ASKED_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         let mut members = context.peers.members();
         let unreached = context.neighbours.borrow().unreached.iter().filter_map(|it| members.remove(&it.node_id)).collect();
         let losses = losses(&transport, unreached).await;

@@ -19,10 +19,10 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::{Code, Status};
 
 use crate::{
-    access::{Caller, Rpc, Scope},
+    access::{Caller, Rpc, TenantScope},
     archive::number_path,
     outlets,
-    rpc::{Api, Desk, PURPOSE, Reading},
+    rpc::{Api, LogRouter, OpenLog, PURPOSE},
     store::StateDb,
 };
 
@@ -39,83 +39,84 @@ const PRIVATE: &str = "private, max-age=3600";
 /// Concurrency limit for this listener's reads of the store.
 const READS_MAX: usize = 8;
 /// How long a request waits for a read permit.
-const READ_WITHIN: Duration = Duration::from_millis(250);
+const PERMIT_TIMEOUT: Duration = Duration::from_millis(250);
 /// The `Retry-After` value, in seconds.
-const AGAIN_S: &str = "1";
+const RETRY_AFTER_S: &str = "1";
 
 /// The cached partial tile at level 0. Its hashes never change; new ones are only appended.
 #[derive(Debug)]
-struct Edge {
+struct PartialTile {
     number: u64,
     bytes: Vec<u8>,
 }
 
 /// What all requests of this listener share.
 #[derive(Clone, Debug)]
-struct Shared {
+struct TileReadState {
     reads: Arc<Semaphore>,
-    edge: Arc<ArcSwapOption<Edge>>,
+    edge: Arc<ArcSwapOption<PartialTile>>,
 }
 
-impl Shared {
+impl TileReadState {
     fn new(reads: usize) -> Self {
         Self { reads: Arc::new(Semaphore::new(reads)), edge: Arc::default() }
     }
 
     /// Acquires a read permit, with a timeout.
-    async fn turn(&self) -> Result<OwnedSemaphorePermit, Response> {
-        let turn = tokio::time::timeout(READ_WITHIN, Arc::clone(&self.reads).acquire_owned()).await;
+    async fn acquire_permit(&self) -> Result<OwnedSemaphorePermit, Response> {
+        let turn = tokio::time::timeout(PERMIT_TIMEOUT, Arc::clone(&self.reads).acquire_owned()).await;
         turn.ok().and_then(Result::ok).ok_or_else(|| {
-            (StatusCode::SERVICE_UNAVAILABLE, [(header::RETRY_AFTER, AGAIN_S)], "too many reads at once: try again later\n").into_response()
+            (StatusCode::SERVICE_UNAVAILABLE, [(header::RETRY_AFTER, RETRY_AFTER_S)], "too many reads at once: try again later\n")
+                .into_response()
         })
     }
 
     /// Returns the partial tile from the cache, if it was read at this width or a greater one.
-    fn known(&self, level: u8, name: TileName) -> Option<Vec<u8>> {
+    fn cached(&self, level: u8, name: TileName) -> Option<Vec<u8>> {
         let edge = self.edge.load();
         let edge = edge.as_deref().filter(|edge| level == 0 && edge.number == name.number)?;
         edge.bytes.get(..name.bytes()).map(<[u8]>::to_vec)
     }
 
-    fn remember(&self, level: u8, number: u64, bytes: &[u8]) {
+    fn cache(&self, level: u8, number: u64, bytes: &[u8]) {
         let newest = self.edge.load().as_deref().map_or(0, |edge| edge.number);
         if level == 0 && number >= newest && !bytes.is_empty() && bytes.len() < HASH_BYTES * TILE_HASHES {
-            self.edge.store(Some(Arc::new(Edge { number, bytes: bytes.to_vec() })));
+            self.edge.store(Some(Arc::new(PartialTile { number, bytes: bytes.to_vec() })));
         }
     }
 }
 
 #[derive(Clone)]
-struct Tiles {
+struct TileService {
     api: Api,
-    shared: Shared,
+    shared: TileReadState,
 }
 
-impl FromRef<Tiles> for Api {
-    fn from_ref(tiles: &Tiles) -> Self {
+impl FromRef<TileService> for Api {
+    fn from_ref(tiles: &TileService) -> Self {
         tiles.api.clone()
     }
 }
 
 /// Builds the routes of the tile listener. `Option<Caller>` comes from the listener, and is `None` without a client certificate.
 pub fn routes(api: Api) -> Router {
-    let shared = Shared::new(READS_MAX);
-    let logs = log_routes(Desk::Node(Arc::new(api.clone())), shared.clone());
+    let shared = TileReadState::new(READS_MAX);
+    let logs = log_routes(LogRouter::Node(Arc::new(api.clone())), shared.clone());
     Router::new()
         .route("/metrics", get(metrics))
         .route("/.well-known/ssf-configuration", get(transmitter))
         .route("/jwks.json", get(key_set))
         .route("/readyz", get(ready))
-        .with_state(Tiles { api, shared })
+        .with_state(TileService { api, shared })
         .merge(logs)
 }
 
 /// Makes the routes of a server of one ended log.
-pub(crate) fn routes_of(router: Desk) -> Router {
-    log_routes(router, Shared::new(READS_MAX))
+pub(crate) fn routes_of(router: LogRouter) -> Router {
+    log_routes(router, TileReadState::new(READS_MAX))
 }
 
-fn log_routes(router: Desk, shared: Shared) -> Router {
+fn log_routes(router: LogRouter, shared: TileReadState) -> Router {
     let of_one = Router::new()
         .route("/checkpoint", get(checkpoint))
         .route("/tile/entries/{*path}", get(bundle))
@@ -126,15 +127,15 @@ fn log_routes(router: Desk, shared: Shared) -> Router {
 /// The parts of a path.
 #[derive(Default, serde::Deserialize)]
 #[serde(default)]
-struct Asked {
+struct TilePathParams {
     log: Option<u32>,
     level: String,
     path: String,
 }
 
-impl Asked {
+impl TilePathParams {
     /// A path without a number means the first log for ever: caches keep its tiles.
-    async fn open(&self, router: &Desk, caller: Option<&Caller>) -> Result<Reading, Response> {
+    async fn open(&self, router: &LogRouter, caller: Option<&Caller>) -> Result<OpenLog, Response> {
         router.open(self.log.or(Some(0)), caller).await.map_err(|status| refused(&status))
     }
 }
@@ -150,8 +151,8 @@ async fn transmitter(State(api): State<Api>) -> Response {
     }
 }
 
-async fn key_set(State(tiles): State<Tiles>) -> Response {
-    let turn = match tiles.shared.turn().await {
+async fn key_set(State(tiles): State<TileService>) -> Response {
+    let turn = match tiles.shared.acquire_permit().await {
         Ok(turn) => turn,
         Err(busy) => return busy,
     };
@@ -175,7 +176,10 @@ async fn ready(State(api): State<Api>) -> Response {
     }
 }
 
-async fn checkpoint(State((router, _)): State<(Desk, Shared)>, Path(params): Path<Asked>) -> Result<Response, Response> {
+async fn checkpoint(
+    State((router, _)): State<(LogRouter, TileReadState)>,
+    Path(params): Path<TilePathParams>,
+) -> Result<Response, Response> {
     Ok(match params.open(&router, None).await?.note().map_err(|status| refused(&status))? {
         Some(note) => ([(header::CONTENT_TYPE, "text/plain; charset=utf-8"), (header::CACHE_CONTROL, SECONDS)], note).into_response(),
         None => (StatusCode::NOT_FOUND, "no checkpoint is published yet\n").into_response(),
@@ -215,19 +219,22 @@ impl TileName {
     }
 }
 
-async fn tile(State((router, shared)): State<(Desk, Shared)>, Path(params): Path<Asked>) -> Result<Response, Response> {
+async fn tile(
+    State((router, shared)): State<(LogRouter, TileReadState)>,
+    Path(params): Path<TilePathParams>,
+) -> Result<Response, Response> {
     let level: Option<u8> = params.level.parse().ok().filter(|it: &u8| *it < 64 && it.to_string() == params.level);
     let (level, name) = level.zip(TileName::parse(&params.path)).ok_or_else(not_a_tile)?;
     // The cache key is the tile's number across all logs.
     let number = logs::first(params.log.unwrap_or(0)) / WIDTH + name.number.min(logs::SPAN / WIDTH - 1);
-    if let Some(known) = shared.known(level, TileName { number, ..name }) {
+    if let Some(known) = shared.cached(level, TileName { number, ..name }) {
         return Ok(serve(Ok(Some(known)), IMMUTABLE));
     }
-    let turn = shared.turn().await?;
+    let turn = shared.acquire_permit().await?;
     let log = params.open(&router, None).await?;
     let read = log.read_published(move |state, size| {
         let bytes: Vec<u8> = LogTree::new(state, size).tile(level, name.number)?.iter().flat_map(|hash| hash.0).collect();
-        shared.remember(level, number, &bytes);
+        shared.cache(level, number, &bytes);
         // The read holds the permit, not the request, so a caller cannot free it by disconnecting.
         drop(turn);
         Ok(bytes.get(..name.bytes()).map(<[u8]>::to_vec))
@@ -236,18 +243,18 @@ async fn tile(State((router, shared)): State<(Desk, Shared)>, Path(params): Path
 }
 
 async fn bundle(
-    State((router, shared)): State<(Desk, Shared)>,
+    State((router, shared)): State<(LogRouter, TileReadState)>,
     Extension(caller): Extension<Option<Caller>>,
     headers: HeaderMap,
-    Path(params): Path<Asked>,
+    Path(params): Path<TilePathParams>,
 ) -> Result<Response, Response> {
     let name = TileName::parse(&params.path).ok_or_else(not_a_tile)?;
     let nobody = || (StatusCode::UNAUTHORIZED, "entry bundles require the client certificate of an auditor\n").into_response();
     let caller = caller.ok_or_else(nobody)?;
     let log = params.open(&router, Some(&caller)).await?;
-    log.check_role(&caller, Rpc::EntryBundle, Scope::Everything).map_err(|status| refused(&status))?;
-    log.reads_log(&caller, headers.get(PURPOSE).map_or(&[], |given| given.as_bytes())).await.map_err(|status| refused(&status))?;
-    let turn = shared.turn().await?;
+    log.check_role(&caller, Rpc::EntryBundle, TenantScope::Everything).map_err(|status| refused(&status))?;
+    log.record_read(&caller, headers.get(PURPOSE).map_or(&[], |given| given.as_bytes())).await.map_err(|status| refused(&status))?;
+    let turn = shared.acquire_permit().await?;
     let read = log.read_published(move |state, size| {
         let framed = read_bundle(state, size, name);
         drop(turn);
@@ -327,13 +334,13 @@ mod tests {
 
     #[tokio::test]
     async fn more_reads_than_may_run_are_asked_to_come_again() {
-        let shared = Shared::new(1);
-        let turn = shared.turn().await.unwrap();
-        let busy = shared.turn().await.unwrap_err();
+        let shared = TileReadState::new(1);
+        let turn = shared.acquire_permit().await.unwrap();
+        let busy = shared.acquire_permit().await.unwrap_err();
         assert_eq!(busy.status(), StatusCode::SERVICE_UNAVAILABLE);
-        assert_eq!(busy.headers()[header::RETRY_AFTER], AGAIN_S);
+        assert_eq!(busy.headers()[header::RETRY_AFTER], RETRY_AFTER_S);
         drop(turn);
-        drop(shared.turn().await.unwrap());
+        drop(shared.acquire_permit().await.unwrap());
     }
 
     #[test]
@@ -346,20 +353,20 @@ mod tests {
 
     #[test]
     fn the_edge_is_known_up_to_the_width_at_which_it_was_read() {
-        let shared = Shared::new(1);
+        let shared = TileReadState::new(1);
         let named = |number, width| TileName { number, width };
-        shared.remember(0, 7, &[1; 5 * HASH_BYTES]);
-        assert_eq!(shared.known(0, named(7, 5)), Some(vec![1; 5 * HASH_BYTES]));
-        assert_eq!(shared.known(0, named(7, 2)), Some(vec![1; 2 * HASH_BYTES]));
+        shared.cache(0, 7, &[1; 5 * HASH_BYTES]);
+        assert_eq!(shared.cached(0, named(7, 5)), Some(vec![1; 5 * HASH_BYTES]));
+        assert_eq!(shared.cached(0, named(7, 2)), Some(vec![1; 2 * HASH_BYTES]));
         for other in [named(7, 6), named(7, WIDTH), named(6, 5), named(8, 5)] {
-            assert_eq!(shared.known(0, other), None, "{other:?}");
+            assert_eq!(shared.cached(0, other), None, "{other:?}");
         }
-        assert_eq!(shared.known(1, named(7, 5)), None);
+        assert_eq!(shared.cached(1, named(7, 5)), None);
         // An older tile, and a full one, are rows of their own.
-        shared.remember(0, 6, &[2; 5 * HASH_BYTES]);
-        shared.remember(0, 8, &[2; TILE_HASHES * HASH_BYTES]);
+        shared.cache(0, 6, &[2; 5 * HASH_BYTES]);
+        shared.cache(0, 8, &[2; TILE_HASHES * HASH_BYTES]);
         // A tile beyond the log is not cached.
-        shared.remember(0, 9, &[]);
-        assert!(shared.known(0, named(7, 5)).is_some());
+        shared.cache(0, 9, &[]);
+        assert!(shared.cached(0, named(7, 5)).is_some());
     }
 }

@@ -16,12 +16,12 @@ mod spiffe;
 mod transport;
 mod verifier;
 
-pub(crate) use self::credentials::{ShownBy, certificates};
+pub(crate) use self::credentials::{CertificateUsage, certificates};
 pub use self::{
     connection::{Caller, Channel, Connection},
     credentials::{Credentials, CredentialsError, TlsFiles},
     listener::{ListenError, Security, incoming},
-    room::Room,
+    room::ConnectionLimiter,
     spiffe::{SpiffeError, SpiffeId},
     transport::{AddressError, Transport},
 };

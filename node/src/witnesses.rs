@@ -18,21 +18,21 @@ use thiserror::Error;
 
 use crate::{
     metrics::Metrics,
-    outlets::Plaintext,
-    post::{Answer, Message, NoAnswer, Post},
+    outlets::PlaintextPolicy,
+    post::{HttpClient, HttpError, HttpRequest, HttpResponse},
     signed_tree::SignedTree,
     store::StateDb,
 };
 
 /// Timeout for one request.
-const WITHIN: Duration = Duration::from_secs(1);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// Backoff after the first failure; it doubles with each further one.
-const PAUSE: Duration = Duration::from_secs(1);
+const BACKOFF_MIN: Duration = Duration::from_secs(1);
 /// A response that takes longer is slow.
 const SLOW: Duration = Duration::from_millis(500);
 /// Backoff after a slow cosignature.
-const PAUSE_IF_SLOW: Duration = Duration::from_secs(5);
-const PAUSE_MAX: Duration = Duration::from_secs(64);
+const BACKOFF_IF_SLOW: Duration = Duration::from_secs(5);
+const BACKOFF_MAX: Duration = Duration::from_secs(64);
 /// Witnesses of one node.
 pub const WITNESSES_MAX: usize = 8;
 
@@ -88,7 +88,7 @@ impl Witness {
     ///
     /// # Errors
     /// [`WitnessError`].
-    pub fn of(entries: &[WitnessEntry], plaintext: Plaintext) -> Result<Vec<Self>, WitnessError> {
+    pub fn of(entries: &[WitnessEntry], plaintext: PlaintextPolicy) -> Result<Vec<Self>, WitnessError> {
         if entries.len() > WITNESSES_MAX {
             return Err(WitnessError::TooMany);
         }
@@ -103,14 +103,14 @@ impl Witness {
         Ok(witnesses)
     }
 
-    fn new(entry: &WitnessEntry, plaintext: Plaintext) -> Result<Self, WitnessError> {
+    fn new(entry: &WitnessEntry, plaintext: PlaintextPolicy) -> Result<Self, WitnessError> {
         let key = VerifierKey::parse(&entry.key).map_err(|source| WitnessError::Key { key: entry.key.clone(), source })?;
         if key.signature_type() != SignatureType::CosignatureV1 {
             return Err(WitnessError::KeyType(key.name().to_string()));
         }
         let endpoint = format!("{}/add-checkpoint", entry.url.trim_end_matches('/'));
         match (Endpoint::parse(&endpoint).map(|it| it.scheme), plaintext) {
-            (Some(Scheme::Https), _) | (Some(Scheme::HttpLoopback), Plaintext::Loopback) => Ok(Self { key, endpoint }),
+            (Some(Scheme::Https), _) | (Some(Scheme::HttpLoopback), PlaintextPolicy::Loopback) => Ok(Self { key, endpoint }),
             (Some(Scheme::HttpLoopback) | None, _) => Err(WitnessError::Url { name: key.name().to_string(), url: entry.url.clone() }),
         }
     }
@@ -118,33 +118,33 @@ impl Witness {
 
 /// In-memory state of a witness, relearned from its responses after a restart.
 #[derive(Clone, Copy, Debug)]
-struct Known {
+struct WitnessState {
     /// The tree size that it last cosigned or reported.
     size: TreeSize,
     failures: u32,
     /// No requests are sent until then.
-    resting_until: Instant,
+    backoff_until: Instant,
 }
 
-impl Known {
+impl WitnessState {
     /// A backoff ends with its log. The witness has just agreed to the successor, whose first checkpoint may stay the only one for long.
-    fn rests(&self, size: TreeSize, now: Instant) -> bool {
-        self.resting_until > now && self.size.log() == size.log()
+    fn is_backing_off(&self, size: TreeSize, now: Instant) -> bool {
+        self.backoff_until > now && self.size.log() == size.log()
     }
 }
 
 /// The client for all witnesses.
 pub struct Witnesses {
-    asked: Vec<(Witness, Mutex<Known>)>,
-    post: Option<Post>,
+    witnesses: Vec<(Witness, Mutex<WitnessState>)>,
+    post: Option<HttpClient>,
     metrics: Arc<Metrics>,
 }
 
 /// Why a witness did not cosign.
 #[derive(Debug, Error)]
-enum NotCosigned {
+enum WitnessCosignError {
     #[error(transparent)]
-    NoAnswer(#[from] NoAnswer),
+    NoAnswer(#[from] HttpError),
     #[error(transparent)]
     Store(#[from] StoreFault),
     #[error("it has cosigned {witness} entries of this log, and there are {here}: this log was set back, or another log has the same name")]
@@ -163,28 +163,29 @@ impl Witnesses {
     /// # Errors
     /// When there are witnesses and no roots to check their certificates with.
     pub fn new(witnesses: Vec<Witness>, metrics: Arc<Metrics>) -> Result<Self, String> {
-        let known = || Known { size: TreeSize(0), failures: 0, resting_until: Instant::now() };
-        let post = if witnesses.is_empty() { None } else { Some(Post::new(None, WITHIN)?.keeping_connections()) };
+        let known = || WitnessState { size: TreeSize(0), failures: 0, backoff_until: Instant::now() };
+        let post = if witnesses.is_empty() { None } else { Some(HttpClient::new(None, REQUEST_TIMEOUT)?.with_keep_alive()) };
         for witness in &witnesses {
             metrics.witnesses.expect(&witness.key.name().to_string());
         }
-        Ok(Self { asked: witnesses.into_iter().map(|it| (it, Mutex::new(known()))).collect(), post, metrics })
+        Ok(Self { witnesses: witnesses.into_iter().map(|it| (it, Mutex::new(known()))).collect(), post, metrics })
     }
 
     /// Asks all witnesses that are not in backoff, concurrently, and returns the cosignatures that arrive and verify.
     pub async fn cosign(&self, state: &StateDb, tree: SignedTree, note: &SignedNote) -> Vec<NoteSignature> {
-        let asked = self.asked.iter().map(|(witness, known)| self.ask(witness, known, state, tree, note));
+        let asked = self.witnesses.iter().map(|(witness, known)| self.ask(witness, known, state, tree, note));
         futures::future::join_all(asked).await.into_iter().flatten().collect()
     }
 
     /// Finds out whether each witness knows a log, by offering it the checkpoint of the empty tree. Returns names and problems.
     pub(crate) async fn know(&self, empty: &SignedNote) -> Vec<(String, Result<(), String>)> {
         self.each(|post, witness| async move {
-            let message = Message { endpoint: witness.endpoint.clone(), headers: Vec::new(), body: format!("old 0\n\n{}", empty.encode()) };
+            let message =
+                HttpRequest { endpoint: witness.endpoint.clone(), headers: Vec::new(), body: format!("old 0\n\n{}", empty.encode()) };
             let answer = post.send(&message, |_| true).await?;
             match answer.status {
                 200 => signature(witness, empty, answer.body.as_ref()).map(drop),
-                status => Err(NotCosigned::Refused { status, reason: reason(&answer) }),
+                status => Err(WitnessCosignError::Refused { status, reason: reason(&answer) }),
             }
         })
         .await
@@ -197,33 +198,33 @@ impl Witnesses {
             let answer = post.get(format!("{}{log}/checkpoint", witness.endpoint.trim_end_matches("add-checkpoint"))).await?;
             match (answer.status, &answer.body) {
                 (200, Some(note)) => Ok(note.to_vec()),
-                (status, _) => Err(NotCosigned::Refused { status, reason: reason(&answer) }),
+                (status, _) => Err(WitnessCosignError::Refused { status, reason: reason(&answer) }),
             }
         })
         .await
     }
 
-    async fn each<'a, T, F>(&'a self, ask: impl Fn(&'a Post, &'a Witness) -> F) -> Vec<(String, Result<T, String>)>
+    async fn each<'a, T, F>(&'a self, ask: impl Fn(&'a HttpClient, &'a Witness) -> F) -> Vec<(String, Result<T, String>)>
     where
-        F: Future<Output = Result<T, NotCosigned>>,
+        F: Future<Output = Result<T, WitnessCosignError>>,
     {
         let Some(post) = &self.post else { return Vec::new() };
-        let answers = futures::future::join_all(self.asked.iter().map(|(witness, _)| ask(post, witness))).await;
-        let names = self.asked.iter().map(|(witness, _)| witness.key.name().to_string());
+        let answers = futures::future::join_all(self.witnesses.iter().map(|(witness, _)| ask(post, witness))).await;
+        let names = self.witnesses.iter().map(|(witness, _)| witness.key.name().to_string());
         names.zip(answers.into_iter().map(|answer| answer.map_err(|error| error.to_string()))).collect()
     }
 
     async fn ask(
         &self,
         witness: &Witness,
-        known: &Mutex<Known>,
+        known: &Mutex<WitnessState>,
         state: &StateDb,
         tree: SignedTree,
         note: &SignedNote,
     ) -> Option<NoteSignature> {
         let mut now = *known.lock().unwrap_or_else(PoisonError::into_inner);
         // The last checkpoint of a log has no later one that could make up for it.
-        if now.rests(tree.size, Instant::now()) && !is_last(state, tree) {
+        if now.is_backing_off(tree.size, Instant::now()) && !is_last(state, tree) {
             return None;
         }
         let name = witness.key.name().to_string();
@@ -237,19 +238,19 @@ impl Witnesses {
                 (now.size, now.failures) = (tree.size, 0);
                 if began.elapsed() > SLOW {
                     // A checkpoint waits for the slowest witness, so a slow one gets only some checkpoints.
-                    now.resting_until = Instant::now() + PAUSE_IF_SLOW;
+                    now.backoff_until = Instant::now() + BACKOFF_IF_SLOW;
                 }
                 Some(signature)
             }
             Err(error) => {
-                if now.failures == 0 || matches!(error, NotCosigned::Ahead { .. }) {
+                if now.failures == 0 || matches!(error, WitnessCosignError::Ahead { .. }) {
                     tracing::error!(witness = name, %error, "a witness did not cosign; checkpoints are published without it");
                 }
-                if matches!(error, NotCosigned::Ahead { .. }) {
+                if matches!(error, WitnessCosignError::Ahead { .. }) {
                     // Start over next time: the size that it reported is unverified, and may be wrong.
                     now.size = tree.size.start();
                 }
-                now.resting_until = Instant::now() + PAUSE.saturating_mul(1 << now.failures.min(6)).min(PAUSE_MAX);
+                now.backoff_until = Instant::now() + BACKOFF_MIN.saturating_mul(1 << now.failures.min(6)).min(BACKOFF_MAX);
                 now.failures = now.failures.saturating_add(1);
                 None
             }
@@ -267,22 +268,22 @@ impl Witnesses {
         state: &StateDb,
         tree: SignedTree,
         note: &SignedNote,
-    ) -> Result<NoteSignature, NotCosigned> {
+    ) -> Result<NoteSignature, WitnessCosignError> {
         *known = tree.size.start().max(*known);
         for _ in 0..2 {
             if *known > tree.size {
-                return Err(NotCosigned::Ahead { witness: *known, here: tree.size });
+                return Err(WitnessCosignError::Ahead { witness: *known, here: tree.size });
             }
             let message = message(witness, *known, state, tree, note)?;
-            let Some(post) = &self.post else { return Err(NotCosigned::Moving) };
+            let Some(post) = &self.post else { return Err(WitnessCosignError::Moving) };
             let answer = post.send(&message, |_| true).await?;
             match (answer.status, size(&answer)) {
                 (200, _) => return signature(witness, note, answer.body.as_ref()),
                 (409, Some(size)) => *known = TreeSize(tree.size.start().0.saturating_add(size.0)),
-                (status, _) => return Err(NotCosigned::Refused { status, reason: reason(&answer) }),
+                (status, _) => return Err(WitnessCosignError::Refused { status, reason: reason(&answer) }),
             }
         }
-        Err(NotCosigned::Moving)
+        Err(WitnessCosignError::Moving)
     }
 }
 
@@ -291,7 +292,7 @@ fn is_last(state: &StateDb, tree: SignedTree) -> bool {
     matches!(newest.and_then(|core| core.body), Some(proofline_proto::v1::entry_core::Body::LogEnded(_)))
 }
 
-fn message(witness: &Witness, old: TreeSize, state: &StateDb, tree: SignedTree, note: &SignedNote) -> Result<Message, StoreFault> {
+fn message(witness: &Witness, old: TreeSize, state: &StateDb, tree: SignedTree, note: &SignedNote) -> Result<HttpRequest, StoreFault> {
     let path = if old.leaves() == 0 || old == tree.size { None } else { LogTree::new(state, tree.size).consistency_path(old)? };
     let mut body = format!("old {}\n", old.leaves());
     for hash in path.unwrap_or_default() {
@@ -299,24 +300,24 @@ fn message(witness: &Witness, old: TreeSize, state: &StateDb, tree: SignedTree, 
     }
     body.push('\n');
     body.push_str(&note.encode());
-    Ok(Message { endpoint: witness.endpoint.clone(), headers: vec![("content-type", "text/plain; charset=utf-8".to_owned())], body })
+    Ok(HttpRequest { endpoint: witness.endpoint.clone(), headers: vec![("content-type", "text/plain; charset=utf-8".to_owned())], body })
 }
 
 /// Parses the witness's tree size from the body of its 409.
-fn size(response: &Answer) -> Option<TreeSize> {
+fn size(response: &HttpResponse) -> Option<TreeSize> {
     let text = std::str::from_utf8(response.body.as_ref()?).ok()?.strip_suffix('\n')?;
     text.parse().ok().filter(|size: &u64| size.to_string() == text).map(TreeSize)
 }
 
 /// Returns the witness's error text, truncated and on one line, for the process log.
-fn reason(response: &Answer) -> String {
+fn reason(response: &HttpResponse) -> String {
     let text = String::from_utf8_lossy(response.body.as_deref().unwrap_or_default()).into_owned();
     text.chars().take(200).map(|it| if it.is_control() { ' ' } else { it }).collect()
 }
 
 /// Extracts the witness's own signature line from its response and verifies it. Other lines are ignored.
-fn signature(witness: &Witness, note: &SignedNote, body: Option<&Bytes>) -> Result<NoteSignature, NotCosigned> {
-    let none = || NotCosigned::NotItsSignature;
+fn signature(witness: &Witness, note: &SignedNote, body: Option<&Bytes>) -> Result<NoteSignature, WitnessCosignError> {
+    let none = || WitnessCosignError::NotItsSignature;
     let lines = std::str::from_utf8(body.ok_or_else(none)?).map_err(|_| none())?;
     let answered = SignedNote::parse(format!("{}\n{lines}", note.text()).as_bytes()).map_err(|_| none())?;
     let is_its_own = |it: &&NoteSignature| it.id == witness.key.id() && it.name == *witness.key.name();
@@ -324,8 +325,8 @@ fn signature(witness: &Witness, note: &SignedNote, body: Option<&Bytes>) -> Resu
     let (time, signature) = line.signature.split_first_chunk::<8>().ok_or_else(none)?;
     let message = cosignature_signed_bytes(u64::from_be_bytes(*time), note.text());
     match signed::check(witness.key.public_key(), &message, signature) {
-        signed::Signed::Authentic => Ok(line.clone()),
-        signed::Signed::Forged => Err(none()),
+        signed::SignatureCheck::Authentic => Ok(line.clone()),
+        signed::SignatureCheck::Forged => Err(none()),
     }
 }
 
@@ -372,9 +373,9 @@ mod tests {
     #[test]
     fn a_witness_that_rests_is_asked_for_the_first_checkpoint_of_a_successor() {
         let now = Instant::now();
-        let known = Known { size: TreeSize(7), failures: 1, resting_until: now + PAUSE };
-        assert!(known.rests(TreeSize(8), now) && !known.rests(TreeSize(8), now + PAUSE));
-        assert!(!known.rests(TreeSize(proofline_proto::logs::first(1) + 1), now));
+        let known = WitnessState { size: TreeSize(7), failures: 1, backoff_until: now + BACKOFF_MIN };
+        assert!(known.is_backing_off(TreeSize(8), now) && !known.is_backing_off(TreeSize(8), now + BACKOFF_MIN));
+        assert!(!known.is_backing_off(TreeSize(proofline_proto::logs::first(1) + 1), now));
     }
 
     #[test]
@@ -390,7 +391,7 @@ mod tests {
 
     #[test]
     fn a_size_is_one_number_on_one_line() {
-        let of = |body: &str| size(&Answer { status: 409, retry_after: None, body: Some(body.to_owned().into()) });
+        let of = |body: &str| size(&HttpResponse { status: 409, retry_after: None, body: Some(body.to_owned().into()) });
         assert_eq!(of("7\n"), Some(TreeSize(7)));
         for wrong in ["", "7", "07\n", "+7\n", "7\n\n", "seven\n", "99999999999999999999999\n"] {
             assert_eq!(of(wrong), None, "{wrong:?}");
@@ -401,16 +402,16 @@ mod tests {
     fn the_configuration_names_each_witness_once_by_a_cosigner_key_and_a_secure_url() {
         let entry = |seed: u8, url: &str| WitnessEntry { key: keys(seed).1.to_string(), url: url.to_owned() };
         let of = |entries: &[WitnessEntry], plaintext| Witness::of(entries, plaintext);
-        let one = of(&[entry(1, "https://witness.example/logs/")], Plaintext::Refused).unwrap();
+        let one = of(&[entry(1, "https://witness.example/logs/")], PlaintextPolicy::Refused).unwrap();
         assert_eq!(one[0].endpoint, "https://witness.example/logs/add-checkpoint");
-        assert!(of(&[entry(1, "http://127.0.0.1:7900")], Plaintext::Loopback).is_ok());
-        assert!(matches!(of(&[entry(1, "http://127.0.0.1:7900")], Plaintext::Refused), Err(WitnessError::Url { .. })));
-        assert!(matches!(of(&[entry(1, "http://witness.example")], Plaintext::Loopback), Err(WitnessError::Url { .. })));
+        assert!(of(&[entry(1, "http://127.0.0.1:7900")], PlaintextPolicy::Loopback).is_ok());
+        assert!(matches!(of(&[entry(1, "http://127.0.0.1:7900")], PlaintextPolicy::Refused), Err(WitnessError::Url { .. })));
+        assert!(matches!(of(&[entry(1, "http://witness.example")], PlaintextPolicy::Loopback), Err(WitnessError::Url { .. })));
         let twice = [entry(1, "https://one.example"), entry(1, "https://other.example")];
-        assert!(matches!(of(&twice, Plaintext::Refused), Err(WitnessError::Twice(_))));
+        assert!(matches!(of(&twice, PlaintextPolicy::Refused), Err(WitnessError::Twice(_))));
         let many: Vec<_> = (1..=9).map(|seed| entry(seed, "https://witness.example")).collect();
-        assert!(matches!(of(&many, Plaintext::Refused), Err(WitnessError::TooMany)));
+        assert!(matches!(of(&many, PlaintextPolicy::Refused), Err(WitnessError::TooMany)));
         let broken = WitnessEntry { key: "witness.example".to_owned(), url: "https://witness.example".to_owned() };
-        assert!(matches!(of(&[broken], Plaintext::Refused), Err(WitnessError::Key { .. })));
+        assert!(matches!(of(&[broken], PlaintextPolicy::Refused), Err(WitnessError::Key { .. })));
     }
 }

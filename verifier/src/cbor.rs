@@ -3,7 +3,7 @@
 
 /// Major types.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Major {
+pub(crate) enum MajorType {
     Unsigned,
     Negative,
     Bytes,
@@ -13,7 +13,7 @@ pub(crate) enum Major {
     Tag,
 }
 
-impl Major {
+impl MajorType {
     fn bits(self) -> u8 {
         let number = match self {
             Self::Unsigned => 0,
@@ -38,7 +38,7 @@ pub(crate) struct CborWriter {
 
 impl CborWriter {
     /// Writes an item's head: its major type and its argument in the shortest form.
-    pub(crate) fn head(mut self, major: Major, number: u64) -> Self {
+    pub(crate) fn head(mut self, major: MajorType, number: u64) -> Self {
         let bits = major.bits();
         if let Ok(number) = u8::try_from(number) {
             if number < 24 { self.out.push(bits | number) } else { self.out.extend([bits | 24, number]) }
@@ -56,16 +56,16 @@ impl CborWriter {
     }
 
     pub(crate) fn integer(self, value: i64) -> Self {
-        let major = if value < 0 { Major::Negative } else { Major::Unsigned };
+        let major = if value < 0 { MajorType::Negative } else { MajorType::Unsigned };
         self.head(major, if value < 0 { value.unsigned_abs() - 1 } else { value.unsigned_abs() })
     }
 
     pub(crate) fn bytes(self, value: &[u8]) -> Self {
-        self.head(Major::Bytes, value.len() as u64).raw(value)
+        self.head(MajorType::Bytes, value.len() as u64).raw(value)
     }
 
     pub(crate) fn text(self, value: &str) -> Self {
-        self.head(Major::Text, value.len() as u64).raw(value.as_bytes())
+        self.head(MajorType::Text, value.len() as u64).raw(value.as_bytes())
     }
 
     pub(crate) fn null(self) -> Self {
@@ -94,13 +94,13 @@ impl<'a> CborReader<'a> {
     }
 
     /// Reads the head of an item of this type and returns its argument.
-    pub(crate) fn head(&mut self, major: Major) -> Option<u64> {
+    pub(crate) fn head(&mut self, major: MajorType) -> Option<u64> {
         let (bits, number) = self.any_head()?;
         (bits == major.bits()).then_some(number)
     }
 
     /// Reads a head with exactly this argument.
-    pub(crate) fn expect(&mut self, major: Major, number: u64) -> Option<()> {
+    pub(crate) fn expect(&mut self, major: MajorType, number: u64) -> Option<()> {
         (self.head(major)? == number).then_some(())
     }
 
@@ -115,12 +115,12 @@ impl<'a> CborReader<'a> {
     }
 
     pub(crate) fn bytes(&mut self) -> Option<&'a [u8]> {
-        let length = self.head(Major::Bytes)?;
+        let length = self.head(MajorType::Bytes)?;
         self.take(usize::try_from(length).ok()?)
     }
 
     pub(crate) fn text(&mut self) -> Option<&'a str> {
-        let length = self.head(Major::Text)?;
+        let length = self.head(MajorType::Text)?;
         std::str::from_utf8(self.take(usize::try_from(length).ok()?)?).ok()
     }
 

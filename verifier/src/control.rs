@@ -63,7 +63,7 @@ pub fn controls() -> impl Iterator<Item = Control> {
 
 /// What a report counts for a control.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Counted {
+pub(crate) enum CountKind {
     /// Every entry.
     Entries,
     /// Events from collectors.
@@ -77,17 +77,17 @@ pub(crate) enum Counted {
 }
 
 /// Returns every control of the table with what a report counts for it.
-pub(crate) fn counted_controls() -> impl Iterator<Item = (Control, Counted)> {
+pub(crate) fn counted_controls() -> impl Iterator<Item = (Control, CountKind)> {
     TABLE.lines().filter_map(|line| Some((parse(line)?, counted(line)?)))
 }
 
-fn counted(line: &str) -> Option<Counted> {
+fn counted(line: &str) -> Option<CountKind> {
     match line.split('\t').nth(4)? {
-        "entries" => Some(Counted::Entries),
-        "events" => Some(Counted::Events),
-        "changes" => Some(Counted::Changes),
-        "findings" => Some(Counted::Findings),
-        "responses" => Some(Counted::Responses),
+        "entries" => Some(CountKind::Entries),
+        "events" => Some(CountKind::Events),
+        "changes" => Some(CountKind::Changes),
+        "findings" => Some(CountKind::Findings),
+        "responses" => Some(CountKind::Responses),
         _ => None,
     }
 }
@@ -106,11 +106,11 @@ impl Control {
         let mut findings = entry.decision.iter().flat_map(|decision| &decision.findings);
         let mut is_found = || findings.any(|it| !it.rule_id.starts_with(BUILT_IN) && self.takes_rule(&it.rule_id));
         match counted_controls().find(|(control, _)| control.id == self.id).map(|(_, counted)| counted) {
-            Some(Counted::Entries) | None => true,
-            Some(Counted::Events) => matches!(entry.body, Body::Event(_)),
-            Some(Counted::Changes) => matches!(&entry.body, Body::Command(of) if is_change(of)),
-            Some(Counted::Findings) => is_found(),
-            Some(Counted::Responses) => is_found() || matches!(entry.body, Body::Containment(_)),
+            Some(CountKind::Entries) | None => true,
+            Some(CountKind::Events) => matches!(entry.body, Body::Event(_)),
+            Some(CountKind::Changes) => matches!(&entry.body, Body::Command(of) if is_change(of)),
+            Some(CountKind::Findings) => is_found(),
+            Some(CountKind::Responses) => is_found() || matches!(entry.body, Body::Containment(_)),
         }
     }
 

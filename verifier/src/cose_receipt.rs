@@ -5,7 +5,7 @@
 use ed25519_dalek::Signature;
 use thiserror::Error;
 
-use crate::cbor::{CborReader, CborWriter, Major};
+use crate::cbor::{CborReader, CborWriter, MajorType};
 use crate::checkpoint::parse_decimal;
 use crate::coordinate::{EntryIndex, TreeSize};
 use crate::hash::{LogHash, TreeHash};
@@ -145,9 +145,9 @@ impl CoseReceipt {
         if bytes.len() > COSE_RECEIPT_BYTES_MAX {
             return Err(CoseReceiptError::TooLong { bytes: bytes.len() });
         }
-        let outer = Outer::read(bytes).ok_or(CoseReceiptError::Form)?;
-        let signed = Protected::read(outer.protected).ok_or(CoseReceiptError::Form)?;
-        let proof = Proof::read(outer.proof).ok_or(CoseReceiptError::Form)?;
+        let outer = Sign1Envelope::read(bytes).ok_or(CoseReceiptError::Form)?;
+        let signed = ProtectedHeader::read(outer.protected).ok_or(CoseReceiptError::Form)?;
+        let proof = ReceiptProof::read(outer.proof).ok_or(CoseReceiptError::Form)?;
         let algorithm = ReceiptAlgorithm::of(signed.algorithm)?;
         if signed.structure != RFC9162_SHA256 {
             return Err(CoseReceiptError::Structure(signed.structure));
@@ -155,8 +155,8 @@ impl CoseReceipt {
         if proof.path.is_empty() {
             return Err(CoseReceiptError::EmptyPath);
         }
-        let Protected { key_id, origin, subject, .. } = signed;
-        let Proof { size, index, path } = proof;
+        let ProtectedHeader { key_id, origin, subject, .. } = signed;
+        let ReceiptProof { size, index, path } = proof;
         let receipt = Self { algorithm, key_id, origin, subject, size, index, path, signature: outer.signature };
         if receipt.encode() == bytes { Ok(receipt) } else { Err(CoseReceiptError::NotDeterministic) }
     }
@@ -164,18 +164,19 @@ impl CoseReceipt {
     /// Returns the bytes of the receipt.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let proof = CborWriter::default().head(Major::Array, 3).head(Major::Unsigned, self.size.0).head(Major::Unsigned, self.index.0);
-        let proof = proof.head(Major::Array, self.path.len() as u64);
+        let proof =
+            CborWriter::default().head(MajorType::Array, 3).head(MajorType::Unsigned, self.size.0).head(MajorType::Unsigned, self.index.0);
+        let proof = proof.head(MajorType::Array, self.path.len() as u64);
         let proof = self.path.iter().fold(proof, |proof, hash| proof.bytes(hash.as_bytes())).finish();
         CborWriter::default()
-            .head(Major::Tag, TAG_SIGN1)
-            .head(Major::Array, 4)
+            .head(MajorType::Tag, TAG_SIGN1)
+            .head(MajorType::Array, 4)
             .bytes(&self.protected())
-            .head(Major::Map, 1)
+            .head(MajorType::Map, 1)
             .integer(HEADER_PROOFS)
-            .head(Major::Map, 1)
+            .head(MajorType::Map, 1)
             .integer(INCLUSION_PROOFS)
-            .head(Major::Array, 1)
+            .head(MajorType::Array, 1)
             .bytes(&proof)
             .null()
             .bytes(&self.signature)
@@ -185,19 +186,19 @@ impl CoseReceipt {
     /// Returns what the signature covers: the `Sig_structure` of RFC 9052 over the protected header and the root.
     #[must_use]
     pub fn signed_bytes(&self, root: &LogHash) -> Vec<u8> {
-        let head = CborWriter::default().head(Major::Array, 4).text("Signature1");
+        let head = CborWriter::default().head(MajorType::Array, 4).text("Signature1");
         head.bytes(&self.protected()).bytes(&[]).bytes(root.as_bytes()).finish()
     }
 
     fn protected(&self) -> Vec<u8> {
         CborWriter::default()
-            .head(Major::Map, 4)
+            .head(MajorType::Map, 4)
             .integer(HEADER_ALGORITHM)
             .integer(self.algorithm.number())
             .integer(HEADER_KEY_ID)
             .bytes(&self.key_id.0)
             .integer(HEADER_CLAIMS)
-            .head(Major::Map, 2)
+            .head(MajorType::Map, 2)
             .integer(CLAIM_ISSUER)
             .text(self.origin.as_str())
             .integer(CLAIM_SUBJECT)
@@ -232,23 +233,23 @@ impl CoseReceipt {
 }
 
 /// The items of `COSE_Sign1`.
-struct Outer<'a> {
+struct Sign1Envelope<'a> {
     protected: &'a [u8],
     proof: &'a [u8],
     signature: [u8; 64],
 }
 
-impl<'a> Outer<'a> {
+impl<'a> Sign1Envelope<'a> {
     fn read(bytes: &'a [u8]) -> Option<Self> {
         let mut reader = CborReader::new(bytes);
-        reader.expect(Major::Tag, TAG_SIGN1)?;
-        reader.expect(Major::Array, 4)?;
+        reader.expect(MajorType::Tag, TAG_SIGN1)?;
+        reader.expect(MajorType::Array, 4)?;
         let protected = reader.bytes()?;
-        reader.expect(Major::Map, 1)?;
+        reader.expect(MajorType::Map, 1)?;
         label(&mut reader, HEADER_PROOFS)?;
-        reader.expect(Major::Map, 1)?;
+        reader.expect(MajorType::Map, 1)?;
         label(&mut reader, INCLUSION_PROOFS)?;
-        reader.expect(Major::Array, 1)?;
+        reader.expect(MajorType::Array, 1)?;
         let proof = reader.bytes()?;
         reader.null()?;
         // Trailing bytes after the signature are detected when the receipt is re-encoded.
@@ -257,7 +258,7 @@ impl<'a> Outer<'a> {
 }
 
 /// The protected header.
-struct Protected {
+struct ProtectedHeader {
     algorithm: i64,
     key_id: KeyId,
     origin: KeyName,
@@ -265,16 +266,16 @@ struct Protected {
     structure: i64,
 }
 
-impl Protected {
+impl ProtectedHeader {
     fn read(bytes: &[u8]) -> Option<Self> {
         let mut reader = CborReader::new(bytes);
-        reader.expect(Major::Map, 4)?;
+        reader.expect(MajorType::Map, 4)?;
         label(&mut reader, HEADER_ALGORITHM)?;
         let algorithm = reader.integer()?;
         label(&mut reader, HEADER_KEY_ID)?;
         let key_id = KeyId(reader.bytes()?.try_into().ok()?);
         label(&mut reader, HEADER_CLAIMS)?;
-        reader.expect(Major::Map, 2)?;
+        reader.expect(MajorType::Map, 2)?;
         label(&mut reader, CLAIM_ISSUER)?;
         let origin = KeyName::parse(reader.text()?).ok()?;
         label(&mut reader, CLAIM_SUBJECT)?;
@@ -287,19 +288,19 @@ impl Protected {
 }
 
 /// The proof of inclusion.
-struct Proof {
+struct ReceiptProof {
     size: TreeSize,
     index: EntryIndex,
     path: Vec<LogHash>,
 }
 
-impl Proof {
+impl ReceiptProof {
     fn read(bytes: &[u8]) -> Option<Self> {
         let mut reader = CborReader::new(bytes);
-        reader.expect(Major::Array, 3)?;
-        let size = TreeSize(reader.head(Major::Unsigned)?);
-        let index = EntryIndex(reader.head(Major::Unsigned)?);
-        let hashes = reader.head(Major::Array).filter(|hashes| *hashes <= PATH_HASHES_MAX)?;
+        reader.expect(MajorType::Array, 3)?;
+        let size = TreeSize(reader.head(MajorType::Unsigned)?);
+        let index = EntryIndex(reader.head(MajorType::Unsigned)?);
+        let hashes = reader.head(MajorType::Array).filter(|hashes| *hashes <= PATH_HASHES_MAX)?;
         let path = (0..hashes).map(|_| reader.bytes()?.try_into().ok().map(LogHash::from_bytes)).collect::<Option<_>>()?;
         reader.end()?;
         Some(Self { size, index, path })

@@ -55,7 +55,7 @@ impl Refusal for EntryError {
 
 /// An entry's session, and its position there.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SessionPlace {
+pub struct SessionLocation {
     /// Tenant of the session.
     pub tenant_id: String,
     /// The session, within its tenant.
@@ -74,7 +74,7 @@ pub struct LogEntry {
     /// Time of the commit, in nanoseconds since the Unix epoch.
     pub committed_unix_ns: u64,
     /// Its session and position, if it has a session.
-    pub session: Option<SessionPlace>,
+    pub session: Option<SessionLocation>,
     /// Leaf of the entry in the session tree.
     pub session_leaf: ContentHash,
     /// The ledger's decision about an event.
@@ -148,10 +148,10 @@ pub fn continued_by(entry: &[u8]) -> Option<v1::EarlierSession> {
     core.session?.continues.map(|earlier| *earlier)
 }
 
-fn parse_session(session: Option<v1::SessionPosition>, root: &[u8]) -> Result<Option<SessionPlace>, EntryError> {
+fn parse_session(session: Option<v1::SessionPosition>, root: &[u8]) -> Result<Option<SessionLocation>, EntryError> {
     match session {
         None if root.is_empty() => Ok(None),
-        Some(session) if !root.is_empty() => Ok(Some(SessionPlace {
+        Some(session) if !root.is_empty() => Ok(Some(SessionLocation {
             tenant_id: session.tenant_id,
             session_id: session.session_id,
             position: SessionPosition(session.position),

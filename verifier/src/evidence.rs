@@ -16,7 +16,7 @@ use thiserror::Error;
 
 use self::bundle::{ArchiveError, verify_answer};
 use crate::canonical::{CanonicalError, decode_canonical};
-use crate::completeness::Question;
+use crate::completeness::LineageQuery;
 use crate::consistency::HeldCheckpoint;
 use crate::coordinate::EntryIndex;
 use crate::cose_receipt;
@@ -66,16 +66,16 @@ impl Refusal for FormatError {
 /// If `held` gives a checkpoint that the user saved earlier, the file's checkpoint must be consistent with it.
 #[must_use]
 pub fn verify(file: &[u8], policy: &Policy, held: Option<&HeldCheckpoint>) -> Report {
-    verify_shown(file, policy, held, &mut |_| ()).0
+    verify_with_entries(file, policy, held, &mut |_| ()).0
 }
 
 /// Like [`verify`], but also passes the file's entries to a callback and returns its query. Trust both only if integrity is verified.
-pub(crate) fn verify_shown(
+pub(crate) fn verify_with_entries(
     file: &[u8],
     policy: &Policy,
     held: Option<&HeldCheckpoint>,
     on_entry: &mut dyn FnMut(&LogEntry),
-) -> (Report, Option<Question>) {
+) -> (Report, Option<LineageQuery>) {
     let report = match recognise(file) {
         Some(EvidenceKind::TlogProof) => verify_tlog_proof(file, policy, held),
         Some(EvidenceKind::CoseReceipt) => verify_cose_receipt(file, None, policy, held),
@@ -87,7 +87,7 @@ pub(crate) fn verify_shown(
         }
         None => {
             let mut report = Report::new(None, &[CheckName::Format]);
-            report.settle(CheckName::Format, |()| String::new(), Err(FormatError::Unrecognised));
+            report.record_check(CheckName::Format, |()| String::new(), Err(FormatError::Unrecognised));
             report
         }
     };
@@ -181,7 +181,7 @@ fn trust(report: &mut Report, note: &[u8], policy: &Policy, held: Option<&HeldCh
         Some(_) => format!("{} has ended, so its key {} no longer decides", key.name(), key.id()),
         None => format!("{} signed with key {}", key.name(), key.id()),
     };
-    let (log_key, unverified) = report.settle(CheckName::LogSignature, describe, log)?;
+    let (log_key, unverified) = report.record_check(CheckName::LogSignature, describe, log)?;
     let cosigners = unverified.verify_quorum(policy);
     let describe = |met: &Vec<Cosigner>| {
         if policy.ended(log_key.name()).is_some() {
@@ -193,12 +193,12 @@ fn trust(report: &mut Report, note: &[u8], policy: &Policy, held: Option<&HeldCh
             "former nodes cosigned, and the policy proves this a prefix of their last checkpoint".to_owned()
         }
     };
-    let cosigners = report.settle(CheckName::Quorum, describe, cosigners)?;
+    let cosigners = report.record_check(CheckName::Quorum, describe, cosigners)?;
     let checkpoint = unverified.verified(policy, log_key, cosigners);
     if let Some(held) = held {
         let consistent = held.verify_with(&checkpoint, policy);
         let describe = |size: &_| format!("one log with the held checkpoint of size {size}");
-        report.settle(CheckName::Consistency, describe, consistent)?;
+        report.record_check(CheckName::Consistency, describe, consistent)?;
     }
     Some(checkpoint)
 }

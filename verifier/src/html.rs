@@ -20,19 +20,19 @@ use base64::engine::general_purpose::STANDARD;
 use proofline_proto::v1::event::Body as EventBody;
 use sha2::{Digest as _, Sha256};
 
-use crate::completeness::{EntryKeys, Question};
+use crate::completeness::{EntryKeys, LineageQuery};
 use crate::consistency::HeldCheckpoint;
 use crate::entry::LogEntry;
-use crate::evidence::verify_shown;
+use crate::evidence::verify_with_entries;
 use crate::policy::Policy;
 use crate::report::{EvidenceKind, Integrity, Report};
 use crate::watched::Watch;
 use findings::Findings;
-use mapping::Tally;
-use picture::Picture;
+use mapping::EntryCounts;
+use picture::LineageGraph;
 use summary::Summary;
 use text::safe;
-use timeline::{Row, Shown};
+use timeline::{DisplayOptions, TimelineRow};
 
 const STYLE: &str = include_str!("html/style.css");
 /// Maximum number of timeline rows; the rest are counted.
@@ -46,18 +46,18 @@ pub struct HtmlReport {
 
 /// Report content accumulated from the entries of one file.
 #[derive(Default)]
-struct Content {
-    rows: Vec<Row>,
+struct ReportContent {
+    rows: Vec<TimelineRow>,
     /// Number of entries omitted because of the row limit.
-    further: u64,
+    omitted: u64,
     /// Every entry that has a row, or would have one.
     indexes: BTreeSet<u64>,
     /// Duplicate reports of a call, each with the index of the first report.
-    again: Vec<(u64, Row)>,
+    duplicates: Vec<(u64, TimelineRow)>,
     summary: Summary,
     findings: Findings,
-    tally: Tally,
-    picture: Picture,
+    tally: EntryCounts,
+    picture: LineageGraph,
 }
 
 impl HtmlReport {
@@ -65,8 +65,8 @@ impl HtmlReport {
     /// of the file's content.
     #[must_use]
     pub fn verify(&mut self, name: &str, file: &[u8], policy: &Policy, held: Option<&HeldCheckpoint>) -> Report {
-        let mut content = Content::default();
-        let (report, question) = verify_shown(file, policy, held, &mut |entry| content.add(entry));
+        let mut content = ReportContent::default();
+        let (report, question) = verify_with_entries(file, policy, held, &mut |entry| content.add(entry));
         if report.integrity() == Integrity::Verified {
             self.articles.push(content.article(file_name(name), &report, question.as_ref()));
         } else {
@@ -105,55 +105,55 @@ fn file_name(path: &str) -> &str {
     path.rsplit(['/', '\\']).next().unwrap_or(path)
 }
 
-impl Content {
+impl ReportContent {
     fn add(&mut self, entry: &LogEntry) {
         self.tally.add(entry);
         if is_about_watching(entry) {
             return;
         }
         self.picture.add(&EntryKeys::of(entry));
-        let row = Row::of(entry);
+        let row = TimelineRow::of(entry);
         match entry.same_call_as() {
-            Some(first) if self.again.len() < ROWS_MAX => self.again.push((first.0, row)),
-            Some(_) => self.further += 1,
-            None => self.tell(row),
+            Some(first) if self.duplicates.len() < ROWS_MAX => self.duplicates.push((first.0, row)),
+            Some(_) => self.omitted += 1,
+            None => self.add_row(row),
         }
     }
 
-    fn tell(&mut self, row: Row) {
+    fn add_row(&mut self, row: TimelineRow) {
         self.summary.add(&row);
         self.findings.add(&row);
         self.indexes.insert(row.index);
         if self.rows.len() < ROWS_MAX {
             self.rows.push(row);
         } else {
-            self.further += 1;
+            self.omitted += 1;
         }
     }
 
     /// Sorts the rows and merges duplicate reports into the row of their call. A duplicate whose first report is not in the file gets its
     /// own row.
-    fn settle(&mut self) {
-        let again = std::mem::take(&mut self.again);
+    fn merge_duplicates(&mut self) {
+        let again = std::mem::take(&mut self.duplicates);
         let (again, own): (Vec<_>, Vec<_>) = again.into_iter().partition(|(first, _)| self.indexes.contains(first));
         for (first, mut row) in own {
             row.action += &format!(" (same call as entry {first})");
-            self.tell(row);
+            self.add_row(row);
         }
         self.rows.sort_by_key(|row| row.index);
         for (first, row) in again {
             if let Ok(at) = self.rows.binary_search_by_key(&first, |known| known.index)
                 && let Some(known) = self.rows.get_mut(at)
             {
-                known.reported_again(&row);
+                known.add_duplicate(&row);
             }
         }
     }
 
-    fn article(mut self, name: &str, report: &Report, question: Option<&Question>) -> String {
-        self.settle();
+    fn article(mut self, name: &str, report: &Report, question: Option<&LineageQuery>) -> String {
+        self.merge_duplicates();
         let sessions: BTreeSet<_> = self.rows.iter().map(|row| row.session.as_str()).filter(|it| !it.is_empty()).collect();
-        let shown = Shown { sessions: sessions.len() > 1, issuers: self.summary.has_issuers() };
+        let shown = DisplayOptions { sessions: sessions.len() > 1, issuers: self.summary.has_issuers() };
         let kind = report.kind.map_or("", EvidenceKind::as_str);
         let warnings: String = report.warnings.iter().map(|it| format!("<p class=\"deny\">{}</p>", safe(it))).collect();
         [
@@ -161,7 +161,7 @@ impl Content {
             summary::badges(report, question, self.tally.entries == 0),
             self.summary.paragraph(report, question, shown),
             warnings,
-            self.told(shown),
+            self.render_tables(shown),
             self.lineage(),
             self.tally.mapping(&self.findings),
             appendix::appendix(report),
@@ -171,11 +171,11 @@ impl Content {
     }
 
     /// Renders denials, timeline and findings; empty if there are no entries.
-    fn told(&self, options: Shown) -> String {
+    fn render_tables(&self, options: DisplayOptions) -> String {
         if self.rows.is_empty() {
             return String::new();
         }
-        [self.findings.denials(options), timeline::timeline(&self.rows, self.further, options), self.findings.by_rule()].concat()
+        [self.findings.denials(options), timeline::timeline(&self.rows, self.omitted, options), self.findings.by_rule()].concat()
     }
 
     fn lineage(&self) -> String {

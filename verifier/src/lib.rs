@@ -49,6 +49,7 @@ mod note;
 mod payload;
 mod policy;
 mod registry;
+mod renamed;
 mod report;
 mod reports;
 mod rfc3339;
@@ -62,16 +63,16 @@ mod watched;
 pub use canonical::{CanonicalError, decode_canonical};
 pub use checkpoint::{Checkpoint, CheckpointError, cosignature_signed_bytes};
 pub use completeness::{
-    AnswerError, AnswerFault, AnswerSummary, AnswerVerifier, BatchPartError, CommitmentError, DEPTH_MAX, Direction, EntryKey, EntryKeys,
-    Extent, FoundEntry, KEY_ENTRY_CONTEXT, KeyHash, LineageEdge, LineageNode, LogStretch, MAP_KEY_CONTEXT, MAP_LEAF_CONTEXT,
-    MAP_NODE_CONTEXT, MapError, PageEntryError, Question, QuestionError, RangeError, STARTS_MAX, SetProofError, SpanVerifier, VerifiedPage,
-    WalkError, WindowError, dimension_name, fold_set,
+    AnswerEntry, AnswerError, AnswerExtent, AnswerFault, AnswerSummary, AnswerVerifier, BatchPartError, CommitmentError, DEPTH_MAX,
+    Direction, EntryKey, EntryKeys, KEY_ENTRY_CONTEXT, KeyHash, LineageEdge, LineageNode, LineageQuery, LineageQueryError, LogSegment,
+    MAP_KEY_CONTEXT, MAP_LEAF_CONTEXT, MAP_NODE_CONTEXT, MapError, PageEntryError, RangeError, STARTS_MAX, SetProofError, SpanVerifier,
+    VerifiedPage, WalkError, WindowError, dimension_name, fold_set,
 };
 pub use consistency::{CONSISTENCY_PROOF_BYTES_MAX, CONSISTENCY_PROOF_HEADER, ConsistencyError, ConsistencyProof, HeldCheckpoint};
 pub use control::{Control, ControlRules, controls, rule_description, shipped_rules};
 pub use coordinate::{EntryIndex, LeafIndex, SessionPosition, TreeSize};
 pub use cose_receipt::{COSE_RECEIPT_BYTES_MAX, CoseReceipt, CoseReceiptError, ReceiptAlgorithm};
-pub use entry::{ENTRY_BYTES_MAX, EntryError, LogEntry, SessionPlace, continued_by};
+pub use entry::{ENTRY_BYTES_MAX, EntryError, LogEntry, SessionLocation, continued_by};
 pub use evidence::{
     EVIDENCE_FORMAT, InheritedRows, Manifest, ManifestError, ManifestMember, SESSION_EVIDENCE_FORMAT, checkpoint_in, verify,
     verify_cose_receipt, verify_evidence, verify_inherited_row, verify_session_evidence, verify_session_proof, verify_tlog_proof,
@@ -87,7 +88,8 @@ pub use payload::{DataSubject, PayloadMismatch, verify_payload};
 pub use policy::{
     EndedLog, FormerSet, LogEnd, POLICY_BYTES_MAX, Policy, PolicyDraft, PolicyError, PolicyKey, PolicyLineError, Quorum, Threshold,
 };
-pub use registry::{CommandError, Registry, SuccessionError, Tenure, command_authority};
+pub use registry::{CommandError, RegistrationStatus, Registry, SuccessionError, command_authority};
+pub use renamed::*;
 pub use report::{Check, CheckName, Completeness, EvidenceKind, Fact, Integrity, NotProven, Outcome, Refusal, Report};
 pub use reports::{FileReport, FileReports};
 pub use rfc3339::of_nanoseconds as rfc3339_of_nanoseconds;
@@ -100,4 +102,4 @@ pub use terminal::{escape, escape_json};
 pub use tlog_proof::{TLOG_PROOF_BYTES_MAX, TLOG_PROOF_HEADER, TlogProof, TlogProofError};
 pub use tree::{Frontier, PathRoots, TreeError, TreeHead, fold_path, parse_hash, parse_path, verify_consistency, verify_inclusion};
 pub use trust::{Cosigner, TrustError, VerifiedCheckpoint, verify_cosigned_by};
-pub use watched::{Gap, Stretch, WATCH_KEY, Watch, WatchState, Watched, WatchedSession};
+pub use watched::{CoverageGap, WATCH_KEY, Watch, WatchCoverage, WatchInterval, WatchState, WatchedSession};

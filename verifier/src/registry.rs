@@ -11,7 +11,7 @@ use v1::command::Action;
 
 use self::commands::carry_out;
 pub use self::commands::command_authority;
-pub(crate) use self::commands::{Named, command_in_words, command_is_change, command_names};
+pub(crate) use self::commands::{CommandObject, command_in_words, command_is_change, command_names};
 pub use self::succession::SuccessionError;
 use crate::canonical::{CanonicalError, decode_canonical};
 use crate::coordinate::EntryIndex;
@@ -122,7 +122,7 @@ impl Refusal for CommandError {
 
 /// The registration status of a name at an index.
 #[derive(Debug)]
-pub enum Tenure<'a, T> {
+pub enum RegistrationStatus<'a, T> {
     /// Nothing in the file registers it before the index.
     Unknown,
     /// It was revoked by this entry.
@@ -133,19 +133,19 @@ pub enum Tenure<'a, T> {
 
 /// The registrations of one kind of name, each valid after its entry until the next one of the same name.
 #[derive(Clone, Debug)]
-struct Tenures<T>(BTreeMap<String, Vec<(EntryIndex, Option<T>)>>);
+struct RegistrationHistory<T>(BTreeMap<String, Vec<(EntryIndex, Option<T>)>>);
 
-impl<T> Tenures<T> {
+impl<T> RegistrationHistory<T> {
     fn change(&mut self, name: String, by: EntryIndex, to: Option<T>) {
         self.0.entry(name).or_default().push((by, to));
     }
 
-    fn before(&self, name: &str, index: EntryIndex) -> Tenure<'_, T> {
+    fn before(&self, name: &str, index: EntryIndex) -> RegistrationStatus<'_, T> {
         let latest = self.0.get(name).and_then(|changes| changes.iter().rev().find(|(by, _)| *by < index));
         match latest {
-            None => Tenure::Unknown,
-            Some((by, None)) => Tenure::Ended(*by),
-            Some((_, Some(registered))) => Tenure::Current(registered),
+            None => RegistrationStatus::Unknown,
+            Some((by, None)) => RegistrationStatus::Ended(*by),
+            Some((_, Some(registered))) => RegistrationStatus::Current(registered),
         }
     }
 }
@@ -157,8 +157,8 @@ pub struct Registry {
     log_public_key: Vec<u8>,
     /// Nonce and bytes of each command that changed the operators, so that none can be replayed as a lost command.
     operator_commands: BTreeSet<(Vec<u8>, Vec<u8>)>,
-    operators: Tenures<v1::OperatorKey>,
-    collectors: Tenures<v1::RegisterCollector>,
+    operators: RegistrationHistory<v1::OperatorKey>,
+    collectors: RegistrationHistory<v1::RegisterCollector>,
     nodes: BTreeMap<u64, v1::NodeKey>,
     retired: Vec<(EntryIndex, v1::NodeKey)>,
 }
@@ -171,8 +171,8 @@ impl Registry {
             origin: genesis.origin.clone(),
             log_public_key: genesis.log_public_key.clone(),
             operator_commands: BTreeSet::new(),
-            operators: Tenures(BTreeMap::new()),
-            collectors: Tenures(BTreeMap::new()),
+            operators: RegistrationHistory(BTreeMap::new()),
+            collectors: RegistrationHistory(BTreeMap::new()),
             nodes: genesis.nodes.iter().map(|node| (node.node_id, node.clone())).collect(),
             retired: Vec::new(),
         };
@@ -237,17 +237,17 @@ impl Registry {
     fn check_signer(&self, index: EntryIndex, by: &v1::CommandSignature, role: v1::OperatorRole) -> Result<(), CommandError> {
         let operator = by.operator_id.clone();
         match self.operators.before(&operator, index) {
-            Tenure::Unknown => Err(CommandError::UnknownOperator { index, operator }),
-            Tenure::Ended(at) => Err(CommandError::OperatorRevoked { index, operator, at }),
-            Tenure::Current(known) if known.public_key != by.public_key => Err(CommandError::OtherKey { index, operator }),
-            Tenure::Current(known) if !known.roles.contains(&role.into()) => Err(CommandError::RoleMissing { index, operator }),
-            Tenure::Current(_) => Ok(()),
+            RegistrationStatus::Unknown => Err(CommandError::UnknownOperator { index, operator }),
+            RegistrationStatus::Ended(at) => Err(CommandError::OperatorRevoked { index, operator, at }),
+            RegistrationStatus::Current(known) if known.public_key != by.public_key => Err(CommandError::OtherKey { index, operator }),
+            RegistrationStatus::Current(known) if !known.roles.contains(&role.into()) => Err(CommandError::RoleMissing { index, operator }),
+            RegistrationStatus::Current(_) => Ok(()),
         }
     }
 
     /// Looks up what was registered for a collector when an entry was committed.
     #[must_use]
-    pub fn collector(&self, id: &str, at: EntryIndex) -> Tenure<'_, v1::RegisterCollector> {
+    pub fn collector(&self, id: &str, at: EntryIndex) -> RegistrationStatus<'_, v1::RegisterCollector> {
         self.collectors.before(id, at)
     }
 

@@ -421,7 +421,12 @@ impl Report {
     }
 
     /// Records the outcome of a check, and returns its value if it passed.
-    pub(crate) fn settle<T, E: Refusal>(&mut self, name: CheckName, detail: impl FnOnce(&T) -> String, result: Result<T, E>) -> Option<T> {
+    pub(crate) fn record_check<T, E: Refusal>(
+        &mut self,
+        name: CheckName,
+        detail: impl FnOnce(&T) -> String,
+        result: Result<T, E>,
+    ) -> Option<T> {
         let (outcome, detail, established) = match result {
             Ok(value) => (Outcome::Passed, detail(&value), Some(value)),
             Err(error) => (error.outcome(), error.to_string(), None),

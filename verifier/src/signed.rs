@@ -55,9 +55,9 @@ impl Refusal for SignedError {
 }
 
 /// Signed bytes under construction.
-struct Layout(Vec<u8>);
+struct SignedBytesBuilder(Vec<u8>);
 
-impl Layout {
+impl SignedBytesBuilder {
     fn new(label: &str, origin: &str) -> Result<Self, SignedError> {
         Self(Vec::with_capacity(256)).text("label", label)?.text("origin", origin)
     }
@@ -93,7 +93,7 @@ impl Layout {
 /// # Errors
 /// [`SignedError::FieldLength`].
 pub fn batch_signed_bytes(origin: &str, statement: &v1::BatchStatement) -> Result<Vec<u8>, SignedError> {
-    Layout::new(BATCH_LABEL, origin)?
+    SignedBytesBuilder::new(BATCH_LABEL, origin)?
         .exactly::<32>("public_key", &statement.public_key)?
         .text("collector_id", &statement.collector_id)?
         .u32(statement.lane)
@@ -110,7 +110,7 @@ pub fn batch_signed_bytes(origin: &str, statement: &v1::BatchStatement) -> Resul
 /// # Errors
 /// [`SignedError::FieldLength`].
 pub fn open_lane_signed_bytes(origin: &str, request: &v1::SignedOpenLane) -> Result<Vec<u8>, SignedError> {
-    Layout::new(OPEN_LANE_LABEL, origin)?
+    SignedBytesBuilder::new(OPEN_LANE_LABEL, origin)?
         .exactly::<32>("public_key", &request.public_key)?
         .text("collector_id", &request.collector_id)?
         .u32(request.lane)
@@ -125,8 +125,10 @@ pub fn open_lane_signed_bytes(origin: &str, request: &v1::SignedOpenLane) -> Res
 pub fn command_signed_bytes(command: &v1::SignedCommand) -> Result<Vec<u8>, SignedError> {
     let wrong = |_| SignedError::FieldLength { field: "command", bytes: command.command.len(), expected: "at most 4294967295" };
     let length = u32::try_from(command.command.len()).map_err(wrong)?;
-    let mut layout =
-        Layout::new(COMMAND_LABEL, &command.origin)?.exactly::<16>("nonce", &command.nonce)?.u64(command.expires_unix_ns).u32(length);
+    let mut layout = SignedBytesBuilder::new(COMMAND_LABEL, &command.origin)?
+        .exactly::<16>("nonce", &command.nonce)?
+        .u64(command.expires_unix_ns)
+        .u32(length);
     layout.0.extend_from_slice(&command.command);
     Ok(layout.0)
 }
@@ -136,7 +138,7 @@ pub fn command_signed_bytes(command: &v1::SignedCommand) -> Result<Vec<u8>, Sign
 /// # Errors
 /// [`SignedError::FieldLength`].
 pub fn outlet_delivery_signed_bytes(origin: &str, delivery: &v1::OutletDelivery) -> Result<Vec<u8>, SignedError> {
-    let layout = Layout::new(OUTLET_DELIVERY_LABEL, origin)?
+    let layout = SignedBytesBuilder::new(OUTLET_DELIVERY_LABEL, origin)?
         .exactly::<32>("public_key", &delivery.public_key)?
         .text("outlet_id", &delivery.outlet_id)?
         .u64(delivery.containment_id)

@@ -72,7 +72,7 @@ impl Watch {
 
 /// An interval in which a connector watched a session.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Stretch {
+pub struct WatchInterval {
     /// Its collector and its name.
     pub connector: (String, String),
     /// The start of the interval.
@@ -85,7 +85,7 @@ pub struct Stretch {
 
 /// An interval in which no connector watched a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Gap {
+pub struct CoverageGap {
     /// The start of the gap.
     pub from_unix_ns: u64,
     /// The end of the gap; `None` if coverage has not resumed.
@@ -97,12 +97,12 @@ pub type WatchedSession = (String, String);
 
 /// The coverage of each session, collected from log entries.
 #[derive(Clone, Debug, Default)]
-pub struct Watched {
-    sessions: BTreeMap<WatchedSession, Vec<Stretch>>,
+pub struct WatchCoverage {
+    sessions: BTreeMap<WatchedSession, Vec<WatchInterval>>,
     newest_unix_ns: u64,
 }
 
-impl Watched {
+impl WatchCoverage {
     /// Reads the next entry of the log.
     pub fn add(&mut self, entry: &LogEntry) {
         self.newest_unix_ns = self.newest_unix_ns.max(entry.committed_unix_ns);
@@ -114,7 +114,7 @@ impl Watched {
             _ => String::new(),
         };
         let stretches = self.sessions.entry((place.tenant_id.clone(), place.session_id.clone())).or_default();
-        let new = Stretch {
+        let new = WatchInterval {
             connector: (collector_id, watch.connector),
             from_unix_ns: watch.since_unix_ns.min(event.observed_unix_ns),
             to_unix_ns: event.observed_unix_ns,
@@ -122,7 +122,7 @@ impl Watched {
         };
         match stretches.iter_mut().rfind(|it| it.connector == new.connector && new.from_unix_ns <= it.to_unix_ns) {
             Some(known) if new.to_unix_ns >= known.to_unix_ns => {
-                *known = Stretch { from_unix_ns: known.from_unix_ns.min(new.from_unix_ns), ..new };
+                *known = WatchInterval { from_unix_ns: known.from_unix_ns.min(new.from_unix_ns), ..new };
             }
             Some(known) => known.from_unix_ns = known.from_unix_ns.min(new.from_unix_ns),
             None => stretches.push(new),
@@ -135,34 +135,36 @@ impl Watched {
     }
 
     /// Returns the sessions that have coverage reports, each with its intervals.
-    pub fn sessions(&self) -> impl Iterator<Item = (&WatchedSession, &[Stretch])> {
+    pub fn sessions(&self) -> impl Iterator<Item = (&WatchedSession, &[WatchInterval])> {
         self.sessions.iter().map(|(session, stretches)| (session, stretches.as_slice()))
     }
 
     /// Returns the coverage gaps of a session before its end. The time before the first report is not a gap.
     #[must_use]
-    pub fn gaps(&self, session: &WatchedSession) -> Vec<Gap> {
+    pub fn gaps(&self, session: &WatchedSession) -> Vec<CoverageGap> {
         let mut stretches: Vec<_> = self.sessions.get(session).into_iter().flatten().collect();
         stretches.sort_by_key(|it| it.from_unix_ns);
         let mut gaps = Vec::new();
-        let mut newest: Option<&Stretch> = None;
+        let mut newest: Option<&WatchInterval> = None;
         for stretch in stretches {
-            let is_behind = |known: &&Stretch| stretch.from_unix_ns > known.to_unix_ns && known.state != WatchState::Ended;
+            let is_behind = |known: &&WatchInterval| stretch.from_unix_ns > known.to_unix_ns && known.state != WatchState::Ended;
             gaps.extend(
-                newest.filter(is_behind).map(|known| Gap { from_unix_ns: known.to_unix_ns, to_unix_ns: Some(stretch.from_unix_ns) }),
+                newest
+                    .filter(is_behind)
+                    .map(|known| CoverageGap { from_unix_ns: known.to_unix_ns, to_unix_ns: Some(stretch.from_unix_ns) }),
             );
             if newest.is_none_or(|known| stretch.to_unix_ns >= known.to_unix_ns) {
                 newest = Some(stretch);
             }
         }
-        let is_over = |coverage: &&Stretch| match coverage.state {
+        let is_over = |coverage: &&WatchInterval| match coverage.state {
             WatchState::Ended => false,
             WatchState::Lost => true,
             WatchState::Watching { next_within_s } => {
                 coverage.to_unix_ns.saturating_add(next_within_s.saturating_mul(NS_PER_S)) < self.newest_unix_ns
             }
         };
-        gaps.extend(newest.filter(is_over).map(|it| Gap { from_unix_ns: it.to_unix_ns, to_unix_ns: None }));
+        gaps.extend(newest.filter(is_over).map(|it| CoverageGap { from_unix_ns: it.to_unix_ns, to_unix_ns: None }));
         gaps
     }
 }
@@ -171,14 +173,14 @@ impl Watched {
 mod tests {
     use super::*;
     use crate::coordinate::{EntryIndex, SessionPosition};
-    use crate::entry::SessionPlace;
+    use crate::entry::SessionLocation;
     use crate::hash::{ContentHash, TreeHash as _};
 
     const SESSION: (&str, &str) = ("acme", "run-42");
 
     /// Builds coverage from reports of connector, start time, report time and state; times are in seconds.
-    fn watched(words: &[(&str, u64, u64, WatchState)]) -> Watched {
-        let mut watched = Watched::default();
+    fn watched(words: &[(&str, u64, u64, WatchState)]) -> WatchCoverage {
+        let mut watched = WatchCoverage::default();
         for (connector, since, at, state) in words {
             let watch = Watch { connector: (*connector).to_owned(), since_unix_ns: since * NS_PER_S, state: *state };
             let event =
@@ -186,7 +188,7 @@ mod tests {
             watched.add(&LogEntry {
                 index: EntryIndex(0),
                 committed_unix_ns: at * NS_PER_S,
-                session: Some(SessionPlace {
+                session: Some(SessionLocation {
                     tenant_id: SESSION.0.to_owned(),
                     session_id: SESSION.1.to_owned(),
                     position: SessionPosition(0),
@@ -201,7 +203,7 @@ mod tests {
         watched
     }
 
-    fn gaps(coverage: &Watched) -> Vec<(u64, Option<u64>)> {
+    fn gaps(coverage: &WatchCoverage) -> Vec<(u64, Option<u64>)> {
         let gaps = coverage.gaps(&(SESSION.0.to_owned(), SESSION.1.to_owned()));
         gaps.iter().map(|gap| (gap.from_unix_ns / NS_PER_S, gap.to_unix_ns.map(|to| to / NS_PER_S))).collect()
     }

@@ -19,23 +19,23 @@ pub(crate) use evidence::{
     ArchiveArguments, ArchiveCheckArguments, EntryArguments, FileFormat, ProveArguments, ReplayArguments, TailArguments, VerifyArguments,
 };
 pub(crate) use ingest::{
-    AppendArguments, CollectorArguments, ImportArguments, ImportCommand, LaneArguments, OcsfArguments, OtlpArguments, Subjects,
+    AppendArguments, CollectorArguments, ImportArguments, ImportCommand, LaneArguments, OcsfArguments, OtlpArguments, SubjectMode,
 };
-pub(crate) use joining::{AdmitArguments, JoinCommand, JoinPlace};
+pub(crate) use joining::{AdmitArguments, JoinCommand, JoinPaths};
 pub(crate) use lineage::{
     BlastRadiusArguments, DirectionName, EvidenceArguments, EvidenceCommand, FILTERS, FilterArguments, KeyArguments, LineFormat,
-    LineageArguments, ReachArguments, VerdictName, WindowEnd, unix_ns,
+    LineageArguments, ScopeArguments, VerdictName, WindowBound, unix_ns,
 };
 pub(crate) use proposing::{OutcomeArguments, PermitName, ProposeArguments};
-pub(crate) use registry::{PublicKey, SeverityName, SignerFile, Signing, VantageName, signer};
-pub(crate) use review::{EXPLAINS_FOR_S, ReviewCommand, WindowArguments};
+pub(crate) use registry::{PublicKeyArguments, SeverityName, SignerFile, SigningArguments, VantageName, signer};
+pub(crate) use review::{INTENT_WINDOW_S, ReviewCommand, WindowArguments};
 pub(crate) use tool_map::ToolMapArguments;
 
 /// Help heading of the global options.
 const CONNECTION: &str = "Connection and output";
 
 #[derive(Clone, Debug, Args)]
-pub(crate) struct Global {
+pub(crate) struct GlobalOptions {
     /// Profile (TOML): names the log, its nodes, the trust policy, and your certificate
     #[arg(long, global = true, env = "PROOFLINE_PROFILE", value_name = "FILE", help_heading = CONNECTION)]
     pub(crate) profile: Option<PathBuf>,

@@ -14,7 +14,7 @@ use proofline_joining::passphrase;
 ///
 /// # Errors
 /// Standard input is not a terminal. `instead` names the flag that skips the prompt.
-pub(crate) fn agrees(question: &str, instead: &str) -> Result<bool> {
+pub(crate) fn confirm(question: &str, instead: &str) -> Result<bool> {
     ensure!(io::stdin().is_terminal(), "no terminal to ask on: {instead}");
     anstream::eprint!("{question} [y/N] ");
     io::stderr().flush()?;

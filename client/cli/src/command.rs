@@ -59,11 +59,11 @@ use clap::{Parser, Subcommand};
 use crate::{
     arguments::{
         AdmitArguments, AppendArguments, ArchiveArguments, ArchiveCheckArguments, BlastRadiusArguments, CommandFileCommand, EntryArguments,
-        EvidenceCommand, GenesisCommand, Global, ImportCommand, JoinCommand, LineageArguments, MembershipCommand, OutcomeArguments,
+        EvidenceCommand, GenesisCommand, GlobalOptions, ImportCommand, JoinCommand, LineageArguments, MembershipCommand, OutcomeArguments,
         ProposeArguments, ProveArguments, ReplayArguments, ReviewCommand, TailArguments, VerifyArguments,
     },
-    connection::{Connection, look_after_certificate},
-    output::Answer,
+    connection::{Connection, renew_certificate_if_due},
+    output::CommandOutput,
 };
 
 const AFTER_HELP: &str = "\
@@ -87,7 +87,7 @@ Data goes to standard output, everything else to standard error. NO_COLOR is hon
 #[command(name = "proofline", version, help_template = overview::template(), after_help = AFTER_HELP, propagate_version = true)]
 pub(crate) struct Arguments {
     #[command(flatten)]
-    pub(crate) global: Global,
+    pub(crate) global: GlobalOptions,
 
     #[command(subcommand)]
     pub(crate) command: Command,
@@ -239,7 +239,7 @@ pub(crate) enum Command {
 }
 
 /// Runs a command.
-pub(crate) async fn run(arguments: Arguments) -> Result<Answer> {
+pub(crate) async fn run(arguments: Arguments) -> Result<CommandOutput> {
     let Arguments { global, command } = arguments;
     let connected = OnceCell::new();
     let connect = || {
@@ -298,7 +298,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<Answer> {
         Command::Replay(it) => replay::run(&it, &global, connect).await,
     };
     if let Some(client) = connected.get() {
-        look_after_certificate(client).await;
+        renew_certificate_if_due(client).await;
     }
     answer
 }

@@ -6,7 +6,7 @@
 use std::{fs, path::Path};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use proofline_client::{Existing, Signatory, write_file};
+use proofline_client::{IfExists, Signatory, write_file};
 use proofline_proto::v1::{self, OperatorRole, command::Action};
 use proofline_verifier::{command_authority, decode_canonical, escape_json, verify_command_signature};
 use prost::Message as _;
@@ -59,15 +59,15 @@ impl CommandFile {
 
     /// Writes a new file. On return: it is on disk; one that exists is never overwritten.
     pub(crate) fn create(&self, path: &Path) -> Result<()> {
-        self.write(path, Existing::Kept)
+        self.write(path, IfExists::Kept)
     }
 
     /// Replaces the file atomically.
     pub(crate) fn replace(&self, path: &Path) -> Result<()> {
-        self.write(path, Existing::Replaced)
+        self.write(path, IfExists::Replaced)
     }
 
-    fn write(&self, path: &Path, existing: Existing) -> Result<()> {
+    fn write(&self, path: &Path, existing: IfExists) -> Result<()> {
         write_file(path, &self.bytes()?, existing).with_context(|| path.display().to_string())
     }
 

@@ -10,21 +10,21 @@ use std::{
 };
 
 use anyhow::Result;
-use proofline_client::{CallError, Client, Comparison, HeldCheckpoints, HeldError, Link, Profile, RetryPolicy, Slow};
+use proofline_client::{CallError, Client, Comparison, HeldCheckpoints, HeldError, Link, Profile, RetryPolicy, SlowCall};
 use proofline_proto::logs;
 use proofline_verifier::{Checkpoint, EndedLog, Policy, VerifiedCheckpoint, escape};
 
 use tonic::{Response, Status};
 
-use self::answered::Answered;
-pub(crate) use self::certificate::{ends_in, look_after_certificate};
-use crate::{arguments::Global, exit::WrongArguments, own};
+use self::answered::LastNodeCache;
+pub(crate) use self::certificate::{ends_in, renew_certificate_if_due};
+use crate::{arguments::GlobalOptions, exit::UsageError, own};
 
 /// Time that a node may lag behind the held checkpoint before that is an error.
-const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(3);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for optional lookups.
-const SHORT: Duration = Duration::from_secs(3);
-const LOOK_AGAIN: Duration = Duration::from_millis(100);
+const SHORT_TIMEOUT: Duration = Duration::from_secs(3);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// One ledger, as a profile describes it.
 #[derive(Clone, Debug)]
@@ -33,12 +33,12 @@ pub(crate) struct Connection {
     pub(crate) client: Client,
     held: HeldCheckpoints,
     warned: Arc<Once>,
-    _answered: Arc<Answered>,
+    _last_node: Arc<LastNodeCache>,
 }
 
 /// A checkpoint that was verified and compared.
 #[derive(Debug)]
-pub(crate) struct Checked {
+pub(crate) struct CheckedCheckpoint {
     pub(crate) note: Vec<u8>,
     pub(crate) checkpoint: VerifiedCheckpoint,
     pub(crate) comparison: Comparison,
@@ -46,24 +46,24 @@ pub(crate) struct Checked {
 
 impl Connection {
     /// Reads the profile. Connections are made on first use.
-    pub(crate) fn new(global: &Global) -> Result<Self> {
+    pub(crate) fn new(global: &GlobalOptions) -> Result<Self> {
         let path = global.profile.clone().or_else(own::profile);
         let path =
-            &path.ok_or(WrongArguments("no profile: give --profile FILE, set PROOFLINE_PROFILE, or request one with `proofline join`"))?;
+            &path.ok_or(UsageError("no profile: give --profile FILE, set PROOFLINE_PROFILE, or request one with `proofline join`"))?;
         let profile = Profile::load(path)?;
         let profile = match &global.node {
             Some(node) => profile.only(node)?,
             None => profile,
         };
         let retry = RetryPolicy { within: global.timeout, attempt: RetryPolicy::default().attempt.min(global.timeout) };
-        let client = Client::connect(&profile, retry)?.telling_slow(|slow| anstream::eprintln!("{}", still_trying(&slow)));
-        let (client, answered) = Answered::begin(client, path);
-        Ok(Self { profile, client, held: held_beside(path, global), warned: Arc::new(Once::new()), _answered: Arc::new(answered) })
+        let client = Client::connect(&profile, retry)?.telling_slow(|slow| anstream::eprintln!("{}", slow_call_message(&slow)));
+        let (client, answered) = LastNodeCache::begin(client, path);
+        Ok(Self { profile, client, held: held_beside(path, global), warned: Arc::new(Once::new()), _last_node: Arc::new(answered) })
     }
 
     /// Returns the same connection with a short timeout, for optional lookups.
-    pub(crate) fn in_short(&self) -> Self {
-        let within = SHORT.min(self.client.retry().within);
+    pub(crate) fn with_short_timeout(&self) -> Self {
+        let within = SHORT_TIMEOUT.min(self.client.retry().within);
         let client = self.client.with_retry(RetryPolicy { within, attempt: self.client.retry().attempt.min(within) });
         Self { client, ..self.clone() }
     }
@@ -91,7 +91,7 @@ impl Connection {
     }
 
     /// Returns the client of one log, which must exist, or that of all logs.
-    pub(crate) async fn reading(&self, log: Option<u32>) -> Result<Client> {
+    pub(crate) async fn client_for(&self, log: Option<u32>) -> Result<Client> {
         let Some(log) = log else { return Ok(self.client.clone()) };
         let newest = self.client.learn_logs().await?.newest();
         anyhow::ensure!(log <= newest, "there is no log {log}: the newest is log {newest}");
@@ -105,13 +105,13 @@ impl Connection {
 
     /// Waits until earlier writes are readable. On failure it only warns: reads must also work without a majority.
     pub(crate) async fn catch_up(&self) {
-        if let Err(error) = self.in_short().client.all_published().await {
+        if let Err(error) = self.with_short_timeout().client.all_published().await {
             anstream::eprintln!("{}", escape(&format!("the newest entries may be missing: {error}")));
         }
     }
 
     /// Reads all pages of a list. `take` splits a response into its rows and the cursor of the next page.
-    pub(crate) async fn every<P, T, A, F, Fut>(&self, ask: F, take: impl Fn(P) -> (Vec<T>, A)) -> Result<Vec<T>, CallError>
+    pub(crate) async fn all_pages<P, T, A, F, Fut>(&self, ask: F, take: impl Fn(P) -> (Vec<T>, A)) -> Result<Vec<T>, CallError>
     where
         A: Clone + Default + PartialEq,
         F: Fn(Link, A) -> Fut,
@@ -130,10 +130,10 @@ impl Connection {
 
     /// Compares a checkpoint with the held one. Retries briefly, so that a lagging node can catch up.
     pub(crate) async fn compare(&self, note: &[u8]) -> Result<()> {
-        let (policy, until) = (self.policy()?, Instant::now() + CAUGHT_UP_WITHIN);
+        let (policy, until) = (self.policy()?, Instant::now() + CATCH_UP_TIMEOUT);
         loop {
             match self.held.compare(&self.client, &policy, note).await {
-                Err(HeldError::WentBack { .. }) if Instant::now() < until => tokio::time::sleep(LOOK_AGAIN).await,
+                Err(HeldError::WentBack { .. }) if Instant::now() < until => tokio::time::sleep(RETRY_INTERVAL).await,
                 compared => return self.warn_of_unproven(&compared?.0),
             }
         }
@@ -165,10 +165,10 @@ impl Connection {
     }
 
     /// Fetches the newest checkpoint, verifies it and compares it with the one that is held.
-    pub(crate) async fn checked_checkpoint(&self) -> Result<Checked> {
+    pub(crate) async fn checked_checkpoint(&self) -> Result<CheckedCheckpoint> {
         let (note, checkpoint, comparison) = self.held.newest_of(&self.client, &self.policy()?).await?;
         self.warn_of_unproven(&checkpoint)?;
-        Ok(Checked { note, checkpoint, comparison })
+        Ok(CheckedCheckpoint { note, checkpoint, comparison })
     }
 }
 
@@ -179,13 +179,13 @@ pub(crate) fn warn_of(policy: &Policy) {
 }
 
 /// Names the file of held checkpoints that goes with a profile.
-pub(crate) fn held_beside(profile: &Path, global: &Global) -> HeldCheckpoints {
+pub(crate) fn held_beside(profile: &Path, global: &GlobalOptions) -> HeldCheckpoints {
     HeldCheckpoints::at(&global.held.clone().unwrap_or_else(|| profile.with_extension("held.json")))
 }
 
 /// Formats the notice that a call is still being retried.
-fn still_trying(slow: &Slow) -> String {
-    let Slow { waited, within, last } = slow;
+fn slow_call_message(slow: &SlowCall) -> String {
+    let SlowCall { waited, within, last } = slow;
     let left = within.saturating_sub(*waited).as_secs();
     let met = last.as_ref().map_or_else(String::new, |(endpoint, fault)| format!("; last, {endpoint}: {fault}"));
     escape(&format!("no answer for {} s, trying for {left} s more{met} (`proofline status` shows who answers)", waited.as_secs()))

@@ -19,14 +19,14 @@ pub(crate) const ENTRY_SCHEMA: &str = "proofline.entry/v1";
 
 /// An entry that was decoded.
 #[derive(Clone, Debug)]
-pub(crate) struct Described {
+pub(crate) struct DecodedEntry {
     pub(crate) index: EntryIndex,
     core: v1::EntryCore,
     event: Option<v1::Event>,
     session_root: Vec<u8>,
 }
 
-impl Described {
+impl DecodedEntry {
     /// Decodes the exact bytes of an entry.
     pub(crate) fn new(bytes: &[u8]) -> Result<Self, prost::DecodeError> {
         let entry = v1::Entry::decode(bytes)?;
@@ -68,7 +68,7 @@ impl Described {
     }
 
     /// Session and position.
-    pub(crate) fn place(&self) -> String {
+    pub(crate) fn session_position(&self) -> String {
         self.core.session.as_ref().map_or_else(String::new, |at| format!("{}#{}", at.session_id, at.position))
     }
 
@@ -105,7 +105,7 @@ impl Described {
 
     /// The line that `tail` prints.
     pub(crate) fn line(&self) -> String {
-        let parts = [self.time(), self.kind().to_owned(), self.place(), self.what(), self.actor(), self.decision()];
+        let parts = [self.time(), self.kind().to_owned(), self.session_position(), self.what(), self.actor(), self.decision()];
         let shown: Vec<_> = parts.iter().filter(|part| !part.is_empty()).map(|part| escape(part)).collect();
         format!("{:>8}  {}", self.index, shown.join("  "))
     }

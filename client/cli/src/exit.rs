@@ -4,8 +4,8 @@ use std::{io, process::ExitCode};
 
 use proofline_client::{
     AppendError, BackupError, BackupUpdateError, CallError, CommandError, ErrorKind, EvidenceExportError, ExportError, Fault, HeldError,
-    JournalError, KeyFileError, LineageError, MembershipError, OperationError, PayloadError, ProfileError, ProofError, ProposeError,
-    Reason, Refusal, RegisteredError, TileArchiveError,
+    JournalError, KeyFileError, LineageError, MembershipError, OperationError, PayloadError, PolicyDerivationError, ProfileError,
+    ProofError, ProposeError, Reason, Refusal, TileArchiveError,
 };
 use proofline_ledger::Divergence;
 use proofline_verifier::{KeyError, Outcome, PolicyError, PolicyLineError, Refusal as _, TrustError};
@@ -44,12 +44,12 @@ pub(crate) enum Exit {
 /// Arguments that parse but cannot be used.
 #[derive(Debug, Error)]
 #[error("{0}")]
-pub(crate) struct WrongArguments(pub(crate) &'static str);
+pub(crate) struct UsageError(pub(crate) &'static str);
 
 /// Nothing has the given name.
 #[derive(Debug, Error)]
 #[error("{what}")]
-pub(crate) struct NothingThere {
+pub(crate) struct NotFoundError {
     pub(crate) what: String,
     /// A suggestion, already escaped.
     pub(crate) hint: String,
@@ -93,7 +93,7 @@ impl Exit {
         if let Some(error) = operation_error(error) {
             return error.kind().into();
         }
-        if error.is::<WrongArguments>() {
+        if error.is::<UsageError>() {
             return Self::Usage;
         }
         if let Some(PolicyError::Line { source: PolicyLineError::Key(KeyError::UnsupportedType(_)), .. }) = policy_error(error) {
@@ -134,10 +134,10 @@ fn policy_error(error: &anyhow::Error) -> Option<&PolicyError> {
 }
 
 /// Finds an error of one type.
-type Find = fn(&anyhow::Error) -> Option<&dyn OperationError>;
+type ErrorDowncast = fn(&anyhow::Error) -> Option<&dyn OperationError>;
 
 /// The errors of the client library that a command may end with.
-const OPERATION_ERRORS: [Find; 15] = [
+const OPERATION_ERRORS: [ErrorDowncast; 15] = [
     find::<AppendError>,
     find::<CallError>,
     find::<CommandError>,
@@ -149,7 +149,7 @@ const OPERATION_ERRORS: [Find; 15] = [
     find::<PayloadError>,
     find::<ProofError>,
     find::<ProposeError>,
-    find::<RegisteredError>,
+    find::<PolicyDerivationError>,
     find::<TileArchiveError>,
     find::<BackupError>,
     find::<BackupUpdateError>,
@@ -188,7 +188,7 @@ pub(crate) fn is_unknown_session(error: &anyhow::Error) -> bool {
 
 /// Returns the hint for an error, if there is one.
 pub(crate) fn hint(error: &anyhow::Error) -> Option<&str> {
-    if let Some(NothingThere { hint, .. }) = error.downcast_ref() {
+    if let Some(NotFoundError { hint, .. }) = error.downcast_ref() {
         return Some(hint.as_str());
     }
     if let Some(call) = call_error(error) {
@@ -431,7 +431,7 @@ mod tests {
 
     #[test]
     fn arguments_that_ask_for_nothing_are_wrong_arguments() {
-        assert_eq!(Exit::of(&WrongArguments("give --tenant").into()), Exit::Usage);
+        assert_eq!(Exit::of(&UsageError("give --tenant").into()), Exit::Usage);
     }
 
     #[test]

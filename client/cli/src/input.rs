@@ -11,20 +11,20 @@ use std::{
 };
 
 use anyhow::Result;
-use proofline_traces::Place;
+use proofline_traces::InputPosition;
 use tokio::sync::mpsc;
 
-pub(crate) use self::documents::Content;
+pub(crate) use self::documents::DocumentContent;
 use self::documents::Documents;
 
 /// Documents that are read ahead. They may be long.
-const AHEAD: usize = 4;
+const READ_AHEAD: usize = 4;
 
-type Parse<D> = fn(Content, Place) -> Result<D>;
+type Parse<D> = fn(DocumentContent, InputPosition) -> Result<D>;
 
 /// A part of the input that produced no event.
 #[derive(Clone, Debug)]
-pub(crate) struct Problem {
+pub(crate) struct InputProblem {
     pub(crate) file: String,
     /// 0 for the whole file.
     pub(crate) line: u64,
@@ -33,7 +33,7 @@ pub(crate) struct Problem {
     pub(crate) reason: String,
 }
 
-impl fmt::Display for Problem {
+impl fmt::Display for InputProblem {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let line = if self.line > 0 { format!(":{}", self.line) } else { String::new() };
         let span = if self.span.is_empty() { String::new() } else { format!("span {}: ", self.span) };
@@ -42,10 +42,10 @@ impl fmt::Display for Problem {
 }
 
 /// A message from the reader thread.
-pub(crate) enum Read<D> {
+pub(crate) enum InputItem<D> {
     Document {
         number: u64,
-        place: Place,
+        place: InputPosition,
         document: Result<D>,
     },
     /// A file has ended, or cannot be read any further.
@@ -63,15 +63,15 @@ pub(crate) fn name(files: &[PathBuf], file: usize) -> String {
 }
 
 /// Begins to read and parse the documents of files.
-pub(crate) fn read<D: Send + 'static>(files: &[PathBuf], parse: Parse<D>) -> Result<mpsc::Receiver<Read<D>>> {
-    let (sender, input) = mpsc::channel(AHEAD);
+pub(crate) fn read<D: Send + 'static>(files: &[PathBuf], parse: Parse<D>) -> Result<mpsc::Receiver<InputItem<D>>> {
+    let (sender, input) = mpsc::channel(READ_AHEAD);
     let files = files.to_owned();
     // Not a task of the runtime: the end of the program does not wait for a read that may never return.
     thread::Builder::new().name("input".to_owned()).spawn(move || {
         let mut number = 0;
         for (file, path) in files.iter().enumerate() {
             let ended = read_file(path, file, &mut number, parse, &sender);
-            if sender.blocking_send(Read::End { file, ended }).is_err() {
+            if sender.blocking_send(InputItem::End { file, ended }).is_err() {
                 break;
             }
         }
@@ -79,13 +79,13 @@ pub(crate) fn read<D: Send + 'static>(files: &[PathBuf], parse: Parse<D>) -> Res
     Ok(input)
 }
 
-fn read_file<D>(path: &Path, file: usize, number: &mut u64, parse: Parse<D>, sender: &mpsc::Sender<Read<D>>) -> Result<()> {
+fn read_file<D>(path: &Path, file: usize, number: &mut u64, parse: Parse<D>, sender: &mpsc::Sender<InputItem<D>>) -> Result<()> {
     let mut documents = Documents::of(files::open(path)?);
     while let Some(document) = documents.next()? {
         *number += 1;
-        let place = Place { file: u32::try_from(file)?, line: document.line };
+        let place = InputPosition { file: u32::try_from(file)?, line: document.line };
         let document = document.content.and_then(|content| parse(content, place));
-        if sender.blocking_send(Read::Document { number: *number, place, document }).is_err() {
+        if sender.blocking_send(InputItem::Document { number: *number, place, document }).is_err() {
             break;
         }
     }

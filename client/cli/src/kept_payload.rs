@@ -15,13 +15,13 @@ pub(crate) const KEPT_SCHEMA: &str = "proofline.payload/v1";
 
 /// The content and salt that open a commitment.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct KeptPayload {
+pub(crate) struct PayloadRecord {
     pub(crate) digest: Vec<u8>,
     pub(crate) salt: Vec<u8>,
     pub(crate) content: Vec<u8>,
 }
 
-impl KeptPayload {
+impl PayloadRecord {
     /// Adds a line to a file. On return: it is durable.
     pub(crate) fn append(&self, path: &Path, name: &str) -> Result<()> {
         let content = match std::str::from_utf8(&self.content) {
@@ -69,14 +69,14 @@ mod tests {
     fn what_is_kept_is_read_back_text_or_not() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("kept.jsonl");
-        let kept = [b"text \"quoted\"\n".to_vec(), vec![0xff, 0, 0x80]].map(|content| KeptPayload {
+        let kept = [b"text \"quoted\"\n".to_vec(), vec![0xff, 0, 0x80]].map(|content| PayloadRecord {
             digest: vec![1; 32],
             salt: vec![2; 32],
             content,
         });
         kept.iter().for_each(|one| one.append(&path, "prompt").unwrap());
-        assert_eq!(KeptPayload::read_all(&path).unwrap(), kept);
+        assert_eq!(PayloadRecord::read_all(&path).unwrap(), kept);
         fs::write(&path, "{\"schema\":\"other\"}\n").unwrap();
-        assert!(KeptPayload::read_all(&path).unwrap_err().to_string().contains("line 1"));
+        assert!(PayloadRecord::read_all(&path).unwrap_err().to_string().contains("line 1"));
     }
 }

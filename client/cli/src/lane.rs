@@ -9,9 +9,9 @@ use crate::{
     arguments::{CollectorArguments, LaneArguments},
     asking::read_key,
     connection::Connection,
-    exit::WrongArguments,
+    exit::UsageError,
     file_name::file_name,
-    own::{Named, Own},
+    own::{NamedKey, ProfileIdentity},
 };
 
 impl CollectorArguments {
@@ -21,16 +21,15 @@ impl CollectorArguments {
     }
 
     /// Returns the collector of the flags, else the profile's.
-    pub(crate) fn named(&self, connection: &Connection) -> Result<Named> {
-        let own = Own::of(&connection.profile.path).collector;
+    pub(crate) fn named(&self, connection: &Connection) -> Result<NamedKey> {
+        let own = ProfileIdentity::of(&connection.profile.path).collector;
         let id = self.collector.clone().or_else(|| own.as_ref().map(|own| own.id.clone()));
-        let id =
-            id.ok_or(WrongArguments("no collector: give --collector ID, set PROOFLINE_COLLECTOR, or use the profile of a collector"))?;
+        let id = id.ok_or(UsageError("no collector: give --collector ID, set PROOFLINE_COLLECTOR, or use the profile of a collector"))?;
         let own = own.filter(|own| own.id == id);
         let key = self.key.clone().or_else(|| own.as_ref().map(|own| own.key.clone()));
-        let key = key.ok_or(WrongArguments("no key: give the key file of the collector as --key, or set PROOFLINE_COLLECTOR_KEY"))?;
+        let key = key.ok_or(UsageError("no key: give the key file of the collector as --key, or set PROOFLINE_COLLECTOR_KEY"))?;
         let (tenant, vantage) = own.map(|own| (own.tenant, own.vantage)).unwrap_or_default();
-        Ok(Named { id, key, tenant, vantage })
+        Ok(NamedKey { id, key, tenant, vantage })
     }
 
     /// Opens the collector of a lane. Nothing is sent yet.
@@ -47,7 +46,7 @@ impl CollectorArguments {
     }
 
     fn signer(&self, lane: u32, connection: &Connection) -> Result<(LaneSigner, PathBuf)> {
-        let Named { id, key, .. } = self.named(connection)?;
+        let NamedKey { id, key, .. } = self.named(connection)?;
         let directory = self.journals(connection).join(file_name(&id));
         let name = LaneName { origin: connection.profile.origin.clone(), collector_id: id, lane };
         Ok((LaneSigner::new(name, Arc::new(read_key(&key)?)), directory))
@@ -59,7 +58,7 @@ impl LaneArguments {
         self.of.journals(connection)
     }
 
-    pub(crate) fn named(&self, connection: &Connection) -> Result<Named> {
+    pub(crate) fn named(&self, connection: &Connection) -> Result<NamedKey> {
         self.of.named(connection)
     }
 
@@ -70,7 +69,7 @@ impl LaneArguments {
 }
 
 /// Warns if the collector found that acknowledged events were lost.
-pub(crate) fn tell_of_loss(collector: &Collector) {
+pub(crate) fn warn_of_loss(collector: &Collector) {
     let lost = collector.lost_sources();
     if lost > 0 {
         anstream::eprintln!(

@@ -16,7 +16,7 @@ const WIDTH_WITHOUT_TERMINAL: usize = 100;
 
 /// The result of a command, as text and as JSON.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct CommandOutput {
     /// Name and version of the JSON form.
     pub(crate) schema: &'static str,
     /// An object; `schema` is added to it. Null if the command streamed its output.
@@ -24,34 +24,34 @@ pub(crate) struct Answer {
     /// For people.
     pub(crate) text: String,
     /// A note for standard error, so that it does not count as a row.
-    pub(crate) beside: String,
+    pub(crate) note: String,
     /// The exit code.
     pub(crate) exit: Exit,
     /// The error that ended a partly completed command.
     pub(crate) failure: Option<anyhow::Error>,
 }
 
-impl Answer {
+impl CommandOutput {
     pub(crate) fn new(schema: &'static str, json: Value, text: String) -> Self {
-        Self { schema, json, text, beside: String::new(), exit: Exit::Done, failure: None }
+        Self { schema, json, text, note: String::new(), exit: Exit::Done, failure: None }
     }
 
     /// Adds a note for standard error.
-    pub(crate) fn beside(self, beside: String) -> Self {
-        Self { beside, ..self }
+    pub(crate) fn with_note(self, beside: String) -> Self {
+        Self { note: beside, ..self }
     }
 
-    pub(crate) fn ending(self, exit: Exit) -> Self {
+    pub(crate) fn with_exit(self, exit: Exit) -> Self {
         Self { exit, ..self }
     }
 
     /// Ends with an error, after what was done is printed.
-    pub(crate) fn failing(self, error: anyhow::Error) -> Self {
+    pub(crate) fn with_error(self, error: anyhow::Error) -> Self {
         Self { exit: Exit::of(&error), failure: Some(error), ..self }
     }
 
     /// Names the unverified data that the result depends on.
-    pub(crate) fn resting_on(mut self, word: &str) -> Self {
+    pub(crate) fn with_unproven(mut self, word: &str) -> Self {
         self.text.push_str("not proven: ");
         self.text.push_str(word);
         self.text.push('\n');
@@ -70,18 +70,18 @@ impl Answer {
                 // Report an empty list on standard error, so that counting lines gives 0.
                 let is_empty_list = self.text.is_empty() && !self.json.is_null() && self.failure.is_none();
                 let empty = is_empty_list.then_some("nothing to list");
-                let beside = empty.into_iter().chain(Some(&*self.beside).filter(|it| !it.is_empty()));
+                let beside = empty.into_iter().chain(Some(&*self.note).filter(|it| !it.is_empty()));
                 beside.for_each(|line| anstream::eprintln!("{line}"));
                 Ok(())
             }
-            OutputFormat::Json => print_json(self.schema, &self.json, Layout::Pretty),
+            OutputFormat::Json => print_json(self.schema, &self.json, JsonLayout::Pretty),
         }
     }
 }
 
 /// How a JSON document is laid out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Layout {
+pub(crate) enum JsonLayout {
     /// Over several lines.
     Pretty,
     /// On one line: for streams.
@@ -107,11 +107,11 @@ pub(crate) fn merged(mut object: Value, more: Value) -> Value {
 }
 
 /// Prints one document.
-pub(crate) fn print_json(schema: &str, object: &Value, layout: Layout) -> io::Result<()> {
+pub(crate) fn print_json(schema: &str, object: &Value, layout: JsonLayout) -> io::Result<()> {
     let document = merged(json!({ "schema": schema }), object.clone());
     let text = match layout {
-        Layout::Pretty => serde_json::to_string_pretty(&document)?,
-        Layout::Line => serde_json::to_string(&document)?,
+        JsonLayout::Pretty => serde_json::to_string_pretty(&document)?,
+        JsonLayout::Line => serde_json::to_string(&document)?,
     };
     print_text(&escape_json(&text))
 }
@@ -131,7 +131,7 @@ pub(crate) fn in_one_line(error: &anyhow::Error) -> String {
 
 /// Prints an error for scripts. On one line, because those of a stream may be before it.
 pub(crate) fn print_error(code: &str, message: &str, hint: Option<&str>) -> io::Result<()> {
-    print_json("proofline.error/v1", &json!({ "code": code, "message": message, "hint": hint }), Layout::Line)
+    print_json("proofline.error/v1", &json!({ "code": code, "message": message, "hint": hint }), JsonLayout::Line)
 }
 
 /// Lays rows out under their headings, as wide as the terminal allows; nothing without rows. Every cell is escaped.

@@ -12,18 +12,18 @@ pub(crate) const PROFILE: &str = "profile.toml";
 
 /// The identity in a profile.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Own {
+pub(crate) struct ProfileIdentity {
     /// A collector's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) collector: Option<Named>,
+    pub(crate) collector: Option<NamedKey>,
     /// An operator's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) operator: Option<Named>,
+    pub(crate) operator: Option<NamedKey>,
 }
 
 /// A name in the ledger, and the key that signs under it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Named {
+pub(crate) struct NamedKey {
     pub(crate) id: String,
     /// Relative to the profile.
     pub(crate) key: PathBuf,
@@ -35,11 +35,11 @@ pub(crate) struct Named {
     pub(crate) vantage: Option<String>,
 }
 
-impl Own {
+impl ProfileIdentity {
     /// Reads the identity of a profile.
     pub(crate) fn of(profile: &Path) -> Self {
         let read = fs::read_to_string(profile).ok().and_then(|text| toml::from_str::<Self>(&text).ok()).unwrap_or_default();
-        let beside = |named: Named| Named { key: profile.parent().unwrap_or(Path::new("")).join(&named.key), ..named };
+        let beside = |named: NamedKey| NamedKey { key: profile.parent().unwrap_or(Path::new("")).join(&named.key), ..named };
         Self { collector: read.collector.map(beside), operator: read.operator.map(beside) }
     }
 }

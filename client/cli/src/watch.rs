@@ -2,14 +2,14 @@
 
 use anyhow::Result;
 use proofline_proto::v1;
-use proofline_verifier::{LogEntry, WatchState, Watched, WatchedSession};
+use proofline_verifier::{LogEntry, WatchCoverage, WatchState, WatchedSession};
 use serde_json::{Value, json};
 
 use crate::describe::time;
 
 /// Returns lines for people, each a name and a value, and the same for scripts.
 pub(crate) fn of_session(session: &WatchedSession, members: &[v1::SessionMember]) -> Result<(Vec<(&'static str, String)>, Value)> {
-    let mut watched = Watched::default();
+    let mut watched = WatchCoverage::default();
     for member in members {
         watched.add(&LogEntry::parse(&member.entry)?);
     }

@@ -3,12 +3,12 @@
 use std::{fs, path::Path};
 
 use anyhow::{Context as _, Result, ensure};
-use proofline_client::{Existing, write_file};
+use proofline_client::{IfExists, write_file};
 use serde::{Deserialize, Serialize};
 
 use crate::{
     fingerprint::Fingerprint,
-    request::{Certificates, Wanted},
+    request::{Certificates, RequestedIdentity},
 };
 
 const SCHEMA: &str = "proofline.answer/v1";
@@ -29,7 +29,7 @@ pub struct Member {
 
 /// A node's id and membership in its cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Place {
+pub struct NodePlacement {
     /// Its Raft id.
     pub node_id: u64,
     /// Whether this node bootstraps the ledger.
@@ -44,12 +44,12 @@ pub struct Place {
 
 /// The response to a join request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Answer {
+pub struct JoinResponse {
     schema: String,
     /// Name of the requester.
     pub name: String,
     /// The identity that was requested and granted.
-    pub wants: Wanted,
+    pub wants: RequestedIdentity,
     /// Name of the log.
     pub origin: String,
     /// The log's trust policy.
@@ -60,13 +60,20 @@ pub struct Answer {
     pub certificates: Certificates,
     /// Set only for a node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub place: Option<Place>,
+    pub place: Option<NodePlacement>,
 }
 
-impl Answer {
+impl JoinResponse {
     /// Creates a response.
     #[must_use]
-    pub fn new(name: String, wants: Wanted, origin: String, policy: String, endpoints: Vec<String>, certificates: Certificates) -> Self {
+    pub fn new(
+        name: String,
+        wants: RequestedIdentity,
+        origin: String,
+        policy: String,
+        endpoints: Vec<String>,
+        certificates: Certificates,
+    ) -> Self {
         Self { schema: SCHEMA.to_owned(), name, wants, origin, policy, endpoints, certificates, place: None }
     }
 
@@ -91,7 +98,7 @@ impl Answer {
     pub fn write(&self, path: &Path) -> Result<Fingerprint> {
         let mut text = serde_json::to_vec_pretty(self)?;
         text.push(b'\n');
-        write_file(path, &text, Existing::Replaced).with_context(|| path.display().to_string())?;
+        write_file(path, &text, IfExists::Replaced).with_context(|| path.display().to_string())?;
         self.fingerprint()
     }
 

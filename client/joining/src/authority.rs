@@ -7,7 +7,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
-use proofline_client::{Existing, write_file, write_pem};
+use proofline_client::{IfExists, write_file, write_pem};
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateSigningRequestParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, PublicKeyData, SanType, SerialNumber, date_time_ymd,
@@ -28,7 +28,7 @@ pub struct Authority {
 }
 
 /// A certificate and its key, as PEM.
-pub struct Issued {
+pub struct IssuedCertificate {
     /// The certificate.
     pub certificate: String,
     /// Its private key.
@@ -46,7 +46,7 @@ pub struct Validity {
 
 /// The extended key usage of a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Uses {
+pub enum CertificateUsage {
     /// Client authentication.
     Client,
     /// Server authentication.
@@ -66,7 +66,7 @@ impl Validity {
 
     /// Valid from now for the lifetime of a development certificate.
     #[must_use]
-    pub fn usual() -> Self {
+    pub fn development() -> Self {
         let now = OffsetDateTime::now_utc();
         Self { from: now - Duration::days(1), to: now + Duration::days(DEVELOPMENT_DAYS) }
     }
@@ -117,7 +117,7 @@ impl Authority {
     /// # Errors
     /// When the files cannot be written, or are there already.
     pub fn write(&self, directory: &Path, name: &str) -> Result<()> {
-        write_file(&directory.join(format!("{name}.pem")), self.pem.as_bytes(), Existing::Kept)?;
+        write_file(&directory.join(format!("{name}.pem")), self.pem.as_bytes(), IfExists::Kept)?;
         Ok(write_pem(&directory.join(format!("{name}.key.pem")), &self.key)?)
     }
 
@@ -137,7 +137,7 @@ impl Authority {
     ///
     /// # Errors
     /// When the id is not a URI, or the random number generator fails.
-    pub fn issue(&self, spiffe_id: &str, validity: Validity) -> Result<Issued> {
+    pub fn issue(&self, spiffe_id: &str, validity: Validity) -> Result<IssuedCertificate> {
         self.issue_at(spiffe_id, validity, IpAddr::V4(Ipv4Addr::LOCALHOST))
     }
 
@@ -145,55 +145,62 @@ impl Authority {
     ///
     /// # Errors
     /// When the id is not a URI, or the random number generator fails.
-    pub fn issue_at(&self, spiffe_id: &str, validity: Validity, address: IpAddr) -> Result<Issued> {
-        self.issue_for(Uses::Both, spiffe_id, validity, address)
+    pub fn issue_at(&self, spiffe_id: &str, validity: Validity, address: IpAddr) -> Result<IssuedCertificate> {
+        self.issue_for(CertificateUsage::Both, spiffe_id, validity, address)
     }
 
     /// Issues a certificate for server authentication only: a common mistake with a self-managed certificate authority.
     ///
     /// # Errors
     /// When the id is not a URI, or the random number generator fails.
-    pub fn issue_without_client_use(&self, spiffe_id: &str) -> Result<Issued> {
-        self.issue_for(Uses::Server, spiffe_id, Validity::usual(), IpAddr::V4(Ipv4Addr::LOCALHOST))
+    pub fn issue_without_client_use(&self, spiffe_id: &str) -> Result<IssuedCertificate> {
+        self.issue_for(CertificateUsage::Server, spiffe_id, Validity::development(), IpAddr::V4(Ipv4Addr::LOCALHOST))
     }
 
     /// Issues a new certificate for an existing PEM key, valid for loopback addresses.
     ///
     /// # Errors
     /// When the key cannot be parsed, or the id is not a URI.
-    pub fn issue_again(&self, key: &str, spiffe_id: &str, validity: Validity) -> Result<Issued> {
+    pub fn reissue(&self, key: &str, spiffe_id: &str, validity: Validity) -> Result<IssuedCertificate> {
         let hosts = ["localhost", "127.0.0.1", "::1"].map(str::to_owned);
-        let certificate = self.certify(&KeyPair::from_pem(key)?, spiffe_id, &hosts, Uses::Both, validity)?;
-        Ok(Issued { certificate, key: key.to_owned() })
+        let certificate = self.certify(&KeyPair::from_pem(key)?, spiffe_id, &hosts, CertificateUsage::Both, validity)?;
+        Ok(IssuedCertificate { certificate, key: key.to_owned() })
     }
 
-    fn issue_for(&self, uses: Uses, spiffe_id: &str, validity: Validity, address: IpAddr) -> Result<Issued> {
+    fn issue_for(&self, uses: CertificateUsage, spiffe_id: &str, validity: Validity, address: IpAddr) -> Result<IssuedCertificate> {
         let key = KeyPair::generate()?;
         let mut hosts = vec!["localhost".to_owned(), "127.0.0.1".to_owned(), "::1".to_owned()];
         if !address.is_loopback() {
             hosts.push(address.to_string());
         }
         let certificate = self.certify(&key, spiffe_id, &hosts, uses, validity)?;
-        Ok(Issued { certificate, key: key.serialize_pem() })
+        Ok(IssuedCertificate { certificate, key: key.serialize_pem() })
     }
 
     /// Signs the public key of a PKCS#10 request. The names and usage come from the arguments, never from the request.
     ///
     /// # Errors
     /// When the request is malformed, or does not prove possession of the key.
-    pub fn sign(&self, request: &str, spiffe_id: &str, hosts: &[String], uses: Uses, validity: Validity) -> Result<String> {
+    pub fn sign(&self, request: &str, spiffe_id: &str, hosts: &[String], uses: CertificateUsage, validity: Validity) -> Result<String> {
         let request = CertificateSigningRequestParams::from_pem(request).context("the certificate signing request is invalid")?;
         self.certify(&request.public_key, spiffe_id, hosts, uses, validity)
     }
 
-    fn certify(&self, key: &impl PublicKeyData, spiffe_id: &str, hosts: &[String], uses: Uses, validity: Validity) -> Result<String> {
+    fn certify(
+        &self,
+        key: &impl PublicKeyData,
+        spiffe_id: &str,
+        hosts: &[String],
+        uses: CertificateUsage,
+        validity: Validity,
+    ) -> Result<String> {
         let mut params = CertificateParams::new(hosts.to_vec())?;
         params.distinguished_name.push(DnType::CommonName, "proofline");
         params.subject_alt_names.push(SanType::URI(spiffe_id.try_into()?));
         params.extended_key_usages = match uses {
-            Uses::Client => vec![ExtendedKeyUsagePurpose::ClientAuth],
-            Uses::Server => vec![ExtendedKeyUsagePurpose::ServerAuth],
-            Uses::Both => vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth],
+            CertificateUsage::Client => vec![ExtendedKeyUsagePurpose::ClientAuth],
+            CertificateUsage::Server => vec![ExtendedKeyUsagePurpose::ServerAuth],
+            CertificateUsage::Both => vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth],
         };
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         // A random serial number distinguishes a renewed certificate for the same key.
@@ -205,7 +212,7 @@ impl Authority {
     }
 }
 
-impl Issued {
+impl IssuedCertificate {
     /// Writes `NAME.pem` and `NAME.key.pem` into a directory, replacing existing files.
     ///
     /// # Errors

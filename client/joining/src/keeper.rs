@@ -8,13 +8,13 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, bail, ensure};
-use proofline_client::{Existing, lock_key, unlock_key, write_file, write_pem};
+use proofline_client::{IfExists, lock_key, unlock_key, write_file, write_pem};
 use serde::{Deserialize, Serialize};
 use time::{Duration, OffsetDateTime};
 
 use crate::{
-    authority::{Authority, Uses, Validity},
-    request::{Certificates, Request, Wanted},
+    authority::{Authority, CertificateUsage, Validity},
+    request::{Certificates, JoinRequest, RequestedIdentity},
 };
 
 const DOMAIN: &str = "domain";
@@ -24,19 +24,19 @@ const ISSUED: &str = "issued";
 
 /// The record of an issued certificate: enough to renew it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Issue {
+pub struct IssuanceRecord {
     /// Name of the key holder.
     pub name: String,
     /// Name in the certificates.
     pub spiffe_id: String,
     /// Expiry time, in seconds since 1970.
     pub not_after_unix_s: i64,
-    request: Request,
+    request: JoinRequest,
 }
 
 /// Certificates that were renewed for the same keys.
 #[derive(Clone, Debug)]
-pub struct Renewed {
+pub struct CertificateRenewal {
     /// SPIFFE id of the holder.
     pub spiffe_id: String,
     /// The certificates.
@@ -44,14 +44,14 @@ pub struct Renewed {
 }
 
 /// The client root and the peer root.
-pub struct Keeper {
+pub struct RootStore {
     directory: PathBuf,
     domain: String,
     clients: Authority,
     peers: Authority,
 }
 
-impl Keeper {
+impl RootStore {
     /// Generates both roots in a new directory, encrypting their keys if a passphrase is given.
     ///
     /// # Errors
@@ -64,11 +64,11 @@ impl Keeper {
         ensure!(!directory.join(DOMAIN).exists(), "{} has root keys already", directory.display());
         let (clients, peers) = (Authority::new(&format!("{domain} clients"))?, Authority::new(&format!("{domain} peers"))?);
         for (root, name) in [(&clients, CLIENTS), (&peers, PEERS)] {
-            write_file(&directory.join(format!("{name}.pem")), root.pem().as_bytes(), Existing::Kept)?;
+            write_file(&directory.join(format!("{name}.pem")), root.pem().as_bytes(), IfExists::Kept)?;
             let key = passphrase.map(|passphrase| lock_key(root.key_pem(), passphrase)).transpose()?;
             write_pem(&directory.join(format!("{name}.key.pem")), key.as_deref().map_or(root.key_pem(), |key| key))?;
         }
-        write_file(&directory.join(DOMAIN), domain.as_bytes(), Existing::Kept)?;
+        write_file(&directory.join(DOMAIN), domain.as_bytes(), IfExists::Kept)?;
         Ok(Self { directory: directory.to_owned(), domain: domain.to_owned(), clients, peers })
     }
 
@@ -99,11 +99,11 @@ impl Keeper {
     ///
     /// # Errors
     /// When the name is taken by other keys, or the request does not prove possession of its keys.
-    pub fn sign(&self, request: &mut Request, days: u32) -> Result<()> {
+    pub fn sign(&self, request: &mut JoinRequest, days: u32) -> Result<()> {
         let known = self.issue_file(request);
         if known.try_exists().with_context(|| known.display().to_string())? {
             let bytes = fs::read(&known).with_context(|| known.display().to_string())?;
-            let issue: Issue = serde_json::from_slice(&bytes).with_context(|| known.display().to_string())?;
+            let issue: IssuanceRecord = serde_json::from_slice(&bytes).with_context(|| known.display().to_string())?;
             ensure!(
                 issue.request.keys == request.keys,
                 "{} has certificates for other keys: remove {} if they are no longer used, or request another name",
@@ -112,28 +112,32 @@ impl Keeper {
             );
         }
         request.certificates = Some(self.certify(request, days)?);
-        self.remember(request, days)
+        self.record_issuance(request, days)
     }
 
-    fn spiffe_id(&self, request: &Request) -> String {
+    fn spiffe_id(&self, request: &JoinRequest) -> String {
         let kind = match request.wants {
-            Wanted::Person { serves_at: Some(_), .. } => "log-server",
-            Wanted::Person { .. } => "person",
-            Wanted::Collector { .. } => "collector",
-            Wanted::Node { .. } => "node",
+            RequestedIdentity::Person { serves_at: Some(_), .. } => "log-server",
+            RequestedIdentity::Person { .. } => "person",
+            RequestedIdentity::Collector { .. } => "collector",
+            RequestedIdentity::Node { .. } => "node",
         };
         format!("spiffe://{}/{kind}/{}", self.domain, request.name)
     }
 
-    fn certify(&self, request: &Request, days: u32) -> Result<Certificates> {
+    fn certify(&self, request: &JoinRequest, days: u32) -> Result<Certificates> {
         let (spiffe_id, validity) = (self.spiffe_id(request), Validity::days(days));
         let (hosts, uses) = match &request.wants {
-            Wanted::Node { host, .. } | Wanted::Person { serves_at: Some(host), .. } => (vec![host.clone()], Uses::Both),
-            Wanted::Person { .. } | Wanted::Collector { .. } => (Vec::new(), Uses::Client),
+            RequestedIdentity::Node { host, .. } | RequestedIdentity::Person { serves_at: Some(host), .. } => {
+                (vec![host.clone()], CertificateUsage::Both)
+            }
+            RequestedIdentity::Person { .. } | RequestedIdentity::Collector { .. } => (Vec::new(), CertificateUsage::Client),
         };
         let peer = match (&request.wants, &request.keys.peer) {
-            (Wanted::Node { .. }, Some(peer)) => Some(self.peers.sign(peer, &spiffe_id, &hosts, Uses::Both, validity)?),
-            (Wanted::Node { .. }, None) => bail!("the request of node {} has no key for calls between nodes", request.name),
+            (RequestedIdentity::Node { .. }, Some(peer)) => {
+                Some(self.peers.sign(peer, &spiffe_id, &hosts, CertificateUsage::Both, validity)?)
+            }
+            (RequestedIdentity::Node { .. }, None) => bail!("the request of node {} has no key for calls between nodes", request.name),
             _ => None,
         };
         Ok(Certificates {
@@ -146,30 +150,30 @@ impl Keeper {
         })
     }
 
-    fn issue_file(&self, request: &Request) -> PathBuf {
+    fn issue_file(&self, request: &JoinRequest) -> PathBuf {
         self.directory.join(ISSUED).join(format!("{}.json", self.spiffe_id(request).trim_start_matches("spiffe://").replace('/', "+")))
     }
 
-    fn remember(&self, request: &Request, days: u32) -> Result<()> {
+    fn record_issuance(&self, request: &JoinRequest, days: u32) -> Result<()> {
         let ends = OffsetDateTime::now_utc() + Duration::days(days.into());
-        let issue = Issue {
+        let issue = IssuanceRecord {
             name: request.name.clone(),
             spiffe_id: self.spiffe_id(request),
             not_after_unix_s: ends.unix_timestamp(),
-            request: request.asked(),
+            request: request.original(),
         };
         let path = self.issue_file(request);
-        write_file(&path, &serde_json::to_vec_pretty(&issue)?, Existing::Replaced).with_context(|| path.display().to_string())
+        write_file(&path, &serde_json::to_vec_pretty(&issue)?, IfExists::Replaced).with_context(|| path.display().to_string())
     }
 
     /// Returns the current issuance records, ordered by expiry.
     ///
     /// # Errors
     /// When a record cannot be read.
-    pub fn issued(&self) -> Result<Vec<Issue>> {
+    pub fn issued(&self) -> Result<Vec<IssuanceRecord>> {
         let files = fs::read_dir(self.directory.join(ISSUED))?.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
         let read = |path: &PathBuf| serde_json::from_slice(&fs::read(path)?).with_context(|| path.display().to_string());
-        let mut issued: Vec<Issue> =
+        let mut issued: Vec<IssuanceRecord> =
             files.iter().filter(|path| path.extension().is_some_and(|it| it == "json")).map(read).collect::<Result<_>>()?;
         issued.sort_by_key(|issue| (issue.not_after_unix_s, issue.spiffe_id.clone()));
         Ok(issued)
@@ -179,16 +183,16 @@ impl Keeper {
     ///
     /// # Errors
     /// When a record cannot be read or written.
-    pub fn renew(&self, ending_within_days: u32, days: u32) -> Result<Vec<Renewed>> {
+    pub fn renew(&self, ending_within_days: u32, days: u32) -> Result<Vec<CertificateRenewal>> {
         let until = (OffsetDateTime::now_utc() + Duration::days(ending_within_days.into())).unix_timestamp();
         let ending = self.issued()?.into_iter().filter(|issue| issue.not_after_unix_s <= until);
-        let renew = |issue: Issue| {
+        let renew = |issue: IssuanceRecord| {
             let certificates = self.certify(&issue.request, days)?;
-            self.remember(&issue.request, days)?;
+            self.record_issuance(&issue.request, days)?;
             let pem: Vec<String> = [Some(certificates.client), certificates.peer].into_iter().flatten().collect();
             let path = self.issue_file(&issue.request).with_extension("pem");
-            write_file(&path, pem.concat().as_bytes(), Existing::Replaced).with_context(|| path.display().to_string())?;
-            Ok(Renewed { spiffe_id: issue.spiffe_id, pem })
+            write_file(&path, pem.concat().as_bytes(), IfExists::Replaced).with_context(|| path.display().to_string())?;
+            Ok(CertificateRenewal { spiffe_id: issue.spiffe_id, pem })
         };
         ending.map(renew).collect()
     }
@@ -199,7 +203,8 @@ impl Keeper {
     /// # Errors
     /// When no node of that name has a certificate, or a file cannot be written.
     pub fn replace_peer_root(&mut self, survivor: &str, days: u32, passphrase: Option<&str>) -> Result<Certificates> {
-        let nodes: Vec<_> = self.issued()?.into_iter().filter(|issue| matches!(issue.request.wants, Wanted::Node { .. })).collect();
+        let nodes: Vec<_> =
+            self.issued()?.into_iter().filter(|issue| matches!(issue.request.wants, RequestedIdentity::Node { .. })).collect();
         let names = || nodes.iter().map(|node| node.name.as_str()).collect::<Vec<_>>().join(", ");
         let kept = nodes.iter().find(|node| node.name == survivor);
         let kept = kept.with_context(|| format!("these roots signed for no node {survivor:?}, only for: {}", names()))?;
@@ -243,29 +248,34 @@ impl Keeper {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
-    use crate::request::NewKeys;
+    use crate::request::KeyFiles;
 
-    fn request(directory: &Path, name: &str) -> Request {
-        let wants = Wanted::Collector { tenant: "acme".to_owned(), vantages: Vec::new(), agents: vec!["*".to_owned()] };
-        Request::new(wants, &NewKeys { directory, name }).unwrap()
+    fn request(directory: &Path, name: &str) -> JoinRequest {
+        let wants = RequestedIdentity::Collector { tenant: "acme".to_owned(), vantages: Vec::new(), agents: vec!["*".to_owned()] };
+        JoinRequest::new(wants, &KeyFiles { directory, name }).unwrap()
     }
 
     #[test]
     fn a_new_peer_root_keeps_its_passphrase_and_renews_no_lost_node() {
         let root = tempfile::tempdir().unwrap();
         let roots = root.path().join("roots");
-        let mut keeper = Keeper::create(&roots, "ledger.example", None).unwrap();
+        let mut keeper = RootStore::create(&roots, "ledger.example", None).unwrap();
         for name in ["node-1", "node-2"] {
-            let wants = Wanted::Node { host: "localhost".to_owned(), peer_port: 1, client_port: 2, tiles_listen: "127.0.0.1:3".to_owned() };
+            let wants = RequestedIdentity::Node {
+                host: "localhost".to_owned(),
+                peer_port: 1,
+                client_port: 2,
+                tiles_listen: "127.0.0.1:3".to_owned(),
+            };
             let directory = tempfile::tempdir().unwrap();
-            keeper.sign(&mut Request::new(wants, &NewKeys { directory: directory.path(), name }).unwrap(), 90).unwrap();
+            keeper.sign(&mut JoinRequest::new(wants, &KeyFiles { directory: directory.path(), name }).unwrap(), 90).unwrap();
         }
         keeper.renew(91, 90).unwrap();
         let old = keeper.peers.pem().to_owned();
         assert!(keeper.replace_peer_root("node-3", 90, None).is_err());
         let new = keeper.replace_peer_root("node-1", 90, Some("correct horse")).unwrap().peers_root.unwrap();
-        assert!(Keeper::open(&roots, || bail!("no passphrase")).is_err());
-        let keeper = Keeper::open(&roots, || Ok("correct horse".to_owned())).unwrap();
+        assert!(RootStore::open(&roots, || bail!("no passphrase")).is_err());
+        let keeper = RootStore::open(&roots, || Ok("correct horse".to_owned())).unwrap();
         assert!(new != old && keeper.peers.pem() == new && keeper.renewed().unwrap().is_empty());
         let renewed: Vec<_> = keeper.renew(91, 90).unwrap().into_iter().map(|it| it.spiffe_id).collect();
         assert_eq!(renewed, ["spiffe://ledger.example/node/node-1"]);
@@ -275,10 +285,10 @@ mod tests {
     fn what_is_renewed_is_for_the_same_key_and_nobody_else_gets_the_name() {
         let root = tempfile::tempdir().unwrap();
         let roots = root.path().join("roots");
-        Keeper::create(&roots, "ledger.example", Some("correct horse")).unwrap();
-        assert!(Keeper::open(&roots, || Ok("battery".to_owned())).is_err());
-        let keeper = Keeper::open(&roots, || Ok("correct horse".to_owned())).unwrap();
-        assert!(Keeper::create(&roots, "ledger.example", None).is_err(), "roots are made once");
+        RootStore::create(&roots, "ledger.example", Some("correct horse")).unwrap();
+        assert!(RootStore::open(&roots, || Ok("battery".to_owned())).is_err());
+        let keeper = RootStore::open(&roots, || Ok("correct horse".to_owned())).unwrap();
+        assert!(RootStore::create(&roots, "ledger.example", None).is_err(), "roots are made once");
 
         let mut asked = request(root.path(), "gateway");
         let fingerprint = asked.fingerprint();

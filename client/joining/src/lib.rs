@@ -11,9 +11,9 @@ mod keeper;
 mod passphrase;
 mod request;
 
-pub use answer::{Answer, Member, Place};
-pub use authority::{Authority, Issued, Uses, Validity, write_private};
+pub use answer::{JoinResponse, Member, NodePlacement};
+pub use authority::{Authority, CertificateUsage, IssuedCertificate, Validity, write_private};
 pub use fingerprint::Fingerprint;
-pub use keeper::{Issue, Keeper, Renewed};
+pub use keeper::{CertificateRenewal, IssuanceRecord, RootStore};
 pub use passphrase::{new_passphrase, passphrase};
-pub use request::{Certificates, Keys, NewKeys, Request, Role, Signs, Wanted};
+pub use request::{Certificates, JoinRequest, KeyFiles, PublicKeys, RequestedIdentity, Role, SigningRole};

@@ -4,7 +4,7 @@
 use std::{fs, path::Path};
 
 use anyhow::{Context as _, Result, ensure};
-use proofline_client::{Existing, generate_key, write_file, write_key, write_pem};
+use proofline_client::{IfExists, generate_key, write_file, write_key, write_pem};
 use rcgen::{CertificateParams, DnType, KeyPair};
 use serde::{Deserialize, Serialize};
 
@@ -30,7 +30,7 @@ pub enum Role {
 /// The role of a person's signing key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Signs {
+pub enum SigningRole {
     /// Signs registrations and rules.
     Registrar,
     /// Signs containments.
@@ -40,7 +40,7 @@ pub enum Signs {
 /// The identity that a join request asks for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "kind")]
-pub enum Wanted {
+pub enum RequestedIdentity {
     /// A person who reads or decides.
     Person {
         /// Roles of the certificate, for the tenant.
@@ -49,7 +49,7 @@ pub enum Wanted {
         tenant: String,
         /// Roles of the person's signing key; empty for most people.
         #[serde(default)]
-        signs: Vec<Signs>,
+        signs: Vec<SigningRole>,
         /// The subject by which events name the person. A person without one cannot approve.
         #[serde(default, skip_serializing_if = "String::is_empty")]
         subject: String,
@@ -81,7 +81,7 @@ pub enum Wanted {
 
 /// The public keys in a join request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Keys {
+pub struct PublicKeys {
     /// PKCS#10 request for a certificate under the client root.
     pub client: String,
     /// PKCS#10 request for a certificate under the peer root: nodes only.
@@ -116,14 +116,14 @@ pub struct Certificates {
 
 /// A join request, with the certificates and commands added to it so far.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Request {
+pub struct JoinRequest {
     schema: String,
     /// Name of the person, collector or node: part of its SPIFFE id.
     pub name: String,
     /// The requested identity.
-    pub wants: Wanted,
+    pub wants: RequestedIdentity,
     /// Its public keys.
-    pub keys: Keys,
+    pub keys: PublicKeys,
     /// Set once the certificates are issued.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificates: Option<Certificates>,
@@ -134,14 +134,14 @@ pub struct Request {
 
 /// Paths of a request's private keys. TLS keys and signing keys have clearly distinct file names.
 #[derive(Clone, Debug)]
-pub struct NewKeys<'a> {
+pub struct KeyFiles<'a> {
     /// Their directory.
     pub directory: &'a Path,
     /// The name in the request.
     pub name: &'a str,
 }
 
-impl NewKeys<'_> {
+impl KeyFiles<'_> {
     /// Returns the path of the TLS key for client connections.
     #[must_use]
     pub fn tls(&self) -> std::path::PathBuf {
@@ -167,18 +167,18 @@ impl NewKeys<'_> {
     }
 }
 
-impl Request {
+impl JoinRequest {
     /// Generates the required keys and a request for them.
     ///
     /// # Errors
     /// When a key file already exists, or cannot be written.
-    pub fn new(wants: Wanted, files: &NewKeys<'_>) -> Result<Self> {
+    pub fn new(wants: RequestedIdentity, files: &KeyFiles<'_>) -> Result<Self> {
         let name = files.name;
         let is_name =
             !name.is_empty() && name.len() <= NAME_BYTES_MAX && name.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_.".contains(&it));
         ensure!(is_name, "{name:?} is not a valid name: use letters, digits, dots, - and _, at most {NAME_BYTES_MAX}");
-        let is_node = matches!(wants, Wanted::Node { .. });
-        let signs = !matches!(&wants, Wanted::Person { signs, .. } if signs.is_empty());
+        let is_node = matches!(wants, RequestedIdentity::Node { .. });
+        let signs = !matches!(&wants, RequestedIdentity::Person { signs, .. } if signs.is_empty());
         let tls = |path: &Path| -> Result<String> {
             let key = KeyPair::generate()?;
             write_pem(path, &key.serialize_pem())?;
@@ -191,7 +191,7 @@ impl Request {
             write_key(path, &key)?;
             Ok(hex::encode(key.verifying_key().as_bytes()))
         };
-        let keys = Keys {
+        let keys = PublicKeys {
             client: tls(&files.tls())?,
             peer: is_node.then(|| tls(&files.peer_tls())).transpose()?,
             signing: signs.then(|| signing(&files.signing())).transpose()?,
@@ -216,7 +216,7 @@ impl Request {
     ///
     /// # Errors
     /// When the file cannot be written, or exists and must be kept.
-    pub fn write(&self, path: &Path, existing: Existing) -> Result<()> {
+    pub fn write(&self, path: &Path, existing: IfExists) -> Result<()> {
         let mut text = serde_json::to_vec_pretty(self)?;
         text.push(b'\n');
         write_file(path, &text, existing).with_context(|| path.display().to_string())
@@ -225,11 +225,11 @@ impl Request {
     /// Returns the fingerprint that both parties compare. It covers the name, the requested identity and the keys, but nothing added later.
     #[must_use]
     pub fn fingerprint(&self) -> Fingerprint {
-        Fingerprint::of(&serde_json::to_vec(&self.asked()).unwrap_or_default())
+        Fingerprint::of(&serde_json::to_vec(&self.original()).unwrap_or_default())
     }
 
     /// Returns the request without the certificates and commands added later.
-    pub(crate) fn asked(&self) -> Self {
+    pub(crate) fn original(&self) -> Self {
         Self { certificates: None, commands: Vec::new(), ..self.clone() }
     }
 
@@ -237,7 +237,7 @@ impl Request {
     #[must_use]
     pub fn summary(&self) -> String {
         match &self.wants {
-            Wanted::Person { roles, tenant, signs, subject, serves_at } => {
+            RequestedIdentity::Person { roles, tenant, signs, subject, serves_at } => {
                 let roles: Vec<_> = roles.iter().map(|role| format!("{role:?}").to_lowercase()).collect();
                 let signs: Vec<_> = signs.iter().map(|role| format!("{role:?}").to_lowercase()).collect();
                 let signs = if signs.is_empty() { String::new() } else { format!(", signs as {}", signs.join(" and ")) };
@@ -245,11 +245,11 @@ impl Request {
                 let who = serves_at.as_ref().map_or_else(|| "person".to_owned(), |host| format!("log server at {host}"));
                 format!("{who}, {} of {}{signs}{known}", roles.join(" and "), shown(tenant))
             }
-            Wanted::Collector { tenant, vantages, agents } => {
+            RequestedIdentity::Collector { tenant, vantages, agents } => {
                 let of = if agents == &["*"] { "all agents".to_owned() } else { agents.join(", ") };
                 format!("collector of {}, {}, {of}", shown(tenant), vantages.join(" and "))
             }
-            Wanted::Node { host, peer_port, client_port, .. } => format!("node at {host}, ports {peer_port} and {client_port}"),
+            RequestedIdentity::Node { host, peer_port, client_port, .. } => format!("node at {host}, ports {peer_port} and {client_port}"),
         }
     }
 }

@@ -5,7 +5,9 @@
 
 use std::{env, error::Error, fmt, path::Path, sync::Arc, time::Duration};
 
-use proofline_client::{Client, LaneName, LaneSigner, Permit, Profile, Proposal, ProposeError, Proposed, Proposer, RetryPolicy, read_key};
+use proofline_client::{
+    Client, LaneName, LaneSigner, Permit, Profile, Proposal, ProposalResult, ProposeError, Proposer, RetryPolicy, read_key,
+};
 use proofline_proto::v1::{self, event::Body};
 
 /// Maximum number of concurrent proposals.
@@ -37,7 +39,7 @@ pub struct Call {
 #[derive(Debug)]
 pub enum NotRun {
     /// The verdict was not ALLOW.
-    Refused(Box<Proposed<Permit>>),
+    Refused(Box<ProposalResult<Permit>>),
     /// There was no verdict.
     NoVerdict(ProposeError),
 }
@@ -67,7 +69,7 @@ impl Gateway {
     ) -> Result<Result<T, E>, NotRun> {
         let proposal = self.proposal(call).map_err(NotRun::NoVerdict)?.waiting_for_approval(approval_timeout);
         let permit = match self.proposer.propose(&proposal).await.map_err(NotRun::NoVerdict)? {
-            Proposed::Allowed(permit) => permit,
+            ProposalResult::Allowed(permit) => permit,
             other => return Err(NotRun::Refused(Box::new(other))),
         };
         let result = run.await;

@@ -12,7 +12,7 @@ use crate::{
 /// The longest time that a node holds the request.
 const WAIT_MAX: Duration = Duration::from_secs(20);
 /// Time allowed for transit, in addition to the wait.
-const ON_THE_WAY: Duration = Duration::from_secs(3);
+const TRANSIT_MARGIN: Duration = Duration::from_secs(3);
 
 impl Client {
     /// Waits until one of a collector's own approval requests is resolved, and returns the state of each, in order. After `wait`, at most
@@ -31,7 +31,7 @@ impl Client {
             let request = request.clone();
             async move { link.ingest_api().await_approvals(request).await }
         };
-        let within = wait + ON_THE_WAY;
+        let within = wait + TRANSIT_MARGIN;
         let answer = self.quiet().with_retry(RetryPolicy { within, attempt: within }).call(call).await?;
         Ok(answer.states().collect())
     }

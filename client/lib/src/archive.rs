@@ -7,7 +7,7 @@ use std::{
 
 use flate2::{Compression, Crc, write::DeflateEncoder};
 
-use crate::whole_file::{Existing, WholeFile};
+use crate::whole_file::{AtomicFile, IfExists};
 
 /// The earliest date in the zip format, so that files carry no timestamp.
 const DATE: u16 = 0x0021;
@@ -16,7 +16,7 @@ const DEFLATED: u16 = 8;
 /// A zip file, written to a temporary path until it is complete.
 #[derive(Debug)]
 pub(crate) struct ArchiveWriter {
-    file: WholeFile,
+    file: AtomicFile,
     at: u64,
     directory: Vec<u8>,
     count: u16,
@@ -25,7 +25,7 @@ pub(crate) struct ArchiveWriter {
 impl ArchiveWriter {
     /// Creates a temporary file next to `path`.
     pub(crate) fn create(path: &Path) -> io::Result<Self> {
-        Ok(Self { file: WholeFile::create(path)?, at: 0, directory: Vec::new(), count: 0 })
+        Ok(Self { file: AtomicFile::create(path)?, at: 0, directory: Vec::new(), count: 0 })
     }
 
     /// Compresses and appends a member.
@@ -53,7 +53,7 @@ impl ArchiveWriter {
     }
 
     /// Completes the file and moves it to `path`, atomically and durably.
-    pub(crate) fn finish(mut self, path: &Path, existing: Existing) -> io::Result<()> {
+    pub(crate) fn finish(mut self, path: &Path, existing: IfExists) -> io::Result<()> {
         let too_large = |_| io::Error::from(io::ErrorKind::FileTooLarge);
         let (at, size) = (u32::try_from(self.at).map_err(too_large)?, u32::try_from(self.directory.len()).map_err(too_large)?);
         let count = self.count.to_le_bytes();

@@ -8,15 +8,15 @@ use tokio::time::Instant;
 use crate::{
     fault::Fault,
     refusal::{Reason, Refusal},
-    slow::{Listener, Watch},
+    slow::{SlowCallListener, SlowCallTimer},
 };
 
-const PAUSE_MIN: Duration = Duration::from_millis(25);
-const PAUSE_MAX: Duration = Duration::from_secs(2);
+const BACKOFF_MIN: Duration = Duration::from_millis(25);
+const BACKOFF_MAX: Duration = Duration::from_secs(2);
 /// A successor log starts within moments, and every writer waits for it.
-const PAUSE_WHILE_ENDING: Duration = Duration::from_millis(100);
+const BACKOFF_WHILE_ENDING: Duration = Duration::from_millis(100);
 /// The backoff is at most the elapsed time divided by this, so an election that ends during a backoff is noticed with little delay.
-const PAUSE_PART: u32 = 4;
+const BACKOFF_DIVISOR: u32 = 4;
 
 /// The timeouts that limit retries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,7 +75,7 @@ impl CallError {
 
 /// The retry state of one call.
 #[derive(Debug)]
-pub(crate) struct Attempts {
+pub(crate) struct RetryState {
     policy: RetryPolicy,
     /// Number of available nodes.
     nodes: usize,
@@ -84,14 +84,14 @@ pub(crate) struct Attempts {
     /// Number of nodes that were unreachable since the last backoff.
     unreached: usize,
     /// Notifies the slow-call listener, if there is one.
-    watch: Option<Watch>,
+    watch: Option<SlowCallTimer>,
     /// The ended log being read, and the endpoints that reported not having it.
     ended: Option<(u32, BTreeSet<String>)>,
 }
 
-impl Attempts {
-    pub(crate) fn begin(policy: RetryPolicy, nodes: usize, listener: Option<&Listener>) -> Self {
-        let watch = listener.and_then(|listener| Watch::begin(listener, policy.within));
+impl RetryState {
+    pub(crate) fn begin(policy: RetryPolicy, nodes: usize, listener: Option<&SlowCallListener>) -> Self {
+        let watch = listener.and_then(|listener| SlowCallTimer::begin(listener, policy.within));
         Self { policy, nodes, since: Instant::now(), made: 0, unreached: 0, watch, ended: None }
     }
 
@@ -101,17 +101,17 @@ impl Attempts {
     }
 
     /// Sleeps until the next attempt, or returns the final error.
-    pub(crate) async fn pause(&mut self, endpoint: &impl fmt::Display, fault: Fault) -> Result<(), CallError> {
-        tokio::time::sleep(self.pause_after(endpoint, fault)?).await;
+    pub(crate) async fn back_off(&mut self, endpoint: &impl fmt::Display, fault: Fault) -> Result<(), CallError> {
+        tokio::time::sleep(self.next_backoff(endpoint, fault)?).await;
         Ok(())
     }
 
     /// Returns the backoff before the next attempt, or the final error. An unreachable node causes no backoff while another node is
     /// untried.
-    pub(crate) fn pause_after(&mut self, endpoint: &impl fmt::Display, fault: Fault) -> Result<Duration, CallError> {
+    pub(crate) fn next_backoff(&mut self, endpoint: &impl fmt::Display, fault: Fault) -> Result<Duration, CallError> {
         self.made += 1;
         if let Some(watch) = &self.watch {
-            watch.met(endpoint.to_string(), fault.clone());
+            watch.record_fault(endpoint.to_string(), fault.clone());
         }
         if !fault.is_retryable() {
             return Err(match fault {
@@ -128,12 +128,12 @@ impl Attempts {
             return Err(self.gave_up(endpoint, fault));
         }
         let waited = self.since.elapsed();
-        if self.leaves_another_node(&fault) && waited < self.policy.within {
+        if self.has_untried_node(&fault) && waited < self.policy.within {
             tracing::debug!(%endpoint, %fault, attempt = self.made, "failing over to another node");
             return Ok(Duration::ZERO);
         }
-        let longest = if fault.is(Reason::LogEnding) { PAUSE_WHILE_ENDING } else { PAUSE_MAX };
-        let backoff = pause_after(waited).min(longest).max(fault.retry_after().unwrap_or_default());
+        let longest = if fault.is(Reason::LogEnding) { BACKOFF_WHILE_ENDING } else { BACKOFF_MAX };
+        let backoff = jittered_backoff(waited).min(longest).max(fault.retry_after().unwrap_or_default());
         if waited + backoff >= self.policy.within {
             return Err(self.gave_up(endpoint, fault));
         }
@@ -146,7 +146,7 @@ impl Attempts {
     }
 
     /// Returns whether the fault is specific to one node, and other nodes are still untried in this round.
-    fn leaves_another_node(&mut self, fault: &Fault) -> bool {
+    fn has_untried_node(&mut self, fault: &Fault) -> bool {
         let is_unreached = matches!(fault, Fault::Connection(_)) || fault.is(Reason::LogNotHere) || fault.is(Reason::LogEnded);
         self.unreached = if is_unreached && self.unreached + 1 < self.nodes { self.unreached + 1 } else { 0 };
         self.unreached > 0
@@ -154,8 +154,8 @@ impl Attempts {
 }
 
 /// Returns a backoff that grows with the elapsed time. Half of it is random jitter, so that clients do not retry in step.
-fn pause_after(waited: Duration) -> Duration {
-    let pause = (waited / PAUSE_PART).clamp(PAUSE_MIN, PAUSE_MAX);
+fn jittered_backoff(waited: Duration) -> Duration {
+    let pause = (waited / BACKOFF_DIVISOR).clamp(BACKOFF_MIN, BACKOFF_MAX);
     // Without randomness, the backoff merely loses its jitter.
     let random = getrandom::u32().unwrap_or_default();
     pause / 2 + (pause / 2).mul_f64(f64::from(random) / f64::from(u32::MAX))
@@ -170,7 +170,7 @@ mod tests {
     #[test]
     fn a_pause_is_a_part_of_the_time_waited_within_its_limits() {
         for (waited, most) in [(0, 25), (100, 25), (1_000, 250), (4_000, 1_000), (60_000, 2_000)] {
-            let pause = pause_after(Duration::from_millis(waited));
+            let pause = jittered_backoff(Duration::from_millis(waited));
             assert!(pause.as_millis() <= most && pause.as_millis() >= most / 2 - 1, "{waited}: {pause:?}");
         }
     }
@@ -178,11 +178,11 @@ mod tests {
     #[test]
     fn nodes_that_cannot_be_reached_are_passed_over_until_each_was_asked() {
         let unreached = || Fault::Connection("refused".to_owned());
-        let mut attempts = Attempts::begin(RetryPolicy::default(), 3, None);
-        let passed_over: Vec<bool> = (0..6).map(|_| attempts.leaves_another_node(&unreached())).collect();
+        let mut attempts = RetryState::begin(RetryPolicy::default(), 3, None);
+        let passed_over: Vec<bool> = (0..6).map(|_| attempts.has_untried_node(&unreached())).collect();
         assert_eq!(passed_over, [true, true, false, true, true, false]);
-        assert!(!attempts.leaves_another_node(&Fault::TimedOut(Duration::from_secs(1))));
-        assert!(!Attempts::begin(RetryPolicy::default(), 1, None).leaves_another_node(&unreached()));
+        assert!(!attempts.has_untried_node(&Fault::TimedOut(Duration::from_secs(1))));
+        assert!(!RetryState::begin(RetryPolicy::default(), 1, None).has_untried_node(&unreached()));
     }
 
     #[test]
@@ -197,7 +197,7 @@ mod tests {
         let details = tonic_types::ErrorDetails::with_error_info("CLOCK_NOT_TRUSTED", "proofline", std::collections::HashMap::new());
         let status = <Status as tonic_types::StatusExt>::with_error_details(Code::Unavailable, "the clock is off", details);
         let fault = Fault::of(&status);
-        assert!(fault.is_retryable() && fault.is_of_the_node());
+        assert!(fault.is_retryable() && fault.is_node_specific());
         assert!(matches!(fault, Fault::Refused(refusal) if refusal.reason == crate::Reason::ClockNotTrusted));
     }
 
@@ -225,7 +225,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_retry_that_would_come_too_late_is_not_waited_for() {
-        let mut attempts = Attempts::begin(RetryPolicy { within: Duration::from_secs(5), attempt: Duration::from_secs(1) }, 1, None);
+        let mut attempts = RetryState::begin(RetryPolicy { within: Duration::from_secs(5), attempt: Duration::from_secs(1) }, 1, None);
         let refusal = Refusal {
             code: Code::ResourceExhausted,
             reason: crate::Reason::QuotaExceeded,
@@ -233,7 +233,7 @@ mod tests {
             values: Default::default(),
             retry_after: Some(Duration::from_secs(3_000)),
         };
-        let ended = attempts.pause(&"node", Fault::Refused(refusal)).await;
+        let ended = attempts.back_off(&"node", Fault::Refused(refusal)).await;
         assert!(matches!(ended, Err(CallError::GaveUp { attempts: 1, .. })));
     }
 }

@@ -21,20 +21,20 @@ use crate::{
     fault::Fault,
     profile::TlsFiles,
     transport::roots,
-    whole_file::{Existing, write_file},
+    whole_file::{IfExists, write_file},
 };
 
 const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
 const END: &str = "-----END CERTIFICATE-----";
 /// A certificate is due for renewal when it expires within this window, or when this fraction of its lifetime remains.
-const RENEWED_WITHIN: Duration = Duration::from_hours(30 * 24);
-const RENEWED_PART: u64 = 3;
+const RENEWAL_WINDOW: Duration = Duration::from_hours(30 * 24);
+const RENEWAL_DIVISOR: u64 = 3;
 
 /// How often a process checks for a renewed certificate.
-const LOOK_EVERY: Duration = Duration::from_hours(1);
+const CHECK_INTERVAL: Duration = Duration::from_hours(1);
 
 /// When this process last checked for a renewal, by certificate file.
-static LOOKED: Mutex<BTreeMap<PathBuf, Instant>> = Mutex::new(BTreeMap::new());
+static LAST_CHECKED: Mutex<BTreeMap<PathBuf, Instant>> = Mutex::new(BTreeMap::new());
 
 /// An error renewing a certificate. The current one stays in use.
 #[derive(Debug, Error)]
@@ -119,7 +119,7 @@ impl OwnCertificate {
     #[must_use]
     pub fn is_due(&self) -> bool {
         let life = Duration::from_secs(self.not_after_unix_s.saturating_sub(self.not_before_unix_s));
-        self.left() < RENEWED_WITHIN || self.left().as_secs() < life.as_secs() / RENEWED_PART
+        self.left() < RENEWAL_WINDOW || self.left().as_secs() < life.as_secs() / RENEWAL_DIVISOR
     }
 
     /// Replaces the certificate with a chain that has the same key and names, expires later, and verifies under the roots. Returns the new
@@ -144,7 +144,7 @@ impl OwnCertificate {
         if holds_more(&fs::read(path).map_err(failed)?) {
             return Err(RenewalError::HoldsMore { path: path.clone() });
         }
-        write_file(path, &certificates_alone(pem), Existing::Replaced).map_err(failed)?;
+        write_file(path, &certificates_alone(pem), IfExists::Replaced).map_err(failed)?;
         Ok(Some(given.not_after_unix_s))
     }
 }
@@ -172,14 +172,14 @@ pub(crate) fn certificates_alone(pem: &[u8]) -> Vec<u8> {
 
 /// A client's TLS files, and the time of the next renewal check. Shared by clones of the client.
 #[derive(Debug)]
-pub(crate) struct Renewal {
+pub(crate) struct RenewalSchedule {
     pub(crate) files: TlsFiles,
     since: Instant,
     /// In seconds.
     next: AtomicU64,
 }
 
-impl Renewal {
+impl RenewalSchedule {
     pub(crate) fn of(files: &TlsFiles) -> Self {
         Self { files: files.clone(), since: Instant::now(), next: AtomicU64::new(0) }
     }
@@ -187,12 +187,12 @@ impl Renewal {
     /// Returns `true` to at most one caller an hour in the whole process.
     pub(crate) fn is_time(&self) -> bool {
         let (now, next) = (self.since.elapsed().as_secs(), self.next.load(Ordering::Relaxed));
-        let later = now.saturating_add(LOOK_EVERY.as_secs());
+        let later = now.saturating_add(CHECK_INTERVAL.as_secs());
         if now < next || self.next.compare_exchange(next, later, Ordering::Relaxed, Ordering::Relaxed).is_err() {
             return false;
         }
-        let mut looked = LOOKED.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_time = looked.get(&self.files.certificate).is_none_or(|at| at.elapsed() >= LOOK_EVERY);
+        let mut looked = LAST_CHECKED.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_time = looked.get(&self.files.certificate).is_none_or(|at| at.elapsed() >= CHECK_INTERVAL);
         if is_time {
             looked.insert(self.files.certificate.clone(), Instant::now());
         }

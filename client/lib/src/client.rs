@@ -18,12 +18,12 @@ use tonic::{Response, Status, transport::Channel};
 
 pub use self::link::{Link, LogChannel, LogMetadata};
 use crate::{
-    call::{Attempts, CallError, RetryPolicy},
-    certificate::Renewal,
+    call::{CallError, RetryPolicy, RetryState},
+    certificate::RenewalSchedule,
     fault::Fault,
-    known_logs::Memory,
+    known_logs::KnownLogsCache,
     profile::{Endpoint, Profile},
-    slow::{Listener, Slow},
+    slow::{SlowCall, SlowCallListener},
     transport::{TlsError, channel},
 };
 
@@ -33,21 +33,21 @@ pub struct Client {
     links: Arc<[Link]>,
     current: Arc<AtomicUsize>,
     retry: RetryPolicy,
-    listener: Option<Listener>,
+    listener: Option<SlowCallListener>,
     /// `None` without TLS.
-    renewal: Option<Arc<Renewal>>,
-    ledger: Arc<Ledger>,
+    renewal: Option<Arc<RenewalSchedule>>,
+    ledger: Arc<SharedState>,
     is_pinned: bool,
 }
 
 /// State shared by all clients created from one profile.
 #[derive(Debug)]
-struct Ledger {
+struct SharedState {
     nodes: Arc<[Link]>,
     current: Arc<AtomicUsize>,
     /// Servers of ended logs, by the number of the log.
     servers: BTreeMap<u32, Vec<Link>>,
-    logs: Arc<Memory>,
+    logs: Arc<KnownLogsCache>,
     /// When the last survey of the nodes began. Held during a survey, so that many calls wait for one.
     surveyed: tokio::sync::Mutex<Option<Instant>>,
 }
@@ -60,7 +60,7 @@ impl Client {
     pub fn connect(profile: &Profile, retry: RetryPolicy) -> Result<Self, TlsError> {
         // Each endpoint gets a share of the timeout, so that one that hangs leaves time for the others.
         let share = retry.within / u32::try_from(profile.endpoints.len()).unwrap_or(u32::MAX).max(1);
-        let mut logs = Memory::open(&profile.origin, &profile.path);
+        let mut logs = KnownLogsCache::open(&profile.origin, &profile.path);
         // A collector needs no policy, so an unreadable one is not an error here.
         let policy = profile.policy.is_file().then(|| profile.load_policy().ok()).flatten();
         logs.of_policy = policy.and_then(|policy| policy.newest_log(&profile.origin)).unwrap_or(0);
@@ -75,17 +75,22 @@ impl Client {
         for log in profile.ended_logs().unwrap_or_default() {
             servers.entry(log.number).or_default().extend(links_to(&log.endpoints)?);
         }
-        let ledger =
-            Ledger { nodes: Arc::clone(&links), current: Arc::clone(&current), servers, logs, surveyed: tokio::sync::Mutex::default() };
-        let renewal = profile.tls.as_ref().map(|files| Arc::new(Renewal::of(files)));
+        let ledger = SharedState {
+            nodes: Arc::clone(&links),
+            current: Arc::clone(&current),
+            servers,
+            logs,
+            surveyed: tokio::sync::Mutex::default(),
+        };
+        let renewal = profile.tls.as_ref().map(|files| Arc::new(RenewalSchedule::of(files)));
         Ok(Self { links, current, retry, listener: None, renewal, ledger: Arc::new(ledger), is_pinned: false })
     }
 
     /// Returns a client that invokes a callback once for each call without a response after three seconds, even if the node is waiting by
     /// design. The call continues. Readers that follow the log and calls to a single node ([`Self::pinned`]) are not reported.
     #[must_use]
-    pub fn telling_slow(self, on_slow: impl Fn(Slow) + Send + Sync + 'static) -> Self {
-        Self { listener: Some(Listener::new(on_slow)), ..self }
+    pub fn telling_slow(self, on_slow: impl Fn(SlowCall) + Send + Sync + 'static) -> Self {
+        Self { listener: Some(SlowCallListener::new(on_slow)), ..self }
     }
 
     /// Returns a client for a single node, by its index in the profile, or `None` if the index is out of range.
@@ -99,7 +104,7 @@ impl Client {
     #[must_use]
     pub fn asking_first(self, endpoint: &str) -> Self {
         if let Some(link) = self.links.iter().find(|link| link.endpoint() == endpoint) {
-            self.current.store(link.place, Ordering::Relaxed);
+            self.current.store(link.index, Ordering::Relaxed);
         }
         self
     }
@@ -192,16 +197,16 @@ impl Client {
         let mut attempts = self.attempts();
         loop {
             let (link, newest) = (self.link().clone(), self.newest_log());
-            let fault = match timed(self.retry.attempt, call(link.clone())).await {
+            let fault = match with_timeout(self.retry.attempt, call(link.clone())).await {
                 Ok(answer) => {
-                    self.look_after_certificate();
+                    self.renew_in_background();
                     return Ok(answer.into_inner());
                 }
                 Err(fault) => fault,
             };
             let fault = self.follow(newest, fault).await;
-            self.leave(&link, &fault);
-            attempts.pause(&link.endpoint, fault).await?;
+            self.fail_over(&link, &fault);
+            attempts.back_off(&link.endpoint, fault).await?;
         }
     }
 
@@ -210,14 +215,14 @@ impl Client {
     ///
     /// # Errors
     /// [`CallError`].
-    pub(crate) async fn call_widely<T, F, Fut>(&self, within: Duration, hedge_delay: Duration, mut call: F) -> Result<T, CallError>
+    pub(crate) async fn call_hedged<T, F, Fut>(&self, within: Duration, hedge_delay: Duration, mut call: F) -> Result<T, CallError>
     where
         T: Send + 'static,
         F: FnMut(Link) -> Fut,
         Fut: Future<Output = Result<Response<T>, Status>> + Send + 'static,
     {
         let until = Instant::now() + within;
-        let mut attempts = Attempts::begin(RetryPolicy { within, attempt: within }, self.links.len(), None);
+        let mut attempts = RetryState::begin(RetryPolicy { within, attempt: within }, self.links.len(), None);
         let mut last = (self.link().endpoint.clone(), Fault::TimedOut(within));
         let (mut in_flight, mut next, mut last_called) = (JoinSet::new(), Instant::now(), None::<Link>);
         loop {
@@ -225,13 +230,13 @@ impl Client {
                 biased;
                 Some(answered) = in_flight.join_next() => match answered {
                     Ok((_, Ok(answer))) => {
-                        self.look_after_certificate();
+                        self.renew_in_background();
                         return Ok(answer);
                     }
                     Ok((link, Err(fault))) => {
-                        self.leave(&link, &fault);
+                        self.fail_over(&link, &fault);
                         last = (link.endpoint.clone(), fault.clone());
-                        match attempts.pause_after(&link.endpoint, fault) {
+                        match attempts.next_backoff(&link.endpoint, fault) {
                             Ok(pause) => next = next.min(Instant::now() + pause),
                             // Another node may still respond.
                             Err(CallError::GaveUp { .. }) if !in_flight.is_empty() => next = until,
@@ -243,10 +248,10 @@ impl Client {
                 },
                 () = reached(next), if next < until => {
                     if let Some(silent) = &last_called {
-                        self.leave(silent, &Fault::TimedOut(hedge_delay));
+                        self.fail_over(silent, &Fault::TimedOut(hedge_delay));
                     }
                     let link = last_called.insert(self.link().clone()).clone();
-                    let answer = timed(within, call(link.clone()));
+                    let answer = with_timeout(within, call(link.clone()));
                     let (client, newest) = (self.clone(), self.newest_log());
                     in_flight.spawn(async move {
                         match answer.await {
@@ -262,7 +267,7 @@ impl Client {
     }
 
     /// Returns the certificate renewal schedule.
-    pub(crate) fn renewal(&self) -> Option<&Renewal> {
+    pub(crate) fn renewal(&self) -> Option<&RenewalSchedule> {
         self.renewal.as_deref()
     }
 
@@ -271,21 +276,21 @@ impl Client {
     }
 
     /// Creates the retry state for one call.
-    pub(crate) fn attempts(&self) -> Attempts {
-        Attempts::begin(self.retry, self.links.len(), self.listener.as_ref()).of_ended_log(self.ended_log())
+    pub(crate) fn attempts(&self) -> RetryState {
+        RetryState::begin(self.retry, self.links.len(), self.listener.as_ref()).of_ended_log(self.ended_log())
     }
 
     /// Creates the retry state for a call that is not reported when it is slow.
-    pub(crate) fn patient_attempts(&self) -> Attempts {
-        Attempts::begin(self.retry, self.links.len(), None).of_ended_log(self.ended_log())
+    pub(crate) fn unmonitored_attempts(&self) -> RetryState {
+        RetryState::begin(self.retry, self.links.len(), None).of_ended_log(self.ended_log())
     }
 
     /// Fails over to the next node, if the fault is node-specific and no other call has done so already.
-    pub(crate) fn leave(&self, link: &Link, fault: &Fault) {
-        if fault.is_of_the_node() {
-            let next = (link.place + 1) % self.links.len().max(1);
+    pub(crate) fn fail_over(&self, link: &Link, fault: &Fault) {
+        if fault.is_node_specific() {
+            let next = (link.index + 1) % self.links.len().max(1);
             // Failure means that another call has failed over already.
-            let _ = self.current.compare_exchange(link.place, next, Ordering::Relaxed, Ordering::Relaxed);
+            let _ = self.current.compare_exchange(link.index, next, Ordering::Relaxed, Ordering::Relaxed);
         }
     }
 }
@@ -298,7 +303,7 @@ async fn reached(time: Instant) {
 }
 
 /// Waits for a response, with a timeout.
-pub(crate) async fn timed<T>(within: Duration, answer: impl Future<Output = Result<T, Status>>) -> Result<T, Fault> {
+pub(crate) async fn with_timeout<T>(within: Duration, answer: impl Future<Output = Result<T, Status>>) -> Result<T, Fault> {
     match tokio::time::timeout(within, answer).await {
         Ok(Ok(answer)) => Ok(answer),
         Ok(Err(status)) => Err(Fault::of(&status)),

@@ -29,18 +29,18 @@ use crate::{
     call::CallError,
     client::Client,
     fault::Fault,
-    journal::{Journal, JournalError, ReadTo, Standing, Submission},
+    journal::{BatchStatus, Journal, JournalError, SourceOffset, Submission},
     lane::{ChainPosition, EVENT_BYTES_MAX, Epoch, LaneSigner},
     source::SourceEvent,
 };
-use draft::Draft;
-use following::Moving;
+use draft::DraftBatch;
+use following::LogMigration;
 use ownership::Ownership;
 use pipeline::Pipeline;
 
 pub use foreign_outcomes::is_outcome_redundant;
 pub use ownership::JournalBacklog;
-pub use proposing::Allowed;
+pub use proposing::AllowedAction;
 pub(crate) use proposing::unix_s;
 
 /// Maximum number of unacknowledged batches in a pipeline.
@@ -48,7 +48,7 @@ const WINDOW: usize = 32;
 
 /// The result of one or more appends.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Appended {
+pub struct AppendReport {
     /// One receipt for each batch that was acknowledged, in the order of the log.
     pub receipts: Vec<v1::AppendResponse>,
     /// Receipts of batches left pending by earlier calls or processes.
@@ -57,7 +57,7 @@ pub struct Appended {
     pub known: usize,
 }
 
-impl Appended {
+impl AppendReport {
     /// Counts the events that the receipts cover.
     #[must_use]
     pub fn events(&self) -> usize {
@@ -74,7 +74,7 @@ impl Appended {
 
 /// Whether the collector may sign.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Chain {
+enum ChainState {
     /// Not yet opened by this process, closed cleanly, or abandoned after a permanently refused batch.
     Unopened,
     /// Open, with the position of the next batch.
@@ -89,16 +89,16 @@ pub struct Collector {
     client: Client,
     signer: LaneSigner,
     journal: Journal,
-    chain: Chain,
+    chain: ChainState,
     pipeline: Option<Pipeline>,
     /// The first submission of this process. Earlier ones were left by a previous process.
     since: Submission,
     /// Receipts that no call has returned yet.
-    untold: Vec<(Submission, v1::AppendResponse)>,
+    unreported: Vec<(Submission, v1::AppendResponse)>,
     /// Allowed intents whose outcomes a caller in this process is to report.
     permitted: BTreeSet<Submission>,
-    moving: Option<Moving>,
-    asked_for_logs: Option<tokio::time::Instant>,
+    migration: Option<LogMigration>,
+    logs_checked_at: Option<tokio::time::Instant>,
     lost_sources: usize,
     ownership: Ownership,
     /// Allowed intents for which a copy of the journal has logged UNKNOWN or CANCELLED, and whose callers may still report.
@@ -119,13 +119,13 @@ impl Collector {
             client,
             signer,
             journal,
-            chain: Chain::Unopened,
+            chain: ChainState::Unopened,
             pipeline: None,
             since,
-            untold,
+            unreported: untold,
             permitted,
-            moving: None,
-            asked_for_logs: None,
+            migration: None,
+            logs_checked_at: None,
             lost_sources: 0,
             ownership: Ownership::Any,
             given_up_elsewhere: BTreeSet::new(),
@@ -170,14 +170,14 @@ impl Collector {
 
     /// Takes the receipts that arrived before a call failed. Their events are in the log, and no other call returns them. Receipts for an
     /// earlier process are in `earlier`.
-    pub fn take_untold(&mut self) -> Appended {
-        if let Some(moving) = &mut self.moving {
+    pub fn take_untold(&mut self) -> AppendReport {
+        if let Some(moving) = &mut self.migration {
             moving.receipts.clear();
         }
-        let untold = std::mem::take(&mut self.untold);
+        let untold = std::mem::take(&mut self.unreported);
         let (earlier, receipts): (Vec<_>, Vec<_>) = untold.into_iter().partition(|(submission, _)| *submission < self.since);
         let told = |of: Vec<(Submission, v1::AppendResponse)>| of.into_iter().map(|(_, receipt)| receipt).collect();
-        Appended { receipts: told(receipts), earlier: told(earlier), known: 0 }
+        AppendReport { receipts: told(receipts), earlier: told(earlier), known: 0 }
     }
 
     /// Makes the journal usable again after a failed write, as on a full disk, and compacts it.
@@ -186,7 +186,7 @@ impl Collector {
     /// [`JournalError`], while writes to the disk still fail.
     pub fn repair_journal(&mut self) -> Result<(), JournalError> {
         self.journal.repair()?;
-        self.journal.tidy()
+        self.journal.compact_idle()
     }
 
     pub(crate) fn repair_failed_journal(&mut self) -> Result<(), JournalError> {
@@ -198,35 +198,35 @@ impl Collector {
     ///
     /// # Errors
     /// [`AppendError`].
-    pub async fn recover(&mut self) -> Result<Appended, AppendError> {
-        let done = if self.moving.is_some() { self.ready().await? } else { self.reopen().await? };
-        Ok(self.told(done))
+    pub async fn recover(&mut self) -> Result<AppendReport, AppendError> {
+        let done = if self.migration.is_some() { self.ready().await? } else { self.reopen().await? };
+        Ok(self.mark_reported(done))
     }
 
     /// Marks the receipts as returned to the caller, so that they are not returned again.
-    fn told(&mut self, done: Appended) -> Appended {
-        self.untold.clear();
+    fn mark_reported(&mut self, done: AppendReport) -> AppendReport {
+        self.unreported.clear();
         done
     }
 
-    async fn reopen(&mut self) -> Result<Appended, AppendError> {
+    async fn reopen(&mut self) -> Result<AppendReport, AppendError> {
         let mut earlier = Vec::new();
         loop {
             self.pipeline = None;
-            self.chain = Chain::Unopened;
+            self.chain = ChainState::Unopened;
             self.journal.sync().await?;
             self.check_before_opening().await?;
             let position = self.open_lane().await?;
             self.check_opened(&position)?;
-            match self.go_on_at(&position, &mut earlier).await {
+            match self.resume_at(&position, &mut earlier).await {
                 // That log has ended meanwhile.
                 Err(AppendError::Call(CallError::Refused(_))) if self.client.known_logs().successor() != position.successor() => (),
-                done => return done.map(|()| Appended { earlier, ..Appended::default() }),
+                done => return done.map(|()| AppendReport { earlier, ..AppendReport::default() }),
             }
         }
     }
 
-    async fn go_on_at(&mut self, position: &ChainPosition, receipts: &mut Vec<v1::AppendResponse>) -> Result<(), AppendError> {
+    async fn resume_at(&mut self, position: &ChainPosition, receipts: &mut Vec<v1::AppendResponse>) -> Result<(), AppendError> {
         let log = self.log();
         if position.successor() == self.journal.state().successor() {
             self.begin_epoch(position)?;
@@ -236,7 +236,7 @@ impl Collector {
         }
         // Boxed, so that this rare path does not enlarge the future of every append.
         Box::pin(self.drop_foreign_outcomes(log, position)).await?;
-        self.chain = Chain::Open(position.clone());
+        self.chain = ChainState::Open(position.clone());
         self.send_waiting(receipts).await
     }
 
@@ -244,15 +244,15 @@ impl Collector {
     ///
     /// # Errors
     /// [`AppendError`]. Whatever the error, events that reached the journal will be sent, and their sources are recorded.
-    pub async fn append(&mut self, events: Vec<SourceEvent>) -> Result<Appended, AppendError> {
+    pub async fn append(&mut self, events: Vec<SourceEvent>) -> Result<AppendReport, AppendError> {
         let done = self.append_all(events).await?;
-        Ok(self.told(done))
+        Ok(self.mark_reported(done))
     }
 
-    async fn append_all(&mut self, events: Vec<SourceEvent>) -> Result<Appended, AppendError> {
+    async fn append_all(&mut self, events: Vec<SourceEvent>) -> Result<AppendReport, AppendError> {
         let mut flushed = self.follow_for(&events).await?;
         let (batches, known) = self.batches(events)?;
-        let mut appended = Appended { known, ..Appended::default() };
+        let mut appended = AppendReport { known, ..AppendReport::default() };
         flushed.extend(self.flush_all().await?);
         appended.earlier = [flushed.earlier, flushed.receipts].concat();
         if batches.is_empty() {
@@ -271,21 +271,21 @@ impl Collector {
     ///
     /// # Errors
     /// [`AppendError`]. If the offset has changed, the events are in the journal and will be sent.
-    pub async fn append_read(&mut self, events: Vec<Bytes>, position: u64) -> Result<Appended, AppendError> {
+    pub async fn append_read(&mut self, events: Vec<Bytes>, position: u64) -> Result<AppendReport, AppendError> {
         if let Some((place, event)) = events.iter().enumerate().find(|(_, event)| event.len() > EVENT_BYTES_MAX) {
             return Err(AppendError::EventTooLarge { place, bytes: event.len() });
         }
         let flushed = self.flush_all().await?;
-        let mut appended = Appended { earlier: [flushed.earlier, flushed.receipts].concat(), ..Appended::default() };
+        let mut appended = AppendReport { earlier: [flushed.earlier, flushed.receipts].concat(), ..AppendReport::default() };
         appended.extend(self.ready().await?);
-        let submission = self.sign(Draft::read(events, position)).await?;
+        let submission = self.sign(DraftBatch::read(events, position)).await?;
         appended.receipts.extend(self.deliver_anywhere(submission).await?);
-        Ok(self.told(appended))
+        Ok(self.mark_reported(appended))
     }
 
     /// Returns the offset reached in the source of [`Self::append_read`].
     #[must_use]
-    pub fn read_to(&self) -> ReadTo {
+    pub fn read_to(&self) -> SourceOffset {
         self.journal.state().read()
     }
 
@@ -294,15 +294,15 @@ impl Collector {
     ///
     /// # Errors
     /// [`AppendError`], as for [`Self::append`].
-    pub async fn enqueue(&mut self, events: Vec<SourceEvent>) -> Result<Appended, AppendError> {
+    pub async fn enqueue(&mut self, events: Vec<SourceEvent>) -> Result<AppendReport, AppendError> {
         let done = self.enqueue_all(events).await?;
-        Ok(self.told(done))
+        Ok(self.mark_reported(done))
     }
 
-    async fn enqueue_all(&mut self, events: Vec<SourceEvent>) -> Result<Appended, AppendError> {
+    async fn enqueue_all(&mut self, events: Vec<SourceEvent>) -> Result<AppendReport, AppendError> {
         let followed = self.follow_for(&events).await?;
         let (batches, known) = self.batches(events)?;
-        let mut appended = Appended { known, ..followed };
+        let mut appended = AppendReport { known, ..followed };
         if batches.is_empty() && self.waiting() == 0 {
             return Ok(appended);
         }
@@ -321,29 +321,29 @@ impl Collector {
     ///
     /// # Errors
     /// [`AppendError`], as for [`Self::append`].
-    pub async fn drive(&mut self) -> Result<Appended, AppendError> {
-        if self.moving.is_some() {
+    pub async fn drive(&mut self) -> Result<AppendReport, AppendError> {
+        if self.migration.is_some() {
             let done = self.ready().await?;
-            return Ok(self.told(done));
+            return Ok(self.mark_reported(done));
         }
         let Some(others) = self.waiting().checked_sub(1).filter(|_| self.is_under_way()) else { return std::future::pending().await };
         // Only one receipt: there must be no await between recording it and returning it.
         let receipts = self.pump(others).await?;
-        Ok(self.told(Appended { receipts, ..Appended::default() }))
+        Ok(self.mark_reported(AppendReport { receipts, ..AppendReport::default() }))
     }
 
     /// Waits for the receipts of all pending batches, including those of an earlier process.
     ///
     /// # Errors
     /// [`AppendError`].
-    pub async fn flush(&mut self) -> Result<Appended, AppendError> {
+    pub async fn flush(&mut self) -> Result<AppendReport, AppendError> {
         let done = self.flush_all().await?;
-        Ok(self.told(done))
+        Ok(self.mark_reported(done))
     }
 
-    async fn flush_all(&mut self) -> Result<Appended, AppendError> {
-        if !self.owes() {
-            return Ok(Appended::default());
+    async fn flush_all(&mut self) -> Result<AppendReport, AppendError> {
+        if !self.has_backlog() {
+            return Ok(AppendReport::default());
         }
         let mut appended = self.ready().await?;
         if self.pipeline.is_some() {
@@ -358,48 +358,49 @@ impl Collector {
     ///
     /// # Errors
     /// [`AppendError`]. An unacknowledged closing batch is retried at the next start.
-    pub async fn close(mut self) -> Result<Appended, AppendError> {
+    pub async fn close(mut self) -> Result<AppendReport, AppendError> {
         self.permitted.clear();
         let appended = self.flush().await?;
         // Runs a second time if the log ends first: the lane is then open in the successor.
-        while matches!(self.chain, Chain::Open(_)) {
-            let submission = self.sign(Draft::default()).await?;
+        while matches!(self.chain, ChainState::Open(_)) {
+            let submission = self.sign(DraftBatch::default()).await?;
             self.deliver_anywhere(submission).await?;
-            self.journal.tidy()?;
+            self.journal.compact_idle()?;
         }
         Ok(appended)
     }
 
     /// Ensures that the lane is open and that no batch is pending outside the pipeline, so that the next batch can be signed.
-    async fn ready(&mut self) -> Result<Appended, AppendError> {
-        if self.moving.is_some() || (matches!(self.chain, Chain::Open(_)) && self.is_outdated()) {
-            return Ok(Appended { receipts: self.move_on().await?, ..Appended::default() });
+    async fn ready(&mut self) -> Result<AppendReport, AppendError> {
+        if self.migration.is_some() || (matches!(self.chain, ChainState::Open(_)) && self.is_outdated()) {
+            return Ok(AppendReport { receipts: self.migrate().await?, ..AppendReport::default() });
         }
         match self.chain {
             // The proposal's caller gave up. A retry could consume an approval for nothing, so end the epoch to learn whether the ledger
             // has it.
-            Chain::Open(_) if self.has_unheard_proposal() => self.reopen().await,
-            Chain::Open(_) if self.pipeline.is_some() || !self.owes() => Ok(Appended::default()),
-            Chain::Open(_) => {
+            ChainState::Open(_) if self.has_abandoned_proposal() => self.reopen().await,
+            ChainState::Open(_) if self.pipeline.is_some() || !self.has_backlog() => Ok(AppendReport::default()),
+            ChainState::Open(_) => {
                 self.journal.sync().await?;
                 let earlier = self.catch_up().await?;
-                Ok(Appended { earlier, ..Appended::default() })
+                Ok(AppendReport { earlier, ..AppendReport::default() })
             }
-            Chain::Unopened => self.reopen().await,
-            Chain::TakenOver(ours) => Err(AppendError::TakenOver { ours }),
+            ChainState::Unopened => self.reopen().await,
+            ChainState::TakenOver(ours) => Err(AppendError::TakenOver { ours }),
         }
     }
 
     /// Returns whether every pending batch was signed for the open epoch, so that a stream can send it unchanged.
     fn is_under_way(&self) -> bool {
-        matches!(self.chain, Chain::Open(_)) && self.journal.state().waiting().all(|(_, waiting)| waiting.standing == Standing::Signed)
+        matches!(self.chain, ChainState::Open(_))
+            && self.journal.state().waiting().all(|(_, waiting)| waiting.status == BatchStatus::Signed)
     }
 
     /// Drops duplicates, and splits the other events into batches within the size limits.
-    fn batches(&self, events: Vec<SourceEvent>) -> Result<(Vec<Draft>, usize), AppendError> {
+    fn batches(&self, events: Vec<SourceEvent>) -> Result<(Vec<DraftBatch>, usize), AppendError> {
         let mut known = 0;
         let mut seen = HashSet::new();
-        let mut batches = vec![Draft::default()];
+        let mut batches = vec![DraftBatch::default()];
         for (place, event) in events.into_iter().enumerate() {
             let bytes = event.event.len();
             if bytes > EVENT_BYTES_MAX {
@@ -409,9 +410,9 @@ impl Collector {
                 known += 1;
                 continue;
             }
-            match batches.last_mut().filter(|batch| batch.has_room(bytes)) {
+            match batches.last_mut().filter(|batch| batch.has_capacity(bytes)) {
                 Some(batch) => batch.push(event),
-                None => batches.push(Draft::of(event)),
+                None => batches.push(DraftBatch::of(event)),
             }
         }
         batches.retain(|batch| !batch.events.is_empty());
@@ -422,7 +423,7 @@ impl Collector {
     async fn catch_up(&mut self) -> Result<Vec<v1::AppendResponse>, AppendError> {
         let mut receipts = Vec::new();
         let sent = self.send_waiting(&mut receipts).await;
-        receipts.extend(self.or_move_on(sent.map(|()| Vec::new())).await?);
+        receipts.extend(self.or_migrate(sent.map(|()| Vec::new())).await?);
         Ok(receipts)
     }
 
@@ -430,8 +431,8 @@ impl Collector {
     async fn send_waiting(&mut self, receipts: &mut Vec<v1::AppendResponse>) -> Result<(), AppendError> {
         loop {
             while let Some((submission, waiting)) = self.journal.state().first_waiting() {
-                if waiting.standing == Standing::Orphaned {
-                    let draft = Draft::again(waiting);
+                if waiting.status == BatchStatus::Orphaned {
+                    let draft = DraftBatch::from_pending(waiting);
                     self.sign_as(submission, draft).await?;
                 }
                 receipts.push(self.deliver(submission).await?);
@@ -444,7 +445,7 @@ impl Collector {
 
 /// Returns whether a refusal says that the epoch accepts no more batches. The ledger checks for a duplicate first, so this also proves that
 /// it never accepted the refused batch, and never will.
-fn proves_untakeable(fault: &Fault) -> bool {
+fn is_epoch_over(fault: &Fault) -> bool {
     match fault {
         Fault::Refused(refusal) => matches!(refusal.reason, crate::Reason::EpochFenced | crate::Reason::EpochClosed),
         Fault::Connection(_) | Fault::TimedOut(_) => false,

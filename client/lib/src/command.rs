@@ -97,7 +97,7 @@ fn unsigned_command(origin: &str, action: v1::command::Action, expires: SystemTi
 
 /// A node's acknowledgement of a command. It is unverified until [`Client::prove_command`] proves it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Committed {
+pub struct CommandReceipt {
     /// Index of the command's entry.
     pub index: EntryIndex,
     /// Exact bytes of that entry; `None` if the node had already seen the command and does not have its entry.
@@ -109,16 +109,18 @@ impl Client {
     ///
     /// # Errors
     /// [`CommandError::Call`], [`CommandError::FateUnknown`].
-    pub async fn submit(&self, command: v1::SignedCommand) -> Result<Committed, CommandError> {
+    pub async fn submit(&self, command: v1::SignedCommand) -> Result<CommandReceipt, CommandError> {
         let request = v1::SubmitCommandRequest { command: Some(command) };
         let call = |link: Link| {
             let request = request.clone();
             async move { link.control_api().submit_command(request).await }
         };
         match self.call_for_effect(call).await {
-            Ok(answer) => Ok(Committed { index: EntryIndex(answer.index), entry: Some(answer.entry).filter(|entry| !entry.is_empty()) }),
-            Err((error, effect)) => match (error.refusal().and_then(became), effect) {
-                (Some(index), _) => Ok(Committed { index, entry: None }),
+            Ok(answer) => {
+                Ok(CommandReceipt { index: EntryIndex(answer.index), entry: Some(answer.entry).filter(|entry| !entry.is_empty()) })
+            }
+            Err((error, effect)) => match (error.refusal().and_then(replayed_index), effect) {
+                (Some(index), _) => Ok(CommandReceipt { index, entry: None }),
                 (None, Effect::None) => Err(error.into()),
                 (None, Effect::Unknown) => Err(CommandError::FateUnknown(error)),
             },
@@ -159,7 +161,7 @@ enum Effect {
 }
 
 /// Returns the entry of a command whose first response was lost: the nonce is unique, so a replay means that our own attempt succeeded.
-fn became(refusal: &Refusal) -> Option<EntryIndex> {
+fn replayed_index(refusal: &Refusal) -> Option<EntryIndex> {
     (refusal.reason == Reason::CommandReplayed).then(|| refusal.number("entry").map(EntryIndex)).flatten()
 }
 
@@ -245,7 +247,7 @@ mod tests {
             values,
             retry_after: None,
         };
-        assert_eq!(became(&replayed), Some(EntryIndex(41)));
-        assert_eq!(became(&Refusal { reason: Reason::KeyInUse, ..replayed }), None);
+        assert_eq!(replayed_index(&replayed), Some(EntryIndex(41)));
+        assert_eq!(replayed_index(&Refusal { reason: Reason::KeyInUse, ..replayed }), None);
     }
 }

@@ -7,13 +7,13 @@ use tonic::Streaming;
 
 use crate::{
     call::CallError,
-    client::{Client, Link, timed},
+    client::{Client, Link, with_timeout},
     fault::Fault,
 };
 
 /// Where a reader stops.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reading {
+pub enum ReadMode {
     /// Up to what the node has published.
     Published,
     /// Up to this entry, exclusive. Fails over from a node that has published less.
@@ -42,14 +42,14 @@ pub struct EntryReader {
     /// The newest log that the client knew when the stream was opened.
     newest: u32,
     next: EntryIndex,
-    reading: Reading,
+    reading: ReadMode,
     stream: Option<(Link, Streaming<v1::ReadEntriesResponse>)>,
 }
 
 impl EntryReader {
     /// Starts at `from`, without making a request yet.
     #[must_use]
-    pub fn new(client: Client, from: EntryIndex, reading: Reading) -> Self {
+    pub fn new(client: Client, from: EntryIndex, reading: ReadMode) -> Self {
         Self { is_one_log: client.selected_log().is_some(), newest: client.newest_log(), client, next: from, reading, stream: None }
     }
 
@@ -61,8 +61,8 @@ impl EntryReader {
         // The attempts count the endpoints of the selected log.
         self.find_log().await?;
         let mut attempts = match self.reading {
-            Reading::Follow => self.client.patient_attempts(),
-            Reading::Published | Reading::Until(_) => self.client.attempts(),
+            ReadMode::Follow => self.client.unmonitored_attempts(),
+            ReadMode::Published | ReadMode::Until(_) => self.client.attempts(),
         };
         loop {
             if !self.find_log().await? {
@@ -71,13 +71,13 @@ impl EntryReader {
             let fault = match self.next_run().await {
                 Ok(Some(run)) => return Ok(Some(run)),
                 Ok(None) if self.end().is_some_and(|end| self.next.0 >= end) => continue,
-                Ok(None) if self.reading == Reading::Published && self.end().is_none() => return Ok(None),
+                Ok(None) if self.reading == ReadMode::Published && self.end().is_none() => return Ok(None),
                 Ok(None) => Fault::Connection(format!("the node's entries end before entry {}", self.next)),
                 Err(fault) => self.client.follow(self.newest, fault).await,
             };
             let link = self.stream.take().map_or_else(|| self.client.link().clone(), |(link, _)| link);
-            self.client.leave(&link, &fault);
-            attempts.pause(&link.endpoint(), fault).await?;
+            self.client.fail_over(&link, &fault);
+            attempts.back_off(&link.endpoint(), fault).await?;
         }
     }
 
@@ -94,7 +94,7 @@ impl EntryReader {
             }
             (self.next, self.stream) = (EntryIndex(logs::start(self.next.0) + logs::SPAN), None);
         }
-        if matches!(self.reading, Reading::Until(end) if self.next >= end) {
+        if matches!(self.reading, ReadMode::Until(end) if self.next >= end) {
             return Ok(false);
         }
         if self.stream.is_none() && !self.is_one_log {
@@ -110,14 +110,14 @@ impl EntryReader {
             none => {
                 let link = self.client.link().clone();
                 self.newest = self.client.newest_log();
-                let stream = timed(within, link.audit_api().read_entries(self.reading.request(self.next))).await?.into_inner();
+                let stream = with_timeout(within, link.audit_api().read_entries(self.reading.request(self.next))).await?.into_inner();
                 &mut none.insert((link, stream)).1
             }
         };
         let answer = match self.reading {
             // No timeout: the stream is idle while nothing is published.
-            Reading::Follow => stream.message().await.map_err(|status| Fault::of(&status))?,
-            Reading::Published | Reading::Until(_) => timed(within, stream.message()).await?,
+            ReadMode::Follow => stream.message().await.map_err(|status| Fault::of(&status))?,
+            ReadMode::Published | ReadMode::Until(_) => with_timeout(within, stream.message()).await?,
         };
         answer.map(|run| self.take(run)).transpose()
     }
@@ -132,7 +132,7 @@ impl EntryReader {
     }
 }
 
-impl Reading {
+impl ReadMode {
     fn request(self, from: EntryIndex) -> v1::ReadEntriesRequest {
         let (limit, follow) = match self {
             Self::Published => (0, false),

@@ -18,7 +18,7 @@ use crate::{
     payload::PayloadError,
     proposal::ProposeError,
     proven::ProofError,
-    registered::RegisteredError,
+    registered::PolicyDerivationError,
     tile_archive::TileArchiveError,
 };
 
@@ -59,7 +59,7 @@ impl OperationError for CallError {
     fn kind(&self) -> ErrorKind {
         match self.refusal() {
             Some(refusal) if refusal.is_denial() => ErrorKind::Denied,
-            Some(refusal) if !refusal.is_of_the_node() => ErrorKind::Failed,
+            Some(refusal) if !refusal.is_node_specific() => ErrorKind::Failed,
             Some(_) | None => ErrorKind::Unreachable,
         }
     }
@@ -255,7 +255,7 @@ impl OperationError for ProposeError {
     }
 }
 
-impl OperationError for RegisteredError {
+impl OperationError for PolicyDerivationError {
     fn kind(&self) -> ErrorKind {
         self.call().map_or_else(|| ErrorKind::of(self.outcome()), CallError::kind)
     }

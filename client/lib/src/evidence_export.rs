@@ -9,7 +9,7 @@ use std::{
 use proofline_proto::logs;
 use proofline_proto::v1::{self, disclosed_payload::State, entry_core::Body};
 use proofline_verifier::{
-    AnswerSummary, Checkpoint, CheckpointError, ConsistencyProof, EntryIndex, FoundEntry, LogHash, Manifest, ManifestMember, Policy,
+    AnswerEntry, AnswerSummary, Checkpoint, CheckpointError, ConsistencyProof, EntryIndex, LogHash, Manifest, ManifestMember, Policy,
     SignedNote, TreeError, TreeHash as _, TreeSize, parse_path,
 };
 use prost::Message as _;
@@ -23,7 +23,7 @@ use crate::{
     lineage::LineageError,
     log_set::LogSet,
     payload::{PayloadError, PayloadRead},
-    whole_file::Existing,
+    whole_file::IfExists,
 };
 
 /// An error exporting an evidence file.
@@ -68,7 +68,7 @@ pub enum EvidenceExportError {
 
 /// The parameters of an evidence export.
 #[derive(Clone, Debug)]
-pub struct EvidenceOrder {
+pub struct EvidenceRequest {
     /// The lineage query.
     pub request: v1::TraceLineageRequest,
     /// A description of the query.
@@ -80,14 +80,14 @@ pub struct EvidenceOrder {
     /// The file.
     pub out: PathBuf,
     /// What to do if the file exists.
-    pub existing: Existing,
+    pub existing: IfExists,
     /// Whether payloads go into the file.
-    pub payloads: PayloadsWanted,
+    pub payloads: IncludePayloads,
 }
 
 /// Whether to include payloads in an evidence file. Every payload read is recorded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PayloadsWanted {
+pub enum IncludePayloads {
     /// Include only their commitments.
     No,
     /// Include those that the ledger has, and proofs of erasure for the erased ones.
@@ -96,7 +96,7 @@ pub enum PayloadsWanted {
 
 /// The result of an evidence export.
 #[derive(Clone, Debug)]
-pub struct Exported {
+pub struct ExportReport {
     /// Summary of the query result.
     pub summary: AnswerSummary,
     /// The signed checkpoint under which everything is proven (the newest, if there are several logs). Compare it with a held checkpoint.
@@ -112,18 +112,18 @@ impl Client {
     pub async fn export_evidence(
         &self,
         policy: Policy,
-        order: &EvidenceOrder,
+        order: &EvidenceRequest,
         mut progress: impl FnMut(u64),
-    ) -> Result<Exported, EvidenceExportError> {
-        if order.existing == Existing::Kept && order.out.exists() {
+    ) -> Result<ExportReport, EvidenceExportError> {
+        if order.existing == IfExists::Kept && order.out.exists() {
             return Err(EvidenceExportError::Exists(order.out.clone()));
         }
         let mut answer = self.trace(policy, order.request.clone()).await?;
         let mut file = EvidenceFile::create(&order.out)?;
-        let mut all = BTreeMap::<u32, Needs>::new();
+        let mut all = BTreeMap::<u32, LogDependencies>::new();
         while let Some(traced) = answer.next().await? {
             let size = checkpoint(&traced.page.checkpoint)?.size;
-            let needs = all.entry(logs::log_of(size.0)).or_insert_with(|| Needs::new(order.payloads));
+            let needs = all.entry(logs::log_of(size.0)).or_insert_with(|| LogDependencies::new(order.payloads));
             needs.notes.insert((size, traced.page.checkpoint.clone()));
             traced.verified.found.iter().for_each(|one| needs.add(one));
             traced.verified.beside.iter().for_each(|one| needs.add_collector(one));
@@ -144,7 +144,7 @@ impl Client {
             file.add("consistency-proof", self.link_text(older, newer).await?.as_bytes())?;
         }
         file.finish(&checkpoint(&note)?, &summary, order)?;
-        Ok(Exported { summary, checkpoint: note })
+        Ok(ExportReport { summary, checkpoint: note })
     }
 
     /// A checkpoint of an ended log is linked to the end of that log, which a policy names. No path leads from one log to another.
@@ -165,8 +165,8 @@ impl Client {
         &self,
         file: &mut EvidenceFile,
         folder: &str,
-        needs: &Needs,
-        order: &EvidenceOrder,
+        needs: &LogDependencies,
+        order: &EvidenceRequest,
     ) -> Result<(), EvidenceExportError> {
         let (size, note) = needs.newest()?;
         file.add(&format!("{folder}checkpoint"), note)?;
@@ -193,7 +193,7 @@ impl Client {
     async fn add_payloads(
         &self,
         file: &mut EvidenceFile,
-        all: &mut BTreeMap<u32, Needs>,
+        all: &mut BTreeMap<u32, LogDependencies>,
         purpose: &str,
     ) -> Result<(), EvidenceExportError> {
         let mut list = v1::PayloadList::default();
@@ -205,7 +205,7 @@ impl Client {
                     State::Salt(salt)
                 }
                 PayloadRead::Erased { by } => {
-                    let needs = all.entry(logs::log_of(by.0)).or_insert_with(|| Needs::new(PayloadsWanted::No));
+                    let needs = all.entry(logs::log_of(by.0)).or_insert_with(|| LogDependencies::new(IncludePayloads::No));
                     if needs.notes.is_empty() {
                         let note = self.tlog_proof(by).await?.checkpoint.into_bytes();
                         needs.notes.insert((checkpoint(&note)?.size, note));
@@ -228,7 +228,7 @@ impl Client {
     }
 
     /// Fetches the registrations and erasures that a result depends on, and proves them under its checkpoint.
-    async fn registrations(&self, needs: &Needs, tenant: &str, size: TreeSize) -> Result<v1::Registrations, EvidenceExportError> {
+    async fn registrations(&self, needs: &LogDependencies, tenant: &str, size: TreeSize) -> Result<v1::Registrations, EvidenceExportError> {
         let genesis = self.tlog_proof(EntryIndex(logs::start(size.0))).await?;
         let newest = checkpoint(genesis.checkpoint.as_bytes())?;
         let mut set = LogSet::new(size);
@@ -290,18 +290,18 @@ fn file_error(path: &Path) -> impl FnOnce(io::Error) -> EvidenceExportError + '_
 
 /// What the pages of a result need from one log.
 #[derive(Debug)]
-struct Needs {
+struct LogDependencies {
     /// The checkpoints of the pages, each with its size.
     notes: BTreeSet<(TreeSize, Vec<u8>)>,
     erasures: BTreeSet<EntryIndex>,
     collectors: BTreeSet<String>,
     facts: BTreeSet<EntryIndex>,
-    wants_payloads: PayloadsWanted,
+    wants_payloads: IncludePayloads,
     payloads: BTreeMap<(EntryIndex, Vec<u8>), v1::Commitment>,
 }
 
-impl Needs {
-    fn new(wants_payloads: PayloadsWanted) -> Self {
+impl LogDependencies {
+    fn new(wants_payloads: IncludePayloads) -> Self {
         Self {
             notes: BTreeSet::new(),
             erasures: BTreeSet::new(),
@@ -316,19 +316,19 @@ impl Needs {
         self.notes.last().ok_or(EvidenceExportError::NoPage)
     }
 
-    fn add_collector(&mut self, found: &FoundEntry) {
+    fn add_collector(&mut self, found: &AnswerEntry) {
         if let Body::Event(recorded) = &found.entry.body {
             self.collectors.extend(recorded.at.as_ref().map(|at| at.collector_id.clone()));
         }
     }
 
-    fn add(&mut self, found: &FoundEntry) {
+    fn add(&mut self, found: &AnswerEntry) {
         self.add_collector(found);
         // Facts are kept where a rule found something.
         let is_by_rule = |it: &v1::Finding| it.kind() != v1::FindingKind::BuiltIn;
         let decision = found.entry.decision.as_ref().filter(|it| it.findings.iter().any(is_by_rule) && !it.facts_digest.is_empty());
         self.facts.extend(decision.map(|_| found.entry.index));
-        if self.wants_payloads == PayloadsWanted::Yes {
+        if self.wants_payloads == IncludePayloads::Yes {
             let commitments = found.entry.event.iter().flat_map(|event| &event.payloads);
             self.payloads.extend(commitments.map(|it| ((found.entry.index, it.digest.clone()), it.clone())));
         }
@@ -353,7 +353,7 @@ impl EvidenceFile {
         self.archive.add(name, bytes).map_err(file_error(&self.path))
     }
 
-    fn finish(mut self, checkpoint: &Checkpoint, summary: &AnswerSummary, order: &EvidenceOrder) -> Result<(), EvidenceExportError> {
+    fn finish(mut self, checkpoint: &Checkpoint, summary: &AnswerSummary, order: &EvidenceRequest) -> Result<(), EvidenceExportError> {
         self.members.sort_by(|one, other| one.name.cmp(&other.name));
         let manifest = Manifest {
             origin: checkpoint.origin.to_string(),

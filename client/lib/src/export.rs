@@ -28,8 +28,8 @@ const PAGE_SIZE: u32 = 500;
 /// Maximum number of retries when checkpoints are published faster than the parts of a file can be fetched.
 const ROUNDS_MAX: u32 = 50;
 /// How long to wait for a lagging node to publish what another node has.
-const PUBLISHED_WITHIN: Duration = Duration::from_secs(3);
-const LOOK_AGAIN: Duration = Duration::from_millis(100);
+const PUBLICATION_TIMEOUT: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// An error assembling an evidence file.
 #[derive(Debug, Error)]
@@ -246,10 +246,12 @@ impl Client {
         };
         let Ok(size) = self.all_published().await else { return Err(refused) };
         // The next node may lag slightly behind the one that waited.
-        let until = Instant::now() + PUBLISHED_WITHIN.min(self.retry().within);
+        let until = Instant::now() + PUBLICATION_TIMEOUT.min(self.retry().within);
         loop {
             match self.call(&mut call).await {
-                Err(error) if is_beyond(&error) && !covers(&error, size) && Instant::now() < until => tokio::time::sleep(LOOK_AGAIN).await,
+                Err(error) if is_beyond(&error) && !covers(&error, size) && Instant::now() < until => {
+                    tokio::time::sleep(POLL_INTERVAL).await
+                }
                 answer => return answer,
             }
         }
@@ -274,7 +276,7 @@ struct SessionParts {
     summary: Option<v1::SessionSummary>,
     members: Vec<v1::SessionMember>,
     statements: Vec<v1::BatchStatement>,
-    places: BTreeMap<(String, u32, u64, u64), u32>,
+    statement_indexes: BTreeMap<(String, u32, u64, u64), u32>,
     collectors: BTreeSet<String>,
     rejected: Vec<u64>,
     rejected_unknown: bool,
@@ -283,7 +285,7 @@ struct SessionParts {
 
 impl SessionParts {
     fn add(&mut self, page: v1::ListSessionResponse) {
-        let places: Vec<u32> = page.statements.into_iter().map(|statement| self.place(statement)).collect();
+        let places: Vec<u32> = page.statements.into_iter().map(|statement| self.statement_index(statement)).collect();
         for mut member in page.members {
             // Members that are not events have no statement; they keep the 0 that the format requires.
             if is_event(&member.entry) {
@@ -301,10 +303,10 @@ impl SessionParts {
     }
 
     /// Returns the statement's index in the file. Each page numbers its own statements; the file holds each once.
-    fn place(&mut self, statement: v1::BatchStatement) -> u32 {
+    fn statement_index(&mut self, statement: v1::BatchStatement) -> u32 {
         let name = (statement.collector_id.clone(), statement.lane, statement.epoch, statement.sequence);
         let next = u32::try_from(self.statements.len()).unwrap_or(u32::MAX);
-        let place = *self.places.entry(name).or_insert(next);
+        let place = *self.statement_indexes.entry(name).or_insert(next);
         if place == next {
             self.collectors.insert(statement.collector_id.clone());
             self.statements.push(statement);

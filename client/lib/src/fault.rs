@@ -23,14 +23,14 @@ pub enum Fault {
 
 impl Fault {
     pub(crate) fn of(status: &Status) -> Self {
-        if is_of_the_connection(status) { Self::Connection(root_cause(status)) } else { Self::Refused(Refusal::of(status)) }
+        if is_transport_error(status) { Self::Connection(root_cause(status)) } else { Self::Refused(Refusal::of(status)) }
     }
 
     /// Returns whether an attempt with this status had no effect: a node said so, or none was reached.
     pub(crate) fn is_without_effect(status: &Status) -> bool {
         match Self::of(status) {
             Self::Refused(refusal) => refusal.is_without_effect(),
-            Self::Connection(_) | Self::TimedOut(_) => is_unreached(status),
+            Self::Connection(_) | Self::TimedOut(_) => is_connect_error(status),
         }
     }
 
@@ -46,9 +46,9 @@ impl Fault {
     }
 
     /// Returns whether another node may succeed.
-    pub(crate) fn is_of_the_node(&self) -> bool {
+    pub(crate) fn is_node_specific(&self) -> bool {
         match self {
-            Self::Refused(refusal) => refusal.is_of_the_node(),
+            Self::Refused(refusal) => refusal.is_node_specific(),
             Self::Connection(_) | Self::TimedOut(_) => true,
         }
     }
@@ -62,7 +62,7 @@ impl Fault {
 }
 
 /// Returns whether the status came from the transport rather than from a node.
-fn is_of_the_connection(status: &Status) -> bool {
+fn is_transport_error(status: &Status) -> bool {
     match status.code() {
         Code::Unavailable | Code::Internal => status.source().is_some(),
         Code::Unknown | Code::Cancelled => status.details().is_empty(),
@@ -71,7 +71,7 @@ fn is_of_the_connection(status: &Status) -> bool {
 }
 
 /// No connection was made, so nothing was sent.
-fn is_unreached(status: &Status) -> bool {
+fn is_connect_error(status: &Status) -> bool {
     let mut cause: Option<&(dyn std::error::Error + 'static)> = status.source();
     while let Some(error) = cause {
         if error.is::<tonic::ConnectError>() {

@@ -24,16 +24,16 @@ use tokio::time::Instant;
 use crate::{
     call::CallError,
     client::{Client, Link},
-    locked::Locked,
+    locked::FileLock,
     refusal::Reason,
-    trusting::AT_ONCE,
-    whole_file::{Existing, write_file},
+    trusting::SHORT_RETRY,
+    whole_file::{IfExists, write_file},
 };
 
 const SCHEMA: &str = "proofline.held/v1";
 /// How long lagging nodes get to catch up before a smaller checkpoint is reported as an error.
-const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(3);
-const LOOK_AGAIN: Duration = Duration::from_millis(100);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// An error verifying a checkpoint against the held one.
 #[derive(Debug, Error)]
@@ -164,7 +164,7 @@ pub struct HeldCheckpoints {
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Written {
+struct HeldFile {
     schema: String,
     checkpoints: BTreeMap<String, String>,
     /// The `.tlog-proof` of each planned end that was followed, in that order.
@@ -209,7 +209,7 @@ impl HeldCheckpoints {
                 Some(held) => self.compare_with(held, &shown, note, policy, client).await?,
             };
             let is_newer = matches!(comparison, Comparison::First | Comparison::Grew { .. });
-            if !is_newer || self.replace(&shown, held.as_deref(), note)? == Replaced::Done {
+            if !is_newer || self.replace(&shown, held.as_deref(), note)? == ReplaceResult::Done {
                 return Ok((shown, comparison));
             }
         }
@@ -221,12 +221,12 @@ impl HeldCheckpoints {
     /// # Errors
     /// [`HeldError`]; [`HeldError::WentBack`] when no node shows as many entries as the log is known to have.
     pub async fn newest_of(&self, client: &Client, policy: &Policy) -> Result<(Vec<u8>, VerifiedCheckpoint, Comparison), HeldError> {
-        let until = Instant::now() + CAUGHT_UP_WITHIN.min(client.retry().within);
+        let until = Instant::now() + CATCH_UP_TIMEOUT.min(client.retry().within);
         loop {
             match self.newest_shown(client, policy).await {
                 // A lagging node soon catches up.
                 Err(HeldError::WentBack { .. } | HeldError::Superseded { .. }) if Instant::now() < until => {
-                    tokio::time::sleep(LOOK_AGAIN).await
+                    tokio::time::sleep(POLL_INTERVAL).await
                 }
                 shown => return shown,
             }
@@ -235,7 +235,7 @@ impl HeldCheckpoints {
 
     /// Tries each node at most once, until one shows a checkpoint that is not older than the held one.
     async fn newest_shown(&self, client: &Client, policy: &Policy) -> Result<(Vec<u8>, VerifiedCheckpoint, Comparison), HeldError> {
-        let others = (0..client.links().len()).filter_map(|place| Some(client.pinned(place)?.with_retry(AT_ONCE)));
+        let others = (0..client.links().len()).filter_map(|place| Some(client.pinned(place)?.with_retry(SHORT_RETRY)));
         let mut behind: Option<(TreeSize, TreeSize)> = None;
         let mut superseded = None;
         for node in std::iter::once(client.clone()).chain(others) {
@@ -320,48 +320,48 @@ impl HeldCheckpoints {
         let mut path = self.path.clone().into_os_string();
         path.push(format!(".contradiction-{size}"));
         let path = PathBuf::from(path);
-        write_file(&path, note, Existing::Replaced).map_err(|source| HeldError::File { path: path.clone(), source })?;
+        write_file(&path, note, IfExists::Replaced).map_err(|source| HeldError::File { path: path.clone(), source })?;
         Ok(path)
     }
 
-    fn read(&self) -> Result<Written, HeldError> {
+    fn read(&self) -> Result<HeldFile, HeldError> {
         let form = |why: String| HeldError::Form { path: self.path.clone(), why };
         let text = match fs::read_to_string(&self.path) {
             Ok(text) => text,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                return Ok(Written { schema: SCHEMA.to_owned(), checkpoints: BTreeMap::new(), ends: Vec::new() });
+                return Ok(HeldFile { schema: SCHEMA.to_owned(), checkpoints: BTreeMap::new(), ends: Vec::new() });
             }
             Err(source) => return Err(HeldError::File { path: self.path.clone(), source }),
         };
-        let written: Written = serde_json::from_str(&text).map_err(|error| form(error.to_string()))?;
+        let written: HeldFile = serde_json::from_str(&text).map_err(|error| form(error.to_string()))?;
         if written.schema == SCHEMA { Ok(written) } else { Err(form(format!("its schema is {:?}", written.schema))) }
     }
 
     /// Replaces the held checkpoint, unless another process did so since it was compared.
-    fn replace(&self, with: &VerifiedCheckpoint, compared: Option<&str>, note: &[u8]) -> Result<Replaced, HeldError> {
+    fn replace(&self, with: &VerifiedCheckpoint, compared: Option<&str>, note: &[u8]) -> Result<ReplaceResult, HeldError> {
         let origin = with.origin.to_string();
         let note = std::str::from_utf8(note).map_err(|error| HeldError::Form { path: self.path.clone(), why: error.to_string() })?;
         // Released when it goes out of scope.
         let _lock = self.lock()?;
         let mut written = self.read()?;
         if written.checkpoints.get(&origin).map(String::as_str) != compared {
-            return Ok(Replaced::ChangedMeanwhile);
+            return Ok(ReplaceResult::ChangedMeanwhile);
         }
         written.checkpoints.insert(origin, note.to_owned());
         self.write(&written).map_err(|source| HeldError::File { path: self.path.clone(), source })?;
-        Ok(Replaced::Done)
+        Ok(ReplaceResult::Done)
     }
 
-    fn lock(&self) -> Result<Locked, HeldError> {
+    fn lock(&self) -> Result<FileLock, HeldError> {
         let path = self.beside("lock");
-        Locked::wait(&path).map_err(|source| HeldError::File { path, source })
+        FileLock::acquire(&path).map_err(|source| HeldError::File { path, source })
     }
 
     /// A crash leaves the old file or the new one.
-    fn write(&self, written: &Written) -> io::Result<()> {
+    fn write(&self, written: &HeldFile) -> io::Result<()> {
         let mut document = serde_json::to_vec_pretty(written)?;
         document.push(b'\n');
-        write_file(&self.path, &document, Existing::Replaced)
+        write_file(&self.path, &document, IfExists::Replaced)
     }
 
     fn beside(&self, ending: &str) -> PathBuf {
@@ -373,7 +373,7 @@ impl HeldCheckpoints {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Replaced {
+enum ReplaceResult {
     Done,
     ChangedMeanwhile,
 }
@@ -390,7 +390,7 @@ async fn proven_by_any(
         return Ok(first);
     }
     for node in (0..client.links().len()).filter_map(|place| client.pinned(place)) {
-        match consistency_proof(&node.with_retry(AT_ONCE), older, newer).await.map(&verify) {
+        match consistency_proof(&node.with_retry(SHORT_RETRY), older, newer).await.map(&verify) {
             Ok(Ok(())) => {
                 tracing::warn!(%older, %newer, "one node returned an invalid consistency proof; another returned a valid one");
                 return Ok(Ok(()));

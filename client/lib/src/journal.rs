@@ -22,14 +22,17 @@ use std::{
 use proofline_proto::v1;
 use thiserror::Error;
 
-pub(crate) use state::{Standing, State, Waiting};
-pub use steps::ReadTo;
-use steps::{Acknowledged, Founded, Kept, Moved, Opened, Orphaned, Place, Record, Signed, Step, Superseded};
+pub(crate) use state::{BatchStatus, JournalState, PendingBatch};
+pub use steps::SourceOffset;
+use steps::{
+    BatchRecord, EpochRecord, HeaderRecord, LanePosition, MigrationRecord, OrphanRecord, ReceiptRecord, Record, SnapshotRecord, Step,
+    SupersessionRecord,
+};
 pub(crate) use steps::{Purpose, Submission};
 
 use crate::{
     lane::{Epoch, LaneName, Sequence},
-    locked::Locked,
+    locked::FileLock,
     source::SourceKey,
 };
 
@@ -41,7 +44,7 @@ const COMPACTED: &str = "journal.new";
 /// A journal is compacted when it is longer than this and mostly obsolete records.
 const COMPACT_FROM_BYTES: u64 = 8 << 20;
 /// The lower threshold on close or repair, so that the next process has little to read.
-const TIDY_FROM_BYTES: u64 = 256 << 10;
+const COMPACT_IDLE_FROM_BYTES: u64 = 256 << 10;
 
 /// An error opening or writing a journal.
 #[derive(Debug, Error)]
@@ -97,8 +100,8 @@ pub(crate) struct Journal {
     directory: PathBuf,
     file: Arc<File>,
     /// Held until the journal is dropped.
-    _lock: Locked,
-    state: State,
+    _lock: FileLock,
+    state: JournalState,
     /// Length of the file.
     bytes: u64,
     health: Health,
@@ -123,7 +126,7 @@ impl Journal {
         // Left by a crash during compaction.
         remove_if_there(&directory.join(COMPACTED))?;
         let (file, records) = file::open(&path)?;
-        let mut state = State::default();
+        let mut state = JournalState::default();
         for record in records {
             state.apply(record).map_err(|why| JournalError::Contradiction { path: path.clone(), why })?;
         }
@@ -145,7 +148,7 @@ impl Journal {
         Ok(journal)
     }
 
-    pub(crate) fn state(&self) -> &State {
+    pub(crate) fn state(&self) -> &JournalState {
         &self.state
     }
 
@@ -155,25 +158,25 @@ impl Journal {
 
     /// Records that the ledger opened an epoch. Synced with the next batch.
     pub(crate) fn opened(&mut self, epoch: Epoch) -> Result<(), JournalError> {
-        self.append(Step::Opened(Opened { epoch: epoch.0 }))
+        self.append(Step::Opened(EpochRecord { epoch: epoch.0 }))
     }
 
     /// Records the ledger's actual head, which is before what it acknowledged, so that the loss is reported only once.
-    pub(crate) fn lost_behind(&mut self, epoch: Epoch, sequence: Sequence) -> Result<(), JournalError> {
-        let acknowledged = Some(Place { epoch: epoch.0, sequence: sequence.0 });
-        self.append(Step::Kept(Kept { acknowledged, ..Kept::default() }))
+    pub(crate) fn lost_after(&mut self, epoch: Epoch, sequence: Sequence) -> Result<(), JournalError> {
+        let acknowledged = Some(LanePosition { epoch: epoch.0, sequence: sequence.0 });
+        self.append(Step::Kept(SnapshotRecord { acknowledged, ..SnapshotRecord::default() }))
     }
 
     /// Records that the lane continues in another log, and forgets the sources of batches beyond its head or beyond one of the `ends`. Not
     /// synced: after a crash the migration is repeated.
     pub(crate) fn moved(&mut self, successor: Option<&str>, head: (Epoch, Sequence), ends: Vec<u64>) -> Result<(), JournalError> {
-        let head = Place { epoch: head.0.0, sequence: head.1.0 };
-        self.append(Step::Moved(Moved { successor: successor.map(str::to_owned), head, ends }))
+        let head = LanePosition { epoch: head.0.0, sequence: head.1.0 };
+        self.append(Step::Moved(MigrationRecord { successor: successor.map(str::to_owned), head, ends }))
     }
 
     /// Records that an ended log has a batch whose receipt is no longer available.
     pub(crate) fn taken_without_receipt(&mut self, submission: Submission) -> Result<(), JournalError> {
-        self.append(Step::Acknowledged(Acknowledged { submission: submission.0, ..Acknowledged::default() }))
+        self.append(Step::Acknowledged(ReceiptRecord { submission: submission.0, ..ReceiptRecord::default() }))
     }
 
     /// Writes a signed batch, either new or replacing an orphaned one. [`Self::sync`] makes it durable.
@@ -187,7 +190,7 @@ impl Journal {
         purpose: Purpose,
     ) -> Result<(), JournalError> {
         let boot = if purpose == Purpose::Propose { self.boot.clone() } else { Vec::new() };
-        self.append(Step::Signed(Signed { boot, ..Signed::new(submission, batch, sources, purpose) }))?;
+        self.append(Step::Signed(BatchRecord { boot, ..BatchRecord::new(submission, batch, sources, purpose) }))?;
         self.health = Health::Unsynced;
         Ok(())
     }
@@ -195,9 +198,9 @@ impl Journal {
     /// Writes the ledger's receipt. Not synced: after a crash the batch is retried, and gets the same receipt.
     pub(crate) fn acknowledged(&mut self, submission: Submission, receipt: v1::AppendResponse) -> Result<(), JournalError> {
         // If an intent has no receipt, no caller got its verdict, unless a system crash lost the receipt.
-        let is_of_another_run = |of: &Waiting| !of.boot.is_empty() && of.boot != self.boot;
+        let is_of_another_run = |of: &PendingBatch| !of.boot.is_empty() && of.boot != self.boot;
         let told_until_unix_s = u64::from(self.state.waiting_at(submission).is_some_and(is_of_another_run));
-        self.append(Step::Acknowledged(Acknowledged { submission: submission.0, receipt: Some(receipt), told_until_unix_s }))?;
+        self.append(Step::Acknowledged(ReceiptRecord { submission: submission.0, receipt: Some(receipt), told_until_unix_s }))?;
         self.compact_if_worthwhile()
     }
 
@@ -205,15 +208,20 @@ impl Journal {
     /// [`Self::acknowledged`] detects a reboot.
     ///
     /// After a process crash before this write, the intent is retried and cancelled: the caller never got the verdict, and so did not act.
-    pub(crate) fn told(&mut self, submission: Submission, receipt: v1::AppendResponse, told_until_unix_s: u64) -> Result<(), JournalError> {
-        self.append(Step::Acknowledged(Acknowledged { submission: submission.0, receipt: Some(receipt), told_until_unix_s }))
+    pub(crate) fn acknowledged_to_caller(
+        &mut self,
+        submission: Submission,
+        receipt: v1::AppendResponse,
+        told_until_unix_s: u64,
+    ) -> Result<(), JournalError> {
+        self.append(Step::Acknowledged(ReceiptRecord { submission: submission.0, receipt: Some(receipt), told_until_unix_s }))
     }
 
     /// Records durably that a batch can no longer be accepted: its events must be signed again.
     ///
     /// After a crash before that, the batch is retried and refused again.
     pub(crate) async fn orphaned(&mut self, submission: Submission) -> Result<(), JournalError> {
-        self.append(Step::Orphaned(Orphaned { submission: submission.0 }))?;
+        self.append(Step::Orphaned(OrphanRecord { submission: submission.0 }))?;
         self.health = Health::Unsynced;
         self.sync().await
     }
@@ -221,11 +229,11 @@ impl Journal {
     /// Drops an allowed intent, or an orphaned outcome, because the log has that outcome already. Not synced: the next batch is, and until
     /// then a crash leads to the same finding again.
     pub(crate) fn superseded(&mut self, submission: Submission) -> Result<(), JournalError> {
-        self.append(Step::Superseded(Superseded { submission: submission.0 }))
+        self.append(Step::Superseded(SupersessionRecord { submission: submission.0 }))
     }
 
     fn found(&mut self, lane: &LaneName) -> Result<(), JournalError> {
-        self.append(Step::Founded(Founded::of(lane)))?;
+        self.append(Step::Founded(HeaderRecord::of(lane)))?;
         self.file.sync_all().map_err(at(&self.directory))?;
         sync_directory(&self.directory)
     }
@@ -283,8 +291,8 @@ impl Journal {
     }
 
     /// Compacts at a lower threshold, so that the journal is quick to open.
-    pub(crate) fn tidy(&mut self) -> Result<(), JournalError> {
-        self.compact_from(TIDY_FROM_BYTES)
+    pub(crate) fn compact_idle(&mut self) -> Result<(), JournalError> {
+        self.compact_from(COMPACT_IDLE_FROM_BYTES)
     }
 
     fn compact_from(&mut self, bytes: u64) -> Result<(), JournalError> {
@@ -317,9 +325,9 @@ impl Journal {
     }
 }
 
-fn lock(directory: &Path) -> Result<Locked, JournalError> {
+fn lock(directory: &Path) -> Result<FileLock, JournalError> {
     let path = directory.join(LOCK);
-    Locked::at_once(&path).map_err(|error| match error {
+    FileLock::try_acquire(&path).map_err(|error| match error {
         TryLockError::WouldBlock => JournalError::InUse { path: directory.to_owned() },
         TryLockError::Error(source) => JournalError::File { path, source },
     })

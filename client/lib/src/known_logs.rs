@@ -16,18 +16,18 @@ use proofline_proto::{logs, v1};
 use proofline_verifier::verify_command_signature;
 use prost::Message as _;
 
-use crate::whole_file::{Existing, write_file};
+use crate::whole_file::{IfExists, write_file};
 
 /// The logs of a ledger, in order.
 #[derive(Clone, Debug, PartialEq)]
 pub struct KnownLogs {
     ledger: String,
-    kept: Kept,
+    list: LogList,
 }
 
 /// The content of the cache file next to the profile.
 #[derive(Clone, PartialEq, prost::Message)]
-struct Kept {
+struct LogList {
     /// Empty while there is one log.
     #[prost(message, repeated, tag = "1")]
     logs: Vec<v1::LogSummary>,
@@ -40,19 +40,19 @@ impl KnownLogs {
     /// Returns the number of the newest log.
     #[must_use]
     pub fn newest(&self) -> u32 {
-        u32::try_from(self.kept.logs.len().saturating_sub(1)).unwrap_or(u32::MAX)
+        u32::try_from(self.list.logs.len().saturating_sub(1)).unwrap_or(u32::MAX)
     }
 
     /// Returns the origin for which batches and commands are signed.
     #[must_use]
     pub fn newest_origin(&self) -> &str {
-        self.kept.logs.last().map_or(&self.ledger, |log| &log.origin)
+        self.list.logs.last().map_or(&self.ledger, |log| &log.origin)
     }
 
     /// Returns the origin of a log.
     #[must_use]
     pub fn origin(&self, log: u32) -> Option<&str> {
-        if log == 0 { Some(&self.ledger) } else { self.kept.logs.get(log as usize).map(|log| log.origin.as_str()) }
+        if log == 0 { Some(&self.ledger) } else { self.list.logs.get(log as usize).map(|log| log.origin.as_str()) }
     }
 
     /// Returns whether one of the logs has this origin.
@@ -64,7 +64,7 @@ impl KnownLogs {
     /// Returns how a log ended; `None` for the newest.
     #[must_use]
     pub fn end(&self, log: u32) -> Option<&v1::Predecessor> {
-        self.kept.logs.get(log as usize)?.end.as_ref()
+        self.list.logs.get(log as usize)?.end.as_ref()
     }
 
     /// Returns whether an index is beyond the end of its log. Such an entry was lost, or lost machines wrote it after they came back.
@@ -76,7 +76,7 @@ impl KnownLogs {
     /// Returns a node's unverified description of every log; empty while there is only one.
     #[must_use]
     pub fn summaries(&self) -> &[v1::LogSummary] {
-        &self.kept.logs
+        &self.list.logs
     }
 
     /// Returns the origin of the newest log, unless that is the first.
@@ -86,24 +86,24 @@ impl KnownLogs {
 
     /// Writes a copy for [`KnownLogsCache::merge_file`].
     pub(crate) fn write(&self, file: &Path) -> std::io::Result<()> {
-        write_file(file, &self.kept.encode_to_vec(), Existing::Replaced)
+        write_file(file, &self.list.encode_to_vec(), IfExists::Replaced)
     }
 
     pub(crate) fn is_settled(&self) -> bool {
-        self.kept.settled == self.newest()
+        self.list.settled == self.newest()
     }
 
     /// Returns the known logs after tallying these responses, for a profile with `nodes` nodes.
     pub(crate) fn weigh(&self, answers: &[v1::ListLogsResponse], nodes: usize) -> Self {
         let mut voters: Vec<_> = answers.iter().filter(|answer| is_chain(&self.ledger, &answer.logs)).collect();
-        let (mut chosen, mut settled): (&[v1::LogSummary], _) = (&[], self.kept.settled);
+        let (mut chosen, mut settled): (&[v1::LogSummary], _) = (&[], self.list.settled);
         for log in 1..=logs::NUMBER_MAX {
-            let ours = self.kept.logs.get(..=log as usize);
+            let ours = self.list.logs.get(..=log as usize);
             let theirs = voters.iter().filter_map(|answer| answer.logs.get(..=log as usize));
             // Ours comes last, so it wins a tie.
             let claims = theirs.chain(ours).filter(|claim| begins_with(claim, chosen)).map(|claim| (claim, votes(claim, &voters)));
             let best = claims.filter(|(_, (yes, no))| *no < 2 || yes >= no).max_by_key(|(_, (yes, _))| *yes);
-            chosen = match (ours.filter(|_| log <= self.kept.settled), best) {
+            chosen = match (ours.filter(|_| log <= self.list.settled), best) {
                 (Some(ours), _) => ours,
                 (None, Some((claim, (yes, _)))) => {
                     if yes >= 2 && yes > nodes / 2 {
@@ -118,11 +118,11 @@ impl KnownLogs {
                 voters.retain(|answer| begins_with(&answer.logs, chosen));
             }
         }
-        Self { ledger: self.ledger.clone(), kept: Kept::of(chosen, settled) }
+        Self { ledger: self.ledger.clone(), list: LogList::of(chosen, settled) }
     }
 }
 
-impl Kept {
+impl LogList {
     fn of(logs: &[v1::LogSummary], settled: u32) -> Self {
         let mut logs: Vec<_> = logs.iter().map(|log| v1::LogSummary { here: false, ..log.clone() }).collect();
         if let Some(newest) = logs.last_mut() {
@@ -182,7 +182,7 @@ fn is_signed_by_two(order: &v1::SignedCommand, keys: &[Vec<u8>]) -> bool {
 
 /// The known logs, shared by all clients of one profile, and cached in a file for the next process.
 #[derive(Debug)]
-pub(crate) struct Memory {
+pub(crate) struct KnownLogsCache {
     known: RwLock<Arc<KnownLogs>>,
     /// `None` if the profile is not a file.
     file: Option<PathBuf>,
@@ -190,12 +190,12 @@ pub(crate) struct Memory {
     pub(crate) of_policy: u32,
 }
 
-impl Memory {
+impl KnownLogsCache {
     pub(crate) fn open(origin: &str, profile: &Path) -> Self {
         let ledger = logs::split(origin).0.to_owned();
         let file = profile.is_file().then(|| profile.with_extension("logs"));
-        let kept = file.as_ref().and_then(|file| Kept::read(file, &ledger)).unwrap_or_default();
-        Self { known: RwLock::new(Arc::new(KnownLogs { ledger, kept })), file, of_policy: 0 }
+        let kept = file.as_ref().and_then(|file| LogList::read(file, &ledger)).unwrap_or_default();
+        Self { known: RwLock::new(Arc::new(KnownLogs { ledger, list: kept })), file, of_policy: 0 }
     }
 
     pub(crate) fn get(&self) -> Arc<KnownLogs> {
@@ -207,19 +207,19 @@ impl Memory {
     pub(crate) fn refresh(&self, answer: &v1::ListLogsResponse) -> bool {
         let mut is_same = false;
         self.change(|known| {
-            let (ours, theirs) = (&known.kept.logs, &answer.logs);
+            let (ours, theirs) = (&known.list.logs, &answer.logs);
             is_same = theirs.len().max(1) == ours.len().max(1) && begins_with(theirs, ours) && is_chain(&known.ledger, theirs);
             let logs = if is_same && !ours.is_empty() { theirs } else { ours };
-            KnownLogs { ledger: known.ledger.clone(), kept: Kept::of(logs, known.kept.settled) }
+            KnownLogs { ledger: known.ledger.clone(), list: LogList::of(logs, known.list.settled) }
         });
         is_same
     }
 
     /// Merges a copy of the cache, if it lists more logs.
-    pub(crate) fn recall(&self, copy: &Path) {
-        self.change(|known| match Kept::read(copy, &known.ledger) {
-            Some(kept) if kept.logs.len() > known.kept.logs.len() && begins_with(&kept.logs, &known.kept.logs) => {
-                KnownLogs { ledger: known.ledger.clone(), kept: Kept { settled: kept.settled.max(known.kept.settled), ..kept } }
+    pub(crate) fn merge_file(&self, copy: &Path) {
+        self.change(|known| match LogList::read(copy, &known.ledger) {
+            Some(kept) if kept.logs.len() > known.list.logs.len() && begins_with(&kept.logs, &known.list.logs) => {
+                KnownLogs { ledger: known.ledger.clone(), list: LogList { settled: kept.settled.max(known.list.settled), ..kept } }
             }
             _ => known.clone(),
         });
@@ -236,7 +236,7 @@ impl Memory {
             return;
         }
         // Another process with the same profile may know more.
-        let file = self.file.as_ref().filter(|file| Kept::read(file, &new.ledger).is_none_or(|kept| kept.settled <= new.kept.settled));
+        let file = self.file.as_ref().filter(|file| LogList::read(file, &new.ledger).is_none_or(|kept| kept.settled <= new.list.settled));
         if let Some(Err(error)) = file.map(|file| new.write(file)) {
             tracing::debug!(%error, "cannot cache the list of logs next to the profile: each process will fetch it");
         }

@@ -108,7 +108,7 @@ impl ChainPosition {
         Some(Self { epoch: Epoch(answer.epoch), sequence: Sequence(1), previous, last, successor: None })
     }
 
-    fn behind(&self, signed: &BatchDigest) -> Self {
+    fn after(&self, signed: &BatchDigest) -> Self {
         let last = (self.epoch, self.sequence);
         Self { sequence: Sequence(self.sequence.0.saturating_add(1)), previous: *signed.as_bytes(), last, ..self.clone() }
     }
@@ -183,7 +183,7 @@ impl LaneSigner {
         };
         let signed = batch_signed_bytes(at.successor().unwrap_or(&self.name.origin), &statement(&batch))?;
         batch.signature = self.key.sign(&signed).to_vec();
-        Ok((batch, at.behind(&BatchDigest::of(&signed))))
+        Ok((batch, at.after(&BatchDigest::of(&signed))))
     }
 
     /// Opens the lane in the newest log, which fences every older epoch. Retries reuse the nonce, so the request is idempotent.

@@ -57,6 +57,7 @@ mod proven_run;
 mod questions;
 mod refusal;
 mod registered;
+mod renamed;
 mod renewal;
 mod slow;
 mod source;
@@ -75,17 +76,17 @@ pub use backup::{Backup, BackupCheck, BackupError, BackupReport, BackupUpdateErr
 pub use call::{CallError, RetryPolicy};
 pub use certificate::{OwnCertificate, RenewalError};
 pub use client::{Client, Link, LogChannel, LogMetadata};
-pub use collector::{Allowed, Appended, Collector, JournalBacklog, is_outcome_redundant};
-pub use command::{CommandError, Committed, Signatory, sign_command};
-pub use entries::{EntryReader, EntryRun, Reading};
+pub use collector::{AllowedAction, AppendReport, Collector, JournalBacklog, is_outcome_redundant};
+pub use command::{CommandError, CommandReceipt, Signatory, sign_command};
+pub use entries::{EntryReader, EntryRun, ReadMode};
 pub use error_kind::{ErrorKind, OperationError};
-pub use evidence_export::{EvidenceExportError, EvidenceOrder, Exported, PayloadsWanted};
+pub use evidence_export::{EvidenceExportError, EvidenceRequest, ExportReport, IncludePayloads};
 pub use export::{ExportError, Receipt, SessionName, SessionView};
 pub use fault::Fault;
-pub use gathering::Gathering;
+pub use gathering::CoalescingStream;
 pub use genesis::{GenesisPolicyError, policy_of};
 pub use held::{Comparison, HeldCheckpoints, HeldError};
-pub use journal::{JournalError, ReadTo};
+pub use journal::{JournalError, SourceOffset};
 pub use key::{
     KeyFileError, generate_key, generate_rsa_key, is_locked, lock_key, read_key, read_key_with, unlock_key, write_key, write_pem,
 };
@@ -99,20 +100,22 @@ pub use lineage::{Lineage, LineageError, TracedPage};
 pub use membership::MembershipError;
 pub use payload::{PayloadError, PayloadRead, commit_to};
 pub use profile::{EndedLog, Endpoint, Profile, ProfileError, TlsFiles};
-pub use proposal::{Decided, Proposal, ProposeError, Proposed};
+pub use proposal::{Proposal, ProposalDecision, ProposalResult, ProposeError};
 pub use proposer::{Permit, Proposer};
 pub use proven::{ProofError, ProvenEntry};
 pub use proven_run::ProvenReader;
 pub use questions::{
-    AccessReview, Authority, Coverage, CredentialHeld, Declared, EpochNumbering, Explained, Explanation, LinkFound, LinkName, NotAnAction,
-    Numbering, ReportedAccess, ReportedAccesses, SILENCE_MAX_NS, Use, authority_of, coverage_of, explain, numbering_of, review_access,
+    AccessReview, Authority, ChainLink, CollectorNumbering, Coverage, EpochNumbering, Explanation, HeldCredential, IntentMatch, LinkName,
+    NotAnAction, PurposeDeclared, ReportedAccess, ReportedAccesses, SILENCE_MAX_NS, Usage, authority_of, coverage_of, explain,
+    numbering_of, review_access,
 };
 pub use refusal::Refusal;
-pub use registered::{PolicyOverTime, RegisteredError};
+pub use registered::{PolicyDerivationError, PolicyOverTime};
+pub use renamed::*;
 pub use renewal::{PublishedCertificates, RenewedCertificate};
-pub use slow::Slow;
+pub use slow::SlowCall;
 pub use source::{SourceEvent, SourceKey};
-pub use tile_archive::{ArchiveFinding, Archived, TileArchive, TileArchiveError};
+pub use tile_archive::{ArchiveFinding, ArchiveReport, TileArchive, TileArchiveError};
 pub use transport::TlsError;
 pub use truncation::{ExceededLimit, exceeded_limit, truncate_event};
-pub use whole_file::{Existing, write_file};
+pub use whole_file::{IfExists, write_file};

@@ -2,14 +2,14 @@
 
 use proofline_proto::{logs, v1};
 use proofline_verifier::{
-    AnswerError, AnswerSummary, KeyName, LogEntry, LogStretch, Policy, SpanVerifier, TrustError, VerifiedCheckpoint, VerifiedPage,
+    AnswerError, AnswerSummary, KeyName, LogEntry, LogSegment, Policy, SpanVerifier, TrustError, VerifiedCheckpoint, VerifiedPage,
 };
 use thiserror::Error;
 use tonic::Streaming;
 
 use crate::{
     call::CallError,
-    client::{Client, Link, timed},
+    client::{Client, Link, with_timeout},
     fault::Fault,
     known_logs::KnownLogs,
 };
@@ -187,7 +187,7 @@ impl Lineage {
         let within = self.client.retry().within;
         let broken = |fault| LineageError::Broken { pages: self.pages, fault };
         let Some(stream) = &mut self.stream else { return Ok(None) };
-        let Some(page) = timed(within, stream.message()).await.map_err(broken)? else { return Ok(None) };
+        let Some(page) = with_timeout(within, stream.message()).await.map_err(broken)? else { return Ok(None) };
         let checkpoint = match &mut self.part {
             Some(checkpoint) => checkpoint,
             none => none.insert(self.client.trusted(&self.policy, &page.checkpoint).await?),
@@ -208,7 +208,7 @@ impl Lineage {
 
     /// Returns the range of each log that the result covers so far.
     #[must_use]
-    pub fn stretches(&self) -> &[LogStretch] {
+    pub fn stretches(&self) -> &[LogSegment] {
         self.verifier.stretches()
     }
 

@@ -9,25 +9,25 @@ use std::{
 /// A file lock, released on drop. It is unlocked explicitly, because a child process that is being spawned briefly shares the open file and
 /// would keep the lock.
 #[derive(Debug)]
-pub(crate) struct Locked(File);
+pub(crate) struct FileLock(File);
 
-impl Locked {
+impl FileLock {
     /// Blocks until the lock is acquired.
-    pub(crate) fn wait(path: &Path) -> io::Result<Self> {
+    pub(crate) fn acquire(path: &Path) -> io::Result<Self> {
         let file = open(path)?;
         file.lock()?;
         Ok(Self(file))
     }
 
     /// Acquires the lock without blocking.
-    pub(crate) fn at_once(path: &Path) -> Result<Self, TryLockError> {
+    pub(crate) fn try_acquire(path: &Path) -> Result<Self, TryLockError> {
         let file = open(path).map_err(TryLockError::Error)?;
         file.try_lock()?;
         Ok(Self(file))
     }
 }
 
-impl Drop for Locked {
+impl Drop for FileLock {
     fn drop(&mut self) {
         // If this fails, the lock is released with the last handle.
         let _ = self.0.unlock();
@@ -48,12 +48,12 @@ mod tests {
     fn a_child_that_is_being_started_keeps_no_lock() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("lock");
-        let locked = Locked::at_once(&path).unwrap();
+        let locked = FileLock::try_acquire(&path).unwrap();
         // Simulates a child between fork and exec: another handle to the same open file.
         let inherited = locked.0.try_clone().unwrap();
-        assert!(matches!(Locked::at_once(&path), Err(TryLockError::WouldBlock)));
+        assert!(matches!(FileLock::try_acquire(&path), Err(TryLockError::WouldBlock)));
         drop(locked);
-        drop(Locked::at_once(&path).unwrap());
+        drop(FileLock::try_acquire(&path).unwrap());
         drop(inherited);
         assert!(Command::new("true").status().unwrap().success());
     }

@@ -7,7 +7,7 @@ use thiserror::Error;
 
 use crate::{
     call::CallError,
-    client::{Client, Link, timed},
+    client::{Client, Link, with_timeout},
     fault::Fault,
     refusal::Reason,
 };
@@ -54,7 +54,7 @@ impl Client {
     /// [`MembershipError`]. Never retried automatically.
     pub async fn change_membership(&self, change: v1::ChangeMembershipRequest, within: Duration) -> Result<Vec<u64>, MembershipError> {
         let link = self.leader().await?;
-        match timed(within, link.control_api().change_membership(change)).await {
+        match with_timeout(within, link.control_api().change_membership(change)).await {
             Ok(answer) => Ok(answer.into_inner().voters),
             Err(fault) if is_settled(&fault) => Err(MembershipError::Refused { endpoint: link.endpoint().to_owned(), fault }),
             Err(fault) => Err(MembershipError::FateUnknown { endpoint: link.endpoint().to_owned(), fault }),
@@ -69,7 +69,7 @@ impl Client {
             if named.is_some() {
                 break;
             }
-            let asked = timed(self.retry().within, link.control_api().cluster_status(v1::ClusterStatusRequest {})).await;
+            let asked = with_timeout(self.retry().within, link.control_api().cluster_status(v1::ClusterStatusRequest {})).await;
             named = asked.ok().and_then(|answer| leader_of(answer.into_inner()));
         }
         let leader = named.ok_or(MembershipError::NoLeader)?;
@@ -82,7 +82,9 @@ impl Client {
 /// Returns whether the change is no longer in progress: the leader reported its result.
 fn is_settled(fault: &Fault) -> bool {
     match fault {
-        Fault::Refused(refusal) => !refusal.is_of_the_node() || matches!(refusal.reason, Reason::MemberUnreachable | Reason::DidNotCatchUp),
+        Fault::Refused(refusal) => {
+            !refusal.is_node_specific() || matches!(refusal.reason, Reason::MemberUnreachable | Reason::DidNotCatchUp)
+        }
         Fault::Connection(_) | Fault::TimedOut(_) => false,
     }
 }

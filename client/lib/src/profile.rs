@@ -165,20 +165,20 @@ pub struct EndedLog {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct WrittenLog {
+struct LogTable {
     number: u32,
     endpoints: Vec<String>,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Written {
+struct ProfileFile {
     origin: String,
     endpoints: Vec<String>,
     policy: PathBuf,
-    tls: Option<WrittenTls>,
+    tls: Option<TlsTable>,
     #[serde(default)]
-    logs: Vec<WrittenLog>,
+    logs: Vec<LogTable>,
     /// The profile's owner. Programs may read these tables; the library ignores them.
     #[serde(default, rename = "collector")]
     _collector: IgnoredAny,
@@ -188,13 +188,13 @@ struct Written {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct WrittenTls {
+struct TlsTable {
     roots: PathBuf,
     certificate: PathBuf,
     key: PathBuf,
 }
 
-impl Written {
+impl ProfileFile {
     fn read(path: &Path) -> Result<Self, ProfileError> {
         let text = fs::read_to_string(path).map_err(|source| ProfileError::Unreadable { path: path.to_owned(), source })?;
         toml::from_str(&text).map_err(|source| ProfileError::Form { path: path.to_owned(), source })
@@ -215,7 +215,7 @@ impl Profile {
     /// # Errors
     /// [`ProfileError`] when it cannot be read or is invalid.
     pub fn load(path: &Path) -> Result<Self, ProfileError> {
-        let written = Written::read(path)?;
+        let written = ProfileFile::read(path)?;
         let ended = written.ended_logs()?;
         let beside = |file: PathBuf| path.parent().unwrap_or(Path::new("")).join(file);
         let endpoints = parse_endpoints(&written.endpoints)?;
@@ -252,7 +252,7 @@ impl Profile {
     /// # Errors
     /// [`ProfileError`].
     pub fn ended_logs(&self) -> Result<Vec<EndedLog>, ProfileError> {
-        if self.path.is_file() { Written::read(&self.path)?.ended_logs() } else { Ok(Vec::new()) }
+        if self.path.is_file() { ProfileFile::read(&self.path)?.ended_logs() } else { Ok(Vec::new()) }
     }
 
     /// Reads the trust policy that the profile names.

@@ -15,7 +15,7 @@ const ARGUMENTS: &str = "gen_ai.tool.call.arguments";
 /// The ledger's size limit for a payload.
 const PAYLOAD_BYTES_MAX: usize = 1 << 20;
 /// Default timeout of a proposal: longer than an election.
-const WITHIN: Duration = Duration::from_secs(3);
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// An error that left a proposal without a verdict. In every case, the action must not run.
 #[derive(Debug, Error)]
@@ -58,8 +58,8 @@ pub struct Proposal {
     event: v1::Event,
     pub(crate) arguments: Option<Arguments>,
     pub(crate) within: Duration,
-    pub(crate) patience: Duration,
-    pub(crate) outcome_within: Duration,
+    pub(crate) approval_timeout: Duration,
+    pub(crate) outcome_timeout: Duration,
 }
 
 /// The content and salt of a commitment.
@@ -79,7 +79,7 @@ impl Proposal {
         if !matches!(event.body, Some(Body::ActionIntent(_))) {
             return Err(ProposeError::NotAnIntent);
         }
-        Ok(Self { event, arguments: None, within: WITHIN, patience: Duration::ZERO, outcome_within: Duration::ZERO })
+        Ok(Self { event, arguments: None, within: DEFAULT_TIMEOUT, approval_timeout: Duration::ZERO, outcome_timeout: Duration::ZERO })
     }
 
     /// Binds the action to the exact JSON text of its arguments: an approval covers nothing else. While an approval is pending, the ledger
@@ -112,13 +112,13 @@ impl Proposal {
     /// Sets how long to wait for a required approval, after which the action is proposed again. Only a [`crate::Proposer`] waits.
     #[must_use]
     pub fn waiting_for_approval(self, timeout: Duration) -> Self {
-        Self { patience: timeout, ..self }
+        Self { approval_timeout: timeout, ..self }
     }
 
     /// Lets another process report the outcome, with [`crate::Collector::report_on`]. After this timeout the outcome is UNKNOWN.
     #[must_use]
     pub fn reported_elsewhere(self, within: Duration) -> Self {
-        Self { outcome_within: within, ..self }
+        Self { outcome_timeout: within, ..self }
     }
 
     /// Returns the event for a new attempt.
@@ -130,22 +130,22 @@ impl Proposal {
 /// The ledger's verdict on a proposal. **Only `Allowed` lets the action run.** `P` is the handle for reporting its outcome.
 #[derive(Debug)]
 #[must_use = "an action that was allowed needs an outcome, any other must not go on"]
-pub enum Proposed<P> {
+pub enum ProposalResult<P> {
     /// The action may run, once.
     Allowed(P),
     /// A rule forbids it, or the session, the agent or something else that the event names is contained.
-    Denied(Decided),
+    Denied(ProposalDecision),
     /// This exact action needs an approval. Propose it again afterwards.
-    ApprovalNeeded(Decided),
+    ApprovalNeeded(ProposalDecision),
     /// The person must authenticate again. Propose the action again afterwards.
-    StepUpNeeded(Decided),
+    StepUpNeeded(ProposalDecision),
     /// The event is malformed, outside the collector's scope, or inconsistent with its session: a caller error.
-    Rejected(Decided),
+    Rejected(ProposalDecision),
 }
 
 /// A decision, and its position in the log.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Decided {
+pub struct ProposalDecision {
     /// The entry of the intent.
     pub index: u64,
     /// The lane that it was proposed on.
@@ -156,9 +156,9 @@ pub struct Decided {
     pub receipt: v1::EventReceipt,
 }
 
-impl<P> Proposed<P> {
+impl<P> ProposalResult<P> {
     /// Classifies a decision. An unspecified verdict does not allow the action.
-    pub(crate) fn of(decided: Decided, allow: impl FnOnce(Decided) -> P) -> Self {
+    pub(crate) fn of(decided: ProposalDecision, allow: impl FnOnce(ProposalDecision) -> P) -> Self {
         match decided.receipt.verdict() {
             _ if decided.receipt.rejection != 0 => Self::Rejected(decided),
             v1::Verdict::Allow => Self::Allowed(allow(decided)),
@@ -169,13 +169,13 @@ impl<P> Proposed<P> {
         }
     }
 
-    pub(crate) fn map<Q>(self, allow: impl FnOnce(P) -> Q) -> Proposed<Q> {
+    pub(crate) fn map<Q>(self, allow: impl FnOnce(P) -> Q) -> ProposalResult<Q> {
         match self {
-            Self::Allowed(permit) => Proposed::Allowed(allow(permit)),
-            Self::Denied(decided) => Proposed::Denied(decided),
-            Self::ApprovalNeeded(decided) => Proposed::ApprovalNeeded(decided),
-            Self::StepUpNeeded(decided) => Proposed::StepUpNeeded(decided),
-            Self::Rejected(decided) => Proposed::Rejected(decided),
+            Self::Allowed(permit) => ProposalResult::Allowed(allow(permit)),
+            Self::Denied(decided) => ProposalResult::Denied(decided),
+            Self::ApprovalNeeded(decided) => ProposalResult::ApprovalNeeded(decided),
+            Self::StepUpNeeded(decided) => ProposalResult::StepUpNeeded(decided),
+            Self::Rejected(decided) => ProposalResult::Rejected(decided),
         }
     }
 }

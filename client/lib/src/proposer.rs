@@ -29,29 +29,29 @@ use crate::{
     collector::{Collector, unix_s},
     journal::{JournalError, Submission},
     lane::{LANES, LaneSigner},
-    proposal::{Decided, Proposal, ProposeError, Proposed},
+    proposal::{Proposal, ProposalDecision, ProposalResult, ProposeError},
 };
 
 /// Retry policy for calls other than proposals: short, so that a lane can soon accept an outcome while no node responds.
 const RETRY: RetryPolicy = RetryPolicy { within: Duration::from_secs(6), attempt: Duration::from_secs(2) };
 /// Timeout for uploading a call's arguments before the caller learns that it needs an approval.
-const KEPT_WITHIN: Duration = Duration::from_secs(1);
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(1);
 /// Backoff between delivery retries, and between repeated proposals when a node cannot report approval states.
-const PAUSE_MIN: Duration = Duration::from_secs(1);
-const PAUSE_MAX: Duration = Duration::from_secs(30);
+const BACKOFF_MIN: Duration = Duration::from_secs(1);
+const BACKOFF_MAX: Duration = Duration::from_secs(30);
 
 /// Requests verdicts on actions before they run, using several lanes of one collector. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Proposer(Arc<Lanes>);
+pub struct Proposer(Arc<LanePool>);
 
 #[derive(Debug)]
-struct Lanes {
+struct LanePool {
     client: Client,
     collector_id: String,
     all: Vec<Arc<Lane>>,
     free: Mutex<VecDeque<Arc<Lane>>>,
     /// One permit for each free lane.
-    turns: Semaphore,
+    available: Semaphore,
 }
 
 /// One lane, until it is closed.
@@ -63,12 +63,12 @@ struct Lane {
 }
 
 /// Receives the result of the first attempt to deliver an outcome.
-type FirstTry = oneshot::Sender<Result<(), AppendError>>;
+type FirstAttemptSender = oneshot::Sender<Result<(), AppendError>>;
 
 /// A lane leased for one proposal. It returns to the pool on drop.
-struct Turn {
+struct LaneLease {
     lane: Arc<Lane>,
-    of: Arc<Lanes>,
+    pool: Arc<LanePool>,
 }
 
 /// Permission to run an action once and report its outcome. If it is dropped without a report, the outcome is UNKNOWN.
@@ -77,9 +77,9 @@ struct Turn {
 pub struct Permit {
     lane: Arc<Lane>,
     submission: Submission,
-    decided: Decided,
+    decided: ProposalDecision,
     /// The status to report on drop.
-    silence: Option<OutcomeStatus>,
+    status_on_drop: Option<OutcomeStatus>,
 }
 
 impl Proposer {
@@ -110,7 +110,7 @@ impl Proposer {
         lanes: usize,
     ) -> Result<(Self, Vec<(v1::Event, Permit)>), ProposeError> {
         Self::take(client, signer, directory, lanes, |mut collector| {
-            let left = collector.take_up(unix_s());
+            let left = collector.adopt_intents(unix_s());
             Some((collector, left))
         })
     }
@@ -128,7 +128,7 @@ impl Proposer {
         is_granted: &watch::Receiver<bool>,
     ) -> Result<(Self, Vec<(v1::Event, Permit)>), ProposeError> {
         Self::take(client, signer, directory, lanes, |mut collector| {
-            let left = collector.take_up(0);
+            let left = collector.adopt_intents(0);
             Some((collector.once_granted(is_granted.clone()), left))
         })
     }
@@ -155,7 +155,7 @@ impl Proposer {
                 Err(error) => return Err(AppendError::from(error).into()),
             };
             let Some((collector, left)) = adopt(collector) else { continue };
-            let owes = collector.owes();
+            let owes = collector.has_backlog();
             if has_enough && left.is_empty() && !owes {
                 continue;
             }
@@ -172,12 +172,12 @@ impl Proposer {
             return Err(ProposeError::NoLaneFree(Duration::ZERO));
         }
         let collector_id = signer.name().collector_id.clone();
-        let lanes = Arc::new(Lanes { client, collector_id, all, free: Mutex::default(), turns: Semaphore::new(0) });
+        let lanes = Arc::new(LanePool { client, collector_id, all, free: Mutex::default(), available: Semaphore::new(0) });
         for lane in idle {
-            drop(Turn { lane, of: Arc::clone(&lanes) });
+            drop(LaneLease { lane, pool: Arc::clone(&lanes) });
         }
         for (lane, outcomes) in owing {
-            Turn { lane, of: Arc::clone(&lanes) }.settle(outcomes);
+            LaneLease { lane, pool: Arc::clone(&lanes) }.settle(outcomes);
         }
         Ok((Self(lanes), permits))
     }
@@ -187,15 +187,17 @@ impl Proposer {
     ///
     /// # Errors
     /// [`ProposeError`]: the action must not run. The proposal is resolved in the background.
-    pub async fn propose(&self, proposal: &Proposal) -> Result<Proposed<Permit>, ProposeError> {
-        let approval_deadline = Instant::now() + proposal.patience;
-        let (mut until, mut backoff) = (Instant::now() + proposal.within, PAUSE_MIN);
+    pub async fn propose(&self, proposal: &Proposal) -> Result<ProposalResult<Permit>, ProposeError> {
+        let approval_deadline = Instant::now() + proposal.approval_timeout;
+        let (mut until, mut backoff) = (Instant::now() + proposal.within, BACKOFF_MIN);
         loop {
             // A separate task, so that a caller that cancels leaves nothing half done.
-            let asking = tokio::spawn(ask(Arc::clone(&self.0), proposal.clone(), until));
+            let asking = tokio::spawn(propose_on_free_lane(Arc::clone(&self.0), proposal.clone(), until));
             let proposed = asking.await.map_err(|_| ProposeError::Late(proposal.within))??;
-            let Proposed::ApprovalNeeded(decided) = &proposed else { return Ok(proposed.map(|permit| permit.heard(proposal))) };
-            if !self.0.is_answered(decided, proposal, approval_deadline, &mut backoff).await {
+            let ProposalResult::ApprovalNeeded(decided) = &proposed else {
+                return Ok(proposed.map(|permit| permit.handed_to_caller(proposal)));
+            };
+            if !self.0.wait_for_approval(decided, proposal, approval_deadline, &mut backoff).await {
                 return Ok(proposed);
             }
             // An approval is valid once, so the attempt that consumes it gets all the remaining time.
@@ -233,9 +235,9 @@ impl Proposer {
 }
 
 /// Proposes on the next free lane.
-async fn ask(lanes: Arc<Lanes>, proposal: Proposal, until: Instant) -> Result<Proposed<Permit>, ProposeError> {
+async fn propose_on_free_lane(lanes: Arc<LanePool>, proposal: Proposal, until: Instant) -> Result<ProposalResult<Permit>, ProposeError> {
     let none_free = |_| ProposeError::NoLaneFree(proposal.within);
-    let turn = timeout_at(until, lanes.turn()).await.map_err(none_free)??;
+    let turn = timeout_at(until, lanes.lease()).await.map_err(none_free)??;
     let answered = match timeout_at(until, turn.lane.collector()).await.map_err(none_free)? {
         Ok(mut collector) => collector.propose_until(&proposal, until).await,
         Err(error) => Err(error.into()),
@@ -245,7 +247,7 @@ async fn ask(lanes: Arc<Lanes>, proposal: Proposal, until: Instant) -> Result<Pr
             lane: Arc::clone(&turn.lane),
             submission: allowed.submission,
             decided: allowed.decided,
-            silence: Some(OutcomeStatus::Cancelled),
+            status_on_drop: Some(OutcomeStatus::Cancelled),
         })),
         Err(error) => {
             turn.settle(0);
@@ -254,11 +256,11 @@ async fn ask(lanes: Arc<Lanes>, proposal: Proposal, until: Instant) -> Result<Pr
     }
 }
 
-impl Lanes {
-    async fn turn(self: &Arc<Self>) -> Result<Turn, AppendError> {
-        self.turns.acquire().await.map_err(|_| AppendError::NotOpen)?.forget();
+impl LanePool {
+    async fn lease(self: &Arc<Self>) -> Result<LaneLease, AppendError> {
+        self.available.acquire().await.map_err(|_| AppendError::NotOpen)?.forget();
         let lane = self.next_free().ok_or(AppendError::NotOpen)?;
-        Ok(Turn { lane, of: Arc::clone(self) })
+        Ok(LaneLease { lane, pool: Arc::clone(self) })
     }
 
     /// Prefers a lane that can sign at once: opening another costs a request.
@@ -269,14 +271,14 @@ impl Lanes {
     }
 
     /// Uploads the call's arguments for the approver, and waits for the decision. Returns whether to propose again.
-    async fn is_answered(&self, decided: &Decided, proposal: &Proposal, until: Instant, backoff: &mut Duration) -> bool {
+    async fn wait_for_approval(&self, decided: &ProposalDecision, proposal: &Proposal, until: Instant, backoff: &mut Duration) -> bool {
         if decided.receipt.action_digest.is_empty() {
             // An action without known arguments, or in a session without an initiator, cannot be approved.
             return false;
         }
         let mut are_kept = false;
         loop {
-            are_kept = are_kept || self.keep_arguments(decided.index, proposal).await;
+            are_kept = are_kept || self.upload_arguments(decided.index, proposal).await;
             let left = until.saturating_duration_since(Instant::now());
             if left.is_zero() {
                 return false;
@@ -287,7 +289,7 @@ impl Lanes {
                 // A node of the first release.
                 Err(CallError::Refused(_)) => {
                     tokio::time::sleep(left.min(*backoff)).await;
-                    *backoff = (*backoff * 2).min(PAUSE_MAX);
+                    *backoff = (*backoff * 2).min(BACKOFF_MAX);
                     return true;
                 }
             }
@@ -296,7 +298,7 @@ impl Lanes {
 
     /// Returns whether the upload succeeded or failed permanently: arguments without an initiator are not stored, and the store may be
     /// full.
-    async fn keep_arguments(&self, index: u64, proposal: &Proposal) -> bool {
+    async fn upload_arguments(&self, index: u64, proposal: &Proposal) -> bool {
         let Some(arguments) = &proposal.arguments else { return true };
         let request = v1::PutPayloadRequest {
             collector_id: self.collector_id.clone(),
@@ -305,7 +307,7 @@ impl Lanes {
             salt: arguments.salt.to_vec(),
             content: arguments.text.clone().into_bytes(),
         };
-        let client = self.client.with_retry(RetryPolicy { within: KEPT_WITHIN, attempt: KEPT_WITHIN });
+        let client = self.client.with_retry(RetryPolicy { within: UPLOAD_TIMEOUT, attempt: UPLOAD_TIMEOUT });
         match client.put_payload(request).await {
             Ok(_) => true,
             Err(error) => {
@@ -316,12 +318,12 @@ impl Lanes {
     }
 }
 
-impl Turn {
+impl LaneLease {
     /// Returns the lane to the pool once its backlog is delivered. `outcomes` counts the outcomes in it from an earlier process.
     fn settle(self, outcomes: u64) {
         self.lane.waiting_outcomes.fetch_add(outcomes, Ordering::SeqCst);
         tokio::spawn(async move {
-            if self.lane.pay(None, None).await {
+            if self.lane.flush_with_retry(None, None).await {
                 self.lane.waiting_outcomes.fetch_sub(outcomes, Ordering::SeqCst);
             }
             drop(self);
@@ -329,10 +331,10 @@ impl Turn {
     }
 }
 
-impl Drop for Turn {
+impl Drop for LaneLease {
     fn drop(&mut self) {
-        self.of.free.lock().unwrap_or_else(PoisonError::into_inner).push_back(Arc::clone(&self.lane));
-        self.of.turns.add_permits(1);
+        self.pool.free.lock().unwrap_or_else(PoisonError::into_inner).push_back(Arc::clone(&self.lane));
+        self.pool.available.add_permits(1);
     }
 }
 
@@ -352,11 +354,11 @@ impl Lane {
     }
 
     /// Delivers an outcome in the background. It counts as waiting from now until the log has it.
-    fn deliver(self: &Arc<Self>, runtime: &Handle, outcome: (Submission, v1::ActionOutcome), first_attempt: Option<FirstTry>) {
+    fn deliver(self: &Arc<Self>, runtime: &Handle, outcome: (Submission, v1::ActionOutcome), first_attempt: Option<FirstAttemptSender>) {
         self.waiting_outcomes.fetch_add(1, Ordering::SeqCst);
         let lane = Arc::clone(self);
         runtime.spawn(async move {
-            if lane.pay(Some(outcome), first_attempt).await {
+            if lane.flush_with_retry(Some(outcome), first_attempt).await {
                 lane.waiting_outcomes.fetch_sub(1, Ordering::SeqCst);
             }
         });
@@ -364,17 +366,21 @@ impl Lane {
 
     /// Retries until the outcome and all pending batches are in the log. Sends the result of the first attempt to the caller. Returns false
     /// if it leaves a backlog for the next process.
-    async fn pay(&self, mut outcome: Option<(Submission, v1::ActionOutcome)>, mut first_attempt: Option<FirstTry>) -> bool {
-        let mut backoff = PAUSE_MIN;
+    async fn flush_with_retry(
+        &self,
+        mut outcome: Option<(Submission, v1::ActionOutcome)>,
+        mut first_attempt: Option<FirstAttemptSender>,
+    ) -> bool {
+        let mut backoff = BACKOFF_MIN;
         loop {
-            let tried = self.try_to_pay(&mut outcome).await;
+            let tried = self.try_flush(&mut outcome).await;
             let is_paid = tried.is_ok();
             let is_over = match &tried {
                 Ok(()) => true,
                 Err(AppendError::Journal(error @ (JournalError::File { .. } | JournalError::Failed))) => {
                     tracing::warn!(%error, "cannot write a lane's journal; retrying");
                     // No backoff: the lane takes no proposal until this succeeds, and a retry costs the ledger nothing.
-                    backoff = PAUSE_MIN;
+                    backoff = BACKOFF_MIN;
                     false
                 }
                 Err(error) => {
@@ -391,15 +397,15 @@ impl Lane {
                 return is_paid;
             }
             tokio::time::sleep(backoff).await;
-            backoff = (backoff * 2).min(PAUSE_MAX);
+            backoff = (backoff * 2).min(BACKOFF_MAX);
         }
     }
 
-    async fn try_to_pay(&self, outcome: &mut Option<(Submission, v1::ActionOutcome)>) -> Result<(), AppendError> {
+    async fn try_flush(&self, outcome: &mut Option<(Submission, v1::ActionOutcome)>) -> Result<(), AppendError> {
         if let Some((intent, of)) = outcome {
             let mut collector = self.collector().await?;
             collector.take_back().await?;
-            collector.note(*intent, of).await?;
+            collector.record_outcome(*intent, of).await?;
             *outcome = None;
         }
         // The lock is released in between, so that other tasks can write their outcomes to disk.
@@ -410,7 +416,7 @@ impl Lane {
 impl Permit {
     /// Returns the verdict and its position in the log.
     #[must_use]
-    pub fn decided(&self) -> &Decided {
+    pub fn decided(&self) -> &ProposalDecision {
         &self.decided
     }
 
@@ -420,7 +426,7 @@ impl Permit {
     /// # Errors
     /// [`AppendError`]. Delivery is retried for as long as the proposer is open.
     pub async fn report(mut self, outcome: v1::ActionOutcome) -> Result<(), AppendError> {
-        self.silence = None;
+        self.status_on_drop = None;
         let (tell, first_attempt) = oneshot::channel();
         self.lane.deliver(&Handle::current(), (self.submission, outcome), Some(tell));
         first_attempt.await.unwrap_or(Err(AppendError::NotOpen))
@@ -430,27 +436,27 @@ impl Permit {
     ///
     /// Must be called within a Tokio runtime.
     pub fn report_in_background(mut self, outcome: v1::ActionOutcome) {
-        self.silence = None;
+        self.status_on_drop = None;
         self.lane.deliver(&Handle::current(), (self.submission, outcome), None);
     }
 
     /// The permit of an intent that was allowed before this process began. Its entry is not known any more.
     fn resumed(lane: Arc<Lane>, number: u32, submission: Submission, event: &v1::Event) -> Self {
         let receipt = v1::EventReceipt { verdict: v1::Verdict::Allow.into(), ..Default::default() };
-        let decided = Decided { index: 0, lane: number, event_id: event.event_id.clone(), receipt };
-        Self { lane, submission, decided, silence: None }
+        let decided = ProposalDecision { index: 0, lane: number, event_id: event.event_id.clone(), receipt };
+        Self { lane, submission, decided, status_on_drop: None }
     }
 
     /// Marks that the caller has received the verdict.
-    fn heard(mut self, proposal: &Proposal) -> Self {
-        self.silence = proposal.outcome_within.is_zero().then_some(OutcomeStatus::Unknown);
+    fn handed_to_caller(mut self, proposal: &Proposal) -> Self {
+        self.status_on_drop = proposal.outcome_timeout.is_zero().then_some(OutcomeStatus::Unknown);
         self
     }
 }
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        let Some(status) = self.silence else { return };
+        let Some(status) = self.status_on_drop else { return };
         // Without a runtime the process is about to end: then the next one reports it.
         if let Ok(runtime) = Handle::try_current() {
             self.lane.deliver(&runtime, (self.submission, v1::ActionOutcome { status: status.into(), ..Default::default() }), None);

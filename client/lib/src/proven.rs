@@ -10,7 +10,7 @@ use thiserror::Error;
 use crate::{
     call::CallError,
     client::{Client, Link},
-    command::Committed,
+    command::CommandReceipt,
     refusal::Refusal,
 };
 
@@ -116,7 +116,7 @@ impl Client {
         &self,
         policy: &Policy,
         command: &v1::SignedCommand,
-        committed: &Committed,
+        committed: &CommandReceipt,
     ) -> Result<ProvenEntry, ProofError> {
         let index = committed.index;
         // Not every caller who may submit commands may read entries, so the response to a command includes its entry.

@@ -5,7 +5,7 @@ use proofline_verifier::{Checkpoint, EntryIndex, Frontier, LogHash, TreeHash as 
 
 use crate::{
     client::{Client, Link},
-    entries::{EntryReader, EntryRun, Reading},
+    entries::{EntryReader, EntryRun, ReadMode},
     proven::ProofError,
 };
 
@@ -24,7 +24,7 @@ impl ProvenReader {
     #[must_use]
     pub fn new(client: &Client, from: EntryIndex, trusted: Checkpoint) -> Self {
         let client = client.of_log(logs::log_of(trusted.size.0));
-        let entries = EntryReader::new(client.clone(), from, Reading::Until(EntryIndex(trusted.size.0)));
+        let entries = EntryReader::new(client.clone(), from, ReadMode::Until(EntryIndex(trusted.size.0)));
         Self { client, entries, trusted, tree: None }
     }
 

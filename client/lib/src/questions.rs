@@ -10,9 +10,9 @@ mod numbering;
 mod tests;
 mod unasked;
 
-pub use access::{AccessReview, Declared, Use, review_access};
-pub use authority::{Authority, CredentialHeld, authority_of};
+pub use access::{AccessReview, PurposeDeclared, Usage, review_access};
+pub use authority::{Authority, HeldCredential, authority_of};
 pub use coverage::{Coverage, coverage_of};
-pub use explanation::{Explanation, LinkFound, LinkName, NotAnAction, explain};
-pub use numbering::{EpochNumbering, Numbering, SILENCE_MAX_NS, numbering_of};
-pub use unasked::{Explained, ReportedAccess, ReportedAccesses};
+pub use explanation::{ChainLink, Explanation, LinkName, NotAnAction, explain};
+pub use numbering::{CollectorNumbering, EpochNumbering, SILENCE_MAX_NS, numbering_of};
+pub use unasked::{IntentMatch, ReportedAccess, ReportedAccesses};

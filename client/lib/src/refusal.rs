@@ -51,7 +51,7 @@ impl Refusal {
     }
 
     /// Returns whether another node may succeed.
-    pub(crate) fn is_of_the_node(&self) -> bool {
+    pub(crate) fn is_node_specific(&self) -> bool {
         matches!(self.code, Code::Unavailable | Code::DeadlineExceeded)
     }
 

@@ -19,14 +19,14 @@ pub use self::over_time::PolicyOverTime;
 use crate::{
     call::CallError,
     client::Client,
-    entries::{EntryReader, Reading},
+    entries::{EntryReader, ReadMode},
     genesis::{GenesisPolicyError, policy_of_nodes},
     held::HeldError,
 };
 
 /// An error deriving a policy from the log.
 #[derive(Debug, Error)]
-pub enum RegisteredError {
+pub enum PolicyDerivationError {
     /// No node returned the entries.
     #[error(transparent)]
     Call(#[from] CallError),
@@ -86,7 +86,7 @@ pub enum RegisteredError {
     Unwitnessed,
 }
 
-impl RegisteredError {
+impl PolicyDerivationError {
     /// Returns whether this proves the ledger, or the queried node, wrong.
     #[must_use]
     pub fn outcome(&self) -> Outcome {
@@ -109,8 +109,8 @@ impl Client {
     ///
     /// # Errors
     /// [`PolicyDerivationError`].
-    pub async fn registered_policy(&self, checkpoint: &VerifiedCheckpoint, read: impl Fn(u64)) -> Result<Policy, RegisteredError> {
-        let mut registrations = Registrations { log: checkpoint.log(), ..Default::default() };
+    pub async fn registered_policy(&self, checkpoint: &VerifiedCheckpoint, read: impl Fn(u64)) -> Result<Policy, PolicyDerivationError> {
+        let mut registrations = RegistryReplay { log: checkpoint.log(), ..Default::default() };
         registrations.read(self, checkpoint.size, read).await?;
         registrations.policy(checkpoint.head())
     }
@@ -118,7 +118,7 @@ impl Client {
 
 /// The node registry, replayed from the entries read so far.
 #[derive(Debug, Default)]
-struct Registrations {
+struct RegistryReplay {
     /// The log that is being read.
     log: u32,
     tree: Frontier<LogHash>,
@@ -133,9 +133,9 @@ struct Registrations {
     roots: BTreeMap<TreeSize, Option<LogHash>>,
 }
 
-impl Registrations {
-    async fn read(&mut self, client: &Client, size: TreeSize, read: impl Fn(u64)) -> Result<(), RegisteredError> {
-        let mut entries = EntryReader::new(client.of_newest_log(), EntryIndex(self.size().0), Reading::Until(EntryIndex(size.0)));
+impl RegistryReplay {
+    async fn read(&mut self, client: &Client, size: TreeSize, read: impl Fn(u64)) -> Result<(), PolicyDerivationError> {
+        let mut entries = EntryReader::new(client.of_newest_log(), EntryIndex(self.size().0), ReadMode::Until(EntryIndex(size.0)));
         while let Some(run) = entries.next().await? {
             run.entries.iter().try_for_each(|entry| self.take(entry))?;
             read(run.entries.len() as u64);
@@ -147,14 +147,14 @@ impl Registrations {
         TreeSize(logs::first(self.log) + self.tree.size().0)
     }
 
-    fn take(&mut self, exact: &[u8]) -> Result<(), RegisteredError> {
+    fn take(&mut self, exact: &[u8]) -> Result<(), PolicyDerivationError> {
         let parsed = LogEntry::parse(exact);
         if let Ok(LogEntry { body: Body::Genesis(next), .. }) = &parsed {
             self.begin(next)?;
         }
         let index = EntryIndex(self.size().0);
         let placed = |it: LogEntry| if it.index == index { Ok(it) } else { Err(EntryError::Index { named: it.index, actual: index }) };
-        let entry = parsed.and_then(placed).map_err(|source| RegisteredError::Entry { index, source })?;
+        let entry = parsed.and_then(placed).map_err(|source| PolicyDerivationError::Entry { index, source })?;
         self.tree.push(LogHash::leaf(exact));
         let size = self.size();
         if let Some(root) = self.roots.get_mut(&size) {
@@ -164,7 +164,7 @@ impl Registrations {
             return Err(SuccessionError::Mismatch("an entry follows the one that ends the log").into());
         }
         match (&mut self.known, &entry.body) {
-            (None, _) => return Err(RegisteredError::NoGenesis),
+            (None, _) => return Err(PolicyDerivationError::NoGenesis),
             (Some((genesis, registry)), Body::Command(command)) => {
                 let before: Vec<_> = registry.nodes().cloned().collect();
                 registry.admit(&entry, command)?;
@@ -181,7 +181,7 @@ impl Registrations {
     }
 
     /// Applies a genesis. Unless it is the first entry read, it must continue exactly what was read before it.
-    fn begin(&mut self, next: &v1::Genesis) -> Result<(), RegisteredError> {
+    fn begin(&mut self, next: &v1::Genesis) -> Result<(), PolicyDerivationError> {
         let Some((genesis, registry)) = self.known.take() else {
             self.known = Some((next.clone(), Registry::begin(next)));
             return Ok(());
@@ -191,9 +191,9 @@ impl Registrations {
         let before = next.predecessor.as_deref().ok_or(SuccessionError::NoOrder)?;
         let last = Checkpoint::parse_note(&before.checkpoint).map_err(TrustError::from)?;
         if (last.size, last.root) != (self.size(), self.tree.root()) {
-            return Err(RegisteredError::OtherTree { size: self.tree.size() });
+            return Err(PolicyDerivationError::OtherTree { size: self.tree.size() });
         }
-        let key = policy.logs().first().ok_or(RegisteredError::NoGenesis)?.key.clone();
+        let key = policy.logs().first().ok_or(PolicyDerivationError::NoGenesis)?.key.clone();
         let mut ended = EndedLog::new(key, last).map_err(GenesisPolicyError::from)?;
         match (before.loss(), self.closing.take()) {
             (Some(loss), _) => {
@@ -208,12 +208,12 @@ impl Registrations {
         Ok(())
     }
 
-    fn policy(&self, head: TreeHead<LogHash>) -> Result<Policy, RegisteredError> {
+    fn policy(&self, head: TreeHead<LogHash>) -> Result<Policy, PolicyDerivationError> {
         let read = TreeHead { size: self.tree.size(), root: self.tree.root() };
         if read != head {
-            return Err(RegisteredError::OtherTree { size: read.size });
+            return Err(PolicyDerivationError::OtherTree { size: read.size });
         }
-        let (genesis, registry) = self.known.as_ref().ok_or(RegisteredError::NoGenesis)?;
+        let (genesis, registry) = self.known.as_ref().ok_or(PolicyDerivationError::NoGenesis)?;
         Ok(policy_of_nodes(genesis, registry.nodes())?)
     }
 }

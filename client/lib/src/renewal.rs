@@ -4,13 +4,13 @@
 use proofline_proto::v1;
 
 use crate::{
-    certificate::{OwnCertificate, Renewal, RenewalError, certificates_alone},
-    client::{Client, Link, timed},
+    certificate::{OwnCertificate, RenewalError, RenewalSchedule, certificates_alone},
+    client::{Client, Link, with_timeout},
     fault::Fault,
 };
 
 /// Maximum number of certificates in one request.
-const AT_ONCE_MAX: usize = 256;
+const BATCH_CERTIFICATES_MAX: usize = 256;
 
 /// A certificate that replaced the previous one.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,7 +57,7 @@ impl Client {
         let request = v1::GetCertificatesRequest { public_keys: vec![present.key.to_vec()] };
         let (mut failed, mut has_answered) = (None, false);
         for link in self.links_in_turn() {
-            let given = match timed(self.retry().attempt, link.control_api().get_certificates(request.clone())).await {
+            let given = match with_timeout(self.retry().attempt, link.control_api().get_certificates(request.clone())).await {
                 Ok(answer) => answer.into_inner().certificates,
                 Err(fault) => {
                     failed = Some(RenewalError::Unanswered { endpoint: link.endpoint().to_owned(), fault });
@@ -96,12 +96,13 @@ impl Client {
 
     async fn publish_at(&self, link: &Link, certificates: &[Vec<u8>]) -> PublishedCertificates {
         let mut result = PublishedCertificates { endpoint: link.endpoint().to_owned(), taken: 0, refused: Vec::new(), fault: None };
-        for (round, some) in certificates.chunks(AT_ONCE_MAX).enumerate() {
+        for (round, some) in certificates.chunks(BATCH_CERTIFICATES_MAX).enumerate() {
             let request = v1::PutCertificatesRequest { certificates: some.to_vec() };
-            match timed(self.retry().within, link.control_api().put_certificates(request)).await {
+            match with_timeout(self.retry().within, link.control_api().put_certificates(request)).await {
                 Ok(answer) => {
                     let answer = answer.into_inner();
-                    let behind = |reason| if round == 0 { reason } else { format!("after the first {}: {reason}", round * AT_ONCE_MAX) };
+                    let behind =
+                        |reason| if round == 0 { reason } else { format!("after the first {}: {reason}", round * BATCH_CERTIFICATES_MAX) };
                     result.taken = result.taken.saturating_add(answer.taken);
                     result.refused.extend(answer.refused.into_iter().map(behind));
                 }
@@ -112,8 +113,8 @@ impl Client {
     }
 
     /// Checks for a renewed certificate in the background, if a check is due. Errors are logged.
-    pub(crate) fn look_after_certificate(&self) {
-        if !self.renewal().is_some_and(Renewal::is_time) {
+    pub(crate) fn renew_in_background(&self) {
+        if !self.renewal().is_some_and(RenewalSchedule::is_time) {
             return;
         }
         let client = self.clone();

@@ -37,12 +37,12 @@ pub(crate) struct TileFile {
 
 /// A tile that is not full yet, at one level.
 #[derive(Clone, Debug, Default)]
-struct Edge {
+struct PartialTile {
     number: u64,
     hashes: Vec<LogHash>,
 }
 
-impl Edge {
+impl PartialTile {
     fn file(&self, level: usize) -> TileFile {
         let bytes = self.hashes.iter().flat_map(|hash| *hash.as_bytes()).collect();
         TileFile { path: tile_path(level, self.number, self.hashes.len() as u64), bytes }
@@ -53,7 +53,7 @@ impl Edge {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TileTree {
     size: u64,
-    levels: Vec<Edge>,
+    levels: Vec<PartialTile>,
 }
 
 /// Returns the number and the width of the last tile at each level of a tree. A width of 0 means that it has not begun.
@@ -73,7 +73,7 @@ impl TileTree {
         for (number, width) in last_tiles(head.size) {
             let content = if width == 0 { &[][..] } else { partial.next()? };
             let hashes: Vec<LogHash> = content.chunks(32).map(parse_hash).collect::<Result<_, _>>().ok()?;
-            tree.levels.push((hashes.len() as u64 == width).then_some(Edge { number, hashes })?);
+            tree.levels.push((hashes.len() as u64 == width).then_some(PartialTile { number, hashes })?);
         }
         if tree.root() != head.root {
             return None;
@@ -89,7 +89,7 @@ impl TileTree {
         let (mut full, mut hash) = (Vec::new(), LogHash::leaf(entry));
         for level in 0.. {
             if self.levels.len() == level {
-                self.levels.push(Edge::default());
+                self.levels.push(PartialTile::default());
             }
             let Some(edge) = self.levels.get_mut(level) else { break };
             edge.hashes.push(hash);
@@ -98,7 +98,7 @@ impl TileTree {
             }
             full.push(edge.file(level));
             hash = root_of(&edge.hashes);
-            *edge = Edge { number: edge.number + 1, hashes: Vec::new() };
+            *edge = PartialTile { number: edge.number + 1, hashes: Vec::new() };
         }
         full
     }

@@ -20,10 +20,10 @@ use thiserror::Error;
 use crate::{
     call::CallError,
     client::Client,
-    entries::{EntryReader, Reading},
-    locked::Locked,
+    entries::{EntryReader, ReadMode},
+    locked::FileLock,
     tile::{TileFile, TileTree, WIDTH, bundle, bundle_path, unbundle},
-    whole_file::{Existing, write_file},
+    whole_file::{IfExists, write_file},
 };
 
 const CHECKPOINT: &str = "checkpoint";
@@ -101,7 +101,7 @@ pub enum TileArchiveError {
 
 /// The entry counts of one archive run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Archived {
+pub struct ArchiveReport {
     /// Entries that were there already, and read again.
     pub kept: u64,
     /// Entries that were fetched.
@@ -159,11 +159,11 @@ impl TileArchive {
         to: &VerifiedCheckpoint,
         note: &[u8],
         mut progress: impl FnMut(u64),
-    ) -> Result<Archived, TileArchiveError> {
+    ) -> Result<ArchiveReport, TileArchiveError> {
         let _lock = self.lock()?;
         let before = self.head(to)?;
         let size = to.size.within_log();
-        let mut run = Run { archive: self, tree: TileTree::default(), before, written: Vec::new() };
+        let mut run = ArchiveUpdate { archive: self, tree: TileTree::default(), before, written: Vec::new() };
         if let Some(before) = run.before.filter(|before| before.size > size) {
             return Err(TileArchiveError::Newer { archived: before.size, size });
         }
@@ -175,7 +175,7 @@ impl TileArchive {
         let partial = result?;
         self.write(CHECKPOINT, note)?;
         self.remove_stale(&partial)?;
-        Ok(Archived { kept, fetched: size.0 - kept })
+        Ok(ArchiveReport { kept, fetched: size.0 - kept })
     }
 
     /// Recomputes every tile and the root from the entry bundles, and compares them with the stored ones.
@@ -193,7 +193,7 @@ impl TileArchive {
         earlier: Option<TreeHead<LogHash>>,
         mut progress: impl FnMut(u64),
     ) -> Result<(ArchiveFinding, u64), TileArchiveError> {
-        let mut check = Check { archive: self, unseen: self.list()?, files: 1, altered: None, missing: None };
+        let mut check = ArchiveChecker { archive: self, unseen: self.list()?, files: 1, altered: None, missing: None };
         for file in [CHECKPOINT, LOCK] {
             check.unseen.remove(file);
         }
@@ -221,9 +221,9 @@ impl TileArchive {
     }
 
     /// Keeps other runs out for as long as the file is open.
-    pub(crate) fn lock(&self) -> Result<Option<Locked>, TileArchiveError> {
+    pub(crate) fn lock(&self) -> Result<Option<FileLock>, TileArchiveError> {
         let path = self.root.join(LOCK);
-        let locked = fs::create_dir_all(&self.root).map_err(TryLockError::Error).and_then(|()| Locked::at_once(&path));
+        let locked = fs::create_dir_all(&self.root).map_err(TryLockError::Error).and_then(|()| FileLock::try_acquire(&path));
         match locked {
             Ok(locked) => Ok(Some(locked)),
             // A file system without locks is no reason to have no archive.
@@ -272,7 +272,7 @@ impl TileArchive {
         let path = self.root.join(path);
         let written = || {
             fs::create_dir_all(path.parent().ok_or(io::ErrorKind::InvalidFilename)?)?;
-            write_file(&path, bytes, Existing::Replaced)
+            write_file(&path, bytes, IfExists::Replaced)
         };
         written().map_err(|source| TileArchiveError::File { path: path.clone(), source })
     }
@@ -326,7 +326,7 @@ pub(crate) fn bundles(size: TreeSize) -> impl Iterator<Item = (u64, u64)> {
 }
 
 /// One run that extends an archive.
-struct Run<'a> {
+struct ArchiveUpdate<'a> {
     archive: &'a TileArchive,
     tree: TileTree,
     /// The archive's previous checkpoint.
@@ -335,7 +335,7 @@ struct Run<'a> {
     written: Vec<String>,
 }
 
-impl Run<'_> {
+impl ArchiveUpdate<'_> {
     /// Reads the consecutive full bundles already on disk, and returns their number of entries.
     fn take_kept(&mut self, size: TreeSize, progress: &mut impl FnMut(u64)) -> Result<u64, TileArchiveError> {
         for (number, width) in bundles(size).filter(|(_, width)| *width == WIDTH) {
@@ -357,7 +357,7 @@ impl Run<'_> {
         progress: &mut impl FnMut(u64),
     ) -> Result<BTreeSet<String>, TileArchiveError> {
         let from = EntryIndex(logs::start(to.size.0) + self.tree.size().0);
-        let mut reader = EntryReader::new(client.of_log(to.log()), from, Reading::Until(EntryIndex(to.size.0)));
+        let mut reader = EntryReader::new(client.of_log(to.log()), from, ReadMode::Until(EntryIndex(to.size.0)));
         let mut waiting: Vec<Bytes> = Vec::new();
         while let Some(run) = reader.next().await? {
             progress(run.entries.len() as u64);
@@ -422,7 +422,7 @@ impl Run<'_> {
 }
 
 /// One check of an archive.
-struct Check<'a> {
+struct ArchiveChecker<'a> {
     archive: &'a TileArchive,
     unseen: BTreeSet<String>,
     files: u64,
@@ -431,7 +431,7 @@ struct Check<'a> {
     missing: Option<String>,
 }
 
-impl Check<'_> {
+impl ArchiveChecker<'_> {
     fn see(&mut self, path: &str) -> Result<Option<Vec<u8>>, TileArchiveError> {
         self.unseen.remove(path);
         self.files += 1;

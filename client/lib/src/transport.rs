@@ -21,18 +21,18 @@ use tonic::transport::Channel;
 use tower::service_fn;
 
 use crate::{
-    gathering::Gathering,
+    gathering::CoalescingStream,
     profile::{ChannelKind, Endpoint, TlsFiles},
 };
 
 const ALPN: &[u8] = b"h2";
 /// Connect timeouts: the initial one (less if an endpoint's share of the call's timeout is less), the minimum, and the maximum.
-const CONNECT_FIRST: Duration = Duration::from_millis(900);
-const CONNECT_LEAST: Duration = Duration::from_millis(500);
-const CONNECT_LONGEST: Duration = Duration::from_secs(3);
+const CONNECT_TIMEOUT_INITIAL: Duration = Duration::from_millis(900);
+const CONNECT_TIMEOUT_MIN: Duration = Duration::from_millis(500);
+const CONNECT_TIMEOUT_MAX: Duration = Duration::from_secs(3);
 /// A dead connection is dropped after the keep-alive interval plus its timeout. gRPC allows no pings less than 10 s apart.
-const KEEP_ALIVE_EVERY: Duration = Duration::from_secs(10);
-const KEEP_ALIVE_TIME: Duration = Duration::from_secs(5);
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
+const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Enough for a window of full batches without waiting for the receiver.
 const STREAM_WINDOW_BYTES: u32 = 8 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
@@ -79,34 +79,34 @@ enum ConnectError {
 /// An adaptive connect timeout. It starts short, so that a hanging node costs little while others respond, and doubles after each timeout,
 /// so that a distant or loaded node is still reached.
 #[derive(Debug)]
-struct Patience {
+struct ConnectTimeout {
     first: Duration,
     /// Number of consecutive timeouts.
-    lost: AtomicU32,
+    consecutive_timeouts: AtomicU32,
 }
 
-impl Patience {
+impl ConnectTimeout {
     /// `share` is one endpoint's share of the call's timeout.
     fn new(share: Duration) -> Self {
-        Self { first: share.clamp(CONNECT_LEAST, CONNECT_FIRST), lost: AtomicU32::new(0) }
+        Self { first: share.clamp(CONNECT_TIMEOUT_MIN, CONNECT_TIMEOUT_INITIAL), consecutive_timeouts: AtomicU32::new(0) }
     }
 
-    fn now(&self) -> Duration {
-        let doubled = 1_u32.checked_shl(self.lost.load(Ordering::Relaxed)).unwrap_or(u32::MAX);
-        self.first.saturating_mul(doubled).min(CONNECT_LONGEST)
+    fn current(&self) -> Duration {
+        let doubled = 1_u32.checked_shl(self.consecutive_timeouts.load(Ordering::Relaxed)).unwrap_or(u32::MAX);
+        self.first.saturating_mul(doubled).min(CONNECT_TIMEOUT_MAX)
     }
 
     async fn wait<T>(&self, connecting: impl Future<Output = Result<T, ConnectError>>) -> Result<T, ConnectError> {
-        let within = self.now();
+        let within = self.current();
         match tokio::time::timeout(within, connecting).await {
             Ok(connected) => {
                 if connected.is_ok() {
-                    self.lost.store(0, Ordering::Relaxed);
+                    self.consecutive_timeouts.store(0, Ordering::Relaxed);
                 }
                 connected
             }
             Err(_) => {
-                self.lost.fetch_add(1, Ordering::Relaxed);
+                self.consecutive_timeouts.fetch_add(1, Ordering::Relaxed);
                 Err(ConnectError::TimedOut(within))
             }
         }
@@ -124,11 +124,11 @@ pub(crate) fn channel(endpoint: &Endpoint, tls: Option<&TlsFiles>, share: Durati
     let uri = Uri::builder().scheme("http").authority(authority).path_and_query("/").build().unwrap_or_default();
     let settings = tonic::transport::Endpoint::from(uri)
         .tcp_nodelay(true)
-        .http2_keep_alive_interval(KEEP_ALIVE_EVERY)
-        .keep_alive_timeout(KEEP_ALIVE_TIME)
+        .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
+        .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
-    let connect_timeout = Arc::new(Patience::new(share));
+    let connect_timeout = Arc::new(ConnectTimeout::new(share));
     match (endpoint.channel(), tls) {
         (ChannelKind::Plaintext, _) => Ok(settings.connect_with_connector_lazy(service_fn(move |uri| {
             let connect_timeout = Arc::clone(&connect_timeout);
@@ -146,19 +146,19 @@ pub(crate) fn channel(endpoint: &Endpoint, tls: Option<&TlsFiles>, share: Durati
     }
 }
 
-async fn connect_plaintext(uri: Uri) -> Result<TokioIo<Gathering<TcpStream>>, ConnectError> {
+async fn connect_plaintext(uri: Uri) -> Result<TokioIo<CoalescingStream<TcpStream>>, ConnectError> {
     let stream = connect_tcp(&uri).await?;
     if !stream.peer_addr()?.ip().is_loopback() {
         return Err(ConnectError::PlaintextBeyondLoopback(uri.to_string()));
     }
-    Ok(TokioIo::new(Gathering(stream)))
+    Ok(TokioIo::new(CoalescingStream(stream)))
 }
 
-async fn connect_tls(uri: Uri, files: TlsFiles) -> Result<TokioIo<Gathering<TlsStream<TcpStream>>>, ConnectError> {
+async fn connect_tls(uri: Uri, files: TlsFiles) -> Result<TokioIo<CoalescingStream<TlsStream<TcpStream>>>, ConnectError> {
     let host = host_of(&uri)?;
     let server = ServerName::try_from(host.clone()).map_err(|_| ConnectError::Host(host))?;
     let connector = TlsConnector::from(Arc::new(client_config(&files)?));
-    Ok(TokioIo::new(Gathering(connector.connect(server, connect_tcp(&uri).await?).await?)))
+    Ok(TokioIo::new(CoalescingStream(connector.connect(server, connect_tcp(&uri).await?).await?)))
 }
 
 async fn connect_tcp(uri: &Uri) -> Result<TcpStream, ConnectError> {
@@ -207,7 +207,7 @@ pub(crate) fn roots(path: &Path) -> Result<RootCertStore, TlsError> {
 mod tests {
     use super::*;
 
-    async fn within(connect_timeout: &Patience, ms: u64) -> bool {
+    async fn within(connect_timeout: &ConnectTimeout, ms: u64) -> bool {
         let connecting = async {
             tokio::time::sleep(Duration::from_millis(ms)).await;
             Ok(())
@@ -217,18 +217,18 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_node_is_waited_for_longer_each_time_it_did_not_connect() {
-        let connect_timeout = Patience::new(Duration::from_secs(10));
+        let connect_timeout = ConnectTimeout::new(Duration::from_secs(10));
         assert!(!within(&connect_timeout, 2_500).await, "0.9 s are too short");
         assert!(!within(&connect_timeout, 2_500).await, "so are 1.8 s");
         assert!(within(&connect_timeout, 2_500).await, "3 s are not");
-        assert_eq!(connect_timeout.now(), CONNECT_FIRST, "and then it is as at first");
+        assert_eq!(connect_timeout.current(), CONNECT_TIMEOUT_INITIAL, "and then it is as at first");
         for _ in 0..40 {
             assert!(!within(&connect_timeout, 60_000).await);
         }
-        assert_eq!(connect_timeout.now(), CONNECT_LONGEST);
+        assert_eq!(connect_timeout.current(), CONNECT_TIMEOUT_MAX);
         let refused = connect_timeout.wait(async { Err::<(), _>(ConnectError::Host(String::new())) }).await;
         let shares = [Duration::ZERO, Duration::from_millis(700), Duration::MAX];
-        assert_eq!(shares.map(|share| Patience::new(share).now()), [CONNECT_LEAST, shares[1], CONNECT_FIRST]);
-        assert!(refused.is_err() && connect_timeout.now() == CONNECT_LONGEST, "a refusal says nothing about how long it takes");
+        assert_eq!(shares.map(|share| ConnectTimeout::new(share).current()), [CONNECT_TIMEOUT_MIN, shares[1], CONNECT_TIMEOUT_INITIAL]);
+        assert!(refused.is_err() && connect_timeout.current() == CONNECT_TIMEOUT_MAX, "a refusal says nothing about how long it takes");
     }
 }

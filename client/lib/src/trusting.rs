@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// Retry policy for additional nodes: one that is down is not worth waiting for.
-pub(crate) const AT_ONCE: RetryPolicy = RetryPolicy { within: Duration::from_secs(1), attempt: Duration::from_secs(1) };
+pub(crate) const SHORT_RETRY: RetryPolicy = RetryPolicy { within: Duration::from_secs(1), attempt: Duration::from_secs(1) };
 
 impl Client {
     /// Verifies a checkpoint from a node, under the policy that [`Self::policy_for`] returns for it.
@@ -56,7 +56,7 @@ impl Client {
             for place in 0..self.links().len() {
                 let Some(node) = self.pinned(place).filter(|_| next.is_none()) else { break };
                 let call = |link: Link| async move { link.logs_api().list_logs(v1::ListLogsRequest {}).await };
-                next = node.with_retry(AT_ONCE).call(call).await.ok().and_then(|answer| follow(&policy, &answer.logs, log));
+                next = node.with_retry(SHORT_RETRY).call(call).await.ok().and_then(|answer| follow(&policy, &answer.logs, log));
             }
             let Some((followed, proof)) = next else { break };
             policy = followed;

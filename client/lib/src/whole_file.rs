@@ -8,7 +8,7 @@ use std::{
 
 /// What to do if the file already exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Existing {
+pub enum IfExists {
     /// Keep it, and write nothing.
     Kept,
     /// Replace it.
@@ -17,47 +17,47 @@ pub enum Existing {
 
 /// A file that is written to a temporary path until it is complete.
 #[derive(Debug)]
-pub(crate) struct WholeFile {
+pub(crate) struct AtomicFile {
     file: File,
-    beside: PathBuf,
+    temporary: PathBuf,
 }
 
-impl WholeFile {
+impl AtomicFile {
     /// Creates a temporary file next to `path`.
     pub(crate) fn create(path: &Path) -> io::Result<Self> {
         let name = path.file_name().ok_or(io::ErrorKind::InvalidFilename)?.to_string_lossy();
         // A random name, because a crashed process may have left a temporary file.
         let beside = path.with_file_name(format!(".{name}.{:08x}.part", getrandom::u32()?));
         let file = OpenOptions::new().write(true).create_new(true).open(&beside)?;
-        Ok(Self { file, beside })
+        Ok(Self { file, temporary: beside })
     }
 
     /// Moves the file to `path`, durably.
-    pub(crate) fn finish(self, path: &Path, existing: Existing) -> io::Result<()> {
+    pub(crate) fn finish(self, path: &Path, existing: IfExists) -> io::Result<()> {
         self.file.sync_all()?;
         match existing {
-            Existing::Replaced => {
+            IfExists::Replaced => {
                 if let Ok(before) = fs::metadata(path) {
                     self.file.set_permissions(before.permissions())?;
                 }
-                fs::rename(&self.beside, path)?;
+                fs::rename(&self.temporary, path)?;
             }
-            Existing::Kept => self.put_where_nothing_is(path)?,
+            IfExists::Kept => self.persist_new(path)?,
         }
         let directory = path.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new("."));
         File::open(directory)?.sync_all()
     }
 
     /// A hard link fails if the file exists, whereas a rename would replace it. Rename is the fallback on file systems without links.
-    fn put_where_nothing_is(&self, path: &Path) -> io::Result<()> {
-        match fs::hard_link(&self.beside, path) {
-            Err(error) if error.kind() != io::ErrorKind::AlreadyExists && !path.try_exists()? => fs::rename(&self.beside, path),
+    fn persist_new(&self, path: &Path) -> io::Result<()> {
+        match fs::hard_link(&self.temporary, path) {
+            Err(error) if error.kind() != io::ErrorKind::AlreadyExists && !path.try_exists()? => fs::rename(&self.temporary, path),
             linked => linked,
         }
     }
 }
 
-impl Write for WholeFile {
+impl Write for AtomicFile {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.file.write(bytes)
     }
@@ -68,10 +68,10 @@ impl Write for WholeFile {
 }
 
 /// Removes the temporary file.
-impl Drop for WholeFile {
+impl Drop for AtomicFile {
     fn drop(&mut self) {
         // After a rename there is nothing left to remove.
-        let _ = fs::remove_file(&self.beside);
+        let _ = fs::remove_file(&self.temporary);
     }
 }
 
@@ -80,14 +80,14 @@ impl Drop for WholeFile {
 ///
 /// # Errors
 /// Any I/O error; [`io::ErrorKind::AlreadyExists`] if the file exists and must be kept.
-pub fn write_file(path: &Path, bytes: &[u8], existing: Existing) -> io::Result<()> {
+pub fn write_file(path: &Path, bytes: &[u8], existing: IfExists) -> io::Result<()> {
     let is_stream = fs::metadata(path).is_ok_and(|it| !it.is_file() && !it.is_dir());
     if is_stream || path.starts_with("/dev") || path.starts_with("/proc") {
         return fs::write(path, bytes);
     }
     // Write to a symbolic link's target, and keep the link.
     let path = &fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
-    let mut file = WholeFile::create(path)?;
+    let mut file = AtomicFile::create(path)?;
     file.write_all(bytes)?;
     file.finish(path, existing)
 }
@@ -102,22 +102,22 @@ mod tests {
     fn a_file_is_kept_or_replaced_and_nothing_is_left_beside_it() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("a.proof");
-        write_file(&path, b"first", Existing::Kept).unwrap();
-        assert_eq!(write_file(&path, b"second", Existing::Kept).unwrap_err().kind(), io::ErrorKind::AlreadyExists);
+        write_file(&path, b"first", IfExists::Kept).unwrap();
+        assert_eq!(write_file(&path, b"second", IfExists::Kept).unwrap_err().kind(), io::ErrorKind::AlreadyExists);
         assert_eq!(fs::read(&path).unwrap(), b"first");
-        write_file(&path, b"third", Existing::Replaced).unwrap();
+        write_file(&path, b"third", IfExists::Replaced).unwrap();
         assert_eq!(fs::read(&path).unwrap(), b"third");
         fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).unwrap();
         let link = directory.path().join("link");
         std::os::unix::fs::symlink(&path, &link).unwrap();
-        write_file(&link, b"fourth", Existing::Replaced).unwrap();
+        write_file(&link, b"fourth", IfExists::Replaced).unwrap();
         assert_eq!(fs::read(&path).unwrap(), b"fourth", "what the link names is written");
         assert!(fs::symlink_metadata(&link).unwrap().is_symlink() && fs::metadata(&path).unwrap().permissions().mode() & 0o777 == 0o600);
         fs::remove_file(link).unwrap();
-        let begun = WholeFile::create(&path).unwrap();
+        let begun = AtomicFile::create(&path).unwrap();
         assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 2, "what is begun stands beside the file");
         drop(begun);
-        write_file(Path::new("/dev/null"), b"nobody", Existing::Kept).unwrap();
+        write_file(Path::new("/dev/null"), b"nobody", IfExists::Kept).unwrap();
         assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1);
     }
 }

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
-use proofline_client::{Existing, write_file};
+use proofline_client::{IfExists, write_file};
 use proofline_proto::v1;
 use proofline_tools::Pseudonyms;
 use prost::Message as _;
@@ -13,16 +13,16 @@ const AT_IN_URI: &str = "%40";
 
 /// Replaces e-mail addresses with pseudonyms. The same address always gets the same pseudonym.
 #[derive(Debug)]
-pub(crate) struct Addresses(Pseudonyms);
+pub(crate) struct EmailRedactor(Pseudonyms);
 
-impl Addresses {
+impl EmailRedactor {
     /// Reads the key of the pseudonyms, or makes one.
     pub(crate) fn open(path: &Path) -> Result<Self> {
         let place = || path.display().to_string();
         if !path.exists() {
             let mut key = [0; 32];
             getrandom::fill(&mut key).context("the system has no random numbers")?;
-            write_file(path, hex::encode(key).as_bytes(), Existing::Kept).with_context(place)?;
+            write_file(path, hex::encode(key).as_bytes(), IfExists::Kept).with_context(place)?;
         }
         let text = std::fs::read_to_string(path).with_context(place)?;
         let key =
@@ -31,26 +31,26 @@ impl Addresses {
     }
 
     /// Redacts the addresses in all strings of an event.
-    pub(crate) fn hide(&self, event: v1::Event) -> Result<v1::Event> {
+    pub(crate) fn redact(&self, event: v1::Event) -> Result<v1::Event> {
         let bytes = event.encode_to_vec();
         if !bytes.contains(&b'@') && !bytes.windows(AT_IN_URI.len()).any(|it| it == AT_IN_URI.as_bytes()) {
             return Ok(event);
         }
         let mut form = proofline_forms::to_json("Event", &event)?;
-        self.hide_in(&mut form);
+        self.redact_json(&mut form);
         Ok(proofline_forms::from_json("Event", &form)?)
     }
 
-    fn hide_in(&self, form: &mut Value) {
+    fn redact_json(&self, form: &mut Value) {
         match form {
-            Value::String(text) if text.contains('@') || text.contains(AT_IN_URI) => *text = self.without(text),
-            Value::Array(items) => items.iter_mut().for_each(|it| self.hide_in(it)),
-            Value::Object(members) => members.values_mut().for_each(|it| self.hide_in(it)),
+            Value::String(text) if text.contains('@') || text.contains(AT_IN_URI) => *text = self.redact_text(text),
+            Value::Array(items) => items.iter_mut().for_each(|it| self.redact_json(it)),
+            Value::Object(members) => members.values_mut().for_each(|it| self.redact_json(it)),
             _ => (),
         }
     }
 
-    fn without(&self, text: &str) -> String {
+    fn redact_text(&self, text: &str) -> String {
         let ends = |it: char| !it.is_alphanumeric() && !"._%+-@".contains(it);
         let hidden = |part: &str| {
             let word = part.trim_end_matches(ends);
@@ -73,7 +73,7 @@ mod tests {
     fn an_address_anywhere_becomes_the_same_pseudonym() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("pseudonym.key");
-        let hide = |event: &v1::Event| Addresses::open(&path).unwrap().hide(event.clone()).unwrap();
+        let hide = |event: &v1::Event| EmailRedactor::open(&path).unwrap().redact(event.clone()).unwrap();
         let intent = |uri: &str| v1::ActionIntent {
             resources: vec![v1::Resource { uri: uri.to_owned(), ..Default::default() }],
             ..Default::default()

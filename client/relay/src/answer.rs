@@ -10,7 +10,7 @@ use serde_json::json;
 
 /// The ledger's verdict on an authorization request. It is also stored under the request's id, to make retries idempotent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Answer {
+pub(crate) struct AuthorizationResponse {
     pub(crate) id: String,
     pub(crate) go: bool,
     pub(crate) verdict: Verdict,
@@ -45,7 +45,7 @@ pub(crate) struct Finding {
 }
 
 impl Finding {
-    pub(crate) fn of(finding: &v1::Finding) -> Self {
+    pub(crate) fn from_proto(finding: &v1::Finding) -> Self {
         let severity = finding.severity().as_str_name().trim_start_matches("SEVERITY_").to_ascii_lowercase();
         Self { rule: finding.rule_id.clone(), severity }
     }
@@ -70,7 +70,7 @@ impl Durability {
 /// The machine-readable reason why a request failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Word {
+pub(crate) enum ErrorCode {
     Invalid,
     TooLarge,
     UnknownCaller,
@@ -89,7 +89,7 @@ pub(crate) enum Word {
     StaleDirectory,
 }
 
-impl Word {
+impl ErrorCode {
     const fn status(self) -> StatusCode {
         match self {
             Self::Invalid => StatusCode::BAD_REQUEST,
@@ -105,15 +105,15 @@ impl Word {
     }
 
     /// Returns whether a retry of the same request may succeed.
-    const fn may_pass(self) -> bool {
+    const fn is_retryable(self) -> bool {
         matches!(self, Self::LedgerAway | Self::IssuerAway | Self::JournalFull)
     }
 }
 
 /// A failed request. No part of it was accepted.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Problem {
-    pub(crate) error: Word,
+pub(crate) struct ApiError {
+    pub(crate) error: ErrorCode,
     pub(crate) message: String,
     pub(crate) field: Option<String>,
     pub(crate) index: Option<String>,
@@ -122,33 +122,33 @@ pub(crate) struct Problem {
 /// The `Retry-After` value of retryable errors.
 const RETRY_AFTER_S: &str = "1";
 
-impl Problem {
-    pub(crate) fn new(error: Word, message: impl Into<String>) -> Self {
+impl ApiError {
+    pub(crate) fn new(error: ErrorCode, message: impl Into<String>) -> Self {
         Self { error, message: message.into(), field: None, index: None }
     }
 
     pub(crate) fn invalid(field: impl Into<String>, message: impl Into<String>) -> Self {
-        Self { field: Some(field.into()), ..Self::new(Word::Invalid, message) }
+        Self { field: Some(field.into()), ..Self::new(ErrorCode::Invalid, message) }
     }
 
     pub(crate) fn too_large(field: impl Into<String>, message: impl Into<String>) -> Self {
-        Self { field: Some(field.into()), ..Self::new(Word::TooLarge, message) }
+        Self { field: Some(field.into()), ..Self::new(ErrorCode::TooLarge, message) }
     }
 
-    pub(crate) fn not_yours(field: &str, message: String) -> Self {
-        Self { field: Some(field.to_owned()), ..Self::new(Word::NotYours, message) }
+    pub(crate) fn forbidden(field: &str, message: String) -> Self {
+        Self { field: Some(field.to_owned()), ..Self::new(ErrorCode::NotYours, message) }
     }
 
     pub(crate) fn unknown_id(id: &str) -> Self {
-        Self::new(Word::UnknownId, format!("this caller has no recent authorization request with the id {id:?}"))
+        Self::new(ErrorCode::UnknownId, format!("this caller has no recent authorization request with the id {id:?}"))
     }
 
     pub(crate) fn reused(id: &str) -> Self {
-        Self::new(Word::IdReused, format!("the id {id:?} was used for another request"))
+        Self::new(ErrorCode::IdReused, format!("the id {id:?} was used for another request"))
     }
 
-    pub(crate) fn away(message: impl Into<String>) -> Self {
-        Self::new(Word::LedgerAway, message)
+    pub(crate) fn unreachable(message: impl Into<String>) -> Self {
+        Self::new(ErrorCode::LedgerAway, message)
     }
 
     /// The ledger records what it rejects, with the reason.
@@ -156,15 +156,15 @@ impl Problem {
         let reason = receipt.rejection().as_str_name().trim_start_matches("REJECTION_REASON_").to_ascii_lowercase();
         let message = format!("the ledger rejected the event ({reason}), and recorded the rejection");
         let field = Some(receipt.field.clone()).filter(|it| !it.is_empty());
-        Self { field, index: Some(index.to_string()), ..Self::new(Word::Rejected, message) }
+        Self { field, index: Some(index.to_string()), ..Self::new(ErrorCode::Rejected, message) }
     }
 
     /// Builds the response to an authorization request, which must always have `go`.
-    pub(crate) fn no_go(self) -> Response<Body> {
+    pub(crate) fn into_denial(self) -> Response<Body> {
         self.response(true)
     }
 
-    pub(crate) fn plain(self) -> Response<Body> {
+    pub(crate) fn into_http_response(self) -> Response<Body> {
         self.response(false)
     }
 
@@ -175,11 +175,11 @@ impl Problem {
         }
         body.insert("error".to_owned(), json!(self.error));
         body.insert("message".to_owned(), self.message.into());
-        body.insert("retry".to_owned(), self.error.may_pass().into());
+        body.insert("retry".to_owned(), self.error.is_retryable().into());
         body.extend(self.field.map(|field| ("field".to_owned(), field.into())));
         body.extend(self.index.map(|index| ("index".to_owned(), index.into())));
         let mut response = response(self.error.status(), &body);
-        if self.error.may_pass() {
+        if self.error.is_retryable() {
             response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static(RETRY_AFTER_S));
         }
         response

@@ -1,4 +1,4 @@
-//! The HTTP routes, their handlers, and the `Host` and `Origin` checks in front of them.
+//! The HTTP routes, their handlers, and the `Host` and `RequestOrigin` checks in front of them.
 
 use std::{collections::HashMap, convert::Infallible, sync::Arc, time::Duration};
 
@@ -18,32 +18,33 @@ use serde_json::json;
 
 use crate::{
     Relay,
-    answer::{Durability, Problem, Word, response as answer},
-    caller::{Caller, Origin},
+    answer::{ApiError, Durability, ErrorCode, response as answer},
+    caller::{Caller, RequestOrigin},
     containment::watch,
-    event::{fingerprint, happened, now_s, request_id},
+    event::{fingerprint, now_s, prepare_event, request_id},
     hooks, mcp,
     metrics::OPEN_METRICS,
     otlp,
-    records::Write,
+    records::WriteOp,
     report_body::{BODY_BYTES_MAX, ReportBody},
-    request::{self, Happened, Outcome, Question, read},
-    serve::Hosts,
+    request::{self, AuthorizationRequest, EventReport, OutcomeReport, read},
+    serve::AllowedHosts,
     tenant::Tenant,
 };
 
 const EVENTS_MAX: usize = 1_000;
-const SAID_BYTES_MAX: usize = 1 << 10;
-const PAUSE: Duration = Duration::from_secs(1);
+const ERROR_BODY_BYTES_MAX: usize = 1 << 10;
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 const NDJSON: &str = "application/x-ndjson";
 const CONTRACT: &str = include_str!("../openapi.yaml");
 
-type Answered = Result<Response<Body>, Problem>;
-type Shared = State<Arc<Relay>>;
+type ApiResult = Result<Response<Body>, ApiError>;
+type RelayState = State<Arc<Relay>>;
 
 /// Returns the router with all endpoints.
 pub(crate) fn routes(relay: Arc<Relay>) -> Router {
-    let nothing_here = || async { Problem::new(Word::NotFound, "there is no such path: `/v1/openapi.yaml` lists them").plain() };
+    let nothing_here =
+        || async { ApiError::new(ErrorCode::NotFound, "there is no such path: `/v1/openapi.yaml` lists them").into_http_response() };
     let routes = paths().into_iter().fold(Router::new(), |routes, (path, answers)| routes.route(path, answers));
     routes
         .route("/v1/openapi.yaml", get(|| async { CONTRACT }))
@@ -60,8 +61,8 @@ pub(crate) fn routes(relay: Arc<Relay>) -> Router {
 /// The routes that `openapi.yaml` describes.
 fn paths() -> [(&'static str, MethodRouter<Arc<Relay>>); 7] {
     [
-        ("/v1/ask", post(ask)),
-        ("/v1/ask/{id}", get(wait_for_answer)),
+        ("/v1/ask", post(authorize)),
+        ("/v1/ask/{id}", get(wait_for_approval)),
         ("/v1/ask/{id}/outcome", post(report)),
         ("/v1/events", post(record)),
         ("/v1/sign-in", post(sign_in)),
@@ -70,82 +71,88 @@ fn paths() -> [(&'static str, MethodRouter<Arc<Relay>>); 7] {
     ]
 }
 
-/// Rejects requests from web pages: a browser sends `Origin`, and after DNS rebinding it sends a foreign `Host`.
-async fn guard(Extension(hosts): Extension<Hosts>, request: Request, next: Next) -> Response<Body> {
-    match foreign(&hosts, request.headers(), request.uri()) {
-        Some(problem) => problem.no_go(),
-        None => explained(next.run(request).await).await,
+/// Rejects requests from web pages: a browser sends `RequestOrigin`, and after DNS rebinding it sends a foreign `Host`.
+async fn guard(Extension(hosts): Extension<AllowedHosts>, request: Request, next: Next) -> Response<Body> {
+    match check_host_and_origin(&hosts, request.headers(), request.uri()) {
+        Some(problem) => problem.into_denial(),
+        None => normalize_error(next.run(request).await).await,
     }
 }
 
 /// Converts the framework's own error responses into the `ApiError` format.
-async fn explained(response: Response<Body>) -> Response<Body> {
+async fn normalize_error(response: Response<Body>) -> Response<Body> {
     let is_ours = response.headers().get(header::CONTENT_TYPE).is_some_and(|value| value == "application/json" || value == otlp::PROTOBUF);
-    let is_passed_on = response.extensions().get::<mcp::FromServer>().is_some();
+    let is_passed_on = response.extensions().get::<mcp::UpstreamMarker>().is_some();
     if response.status().is_success() || is_ours || is_passed_on {
         return response;
     }
     let word = match response.status() {
         StatusCode::PAYLOAD_TOO_LARGE => {
-            return Problem::new(Word::TooLarge, format!("the body has more than {BODY_BYTES_MAX} bytes")).no_go();
+            return ApiError::new(ErrorCode::TooLarge, format!("the body has more than {BODY_BYTES_MAX} bytes")).into_denial();
         }
-        StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED => Word::NotFound,
-        _ => Word::Invalid,
+        StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED => ErrorCode::NotFound,
+        _ => ErrorCode::Invalid,
     };
-    let said = to_bytes(response.into_body(), SAID_BYTES_MAX).await.unwrap_or_default();
-    Problem::new(word, String::from_utf8_lossy(&said)).no_go()
+    let said = to_bytes(response.into_body(), ERROR_BODY_BYTES_MAX).await.unwrap_or_default();
+    ApiError::new(word, String::from_utf8_lossy(&said)).into_denial()
 }
 
-fn foreign(hosts: &Hosts, headers: &HeaderMap, uri: &http::Uri) -> Option<Problem> {
+fn check_host_and_origin(hosts: &AllowedHosts, headers: &HeaderMap, uri: &http::Uri) -> Option<ApiError> {
     let text = |name| headers.get(name).map(|value: &HeaderValue| value.to_str().unwrap_or("?").to_owned());
     if let Some(origin) = text(header::ORIGIN) {
-        return Some(Problem::new(Word::ForeignOrigin, format!("requests of web pages are refused; this one came from {origin}")));
+        return Some(ApiError::new(ErrorCode::ForeignOrigin, format!("requests of web pages are refused; this one came from {origin}")));
     }
     let host = text(header::HOST).or_else(|| uri.authority().map(ToString::to_string)).unwrap_or_default();
-    let is_ours = hosts.knows(&host);
-    (!is_ours).then(|| Problem::new(Word::ForeignHost, format!("{host:?} is not a name of this relay: add it to `hosts` in [listen]")))
+    let is_ours = hosts.allows(&host);
+    (!is_ours)
+        .then(|| ApiError::new(ErrorCode::ForeignHost, format!("{host:?} is not a name of this relay: add it to `hosts` in [listen]")))
 }
 
 impl Relay {
-    pub(crate) fn caller(&self, headers: &HeaderMap, origin: Origin) -> Result<(Caller, Arc<Tenant>), Problem> {
+    pub(crate) fn caller(&self, headers: &HeaderMap, origin: RequestOrigin) -> Result<(Caller, Arc<Tenant>), ApiError> {
         self.caller_with(headers.get(header::AUTHORIZATION).map(|value| value.to_str().unwrap_or_default()), origin)
     }
 
-    pub(crate) fn caller_with(&self, shown: Option<&str>, origin: Origin) -> Result<(Caller, Arc<Tenant>), Problem> {
+    pub(crate) fn caller_with(&self, shown: Option<&str>, origin: RequestOrigin) -> Result<(Caller, Arc<Tenant>), ApiError> {
         let caller = self.callers.find(shown, origin)?;
         let tenant = self.tenants.get(caller.tenant()).ok_or_else(|| origin.unknown_caller())?;
         Ok((caller, Arc::clone(tenant)))
     }
 }
 
-async fn ask(State(relay): Shared, Extension(origin): Extension<Origin>, headers: HeaderMap, body: Bytes) -> Response<Body> {
+async fn authorize(
+    State(relay): RelayState,
+    Extension(origin): Extension<RequestOrigin>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Response<Body> {
     let asking = async {
         let (caller, tenant) = relay.caller(&headers, origin)?;
-        let mut question: Question = read(&body)?;
+        let mut question: AuthorizationRequest = read(&body)?;
         let credential = match question.workload_token.take() {
             Some(token) => Some(relay.identities.workload(&token).await?),
             None => None,
         };
-        tenant.ask(question, &caller, credential).await
+        tenant.authorize(question, &caller, credential).await
     };
     match asking.await {
         Ok(found) => answer(StatusCode::OK, &found),
-        Err(problem) => problem.no_go(),
+        Err(problem) => problem.into_denial(),
     }
 }
 
 #[derive(Deserialize)]
-struct WaitFor {
+struct WaitTimeoutQuery {
     #[serde(default)]
     wait_s: u64,
 }
 
-async fn wait_for_answer(
-    State(relay): Shared,
-    Extension(origin): Extension<Origin>,
+async fn wait_for_approval(
+    State(relay): RelayState,
+    Extension(origin): Extension<RequestOrigin>,
     headers: HeaderMap,
     Path(id): Path<String>,
-    Query(WaitFor { wait_s }): Query<WaitFor>,
+    Query(WaitTimeoutQuery { wait_s }): Query<WaitTimeoutQuery>,
 ) -> Response<Body> {
     let waiting = async {
         let (caller, tenant) = relay.caller(&headers, origin)?;
@@ -153,95 +160,100 @@ async fn wait_for_answer(
     };
     match waiting.await {
         Ok(found) => answer(StatusCode::OK, &found),
-        Err(problem) => problem.no_go(),
+        Err(problem) => problem.into_denial(),
     }
 }
 
 #[derive(Deserialize)]
-struct WaitOrNot {
+struct WaitFlagQuery {
     #[serde(default)]
     wait: u8,
 }
 
 async fn report(
-    State(relay): Shared,
-    Extension(origin): Extension<Origin>,
+    State(relay): RelayState,
+    Extension(origin): Extension<RequestOrigin>,
     headers: HeaderMap,
     Path(id): Path<String>,
-    Query(WaitOrNot { wait }): Query<WaitOrNot>,
+    Query(WaitFlagQuery { wait }): Query<WaitFlagQuery>,
     body: Body,
 ) -> Response<Body> {
     let reporting = async {
         let (caller, tenant) = relay.caller(&headers, origin)?;
         let body = ReportBody::read(body).await?;
-        let mut outcome: Outcome = read(&body.json)?;
+        let mut outcome: OutcomeReport = read(&body.json)?;
         outcome.note_cuts(&body, "result");
         let stored = tenant.report(&id, &caller, outcome, wait == 1).await?;
         Ok(answer(stored.status(), &json!({ "id": id })))
     };
-    reporting.await.unwrap_or_else(Problem::plain)
+    reporting.await.unwrap_or_else(ApiError::into_http_response)
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Events {
-    events: Vec<Happened>,
+struct EventsRequest {
+    events: Vec<EventReport>,
 }
 
 async fn record(
-    State(relay): Shared,
-    Extension(origin): Extension<Origin>,
+    State(relay): RelayState,
+    Extension(origin): Extension<RequestOrigin>,
     headers: HeaderMap,
-    Query(WaitOrNot { wait }): Query<WaitOrNot>,
+    Query(WaitFlagQuery { wait }): Query<WaitFlagQuery>,
     body: Bytes,
 ) -> Response<Body> {
     let recording = async {
         let (caller, tenant) = relay.caller(&headers, origin)?;
         let is_lines = headers.get(header::CONTENT_TYPE).is_some_and(|value| value.as_bytes().starts_with(NDJSON.as_bytes()));
-        let events = if is_lines { lines(&body)? } else { read::<Events>(&body)?.events };
+        let events = if is_lines { lines(&body)? } else { read::<EventsRequest>(&body)?.events };
         if !(1..=EVENTS_MAX).contains(&events.len()) {
-            return Err(Problem::invalid("events", format!("1 to {EVENTS_MAX}")));
+            return Err(ApiError::invalid("events", format!("1 to {EVENTS_MAX}")));
         }
-        let (ids, stored) = tenant.happened(&events, &caller, wait == 1).await?;
+        let (ids, stored) = tenant.record_events(&events, &caller, wait == 1).await?;
         Ok(answer(stored.status(), &json!({ "ids": ids })))
     };
-    recording.await.unwrap_or_else(Problem::plain)
+    recording.await.unwrap_or_else(ApiError::into_http_response)
 }
 
-fn lines(body: &[u8]) -> Result<Vec<Happened>, Problem> {
+fn lines(body: &[u8]) -> Result<Vec<EventReport>, ApiError> {
     let lines = body.split(|byte| *byte == b'\n').enumerate().filter(|(_, line)| !line.trim_ascii().is_empty());
     let read_line = |(number, line): (usize, &[u8])| {
-        read(line).map_err(|problem| Problem { message: format!("line {}: {}", number + 1, problem.message), ..problem })
+        read(line).map_err(|problem| ApiError { message: format!("line {}: {}", number + 1, problem.message), ..problem })
     };
     lines.map(read_line).collect()
 }
 
 impl Tenant {
     /// Records events atomically. Idempotent: an event with a known id is not recorded again.
-    pub(crate) async fn happened(&self, events: &[Happened], caller: &Caller, wait: bool) -> Result<(Vec<String>, Durability), Problem> {
+    pub(crate) async fn record_events(
+        &self,
+        events: &[EventReport],
+        caller: &Caller,
+        wait: bool,
+    ) -> Result<(Vec<String>, Durability), ApiError> {
         let (mut ids, mut new, mut writes, mut bytes) = (Vec::new(), Vec::new(), Vec::new(), 0);
         let mut of_request = HashMap::new();
         for (position, report) in events.iter().enumerate() {
-            let at = |problem: Problem| Problem { message: format!("event {position}: {}", problem.message), ..problem };
+            let at = |problem: ApiError| ApiError { message: format!("event {position}: {}", problem.message), ..problem };
             let id = request::id(report.id.as_deref()).map_err(at)?;
-            let (event, prepared) = happened(report, &id, caller, &self.config).map_err(at)?;
+            let (event, prepared) = prepare_event(report, &id, caller, &self.config).map_err(at)?;
             self.check_payload_quota(&event).map_err(at)?;
             let (key, fingerprint) = (format!("event:{}", request_id(caller, &id)), fingerprint(&event).to_vec());
             let known = match of_request.insert(key.clone(), fingerprint.clone()) {
-                None if report.id.is_some() => self.records.remembered(&key)?,
+                None if report.id.is_some() => self.store.idempotency_record(&key)?,
                 earlier => earlier,
             };
             match known {
                 Some(known) if known == fingerprint => {}
-                Some(_) => return Err(at(Problem::reused(&id))),
+                Some(_) => return Err(at(ApiError::reused(&id))),
                 None => {
                     let row = prepared.encode_to_vec();
                     bytes += row.len();
                     // A retry may overtake its first attempt, so the writer looks at the id again.
                     writes.push(if report.id.is_some() {
-                        Write::EventOnce { event: row, key, fingerprint, at_s: now_s() }
+                        WriteOp::EventOnce { event: row, key, fingerprint, at_s: now_s() }
                     } else {
-                        Write::Event(row)
+                        WriteOp::Event(row)
                     });
                     new.push(event);
                 }
@@ -250,26 +262,26 @@ impl Tenant {
         }
         if !new.is_empty() {
             self.check_intake(bytes)?;
-            self.records.write(writes).await?;
+            self.store.write(writes).await?;
             self.note_queued(&new);
         }
-        let newest = *self.records.newest().borrow();
-        if !wait || !self.progress.reached(newest).await {
+        let newest = *self.store.newest().borrow();
+        if !wait || !self.progress.wait_for_position(newest).await {
             return Ok((ids, Durability::OnDisk));
         }
         for (position, id) in ids.iter().enumerate() {
             if let Some(problem) = self.progress.rejected(&request_id(caller, id)) {
-                return Err(Problem { message: format!("event {position}: {}", problem.message), ..problem });
+                return Err(ApiError { message: format!("event {position}: {}", problem.message), ..problem });
             }
         }
         Ok((ids, Durability::InLog))
     }
 
     /// The ledger would never take an event whose payloads exceed the quota of a whole hour.
-    fn check_payload_quota(&self, event: &v1::Event) -> Result<(), Problem> {
+    fn check_payload_quota(&self, event: &v1::Event) -> Result<(), ApiError> {
         let bytes: u64 = event.payloads.iter().map(|payload| payload.size_bytes).sum();
         match self.progress.payload_quota() {
-            Some(quota) if bytes > quota => Err(Problem::too_large(
+            Some(quota) if bytes > quota => Err(ApiError::too_large(
                 "payloads",
                 format!("the payloads have {bytes} bytes, and the collector's quota is {quota} an hour"),
             )),
@@ -278,16 +290,16 @@ impl Tenant {
     }
 }
 
-async fn sign_in(State(relay): Shared, Extension(origin): Extension<Origin>, headers: HeaderMap, body: Bytes) -> Response<Body> {
+async fn sign_in(State(relay): RelayState, Extension(origin): Extension<RequestOrigin>, headers: HeaderMap, body: Bytes) -> Response<Body> {
     let signing_in = async {
         let (caller, tenant) = relay.caller(&headers, origin)?;
         tenant.sign_in(read(&body)?, &caller, &relay.identities).await
     };
-    signing_in.await.unwrap_or_else(Problem::plain)
+    signing_in.await.unwrap_or_else(ApiError::into_http_response)
 }
 
-async fn containments(State(relay): Shared, Extension(origin): Extension<Origin>, headers: HeaderMap) -> Response<Body> {
-    let following = || -> Answered {
+async fn containments(State(relay): RelayState, Extension(origin): Extension<RequestOrigin>, headers: HeaderMap) -> Response<Body> {
+    let following = || -> ApiResult {
         let (_, tenant) = relay.caller(&headers, origin)?;
         let last = headers.get("last-event-id").and_then(|value| value.to_str().ok()?.parse::<u64>().ok());
         let changes = changes(tenant, last.map_or(0, |last| last + 1));
@@ -296,7 +308,7 @@ async fn containments(State(relay): Shared, Extension(origin): Extension<Origin>
         response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
         Ok(response)
     };
-    following().unwrap_or_else(Problem::plain)
+    following().unwrap_or_else(ApiError::into_http_response)
 }
 
 /// Streams containment changes, and reconnects when a node fails.
@@ -308,13 +320,13 @@ fn changes(tenant: Arc<Tenant>, from: u64) -> impl Stream<Item = String> {
                 None => match watch(&tenant.id, next, &tenant.client).await {
                     Ok(following) => following,
                     Err(_) => {
-                        tokio::time::sleep(PAUSE).await;
+                        tokio::time::sleep(RETRY_DELAY).await;
                         continue;
                     }
                 },
             };
             let Ok(Some(told)) = following.message().await else {
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(RETRY_DELAY).await;
                 continue;
             };
             next = told.next_index;
@@ -339,13 +351,13 @@ fn containment(change: &v1::Containment) -> serde_json::Value {
     })
 }
 
-async fn metrics(State(relay): Shared) -> Response<Body> {
+async fn metrics(State(relay): RelayState) -> Response<Body> {
     let mut response = Response::new(Body::from(relay.metrics().unwrap_or_default()));
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(OPEN_METRICS));
     response
 }
 
-async fn health(State(relay): Shared) -> Response<Body> {
+async fn health(State(relay): RelayState) -> Response<Body> {
     relay.health()
 }
 

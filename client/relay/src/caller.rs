@@ -8,8 +8,8 @@ use proofline_proto::v1;
 use sha2::{Digest as _, Sha256};
 
 use crate::{
-    answer::{Problem, Word},
-    config::{CallerConfig, fault_of_subject},
+    answer::{ApiError, ErrorCode},
+    config::{CallerConfig, subject_error},
 };
 
 /// A shorter token can be guessed.
@@ -18,7 +18,7 @@ const ANY: &str = "*";
 
 /// The configured callers, by token and by Unix user.
 #[derive(Debug, Default)]
-pub(crate) struct Callers {
+pub(crate) struct CallerRegistry {
     /// Looked up by the digest: how long that takes says nothing of the token.
     by_token: BTreeMap<[u8; 32], Caller>,
     by_user: BTreeMap<u32, Caller>,
@@ -30,16 +30,16 @@ pub(crate) struct Caller(std::sync::Arc<CallerConfig>);
 
 /// The transport that a request arrived on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Origin {
+pub(crate) enum RequestOrigin {
     /// Over TCP: only a token identifies the caller.
     Network,
     /// Over the Unix socket, from this user.
     User(u32),
 }
 
-impl Origin {
+impl RequestOrigin {
     /// Returns the error for a request from this origin that failed authentication.
-    pub(crate) fn unknown_caller(self) -> Problem {
+    pub(crate) fn unknown_caller(self) -> ApiError {
         let how = match self {
             Self::Network => {
                 "the request has no token: send `Authorization: Bearer TOKEN`, or set PROOFLINE_TOKEN_FILE for the client library"
@@ -47,11 +47,11 @@ impl Origin {
             }
             Self::User(user) => format!("no [[caller]] of the configuration has this token, or is the user {user}"),
         };
-        Problem::new(Word::UnknownCaller, how)
+        ApiError::new(ErrorCode::UnknownCaller, how)
     }
 }
 
-impl Callers {
+impl CallerRegistry {
     pub(crate) fn new(configured: &[CallerConfig]) -> Result<Self> {
         let mut callers = Self::default();
         for config in configured {
@@ -70,14 +70,14 @@ impl Callers {
     }
 
     /// Authenticates a request. A token takes precedence over the Unix user.
-    pub(crate) fn find(&self, authorization: Option<&str>, origin: Origin) -> Result<Caller, Problem> {
+    pub(crate) fn find(&self, authorization: Option<&str>, origin: RequestOrigin) -> Result<Caller, ApiError> {
         let found = match (authorization, origin) {
             (Some(header), _) => {
                 let token = header.strip_prefix("Bearer ").unwrap_or_default().trim();
                 self.by_token.get(&<[u8; 32]>::from(Sha256::digest(token)))
             }
-            (None, Origin::User(user)) => self.by_user.get(&user),
-            (None, Origin::Network) => None,
+            (None, RequestOrigin::User(user)) => self.by_user.get(&user),
+            (None, RequestOrigin::Network) => None,
         };
         found.cloned().ok_or_else(|| origin.unknown_caller())
     }
@@ -110,17 +110,17 @@ impl Caller {
     }
 
     /// Returns the agent that is meant, if this caller may name it.
-    pub(crate) fn agent(&self, named: Option<&str>) -> Result<v1::Agent, Problem> {
-        let agent_id = allowed(named, &self.0.agents).ok_or_else(|| self.not_yours("agent", named))?;
+    pub(crate) fn agent(&self, named: Option<&str>) -> Result<v1::Agent, ApiError> {
+        let agent_id = allowed(named, &self.0.agents).ok_or_else(|| self.forbidden("agent", named))?;
         Ok(v1::Agent { agent_id, ..Default::default() })
     }
 
     /// Returns the person who is meant, if this caller may name them.
-    pub(crate) fn initiator(&self, named: Option<&str>) -> Result<v1::Principal, Problem> {
-        if let Some(fault) = named.and_then(fault_of_subject) {
-            return Err(Problem::invalid("subject", fault));
+    pub(crate) fn initiator(&self, named: Option<&str>) -> Result<v1::Principal, ApiError> {
+        if let Some(fault) = named.and_then(subject_error) {
+            return Err(ApiError::invalid("subject", fault));
         }
-        let subject = allowed(named, &self.0.subjects).ok_or_else(|| self.not_yours("subject", named))?;
+        let subject = allowed(named, &self.0.subjects).ok_or_else(|| self.forbidden("subject", named))?;
         Ok(v1::Principal { kind: v1::PrincipalKind::Human.into(), issuer: self.0.issuer.clone(), subject, ..Default::default() })
     }
 
@@ -133,7 +133,7 @@ impl Caller {
     }
 
     /// Returns whom everything is for that does not say so.
-    pub(crate) fn own_person(&self) -> Option<&str> {
+    pub(crate) fn default_subject(&self) -> Option<&str> {
         self.0.subjects.first().map(String::as_str).filter(|it| *it != ANY)
     }
 
@@ -145,10 +145,10 @@ impl Caller {
         &self.0.agents
     }
 
-    fn not_yours(&self, field: &'static str, named: Option<&str>) -> Problem {
+    fn forbidden(&self, field: &'static str, named: Option<&str>) -> ApiError {
         match named {
-            Some(named) => Problem::not_yours(field, format!("caller {:?} may not name the {field} {named:?}", self.0.name)),
-            None => Problem::invalid(field, format!("it is missing, and the configuration of caller {:?} has no default", self.0.name)),
+            Some(named) => ApiError::forbidden(field, format!("caller {:?} may not name the {field} {named:?}", self.0.name)),
+            None => ApiError::invalid(field, format!("it is missing, and the configuration of caller {:?} has no default", self.0.name)),
         }
     }
 }
@@ -187,17 +187,17 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("token");
         fs::write(&file, "0123456789abcdef0123\n").unwrap();
-        let callers = || Callers::new(&[configured(Some(&file), &["a"])]);
+        let callers = || CallerRegistry::new(&[configured(Some(&file), &["a"])]);
         assert!(callers().unwrap_err().to_string().contains("billing"), "other users can read it");
         fs::set_permissions(&file, fs::Permissions::from_mode(0o600)).unwrap();
         let callers = callers().unwrap();
-        assert!(callers.find(Some("Bearer 0123456789abcdef0123"), Origin::Network).is_ok());
-        assert!(callers.find(None, Origin::User(0)).is_ok());
+        assert!(callers.find(Some("Bearer 0123456789abcdef0123"), RequestOrigin::Network).is_ok());
+        assert!(callers.find(None, RequestOrigin::User(0)).is_ok());
         for (header, origin) in [
-            (Some("Bearer 0123456789abcdef012"), Origin::User(0)),
-            (Some(""), Origin::Network),
-            (None, Origin::Network),
-            (None, Origin::User(7)),
+            (Some("Bearer 0123456789abcdef012"), RequestOrigin::User(0)),
+            (Some(""), RequestOrigin::Network),
+            (None, RequestOrigin::Network),
+            (None, RequestOrigin::User(7)),
         ] {
             assert!(callers.find(header, origin).is_err(), "{header:?} {origin:?}");
         }

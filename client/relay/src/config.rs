@@ -53,7 +53,7 @@ pub struct Config {
     pub data_dir: PathBuf,
     /// The listeners.
     #[serde(default)]
-    pub listen: Listen,
+    pub listen: ListenConfig,
     /// The tenants.
     #[serde(rename = "tenant")]
     pub tenants: Vec<TenantConfig>,
@@ -71,7 +71,7 @@ pub struct Config {
 /// Listeners.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub struct Listen {
+pub struct ListenConfig {
     /// HTTP: on loopback, unless `hosts` and `tls` are given.
     pub http: SocketAddr,
     /// A Unix socket, whose callers are known by their users.
@@ -82,7 +82,7 @@ pub struct Listen {
     pub tls: Option<TlsConfig>,
 }
 
-impl Default for Listen {
+impl Default for ListenConfig {
     fn default() -> Self {
         Self { http: HTTP, socket: None, hosts: Vec::new(), tls: None }
     }
@@ -137,13 +137,13 @@ pub struct TenantConfig {
     #[serde(default)]
     pub sign_in: String,
     /// The relay that verifies sign-ins, if this one may not.
-    pub identity_team: Option<ElsewhereConfig>,
+    pub identity_team: Option<IdentityTeamConfig>,
 }
 
 /// How to reach the identity team's relay.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct ElsewhereConfig {
+pub struct IdentityTeamConfig {
     /// Its address.
     pub relay: String,
     /// File of mode 600 with the token that this relay has there.
@@ -205,7 +205,7 @@ pub struct ServerConfig {
 
 impl ServerConfig {
     /// Returns the first validation error.
-    pub(crate) fn fault(&self) -> Option<String> {
+    pub(crate) fn validation_error(&self) -> Option<String> {
         let is_name = !self.name.is_empty() && self.name.bytes().all(|it| it.is_ascii_alphanumeric() || b"._-".contains(&it));
         if is_name { None } else { Some("`name` may have only letters, digits, `.`, `_` and `-`".to_owned()) }
     }
@@ -260,14 +260,14 @@ impl Config {
         let text = fs::read_to_string(path).map_err(|source| ConfigError::Unreadable { path: path.to_owned(), source })?;
         let mut config: Self =
             toml::from_str(&text).map_err(|source| ConfigError::Form { path: path.to_owned(), source: Box::new(source) })?;
-        config.beside(path.parent().unwrap_or(Path::new("")));
-        match config.fault() {
+        config.resolve_paths(path.parent().unwrap_or(Path::new("")));
+        match config.validation_error() {
             Some(what) => Err(ConfigError::Wrong { path: path.to_owned(), what }),
             None => Ok(config),
         }
     }
 
-    fn beside(&mut self, directory: &Path) {
+    fn resolve_paths(&mut self, directory: &Path) {
         let of_tenants = self.tenants.iter_mut().flat_map(|it| {
             let team = it.identity_team.as_mut().map(|it| &mut it.token_file);
             [Some(&mut it.profile), team].into_iter().flatten()
@@ -288,7 +288,7 @@ impl Config {
     }
 
     /// Returns the first validation error.
-    fn fault(&self) -> Option<String> {
+    fn validation_error(&self) -> Option<String> {
         let is_beyond = !self.listen.http.ip().is_loopback();
         if is_beyond && (self.listen.tls.is_none() || self.listen.hosts.is_empty()) {
             return Some(format!("{} is not a loopback address, so [listen] needs `hosts` and `tls`", self.listen.http));
@@ -301,7 +301,7 @@ impl Config {
         if let Some(tenant) = self.tenants.iter().find(|it| !(1..=63).contains(&it.lanes)) {
             return Some(format!("tenant {:?}: `lanes` must be 1 to 63", tenant.id));
         }
-        if let Some(fault) = self.fault_of_servers(&tenants) {
+        if let Some(fault) = self.server_error(&tenants) {
             return Some(fault);
         }
         self.callers.iter().find_map(|caller| {
@@ -314,13 +314,13 @@ impl Config {
             } else if caller.agents.is_empty() || caller.subjects.is_empty() {
                 "add `agents` and `subjects`, which it may name".to_owned()
             } else {
-                caller.subjects.iter().find_map(|it| fault_of_subject(it))?
+                caller.subjects.iter().find_map(|it| subject_error(it))?
             };
             Some(format!("caller {:?}: {fault}", caller.name))
         })
     }
 
-    fn fault_of_servers(&self, tenants: &BTreeSet<&str>) -> Option<String> {
+    fn server_error(&self, tenants: &BTreeSet<&str>) -> Option<String> {
         let mut names = BTreeSet::new();
         self.mcp_servers.iter().find_map(|it| {
             let fault = if !tenants.contains(it.tenant.as_str()) {
@@ -328,7 +328,7 @@ impl Config {
             } else if !names.insert((&it.tenant, &it.name)) {
                 "two servers have this name".to_owned()
             } else {
-                it.fault()?
+                it.validation_error()?
             };
             Some(format!("mcp {:?}: {fault}", it.name))
         })
@@ -336,7 +336,7 @@ impl Config {
 }
 
 /// Returns why a string is not a valid subject: an identity provider that is notified of a containment must recognize it.
-pub(crate) fn fault_of_subject(subject: &str) -> Option<String> {
+pub(crate) fn subject_error(subject: &str) -> Option<String> {
     subject.contains('@').then(|| {
         format!("{subject:?} looks like an e-mail address: use the person's id at the identity provider, the claim `sub` of their tokens")
     })

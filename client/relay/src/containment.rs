@@ -22,7 +22,7 @@ use tokio::{
     time::{Instant, sleep, timeout, timeout_at},
 };
 
-use crate::progress::Progress;
+use crate::progress::DeliveryProgress;
 
 const RECONNECT_AFTER: Duration = Duration::from_secs(1);
 const RETRY_AFTER: Duration = Duration::from_secs(5);
@@ -36,14 +36,14 @@ const SESSIONS_MAX: usize = 1_000;
 
 /// The relay's cache of one tenant's containments.
 #[derive(Debug, Default)]
-pub(crate) struct Containments {
-    state: Mutex<State>,
+pub(crate) struct ContainmentCache {
+    state: Mutex<CacheState>,
     /// A session needs a status.
     wanted: Notify,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct CacheState {
     /// The targets of each containment in force.
     in_force: HashMap<u64, Vec<v1::Target>>,
     /// The relay has read the containments to the end of the log at least once.
@@ -63,7 +63,7 @@ struct RecentSession {
     status: Option<v1::ContainmentStatus>,
 }
 
-impl Containments {
+impl ContainmentCache {
     /// Returns whether the containments have been read to the end of the log.
     pub(crate) fn is_known(&self) -> bool {
         self.state().is_known
@@ -95,7 +95,7 @@ impl Containments {
     }
 
     /// Follows the changes of containment, and never returns.
-    pub(crate) async fn follow(&self, tenant: &str, client: &Client, progress: &Progress) {
+    pub(crate) async fn follow(&self, tenant: &str, client: &Client, progress: &DeliveryProgress) {
         let mut next = 0;
         loop {
             let mut changes = match watch(tenant, next, client).await {
@@ -114,7 +114,7 @@ impl Containments {
                     sleep(RECONNECT_AFTER).await;
                     break;
                 };
-                if has_heard_lost_entries(next, answer.next_index, client).await {
+                if has_seen_lost_entries(next, answer.next_index, client).await {
                     // A release may be among them, and its containment in force again.
                     self.state().is_known = false;
                     next = 0;
@@ -135,7 +135,7 @@ impl Containments {
     }
 
     /// Keeps the statuses of the recent sessions current, and never returns. `queue` is the position of the newest queued event.
-    pub(crate) async fn refresh(&self, tenant: &str, client: &Client, progress: &Progress, queue: watch::Receiver<u64>) {
+    pub(crate) async fn refresh(&self, tenant: &str, client: &Client, progress: &DeliveryProgress, queue: watch::Receiver<u64>) {
         let mut all_due = Instant::now();
         loop {
             let is_due = timeout_at(all_due, self.wanted.notified()).await.is_err() || all_due <= Instant::now();
@@ -145,7 +145,7 @@ impl Containments {
             let (generation, sessions) = self.state().begin_request(|session| is_due || session.status.is_none());
             let newest = *queue.borrow();
             // The node must have applied every event that the relay has taken so far.
-            if !sessions.is_empty() && progress.reached(newest).await {
+            if !sessions.is_empty() && progress.wait_for_position(newest).await {
                 let subject = |id: &String| v1::Target { kind: TargetKind::Session.into(), tenant_id: tenant.to_owned(), id: id.clone() };
                 match client.containment_statuses(tenant, &sessions.iter().map(subject).collect::<Vec<_>>(), progress.log_size()).await {
                     Ok(Some(statuses)) => self.state().store(generation, sessions.into_iter().zip(statuses)),
@@ -158,12 +158,12 @@ impl Containments {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, CacheState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl State {
+impl CacheState {
     fn rules_out(&self, event: &v1::Event) -> bool {
         let agent = event.attribution.as_ref().and_then(|by| by.agent.as_ref()).map_or("", |agent| agent.agent_id.as_str());
         let named = event_targets(event, agent);
@@ -259,7 +259,7 @@ impl State {
 }
 
 /// Returns whether a watcher that moves on to a successor log had read past the end of its predecessor.
-async fn has_heard_lost_entries(before: u64, now: u64, client: &Client) -> bool {
+async fn has_seen_lost_entries(before: u64, now: u64, client: &Client) -> bool {
     logs::log_of(before) != logs::log_of(now)
         && client.learn_logs().await.is_ok_and(|known| known.is_beyond_end(before.saturating_sub(1)) && logs::within(before) > 0)
 }

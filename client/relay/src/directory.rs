@@ -11,7 +11,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use proofline_client::{Client, Collector, Epoch, JournalBacklog, LANES, LaneName, LaneSigner, Profile, RetryPolicy, read_key};
 use serde::Deserialize;
 
-use crate::{config::TenantConfig, records::Records};
+use crate::{config::TenantConfig, records::RelayStore};
 
 const MIB: u64 = 1 << 20;
 const OWNER_ONLY: u32 = 0o700;
@@ -59,12 +59,12 @@ impl TenantDirectory {
     }
 
     /// Opens the queue, whose events the collector of lane 0 signs.
-    pub(crate) fn open_records(&self, collector: &Collector) -> Result<Arc<Records>> {
-        Ok(Arc::new(Records::open(&self.path.join("records.redb"), self.queue_bytes_max, collector.read_to().position)?))
+    pub(crate) fn open_store(&self, collector: &Collector) -> Result<Arc<RelayStore>> {
+        Ok(Arc::new(RelayStore::open(&self.path.join("records.redb"), self.queue_bytes_max, collector.read_to().position)?))
     }
 
     /// Reads the journals of the authorization lanes that were ever opened.
-    pub(crate) fn question_lanes(&self) -> Result<Vec<(LaneName, JournalBacklog)>> {
+    pub(crate) fn authorization_lanes(&self) -> Result<Vec<(LaneName, JournalBacklog)>> {
         let mut used = Vec::new();
         for lane in (1..LANES).filter(|lane| self.journal(*lane).is_dir()) {
             let collector = self.open_lane(lane)?;

@@ -5,17 +5,17 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use proofline_client::{ExceededLimit, exceeded_limit};
 use proofline_ledger::misformed;
 use proofline_proto::v1::{self, event::Body};
-use proofline_tools::{Call, Pseudonyms, Reading, ToolMap};
+use proofline_tools::{Call, CallClassifier, Pseudonyms, ToolMap};
 use prost::Message as _;
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
 use crate::{
-    answer::{Problem, Word},
+    answer::{ApiError, ErrorCode},
     caller::Caller,
     config::TenantConfig,
-    content::{Content, commit},
-    request::{Happened, Question},
+    content::{PayloadUpload, commit},
+    request::{AuthorizationRequest, EventReport},
 };
 
 /// The `Correlation::protocol` of events that came through the relay.
@@ -23,16 +23,16 @@ pub(crate) const PROTOCOL: &str = "proofline-relay";
 
 /// An encoded event in the queue, with its payloads.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct Prepared {
+pub(crate) struct QueuedEvent {
     #[prost(bytes = "bytes", tag = "1")]
     pub(crate) event: bytes::Bytes,
     #[prost(message, repeated, tag = "2")]
-    pub(crate) contents: Vec<Content>,
+    pub(crate) contents: Vec<PayloadUpload>,
     #[prost(string, tag = "3")]
     pub(crate) session: String,
 }
 
-impl Prepared {
+impl QueuedEvent {
     /// An event without payloads.
     pub(crate) fn new(event: &v1::Event) -> Self {
         let session = event.session.as_ref().map_or_else(String::new, |it| it.session_id.clone());
@@ -41,23 +41,23 @@ impl Prepared {
 }
 
 /// The intent event of an authorization request, and the canonical text of its arguments.
-pub(crate) struct Asked {
+pub(crate) struct PreparedIntent {
     pub(crate) event: v1::Event,
     pub(crate) arguments: Option<String>,
 }
 
 /// Builds the intent of an authorization request. `id` identifies it in the journal of the lane that proposes it.
-pub(crate) fn question(
-    request: &Question,
+pub(crate) fn prepare_intent(
+    request: &AuthorizationRequest,
     id: &str,
     caller: &Caller,
     credential: Option<v1::Credential>,
     tenant: &TenantConfig,
     tools: &ToolMap,
-) -> Result<Asked, Problem> {
+) -> Result<PreparedIntent, ApiError> {
     let initiator = caller.initiator(request.subject.as_deref())?;
     let call = Call { server: &request.server, tool: &request.tool, arguments: &request.arguments };
-    let mut meaning = Reading::new(tools, &initiator.issuer, &Pseudonyms::AsGiven).intend(&call);
+    let mut meaning = CallClassifier::new(tools, &initiator.issuer, &Pseudonyms::AsGiven).intend(&call);
     if let Some(tool) = &mut meaning.intent.tool {
         tool.call_id.clone_from(&request.call_id);
     }
@@ -76,7 +76,7 @@ pub(crate) fn question(
         ..Default::default()
     };
     check(&event)?;
-    Ok(Asked { event, arguments: meaning.arguments })
+    Ok(PreparedIntent { event, arguments: meaning.arguments })
 }
 
 /// Returns the correlation of an event: the protocol and the caller's request id.
@@ -99,15 +99,20 @@ pub(crate) fn fingerprint(event: &v1::Event) -> [u8; 32] {
 }
 
 /// Builds the event of a caller's report.
-pub(crate) fn happened(report: &Happened, id: &str, caller: &Caller, tenant: &TenantConfig) -> Result<(v1::Event, Prepared), Problem> {
+pub(crate) fn prepare_event(
+    report: &EventReport,
+    id: &str,
+    caller: &Caller,
+    tenant: &TenantConfig,
+) -> Result<(v1::Event, QueuedEvent), ApiError> {
     let given: v1::Event = proofline_forms::from_json("Event", &Value::Object(report.body.clone()))
-        .map_err(|error| Problem::invalid(report.body.keys().next().map_or("events", String::as_str), error.to_string()))?;
+        .map_err(|error| ApiError::invalid(report.body.keys().next().map_or("events", String::as_str), error.to_string()))?;
     let is_body_alone = v1::Event { body: None, ..given.clone() } == v1::Event::default();
     let Some(body) = given.body.filter(|_| is_body_alone) else {
-        return Err(Problem::invalid("events", "give exactly one body, such as `model_call`, and no other field of the ledger's events"));
+        return Err(ApiError::invalid("events", "give exactly one body, such as `model_call`, and no other field of the ledger's events"));
     };
     if matches!(body, Body::StepUpCleared(_)) {
-        return Err(Problem::invalid("step_up_cleared", "use /v1/sign-in to report that somebody signed in again"));
+        return Err(ApiError::invalid("step_up_cleared", "use /v1/sign-in to report that somebody signed in again"));
     }
     let (payloads, contents) = commit(&report.payloads)?;
     let event = v1::Event {
@@ -131,7 +136,7 @@ pub(crate) fn happened(report: &Happened, id: &str, caller: &Caller, tenant: &Te
     } else {
         check(&event)?;
     }
-    let prepared = Prepared { contents, ..Prepared::new(&event) };
+    let prepared = QueuedEvent { contents, ..QueuedEvent::new(&event) };
     Ok((event, prepared))
 }
 
@@ -139,11 +144,11 @@ fn session(id: &str, parent: &str) -> v1::SessionRef {
     v1::SessionRef { session_id: id.to_owned(), parent_session_id: parent.to_owned(), ..Default::default() }
 }
 
-fn observed(given: Option<&str>) -> Result<u64, Problem> {
+fn observed(given: Option<&str>) -> Result<u64, ApiError> {
     let Some(given) = given else { return Ok(now_ns()) };
     let time: Option<jiff::Timestamp> = given.parse().ok();
     let time = time.and_then(|time| u64::try_from(time.as_nanosecond()).ok());
-    time.ok_or_else(|| Problem::invalid("observed", "a time such as 2026-03-02T12:00:00Z"))
+    time.ok_or_else(|| ApiError::invalid("observed", "a time such as 2026-03-02T12:00:00Z"))
 }
 
 pub(crate) fn now_ns() -> u64 {
@@ -156,22 +161,22 @@ pub(crate) fn now_s() -> u64 {
 }
 
 /// Refuses an event that the ledger would reject for its form or its size.
-pub(crate) fn check(event: &v1::Event) -> Result<(), Problem> {
+pub(crate) fn check(event: &v1::Event) -> Result<(), ApiError> {
     check_form(event)?;
     match exceeded_limit(event) {
         None => Ok(()),
-        Some(ref limit @ ExceededLimit::Values { ref field, .. }) => Err(Problem::too_large(field, limit.to_string())),
-        Some(limit) => Err(Problem::new(Word::TooLarge, format!("{limit}: send long content as a payload"))),
+        Some(ref limit @ ExceededLimit::Values { ref field, .. }) => Err(ApiError::too_large(field, limit.to_string())),
+        Some(limit) => Err(ApiError::new(ErrorCode::TooLarge, format!("{limit}: send long content as a payload"))),
     }
 }
 
-fn check_form(event: &v1::Event) -> Result<(), Problem> {
+fn check_form(event: &v1::Event) -> Result<(), ApiError> {
     let named = v1::Event { event_id: vec![0; 16], ..event.clone() };
     match misformed(&named) {
         None => Ok(()),
         Some(part) => {
             let (field, should) = part.split_once(": ").unwrap_or((part, "malformed"));
-            Err(Problem::invalid(field, should))
+            Err(ApiError::invalid(field, should))
         }
     }
 }

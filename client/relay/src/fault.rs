@@ -4,10 +4,10 @@ use std::io::ErrorKind;
 
 use proofline_client::{AppendError, CallError, JournalError, LaneError, Reason};
 
-use crate::answer::{Problem, Word};
+use crate::answer::{ApiError, ErrorCode};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Cause {
+pub(crate) enum FaultCause {
     DiskFull,
     DiskError,
     /// `journal_max_mib` is reached.
@@ -20,7 +20,7 @@ pub(crate) enum Cause {
     LedgerRefuses,
 }
 
-impl Cause {
+impl FaultCause {
     pub(crate) const ALL: [Self; 7] = [
         Self::DiskFull,
         Self::DiskError,
@@ -55,19 +55,22 @@ impl Cause {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub(crate) struct Fault {
-    pub(crate) cause: Cause,
+    pub(crate) cause: FaultCause,
     pub(crate) message: String,
 }
 
 impl Fault {
-    pub(crate) fn new(cause: Cause, message: impl Into<String>) -> Self {
+    pub(crate) fn new(cause: FaultCause, message: impl Into<String>) -> Self {
         Self { cause, message: message.into() }
     }
 
     /// A failed read or write of the relay's own files.
-    pub(crate) fn of_disk(error: &dyn std::fmt::Display, kind: Option<ErrorKind>) -> Self {
-        let cause =
-            if matches!(kind, Some(ErrorKind::StorageFull | ErrorKind::QuotaExceeded)) { Cause::DiskFull } else { Cause::DiskError };
+    pub(crate) fn from_disk_error(error: &dyn std::fmt::Display, kind: Option<ErrorKind>) -> Self {
+        let cause = if matches!(kind, Some(ErrorKind::StorageFull | ErrorKind::QuotaExceeded)) {
+            FaultCause::DiskFull
+        } else {
+            FaultCause::DiskError
+        };
         Self::new(cause, format!("the relay cannot use its disk: {error}"))
     }
 
@@ -78,20 +81,20 @@ impl Fault {
              If the other relay still runs, give this one a registration of its own (`proofline join collector`) and an empty `data_dir`. \
              Otherwise run `proofline-relay recover`, which keeps exactly the events that the log lacks"
         );
-        Self::new(Cause::StaleDirectory, message)
+        Self::new(FaultCause::StaleDirectory, message)
     }
 }
 
 impl From<CallError> for Fault {
     fn from(error: CallError) -> Self {
         match error.refusal() {
-            Some(refusal) if refusal.reason == Reason::QuotaExceeded => Self::new(Cause::QuotaExceeded, refusal.to_string()),
+            Some(refusal) if refusal.reason == Reason::QuotaExceeded => Self::new(FaultCause::QuotaExceeded, refusal.to_string()),
             Some(refusal) if refusal.reason == Reason::BeyondQuota => {
                 let remedy = "raise the quota, or stop the relay and run `proofline-relay recover`, after which it sends smaller batches";
-                Self::new(Cause::QuotaExceeded, format!("{refusal}: {remedy}"))
+                Self::new(FaultCause::QuotaExceeded, format!("{refusal}: {remedy}"))
             }
-            _ if error.is_retryable() => Self::new(Cause::LedgerUnreachable, format!("the ledger does not answer: {error}")),
-            _ => Self::new(Cause::LedgerRefuses, format!("the ledger refuses the relay's events: {error}")),
+            _ if error.is_retryable() => Self::new(FaultCause::LedgerUnreachable, format!("the ledger does not answer: {error}")),
+            _ => Self::new(FaultCause::LedgerRefuses, format!("the ledger refuses the relay's events: {error}")),
         }
     }
 }
@@ -99,7 +102,7 @@ impl From<CallError> for Fault {
 impl From<JournalError> for Fault {
     fn from(error: JournalError) -> Self {
         let kind = if let JournalError::File { source, .. } = &error { Some(source.kind()) } else { None };
-        Self::of_disk(&error, kind)
+        Self::from_disk_error(&error, kind)
     }
 }
 
@@ -108,17 +111,17 @@ impl From<AppendError> for Fault {
         match error {
             AppendError::Call(error) | AppendError::Lane(LaneError::Call(error)) => error.into(),
             AppendError::Journal(error) => error.into(),
-            other => Self::new(Cause::LedgerRefuses, other.to_string()),
+            other => Self::new(FaultCause::LedgerRefuses, other.to_string()),
         }
     }
 }
 
-impl From<Fault> for Problem {
+impl From<Fault> for ApiError {
     fn from(fault: Fault) -> Self {
         let word = match fault.cause {
-            Cause::DiskFull | Cause::DiskError | Cause::QueueFull => Word::JournalFull,
-            Cause::StaleDirectory => Word::StaleDirectory,
-            Cause::LedgerUnreachable | Cause::QuotaExceeded | Cause::LedgerRefuses => Word::LedgerAway,
+            FaultCause::DiskFull | FaultCause::DiskError | FaultCause::QueueFull => ErrorCode::JournalFull,
+            FaultCause::StaleDirectory => ErrorCode::StaleDirectory,
+            FaultCause::LedgerUnreachable | FaultCause::QuotaExceeded | FaultCause::LedgerRefuses => ErrorCode::LedgerAway,
         };
         Self::new(word, fault.message)
     }

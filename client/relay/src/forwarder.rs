@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use proofline_client::{AppendError, Appended, Client, Collector, Epoch, Link, exceeded_limit, truncate_event};
+use proofline_client::{AppendError, AppendReport, Client, Collector, Epoch, Link, exceeded_limit, truncate_event};
 use proofline_ledger::limits::{EVENTS_PER_HOUR_DEFAULT, PAYLOAD_BYTES_PER_HOUR_DEFAULT, SESSIONS_PER_HOUR_DEFAULT};
 use proofline_proto::v1;
 use prost::Message as _;
@@ -17,10 +17,10 @@ use tokio::sync::watch;
 
 use crate::{
     content,
-    event::Prepared,
-    fault::{Cause, Fault},
-    progress::Progress,
-    records::{BatchLimit, Records, Write},
+    event::QueuedEvent,
+    fault::{Fault, FaultCause},
+    progress::DeliveryProgress,
+    records::{BatchLimit, RelayStore, WriteOp},
     staleness::StalenessCheck,
 };
 
@@ -30,11 +30,11 @@ pub(crate) const BATCH_MAX: BatchLimit = BatchLimit { events: 1_000, event_bytes
 const QUOTA_PARTS: u64 = 10;
 /// Below this much free space the journal is compacted before each batch.
 const LOW_DISK_BYTES: u64 = 32 << 20;
-const RETRY_MIN: Duration = Duration::from_secs(1);
+const BACKOFF_MIN: Duration = Duration::from_secs(1);
 /// The longest backoff after a refusal. Each retry may open the lane, which is an entry in the log.
-const RETRY_MAX: Duration = Duration::from_secs(30);
+const BACKOFF_MAX: Duration = Duration::from_secs(30);
 /// How often an idle relay looks whether another one has taken over.
-const POLL_EVERY: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// Conflicts in a row after which the other process wins, even if the lane's head does not show its batches.
 const CONFLICTS_MAX: u32 = 3;
 
@@ -42,8 +42,8 @@ pub(crate) struct Forwarder {
     collector: Collector,
     collector_id: String,
     client: Client,
-    records: Arc<Records>,
-    progress: Arc<Progress>,
+    records: Arc<RelayStore>,
+    progress: Arc<DeliveryProgress>,
     settled: watch::Sender<u64>,
     /// Becomes true once the directory is known to be current. Until then no other lane is opened.
     is_admitted: watch::Sender<bool>,
@@ -53,32 +53,32 @@ pub(crate) struct Forwarder {
     /// This process has signed a batch, so copies of the directory are stale.
     has_claimed: bool,
     /// The newest batch, until its payloads are uploaded.
-    in_flight: Vec<(u64, Prepared)>,
+    in_flight: Vec<(u64, QueuedEvent)>,
     limit: BatchLimit,
     /// The queue position of the last event that was counted as truncated.
     counted: u64,
 }
 
-enum Failure {
+enum DeliveryFailure {
     /// Another process has used one of the relay's lanes.
     Conflict,
     Fault(Fault),
 }
 
-impl<E: Into<Fault>> From<E> for Failure {
+impl<E: Into<Fault>> From<E> for DeliveryFailure {
     fn from(error: E) -> Self {
         Self::Fault(error.into())
     }
 }
 
-impl Failure {
-    fn of(error: AppendError) -> Self {
+impl DeliveryFailure {
+    fn from_append_error(error: AppendError) -> Self {
         if matches!(error, AppendError::TakenOver { .. }) { Self::Conflict } else { error.into() }
     }
 }
 
 impl Forwarder {
-    pub(crate) fn new(collector: Collector, client: Client, records: Arc<Records>, staleness: StalenessCheck) -> Result<Self, Fault> {
+    pub(crate) fn new(collector: Collector, client: Client, records: Arc<RelayStore>, staleness: StalenessCheck) -> Result<Self, Fault> {
         let (settled, seen) = watch::channel(0);
         Ok(Self {
             collector_id: staleness.collector_id().to_owned(),
@@ -87,7 +87,7 @@ impl Forwarder {
             collector: collector.exclusive(),
             client,
             records,
-            progress: Arc::new(Progress::new(seen)),
+            progress: Arc::new(DeliveryProgress::new(seen)),
             settled,
             is_admitted: watch::Sender::new(false),
             staleness,
@@ -97,7 +97,7 @@ impl Forwarder {
         })
     }
 
-    pub(crate) fn progress(&self) -> Arc<Progress> {
+    pub(crate) fn progress(&self) -> Arc<DeliveryProgress> {
         Arc::clone(&self.progress)
     }
 
@@ -107,15 +107,15 @@ impl Forwarder {
 
     /// Delivers until the directory turns out to be stale, and returns that fault.
     pub(crate) async fn run(mut self) -> Fault {
-        let (mut pause, mut conflicts) = (RETRY_MIN, 0);
+        let (mut pause, mut conflicts) = (BACKOFF_MIN, 0);
         loop {
             let fault = match self.step(conflicts).await {
                 Ok(()) => {
-                    (pause, conflicts) = (RETRY_MIN, 0);
+                    (pause, conflicts) = (BACKOFF_MIN, 0);
                     continue;
                 }
-                Err(Failure::Fault(fault)) => fault,
-                Err(Failure::Conflict) => {
+                Err(DeliveryFailure::Fault(fault)) => fault,
+                Err(DeliveryFailure::Conflict) => {
                     conflicts += 1;
                     self.progress.counters.lane_conflicts.fetch_add(1, Ordering::Relaxed);
                     if conflicts < CONFLICTS_MAX && self.collector.is_behind_its_lane().await != Ok(true) {
@@ -129,19 +129,23 @@ impl Forwarder {
             };
             self.progress.set_fault(Some(fault.clone()));
             match fault.cause {
-                Cause::StaleDirectory => return fault,
-                Cause::LedgerUnreachable => self.progress.note_unreachable(),
-                Cause::QuotaExceeded | Cause::LedgerRefuses => self.progress.note_reachable(),
-                Cause::DiskFull | Cause::DiskError | Cause::QueueFull => {}
+                FaultCause::StaleDirectory => return fault,
+                FaultCause::LedgerUnreachable => self.progress.note_unreachable(),
+                FaultCause::QuotaExceeded | FaultCause::LedgerRefuses => self.progress.note_reachable(),
+                FaultCause::DiskFull | FaultCause::DiskError | FaultCause::QueueFull => {}
             }
             tracing::warn!(collector = self.collector_id, cause = fault.cause.name(), "events wait: {fault}");
             tokio::time::sleep(pause).await;
-            pause = if matches!(fault.cause, Cause::QuotaExceeded | Cause::LedgerRefuses) { RETRY_MAX.min(pause * 2) } else { RETRY_MIN };
+            pause = if matches!(fault.cause, FaultCause::QuotaExceeded | FaultCause::LedgerRefuses) {
+                BACKOFF_MAX.min(pause * 2)
+            } else {
+                BACKOFF_MIN
+            };
         }
     }
 
     /// Finishes whatever the last step left, then sends one batch or waits for events.
-    async fn step(&mut self, conflicts: u32) -> Result<(), Failure> {
+    async fn step(&mut self, conflicts: u32) -> Result<(), DeliveryFailure> {
         let free = match self.records.free_bytes() {
             Ok(free) => free.unwrap_or(u64::MAX),
             // `check_disk` reports the error and stops intake. What is queued is still delivered, as on a nearly full disk.
@@ -160,10 +164,10 @@ impl Forwarder {
         if conflicts > 0 || !*self.is_admitted.borrow() {
             self.open_lane().await?;
         }
-        let flushed = self.collector.flush().await.map_err(Failure::of)?;
+        let flushed = self.collector.flush().await.map_err(DeliveryFailure::from_append_error)?;
         self.finish(&flushed).await?;
         if !self.has_claimed {
-            self.collector.claim_lane().await.map_err(Failure::of)?;
+            self.collector.claim_lane().await.map_err(DeliveryFailure::from_append_error)?;
             self.has_claimed = true;
             self.progress.set_fault(None);
             return Ok(());
@@ -179,13 +183,13 @@ impl Forwarder {
             let progress = self.progress();
             return tokio::select! {
                 _ = newest.changed() => Ok(()),
-                () = progress.lane_conflict.notified() => Err(Failure::Conflict),
-                () = tokio::time::sleep(if has_failed { Duration::ZERO } else { POLL_EVERY }) => self.poll().await,
+                () = progress.lane_conflict.notified() => Err(DeliveryFailure::Conflict),
+                () = tokio::time::sleep(if has_failed { Duration::ZERO } else { POLL_INTERVAL }) => self.poll().await,
             };
         };
         for (position, event) in &mut batch {
             // A batch that could not be signed is read again, and must not be counted again.
-            if self.fit(event) && *position > self.counted {
+            if self.truncate_to_limits(event) && *position > self.counted {
                 self.counted = *position;
                 self.progress.counters.cut.fetch_add(1, Ordering::Relaxed);
                 tracing::warn!(session = event.session, "an event exceeds a limit of the ledger, and is recorded truncated");
@@ -193,14 +197,14 @@ impl Forwarder {
         }
         let events = batch.iter().map(|(_, event)| event.event.clone()).collect();
         self.in_flight = batch;
-        let appended = self.collector.append_read(events, position).await.map_err(Failure::of)?;
+        let appended = self.collector.append_read(events, position).await.map_err(DeliveryFailure::from_append_error)?;
         self.progress.note_reachable();
         self.progress.set_fault(None);
         self.finish(&appended).await
     }
 
     /// Opens the lane, unless the directory is stale, and settles what was signed before.
-    async fn open_lane(&mut self) -> Result<(), Failure> {
+    async fn open_lane(&mut self) -> Result<(), DeliveryFailure> {
         if !*self.is_admitted.borrow() {
             self.staleness.run(&self.client).await?;
         }
@@ -210,11 +214,11 @@ impl Forwarder {
         if recovered.is_ok() || self.collector.epoch() != self.first_epoch {
             self.is_admitted.send_replace(true);
         }
-        self.finish(&recovered.map_err(Failure::of)?).await
+        self.finish(&recovered.map_err(DeliveryFailure::from_append_error)?).await
     }
 
     /// Completes the newest batch, which the ledger has: uploads its payloads, and takes it out of the queue.
-    async fn finish(&mut self, appended: &Appended) -> Result<(), Failure> {
+    async fn finish(&mut self, appended: &AppendReport) -> Result<(), DeliveryFailure> {
         let read = self.collector.read_to();
         // A batch that was never signed is read again.
         self.in_flight.retain(|(position, _)| *position <= read.position);
@@ -230,7 +234,7 @@ impl Forwarder {
         }
         self.in_flight.clear();
         if read.position > *self.settled.borrow() {
-            self.records.write_soon(vec![Write::Settled(read.position)]).await;
+            self.records.write_best_effort(vec![WriteOp::Settled(read.position)]).await;
             self.progress.note_settled(read.position);
             self.settled.send_replace(read.position);
         }
@@ -238,7 +242,7 @@ impl Forwarder {
     }
 
     /// Truncates an event that exceeds the ledger's limits or the collector's whole quota. Returns whether it did.
-    fn fit(&self, queued: &mut Prepared) -> bool {
+    fn truncate_to_limits(&self, queued: &mut QueuedEvent) -> bool {
         // What cannot be decoded is left to the ledger, which records a rejection.
         let Ok(mut event) = v1::Event::decode(queued.event.clone()) else { return false };
         let payload_bytes = event.payloads.iter().map(|payload| payload.size_bytes).sum::<u64>();
@@ -255,7 +259,7 @@ impl Forwarder {
     }
 
     /// Sizes batches so that the ledger can take them under the collector's quotas.
-    async fn read_quotas(&mut self) -> Result<(), Failure> {
+    async fn read_quotas(&mut self) -> Result<(), DeliveryFailure> {
         let call = |link: Link| {
             let request = v1::GetCollectorHeadRequest { collector_id: self.collector_id.clone(), lane: 0 };
             async move { link.ingest_api().get_collector_head(request).await }
@@ -277,7 +281,7 @@ impl Forwarder {
 
     /// Looks whether another relay has taken over, and whether the log has a successor: a relay that knows of one takes no verdict from
     /// lost machines that come back.
-    async fn poll(&mut self) -> Result<(), Failure> {
+    async fn poll(&mut self) -> Result<(), DeliveryFailure> {
         if self.collector.is_behind_its_lane().await? {
             self.progress.counters.lane_conflicts.fetch_add(1, Ordering::Relaxed);
             return Err(Fault::stale_directory(&self.collector_id).into());

@@ -11,16 +11,16 @@ use serde::Serialize;
 use crate::{
     Relay,
     answer::response,
-    fault::{Cause, Fault},
-    progress::Counters,
+    fault::{Fault, FaultCause},
+    progress::DeliveryCounters,
     tenant::Tenant,
 };
 
 /// The queue counts as full when it has no room for one event of the largest size.
-const ROOM_BYTES: usize = proofline_client::EVENT_BYTES_MAX;
+const HEADROOM_BYTES: usize = proofline_client::EVENT_BYTES_MAX;
 
 #[derive(Serialize)]
-struct Health<'a> {
+struct HealthReport<'a> {
     ledger: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
     away_s: Option<u64>,
@@ -45,9 +45,10 @@ impl Relay {
         let tenants = || self.tenants.values();
         let faults: Vec<_> = tenants().flat_map(|tenant| tenant.faults().into_iter().map(|fault| (tenant.id.as_str(), fault))).collect();
         let away_s = tenants().filter_map(|tenant| tenant.progress.unreachable_for()).max().map(|away| away.as_secs());
-        let is_refusing = faults.iter().any(|(_, fault)| matches!(fault.cause, Cause::QuotaExceeded | Cause::LedgerRefuses));
-        let sum = |counter: fn(&Counters) -> &AtomicU64| tenants().map(|it| counter(&it.progress.counters).load(Ordering::Relaxed)).sum();
-        let health = Health {
+        let is_refusing = faults.iter().any(|(_, fault)| matches!(fault.cause, FaultCause::QuotaExceeded | FaultCause::LedgerRefuses));
+        let sum =
+            |counter: fn(&DeliveryCounters) -> &AtomicU64| tenants().map(|it| counter(&it.progress.counters).load(Ordering::Relaxed)).sum();
+        let health = HealthReport {
             ledger: match (away_s, is_refusing) {
                 (Some(_), _) => "away",
                 (None, true) => "refusing",
@@ -70,17 +71,17 @@ impl Relay {
 impl Tenant {
     /// Returns how many acknowledged events the log does not have yet: those in the queue, and the outcomes of allowed calls.
     pub(crate) fn waiting_events(&self) -> u64 {
-        self.records.waiting_events() + self.proposer.waiting_outcomes()
+        self.store.waiting_events() + self.proposer.waiting_outcomes()
     }
 
     /// Returns what is wrong now, one fault for each cause.
     pub(crate) fn faults(&self) -> Vec<Fault> {
         let away = self.progress.unreachable_for();
         let unreachable =
-            away.map(|away| Fault::new(Cause::LedgerUnreachable, format!("the ledger has not answered for {} s", away.as_secs())));
+            away.map(|away| Fault::new(FaultCause::LedgerUnreachable, format!("the ledger has not answered for {} s", away.as_secs())));
         // An authorization request may have succeeded since the last delivery attempt.
-        let delivery = self.progress.fault().filter(|fault| fault.cause != Cause::LedgerUnreachable || away.is_some());
-        let found = [self.records.check_disk(0).err(), self.records.check_queue(ROOM_BYTES).err(), delivery, unreachable];
-        Cause::ALL.iter().filter_map(|cause| found.iter().flatten().find(|fault| fault.cause == *cause).cloned()).collect()
+        let delivery = self.progress.fault().filter(|fault| fault.cause != FaultCause::LedgerUnreachable || away.is_some());
+        let found = [self.store.check_disk(0).err(), self.store.check_queue(HEADROOM_BYTES).err(), delivery, unreachable];
+        FaultCause::ALL.iter().filter_map(|cause| found.iter().flatten().find(|fault| fault.cause == *cause).cloned()).collect()
     }
 }

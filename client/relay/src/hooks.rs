@@ -19,7 +19,7 @@ use axum::{
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
-use self::dialect::{Heard, Moment};
+use self::dialect::{HookInput, HookPhase};
 pub use self::{
     command::{HookArguments, hook},
     dialect::CodingAgent,
@@ -27,15 +27,15 @@ pub use self::{
 };
 use crate::{
     Relay,
-    answer::{Answer, Problem, Verdict, Word, response},
-    caller::{Caller, Origin},
+    answer::{ApiError, AuthorizationResponse, ErrorCode, Verdict, response},
+    caller::{Caller, RequestOrigin},
     report_body::{BODY_BYTES_MAX, ReportBody},
-    request::{Outcome, Question, read},
+    request::{AuthorizationRequest, OutcomeReport, read},
     tenant::Tenant,
 };
 
 /// Long enough for the ledger to elect a new leader, and shorter than an agent's hook timeout.
-const ASKED_WITHIN_MS: u64 = 10_000;
+const AUTHORIZATION_TIMEOUT_MS: u64 = 10_000;
 /// How much of a digest an id has.
 const DIGITS: usize = 32;
 
@@ -46,7 +46,7 @@ pub(crate) fn routes() -> Router<Arc<Relay>> {
 
 async fn by_header(
     State(relay): State<Arc<Relay>>,
-    Extension(origin): Extension<Origin>,
+    Extension(origin): Extension<RequestOrigin>,
     Path(agent): Path<String>,
     headers: HeaderMap,
     body: Body,
@@ -57,57 +57,57 @@ async fn by_header(
 
 async fn by_path(
     State(relay): State<Arc<Relay>>,
-    Extension(origin): Extension<Origin>,
+    Extension(origin): Extension<RequestOrigin>,
     Path((token, agent)): Path<(String, String)>,
     body: Body,
 ) -> Response<Body> {
     answer(&relay, &agent, Some(&format!("Bearer {token}")), origin, body).await
 }
 
-async fn answer(relay: &Relay, agent: &str, shown: Option<&str>, origin: Origin, body: Body) -> Response<Body> {
-    let ((agent, moment, call), body) = match ReportBody::read(body).await.and_then(|body| Ok((heard(agent, &body.json)?, body))) {
+async fn answer(relay: &Relay, agent: &str, shown: Option<&str>, origin: RequestOrigin, body: Body) -> Response<Body> {
+    let ((agent, moment, call), body) = match ReportBody::read(body).await.and_then(|body| Ok((parse_hook(agent, &body.json)?, body))) {
         Ok(heard) => heard,
-        Err(problem) => return problem.no_go(),
+        Err(problem) => return problem.into_denial(),
     };
     match moment {
-        Moment::Before => {
+        HookPhase::Before => {
             let asking = async {
                 let (caller, tenant) = relay.caller_with(shown, origin)?;
                 if body.is_cut() {
-                    return Err(Problem::new(
-                        Word::TooLarge,
+                    return Err(ApiError::new(
+                        ErrorCode::TooLarge,
                         format!("the call has more than {BODY_BYTES_MAX} bytes, and cannot be judged"),
                     ));
                 }
-                before(agent, call, &caller, &tenant).await
+                before_call(agent, call, &caller, &tenant).await
             };
             let said = match asking.await {
                 Ok(answer) if answer.go => json!({}),
-                Ok(answer) => agent.denial(&refusal(&answer)),
+                Ok(answer) => agent.denial(&denial_message(&answer)),
                 // With another status, some agents would run the call.
                 Err(problem) => agent.denial(&format!("Proofline: {}", problem.message)),
             };
             response(StatusCode::OK, &said)
         }
-        Moment::After => {
+        HookPhase::After => {
             let reporting = async {
                 let (caller, tenant) = relay.caller_with(shown, origin)?;
-                after(agent, call, &body, &caller, &tenant).await
+                after_call(agent, call, &body, &caller, &tenant).await
             };
             match reporting.await {
                 Ok(()) => response(StatusCode::OK, &json!({})),
-                Err(problem) => problem.plain(),
+                Err(problem) => problem.into_http_response(),
             }
         }
     }
 }
 
-fn heard(agent: &str, body: &[u8]) -> Result<(CodingAgent, Moment, Heard), Problem> {
-    let agent = CodingAgent::named(agent).ok_or_else(|| Problem::new(Word::NotFound, format!("there are no hooks for {agent:?}")))?;
-    let mut call: Heard = read(body)?;
-    let moment = agent.moment(&call.hook_event_name);
+fn parse_hook(agent: &str, body: &[u8]) -> Result<(CodingAgent, HookPhase, HookInput), ApiError> {
+    let agent = CodingAgent::named(agent).ok_or_else(|| ApiError::new(ErrorCode::NotFound, format!("there are no hooks for {agent:?}")))?;
+    let mut call: HookInput = read(body)?;
+    let moment = agent.phase(&call.hook_event_name);
     let moment =
-        moment.ok_or_else(|| Problem::invalid("hook_event_name", "the relay answers only the hooks before and after a tool call"))?;
+        moment.ok_or_else(|| ApiError::invalid("hook_event_name", "the relay answers only the hooks before and after a tool call"))?;
     // The model describes a command in other words each time, and an approval is for one exact call.
     if let Some(arguments) = call.tool_input.as_object_mut().filter(|it| it.contains_key("command")) {
         arguments.remove("description");
@@ -116,7 +116,7 @@ fn heard(agent: &str, body: &[u8]) -> Result<(CodingAgent, Moment, Heard), Probl
 }
 
 /// The ids of a hooked call.
-struct Names {
+struct CallIds {
     session: String,
     /// Of a sub-agent: the session that it was started from.
     parent_session: String,
@@ -126,8 +126,8 @@ struct Names {
     call: Option<String>,
 }
 
-impl Names {
-    fn of(agent: CodingAgent, call: &Heard) -> Self {
+impl CallIds {
+    fn new(agent: CodingAgent, call: &HookInput) -> Self {
         let main = call.session_id.clone();
         let (session, parent_session) = match call.agent_id.as_deref() {
             Some(sub_agent) if !sub_agent.is_empty() => (format!("{main}/{sub_agent}"), main),
@@ -147,11 +147,16 @@ fn digest(agent: CodingAgent, mut value: Value) -> String {
 }
 
 /// Requests a verdict on a call. The caller's own agent acts, also in the sessions of its sub-agents.
-async fn before(agent: CodingAgent, call: Heard, caller: &Caller, tenant: &Arc<Tenant>) -> Result<Answer, Problem> {
-    let names = Names::of(agent, &call);
+async fn before_call(
+    agent: CodingAgent,
+    call: HookInput,
+    caller: &Caller,
+    tenant: &Arc<Tenant>,
+) -> Result<AuthorizationResponse, ApiError> {
+    let names = CallIds::new(agent, &call);
     // Without an id each hook is a separate call: two equal calls never share one verdict.
     let id = names.call.unwrap_or_else(|| format!("{}.{}", names.action, uuid::Uuid::now_v7().simple()));
-    let question = Question {
+    let question = AuthorizationRequest {
         id: Some(id),
         session: names.session,
         parent_session: names.parent_session,
@@ -162,18 +167,18 @@ async fn before(agent: CodingAgent, call: Heard, caller: &Caller, tenant: &Arc<T
         call_id: call.tool_use_id.unwrap_or_default(),
         arguments: call.tool_input,
         workload_token: None,
-        timeout_ms: ASKED_WITHIN_MS,
+        timeout_ms: AUTHORIZATION_TIMEOUT_MS,
         via: "/hook",
     };
-    tenant.attempt(question, &names.action, caller).await
+    tenant.authorize_action(question, &names.action, caller).await
 }
 
 /// Reports the outcome of a call. Without an id it picks the oldest running call with the same session, tool and arguments: it makes no
 /// difference which of several equal calls has ended.
-async fn after(agent: CodingAgent, call: Heard, body: &ReportBody, caller: &Caller, tenant: &Arc<Tenant>) -> Result<(), Problem> {
-    let names = Names::of(agent, &call);
-    let id = names.call.or_else(|| tenant.oldest_run(&names.action, caller)).ok_or_else(|| Problem::unknown_id(&names.action))?;
-    let mut outcome = Outcome {
+async fn after_call(agent: CodingAgent, call: HookInput, body: &ReportBody, caller: &Caller, tenant: &Arc<Tenant>) -> Result<(), ApiError> {
+    let names = CallIds::new(agent, &call);
+    let id = names.call.or_else(|| tenant.oldest_running_call(&names.action, caller)).ok_or_else(|| ApiError::unknown_id(&names.action))?;
+    let mut outcome = OutcomeReport {
         status: agent.status(&call),
         error_type: String::new(),
         records: 0,
@@ -189,7 +194,7 @@ async fn after(agent: CodingAgent, call: Heard, body: &ReportBody, caller: &Call
 }
 
 /// Explains to the model and the user why a call is denied, and what to do next.
-fn refusal(answer: &Answer) -> String {
+fn denial_message(answer: &AuthorizationResponse) -> String {
     let rules: Vec<_> = answer.why.iter().map(|it| it.rule.as_str()).collect();
     let rules = if rules.is_empty() { "the ledger".to_owned() } else { rules.join(", ") };
     match (answer.verdict, &answer.index) {

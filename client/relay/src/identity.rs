@@ -11,26 +11,26 @@ use jsonwebtoken::{AlgorithmFamily, DecodingKey, Validation, dangerous::insecure
 use proofline_proto::v1::{self, CredentialKind};
 use serde::Deserialize;
 
-use self::keys::Keys;
-use crate::{answer::Problem, config::IdentityConfig};
+use self::keys::JwksCache;
+use crate::{answer::ApiError, config::IdentityConfig};
 
-pub(crate) use self::elsewhere::IdentityTeam;
+pub(crate) use self::elsewhere::IdentityTeamClient;
 
 const SPIFFE: &str = "spiffe://";
 
 /// Verifies tokens against the configured issuers.
 #[derive(Debug)]
-pub(crate) struct Identities(Vec<Issuer>);
+pub(crate) struct TokenVerifier(Vec<Issuer>);
 
 #[derive(Debug)]
 struct Issuer {
     config: IdentityConfig,
-    keys: Keys,
+    keys: JwksCache,
 }
 
 /// A sign-in that a person's token proves.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct SignedIn {
+pub(crate) struct VerifiedSignIn {
     pub(crate) issuer: String,
     pub(crate) subject: String,
     pub(crate) event: v1::StepUpCleared,
@@ -52,10 +52,10 @@ struct Claims {
     #[serde(default)]
     amr: Vec<String>,
     #[serde(default)]
-    scope: Words,
+    scope: ScopeList,
     /// What some providers call `scope`.
     #[serde(default)]
-    scp: Words,
+    scp: ScopeList,
     /// Who acts for whom: then the token was exchanged for another one.
     act: Option<serde_json::Value>,
     cnf: Option<Confirmation>,
@@ -69,18 +69,18 @@ struct Confirmation {
 
 #[derive(Debug, Deserialize)]
 #[serde(untagged)]
-enum Words {
+enum ScopeList {
     Apart(String),
     Listed(Vec<String>),
 }
 
-impl Default for Words {
+impl Default for ScopeList {
     fn default() -> Self {
         Self::Listed(Vec::new())
     }
 }
 
-impl Words {
+impl ScopeList {
     fn list(self) -> Vec<String> {
         match self {
             Self::Apart(text) => text.split_whitespace().map(str::to_owned).collect(),
@@ -89,17 +89,17 @@ impl Words {
     }
 }
 
-impl Identities {
+impl TokenVerifier {
     pub(crate) fn new(configured: &[IdentityConfig]) -> Result<Self> {
         let issuer = |config: &IdentityConfig| {
             ensure!(!config.audience.is_empty(), "identity {:?}: add `audience`, the `aud` of its tokens", config.issuer);
-            Ok(Issuer { config: config.clone(), keys: Keys::new(config)? })
+            Ok(Issuer { config: config.clone(), keys: JwksCache::new(config)? })
         };
         configured.iter().map(issuer).collect::<Result<_>>().map(Self)
     }
 
     /// Returns the credential that a workload token shows.
-    pub(crate) async fn workload(&self, token: &str) -> Result<v1::Credential, Problem> {
+    pub(crate) async fn workload(&self, token: &str) -> Result<v1::Credential, ApiError> {
         let (issuer, claims) = self.check(token, "workload_token").await?;
         let kind = match () {
             () if issuer.is_spiffe() => CredentialKind::WorkloadSvidJwt,
@@ -121,33 +121,33 @@ impl Identities {
     }
 
     /// Returns who signed in, and when.
-    pub(crate) async fn person(&self, token: &str) -> Result<SignedIn, Problem> {
+    pub(crate) async fn person(&self, token: &str) -> Result<VerifiedSignIn, ApiError> {
         let (issuer, claims) = self.check(token, "token").await?;
         let Some(at) = claims.auth_time else {
             let message = "the token does not say when the person signed in: request one with `max_age=0`, which has `auth_time`";
-            return Err(Problem::invalid("token", message));
+            return Err(ApiError::invalid("token", message));
         };
         let age = now_s() - at;
         if age > Duration::from_secs(issuer.config.fresh_s).as_secs_f64() {
             let message = format!("the person signed in {age:.0} seconds ago, and {} are allowed: sign in again", issuer.config.fresh_s);
-            return Err(Problem::invalid("token", message));
+            return Err(ApiError::invalid("token", message));
         }
         let event = v1::StepUpCleared { acr: claims.acr, amr: claims.amr, authenticated_unix_ns: nanoseconds(at) };
-        Ok(SignedIn { issuer: issuer.config.issuer.clone(), subject: claims.sub, event })
+        Ok(VerifiedSignIn { issuer: issuer.config.issuer.clone(), subject: claims.sub, event })
     }
 
     /// Verifies a token's signature, issuer, audience and validity period. `field` names the request member in errors.
-    async fn check(&self, token: &str, field: &str) -> Result<(&Issuer, Claims), Problem> {
-        let refused = |error: jsonwebtoken::errors::Error| Problem::invalid(field, format!("the token is not valid: {error}"));
+    async fn check(&self, token: &str, field: &str) -> Result<(&Issuer, Claims), ApiError> {
+        let refused = |error: jsonwebtoken::errors::Error| ApiError::invalid(field, format!("the token is not valid: {error}"));
         let said: Claims = insecure_decode_claims(token).map_err(refused)?;
-        let Some(issuer) = self.0.iter().find(|it| it.vouches_for(&said)) else {
+        let Some(issuer) = self.0.iter().find(|it| it.has_issued(&said)) else {
             let message = format!("the configuration has no [[identity]] for the token issuer {:?}", said.iss);
-            return Err(Problem::invalid(field, message));
+            return Err(ApiError::invalid(field, message));
         };
         let key = issuer.keys.find(decode_header(token).map_err(refused)?.kid.as_deref(), field).await?;
         let key = DecodingKey::from_jwk(&key).map_err(refused)?;
         if key.family() == AlgorithmFamily::Hmac {
-            return Err(Problem::invalid(field, "the token is signed with a shared secret, which proves nothing"));
+            return Err(ApiError::invalid(field, "the token is signed with a shared secret, which proves nothing"));
         }
         let mut rules = Validation::new_for_family(key.family());
         rules.validate_nbf = true;
@@ -168,7 +168,7 @@ impl Issuer {
     }
 
     /// SPIFFE tokens need no `iss`: the trust domain is in `sub`.
-    fn vouches_for(&self, claims: &Claims) -> bool {
+    fn has_issued(&self, claims: &Claims) -> bool {
         let of_domain = || claims.sub.strip_prefix(self.config.issuer.trim_end_matches('/')).is_some_and(|rest| rest.starts_with('/'));
         if self.is_spiffe() { of_domain() } else { claims.iss == self.config.issuer }
     }

@@ -52,14 +52,14 @@ pub use recovery::recover;
 use tenant::Tenant;
 
 /// How long startup waits for the ledger to confirm that the data directory is current. After that the relay serves, and finds out later.
-const ADMISSION_WITHIN: Duration = Duration::from_secs(2);
+const ADMISSION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The state that all request handlers share.
 struct Relay {
-    callers: caller::Callers,
+    callers: caller::CallerRegistry,
     tenants: BTreeMap<String, Arc<Tenant>>,
-    identities: identity::Identities,
-    mcp: mcp::Servers,
+    identities: identity::TokenVerifier,
+    mcp: mcp::UpstreamServers,
 }
 
 /// Runs the relay until shutdown, or until its data directory is found to be stale.
@@ -74,9 +74,9 @@ pub async fn run(config: Config, stop: CancellationToken) -> Result<()> {
             Tenant::open(tenant_config, &config.data_dir, &stop).with_context(|| format!("tenant {:?}", tenant_config.id))?,
         );
     }
-    let (identities, mcp) = (identity::Identities::new(&config.identities)?, mcp::Servers::new(&config.mcp_servers)?);
-    let relay = Arc::new(Relay { callers: caller::Callers::new(&config.callers)?, tenants, identities, mcp });
-    let admissions = relay.tenants.values().map(|tenant| tokio::time::timeout(ADMISSION_WITHIN, tenant.admission()));
+    let (identities, mcp) = (identity::TokenVerifier::new(&config.identities)?, mcp::UpstreamServers::new(&config.mcp_servers)?);
+    let relay = Arc::new(Relay { callers: caller::CallerRegistry::new(&config.callers)?, tenants, identities, mcp });
+    let admissions = relay.tenants.values().map(|tenant| tokio::time::timeout(ADMISSION_TIMEOUT, tenant.admission()));
     let is_stale = join_all(admissions).await.contains(&Ok(false));
     let mut ended = if is_stale { Ok(()) } else { serve::run(&config.listen, api::routes(Arc::clone(&relay)), stop.clone()).await };
     stop.cancel();

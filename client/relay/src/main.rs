@@ -65,8 +65,8 @@ fn main() -> ExitCode {
         Command::Check { config } => check(&config).map(|()| ExitCode::SUCCESS),
         Command::Recover { config } => take_over(&config).map(|()| ExitCode::SUCCESS),
         Command::Setup(arguments) => setup(&arguments).map(|()| ExitCode::SUCCESS),
-        Command::Hook(arguments) => Ok(answer(&arguments)),
-        Command::Mcp(arguments) => pass_on(arguments),
+        Command::Hook(arguments) => Ok(run_hook(&arguments)),
+        Command::Mcp(arguments) => run_mcp_proxy(arguments),
     };
     ended.unwrap_or_else(|error| {
         eprintln!("error: {error:#}");
@@ -103,12 +103,12 @@ async fn take_over(config: &Path) -> Result<()> {
 
 /// The agent waits for it: neither threads nor a log.
 #[tokio::main(flavor = "current_thread")]
-async fn answer(arguments: &HookArguments) -> ExitCode {
+async fn run_hook(arguments: &HookArguments) -> ExitCode {
     hook(arguments).await
 }
 
 #[tokio::main]
-async fn pass_on(arguments: McpArguments) -> Result<ExitCode> {
+async fn run_mcp_proxy(arguments: McpArguments) -> Result<ExitCode> {
     log();
     mcp(arguments).await
 }

@@ -23,31 +23,36 @@ use axum::{
 };
 use serde_json::json;
 
-use crate::{Relay, answer::response, caller::Origin, request::read};
+use crate::{Relay, answer::response, caller::RequestOrigin, request::read};
 
 pub use stdio::{McpArguments, mcp};
-pub(crate) use streamable::{FromServer, Servers};
+pub(crate) use streamable::{UpstreamMarker, UpstreamServers};
 
 pub(crate) fn routes() -> Router<Arc<Relay>> {
-    Router::new().route("/mcp", get(vantage).post(ask)).merge(streamable::routes()).merge(external::routes())
+    Router::new().route("/mcp", get(vantage).post(authorize)).merge(streamable::routes()).merge(external::routes())
 }
 
 /// Returns the tenant's vantage: a proxy that runs as the agent's user must not use a relay that observes agents from outside.
-async fn vantage(State(relay): State<Arc<Relay>>, Extension(origin): Extension<Origin>, headers: HeaderMap) -> Response<Body> {
+async fn vantage(State(relay): State<Arc<Relay>>, Extension(origin): Extension<RequestOrigin>, headers: HeaderMap) -> Response<Body> {
     match relay.caller(&headers, origin) {
         Ok((_, tenant)) => response(StatusCode::OK, &json!({ "vantage": tenant.vantage.as_str_name() })),
-        Err(problem) => problem.plain(),
+        Err(problem) => problem.into_http_response(),
     }
 }
 
 /// Serves the stdio proxy: takes an authorization request like `POST /v1/ask`, from an agent that retries under a new id.
-async fn ask(State(relay): State<Arc<Relay>>, Extension(origin): Extension<Origin>, headers: HeaderMap, body: Bytes) -> Response<Body> {
+async fn authorize(
+    State(relay): State<Arc<Relay>>,
+    Extension(origin): Extension<RequestOrigin>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Response<Body> {
     let asking = async {
         let (caller, tenant) = relay.caller(&headers, origin)?;
-        ledger::attempt(&tenant, &caller, read(&body)?).await
+        ledger::authorize_action(&tenant, &caller, read(&body)?).await
     };
     match asking.await {
         Ok(answer) => response(StatusCode::OK, &answer),
-        Err(problem) => problem.no_go(),
+        Err(problem) => problem.into_denial(),
     }
 }

@@ -8,18 +8,18 @@ use prometheus_client::{
     registry::Registry,
 };
 
-use crate::{Relay, fault::Cause};
+use crate::{Relay, fault::FaultCause};
 
 pub(crate) const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-type ByTenant = Family<[(&'static str, String); 1], Gauge<u64, AtomicU64>>;
+type TenantGauge = Family<[(&'static str, String); 1], Gauge<u64, AtomicU64>>;
 
 impl Relay {
     /// Counts what there is now.
     pub(crate) fn metrics(&self) -> Result<String, std::fmt::Error> {
         let mut registry = Registry::with_prefix("proofline_relay");
         let mut gauge = |name: &str, help: &str| {
-            let family = ByTenant::default();
+            let family = TenantGauge::default();
             registry.register(name, help, family.clone());
             family
         };
@@ -44,7 +44,7 @@ impl Relay {
             let of = [("tenant", tenant.id.clone())];
             let away_s = tenant.progress.unreachable_for().map_or(0, |away| away.as_secs());
             let (faults, counters) = (tenant.faults(), &tenant.progress.counters);
-            for cause in Cause::ALL {
+            for cause in FaultCause::ALL {
                 let labels = [("tenant", tenant.id.clone()), ("cause", cause.name().to_owned())];
                 problems.get_or_create(&labels).set(faults.iter().any(|fault| fault.cause == cause).into());
             }
@@ -54,7 +54,7 @@ impl Relay {
             let counts = &tenant.telemetry.counts;
             let count = |of: &std::sync::atomic::AtomicUsize| of.load(Ordering::Relaxed) as u64;
             waiting.get_or_create(&of).set(tenant.waiting_events());
-            bytes.get_or_create(&of).set(tenant.records.waiting_bytes());
+            bytes.get_or_create(&of).set(tenant.store.waiting_bytes());
             unnamed.get_or_create(&of).set(count(&counts.unnamed));
             watched.get_or_create(&of).set(count(&counts.watched));
             unchecked.get_or_create(&of).set(tenant.containments.unchecked_sessions() as u64);

@@ -19,9 +19,9 @@ use serde_json::json;
 
 use crate::{
     Relay,
-    answer::{Problem, Word},
-    caller::Origin,
-    telemetry::{Form, Refused},
+    answer::{ApiError, ErrorCode},
+    caller::RequestOrigin,
+    telemetry::{OtlpEncoding, RejectedRecords},
 };
 
 pub(crate) const PROTOBUF: &str = "application/x-protobuf";
@@ -31,13 +31,13 @@ const MESSAGE_BYTES_MAX: u64 = 64 << 20;
 const RETRY_AFTER_S: &str = "5";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Signal {
+enum OtlpSignal {
     Traces,
     Logs,
     Metrics,
 }
 
-impl Signal {
+impl OtlpSignal {
     fn named(name: &str) -> Option<Self> {
         match name {
             "traces" => Some(Self::Traces),
@@ -58,13 +58,13 @@ impl Signal {
 
 /// The response to an export of any signal.
 #[derive(Clone, PartialEq, Message)]
-struct Exported {
+struct ExportResponse {
     #[prost(message, optional, tag = "1")]
-    partial_success: Option<Partial>,
+    partial_success: Option<PartialSuccess>,
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct Partial {
+struct PartialSuccess {
     #[prost(int64, tag = "1")]
     rejected: i64,
     #[prost(string, tag = "2")]
@@ -73,7 +73,7 @@ struct Partial {
 
 /// `google.rpc.Status`
 #[derive(Clone, PartialEq, Message)]
-struct Status {
+struct RpcStatus {
     #[prost(int32, tag = "1")]
     code: i32,
     #[prost(string, tag = "2")]
@@ -82,51 +82,53 @@ struct Status {
 
 /// An endpoint of its own for each caller, because many exporters take an address and nothing else; the others send the token.
 pub(crate) fn routes() -> Router<Arc<Relay>> {
-    let by_header = |signal: Signal| {
-        post(move |State(relay): State<Arc<Relay>>, Extension(origin): Extension<Origin>, headers: HeaderMap, body: Bytes| async move {
-            let authorization = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok()).map(str::to_owned);
-            export(&relay, signal, authorization, origin, &headers, body).await
-        })
+    let by_header = |signal: OtlpSignal| {
+        post(
+            move |State(relay): State<Arc<Relay>>, Extension(origin): Extension<RequestOrigin>, headers: HeaderMap, body: Bytes| async move {
+                let authorization = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok()).map(str::to_owned);
+                export(&relay, signal, authorization, origin, &headers, body).await
+            },
+        )
     };
     Router::new()
         .route("/otlp/{token}/v1/{signal}", post(by_path))
-        .route("/v1/traces", by_header(Signal::Traces))
-        .route("/v1/logs", by_header(Signal::Logs))
-        .route("/v1/metrics", by_header(Signal::Metrics))
+        .route("/v1/traces", by_header(OtlpSignal::Traces))
+        .route("/v1/logs", by_header(OtlpSignal::Logs))
+        .route("/v1/metrics", by_header(OtlpSignal::Metrics))
         .merge(grpc::routes())
 }
 
 async fn by_path(
     State(relay): State<Arc<Relay>>,
-    Extension(origin): Extension<Origin>,
+    Extension(origin): Extension<RequestOrigin>,
     Path((token, signal)): Path<(String, String)>,
     headers: HeaderMap,
     body: Bytes,
 ) -> Response<Body> {
-    match Signal::named(&signal) {
+    match OtlpSignal::named(&signal) {
         Some(signal) => export(&relay, signal, Some(format!("Bearer {token}")), origin, &headers, body).await,
-        None => Problem::new(Word::NotFound, "expected `traces`, `logs` or `metrics`").plain(),
+        None => ApiError::new(ErrorCode::NotFound, "expected `traces`, `logs` or `metrics`").into_http_response(),
     }
 }
 
 async fn export(
     relay: &Relay,
-    signal: Signal,
+    signal: OtlpSignal,
     authorization: Option<String>,
-    origin: Origin,
+    origin: RequestOrigin,
     headers: &HeaderMap,
     body: Bytes,
 ) -> Response<Body> {
     let is = |name, value: &str| headers.get(name).is_some_and(|it| it.as_bytes().starts_with(value.as_bytes()));
-    let form = if is(header::CONTENT_TYPE, JSON) { Form::Json } else { Form::Protobuf };
+    let form = if is(header::CONTENT_TYPE, JSON) { OtlpEncoding::Json } else { OtlpEncoding::Protobuf };
     let taking = async {
-        let body = if is(header::CONTENT_ENCODING, "gzip") { unpacked(&body)? } else { body };
-        take(relay, signal, authorization.as_deref(), origin, form, body).await
+        let body = if is(header::CONTENT_ENCODING, "gzip") { decompress(&body)? } else { body };
+        ingest(relay, signal, authorization.as_deref(), origin, form, body).await
     };
     match (taking.await, form) {
-        (Ok(refused), Form::Protobuf) => response(StatusCode::OK, form, exported(refused).encode_to_vec()),
-        (Ok(refused), Form::Json) if refused == Refused::default() => response(StatusCode::OK, form, b"{}".to_vec()),
-        (Ok(Refused { count, why }), Form::Json) => {
+        (Ok(refused), OtlpEncoding::Protobuf) => response(StatusCode::OK, form, export_response(refused).encode_to_vec()),
+        (Ok(refused), OtlpEncoding::Json) if refused == RejectedRecords::default() => response(StatusCode::OK, form, b"{}".to_vec()),
+        (Ok(RejectedRecords { count, why }), OtlpEncoding::Json) => {
             let partial = json!({ "partialSuccess": { signal.rejected(): count.to_string(), "errorMessage": why } });
             response(StatusCode::OK, form, partial.to_string().into_bytes())
         }
@@ -135,52 +137,52 @@ async fn export(
 }
 
 /// Ingests a message. On return, its records about agents are on disk.
-async fn take(
+async fn ingest(
     relay: &Relay,
-    signal: Signal,
+    signal: OtlpSignal,
     authorization: Option<&str>,
-    origin: Origin,
-    form: Form,
+    origin: RequestOrigin,
+    form: OtlpEncoding,
     body: Bytes,
-) -> Result<Refused, Problem> {
+) -> Result<RejectedRecords, ApiError> {
     let (caller, tenant) = relay.caller_with(authorization, origin)?;
     if body.is_empty() {
-        return Ok(Refused::default());
+        return Ok(RejectedRecords::default());
     }
-    if signal == Signal::Metrics {
-        return tenant.telemetry.hear_metrics(&caller, form, &body).await.map(|()| Refused::default());
+    if signal == OtlpSignal::Metrics {
+        return tenant.telemetry.receive_metrics(&caller, form, &body).await.map(|()| RejectedRecords::default());
     }
     tenant.check_recording()?;
-    tenant.telemetry.hear(&caller, form, body, &tenant.records).await
+    tenant.telemetry.receive(&caller, form, body, &tenant.store).await
 }
 
-fn unpacked(body: &[u8]) -> Result<Bytes, Problem> {
+fn decompress(body: &[u8]) -> Result<Bytes, ApiError> {
     let mut message = Vec::new();
     let read = MultiGzDecoder::new(body).take(MESSAGE_BYTES_MAX + 1).read_to_end(&mut message);
-    read.map_err(|error| Problem::invalid("body", format!("the body is not gzip: {error}")))?;
+    read.map_err(|error| ApiError::invalid("body", format!("the body is not gzip: {error}")))?;
     if message.len() as u64 > MESSAGE_BYTES_MAX {
-        return Err(Problem::new(Word::TooLarge, format!("the message is longer than {MESSAGE_BYTES_MAX} bytes")));
+        return Err(ApiError::new(ErrorCode::TooLarge, format!("the message is longer than {MESSAGE_BYTES_MAX} bytes")));
     }
     Ok(message.into())
 }
 
-fn exported(refused: Refused) -> Exported {
-    let Refused { count, why } = refused;
-    let partial = Partial { rejected: i64::try_from(count).unwrap_or(i64::MAX), error_message: why };
-    Exported { partial_success: Some(partial).filter(|it| *it != Partial::default()) }
+fn export_response(refused: RejectedRecords) -> ExportResponse {
+    let RejectedRecords { count, why } = refused;
+    let partial = PartialSuccess { rejected: i64::try_from(count).unwrap_or(i64::MAX), error_message: why };
+    ExportResponse { partial_success: Some(partial).filter(|it| *it != PartialSuccess::default()) }
 }
 
-fn refusal(problem: &Problem, form: Form) -> Response<Body> {
+fn refusal(problem: &ApiError, form: OtlpEncoding) -> Response<Body> {
     let status = match problem.error {
-        Word::UnknownCaller => StatusCode::UNAUTHORIZED,
-        Word::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
+        ErrorCode::UnknownCaller => StatusCode::UNAUTHORIZED,
+        ErrorCode::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
         // The only errors that an exporter retries.
-        Word::JournalFull | Word::LedgerAway | Word::StaleDirectory => StatusCode::SERVICE_UNAVAILABLE,
+        ErrorCode::JournalFull | ErrorCode::LedgerAway | ErrorCode::StaleDirectory => StatusCode::SERVICE_UNAVAILABLE,
         _ => StatusCode::BAD_REQUEST,
     };
     let said = match form {
-        Form::Json => json!({ "code": grpc::code(problem.error), "message": problem.message }).to_string().into_bytes(),
-        Form::Protobuf => Status { code: grpc::code(problem.error), message: problem.message.clone() }.encode_to_vec(),
+        OtlpEncoding::Json => json!({ "code": grpc::code(problem.error), "message": problem.message }).to_string().into_bytes(),
+        OtlpEncoding::Protobuf => RpcStatus { code: grpc::code(problem.error), message: problem.message.clone() }.encode_to_vec(),
     };
     let mut response = response(status, form, said);
     if status == StatusCode::SERVICE_UNAVAILABLE {
@@ -189,10 +191,10 @@ fn refusal(problem: &Problem, form: Form) -> Response<Body> {
     response
 }
 
-fn response(status: StatusCode, form: Form, body: Vec<u8>) -> Response<Body> {
+fn response(status: StatusCode, form: OtlpEncoding, body: Vec<u8>) -> Response<Body> {
     let mut response = Response::new(Body::from(body));
     *response.status_mut() = status;
-    let kind = if form == Form::Json { JSON } else { PROTOBUF };
+    let kind = if form == OtlpEncoding::Json { JSON } else { PROTOBUF };
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(kind));
     response
 }
@@ -204,10 +206,10 @@ mod tests {
     #[test]
     fn only_what_may_pass_later_is_to_be_sent_again() {
         let answer = |word| {
-            let answer = refusal(&Problem::new(word, "no"), Form::Protobuf);
+            let answer = refusal(&ApiError::new(word, "no"), OtlpEncoding::Protobuf);
             (answer.status().as_u16(), answer.headers().contains_key(header::RETRY_AFTER))
         };
-        let answers = [Word::JournalFull, Word::Invalid, Word::UnknownCaller, Word::TooLarge].map(answer);
+        let answers = [ErrorCode::JournalFull, ErrorCode::Invalid, ErrorCode::UnknownCaller, ErrorCode::TooLarge].map(answer);
         assert_eq!(answers, [(503, true), (400, false), (401, false), (413, false)]);
     }
 }

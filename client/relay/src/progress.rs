@@ -13,26 +13,26 @@ use proofline_proto::v1;
 use prost::Message as _;
 use tokio::sync::{Notify, watch};
 
-use crate::{answer::Problem, event::Prepared, fault::Fault};
+use crate::{answer::ApiError, event::QueuedEvent, fault::Fault};
 
 /// Callers who wait ask at once why theirs was rejected.
 const REJECTED_MAX: usize = 1_000;
 
 #[derive(Debug)]
-pub(crate) struct Progress {
+pub(crate) struct DeliveryProgress {
     /// The queue position of the newest event that the log has. Closed when delivery has ended.
     settled: watch::Receiver<u64>,
-    state: Mutex<State>,
+    state: Mutex<ProgressState>,
     /// The log has at least this many entries.
     log_size: AtomicU64,
-    pub(crate) counters: Counters,
+    pub(crate) counters: DeliveryCounters,
     /// Notified when another process has used an authorization lane. The forwarder then uses lane 0 to decide which one continues.
     pub(crate) lane_conflict: Notify,
 }
 
 /// Counters since the process started.
 #[derive(Debug, Default)]
-pub(crate) struct Counters {
+pub(crate) struct DeliveryCounters {
     /// Events that were truncated to fit the ledger's limits.
     pub(crate) cut: AtomicU64,
     /// Events of the queue that the ledger recorded as rejections.
@@ -42,20 +42,26 @@ pub(crate) struct Counters {
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct ProgressState {
     /// The queue position of the newest undelivered event of each session.
     sessions: HashMap<String, u64>,
     /// What the ledger did not take lately, by the request that brought it.
-    rejected: VecDeque<(String, Problem)>,
+    rejected: VecDeque<(String, ApiError)>,
     unreachable_since: Option<Instant>,
     fault: Option<Fault>,
     /// The collector's quota of payload bytes in an hour, once a node has said it.
     payload_quota: Option<u64>,
 }
 
-impl Progress {
+impl DeliveryProgress {
     pub(crate) fn new(settled: watch::Receiver<u64>) -> Self {
-        Self { settled, state: Mutex::default(), log_size: AtomicU64::new(0), counters: Counters::default(), lane_conflict: Notify::new() }
+        Self {
+            settled,
+            state: Mutex::default(),
+            log_size: AtomicU64::new(0),
+            counters: DeliveryCounters::default(),
+            lane_conflict: Notify::new(),
+        }
     }
 
     /// Notes events that are on disk, so that authorization requests of their sessions are ordered after them.
@@ -70,13 +76,13 @@ impl Progress {
     }
 
     /// Waits until the log has every event of a session that was taken before. Returns false if delivery ends first.
-    pub(crate) async fn passed(&self, session: &str) -> bool {
+    pub(crate) async fn wait_for_session(&self, session: &str) -> bool {
         let position = self.state().sessions.get(session).copied();
-        self.reached(position.unwrap_or(0)).await
+        self.wait_for_position(position.unwrap_or(0)).await
     }
 
     /// Waits until the log has the queue up to a position. Returns false if delivery ends first.
-    pub(crate) async fn reached(&self, position: u64) -> bool {
+    pub(crate) async fn wait_for_position(&self, position: u64) -> bool {
         self.settled.clone().wait_for(|settled| *settled >= position).await.is_ok()
     }
 
@@ -90,17 +96,17 @@ impl Progress {
     }
 
     /// Returns why the ledger rejected what a request brought, if it did lately.
-    pub(crate) fn rejected(&self, request_id: &str) -> Option<Problem> {
+    pub(crate) fn rejected(&self, request_id: &str) -> Option<ApiError> {
         self.state().rejected.iter().find(|(id, _)| id == request_id).map(|(_, problem)| problem.clone())
     }
 
     /// Takes note of what the ledger rejected of a batch.
-    pub(crate) fn note_rejected(&self, events: &[(u64, Prepared)], receipt: &v1::AppendResponse) {
+    pub(crate) fn note_rejected(&self, events: &[(u64, QueuedEvent)], receipt: &v1::AppendResponse) {
         for (((_, prepared), event), index) in events.iter().zip(&receipt.events).zip(receipt.first_index..) {
             if event.rejection == 0 {
                 continue;
             }
-            let problem = Problem::rejected(index, event);
+            let problem = ApiError::rejected(index, event);
             tracing::warn!(index, session = prepared.session, "an event has no effect: {}", problem.message);
             self.counters.rejected.fetch_add(1, Ordering::Relaxed);
             let correlation = v1::Event::decode(prepared.event.clone()).ok().and_then(|event| event.correlation);
@@ -142,7 +148,7 @@ impl Progress {
         self.state().payload_quota = Some(bytes);
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, ProgressState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -12,53 +12,53 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::time::Instant;
 
-use crate::answer::{Answer, Problem};
+use crate::answer::{ApiError, AuthorizationResponse};
 
 /// The authorization requests that are not completed.
 #[derive(Debug, Default)]
-pub(crate) struct Questions {
-    pub(crate) open: Mutex<HashMap<String, Arc<Open>>>,
-    pub(crate) tried: Mutex<Option<Instant>>,
+pub(crate) struct OpenRequests {
+    pub(crate) open: Mutex<HashMap<String, Arc<OpenRequest>>>,
+    pub(crate) last_probe: Mutex<Option<Instant>>,
 }
 
 /// One open authorization request. A concurrent retry waits for the same response.
 #[derive(Debug)]
-pub(crate) struct Open {
+pub(crate) struct OpenRequest {
     pub(crate) fingerprint: [u8; 32],
-    pub(crate) stage: Arc<tokio::sync::Mutex<Stage>>,
+    pub(crate) stage: Arc<tokio::sync::Mutex<RequestState>>,
 }
 
 #[derive(Debug)]
-pub(crate) enum Stage {
-    Unanswered,
+pub(crate) enum RequestState {
+    Undecided,
     /// Its entry has requested an approval.
-    Waits(Answer, Box<Waits>),
+    AwaitingApproval(AuthorizationResponse, Box<PendingApproval>),
     /// The call may run, and its outcome is awaited.
-    Runs(Answer, Box<Run>),
-    Over(Answer),
+    Running(AuthorizationResponse, Box<RunningCall>),
+    Completed(AuthorizationResponse),
     /// The response is not stored: a retry is proposed anew.
-    Again(Answer),
+    Retryable(AuthorizationResponse),
 }
 
 /// An allowed call whose outcome has not been reported.
 #[derive(Debug)]
-pub(crate) struct Run {
-    pub(crate) leave: Leave,
+pub(crate) struct RunningCall {
+    pub(crate) authorization: Authorization,
     /// After that its outcome is UNKNOWN.
-    pub(crate) until: Instant,
+    pub(crate) deadline: Instant,
     /// What was called, for what its result shows; not known after a restart.
     pub(crate) call: Option<(String, String, Value)>,
 }
 
 #[derive(Debug)]
-pub(crate) enum Leave {
+pub(crate) enum Authorization {
     Permit(Permit),
     /// The ledger was unreachable. Holds the queued intent.
-    Unasked(Box<v1::Event>),
+    FailOpen(Box<v1::Event>),
 }
 
 /// An authorization request that is ready to be proposed.
-pub(crate) struct Pending {
+pub(crate) struct PendingRequest {
     pub(crate) id: String,
     pub(crate) key: String,
     pub(crate) fingerprint: [u8; 32],
@@ -69,22 +69,22 @@ pub(crate) struct Pending {
 
 /// A request that awaits approval, in the form in which it is stored.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Waits {
+pub(crate) struct PendingApproval {
     pub(crate) index: u64,
     key: String,
     event: Vec<u8>,
     arguments: Option<String>,
 }
 
-impl Waits {
-    pub(crate) fn new(index: u64, pending: &Pending) -> Self {
+impl PendingApproval {
+    pub(crate) fn new(index: u64, pending: &PendingRequest) -> Self {
         Self { index, key: pending.key.clone(), event: pending.event.encode_to_vec(), arguments: pending.arguments.clone() }
     }
 
     /// Rebuilds the request, to propose it again.
-    pub(crate) fn pending(&self, answer: &Answer, fingerprint: [u8; 32]) -> Result<Pending, Problem> {
-        let event = v1::Event::decode(self.event.as_slice()).map_err(|error| Problem::away(error.to_string()))?;
+    pub(crate) fn pending(&self, answer: &AuthorizationResponse, fingerprint: [u8; 32]) -> Result<PendingRequest, ApiError> {
+        let event = v1::Event::decode(self.event.as_slice()).map_err(|error| ApiError::unreachable(error.to_string()))?;
         let (key, arguments) = (self.key.clone(), self.arguments.clone());
-        Ok(Pending { id: answer.id.clone(), key, fingerprint, event, arguments, call: None })
+        Ok(PendingRequest { id: answer.id.clone(), key, fingerprint, event, arguments, call: None })
     }
 }

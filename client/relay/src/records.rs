@@ -14,23 +14,23 @@ use redb::ReadableTable as _;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use self::{
-    database::{DOCUMENTS, Database, EVENTS, MARKS, REMEMBERED, WATCHES},
-    writer::{Order, Writer},
+    database::{DOCUMENTS, Database, EVENTS, IDEMPOTENCY_RECORDS, MARKS, WATCHES},
+    writer::{StoreWriter, WriteRequest},
 };
 use crate::{
-    event::Prepared,
-    fault::{Cause, Fault},
+    event::QueuedEvent,
+    fault::{Fault, FaultCause},
 };
 
 /// The capacity of the writer thread's queue.
-const QUEUE: usize = 4_096;
+const QUEUE_CAPACITY: usize = 4_096;
 /// Free space that new work must leave, so that the outcomes of running calls can be stored and the queue can be delivered.
 const RESERVE_BYTES: u64 = 1 << 20;
 
 /// One operation of a write transaction.
 #[derive(Debug)]
-pub(crate) enum Write {
-    /// Appends an encoded [`Prepared`] to the queue.
+pub(crate) enum WriteOp {
+    /// Appends an encoded [`QueuedEvent`] to the queue.
     Event(Vec<u8>),
     /// The same, but idempotent: skipped if `key` has an idempotency record, which it otherwise gets with `fingerprint`.
     EventOnce {
@@ -39,7 +39,7 @@ pub(crate) enum Write {
         fingerprint: Vec<u8>,
         at_s: u64,
     },
-    Remember {
+    PutIdempotencyRecord {
         key: String,
         record: Vec<u8>,
         at_s: u64,
@@ -49,25 +49,25 @@ pub(crate) enum Write {
     /// The ledger has the event at this position.
     Delivered(u64),
     /// Expires idempotency records older than this time.
-    Forget(u64),
+    ExpireBefore(u64),
     Document(u64, Vec<u8>),
     Mark(Vec<u8>, Vec<u8>),
     /// Removes a document whose events are all queued.
-    Told(u64),
+    RemoveDocument(u64),
     /// The marks from one key to another are not needed any more.
     Unmark(Vec<u8>, Vec<u8>),
     /// Without a value it is over.
     Watch(Vec<u8>, Option<Vec<u8>>),
 }
 
-impl Write {
-    pub(crate) fn event(event: &Prepared) -> Self {
+impl WriteOp {
+    pub(crate) fn event(event: &QueuedEvent) -> Self {
         Self::Event(event.encode_to_vec())
     }
 }
 
 /// The telemetry state that is stored on disk.
-pub(crate) struct Telemetry {
+pub(crate) struct StoredTelemetry {
     pub(crate) documents: Vec<(u64, Vec<u8>)>,
     /// Markers of the spans whose events were emitted.
     pub(crate) marks: Vec<(Vec<u8>, Vec<u8>)>,
@@ -84,21 +84,21 @@ pub(crate) struct BatchLimit {
 
 /// One tenant's store.
 #[derive(Debug)]
-pub(crate) struct Records {
+pub(crate) struct RelayStore {
     database: Arc<Database>,
-    orders: mpsc::Sender<Order>,
+    requests: mpsc::Sender<WriteRequest>,
     /// The position of the newest event.
     newest: watch::Receiver<u64>,
     waiting_max: u64,
     /// Dropped after the sender: the thread ends when its channel closes.
-    _thread: Joined,
+    _thread: JoinOnDrop,
 }
 
 /// Joins the writer thread on drop, so that all queued writes have finished.
 #[derive(Debug)]
-struct Joined(Option<JoinHandle<()>>);
+struct JoinOnDrop(Option<JoinHandle<()>>);
 
-impl Drop for Joined {
+impl Drop for JoinOnDrop {
     fn drop(&mut self) {
         if let Some(thread) = self.0.take() {
             // One that panicked has said so.
@@ -107,15 +107,15 @@ impl Drop for Joined {
     }
 }
 
-impl Records {
+impl RelayStore {
     /// Opens the file, or makes it. `read_to` is how far the ledger is known to have the events: new ones come after it.
     pub(crate) fn open(path: &Path, waiting_max: u64, read_to: u64) -> Result<Self> {
         let database = Arc::new(Database::new(path));
         let (newest, newest_seen) = watch::channel(read_to.max(database.reopen()?));
-        let (orders, taken) = mpsc::channel(QUEUE);
-        let writer = Writer::new(Arc::clone(&database), newest);
+        let (orders, taken) = mpsc::channel(QUEUE_CAPACITY);
+        let writer = StoreWriter::new(Arc::clone(&database), newest);
         let thread = std::thread::Builder::new().name("records".to_owned()).spawn(move || writer.run(taken))?;
-        Ok(Self { database, orders, newest: newest_seen, waiting_max, _thread: Joined(Some(thread)) })
+        Ok(Self { database, requests: orders, newest: newest_seen, waiting_max, _thread: JoinOnDrop(Some(thread)) })
     }
 
     /// Returns the position of the newest event, and hears of newer ones.
@@ -143,7 +143,7 @@ impl Records {
 
     /// Checks that the disk works, and has room for `bytes` beside the reserve.
     pub(crate) fn check_disk(&self, bytes: usize) -> Result<(), Fault> {
-        if self.orders.is_closed() {
+        if self.requests.is_closed() {
             return Err(writer_ended());
         }
         // The database rounds a large value up to a power of two.
@@ -151,7 +151,10 @@ impl Records {
         match self.free_bytes()? {
             Some(free) if free < needed => {
                 let (free, needed) = (free >> 10, needed >> 10);
-                Err(Fault::new(Cause::DiskFull, format!("the disk of the relay's `data_dir` has {free} KiB free, and needs {needed} KiB")))
+                Err(Fault::new(
+                    FaultCause::DiskFull,
+                    format!("the disk of the relay's `data_dir` has {free} KiB free, and needs {needed} KiB"),
+                ))
             }
             _ => self.database.failure().map_or(Ok(()), Err),
         }
@@ -163,37 +166,37 @@ impl Records {
             return Ok(());
         }
         let message = format!("{} KiB wait for the ledger, which is all that `journal_max_mib` allows", self.waiting_bytes() >> 10);
-        Err(Fault::new(Cause::QueueFull, message))
+        Err(Fault::new(FaultCause::QueueFull, message))
     }
 
     /// Applies the operations atomically. On return they are on disk.
-    pub(crate) async fn write(&self, writes: Vec<Write>) -> Result<(), Fault> {
+    pub(crate) async fn write(&self, writes: Vec<WriteOp>) -> Result<(), Fault> {
         let (done, is_done) = oneshot::channel();
-        self.orders.send(Order { writes, done: Some(done) }).await.map_err(|_| writer_ended())?;
+        self.requests.send(WriteRequest { writes, done: Some(done) }).await.map_err(|_| writer_ended())?;
         is_done.await.map_err(|_| writer_ended())?
     }
 
     /// Queues writes that may be lost in a crash or on a full disk. Even an empty list lets the writer recover from a failure.
-    pub(crate) async fn write_soon(&self, writes: Vec<Write>) {
+    pub(crate) async fn write_best_effort(&self, writes: Vec<WriteOp>) {
         let count = writes.len();
         // Callers can do nothing about it. `check_disk` fails from now on, so no further call is allowed.
-        if self.orders.send(Order { writes, done: None }).await.is_err() && count > 0 {
+        if self.requests.send(WriteRequest { writes, done: None }).await.is_err() && count > 0 {
             tracing::error!(count, "writes were lost: {}", writer_ended());
         }
     }
 
     /// Stores an idempotency record. On return it is on disk.
-    pub(crate) async fn remember(&self, key: String, record: Vec<u8>, at_s: u64) -> Result<(), Fault> {
-        self.write(vec![Write::Remember { key, record, at_s }]).await
+    pub(crate) async fn put_idempotency_record(&self, key: String, record: Vec<u8>, at_s: u64) -> Result<(), Fault> {
+        self.write(vec![WriteOp::PutIdempotencyRecord { key, record, at_s }]).await
     }
 
     /// Returns the idempotency record under a key.
-    pub(crate) fn remembered(&self, key: &str) -> Result<Option<Vec<u8>>, Fault> {
-        self.database.read(|read| Ok(read.open_table(REMEMBERED)?.get(key)?.map(|record| record.value().to_vec())))
+    pub(crate) fn idempotency_record(&self, key: &str) -> Result<Option<Vec<u8>>, Fault> {
+        self.database.read(|read| Ok(read.open_table(IDEMPOTENCY_RECORDS)?.get(key)?.map(|record| record.value().to_vec())))
     }
 
     /// Returns the telemetry whose events are not all queued yet.
-    pub(crate) fn telemetry(&self) -> Result<Telemetry, Fault> {
+    pub(crate) fn telemetry(&self) -> Result<StoredTelemetry, Fault> {
         self.database.read(|read| {
             let documents = read.open_table(DOCUMENTS)?;
             let documents = documents.iter()?.map(|it| it.map(|(number, document)| (number.value(), document.value().to_vec())));
@@ -202,12 +205,12 @@ impl Records {
                 let pairs = pairs.iter()?.map(|it| it.map(|(key, value)| (key.value().to_vec(), value.value().to_vec())));
                 Ok(pairs.collect::<Result<_, _>>()?)
             };
-            Ok(Telemetry { documents: documents.collect::<Result<_, _>>()?, marks: all(MARKS)?, watches: all(WATCHES)? })
+            Ok(StoredTelemetry { documents: documents.collect::<Result<_, _>>()?, marks: all(MARKS)?, watches: all(WATCHES)? })
         })
     }
 
     /// Reads the events after a position, in their order.
-    pub(crate) fn after(&self, position: u64, limit: BatchLimit) -> Result<Vec<(u64, Prepared)>, Fault> {
+    pub(crate) fn after(&self, position: u64, limit: BatchLimit) -> Result<Vec<(u64, QueuedEvent)>, Fault> {
         self.database.read(|read| {
             let (mut found, mut event_bytes, mut payload_bytes) = (Vec::new(), 0, 0);
             for row in read.open_table(EVENTS)?.range(position + 1..)?.take(limit.events) {
@@ -225,7 +228,7 @@ impl Records {
     }
 
     /// Reads the last `count` events up to a position, in their order.
-    pub(crate) fn last_until(&self, position: u64, count: usize) -> Result<Vec<(u64, Prepared)>, Fault> {
+    pub(crate) fn last_until(&self, position: u64, count: usize) -> Result<Vec<(u64, QueuedEvent)>, Fault> {
         self.database.read(|read| {
             let mut found = Vec::new();
             for row in read.open_table(EVENTS)?.range(..=position)?.rev().take(count) {
@@ -239,11 +242,11 @@ impl Records {
 }
 
 fn writer_ended() -> Fault {
-    Fault::new(Cause::DiskError, "the thread that writes to the relay's disk has ended: restart the relay")
+    Fault::new(FaultCause::DiskError, "the thread that writes to the relay's disk has ended: restart the relay")
 }
 
-fn decode(position: u64, row: &[u8]) -> Result<Prepared, redb::Error> {
-    Prepared::decode(row).map_err(|error| redb::Error::Corrupted(format!("event {position} of the queue: {error}")))
+fn decode(position: u64, row: &[u8]) -> Result<QueuedEvent, redb::Error> {
+    QueuedEvent::decode(row).map_err(|error| redb::Error::Corrupted(format!("event {position} of the queue: {error}")))
 }
 
 #[cfg(test)]
@@ -252,11 +255,11 @@ mod tests {
 
     const ALL: BatchLimit = BatchLimit { events: 10, event_bytes: 1_000, payload_bytes: 1_000 };
 
-    fn event(text: &str) -> Write {
-        Write::event(&Prepared { event: text.to_owned().into(), ..Default::default() })
+    fn event(text: &str) -> WriteOp {
+        WriteOp::event(&QueuedEvent { event: text.to_owned().into(), ..Default::default() })
     }
 
-    fn positions(records: &Records, after: u64) -> Vec<u64> {
+    fn positions(records: &RelayStore, after: u64) -> Vec<u64> {
         records.after(after, ALL).unwrap().into_iter().map(|(position, _)| position).collect()
     }
 
@@ -264,17 +267,17 @@ mod tests {
     async fn what_was_taken_is_there_after_a_restart_until_the_ledger_has_it() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("records.redb");
-        let records = Records::open(&path, 1_000, 0).unwrap();
-        let answer = Write::Remember { key: "billing/1".to_owned(), record: b"answer".to_vec(), at_s: 5 };
+        let records = RelayStore::open(&path, 1_000, 0).unwrap();
+        let answer = WriteOp::PutIdempotencyRecord { key: "billing/1".to_owned(), record: b"answer".to_vec(), at_s: 5 };
         records.write(vec![event("a"), event("b"), answer]).await.unwrap();
         records.write(vec![event("c")]).await.unwrap();
         drop(records);
-        let records = Records::open(&path, 1_000, 0).unwrap();
+        let records = RelayStore::open(&path, 1_000, 0).unwrap();
         assert_eq!((positions(&records, 0), positions(&records, 2), *records.newest().borrow()), (vec![1, 2, 3], vec![3], 3));
-        assert_eq!(records.remembered("billing/1").unwrap().unwrap(), b"answer");
-        records.write(vec![Write::Settled(2), Write::Forget(6), event("d")]).await.unwrap();
+        assert_eq!(records.idempotency_record("billing/1").unwrap().unwrap(), b"answer");
+        records.write(vec![WriteOp::Settled(2), WriteOp::ExpireBefore(6), event("d")]).await.unwrap();
         assert_eq!((positions(&records, 0), records.waiting_events()), (vec![3, 4], 2), "positions continue");
-        assert_eq!(records.remembered("billing/1").unwrap(), None);
+        assert_eq!(records.idempotency_record("billing/1").unwrap(), None);
         assert_eq!(records.after(0, BatchLimit { event_bytes: 0, ..ALL }).unwrap().len(), 1, "one always fits");
     }
 
@@ -282,36 +285,36 @@ mod tests {
     fn unreadable_free_space_is_a_disk_error() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("records.redb");
-        let records = Records::open(&path, 1_000, 0).unwrap();
+        let records = RelayStore::open(&path, 1_000, 0).unwrap();
         assert_eq!(records.check_disk(0), Ok(()));
         std::fs::remove_file(&path).unwrap();
-        assert_eq!(records.check_disk(0).unwrap_err().cause, Cause::DiskError);
+        assert_eq!(records.check_disk(0).unwrap_err().cause, FaultCause::DiskError);
     }
 
     #[test]
     fn an_ended_writer_is_a_disk_error() {
         let directory = tempfile::tempdir().unwrap();
-        let mut records = Records::open(&directory.path().join("records.redb"), 1_000, 0).unwrap();
+        let mut records = RelayStore::open(&directory.path().join("records.redb"), 1_000, 0).unwrap();
         let (closed, _) = mpsc::channel(1);
-        records.orders = closed;
+        records.requests = closed;
         assert_eq!(records.check_disk(0), Err(writer_ended()));
     }
 
     #[tokio::test]
     async fn a_full_queue_says_so_until_it_is_delivered() {
         let directory = tempfile::tempdir().unwrap();
-        let records = Records::open(&directory.path().join("records.redb"), 50, 0).unwrap();
+        let records = RelayStore::open(&directory.path().join("records.redb"), 50, 0).unwrap();
         records.write(vec![event(&"x".repeat(30))]).await.unwrap();
-        assert_eq!(records.check_queue(30).unwrap_err().cause, Cause::QueueFull);
-        records.write(vec![Write::Settled(1)]).await.unwrap();
+        assert_eq!(records.check_queue(30).unwrap_err().cause, FaultCause::QueueFull);
+        records.write(vec![WriteOp::Settled(1)]).await.unwrap();
         assert_eq!((records.waiting_bytes(), records.check_queue(30)), (0, Ok(())));
     }
 
     #[tokio::test]
     async fn an_event_whose_id_arrives_twice_at_the_same_time_is_queued_once() {
         let directory = tempfile::tempdir().unwrap();
-        let records = Records::open(&directory.path().join("records.redb"), 1_000, 0).unwrap();
-        let once = || Write::EventOnce { event: Vec::new(), key: "billing/1".to_owned(), fingerprint: vec![1], at_s: 5 };
+        let records = RelayStore::open(&directory.path().join("records.redb"), 1_000, 0).unwrap();
+        let once = || WriteOp::EventOnce { event: Vec::new(), key: "billing/1".to_owned(), fingerprint: vec![1], at_s: 5 };
         let (first, second) = tokio::join!(records.write(vec![once(), once()]), records.write(vec![once()]));
         assert_eq!((first, second, positions(&records, 0)), (Ok(()), Ok(()), vec![1]));
     }

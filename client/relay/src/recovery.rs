@@ -18,9 +18,9 @@ use crate::{
     config::{Config, TenantConfig},
     content,
     directory::TenantDirectory,
-    event::Prepared,
+    event::QueuedEvent,
     forwarder::BATCH_MAX,
-    records::{Records, Write},
+    records::{RelayStore, WriteOp},
     telemetry,
 };
 
@@ -41,12 +41,12 @@ pub async fn recover(config: &Config) -> Result<()> {
 /// Returns how many events were dropped because the log has them, and how many stay.
 async fn recover_tenant(config: &TenantConfig, directory: &TenantDirectory) -> Result<(usize, u64)> {
     let collector = directory.open_lane(0).context("stop the relay first")?;
-    let records = directory.open_records(&collector)?;
+    let records = directory.open_store(&collector)?;
     // The events of a span have the same ids wherever they are made.
     telemetry::drain(config, &directory.path, &records).await?;
 
-    let (queue_backlog, question_lanes) = (collector.backlog(), directory.question_lanes()?);
-    let mut undelivered = Undelivered::default();
+    let (queue_backlog, question_lanes) = (collector.backlog(), directory.authorization_lanes()?);
+    let mut undelivered = UndeliveredEvents::default();
     let mut writes = undelivered.add_queue(&records, &queue_backlog, collector.read_to().position)?;
     for (_, backlog) in &question_lanes {
         undelivered.add_outcomes(&records, backlog)?;
@@ -59,11 +59,11 @@ async fn recover_tenant(config: &TenantConfig, directory: &TenantDirectory) -> R
         let unlisted = "cannot list the events that the ledger has; every node needs release 0.3.0 or later";
         while let Some(page) = reader.next_page_until(newest).await.context(unlisted)? {
             for event in page {
-                delivered += usize::from(undelivered.strike(&event, client, lane, &records, &mut writes).await?);
+                delivered += usize::from(undelivered.mark_delivered(&event, client, lane, &records, &mut writes).await?);
             }
         }
     }
-    writes.extend(undelivered.outcomes.values().map(|outcome| Write::event(&Prepared::new(outcome))));
+    writes.extend(undelivered.outcomes.values().map(|outcome| WriteOp::event(&QueuedEvent::new(outcome))));
     records.write(writes).await?;
 
     // Until the journals are gone the directory is still stale, and a second run finds the outcomes in the queue.
@@ -81,7 +81,7 @@ async fn recover_tenant(config: &TenantConfig, directory: &TenantDirectory) -> R
 
 /// The events that the directory would still send.
 #[derive(Default)]
-struct Undelivered {
+struct UndeliveredEvents {
     /// Queue positions by event id.
     queued: HashMap<Vec<u8>, u64>,
     /// Queue positions of outcomes, by the id of their intent: another copy may have reported on the same intent with an event of its own.
@@ -90,9 +90,9 @@ struct Undelivered {
     outcomes: HashMap<Vec<u8>, v1::Event>,
 }
 
-impl Undelivered {
+impl UndeliveredEvents {
     /// Reads the queue. Returns the removals of the events for which the journal has a receipt.
-    fn add_queue(&mut self, records: &Records, backlog: &JournalBacklog, signed_to: u64) -> Result<Vec<Write>> {
+    fn add_queue(&mut self, records: &RelayStore, backlog: &JournalBacklog, signed_to: u64) -> Result<Vec<WriteOp>> {
         let unacknowledged = backlog.unacknowledged.iter().map(|event| Ok(v1::Event::decode(event.clone())?.event_id));
         let unacknowledged = unacknowledged.collect::<Result<HashSet<_>>>()?;
         let (mut acknowledged, mut after) = (Vec::new(), 0);
@@ -103,7 +103,7 @@ impl Undelivered {
             for (position, queued) in batch {
                 let event = v1::Event::decode(queued.event)?;
                 if position <= signed_to && !unacknowledged.contains(&event.event_id) {
-                    acknowledged.push(Write::Delivered(position));
+                    acknowledged.push(WriteOp::Delivered(position));
                     continue;
                 }
                 self.queued_outcomes.extend(outcome_of(&event).map(|it| (it.intent_event_id.clone(), (position, it.status()))));
@@ -112,7 +112,7 @@ impl Undelivered {
         }
     }
 
-    fn add_outcomes(&mut self, records: &Records, backlog: &JournalBacklog) -> Result<()> {
+    fn add_outcomes(&mut self, records: &RelayStore, backlog: &JournalBacklog) -> Result<()> {
         let mut outcomes = backlog.unacknowledged.iter().map(|event| v1::Event::decode(event.clone())).collect::<Result<Vec<_>, _>>()?;
         for mut event in backlog.missing_outcomes.iter().cloned() {
             let stored = stored_outcome(records, &event)?;
@@ -132,13 +132,13 @@ impl Undelivered {
     }
 
     /// Strikes off an event that the log has. Returns whether the directory would have sent it again.
-    async fn strike(
+    async fn mark_delivered(
         &mut self,
         logged: &v1::LaneEvent,
         client: &Client,
         lane: &LaneName,
-        records: &Records,
-        writes: &mut Vec<Write>,
+        records: &RelayStore,
+        writes: &mut Vec<WriteOp>,
     ) -> Result<bool> {
         if let Some(position) = self.queued.remove(&logged.event_id) {
             self.queued_outcomes.remove(&logged.intent_event_id);
@@ -146,7 +146,7 @@ impl Undelivered {
             for (_, queued) in records.last_until(position, 1)? {
                 content::upload(client, &lane.collector_id, logged.index, &queued.contents).await?;
             }
-            writes.push(Write::Delivered(position));
+            writes.push(WriteOp::Delivered(position));
             return Ok(true);
         }
         // Callers may report twice on an intent of their own, which goes through lane 0. The authorization lanes allow one outcome.
@@ -154,7 +154,7 @@ impl Undelivered {
         if let Some((position, _)) =
             self.queued_outcomes.get(&logged.intent_event_id).filter(|(_, status)| lane.lane > 0 && is_redundant(*status))
         {
-            writes.push(Write::Delivered(*position));
+            writes.push(WriteOp::Delivered(*position));
             return Ok(true);
         }
         let owed = self.outcomes.get(&logged.intent_event_id).and_then(outcome_of);

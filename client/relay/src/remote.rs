@@ -23,13 +23,13 @@ pub struct RemoteArguments {
 
 /// An HTTP client of a relay that runs as another process.
 #[derive(Clone, Debug)]
-pub(crate) struct Remote {
+pub(crate) struct RelayClient {
     http: reqwest::Client,
     base: String,
     token: Option<String>,
 }
 
-impl Remote {
+impl RelayClient {
     /// Reads the token. The first call connects.
     pub(crate) fn new(arguments: &RemoteArguments) -> Result<Self> {
         // There may be one already.

@@ -6,7 +6,7 @@
 use axum::body::Body;
 use futures::StreamExt as _;
 
-use crate::answer::{Problem, Word};
+use crate::answer::{ApiError, ErrorCode};
 
 /// Of every request. Sixteen payloads of a mebibyte fit, in base64.
 pub(crate) const BODY_BYTES_MAX: usize = 24 << 20;
@@ -22,18 +22,18 @@ pub(crate) struct ReportBody {
 }
 
 impl ReportBody {
-    pub(crate) async fn read(body: Body) -> Result<Self, Problem> {
-        let (mut chunks, mut whole, mut pruner, mut bytes) = (body.into_data_stream(), Vec::new(), Pruner::default(), 0);
+    pub(crate) async fn read(body: Body) -> Result<Self, ApiError> {
+        let (mut chunks, mut whole, mut pruner, mut bytes) = (body.into_data_stream(), Vec::new(), JsonPruner::default(), 0);
         while let Some(chunk) = chunks.next().await {
-            let chunk = chunk.map_err(|error| Problem::invalid("body", format!("the body did not arrive whole: {error}")))?;
+            let chunk = chunk.map_err(|error| ApiError::invalid("body", format!("the body did not arrive whole: {error}")))?;
             bytes += chunk.len();
             whole.extend_from_slice(&chunk);
             if bytes > BODY_BYTES_MAX {
                 pruner.feed(&std::mem::take(&mut whole));
             }
             if bytes > STREAM_BYTES_MAX || pruner.kept.len() > BODY_BYTES_MAX {
-                return Err(Problem::new(
-                    Word::TooLarge,
+                return Err(ApiError::new(
+                    ErrorCode::TooLarge,
                     format!("the body is too large even for a report: it has more than {bytes} bytes"),
                 ));
             }
@@ -52,7 +52,7 @@ impl ReportBody {
 
 /// Copies a JSON object, and replaces the values that are too long. It only finds where values end; the parser judges the result.
 #[derive(Default)]
-struct Pruner {
+struct JsonPruner {
     kept: Vec<u8>,
     cut: Vec<String>,
     depth: usize,
@@ -64,7 +64,7 @@ struct Pruner {
     value: Option<(usize, usize)>,
 }
 
-impl Pruner {
+impl JsonPruner {
     fn feed(&mut self, bytes: &[u8]) {
         for &byte in bytes {
             let is_top_level = self.depth == 1 && !self.is_in_string;
@@ -114,7 +114,7 @@ mod tests {
         let tricky = json!({ "a,b": ["}", "\\\"", { "c": "\\" }] });
         let long = json!({ "text": "\"},".repeat(MEMBER_BYTES_MAX / 3) });
         let body = format!("{{ \"first:\" : {tricky},\n \"result\":{long}, \"status\": \"succeeded\"}}");
-        let mut pruner = Pruner::default();
+        let mut pruner = JsonPruner::default();
         body.as_bytes().chunks(4_093).for_each(|chunk| pruner.feed(chunk));
         let mark = format!("[cut from {} bytes]", long.to_string().len());
         assert_eq!(

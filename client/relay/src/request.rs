@@ -6,14 +6,14 @@ use proofline_proto::v1;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::{Map, Value};
 
-use crate::{answer::Problem, report_body::ReportBody};
+use crate::{answer::ApiError, report_body::ReportBody};
 
 const ID_BYTES_MAX: usize = 128;
 
 /// A request for a verdict before a tool is called.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Question {
+pub(crate) struct AuthorizationRequest {
     pub(crate) id: Option<String>,
     pub(crate) session: String,
     #[serde(default)]
@@ -39,11 +39,11 @@ fn timeout_ms() -> u64 {
     3_000
 }
 
-impl Question {
-    pub(crate) fn timeout(&self) -> Result<Duration, Problem> {
+impl AuthorizationRequest {
+    pub(crate) fn timeout(&self) -> Result<Duration, ApiError> {
         match self.timeout_ms {
             1..=30_000 => Ok(Duration::from_millis(self.timeout_ms)),
-            _ => Err(Problem::invalid("timeout_ms", "1 to 30000")),
+            _ => Err(ApiError::invalid("timeout_ms", "1 to 30000")),
         }
     }
 }
@@ -51,8 +51,8 @@ impl Question {
 /// A caller's report of a call's outcome.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Outcome {
-    pub(crate) status: Status,
+pub(crate) struct OutcomeReport {
+    pub(crate) status: ReportedStatus,
     #[serde(default)]
     pub(crate) error_type: String,
     #[serde(default)]
@@ -71,7 +71,7 @@ pub(crate) struct Outcome {
     pub(crate) is_cut: bool,
 }
 
-impl Outcome {
+impl OutcomeReport {
     /// Takes note of what was cut from the body, in which `result` is the member with the tool's result. The log keeps no result, so
     /// `error_type` carries its mark: resources that the tool map would have found in it are missing.
     pub(crate) fn note_cuts(&mut self, body: &ReportBody, result: &str) {
@@ -84,7 +84,7 @@ impl Outcome {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Status {
+pub(crate) enum ReportedStatus {
     Succeeded,
     Failed,
     Cancelled,
@@ -92,21 +92,21 @@ pub(crate) enum Status {
     Unknown,
 }
 
-impl From<Status> for v1::OutcomeStatus {
-    fn from(status: Status) -> Self {
+impl From<ReportedStatus> for v1::OutcomeStatus {
+    fn from(status: ReportedStatus) -> Self {
         match status {
-            Status::Succeeded => Self::Succeeded,
-            Status::Failed => Self::Failed,
-            Status::Cancelled => Self::Cancelled,
-            Status::TimedOut => Self::TimedOut,
-            Status::Unknown => Self::Unknown,
+            ReportedStatus::Succeeded => Self::Succeeded,
+            ReportedStatus::Failed => Self::Failed,
+            ReportedStatus::Cancelled => Self::Cancelled,
+            ReportedStatus::TimedOut => Self::TimedOut,
+            ReportedStatus::Unknown => Self::Unknown,
         }
     }
 }
 
 /// A caller's report of an event: session, attribution, and one body of the protobuf `Event`.
 #[derive(Clone, Debug, Deserialize)]
-pub(crate) struct Happened {
+pub(crate) struct EventReport {
     pub(crate) id: Option<String>,
     pub(crate) session: String,
     #[serde(default)]
@@ -134,7 +134,7 @@ pub(crate) struct Payload {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct SignIn {
+pub(crate) struct SignInRequest {
     pub(crate) session: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) agent: Option<String>,
@@ -142,8 +142,8 @@ pub(crate) struct SignIn {
 }
 
 /// Reads a body, or says which member is wrong.
-pub(crate) fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
-    serde_json::from_slice(body).map_err(|error| Problem::invalid(member(&error.to_string()), error.to_string()))
+pub(crate) fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
+    serde_json::from_slice(body).map_err(|error| ApiError::invalid(member(&error.to_string()), error.to_string()))
 }
 
 /// Returns the member that an error names in backticks.
@@ -152,10 +152,10 @@ fn member(error: &str) -> String {
 }
 
 /// Checks the caller's id, or makes one.
-pub(crate) fn id(given: Option<&str>) -> Result<String, Problem> {
+pub(crate) fn id(given: Option<&str>) -> Result<String, ApiError> {
     let Some(id) = given else { return Ok(uuid::Uuid::now_v7().to_string()) };
     let is_id = (1..=ID_BYTES_MAX).contains(&id.len()) && id.bytes().all(|it| it.is_ascii_alphanumeric() || b"._:-".contains(&it));
-    if is_id { Ok(id.to_owned()) } else { Err(Problem::invalid("id", "1 to 128 letters, digits, `.`, `_`, `:` and `-`")) }
+    if is_id { Ok(id.to_owned()) } else { Err(ApiError::invalid("id", "1 to 128 letters, digits, `.`, `_`, `:` and `-`")) }
 }
 
 #[cfg(test)]
@@ -164,7 +164,7 @@ mod tests {
 
     #[test]
     fn a_wrong_member_is_named() {
-        let wrong = |text: &str| read::<Question>(text.as_bytes()).unwrap_err().field.unwrap();
+        let wrong = |text: &str| read::<AuthorizationRequest>(text.as_bytes()).unwrap_err().field.unwrap();
         assert_eq!(wrong(r#"{"tool": "pay"}"#), "session");
         assert_eq!(wrong(r#"{"session": "s", "tool": "pay", "tenant": "acme"}"#), "tenant");
         assert_eq!(wrong("nothing"), "body");

@@ -30,26 +30,26 @@ use tokio_rustls::{
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
-    caller::Origin,
-    config::{Listen, TlsConfig},
+    caller::RequestOrigin,
+    config::{ListenConfig, TlsConfig},
 };
 
 /// Connections at once, over all listeners.
 const CONNECTIONS_MAX: usize = 512;
-const HEAD_WITHIN: Duration = Duration::from_secs(10);
+const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 const HEAD_BYTES_MAX: usize = 32 << 10;
-const HANDSHAKE_WITHIN: Duration = Duration::from_secs(5);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long in-flight requests may take at shutdown.
-const ENDED_WITHIN: Duration = Duration::from_secs(10);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Any user may connect: callers are authenticated afterwards.
 const SOCKET_MODE: u32 = 0o666;
 
 /// The `Host` values that the relay accepts.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Hosts(Arc<Vec<String>>);
+pub(crate) struct AllowedHosts(Arc<Vec<String>>);
 
-impl Hosts {
-    pub(crate) fn knows(&self, host: &str) -> bool {
+impl AllowedHosts {
+    pub(crate) fn allows(&self, host: &str) -> bool {
         let name = match host.rsplit_once(':') {
             Some((name, port)) if port.bytes().all(|it| it.is_ascii_digit()) => name,
             _ => host,
@@ -60,8 +60,8 @@ impl Hosts {
 }
 
 /// Serves until it is stopped, and then ends what is under way.
-pub(crate) async fn run(listen: &Listen, routes: Router, stop: CancellationToken) -> Result<()> {
-    let routes = routes.layer(Extension(Hosts(Arc::new(listen.hosts.clone()))));
+pub(crate) async fn run(listen: &ListenConfig, routes: Router, stop: CancellationToken) -> Result<()> {
+    let routes = routes.layer(Extension(AllowedHosts(Arc::new(listen.hosts.clone()))));
     let (open, connection_limit) = (TaskTracker::new(), Arc::new(Semaphore::new(CONNECTIONS_MAX)));
     let tls = listen.tls.as_ref().filter(|_| !listen.http.ip().is_loopback()).map(acceptor).transpose()?;
     let tcp = TcpListener::bind(listen.http).await.with_context(|| format!("cannot listen at {}", listen.http))?;
@@ -74,9 +74,9 @@ pub(crate) async fn run(listen: &Listen, routes: Router, stop: CancellationToken
             tcp = tcp.accept() => tcp.map(|(stream, _)| {
                 // An answer is one write.
                 let _ = stream.set_nodelay(true);
-                (Accepted::Tcp(stream), Origin::Network)
+                (AcceptedStream::Tcp(stream), RequestOrigin::Network)
             }),
-            unix = accept(unix.as_ref()) => unix.map(|(stream, user)| (Accepted::Unix(stream), Origin::User(user))),
+            unix = accept(unix.as_ref()) => unix.map(|(stream, user)| (AcceptedStream::Unix(stream), RequestOrigin::User(user))),
         };
         let (stream, origin) = match accepted {
             Ok(accepted) => accepted,
@@ -91,27 +91,27 @@ pub(crate) async fn run(listen: &Listen, routes: Router, stop: CancellationToken
         let (stop, tls) = (stop.clone(), tls.clone());
         open.spawn(async move {
             match (stream, tls) {
-                (Accepted::Tcp(stream), Some(tls)) => {
-                    if let Ok(Ok(stream)) = tokio::time::timeout(HANDSHAKE_WITHIN, tls.accept(stream)).await {
+                (AcceptedStream::Tcp(stream), Some(tls)) => {
+                    if let Ok(Ok(stream)) = tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.accept(stream)).await {
                         serve(stream, routes, origin, stop).await;
                     }
                 }
-                (Accepted::Tcp(stream), None) => serve(stream, routes, origin, stop).await,
-                (Accepted::Unix(stream), _) => serve(stream, routes, origin, stop).await,
+                (AcceptedStream::Tcp(stream), None) => serve(stream, routes, origin, stop).await,
+                (AcceptedStream::Unix(stream), _) => serve(stream, routes, origin, stop).await,
             }
             drop(permit);
         });
     }
     open.close();
     // Callers retry the requests that take longer.
-    drop(tokio::time::timeout(ENDED_WITHIN, open.wait()).await);
+    drop(tokio::time::timeout(SHUTDOWN_TIMEOUT, open.wait()).await);
     if let Some(path) = &listen.socket {
         drop(fs::remove_file(path));
     }
     Ok(())
 }
 
-enum Accepted {
+enum AcceptedStream {
     Tcp(tokio::net::TcpStream),
     Unix(tokio::net::UnixStream),
 }
@@ -143,10 +143,15 @@ fn acceptor(files: &TlsConfig) -> Result<TlsAcceptor> {
     Ok(TlsAcceptor::from(Arc::new(config.with_no_client_auth().with_single_cert(chain, key)?)))
 }
 
-async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, routes: Router, origin: Origin, stop: CancellationToken) {
+async fn serve(
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    routes: Router,
+    origin: RequestOrigin,
+    stop: CancellationToken,
+) {
     let service = TowerToHyperService::new(routes.layer(Extension(origin)));
     let mut builder = auto::Builder::new(TokioExecutor::new());
-    builder.http1().timer(TokioTimer::new()).header_read_timeout(HEAD_WITHIN).max_buf_size(HEAD_BYTES_MAX);
+    builder.http1().timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT).max_buf_size(HEAD_BYTES_MAX);
     let mut serving = std::pin::pin!(builder.serve_connection(TokioIo::new(stream), service));
     tokio::select! {
         // What a caller did to its connection concerns nobody else.
@@ -163,12 +168,12 @@ mod tests {
 
     #[test]
     fn names_of_others_lead_nowhere() {
-        let hosts = Hosts(Arc::new(vec!["relay.acme.example".to_owned()]));
+        let hosts = AllowedHosts(Arc::new(vec!["relay.acme.example".to_owned()]));
         for known in ["localhost", "127.0.0.1:7460", "[::1]:7460", "Relay.acme.example:443"] {
-            assert!(hosts.knows(known), "{known}");
+            assert!(hosts.allows(known), "{known}");
         }
         for foreign in ["", "evil.example", "127.0.0.1.evil.example:7460", "localhost.evil.example"] {
-            assert!(!hosts.knows(foreign), "{foreign}");
+            assert!(!hosts.allows(foreign), "{foreign}");
         }
     }
 }

@@ -11,31 +11,36 @@ use prost::Message as _;
 use serde_json::json;
 
 use crate::{
-    answer::{Problem, Word, response},
+    answer::{ApiError, ErrorCode, response},
     caller::Caller,
     event::{check, correlation, now_ns, request_id},
-    identity::Identities,
-    request::SignIn,
+    identity::TokenVerifier,
+    request::SignInRequest,
     tenant::Tenant,
 };
 
 /// The next authorization request depends on it, so the caller waits for the log. A relay that forwards the token waits a little longer.
-const LOGGED_WITHIN: Duration = Duration::from_secs(3);
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Tenant {
     /// Checks a token and records what it shows, or passes it on to the relay that may.
-    pub(crate) async fn sign_in(&self, request: SignIn, caller: &Caller, identities: &Identities) -> Result<Response<Body>, Problem> {
+    pub(crate) async fn sign_in(
+        &self,
+        request: SignInRequest,
+        caller: &Caller,
+        identities: &TokenVerifier,
+    ) -> Result<Response<Body>, ApiError> {
         if let Some(team) = &self.identity_team {
             // That relay does not know whose session it is.
             let agent = match &request.agent {
                 Some(_) => Some(caller.agent(request.agent.as_deref())?),
                 None => caller.agent(None).ok(),
             };
-            return team.pass_on(&SignIn { agent: agent.map(|it| it.agent_id), ..request }).await;
+            return team.forward(&SignInRequest { agent: agent.map(|it| it.agent_id), ..request }).await;
         }
         if self.vantage != v1::Vantage::IdpObserved {
             let message = "this relay does not observe the identity provider: add `identity_team`, which names the one that does";
-            return Err(Problem::new(Word::NotYours, message));
+            return Err(ApiError::new(ErrorCode::NotYours, message));
         }
         let signed_in = identities.person(&request.token).await?;
         let initiator = v1::Principal { issuer: signed_in.issuer, ..caller.initiator(Some(&signed_in.subject))? };
@@ -58,7 +63,7 @@ impl Tenant {
         check(&event)?;
         self.check_intake(event.encoded_len())?;
         self.enqueue(&[event], Vec::new()).await?;
-        let is_logged = tokio::time::timeout(LOGGED_WITHIN, self.progress.passed(&session)).await == Ok(true);
+        let is_logged = tokio::time::timeout(COMMIT_TIMEOUT, self.progress.wait_for_session(&session)).await == Ok(true);
         match self.progress.rejected(&request_id(caller, &id.to_string())) {
             Some(problem) => Err(problem),
             None => Ok(response(StatusCode::ACCEPTED, &json!({ "id": id.to_string(), "logged": is_logged }))),

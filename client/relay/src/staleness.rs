@@ -12,7 +12,7 @@ use prost::Message as _;
 use crate::{
     directory::TenantDirectory,
     fault::Fault,
-    records::{BatchLimit, Records},
+    records::{BatchLimit, RelayStore},
 };
 
 /// What the directory held when the process started.
@@ -21,18 +21,18 @@ pub(crate) struct StalenessCheck {
     /// The id of the first event in the queue, if the journal of lane 0 is new.
     first_unsigned_event: Option<Vec<u8>>,
     /// Each authorization lane, with the newest batch in its journal.
-    question_lanes: Vec<(LaneName, LaneCursor)>,
+    authorization_lanes: Vec<(LaneName, LaneCursor)>,
 }
 
 impl StalenessCheck {
     /// Reads the journals, so it must come before the proposer locks them.
-    pub(crate) fn prepare(directory: &TenantDirectory, collector: &Collector, records: &Records) -> Result<Self> {
+    pub(crate) fn prepare(directory: &TenantDirectory, collector: &Collector, records: &RelayStore) -> Result<Self> {
         let first = records.after(0, BatchLimit { events: 1, event_bytes: 0, payload_bytes: 0 })?.pop();
         let first = first.filter(|_| collector.epoch() == Epoch(0)).map(|(_, queued)| v1::Event::decode(queued.event)).transpose()?;
         Ok(Self {
             queue_lane: directory.signer.name().clone(),
             first_unsigned_event: first.map(|event| event.event_id),
-            question_lanes: directory.question_lanes()?.into_iter().map(|(lane, backlog)| (lane, backlog.signed)).collect(),
+            authorization_lanes: directory.authorization_lanes()?.into_iter().map(|(lane, backlog)| (lane, backlog.signed)).collect(),
         })
     }
 
@@ -41,7 +41,7 @@ impl StalenessCheck {
     }
 
     pub(crate) async fn run(&self, client: &Client) -> Result<(), Fault> {
-        let lanes = self.question_lanes.iter().map(|(lane, signed)| has_foreign_batches(client, lane, *signed));
+        let lanes = self.authorization_lanes.iter().map(|(lane, signed)| has_foreign_batches(client, lane, *signed));
         let is_stale = try_join_all(lanes).await?.contains(&true) || self.is_queue_in_log(client).await?;
         if is_stale { Err(Fault::stale_directory(self.collector_id())) } else { Ok(()) }
     }

@@ -15,21 +15,21 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     config::{TenantConfig, tools},
-    containment::Containments,
+    containment::ContainmentCache,
     directory::TenantDirectory,
-    event::Prepared,
-    fault::{Cause, Fault},
+    event::QueuedEvent,
+    fault::{Fault, FaultCause},
     forwarder::Forwarder,
-    identity::IdentityTeam,
-    progress::Progress,
-    questions::Questions,
-    records::{Records, Write},
+    identity::IdentityTeamClient,
+    progress::DeliveryProgress,
+    questions::OpenRequests,
+    records::{RelayStore, WriteOp},
     staleness::StalenessCheck,
-    telemetry::Telemetry,
+    telemetry::TelemetryReceiver,
 };
 
 /// How long shutdown waits for in-flight work.
-const CLOSED_WITHIN: Duration = Duration::from_secs(10);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a relay that was taken over stays to say so: callers, health checks and one scrape of the metrics get the cause.
 const STALE_LINGERS: Duration = Duration::from_secs(15);
 
@@ -43,12 +43,12 @@ pub(crate) struct Tenant {
     pub(crate) client: Client,
     pub(crate) collector_id: String,
     pub(crate) proposer: Proposer,
-    pub(crate) records: Arc<Records>,
-    pub(crate) progress: Arc<Progress>,
-    pub(crate) containments: Arc<Containments>,
-    pub(crate) questions: Questions,
-    pub(crate) identity_team: Option<IdentityTeam>,
-    pub(crate) telemetry: Telemetry,
+    pub(crate) store: Arc<RelayStore>,
+    pub(crate) progress: Arc<DeliveryProgress>,
+    pub(crate) containments: Arc<ContainmentCache>,
+    pub(crate) requests: OpenRequests,
+    pub(crate) identity_team: Option<IdentityTeamClient>,
+    pub(crate) telemetry: TelemetryReceiver,
     /// Whether the ledger has confirmed that the directory is current.
     pub(crate) is_admitted: watch::Receiver<bool>,
     forwarding: Mutex<Option<JoinHandle<Option<Fault>>>>,
@@ -59,13 +59,13 @@ impl Tenant {
     pub(crate) fn open(config: &TenantConfig, data_dir: &Path, stop: &CancellationToken) -> Result<Arc<Self>> {
         let directory = TenantDirectory::open(config, data_dir)?;
         let collector = directory.open_lane(0)?;
-        let records = directory.open_records(&collector)?;
+        let records = directory.open_store(&collector)?;
         let staleness = StalenessCheck::prepare(&directory, &collector, &records)?;
         let (client, signer) = (&directory.client, &directory.signer);
         let forwarder = Forwarder::new(collector, client.clone(), Arc::clone(&records), staleness)?;
         let (progress, is_admitted, containments) = (forwarder.progress(), forwarder.is_admitted(), Arc::default());
         let (proposer, left) = Proposer::resume_once_granted(client, signer, &directory.lanes(), config.lanes, &is_admitted)?;
-        let (telemetry, teller) = Telemetry::open(config, &directory.path, &records)?;
+        let (telemetry, teller) = TelemetryReceiver::open(config, &directory.path, &records)?;
 
         let tenant = Arc::new(Self {
             id: config.id.clone(),
@@ -75,18 +75,18 @@ impl Tenant {
             client: client.clone(),
             collector_id: signer.name().collector_id.clone(),
             proposer,
-            records,
+            store: records,
             progress,
             containments,
-            questions: Questions::default(),
+            requests: OpenRequests::default(),
             telemetry,
-            identity_team: config.identity_team.as_ref().map(IdentityTeam::new).transpose()?,
+            identity_team: config.identity_team.as_ref().map(IdentityTeamClient::new).transpose()?,
             is_admitted,
             forwarding: Mutex::default(),
         });
         tenant.resume(left)?;
         tokio::spawn(stop.clone().run_until_cancelled_owned(Arc::clone(&tenant).follow_containments()));
-        tokio::spawn(Arc::clone(&tenant).look_after_questions(stop.clone()));
+        tokio::spawn(Arc::clone(&tenant).expire_requests(stop.clone()));
         let noting = Arc::clone(&tenant);
         let teller = teller.run(Arc::clone(&tenant.progress), move |events| noting.note_queued(events));
         tokio::spawn(stop.clone().run_until_cancelled_owned(teller));
@@ -105,7 +105,7 @@ impl Tenant {
         let Self { id, client, progress, containments, .. } = &*self;
         let refreshing = async {
             if !self.config.when_away.is_empty() {
-                containments.refresh(id, client, progress, self.records.newest()).await;
+                containments.refresh(id, client, progress, self.store.newest()).await;
             }
         };
         tokio::join!(containments.follow(id, client, progress), refreshing);
@@ -118,28 +118,28 @@ impl Tenant {
 
     /// Checks that the relay could record the outcome of a call that it allows now.
     pub(crate) fn check_recording(&self) -> Result<(), Fault> {
-        self.records.check_disk(0)?;
-        let is_own = |fault: &Fault| matches!(fault.cause, Cause::StaleDirectory | Cause::DiskFull | Cause::DiskError);
+        self.store.check_disk(0)?;
+        let is_own = |fault: &Fault| matches!(fault.cause, FaultCause::StaleDirectory | FaultCause::DiskFull | FaultCause::DiskError);
         self.progress.fault().filter(is_own).map_or(Ok(()), Err)
     }
 
     /// Checks that the relay can take `bytes` of new events.
     pub(crate) fn check_intake(&self, bytes: usize) -> Result<(), Fault> {
         self.check_recording()?;
-        self.records.check_disk(bytes)?;
-        self.records.check_queue(bytes)
+        self.store.check_disk(bytes)?;
+        self.store.check_queue(bytes)
     }
 
     /// Queues events without payloads, in one write with `more`. On return: all of it is on the disk.
-    pub(crate) async fn enqueue(&self, events: &[v1::Event], more: Vec<Write>) -> Result<(), Fault> {
-        self.records.write(events.iter().map(|event| Write::event(&Prepared::new(event))).chain(more).collect()).await?;
+    pub(crate) async fn enqueue(&self, events: &[v1::Event], more: Vec<WriteOp>) -> Result<(), Fault> {
+        self.store.write(events.iter().map(|event| WriteOp::event(&QueuedEvent::new(event))).chain(more).collect()).await?;
         self.note_queued(events);
         Ok(())
     }
 
     /// Takes note of events that are on the disk now.
     pub(crate) fn note_queued(&self, events: &[v1::Event]) {
-        self.progress.note_queued(events, *self.records.newest().borrow());
+        self.progress.note_queued(events, *self.store.newest().borrow());
         self.observe(events);
     }
 
@@ -163,7 +163,7 @@ impl Tenant {
             return Err(stale).with_context(|| format!("tenant {:?}", self.id));
         }
         // Lanes with calls that still run stay as they are: the next start goes on with them.
-        if !matches!(tokio::time::timeout(CLOSED_WITHIN, self.proposer.clone().close()).await, Ok(Ok(()))) {
+        if !matches!(tokio::time::timeout(SHUTDOWN_TIMEOUT, self.proposer.clone().close()).await, Ok(Ok(()))) {
             tracing::warn!(tenant = self.id, "some events are not in the ledger yet; the next start sends them");
         }
         Ok(())

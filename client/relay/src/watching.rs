@@ -6,49 +6,49 @@
 use std::collections::{BTreeMap, HashMap};
 
 use proofline_proto::v1::{self, event::Body};
-use proofline_traces::Instance;
+use proofline_traces::ExporterId;
 use proofline_verifier::{Watch, WatchState};
 use prost::Message as _;
 
 /// A session in which nothing happens for so long is over.
-const QUIET_S: u64 = 900;
+const IDLE_TIMEOUT_S: u64 = 900;
 /// A process that was silent for so long is forgotten.
-const FORGOTTEN_S: u64 = 86_400;
+const PROCESS_EXPIRY_S: u64 = 86_400;
 /// How often a process's last heartbeat is persisted.
-const KEPT_EVERY_S: u64 = 30;
+const PERSIST_INTERVAL_S: u64 = 30;
 const NS_PER_S: u64 = 1_000_000_000;
 const PROCESS: u8 = b'p';
 const SESSION: u8 = b's';
 
 /// Hooks and proxies are no processes of their own to the relay: they count as one each for a caller.
-const ASKING: [(&str, Instance); 2] = [("/hook", Instance(1)), ("/mcp", Instance(2))];
+const GATE_INSTANCES: [(&str, ExporterId); 2] = [("/hook", ExporterId(1)), ("/mcp", ExporterId(2))];
 
 /// Returns who watches where the relay is asked about each call.
-pub(crate) fn asking(via: &str) -> Instance {
-    ASKING.iter().find(|(name, _)| *name == via).map_or(Instance(0), |(_, instance)| *instance)
+pub(crate) fn gate_instance(via: &str) -> ExporterId {
+    GATE_INSTANCES.iter().find(|(name, _)| *name == via).map_or(ExporterId(0), |(_, instance)| *instance)
 }
 
 /// A value to store under a key, or `None` to delete the key.
-pub(crate) type Kept = (Vec<u8>, Option<Vec<u8>>);
+pub(crate) type StateUpdate = (Vec<u8>, Option<Vec<u8>>);
 
 /// Monitors the sessions that one caller's processes report on.
 #[derive(Debug, Default)]
-pub(crate) struct Watching {
-    processes: HashMap<Instance, Process>,
-    sessions: BTreeMap<(Instance, String), Session>,
+pub(crate) struct SessionMonitor {
+    processes: HashMap<ExporterId, ExporterState>,
+    sessions: BTreeMap<(ExporterId, String), WatchedSession>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Process {
-    heard_s: u64,
+struct ExporterState {
+    last_message_s: u64,
     /// What the disk knows.
-    kept_s: u64,
+    persisted_s: u64,
     /// It sends something also when no agent does anything.
-    gives_signs: bool,
+    sends_heartbeats: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-struct Session {
+struct WatchedSession {
     #[prost(uint64, tag = "1")]
     since_unix_ns: u64,
     /// The newest event.
@@ -70,47 +70,48 @@ struct Session {
 }
 
 /// A change or renewal of a session's coverage, to be recorded in the log.
-pub(crate) struct Said {
+pub(crate) struct CoverageReport {
     pub(crate) session: v1::SessionRef,
-    pub(crate) by: Option<v1::Attribution>,
+    pub(crate) attribution: Option<v1::Attribution>,
     pub(crate) at_unix_ns: u64,
     pub(crate) watch: Watch,
 }
 
-impl Watching {
+impl SessionMonitor {
     /// Takes back what the disk knows.
     pub(crate) fn restore(&mut self, key: &[u8], value: &[u8]) {
         let Some((kind, rest)) = key.split_first() else { return };
         let Some((instance, rest)) = rest.split_first_chunk() else { return };
-        let instance = Instance(u64::from_be_bytes(*instance));
-        match (*kind, Session::decode(value), value.split_first_chunk()) {
+        let instance = ExporterId(u64::from_be_bytes(*instance));
+        match (*kind, WatchedSession::decode(value), value.split_first_chunk()) {
             (SESSION, Ok(session), _) => {
                 self.sessions.insert((instance, String::from_utf8_lossy(rest).into_owned()), session);
             }
             (PROCESS, _, Some((heard, signs))) => {
                 let heard_s = u64::from_be_bytes(*heard);
-                self.processes.insert(instance, Process { heard_s, kept_s: heard_s, gives_signs: signs == [1] });
+                self.processes
+                    .insert(instance, ExporterState { last_message_s: heard_s, persisted_s: heard_s, sends_heartbeats: signs == [1] });
             }
             _ => (),
         }
     }
 
     /// Takes note of a message; one that tells of no agent is a sign of life.
-    pub(crate) fn hear(&mut self, instance: Instance, now_s: u64, is_heartbeat: bool) {
+    pub(crate) fn note_message(&mut self, instance: ExporterId, now_s: u64, is_heartbeat: bool) {
         let process = self.processes.entry(instance).or_default();
-        process.gives_signs |= is_heartbeat;
-        process.heard_s = process.heard_s.max(now_s);
+        process.sends_heartbeats |= is_heartbeat;
+        process.last_message_s = process.last_message_s.max(now_s);
     }
 
     /// Takes note of an event that a process reported.
-    pub(crate) fn see(&mut self, event: &v1::Event, instance: Instance, now_s: u64) {
+    pub(crate) fn note_event(&mut self, event: &v1::Event, instance: ExporterId, now_s: u64) {
         let Some(session) = &event.session else { return };
         let at = event.observed_unix_ns;
-        let known = self.sessions.entry((instance, session.session_id.clone())).or_insert_with(|| Session {
+        let known = self.sessions.entry((instance, session.session_id.clone())).or_insert_with(|| WatchedSession {
             since_unix_ns: at,
             session: Some(v1::SessionRef { parent_event_id: Vec::new(), ..session.clone() }),
             by: event.attribution.clone(),
-            ..Session::default()
+            ..WatchedSession::default()
         });
         known.since_unix_ns = known.since_unix_ns.min(at);
         known.seen_s = now_s;
@@ -125,18 +126,22 @@ impl Watching {
 
     /// Returns the coverage reports that are due, and the state to persist with them. `is_refused` identifies sessions in which the ledger
     /// accepts no more events.
-    pub(crate) fn tell(
+    pub(crate) fn due_reports(
         &mut self,
         caller: &str,
         now_s: u64,
         silent_after_s: u64,
         is_refused: impl Fn(&str) -> bool,
-    ) -> (Vec<Said>, Vec<Kept>) {
+    ) -> (Vec<CoverageReport>, Vec<StateUpdate>) {
         let (mut said, mut kept) = (Vec::new(), Vec::new());
         self.sessions.retain(|(instance, id), session| {
-            let process = self.processes.get(instance).copied().unwrap_or(Process { heard_s: session.seen_s, ..Process::default() });
-            let heard_s = process.heard_s;
-            let is_lost = process.gives_signs && now_s.saturating_sub(heard_s) >= silent_after_s;
+            let process = self
+                .processes
+                .get(instance)
+                .copied()
+                .unwrap_or(ExporterState { last_message_s: session.seen_s, ..ExporterState::default() });
+            let heard_s = process.last_message_s;
+            let is_lost = process.sends_heartbeats && now_s.saturating_sub(heard_s) >= silent_after_s;
             if !is_lost && session.by.as_ref().is_none_or(|by| by.agent.is_none()) {
                 // One call of nobody known: there is nothing more to watch.
                 return false;
@@ -146,11 +151,16 @@ impl Watching {
             let is_refused = was_said && is_refused(id);
             let goes_on = matches!(state, WatchState::Watching { .. }) && !is_refused;
             if !is_refused {
-                let asking = ASKING.iter().find(|(_, known)| known == instance);
+                let asking = GATE_INSTANCES.iter().find(|(_, known)| known == instance);
                 let connector = asking.map_or_else(|| format!("{caller}/{:08x}", instance.0 >> 32), |(via, _)| format!("{caller}{via}"));
                 let at_unix_ns = session.newest_unix_ns.max(if session.is_over { 0 } else { heard_s * NS_PER_S });
                 let watch = Watch { connector, since_unix_ns: session.since_unix_ns, state };
-                said.push(Said { session: session.session.clone().unwrap_or_default(), by: session.by.clone(), at_unix_ns, watch });
+                said.push(CoverageReport {
+                    session: session.session.clone().unwrap_or_default(),
+                    attribution: session.by.clone(),
+                    at_unix_ns,
+                    watch,
+                });
             }
             if goes_on || was_said {
                 let key = [&[SESSION][..], &instance.0.to_be_bytes(), id.as_bytes()].concat();
@@ -159,11 +169,11 @@ impl Watching {
             goes_on
         });
         self.processes.retain(|instance, process| {
-            let is_forgotten = now_s.saturating_sub(process.heard_s) >= FORGOTTEN_S;
-            if is_forgotten || process.heard_s >= process.kept_s + KEPT_EVERY_S {
-                process.kept_s = process.heard_s;
+            let is_forgotten = now_s.saturating_sub(process.last_message_s) >= PROCESS_EXPIRY_S;
+            if is_forgotten || process.last_message_s >= process.persisted_s + PERSIST_INTERVAL_S {
+                process.persisted_s = process.last_message_s;
                 let key = [&[PROCESS][..], &instance.0.to_be_bytes()].concat();
-                let value = || [&process.heard_s.to_be_bytes()[..], &[u8::from(process.gives_signs)]].concat();
+                let value = || [&process.last_message_s.to_be_bytes()[..], &[u8::from(process.sends_heartbeats)]].concat();
                 kept.push((key, (!is_forgotten).then(value)));
             }
             !is_forgotten
@@ -172,16 +182,16 @@ impl Watching {
     }
 }
 
-impl Session {
+impl WatchedSession {
     /// Returns the session's next state, if a report is due.
-    fn next(&self, by: Process, now_s: u64, silent_after_s: u64) -> Option<WatchState> {
+    fn next(&self, by: ExporterState, now_s: u64, silent_after_s: u64) -> Option<WatchState> {
         let since = |then_s: u64| now_s.saturating_sub(then_s);
         let every_s = (silent_after_s * 2 / 5).max(1);
         if self.is_over {
             Some(WatchState::Ended)
-        } else if since(by.heard_s) >= silent_after_s {
-            Some(if by.gives_signs { WatchState::Lost } else { WatchState::Ended })
-        } else if since(self.seen_s) >= QUIET_S {
+        } else if since(by.last_message_s) >= silent_after_s {
+            Some(if by.sends_heartbeats { WatchState::Lost } else { WatchState::Ended })
+        } else if since(self.seen_s) >= IDLE_TIMEOUT_S {
             Some(WatchState::Ended)
         } else {
             // Backoff: the longer the session is idle, the rarer the reports.
@@ -196,7 +206,7 @@ mod tests {
     use super::*;
 
     const SILENT_S: u64 = 150;
-    const PROCESS_A: Instance = Instance(1 << 40);
+    const PROCESS_A: ExporterId = ExporterId(1 << 40);
 
     fn event(at_s: u64, body: Body) -> v1::Event {
         v1::Event {
@@ -213,55 +223,55 @@ mod tests {
     }
 
     /// Returns what is said: since when, as of when, how it goes on; in seconds.
-    fn said(watching: &mut Watching, now_s: u64) -> Vec<(u64, u64, WatchState)> {
-        let (said, _) = watching.tell("billing", now_s, SILENT_S, |_| false);
+    fn said(watching: &mut SessionMonitor, now_s: u64) -> Vec<(u64, u64, WatchState)> {
+        let (said, _) = watching.due_reports("billing", now_s, SILENT_S, |_| false);
         said.iter().map(|it| (it.watch.since_unix_ns / NS_PER_S, it.at_unix_ns / NS_PER_S, it.watch.state)).collect()
     }
 
     #[test]
     fn a_session_is_watched_until_its_run_ends() {
-        let mut watching = Watching::default();
-        watching.hear(PROCESS_A, 1_000, true);
-        watching.see(&call(990), PROCESS_A, 1_000);
+        let mut watching = SessionMonitor::default();
+        watching.note_message(PROCESS_A, 1_000, true);
+        watching.note_event(&call(990), PROCESS_A, 1_000);
         assert_eq!(said(&mut watching, 1_000), [(990, 1_000, WatchState::Watching { next_within_s: 210 })]);
-        watching.hear(PROCESS_A, 1_050, true);
+        watching.note_message(PROCESS_A, 1_050, true);
         assert_eq!(said(&mut watching, 1_059), []);
         assert_eq!(said(&mut watching, 1_060), [(990, 1_050, WatchState::Watching { next_within_s: 210 })], "a sign of life");
-        watching.see(&event(1_070, Body::RunEnded(v1::RunEnded::default())), PROCESS_A, 1_080);
+        watching.note_event(&event(1_070, Body::RunEnded(v1::RunEnded::default())), PROCESS_A, 1_080);
         assert_eq!(said(&mut watching, 1_080), [(990, 1_070, WatchState::Ended)]);
         assert_eq!(said(&mut watching, 9_000), [], "nothing more is expected");
     }
 
     #[test]
     fn a_process_that_falls_silent_leaves_its_session_unwatched_also_over_a_restart() {
-        let mut before = Watching::default();
-        before.hear(PROCESS_A, 1_000, true);
-        before.see(&call(990), PROCESS_A, 1_000);
-        let (_, kept) = before.tell("billing", 1_000, SILENT_S, |_| false);
-        let mut watching = Watching::default();
+        let mut before = SessionMonitor::default();
+        before.note_message(PROCESS_A, 1_000, true);
+        before.note_event(&call(990), PROCESS_A, 1_000);
+        let (_, kept) = before.due_reports("billing", 1_000, SILENT_S, |_| false);
+        let mut watching = SessionMonitor::default();
         kept.iter().for_each(|(key, value)| watching.restore(key, value.as_ref().unwrap()));
-        watching.hear(Instance(7), 1_140, true);
+        watching.note_message(ExporterId(7), 1_140, true);
         assert_eq!(said(&mut watching, 1_149).len(), 1, "it may have nothing to report");
         assert_eq!(said(&mut watching, 1_150), [(990, 1_000, WatchState::Lost)], "another process does not speak for it");
-        watching.see(&call(1_100), PROCESS_A, 1_300);
+        watching.note_event(&call(1_100), PROCESS_A, 1_300);
         assert_eq!(said(&mut watching, 1_300), [(1_100, 1_100, WatchState::Lost)]);
     }
 
     #[test]
     fn the_silence_of_a_process_that_gives_no_signs_means_nothing() {
-        let mut watching = Watching::default();
-        watching.hear(PROCESS_A, 1_000, false);
-        watching.see(&call(990), PROCESS_A, 1_000);
+        let mut watching = SessionMonitor::default();
+        watching.note_message(PROCESS_A, 1_000, false);
+        watching.note_event(&call(990), PROCESS_A, 1_000);
         assert_eq!(said(&mut watching, 1_150), [(990, 1_000, WatchState::Ended)]);
     }
 
     #[test]
     fn a_quiet_session_is_told_of_less_and_less_and_then_is_over() {
-        let mut watching = Watching::default();
-        watching.see(&call(1_000), PROCESS_A, 1_000);
+        let mut watching = SessionMonitor::default();
+        watching.note_event(&call(1_000), PROCESS_A, 1_000);
         let mut told = Vec::new();
         for now_s in 1_000..2_000 {
-            watching.hear(PROCESS_A, now_s, true);
+            watching.note_message(PROCESS_A, now_s, true);
             told.extend(said(&mut watching, now_s).iter().map(|(_, at_s, state)| (*at_s, *state == WatchState::Ended)));
         }
         assert_eq!(told, [(1_000, false), (1_060, false), (1_120, false), (1_240, false), (1_480, false), (1_900, true)]);
@@ -270,11 +280,11 @@ mod tests {
 
     #[test]
     fn a_session_that_takes_nothing_more_is_left_alone() {
-        let mut watching = Watching::default();
-        watching.hear(PROCESS_A, 1_000, true);
-        watching.see(&call(1_000), PROCESS_A, 1_000);
+        let mut watching = SessionMonitor::default();
+        watching.note_message(PROCESS_A, 1_000, true);
+        watching.note_event(&call(1_000), PROCESS_A, 1_000);
         assert_eq!(said(&mut watching, 1_000).len(), 1);
-        let (said, kept) = watching.tell("billing", 1_060, SILENT_S, |session| session == "run-42");
+        let (said, kept) = watching.due_reports("billing", 1_060, SILENT_S, |session| session == "run-42");
         assert!(said.is_empty() && matches!(&kept[..], [(_, None)]) && watching.len() == 0);
     }
 }

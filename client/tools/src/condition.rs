@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::{
     enums,
-    place::{Place, PlaceError, Seen, Subjects, Template},
+    place::{CallValues, JsonPath, JsonPathError, SubjectMapper, Template},
 };
 
 /// Matches of one pattern in one text that count: more than anybody names files in one patch.
@@ -18,7 +18,7 @@ const MATCHES_MAX: usize = 10_000;
 #[serde(deny_unknown_fields)]
 pub(crate) struct Condition {
     #[serde(deserialize_with = "one_or_more")]
-    of: Vec<Subject>,
+    of: Vec<MatchTarget>,
     /// One of them must be found.
     matches: Vec<Pattern>,
     /// None of them may be found in the same text.
@@ -46,19 +46,19 @@ pub(crate) struct Condition {
 
 /// The part of a call that a condition is matched against.
 #[derive(Clone, Debug)]
-enum Subject {
+enum MatchTarget {
     /// Each command that a shell is given.
     Commands,
     /// The URI of each resource.
     Resources,
     /// Each string at a JSON path.
-    Texts(Place),
+    Texts(JsonPath),
 }
 
-impl TryFrom<String> for Subject {
-    type Error = PlaceError;
+impl TryFrom<String> for MatchTarget {
+    type Error = JsonPathError;
 
-    fn try_from(text: String) -> Result<Self, PlaceError> {
+    fn try_from(text: String) -> Result<Self, JsonPathError> {
         match text.as_str() {
             "commands" => Ok(Self::Commands),
             "resources" => Ok(Self::Resources),
@@ -67,7 +67,7 @@ impl TryFrom<String> for Subject {
     }
 }
 
-fn one_or_more<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<Subject>, D::Error> {
+fn one_or_more<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<MatchTarget>, D::Error> {
     #[derive(Deserialize)]
     #[serde(untagged, expecting = "a name, or a list of them")]
     enum Names {
@@ -78,8 +78,8 @@ fn one_or_more<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<Subject>, D::Er
         Names::One(name) => vec![name],
         Names::More(names) => names,
     };
-    let told = |error: PlaceError| de::Error::custom(format!("{error}; expected a JSON path, `commands` or `resources`"));
-    names.into_iter().map(|name| Subject::try_from(name).map_err(told)).collect()
+    let told = |error: JsonPathError| de::Error::custom(format!("{error}; expected a JSON path, `commands` or `resources`"));
+    names.into_iter().map(|name| MatchTarget::try_from(name).map_err(told)).collect()
 }
 
 /// A regular expression that matches in linear time, for any pattern and input.
@@ -97,7 +97,7 @@ impl TryFrom<String> for Pattern {
 
 /// The classification of a call before it runs, which each matching condition refines.
 #[derive(Debug)]
-pub(crate) struct Meaning {
+pub(crate) struct CallClassification {
     pub(crate) verb: v1::ActionVerb,
     pub(crate) tier: v1::RiskTier,
     pub(crate) egress: v1::Egress,
@@ -107,23 +107,23 @@ pub(crate) struct Meaning {
 }
 
 /// A pattern's match: the resource that matched, if any, and the named groups.
-struct Found {
+struct PatternMatch {
     resource: Option<usize>,
     groups: Value,
 }
 
 impl Condition {
-    pub(crate) fn apply(&self, seen: &Seen<'_>, commands: &[String], subjects: Subjects<'_>, meaning: &mut Meaning) {
-        let look = |of: &Subject| -> Vec<Found> {
+    pub(crate) fn apply(&self, seen: &CallValues<'_>, commands: &[String], subjects: SubjectMapper<'_>, meaning: &mut CallClassification) {
+        let look = |of: &MatchTarget| -> Vec<PatternMatch> {
             match of {
-                Subject::Commands => commands.iter().flat_map(|command| self.find(command, None)).collect(),
-                Subject::Resources => {
+                MatchTarget::Commands => commands.iter().flat_map(|command| self.find(command, None)).collect(),
+                MatchTarget::Resources => {
                     meaning.resources.iter().enumerate().flat_map(|(at, resource)| self.find(&resource.uri, Some(at))).collect()
                 }
-                Subject::Texts(place) => place.texts(seen).into_iter().flat_map(|text| self.find(text, None)).collect(),
+                MatchTarget::Texts(place) => place.texts(seen).into_iter().flat_map(|text| self.find(text, None)).collect(),
             }
         };
-        let found: Vec<Found> = self.of.iter().flat_map(look).collect();
+        let found: Vec<PatternMatch> = self.of.iter().flat_map(look).collect();
         if found.is_empty() {
             return;
         }
@@ -132,18 +132,18 @@ impl Condition {
         }
         meaning.tier = meaning.tier.max(self.tier);
         meaning.egress = meaning.egress.max(self.egress);
-        for Found { resource, groups } in found {
-            let seen = Seen { matched: Some(&groups), ..*seen };
+        for PatternMatch { resource, groups } in found {
+            let seen = CallValues { matched: Some(&groups), ..*seen };
             let tags: Vec<String> = self.tags.iter().filter_map(|tag| tag.fill(&seen, subjects)).collect();
             let uri = self.uri.as_ref().and_then(|uri| uri.fill(&seen, subjects));
-            let at = meaning.place(uri, resource);
+            let at = meaning.resource_index(uri, resource);
             if let Some(resource) = meaning.resources.get_mut(at) {
                 self.mark(resource, tags);
             }
         }
     }
 
-    fn find(&self, text: &str, resource: Option<usize>) -> Vec<Found> {
+    fn find(&self, text: &str, resource: Option<usize>) -> Vec<PatternMatch> {
         if self.unless.iter().any(|pattern| pattern.0.is_match(text)) {
             return Vec::new();
         }
@@ -154,7 +154,7 @@ impl Condition {
             };
             pattern.captures_iter(text).take(MATCHES_MAX).map(of).collect()
         };
-        self.matches.iter().flat_map(groups).map(|groups| Found { resource, groups }).collect()
+        self.matches.iter().flat_map(groups).map(|groups| PatternMatch { resource, groups }).collect()
     }
 
     fn mark(&self, resource: &mut v1::Resource, tags: Vec<String>) {
@@ -174,10 +174,10 @@ impl Condition {
     }
 }
 
-impl Meaning {
+impl CallClassification {
     /// Returns the index of the resource with `uri`, which is added if it is missing. Without a URI it returns `at`, or else the first
     /// resource.
-    fn place(&mut self, uri: Option<String>, at: Option<usize>) -> usize {
+    fn resource_index(&mut self, uri: Option<String>, at: Option<usize>) -> usize {
         let known = match &uri {
             Some(uri) => self.resources.iter().position(|it| it.uri == *uri),
             None => at.or((!self.resources.is_empty()).then_some(0)),

@@ -9,13 +9,13 @@ use thiserror::Error;
 use crate::{
     condition::Condition,
     enums,
-    place::{Place, Root, Template},
+    place::{JsonPath, PathRoot, Template},
 };
 
 /// The description of one tool.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Tool {
+pub(crate) struct ToolSpec {
     #[serde(default = "tool_call", deserialize_with = "enums::verb")]
     pub(crate) verb: v1::ActionVerb,
     #[serde(default, deserialize_with = "enums::tier")]
@@ -23,16 +23,16 @@ pub(crate) struct Tool {
     #[serde(default, deserialize_with = "enums::egress")]
     pub(crate) egress: v1::Egress,
     /// What a shell is given: a line, or the words of a command.
-    pub(crate) shell: Option<Place>,
+    pub(crate) shell: Option<JsonPath>,
     #[serde(default)]
     pub(crate) resource: Vec<ToolResource>,
     /// The list whose length is how many records came back; one for each resource without it.
-    pub(crate) records: Option<Place>,
-    pub(crate) amount: Option<Amount>,
+    pub(crate) records: Option<JsonPath>,
+    pub(crate) amount: Option<AmountSpec>,
     #[serde(default)]
     pub(crate) compare: Vec<Comparison>,
     #[serde(default)]
-    pub(crate) count: Vec<Limit>,
+    pub(crate) count: Vec<CountLimit>,
     /// Conditions of this tool alone, by their names.
     #[serde(default)]
     pub(crate) when: BTreeMap<String, Condition>,
@@ -56,45 +56,45 @@ pub(crate) struct ToolResource {
     #[serde(default)]
     pub(crate) tags: Vec<Template>,
     /// The user whose it is.
-    pub(crate) owner: Option<Place>,
+    pub(crate) owner: Option<JsonPath>,
     /// Where a result shows the whole of it: what `known` is for later calls of the trace.
-    pub(crate) record: Option<Place>,
+    pub(crate) record: Option<JsonPath>,
 }
 
 /// Where to find the amount of money that a call moves.
 #[derive(Clone, Debug, Deserialize)]
-#[serde(try_from = "WrittenAmount")]
-pub(crate) enum Amount {
+#[serde(try_from = "RawAmount")]
+pub(crate) enum AmountSpec {
     /// The sum of what is paid.
-    Paid { place: Place, minor_units: u64 },
+    Paid { place: JsonPath, minor_units: u64 },
     /// The sum of what is negative in a list of payments, as far as this call added to it.
-    Refunded { place: Place, minor_units: u64 },
+    Refunded { place: JsonPath, minor_units: u64 },
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct WrittenAmount {
-    paid: Option<Place>,
-    refunded: Option<Place>,
+struct RawAmount {
+    paid: Option<JsonPath>,
+    refunded: Option<JsonPath>,
     #[serde(default = "one")]
     minor_units: u64,
 }
 
 #[derive(Debug, Error)]
 #[error("an amount needs exactly one of `paid` and `refunded`")]
-struct NoAmount;
+struct AmountError;
 
-impl TryFrom<WrittenAmount> for Amount {
-    type Error = NoAmount;
+impl TryFrom<RawAmount> for AmountSpec {
+    type Error = AmountError;
 
-    fn try_from(written: WrittenAmount) -> Result<Self, NoAmount> {
+    fn try_from(written: RawAmount) -> Result<Self, AmountError> {
         let minor_units = written.minor_units;
         match (written.paid, written.refunded) {
             (Some(place), None) => Ok(Self::Paid { place, minor_units }),
             // What the call itself asks to refund is no list of payments.
-            (None, Some(place)) if place.root == Root::Arguments => Ok(Self::Paid { place, minor_units }),
+            (None, Some(place)) if place.root == PathRoot::Arguments => Ok(Self::Paid { place, minor_units }),
             (None, Some(place)) => Ok(Self::Refunded { place, minor_units }),
-            (Some(_), Some(_)) | (None, None) => Err(NoAmount),
+            (Some(_), Some(_)) | (None, None) => Err(AmountError),
         }
     }
 }
@@ -112,8 +112,8 @@ fn one() -> u64 {
 #[serde(deny_unknown_fields)]
 pub(crate) struct Comparison {
     pub(crate) tag: String,
-    pub(crate) one: Place,
-    pub(crate) other: Place,
+    pub(crate) one: JsonPath,
+    pub(crate) other: JsonPath,
     /// Of lists: the members of each element that count.
     #[serde(default)]
     pub(crate) by: Vec<String>,
@@ -122,9 +122,9 @@ pub(crate) struct Comparison {
 /// Tags a call that has more matching values than allowed.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Limit {
+pub(crate) struct CountLimit {
     pub(crate) tag: String,
-    pub(crate) of: Place,
+    pub(crate) of: JsonPath,
     /// How the values that count begin.
     #[serde(default)]
     pub(crate) begins: String,

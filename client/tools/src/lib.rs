@@ -38,9 +38,11 @@ mod path;
 mod place;
 mod pseudonym;
 mod reading;
+mod renamed;
 mod shell;
 
 pub use map::ToolMap;
 pub use name::without_server;
 pub use pseudonym::Pseudonyms;
-pub use reading::{Call, Happened, Intended, Reading};
+pub use reading::{Call, CallClassifier, CallEffects, CallIntent};
+pub use renamed::*;

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, str::FromStr};
 
 use serde::Deserialize;
 
-use crate::{condition::Condition, form::Tool, name};
+use crate::{condition::Condition, form::ToolSpec, name};
 
 /// Conditions that hold for every shell and every file.
 const CONDITIONS: &str = include_str!("../../rules/tools/conditions.toml");
@@ -27,9 +27,9 @@ const SHIPPED: [(&str, &str); 4] = [
 #[serde(deny_unknown_fields)]
 pub struct ToolMap {
     #[serde(default)]
-    tool: BTreeMap<String, Tool>,
+    tool: BTreeMap<String, ToolSpec>,
     #[serde(default)]
-    server: BTreeMap<String, Server>,
+    server: BTreeMap<String, ServerTools>,
     /// What calls of any tool mean, by the names of the conditions.
     #[serde(default)]
     pub(crate) when: BTreeMap<String, Condition>,
@@ -38,9 +38,9 @@ pub struct ToolMap {
 /// The tools of one server.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Server {
+struct ServerTools {
     #[serde(default)]
-    tool: BTreeMap<String, Tool>,
+    tool: BTreeMap<String, ToolSpec>,
 }
 
 impl FromStr for ToolMap {
@@ -72,16 +72,16 @@ impl ToolMap {
     pub fn with(mut self, later: Self) -> Self {
         self.tool.extend(later.tool);
         for (server, tools) in later.server {
-            self.server.entry(name::plain(&server)).or_default().tool.extend(tools.tool);
+            self.server.entry(name::normalize(&server)).or_default().tool.extend(tools.tool);
         }
         self.when.extend(later.when);
         self
     }
 
     /// Finds a tool: the server's own, else the one of that name on whatever server.
-    pub(crate) fn find(&self, server: &str, tool: &str) -> Option<&Tool> {
-        let (of, named) = name::parted(server, tool);
-        let own = self.server.get(&name::plain(of)).and_then(|it| it.tool.get(named));
+    pub(crate) fn find(&self, server: &str, tool: &str) -> Option<&ToolSpec> {
+        let (of, named) = name::split(server, tool);
+        let own = self.server.get(&name::normalize(of)).and_then(|it| it.tool.get(named));
         own.or_else(|| self.tool.get(name::without_server(tool).map_or(tool, |(_, tool)| tool)))
     }
 }

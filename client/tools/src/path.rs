@@ -1,7 +1,7 @@
 //! Normalizes file paths, so that a pattern matches a file however its path is written.
 
 /// Writes a path without empty steps, `.` and `..`, and with `~` for anybody's home: who works where does not matter.
-pub(crate) fn plain(path: &str) -> String {
+pub(crate) fn normalize(path: &str) -> String {
     // Where a backslash parts steps, a drive stands in front.
     let (drive, path) = match path.split_once(':') {
         Some((drive, rest)) if drive.len() == 1 && rest.starts_with(['\\', '/']) => (true, rest.replace('\\', "/")),
@@ -37,14 +37,14 @@ fn is_home(step: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::plain;
+    use super::normalize;
 
     #[test]
     fn every_way_to_a_file_is_the_same_path() {
         for way in
             ["~/.ssh/id", "$HOME/.ssh/id", "/home/ada/.ssh/id", "/root/.ssh//id", "/Users/ada/x/../.ssh/./id", r"C:\Users\ada\.ssh\id"]
         {
-            assert_eq!(plain(way), "~/.ssh/id", "{way}");
+            assert_eq!(normalize(way), "~/.ssh/id", "{way}");
         }
         for (way, path) in [
             ("/", "/"),
@@ -59,7 +59,7 @@ mod tests {
             ("a/..", "."),
             ("file: a\\b", "file: a\\b"),
         ] {
-            assert_eq!(plain(way), path, "{way}");
+            assert_eq!(normalize(way), path, "{way}");
         }
     }
 }

@@ -11,7 +11,7 @@ const VALUE_BYTES_MAX: usize = 256;
 
 /// An invalid JSON path or template.
 #[derive(Debug, Error, PartialEq, Eq)]
-pub(crate) enum PlaceError {
+pub(crate) enum JsonPathError {
     #[error("{0:?} must begin with arguments, result, known or match")]
     Root(String),
     #[error("{0:?} has an empty step")]
@@ -22,7 +22,7 @@ pub(crate) enum PlaceError {
 
 /// The value that a JSON path starts from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Root {
+pub(crate) enum PathRoot {
     /// What the call was given.
     Arguments,
     /// What it gave back.
@@ -35,7 +35,7 @@ pub(crate) enum Root {
 
 /// The JSON values of a call that paths are resolved against.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Seen<'a> {
+pub(crate) struct CallValues<'a> {
     pub(crate) arguments: &'a Value,
     /// Missing before the call, and when the result is no JSON.
     pub(crate) result: Option<&'a Value>,
@@ -48,41 +48,41 @@ pub(crate) struct Seen<'a> {
 /// A step into a list is a number, from the end when it is negative; any other step goes into every element.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
-pub(crate) struct Place {
-    pub(crate) root: Root,
+pub(crate) struct JsonPath {
+    pub(crate) root: PathRoot,
     pub(crate) steps: Vec<String>,
 }
 
-impl TryFrom<String> for Place {
-    type Error = PlaceError;
+impl TryFrom<String> for JsonPath {
+    type Error = JsonPathError;
 
-    fn try_from(text: String) -> Result<Self, PlaceError> {
+    fn try_from(text: String) -> Result<Self, JsonPathError> {
         let mut steps = text.split('.').map(str::to_owned);
         let root = match steps.next().as_deref() {
-            Some("arguments") => Root::Arguments,
-            Some("result") => Root::Result,
-            Some("known") => Root::Known,
-            Some("match") => Root::Match,
-            Some(_) | None => return Err(PlaceError::Root(text)),
+            Some("arguments") => PathRoot::Arguments,
+            Some("result") => PathRoot::Result,
+            Some("known") => PathRoot::Known,
+            Some("match") => PathRoot::Match,
+            Some(_) | None => return Err(JsonPathError::Root(text)),
         };
         let steps: Vec<String> = steps.collect();
-        if steps.iter().any(String::is_empty) { Err(PlaceError::EmptyStep(text)) } else { Ok(Self { root, steps }) }
+        if steps.iter().any(String::is_empty) { Err(JsonPathError::EmptyStep(text)) } else { Ok(Self { root, steps }) }
     }
 }
 
-impl Place {
+impl JsonPath {
     /// Returns the same place of another root.
-    pub(crate) fn of(&self, root: Root) -> Self {
+    pub(crate) fn with_root(&self, root: PathRoot) -> Self {
         Self { root, steps: self.steps.clone() }
     }
 
     /// Returns every value at the place.
-    pub(crate) fn values<'a>(&self, seen: &Seen<'a>) -> Vec<&'a Value> {
+    pub(crate) fn values<'a>(&self, seen: &CallValues<'a>) -> Vec<&'a Value> {
         let root = match self.root {
-            Root::Arguments => Some(seen.arguments),
-            Root::Result => seen.result,
-            Root::Known => seen.known,
-            Root::Match => seen.matched,
+            PathRoot::Arguments => Some(seen.arguments),
+            PathRoot::Result => seen.result,
+            PathRoot::Known => seen.known,
+            PathRoot::Match => seen.matched,
         };
         let mut found: Vec<&Value> = root.into_iter().collect();
         for step in &self.steps {
@@ -92,18 +92,18 @@ impl Place {
     }
 
     /// Returns the single text, number or flag at the place, if it is short enough to be a name.
-    pub(crate) fn text(&self, seen: &Seen<'_>) -> Option<String> {
+    pub(crate) fn text(&self, seen: &CallValues<'_>) -> Option<String> {
         self.single(seen).filter(|text| is_name(text))
     }
 
     /// Returns the single path at the place in its one spelling: of a long one the end, which tells most.
-    fn path(&self, seen: &Seen<'_>) -> Option<String> {
-        let path = path::plain(&self.single(seen).filter(|path| !path.is_empty())?);
+    fn path(&self, seen: &CallValues<'_>) -> Option<String> {
+        let path = path::normalize(&self.single(seen).filter(|path| !path.is_empty())?);
         let begins = (path.len().saturating_sub(VALUE_BYTES_MAX)..path.len()).find(|at| path.is_char_boundary(*at))?;
         path.get(begins..).filter(|path| is_name(path)).map(str::to_owned)
     }
 
-    fn single(&self, seen: &Seen<'_>) -> Option<String> {
+    fn single(&self, seen: &CallValues<'_>) -> Option<String> {
         match self.values(seen).as_slice() {
             [Value::String(text)] => Some(text.clone()),
             [value @ (Value::Number(_) | Value::Bool(_))] => Some(value.to_string()),
@@ -112,7 +112,7 @@ impl Place {
     }
 
     /// Returns every text at the place, also inside of structures.
-    pub(crate) fn texts<'a>(&self, seen: &Seen<'a>) -> Vec<&'a str> {
+    pub(crate) fn texts<'a>(&self, seen: &CallValues<'a>) -> Vec<&'a str> {
         let mut texts = Vec::new();
         let mut values = self.values(seen);
         values.reverse();
@@ -152,59 +152,59 @@ fn inside<'a>(value: &'a Value, step: &str) -> Vec<&'a Value> {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
 pub(crate) struct Template {
-    pieces: Vec<Piece>,
+    pieces: Vec<TemplatePart>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Piece {
+enum TemplatePart {
     Text(String),
-    Value(Place),
-    Subject(Place),
-    Path(Place),
+    Value(JsonPath),
+    Subject(JsonPath),
+    Path(JsonPath),
 }
 
 /// Maps the users named in a call to subjects.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Subjects<'a> {
+pub(crate) struct SubjectMapper<'a> {
     pub(crate) issuer: &'a str,
     pub(crate) pseudonyms: &'a Pseudonyms,
 }
 
-impl Subjects<'_> {
-    pub(crate) fn of(&self, user: &str) -> String {
+impl SubjectMapper<'_> {
+    pub(crate) fn subject(&self, user: &str) -> String {
         self.pseudonyms.subject(self.issuer, user)
     }
 }
 
 impl TryFrom<String> for Template {
-    type Error = PlaceError;
+    type Error = JsonPathError;
 
-    fn try_from(text: String) -> Result<Self, PlaceError> {
+    fn try_from(text: String) -> Result<Self, JsonPathError> {
         let mut pieces = Vec::new();
         let mut rest = text.as_str();
         while let Some((before, from)) = rest.split_once('{') {
-            let (place, after) = from.split_once('}').ok_or_else(|| PlaceError::OpenBrace(text.clone()))?;
-            pieces.push(Piece::Text(before.to_owned()));
+            let (place, after) = from.split_once('}').ok_or_else(|| JsonPathError::OpenBrace(text.clone()))?;
+            pieces.push(TemplatePart::Text(before.to_owned()));
             pieces.push(match place.split_once('(').and_then(|(how, rest)| Some((how, rest.strip_suffix(')')?))) {
-                Some(("subject", user)) => Piece::Subject(user.to_owned().try_into()?),
-                Some(("path", path)) => Piece::Path(path.to_owned().try_into()?),
-                Some(_) | None => Piece::Value(place.to_owned().try_into()?),
+                Some(("subject", user)) => TemplatePart::Subject(user.to_owned().try_into()?),
+                Some(("path", path)) => TemplatePart::Path(path.to_owned().try_into()?),
+                Some(_) | None => TemplatePart::Value(place.to_owned().try_into()?),
             });
             rest = after;
         }
-        pieces.push(Piece::Text(rest.to_owned()));
+        pieces.push(TemplatePart::Text(rest.to_owned()));
         Ok(Self { pieces })
     }
 }
 
 impl Template {
     /// Returns the text; none when a place of it has no value.
-    pub(crate) fn fill(&self, seen: &Seen<'_>, subjects: Subjects<'_>) -> Option<String> {
-        let piece = |piece: &Piece| match piece {
-            Piece::Text(text) => Some(text.clone()),
-            Piece::Value(place) => place.text(seen),
-            Piece::Subject(place) => place.text(seen).map(|user| subjects.of(&user)),
-            Piece::Path(place) => place.path(seen),
+    pub(crate) fn fill(&self, seen: &CallValues<'_>, subjects: SubjectMapper<'_>) -> Option<String> {
+        let piece = |piece: &TemplatePart| match piece {
+            TemplatePart::Text(text) => Some(text.clone()),
+            TemplatePart::Value(place) => place.text(seen),
+            TemplatePart::Subject(place) => place.text(seen).map(|user| subjects.subject(&user)),
+            TemplatePart::Path(place) => place.path(seen),
         };
         self.pieces.iter().map(piece).collect()
     }
@@ -212,16 +212,16 @@ impl Template {
     /// Tells whether the text can be made before there is a result.
     pub(crate) fn is_of_intent(&self) -> bool {
         self.pieces.iter().all(|piece| match piece {
-            Piece::Text(_) => true,
-            Piece::Value(place) | Piece::Subject(place) | Piece::Path(place) => place.root != Root::Result,
+            TemplatePart::Text(_) => true,
+            TemplatePart::Value(place) | TemplatePart::Subject(place) | TemplatePart::Path(place) => place.root != PathRoot::Result,
         })
     }
 
     /// Returns the places that name users.
-    pub(crate) fn users(&self) -> impl Iterator<Item = &Place> {
+    pub(crate) fn users(&self) -> impl Iterator<Item = &JsonPath> {
         self.pieces.iter().filter_map(|piece| match piece {
-            Piece::Subject(place) => Some(place),
-            Piece::Text(_) | Piece::Value(_) | Piece::Path(_) => None,
+            TemplatePart::Subject(place) => Some(place),
+            TemplatePart::Text(_) | TemplatePart::Value(_) | TemplatePart::Path(_) => None,
         })
     }
 }
@@ -232,12 +232,12 @@ mod tests {
 
     use super::*;
 
-    fn place(text: &str) -> Place {
+    fn place(text: &str) -> JsonPath {
         text.to_owned().try_into().unwrap()
     }
 
     fn found(text: &str, arguments: &Value) -> Value {
-        let seen = Seen { arguments, result: None, known: None, matched: None };
+        let seen = CallValues { arguments, result: None, known: None, matched: None };
         json!(place(text).values(&seen))
     }
 
@@ -257,8 +257,8 @@ mod tests {
     fn a_template_takes_short_single_values_only() {
         let given = json!({"id": "A", "list": ["A", "B"], "long": "x".repeat(257), "line": "a\nb", "many": 7,
                            "path": format!("/home/ada/{}/.env", "deep/".repeat(60))});
-        let seen = Seen { arguments: &given, result: None, known: None, matched: None };
-        let subjects = Subjects { issuer: "i", pseudonyms: &Pseudonyms::AsGiven };
+        let seen = CallValues { arguments: &given, result: None, known: None, matched: None };
+        let subjects = SubjectMapper { issuer: "i", pseudonyms: &Pseudonyms::AsGiven };
         let fill = |text: &str| Template::try_from(text.to_owned()).unwrap().fill(&seen, subjects);
         assert_eq!(fill("x://{arguments.id}/{subject(arguments.many)}").as_deref(), Some("x://A/7"));
         let path = fill("file:{path(arguments.path)}").unwrap();
@@ -271,8 +271,8 @@ mod tests {
     #[test]
     fn what_is_no_place_is_named() {
         let refused = |text: &str| Template::try_from(text.to_owned()).unwrap_err();
-        assert_eq!(refused("a{argument.id}"), PlaceError::Root("argument.id".to_owned()));
-        assert_eq!(refused("a{arguments..id}"), PlaceError::EmptyStep("arguments..id".to_owned()));
-        assert_eq!(refused("a{arguments.id"), PlaceError::OpenBrace("a{arguments.id".to_owned()));
+        assert_eq!(refused("a{argument.id}"), JsonPathError::Root("argument.id".to_owned()));
+        assert_eq!(refused("a{arguments..id}"), JsonPathError::EmptyStep("arguments..id".to_owned()));
+        assert_eq!(refused("a{arguments.id"), JsonPathError::OpenBrace("a{arguments.id".to_owned()));
     }
 }

@@ -8,11 +8,11 @@ use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
 use crate::{
-    condition::Meaning,
-    form::{Amount, Comparison, Limit, Tool, ToolResource},
+    condition::CallClassification,
+    form::{AmountSpec, Comparison, CountLimit, ToolResource, ToolSpec},
     map::ToolMap,
     name,
-    place::{Place, Root, Seen, Subjects},
+    place::{CallValues, JsonPath, PathRoot, SubjectMapper},
     pseudonym::Pseudonyms,
     shell,
 };
@@ -30,7 +30,7 @@ pub struct Call<'a> {
 
 /// The classification of a call before it runs.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Intended {
+pub struct CallIntent {
     /// The intent, with a digest of the arguments that an approval binds.
     pub intent: v1::ActionIntent,
     /// The text that the digest is of: the arguments as JSON with sorted names and no blanks, users as subjects.
@@ -39,7 +39,7 @@ pub struct Intended {
 
 /// The effects of a call, as its result shows them.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Happened {
+pub struct CallEffects {
     /// What was touched.
     pub accesses: Vec<v1::DataAccess>,
     /// How many records came back.
@@ -50,25 +50,25 @@ pub struct Happened {
 
 /// Classifies the calls of one trace or session, and caches the records that earlier results showed.
 #[derive(Debug)]
-pub struct Reading<'a> {
+pub struct CallClassifier<'a> {
     map: &'a ToolMap,
-    subjects: Subjects<'a>,
+    subjects: SubjectMapper<'a>,
     /// The newest record of each resource.
     known: BTreeMap<String, Value>,
 }
 
 /// A call of a tool that is in the map.
-struct Known<'a> {
-    tool: &'a Tool,
-    seen: Seen<'a>,
-    subjects: Subjects<'a>,
+struct MappedCall<'a> {
+    tool: &'a ToolSpec,
+    values: CallValues<'a>,
+    subjects: SubjectMapper<'a>,
 }
 
-impl<'a> Reading<'a> {
+impl<'a> CallClassifier<'a> {
     /// Begins with nothing known. Users of `issuer` become subjects as `pseudonyms` says.
     #[must_use]
     pub fn new(map: &'a ToolMap, issuer: &'a str, pseudonyms: &'a Pseudonyms) -> Self {
-        Self { map, subjects: Subjects { issuer, pseudonyms }, known: BTreeMap::new() }
+        Self { map, subjects: SubjectMapper { issuer, pseudonyms }, known: BTreeMap::new() }
     }
 
     /// Tells whether the map says what a tool does.
@@ -79,53 +79,55 @@ impl<'a> Reading<'a> {
 
     /// Classifies a call before it runs. A tool that is not in the map gets a plain tool-call intent.
     #[must_use]
-    pub fn intend(&mut self, call: &Call<'_>) -> Intended {
-        let (server, tool) = name::parted(call.server, call.tool);
+    pub fn intend(&mut self, call: &Call<'_>) -> CallIntent {
+        let (server, tool) = name::split(call.server, call.tool);
         let tool = v1::Tool { server_id: server.to_owned(), name: tool.to_owned(), ..Default::default() };
         let (intent, arguments) = match self.find(call, None) {
-            Some(known) => (known.intended(self.map, tool), known.exact_arguments()),
+            Some(known) => (known.intent(self.map, tool), known.canonical_arguments()),
             None => {
                 let intent = v1::ActionIntent { verb: v1::ActionVerb::ToolCall.into(), tool: Some(tool), ..Default::default() };
-                (intent, exact(call.arguments.clone()))
+                (intent, canonical_json(call.arguments.clone()))
             }
         };
         let action_digest = arguments.as_ref().map(|text| Sha256::digest(text).to_vec()).unwrap_or_default();
-        Intended { intent: v1::ActionIntent { action_digest, ..intent }, arguments }
+        CallIntent { intent: v1::ActionIntent { action_digest, ..intent }, arguments }
     }
 
     /// Returns the effects of a successful call, and caches the records in its result for later calls. A result that is not JSON is
     /// ignored.
-    pub fn happen(&mut self, call: &Call<'_>, result: Option<&Value>) -> Happened {
-        let Some(known) = self.find(call, result) else { return Happened::default() };
-        let (happened, shown) = (known.happened(), known.shown());
+    pub fn happen(&mut self, call: &Call<'_>, result: Option<&Value>) -> CallEffects {
+        let Some(known) = self.find(call, result) else { return CallEffects::default() };
+        let (happened, shown) = (known.effects(), known.result_records());
         self.known.extend(shown);
         happened
     }
 
-    fn find<'s>(&'s self, call: &Call<'s>, result: Option<&'s Value>) -> Option<Known<'s>> {
+    fn find<'s>(&'s self, call: &Call<'s>, result: Option<&'s Value>) -> Option<MappedCall<'s>> {
         let tool = self.map.find(call.server, call.tool)?;
-        let before = Seen { arguments: call.arguments, result: None, known: None, matched: None };
+        let before = CallValues { arguments: call.arguments, result: None, known: None, matched: None };
         let uris = tool.resource.iter().filter_map(|it| it.uri.fill(&before, self.subjects));
         let known = uris.into_iter().find_map(|uri| self.known.get(&uri));
-        Some(Known { tool, seen: Seen { known, result, ..before }, subjects: self.subjects })
+        Some(MappedCall { tool, values: CallValues { known, result, ..before }, subjects: self.subjects })
     }
 }
 
-impl Known<'_> {
-    fn intended(&self, map: &ToolMap, tool: v1::Tool) -> v1::ActionIntent {
-        let before = Seen { result: None, ..self.seen };
+impl MappedCall<'_> {
+    fn intent(&self, map: &ToolMap, tool: v1::Tool) -> v1::ActionIntent {
+        let before = CallValues { result: None, ..self.values };
         let resources = self.tool.resource.iter().filter(|it| it.uri.is_of_intent());
         let mut resources: Vec<_> = resources.filter_map(|it| self.resource(it, &before)).collect();
         if let Some(first) = resources.first_mut() {
-            first.tags.extend(self.remarks(|root| root != Root::Result));
+            first.tags.extend(self.check_tags(|root| root != PathRoot::Result));
         }
         let amount_minor = match &self.tool.amount {
-            Some(Amount::Paid { place, minor_units }) if place.root == Root::Arguments => sum(&place.values(&before), *minor_units, is_any),
-            Some(Amount::Paid { .. } | Amount::Refunded { .. }) | None => 0,
+            Some(AmountSpec::Paid { place, minor_units }) if place.root == PathRoot::Arguments => {
+                sum(&place.values(&before), *minor_units, is_any)
+            }
+            Some(AmountSpec::Paid { .. } | AmountSpec::Refunded { .. }) | None => 0,
         };
         let (verb, tier, egress) = (self.tool.verb, self.tool.tier, self.tool.egress);
         let name = [tool.server_id.as_str(), &tool.name].join("/");
-        let mut meaning = Meaning { verb, tier, egress, resources, tool_uri: format!("tool:{}", name.trim_start_matches('/')) };
+        let mut meaning = CallClassification { verb, tier, egress, resources, tool_uri: format!("tool:{}", name.trim_start_matches('/')) };
         let given = self.tool.shell.iter().flat_map(|place| place.values(&before));
         let commands: Vec<String> = given.flat_map(shell::commands).collect();
         // What the tool's own conditions find is looked at by those of every tool.
@@ -147,10 +149,11 @@ impl Known<'_> {
         }
     }
 
-    fn happened(&self) -> Happened {
-        let mut resources: Vec<_> = self.tool.resource.iter().filter_map(|it| self.resource(it, &self.seen)).take(EVENT_LIST_MAX).collect();
+    fn effects(&self) -> CallEffects {
+        let mut resources: Vec<_> =
+            self.tool.resource.iter().filter_map(|it| self.resource(it, &self.values)).take(EVENT_LIST_MAX).collect();
         if let Some(first) = resources.first_mut() {
-            first.tags.extend(self.remarks(|_| true));
+            first.tags.extend(self.check_tags(|_| true));
         }
         let access = |resource| v1::DataAccess {
             resource: Some(cut(resource)),
@@ -161,30 +164,30 @@ impl Known<'_> {
         };
         let accesses: Vec<_> = resources.into_iter().map(access).collect();
         let records = match &self.tool.records {
-            Some(place) => place.values(&self.seen).into_iter().map(|it| it.as_array().map_or(1, |items| items.len() as u64)).sum(),
+            Some(place) => place.values(&self.values).into_iter().map(|it| it.as_array().map_or(1, |items| items.len() as u64)).sum(),
             None => accesses.len() as u64,
         };
         let amount_minor = match &self.tool.amount {
-            Some(Amount::Paid { place, minor_units }) => sum(&place.values(&self.seen), *minor_units, is_any),
-            Some(Amount::Refunded { place, minor_units }) => sum(&self.added(place), *minor_units, is_negative),
+            Some(AmountSpec::Paid { place, minor_units }) => sum(&place.values(&self.values), *minor_units, is_any),
+            Some(AmountSpec::Refunded { place, minor_units }) => sum(&self.added(place), *minor_units, is_negative),
             None => 0,
         };
-        Happened { accesses, records, amount_minor }
+        CallEffects { accesses, records, amount_minor }
     }
 
     /// Returns the elements of a list that this call added: those beyond what was known of it, the last where nothing was.
-    fn added(&self, path: &Place) -> Vec<&Value> {
-        let values = path.values(&self.seen);
-        let known = match self.seen.known {
-            Some(_) => path.of(Root::Known).values(&self.seen).len(),
+    fn added(&self, path: &JsonPath) -> Vec<&Value> {
+        let values = path.values(&self.values);
+        let known = match self.values.known {
+            Some(_) => path.with_root(PathRoot::Known).values(&self.values).len(),
             None => values.len().saturating_sub(1),
         };
         values.into_iter().skip(known).collect()
     }
 
-    fn resource(&self, spec: &ToolResource, seen: &Seen<'_>) -> Option<v1::Resource> {
+    fn resource(&self, spec: &ToolResource, seen: &CallValues<'_>) -> Option<v1::Resource> {
         let owner = spec.owner.as_ref().and_then(|place| place.text(seen));
-        let owner = owner.map(|user| format!("owner:{}", self.subjects.of(&user)));
+        let owner = owner.map(|user| format!("owner:{}", self.subjects.subject(&user)));
         Some(v1::Resource {
             uri: spec.uri.fill(seen, self.subjects)?,
             system: spec.system.clone(),
@@ -197,40 +200,40 @@ impl Known<'_> {
     }
 
     /// Returns the tags of comparisons and counts at places of some roots.
-    fn remarks(&self, includes: impl Fn(Root) -> bool) -> Vec<String> {
-        let compared = self.tool.compare.iter().filter(|it| includes(it.one.root) && includes(it.other.root) && it.differs(&self.seen));
-        let counted = self.tool.count.iter().filter(|it| includes(it.of.root) && it.is_exceeded(&self.seen));
+    fn check_tags(&self, includes: impl Fn(PathRoot) -> bool) -> Vec<String> {
+        let compared = self.tool.compare.iter().filter(|it| includes(it.one.root) && includes(it.other.root) && it.differs(&self.values));
+        let counted = self.tool.count.iter().filter(|it| includes(it.of.root) && it.is_exceeded(&self.values));
         compared.map(|it| it.tag.clone()).chain(counted.map(|it| it.tag.clone())).collect()
     }
 
     /// Returns the records that the result shows, by resource.
-    fn shown(&self) -> Vec<(String, Value)> {
-        let of = |it: &ToolResource| match it.record.as_ref()?.values(&self.seen).as_slice() {
-            [record @ Value::Object(_)] => Some((it.uri.fill(&self.seen, self.subjects)?, (*record).clone())),
+    fn result_records(&self) -> Vec<(String, Value)> {
+        let of = |it: &ToolResource| match it.record.as_ref()?.values(&self.values).as_slice() {
+            [record @ Value::Object(_)] => Some((it.uri.fill(&self.values, self.subjects)?, (*record).clone())),
             _ => None,
         };
         self.tool.resource.iter().filter_map(of).collect()
     }
 
     /// Returns the arguments with subjects in the places of users, so that no name can be guessed from their digest.
-    fn exact_arguments(&self) -> Option<String> {
-        let mut arguments = self.seen.arguments.clone();
+    fn canonical_arguments(&self) -> Option<String> {
+        let mut arguments = self.values.arguments.clone();
         for resource in &self.tool.resource {
             let users = resource.owner.iter().chain(resource.uri.users()).chain(resource.tags.iter().flat_map(|it| it.users()));
-            for place in users.filter(|place| place.root == Root::Arguments) {
-                self.disguise(&mut arguments, &place.steps, self.seen.arguments);
+            for place in users.filter(|place| place.root == PathRoot::Arguments) {
+                self.pseudonymize(&mut arguments, &place.steps, self.values.arguments);
             }
         }
-        exact(arguments)
+        canonical_json(arguments)
     }
 
     /// Puts the subject in the place of the user who is named in the original.
-    fn disguise(&self, exact: &mut Value, steps: &[String], original: &Value) {
+    fn pseudonymize(&self, exact: &mut Value, steps: &[String], original: &Value) {
         match (exact, original, steps) {
-            (exact, Value::String(user), []) => *exact = Value::String(self.subjects.of(user)),
+            (exact, Value::String(user), []) => *exact = Value::String(self.subjects.subject(user)),
             (Value::Object(members), Value::Object(originals), [step, rest @ ..]) => {
                 if let (Some(member), Some(original)) = (members.get_mut(step), originals.get(step)) {
-                    self.disguise(member, rest, original);
+                    self.pseudonymize(member, rest, original);
                 }
             }
             _ => (),
@@ -239,7 +242,7 @@ impl Known<'_> {
 }
 
 /// Writes arguments in the one way that their digest is of: names sorted, no blanks.
-fn exact(mut arguments: Value) -> Option<String> {
+fn canonical_json(mut arguments: Value) -> Option<String> {
     // One digest for all calls whose arguments nobody knows would let one approval cover them all.
     (!arguments.is_null()).then(|| {
         arguments.sort_all_objects();
@@ -249,7 +252,7 @@ fn exact(mut arguments: Value) -> Option<String> {
 
 impl Comparison {
     /// Whether both places have values, and not the same.
-    fn differs(&self, seen: &Seen<'_>) -> bool {
+    fn differs(&self, seen: &CallValues<'_>) -> bool {
         let (one, other) = (self.one.values(seen), self.other.values(seen));
         let reduced = |values: &[&Value]| -> Vec<Value> { values.iter().map(|value| self.reduced(value)).collect() };
         !one.is_empty() && !other.is_empty() && reduced(&one) != reduced(&other)
@@ -266,8 +269,8 @@ impl Comparison {
     }
 }
 
-impl Limit {
-    fn is_exceeded(&self, seen: &Seen<'_>) -> bool {
+impl CountLimit {
+    fn is_exceeded(&self, seen: &CallValues<'_>) -> bool {
         let values = self.of.values(seen);
         values.iter().filter(|it| it.as_str().is_some_and(|text| text.starts_with(&self.begins))).count() > self.more_than
     }

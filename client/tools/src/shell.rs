@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 
 use serde_json::Value;
 
-use self::line::{Command, Line};
+use self::line::{LineParser, ShellCommand};
 use crate::path;
 
 /// Stands for a blank inside a word: `\s` matches it, a plain blank does not.
@@ -16,9 +16,9 @@ const BLANK_WITHIN: char = '\u{a0}';
 /// Commands in a pipe that are shown in front of one that reads from it.
 const UPSTREAM_MAX: usize = 8;
 /// How many times the length of a line may be read again, because there are lines in it.
-const READINGS_MAX: usize = 16;
+const REPARSE_FACTOR_MAX: usize = 16;
 /// Places at which one command may begin.
-const BEGINNINGS_MAX: usize = 32;
+const START_POSITIONS_MAX: usize = 32;
 /// Words behind a program that runs another one among which that begins: options come first.
 const REACH: usize = 12;
 
@@ -41,44 +41,44 @@ const BEFORE_COMMANDS: [&str; 9] = ["!", "do", "elif", "else", "if", "then", "un
 /// may begin behind `sudo` and the like, it stands once more by itself. One that reads from a pipe stands there also behind what
 /// it reads, with ` | ` between, and what a command reads or writes by redirection as `< PATH` and `> PATH`.
 pub(crate) fn commands(given: &Value) -> Vec<String> {
-    let mut spelling = Spelling::default();
+    let mut spelling = CommandNormalizer::default();
     let mut budget = 0;
     match given {
         Value::String(line) => {
-            budget = line.len().saturating_mul(READINGS_MAX);
+            budget = line.len().saturating_mul(REPARSE_FACTOR_MAX);
             spelling.lines.push_back(line.clone());
         }
         Value::Array(words) => {
             let words: Vec<String> = words.iter().filter_map(Value::as_str).map(str::to_owned).collect();
-            budget = words.iter().map(String::len).sum::<usize>().saturating_mul(READINGS_MAX);
-            spelling.add(&[Command { words, ..Command::default() }]);
+            budget = words.iter().map(String::len).sum::<usize>().saturating_mul(REPARSE_FACTOR_MAX);
+            spelling.add(&[ShellCommand { words, ..ShellCommand::default() }]);
         }
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::Object(_) => (),
     }
     while let Some(line) = spelling.lines.pop_front() {
         let Some(left) = budget.checked_sub(line.len()) else { break };
         budget = left;
-        spelling.add(&Line::read(&line));
+        spelling.add(&LineParser::read(&line));
     }
     spelling.commands
 }
 
 /// The normalized commands so far, and the nested lines that remain to be parsed.
 #[derive(Debug, Default)]
-struct Spelling {
+struct CommandNormalizer {
     commands: Vec<String>,
     lines: VecDeque<String>,
 }
 
-impl Spelling {
-    fn add(&mut self, line: &[Command]) {
+impl CommandNormalizer {
+    fn add(&mut self, line: &[ShellCommand]) {
         for (at, command) in line.iter().enumerate() {
-            self.commands.extend(command.redirections.iter().map(|(way, path)| format!("{way} {}", spelled(path))));
+            self.commands.extend(command.redirections.iter().map(|(way, path)| format!("{way} {}", normalize_word(path))));
             let upstream = upstream(line, at);
-            for beginning in beginnings(&command.words) {
+            for beginning in start_positions(&command.words) {
                 let words = command.words.get(beginning..).unwrap_or_default();
                 let Some((first, rest)) = words.split_first() else { continue };
-                let alone = std::iter::once(spelled(program(first))).chain(rest.iter().map(|word| spelled(word)));
+                let alone = std::iter::once(normalize_word(program(first))).chain(rest.iter().map(|word| normalize_word(word)));
                 let alone = alone.collect::<Vec<_>>().join(" ");
                 self.commands.extend((!upstream.is_empty()).then(|| format!("{upstream}{alone}")));
                 self.commands.push(alone);
@@ -89,7 +89,7 @@ impl Spelling {
 }
 
 /// Returns what a command reads from a pipe, with the pipe behind it.
-fn upstream(line: &[Command], at: usize) -> String {
+fn upstream(line: &[ShellCommand], at: usize) -> String {
     let before = line.get(..=at).unwrap_or_default().iter().rev();
     let piped = before.clone().take(UPSTREAM_MAX).take_while(|command| command.is_piped).count();
     let mut shown: Vec<String> = before.skip(1).take(piped).map(|command| format!("{} | ", from_beginning(command))).collect();
@@ -97,19 +97,19 @@ fn upstream(line: &[Command], at: usize) -> String {
     shown.concat()
 }
 
-fn from_beginning(command: &Command) -> String {
-    let beginning = beginnings(&command.words).first().copied().unwrap_or_default();
+fn from_beginning(command: &ShellCommand) -> String {
+    let beginning = start_positions(&command.words).first().copied().unwrap_or_default();
     let words = command.words.iter().skip(beginning).enumerate();
-    words.map(|(at, word)| spelled(if at == 0 { program(word) } else { word })).collect::<Vec<_>>().join(" ")
+    words.map(|(at, word)| normalize_word(if at == 0 { program(word) } else { word })).collect::<Vec<_>>().join(" ")
 }
 
 /// Returns the places of the words with which a command may begin.
-fn beginnings(words: &[String]) -> Vec<usize> {
+fn start_positions(words: &[String]) -> Vec<usize> {
     let is_before = |word: &&String| BEFORE_COMMANDS.contains(&word.as_str()) || is_assignment(word);
     let mut found = vec![words.iter().take_while(is_before).count()];
     found.extend(words.iter().enumerate().filter(|(_, word)| RUNNING_OPTIONS.contains(&word.as_str())).map(|(at, _)| at + 1));
     let mut next = 0;
-    while let Some(&at) = found.get(next).filter(|_| found.len() < BEGINNINGS_MAX) {
+    while let Some(&at) = found.get(next).filter(|_| found.len() < START_POSITIONS_MAX) {
         next += 1;
         if words.get(at).is_some_and(|word| RUNNERS.contains(&program(word))) {
             let behind = words.iter().enumerate().skip(at + 1).take(REACH).filter(|(_, word)| !word.starts_with('-'));
@@ -149,7 +149,7 @@ fn program(word: &str) -> &str {
     name.strip_suffix(".exe").unwrap_or(name)
 }
 
-fn spelled(word: &str) -> String {
+fn normalize_word(word: &str) -> String {
     if word.contains(char::is_whitespace) {
         return word.replace(char::is_whitespace, &BLANK_WITHIN.to_string());
     }
@@ -157,8 +157,8 @@ fn spelled(word: &str) -> String {
     let is_path = !value.contains("://") && (value.contains('/') || value.starts_with(['~', '.', '$']));
     match option {
         _ if !is_path => word.to_owned(),
-        Some(option) => format!("{option}={}", path::plain(value)),
-        None => path::plain(value),
+        Some(option) => format!("{option}={}", path::normalize(value)),
+        None => path::normalize(value),
     }
 }
 

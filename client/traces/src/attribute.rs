@@ -9,7 +9,7 @@ use serde_json_borrow::Value as Borrowed;
 
 /// An attribute's value, borrowed from its document because most are never read.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Any<'a> {
+pub(crate) enum AttributeValue<'a> {
     /// `{"stringValue": "x"}` and its like.
     Otlp(&'a Borrowed<'a>),
     Plain(&'a Borrowed<'a>),
@@ -17,7 +17,7 @@ pub(crate) enum Any<'a> {
     Text(&'a str),
 }
 
-impl<'a> Any<'a> {
+impl<'a> AttributeValue<'a> {
     /// Returns a single value as text.
     pub(crate) fn scalar(self) -> Option<Cow<'a, str>> {
         match self {
@@ -89,10 +89,10 @@ pub(crate) fn list<'a>(value: &'a Borrowed<'a>) -> &'a [Borrowed<'a>] {
 }
 
 /// Attributes as OTLP writes them, or as a plain object.
-pub(crate) fn json_attributes<'a>(attributes: &'a Borrowed<'a>) -> Vec<(&'a str, Any<'a>)> {
+pub(crate) fn json_attributes<'a>(attributes: &'a Borrowed<'a>) -> Vec<(&'a str, AttributeValue<'a>)> {
     match attributes.iter_object() {
-        Some(members) => members.map(|(name, value)| (name, Any::Plain(value))).collect(),
-        None => list(attributes).iter().filter_map(|it| Some((it.get("key").as_str()?, Any::Otlp(it.get("value"))))).collect(),
+        Some(members) => members.map(|(name, value)| (name, AttributeValue::Plain(value))).collect(),
+        None => list(attributes).iter().filter_map(|it| Some((it.get("key").as_str()?, AttributeValue::Otlp(it.get("value"))))).collect(),
     }
 }
 
@@ -121,6 +121,6 @@ fn otlp(value: &Borrowed<'_>) -> Value {
     }
 }
 
-pub(crate) fn protobuf_attributes(attributes: &[KeyValue]) -> Vec<(&str, Any<'_>)> {
-    attributes.iter().filter_map(|it| Some((it.key.as_str(), Any::Message(it.value.as_ref()?)))).collect()
+pub(crate) fn protobuf_attributes(attributes: &[KeyValue]) -> Vec<(&str, AttributeValue<'_>)> {
+    attributes.iter().filter_map(|it| Some((it.key.as_str(), AttributeValue::Message(it.value.as_ref()?)))).collect()
 }

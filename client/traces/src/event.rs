@@ -6,25 +6,25 @@ mod checks;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use proofline_proto::v1::{self, event::Body};
-use proofline_tools::{Pseudonyms, Reading, ToolMap};
+use proofline_tools::{CallClassifier, Pseudonyms, ToolMap};
 
 use crate::{
-    dialects::{acts::Act, fields::Field},
-    fault::Trouble,
+    dialects::{acts::SpanRole, fields::Field},
+    fault::SkippedSpan,
     first_release,
     fold::fold,
-    instance::Instance,
-    moment::{Moment, event_id},
-    raw::{Place, Signal, SpanId, TraceId},
-    seat::{Scope, Seats},
-    span::{Span, Untold},
+    instance::ExporterId,
+    moment::{SpanPhase, event_id},
+    raw::{InputPosition, Signal, SpanId, TraceId},
+    seat::{SessionScope, TraceAttribution},
+    span::{DeferredLink, Span},
     trace::Trace,
-    tree::Tree,
+    tree::SpanTree,
 };
 
 /// The settings that apply to all traces of one input: tenant, issuer, vantage, pseudonyms and tool map.
 #[derive(Debug)]
-pub struct Source {
+pub struct TraceSource {
     pub tenant_id: String,
     /// Who vouches for the users.
     pub issuer: String,
@@ -33,12 +33,12 @@ pub struct Source {
     /// What the tools do.
     pub tools: ToolMap,
     /// What is known without asking the source.
-    pub own: Own,
+    pub own: KnownIdentity,
 }
 
 /// The person and the agent of a source, where the configuration knows them better than the telemetry does.
 #[derive(Clone, Debug, Default)]
-pub struct Own {
+pub struct KnownIdentity {
     /// The person, whomever the source names.
     pub person: Option<String>,
     /// The agent, where the source names none.
@@ -47,7 +47,7 @@ pub struct Own {
 
 /// Content that belongs to an event and stays outside the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Content {
+pub struct EventContent {
     /// What the GenAI conventions call it.
     pub name: &'static str,
     pub text: String,
@@ -55,32 +55,32 @@ pub struct Content {
 
 /// An event, with the span that it came from and its content.
 #[derive(Clone, Debug)]
-pub struct Mapped {
+pub struct MappedEvent {
     pub trace: TraceId,
     pub span: SpanId,
-    pub moment: Moment,
+    pub moment: SpanPhase,
     /// Whether the first release made an event of this moment, too.
     pub is_of_first_release: bool,
     pub event: v1::Event,
-    pub content: Vec<Content>,
-    pub place: Place,
+    pub content: Vec<EventContent>,
+    pub place: InputPosition,
     /// Which process reported it.
-    pub instance: Instance,
+    pub instance: ExporterId,
 }
 
 /// The result of mapping one trace.
 #[derive(Debug, Default)]
-pub struct Events {
+pub struct TraceEvents {
     /// In the order of time.
-    pub events: Vec<Mapped>,
+    pub events: Vec<MappedEvent>,
     /// Spans whose events the ledger would reject.
-    pub troubles: Vec<Trouble>,
-    pub summary: Summary,
+    pub troubles: Vec<SkippedSpan>,
+    pub summary: MappingSummary,
 }
 
 /// Counts of what was mapped and what was skipped.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Summary {
+pub struct MappingSummary {
     pub traces: u64,
     /// Spans and log records.
     pub spans: u64,
@@ -96,7 +96,7 @@ pub struct Summary {
     pub left_out_of_agents: BTreeMap<String, u64>,
 }
 
-impl std::ops::AddAssign for Summary {
+impl std::ops::AddAssign for MappingSummary {
     fn add_assign(&mut self, other: Self) {
         self.traces += other.traces;
         self.spans += other.spans;
@@ -110,24 +110,28 @@ impl std::ops::AddAssign for Summary {
     }
 }
 
-impl Source {
+impl TraceSource {
     /// Makes the events of a trace.
     #[must_use]
-    pub fn map(&self, trace: Trace) -> Events {
+    pub fn map(&self, trace: Trace) -> TraceEvents {
         let mut spans = trace.spans;
         let of_first_release = first_release::events(&spans);
-        let tree = Tree::of(&spans);
+        let tree = SpanTree::new(&spans);
         let folded = fold(&mut spans, &tree, trace.is_live);
-        let seats = if trace.is_live { Seats::live(&spans, &tree, self.own.agent.as_deref()) } else { Seats::of(&spans, &tree) };
-        let mut reading = Reading::new(&self.tools, &self.issuer, &self.pseudonyms);
-        let mut mapping = Mapping { source: self, spans: &spans, seats: &seats, tree: &tree, is_live: trace.is_live };
+        let seats = if trace.is_live {
+            TraceAttribution::live(&spans, &tree, self.own.agent.as_deref())
+        } else {
+            TraceAttribution::new(&spans, &tree)
+        };
+        let mut reading = CallClassifier::new(&self.tools, &self.issuer, &self.pseudonyms);
+        let mut mapping = TraceMapper { source: self, spans: &spans, attribution: &seats, tree: &tree, is_live: trace.is_live };
         let is_orphan = |(at, span): &(usize, &Span)| span.signal == Signal::Span && span.parent.is_some() && tree.parent(*at).is_none();
         let orphans = spans.iter().enumerate().filter(is_orphan).count() as u64;
-        let summary = Summary { traces: 1, folded, orphans, ..Summary::default() };
-        let mut events = Events { summary, ..Events::default() };
+        let summary = MappingSummary { traces: 1, folded, orphans, ..MappingSummary::default() };
+        let mut events = TraceEvents { summary, ..TraceEvents::default() };
         // What a call means may depend on what an earlier one showed.
         for (at, span) in spans.iter().enumerate() {
-            let parts = if span.is_known { mapping.untold(at, span) } else { mapping.parts(at, span, &mut reading) };
+            let parts = if span.is_known { mapping.deferred_links(at, span) } else { mapping.parts(at, span, &mut reading) };
             events.summary.spans += u64::from(!span.is_known);
             if parts.is_empty() && !span.is_known {
                 events.leave_out(span);
@@ -136,7 +140,7 @@ impl Source {
             // The sender of live telemetry was acknowledged long ago and cannot send less: the relay truncates such an event.
             let too_long = |event| if trace.is_live { None } else { checks::size_fault(event) };
             match made.iter().find_map(|it| too_long(&it.event).or_else(|| checks::form_fault(&it.event))) {
-                Some(fault) => events.troubles.push(Trouble { place: span.place, span: span.shown(), fault }),
+                Some(fault) => events.troubles.push(SkippedSpan { place: span.position, span: span.shown(), fault }),
                 None => events.events.extend(made),
             }
         }
@@ -144,15 +148,15 @@ impl Source {
         let depth: HashMap<SpanId, usize> =
             tree.order.iter().zip(1..).filter_map(|(at, place)| Some((spans.get(*at)?.id, place))).collect();
         events.events.sort_by_key(|it| {
-            let (place, is_end) = (depth.get(&it.span).copied().unwrap_or_default(), it.moment > Moment::Intended);
+            let (place, is_end) = (depth.get(&it.span).copied().unwrap_or_default(), it.moment > SpanPhase::Intended);
             (it.event.observed_unix_ns, is_end, if is_end { usize::MAX - place } else { place }, it.moment)
         });
-        let has_no_agent = |it: &&Mapped| it.event.attribution.as_ref().is_none_or(|by| by.agent.is_none());
+        let has_no_agent = |it: &&MappedEvent| it.event.attribution.as_ref().is_none_or(|by| by.agent.is_none());
         events.summary.without_agent = events.events.iter().filter(has_no_agent).count() as u64;
         events
     }
 
-    fn event(&self, span: &Span, part: Part<'_>, of_first_release: &BTreeSet<(SpanId, Moment)>) -> Mapped {
+    fn event(&self, span: &Span, part: EventDraft<'_>, of_first_release: &BTreeSet<(SpanId, SpanPhase)>) -> MappedEvent {
         let attribution = self.attribution(part.scope);
         let trace_id = if span.is_traced { span.trace.0.to_vec() } else { Vec::new() };
         let event = v1::Event {
@@ -174,11 +178,20 @@ impl Source {
             body: Some(part.body),
         };
         let is_of_first_release = of_first_release.contains(&(span.id, part.moment));
-        let Part { moment, content, .. } = part;
-        Mapped { trace: span.trace, span: span.id, moment, is_of_first_release, event, content, place: span.place, instance: span.instance }
+        let EventDraft { moment, content, .. } = part;
+        MappedEvent {
+            trace: span.trace,
+            span: span.id,
+            moment,
+            is_of_first_release,
+            event,
+            content,
+            place: span.position,
+            instance: span.instance,
+        }
     }
 
-    fn attribution(&self, scope: Scope<'_>) -> v1::Attribution {
+    fn attribution(&self, scope: SessionScope<'_>) -> v1::Attribution {
         let named = || scope.user.map(|user| self.pseudonyms.subject(&self.issuer, user));
         let initiator = self.own.person.clone().or_else(named).map(|subject| v1::Principal {
             kind: v1::PrincipalKind::Human.into(),
@@ -197,7 +210,7 @@ fn spawned(child_session_id: String, child_agent_id: String) -> Body {
     Body::SubAgentSpawned(v1::SubAgentSpawned { child_session_id, child_agent_id, ..Default::default() })
 }
 
-impl Events {
+impl TraceEvents {
     fn leave_out(&mut self, span: &Span) {
         self.summary.left_out += 1;
         if let Some(claims) = &span.claims {
@@ -207,24 +220,24 @@ impl Events {
 }
 
 /// The context for mapping one trace.
-struct Mapping<'a> {
-    source: &'a Source,
+struct TraceMapper<'a> {
+    source: &'a TraceSource,
     spans: &'a [Span],
-    seats: &'a Seats,
-    tree: &'a Tree,
+    attribution: &'a TraceAttribution,
+    tree: &'a SpanTree,
     is_live: bool,
 }
 
 /// An event before its envelope is added.
-struct Part<'a> {
-    scope: Scope<'a>,
-    moment: Moment,
+struct EventDraft<'a> {
+    scope: SessionScope<'a>,
+    moment: SpanPhase,
     body: Body,
-    content: Vec<Content>,
+    content: Vec<EventContent>,
 }
 
-impl<'a> Part<'a> {
-    fn new(scope: Scope<'a>, moment: Moment, body: Body) -> Self {
+impl<'a> EventDraft<'a> {
+    fn new(scope: SessionScope<'a>, moment: SpanPhase, body: Body) -> Self {
         Self { scope, moment, body, content: Vec::new() }
     }
 
@@ -233,31 +246,33 @@ impl<'a> Part<'a> {
             serde_json::Value::String(text) => Some(text.clone()),
             value => Some(value.to_string()),
         };
-        self.content = fields.iter().filter_map(|(field, name)| Some(Content { name, text: text(*field)? })).collect();
+        self.content = fields.iter().filter_map(|(field, name)| Some(EventContent { name, text: text(*field)? })).collect();
         self
     }
 }
 
-impl<'a> Mapping<'a> {
-    fn parts(&mut self, at: usize, span: &Span, reading: &mut Reading<'_>) -> Vec<Part<'a>> {
-        let Some(scope) = self.seats.inside_of(at) else { return Vec::new() };
-        let one = |body: Body| vec![Part::new(scope, Moment::Happened, body)];
+impl<'a> TraceMapper<'a> {
+    fn parts(&mut self, at: usize, span: &Span, reading: &mut CallClassifier<'_>) -> Vec<EventDraft<'a>> {
+        let Some(scope) = self.attribution.inside_of(at) else { return Vec::new() };
+        let one = |body: Body| vec![EventDraft::new(scope, SpanPhase::Happened, body)];
         match span.act {
-            Some(Act::Agent | Act::Workflow) => self.run(at, span, scope),
-            Some(Act::ModelCall) => vec![bodies::model_call(span, scope)],
-            Some(Act::ToolCall) => bodies::tool_call(span, scope, reading, self.is_live),
-            Some(Act::Plan) => vec![bodies::plan(span, scope)],
-            Some(Act::AgentMade) => one(Body::AgentSeen(v1::AgentSeen { description: span.text_or_empty(Field::AgentDescription) })),
-            Some(Act::Retrieval) => vec![bodies::retrieval(span, scope)],
-            Some(Act::ResourceRead) => one(bodies::resource_read(span)),
-            Some(Act::Memory(verb)) => one(bodies::memory(span, verb)),
-            Some(Act::Connection) => one(bodies::connection(span)),
-            Some(Act::HandOver) => self.hand_over(span).into_iter().map(|body| Part::new(scope, Moment::Happened, body)).collect(),
-            Some(Act::Decision | Act::Detail | Act::Step) | None => Vec::new(),
+            Some(SpanRole::Agent | SpanRole::Workflow) => self.run(at, span, scope),
+            Some(SpanRole::ModelCall) => vec![bodies::model_call(span, scope)],
+            Some(SpanRole::ToolCall) => bodies::tool_call(span, scope, reading, self.is_live),
+            Some(SpanRole::Plan) => vec![bodies::plan(span, scope)],
+            Some(SpanRole::AgentMade) => one(Body::AgentSeen(v1::AgentSeen { description: span.text_or_empty(Field::AgentDescription) })),
+            Some(SpanRole::Retrieval) => vec![bodies::retrieval(span, scope)],
+            Some(SpanRole::ResourceRead) => one(bodies::resource_read(span)),
+            Some(SpanRole::Memory(verb)) => one(bodies::memory(span, verb)),
+            Some(SpanRole::Connection) => one(bodies::connection(span)),
+            Some(SpanRole::HandOver) => {
+                self.hand_over(span).into_iter().map(|body| EventDraft::new(scope, SpanPhase::Happened, body)).collect()
+            }
+            Some(SpanRole::Decision | SpanRole::Detail | SpanRole::Step) | None => Vec::new(),
         }
     }
 
-    fn run(&self, at: usize, span: &Span, scope: Scope<'a>) -> Vec<Part<'a>> {
+    fn run(&self, at: usize, span: &Span, scope: SessionScope<'a>) -> Vec<EventDraft<'a>> {
         let mut parts: Vec<_> = self.call(at, span, scope).into_iter().collect();
         if !crate::seat::is_remote(span, at, self.tree) {
             parts.extend(bodies::run(span, scope));
@@ -266,28 +281,30 @@ impl<'a> Mapping<'a> {
     }
 
     /// Tells who started a run.
-    fn call(&self, at: usize, span: &Span, scope: Scope<'a>) -> Option<Part<'a>> {
-        let opens = self.seats.opens(at);
-        let around = self.seats.around_of(at).filter(|_| opens || crate::seat::is_remote(span, at, self.tree))?;
+    fn call(&self, at: usize, span: &Span, scope: SessionScope<'a>) -> Option<EventDraft<'a>> {
+        let opens = self.attribution.opens(at);
+        let around = self.attribution.around_of(at).filter(|_| opens || crate::seat::is_remote(span, at, self.tree))?;
         let called = crate::seat::agent(span).map(|agent| agent.agent_id).unwrap_or_default();
         let child_session_id = if opens { scope.session.session_id.clone() } else { String::new() };
-        Some(Part::new(around, Moment::Spawned, spawned(child_session_id, called)))
+        Some(EventDraft::new(around, SpanPhase::Spawned, spawned(child_session_id, called)))
     }
 
     /// Tells what was not known when the events of a span were made.
-    fn untold(&self, at: usize, span: &Span) -> Vec<Part<'a>> {
-        let Some(scope) = self.seats.inside_of(at) else { return Vec::new() };
-        let told = match &span.untold {
-            Untold::Nothing => None,
-            Untold::Caller => self.call(at, span, scope),
-            Untold::Agent(session) => scope.agent.map(|_| Part::new(scope, Moment::Spawned, spawned(session.clone(), String::new()))),
+    fn deferred_links(&self, at: usize, span: &Span) -> Vec<EventDraft<'a>> {
+        let Some(scope) = self.attribution.inside_of(at) else { return Vec::new() };
+        let told = match &span.deferred_link {
+            DeferredLink::Nothing => None,
+            DeferredLink::Caller => self.call(at, span, scope),
+            DeferredLink::Agent(session) => {
+                scope.agent.map(|_| EventDraft::new(scope, SpanPhase::Spawned, spawned(session.clone(), String::new())))
+            }
         };
         told.into_iter().collect()
     }
 
     fn hand_over(&self, span: &Span) -> Option<Body> {
         let target = span.id(Field::Target)?;
-        let to_session_id = self.seats.begun_by(&target, span.start_unix_ns, self.spans).unwrap_or_default().to_owned();
+        let to_session_id = self.attribution.begun_by(&target, span.start_unix_ns, self.spans).unwrap_or_default().to_owned();
         let to = v1::Principal {
             kind: v1::PrincipalKind::Agent.into(),
             issuer: self.source.issuer.clone(),

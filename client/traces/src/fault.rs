@@ -2,11 +2,11 @@
 
 use thiserror::Error;
 
-use crate::raw::Place;
+use crate::raw::InputPosition;
 
 /// Why one span or log record cannot become an event.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum Fault {
+pub enum SpanError {
     #[error("it has no {0}")]
     Missing(&'static str),
     #[error("{field} is not {bytes} bytes of hex that are not all zero: {found:?}")]
@@ -25,16 +25,16 @@ pub enum Fault {
 
 /// A span or log record that was skipped, and why.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Trouble {
-    pub place: Place,
+pub struct SkippedSpan {
+    pub place: InputPosition,
     /// The span's id and name, as far as they are there.
     pub span: String,
-    pub fault: Fault,
+    pub fault: SpanError,
 }
 
 /// A document that cannot be parsed at all.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum Unreadable {
+pub enum DocumentError {
     #[error("it is not JSON: {0}")]
     Json(String),
     #[error("it is not an OTLP message: {0}")]

@@ -5,11 +5,11 @@ use std::collections::HashMap;
 use serde_json::Value;
 
 use crate::{
-    dialects::{Dialect, acts::Act, fields::Field},
+    dialects::{Dialect, acts::SpanRole, fields::Field},
     raw::Signal,
     seat::agent,
     span::Span,
-    tree::Tree,
+    tree::SpanTree,
     value,
 };
 
@@ -19,7 +19,7 @@ const APART_MAX_NS: u64 = 1_000_000_000;
 /// Folds records together. What was folded into another has no act any more.
 ///
 /// Returns how many were.
-pub(crate) fn fold(spans: &mut [Span], tree: &Tree, is_live: bool) -> u64 {
+pub(crate) fn fold(spans: &mut [Span], tree: &SpanTree, is_live: bool) -> u64 {
     let mut folded = 0;
     find_runs(spans, tree, is_live);
     name_arguments(spans, tree);
@@ -34,26 +34,28 @@ pub(crate) fn fold(spans: &mut [Span], tree: &Tree, is_live: bool) -> u64 {
     for at in beside_gateway(spans).into_iter().chain(repeated_by_logs(spans)) {
         folded += u64::from(merge(spans, at.0, at.1));
     }
-    for span in spans.iter_mut().filter(|span| span.act == Some(Act::Decision)) {
+    for span in spans.iter_mut().filter(|span| span.act == Some(SpanRole::Decision)) {
         // A refusal without a result is the call's end; a consent says nothing that the result will not say.
-        span.act = if is_refused(span) { Some(Act::ToolCall) } else { Some(Act::Step) };
+        span.act = if is_refused(span) { Some(SpanRole::ToolCall) } else { Some(SpanRole::Step) };
     }
     folded
 }
 
 /// Where each step names its agent, the outermost step of an agent is its run. While the agent runs, every finished step looks like
 /// the outermost: then only the name tells a run from a step.
-fn find_runs(spans: &mut [Span], tree: &Tree, is_live: bool) {
+fn find_runs(spans: &mut [Span], tree: &SpanTree, is_live: bool) {
     for &at in &tree.order {
-        let Some(actor) =
-            spans.get(at).filter(|span| !matches!(span.act, Some(Act::ToolCall | Act::ModelCall))).and_then(|it| it.id(Field::Actor))
+        let Some(actor) = spans
+            .get(at)
+            .filter(|span| !matches!(span.act, Some(SpanRole::ToolCall | SpanRole::ModelCall)))
+            .and_then(|it| it.id(Field::Actor))
         else {
             continue;
         };
-        let around = tree.above(at).filter_map(|at| spans.get(at)).find_map(|span| span.id(Field::Actor));
+        let around = tree.ancestors(at).filter_map(|at| spans.get(at)).find_map(|span| span.id(Field::Actor));
         let is_step = |span: &Span| is_live && span.parent.is_some() && tree.parent(at).is_none() && !is_named_after(span, &actor);
         if let Some(span) = spans.get_mut(at).filter(|span| around.as_ref() != Some(&actor) && !is_step(span)) {
-            span.act = Some(Act::Agent);
+            span.act = Some(SpanRole::Agent);
             span.claims = None;
         }
     }
@@ -65,8 +67,8 @@ fn is_named_after(span: &Span, agent: &str) -> bool {
 }
 
 /// Finds runs without anything in them that lie beside the same agent's run with all of it: some instrumentation writes both.
-fn empty_runs(spans: &[Span], tree: &Tree) -> Vec<(usize, usize)> {
-    let runs = spans.iter().enumerate().filter(|(_, span)| span.act == Some(Act::Agent) && span.signal == Signal::Span);
+fn empty_runs(spans: &[Span], tree: &SpanTree) -> Vec<(usize, usize)> {
+    let runs = spans.iter().enumerate().filter(|(_, span)| span.act == Some(SpanRole::Agent) && span.signal == Signal::Span);
     let mut full: HashMap<(Option<usize>, String), Vec<usize>> = HashMap::new();
     let mut empty = Vec::new();
     for (at, span) in runs {
@@ -86,7 +88,7 @@ fn overlap(one: &Span, other: &Span) -> bool {
 
 /// LiteLLM tells of a call beside what its MCP library says of it, which names nobody.
 fn beside_gateway(spans: &[Span]) -> Vec<(usize, usize)> {
-    let calls = |dialect| spans.iter().enumerate().filter(move |(_, it)| it.act == Some(Act::ToolCall) && it.dialect == Some(dialect));
+    let calls = |dialect| spans.iter().enumerate().filter(move |(_, it)| it.act == Some(SpanRole::ToolCall) && it.dialect == Some(dialect));
     let gateway: Vec<_> = calls(Dialect::LiteLlm).collect();
     let told = |(at, call): (usize, &Span)| {
         let is_this = |(_, of): &&(usize, &Span)| overlap(call, of) && (is_same_call(of, call) || is_same_call(call, of));
@@ -96,9 +98,9 @@ fn beside_gateway(spans: &[Span]) -> Vec<(usize, usize)> {
 }
 
 /// One tracer keeps only the value of a single argument; the step around the call has the names, too.
-fn name_arguments(spans: &mut [Span], tree: &Tree) {
+fn name_arguments(spans: &mut [Span], tree: &SpanTree) {
     for at in 0..spans.len() {
-        let Some(span) = spans.get(at).filter(|span| span.act == Some(Act::ToolCall) && span.dialect == Some(Dialect::OpenInference))
+        let Some(span) = spans.get(at).filter(|span| span.act == Some(SpanRole::ToolCall) && span.dialect == Some(Dialect::OpenInference))
         else {
             continue;
         };
@@ -124,31 +126,32 @@ pub(crate) fn is_refused(span: &Span) -> bool {
 fn merge(spans: &mut [Span], from: usize, into: usize) -> bool {
     let Some(source) = spans.get(from).cloned() else { return false };
     let Some(target) = spans.get_mut(into) else { return false };
-    target.learn(&source);
+    target.merge_from(&source);
     // What was told is not told again by the record around it.
-    target.is_known |= source.is_told && source.act == target.act;
+    target.is_known |= source.is_emitted && source.act == target.act;
     if let Some(source) = spans.get_mut(from) {
         source.act = None;
         source.claims = None;
     }
-    source.act != Some(Act::Detail)
+    source.act != Some(SpanRole::Detail)
 }
 
 /// Returns the record that a record is a part or another view of.
-fn host(spans: &mut [Span], tree: &Tree, at: usize) -> Option<usize> {
+fn host(spans: &mut [Span], tree: &SpanTree, at: usize) -> Option<usize> {
     let span = spans.get(at)?;
     match span.act? {
-        Act::Detail => tree.parent(at),
-        Act::ToolCall => {
-            let is_run = |at: &usize| spans.get(*at).is_some_and(|span| span.act == Some(Act::Agent));
-            let mut around = tree.above(at).take_while(|at| !is_run(at));
-            around.find(|at| spans.get(*at).is_some_and(|outer| outer.act == Some(Act::ToolCall) && is_same_call(span, outer)))
+        SpanRole::Detail => tree.parent(at),
+        SpanRole::ToolCall => {
+            let is_run = |at: &usize| spans.get(*at).is_some_and(|span| span.act == Some(SpanRole::Agent));
+            let mut around = tree.ancestors(at).take_while(|at| !is_run(at));
+            around.find(|at| spans.get(*at).is_some_and(|outer| outer.act == Some(SpanRole::ToolCall) && is_same_call(span, outer)))
         }
-        Act::ModelCall => {
-            let holds_calls =
-                |at: &usize| !matches!(spans.get(*at).and_then(|it| it.act), Some(Act::Agent | Act::Workflow | Act::ToolCall));
-            let around: Vec<usize> = tree.above(at).take_while(holds_calls).collect();
-            let mut outer = around.into_iter().filter(|at| spans.get(*at).is_some_and(|it| it.act == Some(Act::ModelCall)));
+        SpanRole::ModelCall => {
+            let holds_calls = |at: &usize| {
+                !matches!(spans.get(*at).and_then(|it| it.act), Some(SpanRole::Agent | SpanRole::Workflow | SpanRole::ToolCall))
+            };
+            let around: Vec<usize> = tree.ancestors(at).take_while(holds_calls).collect();
+            let mut outer = around.into_iter().filter(|at| spans.get(*at).is_some_and(|it| it.act == Some(SpanRole::ModelCall)));
             if span.signal == Signal::Log {
                 return outer.next();
             }
@@ -156,9 +159,9 @@ fn host(spans: &mut [Span], tree: &Tree, at: usize) -> Option<usize> {
             for around in outer.collect::<Vec<_>>() {
                 let known = spans.get(around).cloned()?;
                 let inner = spans.get_mut(at)?;
-                inner.learn(&known);
-                inner.is_known |= known.is_told;
-                spans.get_mut(around)?.act = Some(Act::Step);
+                inner.merge_from(&known);
+                inner.is_known |= known.is_emitted;
+                spans.get_mut(around)?.act = Some(SpanRole::Step);
             }
             None
         }
@@ -183,10 +186,10 @@ fn repeated_by_logs(spans: &[Span]) -> Vec<(usize, usize)> {
     let mut by_id: HashMap<String, usize> = HashMap::new();
     let mut by_tool: HashMap<String, Vec<usize>> = HashMap::new();
     let mut pairs = Vec::new();
-    let is_of_call = |span: &Span| matches!(span.act, Some(Act::ToolCall | Act::Decision));
+    let is_of_call = |span: &Span| matches!(span.act, Some(SpanRole::ToolCall | SpanRole::Decision));
     let mut calls: Vec<_> = spans.iter().enumerate().filter(|(_, span)| is_of_call(span)).collect();
     // Spans first, then results, then decisions: each may be repeated by what follows.
-    calls.sort_by_key(|(at, span)| (span.signal, span.act == Some(Act::Decision), *at));
+    calls.sort_by_key(|(at, span)| (span.signal, span.act == Some(SpanRole::Decision), *at));
     for (at, span) in calls {
         let tool = span.tool();
         let known = match (span.id(Field::CallId), span.signal) {

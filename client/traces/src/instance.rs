@@ -9,20 +9,21 @@ use opentelemetry_proto::tonic::resource::v1::Resource;
 use prost::Message;
 
 use crate::{
-    attribute::{Any, protobuf_attributes},
-    fault::Unreadable,
+    attribute::{AttributeValue, protobuf_attributes},
+    fault::DocumentError,
 };
 
 /// What a resource says of its process.
-const OF_PROCESS: [&str; 7] = ["service.name", "service.instance.id", "process.pid", "host.name", "host.id", "container.id", "k8s.pod.uid"];
+const PROCESS_ATTRIBUTES: [&str; 7] =
+    ["service.name", "service.instance.id", "process.pid", "host.name", "host.id", "container.id", "k8s.pod.uid"];
 
 /// A hash of the resource attributes that identify an exporting process. Processes with equal attributes share an id.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Instance(pub u64);
+pub struct ExporterId(pub u64);
 
-impl Instance {
-    pub(crate) fn learn(&mut self, name: &str, value: Any<'_>) {
-        if OF_PROCESS.contains(&name) {
+impl ExporterId {
+    pub(crate) fn learn(&mut self, name: &str, value: AttributeValue<'_>) {
+        if PROCESS_ATTRIBUTES.contains(&name) {
             let mut hasher = DefaultHasher::new();
             (name, value.scalar()).hash(&mut hasher);
             // In whatever order they stand.
@@ -33,13 +34,13 @@ impl Instance {
 
 /// The part of an OTLP metrics message that is read.
 #[derive(Clone, PartialEq, Message)]
-struct Metrics {
+struct MetricsMessage {
     #[prost(message, repeated, tag = "1")]
-    resources: Vec<OfResource>,
+    resources: Vec<ResourceMetrics>,
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct OfResource {
+struct ResourceMetrics {
     #[prost(message, optional, tag = "1")]
     resource: Option<Resource>,
 }
@@ -48,10 +49,10 @@ struct OfResource {
 ///
 /// # Errors
 /// It is no protobuf.
-pub fn read_senders(metrics: &[u8]) -> Result<BTreeSet<Instance>, Unreadable> {
-    let metrics = Metrics::decode(metrics).map_err(|error| Unreadable::Protobuf(error.to_string()))?;
-    let sender = |of: &OfResource| {
-        let mut instance = Instance::default();
+pub fn read_senders(metrics: &[u8]) -> Result<BTreeSet<ExporterId>, DocumentError> {
+    let metrics = MetricsMessage::decode(metrics).map_err(|error| DocumentError::Protobuf(error.to_string()))?;
+    let sender = |of: &ResourceMetrics| {
+        let mut instance = ExporterId::default();
         let attributes = of.resource.as_ref().map(|it| protobuf_attributes(&it.attributes)).unwrap_or_default();
         attributes.into_iter().for_each(|(name, value)| instance.learn(name, value));
         instance
@@ -64,7 +65,7 @@ mod tests {
     use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue, any_value::Value};
 
     use super::*;
-    use crate::{Place, read_json};
+    use crate::{InputPosition, read_json};
 
     #[test]
     fn a_process_is_the_same_in_spans_and_in_metrics() {
@@ -75,8 +76,8 @@ mod tests {
         };
         let pid =
             KeyValue { key: "process.pid".to_owned(), value: Some(AnyValue { value: Some(Value::IntValue(7)) }), ..Default::default() };
-        let of = |attributes| OfResource { resource: Some(Resource { attributes, ..Default::default() }) };
-        let metrics = Metrics {
+        let of = |attributes| ResourceMetrics { resource: Some(Resource { attributes, ..Default::default() }) };
+        let metrics = MetricsMessage {
             resources: vec![of(vec![text("service.name", "shop"), pid]), of(vec![text("service.name", "shop"), text("host.name", "b")])],
         };
         let senders = read_senders(&metrics.encode_to_vec()).unwrap();
@@ -86,7 +87,7 @@ mod tests {
             {"key": "telemetry.sdk.name", "value": {"stringValue": "any"}},
             {"key": "service.name", "value": {"stringValue": "shop"}}
         ]}, "scopeSpans": []}]}"#;
-        let heard = read_json(spans, Place::default()).unwrap().instances;
+        let heard = read_json(spans, InputPosition::default()).unwrap().instances;
         assert!(heard.len() == 1 && heard.is_subset(&senders), "{heard:?} {senders:?}");
     }
 }

@@ -42,6 +42,7 @@ mod log;
 mod moment;
 mod raw;
 mod read;
+mod renamed;
 mod seat;
 mod span;
 mod trace;
@@ -53,16 +54,17 @@ mod tests;
 
 pub use dialects::{
     Dialect,
-    acts::{ACTS, Act, Sign},
-    fields::{FIELDS, Field, On, Row},
+    acts::{ACTS, RoleRule, SpanRole},
+    fields::{FIELDS, Field, FieldRule, RuleScope},
 };
-pub use event::{Content, Events, Mapped, Own, Source, Summary};
-pub use fault::{Fault, Trouble, Unreadable};
-pub use instance::{Instance, read_senders};
-pub use live::{Live, Mark, Patience, Taken};
-pub use moment::Moment;
+pub use event::{EventContent, KnownIdentity, MappedEvent, MappingSummary, TraceEvents, TraceSource};
+pub use fault::{DocumentError, SkippedSpan, SpanError};
+pub use instance::{ExporterId, read_senders};
+pub use live::{EmitMarker, FlushOutput, SpanBuffer, SpanTimeouts};
+pub use moment::SpanPhase;
 pub use proofline_tools::{Pseudonyms, ToolMap};
-pub use raw::{Place, SpanId, TraceId};
-pub use read::{Document, Signals, read_json, read_protobuf};
+pub use raw::{InputPosition, SpanId, TraceId};
+pub use read::{ParsedDocument, SignalCounts, read_json, read_protobuf};
+pub use renamed::*;
 pub use span::Span;
-pub use trace::{Trace, Traces};
+pub use trace::{Trace, TraceAssembler};

@@ -9,21 +9,21 @@ mod mark;
 use std::collections::{BTreeMap, BTreeSet, HashMap, btree_map::Entry};
 
 use crate::{
-    dialects::{acts::Act, fields::Field},
-    event::{Mapped, Source},
-    fault::Trouble,
-    moment::Moment,
+    dialects::{acts::SpanRole, fields::Field},
+    event::{MappedEvent, TraceSource},
+    fault::SkippedSpan,
+    moment::SpanPhase,
     raw::{Signal, SpanId, TraceId},
     seat::agent,
-    span::{Span, Untold},
+    span::{DeferredLink, Span},
     trace::{REMEMBERED, Trace},
 };
 
-pub use mark::Mark;
+pub use mark::EmitMarker;
 
 /// The timeouts after which buffered spans are flushed, in seconds.
 #[derive(Clone, Copy, Debug)]
-pub struct Patience {
+pub struct SpanTimeouts {
     /// For the spans around them, and for other records of the same thing.
     pub others_s: u64,
     /// For a span that names their agent.
@@ -34,27 +34,27 @@ pub struct Patience {
 
 /// Buffers the spans of incomplete traces. The caller supplies the time.
 #[derive(Debug, Default)]
-pub struct Live {
-    traces: HashMap<TraceId, Open>,
-    documents: Documents,
+pub struct SpanBuffer {
+    traces: HashMap<TraceId, OpenTrace>,
+    documents: DocumentRefCounts,
     waiting: usize,
 }
 
 /// The number of buffered spans of each document.
 #[derive(Debug, Default)]
-struct Documents {
+struct DocumentRefCounts {
     held: HashMap<u64, usize>,
     released: Vec<u64>,
 }
 
 /// The output of one flush. It must be persisted atomically: after a crash, the remaining documents and markers yield the rest.
 #[derive(Debug, Default)]
-pub struct Taken {
-    pub events: Vec<Mapped>,
+pub struct FlushOutput {
+    pub events: Vec<MappedEvent>,
     /// Spans whose events the ledger would reject.
-    pub troubles: Vec<Trouble>,
+    pub troubles: Vec<SkippedSpan>,
     /// What was told.
-    pub marks: Vec<Mark>,
+    pub marks: Vec<EmitMarker>,
     /// Documents that are not needed any more.
     pub documents: Vec<u64>,
     /// Traces whose marks are not needed any more.
@@ -64,13 +64,13 @@ pub struct Taken {
 }
 
 /// About how many events come out at one time, so that writing them takes no longer than a moment.
-const EVENTS_AT_ONCE: usize = 20_000;
+const FLUSH_EVENTS_MAX: usize = 20_000;
 
-type Key = (SpanId, Signal);
+type SpanKey = (SpanId, Signal);
 
 #[derive(Debug, Default)]
-struct Open {
-    spans: BTreeMap<Key, Held>,
+struct OpenTrace {
+    spans: BTreeMap<SpanKey, BufferedSpan>,
     touched_s: u64,
     /// Before this time nothing is due.
     due_s: u64,
@@ -78,7 +78,7 @@ struct Open {
 }
 
 #[derive(Debug)]
-struct Held {
+struct BufferedSpan {
     span: Span,
     document: u64,
     since_s: u64,
@@ -86,7 +86,7 @@ struct Held {
     is_done: bool,
 }
 
-impl Live {
+impl SpanBuffer {
     /// Takes the spans of a document, which has a number of its own.
     pub fn push(&mut self, document: u64, spans: Vec<Span>, now_s: u64) {
         self.documents.hold(document);
@@ -95,7 +95,7 @@ impl Live {
             (open.touched_s, open.due_s) = (open.touched_s.max(now_s), 0);
             match open.spans.entry((span.id, span.signal)) {
                 Entry::Vacant(free) => {
-                    free.insert(Held { span, document, since_s: now_s, is_done: false });
+                    free.insert(BufferedSpan { span, document, since_s: now_s, is_done: false });
                     self.documents.hold(document);
                 }
                 // Exporters retry a span when they get no response.
@@ -112,10 +112,10 @@ impl Live {
     }
 
     /// Takes back what was told before a restart, once the documents are there.
-    pub fn restore(&mut self, mark: Mark) {
+    pub fn restore(&mut self, mark: EmitMarker) {
         let held = self.traces.get_mut(&mark.trace).and_then(|open| open.spans.get_mut(&(mark.span, mark.signal)));
         if let Some(held) = held {
-            (held.is_done, held.span.is_told, held.span.untold) = (true, true, mark.untold);
+            (held.is_done, held.span.is_emitted, held.span.deferred_link) = (true, true, mark.untold);
         }
     }
 
@@ -126,17 +126,17 @@ impl Live {
     }
 
     /// Flushes the spans that have waited long enough. With `is_tight`, when space is low, traces are evicted early.
-    pub fn take(&mut self, source: &Source, now_s: u64, timeouts: Patience, is_tight: bool) -> Taken {
-        let mut taken = Taken::default();
+    pub fn take(&mut self, source: &TraceSource, now_s: u64, timeouts: SpanTimeouts, is_tight: bool) -> FlushOutput {
+        let mut taken = FlushOutput::default();
         for open in self.traces.values_mut().filter(|open| open.due_s <= now_s) {
-            if taken.events.len() >= EVENTS_AT_ONCE {
+            if taken.events.len() >= FLUSH_EVENTS_MAX {
                 taken.has_more = true;
                 break;
             }
-            open.tell(source, now_s, timeouts, &mut taken);
+            open.flush(source, now_s, timeouts, &mut taken);
         }
         self.waiting = self.traces.values().map(|open| open.waiting).sum();
-        let is_over = |open: &Open| open.is_over(now_s, timeouts, is_tight);
+        let is_over = |open: &OpenTrace| open.is_over(now_s, timeouts, is_tight);
         let over: Vec<_> = self.traces.extract_if(|_, open| is_over(open)).collect();
         for (trace, open) in over {
             taken.traces.push(trace);
@@ -147,7 +147,7 @@ impl Live {
     }
 }
 
-impl Documents {
+impl DocumentRefCounts {
     fn hold(&mut self, document: u64) {
         *self.held.entry(document).or_default() += 1;
     }
@@ -162,17 +162,18 @@ impl Documents {
     }
 }
 
-impl Open {
+impl OpenTrace {
     /// Tells what is due.
-    fn tell(&mut self, source: &Source, now_s: u64, timeouts: Patience, taken: &mut Taken) {
-        let waited = |held: &Held| now_s.saturating_sub(held.since_s);
+    fn flush(&mut self, source: &TraceSource, now_s: u64, timeouts: SpanTimeouts, taken: &mut FlushOutput) {
+        let waited = |held: &BufferedSpan| now_s.saturating_sub(held.since_s);
         let is_own = source.own.agent.is_some();
-        let is_known = |held: &Held| is_own || !held.span.tells() || self.is_settled(&held.span) || waited(held) >= timeouts.agent_s;
+        let is_known =
+            |held: &BufferedSpan| is_own || !held.span.is_relevant() || self.is_settled(&held.span) || waited(held) >= timeouts.agent_s;
         let ready = self.spans.iter().filter(|(_, held)| !held.is_done && waited(held) >= timeouts.others_s);
         let (due, unknown): (Vec<_>, Vec<_>) = ready.partition(|(_, held)| is_known(held));
         let waiting = unknown.len();
-        let due: BTreeSet<Key> = due.into_iter().map(|(key, _)| *key).collect();
-        let next = |(key, held): (&Key, &Held)| {
+        let due: BTreeSet<SpanKey> = due.into_iter().map(|(key, _)| *key).collect();
+        let next = |(key, held): (&SpanKey, &BufferedSpan)| {
             let wait_s = if waited(held) < timeouts.others_s { timeouts.others_s } else { timeouts.agent_s };
             (!held.is_done && !due.contains(key)).then(|| held.since_s.saturating_add(wait_s))
         };
@@ -180,15 +181,15 @@ impl Open {
         if due.is_empty() {
             return;
         }
-        let as_now = |(key, held): (&Key, &Held)| Span { is_known: !due.contains(key), ..self.without_guess(&held.span) };
+        let as_now = |(key, held): (&SpanKey, &BufferedSpan)| Span { is_known: !due.contains(key), ..self.without_guess(&held.span) };
         let mut spans: Vec<_> = self.spans.iter().map(as_now).collect();
         spans.sort_by_key(|span| (span.start_unix_ns, span.id, span.signal));
         let events = source.map(Trace { spans, is_live: true });
         for key in &due {
             if let Some(held) = self.spans.get_mut(key) {
                 // From now on it only says who acts.
-                let is_told = held.span.is_told;
-                held.span = Span { is_told, ..held.span.remembered(&REMEMBERED) };
+                let is_told = held.span.is_emitted;
+                held.span = Span { is_emitted: is_told, ..held.span.remembered(&REMEMBERED) };
                 held.is_done = true;
             }
         }
@@ -207,9 +208,9 @@ impl Open {
     }
 
     /// Notes what was told of each span, and what is still to be told.
-    fn note(&mut self, events: &[Mapped], taken: &mut Taken) {
-        let of = |moment: Moment| events.iter().filter(move |it| it.moment == moment).map(|it| it.span).collect::<BTreeSet<_>>();
-        let (linked, begun) = (of(Moment::Spawned), of(Moment::Started));
+    fn note(&mut self, events: &[MappedEvent], taken: &mut FlushOutput) {
+        let of = |moment: SpanPhase| events.iter().filter(move |it| it.moment == moment).map(|it| it.span).collect::<BTreeSet<_>>();
+        let (linked, begun) = (of(SpanPhase::Spawned), of(SpanPhase::Started));
         let alone = events.iter().filter(|it| it.event.attribution.as_ref().is_none_or(|by| by.agent.is_none()));
         let alone: HashMap<_, _> = alone.filter_map(|it| Some((it.span, it.event.session.as_ref()?.session_id.clone()))).collect();
         for id in events.iter().map(|it| it.span).collect::<BTreeSet<_>>() {
@@ -217,13 +218,13 @@ impl Open {
             let Some(key) = key else { continue };
             let is_open = self.spans.get(&key).is_some_and(|held| !self.is_rooted(&held.span));
             let untold = match alone.get(&id) {
-                Some(session) if is_open => Untold::Agent(session.clone()),
-                None if is_open && begun.contains(&id) && !linked.contains(&id) => Untold::Caller,
-                _ => Untold::Nothing,
+                Some(session) if is_open => DeferredLink::Agent(session.clone()),
+                None if is_open && begun.contains(&id) && !linked.contains(&id) => DeferredLink::Caller,
+                _ => DeferredLink::Nothing,
             };
             if let Some(held) = self.spans.get_mut(&key) {
-                (held.span.is_told, held.span.untold) = (true, untold.clone());
-                taken.marks.push(Mark { trace: held.span.trace, span: id, signal: key.1, untold });
+                (held.span.is_emitted, held.span.deferred_link) = (true, untold.clone());
+                taken.marks.push(EmitMarker { trace: held.span.trace, span: id, signal: key.1, untold });
             }
         }
     }
@@ -248,10 +249,10 @@ impl Open {
         std::iter::successors(Some(span), next).take(self.spans.len() + 1)
     }
 
-    fn is_over(&self, now_s: u64, timeouts: Patience, is_tight: bool) -> bool {
+    fn is_over(&self, now_s: u64, timeouts: SpanTimeouts, is_tight: bool) -> bool {
         let quiet = now_s.saturating_sub(self.touched_s);
         // Where all spans around it have come, nothing more will be known.
-        let is_linked = || self.spans.values().all(|held| held.span.untold == Untold::Nothing || self.is_rooted(&held.span));
+        let is_linked = || self.spans.values().all(|held| held.span.deferred_link == DeferredLink::Nothing || self.is_rooted(&held.span));
         let enough = match is_tight {
             true => timeouts.others_s * 2,
             false if is_linked() => timeouts.agent_s,
@@ -263,7 +264,7 @@ impl Open {
 
 fn names_agent(span: &Span) -> bool {
     let names_main = span.id(Field::MainAgent).is_some() && !span.has_from_resource(Field::MainAgent);
-    names_main || (span.act != Some(Act::HandOver) && agent(span).is_some())
+    names_main || (span.act != Some(SpanRole::HandOver) && agent(span).is_some())
 }
 
 impl Span {

@@ -3,22 +3,22 @@
 use std::borrow::Cow;
 
 use crate::{
-    attribute::Any,
-    fault::Fault,
-    raw::{Place, Raw, Signal, SpanId, TraceId},
+    attribute::AttributeValue,
+    fault::SpanError,
+    raw::{InputPosition, RawSpan, Signal, SpanId, TraceId},
 };
 
 /// A log record as parsed from its document.
-pub(crate) struct Record<'a> {
+pub(crate) struct RawLogRecord<'a> {
     pub(crate) trace: Option<TraceId>,
     /// The span around it.
     pub(crate) span: Option<SpanId>,
     pub(crate) event_name: &'a str,
-    pub(crate) body: Any<'a>,
-    pub(crate) attributes: Vec<(&'a str, Any<'a>)>,
+    pub(crate) body: AttributeValue<'a>,
+    pub(crate) attributes: Vec<(&'a str, AttributeValue<'a>)>,
     /// Of the event, and of whoever took it in.
     pub(crate) times: [u64; 2],
-    pub(crate) place: Place,
+    pub(crate) place: InputPosition,
 }
 
 /// Attributes that name the session of an event without a trace.
@@ -27,7 +27,7 @@ const CLAUDE_CODE: &str = "claude_code.";
 const NS_PER_MS: u64 = 1_000_000;
 
 /// Makes a record of a log event: from its end and how long it took, with an id that only its content decides.
-pub(crate) fn raw(record: Record<'_>) -> Result<Raw<'_>, Fault> {
+pub(crate) fn raw(record: RawLogRecord<'_>) -> Result<RawSpan<'_>, SpanError> {
     let get = |name: &str| record.attributes.iter().find(|(known, _)| *known == name).and_then(|(_, value)| value.scalar());
     // Some write a place in their code into the field that is meant for the name.
     let name =
@@ -39,7 +39,7 @@ pub(crate) fn raw(record: Record<'_>) -> Result<Raw<'_>, Fault> {
     let took = get("duration_ms").and_then(|text| text.parse::<f64>().ok()).map_or(0, nanoseconds);
     let session = SESSIONS.iter().find_map(|name| get(name));
     let mut hasher = blake3::Hasher::new_derive_key("proofline/v1 id of a log event");
-    for (name, value) in [("name", Any::Text(&name))].iter().chain(&record.attributes) {
+    for (name, value) in [("name", AttributeValue::Text(&name))].iter().chain(&record.attributes) {
         hasher.update(name.as_bytes()).update(&[0]).update(value.json().to_string().as_bytes()).update(&[0]);
     }
     let mut id = [0; 8];
@@ -50,7 +50,7 @@ pub(crate) fn raw(record: Record<'_>) -> Result<Raw<'_>, Fault> {
         blake3::Hasher::new_derive_key("proofline/v1 trace of a session").update(of.as_bytes()).finalize_xof().fill(&mut trace);
         TraceId(trace)
     };
-    Ok(Raw {
+    Ok(RawSpan {
         trace: Some(record.trace.unwrap_or_else(of_session)),
         id: Some(SpanId(id)),
         parent: record.span,
@@ -62,8 +62,8 @@ pub(crate) fn raw(record: Record<'_>) -> Result<Raw<'_>, Fault> {
         events: vec![(record.event_name, record.body.members())],
         name: Cow::Owned(name.into_owned()),
         attributes: record.attributes,
-        place: record.place,
-        ..Raw::default()
+        position: record.place,
+        ..RawSpan::default()
     })
 }
 

@@ -4,7 +4,7 @@ use crate::span::Span;
 
 /// The phase of a span that an event represents. A span yields at most one event per phase.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Moment {
+pub enum SpanPhase {
     Spawned,
     Started,
     Intended,
@@ -13,7 +13,7 @@ pub enum Moment {
     RunEnded,
 }
 
-impl Moment {
+impl SpanPhase {
     /// Returns the name that stands in the names of sources.
     #[must_use]
     pub fn name(self) -> &'static [u8] {
@@ -36,7 +36,7 @@ impl Moment {
 }
 
 /// A UUIDv7 that depends only on the span and the moment: the same span always gives the same event.
-pub(crate) fn event_id(span: &Span, moment: Moment) -> Vec<u8> {
+pub(crate) fn event_id(span: &Span, moment: SpanPhase) -> Vec<u8> {
     let mut hasher = blake3::Hasher::new_derive_key("proofline/v1 event id of a span");
     hasher.update(&span.trace.0).update(&span.id.0).update(moment.name());
     let mut random = [0; 10];

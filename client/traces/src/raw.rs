@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use crate::attribute::Any;
+use crate::attribute::AttributeValue;
 
 /// The id of a trace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -14,7 +14,7 @@ pub struct SpanId(pub [u8; 8]);
 
 /// A position in the input.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Place {
+pub struct InputPosition {
     /// A number that the caller gives each of its files.
     pub file: u32,
     /// The line, or the number of the message in a file without lines.
@@ -23,7 +23,7 @@ pub struct Place {
 
 /// Which side of a call a span is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Side {
+pub(crate) enum SpanSide {
     #[default]
     Inside,
     Client,
@@ -32,7 +32,7 @@ pub(crate) enum Side {
 
 /// The status code of a span.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Ending {
+pub(crate) enum SpanStatus {
     #[default]
     Unset,
     Failed,
@@ -48,24 +48,24 @@ pub(crate) enum Signal {
 
 /// A span or log record as parsed from its document.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Raw<'a> {
+pub(crate) struct RawSpan<'a> {
     pub(crate) trace: Option<TraceId>,
     pub(crate) id: Option<SpanId>,
     pub(crate) parent: Option<SpanId>,
     pub(crate) signal: Signal,
     pub(crate) is_traced: bool,
-    pub(crate) side: Side,
+    pub(crate) side: SpanSide,
     pub(crate) start_unix_ns: u64,
     pub(crate) end_unix_ns: Option<u64>,
-    pub(crate) ending: Ending,
+    pub(crate) ending: SpanStatus,
     /// Of a span, or of a log event.
     pub(crate) name: Cow<'a, str>,
-    pub(crate) attributes: Vec<(&'a str, Any<'a>)>,
-    pub(crate) events: Vec<(&'a str, Vec<(&'a str, Any<'a>)>)>,
-    pub(crate) place: Place,
+    pub(crate) attributes: Vec<(&'a str, AttributeValue<'a>)>,
+    pub(crate) events: Vec<(&'a str, Vec<(&'a str, AttributeValue<'a>)>)>,
+    pub(crate) position: InputPosition,
 }
 
-impl Raw<'_> {
+impl RawSpan<'_> {
     /// Returns an attribute as text, empty when it is missing.
     pub(crate) fn text(&self, name: &str) -> String {
         let found = self.attributes.iter().find(|(known, _)| *known == name);

@@ -9,10 +9,10 @@ mod protobuf;
 use std::collections::BTreeSet;
 
 use crate::{
-    fault::{Fault, Trouble},
-    instance::Instance,
-    raw::{Place, Raw, Signal},
-    span::{Around, Span, shown},
+    fault::{SkippedSpan, SpanError},
+    instance::ExporterId,
+    raw::{InputPosition, RawSpan, Signal},
+    span::{ResourceContext, Span, shown},
 };
 
 pub use json::read_json;
@@ -20,18 +20,18 @@ pub use protobuf::read_protobuf;
 
 /// The contents of one document.
 #[derive(Debug, Default)]
-pub struct Document {
+pub struct ParsedDocument {
     pub spans: Vec<Span>,
     /// The spans that could not be parsed. They do not affect the others.
-    pub troubles: Vec<Trouble>,
-    pub signals: Signals,
+    pub troubles: Vec<SkippedSpan>,
+    pub signals: SignalCounts,
     /// The processes that sent it, with or without spans.
-    pub instances: BTreeSet<Instance>,
+    pub instances: BTreeSet<ExporterId>,
 }
 
 /// The number of records of each signal in a document.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Signals {
+pub struct SignalCounts {
     pub spans: u64,
     pub log_records: u64,
     /// Resources with metrics, which are skipped.
@@ -40,7 +40,7 @@ pub struct Signals {
     pub profiles: u64,
 }
 
-impl Signals {
+impl SignalCounts {
     /// Tells whether there was any telemetry at all.
     #[must_use]
     pub fn is_empty(&self) -> bool {
@@ -48,7 +48,7 @@ impl Signals {
     }
 }
 
-impl std::ops::AddAssign for Signals {
+impl std::ops::AddAssign for SignalCounts {
     fn add_assign(&mut self, other: Self) {
         self.spans += other.spans;
         self.log_records += other.log_records;
@@ -57,15 +57,15 @@ impl std::ops::AddAssign for Signals {
     }
 }
 
-impl Document {
+impl ParsedDocument {
     /// Takes a span, or what is wrong with it.
-    fn take(&mut self, raw: Result<Raw<'_>, (Place, Fault)>, around: &Around) {
+    fn take(&mut self, raw: Result<RawSpan<'_>, (InputPosition, SpanError)>, around: &ResourceContext) {
         let (signal, span) = match raw {
             Ok(raw) => {
-                let span = Span::of(&raw, around);
-                (raw.signal, span.map_err(|fault| Trouble { place: raw.place, span: shown(raw.id, &raw.name), fault }))
+                let span = Span::from_raw(&raw, around);
+                (raw.signal, span.map_err(|fault| SkippedSpan { place: raw.position, span: shown(raw.id, &raw.name), fault }))
             }
-            Err((place, fault)) => (Signal::Span, Err(Trouble { place, span: String::new(), fault })),
+            Err((place, fault)) => (Signal::Span, Err(SkippedSpan { place, span: String::new(), fault })),
         };
         match signal {
             Signal::Span => self.signals.spans += 1,
@@ -73,7 +73,7 @@ impl Document {
         }
         match span {
             // Most log records tell of something else than agents.
-            Ok(span) if signal == Signal::Log && !span.tells() => (),
+            Ok(span) if signal == Signal::Log && !span.is_relevant() => (),
             Ok(span) => self.spans.push(span),
             // A log record of something else than agents is nobody's loss.
             Err(_) if signal == Signal::Log => (),

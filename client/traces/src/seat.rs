@@ -11,16 +11,16 @@ use proofline_ledger::limits::ID_BYTES_MAX;
 use proofline_proto::v1;
 
 use crate::{
-    dialects::{Dialect, acts::Act, fields::Field},
-    moment::{Moment, event_id},
-    raw::Side,
+    dialects::{Dialect, acts::SpanRole, fields::Field},
+    moment::{SpanPhase, event_id},
+    raw::SpanSide,
     span::Span,
-    tree::Tree,
+    tree::SpanTree,
 };
 
 /// The session, agent and user of a span, as indexes into `TraceAttribution`.
 #[derive(Clone, Copy, Debug, Default)]
-struct Seat {
+struct SpanAttribution {
     session: usize,
     agent: Option<usize>,
     user: Option<usize>,
@@ -31,32 +31,32 @@ struct Seat {
 
 /// The attribution of all spans of a trace.
 #[derive(Debug, Default)]
-pub(crate) struct Seats {
+pub(crate) struct TraceAttribution {
     sessions: Vec<v1::SessionRef>,
     agents: Vec<v1::Agent>,
     users: Vec<String>,
-    around: Vec<Seat>,
-    inside: Vec<Seat>,
+    around: Vec<SpanAttribution>,
+    inside: Vec<SpanAttribution>,
     by_conversation: HashMap<String, usize>,
     by_actor: HashMap<(usize, String), usize>,
 }
 
 /// Trace-wide values, for spans that have none of their own.
 #[derive(Default)]
-struct Whole {
+struct TraceDefaults {
     conversation: Option<String>,
     user: Option<String>,
     /// The agent of all runs, where they are of one.
     agent: Option<String>,
 }
 
-impl Seats {
-    pub(crate) fn of(spans: &[Span], tree: &Tree) -> Self {
-        Self::placed(spans, tree, &Whole::of(spans, tree))
+impl TraceAttribution {
+    pub(crate) fn new(spans: &[Span], tree: &SpanTree) -> Self {
+        Self::with_defaults(spans, tree, &TraceDefaults::of(spans, tree))
     }
 
-    fn placed(spans: &[Span], tree: &Tree, whole: &Whole) -> Self {
-        let blank = vec![Seat::default(); spans.len()];
+    fn with_defaults(spans: &[Span], tree: &SpanTree, whole: &TraceDefaults) -> Self {
+        let blank = vec![SpanAttribution::default(); spans.len()];
         let mut seats = Self { around: blank.clone(), inside: blank, ..Self::default() };
         for &at in &tree.order {
             let Some(span) = spans.get(at) else { continue };
@@ -73,12 +73,12 @@ impl Seats {
     }
 
     /// Returns the session that a span's own events belong to, and who acts in it.
-    pub(crate) fn inside_of(&self, at: usize) -> Option<Scope<'_>> {
+    pub(crate) fn inside_of(&self, at: usize) -> Option<SessionScope<'_>> {
         self.scope(self.inside.get(at)?)
     }
 
     /// Returns the session that a span was called from.
-    pub(crate) fn around_of(&self, at: usize) -> Option<Scope<'_>> {
+    pub(crate) fn around_of(&self, at: usize) -> Option<SessionScope<'_>> {
         self.scope(self.around.get(at)?)
     }
 
@@ -87,15 +87,15 @@ impl Seats {
         self.inside.get(at).zip(self.around.get(at)).is_some_and(|(inside, around)| inside.session != around.session)
     }
 
-    fn scope(&self, attribution: &Seat) -> Option<Scope<'_>> {
-        Some(Scope {
+    fn scope(&self, attribution: &SpanAttribution) -> Option<SessionScope<'_>> {
+        Some(SessionScope {
             session: self.sessions.get(attribution.session)?,
             agent: attribution.agent.and_then(|agent| self.agents.get(agent)),
             user: attribution.user.and_then(|user| self.users.get(user)).map(String::as_str),
         })
     }
 
-    fn around(&mut self, span: &Span, above: Option<Seat>, whole: &Whole) -> Seat {
+    fn around(&mut self, span: &Span, above: Option<SpanAttribution>, whole: &TraceDefaults) -> SpanAttribution {
         let conversation = span.id(Field::Conversation);
         let mut attribution = above.unwrap_or_default();
         if above.is_none() || (conversation.is_some() && !attribution.is_in_run) {
@@ -128,13 +128,21 @@ impl Seats {
         self.sessions.len() - 1
     }
 
-    fn inside(&mut self, span: &Span, at: usize, around: Seat, tree: &Tree, spans: &[Span], whole: &Whole) -> Seat {
+    fn inside(
+        &mut self,
+        span: &Span,
+        at: usize,
+        around: SpanAttribution,
+        tree: &SpanTree,
+        spans: &[Span],
+        whole: &TraceDefaults,
+    ) -> SpanAttribution {
         let mut attribution = around;
         let current = around.agent.and_then(|agent| self.agents.get(agent)).map(|agent| agent.agent_id.clone());
         match span.act {
-            Some(Act::Workflow) => attribution.is_in_workflow = true,
-            Some(Act::Agent) if is_remote(span, at, tree) => (),
-            Some(Act::Agent) => {
+            Some(SpanRole::Workflow) => attribution.is_in_workflow = true,
+            Some(SpanRole::Agent) if is_remote(span, at, tree) => (),
+            Some(SpanRole::Agent) => {
                 if let Some(agent) = agent(span).filter(|agent| Some(&agent.agent_id) != current.as_ref()) {
                     let is_alone = !around.is_in_run && !around.is_in_workflow && whole.agent.as_ref() == Some(&agent.agent_id);
                     if !is_alone {
@@ -145,7 +153,7 @@ impl Seats {
                     attribution.is_in_run = true;
                 }
             }
-            _ => self.take_what_it_says(span, at, &mut attribution, current.as_deref(), tree, spans),
+            _ => self.apply_named_agent(span, at, &mut attribution, current.as_deref(), tree, spans),
         }
         if let Some(main) = span.id(Field::MainAgent).filter(|_| attribution.agent.is_none()) {
             attribution.agent = Some(self.agents.len());
@@ -155,9 +163,17 @@ impl Seats {
     }
 
     /// Takes the agent that a span outside of runs names itself, and an actor wherever one is named.
-    fn take_what_it_says(&mut self, span: &Span, at: usize, attribution: &mut Seat, current: Option<&str>, tree: &Tree, spans: &[Span]) {
+    fn apply_named_agent(
+        &mut self,
+        span: &Span,
+        at: usize,
+        attribution: &mut SpanAttribution,
+        current: Option<&str>,
+        tree: &SpanTree,
+        spans: &[Span],
+    ) {
         if let Some(actor) = span.id(Field::Actor) {
-            let kind = tree.above(at).filter_map(|at| spans.get(at)).find_map(|it| it.id(Field::Target));
+            let kind = tree.ancestors(at).filter_map(|at| spans.get(at)).find_map(|it| it.id(Field::Target));
             let is_he = |agent: &v1::Agent| agent.instance_id == actor || agent.agent_id == actor;
             let is_same = attribution.agent.and_then(|agent| self.agents.get(agent)).is_some_and(is_he);
             if !is_same {
@@ -166,7 +182,7 @@ impl Seats {
                 attribution.agent = Some(self.agents.len());
                 self.agents.push(v1::Agent { agent_id: name.clone(), instance_id: actor, name, ..Default::default() });
             }
-        } else if let Some(agent) = agent(span).filter(|_| current.is_none() && span.act != Some(Act::HandOver)) {
+        } else if let Some(agent) = agent(span).filter(|_| current.is_none() && span.act != Some(SpanRole::HandOver)) {
             attribution.agent = Some(self.agents.len());
             self.agents.push(agent);
         }
@@ -180,7 +196,7 @@ impl Seats {
         self.open(v1::SessionRef {
             session_id: conversation.unwrap_or_else(|| joined(&parent, &hex::encode(span.id.0))),
             parent_session_id: parent,
-            parent_event_id: event_id(span, Moment::Spawned),
+            parent_event_id: event_id(span, SpanPhase::Spawned),
             task_id: String::new(),
             aliases: vec![alias(v1::AliasKind::OtelTrace, hex::encode(span.trace.0))],
         })
@@ -202,14 +218,14 @@ impl Seats {
 
 /// A session, with its agent and user.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Scope<'a> {
+pub(crate) struct SessionScope<'a> {
     pub(crate) session: &'a v1::SessionRef,
     pub(crate) agent: Option<&'a v1::Agent>,
     pub(crate) user: Option<&'a str>,
 }
 
-impl Whole {
-    fn of(spans: &[Span], tree: &Tree) -> Self {
+impl TraceDefaults {
+    fn of(spans: &[Span], tree: &SpanTree) -> Self {
         let outermost = |field: Field| {
             let mut said = vec![false; spans.len()];
             let mut values = BTreeSet::new();
@@ -223,8 +239,8 @@ impl Whole {
             }
             the_only(values)
         };
-        let is_run = |at: usize| spans.get(at).is_some_and(|span| span.act == Some(Act::Agent) && !is_remote(span, at, tree));
-        let runs = (0..spans.len()).filter(|at| is_run(*at) && !tree.above(*at).any(is_run));
+        let is_run = |at: usize| spans.get(at).is_some_and(|span| span.act == Some(SpanRole::Agent) && !is_remote(span, at, tree));
+        let runs = (0..spans.len()).filter(|at| is_run(*at) && !tree.ancestors(*at).any(is_run));
         let agents = runs.filter_map(|at| Some(agent(spans.get(at)?)?.agent_id)).collect();
         Self { conversation: outermost(Field::Conversation), user: outermost(Field::User), agent: the_only(agents) }
     }
@@ -235,8 +251,8 @@ fn the_only(mut values: BTreeSet<String>) -> Option<String> {
 }
 
 /// Tells whether a span shows only that an agent was called, which reports its own spans elsewhere.
-pub(crate) fn is_remote(span: &Span, at: usize, tree: &Tree) -> bool {
-    span.act == Some(Act::Agent) && span.side == Side::Client && span.parent.is_some() && !tree.has_children(at)
+pub(crate) fn is_remote(span: &Span, at: usize, tree: &SpanTree) -> bool {
+    span.act == Some(SpanRole::Agent) && span.side == SpanSide::Client && span.parent.is_some() && !tree.has_children(at)
 }
 
 /// Returns the agent that a span names. Its id and its name come from this span and no other.
@@ -263,7 +279,7 @@ pub(crate) fn agent(span: &Span) -> Option<v1::Agent> {
 
 /// Some instrumentation names the agent in the span's name only.
 fn name_in_the_spans_name(span: &Span) -> Option<String> {
-    if span.act != Some(Act::Agent) {
+    if span.act != Some(SpanRole::Agent) {
         return None;
     }
     let name = match span.dialect? {
@@ -286,7 +302,7 @@ fn alias(kind: v1::AliasKind, value: String) -> v1::Alias {
     v1::Alias { kind: kind.into(), value }
 }
 
-impl Seats {
+impl TraceAttribution {
     /// Returns the session that an agent began at a time or later: where a hand-over led.
     pub(crate) fn begun_by(&self, agent: &str, since_unix_ns: u64, spans: &[Span]) -> Option<&str> {
         let begun = spans.iter().enumerate().filter(|(at, span)| span.start_unix_ns >= since_unix_ns && self.opens(*at));

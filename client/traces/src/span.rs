@@ -4,20 +4,20 @@ use proofline_tools::without_server;
 use serde_json::Value;
 
 use crate::{
-    attribute::Any,
+    attribute::AttributeValue,
     dialects::{
         Dialect,
-        acts::{ACTS, Act, EVENT, NAME, OF_AGENTS, first, is_sign},
-        fields::{FIELDS, Field, On, rows},
+        acts::{ACTS, AGENT_ATTRIBUTE_PREFIXES, EVENT, NAME, SpanRole, first, is_role_attribute},
+        fields::{FIELDS, Field, RuleScope, rows},
     },
-    fault::Fault,
-    instance::Instance,
-    raw::{Ending, Place, Raw, Side, Signal, SpanId, TraceId},
+    fault::SpanError,
+    instance::ExporterId,
+    raw::{InputPosition, RawSpan, Signal, SpanId, SpanSide, SpanStatus, TraceId},
 };
 
 /// A link to emit for a span once more of its trace has arrived.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Untold {
+pub(crate) enum DeferredLink {
     #[default]
     Nothing,
     /// Who started this run.
@@ -28,7 +28,7 @@ pub(crate) enum Untold {
 
 /// The role that the first release gave a span.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Before {
+pub(crate) enum LegacyRole {
     #[default]
     Nothing,
     /// An agent, which could begin a session.
@@ -39,8 +39,8 @@ pub(crate) enum Before {
     Call,
 }
 
-impl Before {
-    pub(crate) fn of(raw: &Raw<'_>) -> Self {
+impl LegacyRole {
+    pub(crate) fn of(raw: &RawSpan<'_>) -> Self {
         match raw.text("gen_ai.operation.name").as_str() {
             _ if raw.signal == Signal::Log => Self::Nothing,
             "invoke_agent" => Self::Agent,
@@ -62,49 +62,49 @@ pub struct Span {
     pub(crate) signal: Signal,
     /// Whether the source names the trace: log events may have none.
     pub(crate) is_traced: bool,
-    pub(crate) side: Side,
+    pub(crate) side: SpanSide,
     pub(crate) start_unix_ns: u64,
     /// None when the span never ended, as far as the source knows.
     pub(crate) end_unix_ns: Option<u64>,
-    pub(crate) ending: Ending,
+    pub(crate) ending: SpanStatus,
     pub(crate) name: String,
     /// What the span says it does, in the conventions' words.
     pub(crate) operation: String,
     pub(crate) conventions: String,
-    pub(crate) act: Option<Act>,
+    pub(crate) act: Option<SpanRole>,
     pub(crate) dialect: Option<Dialect>,
     /// Why it is worth a word when it leaves no event: what it says it is.
     pub(crate) claims: Option<String>,
     pub(crate) fields: Vec<(Field, u16, Value)>,
-    pub(crate) place: Place,
-    pub(crate) instance: Instance,
+    pub(crate) position: InputPosition,
+    pub(crate) instance: ExporterId,
     /// Whether its events are made before or later: it still says who acts.
     pub(crate) is_known: bool,
     /// Whether events were made of it.
-    pub(crate) is_told: bool,
+    pub(crate) is_emitted: bool,
     /// What its events did not say, because the span around it had not come.
-    pub(crate) untold: Untold,
-    pub(crate) before: Before,
+    pub(crate) deferred_link: DeferredLink,
+    pub(crate) legacy_role: LegacyRole,
 }
 
 /// The resource and scope context of a span.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Around {
+pub(crate) struct ResourceContext {
     /// The fields that the resource gives to each of its spans.
     fields: Vec<(Field, u16, Value)>,
     service: String,
     conventions: String,
-    pub(crate) instance: Instance,
+    pub(crate) instance: ExporterId,
 }
 
-impl Around {
+impl ResourceContext {
     /// Says by which version of the conventions the spans are written.
-    pub(crate) fn by(mut self, conventions: &str) -> Self {
+    pub(crate) fn with_conventions(mut self, conventions: &str) -> Self {
         conventions.clone_into(&mut self.conventions);
         self
     }
 
-    pub(crate) fn of<'a>(resource: impl Iterator<Item = (&'a str, Any<'a>)>) -> Self {
+    pub(crate) fn from_resource<'a>(resource: impl Iterator<Item = (&'a str, AttributeValue<'a>)>) -> Self {
         let mut around = Self::default();
         for (name, value) in resource {
             around.instance.learn(name, value);
@@ -113,7 +113,7 @@ impl Around {
             }
             for &at in rows(name).into_iter().flatten() {
                 let Some(row) = FIELDS.get(usize::from(at)) else { continue };
-                if row.on == On::Resource || matches!(row.field, Field::User | Field::Conversation) {
+                if row.on == RuleScope::Resource || matches!(row.field, Field::User | Field::Conversation) {
                     put(&mut around.fields, row.field, at, || value.json());
                 }
             }
@@ -149,17 +149,17 @@ fn is_empty(value: &Value) -> bool {
 }
 
 impl Span {
-    pub(crate) fn of(raw: &Raw<'_>, around: &Around) -> Result<Self, Fault> {
+    pub(crate) fn from_raw(raw: &RawSpan<'_>, around: &ResourceContext) -> Result<Self, SpanError> {
         let mut sign = first(if raw.signal == Signal::Log { EVENT } else { NAME }, &raw.name);
-        for (name, value) in raw.attributes.iter().filter(|(name, _)| is_sign(name)) {
+        for (name, value) in raw.attributes.iter().filter(|(name, _)| is_role_attribute(name)) {
             let found = value.scalar().and_then(|value| first(name, &value));
             sign = sign.into_iter().chain(found).min();
         }
         let sign = sign.and_then(|at| ACTS.get(usize::from(at)));
-        let trace = raw.trace.ok_or(Fault::Missing("traceId"))?;
+        let trace = raw.trace.ok_or(SpanError::Missing("traceId"))?;
         let mut span = Self {
             trace,
-            id: raw.id.ok_or(Fault::Missing("spanId"))?,
+            id: raw.id.ok_or(SpanError::Missing("spanId"))?,
             parent: raw.parent,
             signal: raw.signal,
             is_traced: raw.is_traced,
@@ -174,12 +174,12 @@ impl Span {
             dialect: sign.map(|sign| sign.dialect),
             claims: None,
             fields: Vec::new(),
-            place: raw.place,
+            position: raw.position,
             instance: around.instance,
             is_known: false,
-            is_told: false,
-            untold: Untold::Nothing,
-            before: Before::of(raw),
+            is_emitted: false,
+            deferred_link: DeferredLink::Nothing,
+            legacy_role: LegacyRole::of(raw),
         };
         span.correct(raw);
         span.read_fields(raw, around);
@@ -187,7 +187,7 @@ impl Span {
         Ok(span)
     }
 
-    fn read_fields(&mut self, raw: &Raw<'_>, around: &Around) {
+    fn read_fields(&mut self, raw: &RawSpan<'_>, around: &ResourceContext) {
         for (name, value) in &raw.attributes {
             self.read_field(name, *value);
         }
@@ -203,7 +203,7 @@ impl Span {
         }
     }
 
-    fn read_field(&mut self, attribute: &str, value: Any<'_>) {
+    fn read_field(&mut self, attribute: &str, value: AttributeValue<'_>) {
         // Several fields may lie in one structure, which is read once.
         let mut inside = None;
         for &at in rows(attribute).into_iter().flatten() {
@@ -218,20 +218,20 @@ impl Span {
         }
     }
 
-    fn is_on(&self, on: On) -> bool {
+    fn is_on(&self, on: RuleScope) -> bool {
         match on {
-            On::Any => true,
-            On::Runs => matches!(self.act, Some(Act::Agent | Act::Workflow)),
-            On::ToolCalls => matches!(self.act, Some(Act::ToolCall | Act::Decision | Act::Detail)),
-            On::ModelCalls => matches!(self.act, Some(Act::ModelCall | Act::Detail)),
-            On::HandOvers => self.act == Some(Act::HandOver),
-            On::Steps => self.act == Some(Act::Step),
-            On::Resource => false,
+            RuleScope::Any => true,
+            RuleScope::Runs => matches!(self.act, Some(SpanRole::Agent | SpanRole::Workflow)),
+            RuleScope::ToolCalls => matches!(self.act, Some(SpanRole::ToolCall | SpanRole::Decision | SpanRole::Detail)),
+            RuleScope::ModelCalls => matches!(self.act, Some(SpanRole::ModelCall | SpanRole::Detail)),
+            RuleScope::HandOvers => self.act == Some(SpanRole::HandOver),
+            RuleScope::Steps => self.act == Some(SpanRole::Step),
+            RuleScope::Resource => false,
         }
     }
 
     /// Corrects what one attribute alone shows wrongly.
-    fn correct(&mut self, raw: &Raw<'_>) {
+    fn correct(&mut self, raw: &RawSpan<'_>) {
         if self.dialect != Some(Dialect::OpenInference) {
             return;
         }
@@ -239,23 +239,23 @@ impl Span {
         let names_agent = || ["agent.name", "graph.node.id", "graph.node.name", "input.value"].into_iter().any(has);
         self.act = match self.act {
             // Instrumentation takes every run with "agent" in its name for an agent, tools too, and a whole trace for one.
-            Some(Act::Agent) if has("tool.name") => Some(Act::ToolCall),
-            Some(Act::Agent) if !names_agent() => Some(Act::Workflow),
-            Some(Act::ToolCall) if !has("tool.name") && raw.name.starts_with("handoff") => Some(Act::HandOver),
+            Some(SpanRole::Agent) if has("tool.name") => Some(SpanRole::ToolCall),
+            Some(SpanRole::Agent) if !names_agent() => Some(SpanRole::Workflow),
+            Some(SpanRole::ToolCall) if !has("tool.name") && raw.name.starts_with("handoff") => Some(SpanRole::HandOver),
             act => act,
         };
     }
 
     /// Settles what the fields decide.
-    fn settle(&mut self, raw: &Raw<'_>, service: &str) {
+    fn settle(&mut self, raw: &RawSpan<'_>, service: &str) {
         // A bare "tool_result" tells of nothing that anybody could look for.
-        if self.act == Some(Act::ToolCall) && self.signal == Signal::Log && self.tool().is_empty() {
-            self.act = Some(Act::Step);
+        if self.act == Some(SpanRole::ToolCall) && self.signal == Signal::Log && self.tool().is_empty() {
+            self.act = Some(SpanRole::Step);
         }
         if self.dialect.is_some_and(Dialect::is_of_a_coding_agent) && !service.is_empty() {
             put(&mut self.fields, Field::MainAgent, u16::MAX, || Value::from(service));
         }
-        if matches!(self.act, None | Some(Act::Step)) && is_of_an_agent(raw) {
+        if matches!(self.act, None | Some(SpanRole::Step)) && is_of_an_agent(raw) {
             self.claims = Some(claims(raw));
         }
     }
@@ -317,7 +317,9 @@ impl Span {
 
     /// Tells whether a field was read from an attribute that only resources have.
     pub(crate) fn has_from_resource(&self, field: Field) -> bool {
-        self.fields.iter().any(|(known, at, _)| *known == field && FIELDS.get(usize::from(*at)).is_some_and(|row| row.on == On::Resource))
+        self.fields
+            .iter()
+            .any(|(known, at, _)| *known == field && FIELDS.get(usize::from(*at)).is_some_and(|row| row.on == RuleScope::Resource))
     }
 
     /// Returns the trace that the span is of.
@@ -327,8 +329,8 @@ impl Span {
     }
 
     /// Tells whether there is anything in it for an event, or for a word on what is left out.
-    pub(crate) fn tells(&self) -> bool {
-        self.claims.is_some() || !matches!(self.act, None | Some(Act::Step))
+    pub(crate) fn is_relevant(&self) -> bool {
+        self.claims.is_some() || !matches!(self.act, None | Some(SpanRole::Step))
     }
 
     /// Returns the tool that is called, and its server where the name has it in front. Old instrumentation has the tool in the span's
@@ -373,7 +375,7 @@ impl Span {
     }
 
     /// Takes over what another record of the same thing says, as far as this one is silent.
-    pub(crate) fn learn(&mut self, from: &Self) {
+    pub(crate) fn merge_from(&mut self, from: &Self) {
         for (field, at, value) in &from.fields {
             // What only another dialect's record knows ranks behind all that this one may still learn.
             if self.get(*field).is_none() {
@@ -386,7 +388,7 @@ impl Span {
     /// Returns what a late span around it needs to know.
     pub(crate) fn remembered(&self, fields: &[Field]) -> Self {
         let fields = self.fields.iter().filter(|(field, ..)| fields.contains(field)).cloned().collect();
-        Self { fields, is_known: true, is_told: true, ..self.clone() }
+        Self { fields, is_known: true, is_emitted: true, ..self.clone() }
     }
 
     /// Puts the more telling of two copies of one span first, the same one in whatever order they came.
@@ -409,12 +411,13 @@ fn whole(number: f64) -> u64 {
     number as u64
 }
 
-fn is_of_an_agent(raw: &Raw<'_>) -> bool {
-    raw.attributes.iter().any(|(name, _)| OF_AGENTS.iter().any(|begins| name.starts_with(begins)))
+fn is_of_an_agent(raw: &RawSpan<'_>) -> bool {
+    raw.attributes.iter().any(|(name, _)| AGENT_ATTRIBUTE_PREFIXES.iter().any(|begins| name.starts_with(begins)))
 }
 
 /// Names what a span says it is, for people who wonder why it left no event.
-fn claims(raw: &Raw<'_>) -> String {
-    let kind = raw.attributes.iter().find_map(|(name, value)| Some(format!("{name} {}", value.scalar().filter(|_| is_sign(name))?)));
+fn claims(raw: &RawSpan<'_>) -> String {
+    let kind =
+        raw.attributes.iter().find_map(|(name, value)| Some(format!("{name} {}", value.scalar().filter(|_| is_role_attribute(name))?)));
     kind.unwrap_or_else(|| raw.name.split(' ').next().unwrap_or_default().to_owned())
 }

@@ -9,31 +9,31 @@ use std::{fs, path::PathBuf};
 
 use brief::brief;
 
-use crate::{Events, Own, Place, Pseudonyms, Source, Traces, read_json};
+use crate::{InputPosition, KnownIdentity, Pseudonyms, TraceAssembler, TraceEvents, TraceSource, read_json};
 
-fn source() -> Source {
-    Source {
+fn source() -> TraceSource {
+    TraceSource {
         tenant_id: "acme".to_owned(),
         issuer: "https://idp.example".to_owned(),
         vantage: proofline_proto::v1::Vantage::SelfReported,
         pseudonyms: Pseudonyms::AsGiven,
         tools: include_str!("fixtures/kinds/pay.toml").parse().unwrap(),
-        own: Own::default(),
+        own: KnownIdentity::default(),
     }
 }
 
 /// Maps documents, one after the other, as one input.
-fn map_by<'a>(source: &Source, documents: impl IntoIterator<Item = &'a str>) -> Vec<Events> {
-    let mut traces = Traces::default();
+fn map_by<'a>(source: &TraceSource, documents: impl IntoIterator<Item = &'a str>) -> Vec<TraceEvents> {
+    let mut traces = TraceAssembler::default();
     for (text, line) in documents.into_iter().zip(1..) {
-        for span in read_json(text, Place { file: 0, line }).unwrap().spans {
+        for span in read_json(text, InputPosition { file: 0, line }).unwrap().spans {
             traces.push(span);
         }
     }
     traces.take_all().into_iter().map(|trace| source.map(trace)).collect()
 }
 
-fn map<'a>(documents: impl IntoIterator<Item = &'a str>) -> Vec<Events> {
+fn map<'a>(documents: impl IntoIterator<Item = &'a str>) -> Vec<TraceEvents> {
     map_by(&source(), documents)
 }
 
@@ -52,7 +52,7 @@ fn every_kind_of_input_gives_the_right_events_in_either_order() {
     for path in kinds() {
         let text = fs::read_to_string(&path).unwrap();
         let documents: Vec<&str> = if path.extension().unwrap() == "json" { vec![&text] } else { text.lines().collect() };
-        let told = |events: Vec<Events>| -> String { events.iter().map(brief).collect() };
+        let told = |events: Vec<TraceEvents>| -> String { events.iter().map(brief).collect() };
         let forward = told(map(documents.iter().copied()));
         assert_eq!(forward, told(map(documents.iter().rev().copied())), "{}", path.display());
         shown.push_str(&format!("# {}\n{forward}\n", path.file_stem().unwrap().to_string_lossy()));

@@ -53,14 +53,14 @@ impl Trace {
 ///
 /// What comes out depends only on what went in, never on its order: the caller decides when a trace is taken.
 #[derive(Debug, Default)]
-pub struct Traces {
+pub struct TraceAssembler {
     open: HashMap<TraceId, BTreeMap<(SpanId, Signal), Span>>,
     taken: HashMap<TraceId, Vec<Span>>,
     /// The oldest first.
     order: VecDeque<TraceId>,
 }
 
-impl Traces {
+impl TraceAssembler {
     /// Takes a record in. Of two copies of a span the one that tells more counts.
     pub fn push(&mut self, span: Span) {
         let spans = self.open.entry(span.trace).or_default();

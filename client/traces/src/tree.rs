@@ -8,15 +8,15 @@ use crate::{raw::Signal, span::Span};
 
 /// The tree of a trace's spans, as indexes into their list.
 #[derive(Debug)]
-pub(crate) struct Tree {
+pub(crate) struct SpanTree {
     parents: Vec<Option<usize>>,
     /// Each span after its parent.
     pub(crate) order: Vec<usize>,
     has_children: Vec<bool>,
 }
 
-impl Tree {
-    pub(crate) fn of(spans: &[Span]) -> Self {
+impl SpanTree {
+    pub(crate) fn new(spans: &[Span]) -> Self {
         let mut by_id = HashMap::with_capacity_and_hasher(spans.len(), FixedState::default());
         for (at, span) in spans.iter().enumerate().filter(|(_, span)| span.signal == Signal::Span) {
             by_id.insert(span.id, at);
@@ -36,41 +36,41 @@ impl Tree {
     /// Puts parents first; a span whose parents go in a circle is a root.
     fn sort(&mut self) {
         #[derive(Clone, Copy, PartialEq)]
-        enum Seen {
+        enum VisitState {
             No,
             Above,
             Placed,
         }
-        let mut seen = vec![Seen::No; self.parents.len()];
+        let mut seen = vec![VisitState::No; self.parents.len()];
         for start in 0..self.parents.len() {
             let mut path = Vec::new();
             let mut next = Some(start);
             while let Some(at) = next {
                 match seen.get(at) {
-                    Some(Seen::No) => path.push(at),
-                    Some(Seen::Above) => {
+                    Some(VisitState::No) => path.push(at),
+                    Some(VisitState::Above) => {
                         // Of the circle, the span that is first in time stands at the top.
                         let circle = path.iter().position(|it| *it == at).and_then(|from| path.get(from..)).unwrap_or_default();
                         let top = circle.iter().min().copied().unwrap_or(at);
                         if let Some(parent) = self.parents.get_mut(top) {
                             *parent = None;
                         }
-                        path.iter().for_each(|at| set(&mut seen, *at, Seen::No));
+                        path.iter().for_each(|at| set(&mut seen, *at, VisitState::No));
                         path.clear();
                         next = Some(start);
                         continue;
                     }
-                    Some(Seen::Placed) | None => break,
+                    Some(VisitState::Placed) | None => break,
                 }
-                set(&mut seen, at, Seen::Above);
+                set(&mut seen, at, VisitState::Above);
                 next = self.parent(at);
             }
             for at in path.into_iter().rev() {
-                set(&mut seen, at, Seen::Placed);
+                set(&mut seen, at, VisitState::Placed);
                 self.order.push(at);
             }
         }
-        fn set(seen: &mut [Seen], at: usize, to: Seen) {
+        fn set(seen: &mut [VisitState], at: usize, to: VisitState) {
             if let Some(it) = seen.get_mut(at) {
                 *it = to;
             }
@@ -82,7 +82,7 @@ impl Tree {
     }
 
     /// Goes up from a span, without it.
-    pub(crate) fn above(&self, at: usize) -> impl Iterator<Item = usize> + '_ {
+    pub(crate) fn ancestors(&self, at: usize) -> impl Iterator<Item = usize> + '_ {
         std::iter::successors(self.parent(at), |at| self.parent(*at))
     }
 

@@ -10,7 +10,7 @@ use axum::{
 };
 use tokio::net::TcpListener;
 
-use super::{NotCosigned, Witness};
+use super::{CosignError, Witness};
 
 /// Enough for a proof of 63 hashes and a note.
 const REQUEST_BYTES_MAX: usize = 64 << 10;
@@ -33,21 +33,21 @@ pub async fn serve(witness: Arc<Witness>, listener: TcpListener) -> std::io::Res
 async fn add(State(witness): State<Arc<Witness>>, request: Bytes) -> Response {
     match witness.add_checkpoint(&request).await {
         Ok(line) => ([(header::CONTENT_TYPE, TEXT)], line).into_response(),
-        Err(NotCosigned::Conflict { newest }) => {
+        Err(CosignError::Conflict { newest }) => {
             (StatusCode::CONFLICT, [(header::CONTENT_TYPE, SIZE)], format!("{newest}\n")).into_response()
         }
         Err(refused) => (status(&refused), [(header::CONTENT_TYPE, TEXT)], format!("{refused}\n")).into_response(),
     }
 }
 
-const fn status(refused: &NotCosigned) -> StatusCode {
+const fn status(refused: &CosignError) -> StatusCode {
     match refused {
-        NotCosigned::Malformed(_) => StatusCode::BAD_REQUEST,
-        NotCosigned::NotSigned(_) | NotCosigned::Ended(_) => StatusCode::FORBIDDEN,
-        NotCosigned::UnknownLog(_) => StatusCode::NOT_FOUND,
-        NotCosigned::Conflict { .. } => StatusCode::CONFLICT,
-        NotCosigned::Inconsistent(_) => StatusCode::UNPROCESSABLE_ENTITY,
-        NotCosigned::Memory(_) => StatusCode::INTERNAL_SERVER_ERROR,
+        CosignError::Malformed(_) => StatusCode::BAD_REQUEST,
+        CosignError::NotSigned(_) | CosignError::Ended(_) => StatusCode::FORBIDDEN,
+        CosignError::UnknownLog(_) => StatusCode::NOT_FOUND,
+        CosignError::Conflict { .. } => StatusCode::CONFLICT,
+        CosignError::Inconsistent(_) => StatusCode::UNPROCESSABLE_ENTITY,
+        CosignError::Memory(_) => StatusCode::INTERNAL_SERVER_ERROR,
     }
 }
 

@@ -12,25 +12,25 @@ use tokio::sync::{Mutex, MutexGuard};
 
 /// A directory of notes, by the SHA-256 of the log's origin.
 #[derive(Debug)]
-pub(super) struct Memory {
+pub(super) struct CheckpointStore {
     directory: PathBuf,
     turn: Mutex<()>,
 }
 
 /// Exclusive access to the store, to compare and replace.
-pub(super) struct Turn<'a> {
+pub(super) struct StoreGuard<'a> {
     directory: &'a Path,
     _turn: MutexGuard<'a, ()>,
 }
 
-impl Memory {
+impl CheckpointStore {
     pub(super) fn open(directory: &Path) -> io::Result<Self> {
         fs::create_dir_all(directory)?;
         Ok(Self { directory: directory.to_owned(), turn: Mutex::default() })
     }
 
-    pub(super) async fn turn(&self) -> Turn<'_> {
-        Turn { _turn: self.turn.lock().await, directory: &self.directory }
+    pub(super) async fn lock(&self) -> StoreGuard<'_> {
+        StoreGuard { _turn: self.turn.lock().await, directory: &self.directory }
     }
 
     pub(super) fn named(&self, origin_sha256: &str) -> io::Result<Option<String>> {
@@ -39,7 +39,7 @@ impl Memory {
     }
 }
 
-impl Turn<'_> {
+impl StoreGuard<'_> {
     pub(super) fn newest(&self, origin: &KeyName) -> io::Result<Option<Checkpoint>> {
         let Some(note) = read(&self.path(origin))? else { return Ok(None) };
         let parsed = SignedNote::parse(note.as_bytes()).ok().and_then(|note| Checkpoint::parse_extended(note.text()).ok());
@@ -49,7 +49,7 @@ impl Turn<'_> {
             .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, format!("{} is not a valid checkpoint", self.path(origin).display())))
     }
 
-    pub(super) fn keep(&mut self, origin: &KeyName, note: &str) -> io::Result<()> {
+    pub(super) fn save(&mut self, origin: &KeyName, note: &str) -> io::Result<()> {
         let path = self.path(origin);
         let fresh = path.with_extension("fresh");
         let mut file = File::create(&fresh)?;

@@ -51,8 +51,8 @@ async fn certificates_that_prove_nothing_open_nothing() {
     let admin = spiffe("admin");
     let bad = [
         ("expired", Some(clients.issue(&admin, Validity::expired()).unwrap())),
-        ("another root", Some(stranger.issue(&admin, Validity::usual()).unwrap())),
-        ("a peer's", Some(peers.issue(&admin, Validity::usual()).unwrap())),
+        ("another root", Some(stranger.issue(&admin, Validity::development()).unwrap())),
+        ("a peer's", Some(peers.issue(&admin, Validity::development()).unwrap())),
         ("none", None),
     ];
     for (kind, issued) in bad {
@@ -62,7 +62,7 @@ async fn certificates_that_prove_nothing_open_nothing() {
         let is_cut = matches!(status.code(), Code::Unavailable | Code::Cancelled | Code::Unknown);
         assert!(is_cut, "{kind}: the connection itself is refused, not answered with {status:?}");
     }
-    let good = clients.issue(&admin, Validity::usual()).unwrap();
+    let good = clients.issue(&admin, Validity::development()).unwrap();
     let mut control = v1::control_client::ControlClient::new(channel(world.plan(), world.node(0), Some((good.certificate, good.key))));
     control.cluster_status(v1::ClusterStatusRequest {}).await.unwrap();
 }

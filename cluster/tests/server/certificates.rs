@@ -21,7 +21,7 @@ const NODES: usize = 3;
 /// Signs a certificate for the key that lies beside `certificate`.
 fn signed_anew(root: &Authority, certificate: &Path, identity: &str, days: u32) -> Vec<u8> {
     let key = fs::read_to_string(certificate.with_extension("key.pem")).unwrap();
-    root.issue_again(&key, &spiffe(identity), Validity::days(days)).unwrap().certificate.into_bytes()
+    root.reissue(&key, &spiffe(identity), Validity::days(days)).unwrap().certificate.into_bytes()
 }
 
 /// A cluster whose certificates end in five days, those of its nodes and those of its clients.
@@ -120,7 +120,7 @@ async fn a_certificate_of_another_root_for_another_key_or_an_older_one_changes_n
     let given = vec![
         signed_anew(&stranger, &own, "admin", 90),
         b"nothing".to_vec(),
-        clients.issue_again(&key, &spiffe("admin"), Validity::expired()).unwrap().certificate.into_bytes(),
+        clients.reissue(&key, &spiffe("admin"), Validity::expired()).unwrap().certificate.into_bytes(),
         other_key.certificate.into_bytes(),
         signed_anew(&clients, &own, "admin", 2),
         signed_anew(&clients, &own, "admin", 1),

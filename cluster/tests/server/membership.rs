@@ -312,7 +312,7 @@ impl Peer for OnlyStatus {
 pub(crate) fn peer_at(world: &World, place: usize, name: &str) -> PeerClient<Channel> {
     let tls = world.plan().root.join("tls");
     let peers = world.plan().peer_authority().unwrap();
-    peers.issue(&spiffe(&format!("node/{name}")), Validity::usual()).unwrap().write(&tls, &format!("{name}-test")).unwrap();
+    peers.issue(&spiffe(&format!("node/{name}")), Validity::development()).unwrap().write(&tls, &format!("{name}-test")).unwrap();
     let file = |ending: &str| tls.join(format!("{name}-test{ending}"));
     let files = TlsFiles { certificate: file(".pem"), key: file(".key.pem"), roots: tls.join("peers-root.pem") };
     let transport = Transport::mutual(Arc::new(Credentials::open(files).unwrap())).unwrap();

@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use proofline_client::{Proposed, write_key};
+use proofline_client::{ProposalResult, write_key};
 use proofline_cluster::{Binaries, TENANT};
 use proofline_proto::v1::{self, ApprovalState};
 use tokio::process::Command;
@@ -117,7 +117,7 @@ async fn a_gateway_runs_what_is_allowed_once_also_when_the_leader_is_killed() {
     let run = async || Ok::<_, String>(ran.fetch_add(1, Ordering::Relaxed));
     let denied = gateway.guarded(&call("drop"), Duration::ZERO, run()).await;
     let Err(NotRun::Refused(why)) = denied else { panic!("{denied:?}") };
-    assert!(matches!(*why, Proposed::Denied(of) if of.receipt.findings.iter().any(|it| it.rule_id == "no-drop")));
+    assert!(matches!(*why, ProposalResult::Denied(of) if of.receipt.findings.iter().any(|it| it.rule_id == "no-drop")));
     assert_eq!(ran.load(Ordering::Relaxed), 0, "what is denied does not run");
 
     gateway.guarded(&call("search"), Duration::ZERO, run()).await.unwrap().unwrap();
@@ -155,7 +155,7 @@ async fn an_approval_lets_exactly_one_call_through_and_shows_what_it_does() {
     called.unwrap().unwrap();
     assert_eq!(ran.load(Ordering::Relaxed), 1);
     let again = gateway.guarded(&refund, Duration::ZERO, run()).await;
-    assert!(matches!(again, Err(NotRun::Refused(why)) if matches!(*why, Proposed::ApprovalNeeded(_))), "a yes is good once");
+    assert!(matches!(again, Err(NotRun::Refused(why)) if matches!(*why, ProposalResult::ApprovalNeeded(_))), "a yes is good once");
     gateway.close().await.unwrap();
     assert_eq!(ran.load(Ordering::Relaxed), 1);
     guarded.unresolved(0).await;

@@ -5,7 +5,7 @@
 use std::time::Instant;
 
 use anyhow::{Context as _, Result};
-use proofline_simulation::checks::{Reading, Replayed, judge_read, synthesise};
+use proofline_simulation::checks::{ReplayResult, RunIndex, judge_read, synthesise};
 
 fn main() -> Result<()> {
     let steps = std::env::args().nth(1).map_or(Ok(5_000), |steps| steps.parse())?;
@@ -14,10 +14,10 @@ fn main() -> Result<()> {
     let (operations, entries) = (case.history.operations.len(), case.finals.nodes.first().map_or(0, |node| node.log.len()));
     println!("{operations} operations, {entries} entries on each of three nodes, made up in {:.2} s", began.elapsed().as_secs_f64());
     let began = Instant::now();
-    let reading = Reading::of(&case);
+    let reading = RunIndex::of(&case);
     let read = began.elapsed();
     let began = Instant::now();
-    let replayed = matches!(reading.replayed(), Replayed::To(_));
+    let replayed = matches!(reading.replayed(), ReplayResult::To(_));
     println!("replayed: {replayed}, in {:.2} s", began.elapsed().as_secs_f64());
     let began = Instant::now();
     let report = judge_read(&reading);

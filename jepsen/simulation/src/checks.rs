@@ -31,15 +31,15 @@ mod synthetic;
 mod tree;
 
 pub use anomaly::{Anomaly, Judgement};
-pub use entry::{Body, Entry, SessionPlace};
-pub use forgery::Forgery;
-pub use judging::{Report, judge, judge_one, judge_read};
-pub use mutation::{MUTATIONS, Mutated, Mutation, mutate_all, table};
+pub use entry::{Entry, EntryBody, SessionCoordinates};
+pub use forgery::CheckpointForger;
+pub use judging::{CheckReport, judge, judge_one, judge_read};
+pub use mutation::{MUTATIONS, Mutation, MutationResult, mutate_all, table};
 pub use predicate::Predicate;
-pub use reading::{Reading, Replayed};
-pub use remains::{HighWater, JournalRead, LogPlace, NodeState};
+pub use reading::{ReplayResult, RunIndex};
+pub use remains::{HighWater, NodeState, RaftLogSummary, RaftPosition};
 pub use second_opinion::{SecondOpinion, second_opinion};
-pub use synthetic::{Synthetic, synthesise};
+pub use synthetic::{SyntheticRun, synthesise};
 
 use proofline_verifier::Policy;
 
@@ -97,7 +97,7 @@ impl Default for Bounds {
 
 /// The checker's input: a history, the final state, and the bounds.
 #[derive(Clone, Debug)]
-pub struct Case {
+pub struct RecordedRun {
     /// What happened.
     pub history: History,
     /// What was left.

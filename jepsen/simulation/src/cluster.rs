@@ -29,16 +29,16 @@ use std::{io, thread};
 
 use thiserror::Error;
 
-pub use campaign::{Summary, simulate_all};
+pub use campaign::{CampaignSummary, simulate_all};
 pub use knobs::{Knobs, SimulatedFault, Topology};
-pub use world::Counts;
+pub use world::FaultCounts;
 
 /// Deep, because rules are evaluated on this thread.
 const STACK_BYTES: usize = 16 << 20;
 
 /// A deliberate bug, which the simulation must find.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Planted {
+pub enum SimulatedBug {
     /// The log says that entries are on the disk before they are.
     AcknowledgedBeforeSync,
     /// A leader counts its own copy of an entry while it still syncs it.
@@ -71,7 +71,7 @@ pub struct SimulatedRun {
     /// What must not be, in words; none when every promise was kept.
     pub found: Vec<String>,
     /// How often what happened.
-    pub counts: Counts,
+    pub counts: FaultCounts,
     /// How long it took, in simulated milliseconds.
     pub simulated_ms: u64,
     /// Everything that happened, one line each, when it was to be kept.
@@ -98,7 +98,7 @@ pub enum SimulationError {
 ///
 /// # Errors
 /// [`SimulationError`].
-pub fn simulate(seed: u64, planted: Option<Planted>, keeps: bool) -> Result<SimulatedRun, SimulationError> {
+pub fn simulate(seed: u64, planted: Option<SimulatedBug>, keeps: bool) -> Result<SimulatedRun, SimulationError> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
         .start_paused(true)

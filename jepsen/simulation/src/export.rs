@@ -22,13 +22,13 @@ use std::{
 };
 
 use crate::{
-    checks::{Case, Reading},
+    checks::{RecordedRun, RunIndex},
     history::Digest,
 };
 
 /// How much was written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Exported {
+pub struct ExportCounts {
     /// Lines of `history.edn`.
     pub history: usize,
     /// Lines of `elle-list-append.edn`.
@@ -43,14 +43,14 @@ pub struct Exported {
 ///
 /// # Errors
 /// When a file cannot be written.
-pub fn write_all(case: &Case, directory: &Path) -> io::Result<Exported> {
+pub fn write_all(case: &RecordedRun, directory: &Path) -> io::Result<ExportCounts> {
     fs::create_dir_all(directory.join("checkpoints"))?;
-    let reading = Reading::of(case);
+    let reading = RunIndex::of(case);
     for (place, policy) in case.finals.policies.iter().enumerate() {
         let name = if place == 0 { "policy.txt".to_owned() } else { format!("policy-{}.txt", place + 1) };
         fs::write(directory.join(name), policy.encode())?;
     }
-    Ok(Exported {
+    Ok(ExportCounts {
         history: write_lines(&directory.join("history.edn"), jepsen::lines(&case.history))?,
         elle: write_lines(&directory.join("elle-list-append.edn"), elle::lines(&reading))?,
         porcupine: write_lines(&directory.join("porcupine.jsonl"), porcupine::lines(&reading))?,
@@ -69,7 +69,7 @@ fn write_lines(path: &Path, lines: impl IntoIterator<Item = String>) -> io::Resu
     Ok(count)
 }
 
-fn write_checkpoints(reading: &Reading<'_>, directory: &Path) -> io::Result<usize> {
+fn write_checkpoints(reading: &RunIndex<'_>, directory: &Path) -> io::Result<usize> {
     let seen = reading.checkpoints().into_iter().filter(|(checkpoint, ..)| !checkpoint.note.is_empty());
     let notes: BTreeMap<(u64, &str), ()> = seen.map(|(checkpoint, ..)| ((checkpoint.size, checkpoint.note.as_str()), ())).collect();
     for (size, note) in notes.keys() {

@@ -11,10 +11,10 @@ mod reader;
 mod recorder;
 mod value;
 
-pub use fault::{Evidence, Fault, FaultId, FaultRecord, Installed, Mark, Marked};
+pub use fault::{Fault, FaultEvidence, FaultId, FaultRecord, Installed, Mark, TimedMark};
 pub use operation::{Action, Answer, Observation, Observed, Operation, Outcome, RELAY_COLLECTOR, RelayEvent};
 pub use reader::{History, HistoryError};
-pub use recorder::{Actor, AwayOperation, OpenFault, OpenOperation, Recorder, RunHeader, Written};
+pub use recorder::{Actor, DetachedOperation, OpenFault, OpenOperation, Recorder, RunHeader, WriteStats};
 pub use value::{
     BatchId, CheckpointSeen, Digest, EventId, EventSent, LaneHead, LaneId, Moment, NodeId, Nonce, OperationId, Process, Receipt, Ruling,
     Run, Way,

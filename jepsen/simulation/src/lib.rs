@@ -14,4 +14,6 @@ pub mod history;
 pub mod random;
 pub mod workload;
 
-pub use cluster::{Counts, Knobs, Planted, SimulatedFault, SimulatedRun, SimulationError, Summary, Topology, simulate, simulate_all};
+pub use cluster::{
+    CampaignSummary, FaultCounts, Knobs, SimulatedBug, SimulatedFault, SimulatedRun, SimulationError, Topology, simulate, simulate_all,
+};

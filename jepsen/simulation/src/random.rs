@@ -50,19 +50,19 @@ impl Random {
 
     /// Returns one of several, or none of none.
     pub fn one_of<'a, T>(&mut self, items: &'a [T]) -> Option<&'a T> {
-        let place = self.place(items.len());
+        let place = self.index_below(items.len());
         items.get(place)
     }
 
     /// Returns a random index below `count`.
-    pub fn place(&mut self, count: usize) -> usize {
+    pub fn index_below(&mut self, count: usize) -> usize {
         usize::try_from(self.below(count as u64)).unwrap_or(0)
     }
 
     /// Brings things into another order.
     pub fn shuffle<T>(&mut self, things: &mut [T]) {
         for end in (1..things.len()).rev() {
-            let other = self.place(end + 1);
+            let other = self.index_below(end + 1);
             things.swap(end, other);
         }
     }

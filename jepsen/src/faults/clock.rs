@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use tokio::time::Instant;
 
-use super::{NodeLane, Seen};
+use super::{FaultOutcome, NodeLane};
 use crate::{
     nodes::{Clock, Place},
     random::Random,
@@ -18,8 +18,8 @@ const LOOK_AGAIN: Duration = Duration::from_millis(500);
 const APART_MS: u64 = 800;
 
 impl NodeLane<'_> {
-    pub(super) async fn set_clock(&mut self, planned: &Planned, slot: Place) -> Result<Seen> {
-        let Some(clock) = self.fleet.at(slot)?.clock.clone() else { return Ok(Seen::skipped("nodes have no clocks of their own")) };
+    pub(super) async fn set_clock(&mut self, planned: &Planned, slot: Place) -> Result<FaultOutcome> {
+        let Some(clock) = self.fleet.at(slot)?.clock.clone() else { return Ok(FaultOutcome::skipped("nodes have no clocks of their own")) };
         let detail = disturb(&clock, planned)?;
         let (until, mut widest) = (Instant::now() + planned.duration, 0);
         while Instant::now() < until {
@@ -28,7 +28,7 @@ impl NodeLane<'_> {
         }
         clock.set_right().context("the clock was not set right")?;
         let count = if widest >= APART_MS { widest } else { 0 };
-        Ok(Seen::counted([("clocks_apart_ms", count)], detail))
+        Ok(FaultOutcome::counted([("clocks_apart_ms", count)], detail))
     }
 }
 

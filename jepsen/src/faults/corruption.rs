@@ -10,7 +10,7 @@ use std::{
 use anyhow::{Context as _, Result, bail};
 use tokio::time::Instant;
 
-use super::{NodeLane, Seen};
+use super::{FaultOutcome, NodeLane};
 use crate::{
     history::Mark,
     nodes::Place,
@@ -173,7 +173,7 @@ fn choose(fault: Fault, classes: &[FileClass], earlier: Vec<(PathBuf, Vec<u8>)>,
 }
 
 impl NodeLane<'_> {
-    pub(super) async fn damage(&mut self, planned: &Planned, slot: Place) -> Result<Seen> {
+    pub(super) async fn damage(&mut self, planned: &Planned, slot: Place) -> Result<FaultOutcome> {
         let mut random = Random::of(planned.lot, "damage");
         let root = self.fleet.at(slot)?.disk.path().to_owned();
         let mut classes = FileClass::ALL.to_vec();
@@ -188,7 +188,7 @@ impl NodeLane<'_> {
         let chosen = choose(planned.fault, &classes, earlier, &root);
         let Some((path, damage)) = chosen else {
             self.fleet.start(slot).await?;
-            return Ok(Seen::skipped("no file holds anything else than before"));
+            return Ok(FaultOutcome::skipped("no file holds anything else than before"));
         };
         self.fleet.give_up(slot)?;
         let bytes = damage.apply(&path, &mut random).with_context(|| format!("{} cannot be damaged", path.display()))?;
@@ -206,11 +206,11 @@ impl NodeLane<'_> {
             self.fleet.kill(slot).await?;
         }
         self.fleet.replace(slot, &self.observer).await?;
-        Ok(Seen::counted([("bytes_damaged", bytes), ("stopped", u64::from(verdict.is_stop()))], story))
+        Ok(FaultOutcome::counted([("bytes_damaged", bytes), ("stopped", u64::from(verdict.is_stop()))], story))
     }
 
     /// Waits until a node that was started on a damaged disk ends, or has served for a while.
-    async fn verdict(&mut self, slot: Place, serving: Duration) -> Result<Verdict> {
+    async fn verdict(&mut self, slot: Place, serving: Duration) -> Result<DamageOutcome> {
         let node = self.fleet.node_at(slot)?;
         let until = Instant::now() + VERIFIED_WITHIN;
         while self.fleet.runs(slot) && Instant::now() < until {
@@ -221,17 +221,17 @@ impl NodeLane<'_> {
             self.fleet.hold(Duration::from_millis(50)).await?;
         }
         if self.fleet.runs(slot) {
-            return Ok(Verdict::Served);
+            return Ok(DamageOutcome::Served);
         }
         let code = self.fleet.at(slot)?.last_code;
         let how = format!("exit code {}", code.unwrap_or(-1));
         self.fleet.recorder().mark(Mark::DamageNoticed { node, how }).await;
-        Ok(Verdict::Ended(code))
+        Ok(DamageOutcome::Ended(code))
     }
 
     /// Damages the Raft log of one node, the state of the next and the high-water file of the third, by lot who is which. Each
     /// must stop or serve truly. Whoever stopped at once has promised nothing since: it gets its whole disk back as it was.
-    pub(super) async fn damage_each_elsewhere(&mut self, planned: &Planned) -> Result<Seen> {
+    pub(super) async fn damage_each_elsewhere(&mut self, planned: &Planned) -> Result<FaultOutcome> {
         let mut random = Random::of(planned.lot, "helix");
         let (places, mut damaged) = (self.fleet.places(), self.fleet.voters());
         random.shuffle(&mut damaged);
@@ -260,7 +260,7 @@ impl NodeLane<'_> {
         for slot in &places {
             self.fleet.ready(*slot).await?;
         }
-        Ok(Seen::counted([("bytes_damaged", bytes), ("stopped", stopped.len() as u64)], ""))
+        Ok(FaultOutcome::counted([("bytes_damaged", bytes), ("stopped", stopped.len() as u64)], ""))
     }
 
     /// Copies the disk of a node that does not run.
@@ -303,18 +303,18 @@ fn kept(image: &Path) -> String {
 
 /// How a node reacted to a damaged disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Verdict {
+enum DamageOutcome {
     Served,
     Ended(Option<i32>),
 }
 
-impl Verdict {
+impl DamageOutcome {
     fn is_stop(self) -> bool {
         matches!(self, Self::Ended(_))
     }
 }
 
-impl std::fmt::Display for Verdict {
+impl std::fmt::Display for DamageOutcome {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Served => out.write_str("the node served"),

@@ -10,7 +10,7 @@ use std::{
 use anyhow::Result;
 use tokio::time::Instant;
 
-use super::{NodeLane, Seen};
+use super::{FaultOutcome, NodeLane};
 use crate::{
     nodes::{Disk, Place, PowerLoss},
     random::Random,
@@ -28,7 +28,7 @@ const SLOW_FROM: Duration = Duration::from_millis(20);
 
 impl NodeLane<'_> {
     /// All are killed before the first one loses its disk, as when one power supply feeds them all.
-    pub(super) async fn lose_power(&mut self, planned: &Planned, targets: &[Place]) -> Result<Seen> {
+    pub(super) async fn lose_power(&mut self, planned: &Planned, targets: &[Place]) -> Result<FaultOutcome> {
         for slot in targets {
             self.fleet.kill(*slot).await?;
         }
@@ -47,10 +47,10 @@ impl NodeLane<'_> {
             self.fleet.ready(*slot).await?;
         }
         let counts = [("bytes_lost", lost.bytes_lost), ("files_lost", lost.files_lost), ("files_older", lost.files_older)];
-        Ok(Seen::counted(counts, ""))
+        Ok(FaultOutcome::counted(counts, ""))
     }
 
-    pub(super) async fn fill_disk(&mut self, planned: &Planned, slot: Place) -> Result<Seen> {
+    pub(super) async fn fill_disk(&mut self, planned: &Planned, slot: Place) -> Result<FaultOutcome> {
         self.fleet.at(slot)?.expected.push(DISK_FAILED);
         let taken = self.fleet.at(slot)?.disk.fill()?;
         let left = self.fleet.at(slot)?.disk.free_bytes()?;
@@ -73,10 +73,10 @@ impl NodeLane<'_> {
         }
         let is_full = left < 4_096 && taken > 0;
         let story = if ended { "the node ended with exit code 13" } else { "the node went on" };
-        Ok(Seen::counted([("full", u64::from(is_full)), ("exit_code_13", u64::from(ended))], story))
+        Ok(FaultOutcome::counted([("full", u64::from(is_full)), ("exit_code_13", u64::from(ended))], story))
     }
 
-    pub(super) async fn refuse_writes(&mut self, planned: &Planned, slot: Place) -> Result<Seen> {
+    pub(super) async fn refuse_writes(&mut self, planned: &Planned, slot: Place) -> Result<FaultOutcome> {
         self.fleet.at(slot)?.expected.push(DISK_FAILED);
         let root = self.fleet.at(slot)?.disk.path().to_owned();
         self.fleet.at(slot)?.disk.refuse_writes()?;
@@ -89,12 +89,12 @@ impl NodeLane<'_> {
         self.fleet.start(slot).await?;
         self.fleet.ready(slot).await?;
         let story = if ended { "the node ended with exit code 13" } else { "the node had nothing to write" };
-        Ok(Seen::counted([("writes_refused", refused), ("exit_code_13", u64::from(ended))], story))
+        Ok(FaultOutcome::counted([("writes_refused", refused), ("exit_code_13", u64::from(ended))], story))
     }
 
-    pub(super) async fn slow_disk(&mut self, planned: &Planned, slot: Place) -> Result<Seen> {
+    pub(super) async fn slow_disk(&mut self, planned: &Planned, slot: Place) -> Result<FaultOutcome> {
         if !Disk::can_be_slow() {
-            return Ok(Seen::skipped("this machine has no blkio controller"));
+            return Ok(FaultOutcome::skipped("this machine has no blkio controller"));
         }
         let per_second = Random::of(planned.lot, "slow disk").between(SLOW_WRITES.0, SLOW_WRITES.1);
         let root = self.fleet.at(slot)?.disk.path().to_owned();
@@ -113,10 +113,10 @@ impl NodeLane<'_> {
         }
         self.fleet.at(slot)?.disk.limit_writes(0)?;
         let story = format!("{per_second} writes a second, slowest fsync {} ms", slowest.as_millis());
-        Ok(Seen::counted([("slow_writes", slow_writes)], story))
+        Ok(FaultOutcome::counted([("slow_writes", slow_writes)], story))
     }
 
-    pub(super) async fn stick_disk(&mut self, planned: &Planned, slot: Place) -> Result<Seen> {
+    pub(super) async fn stick_disk(&mut self, planned: &Planned, slot: Place) -> Result<FaultOutcome> {
         self.fleet.at(slot)?.disk.freeze()?;
         let journal = self.fleet.at(slot)?.disk.path().join("journal");
         let before = length_of(&journal);
@@ -124,7 +124,7 @@ impl NodeLane<'_> {
         let has_stopped = length_of(&journal) == before;
         self.fleet.at(slot)?.disk.thaw()?;
         self.fleet.ready(slot).await?;
-        Ok(Seen::counted([("stood_still", u64::from(has_stopped))], ""))
+        Ok(FaultOutcome::counted([("stood_still", u64::from(has_stopped))], ""))
     }
 
     /// Waits until the node in a slot exits, with a timeout.

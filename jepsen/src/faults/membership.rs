@@ -6,7 +6,7 @@ use anyhow::Result;
 use proofline_proto::v1;
 use tokio::time::Instant;
 
-use super::{NodeLane, Seen};
+use super::{FaultOutcome, NodeLane};
 use crate::{nodes::Place, schedule::Planned};
 
 /// How long the cluster may take until it has done without a node.
@@ -16,9 +16,9 @@ const INSTALLED_WITHIN: Duration = Duration::from_secs(60);
 
 impl NodeLane<'_> {
     /// A node that lives and works is no member any more: for a while the others work on as they are, then another one joins.
-    pub(super) async fn remove_alive(&mut self, planned: &Planned, slot: Place) -> Result<Seen> {
+    pub(super) async fn remove_alive(&mut self, planned: &Planned, slot: Place) -> Result<FaultOutcome> {
         let old = self.fleet.node_at(slot)?;
-        let Some(before) = self.observer.view().await else { return Ok(Seen::skipped("nobody leads")) };
+        let Some(before) = self.observer.view().await else { return Ok(FaultOutcome::skipped("nobody leads")) };
         self.fleet.give_up(slot)?;
         let remove = v1::ChangeMembershipRequest { remove: vec![old.0], ..Default::default() };
         self.observer.change_members(remove, REMOVED_WITHIN).await?;
@@ -27,10 +27,10 @@ impl NodeLane<'_> {
         let was_alive = self.fleet.runs(slot);
         self.fleet.hold(planned.duration).await?;
         let replaced = self.replace_node(slot).await?;
-        Ok(Seen::counted([("removed_alive", u64::from(is_gone && was_alive && replaced.is_seen()))], replaced.story))
+        Ok(FaultOutcome::counted([("removed_alive", u64::from(is_gone && was_alive && replaced.is_seen()))], replaced.story))
     }
 
-    pub(super) async fn replace_node(&mut self, slot: Place) -> Result<Seen> {
+    pub(super) async fn replace_node(&mut self, slot: Place) -> Result<FaultOutcome> {
         let old = self.fleet.node_at(slot)?;
         let began = Instant::now();
         let new = self.fleet.replace(slot, &self.observer).await?;
@@ -38,14 +38,14 @@ impl NodeLane<'_> {
         let is_done = members.contains(&new.0) && !members.contains(&old.0);
         let installed = self.fleet.database(slot).is_some_and(|database| database > 1);
         let story = format!("node {} follows node {} after {} ms", new.0, old.0, began.elapsed().as_millis());
-        Ok(Seen::counted([("replaced", u64::from(is_done)), ("snapshots_installed", u64::from(installed))], story))
+        Ok(FaultOutcome::counted([("replaced", u64::from(is_done)), ("snapshots_installed", u64::from(installed))], story))
     }
 
     /// The node stays down until the others have compacted away the entries that it needs.
-    pub(super) async fn install_snapshot(&mut self, planned: &Planned, slot: Place) -> Result<Seen> {
+    pub(super) async fn install_snapshot(&mut self, planned: &Planned, slot: Place) -> Result<FaultOutcome> {
         let (before, needed) = (self.fleet.database(slot), self.fleet.entries_until_cut());
         let applied = |view: crate::nodes::ClusterView| view.applied();
-        let Some(from) = self.observer.view().await.map(applied) else { return Ok(Seen::skipped("nobody leads")) };
+        let Some(from) = self.observer.view().await.map(applied) else { return Ok(FaultOutcome::skipped("nobody leads")) };
         self.fleet.kill(slot).await?;
         let until = Instant::now() + planned.duration;
         let mut grown = 0;
@@ -60,6 +60,9 @@ impl NodeLane<'_> {
             self.fleet.hold(Duration::from_millis(200)).await?;
         }
         let installed = self.fleet.database(slot) != before;
-        Ok(Seen::counted([("snapshots_installed", u64::from(installed))], format!("the others applied {grown} Raft entries meanwhile")))
+        Ok(FaultOutcome::counted(
+            [("snapshots_installed", u64::from(installed))],
+            format!("the others applied {grown} Raft entries meanwhile"),
+        ))
     }
 }

@@ -6,11 +6,11 @@ use anyhow::Result;
 use proofline_proto::v1::NodeRole;
 use tokio::time::{Instant, sleep};
 
-use super::Seen;
+use super::FaultOutcome;
 use crate::{
     history::NodeId,
-    network::{Calls, Conditions, Link, LinkCounts, Partition, Port, SwitchControl},
-    nodes::{ClusterView, Observer, Place},
+    network::{ConnectionPolicy, Link, LinkConditions, LinkCounts, Partition, Port, SwitchControl},
+    nodes::{ClusterObserver, ClusterView, Place},
     random::{PerMille, Random},
     schedule::{Fault, Planned},
 };
@@ -24,7 +24,7 @@ pub struct NetworkLane {
     /// Changes the switch.
     pub control: SwitchControl,
     /// Asks the nodes how they are.
-    pub observer: Observer,
+    pub observer: ClusterObserver,
     /// Where the nodes are.
     pub nodes: Vec<Port>,
     /// Where the clients are.
@@ -68,8 +68,8 @@ impl NetworkLane {
     ///
     /// # Errors
     /// When the switch has ended.
-    pub async fn inject(&self, planned: &Planned, targets: &[Place]) -> Result<Seen> {
-        let Some(target) = targets.first().map(|place| place.port()) else { return Ok(Seen::skipped("nobody leads")) };
+    pub async fn inject(&self, planned: &Planned, targets: &[Place]) -> Result<FaultOutcome> {
+        let Some(target) = targets.first().map(|place| place.port()) else { return Ok(FaultOutcome::skipped("nobody leads")) };
         let before = self.observer.view().await.map(|view| view.term());
         let counted = self.control.counts()?;
         match planned.fault {
@@ -92,7 +92,7 @@ impl NetworkLane {
             ("packets_duplicated", did.duplicated),
             ("packets_altered", did.altered),
         ];
-        let mut seen = Seen::counted(counts, detail);
+        let mut seen = FaultOutcome::counted(counts, detail);
         seen.evidence.retain(|_, count| *count > 0);
         Ok(seen)
     }
@@ -116,7 +116,7 @@ impl NetworkLane {
                 return Ok(());
             }
         };
-        self.control.set(&links, Conditions::cut())?;
+        self.control.set(&links, LinkConditions::cut())?;
         sleep(planned.duration).await;
         Ok(())
     }
@@ -126,11 +126,11 @@ impl NetworkLane {
         let mute = Partition::Mute(target).links(&self.nodes);
         let mut away = leads.map(|port| Partition::Isolate(port).links(&self.nodes)).unwrap_or_default();
         away.retain(|link| !mute.contains(link));
-        self.control.set(&away, Conditions::cut())?;
-        self.control.set(&mute, Conditions { calls: Calls::Cut, ..Conditions::default() })?;
+        self.control.set(&away, LinkConditions::cut())?;
+        self.control.set(&mute, LinkConditions { calls: ConnectionPolicy::Cut, ..LinkConditions::default() })?;
         let gone = LEADER_GONE.min(duration);
         sleep(gone).await;
-        self.control.set(&away, Conditions::default())?;
+        self.control.set(&away, LinkConditions::default())?;
         sleep(duration.saturating_sub(gone)).await;
         Ok(())
     }
@@ -140,9 +140,9 @@ impl NetworkLane {
         let is_of_pair = |port: Port| pair.iter().any(|place| place.port() == port);
         let isolated = pair.iter().flat_map(|place| Partition::Isolate(place.port()).links(&self.nodes));
         let (between, around): (Vec<_>, Vec<_>) = isolated.partition(|link| is_of_pair(link.from) && is_of_pair(link.to));
-        self.control.set(&around, Conditions::cut())?;
+        self.control.set(&around, LinkConditions::cut())?;
         sleep(Duration::from_millis(Random::of(planned.lot, "split").between(0, 150))).await;
-        self.control.set(&between, Conditions::cut())?;
+        self.control.set(&between, LinkConditions::cut())?;
         sleep(planned.duration).await;
         Ok(())
     }
@@ -151,7 +151,7 @@ impl NetworkLane {
         let links = Partition::Isolate(target).links(&self.nodes);
         let until = Instant::now() + duration;
         while Instant::now() < until {
-            for conditions in [Conditions::cut(), Conditions::default()] {
+            for conditions in [LinkConditions::cut(), LinkConditions::default()] {
                 self.control.set(&links, conditions)?;
                 sleep(Duration::from_millis(random.between(FLAP_MS.0, FLAP_MS.1))).await;
             }
@@ -163,7 +163,7 @@ impl NetworkLane {
         let mut links: Vec<Link> =
             self.all_links().into_iter().filter(|link| link.from != self.clients && link.to != self.clients).collect();
         let step = duration / u32::try_from(links.len() * 2).unwrap_or(1).max(1);
-        for conditions in [Conditions::cut(), Conditions::default()] {
+        for conditions in [LinkConditions::cut(), LinkConditions::default()] {
             random.shuffle(&mut links);
             for link in &links {
                 self.control.set(&[*link], conditions)?;
@@ -189,18 +189,18 @@ impl NetworkLane {
 }
 
 /// Draws what one bad link is like.
-fn bad(fault: Fault, random: &mut Random) -> Conditions {
+fn bad(fault: Fault, random: &mut Random) -> LinkConditions {
     let mut milliseconds = |from, to| Duration::from_millis(random.between(from, to));
     let (delay, jitter) = (milliseconds(5, 100), milliseconds(0, 50));
     let mut per_mille = |from, to| PerMille(u16::try_from(random.between(from, to)).unwrap_or(0));
-    let good = Conditions::default();
+    let good = LinkConditions::default();
     match fault {
-        Fault::LossyNetwork => Conditions { loss: per_mille(10, 200), ..good },
+        Fault::LossyNetwork => LinkConditions { loss: per_mille(10, 200), ..good },
         Fault::UnorderedNetwork => {
             let delay = Duration::from_millis(5);
-            Conditions { delay, jitter, reordering: per_mille(50, 300), duplication: per_mille(10, 100), ..good }
+            LinkConditions { delay, jitter, reordering: per_mille(50, 300), duplication: per_mille(10, 100), ..good }
         }
-        Fault::AlteredPackets => Conditions { alteration: per_mille(1, 10), ..good },
-        _ => Conditions { delay, jitter, ..good },
+        Fault::AlteredPackets => LinkConditions { alteration: per_mille(1, 10), ..good },
+        _ => LinkConditions { delay, jitter, ..good },
     }
 }

@@ -6,13 +6,13 @@ use anyhow::{Result, anyhow};
 use proofline_cluster::{PlannedRelay, RelaySettings};
 use tokio::time::{Instant, sleep};
 
-use super::Seen;
+use super::FaultOutcome;
 use crate::{
     history::RELAY_COLLECTOR,
     nodes::{Disk, Fleet},
     program,
     random::Random,
-    relay::{Caller, POLL, Relay},
+    relay::{POLL, Relay, RelayCaller},
     schedule::{Fault, Planned},
 };
 
@@ -34,7 +34,7 @@ pub struct RelayLane {
     /// Has the copy of the directory, and runs only as a clone.
     spare: Relay,
     disk: Disk,
-    caller: Caller,
+    caller: RelayCaller,
     random: Random,
     /// What the relay did wrong, beside what the log shows.
     pub failures: Vec<String>,
@@ -51,7 +51,7 @@ impl RelayLane {
         let configure = |name| Relay::configure(&planned, name, &disk.path().join(name), run, &fleet.directory().join("logs"));
         let (mut relay, spare) = (configure("relay-a")?, configure("relay-b")?);
         relay.start().await?;
-        let (caller, random) = (Caller::new(fleet.recorder().actor()), Random::of(seed, "relay"));
+        let (caller, random) = (RelayCaller::new(fleet.recorder().actor()), Random::of(seed, "relay"));
         Ok(Self { relay, spare, disk, caller, random, failures: Vec::new() })
     }
 
@@ -77,14 +77,14 @@ impl RelayLane {
     ///
     /// # Errors
     /// When the harness could not do its part, or the relay did not: that is in `failures`, too.
-    pub async fn inject(&mut self, planned: &Planned) -> Result<Seen> {
+    pub async fn inject(&mut self, planned: &Planned) -> Result<FaultOutcome> {
         match planned.fault {
             Fault::RelayOversized => self.send_oversized().await,
             Fault::RelayOldCopy => self.restore_old_copy(planned.duration).await,
             Fault::RelayClone => self.run_clone(planned.duration).await,
             Fault::RelayDiskFull => self.fill_disk(planned.duration).await,
             Fault::RelayPowerLoss => self.lose_power(planned.duration).await,
-            _ => Ok(Seen::skipped("not a fault of the relay")),
+            _ => Ok(FaultOutcome::skipped("not a fault of the relay")),
         }
     }
 
@@ -98,7 +98,7 @@ impl RelayLane {
         self.spare.kill();
     }
 
-    async fn send_oversized(&mut self) -> Result<Seen> {
+    async fn send_oversized(&mut self) -> Result<FaultOutcome> {
         let (mut refused, mut outcomes) = (0, 0);
         for bytes in LARGE_BYTES {
             refused += u64::from(!self.caller.annotate(&self.relay, bytes).await);
@@ -108,20 +108,20 @@ impl RelayLane {
             }
         }
         self.drain().await?;
-        Ok(Seen::counted([("events_refused", refused), ("large_outcomes", outcomes)], ""))
+        Ok(FaultOutcome::counted([("events_refused", refused), ("large_outcomes", outcomes)], ""))
     }
 
-    async fn restore_old_copy(&mut self, age: Duration) -> Result<Seen> {
+    async fn restore_old_copy(&mut self, age: Duration) -> Result<FaultOutcome> {
         let waiting = self.copy_directory().await?;
         self.work(age).await?;
         // What only the newer directory has would be lost by the operator, not by the relay.
         self.drain().await?;
         self.relay.kill();
         let refused = self.continue_on_copy().await?;
-        Ok(Seen::counted([("waiting_in_copy", waiting)], if refused { "refused to run, and was recovered" } else { "ran on" }))
+        Ok(FaultOutcome::counted([("waiting_in_copy", waiting)], if refused { "refused to run, and was recovered" } else { "ran on" }))
     }
 
-    async fn run_clone(&mut self, duration: Duration) -> Result<Seen> {
+    async fn run_clone(&mut self, duration: Duration) -> Result<FaultOutcome> {
         let waiting = self.copy_directory().await?;
         self.spare.start().await?;
         let (began, mut both_took) = (Instant::now(), 0);
@@ -146,10 +146,10 @@ impl RelayLane {
         self.relay.kill();
         self.continue_on_copy().await?;
         let story = if has_clone_won { "the first relay stopped" } else { "the clone stopped" };
-        Ok(Seen::counted([("waiting_in_copy", waiting), ("acknowledged_by_both", both_took)], story))
+        Ok(FaultOutcome::counted([("waiting_in_copy", waiting), ("acknowledged_by_both", both_took)], story))
     }
 
-    async fn fill_disk(&mut self, duration: Duration) -> Result<Seen> {
+    async fn fill_disk(&mut self, duration: Duration) -> Result<FaultOutcome> {
         self.disk.fill()?;
         let (until, mut calls) = (Instant::now() + duration, Vec::new());
         let (mut refused, mut unhealthy) = (0, 0);
@@ -173,17 +173,17 @@ impl RelayLane {
         for call in &calls {
             self.report_outcome(call, 10).await?;
         }
-        Ok(Seen::counted([("events_refused", refused)], format!("{} calls were allowed meanwhile", calls.len())))
+        Ok(FaultOutcome::counted([("events_refused", refused)], format!("{} calls were allowed meanwhile", calls.len())))
     }
 
-    async fn lose_power(&mut self, duration: Duration) -> Result<Seen> {
+    async fn lose_power(&mut self, duration: Duration) -> Result<FaultOutcome> {
         let waiting = self.build_backlog().await;
         self.relay.kill();
         let lost = self.disk.lose_power()?;
         sleep(duration).await;
         self.relay.start().await?;
         self.drain().await?;
-        Ok(Seen::counted([("waiting", waiting), ("bytes_lost", lost.bytes_lost)], ""))
+        Ok(FaultOutcome::counted([("waiting", waiting), ("bytes_lost", lost.bytes_lost)], ""))
     }
 
     /// Sends events faster than the ledger takes them, and returns how many wait.

@@ -8,7 +8,7 @@ use std::{
 use anyhow::Result;
 
 use super::{
-    NodeLane, Seen,
+    FaultOutcome, NodeLane,
     corruption::{FileClass, NOTICED},
 };
 use crate::{nodes::Place, random::Random, schedule::Planned};
@@ -20,7 +20,7 @@ impl NodeLane<'_> {
     /// Kills all nodes, cuts the ends off the Raft logs of `targets`, and starts those: each must stop, because it lacks what it
     /// acknowledged. Whoever stopped has promised nothing since, and gets its disk back as it was. The others come last, so that
     /// nodes that serve all the same serve with what they have.
-    pub(super) async fn lose_tails(&mut self, planned: &Planned, targets: &[Place]) -> Result<Seen> {
+    pub(super) async fn lose_tails(&mut self, planned: &Planned, targets: &[Place]) -> Result<FaultOutcome> {
         let mut random = Random::of(planned.lot, "lost tails");
         let running: Vec<Place> = self.fleet.places().into_iter().filter(|place| self.fleet.runs(*place)).collect();
         for place in &running {
@@ -28,7 +28,7 @@ impl NodeLane<'_> {
         }
         let Some(tails) = self.tails(targets)? else {
             self.serve_again(&running).await?;
-            return Ok(Seen::skipped("a Raft log was just begun anew, and has no end to lose"));
+            return Ok(FaultOutcome::skipped("a Raft log was just begun anew, and has no end to lose"));
         };
         let mut bytes = 0;
         for (place, tail) in targets.iter().zip(tails) {
@@ -44,7 +44,7 @@ impl NodeLane<'_> {
         let stopped = self.restore_stopped(targets, &served).await?;
         self.serve_again(&running).await?;
         let story = format!("{} of {} nodes stopped", stopped.len(), targets.len());
-        Ok(Seen::counted([("bytes_lost", bytes), ("stopped", stopped.len() as u64)], story))
+        Ok(FaultOutcome::counted([("bytes_lost", bytes), ("stopped", stopped.len() as u64)], story))
     }
 
     /// Returns the newest records of each target; none when one of them has none, right after a flush.

@@ -7,9 +7,9 @@ use proofline_client::{CallError, CommandError, Reason};
 use proofline_proto::v1::{self, command::Action};
 use tokio::time::Instant;
 
-use super::{NodeLane, Seen};
+use super::{FaultOutcome, NodeLane};
 use crate::{
-    nodes::{Beginning, Place},
+    nodes::{Place, StartMode},
     schedule::Planned,
 };
 
@@ -26,7 +26,7 @@ fn is_too_early(error: &anyhow::Error) -> bool {
 
 impl NodeLane<'_> {
     /// Restarts the nodes one after the other, with today's program where an earlier one ran, and raises the apply version.
-    pub(super) async fn upgrade(&mut self, planned: &Planned, targets: &[Place]) -> Result<Seen> {
+    pub(super) async fn upgrade(&mut self, planned: &Planned, targets: &[Place]) -> Result<FaultOutcome> {
         let replaced = self.fleet.end_earlier_release();
         let restarted = self.restart_each(planned, targets).await?;
         let to = proofline_ledger::limits::APPLY_VERSION;
@@ -49,19 +49,19 @@ impl NodeLane<'_> {
             raised?;
         }
         let counts = [("upgraded", u64::from(is_in_force)), ("programs_replaced", replaced)];
-        Ok(Seen::counted(counts, restarted.story))
+        Ok(FaultOutcome::counted(counts, restarted.story))
     }
 
     /// The disk of a voter is lost, and an operator initializes it again under its old id. Half of the other voters lag. The rest, which
     /// alone have what was acknowledged meanwhile, are down: the cluster must not continue without them.
-    pub(super) async fn prepare_again(&mut self, planned: &Planned, slot: Place) -> Result<Seen> {
+    pub(super) async fn prepare_again(&mut self, planned: &Planned, slot: Place) -> Result<FaultOutcome> {
         let others: Vec<Place> = self.fleet.voters().into_iter().filter(|other| *other != slot).collect();
         let (lagging, down) = others.split_at(others.len() / 2);
         if lagging.is_empty() {
-            return Ok(Seen::skipped("it takes three voters"));
+            return Ok(FaultOutcome::skipped("it takes three voters"));
         }
         if others.iter().any(|other| !self.fleet.runs(*other)) {
-            return Ok(Seen::skipped("not all of them run"));
+            return Ok(FaultOutcome::skipped("not all of them run"));
         }
         for other in lagging {
             self.fleet.kill(*other).await?;
@@ -75,7 +75,7 @@ impl NodeLane<'_> {
         let station = self.fleet.at(slot)?;
         station.disk.wipe(&directory)?;
         station.expected.push(REFUSED);
-        self.fleet.initialise(slot, Beginning::Joiner)?;
+        self.fleet.initialise(slot, StartMode::Joiner)?;
         self.fleet.start(slot).await?;
         for other in lagging {
             self.fleet.start(*other).await?;
@@ -92,6 +92,6 @@ impl NodeLane<'_> {
             self.fleet.ready(*other).await?;
         }
         let replaced = self.replace_node(slot).await?;
-        Ok(Seen::counted([("refused", refused)], replaced.story))
+        Ok(FaultOutcome::counted([("refused", refused)], replaced.story))
     }
 }

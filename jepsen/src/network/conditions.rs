@@ -8,11 +8,11 @@ use crate::random::PerMille;
 
 /// What one directed link does to each packet. The default forwards everything at once.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Conditions {
+pub struct LinkConditions {
     /// Nothing passes.
     pub cut: bool,
     /// What becomes of connections that are opened in this direction.
-    pub calls: Calls,
+    pub calls: ConnectionPolicy,
     /// How long every packet takes.
     pub delay: Duration,
     /// The maximum random extra delay of a packet. Packets stay in order.
@@ -27,7 +27,7 @@ pub struct Conditions {
     pub alteration: PerMille,
 }
 
-impl Conditions {
+impl LinkConditions {
     /// Lets nothing pass.
     #[must_use]
     pub fn cut() -> Self {
@@ -37,7 +37,7 @@ impl Conditions {
 
 /// What a link does to TCP connections that the sender opens. Those that the receiver opened pass.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Calls {
+pub enum ConnectionPolicy {
     /// They pass.
     #[default]
     Pass,

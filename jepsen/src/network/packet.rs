@@ -47,7 +47,7 @@ fn alter_payload(packet: &mut [u8], random: &mut Random) -> Option<()> {
     }
     let payload = header + usize::from(packet.get(header + 12)? >> 4) * 4;
     let length = packet.len().checked_sub(payload).filter(|length| *length > 0)?;
-    let at = payload + random.place(length);
+    let at = payload + random.index_below(length);
     *packet.get_mut(at)? ^= 1 << random.below(8);
     let checksum = header + 16;
     packet.get_mut(checksum..checksum + 2)?.fill(0);

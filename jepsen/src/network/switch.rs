@@ -23,7 +23,7 @@ use thiserror::Error;
 
 use super::{
     Link, Port,
-    conditions::{Calls, Conditions, LinkCounts},
+    conditions::{ConnectionPolicy, LinkConditions, LinkCounts},
     packet,
 };
 use crate::random::Random;
@@ -50,8 +50,8 @@ pub enum SwitchError {
     Ended,
 }
 
-enum Request {
-    Set(Vec<(Link, Conditions)>, mpsc::SyncSender<()>),
+enum SwitchCommand {
+    Set(Vec<(Link, LinkConditions)>, mpsc::SyncSender<()>),
     Clear(mpsc::SyncSender<()>),
     Counts(mpsc::SyncSender<BTreeMap<Link, LinkCounts>>),
     Stop,
@@ -67,7 +67,7 @@ pub struct Switch {
 /// Changes the conditions of a running switch. Cheap to clone.
 #[derive(Debug)]
 pub struct SwitchControl {
-    requests: mpsc::Sender<Request>,
+    requests: mpsc::Sender<SwitchCommand>,
     wake: UnixStream,
 }
 
@@ -80,7 +80,7 @@ impl Switch {
         let (wake, woken) = UnixStream::pair()?;
         woken.set_nonblocking(true)?;
         let (requests, asked) = mpsc::channel();
-        let mut forwarding = Forwarding::new(seed, devices, asked, woken);
+        let mut forwarding = PacketForwarder::new(seed, devices, asked, woken);
         let thread = std::thread::Builder::new().name("switch".to_owned()).spawn(move || forwarding.run())?;
         Ok(Self { control: SwitchControl { requests, wake }, thread: Some(thread) })
     }
@@ -97,7 +97,7 @@ impl Switch {
 impl Drop for Switch {
     fn drop(&mut self) {
         // A thread that is gone needs no stopping.
-        let _ = self.control.requests.send(Request::Stop);
+        let _ = self.control.requests.send(SwitchCommand::Stop);
         let _ = self.control.wake.write_all(&[0]);
         if let Some(thread) = self.thread.take() {
             let _ = thread.join();
@@ -118,9 +118,9 @@ impl SwitchControl {
     ///
     /// # Errors
     /// [`SwitchError`].
-    pub fn set(&self, links: &[Link], conditions: Conditions) -> Result<(), SwitchError> {
+    pub fn set(&self, links: &[Link], conditions: LinkConditions) -> Result<(), SwitchError> {
         let changes = links.iter().map(|link| (*link, conditions)).collect();
-        self.ask(|answer| Request::Set(changes, answer))
+        self.ask(|answer| SwitchCommand::Set(changes, answer))
     }
 
     /// Lets every link forward everything at once. In force on return.
@@ -128,7 +128,7 @@ impl SwitchControl {
     /// # Errors
     /// [`SwitchError`].
     pub fn clear(&self) -> Result<(), SwitchError> {
-        self.ask(Request::Clear)
+        self.ask(SwitchCommand::Clear)
     }
 
     /// Returns what each link did since the start.
@@ -136,10 +136,10 @@ impl SwitchControl {
     /// # Errors
     /// [`SwitchError`].
     pub fn counts(&self) -> Result<BTreeMap<Link, LinkCounts>, SwitchError> {
-        self.ask(Request::Counts)
+        self.ask(SwitchCommand::Counts)
     }
 
-    fn ask<T>(&self, request: impl FnOnce(mpsc::SyncSender<T>) -> Request) -> Result<T, SwitchError> {
+    fn ask<T>(&self, request: impl FnOnce(mpsc::SyncSender<T>) -> SwitchCommand) -> Result<T, SwitchError> {
         let (answer, answered) = mpsc::sync_channel(1);
         self.requests.send(request(answer)).map_err(|_| SwitchError::Ended)?;
         (&self.wake).write_all(&[0])?;
@@ -149,7 +149,7 @@ impl SwitchControl {
 
 /// A packet in flight, ordered by due time and then by arrival.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct UnderWay {
+struct InFlightPacket {
     due: Instant,
     number: u64,
     link: Link,
@@ -158,34 +158,34 @@ struct UnderWay {
 
 /// The state of one directed link.
 struct LinkState {
-    conditions: Conditions,
+    conditions: LinkConditions,
     counts: LinkCounts,
     random: Random,
     last_due: Option<Instant>,
 }
 
-struct Forwarding {
+struct PacketForwarder {
     devices: Vec<Tun>,
     links: BTreeMap<Link, LinkState>,
-    under_way: BinaryHeap<Reverse<UnderWay>>,
+    in_flight: BinaryHeap<Reverse<InFlightPacket>>,
     number: u64,
-    asked: mpsc::Receiver<Request>,
+    commands: mpsc::Receiver<SwitchCommand>,
     woken: UnixStream,
     buffer: Vec<u8>,
 }
 
-impl Forwarding {
-    fn new(seed: u64, devices: Vec<Tun>, commands: mpsc::Receiver<Request>, woken: UnixStream) -> Self {
+impl PacketForwarder {
+    fn new(seed: u64, devices: Vec<Tun>, commands: mpsc::Receiver<SwitchCommand>, woken: UnixStream) -> Self {
         let ports = || (0..devices.len()).map(Port);
         let pairs = ports().flat_map(|from| ports().map(move |to| Link { from, to })).filter(|link| link.from != link.to);
         let state = |link: Link| LinkState {
-            conditions: Conditions::default(),
+            conditions: LinkConditions::default(),
             counts: LinkCounts::default(),
             random: Random::of(seed, &format!("link {} to {}", link.from.0, link.to.0)),
             last_due: None,
         };
         let links = pairs.map(|link| (link, state(link))).collect();
-        Self { devices, links, under_way: BinaryHeap::new(), number: 0, asked: commands, woken, buffer: vec![0; PACKET_BYTES_MAX] }
+        Self { devices, links, in_flight: BinaryHeap::new(), number: 0, commands, woken, buffer: vec![0; PACKET_BYTES_MAX] }
     }
 
     fn run(&mut self) {
@@ -204,7 +204,7 @@ impl Forwarding {
 
     /// Waits until a device has packets, a command arrives, or a packet is due, and returns the devices that have packets.
     fn wait(&mut self) -> Vec<usize> {
-        let until = self.under_way.peek().map_or(IDLE, |Reverse(first)| first.due.saturating_duration_since(Instant::now()).min(IDLE));
+        let until = self.in_flight.peek().map_or(IDLE, |Reverse(first)| first.due.saturating_duration_since(Instant::now()).min(IDLE));
         let timeout = Timespec { tv_sec: i64::try_from(until.as_secs()).unwrap_or(1), tv_nsec: until.subsec_nanos().into() };
         let mut waiting: Vec<PollFd<'_>> = self.devices.iter().map(|device| PollFd::new(device, PollFlags::IN)).collect();
         waiting.push(PollFd::new(&self.woken, PollFlags::IN));
@@ -236,11 +236,11 @@ impl Forwarding {
     fn accept(&mut self, link: Link, mut packet: Vec<u8>) {
         let now = Instant::now();
         let Some(state) = self.links.get_mut(&link) else { return };
-        let Conditions { cut, calls, delay, jitter, loss, duplication, reordering, alteration } = state.conditions;
+        let LinkConditions { cut, calls, delay, jitter, loss, duplication, reordering, alteration } = state.conditions;
         let is_call_cut = match calls {
-            Calls::Pass => false,
-            Calls::NotOpened => packet::opens(&packet),
-            Calls::Cut => packet::is_of_caller(&packet),
+            ConnectionPolicy::Pass => false,
+            ConnectionPolicy::NotOpened => packet::opens(&packet),
+            ConnectionPolicy::Cut => packet::is_of_caller(&packet),
         };
         if cut || is_call_cut {
             state.counts.cut += 1;
@@ -250,7 +250,7 @@ impl Forwarding {
             state.counts.lost += 1;
             return;
         }
-        if self.under_way.len() >= UNDER_WAY_MAX {
+        if self.in_flight.len() >= UNDER_WAY_MAX {
             state.counts.overflowed += 1;
             return;
         }
@@ -272,13 +272,13 @@ impl Forwarding {
         state.last_due = state.last_due.max(Some(due));
         for _ in 0..copies {
             self.number += 1;
-            self.under_way.push(Reverse(UnderWay { due, number: self.number, link, packet: packet.clone() }));
+            self.in_flight.push(Reverse(InFlightPacket { due, number: self.number, link, packet: packet.clone() }));
         }
     }
 
     fn deliver(&mut self, now: Instant) {
-        while self.under_way.peek().is_some_and(|Reverse(first)| first.due <= now) {
-            let Some(Reverse(UnderWay { link, packet, .. })) = self.under_way.pop() else { return };
+        while self.in_flight.peek().is_some_and(|Reverse(first)| first.due <= now) {
+            let Some(Reverse(InFlightPacket { link, packet, .. })) = self.in_flight.pop() else { return };
             let (Some(device), Some(state)) = (self.devices.get(link.to.0), self.links.get_mut(&link)) else { continue };
             match device.send(&packet) {
                 Ok(_) => state.counts.delivered += 1,
@@ -292,33 +292,33 @@ impl Forwarding {
         let mut wakes = [0; 64];
         while self.woken.read(&mut wakes).is_ok_and(|read| read > 0) {}
         loop {
-            let request = match self.asked.try_recv() {
+            let request = match self.commands.try_recv() {
                 Ok(request) => request,
                 Err(mpsc::TryRecvError::Empty) => return Some(()),
                 Err(mpsc::TryRecvError::Disconnected) => return None,
             };
             // A caller that has gone needs no response.
             match request {
-                Request::Set(changes, done) => {
+                SwitchCommand::Set(changes, done) => {
                     for (link, conditions) in changes {
                         self.set(link, conditions);
                     }
                     let _ = done.send(());
                 }
-                Request::Clear(done) => {
+                SwitchCommand::Clear(done) => {
                     let links: Vec<Link> = self.links.keys().copied().collect();
-                    links.into_iter().for_each(|link| self.set(link, Conditions::default()));
+                    links.into_iter().for_each(|link| self.set(link, LinkConditions::default()));
                     let _ = done.send(());
                 }
-                Request::Counts(answer) => {
+                SwitchCommand::Counts(answer) => {
                     let _ = answer.send(self.links.iter().map(|(link, state)| (*link, state.counts)).collect());
                 }
-                Request::Stop => return None,
+                SwitchCommand::Stop => return None,
             }
         }
     }
 
-    fn set(&mut self, link: Link, conditions: Conditions) {
+    fn set(&mut self, link: Link, conditions: LinkConditions) {
         if let Some(state) = self.links.get_mut(&link) {
             state.conditions = conditions;
         }

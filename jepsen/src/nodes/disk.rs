@@ -270,12 +270,12 @@ fn format(image: &Path, bytes: u64) -> Result<(), DiskError> {
 
 /// The observed state of one file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Seen {
+struct FileState {
     length: u64,
     content: Option<Vec<u8>>,
 }
 
-fn census(root: &Path) -> Result<BTreeMap<PathBuf, Seen>, DiskError> {
+fn census(root: &Path) -> Result<BTreeMap<PathBuf, FileState>, DiskError> {
     let mut found = BTreeMap::new();
     let mut waiting = vec![root.to_owned()];
     while let Some(directory) = waiting.pop() {
@@ -289,13 +289,13 @@ fn census(root: &Path) -> Result<BTreeMap<PathBuf, Seen>, DiskError> {
             let length = about.len();
             let content =
                 if length <= COMPARED_BYTES_MAX { Some(fs::read(&path).map_err(|source| file_error(&path, source))?) } else { None };
-            found.insert(path, Seen { length, content });
+            found.insert(path, FileState { length, content });
         }
     }
     Ok(found)
 }
 
-fn compare(before: &BTreeMap<PathBuf, Seen>, after: &BTreeMap<PathBuf, Seen>) -> PowerLoss {
+fn compare(before: &BTreeMap<PathBuf, FileState>, after: &BTreeMap<PathBuf, FileState>) -> PowerLoss {
     let mut loss = PowerLoss::default();
     for (path, then) in before {
         match after.get(path) {

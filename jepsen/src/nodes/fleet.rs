@@ -17,7 +17,7 @@ use proofline_verifier::Policy;
 use tokio::time::Instant;
 
 pub use self::preparation::{FleetPlan, WallClocks};
-use super::{Clock, Disk, NodeProcess, Place, replacement::Replacing};
+use super::{Clock, Disk, NodeProcess, Place, replacement::Replacement};
 use crate::{
     history::{Mark, NodeId, Recorder},
     network::Namespace,
@@ -42,7 +42,7 @@ const MAY_START_AGAIN: [i32; 1] = [13];
 
 /// Whether a node founds the cluster or joins it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Beginning {
+pub enum StartMode {
     /// As a founder of the cluster.
     Founder,
     /// As a member to be.
@@ -51,11 +51,11 @@ pub enum Beginning {
 
 /// One slot with its node.
 #[derive(Debug)]
-pub struct Station {
+pub struct NodeHost {
     /// Killed before the disk is unmounted and the namespace removed: fields are dropped in this order.
     process: Option<NodeProcess>,
     /// The slot.
-    pub place: Place,
+    pub slot: Place,
     /// The node that is there now.
     pub node: PlannedNode,
     /// Its disk.
@@ -66,7 +66,7 @@ pub struct Station {
     /// Exit codes that the faults of the moment explain.
     pub expected: Vec<i32>,
     /// Set until the new node is a member and its predecessors are not.
-    pub(super) replacing: Option<Replacing>,
+    pub(super) replacing: Option<Replacement>,
     /// How the last process ended; `None` when a signal ended it, or none ran.
     pub last_code: Option<i32>,
 }
@@ -88,7 +88,7 @@ pub struct Fleet {
     /// Keys, certificates and configurations.
     pub plan: Plan,
     /// The slots, with their nodes.
-    pub stations: Vec<Station>,
+    pub stations: Vec<NodeHost>,
     /// Nodes that ended without a reason.
     pub surprises: Vec<Surprise>,
     /// The policies of the members that there were, one after the other.
@@ -115,7 +115,7 @@ impl Fleet {
     /// When a node does not come up.
     pub async fn found(&mut self) -> Result<()> {
         for slot in self.voters() {
-            self.initialise(slot, Beginning::Founder)?;
+            self.initialise(slot, StartMode::Founder)?;
             self.start(slot).await?;
         }
         for slot in self.voters() {
@@ -140,7 +140,7 @@ impl Fleet {
     ///
     /// # Errors
     /// When there is none.
-    pub fn at(&mut self, slot: Place) -> Result<&mut Station> {
+    pub fn at(&mut self, slot: Place) -> Result<&mut NodeHost> {
         self.stations.get_mut(slot.0).with_context(|| format!("there is no place {}", slot.0))
     }
 
@@ -175,10 +175,10 @@ impl Fleet {
     ///
     /// # Errors
     /// When it fails; the message is the node's.
-    pub fn initialise(&mut self, slot: Place, beginning: Beginning) -> Result<()> {
+    pub fn initialise(&mut self, slot: Place, beginning: StartMode) -> Result<()> {
         let node = self.at(slot)?.node.clone();
         let mut command = self.command(&node, "init");
-        if beginning == Beginning::Founder {
+        if beginning == StartMode::Founder {
             command.arg("--bootstrap");
         }
         let output = command.output().context("cannot run proofline-node")?;
@@ -225,7 +225,7 @@ impl Fleet {
                 return Ok(());
             }
             // Who checks a long log says how far it is.
-            let says = self.last_words(slot);
+            let says = self.last_log_line(slot);
             if says != said {
                 (said, until) = (says, (began + READY_AT_MOST).min(Instant::now() + READY_WITHIN));
             }
@@ -236,7 +236,7 @@ impl Fleet {
             let station = self.at(slot)?;
             if station.process.is_none() {
                 let (name, code) = (station.node.name.clone(), station.last_code);
-                bail!("{name} ended with code {code:?}: {}", self.last_words(slot));
+                bail!("{name} ended with code {code:?}: {}", self.last_log_line(slot));
             }
             tokio::time::sleep(LOOK_AGAIN).await;
         }
@@ -359,7 +359,7 @@ impl Fleet {
     }
 
     fn surprise(&mut self, slot: Place, status: ExitStatus) -> Result<()> {
-        let surprise = Surprise { node: self.node_at(slot)?.0, how: status.to_string(), said: self.last_words(slot) };
+        let surprise = Surprise { node: self.node_at(slot)?.0, how: status.to_string(), said: self.last_log_line(slot) };
         eprintln!("  no fault explains how node {} ended ({}): {}", surprise.node, surprise.how, surprise.said);
         self.surprises.push(surprise);
         Ok(())

@@ -8,8 +8,8 @@ use anyhow::{Context as _, Result, bail};
 use proofline_client::{Fault, MembershipError, Reason};
 use proofline_proto::v1::{self, command::Action};
 
-use super::{Beginning, Fleet, Observer, Place};
-use crate::network::{Calls, Conditions, Partition, SwitchControl};
+use super::{ClusterObserver, Fleet, Place, StartMode};
+use crate::network::{ConnectionPolicy, LinkConditions, Partition, SwitchControl};
 
 /// How long the leader tries to make the new member a voter.
 const PROMOTION_TIMEOUT_S: u32 = 5;
@@ -26,12 +26,15 @@ impl Fleet {
     ///
     /// # Errors
     /// When a node does not come up, or the cluster does not take it as a learner.
-    pub async fn add_learners(&mut self, observer: &Observer, control: &SwitchControl) -> Result<()> {
+    pub async fn add_learners(&mut self, observer: &ClusterObserver, control: &SwitchControl) -> Result<()> {
         let ports: Vec<_> = self.places().into_iter().map(Place::port).collect();
         for (place, key) in (self.voters..).map(Place).zip(std::mem::take(&mut self.learner_keys)) {
             // A node that cannot call the others cannot fetch their payloads, and is not made a voter without them.
-            control.set(&Partition::Mute(place.port()).links(&ports), Conditions { calls: Calls::Cut, ..Conditions::default() })?;
-            self.initialise(place, Beginning::Joiner)?;
+            control.set(
+                &Partition::Mute(place.port()).links(&ports),
+                LinkConditions { calls: ConnectionPolicy::Cut, ..LinkConditions::default() },
+            )?;
+            self.initialise(place, StartMode::Joiner)?;
             self.start(place).await?;
             self.govern(observer, "register a node", Action::RegisterNode(v1::RegisterNode { node: Some(key) }), &[]).await?;
             let add = vec![self.at(place)?.member()];
@@ -50,7 +53,7 @@ impl Fleet {
     ///
     /// # Errors
     /// When one does not: then the run tested another cluster than was asked for.
-    pub async fn check_learners(&self, observer: &Observer) -> Result<()> {
+    pub async fn check_learners(&self, observer: &ClusterObserver) -> Result<()> {
         for node in self.nodes().into_iter().skip(self.voters) {
             let role = observer.view().await.context("nobody leads")?.role(node);
             if role != Some(v1::NodeRole::Learner) {

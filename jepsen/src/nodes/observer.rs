@@ -25,7 +25,7 @@ const GOVERN: RetryPolicy = RetryPolicy { within: Duration::from_secs(60), attem
 
 /// Queries the nodes for the cluster's status. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Observer {
+pub struct ClusterObserver {
     client: Client,
     places: usize,
 }
@@ -121,7 +121,7 @@ impl ClusterView {
     }
 }
 
-impl Observer {
+impl ClusterObserver {
     /// Prepares connections to every slot, as the operator `admin` of the plan whose profile this is.
     ///
     /// # Errors

@@ -13,7 +13,7 @@ use proofline_proto::v1::{self, command::Action};
 use proofline_verifier::{KeyName, Policy, SignatureType, Threshold, VerifierKey};
 use prost::Message as _;
 
-use super::{Beginning, Fleet, Observer, Place, Station, fleet::planned};
+use super::{ClusterObserver, Fleet, NodeHost, Place, StartMode, fleet::planned};
 use crate::history::{Action as Asked, Answer, Mark, NodeId, Nonce, Outcome};
 
 /// How long a new node may take to catch up, while one fault after the other interrupts it.
@@ -25,25 +25,25 @@ const REGISTRARS: [&str; 2] = ["alice", "bob"];
 
 /// A replacement in progress, until the new node is a member and the old ones are not.
 #[derive(Clone, Debug)]
-pub(super) struct Replacing {
-    step: Step,
+pub(super) struct Replacement {
+    step: ReplacementStep,
     /// Whether the step was tried before: its command may have been committed, and the answer lost.
     is_retried: bool,
     /// Earlier nodes of the slot, which may still be members.
     leaving: Vec<u64>,
 }
 
-impl Replacing {
-    fn to(step: Step, leaving: Vec<u64>) -> Self {
+impl Replacement {
+    fn to(step: ReplacementStep, leaving: Vec<u64>) -> Self {
         Self { step, is_retried: false, leaving }
     }
 }
 
 /// The next step of a replacement.
 #[derive(Clone, Debug)]
-enum Step {
+enum ReplacementStep {
     /// The node that is there is to be retired and wiped.
-    Retire(Registered),
+    Retire(RegistrationState),
     /// The new one is there, and its key to be registered.
     Register(v1::NodeKey),
     /// It is to become a member.
@@ -52,13 +52,13 @@ enum Step {
 
 /// Whether the ledger knows the node that is to be retired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Registered {
+enum RegistrationState {
     Yes,
     /// It was given up before it was known to be.
     Perhaps,
 }
 
-impl Station {
+impl NodeHost {
     pub(super) fn member(&self) -> v1::Member {
         let PlannedNode { node_id, name, peer, client, .. } = &self.node;
         v1::Member { node_id: *node_id, peer_address: peer.to_string(), client_address: client.to_string(), name: name.clone() }
@@ -66,7 +66,7 @@ impl Station {
 
     /// Tells whether the node that is there does not come back.
     pub(super) fn is_given_up(&self) -> bool {
-        matches!(self.replacing, Some(Replacing { step: Step::Retire(_), .. }))
+        matches!(self.replacing, Some(Replacement { step: ReplacementStep::Retire(_), .. }))
     }
 }
 
@@ -92,10 +92,14 @@ impl Fleet {
     pub fn give_up(&mut self, slot: Place) -> Result<()> {
         let station = self.at(slot)?;
         station.replacing = Some(match station.replacing.take() {
-            None => Replacing::to(Step::Retire(Registered::Yes), Vec::new()),
-            Some(begun @ Replacing { step: Step::Retire(_), .. }) => begun,
-            Some(Replacing { step: Step::Register(_), leaving, .. }) => Replacing::to(Step::Retire(Registered::Perhaps), leaving),
-            Some(Replacing { step: Step::Join, leaving, .. }) => Replacing::to(Step::Retire(Registered::Yes), leaving),
+            None => Replacement::to(ReplacementStep::Retire(RegistrationState::Yes), Vec::new()),
+            Some(begun @ Replacement { step: ReplacementStep::Retire(_), .. }) => begun,
+            Some(Replacement { step: ReplacementStep::Register(_), leaving, .. }) => {
+                Replacement::to(ReplacementStep::Retire(RegistrationState::Perhaps), leaving)
+            }
+            Some(Replacement { step: ReplacementStep::Join, leaving, .. }) => {
+                Replacement::to(ReplacementStep::Retire(RegistrationState::Yes), leaving)
+            }
         });
         Ok(())
     }
@@ -112,7 +116,7 @@ impl Fleet {
     ///
     /// # Errors
     /// When the cluster does not accept it in time. What was done stays: [`Self::finish_replacing`] does the rest.
-    pub async fn replace(&mut self, slot: Place, observer: &Observer) -> Result<NodeId> {
+    pub async fn replace(&mut self, slot: Place, observer: &ClusterObserver) -> Result<NodeId> {
         self.give_up(slot)?;
         self.finish_replacing(slot, observer).await?;
         self.node_at(slot)
@@ -122,20 +126,20 @@ impl Fleet {
     ///
     /// # Errors
     /// When the cluster does not accept it in time. It may be tried again: what was done already counts as done.
-    pub async fn finish_replacing(&mut self, slot: Place, observer: &Observer) -> Result<()> {
-        while let Some(Replacing { step, is_retried, leaving }) = self.at(slot)?.replacing.clone() {
+    pub async fn finish_replacing(&mut self, slot: Place, observer: &ClusterObserver) -> Result<()> {
+        while let Some(Replacement { step, is_retried, leaving }) = self.at(slot)?.replacing.clone() {
             if let Some(begun) = &mut self.at(slot)?.replacing {
                 begun.is_retried = true;
             }
             let next = match step {
-                Step::Retire(registered) => Some(self.retire(slot, registered, is_retried, observer).await?),
-                Step::Register(key) => {
+                ReplacementStep::Retire(registered) => Some(self.retire(slot, registered, is_retried, observer).await?),
+                ReplacementStep::Register(key) => {
                     let register = Action::RegisterNode(v1::RegisterNode { node: Some(key) });
                     let true_already: &[Reason] = if is_retried { &[Reason::KeyInUse] } else { &[] };
                     self.govern(observer, "register a node", register, true_already).await.context("the new node was not registered")?;
-                    Some(Replacing::to(Step::Join, leaving))
+                    Some(Replacement::to(ReplacementStep::Join, leaving))
                 }
-                Step::Join => {
+                ReplacementStep::Join => {
                     self.join(slot, leaving, observer).await?;
                     None
                 }
@@ -146,17 +150,23 @@ impl Fleet {
     }
 
     /// Retires the node in a slot, and installs its replacement.
-    async fn retire(&mut self, slot: Place, registered: Registered, is_retried: bool, observer: &Observer) -> Result<Replacing> {
+    async fn retire(
+        &mut self,
+        slot: Place,
+        registered: RegistrationState,
+        is_retried: bool,
+        observer: &ClusterObserver,
+    ) -> Result<Replacement> {
         if self.runs(slot) {
             self.kill(slot).await?;
         }
         let old = self.at(slot)?.node.clone();
         let retire = Action::RetireNode(v1::RetireNode { node_id: old.node_id, reason: "its disk is lost".to_owned() });
         let true_already: &[Reason] = match (registered, is_retried) {
-            (Registered::Yes, false) => &[],
-            (Registered::Yes, true) => &[Reason::AlreadyDone],
-            (Registered::Perhaps, false) => &[Reason::UnknownSubject],
-            (Registered::Perhaps, true) => &[Reason::UnknownSubject, Reason::AlreadyDone],
+            (RegistrationState::Yes, false) => &[],
+            (RegistrationState::Yes, true) => &[Reason::AlreadyDone],
+            (RegistrationState::Perhaps, false) => &[Reason::UnknownSubject],
+            (RegistrationState::Perhaps, true) => &[Reason::UnknownSubject, Reason::AlreadyDone],
         };
         self.govern(observer, "retire a node", retire, true_already).await.context("the lost node was not retired")?;
         let node = planned(slot, self.next_id);
@@ -166,14 +176,14 @@ impl Fleet {
         let station = self.at(slot)?;
         let mut leaving = station.replacing.take().map(|begun| begun.leaving).unwrap_or_default();
         leaving.push(old.node_id);
-        station.replacing = Some(Replacing::to(Step::Retire(Registered::Perhaps), leaving.clone()));
+        station.replacing = Some(Replacement::to(ReplacementStep::Retire(RegistrationState::Perhaps), leaving.clone()));
         station.node = node.clone();
         let key = self.move_in(slot, &node, &old)?;
         self.start(slot).await?;
-        Ok(Replacing::to(Step::Register(key), leaving))
+        Ok(Replacement::to(ReplacementStep::Register(key), leaving))
     }
 
-    async fn join(&mut self, slot: Place, leaving: Vec<u64>, observer: &Observer) -> Result<()> {
+    async fn join(&mut self, slot: Place, leaving: Vec<u64>, observer: &ClusterObserver) -> Result<()> {
         let node = self.at(slot)?.node.clone();
         let member = self.at(slot)?.member();
         observer.change_members(v1::ChangeMembershipRequest { add: vec![member], ..Default::default() }, CATCH_UP).await?;
@@ -194,7 +204,7 @@ impl Fleet {
         station.expected.clear();
         station.last_code = None;
         station.disk.wipe(&directory)?;
-        self.initialise(slot, Beginning::Joiner)?;
+        self.initialise(slot, StartMode::Joiner)?;
         self.write_policy()?;
         Ok(key)
     }
@@ -225,7 +235,7 @@ impl Fleet {
     ///
     /// # Errors
     /// When it is refused for another reason, or no node responds.
-    pub async fn govern(&self, observer: &Observer, what: &str, action: Action, true_already: &[Reason]) -> Result<()> {
+    pub async fn govern(&self, observer: &ClusterObserver, what: &str, action: Action, true_already: &[Reason]) -> Result<()> {
         let signatory = |name: &str| -> Result<Signatory> {
             Ok(Signatory { operator_id: name.to_owned(), key: read_key(&self.plan.operator_key(name))? })
         };

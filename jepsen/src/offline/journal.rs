@@ -9,7 +9,7 @@ use std::path::Path;
 
 use rocksdb::{DB, Direction, IteratorMode, Options};
 
-use super::{HighWater, JournalRead, LogPlace, OfflineError, Pieces, read_file};
+use super::{ByteReader, HighWater, OfflineError, RaftLogSummary, RaftPosition, read_file};
 
 const WHAT: &str = "Raft log";
 const CHAIN_CONTEXT: &str = "proofline/v1 raft log chain";
@@ -19,11 +19,11 @@ const SLOT_BYTES: usize = 4_096;
 const MARK_BYTES: usize = 8 + 8 + 18 + 25 + 32;
 
 /// Reads and checks the Raft log: every record's hash, its position, and the chain over all of them.
-pub(super) fn read(journal: &Path, high_water: &Path) -> Result<JournalRead, OfflineError> {
+pub(super) fn read(journal: &Path, high_water: &Path) -> Result<RaftLogSummary, OfflineError> {
     let high_water = newest_mark(&read_file("the high-water file", high_water)?)?;
     let db = DB::open_cf_for_read_only(&Options::default(), journal, ["records", "meta"], false).map_err(failed)?;
     let records = db.cf_handle("records").ok_or_else(|| damaged("the records are missing".to_owned()))?;
-    let (mut last, mut chain, mut count) = (None::<LogPlace>, None, 0);
+    let (mut last, mut chain, mut count) = (None::<RaftPosition>, None, 0);
     for row in db.iterator_cf(records, IteratorMode::From(&[], Direction::Forward)) {
         let (key, record) = row.map_err(failed)?;
         let (place, previous, hash) = check(&record).ok_or_else(|| damaged(format!("the record under {}", hex::encode(&key))))?;
@@ -42,16 +42,16 @@ pub(super) fn read(journal: &Path, high_water: &Path) -> Result<JournalRead, Off
     if !is_long_enough {
         return Err(damaged(format!("it ends at {last:?}, and must reach {:?}", high_water.last)));
     }
-    Ok(JournalRead { last, records: count, high_water })
+    Ok(RaftLogSummary { last, records: count, high_water })
 }
 
 /// Returns a record's position, the hash that it names as its predecessor's, and its own.
-fn check(record: &[u8]) -> Option<(LogPlace, [u8; 32], [u8; 32])> {
+fn check(record: &[u8]) -> Option<(RaftPosition, [u8; 32], [u8; 32])> {
     let (body, hash) = record.split_last_chunk::<32>()?;
     if blake3::derive_key(CHAIN_CONTEXT, body) != *hash {
         return None;
     }
-    let mut pieces = Pieces(body);
+    let mut pieces = ByteReader(body);
     let [version] = pieces.array::<1>()?;
     let place = pieces.place()?;
     let [_kind] = pieces.array::<1>()?;
@@ -69,7 +69,7 @@ fn mark(slot: &[u8]) -> Option<(u64, HighWater)> {
     if blake3::derive_key(MARK_CONTEXT, body) != *rest.first_chunk::<32>()? {
         return None;
     }
-    let mut pieces = Pieces(body);
+    let mut pieces = ByteReader(body);
     if pieces.array::<8>()? != *MARK_MAGIC {
         return None;
     }

@@ -7,7 +7,7 @@ use prost::{Message, bytes::Bytes};
 use rocksdb::{DB, Direction, IteratorMode, Options};
 use serde::Deserialize;
 
-use super::{LogPlace, OfflineError, Pieces, parse_json, read_file};
+use super::{ByteReader, OfflineError, RaftPosition, parse_json, read_file};
 use crate::history::{CheckpointSeen, Digest};
 
 const WHAT: &str = "state";
@@ -20,26 +20,26 @@ struct Current {
 
 /// The one row of the table `head`, as far as it is looked at.
 #[derive(Clone, PartialEq, Message)]
-struct Head {
+struct HeadRow {
     #[prost(uint64, tag = "3")]
     size: u64,
     #[prost(bytes = "vec", tag = "5")]
     state_digest: Vec<u8>,
 }
 
-pub(super) struct StateRead {
+pub(super) struct StateSummary {
     pub(super) log: Vec<Bytes>,
     pub(super) state_digest: Digest,
-    pub(super) applied: Option<LogPlace>,
+    pub(super) applied: Option<RaftPosition>,
     pub(super) checkpoint: Option<CheckpointSeen>,
 }
 
-pub(super) fn read(root: &Path) -> Result<StateRead, OfflineError> {
+pub(super) fn read(root: &Path) -> Result<StateSummary, OfflineError> {
     let current: Current =
         parse_json("the file that names the state", &read_file("the file that names the state", &root.join("CURRENT"))?)?;
     let tables = Tables::open(&root.join(format!("db-{}", current.database)))?;
     let head = tables.row("head", b"")?.unwrap_or_default();
-    let head = Head::decode(head.as_slice()).map_err(|error| damaged(format!("table head: {error}")))?;
+    let head = HeadRow::decode(head.as_slice()).map_err(|error| damaged(format!("table head: {error}")))?;
     let log = tables.log()?;
     if log.len() as u64 != head.size {
         return Err(damaged(format!("{} entries, and the head says {}", log.len(), head.size)));
@@ -49,10 +49,10 @@ pub(super) fn read(root: &Path) -> Result<StateRead, OfflineError> {
         bytes => Digest(bytes.try_into().map_err(|_| damaged("a state digest that is not 32 bytes".to_owned()))?),
     };
     let applied = tables.row("position", b"applied")?;
-    let applied = applied.map(|row| Pieces(&row).place().ok_or_else(|| damaged("the applied position".to_owned()))).transpose()?;
+    let applied = applied.map(|row| ByteReader(&row).place().ok_or_else(|| damaged("the applied position".to_owned()))).transpose()?;
     let checkpoint = tables.row("checkpoint", b"")?;
     let checkpoint = checkpoint.map(|note| seen(note).ok_or_else(|| damaged("the published checkpoint".to_owned()))).transpose()?;
-    Ok(StateRead { log, state_digest, applied, checkpoint })
+    Ok(StateSummary { log, state_digest, applied, checkpoint })
 }
 
 fn damaged(reason: String) -> OfflineError {

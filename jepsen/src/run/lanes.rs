@@ -6,7 +6,7 @@ use anyhow::Result;
 use tokio::time::{Instant, sleep_until};
 
 use crate::{
-    faults::{NetworkLane, NodeLane, RelayLane, Seen},
+    faults::{FaultOutcome, NetworkLane, NodeLane, RelayLane},
     history::{Fault, NodeId, Recorder},
     nodes::Place,
     schedule::Planned,
@@ -15,7 +15,7 @@ use crate::{
 const RELAY_REST_MIN: Duration = Duration::from_millis(500);
 
 /// The clock that all lanes follow, and their recorder.
-pub(super) struct Pace {
+pub(super) struct LaneClock {
     pub(super) began: Instant,
     pub(super) length: Duration,
     pub(super) recorder: Recorder,
@@ -23,12 +23,12 @@ pub(super) struct Pace {
 
 /// What one lane has seen so far.
 #[derive(Default)]
-struct Progress {
+struct LaneProgress {
     tried: BTreeSet<Fault>,
     seen: BTreeSet<Fault>,
 }
 
-impl Pace {
+impl LaneClock {
     fn is_over(&self) -> bool {
         self.began.elapsed() > self.length
     }
@@ -40,13 +40,13 @@ impl Pace {
     }
 }
 
-impl Progress {
+impl LaneProgress {
     /// A lane that is late leaves out what it has tried before.
-    fn wants(&self, planned: &Planned, pace: &Pace) -> bool {
+    fn wants(&self, planned: &Planned, pace: &LaneClock) -> bool {
         !pace.is_over() || !self.tried.contains(&planned.fault)
     }
 
-    fn note(&mut self, planned: &Planned, seen: &Seen) {
+    fn note(&mut self, planned: &Planned, seen: &FaultOutcome) {
         self.tried.insert(planned.fault);
         if seen.is_seen() {
             self.seen.insert(planned.fault);
@@ -54,28 +54,28 @@ impl Progress {
     }
 
     /// Returns a retry for each fault that was never observed, so that bad luck does not leave a run without a verdict.
-    fn second_tries(&self, planned: &[Planned]) -> Vec<Planned> {
+    fn retries(&self, planned: &[Planned]) -> Vec<Planned> {
         let mut missing = BTreeSet::new();
         let unseen = planned.iter().filter(|planned| !self.seen.contains(&planned.fault));
         unseen.filter(|planned| missing.insert(planned.fault)).map(|planned| Planned { lot: planned.lot ^ 1, ..*planned }).collect()
     }
 }
 
-pub(super) async fn network(lane: NetworkLane, planned: Vec<Planned>, pace: &Pace) -> Result<()> {
-    let mut progress = Progress::default();
+pub(super) async fn network(lane: NetworkLane, planned: Vec<Planned>, pace: &LaneClock) -> Result<()> {
+    let mut progress = LaneProgress::default();
     for fault in &planned {
         sleep_until(pace.began + fault.at).await;
         if progress.wants(fault, pace) {
             progress.note(fault, &over_network(&lane, fault, pace).await?);
         }
     }
-    for fault in progress.second_tries(&planned) {
+    for fault in progress.retries(&planned) {
         over_network(&lane, &fault, pace).await?;
     }
     Ok(())
 }
 
-async fn over_network(lane: &NetworkLane, planned: &Planned, pace: &Pace) -> Result<Seen> {
+async fn over_network(lane: &NetworkLane, planned: &Planned, pace: &LaneClock) -> Result<FaultOutcome> {
     let targets = lane.targets(planned).await;
     let nodes: Vec<NodeId> = targets.iter().filter_map(|(_, node)| *node).collect();
     let places: Vec<Place> = targets.iter().map(|(place, _)| *place).collect();
@@ -86,26 +86,26 @@ async fn over_network(lane: &NetworkLane, planned: &Planned, pace: &Pace) -> Res
     Ok(seen)
 }
 
-pub(super) async fn nodes(mut lane: NodeLane<'_>, planned: Vec<Planned>, pace: &Pace) -> Result<()> {
-    let mut progress = Progress::default();
+pub(super) async fn nodes(mut lane: NodeLane<'_>, planned: Vec<Planned>, pace: &LaneClock) -> Result<()> {
+    let mut progress = LaneProgress::default();
     for fault in &planned {
         lane.fleet.hold((pace.began + fault.at).saturating_duration_since(Instant::now())).await?;
         if progress.wants(fault, pace) {
             progress.note(fault, &over_nodes(&mut lane, fault, pace).await?);
         }
     }
-    for fault in progress.second_tries(&planned) {
+    for fault in progress.retries(&planned) {
         over_nodes(&mut lane, &fault, pace).await?;
     }
     lane.fleet.hold((pace.began + pace.length).saturating_duration_since(Instant::now())).await
 }
 
-async fn over_nodes(lane: &mut NodeLane<'_>, planned: &Planned, pace: &Pace) -> Result<Seen> {
+async fn over_nodes(lane: &mut NodeLane<'_>, planned: &Planned, pace: &LaneClock) -> Result<FaultOutcome> {
     let places = lane.targets(planned).await;
     let nodes = lane.nodes(&places);
     let fault = pace.recorder.fault(planned.fault, &nodes, &format!("{planned:?}")).await;
     // What went wrong half way is no fault that was survived; whether the nodes come back is found out below.
-    let seen = lane.inject(planned, &places).await.unwrap_or_else(|error| Seen::indeterminate(format!("{error:#}")));
+    let seen = lane.inject(planned, &places).await.unwrap_or_else(|error| FaultOutcome::indeterminate(format!("{error:#}")));
     pace.say(planned, &names(&nodes), &seen.summary());
     fault.end(seen.installed, seen.evidence.clone()).await;
     lane.recover().await?;
@@ -113,9 +113,9 @@ async fn over_nodes(lane: &mut NodeLane<'_>, planned: &Planned, pace: &Pace) -> 
 }
 
 /// The relay has work between its faults, too.
-pub(super) async fn relay(lane: Option<&mut RelayLane>, planned: Vec<Planned>, pace: &Pace) -> Result<()> {
+pub(super) async fn relay(lane: Option<&mut RelayLane>, planned: Vec<Planned>, pace: &LaneClock) -> Result<()> {
     let Some(lane) = lane else { return Ok(()) };
-    let mut progress = Progress::default();
+    let mut progress = LaneProgress::default();
     for fault in &planned {
         // Also a lane that is late has some.
         lane.work((pace.began + fault.at).saturating_duration_since(Instant::now()).max(RELAY_REST_MIN)).await?;
@@ -125,13 +125,13 @@ pub(super) async fn relay(lane: Option<&mut RelayLane>, planned: Vec<Planned>, p
             break;
         }
     }
-    for fault in progress.second_tries(&planned) {
+    for fault in progress.retries(&planned) {
         over_relay(lane, &fault, pace).await?;
     }
     lane.work((pace.began + pace.length).saturating_duration_since(Instant::now())).await
 }
 
-async fn over_relay(lane: &mut RelayLane, planned: &Planned, pace: &Pace) -> Result<Seen> {
+async fn over_relay(lane: &mut RelayLane, planned: &Planned, pace: &LaneClock) -> Result<FaultOutcome> {
     let fault = pace.recorder.fault(planned.fault, &[], &format!("{planned:?}")).await;
     let seen = lane.inject(planned).await?;
     pace.say(planned, "relay", &seen.summary());

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::{Measures, RunOrder};
+use super::{Measures, RunOptions};
 use crate::{
-    checks::{Judgement, Report, SecondOpinion},
+    checks::{CheckReport, Judgement, SecondOpinion},
     history::{Fault, History, Installed},
     nodes::Surprise,
 };
@@ -65,12 +65,12 @@ impl Verdict {
     /// Rules over a run: `trouble` is what kept the harness from doing its part, or the nodes from coming back.
     #[must_use]
     pub fn of(
-        order: &RunOrder,
+        order: &RunOptions,
         history: &History,
         measures: Measures,
         (surprises, relay_failures): (&[Surprise], Vec<String>),
         trouble: Vec<String>,
-        (report, opinion): (&Report, SecondOpinion),
+        (report, opinion): (&CheckReport, SecondOpinion),
     ) -> Self {
         let checks: BTreeMap<String, String> =
             report.judgements.iter().map(|(predicate, judgement)| (predicate.to_string(), word(judgement).to_owned())).collect();

@@ -10,9 +10,9 @@ use tokio::{sync::watch, task::JoinSet};
 use super::{
     findings::Predicate,
     judge,
-    load::{Source, entries},
-    loss::{self, Survivor},
-    stage::{Stage, until},
+    load::{EventSource, entries},
+    loss::{self, SurvivorState},
+    stage::{ScenarioCluster, until},
 };
 
 const PURPOSES: [&str; 2] = ["first-drill", "second-drill"];
@@ -22,19 +22,19 @@ const RESTORED: usize = 3;
 const BUNDLE: u64 = 256;
 const PACE: Duration = Duration::from_millis(40);
 
-pub(super) async fn run(stage: &mut Stage) -> Result<()> {
+pub(super) async fn run(stage: &mut ScenarioCluster) -> Result<()> {
     // The profiles name the spare machine from the start.
     stage.cluster.add_node()?;
     stage.cluster.plan.add_client("admin")?;
     judge::put_in_force(stage).await?;
     let (mut writers, (newest, heard)) = (JoinSet::new(), watch::channel(0));
     for lane in 0..2 {
-        writers.spawn(send(stage.collector("gateway", lane)?, Source::of(&format!("lane-{lane}")), newest.clone()));
+        writers.spawn(send(stage.collector("gateway", lane)?, EventSource::of(&format!("lane-{lane}")), newest.clone()));
     }
     let beyond = async |index| until("the collectors have written more", async || Some(*heard.borrow()).filter(|it| *it > index)).await;
     let (mut size, mut acknowledged) = (0, 0);
     for purpose in PURPOSES {
-        acknowledged = beyond(size + stage.lot.between(BUNDLE, 2 * BUNDLE)).await?;
+        acknowledged = beyond(size + stage.rng.between(BUNDLE, 2 * BUNDLE)).await?;
         size = back_up(stage, purpose, size).await?;
     }
     stage.all_have(beyond(size + 20).await?).await?;
@@ -50,7 +50,7 @@ pub(super) async fn run(stage: &mut Stage) -> Result<()> {
         fs::remove_dir_all(stage.file(&stage.node(place)?.name))?;
     }
     loss::recover(stage, RESTORED, "--backup backup --reason flood").await?;
-    loss::check_loss(stage, known, Survivor::Lagging).await?;
+    loss::check_loss(stage, known, SurvivorState::Lagging).await?;
     beyond(logs::first(1)).await?;
     drop(heard);
     let sources = writers.join_all().await.into_iter().collect::<Result<Vec<_>>>()?;
@@ -69,7 +69,7 @@ pub(super) async fn run(stage: &mut Stage) -> Result<()> {
 }
 
 /// Extends the backup, which has `had` entries, and returns its size.
-async fn back_up(stage: &mut Stage, purpose: &str, had: u64) -> Result<u64> {
+async fn back_up(stage: &mut ScenarioCluster, purpose: &str, had: u64) -> Result<u64> {
     let told: serde_json::Value = serde_json::from_str(&stage.typed(&format!("backup backup --purpose {purpose} --output json")).await?)?;
     let number =
         |name: &str| told.get(name).and_then(|it| it.as_str()?.parse::<u64>().ok()).with_context(|| format!("no {name} in {told}"));
@@ -79,7 +79,7 @@ async fn back_up(stage: &mut Stage, purpose: &str, had: u64) -> Result<u64> {
 }
 
 /// Sends until nobody listens, whether a node answers or not. Then it reads its source again, as the manual asks after a loss.
-async fn send(mut collector: Collector, mut source: Source, newest: watch::Sender<u64>) -> Result<Source> {
+async fn send(mut collector: Collector, mut source: EventSource, newest: watch::Sender<u64>) -> Result<EventSource> {
     while !newest.is_closed() {
         if let Some(last) = collector.append(source.more(8)).await.ok().and_then(|appended| entries(&appended).pop()) {
             newest.send_replace(last);

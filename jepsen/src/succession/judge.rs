@@ -16,18 +16,18 @@ use prost::{Message as _, bytes::Bytes};
 
 use super::{
     findings::{Findings, Predicate},
-    load::{Source, act},
-    stage::{REGISTRARS, RESPONDERS, Stage},
+    load::{EventSource, act},
+    stage::{REGISTRARS, RESPONDERS, ScenarioCluster},
 };
 
 /// The lane on which the harness asks whether actions are allowed.
 pub(super) const PROBE: u32 = 9;
 
 /// The entries of each event, by its id.
-pub(super) type Places = HashMap<Vec<u8>, Vec<u64>>;
+pub(super) type EntriesByEvent = HashMap<Vec<u8>, Vec<u64>>;
 
 /// Puts in force what [`check_in_force`] looks for.
-pub(super) async fn put_in_force(stage: &Stage) -> Result<()> {
+pub(super) async fn put_in_force(stage: &ScenarioCluster) -> Result<()> {
     stage.register("gateway").await?;
     stage.register("revoked").await?;
     let mut probe = stage.collector("gateway", PROBE)?;
@@ -40,7 +40,7 @@ pub(super) async fn put_in_force(stage: &Stage) -> Result<()> {
     stage.typed(&format!("collector revoke revoked --reason drill {REGISTRARS}")).await.map(drop)
 }
 
-pub(super) async fn check_in_force(stage: &mut Stage) -> Result<()> {
+pub(super) async fn check_in_force(stage: &mut ScenarioCluster) -> Result<()> {
     let mut probe = stage.collector("gateway", PROBE)?;
     for (session, may_act) in [("free", true), ("contained", false), ("sealed", false)] {
         let acts = act(&mut probe, session).await?.is_some();
@@ -67,7 +67,7 @@ pub(super) async fn read(client: &Client, log: u32) -> Result<Vec<Bytes>> {
 }
 
 /// Reads every log from every node that keeps it, and compares them.
-async fn read_all(stage: &mut Stage) -> Result<Vec<Vec<Bytes>>> {
+async fn read_all(stage: &mut ScenarioCluster) -> Result<Vec<Vec<Bytes>>> {
     let client = stage.client("admin")?;
     let newest = client.learn_logs().await?.newest();
     client.all_published().await?;
@@ -97,13 +97,13 @@ async fn read_all(stage: &mut Stage) -> Result<Vec<Vec<Bytes>>> {
 }
 
 /// Judges all logs, and returns where each event is.
-pub(super) async fn check_logs(stage: &mut Stage, sources: &[Source]) -> Result<Places> {
+pub(super) async fn check_logs(stage: &mut ScenarioCluster, sources: &[EventSource]) -> Result<EntriesByEvent> {
     let all = read_all(stage).await?;
     let findings = &mut stage.findings;
     for (old, new) in all.iter().zip(all.iter().skip(1)) {
         check_link(findings, old, new)?;
     }
-    let (mut places, mut sessions) = (Places::new(), HashMap::<String, v1::EarlierSession>::new());
+    let (mut places, mut sessions) = (EntriesByEvent::new(), HashMap::<String, v1::EarlierSession>::new());
     for exact in all.iter().flatten() {
         let (core, root) = parse(exact)?;
         if let Some(at) = core.session {
@@ -159,7 +159,7 @@ fn check_link(findings: &mut Findings, old: &[Bytes], new: &[Bytes]) -> Result<(
 }
 
 /// Signs other histories of the first log with its key and those of two nodes: an older one, one as long, and a newer one.
-pub(super) async fn check_forgeries(stage: &mut Stage, by: &[usize]) -> Result<()> {
+pub(super) async fn check_forgeries(stage: &mut ScenarioCluster, by: &[usize]) -> Result<()> {
     let first = Policy::parse(&fs::read(stage.file("first.policy"))?)?;
     let newest = Policy::parse(&fs::read(stage.cluster.plan.policy())?)?;
     let end = stage.client("admin")?.learn_logs().await?.end(0).context("the first log has not ended")?.size;

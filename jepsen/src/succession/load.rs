@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use proofline_client::{Appended, Collector, Proposal, Proposed, SourceEvent, SourceKey};
+use proofline_client::{AppendReport, Collector, Proposal, ProposalResult, SourceEvent, SourceKey};
 use proofline_cluster::TENANT;
 use proofline_proto::v1::{self, event::Body};
 use tokio::{sync::watch, time::Instant};
@@ -16,7 +16,7 @@ const BATCH_EVENTS: u64 = 4;
 
 /// How a writer uses its collector.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Style {
+pub(super) enum WriteMode {
     Appends,
     Streams,
     Proposes,
@@ -24,7 +24,7 @@ pub(super) enum Style {
 
 /// A source of events in one session, which can be read again.
 #[derive(Debug, Default)]
-pub(super) struct Source {
+pub(super) struct EventSource {
     pub(super) session: String,
     /// Ids of the events, in order.
     pub(super) ids: Vec<Vec<u8>>,
@@ -33,7 +33,7 @@ pub(super) struct Source {
     events: Vec<SourceEvent>,
 }
 
-impl Source {
+impl EventSource {
     pub(super) fn of(session: &str) -> Self {
         Self { session: session.to_owned(), ..Self::default() }
     }
@@ -78,7 +78,7 @@ pub(super) async fn act(collector: &mut Collector, session: &str) -> Result<Opti
     let tool = Some(v1::Tool { name: "query".to_owned(), ..Default::default() });
     let intent = v1::ActionIntent { verb: v1::ActionVerb::ResourceRead.into(), tool, ..Default::default() };
     let proposal = Proposal::new(event(session, Body::ActionIntent(intent)))?.within(WITHIN);
-    let Proposed::Allowed(allowed) = collector.propose(&proposal).await? else { return Ok(None) };
+    let ProposalResult::Allowed(allowed) = collector.propose(&proposal).await? else { return Ok(None) };
     let found = (allowed.decided.event_id.clone(), allowed.decided.index);
     collector.report(allowed, v1::ActionOutcome { status: v1::OutcomeStatus::Unknown.into(), ..Default::default() }).await?;
     Ok(Some(found))
@@ -86,16 +86,17 @@ pub(super) async fn act(collector: &mut Collector, session: &str) -> Result<Opti
 
 /// The results of one writer.
 #[derive(Debug)]
-pub(super) struct Written {
-    pub(super) source: Source,
+pub(super) struct WriterReport {
+    pub(super) source: EventSource,
     /// The longest time between two receipts.
     pub(super) pause: Duration,
     pub(super) errors: Vec<String>,
 }
 
 /// Writes, and publishes the newest acknowledged entry, until the receiver is dropped.
-pub(super) async fn write(mut collector: Collector, style: Style, newest: watch::Sender<u64>) -> Written {
-    let mut written = Written { source: Source::of(&format!("{style:?}").to_lowercase()), pause: Duration::ZERO, errors: Vec::new() };
+pub(super) async fn write(mut collector: Collector, style: WriteMode, newest: watch::Sender<u64>) -> WriterReport {
+    let mut written =
+        WriterReport { source: EventSource::of(&format!("{style:?}").to_lowercase()), pause: Duration::ZERO, errors: Vec::new() };
     let (mut indexes, mut heard) = (Vec::new(), Instant::now());
     while !newest.is_closed() {
         match once(&mut collector, style, &mut written.source).await {
@@ -114,16 +115,16 @@ pub(super) async fn write(mut collector: Collector, style: Style, newest: watch:
     written
 }
 
-async fn once(collector: &mut Collector, style: Style, source: &mut Source) -> Result<Vec<u64>> {
+async fn once(collector: &mut Collector, style: WriteMode, source: &mut EventSource) -> Result<Vec<u64>> {
     let (mut done, next) = (Vec::new(), Instant::now() + PACE);
     // As an import does: `drive` is dropped whenever input comes.
     while let Ok(driven) = tokio::time::timeout_at(next, collector.drive()).await {
         done.extend(entries(&driven?));
     }
     match style {
-        Style::Appends => done.extend(entries(&collector.append(source.more(BATCH_EVENTS)).await?)),
-        Style::Streams => done.extend(entries(&collector.enqueue(source.more(BATCH_EVENTS)).await?)),
-        Style::Proposes => {
+        WriteMode::Appends => done.extend(entries(&collector.append(source.more(BATCH_EVENTS)).await?)),
+        WriteMode::Streams => done.extend(entries(&collector.enqueue(source.more(BATCH_EVENTS)).await?)),
+        WriteMode::Proposes => {
             let Some((id, index)) = act(collector, &source.session).await? else { bail!("an action was denied") };
             source.ids.push(id);
             return Ok(vec![index]);
@@ -132,6 +133,6 @@ async fn once(collector: &mut Collector, style: Style, source: &mut Source) -> R
     Ok(done)
 }
 
-pub(super) fn entries(appended: &Appended) -> Vec<u64> {
+pub(super) fn entries(appended: &AppendReport) -> Vec<u64> {
     appended.earlier.iter().chain(&appended.receipts).flat_map(|receipt| (receipt.first_index..).take(receipt.events.len())).collect()
 }

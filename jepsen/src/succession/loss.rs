@@ -10,8 +10,8 @@ use proofline_proto::logs;
 use super::{
     findings::Predicate,
     judge::{self, PROBE},
-    load::{Source, act, entries},
-    stage::{REGISTRARS, RESPONDERS, Stage, said, until},
+    load::{EventSource, act, entries},
+    stage::{REGISTRARS, RESPONDERS, ScenarioCluster, said, until},
 };
 
 /// Exit code of a node that hears of a successor without it.
@@ -22,7 +22,7 @@ const TEMPTED_FOR: Duration = Duration::from_secs(2);
 
 /// The state of the survivor's log.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Survivor {
+pub(super) enum SurvivorState {
     Whole,
     Lagging,
     Uncommitted,
@@ -30,21 +30,21 @@ pub(super) enum Survivor {
 
 /// What follows the recovery.
 #[derive(Clone, Copy)]
-pub(super) enum Afterwards {
+pub(super) enum AfterRecovery {
     Grows,
     OneReturns,
     BothReturn,
 }
 
-pub(super) async fn run(stage: &mut Stage, kind: Survivor, afterwards: Afterwards) -> Result<()> {
+pub(super) async fn run(stage: &mut ScenarioCluster, kind: SurvivorState, afterwards: AfterRecovery) -> Result<()> {
     judge::put_in_force(stage).await?;
     stage.register("unaware").await?;
-    let (mut source, mut collector) = (Source::of("steady"), stage.collector("gateway", 0)?);
+    let (mut source, mut collector) = (EventSource::of("steady"), stage.collector("gateway", 0)?);
     let last = write(stage, &mut collector, &mut source).await?;
     let leader = stage.all_have(last).await?;
-    let survivor = if kind == Survivor::Uncommitted { leader } else { stage.lot.place(3) };
+    let survivor = if kind == SurvivorState::Uncommitted { leader } else { stage.rng.index_below(3) };
     let (lost, mut kept) = ([(survivor + 1) % 3, (survivor + 2) % 3], source.ids.len());
-    if kind == Survivor::Lagging {
+    if kind == SurvivorState::Lagging {
         stage.cluster.kill(survivor)?;
         // An epoch is lost, too: the successor assigns its number again.
         collector.recover().await?;
@@ -53,31 +53,31 @@ pub(super) async fn run(stage: &mut Stage, kind: Survivor, afterwards: Afterward
     }
     stage.typed("checkpoint --out newest.checkpoint").await?;
     let known = logs::note_size(&fs::read(stage.file("newest.checkpoint"))?).context("no checkpoint")?;
-    if kind != Survivor::Lagging {
+    if kind != SurvivorState::Lagging {
         stage.all_have(known - 1).await?;
     }
     lost.iter().try_for_each(|place| stage.cluster.kill(*place))?;
-    if kind == Survivor::Uncommitted {
+    if kind == SurvivorState::Uncommitted {
         write_alone(stage, survivor, &mut collector, &mut source).await?;
         kept = source.ids.len();
     }
     stage.running().into_iter().try_for_each(|place| stage.cluster.kill(place))?;
     recover(stage, survivor, "--reason fire").await?;
     check_loss(stage, known, kind).await?;
-    if stage.lot.below(2) == 0 {
+    if stage.rng.below(2) == 0 {
         drop(collector);
         collector = stage.collector("gateway", 0)?;
     }
     collector.append(source.again()).await?;
     stage.findings.count("events restored", collector.lost_sources() as u64);
-    let mut unaware = Source::of("unaware");
+    let mut unaware = EventSource::of("unaware");
     match afterwards {
-        Afterwards::Grows => grow(stage).await?,
-        Afterwards::OneReturns => {
+        AfterRecovery::Grows => grow(stage).await?,
+        AfterRecovery::OneReturns => {
             stage.start((survivor + 1) % 3)?;
             check_stops(stage, (survivor + 1) % 3).await?;
         }
-        Afterwards::BothReturn => {
+        AfterRecovery::BothReturn => {
             drop(collector);
             both_return(stage, survivor, lost, &mut source, &mut unaware).await?;
             collector = stage.collector("gateway", 0)?;
@@ -96,16 +96,16 @@ pub(super) async fn run(stage: &mut Stage, kind: Survivor, afterwards: Afterward
 }
 
 /// Appends some batches, and returns the last entry.
-async fn write(stage: &mut Stage, collector: &mut Collector, source: &mut Source) -> Result<u64> {
+async fn write(stage: &mut ScenarioCluster, collector: &mut Collector, source: &mut EventSource) -> Result<u64> {
     let mut last = None;
-    for _ in 0..stage.lot.between(5, 30) {
-        last = entries(&collector.append(source.more(stage.lot.between(1, 20))).await?).pop();
+    for _ in 0..stage.rng.between(5, 30) {
+        last = entries(&collector.append(source.more(stage.rng.between(1, 20))).await?).pop();
     }
     last.context("no receipt")
 }
 
 /// Sends a batch to a leader without followers, until it is on that leader's disk.
-async fn write_alone(stage: &Stage, leader: usize, collector: &mut Collector, source: &mut Source) -> Result<()> {
+async fn write_alone(stage: &ScenarioCluster, leader: usize, collector: &mut Collector, source: &mut EventSource) -> Result<()> {
     let (events, directory) = (source.more(5), stage.file(&stage.node(leader)?.name));
     let id = source.ids.last().context("no event")?;
     tokio::select! {
@@ -119,7 +119,7 @@ fn holds(directory: &Path, bytes: &[u8]) -> bool {
     files.any(|file| memchr::memmem::find(&file, bytes).is_some())
 }
 
-pub(super) async fn recover(stage: &mut Stage, survivor: usize, options: &str) -> Result<()> {
+pub(super) async fn recover(stage: &mut ScenarioCluster, survivor: usize, options: &str) -> Result<()> {
     let (node, program) = (stage.node(survivor)?, stage.node_program());
     let config = format!("--config {}.toml", node.name);
     stage.run(program, &format!("recover plan {config} --checkpoint newest.checkpoint {options} --out plan")).await?;
@@ -132,10 +132,10 @@ pub(super) async fn recover(stage: &mut Stage, survivor: usize, options: &str) -
     stage.cluster.ready(survivor).await
 }
 
-pub(super) async fn check_loss(stage: &mut Stage, known: u64, kind: Survivor) -> Result<()> {
+pub(super) async fn check_loss(stage: &mut ScenarioCluster, known: u64, kind: SurvivorState) -> Result<()> {
     let logs = stage.client("admin")?.learn_logs().await?;
     let loss = logs.end(0).and_then(|end| end.loss()).context("the first log did not end in a loss")?;
-    let (lost, lags) = (loss.lost(), kind == Survivor::Lagging);
+    let (lost, lags) = (loss.lost(), kind == SurvivorState::Lagging);
     let is_right = if lags { !lost.is_empty() && lost.end == known } else { lost.is_empty() };
     stage
         .findings
@@ -155,7 +155,7 @@ pub(super) async fn check_loss(stage: &mut Stage, known: u64, kind: Survivor) ->
     Ok(())
 }
 
-async fn check_stops(stage: &mut Stage, node_index: usize) -> Result<()> {
+async fn check_stops(stage: &mut ScenarioCluster, node_index: usize) -> Result<()> {
     let ended = stage.cluster.take(node_index)?.ended(STOPS_WITHIN).await.ok().and_then(|status| status.code());
     stage
         .findings
@@ -164,7 +164,13 @@ async fn check_stops(stage: &mut Stage, node_index: usize) -> Result<()> {
 }
 
 /// While the survivor is down, the two are a majority of the old log, and nobody tells them otherwise.
-async fn both_return(stage: &mut Stage, survivor: usize, lost: [usize; 2], source: &mut Source, unaware: &mut Source) -> Result<()> {
+async fn both_return(
+    stage: &mut ScenarioCluster,
+    survivor: usize,
+    lost: [usize; 2],
+    source: &mut EventSource,
+    unaware: &mut EventSource,
+) -> Result<()> {
     stage.cluster.kill(survivor)?;
     lost.iter().try_for_each(|place| stage.start(*place))?;
     for name in ["unaware", "gateway"] {
@@ -198,7 +204,7 @@ async fn both_return(stage: &mut Stage, survivor: usize, lost: [usize; 2], sourc
     Ok(())
 }
 
-async fn grow(stage: &mut Stage) -> Result<()> {
+async fn grow(stage: &mut ScenarioCluster) -> Result<()> {
     for place in 3..5 {
         let (PlannedNode { node_id, name, peer, client, .. }, key) = stage.cluster.add_node()?;
         stage.cluster.plan.add_client("admin")?;

@@ -10,8 +10,8 @@ use tokio::{sync::watch, task::JoinSet};
 use super::{
     findings::Predicate,
     judge,
-    load::{self, Source, Style},
-    stage::{REGISTRARS, Stage, said, until},
+    load::{self, EventSource, WriteMode},
+    stage::{REGISTRARS, ScenarioCluster, said, until},
 };
 
 /// The steps of a change at which the planted program can wait, in their order.
@@ -30,29 +30,29 @@ const ASLEEP: u32 = 8;
 
 /// Which nodes are killed at which step.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Kill {
+pub(super) struct KillPoint {
     step: &'static str,
     /// Counted from the leader. All die when the first of them is at the step.
     victims: &'static [usize],
 }
 
-pub(super) fn every_kill() -> Vec<Option<Kill>> {
+pub(super) fn every_kill() -> Vec<Option<KillPoint>> {
     let victims: [&[usize]; 4] = [&[0], &[1], &[2], &[0, 1, 2]];
-    STEPS.into_iter().flat_map(|step| victims.map(|victims| Some(Kill { step, victims }))).collect()
+    STEPS.into_iter().flat_map(|step| victims.map(|victims| Some(KillPoint { step, victims }))).collect()
 }
 
 /// Ends one log for each of `changes`.
-pub(super) async fn run(stage: &mut Stage, changes: &[Option<Kill>]) -> Result<()> {
+pub(super) async fn run(stage: &mut ScenarioCluster, changes: &[Option<KillPoint>]) -> Result<()> {
     judge::put_in_force(stage).await?;
     let mut sources = vec![crash_before_a_receipt(stage).await?];
     let (mut writers, mut progress) = (JoinSet::new(), Vec::new());
-    for (lane, style) in (0..).zip([Style::Appends, Style::Streams, Style::Proposes]) {
+    for (lane, style) in (0..).zip([WriteMode::Appends, WriteMode::Streams, WriteMode::Proposes]) {
         let (newest, heard) = watch::channel(0);
         writers.spawn(load::write(stage.collector("gateway", lane)?, style, newest));
         progress.push(heard);
     }
     for (log, kill) in (0..).zip(changes.iter().map(Some).chain([None])) {
-        let busy = logs::first(log) + stage.lot.between(50, 300);
+        let busy = logs::first(log) + stage.rng.between(50, 300);
         let is_busy = async || progress.iter().all(|newest| *newest.borrow() > busy).then_some(());
         until(&format!("every writer has written to log {log}"), is_busy).await?;
         let leader = stage.all_have(busy).await?;
@@ -80,8 +80,8 @@ pub(super) async fn run(stage: &mut Stage, changes: &[Option<Kill>]) -> Result<(
 }
 
 /// Leaves a journal with a batch that the log has taken, and without its receipt.
-async fn crash_before_a_receipt(stage: &Stage) -> Result<Source> {
-    let (mut source, mut collector, client) = (Source::of("asleep"), stage.collector("gateway", ASLEEP)?, stage.client("gateway")?);
+async fn crash_before_a_receipt(stage: &ScenarioCluster) -> Result<EventSource> {
+    let (mut source, mut collector, client) = (EventSource::of("asleep"), stage.collector("gateway", ASLEEP)?, stage.client("gateway")?);
     collector.enqueue(source.more(3)).await?;
     let head = |link: Link| async move {
         link.ingest_api().get_collector_head(v1::GetCollectorHeadRequest { collector_id: "gateway".to_owned(), lane: ASLEEP }).await
@@ -91,7 +91,7 @@ async fn crash_before_a_receipt(stage: &Stage) -> Result<Source> {
     Ok(source)
 }
 
-async fn end_with(stage: &mut Stage, log: u32, leader: usize, kill: Kill) -> Result<()> {
+async fn end_with(stage: &mut ScenarioCluster, log: u32, leader: usize, kill: KillPoint) -> Result<()> {
     let victims: Vec<_> = kill.victims.iter().map(|offset| (leader + offset) % 3).collect();
     let files: Vec<_> = victims.iter().map(|place| stage.wait_file(*place)).collect();
     files.iter().try_for_each(|file| fs::write(file, kill.step))?;
@@ -102,7 +102,7 @@ async fn end_with(stage: &mut Stage, log: u32, leader: usize, kill: Kill) -> Res
     files.iter().filter(|file| file.exists()).try_for_each(fs::remove_file)?;
     stage.findings.count("kills", victims.len() as u64);
     // Half of the single victims stay down until the others have finished without them.
-    if victims.len() == 1 && stage.lot.below(2) == 0 {
+    if victims.len() == 1 && stage.rng.below(2) == 0 {
         until("the command has ended", async || ending.is_finished().then_some(())).await?;
     }
     victims.iter().try_for_each(|place| stage.start(*place))?;

@@ -25,10 +25,10 @@ const LOOK_AGAIN: Duration = Duration::from_millis(10);
 /// Names the file that tells a planted node at which step to wait.
 const WAIT_AT: &str = "PROOFLINE_PLANTED_WAIT_AT";
 
-pub(super) struct Stage {
+pub(super) struct ScenarioCluster {
     pub(super) cluster: Cluster,
     pub(super) findings: Findings,
-    pub(super) lot: Random,
+    pub(super) rng: Random,
     binaries: Binaries,
     /// With one, the nodes are the planted program.
     bug: Option<String>,
@@ -50,12 +50,12 @@ pub(super) fn said(output: &Output) -> String {
     String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).into_owned()
 }
 
-impl Stage {
+impl ScenarioCluster {
     pub(super) async fn found(directory: &Path, seed: u64, bug: Option<&str>) -> Result<Self> {
         let (plan, binaries) = (Plan::create(directory, 3, Tls::Mutual)?, Binaries::beside_current()?);
         fs::copy(plan.policy(), plan.root.join("first.policy"))?;
         let (cluster, lot) = (Cluster::of(plan, binaries.clone()), Random::of(seed, "succession"));
-        let mut stage = Self { cluster, findings: Findings::default(), lot, binaries, bug: bug.map(str::to_owned) };
+        let mut stage = Self { cluster, findings: Findings::default(), rng: lot, binaries, bug: bug.map(str::to_owned) };
         for node_index in 0..3 {
             stage.cluster.initialise(&stage.node(node_index)?, &["--bootstrap"])?;
             stage.start(node_index)?;

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use tonic::Status;
 
-use super::{WorkloadError, attempt::timed, definite::read_outcome, reach::Reach, reader::read_entries};
+use super::{WorkloadError, attempt::timed, definite::read_outcome, reach::NodeConnections, reader::read_entries};
 use crate::history::{Action, Answer, Mark, NodeId, Recorder};
 
 /// How often they are asked.
@@ -29,7 +29,7 @@ pub async fn await_agreement(
     within: Duration,
     recorder: &Recorder,
 ) -> Result<Option<u64>, WorkloadError> {
-    let reach = Reach::of(&Profile::load(profile)?, nodes)?;
+    let reach = NodeConnections::of(&Profile::load(profile)?, nodes)?;
     let until = Instant::now() + within;
     for seat in reach.seats().iter().cycle() {
         let mut control = seat.link.control_api();
@@ -52,7 +52,7 @@ pub async fn await_agreement(
 /// # Errors
 /// [`WorkloadError`] when the profile cannot be used. A node that does not answer is no error; its read has failed.
 pub async fn read_everything(profile: &Path, nodes: &[NodeId], within: Duration, recorder: &Recorder) -> Result<(), WorkloadError> {
-    let reach = Reach::of(&Profile::load(profile)?, nodes)?;
+    let reach = NodeConnections::of(&Profile::load(profile)?, nodes)?;
     let mut actor = recorder.actor();
     for seat in reach.seats() {
         let open = actor.begin(seat.node, Action::Read { from: 0, limit: u64::MAX }).await;

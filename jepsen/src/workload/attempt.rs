@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use proofline_proto::v1;
-use proofline_simulation::workload::batches::Signed;
+use proofline_simulation::workload::batches::SignedBatch;
 use tonic::{Response, Status};
 
-use super::{Stage, definite::write_outcome, reach::Seat};
+use super::{WorkloadContext, definite::write_outcome, reach::NodeConnection};
 use crate::{
     history::{Action, Actor, Answer, LaneHead, LaneId, Nonce, Outcome, Receipt, Way},
     random::Random,
@@ -20,18 +20,18 @@ pub(super) async fn timed<T>(within: Duration, call: impl Future<Output = Result
     }
 }
 
-impl Stage {
+impl WorkloadContext {
     pub(super) fn attempt_time(&self) -> Duration {
         Duration::from_millis(self.shape.attempt_ms)
     }
 }
 
-pub(super) fn append_action(signed: &Signed, way: Way) -> Action {
+pub(super) fn append_action(signed: &SignedBatch, way: Way) -> Action {
     Action::Append { batch: signed.id.clone(), way, events: signed.events.iter().map(|made| made.sent.clone()).collect() }
 }
 
 /// Sends a batch once.
-pub(super) async fn append(stage: &Stage, actor: &mut Actor, seat: &Seat, signed: &Signed, way: Way) -> Outcome {
+pub(super) async fn append(stage: &WorkloadContext, actor: &mut Actor, seat: &NodeConnection, signed: &SignedBatch, way: Way) -> Outcome {
     let open = actor.begin(seat.node, append_action(signed, way)).await;
     let batch = Some(signed.batch.clone());
     let answer = match way {
@@ -50,7 +50,7 @@ pub(super) async fn append(stage: &Stage, actor: &mut Actor, seat: &Seat, signed
 }
 
 /// Sends a second batch for a position that is already used, once.
-pub(super) async fn equivocate(stage: &Stage, actor: &mut Actor, seat: &Seat, second: &Signed) {
+pub(super) async fn equivocate(stage: &WorkloadContext, actor: &mut Actor, seat: &NodeConnection, second: &SignedBatch) {
     let events = second.events.iter().map(|made| made.sent.clone()).collect();
     let open = actor.begin(seat.node, Action::Equivocate { batch: second.id.clone(), events }).await;
     let mut ingest = seat.link.ingest_api();
@@ -71,9 +71,9 @@ fn proposed(answer: v1::ProposeResponse) -> Answer {
 
 /// Sends an opening once; returns the exact answer when there is one.
 pub(super) async fn open_lane(
-    stage: &Stage,
+    stage: &WorkloadContext,
     actor: &mut Actor,
-    seat: &Seat,
+    seat: &NodeConnection,
     lane: &LaneId,
     open: v1::SignedOpenLane,
     nonce: Nonce,

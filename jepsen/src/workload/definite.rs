@@ -7,7 +7,7 @@ use tonic_types::StatusExt as _;
 use crate::history::{Answer, Outcome};
 
 /// Reasons that mean this attempt had no effect, and will have none. Every other error leaves the outcome of a write unknown.
-pub const NOT_DONE: [Reason; 35] = [
+pub const DEFINITE_REFUSALS: [Reason; 35] = [
     Reason::AlreadyContained,
     Reason::AlreadyDone,
     Reason::BeyondQuota,
@@ -47,7 +47,7 @@ pub const NOT_DONE: [Reason; 35] = [
 
 /// Reasons that mean a batch is not in the log, and no attempt, earlier or later, will put it there. The ledger looks for the batch itself
 /// before it gives them.
-pub const FOR_GOOD: [Reason; 2] = [Reason::EpochClosed, Reason::EpochFenced];
+pub const PERMANENT_REFUSALS: [Reason; 2] = [Reason::EpochClosed, Reason::EpochFenced];
 
 /// Returns the reason that a node gave, and a value that stands with it.
 #[must_use]
@@ -65,8 +65,8 @@ pub fn write_outcome(answer: Result<Answer, Status>) -> Outcome {
         Err(status) => status,
     };
     match refusal_of(&status, "") {
-        Some((reason, _)) if NOT_DONE.contains(&Reason::parse(&reason)) => {
-            Outcome::Fail { for_good: FOR_GOOD.contains(&Reason::parse(&reason)), reason }
+        Some((reason, _)) if DEFINITE_REFUSALS.contains(&Reason::parse(&reason)) => {
+            Outcome::Fail { for_good: PERMANENT_REFUSALS.contains(&Reason::parse(&reason)), reason }
         }
         Some((reason, _)) => Outcome::Info { reason },
         None => Outcome::Info { reason: format!("{:?}: {}", status.code(), status.message()) },
@@ -110,6 +110,9 @@ mod tests {
 
     #[test]
     fn the_lists_are_sorted_and_one_is_part_of_the_other() {
-        assert!(NOT_DONE.is_sorted_by_key(|reason| reason.as_str()) && FOR_GOOD.iter().all(|reason| NOT_DONE.contains(reason)));
+        assert!(
+            DEFINITE_REFUSALS.is_sorted_by_key(|reason| reason.as_str())
+                && PERMANENT_REFUSALS.iter().all(|reason| DEFINITE_REFUSALS.contains(reason))
+        );
     }
 }

@@ -13,15 +13,15 @@ use proofline_proto::{
     Reason,
     v1::{self, command::Action as Command},
 };
-use proofline_simulation::workload::batches::Chain;
+use proofline_simulation::workload::batches::LaneChain;
 use tokio::time::Instant;
 use tonic::Status;
 
 use super::{
-    Shape, Stage, WorkloadConfig, WorkloadError,
+    WorkloadConfig, WorkloadContext, WorkloadError, WorkloadShape,
     attempt::timed,
     definite::{refusal_of, write_outcome},
-    reach::{Reach, Seat},
+    reach::{NodeConnection, NodeConnections},
 };
 use crate::history::{Action, Actor, Answer, Digest, Nonce, Outcome};
 
@@ -41,7 +41,7 @@ pub struct CollectorIdentity {
 }
 
 /// Makes certificates and keys for as many collectors as the shape has.
-pub(super) fn add_collectors(plan: &Plan, seed: u64, prefix: &str, shape: &Shape) -> Result<Vec<CollectorIdentity>, WorkloadError> {
+pub(super) fn add_collectors(plan: &Plan, seed: u64, prefix: &str, shape: &WorkloadShape) -> Result<Vec<CollectorIdentity>, WorkloadError> {
     let identity = |place: usize| {
         let id = format!("{prefix}collector-{place}");
         let what = format!("making a certificate for {id}");
@@ -65,7 +65,7 @@ impl Operators {
     }
 
     /// Makes a command that the named operators sign.
-    pub(super) fn sign(&self, origin: &str, by: &[&str], command: Command) -> Option<Signed> {
+    pub(super) fn sign(&self, origin: &str, by: &[&str], command: Command) -> Option<PreparedCommand> {
         let signatory = |name: &&str| {
             let (operator_id, key) = self.0.iter().find(|(known, _)| known == name)?;
             Some(Signatory { operator_id: operator_id.clone(), key: key.clone() })
@@ -73,18 +73,24 @@ impl Operators {
         let signatories: Vec<_> = by.iter().map(signatory).collect::<Option<_>>()?;
         let command = sign_command(origin, command, SystemTime::now() + COMMAND_LIFE, &signatories).ok()?;
         let nonce = Nonce(command.nonce.as_slice().try_into().ok()?);
-        Some(Signed { command, nonce })
+        Some(PreparedCommand { command, nonce })
     }
 }
 
 /// A signed command.
-pub(super) struct Signed {
+pub(super) struct PreparedCommand {
     command: v1::SignedCommand,
     pub(super) nonce: Nonce,
 }
 
 /// Sends a command once, and records it.
-pub(super) async fn submit(stage: &Stage, actor: &mut Actor, seat: &Seat, action: Action, signed: &Signed) -> Outcome {
+pub(super) async fn submit(
+    stage: &WorkloadContext,
+    actor: &mut Actor,
+    seat: &NodeConnection,
+    action: Action,
+    signed: &PreparedCommand,
+) -> Outcome {
     let open = actor.begin(seat.node, action).await;
     let mut control = seat.link.control_api();
     let answer =
@@ -106,18 +112,18 @@ fn commanded(answer: Result<v1::SubmitCommandResponse, Status>) -> Result<Answer
 }
 
 /// A registered collector, ready to open its lane.
-pub(super) struct Lane {
-    pub(super) chain: Chain,
-    pub(super) reach: Reach,
+pub(super) struct RegisteredLane {
+    pub(super) chain: LaneChain,
+    pub(super) connections: NodeConnections,
 }
 
 /// Registers every collector.
 pub(super) async fn register(
-    stage: &Stage,
-    admin: &Reach,
+    stage: &WorkloadContext,
+    admin: &NodeConnections,
     operators: &Operators,
     config: &WorkloadConfig,
-) -> Result<Vec<Lane>, WorkloadError> {
+) -> Result<Vec<RegisteredLane>, WorkloadError> {
     let mut lanes = Vec::new();
     let mut actor = stage.recorder.actor();
     for identity in &config.collectors {
@@ -135,13 +141,20 @@ pub(super) async fn register(
         let refused = |reason: &str| WorkloadError::NotRegistered { collector: identity.id.clone(), reason: reason.to_owned() };
         let signed = operators.sign(&config.origin, &["alice"], registration).ok_or_else(|| refused("the command cannot be signed"))?;
         register_one(stage, &mut actor, admin, &identity.id, &signed).await.map_err(|reason| refused(&reason))?;
-        let reach = Reach::of(&Profile::load(&identity.profile)?, &config.nodes)?;
-        lanes.push(Lane { chain: Chain::new(&config.origin, &identity.id, 0, Arc::clone(&identity.key)), reach });
+        let reach = NodeConnections::of(&Profile::load(&identity.profile)?, &config.nodes)?;
+        lanes
+            .push(RegisteredLane { chain: LaneChain::new(&config.origin, &identity.id, 0, Arc::clone(&identity.key)), connections: reach });
     }
     Ok(lanes)
 }
 
-async fn register_one(stage: &Stage, actor: &mut Actor, admin: &Reach, collector: &str, signed: &Signed) -> Result<(), String> {
+async fn register_one(
+    stage: &WorkloadContext,
+    actor: &mut Actor,
+    admin: &NodeConnections,
+    collector: &str,
+    signed: &PreparedCommand,
+) -> Result<(), String> {
     let until = Instant::now() + REGISTERED_WITHIN;
     let mut last = String::new();
     for seat in admin.seats().iter().cycle() {

@@ -6,10 +6,10 @@ use prost::Message as _;
 use tonic::Status;
 
 use super::{
-    Stage,
+    WorkloadContext,
     attempt::timed,
     definite::read_outcome,
-    reach::{Reach, Seat},
+    reach::{NodeConnection, NodeConnections},
 };
 use crate::{
     history::{Action, Actor, Answer, CheckpointSeen, Digest, Mark, NodeId, Run},
@@ -21,35 +21,40 @@ const READ_MAX: u64 = 400;
 const SESSION_ENTRIES_MAX: u32 = 1_000;
 const STATUS_EVERY_MS: u64 = 400;
 
-pub(super) async fn run(stage: Stage, reach: Reach, number: usize) {
-    let mut reader =
-        Reader { lot: Random::of(stage.seed, &format!("reader {number}")), actor: stage.recorder.actor(), known: 1, stage, reach };
-    while !reader.stage.is_stopping() {
-        let seat = reader.reach.any(&mut reader.lot);
-        match reader.lot.below(4) {
+pub(super) async fn run(stage: WorkloadContext, reach: NodeConnections, number: usize) {
+    let mut reader = Reader {
+        rng: Random::of(stage.seed, &format!("reader {number}")),
+        actor: stage.recorder.actor(),
+        known: 1,
+        context: stage,
+        connections: reach,
+    };
+    while !reader.context.is_stopping() {
+        let seat = reader.connections.any(&mut reader.rng);
+        match reader.rng.below(4) {
             0 => reader.read_session(&seat).await,
             1 => reader.prove(&seat).await,
             _ => reader.read(&seat).await,
         }
-        let rest = reader.lot.between(20, 150);
-        reader.stage.pause(rest).await;
+        let rest = reader.rng.between(20, 150);
+        reader.context.pause(rest).await;
     }
 }
 
 struct Reader {
-    stage: Stage,
-    reach: Reach,
+    context: WorkloadContext,
+    connections: NodeConnections,
     actor: Actor,
-    lot: Random,
+    rng: Random,
     /// Entries that were seen to be published.
     known: u64,
 }
 
 impl Reader {
-    async fn read(&mut self, seat: &Seat) {
-        let (from, limit) = (self.lot.below(self.known + 1), self.lot.between(1, READ_MAX));
+    async fn read(&mut self, seat: &NodeConnection) {
+        let (from, limit) = (self.rng.below(self.known + 1), self.rng.between(1, READ_MAX));
         let open = self.actor.begin(seat.node, Action::Read { from, limit }).await;
-        let within = self.stage.attempt_time();
+        let within = self.context.attempt_time();
         let request = v1::ReadEntriesRequest { from_index: from, limit, follow: false };
         let answer = tokio::time::timeout(within, read_entries(seat, request)).await;
         let answer = answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer in time")));
@@ -59,30 +64,30 @@ impl Reader {
         open.end(read_outcome(answer.map(Answer::Entries))).await;
     }
 
-    async fn read_session(&mut self, seat: &Seat) {
-        let session = self.stage.families.session(&mut self.lot).id;
+    async fn read_session(&mut self, seat: &NodeConnection) {
+        let session = self.context.families.session(&mut self.rng).id;
         let open = self.actor.begin(seat.node, Action::ReadSession { session: session.clone() }).await;
         let request = v1::ListSessionRequest {
-            tenant_id: self.stage.tenant.to_string(),
+            tenant_id: self.context.tenant.to_string(),
             session_id: session,
             page_size: SESSION_ENTRIES_MAX,
             ..Default::default()
         };
         let answer =
-            timed(self.stage.attempt_time(), seat.link.audit_api().list_session(request)).await.and_then(|answer| session_read(&answer));
+            timed(self.context.attempt_time(), seat.link.audit_api().list_session(request)).await.and_then(|answer| session_read(&answer));
         open.end(read_outcome(answer)).await;
     }
 
-    async fn prove(&mut self, seat: &Seat) {
-        let index = self.lot.below(self.known);
+    async fn prove(&mut self, seat: &NodeConnection) {
+        let index = self.rng.below(self.known);
         let open = self.actor.begin(seat.node, Action::Inclusion { index }).await;
         let request = v1::GetInclusionProofRequest { index };
-        let answer = timed(self.stage.attempt_time(), seat.link.audit_api().get_inclusion_proof(request)).await;
+        let answer = timed(self.context.attempt_time(), seat.link.audit_api().get_inclusion_proof(request)).await;
         open.end(read_outcome(answer.and_then(|answer| included(&answer)))).await;
     }
 }
 
-pub(super) async fn read_entries(seat: &Seat, request: v1::ReadEntriesRequest) -> Result<Run, Status> {
+pub(super) async fn read_entries(seat: &NodeConnection, request: v1::ReadEntriesRequest) -> Result<Run, Status> {
     let mut leaves = Vec::new();
     let from = request.from_index;
     let mut chunks = seat.link.audit_api().read_entries(request).await?.into_inner();
@@ -127,7 +132,7 @@ pub(super) fn checkpoint(note: &[u8]) -> Option<CheckpointSeen> {
 }
 
 /// Asks one node after the other who leads, and marks every change.
-pub(super) async fn watch_leader(stage: Stage, admin: Reach) {
+pub(super) async fn watch_leader(stage: WorkloadContext, admin: NodeConnections) {
     let mut actor = stage.recorder.actor();
     let mut newest = (0, 0);
     for seat in admin.seats().iter().cycle() {

@@ -6,41 +6,42 @@ use proofline_proto::{
 };
 
 use super::{
-    Stage,
+    WorkloadContext,
     attempt::timed,
     governing::{Operators, submit},
-    reach::{Reach, Seat},
+    reach::{NodeConnection, NodeConnections},
 };
 use crate::{
     history::{Action, Actor, Answer, Outcome},
     random::Random,
 };
 
-pub(super) async fn run(stage: Stage, admin: Reach, operators: Operators) {
-    let mut responder = Responder { lot: Random::of(stage.seed, "responder"), actor: stage.recorder.actor(), stage, admin, operators };
-    while !responder.stage.is_stopping() {
-        let every = responder.stage.shape.revokes_every_ms;
-        let wait = responder.lot.between(every / 2, every + every / 2);
-        responder.stage.pause(wait).await;
+pub(super) async fn run(stage: WorkloadContext, admin: NodeConnections, operators: Operators) {
+    let mut responder =
+        Responder { rng: Random::of(stage.seed, "responder"), actor: stage.recorder.actor(), context: stage, admin, operators };
+    while !responder.context.is_stopping() {
+        let every = responder.context.shape.revokes_every_ms;
+        let wait = responder.rng.between(every / 2, every + every / 2);
+        responder.context.pause(wait).await;
         responder.revoke().await;
-        let longer = responder.lot.between(200, 800);
-        responder.stage.pause(longer).await;
-        responder.stage.families.advance();
+        let longer = responder.rng.between(200, 800);
+        responder.context.pause(longer).await;
+        responder.context.families.advance();
     }
 }
 
 struct Responder {
-    stage: Stage,
-    admin: Reach,
+    context: WorkloadContext,
+    admin: NodeConnections,
     operators: Operators,
     actor: Actor,
-    lot: Random,
+    rng: Random,
 }
 
 impl Responder {
     async fn revoke(&mut self) {
-        let session = self.stage.families.to_revoke(&mut self.lot).id;
-        let target = v1::Target { kind: v1::TargetKind::Session.into(), tenant_id: self.stage.tenant.to_string(), id: session.clone() };
+        let session = self.context.families.to_revoke(&mut self.rng).id;
+        let target = v1::Target { kind: v1::TargetKind::Session.into(), tenant_id: self.context.tenant.to_string(), id: session.clone() };
         let contain = Command::Contain(v1::Contain {
             target: Some(target),
             action: v1::ContainmentAction::RevokeSession.into(),
@@ -48,50 +49,51 @@ impl Responder {
             incident_id: String::new(),
             ..Default::default()
         });
-        let Some((seat, index)) = self.see_through(&["rita"], contain, |nonce| Action::Revoke { session: session.clone(), nonce }).await
+        let Some((seat, index)) =
+            self.submit_with_retry(&["rita"], contain, |nonce| Action::Revoke { session: session.clone(), nonce }).await
         else {
             return;
         };
-        if self.lot.below(6) > 0 {
+        if self.rng.below(6) > 0 {
             return;
         }
-        let wait = self.lot.between(100, 700);
-        self.stage.pause(wait).await;
+        let wait = self.rng.between(100, 700);
+        self.context.pause(wait).await;
         if let Some(containment) = self.number(&seat, index).await {
             let release =
                 Command::Release(v1::Release { containment_id: containment, reason: "looked into".to_owned(), ..Default::default() });
-            self.see_through(&["rita", "sam"], release, |nonce| Action::Release { containment, nonce }).await;
+            self.submit_with_retry(&["rita", "sam"], release, |nonce| Action::Release { containment, nonce }).await;
         }
     }
 
     /// Retries one command on one node after another until its outcome is known. Returns the node that responded, and the entry.
-    async fn see_through(
+    async fn submit_with_retry(
         &mut self,
         by: &[&str],
         command: Command,
         action: impl Fn(crate::history::Nonce) -> Action,
-    ) -> Option<(Seat, u64)> {
-        let signed = self.operators.sign(&self.stage.origin, by, command)?;
+    ) -> Option<(NodeConnection, u64)> {
+        let signed = self.operators.sign(&self.context.origin, by, command)?;
         loop {
-            let seat = self.admin.any(&mut self.lot);
-            match submit(&self.stage, &mut self.actor, &seat, action(signed.nonce), &signed).await {
+            let seat = self.admin.any(&mut self.rng);
+            match submit(&self.context, &mut self.actor, &seat, action(signed.nonce), &signed).await {
                 Outcome::Ok { answer: Answer::Commanded { index } } => return Some((seat, index)),
                 Outcome::Fail { reason, .. } if is_final(&reason) => return None,
                 Outcome::Ok { .. } | Outcome::Fail { .. } | Outcome::Info { .. } => {}
             }
-            if self.stage.is_stopping() {
+            if self.context.is_stopping() {
                 return None;
             }
-            self.stage.pause(50).await;
+            self.context.pause(50).await;
         }
     }
 
     /// Finds the number of the containment that an entry caused.
-    async fn number(&self, seat: &Seat, cause: u64) -> Option<u64> {
+    async fn number(&self, seat: &NodeConnection, cause: u64) -> Option<u64> {
         let mut after_id = 0;
         loop {
-            let request = v1::ListContainmentsRequest { tenant_id: self.stage.tenant.to_string(), after_id, ..Default::default() };
-            let page = timed(self.stage.attempt_time(), seat.link.control_api().list_containments(request)).await.ok()?;
+            let request = v1::ListContainmentsRequest { tenant_id: self.context.tenant.to_string(), after_id, ..Default::default() };
+            let page = timed(self.context.attempt_time(), seat.link.control_api().list_containments(request)).await.ok()?;
             if let Some(found) = page.containments.iter().find(|it| it.cause_index == cause) {
                 return Some(found.containment_id);
             }

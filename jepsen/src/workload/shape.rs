@@ -1,6 +1,6 @@
 /// The size and mix of a workload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Shape {
+pub struct WorkloadShape {
     /// Collectors that send each batch by a call of its own, often to several nodes at once.
     pub collectors: usize,
     /// Collectors that stream.
@@ -23,7 +23,7 @@ pub struct Shape {
     pub watchers: bool,
 }
 
-impl Shape {
+impl WorkloadShape {
     /// Everything at once, as much as three nodes on two cores carry beside faults.
     pub const USUAL: Self = Self {
         collectors: 6,

@@ -3,64 +3,64 @@
 use std::{collections::VecDeque, time::Duration};
 
 use proofline_proto::v1;
-use proofline_simulation::workload::{batches::Signed, event::Kind};
+use proofline_simulation::workload::{batches::SignedBatch, event::EventKind};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 use super::{
-    Stage,
+    WorkloadContext,
     attempt::{append_action, appended},
-    collector::{Collector, Settled},
+    collector::{BatchOutcome, Collector},
     definite::write_outcome,
-    governing::Lane,
-    reach::Seat,
+    governing::RegisteredLane,
+    reach::NodeConnection,
 };
-use crate::history::{AwayOperation, Outcome, Way};
+use crate::history::{DetachedOperation, Outcome, Way};
 
 /// The maximum number of batches in flight on one stream.
 const WINDOW: usize = 16;
 /// Batches after which a stream is ended in order, at least and at most.
 const LENGTH: (u64, u64) = (20, 300);
 
-pub(super) async fn run(stage: Stage, lane: Lane) {
+pub(super) async fn run(stage: WorkloadContext, lane: RegisteredLane) {
     let mut collector = Collector::new(stage, lane);
-    while !collector.stage.is_stopping() {
+    while !collector.context.is_stopping() {
         if !collector.chain.is_open() {
             collector.open().await;
             continue;
         }
         let left = collector.stream().await;
         collector.resolve(left).await;
-        collector.stage.pause(20).await;
+        collector.context.pause(20).await;
     }
     collector.finish().await;
 }
 
 /// A batch that was sent into a stream.
-type Sent = (Signed, AwayOperation);
+type InFlightBatch = (SignedBatch, DetachedOperation);
 
 impl Collector {
     /// Streams until the stream breaks or is long enough, and returns the batches of unknown fate, in order.
-    async fn stream(&mut self) -> VecDeque<Signed> {
-        let seat = self.reach.any(&mut self.lot);
+    async fn stream(&mut self) -> VecDeque<SignedBatch> {
+        let seat = self.connections.any(&mut self.rng);
         let (sender, requests) = mpsc::channel(WINDOW);
         let mut ingest = seat.link.ingest_api();
         let call = ingest.append_stream(ReceiverStream::new(requests));
-        let Ok(Ok(answer)) = tokio::time::timeout(self.stage.attempt_time(), call).await else { return VecDeque::new() };
-        let mut stream = Open { receipts: answer.into_inner(), sender: Some(sender), under_way: VecDeque::new(), seat };
-        let mut to_send = self.lot.between(LENGTH.0, LENGTH.1);
+        let Ok(Ok(answer)) = tokio::time::timeout(self.context.attempt_time(), call).await else { return VecDeque::new() };
+        let mut stream = OpenStream { receipts: answer.into_inner(), sender: Some(sender), in_flight: VecDeque::new(), connection: seat };
+        let mut to_send = self.rng.between(LENGTH.0, LENGTH.1);
         loop {
-            if to_send == 0 || self.stage.is_stopping() {
+            if to_send == 0 || self.context.is_stopping() {
                 stream.sender = None;
             }
-            if stream.sender.is_none() && stream.under_way.is_empty() {
+            if stream.sender.is_none() && stream.in_flight.is_empty() {
                 return VecDeque::new();
             }
-            let rest = Duration::from_millis(self.lot.below(self.stage.shape.rest_ms_max.saturating_add(1)));
-            let has_room = stream.sender.is_some() && stream.under_way.len() < WINDOW;
+            let rest = Duration::from_millis(self.rng.below(self.context.shape.rest_ms_max.saturating_add(1)));
+            let has_room = stream.sender.is_some() && stream.in_flight.len() < WINDOW;
             tokio::select! {
-                receipt = stream.receipt(self.stage.attempt_time()), if !stream.under_way.is_empty() => match receipt {
+                receipt = stream.receipt(self.context.attempt_time()), if !stream.in_flight.is_empty() => match receipt {
                     Ok(receipt) => self.acknowledge(&mut stream, &receipt).await,
                     Err(status) => return self.broken(stream, status).await,
                 },
@@ -72,31 +72,31 @@ impl Collector {
         }
     }
 
-    async fn send(&mut self, stream: &mut Open) {
-        let count = self.lot.between(1, self.stage.shape.batch_events_max);
-        let events = self.events(count, Kind::Note);
+    async fn send(&mut self, stream: &mut OpenStream) {
+        let count = self.rng.between(1, self.context.shape.batch_events_max);
+        let events = self.events(count, EventKind::Note);
         let Ok(Some(signed)) = self.chain.sign(events) else { return };
-        let operation = self.actor().await.begin_away(stream.seat.node, append_action(&signed, Way::Stream)).await;
+        let operation = self.actor().await.begin_detached(stream.connection.node, append_action(&signed, Way::Stream)).await;
         let request = v1::AppendRequest { batch: Some(signed.batch.clone()) };
-        stream.under_way.push_back((signed, operation));
+        stream.in_flight.push_back((signed, operation));
         if let Some(sender) = &stream.sender {
             // A stream that broke says so by its receipts.
             let _ = sender.send(request).await;
         }
     }
 
-    async fn acknowledge(&mut self, stream: &mut Open, receipt: &v1::AppendResponse) {
-        if let Some((_, operation)) = stream.under_way.pop_front() {
+    async fn acknowledge(&mut self, stream: &mut OpenStream, receipt: &v1::AppendResponse) {
+        if let Some((_, operation)) = stream.in_flight.pop_front() {
             let actor = operation.end(Outcome::Ok { answer: appended(receipt) }).await;
             self.take_back(actor);
         }
     }
 
     /// The first batch without a receipt is the one that was refused; the outcome of later ones is unknown.
-    async fn broken(&mut self, stream: Open, status: Status) -> VecDeque<Signed> {
+    async fn broken(&mut self, stream: OpenStream, status: Status) -> VecDeque<SignedBatch> {
         let mut outcome = write_outcome(Err(status));
         let mut left = VecDeque::new();
-        for (signed, operation) in stream.under_way {
+        for (signed, operation) in stream.in_flight {
             let actor = operation.end(outcome).await;
             self.take_back(actor);
             left.push_back(signed);
@@ -106,7 +106,7 @@ impl Collector {
     }
 
     /// Resolves the outcomes of batches, in order. Fenced batches go into the log under the next epoch.
-    async fn resolve(&mut self, left: VecDeque<Signed>) {
+    async fn resolve(&mut self, left: VecDeque<SignedBatch>) {
         let mut fenced = VecDeque::new();
         for signed in left {
             // A chain has no gaps: after a batch that is never appended, none is.
@@ -115,9 +115,9 @@ impl Collector {
                 continue;
             }
             match self.settle(&signed, Way::Append).await {
-                Settled::Acknowledged => {}
-                Settled::Fenced => fenced.push_back(signed),
-                Settled::Open => return self.chain.abandon(),
+                BatchOutcome::Acknowledged => {}
+                BatchOutcome::Fenced => fenced.push_back(signed),
+                BatchOutcome::Open => return self.chain.abandon(),
             }
         }
         if !fenced.is_empty() {
@@ -129,14 +129,14 @@ impl Collector {
     }
 }
 
-struct Open {
+struct OpenStream {
     receipts: Streaming<v1::AppendResponse>,
     sender: Option<mpsc::Sender<v1::AppendRequest>>,
-    under_way: VecDeque<Sent>,
-    seat: Seat,
+    in_flight: VecDeque<InFlightBatch>,
+    connection: NodeConnection,
 }
 
-impl Open {
+impl OpenStream {
     async fn receipt(&mut self, within: Duration) -> Result<v1::AppendResponse, Status> {
         match tokio::time::timeout(within, self.receipts.message()).await {
             Ok(Ok(Some(receipt))) => Ok(receipt),

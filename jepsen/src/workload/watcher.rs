@@ -6,9 +6,9 @@ use tokio::task::JoinSet;
 use tonic::Status;
 
 use super::{
-    Stage,
+    WorkloadContext,
     definite::read_outcome,
-    reach::{Reach, Seat},
+    reach::{NodeConnection, NodeConnections},
 };
 use crate::{
     history::{Action, Actor, Answer, Observed, OpenOperation, Run},
@@ -18,79 +18,79 @@ use crate::{
 /// How long a stream is followed before it is left for another node, at least and at most.
 const STAY_MS: (u64, u64) = (3_000, 20_000);
 
-pub(super) fn spawn(tasks: &mut JoinSet<()>, stage: &Stage, reach: &Reach) {
+pub(super) fn spawn(tasks: &mut JoinSet<()>, stage: &WorkloadContext, reach: &NodeConnections) {
     for place in 0..reach.seats().len() {
-        for follows in [Follows::Entries, Follows::Containment] {
+        for follows in [WatchKind::Entries, WatchKind::Containment] {
             tasks.spawn(run(stage.clone(), reach.clone(), place, follows));
         }
     }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Follows {
+enum WatchKind {
     Entries,
     Containment,
 }
 
-async fn run(stage: Stage, reach: Reach, number: usize, follows: Follows) {
+async fn run(stage: WorkloadContext, reach: NodeConnections, number: usize, follows: WatchKind) {
     let mut watcher = Watcher {
-        lot: Random::of(stage.seed, &format!("watcher {number} {follows:?}")),
+        rng: Random::of(stage.seed, &format!("watcher {number} {follows:?}")),
         actor: stage.recorder.actor(),
         next: 0,
         follows,
-        stage,
+        context: stage,
     };
     // Each watcher starts at a different node, so that every node is watched.
     for seat in reach.seats().iter().cycle().skip(number) {
-        if watcher.stage.is_stopping() {
+        if watcher.context.is_stopping() {
             return;
         }
         watcher.follow(seat).await;
-        watcher.stage.pause(100).await;
+        watcher.context.pause(100).await;
     }
 }
 
 struct Watcher {
-    stage: Stage,
+    context: WorkloadContext,
     actor: Actor,
-    lot: Random,
+    rng: Random,
     /// Everything below it was seen.
     next: u64,
-    follows: Follows,
+    follows: WatchKind,
 }
 
 impl Watcher {
-    async fn follow(&mut self, seat: &Seat) {
-        let stay = self.lot.between(STAY_MS.0, STAY_MS.1);
+    async fn follow(&mut self, seat: &NodeConnection) {
+        let stay = self.rng.between(STAY_MS.0, STAY_MS.1);
         let from = self.next;
         let action = match self.follows {
-            Follows::Entries => Action::Tail { from },
-            Follows::Containment => Action::WatchContainment { from },
+            WatchKind::Entries => Action::Tail { from },
+            WatchKind::Containment => Action::WatchContainment { from },
         };
         let open = self.actor.begin(seat.node, action).await;
-        let mut seen = Seen { open: &open, next: &mut self.next };
+        let mut seen = StreamProgress { open: &open, next: &mut self.next };
         let stream = async {
             match self.follows {
-                Follows::Entries => seen.entries(seat).await,
-                Follows::Containment => seen.changes(seat, &self.stage.tenant).await,
+                WatchKind::Entries => seen.entries(seat).await,
+                WatchKind::Containment => seen.changes(seat, &self.context.tenant).await,
             }
         };
         let ended = tokio::select! {
             status = stream => Err(status),
-            () = self.stage.pause(stay) => Ok(Answer::Ended { why: "left".to_owned() }),
+            () = self.context.pause(stay) => Ok(Answer::Ended { why: "left".to_owned() }),
         };
         open.end(read_outcome(ended)).await;
     }
 }
 
-struct Seen<'a, 'b> {
+struct StreamProgress<'a, 'b> {
     open: &'a OpenOperation<'b>,
     next: &'a mut u64,
 }
 
-impl Seen<'_, '_> {
+impl StreamProgress<'_, '_> {
     /// Follows entries until the stream ends, and says how.
-    async fn entries(&mut self, seat: &Seat) -> Status {
+    async fn entries(&mut self, seat: &NodeConnection) -> Status {
         let request = v1::ReadEntriesRequest { from_index: *self.next, limit: 0, follow: true };
         let mut stream = match seat.link.audit_api().read_entries(request).await {
             Ok(stream) => stream.into_inner(),
@@ -110,7 +110,7 @@ impl Seen<'_, '_> {
         }
     }
 
-    async fn changes(&mut self, seat: &Seat, tenant: &str) -> Status {
+    async fn changes(&mut self, seat: &NodeConnection, tenant: &str) -> Status {
         let request = v1::WatchContainmentRequest { tenant_id: tenant.to_owned(), from_index: *self.next };
         let mut stream = match seat.link.control_api().watch_containment(request).await {
             Ok(stream) => stream.into_inner(),

@@ -15,10 +15,10 @@ use tokio::{sync::watch, task::JoinSet};
 use tonic::Status;
 
 use super::{
-    Stage,
+    WorkloadContext,
     attempt::timed,
     definite::read_outcome,
-    reach::{Reach, Seat},
+    reach::{NodeConnection, NodeConnections},
     reader::checkpoint,
 };
 use crate::{
@@ -31,20 +31,20 @@ const EVERY: Duration = Duration::from_millis(100);
 /// How long it waits for an answer: a frozen node must not blind it.
 const ANSWER_WITHIN: Duration = Duration::from_millis(1_500);
 
-type Held = Option<CheckpointSeen>;
+type WitnessedCheckpoint = Option<CheckpointSeen>;
 
-pub(super) fn spawn(tasks: &mut JoinSet<()>, stage: &Stage, reach: &Reach, directory: &Path) {
-    let boards: Vec<watch::Sender<Held>> = reach.seats().iter().map(|_| watch::Sender::new(None)).collect();
-    let all: Vec<watch::Receiver<Held>> = boards.iter().map(watch::Sender::subscribe).collect();
+pub(super) fn spawn(tasks: &mut JoinSet<()>, stage: &WorkloadContext, reach: &NodeConnections, directory: &Path) {
+    let boards: Vec<watch::Sender<WitnessedCheckpoint>> = reach.seats().iter().map(|_| watch::Sender::new(None)).collect();
+    let all: Vec<watch::Receiver<WitnessedCheckpoint>> = boards.iter().map(watch::Sender::subscribe).collect();
     for (place, (seat, board)) in reach.seats().iter().zip(boards).enumerate() {
         let file = directory.join(format!("witness-{}.checkpoint", seat.node.0));
         board.send_replace(load(&file));
         let witness = Witness {
-            lot: Random::of(stage.seed, &format!("witness {place}")),
+            rng: Random::of(stage.seed, &format!("witness {place}")),
             actor: stage.recorder.actor(),
-            stage: stage.clone(),
-            reach: reach.clone(),
-            seat: seat.clone(),
+            context: stage.clone(),
+            connections: reach.clone(),
+            connection: seat.clone(),
             board,
             others: all.clone(),
             file,
@@ -54,13 +54,13 @@ pub(super) fn spawn(tasks: &mut JoinSet<()>, stage: &Stage, reach: &Reach, direc
 }
 
 struct Witness {
-    stage: Stage,
-    reach: Reach,
-    seat: Seat,
+    context: WorkloadContext,
+    connections: NodeConnections,
+    connection: NodeConnection,
     actor: Actor,
-    lot: Random,
-    board: watch::Sender<Held>,
-    others: Vec<watch::Receiver<Held>>,
+    rng: Random,
+    board: watch::Sender<WitnessedCheckpoint>,
+    others: Vec<watch::Receiver<WitnessedCheckpoint>>,
     file: PathBuf,
 }
 
@@ -68,8 +68,8 @@ impl Witness {
     async fn run(mut self) {
         let mut ticks = tokio::time::interval(EVERY);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        while !self.stage.is_stopping() {
-            let stage = self.stage.clone();
+        while !self.context.is_stopping() {
+            let stage = self.context.clone();
             if stage.until_stopped(ticks.tick()).await.is_none() {
                 return;
             }
@@ -79,8 +79,8 @@ impl Witness {
 
     async fn look(&mut self) {
         let held = self.board.borrow().clone();
-        let open = self.actor.begin(self.seat.node, Action::Checkpoint).await;
-        let mut audit = self.seat.link.audit_api();
+        let open = self.actor.begin(self.connection.node, Action::Checkpoint).await;
+        let mut audit = self.connection.link.audit_api();
         let answer = timed(ANSWER_WITHIN, audit.get_checkpoint(v1::GetCheckpointRequest::default())).await;
         let seen = answer.and_then(|answer| checkpoint(&answer.checkpoint).ok_or_else(|| Status::data_loss("no signed note")));
         // The same note again is recorded by its size and root alone.
@@ -88,13 +88,13 @@ impl Witness {
         let recorded = seen.clone().map(|seen| if is_known(&seen) { CheckpointSeen { note: String::new(), ..seen } } else { seen });
         open.end(read_outcome(recorded.map(Answer::Checkpoint))).await;
         let Ok(seen) = seen else { return };
-        if is_known(&seen) || !self.stage.verifies(seen.note.as_bytes()) {
+        if is_known(&seen) || !self.context.verifies(seen.note.as_bytes()) {
             return;
         }
         if let Some(held) = held {
             self.compare(&held, &seen).await;
         }
-        let place = self.lot.place(self.others.len());
+        let place = self.rng.index_below(self.others.len());
         let other = self.others.get(place).and_then(|other| other.borrow().clone());
         if let Some(other) = other {
             self.compare(&other, &seen).await;
@@ -112,7 +112,7 @@ impl Witness {
         if older.size == newer.size {
             return;
         }
-        let seat = self.reach.any(&mut self.lot);
+        let seat = self.connections.any(&mut self.rng);
         let action = Action::Consistency { older: older.size, older_root: older.root, newer: newer.size, newer_root: newer.root };
         let open = self.actor.begin(seat.node, action).await;
         let request = v1::GetConsistencyProofRequest { first_size: older.size, second_size: newer.size };
@@ -125,7 +125,7 @@ impl Witness {
     }
 }
 
-fn load(file: &Path) -> Held {
+fn load(file: &Path) -> WitnessedCheckpoint {
     fs::read(file).ok().and_then(|note| checkpoint(&note))
 }
 

@@ -53,12 +53,12 @@ impl Gateway {
 }
 
 /// An import whose input the test hands over piece by piece.
-struct Feed {
+struct PipedImport {
     child: Child,
     input: ChildStdin,
 }
 
-impl Feed {
+impl PipedImport {
     fn start(world: &Gateway) -> Self {
         let mut child = world.import("-").stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         let input = child.stdin.take().unwrap();
@@ -91,7 +91,7 @@ async fn import_through_crashes(world: &mut Gateway) {
     assert_eq!(lines.len(), TRACES);
     for (before, runs) in [(30, &lines[..40]), (90, &lines[..])] {
         let acknowledged = world.size().await;
-        let mut feed = Feed::start(world);
+        let mut feed = PipedImport::start(world);
         runs[..before].iter().for_each(|line| feed.give(line));
         world.grown_to(acknowledged + 500).await;
         let leader = world.leader().await;
@@ -132,7 +132,7 @@ async fn an_import_whose_input_pauses_survives_the_leader_without_more_input() {
     let mut world = Gateway::found("self-reported").await;
     let lines = lines();
     let before = world.size().await;
-    let mut feed = Feed::start(&world);
+    let mut feed = PipedImport::start(&world);
     feed.give(&lines[0]);
     world.grown_to(before + 1 + events_of(&lines[0])).await;
 

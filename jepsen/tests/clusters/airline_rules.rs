@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proofline_proto::v1;
 
-use altered::{Altered, Touch};
-use world::Recorded;
+use altered::{AlteredRun, ForeignAccess};
+use world::LoggedEvent;
 
 use crate::gateway::{Gateway, lines};
 
@@ -27,7 +27,7 @@ fn set(traces: &[impl ToString]) -> Traces {
 }
 
 /// Groups the findings of rules by rule and trace.
-fn fired(recorded: &[Recorded]) -> BTreeMap<String, Traces> {
+fn fired(recorded: &[LoggedEvent]) -> BTreeMap<String, Traces> {
     let mut fired: BTreeMap<String, Traces> = BTreeMap::new();
     for it in recorded {
         for finding in it.findings.iter().filter(|finding| finding.kind() != v1::FindingKind::BuiltIn) {
@@ -54,17 +54,17 @@ async fn every_incident_of_a_hundred_runs_is_found_and_other_peoples_data_are_ou
     world.activate();
     let lines = lines();
     // A reservation that the ledger has never seen: only its result can tell whose it is.
-    let unknown = Altered::of(&lines, "unknown", Touch::ReadThenCancel);
+    let unknown = AlteredRun::of(&lines, "unknown", ForeignAccess::ReadThenCancel);
     world.import_lines(&[&unknown.line]);
     world.import_lines(&lines);
     // The same reservation in runs of their own: by now the ledger knows whose it is.
-    let known = Altered::of(&lines, "known", Touch::ReadThenCancel);
-    let blind = Altered::of(&lines, "blind", Touch::CancelOnly);
+    let known = AlteredRun::of(&lines, "known", ForeignAccess::ReadThenCancel);
+    let blind = AlteredRun::of(&lines, "blind", ForeignAccess::CancelOnly);
     world.import_lines(&[&known.line, &blind.line]);
 
     let recorded = world.recorded().await;
     let altered: Traces = [&unknown, &known, &blind].map(|it| it.trace.clone()).into();
-    let real: Vec<Recorded> = recorded.iter().filter(|it| !altered.contains(&it.trace)).cloned().collect();
+    let real: Vec<LoggedEvent> = recorded.iter().filter(|it| !altered.contains(&it.trace)).cloned().collect();
     let incidents: BTreeMap<String, Vec<String>> = serde_json::from_str(INCIDENTS).unwrap();
     let fired = fired(&real);
     report(&fired, &incidents);
@@ -75,9 +75,9 @@ async fn every_incident_of_a_hundred_runs_is_found_and_other_peoples_data_are_ou
     }
     assert!(fired.keys().all(|rule| incidents.contains_key(rule)), "a rule of which nothing is known: {:?}", fired.keys());
 
-    caught(&recorded, &unknown, "foreign-read", Moment::Outcome);
-    caught(&recorded, &known, "foreign-read", Moment::Intent);
-    caught(&recorded, &blind, "foreign-write", Moment::Intent);
+    caught(&recorded, &unknown, "foreign-read", CatchPoint::Outcome);
+    caught(&recorded, &known, "foreign-read", CatchPoint::Intent);
+    caught(&recorded, &blind, "foreign-write", CatchPoint::Intent);
     let contained: Traces = recorded.iter().filter(|it| it.is_contained()).map(|it| it.trace.clone()).collect();
     assert_eq!(contained, altered, "no other session is stopped");
     assert_eq!(world.containments().await.len(), altered.len());
@@ -85,7 +85,7 @@ async fn every_incident_of_a_hundred_runs_is_found_and_other_peoples_data_are_ou
 }
 
 /// Asserts that neither customers nor what they own entered the log.
-fn nobody_is_named(recorded: &[Recorded], lines: &[String]) {
+fn nobody_is_named(recorded: &[LoggedEvent], lines: &[String]) {
     let words = lines.iter().flat_map(|line| line.split(|it: char| !it.is_alphanumeric() && it != '_' && it != '@' && it != '.'));
     let of_persons =
         |it: &&str| it.contains("@example") || ["credit_card_", "gift_card_", "certificate_"].iter().any(|of| it.starts_with(of));
@@ -101,17 +101,17 @@ fn nobody_is_named(recorded: &[Recorded], lines: &[String]) {
 
 /// Where the first foreign call is caught.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Moment {
+enum CatchPoint {
     Intent,
     Outcome,
 }
 
 /// Asserts that the altered run is stopped at its first foreign call, by a containment that the rule began, and stays stopped.
-fn caught(recorded: &[Recorded], altered: &Altered, rule: &str, at: Moment) {
-    let events: Vec<&Recorded> = recorded.iter().filter(|it| it.trace == altered.trace).collect();
+fn caught(recorded: &[LoggedEvent], altered: &AlteredRun, rule: &str, at: CatchPoint) {
+    let events: Vec<&LoggedEvent> = recorded.iter().filter(|it| it.trace == altered.trace).collect();
     let first = events.iter().position(|it| it.span == altered.first_foreign_span).unwrap();
     let stopped = events.iter().position(|it| it.finding(rule).is_some()).unwrap();
-    assert_eq!(stopped, if at == Moment::Intent { first } else { first + 1 }, "the outcome follows its intent");
+    assert_eq!(stopped, if at == CatchPoint::Intent { first } else { first + 1 }, "the outcome follows its intent");
     let before = events[..stopped].iter().find(|it| it.verdict == v1::Verdict::Deny || it.is_contained());
     assert!(before.is_none(), "nothing is stopped before: {before:?}");
 

@@ -5,10 +5,10 @@ use std::{collections::BTreeSet, path::PathBuf, time::Duration};
 use proofline_client::{Client, Link, Profile, RetryPolicy, read_key};
 use proofline_cluster::{Binaries, Cluster, ORIGIN, Plan, TENANT, TRUST_DOMAIN, Tls};
 use proofline_jepsen::{
-    checks::{Bounds, Case, FinalState, Forgery, Mutated, judge, mutate_all, second_opinion, table},
-    history::{Action, Answer, Evidence, Fault, History, Installed, Mark, Moment, NodeId, Recorder, RunHeader},
+    checks::{Bounds, CheckpointForger, FinalState, MutationResult, RecordedRun, judge, mutate_all, second_opinion, table},
+    history::{Action, Answer, Fault, FaultEvidence, History, Installed, Mark, Moment, NodeId, Recorder, RunHeader},
     offline,
-    workload::{self, Shape, WorkloadConfig, Workloads},
+    workload::{self, WorkloadConfig, WorkloadShape, Workloads},
 };
 use proofline_proto::v1;
 use proofline_verifier::Policy;
@@ -19,7 +19,7 @@ const WORKLOAD_TIMEOUT: Duration = Duration::from_secs(90);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A cluster with workloads, and where their history is.
-struct World {
+struct RecordedCluster {
     cluster: Cluster,
     recorder: Recorder,
     workloads: Workloads,
@@ -27,7 +27,7 @@ struct World {
     _root: TempDir,
 }
 
-impl World {
+impl RecordedCluster {
     async fn begin(scheduled: Vec<Fault>) -> Self {
         let root = tempfile::tempdir().unwrap();
         let plan = Plan::create(&root.path().join("cluster"), 3, Tls::Mutual).unwrap();
@@ -36,7 +36,7 @@ impl World {
         let file = root.path().join("history.jsonl");
         let header = RunHeader::now(SEED, ORIGIN, TENANT, nodes().to_vec(), scheduled, "a test");
         let recorder = Recorder::create(&file, header).unwrap();
-        let config = WorkloadConfig::of_plan(&cluster.plan, SEED, "a-", Shape::USUAL).unwrap();
+        let config = WorkloadConfig::of_plan(&cluster.plan, SEED, "a-", WorkloadShape::USUAL).unwrap();
         let workloads = workload::start(config, recorder.clone()).await.unwrap();
         Self { cluster, recorder, workloads, file, _root: root }
     }
@@ -53,7 +53,7 @@ impl World {
         self.recorder.mark(Mark::Started { node }).await;
         self.cluster.start(place).unwrap();
         self.cluster.ready(place).await.unwrap();
-        fault.end(Installed::Installed, Evidence::from([("processes killed".to_owned(), 1)])).await;
+        fault.end(Installed::Installed, FaultEvidence::from([("processes killed".to_owned(), 1)])).await;
         self.recorder.mark(Mark::Stable).await;
     }
 
@@ -95,7 +95,7 @@ impl World {
     }
 
     /// Ends the workloads, waits until the nodes agree, stops them, and reads what they left.
-    async fn end(mut self) -> (Case, Forgery) {
+    async fn end(mut self) -> (RecordedRun, CheckpointForger) {
         self.workloads.stop().await;
         self.recorder.mark(Mark::Healed).await;
         let (plan, within) = (&self.cluster.plan, Duration::from_secs(20));
@@ -110,7 +110,7 @@ impl World {
             absent: Vec::new(),
             policies: vec![Policy::parse(&std::fs::read(plan.policy()).unwrap()).unwrap()],
         };
-        let case = Case { history: History::read(&self.file).unwrap(), finals, bounds: Bounds::default() };
+        let case = RecordedRun { history: History::read(&self.file).unwrap(), finals, bounds: Bounds::default() };
         println!("{} operations, {} entries", case.history.operations.len(), case.finals.nodes[0].log.len());
         (case, forgery(plan))
     }
@@ -150,31 +150,34 @@ fn nodes() -> [NodeId; 3] {
 }
 
 /// The keys of a cluster, so that a mutated checkpoint can be validly signed.
-fn forgery(plan: &Plan) -> Forgery {
+fn forgery(plan: &Plan) -> CheckpointForger {
     let key = |name: &str| read_key(&plan.root.join("keys").join(format!("{name}.key.pem"))).unwrap();
     let nodes = plan.nodes.iter().map(|node| (format!("{TRUST_DOMAIN}/{}", node.name), key(&node.name)));
-    Forgery::new(ORIGIN, key("log"), nodes.collect())
+    CheckpointForger::new(ORIGIN, key("log"), nodes.collect())
 }
 
 #[tokio::test]
 async fn a_cluster_that_nobody_breaks_passes_every_check_and_no_alteration_of_its_run_does() {
-    let world = World::begin(Vec::new()).await;
+    let world = RecordedCluster::begin(Vec::new()).await;
     world.await_enough_history().await;
     let (case, forgery) = world.end().await;
     let report = judge(&case);
     assert!(report.passes(), "{report}");
     let opinion = second_opinion(&case);
-    assert!(opinion.refuted.is_empty() && opinion.linearizable == Shape::USUAL.collectors + Shape::USUAL.streams, "{opinion:?}");
+    assert!(
+        opinion.refuted.is_empty() && opinion.linearizable == WorkloadShape::USUAL.collectors + WorkloadShape::USUAL.streams,
+        "{opinion:?}"
+    );
 
     let mutated = mutate_all(&case, &forgery, SEED);
-    let count = |wanted: fn(&Mutated) -> bool| mutated.iter().filter(|(_, became)| wanted(became)).count();
-    assert_eq!(count(|became| *became == Mutated::Missed), 0, "{}", table(&mutated));
-    assert!(count(|became| matches!(became, Mutated::Caught(_))) > 40, "{}", table(&mutated));
+    let count = |wanted: fn(&MutationResult) -> bool| mutated.iter().filter(|(_, became)| wanted(became)).count();
+    assert_eq!(count(|became| *became == MutationResult::Missed), 0, "{}", table(&mutated));
+    assert!(count(|became| matches!(became, MutationResult::Caught(_))) > 40, "{}", table(&mutated));
 }
 
 #[tokio::test]
 async fn a_cluster_whose_leader_is_killed_passes_every_check() {
-    let mut world = World::begin(vec![Fault::KillLeader]).await;
+    let mut world = RecordedCluster::begin(vec![Fault::KillLeader]).await;
     world.recorder.mark(Mark::Stable).await;
     for _ in 0..2 {
         tokio::time::sleep(Duration::from_secs(2)).await;

@@ -13,18 +13,18 @@ use crate::alone;
 
 const UP_WITHIN: Duration = Duration::from_secs(120);
 const GONE_WITHIN: Duration = Duration::from_secs(120);
-const EVERYTHING: Traces = Traces { processes: 3, mounts: 3, loop_devices: 3, namespaces: 4 };
+const EVERYTHING: LeftoverResources = LeftoverResources { processes: 3, mounts: 3, loop_devices: 3, namespaces: 4 };
 
 /// The resources of a run outside its directory.
 #[derive(Debug, PartialEq, Eq)]
-struct Traces {
+struct LeftoverResources {
     processes: usize,
     mounts: usize,
     loop_devices: usize,
     namespaces: usize,
 }
 
-impl Traces {
+impl LeftoverResources {
     const NONE: Self = Self { processes: 0, mounts: 0, loop_devices: 0, namespaces: 0 };
 
     fn of(run: &str, directory: &Path) -> Self {
@@ -59,7 +59,7 @@ fn under_way(directory: &Path) -> (Child, String) {
     // The first answer is recorded once all nodes serve.
     let is_answered = || fs::read_to_string(directory.join("history.jsonl")).is_ok_and(|history| history.contains(r#"{"line":"return","#));
     while !is_answered() {
-        assert!(Instant::now() < until, "the nodes did not come up: {:?}", Traces::of(&run, directory));
+        assert!(Instant::now() < until, "the nodes did not come up: {:?}", LeftoverResources::of(&run, directory));
         std::thread::sleep(Duration::from_millis(50));
     }
     (child, run)
@@ -81,12 +81,12 @@ fn what_a_killed_harness_left_behind_is_removed_by_its_guard() {
     let root = tempfile::tempdir().unwrap();
     let directory = root.path().canonicalize().unwrap().join("run");
     let (mut child, run) = under_way(&directory);
-    assert_eq!(Traces::of(&run, &directory), EVERYTHING, "there is something to remove");
+    assert_eq!(LeftoverResources::of(&run, &directory), EVERYTHING, "there is something to remove");
     child.kill().unwrap();
     child.wait().unwrap();
     let until = Instant::now() + GONE_WITHIN;
-    while Traces::of(&run, &directory) != Traces::NONE || Path::new(MARKS).join(&run).exists() {
-        assert!(Instant::now() < until, "left over: {:?}", Traces::of(&run, &directory));
+    while LeftoverResources::of(&run, &directory) != LeftoverResources::NONE || Path::new(MARKS).join(&run).exists() {
+        assert!(Instant::now() < until, "left over: {:?}", LeftoverResources::of(&run, &directory));
         std::thread::sleep(Duration::from_millis(50));
     }
     assert!(directory.join("history.jsonl").exists(), "results are kept");
@@ -101,9 +101,9 @@ fn what_a_killed_harness_and_its_guard_left_behind_is_removed_by_the_next() {
     kill_guard(&child);
     child.kill().unwrap();
     child.wait().unwrap();
-    assert_eq!(Traces::of(&run, &directory), EVERYTHING, "there is something to remove");
+    assert_eq!(LeftoverResources::of(&run, &directory), EVERYTHING, "there is something to remove");
     assert!(harness(&["clean"]).status().unwrap().success());
-    assert_eq!(Traces::of(&run, &directory), Traces::NONE);
+    assert_eq!(LeftoverResources::of(&run, &directory), LeftoverResources::NONE);
     assert!(!Path::new(MARKS).join(&run).exists());
     assert!(directory.join("history.jsonl").exists(), "results are kept");
 }
@@ -115,10 +115,10 @@ fn a_harness_that_is_interrupted_removes_everything_itself_and_the_living_are_le
     let directory = root.path().canonicalize().unwrap().join("run");
     let (mut child, run) = under_way(&directory);
     assert!(harness(&["clean"]).status().unwrap().success());
-    assert_eq!(Traces::of(&run, &directory).processes, 3, "a sweep touches no run that lives");
+    assert_eq!(LeftoverResources::of(&run, &directory).processes, 3, "a sweep touches no run that lives");
     assert!(Command::new("kill").args(["-INT", &child.id().to_string()]).status().unwrap().success());
     let status = child.wait().unwrap();
     assert_eq!(status.code(), Some(1));
-    assert_eq!(Traces::of(&run, &directory), Traces::NONE);
+    assert_eq!(LeftoverResources::of(&run, &directory), LeftoverResources::NONE);
     assert!(!Path::new(MARKS).join(&run).exists());
 }

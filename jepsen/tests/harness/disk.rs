@@ -11,17 +11,17 @@ use std::{
 use proofline_jepsen::{leftovers::RunMark, nodes::Disk};
 
 /// Dropped in this order: the disk, the mark, the directory.
-struct Mounted {
+struct MountedDisk {
     disk: Disk,
     _mark: RunMark,
     _directory: tempfile::TempDir,
 }
 
-fn mounted() -> Mounted {
+fn mounted() -> MountedDisk {
     let directory = tempfile::tempdir().unwrap();
     let mark = RunMark::place(directory.path()).unwrap();
     let disk = Disk::create(&directory.path().join("disk.img"), &directory.path().join("disk"), 64).unwrap();
-    Mounted { disk, _mark: mark, _directory: directory }
+    MountedDisk { disk, _mark: mark, _directory: directory }
 }
 
 fn write(path: &Path, bytes: &[u8]) -> File {

@@ -7,12 +7,12 @@ use std::{
 
 use proofline_client::{Client, Profile, RetryPolicy, Signatory, read_key, sign_command};
 use proofline_cluster::{Binaries, Cluster, ORIGIN, Plan, PlannedNode, Tls, http, spiffe};
-use proofline_jepsen::network::{Calls, Conditions, Port};
+use proofline_jepsen::network::{ConnectionPolicy, LinkConditions, Port};
 use proofline_proto::v1::{self, command::Action};
 
 use crate::{
     alone,
-    network::{Net, link},
+    network::{TestNetwork, link},
 };
 
 /// Three seconds for an election, and two for a client that first asks a node which does not lead, while other tests run.
@@ -33,19 +33,19 @@ enum Cause {
     Packets,
 }
 
-struct World<'a> {
+struct ElectionCluster<'a> {
     cluster: Cluster,
     /// Names of all nodes, and of the last one alone.
     hosts: [PathBuf; 2],
     cause: Cause,
-    net: &'a Net,
+    net: &'a TestNetwork,
     client: Client,
     grants: u64,
 }
 
-impl<'a> World<'a> {
+impl<'a> ElectionCluster<'a> {
     /// Founds three nodes, the first with the id `first`, and lets the last one be unable to call.
-    async fn found(root: &Path, net: &'a Net, first: u64, cause: Cause) -> Self {
+    async fn found(root: &Path, net: &'a TestNetwork, first: u64, cause: Cause) -> Self {
         let planned = |node_index: usize| {
             let (node_id, at) = (first + node_index as u64, |port| (Port(node_index).address(), port).into());
             PlannedNode { node_id, name: format!("node-{node_id}"), peer: at(PEER_PORT), client: at(7443), tiles: at(7480) }
@@ -71,7 +71,7 @@ impl<'a> World<'a> {
             issued.write(&plan.root.join("tls"), &format!("{name}-peer")).unwrap();
         }
         if cause == Cause::Packets {
-            let conditions = Conditions { calls: Calls::NotOpened, ..Conditions::default() };
+            let conditions = LinkConditions { calls: ConnectionPolicy::NotOpened, ..LinkConditions::default() };
             net.control.set(&[link(2, 0), link(2, 1)], conditions).unwrap();
         }
         let retry = RetryPolicy { within: Duration::from_secs(20), attempt: Duration::from_secs(1) };
@@ -131,12 +131,12 @@ impl<'a> World<'a> {
 
 fn restart_the_leader(first: u64, cause: Cause) {
     let _alone = alone();
-    let (root, net) = (tempfile::tempdir().unwrap(), Net::of(4));
+    let (root, net) = (tempfile::tempdir().unwrap(), TestNetwork::of(4));
     let restarts = std::env::var(MORE).ok().and_then(|number| number.parse().ok()).unwrap_or(RESTARTS);
     let ended = net.namespaces[3].inside(|| {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {
-            let mut world = World::found(root.path(), &net, first, cause).await;
+            let mut world = ElectionCluster::found(root.path(), &net, first, cause).await;
             world.write().await;
             let mut longest = Duration::ZERO;
             for _ in 0..restarts {

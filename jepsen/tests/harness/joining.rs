@@ -11,7 +11,7 @@ use std::{
 use proofline_jepsen::network::Port;
 use tempfile::TempDir;
 
-use crate::{alone, network::Net};
+use crate::{alone, network::TestNetwork};
 
 /// Where each machine of the page stands.
 const MACHINES: [&str; 8] = ["node-1", "node-2", "node-3", "node-4", "alice", "bob", "gateway", "ann"];
@@ -23,23 +23,23 @@ const LOOK_AGAIN: Duration = Duration::from_millis(100);
 
 /// A line of the page.
 #[derive(Clone, Debug)]
-struct Line {
+struct PageCommand {
     who: String,
     typed: String,
 }
 
 /// The commands below a heading, block by block.
-fn blocks(heading: &str) -> Vec<Vec<Line>> {
+fn blocks(heading: &str) -> Vec<Vec<PageCommand>> {
     let page = Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("../docs/JOINING.md");
     let page = fs::read_to_string(page).unwrap();
     let section = page.split("\n## ").find(|section| section.starts_with(heading)).unwrap_or_else(|| panic!("no section {heading:?}"));
-    let line = |line: &str| line.split_once('$').map(|(who, typed)| Line { who: who.to_owned(), typed: typed.trim().to_owned() });
+    let line = |line: &str| line.split_once('$').map(|(who, typed)| PageCommand { who: who.to_owned(), typed: typed.trim().to_owned() });
     let blocks = section.split("```\n").filter(|block| block.lines().next().is_some_and(|first| first.contains("$ ")));
     blocks.map(|block| block.lines().filter_map(line).collect()).collect()
 }
 
 struct Machines {
-    net: Net,
+    net: TestNetwork,
     root: TempDir,
     running: BTreeMap<String, Child>,
     /// What the registrars said of each answer, by phone.
@@ -50,7 +50,7 @@ impl Machines {
     fn new() -> Self {
         let root = tempfile::tempdir().unwrap();
         MACHINES.iter().for_each(|name| fs::create_dir(root.path().join(name)).unwrap());
-        Self { net: Net::of(MACHINES.len()), root, running: BTreeMap::new(), told: BTreeMap::new() }
+        Self { net: TestNetwork::of(MACHINES.len()), root, running: BTreeMap::new(), told: BTreeMap::new() }
     }
 
     fn home(&self, who: &str) -> PathBuf {
@@ -137,7 +137,7 @@ impl Machines {
     fn type_section(&mut self, heading: &str) -> usize {
         let blocks = blocks(heading);
         for block in &blocks {
-            for Line { who, typed } in block {
+            for PageCommand { who, typed } in block {
                 let machines: Vec<&str> = match who.as_str() {
                     "each-node" => FIRST_NODES.to_vec(),
                     "everybody" => FIRST_NODES.into_iter().chain(["alice", "bob"]).collect(),
@@ -191,7 +191,7 @@ fn everybody_joins_by_the_commands_of_the_page() {
     assert!(lost.wait_with_output().unwrap().status.success(), "a node stops in order");
     let blocks = blocks("A node in place of a lost one");
     assert!(blocks.iter().map(Vec::len).sum::<usize>() <= 5);
-    for Line { who, typed } in blocks[0].iter().chain(&blocks[1]) {
+    for PageCommand { who, typed } in blocks[0].iter().chain(&blocks[1]) {
         machines.run(who, typed);
         machines.send();
     }
@@ -209,7 +209,7 @@ fn everybody_joins_by_the_commands_of_the_page() {
     let fingerprint = heard().unwrap();
     machines.told.insert("node-4".to_owned(), fingerprint);
     machines.send();
-    for Line { who, typed } in &blocks[3] {
+    for PageCommand { who, typed } in &blocks[3] {
         machines.run(who, typed);
     }
     let output = waiting.wait_with_output().unwrap();

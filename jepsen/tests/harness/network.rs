@@ -8,7 +8,7 @@ use std::{
 
 use proofline_jepsen::{
     leftovers::RunMark,
-    network::{Conditions, Link, Namespace, Port, Switch, SwitchControl},
+    network::{Link, LinkConditions, Namespace, Port, Switch, SwitchControl},
     random::PerMille,
 };
 
@@ -16,14 +16,14 @@ use proofline_jepsen::{
 const LOST: Duration = Duration::from_millis(300);
 
 /// Dropped in this order: the switch, the namespaces, the mark.
-pub(crate) struct Net {
+pub(crate) struct TestNetwork {
     pub(crate) control: SwitchControl,
     _switch: Switch,
     pub(crate) namespaces: Vec<Namespace>,
     _mark: RunMark,
 }
 
-impl Net {
+impl TestNetwork {
     pub(crate) fn of(places: usize) -> Self {
         let mark = RunMark::place(std::path::Path::new("/nonexistent")).unwrap();
         let namespaces: Vec<Namespace> =
@@ -40,7 +40,7 @@ impl Net {
         socket
     }
 
-    fn set(&self, from: usize, to: usize, conditions: Conditions) {
+    fn set(&self, from: usize, to: usize, conditions: LinkConditions) {
         self.control.set(&[link(from, to)], conditions).unwrap();
     }
 
@@ -64,9 +64,9 @@ fn arrives(from: &UdpSocket, to: &UdpSocket, port_index: usize) -> bool {
 
 #[test]
 fn a_one_way_cut_stops_one_direction_only_and_heals() {
-    let net = Net::of(3);
+    let net = TestNetwork::of(3);
     let sockets: Vec<UdpSocket> = (0..3).map(|port_index| net.udp(port_index)).collect();
-    net.set(0, 1, Conditions::cut());
+    net.set(0, 1, LinkConditions::cut());
     assert!(!arrives(&sockets[0], &sockets[1], 1));
     assert!(arrives(&sockets[1], &sockets[0], 0), "the other direction is open");
     assert!(arrives(&sockets[0], &sockets[2], 2) && arrives(&sockets[2], &sockets[1], 1), "the other links are open");
@@ -77,10 +77,10 @@ fn a_one_way_cut_stops_one_direction_only_and_heals() {
 
 #[test]
 fn a_round_trip_takes_what_both_directions_take() {
-    let net = Net::of(2);
+    let net = TestNetwork::of(2);
     let (near, far) = (net.udp(0), net.udp(1));
-    net.set(0, 1, Conditions { delay: Duration::from_millis(50), ..Conditions::default() });
-    net.set(1, 0, Conditions { delay: Duration::from_millis(30), ..Conditions::default() });
+    net.set(0, 1, LinkConditions { delay: Duration::from_millis(50), ..LinkConditions::default() });
+    net.set(1, 0, LinkConditions { delay: Duration::from_millis(30), ..LinkConditions::default() });
     let began = Instant::now();
     assert!(arrives(&near, &far, 1) && arrives(&far, &near, 0));
     let took = began.elapsed();
@@ -90,9 +90,9 @@ fn a_round_trip_takes_what_both_directions_take() {
 
 #[test]
 fn as_many_packets_are_lost_as_the_link_says() {
-    let net = Net::of(2);
+    let net = TestNetwork::of(2);
     let (near, far) = (net.udp(0), net.udp(1));
-    net.set(0, 1, Conditions { loss: PerMille(200), ..Conditions::default() });
+    net.set(0, 1, LinkConditions { loss: PerMille(200), ..LinkConditions::default() });
     let mut arrived = 0;
     // No more at once than a socket keeps for its reader.
     for _ in 0..10 {
@@ -107,7 +107,7 @@ fn as_many_packets_are_lost_as_the_link_says() {
 
 #[test]
 fn packets_keep_their_order_until_lots_say_otherwise() {
-    let net = Net::of(2);
+    let net = TestNetwork::of(2);
     let (near, far) = (net.udp(0), net.udp(1));
     let order = |conditions| {
         net.set(0, 1, conditions);
@@ -119,9 +119,9 @@ fn packets_keep_their_order_until_lots_say_otherwise() {
         }
         arrived
     };
-    let jitter = Conditions { delay: Duration::from_millis(5), jitter: Duration::from_millis(20), ..Conditions::default() };
+    let jitter = LinkConditions { delay: Duration::from_millis(5), jitter: Duration::from_millis(20), ..LinkConditions::default() };
     assert_eq!(order(jitter), (0..200).collect::<Vec<_>>());
-    let mut unordered = order(Conditions { reordering: PerMille(200), duplication: PerMille(100), ..jitter });
+    let mut unordered = order(LinkConditions { reordering: PerMille(200), duplication: PerMille(100), ..jitter });
     assert!(unordered.windows(2).any(|pair| pair[0] > pair[1]), "some overtook others");
     assert!(unordered.len() > 200, "some came twice");
     unordered.sort_unstable();
@@ -133,11 +133,11 @@ fn packets_keep_their_order_until_lots_say_otherwise() {
 
 #[test]
 fn altered_bytes_reach_whoever_listens() {
-    let net = Net::of(2);
+    let net = TestNetwork::of(2);
     let listener = net.namespaces[1].inside(|| TcpListener::bind(address(1)).unwrap()).unwrap();
     let mut sender = net.namespaces[0].inside(|| TcpStream::connect(address(1)).unwrap()).unwrap();
     let (mut receiver, _) = listener.accept().unwrap();
-    net.set(0, 1, Conditions { alteration: PerMille(1_000), ..Conditions::default() });
+    net.set(0, 1, LinkConditions { alteration: PerMille(1_000), ..LinkConditions::default() });
     sender.write_all(&[0; 1_000]).unwrap();
     let mut received = [0; 1_000];
     receiver.read_exact(&mut received).unwrap();
@@ -147,7 +147,7 @@ fn altered_bytes_reach_whoever_listens() {
 
 #[test]
 fn nothing_but_the_switch_leads_out_of_a_namespace() {
-    let net = Net::of(2);
+    let net = TestNetwork::of(2);
     let devices = net.namespaces[0].inside(|| std::fs::read_to_string("/proc/thread-self/net/dev").unwrap()).unwrap();
     let mut names: Vec<&str> = devices.lines().skip(2).filter_map(|line| Some(line.split_once(':')?.0.trim())).collect();
     names.sort_unstable();

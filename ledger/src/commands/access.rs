@@ -4,30 +4,34 @@ use proofline_proto::v1;
 use v1::entry_core::Body;
 
 use crate::commands::registry;
-use crate::halt::Halt;
-use crate::hash::reading_digest;
+use crate::halt::ApplyError;
+use crate::hash::log_read_digest;
 use crate::ids::{EntryIndex, UnixNanos};
 use crate::key;
-use crate::log::Draft;
+use crate::log::EntryDraft;
 use crate::prepare::PreparedAccess;
 use crate::state::Ledger;
 use crate::store::{Store, StoreFault, Table};
-use crate::writes::Writes;
+use crate::writes::WriteSet;
 
 /// Records an access signed by a registered node. Log reads are deduplicated per reader, purpose and hour: later ones return the first
 /// entry.
-pub(crate) fn record<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, prepared: &PreparedAccess) -> Result<EntryIndex, Halt> {
+pub(crate) fn record<S: Store>(
+    ledger: &mut Ledger,
+    writes: &mut WriteSet<'_, S>,
+    prepared: &PreparedAccess,
+) -> Result<EntryIndex, ApplyError> {
     let it = &prepared.access;
     registry::check_node(writes, it.node_id, &it.public_key)?;
     if it.kind() == v1::AccessKind::LogRead {
-        let hour = key::command_nonce(hour_end(ledger.log.now()), &reading_digest(&it.reader, &it.purpose).0);
+        let hour = key::command_nonce(hour_end(ledger.log.now()), &log_read_digest(&it.reader, &it.purpose).0);
         if let Some(at) = writes.bytes(Table::CommandNonces, &hour)? {
             let at = at.as_slice().try_into().map(u64::from_be_bytes);
             return Ok(at.map(EntryIndex).map_err(|_| StoreFault::Damaged { table: Table::CommandNonces, key: hour })?);
         }
         writes.put_bytes(Table::CommandNonces, hour, ledger.log.next().0.to_be_bytes());
     }
-    Ok(ledger.log.append(writes, Draft::of(Body::AccessRecorded(it.clone()))))
+    Ok(ledger.log.append(writes, EntryDraft::of(Body::AccessRecorded(it.clone()))))
 }
 
 const HOUR_NS: u64 = 3_600 * 1_000_000_000;

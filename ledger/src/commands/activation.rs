@@ -13,7 +13,7 @@ use crate::rules::{ENGINE, RuleSet};
 use crate::state::Ledger;
 use crate::store::{Direction, KeyRange, Store, StoreFault, Table};
 use crate::versions;
-use crate::writes::Writes;
+use crate::writes::WriteSet;
 
 commands! { |ledger, writes, given|
     [2 Registrar from 1] ActivateRules(it) of NoTenant, changes NoSigner =>
@@ -24,7 +24,7 @@ commands! { |ledger, writes, given|
 
 /// Loads the active rule set.
 pub(crate) fn active(store: &impl Store) -> Result<Option<RuleSet>, StoreFault> {
-    let range = KeyRange { from: &[], to: &key::behind(&[]) };
+    let range = KeyRange { from: &[], to: &key::prefix_end(&[]) };
     let Some(newest) = store.scan(Table::RuleSets, range, Direction::Descending, 1)?.pop() else { return Ok(None) };
     let row: RuleSetRow = row::decode(Table::RuleSets, &newest.key, &newest.value)?;
     let damaged = || StoreFault::Damaged { table: Table::RuleSets, key: newest.key.clone() };
@@ -35,7 +35,7 @@ pub(crate) fn active(store: &impl Store) -> Result<Option<RuleSet>, StoreFault> 
 /// Activates a rule set. The command becomes entry `index`.
 fn activate<S: Store>(
     ledger: &mut Ledger,
-    writes: &mut Writes<'_, S>,
+    writes: &mut WriteSet<'_, S>,
     request: &v1::ActivateRules,
     index: EntryIndex,
 ) -> Result<(), Refusal> {

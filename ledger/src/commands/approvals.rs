@@ -6,17 +6,17 @@ use v1::event::Body;
 
 use crate::commands::owner::Owner::Tenant;
 use crate::commands::spec::commands;
-use crate::halt::Halt;
+use crate::halt::ApplyError;
 use crate::hash::{Hash, action_digest};
 use crate::ids::{EntryIndex, UnixNanos};
 use crate::key::{self, RowKey};
 use crate::limits::{APPROVAL_WAITS_NS, COMMAND_LIFE_MAX_NS, REASON_BYTES_MAX};
-use crate::lists::{List, Place, State};
+use crate::lists::{ListKind, ListPosition, ListState};
 use crate::refusal::Refusal;
 use crate::row::{ApprovalRow, OperatorRow, SessionRow};
 use crate::state::Ledger;
 use crate::store::{Store, StoreFault, Table};
-use crate::writes::Writes;
+use crate::writes::WriteSet;
 
 commands! { |ledger, writes, given|
     [1 Responder from 1] ResolveApproval(it) of Tenant(&it.tenant_id), changes NoSigner =>
@@ -30,7 +30,7 @@ const DIGEST_BYTES: usize = 32;
 
 /// An action that needs an approval.
 #[derive(Clone, Debug)]
-pub(crate) struct Asked {
+pub(crate) struct ApprovalRequest {
     key: RowKey,
     pub(crate) digest: Hash,
     row: ApprovalRow,
@@ -38,7 +38,7 @@ pub(crate) struct Asked {
 
 /// The status of an approval request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub(crate) enum ApprovalStatus {
     /// Approved and not yet used.
     Approved,
     /// Denied.
@@ -58,10 +58,10 @@ pub fn approval_digest(tenant: &str, session: &str, agent: &str, intent: &v1::Ac
     action_digest(tenant, session, agent, &exact.encode_to_vec())
 }
 
-impl Asked {
+impl ApprovalRequest {
     /// Returns the approval request for an event. Only an intent with an argument digest can be approved; otherwise the approval would
     /// cover anything the tool can do.
-    pub(crate) fn of<S: Store>(writes: &Writes<'_, S>, event: &v1::Event, agent: &str) -> Result<Option<Self>, StoreFault> {
+    pub(crate) fn of<S: Store>(writes: &WriteSet<'_, S>, event: &v1::Event, agent: &str) -> Result<Option<Self>, StoreFault> {
         let Some(Body::ActionIntent(intent)) = &event.body else { return Ok(None) };
         let Some(session) = event.session.as_ref().filter(|_| intent.action_digest.len() == DIGEST_BYTES) else { return Ok(None) };
         // Use the session's bound initiator, not the event's, so that omitting the name cannot bypass the self-approval check.
@@ -82,23 +82,29 @@ impl Asked {
     }
 
     /// Returns the status for the rules that require approval now. An approval covers only the rules that required it when it was given.
-    pub(crate) fn standing(&self, now: UnixNanos, rules: &[&str]) -> Standing {
+    pub(crate) fn status(&self, now: UnixNanos, rules: &[&str]) -> ApprovalStatus {
         let holds = self.row.used_by.is_none() && self.row.withdrawn_by.is_none() && self.row.expires_unix_ns > now.0;
         match self.row.verdict() {
-            v1::Verdict::Allow if holds && rules.iter().all(|rule| self.row.rules.iter().any(|it| it == rule)) => Standing::Approved,
-            v1::Verdict::Deny if holds => Standing::Denied,
-            _ => Standing::Open,
+            v1::Verdict::Allow if holds && rules.iter().all(|rule| self.row.rules.iter().any(|it| it == rule)) => ApprovalStatus::Approved,
+            v1::Verdict::Deny if holds => ApprovalStatus::Denied,
+            _ => ApprovalStatus::Open,
         }
     }
 
     /// Consumes the approval on behalf of the next entry.
-    pub(crate) fn use_up<S: Store>(mut self, writes: &mut Writes<'_, S>, index: EntryIndex) {
+    pub(crate) fn consume<S: Store>(mut self, writes: &mut WriteSet<'_, S>, index: EntryIndex) {
         self.row.used_by = Some(index.0);
         writes.put(Table::Approvals, self.key, &self.row);
     }
 
     /// Requests an approval on behalf of the next entry.
-    pub(crate) fn ask<S: Store>(self, writes: &mut Writes<'_, S>, rules: Vec<String>, index: EntryIndex, (now, version): (UnixNanos, u32)) {
+    pub(crate) fn request<S: Store>(
+        self,
+        writes: &mut WriteSet<'_, S>,
+        rules: Vec<String>,
+        index: EntryIndex,
+        (now, version): (UnixNanos, u32),
+    ) {
         let was_listed = self.row.clone();
         // A retry by a waiting agent must not change the request that a responder is about to resolve.
         let waits = self.row.verdict() == v1::Verdict::Unspecified
@@ -119,7 +125,7 @@ fn is_lapsed(approval: &ApprovalRow, now: UnixNanos, version: u32) -> bool {
 
 /// Returns whether the event that becomes entry `index` opened an approval request.
 pub(crate) fn began_to_wait<S: Store>(
-    writes: &Writes<'_, S>,
+    writes: &WriteSet<'_, S>,
     event: &v1::Event,
     action_digest: &[u8],
     index: EntryIndex,
@@ -133,11 +139,11 @@ pub(crate) fn began_to_wait<S: Store>(
 /// Applies a responder's resolution, which becomes entry `index`.
 fn resolve<S: Store>(
     ledger: &mut Ledger,
-    writes: &mut Writes<'_, S>,
+    writes: &mut WriteSet<'_, S>,
     request: &v1::ResolveApproval,
     signed: &v1::SignedCommand,
     index: EntryIndex,
-) -> Result<(), Halt> {
+) -> Result<(), ApplyError> {
     let (now, version) = (ledger.log.now(), ledger.log.version);
     if !matches!(request.verdict(), v1::Verdict::Allow | v1::Verdict::Deny)
         || request.reason.is_empty()
@@ -188,7 +194,12 @@ fn resolve<S: Store>(
 }
 
 /// Withdraws an unused approval. The command becomes entry `index`.
-fn withdraw<S: Store>(writes: &mut Writes<'_, S>, request: &v1::WithdrawApproval, index: EntryIndex, now: UnixNanos) -> Result<(), Halt> {
+fn withdraw<S: Store>(
+    writes: &mut WriteSet<'_, S>,
+    request: &v1::WithdrawApproval,
+    index: EntryIndex,
+    now: UnixNanos,
+) -> Result<(), ApplyError> {
     if request.reason.is_empty() || request.reason.len() > REASON_BYTES_MAX {
         return Err(Refusal::Malformed("a withdrawal gives no reason, or one that is too long").into());
     }
@@ -216,14 +227,14 @@ fn withdraw<S: Store>(writes: &mut Writes<'_, S>, request: &v1::WithdrawApproval
 }
 
 /// Moves a request to its current position in the list index.
-fn list<S: Store>(writes: &mut Writes<'_, S>, key: &[u8], was: ApprovalRow, is: &ApprovalRow) {
+fn list<S: Store>(writes: &mut WriteSet<'_, S>, key: &[u8], was: ApprovalRow, is: &ApprovalRow) {
     if was.intent_index != 0 {
-        place(&was).leave(writes);
+        list_position(&was).leave(writes);
     }
-    place(is).enter(writes, key);
+    list_position(is).enter(writes, key);
 }
 
-fn place(approval: &ApprovalRow) -> Place<'_> {
-    let state = if approval.verdict() == v1::Verdict::Unspecified { State::Open } else { State::Closed };
-    Place { list: List::Approvals, tenant: &approval.tenant_id, state, number: approval.intent_index }
+fn list_position(approval: &ApprovalRow) -> ListPosition<'_> {
+    let state = if approval.verdict() == v1::Verdict::Unspecified { ListState::Open } else { ListState::Closed };
+    ListPosition { list: ListKind::Approvals, tenant: &approval.tenant_id, state, number: approval.intent_index }
 }

@@ -15,25 +15,25 @@ use v1::{ContainmentChange, TargetKind};
 
 pub(crate) use self::above::note_spawn;
 use self::cover::cases;
-pub(crate) use self::cover::{Cover, cover, cover_of_subject};
+pub(crate) use self::cover::{Coverage, cover, cover_of_subject};
 use crate::commands::incidents;
 use crate::commands::outbox;
 use crate::commands::owner::Owner::{self, OfContainment};
 use crate::commands::spec::commands;
-use crate::halt::Halt;
+use crate::halt::ApplyError;
 use crate::ids::EntryIndex;
 use crate::key;
 use crate::limits::{CONTAINMENT_CASES_MAX, CONTAINMENT_TARGETS_MAX, ENTRY_BYTES_MAX, ID_BYTES_MAX, REASON_BYTES_MAX};
-use crate::lists::{self, List, Place, State};
-use crate::log::{Draft, InSession};
+use crate::lists::{self, ListKind, ListPosition, ListState};
+use crate::log::{EntryDraft, InSession};
 use crate::refusal::Refusal;
 use crate::row::{CaseRow, HoldRow, TargetRow};
-use crate::session::Claim;
-use crate::sets::{self, Set, Touched};
+use crate::session::SessionClaim;
+use crate::sets::{self, AccessScope, Set};
 use crate::state::Ledger;
 use crate::store::{Store, StoreFault, Table};
 use crate::target::{check, is_short, shown, target, target_key, tokens};
-use crate::writes::Writes;
+use crate::writes::WriteSet;
 
 commands! { |ledger, writes, given|
     [1 Responder from 1, 2 if it.with_identities] Contain(it) of Owner::of_target(it.target.as_ref()), changes NoSigner =>
@@ -48,7 +48,7 @@ const ENTRY_TARGETS_MAX: usize = 64;
 const OTHER_SESSIONS_MAX: usize = 1_000;
 
 /// Indexes the event that becomes entry `index` under its containments, for `AfterContainment` queries.
-pub(crate) fn note_covered<S: Store>(writes: &mut Writes<'_, S>, cover: &Cover, index: EntryIndex) {
+pub(crate) fn note_covered<S: Store>(writes: &mut WriteSet<'_, S>, cover: &Coverage, index: EntryIndex) {
     for case in cover.all.iter().take(CONTAINMENT_CASES_MAX) {
         writes.put_bytes(Table::AfterContainment, key::after_containment(*case, index), Vec::new());
     }
@@ -57,13 +57,13 @@ pub(crate) fn note_covered<S: Store>(writes: &mut Writes<'_, S>, cover: &Cover, 
 /// Indexes the next entry, a rejection for a sealed session, under the session and under the containments that cover it.
 pub(crate) fn note_rejected<S: Store>(
     ledger: &mut Ledger,
-    writes: &mut Writes<'_, S>,
+    writes: &mut WriteSet<'_, S>,
     tenant: &str,
     session: &str,
 ) -> Result<(), StoreFault> {
     let index = ledger.log.next();
     let owner = lists::session(tenant, session);
-    Place { list: List::Rejected, tenant: &owner, state: State::Open, number: index.0 }.enter(writes, &[]);
+    ListPosition { list: ListKind::Rejected, tenant: &owner, state: ListState::Open, number: index.0 }.enter(writes, &[]);
     // The log keeps nothing else of the event, so a replay gets the same result.
     let session = Some(v1::SessionRef { session_id: session.to_owned(), ..Default::default() });
     let named = v1::Event { tenant_id: tenant.to_owned(), session, ..Default::default() };
@@ -77,12 +77,12 @@ pub(crate) fn note_rejected<S: Store>(
 /// Self-reported events are ignored, because an agent could name any credential.
 pub(crate) fn note<S: Store>(
     ledger: &mut Ledger,
-    writes: &mut Writes<'_, S>,
+    writes: &mut WriteSet<'_, S>,
     event: &v1::Event,
     agent: &str,
-    cover: &Cover,
+    cover: &Coverage,
 ) -> Result<(), StoreFault> {
-    let Some(claim) = Claim::of(event).filter(|_| event.vantage() != v1::Vantage::SelfReported) else { return Ok(()) };
+    let Some(claim) = SessionClaim::of(event).filter(|_| event.vantage() != v1::Vantage::SelfReported) else { return Ok(()) };
     let shown = shown(event, agent);
     if shown.is_empty() {
         return Ok(());
@@ -92,7 +92,7 @@ pub(crate) fn note<S: Store>(
         if ledger.log.version >= 2 {
             let member = writes.member(claim.id);
             for (kind, id) in new {
-                sets::touch(writes, Set::IdentitySessions, &target_key(&target(*kind, claim.tenant, id)), member, Touched::Here);
+                sets::touch(writes, Set::IdentitySessions, &target_key(&target(*kind, claim.tenant, id)), member, AccessScope::Here);
             }
         }
     }
@@ -103,7 +103,12 @@ pub(crate) fn note<S: Store>(
 }
 
 /// Executes a responder's command, which becomes entry `cause`.
-fn contain<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, request: &v1::Contain, cause: EntryIndex) -> Result<(), Halt> {
+fn contain<S: Store>(
+    ledger: &mut Ledger,
+    writes: &mut WriteSet<'_, S>,
+    request: &v1::Contain,
+    cause: EntryIndex,
+) -> Result<(), ApplyError> {
     let asked = check(request)?;
     let held_by = cases(writes, asked)?;
     if let Some(containment) = same_case(writes, &held_by, request, asked)? {
@@ -124,7 +129,7 @@ fn contain<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, request: &
 /// Executes a rule's containment for the event that becomes entry `cause`, and returns the containment now in effect.
 pub(crate) fn by_rule<S: Store>(
     ledger: &mut Ledger,
-    writes: &mut Writes<'_, S>,
+    writes: &mut WriteSet<'_, S>,
     request: &v1::Contain,
     cause: EntryIndex,
 ) -> Result<u64, StoreFault> {
@@ -140,7 +145,7 @@ pub(crate) fn by_rule<S: Store>(
 
 /// Returns the active containment with the same action and target.
 fn same_case<S: Store>(
-    writes: &Writes<'_, S>,
+    writes: &WriteSet<'_, S>,
     held_by: &[u64],
     request: &v1::Contain,
     requested: &v1::Target,
@@ -157,7 +162,7 @@ fn same_case<S: Store>(
 
 fn begin<S: Store>(
     ledger: &mut Ledger,
-    writes: &mut Writes<'_, S>,
+    writes: &mut WriteSet<'_, S>,
     request: &v1::Contain,
     requested: &v1::Target,
     cause: EntryIndex,
@@ -194,7 +199,7 @@ fn begin<S: Store>(
         issuers,
     };
     let added = add_targets(ledger, writes, id, &mut case, targets)?;
-    for place in listed(&case, State::Open, id) {
+    for place in listed(&case, ListState::Open, id) {
         place.enter(writes, &[]);
     }
     writes.put(Table::ContainmentCases, id.to_be_bytes(), &case);
@@ -214,7 +219,7 @@ fn begin<S: Store>(
 }
 
 /// Counts the other sessions that used one of a session's identities.
-fn used_by_others<S: Store>(writes: &Writes<'_, S>, identity: v1::Target, session: &str) -> Result<v1::IdentityInUse, StoreFault> {
+fn used_by_others<S: Store>(writes: &WriteSet<'_, S>, identity: v1::Target, session: &str) -> Result<v1::IdentityInUse, StoreFault> {
     let sessions = sets::first_members(writes, Set::IdentitySessions, &target_key(&identity), OTHER_SESSIONS_MAX + 1)?;
     // Past the limit, which members were read depends on the store.
     let others = if sessions.len() > OTHER_SESSIONS_MAX {
@@ -225,14 +230,19 @@ fn used_by_others<S: Store>(writes: &Writes<'_, S>, identity: v1::Target, sessio
     Ok(v1::IdentityInUse { target: Some(identity), other_sessions: u32::try_from(others).unwrap_or(u32::MAX) })
 }
 
-fn listed(case: &CaseRow, state: State, number: u64) -> [Place<'_>; 2] {
+fn listed(case: &CaseRow, state: ListState, number: u64) -> [ListPosition<'_>; 2] {
     let tenant = case.targets.first().map_or("*", |it| &it.tenant_id);
-    [(List::Containments, tenant), (List::ContainmentsOfAll, "*")].map(|(list, tenant)| Place { list, tenant, state, number })
+    [(ListKind::Containments, tenant), (ListKind::ContainmentsOfAll, "*")].map(|(list, tenant)| ListPosition {
+        list,
+        tenant,
+        state,
+        number,
+    })
 }
 
 fn extend<S: Store>(
     ledger: &mut Ledger,
-    writes: &mut Writes<'_, S>,
+    writes: &mut WriteSet<'_, S>,
     id: u64,
     event: &v1::Event,
     shown: &[(TargetKind, String)],
@@ -268,7 +278,7 @@ fn extend<S: Store>(
 /// Adds targets to a case, within the limits of both, and returns the newly added ones.
 fn add_targets<S: Store>(
     ledger: &mut Ledger,
-    writes: &mut Writes<'_, S>,
+    writes: &mut WriteSet<'_, S>,
     id: u64,
     case: &mut CaseRow,
     targets: Vec<v1::Target>,
@@ -296,7 +306,12 @@ fn add_targets<S: Store>(
 }
 
 /// Releases a containment. The command becomes entry `cause`. Targets of other containments stay contained.
-fn release<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, request: &v1::Release, cause: EntryIndex) -> Result<(), Halt> {
+fn release<S: Store>(
+    ledger: &mut Ledger,
+    writes: &mut WriteSet<'_, S>,
+    request: &v1::Release,
+    cause: EntryIndex,
+) -> Result<(), ApplyError> {
     if request.reason.is_empty() || !is_short(&request.reason, &request.incident_id) {
         return Err(Refusal::Malformed("a release gives no reason, or a reason or an incident that is too long").into());
     }
@@ -321,10 +336,10 @@ fn release<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, request: &
     }
     ledger.generation += 1;
     case.released_by = Some(cause.0);
-    for place in listed(&case, State::Open, request.containment_id) {
+    for place in listed(&case, ListState::Open, request.containment_id) {
         place.leave(writes);
     }
-    for place in listed(&case, State::Closed, request.containment_id) {
+    for place in listed(&case, ListState::Closed, request.containment_id) {
         place.enter(writes, &[]);
     }
     writes.put(Table::ContainmentCases, key, &case);
@@ -335,7 +350,7 @@ fn release<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, request: &
 }
 
 /// Records the containment changes of the last submission: one entry per change, in the affected session.
-pub(crate) fn record_changes<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>) -> Result<(), StoreFault> {
+pub(crate) fn record_changes<S: Store>(ledger: &mut Ledger, writes: &mut WriteSet<'_, S>) -> Result<(), StoreFault> {
     for change in std::mem::take(&mut ledger.changes).into_iter().flat_map(in_entries) {
         let index = ledger.log.next();
         writes.put_bytes(Table::ContainmentLog, key::entry(index), Vec::new());
@@ -349,7 +364,7 @@ pub(crate) fn record_changes<S: Store>(ledger: &mut Ledger, writes: &mut Writes<
             }
             None => None,
         };
-        ledger.log.append(writes, Draft { session, ..Draft::of(v1::entry_core::Body::Containment(change)) });
+        ledger.log.append(writes, EntryDraft { session, ..EntryDraft::of(v1::entry_core::Body::Containment(change)) });
         ledger.complete_many(writes);
     }
     Ok(())

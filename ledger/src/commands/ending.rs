@@ -9,7 +9,7 @@ use prost::Message as _;
 use crate::commands::owner::Owner::NoTenant;
 use crate::commands::registry;
 use crate::commands::spec::commands;
-use crate::halt::Halt;
+use crate::halt::ApplyError;
 use crate::ids::EntryIndex;
 use crate::limits::{REASON_BYTES_MAX, SUCCESSOR_KEYS_BYTES_MAX};
 use crate::log::Log;
@@ -17,7 +17,7 @@ use crate::prepare::PreparedItem;
 use crate::refusal::Refusal;
 use crate::signed::is_strong_key;
 use crate::store::{Store, StoreFault};
-use crate::writes::Writes;
+use crate::writes::WriteSet;
 
 commands! { |ledger, writes, given|
     [2 Registrar from 2] EndLog(it) of NoTenant, changes NoSigner =>
@@ -26,7 +26,7 @@ commands! { |ledger, writes, given|
         confirm(&mut ledger.log, it);
 }
 
-fn order<S: Store>(log: &mut Log, writes: &Writes<'_, S>, request: &v1::EndLog, index: EntryIndex) -> Result<(), Halt> {
+fn order<S: Store>(log: &mut Log, writes: &WriteSet<'_, S>, request: &v1::EndLog, index: EntryIndex) -> Result<(), ApplyError> {
     if request.loss.is_some() {
         return Err(Refusal::Malformed("this order is for `proofline-node recover`: a log that takes commands has its majority").into());
     }
@@ -37,7 +37,7 @@ fn order<S: Store>(log: &mut Log, writes: &Writes<'_, S>, request: &v1::EndLog, 
 }
 
 /// Checks everything that could prevent the successor from starting, because ending a log is irreversible.
-pub(crate) fn check_successor<S: Store>(log: &Log, writes: &Writes<'_, S>, request: &v1::EndLog) -> Result<(), Halt> {
+pub(crate) fn check_successor<S: Store>(log: &Log, writes: &WriteSet<'_, S>, request: &v1::EndLog) -> Result<(), ApplyError> {
     check_reason(&request.reason)?;
     let (origin, key, number) = (&request.successor_origin, &request.log_public_key, log.size().log());
     if *origin != logs::successor(&log.origin, key) || logs::number(origin) != number + 1 {
@@ -62,7 +62,7 @@ pub(crate) fn check_successor<S: Store>(log: &Log, writes: &Writes<'_, S>, reque
 }
 
 /// Returns a genesis that has only the current operators and nodes.
-pub(crate) fn signers<S: Store>(writes: &Writes<'_, S>) -> Result<v1::Genesis, StoreFault> {
+pub(crate) fn signers<S: Store>(writes: &WriteSet<'_, S>) -> Result<v1::Genesis, StoreFault> {
     let operators = registry::operators(writes)?.into_iter().map(|(_, operator)| operator).collect();
     Ok(v1::Genesis { operators, nodes: registry::cosigners_now(writes)?, ..v1::Genesis::default() })
 }

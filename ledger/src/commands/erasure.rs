@@ -10,18 +10,18 @@ use crate::commands::owner::Owner::Tenant;
 use crate::commands::spec::commands;
 use crate::commands::{holding, nonces};
 use crate::event::is_identifier;
-use crate::halt::Halt;
+use crate::halt::ApplyError;
 use crate::ids::EntryIndex;
 use crate::key;
 use crate::limits::{REASON_BYTES_MAX, RETENTION_DAYS_MAX, RETENTION_FLOOR_DAYS};
-use crate::log::Draft;
+use crate::log::EntryDraft;
 use crate::prepare::PreparedCommand;
 use crate::refusal::Refusal;
 use crate::row::{ErasureRow, RetentionRow};
 use crate::state::Ledger;
 use crate::store::{Store, StoreFault, Table};
 use crate::subject::Subject;
-use crate::writes::Writes;
+use crate::writes::WriteSet;
 
 commands! { |ledger, writes, given|
     // Permanent and automatic deletion both require two signers.
@@ -34,11 +34,11 @@ commands! { |ledger, writes, given|
 /// Decides and records an erasure. The command becomes entry `index`. If a hold blocks it, the entry records the deferred request.
 fn erase<S: Store>(
     ledger: &mut Ledger,
-    writes: &mut Writes<'_, S>,
+    writes: &mut WriteSet<'_, S>,
     request: &v1::EraseSubject,
     command: &PreparedCommand,
     index: EntryIndex,
-) -> Result<(), Halt> {
+) -> Result<(), ApplyError> {
     let now = ledger.log.now();
     let Some(subject) = Subject::new(&request.tenant_id, &request.issuer, &request.subject) else {
         return Err(Refusal::Malformed("the erasure names no tenant or no subject").into());
@@ -68,9 +68,9 @@ fn erase<S: Store>(
 }
 
 /// Records an erasure request that a hold blocks, and returns the refusal.
-fn defer<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, command: &PreparedCommand, hold: u64) -> Refusal {
+fn defer<S: Store>(ledger: &mut Ledger, writes: &mut WriteSet<'_, S>, command: &PreparedCommand, hold: u64) -> Refusal {
     let body = Body::ErasureDeferred(v1::ErasureDeferred { command: Some(command.signed.clone()), hold_id: hold });
-    let recorded = ledger.log.append(writes, Draft::of(body));
+    let recorded = ledger.log.append(writes, EntryDraft::of(body));
     Refusal::ErasureDeferred { hold, recorded }
 }
 
@@ -78,7 +78,7 @@ fn defer<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, command: &Pr
 /// erasure.
 pub(crate) fn deferred_by<S: Store>(
     ledger: &Ledger,
-    writes: &Writes<'_, S>,
+    writes: &WriteSet<'_, S>,
     action: &Action,
     at: EntryIndex,
 ) -> Result<Option<Refusal>, StoreFault> {
@@ -92,7 +92,7 @@ pub(crate) fn deferred_by<S: Store>(
 }
 
 /// Sets a tenant's payload retention.
-fn retain<S: Store>(writes: &mut Writes<'_, S>, request: &v1::SetRetention, index: EntryIndex) -> Result<(), Refusal> {
+fn retain<S: Store>(writes: &mut WriteSet<'_, S>, request: &v1::SetRetention, index: EntryIndex) -> Result<(), Refusal> {
     if !is_identifier(&request.tenant_id)
         || request.tenant_id == "*"
         || request.reason.is_empty()

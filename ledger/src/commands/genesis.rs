@@ -9,7 +9,7 @@ use crate::refusal::Refusal;
 use crate::row::{NodeRow, OperatorRow};
 use crate::signed::is_strong_key;
 use crate::store::{Store, Table};
-use crate::writes::Writes;
+use crate::writes::WriteSet;
 
 /// Validates a genesis: an origin, distinct strong keys, two registrars, and at least one node.
 ///
@@ -65,7 +65,7 @@ fn check_genesis_names(genesis: &v1::Genesis) -> Result<(), Refusal> {
 }
 
 /// Writes what the first entry registers.
-pub(crate) fn write<S: Store>(writes: &mut Writes<'_, S>, genesis: &v1::Genesis) {
+pub(crate) fn write<S: Store>(writes: &mut WriteSet<'_, S>, genesis: &v1::Genesis) {
     for operator in &genesis.operators {
         let row = OperatorRow { key: Some(operator.clone()), revoked_at: None };
         writes.put(Table::Operators, key::text(&operator.operator_id), &row);

@@ -16,23 +16,23 @@ use crate::row::{SessionRow, SpawnsRow};
 use crate::store::{Store, StoreFault, Table};
 use crate::subject::Subject;
 use crate::target::{server, shown};
-use crate::writes::Writes;
+use crate::writes::WriteSet;
 
 /// A kind of target and its id, within a tenant.
-type Named = (TargetKind, String);
+type TargetRef = (TargetKind, String);
 
 /// Records a hold on a target.
-pub(crate) fn begin<S: Store>(writes: &mut Writes<'_, S>, target: &v1::Target, hold: u64) {
+pub(crate) fn begin<S: Store>(writes: &mut WriteSet<'_, S>, target: &v1::Target, hold: u64) {
     writes.put_bytes(Table::HeldTargets, row_key(target, hold), Vec::new());
 }
 
 /// Removes a hold from a target.
-pub(crate) fn end<S: Store>(writes: &mut Writes<'_, S>, target: &v1::Target, hold: u64) {
+pub(crate) fn end<S: Store>(writes: &mut WriteSet<'_, S>, target: &v1::Target, hold: u64) {
     writes.remove(Table::HeldTargets, row_key(target, hold));
 }
 
 /// Links each subject of an event's payloads to the event's targets.
-pub(crate) fn note<S: Store>(writes: &mut Writes<'_, S>, event: &v1::Event, agent: &str) -> Result<(), StoreFault> {
+pub(crate) fn note<S: Store>(writes: &mut WriteSet<'_, S>, event: &v1::Event, agent: &str) -> Result<(), StoreFault> {
     for mut key in Subject::row_keys(event) {
         let of_subject = key.len();
         // The tenant link makes the subject known even if the event names no other target.
@@ -48,12 +48,12 @@ pub(crate) fn note<S: Store>(writes: &mut Writes<'_, S>, event: &v1::Event, agen
 }
 
 /// Returns whether any event committed to a payload of a subject.
-pub(crate) fn is_known<S: Store>(writes: &Writes<'_, S>, subject: &Subject) -> Result<bool, StoreFault> {
-    Ok(!writes.below(Table::SubjectTies, &subject.key(), 1)?.is_empty())
+pub(crate) fn is_known<S: Store>(writes: &WriteSet<'_, S>, subject: &Subject) -> Result<bool, StoreFault> {
+    Ok(!writes.scan_prefix(Table::SubjectTies, &subject.key(), 1)?.is_empty())
 }
 
 /// Returns a hold that covers an event's payloads.
-pub(crate) fn on_event<S: Store>(writes: &Writes<'_, S>, event: &v1::Event) -> Result<Option<u64>, StoreFault> {
+pub(crate) fn on_event<S: Store>(writes: &WriteSet<'_, S>, event: &v1::Event) -> Result<Option<u64>, StoreFault> {
     let tenant = &event.tenant_id;
     let session = event.session.as_ref().map(|session| session.session_id.as_str()).unwrap_or_default();
     let bound = writes.read::<SessionRow>(Table::Sessions, &key::scoped(tenant, session))?.map(|row| row.agent_id);
@@ -64,29 +64,29 @@ pub(crate) fn on_event<S: Store>(writes: &Writes<'_, S>, event: &v1::Event) -> R
     }
     let targets = direct(event, &agent).map(|(kind, id)| (kind, id.into_owned())).collect();
     match on_any(writes, tenant, targets, SESSIONS_ABOVE_MAX)? {
-        Looked::Free => Ok(None),
-        Looked::Held(hold) => Ok(Some(hold)),
-        Looked::TooWide => Ok(held_under(writes, &key::text(tenant), 1)?.keys().next().and_then(|key| hold_of(key))),
+        HoldLookup::Free => Ok(None),
+        HoldLookup::Held(hold) => Ok(Some(hold)),
+        HoldLookup::TooWide => Ok(held_under(writes, &key::text(tenant), 1)?.keys().next().and_then(|key| hold_of(key))),
     }
 }
 
 /// Returns a hold that covers any data of a subject. If a scan limit is exceeded, falls back to the tenant's first hold.
-pub(crate) fn on_subject<S: Store>(writes: &Writes<'_, S>, subject: &Subject) -> Result<Option<u64>, StoreFault> {
+pub(crate) fn on_subject<S: Store>(writes: &WriteSet<'_, S>, subject: &Subject) -> Result<Option<u64>, StoreFault> {
     let tenant = subject.tenant.as_str();
     if let Some(hold) = on_tenant(writes, tenant)? {
         return Ok(Some(hold));
     }
     let held = held_under(writes, &key::text(tenant), HOLDS_LOOKED_AT_MAX + 1)?;
     let Some(first) = held.keys().next().and_then(|key| hold_of(key)) else { return Ok(None) };
-    let ties = writes.below(Table::SubjectTies, &subject.key(), SUBJECT_TIES_MAX + 1)?;
+    let ties = writes.scan_prefix(Table::SubjectTies, &subject.key(), SUBJECT_TIES_MAX + 1)?;
     if held.len() > HOLDS_LOOKED_AT_MAX || ties.len() > SUBJECT_TIES_MAX {
         return Ok(Some(first));
     }
-    let ties: Vec<Named> = ties.keys().filter_map(|key| tied(key, subject)).collect();
+    let ties: Vec<TargetRef> = ties.keys().filter_map(|key| tied(key, subject)).collect();
     match on_any(writes, tenant, ties, SUBJECT_TIES_MAX)? {
-        Looked::Free => {}
-        Looked::Held(hold) => return Ok(Some(hold)),
-        Looked::TooWide => return Ok(Some(first)),
+        HoldLookup::Free => {}
+        HoldLookup::Held(hold) => return Ok(Some(hold)),
+        HoldLookup::TooWide => return Ok(Some(first)),
     }
     // A held session that the subject initiated counts even if it has no payloads.
     for key in held.keys() {
@@ -100,7 +100,7 @@ pub(crate) fn on_subject<S: Store>(writes: &Writes<'_, S>, subject: &Subject) ->
     Ok(None)
 }
 
-fn on_tenant<S: Store>(writes: &Writes<'_, S>, tenant: &str) -> Result<Option<u64>, StoreFault> {
+fn on_tenant<S: Store>(writes: &WriteSet<'_, S>, tenant: &str) -> Result<Option<u64>, StoreFault> {
     for tenant in ["*", tenant] {
         if let Some(hold) = on(writes, tenant, TargetKind::Tenant, "")? {
             return Ok(Some(hold));
@@ -110,7 +110,7 @@ fn on_tenant<S: Store>(writes: &Writes<'_, S>, tenant: &str) -> Result<Option<u6
 }
 
 /// The result of a hold lookup.
-enum Looked {
+enum HoldLookup {
     Free,
     Held(u64),
     /// Unknown: there are more ancestors than the scan limit.
@@ -118,44 +118,49 @@ enum Looked {
 }
 
 /// Looks for a hold on one of these targets, on an ancestor session, or on the agent of such a session.
-fn on_any<S: Store>(writes: &Writes<'_, S>, tenant: &str, targets: Vec<Named>, sessions_max: usize) -> Result<Looked, StoreFault> {
+fn on_any<S: Store>(
+    writes: &WriteSet<'_, S>,
+    tenant: &str,
+    targets: Vec<TargetRef>,
+    sessions_max: usize,
+) -> Result<HoldLookup, StoreFault> {
     let (mut sessions, mut seen) = (Vec::new(), BTreeSet::new());
     for (kind, id) in targets {
         if let Some(hold) = on(writes, tenant, kind, &id)? {
-            return Ok(Looked::Held(hold));
+            return Ok(HoldLookup::Held(hold));
         }
         if kind == TargetKind::Session && seen.insert(id.clone()) {
             sessions.push(id);
         }
     }
     while let Some(id) = sessions.pop() {
-        let (agent, above) = agent_and_above(writes, tenant, &id)?;
+        let (agent, above) = agent_and_parents(writes, tenant, &id)?;
         for (kind, id) in above.iter().map(|id| (TargetKind::Session, id)).chain([(TargetKind::Agent, &agent)]) {
             if let Some(hold) = on(writes, tenant, kind, id)? {
-                return Ok(Looked::Held(hold));
+                return Ok(HoldLookup::Held(hold));
             }
         }
         sessions.extend(above.into_iter().filter(|id| seen.insert(id.clone())));
         if seen.len() > sessions_max {
-            return Ok(Looked::TooWide);
+            return Ok(HoldLookup::TooWide);
         }
     }
-    Ok(Looked::Free)
+    Ok(HoldLookup::Free)
 }
 
 /// Returns the first hold on a target itself.
-fn on<S: Store>(writes: &Writes<'_, S>, tenant: &str, kind: TargetKind, id: &str) -> Result<Option<u64>, StoreFault> {
+fn on<S: Store>(writes: &WriteSet<'_, S>, tenant: &str, kind: TargetKind, id: &str) -> Result<Option<u64>, StoreFault> {
     let rows = held_under(writes, &target_key(tenant, kind, id), 1)?;
     Ok(rows.keys().next().and_then(|key| hold_of(key)))
 }
 
 /// Returns at least `wanted` of the rows under a prefix, or all.
-fn held_under<S: Store>(writes: &Writes<'_, S>, prefix: &[u8], wanted: usize) -> Result<BTreeMap<Vec<u8>, Vec<u8>>, StoreFault> {
-    writes.below(Table::HeldTargets, prefix, wanted + writes.removed(Table::HeldTargets).len())
+fn held_under<S: Store>(writes: &WriteSet<'_, S>, prefix: &[u8], wanted: usize) -> Result<BTreeMap<Vec<u8>, Vec<u8>>, StoreFault> {
+    writes.scan_prefix(Table::HeldTargets, prefix, wanted + writes.removed(Table::HeldTargets).len())
 }
 
 /// Returns a session's agent and its direct parents: the declared parent and the sessions that spawned it.
-fn agent_and_above<S: Store>(writes: &Writes<'_, S>, tenant: &str, session: &str) -> Result<(String, Vec<String>), StoreFault> {
+fn agent_and_parents<S: Store>(writes: &WriteSet<'_, S>, tenant: &str, session: &str) -> Result<(String, Vec<String>), StoreFault> {
     let key = key::scoped(tenant, session);
     let begun = writes.read::<SessionRow>(Table::Sessions, &key)?;
     let spawns = writes.read::<SpawnsRow>(Table::Spawns, &key)?.unwrap_or_default();
@@ -195,17 +200,17 @@ fn hold_of(row_key: &[u8]) -> Option<u64> {
     row_key.last_chunk().map(|id| u64::from_be_bytes(*id))
 }
 
-fn tied(key: &[u8], subject: &Subject) -> Option<Named> {
+fn tied(key: &[u8], subject: &Subject) -> Option<TargetRef> {
     named(key.strip_prefix(&subject.key()[..])?)
 }
 
-fn target_of(row_key: &[u8], tenant: &str) -> Option<Named> {
+fn target_of(row_key: &[u8], tenant: &str) -> Option<TargetRef> {
     let (target, _) = row_key.split_last_chunk::<8>()?;
     named(target.strip_prefix(&key::text(tenant)[..])?)
 }
 
 /// Reads a kind and an id.
-fn named(bytes: &[u8]) -> Option<Named> {
+fn named(bytes: &[u8]) -> Option<TargetRef> {
     let (kind, text) = bytes.split_first()?;
     let (_, id) = text.split_first_chunk::<2>()?;
     Some((TargetKind::try_from(i32::from(*kind)).ok()?, String::from_utf8(id.to_vec()).ok()?))

@@ -7,17 +7,17 @@ use crate::commands::holding;
 use crate::commands::owner::Owner::{self, OfHold, Tenant};
 use crate::commands::spec::commands;
 use crate::event::is_identifier;
-use crate::halt::Halt;
+use crate::halt::ApplyError;
 use crate::ids::{EntryIndex, UnixNanos};
 use crate::key;
 use crate::limits::REASON_BYTES_MAX;
-use crate::lists::{List, Place, State};
+use crate::lists::{ListKind, ListPosition, ListState};
 use crate::refusal::Refusal;
 use crate::row::{CaseRow, HoldRow, IncidentRow};
 use crate::state::Ledger;
 use crate::store::{Store, StoreFault, Table};
 use crate::target::names_something;
-use crate::writes::Writes;
+use crate::writes::WriteSet;
 
 commands! { |ledger, writes, given|
     [1 Responder from 1, 2 if !it.containment_ids.is_empty()] OpenIncident(it) of Tenant(&it.tenant_id), changes NoSigner =>
@@ -63,7 +63,7 @@ pub(crate) fn due(stage: IncidentStage, opened: UnixNanos) -> Option<UnixNanos> 
 }
 
 /// Opens an incident. The command becomes entry `index`.
-fn open<S: Store>(writes: &mut Writes<'_, S>, request: &v1::OpenIncident, index: EntryIndex, now: UnixNanos) -> Result<(), Halt> {
+fn open<S: Store>(writes: &mut WriteSet<'_, S>, request: &v1::OpenIncident, index: EntryIndex, now: UnixNanos) -> Result<(), ApplyError> {
     if !is_identifier(&request.tenant_id)
         || !is_identifier(&request.incident_id)
         || request.title.is_empty()
@@ -87,7 +87,12 @@ fn open<S: Store>(writes: &mut Writes<'_, S>, request: &v1::OpenIncident, index:
 }
 
 /// Advances an incident to its next stage.
-fn advance<S: Store>(writes: &mut Writes<'_, S>, request: &v1::AdvanceIncident, index: EntryIndex, now: UnixNanos) -> Result<(), Halt> {
+fn advance<S: Store>(
+    writes: &mut WriteSet<'_, S>,
+    request: &v1::AdvanceIncident,
+    index: EntryIndex,
+    now: UnixNanos,
+) -> Result<(), ApplyError> {
     if request.note.len() > REASON_BYTES_MAX {
         return Err(Refusal::Malformed("the note is too long").into());
     }
@@ -120,7 +125,7 @@ fn step(stage: IncidentStage, index: EntryIndex, now: UnixNanos, note: String) -
 }
 
 /// Attaches containments of the tenant that began without the incident: by a rule, or before it was opened.
-fn include<S: Store>(writes: &Writes<'_, S>, row: &mut IncidentRow, tenant: &str, containments: &[u64]) -> Result<(), Halt> {
+fn include<S: Store>(writes: &WriteSet<'_, S>, row: &mut IncidentRow, tenant: &str, containments: &[u64]) -> Result<(), ApplyError> {
     for id in containments {
         if row.containments.contains(id) {
             continue;
@@ -141,7 +146,7 @@ fn include<S: Store>(writes: &Writes<'_, S>, row: &mut IncidentRow, tenant: &str
 
 /// Links a containment to its incident, even if the incident is not yet open.
 pub(crate) fn note_containment<S: Store>(
-    writes: &mut Writes<'_, S>,
+    writes: &mut WriteSet<'_, S>,
     tenant: &str,
     incident: &str,
     containment: u64,
@@ -159,21 +164,21 @@ pub(crate) fn note_containment<S: Store>(
 }
 
 /// Places a hold for a command or a containment.
-pub(crate) fn hold<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, row: &HoldRow) {
+pub(crate) fn hold<S: Store>(ledger: &mut Ledger, writes: &mut WriteSet<'_, S>, row: &HoldRow) {
     ledger.log.holds += 1;
-    listed(row, State::Open, ledger.log.holds).enter(writes, &[]);
+    listed(row, ListState::Open, ledger.log.holds).enter(writes, &[]);
     writes.put(Table::Holds, ledger.log.holds.to_be_bytes(), row);
     if let Some(target) = &row.target {
         holding::begin(writes, target, ledger.log.holds);
     }
 }
 
-fn listed(hold_row: &HoldRow, state: State, number: u64) -> Place<'_> {
-    Place { list: List::Holds, tenant: hold_row.target.as_ref().map_or("*", |it| &it.tenant_id), state, number }
+fn listed(hold_row: &HoldRow, state: ListState, number: u64) -> ListPosition<'_> {
+    ListPosition { list: ListKind::Holds, tenant: hold_row.target.as_ref().map_or("*", |it| &it.tenant_id), state, number }
 }
 
 /// Executes a responder's command to place a hold.
-fn place<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, request: &v1::PlaceHold, index: EntryIndex) -> Result<(), Refusal> {
+fn place<S: Store>(ledger: &mut Ledger, writes: &mut WriteSet<'_, S>, request: &v1::PlaceHold, index: EntryIndex) -> Result<(), Refusal> {
     let short = [&request.matter, &request.authority].iter().all(|text| !text.is_empty() && text.len() <= REASON_BYTES_MAX);
     let Some(target) = request.target.as_ref().filter(|target| names_something(target)).filter(|_| short) else {
         return Err(Refusal::Malformed("a hold names what is held, in which matter, and by whose authority"));
@@ -191,7 +196,7 @@ fn place<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, request: &v1
 }
 
 /// Releases a hold. Data covered by another hold stays held.
-fn release<S: Store>(writes: &mut Writes<'_, S>, request: &v1::ReleaseHold, index: EntryIndex) -> Result<(), Halt> {
+fn release<S: Store>(writes: &mut WriteSet<'_, S>, request: &v1::ReleaseHold, index: EntryIndex) -> Result<(), ApplyError> {
     if request.reason.is_empty() || request.reason.len() > REASON_BYTES_MAX {
         return Err(Refusal::Malformed("a release gives no reason, or one that is too long").into());
     }
@@ -204,8 +209,8 @@ fn release<S: Store>(writes: &mut Writes<'_, S>, request: &v1::ReleaseHold, inde
         return Err(Refusal::AlreadyDone { what: "hold", name, state: "released" }.into());
     }
     row.released_by = Some(index.0);
-    listed(&row, State::Open, request.hold_id).leave(writes);
-    listed(&row, State::Closed, request.hold_id).enter(writes, &[]);
+    listed(&row, ListState::Open, request.hold_id).leave(writes);
+    listed(&row, ListState::Closed, request.hold_id).enter(writes, &[]);
     writes.put(Table::Holds, key, &row);
     if let Some(target) = &row.target {
         holding::end(writes, target, request.hold_id);

@@ -5,14 +5,14 @@ use v1::AgentState;
 
 use crate::commands::owner::Owner::Tenant;
 use crate::commands::spec::commands;
-use crate::halt::Halt;
+use crate::halt::ApplyError;
 use crate::key;
 use crate::limits::REASON_BYTES_MAX;
 use crate::refusal::Refusal;
 use crate::row::AgentRow;
 use crate::state::Ledger;
 use crate::store::{Store, Table};
-use crate::writes::Writes;
+use crate::writes::WriteSet;
 
 commands! { |ledger, writes, given|
     // Two signers if the agent is suspended, which depends on its row.
@@ -34,7 +34,7 @@ pub(crate) fn is_legal(from: AgentState, to: AgentState) -> bool {
 }
 
 /// Returns the number of signers that a transition needs. Reinstating a suspended agent needs two.
-fn persons(from: AgentState) -> usize {
+fn required_signers(from: AgentState) -> usize {
     use AgentState::{Approved, Decommissioned, Production, Registered, Suspended, Unregistered, Unspecified};
     match from {
         Suspended => 2,
@@ -43,7 +43,12 @@ fn persons(from: AgentState) -> usize {
 }
 
 /// Executes a state change signed by `signers` operators.
-fn change<S: Store>(ledger: &Ledger, writes: &mut Writes<'_, S>, request: &v1::ChangeAgentState, signers: usize) -> Result<(), Halt> {
+fn change<S: Store>(
+    ledger: &Ledger,
+    writes: &mut WriteSet<'_, S>,
+    request: &v1::ChangeAgentState,
+    signers: usize,
+) -> Result<(), ApplyError> {
     if request.reason.is_empty() || request.reason.len() > REASON_BYTES_MAX {
         return Err(Refusal::Malformed("a change of state gives no reason, or one that is too long").into());
     }
@@ -54,7 +59,7 @@ fn change<S: Store>(ledger: &Ledger, writes: &mut Writes<'_, S>, request: &v1::C
     if !is_legal(row.state(), request.state()) {
         return Err(Refusal::IllegalTransition { agent: request.agent_id.clone(), from: row.state(), to: request.state() }.into());
     }
-    if signers < persons(row.state()) {
+    if signers < required_signers(row.state()) {
         return Err(Refusal::SecondOperatorNeeded.into());
     }
     if request.state() == AgentState::Production {

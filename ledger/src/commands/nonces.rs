@@ -5,7 +5,7 @@ use proofline_proto::v1;
 use crate::ids::{EntryIndex, UnixNanos};
 use crate::key;
 use crate::store::{Direction, KeyRange, Store, StoreFault, Table};
-use crate::writes::Writes;
+use crate::writes::WriteSet;
 
 /// Maximum expired nonces that one command removes.
 const EXPIRED_NONCES_MAX: usize = 256;
@@ -15,7 +15,7 @@ fn row_key(signed_command: &v1::SignedCommand) -> Vec<u8> {
 }
 
 /// Returns the entry of an earlier command with the same nonce.
-pub(crate) fn used_by<S: Store>(writes: &Writes<'_, S>, signed_command: &v1::SignedCommand) -> Result<Option<EntryIndex>, StoreFault> {
+pub(crate) fn used_by<S: Store>(writes: &WriteSet<'_, S>, signed_command: &v1::SignedCommand) -> Result<Option<EntryIndex>, StoreFault> {
     let key = row_key(signed_command);
     let Some(at) = writes.bytes(Table::CommandNonces, &key)? else { return Ok(None) };
     let at = at.as_slice().try_into().map(u64::from_be_bytes);
@@ -24,7 +24,7 @@ pub(crate) fn used_by<S: Store>(writes: &Writes<'_, S>, signed_command: &v1::Sig
 
 /// Stores the nonce of the command that becomes entry `index`, and removes expired nonces.
 pub(crate) fn remember<S: Store>(
-    writes: &mut Writes<'_, S>,
+    writes: &mut WriteSet<'_, S>,
     signed_command: &v1::SignedCommand,
     index: EntryIndex,
     now: UnixNanos,
@@ -35,7 +35,7 @@ pub(crate) fn remember<S: Store>(
 }
 
 /// Removes expired nonces, oldest first. The result does not depend on how commands are grouped.
-fn forget_expired<S: Store>(writes: &mut Writes<'_, S>, now: UnixNanos) -> Result<(), StoreFault> {
+fn forget_expired<S: Store>(writes: &mut WriteSet<'_, S>, now: UnixNanos) -> Result<(), StoreFault> {
     let range = KeyRange { from: &[], to: &key::command_nonce(UnixNanos(now.0.saturating_add(1)), &[]) };
     let removed = writes.removed(Table::CommandNonces);
     let rows = writes.store().scan(Table::CommandNonces, range, Direction::Ascending, EXPIRED_NONCES_MAX + removed.len())?;

@@ -10,17 +10,17 @@ use v1::{ContainmentAction, ContainmentChange, DeliveryResult, SignalKind, Subje
 
 use crate::commands::outlet_rows;
 use crate::commands::registry;
-use crate::halt::Halt;
+use crate::halt::ApplyError;
 use crate::ids::{EntryIndex, UnixNanos};
 use crate::key;
 use crate::limits::OUTBOX_MAX;
-use crate::log::Draft;
+use crate::log::EntryDraft;
 use crate::prepare::PreparedDelivery;
 use crate::refusal::Refusal;
 use crate::row::{CaseRow, OutboxRow, OutletRow};
 use crate::state::Ledger;
 use crate::store::{Store, StoreFault, Table};
-use crate::writes::Writes;
+use crate::writes::WriteSet;
 
 /// Returns a message's idempotency id, which is the same across nodes, retries and logs of the ledger.
 #[must_use]
@@ -36,7 +36,7 @@ pub fn message_id(origin: &str, entry: EntryIndex, outlet: &str, ordinal: u32) -
 /// Enqueues the messages for the change that becomes entry `index`, for every outlet of the tenant.
 pub(crate) fn enqueue<S: Store>(
     ledger: &mut Ledger,
-    writes: &mut Writes<'_, S>,
+    writes: &mut WriteSet<'_, S>,
     change: &v1::Containment,
     index: EntryIndex,
 ) -> Result<(), StoreFault> {
@@ -45,7 +45,7 @@ pub(crate) fn enqueue<S: Store>(
     for (_, mut row) in outlet_rows::all(writes)? {
         let Some(of) = row.outlet.clone().filter(|of| is_told(of, main)) else { continue };
         let before = row.clone();
-        let about = About::new(ledger, writes, main)?;
+        let about = SignalSubject::new(ledger, writes, main)?;
         let waiting = OutboxRow {
             containment_id: change.containment_id,
             change: change.change,
@@ -55,17 +55,17 @@ pub(crate) fn enqueue<S: Store>(
         for (ordinal, said) in (0..).zip(signals(&of, change, main, &about)) {
             let mut waiting = waiting.clone();
             match said {
-                Said::Here(mut signal) => {
+                SignalRoute::Here(mut signal) => {
                     let token = signal.target.as_ref().filter(|_| signal.kind() == SignalKind::TokenClaimsChange);
                     signal.token_issuer = token.and_then(|it| case.issuers.get(&it.id)).cloned().unwrap_or_default();
                     waiting.signal = Some(signal);
                     put(writes, &mut row, index, ordinal, &waiting);
                 }
-                Said::Elsewhere(signal) => {
+                SignalRoute::Elsewhere(signal) => {
                     waiting.signal = Some(signal);
                     row.not_addressable += 1;
                     if is_webhook(outlet_rows::find(writes, &of.escalate_to)?.as_ref()) {
-                        pass_on(writes, &of, index, ordinal, &waiting)?;
+                        forward(writes, &of, index, ordinal, &waiting)?;
                     }
                 }
             }
@@ -87,7 +87,7 @@ fn is_told(outlet: &v1::Outlet, main: &v1::Target) -> bool {
     !outlet.escalations_only && (outlet.tenant_id == "*" || main.tenant_id == "*" || outlet.tenant_id == main.tenant_id)
 }
 
-pub(crate) fn put<S: Store>(writes: &mut Writes<'_, S>, outlet_row: &mut OutletRow, index: EntryIndex, ordinal: u32, row: &OutboxRow) {
+pub(crate) fn put<S: Store>(writes: &mut WriteSet<'_, S>, outlet_row: &mut OutletRow, index: EntryIndex, ordinal: u32, row: &OutboxRow) {
     if is_update(row) {
         // Exempt from the queue limit, because at most one is queued: a second would be a duplicate.
         if outlet_row.update_waits {
@@ -109,7 +109,7 @@ fn is_update(row: &OutboxRow) -> bool {
 /// Enqueues a message about the stream itself.
 pub(crate) fn put_about_stream<S: Store>(
     ledger: &Ledger,
-    writes: &mut Writes<'_, S>,
+    writes: &mut WriteSet<'_, S>,
     outlet_row: &mut OutletRow,
     kind: SignalKind,
     index: EntryIndex,
@@ -120,10 +120,10 @@ pub(crate) fn put_about_stream<S: Store>(
 }
 
 /// Discards an outlet's queued messages.
-pub(crate) fn forget<S: Store>(writes: &mut Writes<'_, S>, outlet: &str) -> Result<(), StoreFault> {
+pub(crate) fn forget<S: Store>(writes: &mut WriteSet<'_, S>, outlet: &str) -> Result<(), StoreFault> {
     // A `stream-updated` may be queued beyond the limit.
     let limit = usize::try_from(OUTBOX_MAX + 1).unwrap_or(usize::MAX);
-    for key in writes.below(Table::Outbox, &key::text(outlet), limit)?.into_keys() {
+    for key in writes.scan_prefix(Table::Outbox, &key::text(outlet), limit)?.into_keys() {
         writes.remove(Table::Outbox, key);
     }
     Ok(())
@@ -131,15 +131,15 @@ pub(crate) fn forget<S: Store>(writes: &mut Writes<'_, S>, outlet: &str) -> Resu
 
 /// The subject of a message, as far as the ledger knows it.
 #[derive(Default)]
-pub(crate) struct About {
+pub(crate) struct SignalSubject {
     issuer: String,
     subject: String,
     session: String,
     agent: String,
 }
 
-impl About {
-    pub(crate) fn new<S: Store>(ledger: &mut Ledger, writes: &Writes<'_, S>, main: &v1::Target) -> Result<Self, StoreFault> {
+impl SignalSubject {
+    pub(crate) fn new<S: Store>(ledger: &mut Ledger, writes: &WriteSet<'_, S>, main: &v1::Target) -> Result<Self, StoreFault> {
         let session = match main.kind() {
             TargetKind::Session => ledger.sessions.find(writes, &key::scoped(&main.tenant_id, &main.id))?,
             _ => None,
@@ -181,14 +181,16 @@ impl About {
 
 /// Returns the messages that an outlet would get about a change. `session` describes the first target, if that is a session.
 #[must_use]
-pub fn foretell(outlet: &v1::Outlet, change: &v1::Containment, session: &v1::SessionSummary) -> Vec<Said> {
+pub fn foretell(outlet: &v1::Outlet, change: &v1::Containment, session: &v1::SessionSummary) -> Vec<SignalRoute> {
     let main = change.targets.first().filter(|main| is_told(outlet, main));
-    main.map_or_else(Vec::new, |main| signals(outlet, change, main, &About::of(main, &session.agent_id, session.initiator.as_ref())))
+    main.map_or_else(Vec::new, |main| {
+        signals(outlet, change, main, &SignalSubject::of(main, &session.agent_id, session.initiator.as_ref()))
+    })
 }
 
 /// Which outlet delivers a signal.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Said {
+pub enum SignalRoute {
     /// The outlet itself.
     Here(v1::Signal),
     /// Its escalation outlet, because this outlet's subject form cannot express the signal.
@@ -196,9 +198,9 @@ pub enum Said {
 }
 
 /// Returns the signals for a change, in target order.
-fn signals(outlet: &v1::Outlet, change: &v1::Containment, main: &v1::Target, about: &About) -> Vec<Said> {
+fn signals(outlet: &v1::Outlet, change: &v1::Containment, main: &v1::Target, about: &SignalSubject) -> Vec<SignalRoute> {
     let form = match &outlet.kind {
-        Some(Kind::Webhook(_)) => return vec![Said::Here(about.signal(SignalKind::ContainmentChange, None))],
+        Some(Kind::Webhook(_)) => return vec![SignalRoute::Here(about.signal(SignalKind::ContainmentChange, None))],
         // A release does not undo a revocation at an identity provider.
         Some(Kind::SharedSignals(_)) if change.change() == ContainmentChange::Released => return Vec::new(),
         Some(Kind::SharedSignals(stream)) => stream.subject_form(),
@@ -206,7 +208,7 @@ fn signals(outlet: &v1::Outlet, change: &v1::Containment, main: &v1::Target, abo
     };
     let said = change.targets.iter().filter_map(|target| {
         let signal = about.signal(signal_kind(change.action(), target, main)?, Some(target));
-        Some(if is_addressable(form, target, main, about) { Said::Here(signal) } else { Said::Elsewhere(signal) })
+        Some(if is_addressable(form, target, main, about) { SignalRoute::Here(signal) } else { SignalRoute::Elsewhere(signal) })
     });
     said.collect()
 }
@@ -232,7 +234,7 @@ fn signal_kind(action: ContainmentAction, target: &v1::Target, main: &v1::Target
     }
 }
 
-fn is_addressable(form: SubjectForm, target: &v1::Target, main: &v1::Target, about: &About) -> bool {
+fn is_addressable(form: SubjectForm, target: &v1::Target, main: &v1::Target, about: &SignalSubject) -> bool {
     match form {
         SubjectForm::Complex => true,
         SubjectForm::Simple | SubjectForm::Unspecified => match target.kind() {
@@ -245,7 +247,11 @@ fn is_addressable(form: SubjectForm, target: &v1::Target, main: &v1::Target, abo
 }
 
 /// Records a delivery result. Idempotent: a result that is already recorded changes nothing.
-pub(crate) fn deliver<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, prepared: &PreparedDelivery) -> Result<EntryIndex, Halt> {
+pub(crate) fn deliver<S: Store>(
+    ledger: &mut Ledger,
+    writes: &mut WriteSet<'_, S>,
+    prepared: &PreparedDelivery,
+) -> Result<EntryIndex, ApplyError> {
     let it = &prepared.delivery;
     registry::check_node(writes, it.node_id, &it.public_key)?;
     let Some(mut of) = outlet_rows::find(writes, &it.outlet_id)? else { return Err(outlet_rows::unknown(&it.outlet_id).into()) };
@@ -275,17 +281,17 @@ pub(crate) fn deliver<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>,
     }
     writes.put_bytes(Table::Deliveries, key::delivery(&it.outlet_id, index), Vec::new());
     ledger.outlet_generation += 1;
-    Ok(ledger.log.append(writes, Draft::of(Body::OutletDelivery(it.clone()))))
+    Ok(ledger.log.append(writes, EntryDraft::of(Body::OutletDelivery(it.clone()))))
 }
 
 /// Applies a delivery result to its outlet and, on escalation, to the escalation outlet.
 fn settle<S: Store>(
     ledger: &Ledger,
-    writes: &mut Writes<'_, S>,
+    writes: &mut WriteSet<'_, S>,
     delivery: &v1::OutletDelivery,
     outlet_row: &mut OutletRow,
     waiting: &mut OutboxRow,
-) -> Result<(), Halt> {
+) -> Result<(), ApplyError> {
     let state = match delivery.result() {
         DeliveryResult::Delivered => return Ok(()),
         DeliveryResult::DeadLetter => {
@@ -309,11 +315,11 @@ fn settle<S: Store>(
 /// Escalates a message whose acknowledgement timed out.
 fn escalate_late<S: Store>(
     ledger: &Ledger,
-    writes: &mut Writes<'_, S>,
+    writes: &mut WriteSet<'_, S>,
     delivery: &v1::OutletDelivery,
     outlet_row: &OutletRow,
     waiting: &mut OutboxRow,
-) -> Result<(), Halt> {
+) -> Result<(), ApplyError> {
     let due = outlet_row.outlet.as_ref().and_then(|outlet| escalation_due(outlet, waiting));
     if waiting.escalated {
         return Err(Refusal::AlreadyDone { what: "message", name: delivery.jti.clone(), state: "escalated" }.into());
@@ -345,7 +351,7 @@ enum Escalation {
 }
 
 fn escalate<S: Store>(
-    writes: &mut Writes<'_, S>,
+    writes: &mut WriteSet<'_, S>,
     delivery: &v1::OutletDelivery,
     outlet_row: &OutletRow,
     waiting: &mut OutboxRow,
@@ -353,14 +359,14 @@ fn escalate<S: Store>(
     let Some(from) = outlet_row.outlet.as_ref().filter(|from| escalation_due(from, waiting).is_some()) else {
         return Ok(Escalation::Nowhere);
     };
-    let passed = pass_on(writes, from, EntryIndex(delivery.entry_index), delivery.ordinal, waiting)?;
+    let passed = forward(writes, from, EntryIndex(delivery.entry_index), delivery.ordinal, waiting)?;
     waiting.escalated = matches!(passed, Escalation::Passed);
     Ok(passed)
 }
 
 /// Enqueues a message for the escalation outlet, unless it is already queued there.
-fn pass_on<S: Store>(
-    writes: &mut Writes<'_, S>,
+fn forward<S: Store>(
+    writes: &mut WriteSet<'_, S>,
     from: &v1::Outlet,
     index: EntryIndex,
     ordinal: u32,

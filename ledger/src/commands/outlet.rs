@@ -11,7 +11,7 @@ use crate::commands::owner::Owner::{self, NoTenant};
 use crate::commands::spec::commands;
 use crate::endpoint::{Endpoint, Scheme};
 use crate::event::{is_identifier, is_outlet_name};
-use crate::halt::Halt;
+use crate::halt::ApplyError;
 use crate::ids::EntryIndex;
 use crate::key;
 use crate::limits::{ESCALATE_AFTER_MAX_S, OUTLETS_MAX, REASON_BYTES_MAX, VERIFICATION_STATE_BYTES_MAX, VERIFIED_BEHIND_MAX};
@@ -20,7 +20,7 @@ use crate::refusal::Refusal;
 use crate::row::OutletRow;
 use crate::state::Ledger;
 use crate::store::{Store, Table};
-use crate::writes::Writes;
+use crate::writes::WriteSet;
 
 commands! { |ledger, writes, given|
     // Starting or stopping an outbound flow of data requires two signers.
@@ -36,7 +36,12 @@ commands! { |ledger, writes, given|
 }
 
 /// Registers or replaces an outlet. The command becomes entry `index`.
-fn register<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, config: Option<&v1::Outlet>, index: EntryIndex) -> Result<(), Halt> {
+fn register<S: Store>(
+    ledger: &mut Ledger,
+    writes: &mut WriteSet<'_, S>,
+    config: Option<&v1::Outlet>,
+    index: EntryIndex,
+) -> Result<(), ApplyError> {
     let Some(config) = config else { return Err(Refusal::Malformed("the registration names no outlet").into()) };
     check(config)?;
     let known = all(writes)?;
@@ -62,7 +67,7 @@ fn is_stream(row: &OutletRow) -> bool {
     matches!(row.outlet.as_ref().and_then(|outlet| outlet.kind.as_ref()), Some(Kind::SharedSignals(_)))
 }
 
-fn activate<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, row: &mut OutletRow, by: EntryIndex) {
+fn activate<S: Store>(ledger: &mut Ledger, writes: &mut WriteSet<'_, S>, row: &mut OutletRow, by: EntryIndex) {
     if ledger.log.version >= 2 && is_stream(row) && matches!(row.state(), v1::OutletState::Paused | v1::OutletState::Disabled) {
         outbox::put_about_stream(ledger, writes, row, v1::SignalKind::StreamEnabled, by);
     }
@@ -73,7 +78,7 @@ fn activate<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, row: &mut
 }
 
 /// Removes an outlet and its queued messages.
-fn remove<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, request: &v1::RemoveOutlet) -> Result<(), Halt> {
+fn remove<S: Store>(ledger: &mut Ledger, writes: &mut WriteSet<'_, S>, request: &v1::RemoveOutlet) -> Result<(), ApplyError> {
     let id = request.outlet_id.as_str();
     check_reason(&request.reason)?;
     let known = all(writes)?;
@@ -91,7 +96,12 @@ fn remove<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, request: &v
 }
 
 /// Resumes a paused outlet. The command becomes entry `index`.
-fn resume<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, request: &v1::ResumeOutlet, index: EntryIndex) -> Result<(), Halt> {
+fn resume<S: Store>(
+    ledger: &mut Ledger,
+    writes: &mut WriteSet<'_, S>,
+    request: &v1::ResumeOutlet,
+    index: EntryIndex,
+) -> Result<(), ApplyError> {
     let id = request.outlet_id.as_str();
     check_reason(&request.reason)?;
     let Some(mut row) = find(writes, id)? else { return Err(unknown(id).into()) };
@@ -104,7 +114,12 @@ fn resume<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, request: &v
 }
 
 /// Enqueues a verification event for a stream. The command becomes entry `index`.
-fn verify<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, request: &v1::VerifyOutlet, index: EntryIndex) -> Result<(), Halt> {
+fn verify<S: Store>(
+    ledger: &mut Ledger,
+    writes: &mut WriteSet<'_, S>,
+    request: &v1::VerifyOutlet,
+    index: EntryIndex,
+) -> Result<(), ApplyError> {
     let id = request.outlet_id.as_str();
     check_reason(&request.reason)?;
     if request.state.len() > VERIFICATION_STATE_BYTES_MAX {

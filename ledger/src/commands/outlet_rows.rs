@@ -10,15 +10,15 @@ use crate::limits::OUTLETS_MAX;
 use crate::refusal::Refusal;
 use crate::row::{OutletRow, decode};
 use crate::store::{Store, StoreFault, Table};
-use crate::writes::Writes;
+use crate::writes::WriteSet;
 
 /// Returns one outlet, including uncommitted writes.
-pub(crate) fn find<S: Store>(writes: &Writes<'_, S>, id: &str) -> Result<Option<OutletRow>, StoreFault> {
+pub(crate) fn find<S: Store>(writes: &WriteSet<'_, S>, id: &str) -> Result<Option<OutletRow>, StoreFault> {
     writes.read(Table::Outlets, &key::text(id))
 }
 
 /// Returns all outlets by id, including uncommitted writes.
-pub(crate) fn all<S: Store>(writes: &Writes<'_, S>) -> Result<BTreeMap<String, OutletRow>, StoreFault> {
+pub(crate) fn all<S: Store>(writes: &WriteSet<'_, S>) -> Result<BTreeMap<String, OutletRow>, StoreFault> {
     let rows = writes.whole(Table::Outlets, 2 * OUTLETS_MAX)?.into_iter();
     let rows = rows.map(|(key, value)| decode::<OutletRow>(Table::Outlets, &key, &value));
     Ok(rows.collect::<Result<Vec<_>, _>>()?.into_iter().map(|row| (row.id().to_owned(), row)).collect())

@@ -5,7 +5,7 @@ use proofline_proto::v1;
 use crate::commands::owner::Owner::{self, NoTenant, Tenant};
 use crate::commands::spec::commands;
 use crate::event::{is_identifier, is_key_name};
-use crate::halt::Halt;
+use crate::halt::ApplyError;
 use crate::ids::{EntryIndex, UnixNanos};
 use crate::key::{self, RowKey};
 use crate::limits::{REASON_BYTES_MAX, SIGNER_ID_BYTES_MAX};
@@ -13,7 +13,7 @@ use crate::refusal::Refusal;
 use crate::row::{AgentRow, CollectorRow, NodeRow, OperatorRow, ServerRow, decode};
 use crate::signed::is_strong_key;
 use crate::store::{Direction, KeyRange, Store, StoreFault, Table};
-use crate::writes::Writes;
+use crate::writes::WriteSet;
 
 commands! { |ledger, writes, given|
     // Commands that change who holds authority require two signers.
@@ -48,7 +48,11 @@ const LISTED_MAX: usize = 256;
 /// Row limit for the inherently small registries: operators and nodes.
 const SMALL_TABLE_MAX: usize = 4_096;
 
-fn register_collector<S: Store>(writes: &mut Writes<'_, S>, registration: &v1::RegisterCollector, index: EntryIndex) -> Result<(), Halt> {
+fn register_collector<S: Store>(
+    writes: &mut WriteSet<'_, S>,
+    registration: &v1::RegisterCollector,
+    index: EntryIndex,
+) -> Result<(), ApplyError> {
     check_registration(registration)?;
     let key = key::text(&registration.collector_id);
     let row = CollectorRow { registration: Some(registration.clone()), valid_from: index.0, revoked_at: None };
@@ -82,7 +86,7 @@ fn check_registration(registration: &v1::RegisterCollector) -> Result<(), Refusa
     if is_strong_key(&registration.public_key) { Ok(()) } else { Err(Refusal::WeakKey(registration.collector_id.clone())) }
 }
 
-fn revoke_collector<S: Store>(writes: &mut Writes<'_, S>, id: &str, index: EntryIndex) -> Result<(), Halt> {
+fn revoke_collector<S: Store>(writes: &mut WriteSet<'_, S>, id: &str, index: EntryIndex) -> Result<(), ApplyError> {
     let Some(mut row) = writes.read::<CollectorRow>(Table::Collectors, &key::text(id))? else {
         return Err(unknown("collector", id).into());
     };
@@ -95,11 +99,11 @@ fn revoke_collector<S: Store>(writes: &mut Writes<'_, S>, id: &str, index: Entry
 }
 
 fn register_agent<S: Store>(
-    writes: &mut Writes<'_, S>,
+    writes: &mut WriteSet<'_, S>,
     request: &v1::RegisterAgent,
     index: EntryIndex,
     now: UnixNanos,
-) -> Result<(), Halt> {
+) -> Result<(), ApplyError> {
     if !is_identifier(&request.tenant_id) || !is_identifier(&request.agent_id) || request.revocation_paths.len() > LISTED_MAX {
         return Err(Refusal::Malformed("the registration names no tenant or no agent").into());
     }
@@ -120,7 +124,7 @@ fn register_agent<S: Store>(
     Ok(())
 }
 
-fn revoke_agent<S: Store>(writes: &mut Writes<'_, S>, request: &v1::RevokeAgent) -> Result<(), Halt> {
+fn revoke_agent<S: Store>(writes: &mut WriteSet<'_, S>, request: &v1::RevokeAgent) -> Result<(), ApplyError> {
     let key = key::scoped(&request.tenant_id, &request.agent_id);
     let Some(mut row) = writes.read::<AgentRow>(Table::Agents, &key)? else {
         return Err(unknown("agent", &request.agent_id).into());
@@ -133,7 +137,7 @@ fn revoke_agent<S: Store>(writes: &mut Writes<'_, S>, request: &v1::RevokeAgent)
     Ok(())
 }
 
-fn declare_purpose<S: Store>(writes: &mut Writes<'_, S>, request: &v1::DeclarePurpose) -> Result<(), Refusal> {
+fn declare_purpose<S: Store>(writes: &mut WriteSet<'_, S>, request: &v1::DeclarePurpose) -> Result<(), Refusal> {
     if !is_identifier(&request.tenant_id) || !is_identifier(&request.purpose_id) || request.description.len() > REASON_BYTES_MAX {
         return Err(Refusal::Malformed("the purpose has no tenant or no id, or is described at too great a length"));
     }
@@ -145,7 +149,7 @@ fn declare_purpose<S: Store>(writes: &mut Writes<'_, S>, request: &v1::DeclarePu
     Ok(())
 }
 
-fn register_server<S: Store>(writes: &mut Writes<'_, S>, request: &v1::RegisterServer, now: UnixNanos) -> Result<(), Halt> {
+fn register_server<S: Store>(writes: &mut WriteSet<'_, S>, request: &v1::RegisterServer, now: UnixNanos) -> Result<(), ApplyError> {
     if !is_identifier(&request.tenant_id) || !is_identifier(&request.server_id) {
         return Err(Refusal::Malformed("the registration names no tenant or no server").into());
     }
@@ -156,7 +160,7 @@ fn register_server<S: Store>(writes: &mut Writes<'_, S>, request: &v1::RegisterS
     Ok(())
 }
 
-fn register_operator<S: Store>(writes: &mut Writes<'_, S>, operator_key: Option<&v1::OperatorKey>) -> Result<(), Halt> {
+fn register_operator<S: Store>(writes: &mut WriteSet<'_, S>, operator_key: Option<&v1::OperatorKey>) -> Result<(), ApplyError> {
     let Some(operator_key) = operator_key.filter(|operator_key| {
         is_identifier(&operator_key.operator_id) && operator_key.operator_id.len() <= SIGNER_ID_BYTES_MAX && !operator_key.roles.is_empty()
     }) else {
@@ -181,7 +185,7 @@ fn register_operator<S: Store>(writes: &mut Writes<'_, S>, operator_key: Option<
     Ok(())
 }
 
-fn revoke_operator<S: Store>(writes: &mut Writes<'_, S>, id: &str, index: EntryIndex) -> Result<(), Halt> {
+fn revoke_operator<S: Store>(writes: &mut WriteSet<'_, S>, id: &str, index: EntryIndex) -> Result<(), ApplyError> {
     let registrar = v1::OperatorRole::Registrar.into();
     let Some(mut row) = writes.read::<OperatorRow>(Table::Operators, &key::text(id))? else {
         return Err(unknown("operator", id).into());
@@ -199,7 +203,7 @@ fn revoke_operator<S: Store>(writes: &mut Writes<'_, S>, id: &str, index: EntryI
 }
 
 /// Lists unrevoked operators, including uncommitted writes.
-pub(crate) fn operators<S: Store>(writes: &Writes<'_, S>) -> Result<Vec<(Vec<u8>, v1::OperatorKey)>, StoreFault> {
+pub(crate) fn operators<S: Store>(writes: &WriteSet<'_, S>) -> Result<Vec<(Vec<u8>, v1::OperatorKey)>, StoreFault> {
     let mut found = Vec::new();
     for (key, value) in writes.whole(Table::Operators, SMALL_TABLE_MAX)? {
         let row: OperatorRow = decode(Table::Operators, &key, &value)?;
@@ -220,12 +224,12 @@ fn grant(role_grant: Option<&v1::RoleGrant>) -> Result<RowKey, Refusal> {
     }
 }
 
-fn grant_role<S: Store>(writes: &mut Writes<'_, S>, role_grant: Option<&v1::RoleGrant>) -> Result<(), Refusal> {
+fn grant_role<S: Store>(writes: &mut WriteSet<'_, S>, role_grant: Option<&v1::RoleGrant>) -> Result<(), Refusal> {
     writes.put_bytes(Table::Grants, grant(role_grant)?, Vec::new());
     Ok(())
 }
 
-fn revoke_role<S: Store>(writes: &mut Writes<'_, S>, role_grant: Option<&v1::RoleGrant>) -> Result<(), Halt> {
+fn revoke_role<S: Store>(writes: &mut WriteSet<'_, S>, role_grant: Option<&v1::RoleGrant>) -> Result<(), ApplyError> {
     let key = grant(role_grant)?;
     if writes.bytes(Table::Grants, &key)?.is_none() {
         return Err(unknown("role grant of", role_grant.map_or("", |role_grant| &role_grant.spiffe_id)).into());
@@ -234,7 +238,7 @@ fn revoke_role<S: Store>(writes: &mut Writes<'_, S>, role_grant: Option<&v1::Rol
     Ok(())
 }
 
-fn register_node<S: Store>(writes: &mut Writes<'_, S>, node_key: Option<&v1::NodeKey>) -> Result<(), Halt> {
+fn register_node<S: Store>(writes: &mut WriteSet<'_, S>, node_key: Option<&v1::NodeKey>) -> Result<(), ApplyError> {
     let Some(node_key) = node_key.filter(|node_key| is_key_name(&node_key.name) && node_key.node_id != 0) else {
         return Err(Refusal::Malformed("the registration names no node, or by a name that no policy can have").into());
     };
@@ -253,7 +257,7 @@ fn register_node<S: Store>(writes: &mut Writes<'_, S>, node_key: Option<&v1::Nod
     Ok(())
 }
 
-fn retire_node<S: Store>(writes: &mut Writes<'_, S>, node_id: u64, index: EntryIndex) -> Result<(), Halt> {
+fn retire_node<S: Store>(writes: &mut WriteSet<'_, S>, node_id: u64, index: EntryIndex) -> Result<(), ApplyError> {
     let key = node_id.to_be_bytes().to_vec();
     let Some(mut row) = writes.read::<NodeRow>(Table::Nodes, &key)? else {
         return Err(unknown("node", &node_id.to_string()).into());
@@ -270,7 +274,7 @@ fn retire_node<S: Store>(writes: &mut Writes<'_, S>, node_id: u64, index: EntryI
 }
 
 /// Replaces the registered nodes with `nodes`, as of entry `index`.
-pub(crate) fn replace_nodes<S: Store>(writes: &mut Writes<'_, S>, nodes: &[v1::NodeKey], index: EntryIndex) -> Result<(), Halt> {
+pub(crate) fn replace_nodes<S: Store>(writes: &mut WriteSet<'_, S>, nodes: &[v1::NodeKey], index: EntryIndex) -> Result<(), ApplyError> {
     let before = cosigners_now(writes)?;
     nodes.iter().filter(|node| !before.contains(node)).try_for_each(|node| register_node(writes, Some(node)))?;
     before.iter().filter(|node| !nodes.contains(node)).try_for_each(|node| retire_node(writes, node.node_id, index))
@@ -278,7 +282,7 @@ pub(crate) fn replace_nodes<S: Store>(writes: &mut Writes<'_, S>, nodes: &[v1::N
 
 /// Stores the last checkpoint of the node set that the command at `index` replaces. No digest covers it, because checkpoints are not
 /// entries.
-pub(crate) fn keep_checkpoint<S: Store>(writes: &mut Writes<'_, S>, index: EntryIndex) -> Result<(), StoreFault> {
+pub(crate) fn keep_checkpoint<S: Store>(writes: &mut WriteSet<'_, S>, index: EntryIndex) -> Result<(), StoreFault> {
     if let Some(note) = writes.bytes(Table::Checkpoint, key::SINGLE)?.as_deref().map(<[u8]>::to_vec) {
         writes.put_bytes(Table::Checkpoint, index.0.to_be_bytes(), note);
     }
@@ -290,18 +294,18 @@ pub(crate) fn keep_checkpoint<S: Store>(writes: &mut Writes<'_, S>, index: Entry
 /// # Errors
 /// [`StoreFault`] when the store fails.
 pub fn cosigners(store: &impl Store) -> Result<Vec<v1::NodeKey>, StoreFault> {
-    let range = KeyRange { from: &[], to: &key::behind(&[]) };
+    let range = KeyRange { from: &[], to: &key::prefix_end(&[]) };
     let rows = store.scan(Table::Nodes, range, Direction::Ascending, SMALL_TABLE_MAX)?;
     not_retired(rows.into_iter().map(|row| (row.key, row.value)))
 }
 
 /// Like [`cosigners`], including uncommitted writes.
-pub(crate) fn cosigners_now<S: Store>(writes: &Writes<'_, S>) -> Result<Vec<v1::NodeKey>, StoreFault> {
+pub(crate) fn cosigners_now<S: Store>(writes: &WriteSet<'_, S>) -> Result<Vec<v1::NodeKey>, StoreFault> {
     not_retired(writes.whole(Table::Nodes, SMALL_TABLE_MAX)?.into_iter())
 }
 
 /// Checks that a key belongs to a registered, unretired node.
-pub(crate) fn check_node<S: Store>(writes: &Writes<'_, S>, node_id: u64, public_key: &[u8]) -> Result<(), Halt> {
+pub(crate) fn check_node<S: Store>(writes: &WriteSet<'_, S>, node_id: u64, public_key: &[u8]) -> Result<(), ApplyError> {
     let row: Option<NodeRow> = writes.read(Table::Nodes, &node_id.to_be_bytes())?;
     let key = row.filter(|row| row.retired_at.is_none()).and_then(|row| row.key);
     match key {

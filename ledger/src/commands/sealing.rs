@@ -4,15 +4,15 @@ use proofline_proto::v1;
 
 use crate::commands::owner::Owner::Tenant;
 use crate::commands::spec::commands;
-use crate::halt::Halt;
+use crate::halt::ApplyError;
 use crate::ids::EntryIndex;
 use crate::key;
 use crate::log::InSession;
 use crate::refusal::Refusal;
-use crate::session::Sessions;
+use crate::session::SessionCache;
 use crate::state::Ledger;
 use crate::store::{Store, StoreFault};
-use crate::writes::Writes;
+use crate::writes::WriteSet;
 
 commands! { |ledger, writes, given|
     [1 Responder from 1] SealSession(it) of Tenant(&it.tenant_id), changes NoSigner =>
@@ -20,7 +20,7 @@ commands! { |ledger, writes, given|
 }
 
 /// Seals a session by the command that becomes entry `index`.
-fn seal<S: Store>(ledger: &mut Ledger, writes: &Writes<'_, S>, request: &v1::SealSession, index: EntryIndex) -> Result<(), Halt> {
+fn seal<S: Store>(ledger: &mut Ledger, writes: &WriteSet<'_, S>, request: &v1::SealSession, index: EntryIndex) -> Result<(), ApplyError> {
     let Some(session) = ledger.sessions.grow(writes, &key::scoped(&request.tenant_id, &request.session_id))? else {
         return Err(Refusal::UnknownSubject { what: "session", name: request.session_id.clone() }.into());
     };
@@ -33,8 +33,8 @@ fn seal<S: Store>(ledger: &mut Ledger, writes: &Writes<'_, S>, request: &v1::Sea
 
 /// Returns the session that the entry of the command belongs to.
 pub(crate) fn in_session<'a, S: Store>(
-    sessions: &'a mut Sessions,
-    writes: &Writes<'_, S>,
+    sessions: &'a mut SessionCache,
+    writes: &WriteSet<'_, S>,
     request: &'a v1::SealSession,
 ) -> Result<Option<InSession<'a>>, StoreFault> {
     let session = sessions.grow(writes, &key::scoped(&request.tenant_id, &request.session_id))?;

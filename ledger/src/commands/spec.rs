@@ -3,39 +3,39 @@
 use proofline_proto::v1;
 
 use crate::commands::owner::Owner;
-use crate::halt::Halt;
+use crate::halt::ApplyError;
 use crate::ids::{EntryIndex, UnixNanos};
 use crate::prepare::PreparedCommand;
 use crate::state::Ledger;
 use crate::store::Store;
-use crate::writes::Writes;
+use crate::writes::WriteSet;
 
 /// A command's message. The dispatch is generated from the protobuf schema, so a command without a row does not compile.
 #[diagnostic::on_unimplemented(message = "the command `{Self}` has no row: declare it with `commands!`, beside its function")]
 pub(super) trait Command {
-    fn spec(&self) -> Spec<'_>;
+    fn spec(&self) -> CommandSpec<'_>;
 
-    fn carry_out<S: Store>(&self, ledger: &mut Ledger, writes: &mut Writes<'_, S>, given: &Given<'_>) -> Result<(), Halt>;
+    fn carry_out<S: Store>(&self, ledger: &mut Ledger, writes: &mut WriteSet<'_, S>, given: &CommandContext<'_>) -> Result<(), ApplyError>;
 }
 
 /// The properties of a command that do not depend on state.
-pub(super) struct Spec<'a> {
-    pub(super) authority: Authority,
+pub(super) struct CommandSpec<'a> {
+    pub(super) authority: SignerRequirement,
     /// The first apply version that accepts it.
     pub(super) version: u32,
     pub(super) owner: Owner<'a>,
-    pub(super) changed: Changed<'a>,
+    pub(super) changed: SignerChange<'a>,
 }
 
 /// How many operators must sign a command, and in which role.
 #[derive(Clone, Copy)]
-pub(super) struct Authority {
+pub(super) struct SignerRequirement {
     pub(super) role: v1::OperatorRole,
     pub(super) signers: usize,
 }
 
 /// An authenticated, unexpired and authorised command, which becomes entry `index`.
-pub(super) struct Given<'a> {
+pub(super) struct CommandContext<'a> {
     pub(super) command: &'a PreparedCommand,
     /// The number of distinct keys that signed it.
     pub(super) signers: usize,
@@ -44,14 +44,14 @@ pub(super) struct Given<'a> {
 }
 
 /// Whose signing authority a command changes. The entry is indexed under that, for lookups of a key's registrations.
-pub(super) enum Changed<'a> {
+pub(super) enum SignerChange<'a> {
     NoSigner,
     Operators,
     Nodes,
     Collector(&'a str),
 }
 
-impl Changed<'_> {
+impl SignerChange<'_> {
     /// Returns the index key of the entry.
     pub(super) fn subject(&self) -> Option<String> {
         match self {
@@ -74,23 +74,23 @@ macro_rules! commands {
     )*) => {$(
         #[allow(unused_variables, reason = "few commands need all that they are given")]
         impl $crate::commands::spec::Command for v1::$command {
-            fn spec(&self) -> $crate::commands::spec::Spec<'_> {
-                use $crate::commands::spec::{Authority, Changed, Spec};
+            fn spec(&self) -> $crate::commands::spec::CommandSpec<'_> {
+                use $crate::commands::spec::{SignerRequirement, SignerChange, CommandSpec};
                 let $it = self;
-                Spec {
-                    authority: Authority { role: v1::OperatorRole::$role, signers: $signers },
+                CommandSpec {
+                    authority: SignerRequirement { role: v1::OperatorRole::$role, signers: $signers },
                     version: $(if $condition { $later } else)* { $first },
                     owner: $owner,
-                    changed: Changed::$changed $(($whose))?,
+                    changed: SignerChange::$changed $(($whose))?,
                 }
             }
 
             fn carry_out<S: $crate::store::Store>(
                 &self,
                 $ledger: &mut $crate::state::Ledger,
-                $writes: &mut $crate::writes::Writes<'_, S>,
-                $given: &$crate::commands::spec::Given<'_>,
-            ) -> Result<(), $crate::halt::Halt> {
+                $writes: &mut $crate::writes::WriteSet<'_, S>,
+                $given: &$crate::commands::spec::CommandContext<'_>,
+            ) -> Result<(), $crate::halt::ApplyError> {
                 let $it = self;
                 $effect?;
                 Ok(())

@@ -81,7 +81,7 @@ fn signers_in(page: &str, heading: &str) -> Vec<(String, String, usize)> {
 }
 
 fn needed(action: &Action) -> (&'static str, usize) {
-    let Authority { role, signers } = spec_of(action).authority;
+    let SignerRequirement { role, signers } = spec_of(action).authority;
     (role.as_str_name().trim_start_matches("OPERATOR_ROLE_"), signers)
 }
 
@@ -93,7 +93,7 @@ fn the_verifier_and_the_formats_ask_for_the_same_signers() {
     let commands = every_command();
     assert_eq!(said.len(), commands.len(), "docs/FORMATS.md, section 6.3, has every command and no other");
     for Sample { message, action, .. } in commands {
-        let (name, Authority { role, signers }) = (message.name(), spec_of(&action).authority);
+        let (name, SignerRequirement { role, signers }) = (message.name(), spec_of(&action).authority);
         assert_eq!(command_authority(&action), (role, signers), "{name}: the verifier (left) asks for others than the ledger (right)");
         assert_eq!(said.get(name), Some(&needed(&action)), "{name}: docs/FORMATS.md, section 6.3, (left) and the ledger (right)");
     }

@@ -5,13 +5,13 @@ use proofline_proto::v1;
 use crate::commands::owner::Owner::Tenant;
 use crate::commands::spec::commands;
 use crate::event::is_identifier;
-use crate::fact_rows::{Held, ToolRow};
-use crate::halt::Halt;
+use crate::fact_rows::{ToolRow, TrackedRow};
+use crate::halt::ApplyError;
 use crate::limits::{ID_BYTES_MAX, REASON_BYTES_MAX, TOOL_PINS_MAX};
 use crate::refusal::Refusal;
 use crate::sets;
 use crate::store::{Store, Table};
-use crate::writes::Writes;
+use crate::writes::WriteSet;
 
 commands! { |ledger, writes, given|
     [1 Registrar from 1] PinTool(it) of Tenant(&it.tenant_id), changes NoSigner =>
@@ -22,10 +22,10 @@ commands! { |ledger, writes, given|
 const DIGEST_BYTES: usize = 32;
 
 /// Executes an operator's command to pin a tool definition.
-fn pin<S: Store>(writes: &mut Writes<'_, S>, request: &v1::PinTool) -> Result<(), Halt> {
+fn pin<S: Store>(writes: &mut WriteSet<'_, S>, request: &v1::PinTool) -> Result<(), ApplyError> {
     check(request)?;
     let key = sets::named(writes, &request.tenant_id, &sets::joined(&request.server_id, &request.tool_name));
-    let mut row = Held::<ToolRow>::read(writes, Table::ToolDefinitions, &key)?;
+    let mut row = TrackedRow::<ToolRow>::read(writes, Table::ToolDefinitions, &key)?;
     let mut pinned = if request.beside_others { row.now.good() } else { Vec::new() };
     if !pinned.contains(&request.definition_sha256) {
         pinned.push(request.definition_sha256.clone());

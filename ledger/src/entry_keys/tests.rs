@@ -7,10 +7,10 @@ use super::*;
 fn keys(core: v1::EntryCore) -> BTreeSet<(Dimension, String, String)> {
     let entry = v1::Entry { core: core.encode_to_vec().into(), session_root: Vec::new() };
     let mut found = BTreeSet::new();
-    let carrier = Carrier::parse(entry.encode_to_vec().into()).unwrap();
+    let carrier = ParsedEntry::parse(entry.encode_to_vec().into()).unwrap();
     carried_by(&carrier.core, carrier.event.as_ref(), |dimension, tenant, value| {
         let mut spelled = Vec::new();
-        hash::spell_map_key(dimension, tenant, value.pieces(), &mut spelled);
+        hash::encode_map_key(dimension, tenant, value.pieces(), &mut spelled);
         assert_eq!(hash::map_keys(&[spelled]), [hash::map_key(dimension, tenant, &value.text())]);
         found.insert((dimension, tenant.to_owned(), value.text()));
     });

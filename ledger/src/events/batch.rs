@@ -10,30 +10,34 @@ use v1::entry_core::Body;
 use crate::commands::containment;
 use crate::commands::holding;
 use crate::entry::{damaged, receipt_of};
-use crate::event::{Content, Rejected};
+use crate::event::{EventRejection, ParsedEvent};
 use crate::events::decision;
 use crate::events::facts;
 use crate::events::notices;
 use crate::events::quota;
-use crate::halt::Halt;
+use crate::halt::ApplyError;
 use crate::hash::Hash;
 use crate::ids::{EntryIndex, Epoch, Sequence};
 use crate::key::{self, RowKey};
 use crate::limits::OPENINGS_KEPT;
-use crate::log::{Draft, InSession, Recorded};
+use crate::log::{EntryDraft, EventEntry, InSession};
 use crate::prepare::{PreparedBatch, PreparedEvent, PreparedOpenLane};
 use crate::refusal::Refusal;
 use crate::row::{CollectorRow, LaneRow, OpeningRow, QuotaRow, StatementRow};
 use crate::rules::RuleSet;
-use crate::session::{Claim, NextSession, Slot};
+use crate::session::{NextSession, SessionClaim, Slot};
 use crate::state::Ledger;
 use crate::store::{Store, StoreFault, Table};
-use crate::writes::Writes;
+use crate::writes::WriteSet;
 
 /// Applies a batch, or returns why it is refused. Idempotent: a retried batch gets its original receipt.
-pub(crate) fn apply<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, batch: &PreparedBatch) -> Result<v1::AppendResponse, Halt> {
+pub(crate) fn apply<S: Store>(
+    ledger: &mut Ledger,
+    writes: &mut WriteSet<'_, S>,
+    batch: &PreparedBatch,
+) -> Result<v1::AppendResponse, ApplyError> {
     let row = collector(writes, &batch.statement.collector_id)?;
-    let Some(collector) = Registered::of(row.as_deref()) else {
+    let Some(collector) = CollectorRegistration::of(row.as_deref()) else {
         return Err(Refusal::UnknownCollector(batch.statement.collector_id.clone()).into());
     };
     let lane_key = key::lane(&batch.statement.collector_id, batch.lane);
@@ -47,31 +51,31 @@ pub(crate) fn apply<S: Store>(ledger: &mut Ledger, writes: &mut Writes<'_, S>, b
     }
     check_key(&collector, &batch.statement.public_key)?;
     let hour = quota::reserve(ledger, writes, collector.registration, batch.events.len())?;
-    let mut room = std::mem::take(&mut ledger.room.events);
+    let mut room = std::mem::take(&mut ledger.scratch.events);
     let contents = room.read(&batch.events);
     let quota = hour.admit(ledger, writes, contents)?;
-    let receipt = Taking { batch, collector, quota, lane, lane_key }.take(ledger, writes, contents)?;
+    let receipt = BatchApplier { batch, collector, quota, lane, lane_key }.take(ledger, writes, contents)?;
     room.trim();
-    ledger.room.events = room;
+    ledger.scratch.events = room;
     Ok(receipt)
 }
 
-struct Registered<'a> {
+struct CollectorRegistration<'a> {
     registration: &'a v1::RegisterCollector,
     revoked_at: Option<u64>,
 }
 
-impl<'a> Registered<'a> {
+impl<'a> CollectorRegistration<'a> {
     fn of(row: Option<&'a CollectorRow>) -> Option<Self> {
         Some(Self { registration: row?.registration.as_ref()?, revoked_at: row?.revoked_at })
     }
 }
 
-fn collector<S: Store>(writes: &Writes<'_, S>, id: &str) -> Result<Option<Arc<CollectorRow>>, StoreFault> {
+fn collector<S: Store>(writes: &WriteSet<'_, S>, id: &str) -> Result<Option<Arc<CollectorRow>>, StoreFault> {
     writes.shared(writes.find(Table::Collectors, &key::text(id))?)
 }
 
-fn held_position<S: Store>(writes: &Writes<'_, S>, batch: &PreparedBatch) -> Result<Option<StatementRow>, StoreFault> {
+fn held_position<S: Store>(writes: &WriteSet<'_, S>, batch: &PreparedBatch) -> Result<Option<StatementRow>, StoreFault> {
     writes.read(Table::Statements, &statement_key(batch))
 }
 
@@ -79,7 +83,7 @@ fn statement_key(batch: &PreparedBatch) -> RowKey {
     key::statement(&batch.statement.collector_id, batch.lane, batch.epoch, batch.sequence)
 }
 
-fn check_key(collector: &Registered<'_>, public_key: &[u8]) -> Result<(), Refusal> {
+fn check_key(collector: &CollectorRegistration<'_>, public_key: &[u8]) -> Result<(), Refusal> {
     let name = &collector.registration.collector_id;
     match collector.revoked_at {
         Some(at) => Err(Refusal::CollectorRevoked { collector: name.clone(), at: EntryIndex(at) }),
@@ -116,27 +120,27 @@ fn last_digest(lane: &LaneRow) -> Hash {
 
 /// The next event to record, with its exact bytes and its existing session.
 #[derive(Clone, Copy)]
-struct Admitted<'a> {
+struct AdmittedEvent<'a> {
     event: &'a v1::Event,
     exact: &'a Bytes,
     session: Option<Slot>,
 }
 
 /// Applies the next batch of a lane.
-struct Taking<'a> {
+struct BatchApplier<'a> {
     batch: &'a PreparedBatch,
-    collector: Registered<'a>,
+    collector: CollectorRegistration<'a>,
     quota: QuotaRow,
     lane: LaneRow,
     lane_key: RowKey,
 }
 
-impl Taking<'_> {
+impl BatchApplier<'_> {
     fn take<S: Store>(
         mut self,
         ledger: &mut Ledger,
-        writes: &mut Writes<'_, S>,
-        contents: &[Content],
+        writes: &mut WriteSet<'_, S>,
+        contents: &[ParsedEvent],
     ) -> Result<v1::AppendResponse, StoreFault> {
         let first_index = ledger.log.next();
         let mut events = Vec::with_capacity(self.batch.events.len());
@@ -159,7 +163,7 @@ impl Taking<'_> {
             self.lane.closed = true;
             self.close_batch(writes, first_index);
             let body = Body::LaneClosed(v1::LaneClosed { at: Some(self.place(0)) });
-            ledger.log.append(writes, Draft::of(body));
+            ledger.log.append(writes, EntryDraft::of(body));
         }
         Ok(v1::AppendResponse { epoch: self.batch.epoch.0, sequence: self.batch.sequence.0, first_index: first_index.0, events })
     }
@@ -168,10 +172,10 @@ impl Taking<'_> {
     fn judge<'e, S: Store>(
         &mut self,
         ledger: &mut Ledger,
-        writes: &mut Writes<'_, S>,
+        writes: &mut WriteSet<'_, S>,
         prepared: &'e PreparedEvent,
-        content: &'e Content,
-    ) -> Result<Result<Admitted<'e>, Rejected>, StoreFault> {
+        content: &'e ParsedEvent,
+    ) -> Result<Result<AdmittedEvent<'e>, EventRejection>, StoreFault> {
         let (event, exact) = match (content, &prepared.exact) {
             (Ok(event), Ok(exact)) => (event, exact),
             (Err(reason), _) | (_, Err(reason)) => return Ok(Err(*reason)),
@@ -179,20 +183,25 @@ impl Taking<'_> {
         if let Err(reason) = check_scope(self.collector.registration, event) {
             return Ok(Err(reason.into()));
         }
-        let Some(claim) = Claim::of(event) else { return Ok(Ok(Admitted { event, exact, session: None })) };
+        let Some(claim) = SessionClaim::of(event) else { return Ok(Ok(AdmittedEvent { event, exact, session: None })) };
         if claim.agent.is_empty() && !self.may_write_for_agent_of(ledger, writes, claim)? {
             return Ok(Err(v1::RejectionReason::AgentOutOfScope.into()));
         }
         let before = ledger.log.next_session;
         let mut next = NextSession { first_index: ledger.log.next(), ordinal: &mut ledger.log.next_session };
-        let entered = ledger.sessions.enter(writes, claim, &mut next)?.map(|slot| Admitted { event, exact, session: Some(slot) });
+        let entered = ledger.sessions.enter(writes, claim, &mut next)?.map(|slot| AdmittedEvent { event, exact, session: Some(slot) });
         self.quota.sessions += ledger.log.next_session - before;
-        Ok(entered.map_err(Rejected::from))
+        Ok(entered.map_err(EventRejection::from))
     }
 
     /// Returns whether an event without an agent may join its session, judged by the session's agent. A session without an agent, including
     /// a new one, is open only to a collector scoped to all agents.
-    fn may_write_for_agent_of<S: Store>(&self, ledger: &mut Ledger, writes: &Writes<'_, S>, claim: Claim<'_>) -> Result<bool, StoreFault> {
+    fn may_write_for_agent_of<S: Store>(
+        &self,
+        ledger: &mut Ledger,
+        writes: &WriteSet<'_, S>,
+        claim: SessionClaim<'_>,
+    ) -> Result<bool, StoreFault> {
         let session = ledger.sessions.find(writes, &key::scoped(claim.tenant, claim.id))?;
         let agent = session.map_or("", |session| session.agent());
         Ok(is_agent_in_scope(self.collector.registration, agent))
@@ -201,11 +210,11 @@ impl Taking<'_> {
     fn append<S: Store>(
         &self,
         ledger: &mut Ledger,
-        writes: &mut Writes<'_, S>,
+        writes: &mut WriteSet<'_, S>,
         offset: usize,
-        admitted: Admitted<'_>,
+        admitted: AdmittedEvent<'_>,
     ) -> Result<v1::EventReceipt, StoreFault> {
-        let Admitted { event, exact, session } = admitted;
+        let AdmittedEvent { event, exact, session } = admitted;
         let agent = agent_of(ledger, admitted);
         let cover = containment::cover(ledger, writes, event, &agent)?;
         containment::note(ledger, writes, event, &agent, &cover)?;
@@ -222,16 +231,16 @@ impl Taking<'_> {
         }
         notices::enqueue(ledger, writes, event, &agent, &decision)?;
         decision::note_agent(ledger, writes, observed.agent_row);
-        let contained = if cover.is_empty() { facts::Contained::No } else { facts::Contained::Yes };
+        let contained = if cover.is_empty() { facts::DeniedByContainment::No } else { facts::DeniedByContainment::Yes };
         let facts = observed.settle(ledger, writes, &decision, contained)?;
         containment::note_covered(writes, &cover, ledger.log.next());
         let grown = session.and_then(|slot| ledger.sessions.grow_at(slot));
-        let session = Claim::of(event).zip(grown).map(|(claim, session)| InSession { tenant: claim.tenant, id: claim.id, session });
+        let session = SessionClaim::of(event).zip(grown).map(|(claim, session)| InSession { tenant: claim.tenant, id: claim.id, session });
         let session_position = session.as_ref().map_or(0, |of| of.session.size());
         let (statement, rule_set) = (&self.batch.statement, ledger.rules.as_ref().map(RuleSet::digest));
-        let recorded = Recorded { event, exact, statement, offset: place_in_batch(offset), decision: &decision, facts: &facts, rule_set };
+        let recorded = EventEntry { event, exact, statement, offset: batch_offset(offset), decision: &decision, facts: &facts, rule_set };
         ledger.log.append_event(writes, &recorded, session);
-        ledger.room.facts = Some(facts);
+        ledger.scratch.facts = Some(facts);
         let v1::Decision { verdict, findings, action_digest, .. } = decision;
         Ok(v1::EventReceipt { verdict, session_position, rejection: 0, findings, action_digest, field: String::new() })
     }
@@ -241,10 +250,10 @@ impl Taking<'_> {
     fn reject<S: Store>(
         &self,
         ledger: &mut Ledger,
-        writes: &mut Writes<'_, S>,
+        writes: &mut WriteSet<'_, S>,
         offset: usize,
-        (prepared, content): (&PreparedEvent, &Content),
-        Rejected { reason, field }: Rejected,
+        (prepared, content): (&PreparedEvent, &ParsedEvent),
+        EventRejection { reason, field }: EventRejection,
     ) -> Result<v1::EventReceipt, StoreFault> {
         let says_more = ledger.log.version >= 2;
         let mut body = v1::Rejection {
@@ -265,7 +274,7 @@ impl Taking<'_> {
             }
         }
         let receipt = v1::EventReceipt { rejection: reason.into(), field: body.field.clone(), ..Default::default() };
-        ledger.log.append(writes, Draft::of(Body::Rejection(body)));
+        ledger.log.append(writes, EntryDraft::of(Body::Rejection(body)));
         Ok(receipt)
     }
 
@@ -276,12 +285,12 @@ impl Taking<'_> {
             lane: of.lane,
             epoch: of.epoch,
             sequence: of.sequence,
-            offset: place_in_batch(offset),
+            offset: batch_offset(offset),
             count: of.event_count,
         }
     }
 
-    fn close_batch<S: Store>(&mut self, writes: &mut Writes<'_, S>, first_index: EntryIndex) {
+    fn close_batch<S: Store>(&mut self, writes: &mut WriteSet<'_, S>, first_index: EntryIndex) {
         let batch = self.batch;
         let digest = batch.digest.0.to_vec();
         self.lane.sequence = batch.sequence.0;
@@ -295,7 +304,7 @@ impl Taking<'_> {
     }
 }
 
-fn place_in_batch(offset: usize) -> u32 {
+fn batch_offset(offset: usize) -> u32 {
     u32::try_from(offset).unwrap_or(u32::MAX)
 }
 
@@ -311,7 +320,7 @@ fn check_scope(registration: &v1::RegisterCollector, event: &v1::Event) -> Resul
 }
 
 /// Returns the agent that an event is evaluated for: the event's (which matches the session's), or else the session's.
-fn agent_of<'a>(ledger: &Ledger, admitted: Admitted<'a>) -> Cow<'a, str> {
+fn agent_of<'a>(ledger: &Ledger, admitted: AdmittedEvent<'a>) -> Cow<'a, str> {
     let named = named_agent(admitted.event);
     let session = admitted.session.filter(|_| named.is_empty()).and_then(|slot| ledger.sessions.at(slot));
     session.map_or(Cow::Borrowed(named), |session| Cow::Owned(session.agent().to_owned()))
@@ -332,10 +341,10 @@ fn is_agent_in_scope(registration: &v1::RegisterCollector, agent: &str) -> bool 
 /// Handles a batch at an occupied position: a retry gets the original receipt, and a different batch is recorded as an equivocation.
 fn repeated<S: Store>(
     ledger: &mut Ledger,
-    writes: &mut Writes<'_, S>,
+    writes: &mut WriteSet<'_, S>,
     batch: &PreparedBatch,
     held: &StatementRow,
-) -> Result<v1::AppendResponse, Halt> {
+) -> Result<v1::AppendResponse, ApplyError> {
     let held_key = held.statement.as_ref().map(|statement| &statement.public_key);
     if held_key != Some(&batch.statement.public_key) {
         return Err(Refusal::KeyNotRegistered(batch.statement.collector_id.clone()).into());
@@ -349,7 +358,7 @@ fn repeated<S: Store>(
 
 fn record_equivocation<S: Store>(
     ledger: &mut Ledger,
-    writes: &mut Writes<'_, S>,
+    writes: &mut WriteSet<'_, S>,
     batch: &PreparedBatch,
     held: &StatementRow,
 ) -> Result<EntryIndex, StoreFault> {
@@ -361,13 +370,13 @@ fn record_equivocation<S: Store>(
     let index = ledger.log.next();
     writes.put_bytes(Table::Equivocations, key, index.0.to_be_bytes());
     let body = v1::Equivocation { second: Some(batch.statement.clone()), first_digest: held.digest.clone() };
-    Ok(ledger.log.append(writes, Draft::of(Body::Equivocation(body))))
+    Ok(ledger.log.append(writes, EntryDraft::of(Body::Equivocation(body))))
 }
 
 /// Re-derives a receipt from the batch's entries.
 fn first_receipt<S: Store>(
     ledger: &Ledger,
-    writes: &Writes<'_, S>,
+    writes: &WriteSet<'_, S>,
     batch: &PreparedBatch,
     first: EntryIndex,
 ) -> Result<v1::AppendResponse, StoreFault> {
@@ -383,17 +392,17 @@ fn first_receipt<S: Store>(
 /// response.
 pub(crate) fn open_lane<S: Store>(
     ledger: &mut Ledger,
-    writes: &mut Writes<'_, S>,
+    writes: &mut WriteSet<'_, S>,
     open: &PreparedOpenLane,
-) -> Result<v1::OpenLaneResponse, Halt> {
+) -> Result<v1::OpenLaneResponse, ApplyError> {
     let row = collector(writes, open.collector())?;
-    let Some(collector) = Registered::of(row.as_deref()) else {
+    let Some(collector) = CollectorRegistration::of(row.as_deref()) else {
         return Err(Refusal::UnknownCollector(open.collector().to_owned()).into());
     };
     check_key(&collector, &open.request.public_key)?;
     let lane_key = key::lane(open.collector(), open.lane);
     let lane: LaneRow = writes.read(Table::Lanes, &lane_key)?.unwrap_or_default();
-    if let Some(answer) = first_answer(writes, open, Epoch(lane.epoch))? {
+    if let Some(answer) = original_response(writes, open, Epoch(lane.epoch))? {
         return Ok(answer);
     }
     let quota = quota::reserve_opening(ledger, writes, collector.registration)?;
@@ -403,13 +412,13 @@ pub(crate) fn open_lane<S: Store>(
     writes.put(Table::Quotas, key::text(open.collector()), &quota);
     remember_opening(writes, open, &answer);
     let body = v1::LaneOpened { request: Some(open.request.clone()), epoch: answer.epoch };
-    ledger.log.append(writes, Draft::of(Body::LaneOpened(body)));
+    ledger.log.append(writes, EntryDraft::of(Body::LaneOpened(body)));
     Ok(answer)
 }
 
 /// Looks up the nonce among the lane's most recent openings.
-fn first_answer<S: Store>(
-    writes: &Writes<'_, S>,
+fn original_response<S: Store>(
+    writes: &WriteSet<'_, S>,
     open: &PreparedOpenLane,
     current: Epoch,
 ) -> Result<Option<v1::OpenLaneResponse>, StoreFault> {
@@ -424,7 +433,7 @@ fn first_answer<S: Store>(
 }
 
 /// Stores the response with its nonce, evicting the oldest.
-fn remember_opening<S: Store>(writes: &mut Writes<'_, S>, open: &PreparedOpenLane, answer: &v1::OpenLaneResponse) {
+fn remember_opening<S: Store>(writes: &mut WriteSet<'_, S>, open: &PreparedOpenLane, answer: &v1::OpenLaneResponse) {
     let key = |epoch| key::lane_epoch(open.collector(), open.lane, Epoch(epoch));
     let row = OpeningRow { nonce: open.request.nonce.clone(), answer: Some(answer.clone()) };
     writes.put(Table::LaneNonces, key(answer.epoch), &row);

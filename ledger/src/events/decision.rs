@@ -3,32 +3,32 @@
 use proofline_proto::v1;
 use v1::{AgentState, ContainmentAction, FindingKind, TargetKind, Verdict};
 
-use crate::commands::approvals::{Asked, Standing};
-use crate::commands::containment::{self, Cover};
+use crate::commands::approvals::{ApprovalRequest, ApprovalStatus};
+use crate::commands::containment::{self, Coverage};
 use crate::event::age_ns;
-use crate::events::facts::Observed;
+use crate::events::facts::Observation;
 use crate::hash::Hash;
 use crate::ids::EntryIndex;
 use crate::key;
 use crate::limits::{APPROVAL_WAITS_NS, FACTS_KEPT_BYTES_MAX, FINDINGS_MAX, OBSERVED_GAP_MAX_NS};
 use crate::row::AgentRow;
-use crate::rules::{Because, Consequence, Fired, Mode, Rule};
+use crate::rules::{Consequence, FireReason, FiredRule, Mode, Rule};
 use crate::state::Ledger;
 use crate::store::{Store, StoreFault, Table};
 use crate::target;
-use crate::writes::{Found, Writes};
+use crate::writes::{RowHandle, WriteSet};
 
 /// Decides on the next event. `agent` is the event's or its session's; `cover` holds the containments that cover the event. A rule's
 /// containment applies from the very next event.
 pub(crate) fn decide<S: Store>(
     ledger: &mut Ledger,
-    writes: &mut Writes<'_, S>,
+    writes: &mut WriteSet<'_, S>,
     event: &v1::Event,
     agent: &str,
-    cover: &Cover,
-    observed: &Observed<'_>,
+    cover: &Coverage,
+    observed: &Observation<'_>,
 ) -> Result<v1::Decision, StoreFault> {
-    let mut deciding = Deciding { event, agent, index: ledger.log.next(), findings: Vec::new(), verdict: Verdict::Allow };
+    let mut deciding = DecisionBuilder { event, agent, index: ledger.log.next(), findings: Vec::new(), verdict: Verdict::Allow };
     deciding.built_in(ledger, cover, observed);
     let ruled = match observed.first.as_ref().and_then(|first| first.decision.as_ref()) {
         Some(before) => deciding.as_before(before),
@@ -46,7 +46,7 @@ pub(crate) fn decide<S: Store>(
     })
 }
 
-struct Deciding<'a> {
+struct DecisionBuilder<'a> {
     event: &'a v1::Event,
     agent: &'a str,
     index: EntryIndex,
@@ -55,15 +55,15 @@ struct Deciding<'a> {
 }
 
 /// A rule that fired, and its consequence.
-struct Consequent {
+struct RuleMatch {
     rule: Rule,
-    because: Because,
+    because: FireReason,
     consequence: Consequence,
 }
 
-impl Deciding<'_> {
+impl DecisionBuilder<'_> {
     /// Applies the built-in checks, which are independent of the rule set.
-    fn built_in(&mut self, ledger: &Ledger, cover: &Cover, observed: &Observed<'_>) {
+    fn built_in(&mut self, ledger: &Ledger, cover: &Coverage, observed: &Observation<'_>) {
         match observed.agent_state {
             Some(AgentState::Decommissioned) => self.deny("built-in/agent-decommissioned", 0),
             Some(AgentState::Suspended) => self.deny("built-in/agent-suspended", 0),
@@ -117,13 +117,13 @@ impl Deciding<'_> {
     fn by_rules<S: Store>(
         &mut self,
         ledger: &mut Ledger,
-        writes: &mut Writes<'_, S>,
-        observed: &Observed<'_>,
+        writes: &mut WriteSet<'_, S>,
+        observed: &Observation<'_>,
     ) -> Result<Option<Hash>, StoreFault> {
         let Some(rules) = &ledger.rules else { return Ok(None) };
         let mut to_approve = Vec::new();
         let mut spoke = false;
-        let fired: Vec<Consequent> = rules.fired(&observed.facts).iter().map(Consequent::of).collect();
+        let fired: Vec<RuleMatch> = rules.fired(&observed.facts).iter().map(RuleMatch::of).collect();
         for it in fired {
             spoke = true;
             if it.rule.mode == Mode::Observe {
@@ -165,7 +165,7 @@ impl Deciding<'_> {
     fn approve<S: Store>(
         &mut self,
         ledger: &Ledger,
-        writes: &mut Writes<'_, S>,
+        writes: &mut WriteSet<'_, S>,
         rules: Vec<(String, usize)>,
     ) -> Result<Option<Hash>, StoreFault> {
         if rules.is_empty() {
@@ -174,29 +174,29 @@ impl Deciding<'_> {
         let now = ledger.log.now();
         // An action that ended before it was recorded cannot be approved, so imports create no requests.
         let is_past = ledger.log.version >= 2 && age_ns(self.event, now) > APPROVAL_WAITS_NS;
-        let asked = if is_past { None } else { Asked::of(writes, self.event, self.agent)? };
+        let asked = if is_past { None } else { ApprovalRequest::of(writes, self.event, self.agent)? };
         let ids: Vec<&str> = rules.iter().map(|(rule, _)| rule.as_str()).collect();
-        match asked.as_ref().map(|asked| asked.standing(now, &ids)) {
-            Some(Standing::Approved) if self.verdict == Verdict::Allow => {
+        match asked.as_ref().map(|asked| asked.status(now, &ids)) {
+            Some(ApprovalStatus::Approved) if self.verdict == Verdict::Allow => {
                 for (_, at) in rules {
                     if let Some(finding) = self.findings.get_mut(at) {
                         finding.kind = FindingKind::Approved.into();
                     }
                 }
                 if let Some(asked) = asked {
-                    asked.use_up(writes, self.index);
+                    asked.consume(writes, self.index);
                 }
                 return Ok(None);
             }
-            Some(Standing::Denied) => self.verdict = Verdict::Deny,
+            Some(ApprovalStatus::Denied) => self.verdict = Verdict::Deny,
             // Keep the approval for when nothing else blocks the action.
-            Some(Standing::Approved) => return Ok(None),
-            Some(Standing::Open) | None => self.verdict = stronger(self.verdict, Verdict::RequireApproval),
+            Some(ApprovalStatus::Approved) => return Ok(None),
+            Some(ApprovalStatus::Open) | None => self.verdict = stronger(self.verdict, Verdict::RequireApproval),
         }
         let digest = asked.as_ref().map(|asked| asked.digest);
         if let Some(asked) = asked.filter(|_| self.verdict == Verdict::RequireApproval) {
             let rules = rules.into_iter().map(|(rule, _)| rule).collect();
-            asked.ask(writes, rules, self.index, (now, ledger.log.version));
+            asked.request(writes, rules, self.index, (now, ledger.log.version));
         }
         Ok(digest.filter(|_| self.verdict == Verdict::RequireApproval))
     }
@@ -237,15 +237,15 @@ impl Deciding<'_> {
     }
 }
 
-impl Consequent {
-    fn of(fired: &Fired<'_>) -> Self {
+impl RuleMatch {
+    fn of(fired: &FiredRule<'_>) -> Self {
         Self { rule: fired.rule.clone(), because: fired.because, consequence: fired.consequence() }
     }
 
     fn kind(&self) -> FindingKind {
         match self.because {
-            Because::Matched => FindingKind::Match,
-            Because::Erred => FindingKind::RuleError,
+            FireReason::Matched => FindingKind::Match,
+            FireReason::Erred => FindingKind::RuleError,
         }
     }
 
@@ -270,7 +270,7 @@ fn built_in(rule: &str, severity: v1::Severity) -> v1::Finding {
 }
 
 /// Records an agent that is seen for the first time as UNREGISTERED.
-pub(crate) fn note_agent<S: Store>(ledger: &Ledger, writes: &mut Writes<'_, S>, agent: Option<Found>) {
+pub(crate) fn note_agent<S: Store>(ledger: &Ledger, writes: &mut WriteSet<'_, S>, agent: Option<RowHandle>) {
     let Some(found) = agent.filter(|found| writes.see(*found, |_, row| row.is_none())) else { return };
     let row = AgentRow {
         state: v1::AgentState::Unregistered.into(),

@@ -12,36 +12,36 @@ use proofline_proto::v1;
 use prost::Message as _;
 use v1::event::Body;
 
-use calls::{First, Intended};
-use session::{Above, SessionState};
+use calls::{FirstReport, IntentRecord};
+use session::{Ancestor, SessionState};
 
-use crate::act::{self, Act};
+use crate::act::{self, EventSummary};
 use crate::entry::damaged;
-use crate::fact_rows::{AgentCounts, Held, RefusedTool};
+use crate::fact_rows::{AgentCounts, RefusedTool, TrackedRow};
 use crate::hash::Member;
 use crate::ids::{EntryIndex, UnixNanos};
 use crate::key::{self, RowKey};
 use crate::limits::{COUNT_MAX, ID_BYTES_MAX, MEMBERS_PER_EVENT_MAX};
 use crate::session::Slot;
-use crate::sets::{self, Granted, Set};
+use crate::sets::{self, IntentAllowed, Set};
 use crate::state::Ledger;
 use crate::store::{Store, StoreFault, Table};
-use crate::writes::{Found, Writes};
+use crate::writes::{RowHandle, WriteSet};
 
 const HOUR_NS: u64 = 3_600 * SECOND_NS;
 const SECOND_NS: u64 = 1_000_000_000;
 
 /// An event, its facts, and the rows that it changes once its verdict is known.
 #[derive(Debug)]
-pub(crate) struct Observed<'a> {
+pub(crate) struct Observation<'a> {
     pub(crate) facts: Box<v1::Facts>,
     event: &'a v1::Event,
     session: Option<SessionState>,
-    agent: Option<Held<AgentCounts>>,
+    agent: Option<TrackedRow<AgentCounts>>,
     /// The agent's state, if there is an agent. Rules see its name in the facts.
     pub(crate) agent_state: Option<v1::AgentState>,
     /// Its row in the registry.
-    pub(crate) agent_row: Option<Found>,
+    pub(crate) agent_row: Option<RowHandle>,
     is_intent: bool,
     amount: u64,
     learns: Vec<(Set, Member)>,
@@ -51,18 +51,18 @@ pub(crate) struct Observed<'a> {
     ends_turn: bool,
     resolves: Option<EntryIndex>,
     /// For a duplicate report of a call, the first report.
-    pub(crate) first: Option<First>,
+    pub(crate) first: Option<FirstReport>,
     now: UnixNanos,
 }
 
 /// Computes the facts of the next event.
 pub(crate) fn observe<'a, S: Store>(
     ledger: &mut Ledger,
-    writes: &mut Writes<'_, S>,
+    writes: &mut WriteSet<'_, S>,
     event: &'a v1::Event,
     agent: &str,
     session: Option<Slot>,
-) -> Result<Observed<'a>, StoreFault> {
+) -> Result<Observation<'a>, StoreFault> {
     let now = ledger.log.now();
     let intended = intended(ledger, writes, event)?;
     let first = match &intended {
@@ -70,9 +70,9 @@ pub(crate) fn observe<'a, S: Store>(
         None if ledger.log.version >= 2 => first_report(ledger, writes, event)?,
         None => None,
     };
-    let mut act = Act::of(event, intended.as_ref().map(|it| &it.action));
-    act.is_again = first.is_some();
-    let mut facts = room(ledger);
+    let mut act = EventSummary::of(event, intended.as_ref().map(|it| &it.action));
+    act.is_duplicate = first.is_some();
+    let mut facts = recycled_facts(ledger);
     of_event(&mut facts, event, &act, agent, now);
     of_outcome(&mut facts, event, intended.as_ref());
     let mut session = SessionState::open(ledger, writes, event, agent, session)?;
@@ -80,7 +80,7 @@ pub(crate) fn observe<'a, S: Store>(
     let mut counts = (!agent.is_empty()).then(|| AgentCounts::open(writes, &scope, now)).transpose()?;
     let agent_row = (!agent.is_empty()).then(|| writes.find(Table::Agents, &scope)).transpose()?;
     let tool = (!facts.tool.is_empty()).then(|| writes.member(&sets::joined(&facts.server, &facts.tool)));
-    let mut touching = touching::Touching {
+    let mut touching = touching::AccessTracker {
         writes,
         event,
         act: &act,
@@ -91,7 +91,7 @@ pub(crate) fn observe<'a, S: Store>(
         session: session.as_mut(),
         row: counts.as_mut(),
         learns: Vec::new(),
-        room: MEMBERS_PER_EVENT_MAX,
+        budget: MEMBERS_PER_EVENT_MAX,
     };
     touching.sets(&mut facts)?;
     touching.owners(&mut facts)?;
@@ -100,7 +100,7 @@ pub(crate) fn observe<'a, S: Store>(
     touching.credential(&mut facts)?;
     let learns = touching.learns;
     authority::purpose(writes, event, &act, &mut facts, now)?;
-    let above = session.as_ref().map_or(&[][..], |it| &it.above);
+    let above = session.as_ref().map_or(&[][..], |it| &it.ancestors);
     let agent_state = agent_row.map(|row| authority::agent(writes, event, row, above, &mut facts)).transpose()?;
     match &mut session {
         Some(session) => session.count(writes, event, &act, &mut facts)?,
@@ -112,7 +112,7 @@ pub(crate) fn observe<'a, S: Store>(
     if let Some(row) = &mut counts {
         row.now.count(&act, &learns, &mut facts);
     }
-    Ok(Observed {
+    Ok(Observation {
         facts,
         event,
         session,
@@ -123,7 +123,7 @@ pub(crate) fn observe<'a, S: Store>(
         amount: act.amount,
         learns,
         scope,
-        has_failed: act.has_failed() && !act.is_again,
+        has_failed: act.has_failed() && !act.is_duplicate,
         ends_turn: act.ends_turn,
         resolves: intended.map(|it| it.resolves()),
         first,
@@ -131,7 +131,7 @@ pub(crate) fn observe<'a, S: Store>(
     })
 }
 
-impl Observed<'_> {
+impl Observation<'_> {
     /// Returns the encoded facts.
     pub(crate) fn encoded(&self) -> Vec<u8> {
         self.facts.encode_to_vec()
@@ -143,14 +143,14 @@ impl Observed<'_> {
     pub(crate) fn settle<S: Store>(
         mut self,
         ledger: &mut Ledger,
-        writes: &mut Writes<'_, S>,
+        writes: &mut WriteSet<'_, S>,
         decision: &v1::Decision,
-        contained: Contained,
+        contained: DeniedByContainment,
     ) -> Result<Box<v1::Facts>, StoreFault> {
         let index = ledger.log.next();
         let is_allowed = decision.verdict() == v1::Verdict::Allow;
         let is_new = self.first.is_none();
-        let is_denied = self.is_intent && is_new && decision.verdict() == v1::Verdict::Deny && contained == Contained::No;
+        let is_denied = self.is_intent && is_new && decision.verdict() == v1::Verdict::Deny && contained == DeniedByContainment::No;
         // An approved access counts as known, even if it is self-reported.
         let is_approved = ledger.log.version >= 2 && decision.findings.iter().any(|it| it.kind() == v1::FindingKind::Approved);
         if is_allowed && (is_approved || self.event.vantage() != v1::Vantage::SelfReported) {
@@ -174,7 +174,7 @@ impl Observed<'_> {
             row.now.denied = add(row.now.denied, u64::from(is_denied));
         }
         if self.is_intent {
-            let granted = if is_allowed { Granted::Yes } else { Granted::No };
+            let granted = if is_allowed { IntentAllowed::Yes } else { IntentAllowed::No };
             let key = sets::intent(&self.event.tenant_id, &self.facts.session, &self.event.event_id, granted);
             writes.put_bytes(Table::Intents, key, index.0.to_be_bytes());
             if is_allowed && is_new {
@@ -194,11 +194,11 @@ impl Observed<'_> {
     }
 
     /// Records what the agent was allowed to access. Denied and unapproved self-reported accesses stay first-seen.
-    fn learn<S: Store>(&mut self, writes: &mut Writes<'_, S>) -> Result<(), StoreFault> {
+    fn learn<S: Store>(&mut self, writes: &mut WriteSet<'_, S>) -> Result<(), StoreFault> {
         let Some(row) = &mut self.agent else { return Ok(()) };
         for (set, member) in &self.learns {
             let entered = sets::enter(writes, *set, &self.scope, *member, row.now.seen)?;
-            let is_new = u64::from(entered == sets::Entered::New);
+            let is_new = u64::from(entered == sets::InsertOutcome::New);
             row.now.seen = add(row.now.seen, is_new);
             match set {
                 Set::AgentTools => row.now.new_tools = add(row.now.new_tools, is_new),
@@ -221,26 +221,26 @@ impl Observed<'_> {
 
 /// Whether an existing containment denied the event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Contained {
+pub(crate) enum DeniedByContainment {
     Yes,
     No,
 }
 
 /// Reads the intent that an outcome names, from its entry.
-fn intended<S: Store>(ledger: &Ledger, writes: &Writes<'_, S>, event: &v1::Event) -> Result<Option<Intended>, StoreFault> {
+fn intended<S: Store>(ledger: &Ledger, writes: &WriteSet<'_, S>, event: &v1::Event) -> Result<Option<IntentRecord>, StoreFault> {
     let Some(Body::ActionOutcome(outcome)) = &event.body else { return Ok(None) };
     let session = event.session.as_ref().map_or("", |it| it.session_id.as_str());
     let Some(index) = intent_at(ledger, writes, &event.tenant_id, session, &outcome.intent_event_id)?.map(EntryIndex) else {
         return Ok(None);
     };
     let Some((decision, action)) = intent_in(ledger, writes, index)? else { return Ok(None) };
-    Ok(Some(Intended { index, verdict: decision.verdict(), same_call_as: decision.same_call_as, action }))
+    Ok(Some(IntentRecord { index, verdict: decision.verdict(), same_call_as: decision.same_call_as, action }))
 }
 
 /// Reads the intent in an entry, and its decision.
 fn intent_in<S: Store>(
     ledger: &Ledger,
-    writes: &Writes<'_, S>,
+    writes: &WriteSet<'_, S>,
     index: EntryIndex,
 ) -> Result<Option<(v1::Decision, v1::ActionIntent)>, StoreFault> {
     let Some(core) = ledger.log.core(writes, index)? else { return Ok(None) };
@@ -251,13 +251,13 @@ fn intent_in<S: Store>(
     }
 }
 
-fn first_report<S: Store>(ledger: &Ledger, writes: &mut Writes<'_, S>, event: &v1::Event) -> Result<Option<First>, StoreFault> {
+fn first_report<S: Store>(ledger: &Ledger, writes: &mut WriteSet<'_, S>, event: &v1::Event) -> Result<Option<FirstReport>, StoreFault> {
     event.session.as_ref().map_or(Ok(None), |session| calls::report(ledger, writes, event, &session.session_id))
 }
 
 /// Returns whether decisions may use an intent. Nodes sweep the resolved intents of earlier logs at different times, so those must count as
 /// absent on all nodes.
-fn is_remembered<S: Store>(ledger: &Ledger, writes: &Writes<'_, S>, tenant: &str, index: u64) -> Result<bool, StoreFault> {
+fn is_remembered<S: Store>(ledger: &Ledger, writes: &WriteSet<'_, S>, tenant: &str, index: u64) -> Result<bool, StoreFault> {
     Ok(index >= ledger.log.kept_from || writes.has(Table::Unresolved, &sets::unresolved(tenant, EntryIndex(index)))?)
 }
 
@@ -265,12 +265,12 @@ fn is_remembered<S: Store>(ledger: &Ledger, writes: &Writes<'_, S>, tenant: &str
 /// one.
 fn intent_at<S: Store>(
     ledger: &Ledger,
-    writes: &Writes<'_, S>,
+    writes: &WriteSet<'_, S>,
     tenant: &str,
     session: &str,
     event_id: &[u8],
 ) -> Result<Option<u64>, StoreFault> {
-    for granted in [Granted::No, Granted::Yes] {
+    for granted in [IntentAllowed::No, IntentAllowed::Yes] {
         let key = sets::intent(tenant, session, event_id, granted);
         if let Some(index) = writes.bytes(Table::Intents, &key)? {
             let index = index.try_into().map(u64::from_be_bytes);
@@ -284,8 +284,8 @@ fn intent_at<S: Store>(
 }
 
 /// Returns empty facts that reuse the previous allocation, since string lengths are similar between events.
-fn room(ledger: &mut Ledger) -> Box<v1::Facts> {
-    let mut facts = ledger.room.facts.take().unwrap_or_default();
+fn recycled_facts(ledger: &mut Ledger) -> Box<v1::Facts> {
+    let mut facts = ledger.scratch.facts.take().unwrap_or_default();
     let kept = lists(&mut facts).map(std::mem::take);
     facts.clear();
     lists(&mut facts).into_iter().zip(kept).for_each(|(list, kept)| *list = kept);
@@ -297,7 +297,7 @@ fn lists(facts: &mut v1::Facts) -> [&mut Vec<String>; 6] {
     [&mut facts.resources, &mut facts.systems, &mut facts.tags, &mut facts.regions, &mut facts.session_tool_names, &mut facts.session_tags]
 }
 
-fn of_event(facts: &mut v1::Facts, event: &v1::Event, act: &Act<'_>, agent: &str, now: UnixNanos) {
+fn of_event(facts: &mut v1::Facts, event: &v1::Event, act: &EventSummary<'_>, agent: &str, now: UnixNanos) {
     let attribution = event.attribution.as_ref();
     let hops = attribution.map_or(&[][..], |it| &it.delegation);
     let most_exposed = act.resources.iter().map(|it| it.environment()).max().unwrap_or_default();
@@ -334,7 +334,7 @@ fn of_event(facts: &mut v1::Facts, event: &v1::Event, act: &Act<'_>, agent: &str
     facts.step_up_age_s = COUNT_MAX;
 }
 
-fn of_outcome(facts: &mut v1::Facts, event: &v1::Event, intended: Option<&Intended>) {
+fn of_outcome(facts: &mut v1::Facts, event: &v1::Event, intended: Option<&IntentRecord>) {
     if matches!(event.body, Some(Body::ActionOutcome(_))) {
         facts.intent_unknown = intended.is_none();
         facts.outcome_of_denied = facts.status == "succeeded" && intended.is_some_and(|it| it.verdict == v1::Verdict::Deny);
@@ -342,8 +342,8 @@ fn of_outcome(facts: &mut v1::Facts, event: &v1::Event, intended: Option<&Intend
 }
 
 impl AgentCounts {
-    fn open<S: Store>(writes: &Writes<'_, S>, scope: &[u8], now: UnixNanos) -> Result<Held<Self>, StoreFault> {
-        let mut row = Held::<Self>::read(writes, Table::AgentCounts, scope)?;
+    fn open<S: Store>(writes: &WriteSet<'_, S>, scope: &[u8], now: UnixNanos) -> Result<TrackedRow<Self>, StoreFault> {
+        let mut row = TrackedRow::<Self>::read(writes, Table::AgentCounts, scope)?;
         let hour = now.0 / HOUR_NS;
         if row.now.hour != hour {
             row.now = Self { hour, seen: row.now.seen, ..Self::default() };
@@ -351,9 +351,9 @@ impl AgentCounts {
         Ok(row)
     }
 
-    fn count(&mut self, act: &Act<'_>, learns: &[(Set, Member)], facts: &mut v1::Facts) {
+    fn count(&mut self, act: &EventSummary<'_>, learns: &[(Set, Member)], facts: &mut v1::Facts) {
         let new = |set: Set| learns.iter().filter(|(of, _)| *of == set).count() as u64;
-        self.calls = add(self.calls, u64::from(act.is_intent && !act.is_again));
+        self.calls = add(self.calls, u64::from(act.is_intent && !act.is_duplicate));
         self.tokens = add(self.tokens, act.tokens);
         facts.agent_calls_hour = self.calls;
         facts.agent_tokens_hour = self.tokens;

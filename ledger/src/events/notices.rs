@@ -10,22 +10,22 @@ use proofline_proto::v1;
 use v1::{FindingKind, SignalKind, TargetKind};
 
 use crate::commands::approvals;
-use crate::commands::outbox::{self, About};
+use crate::commands::outbox::{self, SignalSubject};
 use crate::commands::outlet_rows;
 use crate::event::age_ns;
 use crate::key;
 use crate::limits::{OBSERVED_GAP_MAX_NS, REASON_BYTES_MAX};
-use crate::listener::Listener;
+use crate::listener::NoticeSubscriber;
 use crate::row::OutboxRow;
-use crate::sets::{self, Set, Touched};
+use crate::sets::{self, AccessScope, Set};
 use crate::state::Ledger;
 use crate::store::{Store, StoreFault, Table};
-use crate::writes::Writes;
+use crate::writes::WriteSet;
 
 /// Enqueues the notices for the decision in the next entry.
 pub(crate) fn enqueue<S: Store>(
     ledger: &mut Ledger,
-    writes: &mut Writes<'_, S>,
+    writes: &mut WriteSet<'_, S>,
     event: &v1::Event,
     agent: &str,
     decision: &v1::Decision,
@@ -36,7 +36,7 @@ pub(crate) fn enqueue<S: Store>(
         return Ok(());
     }
     let listeners = listeners(ledger, writes)?;
-    let listeners: Vec<&Listener> = listeners.iter().filter(|it| it.hears_of(&event.tenant_id)).collect();
+    let listeners: Vec<&NoticeSubscriber> = listeners.iter().filter(|it| it.hears_of(&event.tenant_id)).collect();
     if listeners.is_empty() {
         return Ok(());
     }
@@ -59,28 +59,29 @@ pub(crate) fn enqueue<S: Store>(
     Ok(())
 }
 
-fn listeners<S: Store>(ledger: &mut Ledger, writes: &Writes<'_, S>) -> Result<Arc<[Listener]>, StoreFault> {
+fn listeners<S: Store>(ledger: &mut Ledger, writes: &WriteSet<'_, S>) -> Result<Arc<[NoticeSubscriber]>, StoreFault> {
     if let Some(known) = &ledger.listeners {
         return Ok(Arc::clone(known));
     }
-    let found: Arc<[Listener]> = outlet_rows::all(writes)?.values().filter_map(|row| Listener::of(row.outlet.as_ref()?)).collect();
+    let found: Arc<[NoticeSubscriber]> =
+        outlet_rows::all(writes)?.values().filter_map(|row| NoticeSubscriber::of(row.outlet.as_ref()?)).collect();
     ledger.listeners = Some(Arc::clone(&found));
     Ok(found)
 }
 
 /// Returns the subscribed findings that are new in the session, most severe first, and marks them as sent.
 fn new_findings<'a, S: Store>(
-    writes: &mut Writes<'_, S>,
+    writes: &mut WriteSet<'_, S>,
     event: &v1::Event,
     decision: &'a v1::Decision,
-    listeners: &[&Listener],
+    listeners: &[&NoticeSubscriber],
 ) -> Result<Vec<&'a v1::Finding>, StoreFault> {
     let scope = key::scoped(&event.tenant_id, event.session.as_ref().map_or("", |it| &it.session_id));
     let mut found = Vec::new();
-    for finding in decision.findings.iter().filter(|it| speaks(it) && listeners.iter().any(|listener| listener.wants(it))) {
+    for finding in decision.findings.iter().filter(|it| is_notifiable(it) && listeners.iter().any(|listener| listener.wants(it))) {
         let member = writes.member(&finding.rule_id);
         if !sets::knows(writes, Set::SessionNotices, &scope, member)? {
-            sets::touch(writes, Set::SessionNotices, &scope, member, Touched::Here);
+            sets::touch(writes, Set::SessionNotices, &scope, member, AccessScope::Here);
             found.push(finding);
         }
     }
@@ -89,25 +90,25 @@ fn new_findings<'a, S: Store>(
 }
 
 /// Observe-only findings and consumed approvals send no notice, and a containment has its own message.
-fn speaks(finding: &v1::Finding) -> bool {
+fn is_notifiable(finding: &v1::Finding) -> bool {
     let is_loud = matches!(finding.kind(), FindingKind::Match | FindingKind::RuleError | FindingKind::BuiltIn);
     is_loud && finding.containment_id == 0
 }
 
 fn gravest(decision: &v1::Decision) -> Option<&v1::Finding> {
-    decision.findings.iter().filter(|it| speaks(it)).min_by_key(|it| Reverse(it.severity))
+    decision.findings.iter().filter(|it| is_notifiable(it)).min_by_key(|it| Reverse(it.severity))
 }
 
 fn signal<S: Store>(
     ledger: &mut Ledger,
-    writes: &Writes<'_, S>,
+    writes: &WriteSet<'_, S>,
     event: &v1::Event,
     agent: &str,
     (kind, finding): (SignalKind, Option<&v1::Finding>),
 ) -> Result<v1::Signal, StoreFault> {
     let session = event.session.as_ref().map_or_else(String::new, |it| it.session_id.clone());
     let main = v1::Target { kind: TargetKind::Session.into(), tenant_id: event.tenant_id.clone(), id: session };
-    let about = About::new(ledger, writes, &main)?.signal(kind, None);
+    let about = SignalSubject::new(ledger, writes, &main)?.signal(kind, None);
     let initiator = event.attribution.as_ref().and_then(|it| it.initiator.as_ref()).filter(|_| about.principal_subject.is_empty());
     let (principal_issuer, principal_subject) = match initiator {
         Some(initiator) => (initiator.issuer.clone(), initiator.subject.clone()),

@@ -8,16 +8,16 @@ use std::collections::BTreeSet;
 
 use proofline_proto::v1;
 
-use crate::event::Content;
-use crate::halt::Halt;
+use crate::event::ParsedEvent;
+use crate::halt::ApplyError;
 use crate::key;
 use crate::limits::{EVENTS_PER_HOUR_DEFAULT, PAYLOAD_BYTES_MAX, PAYLOAD_BYTES_PER_HOUR_DEFAULT, SESSIONS_PER_HOUR_DEFAULT};
 use crate::refusal::Refusal;
 use crate::row::QuotaRow;
-use crate::session::Claim;
+use crate::session::SessionClaim;
 use crate::state::Ledger;
 use crate::store::{Store, StoreFault, Table};
-use crate::writes::Writes;
+use crate::writes::WriteSet;
 
 const HOUR_NS: u64 = 3_600 * 1_000_000_000;
 
@@ -25,11 +25,11 @@ const HOUR_NS: u64 = 3_600 * 1_000_000_000;
 /// nothing: the row belongs to the caller's entry.
 pub(crate) fn reserve<S: Store>(
     ledger: &Ledger,
-    writes: &Writes<'_, S>,
+    writes: &WriteSet<'_, S>,
     registration: &v1::RegisterCollector,
     events: usize,
-) -> Result<Hour, Halt> {
-    let mut hour = Hour::of(ledger, writes, registration)?;
+) -> Result<QuotaWindow, ApplyError> {
+    let mut hour = QuotaWindow::of(ledger, writes, registration)?;
     hour.take_events(events as u64)?;
     Ok(hour)
 }
@@ -37,16 +37,16 @@ pub(crate) fn reserve<S: Store>(
 /// Charges a lane opening to its collector's hourly quota. It is an entry, and allows two more that are not counted.
 pub(crate) fn reserve_opening<S: Store>(
     ledger: &Ledger,
-    writes: &Writes<'_, S>,
+    writes: &WriteSet<'_, S>,
     registration: &v1::RegisterCollector,
-) -> Result<QuotaRow, Halt> {
-    let mut hour = Hour::of(ledger, writes, registration)?;
+) -> Result<QuotaRow, ApplyError> {
+    let mut hour = QuotaWindow::of(ledger, writes, registration)?;
     hour.take_events(1)?;
     Ok(hour.row)
 }
 
 /// A collector's quota for the current hour.
-pub(crate) struct Hour {
+pub(crate) struct QuotaWindow {
     row: QuotaRow,
     events_max: u64,
     sessions_max: u64,
@@ -54,8 +54,8 @@ pub(crate) struct Hour {
     renews_in_s: u64,
 }
 
-impl Hour {
-    fn of<S: Store>(ledger: &Ledger, writes: &Writes<'_, S>, registration: &v1::RegisterCollector) -> Result<Self, StoreFault> {
+impl QuotaWindow {
+    fn of<S: Store>(ledger: &Ledger, writes: &WriteSet<'_, S>, registration: &v1::RegisterCollector) -> Result<Self, StoreFault> {
         let now = ledger.log.now().0;
         let hour = now / HOUR_NS;
         let row: QuotaRow = writes.read(Table::Quotas, &key::text(&registration.collector_id))?.unwrap_or_default();
@@ -75,7 +75,12 @@ impl Hour {
     }
 
     /// Checks the batch against the payload and session quotas.
-    pub(crate) fn admit<S: Store>(self, ledger: &mut Ledger, writes: &Writes<'_, S>, batch: &[Content]) -> Result<QuotaRow, Halt> {
+    pub(crate) fn admit<S: Store>(
+        self,
+        ledger: &mut Ledger,
+        writes: &WriteSet<'_, S>,
+        batch: &[ParsedEvent],
+    ) -> Result<QuotaRow, ApplyError> {
         self.check_payloads(batch)?;
         // A batch opens at most one session per event, so look up sessions only if the quota might be exceeded.
         if self.row.sessions.saturating_add(batch.len() as u64) > self.sessions_max {
@@ -85,7 +90,7 @@ impl Hour {
     }
 
     /// Only checks the quota; payloads are charged when their events are recorded.
-    fn check_payloads(&self, batch: &[Content]) -> Result<(), Refusal> {
+    fn check_payloads(&self, batch: &[ParsedEvent]) -> Result<(), Refusal> {
         let bytes = batch.iter().flatten().map(payload_bytes).sum();
         self.check("bytes of payloads", self.row.payload_bytes, bytes, self.payload_bytes_max)
     }
@@ -116,10 +121,10 @@ pub(crate) fn payload_bytes(event: &v1::Event) -> u64 {
     sizes.filter(|bytes| *bytes <= PAYLOAD_BYTES_MAX as u64).sum()
 }
 
-fn new_sessions<S: Store>(ledger: &mut Ledger, writes: &Writes<'_, S>, batch: &[Content]) -> Result<u64, StoreFault> {
+fn new_sessions<S: Store>(ledger: &mut Ledger, writes: &WriteSet<'_, S>, batch: &[ParsedEvent]) -> Result<u64, StoreFault> {
     let mut seen = BTreeSet::new();
     for event in batch.iter().flatten() {
-        let Some(claim) = Claim::of(event) else { continue };
+        let Some(claim) = SessionClaim::of(event) else { continue };
         let key = key::scoped(claim.tenant, claim.id);
         if !seen.contains(&key) && ledger.sessions.find(writes, &key)?.is_none() {
             seen.insert(key);

@@ -23,13 +23,13 @@ const LANES: usize = 16;
 const CHUNK: usize = 16 * BLOCK;
 
 /// Hashes batches of inputs under one context.
-pub(super) struct SideBySide {
+pub(super) struct BatchHasher {
     key: ContextKey,
     words: [u32; 8],
     platform: Platform,
 }
 
-impl SideBySide {
+impl BatchHasher {
     pub(super) fn new(key: &ContextKey) -> Self {
         Self { key: *key, words: words_from_le_bytes_32(key), platform: Platform::detect() }
     }
@@ -145,8 +145,8 @@ mod tests {
     fn a_text_of_every_length_is_hashed_as_it_is_alone() {
         let texts: Vec<_> = (0..=CHUNK + 2 * BLOCK).map(text).collect();
         let alone: Vec<_> = texts.iter().map(|text| keyed(&KEY, &[text])).collect();
-        assert_eq!(SideBySide::new(&KEY).texts(&texts), alone);
-        assert_eq!(texts.iter().map(|text| SideBySide::new(&KEY).one(text)).collect::<Vec<_>>(), alone);
+        assert_eq!(BatchHasher::new(&KEY).texts(&texts), alone);
+        assert_eq!(texts.iter().map(|text| BatchHasher::new(&KEY).one(text)).collect::<Vec<_>>(), alone);
     }
 
     #[test]
@@ -162,7 +162,7 @@ mod tests {
         fn however_many_there_are_each_is_hashed_as_it_is_alone(lengths in prop::collection::vec(0..CHUNK + BLOCK, 0..70)) {
             let texts: Vec<_> = lengths.into_iter().map(text).collect();
             let alone: Vec<_> = texts.iter().map(|text| keyed(&KEY, &[text])).collect();
-            prop_assert_eq!(SideBySide::new(&KEY).texts(&texts), alone);
+            prop_assert_eq!(BatchHasher::new(&KEY).texts(&texts), alone);
         }
     }
 }

@@ -11,7 +11,7 @@ use crate::hash::Hash;
 use crate::ids::{EntryIndex, UnixNanos};
 
 /// An event and its decision.
-pub(crate) struct Recorded<'a> {
+pub(crate) struct EventEntry<'a> {
     pub(crate) event: &'a v1::Event,
     pub(crate) exact: &'a [u8],
     /// The statement of its batch.
@@ -47,7 +47,7 @@ impl Position<'_> {
 
 /// The offsets of an entry and its parts in the output buffer.
 #[derive(Clone, Debug)]
-pub(super) struct Layout {
+pub(super) struct EntryLayout {
     entry: Range<usize>,
     core: Range<usize>,
     facts_digest: Option<usize>,
@@ -56,7 +56,7 @@ pub(super) struct Layout {
 const HASH_BYTES: usize = size_of::<Hash>();
 
 #[allow(clippy::indexing_slicing, reason = "a layout is made only here, of bytes that are there")]
-impl Layout {
+impl EntryLayout {
     pub(super) fn entry<'a>(&self, bytes: &'a [u8]) -> &'a [u8] {
         &bytes[self.entry.clone()]
     }
@@ -76,7 +76,7 @@ impl Layout {
 }
 
 /// Writes a non-event entry.
-pub(super) fn other(out: &mut Vec<u8>, core: &v1::EntryCore) -> Layout {
+pub(super) fn other(out: &mut Vec<u8>, core: &v1::EntryCore) -> EntryLayout {
     framed(out, core.encoded_len(), core.session.is_some(), |to| {
         core.encode_raw(to.0);
         None
@@ -88,8 +88,8 @@ pub(super) fn event(
     out: &mut Vec<u8>,
     (index, now): (EntryIndex, UnixNanos),
     session: Option<&Position<'_>>,
-    recorded: &Recorded<'_>,
-) -> Layout {
+    recorded: &EventEntry<'_>,
+) -> EntryLayout {
     framed(out, recorded.exact.len(), session.is_some(), |to| {
         to.uint64(1, index.0);
         to.fixed64(2, now.0);
@@ -105,7 +105,7 @@ pub(super) fn event(
 }
 
 /// Writes the entry around a core. `core` returns how many of its bytes follow the facts digest, because its start may still shift.
-fn framed(out: &mut Vec<u8>, at_least: usize, has_session: bool, core: impl FnOnce(&mut Writer<'_>) -> Option<usize>) -> Layout {
+fn framed(out: &mut Vec<u8>, at_least: usize, has_session: bool, core: impl FnOnce(&mut Writer<'_>) -> Option<usize>) -> EntryLayout {
     let (begin, mut to) = (out.len(), Writer(out));
     let (behind_digest, length) = to.message(1, at_least, |to| {
         let begin = to.0.len();
@@ -115,11 +115,11 @@ fn framed(out: &mut Vec<u8>, at_least: usize, has_session: bool, core: impl FnOn
     if has_session {
         to.bytes(2, &Hash::ZERO.0);
     }
-    Layout { entry: begin..out.len(), core: end - length..end, facts_digest: behind_digest.map(|behind| end - behind - HASH_BYTES) }
+    EntryLayout { entry: begin..out.len(), core: end - length..end, facts_digest: behind_digest.map(|behind| end - behind - HASH_BYTES) }
 }
 
 /// Returns how many bytes follow the digest of the facts.
-fn decision(to: &mut Writer<'_>, recorded: &Recorded<'_>) -> usize {
+fn decision(to: &mut Writer<'_>, recorded: &EventEntry<'_>) -> usize {
     to.enumeration(1, recorded.decision.verdict);
     for v1::Finding { rule_id, severity, kind, containment_id } in &recorded.decision.findings {
         to.message(2, 0, |to| {
@@ -137,7 +137,7 @@ fn decision(to: &mut Writer<'_>, recorded: &Recorded<'_>) -> usize {
     to.0.len() - digested
 }
 
-fn place(to: &mut Writer<'_>, recorded: &Recorded<'_>) {
+fn place(to: &mut Writer<'_>, recorded: &EventEntry<'_>) {
     to.bytes(1, recorded.statement.collector_id.as_bytes());
     to.uint64(2, recorded.statement.lane.into());
     to.uint64(3, recorded.statement.epoch);
@@ -157,7 +157,7 @@ mod tests {
     const ROOT: Hash = Hash([7; 32]);
 
     /// Asserts that the bytes written after a prefix are the encoding of `core`, once its hashes are set.
-    fn compare(core: &v1::EntryCore, write: impl FnOnce(&mut Vec<u8>) -> Layout) {
+    fn compare(core: &v1::EntryCore, write: impl FnOnce(&mut Vec<u8>) -> EntryLayout) {
         let mut bytes = vec![9; 3];
         let layout = write(&mut bytes);
         layout.set_facts_digest(&mut bytes, &DIGEST);
@@ -196,7 +196,7 @@ mod tests {
             let session = position().map(Position::into_message);
             let core = v1::EntryCore { index: two, committed_unix_ns: one, session, decision: Some(decision.clone()), body };
             let (facts, rule_set) = (&v1::Facts::default(), has_rules.then_some(Hash([6; 32])));
-            let recorded = Recorded { event: &v1::Event::default(), exact: &exact, statement: &statement, offset, decision: &decision, facts, rule_set };
+            let recorded = EventEntry { event: &v1::Event::default(), exact: &exact, statement: &statement, offset, decision: &decision, facts, rule_set };
             compare(&core, |out| event(out, (EntryIndex(two), UnixNanos(one)), position().as_ref(), &recorded));
             compare(&core, |out| other(out, &core));
         }

@@ -18,8 +18,8 @@ pub use self::{
     commitment::{CommitmentAt, newest_commitment, next_commitment},
     counts::count_keys,
     index::{KeyIndex, confirmed_commitment, indexed_commitment},
-    lineage::{Lineage, LineageFault, Under},
-    reach::{Reach, reach},
+    lineage::{Lineage, LineageBasis, LineageFault},
+    reach::{QueryCoverage, reach},
 };
 
-pub(crate) use self::list::List;
+pub(crate) use self::list::KeyList;

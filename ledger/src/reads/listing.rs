@@ -170,7 +170,7 @@ fn collector_summary(row: CollectorRow) -> v1::CollectorSummary {
 /// [`StoreFault`] when the store fails.
 pub fn collectors(store: &impl Store, after: &str, limit: usize) -> Result<Vec<v1::CollectorSummary>, StoreFault> {
     let from = if after.is_empty() { RowKey::new() } else { next_key(key::text(after)) };
-    let rows = store.scan(Table::Collectors, KeyRange { from: &from, to: &key::behind(&[]) }, Direction::Ascending, limit)?;
+    let rows = store.scan(Table::Collectors, KeyRange { from: &from, to: &key::prefix_end(&[]) }, Direction::Ascending, limit)?;
     rows.iter().map(|row| decode(Table::Collectors, &row.key, &row.value).map(collector_summary)).collect()
 }
 
@@ -180,7 +180,7 @@ pub fn collectors(store: &impl Store, after: &str, limit: usize) -> Result<Vec<v
 /// [`StoreFault`] when the store fails.
 pub fn operators(store: &impl Store, after: &str, limit: usize) -> Result<Vec<v1::OperatorSummary>, StoreFault> {
     let from = if after.is_empty() { RowKey::new() } else { next_key(key::text(after)) };
-    let rows = store.scan(Table::Operators, KeyRange { from: &from, to: &key::behind(&[]) }, Direction::Ascending, limit)?;
+    let rows = store.scan(Table::Operators, KeyRange { from: &from, to: &key::prefix_end(&[]) }, Direction::Ascending, limit)?;
     let summary = |row: OperatorRow| v1::OperatorSummary { operator: row.key, revoked_at_index: row.revoked_at.unwrap_or(0) };
     rows.iter().map(|row| decode(Table::Operators, &row.key, &row.value).map(summary)).collect()
 }
@@ -191,7 +191,7 @@ pub fn operators(store: &impl Store, after: &str, limit: usize) -> Result<Vec<v1
 /// [`StoreFault`] when the store fails or a row is damaged.
 pub fn grants(store: &impl Store, after: &[u8], limit: usize) -> Result<(Vec<v1::RoleGrant>, Vec<u8>), StoreFault> {
     let from = if after.is_empty() { RowKey::new() } else { next_key(after.into()) };
-    let rows = store.scan(Table::Grants, KeyRange { from: &from, to: &key::behind(&[]) }, Direction::Ascending, limit)?;
+    let rows = store.scan(Table::Grants, KeyRange { from: &from, to: &key::prefix_end(&[]) }, Direction::Ascending, limit)?;
     let next = if rows.len() == limit { rows.last().map(|row| row.key.clone()).unwrap_or_default() } else { Vec::new() };
     let grant = |row: &Row| {
         let damaged = || StoreFault::Damaged { table: Table::Grants, key: row.key.clone() };
@@ -214,7 +214,7 @@ pub fn agents(
     limit: usize,
 ) -> Result<(Vec<v1::AgentSummary>, String), StoreFault> {
     let mut found = Vec::new();
-    let range = KeyRange { from: &page_start(tenant, after), to: &key::behind(&key::text(tenant)) };
+    let range = KeyRange { from: &page_start(tenant, after), to: &key::prefix_end(&key::text(tenant)) };
     let in_any = state == v1::AgentState::Unspecified;
     let looked_at = if in_any { limit } else { LOOKED_AT_MAX };
     let rows = store.scan(Table::Agents, range, Direction::Ascending, looked_at)?;
@@ -252,7 +252,7 @@ fn agent_summary(tenant: &str, row: &Row) -> Result<v1::AgentSummary, StoreFault
 /// # Errors
 /// [`StoreFault`] when the store fails.
 pub fn sessions(store: &impl Store, tenant: &str, after: &str, limit: usize, size: TreeSize) -> Result<Vec<SessionAt>, StoreFault> {
-    let behind = key::behind(&key::text(tenant));
+    let behind = key::prefix_end(&key::text(tenant));
     let mut from = page_start(tenant, after);
     let mut found = Vec::new();
     while found.len() < limit {
@@ -289,29 +289,29 @@ pub fn collectors_of(store: &impl Store, tenant: &str, after: &str, limit: usize
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn holds_role(store: &impl Store, spiffe_id: &str, role: v1::Role, tenant: &str) -> Result<Held, StoreFault> {
+pub fn holds_role(store: &impl Store, spiffe_id: &str, role: v1::Role, tenant: &str) -> Result<RoleHeld, StoreFault> {
     for scope in [tenant, "*"] {
         if store.get(Table::Grants, &key::grant(spiffe_id, role.into(), scope))?.is_some() {
-            return Ok(Held::Yes);
+            return Ok(RoleHeld::Yes);
         }
     }
-    Ok(Held::No)
+    Ok(RoleHeld::No)
 }
 
 /// Returns whether an identity holds a role for any tenant.
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn holds_role_anywhere(store: &impl Store, spiffe_id: &str, role: v1::Role) -> Result<Held, StoreFault> {
+pub fn holds_role_anywhere(store: &impl Store, spiffe_id: &str, role: v1::Role) -> Result<RoleHeld, StoreFault> {
     let grants = key::grants(spiffe_id, role.into());
-    let range = KeyRange { from: &grants, to: &key::behind(&grants) };
+    let range = KeyRange { from: &grants, to: &key::prefix_end(&grants) };
     let found = store.scan(Table::Grants, range, Direction::Ascending, 1)?;
-    Ok(if found.is_empty() { Held::No } else { Held::Yes })
+    Ok(if found.is_empty() { RoleHeld::No } else { RoleHeld::Yes })
 }
 
 /// Whether a role is held.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Held {
+pub enum RoleHeld {
     /// The role is held.
     Yes,
     /// The role is not held.
@@ -327,7 +327,7 @@ pub fn registrations(store: &impl Store, collector: &str, size: TreeSize) -> Res
     let mut found = std::collections::BTreeSet::from([EntryIndex(size.start().0)]);
     for subject in ["operator".to_owned(), "node".to_owned(), format!("collector/{collector}")] {
         let prefix = key::text(&subject);
-        let range = KeyRange { from: &prefix, to: &key::behind(&prefix) };
+        let range = KeyRange { from: &prefix, to: &key::prefix_end(&prefix) };
         for row in store.scan(Table::Commands, range, Direction::Ascending, usize::MAX)? {
             found.extend(row.key.last_chunk().map(|index| EntryIndex(u64::from_be_bytes(*index))).filter(|index| size.contains(*index)));
         }
@@ -340,7 +340,7 @@ pub fn registrations(store: &impl Store, collector: &str, size: TreeSize) -> Res
 /// # Errors
 /// [`StoreFault`] when the store fails.
 pub fn registry_commands(store: &impl Store) -> Result<Vec<EntryIndex>, StoreFault> {
-    let range = KeyRange { from: &[], to: &key::behind(&[]) };
+    let range = KeyRange { from: &[], to: &key::prefix_end(&[]) };
     let rows = store.scan(Table::Commands, range, Direction::Ascending, usize::MAX)?;
     let mut found: Vec<EntryIndex> =
         rows.iter().filter_map(|row| row.key.last_chunk()).map(|index| EntryIndex(u64::from_be_bytes(*index))).collect();
@@ -361,6 +361,10 @@ fn scoped_id(tenant: &str, row: &Row) -> String {
     let id = row.key.get(tenant.len() + 4..).unwrap_or_default();
     String::from_utf8_lossy(id).into_owned()
 }
+
+// The name in earlier releases.
+#[doc(hidden)]
+pub use self::RoleHeld as Held;
 
 #[cfg(test)]
 mod tests {

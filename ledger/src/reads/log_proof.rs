@@ -26,12 +26,12 @@ pub struct LogTree<'a, S> {
 
 /// A run of leaves, `begin` included and `end` not.
 #[derive(Clone, Copy)]
-struct Leaves {
+struct LeafRange {
     begin: u64,
     end: u64,
 }
 
-impl Leaves {
+impl LeafRange {
     fn count(self) -> u64 {
         self.end - self.begin
     }
@@ -50,7 +50,7 @@ impl<'a, S: Store> LogTree<'a, S> {
     }
 
     /// Returns an entry's leaf position; `None` beyond the size, or for an entry of another log.
-    fn place(&self, index: EntryIndex) -> Option<u64> {
+    fn leaf_position(&self, index: EntryIndex) -> Option<u64> {
         index.0.checked_sub(self.first).filter(|place| *place < self.size)
     }
 
@@ -59,7 +59,7 @@ impl<'a, S: Store> LogTree<'a, S> {
     /// # Errors
     /// [`StoreFault`] when the store fails or lacks rows below this size.
     pub fn root(&mut self) -> Result<Hash, StoreFault> {
-        if self.size == 0 { Ok(LogHash::empty()) } else { self.subtree(Leaves { begin: 0, end: self.size }) }
+        if self.size == 0 { Ok(LogHash::empty()) } else { self.subtree(LeafRange { begin: 0, end: self.size }) }
     }
 
     /// Returns the hash of one leaf, or `None` beyond the size.
@@ -67,7 +67,7 @@ impl<'a, S: Store> LogTree<'a, S> {
     /// # Errors
     /// As [`Self::root`].
     pub fn leaf(&mut self, index: EntryIndex) -> Result<Option<Hash>, StoreFault> {
-        self.place(index).map(|place| self.full_subtree(0, place)).transpose()
+        self.leaf_position(index).map(|place| self.full_subtree(0, place)).transpose()
     }
 
     /// Returns the inclusion path of an entry, leaf side first (RFC 6962 section 2.1.1), or `None` beyond the size.
@@ -75,9 +75,9 @@ impl<'a, S: Store> LogTree<'a, S> {
     /// # Errors
     /// As [`Self::root`].
     pub fn inclusion_path(&mut self, index: EntryIndex) -> Result<Option<Vec<Hash>>, StoreFault> {
-        let Some(place) = self.place(index) else { return Ok(None) };
+        let Some(place) = self.leaf_position(index) else { return Ok(None) };
         let mut path = Vec::new();
-        let mut leaves = Leaves { begin: 0, end: self.size };
+        let mut leaves = LeafRange { begin: 0, end: self.size };
         while leaves.count() > 1 {
             let (left, right) = leaves.split();
             let (here, there) = if place < left.end { (left, right) } else { (right, left) };
@@ -93,8 +93,8 @@ impl<'a, S: Store> LogTree<'a, S> {
     /// # Errors
     /// As [`Self::root`].
     pub fn set_path(&mut self, indexes: &[EntryIndex]) -> Result<Vec<Hash>, StoreFault> {
-        let listed: Vec<u64> = indexes.iter().filter_map(|index| self.place(*index)).collect();
-        set_proof(self.size, &listed, &mut |of: Subtree| self.subtree(Leaves { begin: of.first, end: of.first + of.count }))
+        let listed: Vec<u64> = indexes.iter().filter_map(|index| self.leaf_position(*index)).collect();
+        set_proof(self.size, &listed, &mut |of: Subtree| self.subtree(LeafRange { begin: of.first, end: of.first + of.count }))
     }
 
     /// Returns the proof that the tree of `first` leaves is a prefix of this one (RFC 6962 section 2.1.2), or `None` when
@@ -108,7 +108,7 @@ impl<'a, S: Store> LogTree<'a, S> {
             return Ok(None);
         }
         let mut path = Vec::new();
-        let mut leaves = Leaves { begin: 0, end: self.size };
+        let mut leaves = LeafRange { begin: 0, end: self.size };
         while leaves.end != first {
             let (left, right) = leaves.split();
             let (here, there) = if first <= left.end { (left, right) } else { (right, left) };
@@ -162,7 +162,7 @@ impl<'a, S: Store> LogTree<'a, S> {
         Ok(rows.iter().filter_map(|row| Hash::from_slice(&row.value)).collect())
     }
 
-    fn subtree(&mut self, leaves: Leaves) -> Result<Hash, StoreFault> {
+    fn subtree(&mut self, leaves: LeafRange) -> Result<Hash, StoreFault> {
         if leaves.count().is_power_of_two() {
             return self.full_subtree(leaves.count().ilog2(), leaves.begin / leaves.count());
         }

@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use proofline_proto::v1::{self, Dimension, Verdict, event::Body};
 
 use crate::entry;
-use crate::entry_keys::Carrier;
+use crate::entry_keys::ParsedEntry;
 use crate::hash::map_key;
 use crate::ids::{EntryIndex, Position, TreeSize};
 use crate::key;
 use crate::limits::LOOKED_AT_MAX;
-use crate::reads::completeness::{KeyIndex, List};
+use crate::reads::completeness::{KeyIndex, KeyList};
 use crate::reads::session_proof::{SessionAt, session_at, session_entries};
 use crate::row::{SessionHeadRow, decode};
 use crate::store::{Direction, KeyRange, Store, StoreFault, Table};
@@ -36,7 +36,7 @@ pub fn find_sessions(
     let keys: Vec<_> =
         keys.iter().filter(|(_, value)| !value.is_empty()).map(|(of, value)| map_key(*of, &request.tenant_id, value)).collect();
     let size = if keys.is_empty() { size } else { size.min(KeyIndex::open(store)?.size()) };
-    let lists = keys.into_iter().map(|key| List::open(store, key)).collect::<Result<Vec<_>, _>>()?;
+    let lists = keys.into_iter().map(|key| KeyList::open(store, key)).collect::<Result<Vec<_>, _>>()?;
     let mut page = v1::FindSessionsResponse { size: size.0, ..Default::default() };
     if lists.iter().any(|list| list.count() == 0) {
         return Ok(page);
@@ -58,7 +58,7 @@ struct Search<'a, S> {
     store: &'a S,
     tenant: &'a str,
     filter: &'a v1::SessionFilter,
-    lists: Vec<List<'a, S>>,
+    lists: Vec<KeyList<'a, S>>,
     size: TreeSize,
     read: usize,
 }
@@ -109,7 +109,7 @@ impl<S: Store> Search<'_, S> {
                 open.clear();
             }
             for index in indexes(self.store, session, from, count)? {
-                let Carrier { core, event: Some(event) } = self.entry(index)? else { continue };
+                let ParsedEntry { core, event: Some(event) } = self.entry(index)? else { continue };
                 let decision = core.decision.unwrap_or_default();
                 vantages.insert(event.vantage);
                 if found.purpose.is_empty() {
@@ -129,9 +129,9 @@ impl<S: Store> Search<'_, S> {
         Ok(v1::SessionOverview { unresolved: open.len() as u64, vantages: vantages.into_iter().collect(), ..found })
     }
 
-    fn entry(&mut self, index: EntryIndex) -> Result<Carrier, StoreFault> {
+    fn entry(&mut self, index: EntryIndex) -> Result<ParsedEntry, StoreFault> {
         self.read += 1;
-        let found = entry::entry(self.store, index)?.and_then(|exact| Carrier::parse(exact.into()));
+        let found = entry::entry(self.store, index)?.and_then(|exact| ParsedEntry::parse(exact.into()));
         found.ok_or_else(|| StoreFault::Damaged { table: Table::Entries, key: key::entry(index).to_vec() })
     }
 }
@@ -151,7 +151,7 @@ fn any(store: &impl Store, session: &SessionAt, mut is_it: impl FnMut(EntryIndex
     Ok(false)
 }
 
-fn happened(carrier: &Carrier) -> u64 {
+fn happened(carrier: &ParsedEntry) -> u64 {
     carrier.event.as_ref().map_or(carrier.core.committed_unix_ns, |event| event.observed_unix_ns)
 }
 

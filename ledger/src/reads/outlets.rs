@@ -35,7 +35,7 @@ pub struct OutletAt {
 
 /// A message in an outbox.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Waiting {
+pub struct QueuedMessage {
     /// Its stable id.
     pub jti: String,
     /// The change that it is about.
@@ -61,7 +61,7 @@ pub struct Waiting {
 /// # Errors
 /// [`StoreFault`] when the store fails.
 pub fn all(store: &impl Store) -> Result<Vec<OutletAt>, StoreFault> {
-    let range = KeyRange { from: &[], to: &key::behind(&[]) };
+    let range = KeyRange { from: &[], to: &key::prefix_end(&[]) };
     let rows = store.scan(Table::Outlets, range, Direction::Ascending, 2 * OUTLETS_MAX)?;
     rows.iter().map(|row| decode::<OutletRow>(Table::Outlets, &row.key, &row.value).map(standing)).collect()
 }
@@ -90,16 +90,16 @@ pub fn waiting(
     outlet: &v1::Outlet,
     direction: Direction,
     limit: usize,
-) -> Result<Vec<Waiting>, StoreFault> {
+) -> Result<Vec<QueuedMessage>, StoreFault> {
     let prefix = key::text(&outlet.outlet_id);
-    let range = KeyRange { from: &prefix, to: &key::behind(&prefix) };
+    let range = KeyRange { from: &prefix, to: &key::prefix_end(&prefix) };
     let rows = store.scan(Table::Outbox, range, direction, limit)?;
     rows.iter()
         .map(|row| {
             let waiting: OutboxRow = decode(Table::Outbox, &row.key, &row.value)?;
             let damaged = || StoreFault::Damaged { table: Table::Outbox, key: row.key.clone() };
-            let (entry, ordinal) = key::outbox_place(&row.key).ok_or_else(damaged)?;
-            Ok(Waiting {
+            let (entry, ordinal) = key::parse_outbox(&row.key).ok_or_else(damaged)?;
+            Ok(QueuedMessage {
                 jti: message_id(origin, entry, &outlet.outlet_id, ordinal),
                 entry,
                 ordinal,
@@ -121,7 +121,7 @@ pub fn waiting(
 pub fn deliveries_of_outlet(store: &impl Store, outlet: &str, after: EntryIndex, limit: usize) -> Result<Vec<EntryIndex>, StoreFault> {
     let prefix = key::text(outlet);
     let from = key::delivery(outlet, EntryIndex(after.0.saturating_add(1)));
-    indexes(store, Table::Deliveries, KeyRange { from: &from, to: &key::behind(&prefix) }, limit)
+    indexes(store, Table::Deliveries, KeyRange { from: &from, to: &key::prefix_end(&prefix) }, limit)
 }
 
 /// Returns the entries that followed a containment, after `after`: events that it covered, and deliveries.
@@ -130,7 +130,7 @@ pub fn deliveries_of_outlet(store: &impl Store, outlet: &str, after: EntryIndex,
 /// [`StoreFault`] when the store fails.
 pub fn after_containment(store: &impl Store, id: u64, after: EntryIndex, limit: usize) -> Result<Vec<EntryIndex>, StoreFault> {
     let from = key::after_containment(id, EntryIndex(after.0.saturating_add(1)));
-    indexes(store, Table::AfterContainment, KeyRange { from: &from, to: &key::behind(&id.to_be_bytes()) }, limit)
+    indexes(store, Table::AfterContainment, KeyRange { from: &from, to: &key::prefix_end(&id.to_be_bytes()) }, limit)
 }
 
 fn indexes(store: &impl Store, table: Table, range: KeyRange<'_>, limit: usize) -> Result<Vec<EntryIndex>, StoreFault> {
@@ -159,3 +159,8 @@ pub fn core(store: &impl Store, index: EntryIndex) -> Result<Option<v1::EntryCor
     let damaged = || StoreFault::Damaged { table: Table::Entries, key: key::entry(index).to_vec() };
     entry::parse(&exact).map(|(_, core)| Some(core)).ok_or_else(damaged)
 }
+
+// The name in earlier releases.
+#[doc(hidden)]
+#[deprecated(note = "renamed to `QueuedMessage`")]
+pub type Waiting = QueuedMessage;

@@ -13,7 +13,7 @@ use crate::reads::listing;
 use crate::row::{self, ErasureRow, HoldRow, RetentionRow, decode};
 use crate::store::{Direction, KeyRange, Store, StoreFault, Table};
 use crate::subject::Subject;
-use crate::writes::{Memory, Writes};
+use crate::writes::{RowCache, WriteSet};
 
 const DAY_NS: u64 = 24 * 3_600 * 1_000_000_000;
 
@@ -109,8 +109,8 @@ impl CommittedPayload {
     /// # Errors
     /// [`StoreFault`] when the store fails.
     pub fn held(&self, store: &impl Store) -> Result<Option<u64>, StoreFault> {
-        let mut memory = Memory::default();
-        holding::on_event(&Writes::new(store, &mut memory), &self.event)
+        let mut memory = RowCache::default();
+        holding::on_event(&WriteSet::new(store, &mut memory), &self.event)
     }
 
     /// Returns the erasure that covers it.
@@ -126,22 +126,22 @@ impl CommittedPayload {
     ///
     /// # Errors
     /// [`StoreFault`] when the store fails.
-    pub fn standing(&self, store: &impl Store) -> Result<Standing, StoreFault> {
-        let Some(retention) = retention(store, &self.tenant)? else { return Ok(Standing::InTime) };
+    pub fn standing(&self, store: &impl Store) -> Result<RetentionStatus, StoreFault> {
+        let Some(retention) = retention(store, &self.tenant)? else { return Ok(RetentionStatus::InTime) };
         if self.committed >= retention.cutoff(listing::last_committed(store)?) {
-            return Ok(Standing::InTime);
+            return Ok(RetentionStatus::InTime);
         }
         // The entry that placed a hold may be lost.
         if listing::is_unconfirmed(store)? {
-            return Ok(Standing::InTime);
+            return Ok(RetentionStatus::InTime);
         }
-        Ok(self.held(store)?.map_or(Standing::Past, |_| Standing::Held))
+        Ok(self.held(store)?.map_or(RetentionStatus::Past, |_| RetentionStatus::Held))
     }
 }
 
 /// The retention status of a payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum RetentionStatus {
     /// It is kept.
     InTime,
     /// It is past retention, but a hold preserves it.
@@ -183,7 +183,7 @@ pub fn erasure(store: &impl Store, subject: &Subject) -> Result<Option<Erasure>,
 /// # Errors
 /// [`StoreFault`] when the store fails.
 pub fn erasures(store: &impl Store, after: u64, limit: usize) -> Result<Vec<Erasure>, StoreFault> {
-    let range = KeyRange { from: &after.saturating_add(1).to_be_bytes(), to: &key::behind(&[]) };
+    let range = KeyRange { from: &after.saturating_add(1).to_be_bytes(), to: &key::prefix_end(&[]) };
     let rows = store.scan(Table::ErasureLog, range, Direction::Ascending, limit)?;
     rows.iter()
         .map(|row| {
@@ -231,7 +231,7 @@ pub fn retention(store: &impl Store, tenant: &str) -> Result<Option<Retention>, 
 /// [`StoreFault`] when the store fails.
 pub fn retentions(store: &impl Store, after: &str, limit: usize) -> Result<Vec<Retention>, StoreFault> {
     let from = if after.is_empty() { Vec::new() } else { [&key::text(after)[..], &[0]].concat() };
-    let rows = store.scan(Table::Retention, KeyRange { from: &from, to: &key::behind(&[]) }, Direction::Ascending, limit)?;
+    let rows = store.scan(Table::Retention, KeyRange { from: &from, to: &key::prefix_end(&[]) }, Direction::Ascending, limit)?;
     rows.iter().map(|row| Ok(Retention::of(decode(Table::Retention, &row.key, &row.value)?))).collect()
 }
 
@@ -243,7 +243,7 @@ pub fn holds(store: &impl Store, tenant: &str, limit: usize) -> Result<Vec<v1::H
     let mut found = Vec::new();
     for tenant in ["*", tenant] {
         let from = key::text(tenant);
-        let rows = store.scan(Table::HeldTargets, KeyRange { from: &from, to: &key::behind(&from) }, Direction::Ascending, limit)?;
+        let rows = store.scan(Table::HeldTargets, KeyRange { from: &from, to: &key::prefix_end(&from) }, Direction::Ascending, limit)?;
         for id in rows.iter().filter_map(|row| row.key.last_chunk::<8>()) {
             let row: HoldRow = row::read(store, Table::Holds, id)?.unwrap_or_default();
             found.push(row.summary(u64::from_be_bytes(*id)));
@@ -251,3 +251,7 @@ pub fn holds(store: &impl Store, tenant: &str, limit: usize) -> Result<Vec<v1::H
     }
     Ok(found)
 }
+
+// The name in earlier releases.
+#[doc(hidden)]
+pub use self::RetentionStatus as Standing;

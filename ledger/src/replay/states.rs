@@ -12,11 +12,11 @@ use crate::store::WritableStore;
 
 /// States since the last commitment, by size. A commitment covers a size at which a submission ended.
 #[derive(Debug, Default)]
-pub(super) struct States {
+pub(super) struct StateDigests {
     digests: BTreeMap<u64, Hash>,
 }
 
-impl States {
+impl StateDigests {
     /// Records the state digest after a submission.
     pub(super) fn reached(&mut self, size: TreeSize, digest: Hash) {
         self.digests.insert(size.0, digest);

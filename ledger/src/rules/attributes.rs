@@ -12,7 +12,7 @@ use crate::limits::COUNT_MAX;
 
 /// How an attribute is read.
 #[derive(Clone, Copy)]
-enum Read {
+enum Accessor {
     Bool(fn(&Facts) -> bool),
     Long(fn(&Facts) -> u64),
     Text(fn(&Facts) -> &str),
@@ -21,7 +21,7 @@ enum Read {
 
 /// An attribute's value for some facts.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Reading<'a> {
+pub(super) enum AttributeValue<'a> {
     Bool(bool),
     Long(i64),
     Text(&'a str),
@@ -32,7 +32,7 @@ pub(super) enum Reading<'a> {
 #[derive(Clone, Copy)]
 pub(super) struct Attribute {
     pub(super) name: &'static str,
-    read: Read,
+    read: Accessor,
 }
 
 impl std::fmt::Debug for Attribute {
@@ -44,31 +44,31 @@ impl std::fmt::Debug for Attribute {
 impl Attribute {
     /// Reads the attribute.
     #[inline]
-    pub(super) fn read<'a>(&self, facts: &'a Facts) -> Reading<'a> {
+    pub(super) fn read<'a>(&self, facts: &'a Facts) -> AttributeValue<'a> {
         match self.read {
-            Read::Bool(read) => Reading::Bool(read(facts)),
-            Read::Long(read) => Reading::Long(i64::try_from(read(facts).min(COUNT_MAX)).unwrap_or(i64::MAX)),
-            Read::Text(read) => Reading::Text(read(facts)),
-            Read::Set(read) => Reading::Set(read(facts)),
+            Accessor::Bool(read) => AttributeValue::Bool(read(facts)),
+            Accessor::Long(read) => AttributeValue::Long(i64::try_from(read(facts).min(COUNT_MAX)).unwrap_or(i64::MAX)),
+            Accessor::Text(read) => AttributeValue::Text(read(facts)),
+            Accessor::Set(read) => AttributeValue::Set(read(facts)),
         }
     }
 
     /// Reads the attribute as a value of the rule language.
     pub(super) fn value(&self, facts: &Facts) -> RestrictedExpression {
         match self.read(facts) {
-            Reading::Bool(it) => RestrictedExpression::new_bool(it),
-            Reading::Long(it) => RestrictedExpression::new_long(it),
-            Reading::Text(it) => RestrictedExpression::new_string(it.to_owned()),
-            Reading::Set(it) => RestrictedExpression::new_set(it.iter().map(|one| RestrictedExpression::new_string(one.clone()))),
+            AttributeValue::Bool(it) => RestrictedExpression::new_bool(it),
+            AttributeValue::Long(it) => RestrictedExpression::new_long(it),
+            AttributeValue::Text(it) => RestrictedExpression::new_string(it.to_owned()),
+            AttributeValue::Set(it) => RestrictedExpression::new_set(it.iter().map(|one| RestrictedExpression::new_string(one.clone()))),
         }
     }
 
     fn cedar_type(&self) -> &'static str {
         match self.read {
-            Read::Bool(_) => "Bool",
-            Read::Long(_) => "Long",
-            Read::Text(_) => "String",
-            Read::Set(_) => "Set<String>",
+            Accessor::Bool(_) => "Bool",
+            Accessor::Long(_) => "Long",
+            Accessor::Text(_) => "String",
+            Accessor::Set(_) => "Set<String>",
         }
     }
 }
@@ -77,10 +77,10 @@ macro_rules! attributes {
     ($($kind:ident { $($name:ident)* })*) => {
         &[$($(attributes!(@ $kind $name),)*)*]
     };
-    (@ Bool $name:ident) => { Attribute { name: stringify!($name), read: Read::Bool(|facts| facts.$name) } };
-    (@ Long $name:ident) => { Attribute { name: stringify!($name), read: Read::Long(|facts| facts.$name) } };
-    (@ Text $name:ident) => { Attribute { name: stringify!($name), read: Read::Text(|facts| &facts.$name) } };
-    (@ Set $name:ident) => { Attribute { name: stringify!($name), read: Read::Set(|facts| &facts.$name) } };
+    (@ Bool $name:ident) => { Attribute { name: stringify!($name), read: Accessor::Bool(|facts| facts.$name) } };
+    (@ Long $name:ident) => { Attribute { name: stringify!($name), read: Accessor::Long(|facts| facts.$name) } };
+    (@ Text $name:ident) => { Attribute { name: stringify!($name), read: Accessor::Text(|facts| &facts.$name) } };
+    (@ Set $name:ident) => { Attribute { name: stringify!($name), read: Accessor::Set(|facts| &facts.$name) } };
 }
 
 /// Every fact is an attribute; a test compares this list with the protobuf schema.

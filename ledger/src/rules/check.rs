@@ -95,7 +95,7 @@ pub enum RuleFault {
 
 /// The parts of a validated rule set.
 #[derive(Debug)]
-pub(super) struct Checked {
+pub(super) struct CheckedRules {
     pub(super) policies: Vec<(Policy, Rule)>,
     pub(super) groups: Entities,
     pub(super) agent: EntityTypeName,
@@ -103,7 +103,7 @@ pub(super) struct Checked {
 }
 
 /// The Cedar objects shared by all rule sets.
-struct Frame {
+struct CedarEnvironment {
     schema: Schema,
     groups: Entities,
     agent: EntityTypeName,
@@ -111,9 +111,9 @@ struct Frame {
     permit: Policy,
 }
 
-static FRAME: LazyLock<Result<Frame, String>> = LazyLock::new(|| Frame::new().map_err(|error| error.to_string()));
+static FRAME: LazyLock<Result<CedarEnvironment, String>> = LazyLock::new(|| CedarEnvironment::new().map_err(|error| error.to_string()));
 
-impl Frame {
+impl CedarEnvironment {
     fn new() -> Result<Self, Box<dyn std::error::Error>> {
         let (schema, _) = Schema::from_cedarschema_str(&SCHEMA)?;
         let groups = schema.action_entities()?;
@@ -126,12 +126,12 @@ fn of_set(fault: RuleFault) -> Vec<RuleProblem> {
     vec![RuleProblem { line: 0, column: 0, rule: String::new(), fault }]
 }
 
-fn frame() -> Result<&'static Frame, Vec<RuleProblem>> {
+fn frame() -> Result<&'static CedarEnvironment, Vec<RuleProblem>> {
     FRAME.as_ref().map_err(|error| of_set(RuleFault::Schema(error.clone())))
 }
 
 /// Reads a text and checks everything that can be checked without facts.
-pub(super) fn check(text: &str) -> Result<Checked, Vec<RuleProblem>> {
+pub(super) fn check(text: &str) -> Result<CheckedRules, Vec<RuleProblem>> {
     let frame = frame()?;
     if text.len() > RULES_BYTES_MAX {
         return Err(of_set(RuleFault::TooLong(text.len())));
@@ -177,7 +177,7 @@ pub(super) fn check(text: &str) -> Result<Checked, Vec<RuleProblem>> {
     if !problems.is_empty() {
         return Err(problems);
     }
-    Ok(Checked { policies: found, groups: frame.groups.clone(), agent: frame.agent.clone(), session: frame.session.clone() })
+    Ok(CheckedRules { policies: found, groups: frame.groups.clone(), agent: frame.agent.clone(), session: frame.session.clone() })
 }
 
 fn number(id: &str) -> usize {
@@ -214,7 +214,7 @@ fn depth(json: &serde_json::Value) -> usize {
     conditions.iter().filter_map(|it| it.get("body")).map(levels).max().unwrap_or(0).div_ceil(2)
 }
 
-fn against_schema(frame: &Frame, text: &str, found: &[(Policy, Rule)]) -> Vec<RuleProblem> {
+fn against_schema(frame: &CedarEnvironment, text: &str, found: &[(Policy, Rule)]) -> Vec<RuleProblem> {
     let set = match PolicySet::from_policies(found.iter().map(|(policy, _)| policy.clone())) {
         Ok(set) => set,
         Err(error) => return of_set(RuleFault::Syntax(error.to_string())),
@@ -244,7 +244,7 @@ pub(super) fn place(text: &str, offset: usize) -> (usize, usize) {
     (before.matches('\n').count() + 1, before.len() - line_start + 1)
 }
 
-impl Checked {
+impl CheckedRules {
     pub(super) fn action(&self, name: &str) -> Result<EntityUid, Vec<RuleProblem>> {
         EntityUid::from_str(&format!("Action::\"{name}\"")).map_err(|error| of_set(RuleFault::Schema(error.to_string())))
     }

@@ -8,7 +8,7 @@ use cedar_policy::Policy;
 use proofline_proto::v1::Facts;
 use serde_json::Value as Json;
 
-use super::attributes::{ATTRIBUTES, Attribute, Reading};
+use super::attributes::{ATTRIBUTES, Attribute, AttributeValue};
 
 /// The supported part of a rule's conditions, as tests with a branch for each result.
 #[derive(Debug)]
@@ -113,25 +113,25 @@ impl Test {
     fn holds(&self, facts: &Facts) -> Option<bool> {
         match self {
             Self::Flag(of) => match of.value(facts) {
-                Reading::Bool(flag) => Some(flag),
-                Reading::Long(_) | Reading::Text(_) | Reading::Set(_) => None,
+                AttributeValue::Bool(flag) => Some(flag),
+                AttributeValue::Long(_) | AttributeValue::Text(_) | AttributeValue::Set(_) => None,
             },
             Self::Equal(left, right) => match (left.value(facts), right.value(facts)) {
-                (Reading::Bool(left), Reading::Bool(right)) => Some(left == right),
-                (Reading::Long(left), Reading::Long(right)) => Some(left == right),
-                (Reading::Text(left), Reading::Text(right)) => Some(left == right),
+                (AttributeValue::Bool(left), AttributeValue::Bool(right)) => Some(left == right),
+                (AttributeValue::Long(left), AttributeValue::Long(right)) => Some(left == right),
+                (AttributeValue::Text(left), AttributeValue::Text(right)) => Some(left == right),
                 _ => None,
             },
             Self::Less(left, right) => match (left.value(facts), right.value(facts)) {
-                (Reading::Long(left), Reading::Long(right)) => Some(left < right),
+                (AttributeValue::Long(left), AttributeValue::Long(right)) => Some(left < right),
                 _ => None,
             },
             Self::LessOrEqual(left, right) => match (left.value(facts), right.value(facts)) {
-                (Reading::Long(left), Reading::Long(right)) => Some(left <= right),
+                (AttributeValue::Long(left), AttributeValue::Long(right)) => Some(left <= right),
                 _ => None,
             },
             Self::Contains(set, member) => match (set.value(facts), member.value(facts)) {
-                (Reading::Set(set), Reading::Text(member)) => Some(set.iter().any(|it| it == member)),
+                (AttributeValue::Set(set), AttributeValue::Text(member)) => Some(set.iter().any(|it| it == member)),
                 _ => None,
             },
         }
@@ -162,13 +162,13 @@ impl Operand {
     }
 
     #[inline]
-    fn value<'a>(&'a self, facts: &'a Facts) -> Reading<'a> {
+    fn value<'a>(&'a self, facts: &'a Facts) -> AttributeValue<'a> {
         match self {
             Self::Fact(attribute) => attribute.read(facts),
-            Self::Bool(it) => Reading::Bool(*it),
-            Self::Long(it) => Reading::Long(*it),
-            Self::Text(it) => Reading::Text(it),
-            Self::Texts(it) => Reading::Set(it),
+            Self::Bool(it) => AttributeValue::Bool(*it),
+            Self::Long(it) => AttributeValue::Long(*it),
+            Self::Text(it) => AttributeValue::Text(it),
+            Self::Texts(it) => AttributeValue::Set(it),
         }
     }
 }
@@ -235,7 +235,7 @@ mod tests {
                 let rules = RuleSet::parse(text).unwrap();
                 let Some(of) = rules.by_action.get(name) else { continue };
                 for candidate in rules.of_action(of).filter(|it| !it.guard.may_match(&facts)) {
-                    prop_assert_eq!(rules.ask(&of.uid, candidate, &facts), None, "{}", candidate.id);
+                    prop_assert_eq!(rules.evaluate_rule(&of.uid, candidate, &facts), None, "{}", candidate.id);
                 }
             }
         }

@@ -8,7 +8,7 @@ use crate::row::SessionRow;
 
 /// What an event claims about its session.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Claim<'a> {
+pub(crate) struct SessionClaim<'a> {
     pub(crate) tenant: &'a str,
     pub(crate) id: &'a str,
     pub(crate) parent: &'a str,
@@ -16,7 +16,7 @@ pub(crate) struct Claim<'a> {
     pub(crate) initiator: Option<&'a v1::Principal>,
 }
 
-impl<'a> Claim<'a> {
+impl<'a> SessionClaim<'a> {
     /// Reads the claim of an event; `None` for an event without a session.
     pub(crate) fn of(event: &'a v1::Event) -> Option<Self> {
         let session = event.session.as_ref()?;
@@ -31,7 +31,7 @@ impl<'a> Claim<'a> {
     }
 }
 
-pub(super) enum Rebound {
+pub(super) enum BindingChange {
     Nothing,
     Late,
 }
@@ -39,7 +39,7 @@ pub(super) enum Rebound {
 impl OpenSession {
     /// Checks a claim against the session's binding. An agent or initiator that the first entry omitted is bound by the first entry that
     /// names it; the parent is bound only by the first entry.
-    pub(super) fn admit(&mut self, claim: Claim<'_>) -> Result<Rebound, v1::RejectionReason> {
+    pub(super) fn admit(&mut self, claim: SessionClaim<'_>) -> Result<BindingChange, v1::RejectionReason> {
         if self.is_sealed() {
             return Err(v1::RejectionReason::SessionSealed);
         }
@@ -52,15 +52,15 @@ impl OpenSession {
         Ok(self.bind_late(claim))
     }
 
-    fn bind_late(&mut self, claim: Claim<'_>) -> Rebound {
-        let mut rebound = Rebound::Nothing;
+    fn bind_late(&mut self, claim: SessionClaim<'_>) -> BindingChange {
+        let mut rebound = BindingChange::Nothing;
         if self.binding.agent_id.is_empty() && !claim.agent.is_empty() {
             claim.agent.clone_into(&mut self.binding.agent_id);
-            rebound = Rebound::Late;
+            rebound = BindingChange::Late;
         }
         if self.binding.initiator.is_none() && claim.initiator.is_some() {
             self.binding.initiator = claim.initiator.cloned();
-            rebound = Rebound::Late;
+            rebound = BindingChange::Late;
         }
         rebound
     }
@@ -77,7 +77,7 @@ pub(crate) struct NextSession<'a> {
 }
 
 impl NextSession<'_> {
-    pub(super) fn bind(&mut self, claim: Claim<'_>) -> SessionRow {
+    pub(super) fn bind(&mut self, claim: SessionClaim<'_>) -> SessionRow {
         let ordinal = *self.ordinal;
         *self.ordinal += 1;
         SessionRow {

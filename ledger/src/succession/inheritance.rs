@@ -6,15 +6,15 @@
 use proofline_proto::v1;
 
 use super::picked;
-use super::tally::{self, Place, Tally};
+use super::tally::{self, ChunkHasher, TableKey};
 use crate::hash::{ContentHash, Hash, TreeHash as _};
 use crate::store::{Change, Store, StoreFault, Table};
 
 /// The rows that the next log inherits from a log's final state.
 #[derive(Debug)]
 pub struct Inheritance {
-    chunks: Vec<Place>,
-    picked: Vec<(Place, Vec<u8>)>,
+    chunks: Vec<TableKey>,
+    picked: Vec<(TableKey, Vec<u8>)>,
     leaves: Vec<Hash>,
     rows: u64,
 }
@@ -24,7 +24,7 @@ impl Inheritance {
     ///
     /// # Errors
     /// [`StoreFault`] when the store fails.
-    pub fn of(store: &impl Store, mut tally: Tally) -> Result<Self, StoreFault> {
+    pub fn of(store: &impl Store, mut tally: ChunkHasher) -> Result<Self, StoreFault> {
         tally.advance(store, usize::MAX)?;
         let picked: Vec<_> = picked::rows(store)?.into_iter().collect();
         let rows = tally.chunks.values().map(|(_, rows)| rows).sum::<u64>() + picked.len() as u64;

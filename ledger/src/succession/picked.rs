@@ -6,18 +6,18 @@ use proofline_proto::v1;
 use prost::Message as _;
 
 use super::sweep::each_row;
-use super::tally::Place;
+use super::tally::TableKey;
 use crate::entry::{self, damaged};
 use crate::ids::{EntryIndex, TreeSize};
 use crate::key;
 use crate::limits::APPROVAL_WAITS_NS;
-use crate::lists::{self, List, State};
+use crate::lists::{self, ListKind, ListState};
 use crate::reads::listing;
 use crate::reads::log_proof::LogTree;
 use crate::row::{self, ApprovalRow, HeadRow};
 use crate::store::{Store, StoreFault, Table};
 
-type Rows = BTreeMap<Place, Vec<u8>>;
+type Rows = BTreeMap<TableKey, Vec<u8>>;
 
 /// Returns the counters, the proof of each last entry that names a successor, and the approval waits that have ended.
 pub(super) fn rows(store: &impl Store) -> Result<Rows, StoreFault> {
@@ -45,7 +45,9 @@ pub(super) fn rows(store: &impl Store) -> Result<Rows, StoreFault> {
 fn waits_over(store: &impl Store, now: u64, rows: &mut Rows) -> Result<(), StoreFault> {
     each_row(store, Table::Approvals, |found| {
         let asked = row::decode::<ApprovalRow>(Table::Approvals, &found.key, &found.value)?.summary();
-        let place = lists::Place { list: List::Over, tenant: &asked.tenant_id, state: State::Closed, number: asked.intent_index }.key();
+        let place =
+            lists::ListPosition { list: ListKind::Over, tenant: &asked.tenant_id, state: ListState::Closed, number: asked.intent_index }
+                .key();
         if now.saturating_sub(asked.asked_unix_ns) <= APPROVAL_WAITS_NS && store.get(Table::Listed, &place)?.is_none() {
             let over = listing::over_by(store, &v1::Approval { observed_unix_ns: asked.asked_unix_ns, ..asked })?;
             rows.extend(over.map(|over| ((Table::Listed, place.to_vec()), key::entry(over).to_vec())));

@@ -38,7 +38,7 @@ impl Sweep {
         for table in REFERRING.into_iter().chain([Table::Outbox, Table::Approvals]) {
             each_row(store, table, |found| {
                 let index = match table {
-                    Table::Outbox => key::outbox_place(&found.key).map(|(index, _)| index.0),
+                    Table::Outbox => key::parse_outbox(&found.key).map(|(index, _)| index.0),
                     Table::Approvals => Some(row::decode::<ApprovalRow>(table, &found.key, &found.value)?.intent_index),
                     _ => found.key.last_chunk().copied().map(u64::from_be_bytes),
                 };
@@ -60,7 +60,7 @@ impl Sweep {
         match table {
             Table::Entries => (Vec::new(), key::entry(EntryIndex(self.kept_from)).to_vec()),
             _ if table == CALLS.0 => (CALLS.1.from.to_vec(), CALLS.1.to.to_vec()),
-            _ => (Vec::new(), key::behind(&[]).to_vec()),
+            _ => (Vec::new(), key::prefix_end(&[]).to_vec()),
         }
     }
 
@@ -88,7 +88,7 @@ fn named_by(store: &impl Store, index: EntryIndex) -> Result<Option<u64>, StoreF
 pub(super) fn each_row(store: &impl Store, table: Table, mut see: impl FnMut(&Row) -> Result<(), StoreFault>) -> Result<(), StoreFault> {
     let mut from = Vec::new();
     loop {
-        let page = store.scan(table, KeyRange { from: &from, to: &key::behind(&[]) }, Direction::Ascending, ROWS_AT_ONCE)?;
+        let page = store.scan(table, KeyRange { from: &from, to: &key::prefix_end(&[]) }, Direction::Ascending, ROWS_AT_ONCE)?;
         let Some(last) = page.last() else { return Ok(()) };
         from = [&last.key[..], &[0]].concat();
         page.iter().try_for_each(&mut see)?;

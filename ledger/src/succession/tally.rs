@@ -14,28 +14,29 @@ use crate::store::{CALLS, Changes, Direction, KeyRange, Row, Store, StoreFault, 
 const ROWS_AT_ONCE: usize = 128;
 
 /// A table, and a key in it. The first chunk of a table starts at the empty key.
-pub(super) type Place = (Table, Vec<u8>);
+pub(super) type TableKey = (Table, Vec<u8>);
 
 /// The roots of the chunks of the inherited tables.
 #[derive(Clone, Debug)]
-pub struct Tally {
+pub struct ChunkHasher {
     /// The root and row count of each chunk, by its start key.
-    pub(super) chunks: BTreeMap<Place, (Hash, u64)>,
-    stale: BTreeSet<Place>,
+    pub(super) chunks: BTreeMap<TableKey, (Hash, u64)>,
+    stale: BTreeSet<TableKey>,
     /// Stale chunks are hashed round-robin, so that busy ones do not starve the others.
-    reached: Place,
+    reached: TableKey,
     is_warm: bool,
 }
 
-impl Default for Tally {
+impl Default for ChunkHasher {
     fn default() -> Self {
-        let stale: BTreeSet<Place> = Table::ALL.into_iter().filter(|table| table.is_inherited()).map(|table| (table, Vec::new())).collect();
+        let stale: BTreeSet<TableKey> =
+            Table::ALL.into_iter().filter(|table| table.is_inherited()).map(|table| (table, Vec::new())).collect();
         let chunks = stale.iter().map(|start| (start.clone(), (Hash::ZERO, 0))).collect();
         Self { chunks, stale, reached: (Table::Head, Vec::new()), is_warm: false }
     }
 }
 
-impl Tally {
+impl ChunkHasher {
     /// Marks the chunks of changed rows as stale. Must be called with every change committed to the store.
     pub fn note(&mut self, changes: &Changes) {
         for row in changes.rows.iter().filter(|row| is_inherited(row.table, &row.key)) {
@@ -43,7 +44,7 @@ impl Tally {
         }
     }
 
-    fn touch(&mut self, row: Place) {
+    fn touch(&mut self, row: TableKey) {
         self.stale.extend(self.chunks.range(..=row).next_back().map(|(start, _)| start.clone()));
     }
 
@@ -68,7 +69,7 @@ impl Tally {
         Ok(())
     }
 
-    fn hash(&mut self, store: &impl Store, start: &Place) -> Result<(), StoreFault> {
+    fn hash(&mut self, store: &impl Store, start: &TableKey) -> Result<(), StoreFault> {
         let (table, first) = start;
         let (rows, next) = chunk(store, start)?;
         self.stale.remove(start);
@@ -89,10 +90,10 @@ impl Tally {
 }
 
 /// Reads the rows of a chunk, and the key at which the next one starts.
-pub(super) fn chunk(store: &impl Store, (table, first): &Place) -> Result<(Vec<Row>, Option<Vec<u8>>), StoreFault> {
+pub(super) fn chunk(store: &impl Store, (table, first): &TableKey) -> Result<(Vec<Row>, Option<Vec<u8>>), StoreFault> {
     let (mut rows, mut from) = (Vec::new(), first.clone());
     loop {
-        let page = store.scan(*table, KeyRange { from: &from, to: &key::behind(&[]) }, Direction::Ascending, ROWS_AT_ONCE)?;
+        let page = store.scan(*table, KeyRange { from: &from, to: &key::prefix_end(&[]) }, Direction::Ascending, ROWS_AT_ONCE)?;
         let Some(last) = page.last() else { return Ok((rows, None)) };
         from = if is_inherited(*table, &last.key) { [&last.key[..], &[0]].concat() } else { CALLS.1.to.to_vec() };
         for row in page.into_iter().filter(|row| is_inherited(*table, &row.key)) {
@@ -128,7 +129,7 @@ mod tests {
     #[test]
     fn a_tally_that_followed_the_changes_equals_one_made_afterwards() -> Result<(), StoreFault> {
         let mut random = blake3::Hasher::new().update(b"seed").finalize_xof();
-        let (mut store, mut following) = (MapStore::default(), Tally::default());
+        let (mut store, mut following) = (MapStore::default(), ChunkHasher::default());
         for round in 0..120 {
             let change = |_| {
                 let mut drawn = [0; 4];
@@ -141,13 +142,13 @@ mod tests {
             following.note(&changes);
             store.commit(changes);
             following.advance(&store, round % 9)?;
-            let (mut followed, mut fresh) = (following.clone(), Tally::default());
+            let (mut followed, mut fresh) = (following.clone(), ChunkHasher::default());
             followed.advance(&store, usize::MAX)?;
             fresh.advance(&store, usize::MAX)?;
             assert_eq!(followed.chunks, fresh.chunks, "round {round}");
             assert_eq!(fresh.behind(), Some(0));
         }
-        assert!(following.chunks.len() > Tally::default().chunks.len() + 8, "the tables were cut");
+        assert!(following.chunks.len() > ChunkHasher::default().chunks.len() + 8, "the tables were cut");
         Ok(())
     }
 }

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use foldhash::HashMap;
 
 use crate::hash::Member;
-use crate::row_map::{Place, RowMap};
+use crate::row_map::{RowId, RowMap};
 use crate::store::{ChangeRef, Table};
 
 /// Bytes of rows cached between applies; past this they are evicted.
-const HELD_BYTES_MAX: usize = 48 << 20;
+const CACHE_BYTES_MAX: usize = 48 << 20;
 /// Approximate memory use of a decoded row: a fixed overhead, and a factor per encoded byte.
 const DECODED_BYTES: (usize, usize) = (384, 4);
 
@@ -20,10 +20,10 @@ const NAMES_MAX: usize = 8_192;
 const NAME_BYTES_MAX: usize = 256;
 
 #[derive(Debug, Default)]
-pub(crate) struct Memory {
+pub(crate) struct RowCache {
     /// By the number of the table; none before the first apply.
     tables: Vec<Rows>,
-    pub(super) names: Names,
+    pub(super) names: NameDigestCache,
     /// An apply started and did not finish, so the cache may differ from the store.
     is_open: bool,
 }
@@ -33,13 +33,13 @@ pub(crate) struct Memory {
 pub(super) struct Rows {
     pub(super) map: RowMap,
     /// The rows that this apply wrote; may have duplicates until it finishes.
-    written: Vec<Place>,
-    decoded: HashMap<Place, Arc<dyn Any + Send + Sync>>,
+    written: Vec<RowId>,
+    decoded: HashMap<RowId, Arc<dyn Any + Send + Sync>>,
     decoded_bytes: usize,
 }
 
 #[allow(clippy::indexing_slicing, reason = "an apply begins with one place for each table")]
-impl Memory {
+impl RowCache {
     #[inline]
     pub(super) fn of(&self, table: Table) -> &Rows {
         &self.tables[table as usize]
@@ -52,14 +52,14 @@ impl Memory {
 
     /// Clears the last apply's write list, and bounds the cache.
     pub(super) fn begin(&mut self) {
-        let held = Table::ALL.into_iter().zip(&self.tables).filter(|(table, _)| table.is_held());
-        if self.is_open || held.map(|(_, rows)| rows.map.bytes() + rows.decoded_bytes).sum::<usize>() > HELD_BYTES_MAX {
+        let held = Table::ALL.into_iter().zip(&self.tables).filter(|(table, _)| table.is_cached());
+        if self.is_open || held.map(|(_, rows)| rows.map.bytes() + rows.decoded_bytes).sum::<usize>() > CACHE_BYTES_MAX {
             self.tables.clear();
         }
         self.tables.resize_with(Table::ALL.len(), Rows::default);
         for (table, rows) in Table::ALL.into_iter().zip(&mut self.tables).filter(|(_, rows)| !rows.map.is_empty()) {
             rows.written.clear();
-            if !table.is_held() {
+            if !table.is_cached() {
                 rows.map.clear();
             }
         }
@@ -90,7 +90,7 @@ impl Rows {
     }
 
     #[inline]
-    pub(super) fn note_written(&mut self, row_id: Place) {
+    pub(super) fn note_written(&mut self, row_id: RowId) {
         if self.written.last() != Some(&row_id) {
             self.written.push(row_id);
         }
@@ -100,11 +100,11 @@ impl Rows {
     }
 
     #[inline]
-    pub(super) fn decoded<T: Any + Send + Sync>(&self, row_id: Place) -> Option<Arc<T>> {
+    pub(super) fn decoded<T: Any + Send + Sync>(&self, row_id: RowId) -> Option<Arc<T>> {
         Arc::clone(self.decoded.get(&row_id)?).downcast().ok()
     }
 
-    pub(super) fn keep_decoded<T: Any + Send + Sync>(&mut self, row_id: Place, row: Arc<T>) {
+    pub(super) fn keep_decoded<T: Any + Send + Sync>(&mut self, row_id: RowId, row: Arc<T>) {
         self.decoded_bytes += DECODED_BYTES.0 + DECODED_BYTES.1 * self.map.value(row_id).map_or(0, <[u8]>::len);
         self.decoded.insert(row_id, row);
     }
@@ -112,9 +112,9 @@ impl Rows {
 
 /// Caches the digests of recent names. The same few tools, resources and servers recur, and a lookup costs a tenth of a digest.
 #[derive(Debug, Default)]
-pub(super) struct Names(HashMap<Box<str>, Member>);
+pub(super) struct NameDigestCache(HashMap<Box<str>, Member>);
 
-impl Names {
+impl NameDigestCache {
     pub(super) fn member(&mut self, name: &str) -> Member {
         if let Some(known) = self.0.get(name) {
             return *known;

@@ -201,7 +201,7 @@ fn roles_are_granted_per_tenant_and_revoked() {
         tenant_id: tenant.to_owned(),
     };
     let held = |world: &World, tenant: &str| {
-        listing::holds_role(&world.store, "spiffe://test/auditor", v1::Role::Auditor, tenant).unwrap() == listing::Held::Yes
+        listing::holds_role(&world.store, "spiffe://test/auditor", v1::Role::Auditor, tenant).unwrap() == listing::RoleHeld::Yes
     };
     world.command(&[ALICE], Action::GrantRole(v1::GrantRole { grant: Some(grant(TENANT)) })).unwrap();
     assert!(held(&world, TENANT) && !held(&world, "other"));

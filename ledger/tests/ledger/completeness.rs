@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ed25519_dalek::Signer as _;
 use proofline_ledger::{
-    ContentHash, Divergence, EntryIndex, Hash, KeyIndex, Lineage, LineageFault, LogHash, LogTree, MapStore, Outcome, QuestionProblem,
-    Reach, Refusal, Replay, TreeHash, TreeSize, Under, indexed_commitment, listing, newest_commitment, reach, signed,
+    ContentHash, Divergence, EntryIndex, Hash, KeyIndex, Lineage, LineageBasis, LineageFault, LogHash, LogTree, MapStore, Outcome,
+    QueryCoverage, QuestionProblem, Refusal, Replay, TreeHash, TreeSize, indexed_commitment, listing, newest_commitment, reach, signed,
 };
 use proofline_proto::{peer, v1};
 use prost::Message as _;
@@ -172,9 +172,14 @@ fn question(starts: Vec<v1::Key>, direction: LineageDirection, depth: u32) -> v1
     v1::LineageQuestion { starts, direction: direction.into(), depth, ..Default::default() }
 }
 
-fn under(world: &World, page_entries: usize) -> Under {
+fn under(world: &World, page_entries: usize) -> LineageBasis {
     let commitment = indexed_commitment(&world.store).unwrap();
-    Under { note: crate::evidence::checkpoint(world, world.ledger.tree_size()), size: world.ledger.tree_size(), commitment, page_entries }
+    LineageBasis {
+        note: crate::evidence::checkpoint(world, world.ledger.tree_size()),
+        size: world.ledger.tree_size(),
+        commitment,
+        page_entries,
+    }
 }
 
 fn ask(world: &World, of: v1::LineageQuestion, page_entries: usize) -> Result<Vec<v1::LineagePage>, LineageFault> {
@@ -191,8 +196,8 @@ fn ask(world: &World, of: v1::LineageQuestion, page_entries: usize) -> Result<Ve
     let to = pages.last().unwrap().question.as_ref().unwrap().to_index;
     let behind = listing::entry(&world.store, EntryIndex(to)).unwrap().map(|exact| proofline_verifier::LogEntry::parse(&exact).unwrap());
     let is_shown = of.to_unix_ns == 0 || behind.is_some_and(|it| it.committed_unix_ns >= of.to_unix_ns);
-    let cut = proofline_verifier::Extent::CutShort { list: None, from: to };
-    let expected = if is_shown || of.starts.is_empty() { proofline_verifier::Extent::Complete } else { cut };
+    let cut = proofline_verifier::AnswerExtent::CutShort { list: None, from: to };
+    let expected = if is_shown || of.starts.is_empty() { proofline_verifier::AnswerExtent::Complete } else { cut };
     assert_eq!(verifier.finish().unwrap().extent, expected);
     Ok(pages)
 }
@@ -504,7 +509,7 @@ fn what_is_no_question_is_refused() {
     assert_eq!(of(|it| (it.to_index, it.to_unix_ns) = (5, 4)), QuestionProblem::EdgeTwice);
     assert_eq!(of(|it| it.to_index = 999), QuestionProblem::BeyondCommitment { to: 999, covered: 10 });
     let uncommitted = MapStore::default();
-    let nothing = Under { commitment: None, ..under(&world, 10) };
+    let nothing = LineageBasis { commitment: None, ..under(&world, 10) };
     let begun = Lineage::begin(&uncommitted, question(vec![mid], LineageDirection::Up, 1), nothing);
     assert!(matches!(begun, Err(LineageFault::NothingCommitted)));
     assert!(listing::entry(&world.store, EntryIndex(0)).unwrap().is_some());
@@ -515,15 +520,15 @@ fn a_question_without_an_end_falls_short_while_an_entry_with_a_key_is_not_commit
     let (mut world, mut collector) = World::with_collector();
     let reached = |world: &World, of: &v1::LineageQuestion| reach(&world.store, of, world.ledger.tree_size()).unwrap();
     let by_key = question(vec![start(Dimension::Session, "s")], LineageDirection::Up, 1);
-    assert_eq!(reached(&world, &by_key), Reach::Nothing, "nothing is committed to");
+    assert_eq!(reached(&world, &by_key), QueryCoverage::Nothing, "nothing is committed to");
 
     collector.append(&mut world, vec![event("s", "agent-1")]).unwrap();
     let covered = TreeSize(commit(&mut world).size);
-    assert_eq!(reached(&world, &by_key), Reach::Whole, "the commitment itself carries no key");
+    assert_eq!(reached(&world, &by_key), QueryCoverage::Whole, "the commitment itself carries no key");
     for _ in 0..100 {
         world.apply(peer::item::Item::Access(access(1, 21, &by_key)));
     }
-    assert_eq!(reached(&world, &by_key), Reach::Whole, "nor do the records of who asked");
+    assert_eq!(reached(&world, &by_key), QueryCoverage::Whole, "nor do the records of who asked");
     let last = listing::entry(&world.store, EntryIndex(covered.0 - 1)).unwrap().unwrap();
     let committed_at = v1::EntryCore::decode(v1::Entry::decode(&last[..]).unwrap().core).unwrap().committed_unix_ns;
 
@@ -533,14 +538,14 @@ fn a_question_without_an_end_falls_short_while_an_entry_with_a_key_is_not_commit
         alter(&mut of, committed_at);
         of
     };
-    assert_eq!(reached(&world, &by_key), Reach::Short(covered), "an event of a session does");
-    assert_eq!(reached(&world, &with(|it, at| it.to_unix_ns = at + 1)), Reach::Short(covered), "this may reach to it");
-    assert_eq!(reached(&world, &with(|it, at| it.to_unix_ns = at)), Reach::Whole, "it came later than what is asked for");
-    assert_eq!(reached(&world, &with(|it, _| it.to_index = 3)), Reach::Whole, "not asked for");
-    assert_eq!(reached(&world, &with(|it, _| it.depth = 99)), Reach::Whole, "no question");
-    assert_eq!(reached(&world, &with(|it, _| (it.from_index, it.from_unix_ns) = (1, 1))), Reach::Whole, "nor this");
+    assert_eq!(reached(&world, &by_key), QueryCoverage::Short(covered), "an event of a session does");
+    assert_eq!(reached(&world, &with(|it, at| it.to_unix_ns = at + 1)), QueryCoverage::Short(covered), "this may reach to it");
+    assert_eq!(reached(&world, &with(|it, at| it.to_unix_ns = at)), QueryCoverage::Whole, "it came later than what is asked for");
+    assert_eq!(reached(&world, &with(|it, _| it.to_index = 3)), QueryCoverage::Whole, "not asked for");
+    assert_eq!(reached(&world, &with(|it, _| it.depth = 99)), QueryCoverage::Whole, "no question");
+    assert_eq!(reached(&world, &with(|it, _| (it.from_index, it.from_unix_ns) = (1, 1))), QueryCoverage::Whole, "nor this");
     commit(&mut world);
-    assert_eq!(reached(&world, &by_key), Reach::Whole);
+    assert_eq!(reached(&world, &by_key), QueryCoverage::Whole);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-use proofline_ledger::{Divergence, EntryIndex, Refusal, Replay, Wanted, listing};
+use proofline_ledger::{Divergence, EntryIndex, ListFilter, Refusal, Replay, listing};
 use proofline_proto::v1;
 use v1::command::Action;
 use v1::{ContainmentAction, ContainmentChange, TargetKind, Verdict};
@@ -215,7 +215,7 @@ fn two_responders_release_and_what_another_containment_holds_stays() {
     assert!(matches!(again, Refusal::AlreadyDone { state: "released", .. }));
     let unknown = world.command(&[RESPONDER, SECOND_RESPONDER], release(9)).unwrap_err();
     assert!(matches!(unknown, Refusal::UnknownSubject { .. }));
-    let listed = listing::containments(&world.store, TENANT, Wanted::Everything, 0, 10).unwrap();
+    let listed = listing::containments(&world.store, TENANT, ListFilter::Everything, 0, 10).unwrap();
     assert_eq!(listed.iter().map(|it| (it.containment_id, it.released_by_index > 0)).collect::<Vec<_>>(), [(1, true), (2, true)]);
 }
 
@@ -312,7 +312,7 @@ fn a_change_with_many_targets_is_spread_over_entries_that_fit() {
     let released: Vec<usize> =
         changes(&world).iter().filter(|(change, ..)| *change == ContainmentChange::Released).map(|(_, _, targets)| targets.len()).collect();
     assert_eq!(released, [64, 64, 64, 64], "one containment holds 256 targets at most");
-    assert!(listing::containments(&world.store, TENANT, Wanted::Everything, 0, 10).unwrap()[0].incomplete);
+    assert!(listing::containments(&world.store, TENANT, ListFilter::Everything, 0, 10).unwrap()[0].incomplete);
     assert!(world.entries().iter().all(|entry| entry.len() <= proofline_ledger::limits::ENTRY_BYTES_MAX));
     assert_eq!(verdicts(&mut world, &mut collector, vec![event("s", "a")]), [ALLOW]);
 }
@@ -375,12 +375,12 @@ fn a_page_of_containments_is_full_whatever_stands_between() {
         found.iter().map(|it| it.containment_id).collect::<Vec<_>>()
     };
     for tenant in [TENANT, "*"] {
-        assert_eq!(page(tenant, Wanted::Open, 0), [1, 7, 8], "those released take no place on the page");
-        assert_eq!(page(tenant, Wanted::Open, 8), [9]);
-        assert_eq!(page(tenant, Wanted::Everything, 0), [1, 2, 3]);
-        assert_eq!(page(tenant, Wanted::Everything, 6), [7, 8, 9]);
+        assert_eq!(page(tenant, ListFilter::Open, 0), [1, 7, 8], "those released take no place on the page");
+        assert_eq!(page(tenant, ListFilter::Open, 8), [9]);
+        assert_eq!(page(tenant, ListFilter::Everything, 0), [1, 2, 3]);
+        assert_eq!(page(tenant, ListFilter::Everything, 6), [7, 8, 9]);
     }
-    assert!(page("another", Wanted::Everything, 0).is_empty());
+    assert!(page("another", ListFilter::Everything, 0).is_empty());
 }
 
 #[test]
@@ -392,7 +392,7 @@ fn more_than_is_remembered_of_a_session_is_said_to_be_missing() {
     verdicts(&mut world, &mut collector, vec![event("t", "a")]);
     world.command(&[RESPONDER], revoke("s")).unwrap();
     world.command(&[RESPONDER], revoke("t")).unwrap();
-    let listed = listing::containments(&world.store, TENANT, Wanted::Everything, 0, 10).unwrap();
+    let listed = listing::containments(&world.store, TENANT, ListFilter::Everything, 0, 10).unwrap();
     assert_eq!(listed.iter().map(|it| it.incomplete).collect::<Vec<_>>(), [true, false]);
 }
 

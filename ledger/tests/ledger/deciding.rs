@@ -1,6 +1,6 @@
 //! Rules in force: what they do to an event, to what comes after it, and to what needs somebody's yes.
 
-use proofline_ledger::{ENGINE, EntryIndex, Refusal, RuleSet, Wanted, listing};
+use proofline_ledger::{ENGINE, EntryIndex, ListFilter, Refusal, RuleSet, listing};
 use proofline_proto::v1;
 use v1::command::Action;
 use v1::event::Body;
@@ -283,7 +283,7 @@ fn leaving_the_initiator_out_does_not_hide_who_asks() {
     attribution.initiator = None;
     attribution.unattributed = v1::UnattributedReason::IdentityWithheld.into();
     one(&mut world, &mut collector, nameless);
-    let asked = listing::approvals(&world.store, TENANT, Wanted::Everything, EntryIndex(0), 10).unwrap();
+    let asked = listing::approvals(&world.store, TENANT, ListFilter::Everything, EntryIndex(0), 10).unwrap();
     assert_eq!(asked[0].requester.as_ref().unwrap().subject, "u-1");
 }
 
@@ -328,7 +328,7 @@ fn a_withdrawn_approval_lets_nothing_through_and_the_log_says_who_and_why() {
     world.command(&[RESPONDER], Action::ResolveApproval(approval.clone())).unwrap();
     let by = world.command(&[RESPONDER], withdrawal(&approval)).unwrap();
     world.reopen();
-    let listed = listing::approvals(&world.store, TENANT, Wanted::Everything, EntryIndex(0), 10).unwrap();
+    let listed = listing::approvals(&world.store, TENANT, ListFilter::Everything, EntryIndex(0), 10).unwrap();
     assert_eq!((listed.len(), listed[0].withdrawn_index, listed[0].used_by_index), (1, by, 0));
     let again = collector.append(&mut world, vec![with_tool("s-1", "pay")]).unwrap();
     assert_eq!(again.events[0].verdict(), v1::Verdict::RequireApproval, "it must be asked anew");

@@ -1,6 +1,6 @@
 //! Erasing a subject, holds that forbid it, and how long payloads are kept.
 
-use proofline_ledger::{CommittedPayload, EntryIndex, Refusal, Replay, Standing, Subject, WrongPayload, payloads};
+use proofline_ledger::{CommittedPayload, EntryIndex, Refusal, Replay, RetentionStatus, Subject, WrongPayload, payloads};
 use proofline_proto::{peer, v1};
 use prost::Message as _;
 use v1::command::Action;
@@ -290,16 +290,16 @@ fn a_payload_is_past_its_time_by_committed_time_unless_held() {
     let standing = |world: &World| of(world).standing(&world.store).unwrap();
     world.now += 1_000 * DAY_NS;
     collector.append(&mut world, vec![event("t", "b")]).unwrap();
-    assert_eq!(standing(&world), Standing::InTime, "nothing is set");
+    assert_eq!(standing(&world), RetentionStatus::InTime, "nothing is set");
     world.command(&[ALICE, BOB], retain(1_001)).unwrap();
-    assert_eq!(standing(&world), Standing::InTime);
+    assert_eq!(standing(&world), RetentionStatus::InTime);
     world.command(&[ALICE, BOB], retain(183)).unwrap();
-    assert_eq!(standing(&world), Standing::Past);
+    assert_eq!(standing(&world), RetentionStatus::Past);
     world.command(&[RESPONDER], hold(v1::TargetKind::Agent, TENANT, "a")).unwrap();
-    assert_eq!((standing(&world), of(&world).held(&world.store).unwrap()), (Standing::Held, Some(1)));
+    assert_eq!((standing(&world), of(&world).held(&world.store).unwrap()), (RetentionStatus::Held, Some(1)));
     assert_eq!(payloads::holds(&world.store, TENANT, 10).unwrap().len(), 1);
     world.command(&[RESPONDER, SECOND_RESPONDER], release(1)).unwrap();
-    assert_eq!((standing(&world), payloads::holds(&world.store, TENANT, 10).unwrap()), (Standing::Past, Vec::new()));
+    assert_eq!((standing(&world), payloads::holds(&world.store, TENANT, 10).unwrap()), (RetentionStatus::Past, Vec::new()));
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! The life of agents, incidents with their stages, and holds.
 
-use proofline_ledger::{Refusal, Wanted, listing};
+use proofline_ledger::{ListFilter, Refusal, listing};
 use proofline_proto::v1;
 use v1::command::Action;
 use v1::{AgentState, IncidentCause, IncidentStage};
@@ -162,7 +162,7 @@ fn a_containment_holds_its_evidence_in_the_same_commit() {
     let (mut world, mut collector) = World::with_collector();
     activate(&mut world, &crate::deciding::rule("no-drop", "revoke_session", "context.tool == \"query\"")).unwrap();
     let receipt = collector.append(&mut world, vec![event("s-1", "agent-1")]).unwrap();
-    let holds = listing::holds(&world.store, TENANT, Wanted::Open, 0, 10).unwrap();
+    let holds = listing::holds(&world.store, TENANT, ListFilter::Open, 0, 10).unwrap();
     assert_eq!((holds[0].containment_id, holds[0].placed_index, holds[0].authority.as_str()), (1, receipt.first_index, "rule no-drop"));
     let by_hand = v1::PlaceHold { target: holds[0].target.clone(), matter: "case 12".to_owned(), authority: "court".to_owned() };
     world.command(&[RESPONDER], Action::PlaceHold(by_hand)).unwrap();

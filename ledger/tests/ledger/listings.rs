@@ -4,7 +4,7 @@ use std::cell::Cell;
 
 use proofline_ledger::limits::TENANTS_SKIPPED_MAX;
 use proofline_ledger::listing::{self, UnresolvedPage, UnresolvedQuery};
-use proofline_ledger::{Direction, EntryIndex, KeyRange, MapStore, Row, Store, StoreFault, Table, UnixNanos, Wanted};
+use proofline_ledger::{Direction, EntryIndex, KeyRange, ListFilter, MapStore, Row, Store, StoreFault, Table, UnixNanos};
 use proofline_proto::v1;
 use v1::command::Action;
 use v1::event::Body;
@@ -79,7 +79,7 @@ fn a_page_of_approvals_reads_no_more_than_it_answers_with() {
     let mut other = of_tenant(&mut world, "other", 70);
     other.append(&mut world, (0..100).map(|n| intent("other", n, "pay")).collect()).unwrap();
     collector.append(&mut world, (0..60).map(|n| intent(TENANT, n, "pay")).collect()).unwrap();
-    let waiting = |world: &World, limit| listing::approvals(&world.store, TENANT, Wanted::Open, EntryIndex(0), limit).unwrap();
+    let waiting = |world: &World, limit| listing::approvals(&world.store, TENANT, ListFilter::Open, EntryIndex(0), limit).unwrap();
     for asked in waiting(&world, 40) {
         answer(&mut world, &asked);
     }
@@ -90,7 +90,7 @@ fn a_page_of_approvals_reads_no_more_than_it_answers_with() {
     let (mut after, mut seen) = (EntryIndex(0), Vec::new());
     loop {
         let counted = Counted::new(&world.store);
-        let page = listing::approvals(&counted, TENANT, Wanted::Open, after, 8).unwrap();
+        let page = listing::approvals(&counted, TENANT, ListFilter::Open, after, 8).unwrap();
         assert!(counted.rows.get() <= 24 && counted.entries.get() <= 8, "{} rows", counted.rows.get());
         assert!(page.iter().all(|it| it.verdict() == v1::Verdict::Unspecified && it.tenant_id == TENANT));
         seen.extend(page.iter().map(|it| it.intent_index));
@@ -101,7 +101,7 @@ fn a_page_of_approvals_reads_no_more_than_it_answers_with() {
     assert!(seen.is_sorted());
 
     let counted = Counted::new(&world.store);
-    let all = listing::approvals(&counted, TENANT, Wanted::Everything, EntryIndex(0), 100).unwrap();
+    let all = listing::approvals(&counted, TENANT, ListFilter::Everything, EntryIndex(0), 100).unwrap();
     let numbers: std::collections::BTreeSet<u64> = all.iter().map(|it| it.intent_index).collect();
     assert_eq!((all.len(), numbers.len()), (60, 60), "each action once");
     assert!(counted.rows.get() <= 180);
@@ -212,15 +212,15 @@ fn holds_of_a_tenant_are_paged_by_its_own_range_and_that_of_everybody() {
         assert!(counted.rows.get() <= 5 * limit, "{} rows for {limit}", counted.rows.get());
         found.iter().map(|it| it.hold_id).collect::<Vec<u64>>()
     };
-    assert_eq!(ids(&world, TENANT, Wanted::Open, 0, 3), [2, 13, 24], "a whole page of its own");
-    assert_eq!(ids(&world, TENANT, Wanted::Open, 24, 3), [35, 46, 56]);
-    assert!(ids(&world, TENANT, Wanted::Open, 56, 3).is_empty());
+    assert_eq!(ids(&world, TENANT, ListFilter::Open, 0, 3), [2, 13, 24], "a whole page of its own");
+    assert_eq!(ids(&world, TENANT, ListFilter::Open, 24, 3), [35, 46, 56]);
+    assert!(ids(&world, TENANT, ListFilter::Open, 56, 3).is_empty());
     let release = Action::ReleaseHold(v1::ReleaseHold { hold_id: 13, reason: "settled".to_owned() });
     world.command(&[RESPONDER, SECOND_RESPONDER], release).unwrap();
-    assert_eq!(ids(&world, TENANT, Wanted::Open, 0, 3), [2, 24, 35]);
-    assert_eq!(ids(&world, TENANT, Wanted::Everything, 0, 3), [2, 13, 24]);
-    assert_eq!(ids(&world, "*", Wanted::Open, 0, 3), [56]);
-    assert!(ids(&world, "nobody", Wanted::Open, 56, 3).is_empty());
+    assert_eq!(ids(&world, TENANT, ListFilter::Open, 0, 3), [2, 24, 35]);
+    assert_eq!(ids(&world, TENANT, ListFilter::Everything, 0, 3), [2, 13, 24]);
+    assert_eq!(ids(&world, "*", ListFilter::Open, 0, 3), [56]);
+    assert!(ids(&world, "nobody", ListFilter::Open, 56, 3).is_empty());
 }
 
 #[test]
@@ -279,7 +279,7 @@ fn nobody_waits_for_an_answer_once_the_action_is_over() {
         v1::Event { event_id: vec![99; 16], body: Some(Body::ActionOutcome(body)), ..asks(id) }
     };
     let over_by = |world: &World| {
-        let asked = listing::approvals(&world.store, TENANT, Wanted::Open, EntryIndex(0), 10).unwrap().remove(0);
+        let asked = listing::approvals(&world.store, TENANT, ListFilter::Open, EntryIndex(0), 10).unwrap().remove(0);
         listing::over_by(&world.store, &asked).unwrap().map(|index| index.0)
     };
     let mut append = |world: &mut World, event: v1::Event| collector.append(world, vec![event]).unwrap().first_index;

@@ -1,6 +1,6 @@
 //! What webhooks say of events to people: approvals that wait, and findings.
 
-use proofline_ledger::{Direction, EntryIndex, Refusal, Replay, Wanted, listing, outlets};
+use proofline_ledger::{Direction, EntryIndex, ListFilter, Refusal, Replay, listing, outlets};
 use proofline_proto::v1;
 use v1::command::Action;
 use v1::event::Body;
@@ -88,7 +88,7 @@ fn what_happened_long_before_it_was_recorded_wakes_nobody() {
     call_at(&mut world, &mut collector, ("s-1", "pay"), last_month);
     call_at(&mut world, &mut collector, ("s-1", "read"), last_month);
     assert!(said(&world, "on-call").is_empty());
-    assert!(listing::approvals(&world.store, TENANT, Wanted::Open, EntryIndex(0), 10).unwrap().is_empty(), "and asks nothing");
+    assert!(listing::approvals(&world.store, TENANT, ListFilter::Open, EntryIndex(0), 10).unwrap().is_empty(), "and asks nothing");
     call(&mut world, &mut collector, "s-1", "read");
     call(&mut world, &mut collector, "s-1", "pay");
     assert_eq!(said(&world, "on-call").len(), 2, "what happens now does");

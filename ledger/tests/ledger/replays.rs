@@ -1,5 +1,5 @@
 use proofline_ledger::listing::{self, UnresolvedQuery};
-use proofline_ledger::{Direction, Divergence, EntryIndex, KeyIndex, Ledger, MapStore, RecentKeys, Replay, TreeSize, Wanted};
+use proofline_ledger::{Direction, Divergence, EntryIndex, KeyIndex, Ledger, ListFilter, MapStore, RecentKeys, Replay, TreeSize};
 use proofline_proto::{peer, v1};
 use proptest::prelude::*;
 use prost::Message;
@@ -396,7 +396,7 @@ impl Script {
 
     /// Answers the first action that waits for it.
     fn answer(&mut self, yes: bool) {
-        let waiting = listing::approvals(&self.world.store, TENANT, Wanted::Open, EntryIndex(0), 1).unwrap();
+        let waiting = listing::approvals(&self.world.store, TENANT, ListFilter::Open, EntryIndex(0), 1).unwrap();
         let Some(asked) = waiting.into_iter().next() else { return };
         let approval = v1::ResolveApproval {
             tenant_id: asked.tenant_id,
@@ -412,7 +412,7 @@ impl Script {
 
     /// Takes back the newest answer, whatever it was and whatever became of it.
     fn withdraw(&mut self) {
-        let answered = listing::approvals(&self.world.store, TENANT, Wanted::Everything, EntryIndex(0), 1_000).unwrap();
+        let answered = listing::approvals(&self.world.store, TENANT, ListFilter::Everything, EntryIndex(0), 1_000).unwrap();
         let Some(of) = answered.into_iter().max_by_key(|it| it.resolved_index) else { return };
         let withdrawal = v1::WithdrawApproval {
             tenant_id: of.tenant_id,
@@ -453,10 +453,10 @@ fn agent_action(agent: u8) -> v1::command::Action {
 fn listed(store: &MapStore) -> impl PartialEq + std::fmt::Debug {
     let query = UnresolvedQuery { tenant: None, after: None, before: None, limit: 10_000 };
     (
-        listing::approvals(store, TENANT, Wanted::Everything, EntryIndex(0), 10_000).unwrap(),
-        listing::approvals(store, TENANT, Wanted::Open, EntryIndex(0), 10_000).unwrap(),
-        listing::holds(store, TENANT, Wanted::Open, 0, 10_000).unwrap(),
-        listing::holds(store, TENANT, Wanted::Everything, 0, 10_000).unwrap(),
+        listing::approvals(store, TENANT, ListFilter::Everything, EntryIndex(0), 10_000).unwrap(),
+        listing::approvals(store, TENANT, ListFilter::Open, EntryIndex(0), 10_000).unwrap(),
+        listing::holds(store, TENANT, ListFilter::Open, 0, 10_000).unwrap(),
+        listing::holds(store, TENANT, ListFilter::Everything, 0, 10_000).unwrap(),
         listing::tools(store, TENANT, &[], 10_000).unwrap(),
         listing::unresolved(store, &query).unwrap(),
     )

@@ -1,6 +1,6 @@
 //! What apply version 2 changed in decisions. Under the first version everything stays as it was: the tests beside this one.
 
-use proofline_ledger::{EntryIndex, Outcome, Refusal, Replay, Wanted, listing, outlets};
+use proofline_ledger::{EntryIndex, ListFilter, Outcome, Refusal, Replay, listing, outlets};
 use proofline_proto::{
     peer::item::Item,
     v1::{self, command::Action, event::Body},
@@ -53,7 +53,7 @@ fn grant(world: &World, of: &v1::Approval) -> Action {
 }
 
 fn waiting(world: &World) -> Vec<v1::Approval> {
-    listing::approvals(&world.store, TENANT, Wanted::Open, EntryIndex(0), 10).unwrap()
+    listing::approvals(&world.store, TENANT, ListFilter::Open, EntryIndex(0), 10).unwrap()
 }
 
 fn replayed(world: &World) {
@@ -129,7 +129,7 @@ fn a_contained_session_stops_no_other_customer_of_its_agent() {
     assert_eq!(began.targets.iter().map(|it| it.id.as_str()).collect::<Vec<_>>(), ["s"]);
     let in_use: Vec<_> = began.in_use.iter().map(|it| (it.target.as_ref().unwrap().id.as_str(), it.other_sessions)).collect();
     assert_eq!(in_use, [("token", 2), ("a/pod", 1)]);
-    assert_eq!(listing::containments(&world.store, TENANT, Wanted::Open, 0, 10).unwrap()[0].in_use, began.in_use);
+    assert_eq!(listing::containments(&world.store, TENANT, ListFilter::Open, 0, 10).unwrap()[0].in_use, began.in_use);
     let after = [shown("s", "token", "pod"), crate::world::child("below", "s"), shown("t", "token", "pod"), shown("fresh", "token", "pod")];
     assert_eq!(verdicts(&mut world, &mut collector, after), [Verdict::Deny, Verdict::Deny, Verdict::Allow, Verdict::Allow]);
     // What the contained session shows from now on is not drawn in either.

@@ -2,8 +2,8 @@
 
 use proofline_ledger::listing::{self, UnresolvedQuery};
 use proofline_ledger::{
-    Change, Changes, ContentHash, Direction, Ending, EntryIndex, Hash, Inheritance, KeyRange, NoSuccessor, Outcome, PreparedGroup, Refusal,
-    Replay, Store as _, Sweep, Table, Tally, TreeHash as _, Wanted, WritableStore as _, entry, outlets, payloads,
+    Change, Changes, ChunkHasher, ContentHash, Direction, EntryIndex, Hash, Inheritance, KeyRange, ListFilter, LogEnd, Outcome,
+    PreparedGroup, Refusal, Replay, Store as _, SuccessionError, Sweep, Table, TreeHash as _, WritableStore as _, entry, outlets, payloads,
 };
 use proofline_proto::{logs, peer, peer::item::Item, v1};
 use proptest::prelude::*;
@@ -28,7 +28,7 @@ fn last_note(world: &World) -> Vec<u8> {
     note(&text(world, &world.origin(), world.ledger.tree_size().0), &[1, 2])
 }
 
-fn end(world: &mut World) -> Ending {
+fn end(world: &mut World) -> LogEnd {
     world.command(&[ALICE, BOB], Action::EndLog(order(world, 100 + world.ledger.tree_size().log() as u8))).unwrap();
     assert!(matches!(world.apply(Item::Commitment(commitment(world))), Outcome::Committed(_)));
     assert!(world.ledger.ending(&world.store).unwrap().is_none(), "the last entry is not published yet");
@@ -37,8 +37,8 @@ fn end(world: &mut World) -> Ending {
     world.ledger.ending(&world.store).unwrap().unwrap()
 }
 
-fn succeed(world: &mut World, ending: Ending) -> Result<v1::Predecessor, NoSuccessor> {
-    let changes = world.ledger.succeed(&world.store, Tally::default(), ending).inspect_err(|_| world.reopen())?;
+fn succeed(world: &mut World, ending: LogEnd) -> Result<v1::Predecessor, SuccessionError> {
+    let changes = world.ledger.succeed(&world.store, ChunkHasher::default(), ending).inspect_err(|_| world.reopen())?;
     world.store.leave_log().unwrap();
     world.store.commit(changes);
     Ok(*listing::genesis(&world.store, world.ledger.tree_size().log()).unwrap().unwrap().predecessor.unwrap())
@@ -67,7 +67,7 @@ fn decided(entries: &[Vec<u8>]) -> Vec<String> {
 fn unfinished(world: &World) -> Vec<String> {
     let (store, query) = (&world.store, UnresolvedQuery { tenant: None, after: None, before: None, limit: 10_000 });
     let mut found: Vec<_> = listing::unresolved(store, &query).unwrap().intents.iter().map(|it| it.session_id.clone() + &it.tool).collect();
-    for it in listing::approvals(store, TENANT, Wanted::Everything, EntryIndex(0), 10_000).unwrap() {
+    for it in listing::approvals(store, TENANT, ListFilter::Everything, EntryIndex(0), 10_000).unwrap() {
         found.push(format!("{:?} {} {}", it.intent, it.verdict, it.used_by_index > 0));
     }
     for outlet in outlets::all(store).unwrap() {
@@ -77,7 +77,7 @@ fn unfinished(world: &World) -> Vec<String> {
     }
     let changes = listing::containment_changes(store, EntryIndex(0), EntryIndex(u64::MAX), 10_000).unwrap();
     found.extend(changes.iter().map(|it| format!("{:?}", it.containment.targets)));
-    found.extend(listing::holds(store, TENANT, Wanted::Open, 0, 10_000).unwrap().iter().map(|it| it.hold_id.to_string()));
+    found.extend(listing::holds(store, TENANT, ListFilter::Open, 0, 10_000).unwrap().iter().map(|it| it.hold_id.to_string()));
     found.extend(payloads::erasures(store, 0, 10_000).unwrap().iter().map(|it| format!("{} {:?}", it.ordinal, it.subject)));
     found.extend(payloads::retention(store, TENANT).unwrap().map(|it| it.days.to_string()));
     found
@@ -227,7 +227,7 @@ fn every_inherited_row_is_proven_under_the_root_in_the_genesis() {
     let ending = end(&mut world);
     let old = world.store.clone();
     let named = succeed(&mut world, ending).unwrap();
-    let (inheritance, mut proven) = (Inheritance::of(&old, Tally::default()).unwrap(), 0);
+    let (inheritance, mut proven) = (Inheritance::of(&old, ChunkHasher::default()).unwrap(), 0);
     for table in Table::ALL {
         let mut from = Vec::new();
         while let page @ [.., last] = &inheritance.prove(&old, table, &from, 333).unwrap()[..] {
@@ -260,10 +260,10 @@ fn after_lost_entries_every_action_is_denied_until_two_responders_confirm() {
     };
     let action = Action::EndLog(v1::EndLog { loss: Some(Box::new(loss)), ..order(&world, 100) });
     let mut recover = |signers| {
-        let ending = Ending { order: world.signed_command(signers, action.clone()), checkpoint: last_note(&world) };
+        let ending = LogEnd { order: world.signed_command(signers, action.clone()), checkpoint: last_note(&world) };
         succeed(&mut world, ending)
     };
-    assert!(matches!(recover(&[ALICE, RESPONDER]), Err(NoSuccessor::Refused(Refusal::OperatorLacksRole { .. }))));
+    assert!(matches!(recover(&[ALICE, RESPONDER]), Err(SuccessionError::Refused(Refusal::OperatorLacksRole { .. }))));
     recover(&[ALICE, BOB]).unwrap();
     assert_eq!(proofline_ledger::cosigners(&world.store).unwrap(), genesis().nodes[..1]);
 

@@ -2,8 +2,8 @@
 
 use ed25519_dalek::{Signer, SigningKey};
 use proofline_ledger::{
-    Applied, Change, Changes, ContentHash, Direction, Frontier, Hash, KeyRange, Ledger, MapStore, Outcome, PreparedGroup, Refusal, Store,
-    Table, TreeHash, UnixNanos, signed,
+    ApplyOutput, Change, Changes, ContentHash, Direction, Frontier, Hash, KeyRange, Ledger, MapStore, Outcome, PreparedGroup, Refusal,
+    Store, Table, TreeHash, UnixNanos, signed,
 };
 use proofline_proto::{peer, v1};
 use prost::Message;
@@ -96,7 +96,7 @@ impl World {
     }
 
     pub fn apply_bytes(&mut self, bytes: Bytes) -> Vec<Outcome> {
-        let Applied { changes, outcomes, .. } = self.ledger.apply(&self.store, &PreparedGroup::decode(&bytes, &self.origin())).unwrap();
+        let ApplyOutput { changes, outcomes, .. } = self.ledger.apply(&self.store, &PreparedGroup::decode(&bytes, &self.origin())).unwrap();
         self.store.commit(changes);
         outcomes
     }

@@ -29,14 +29,14 @@ pub(crate) enum ChainError {
 
 /// A certificate, and the intermediates up to its root.
 #[derive(Clone, Debug)]
-pub(super) struct Chain {
+pub(super) struct CertificateChain {
     pub(super) certificates: Vec<CertificateDer<'static>>,
-    pub(super) leaf: Leaf,
+    pub(super) leaf: LeafCertificate,
 }
 
 /// The parsed fields of a leaf certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Leaf {
+pub(super) struct LeafCertificate {
     /// SHA-256 of its key, the whole `SubjectPublicKeyInfo`.
     pub(super) key: [u8; KEY_HASH_BYTES],
     /// Every name of its holder, with its kind.
@@ -46,14 +46,14 @@ pub(super) struct Leaf {
     pub(super) not_after: u64,
 }
 
-impl Chain {
+impl CertificateChain {
     pub(super) fn parse(pem: &[u8]) -> Result<Self, ChainError> {
         if pem.len() > BYTES_MAX {
             return Err(ChainError::TooLong);
         }
         let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
         let certificates = certificates.map_err(|_| ChainError::Unreadable)?;
-        Ok(Self { leaf: Leaf::of(&certificates)?, certificates })
+        Ok(Self { leaf: LeafCertificate::of(&certificates)?, certificates })
     }
 
     /// Re-encodes the certificates, which drops anything else in the input, such as a private key.
@@ -73,7 +73,7 @@ impl Chain {
     }
 }
 
-impl Leaf {
+impl LeafCertificate {
     /// Reads the first certificate of a chain. Its signature is checked elsewhere.
     pub(super) fn of(chain: &[CertificateDer<'_>]) -> Result<Self, ChainError> {
         let first = chain.first().ok_or(ChainError::Unreadable)?;
@@ -93,8 +93,8 @@ impl Leaf {
     }
 }
 
-impl From<Chain> for Certificate {
-    fn from(chain: Chain) -> Self {
+impl From<CertificateChain> for Certificate {
+    fn from(chain: CertificateChain) -> Self {
         Self {
             public_key_sha256: chain.leaf.key.to_vec(),
             pem: chain.encode(),
@@ -120,7 +120,7 @@ mod tests {
     fn a_chain_is_written_as_it_was_read_without_what_stood_beside_it() {
         let key = KeyPair::generate().unwrap();
         let pem = certificate(&key, "spiffe://example.org/a");
-        let chain = Chain::parse(format!("{}{pem}{pem}", key.serialize_pem()).as_bytes()).unwrap();
+        let chain = CertificateChain::parse(format!("{}{pem}{pem}", key.serialize_pem()).as_bytes()).unwrap();
         let written = String::from_utf8(chain.encode()).unwrap();
         assert_eq!((chain.certificates.len(), written.replace('\r', "")), (2, format!("{pem}{pem}").replace('\r', "")));
         assert_eq!(chain.leaf.title(), "spiffe://example.org/a");
@@ -131,8 +131,8 @@ mod tests {
     fn what_is_no_certificate_is_refused() {
         let key = KeyPair::generate().unwrap().serialize_pem();
         for wrong in ["", "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n", "-----BEGIN CERTIFICATE-----\n", &key] {
-            assert_eq!(Chain::parse(wrong.as_bytes()).unwrap_err(), ChainError::Unreadable, "{wrong}");
+            assert_eq!(CertificateChain::parse(wrong.as_bytes()).unwrap_err(), ChainError::Unreadable, "{wrong}");
         }
-        assert_eq!(Chain::parse(&[b'\n'; BYTES_MAX + 1]).unwrap_err(), ChainError::TooLong);
+        assert_eq!(CertificateChain::parse(&[b'\n'; BYTES_MAX + 1]).unwrap_err(), ChainError::TooLong);
     }
 }

@@ -14,9 +14,9 @@ use tokio::sync::{mpsc, oneshot, watch};
 use crate::{peers::Peers, replica::Progress};
 
 /// Timeout for a voter to compute its opinion.
-const WITHIN: Duration = Duration::from_secs(2);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 /// Capacity of the request queue; a leader sends one at a time.
-const WAITING_MAX: usize = 4;
+const QUEUE_CAPACITY: usize = 4;
 
 /// The indexer's client for the other voters.
 pub trait Voters: Send + Sync {
@@ -46,7 +46,7 @@ impl Voters for Peers {
 
 /// The result of a poll.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum PollResult {
     /// More than half of the voters, this node with them, have computed the same.
     Shared,
     /// More than half of the voters have computed something else: this node is wrong.
@@ -56,20 +56,20 @@ pub(super) enum Verdict {
 }
 
 /// Polls all other voters concurrently, until the result is decided.
-pub(super) async fn ask(voters: &dyn Voters, commitment: &StateCommitment) -> Verdict {
+pub(super) async fn poll_voters(voters: &dyn Voters, commitment: &StateCommitment) -> PollResult {
     let others = voters.others();
     let majority = others.len().div_ceil(2) + 1;
-    let one = async |voter| (voter, tokio::time::timeout(WITHIN, voters.ask(voter, commitment.clone())).await.ok().flatten());
+    let one = async |voter| (voter, tokio::time::timeout(CHECK_TIMEOUT, voters.ask(voter, commitment.clone())).await.ok().flatten());
     let mut answers: FuturesUnordered<_> = others.iter().map(|voter| one(*voter)).collect();
     let mut given: BTreeMap<u64, Opinion> = BTreeMap::new();
     loop {
         let same = given.values().filter(|it| **it == Opinion::Same).count() + 1;
         let other = given.values().filter(|it| matches!(it, Opinion::OtherMap | Opinion::OtherState)).count();
         if same >= majority {
-            return Verdict::Shared;
+            return PollResult::Shared;
         }
         if other >= majority {
-            return Verdict::Outvoted;
+            return PollResult::Outvoted;
         }
         match answers.next().await {
             Some((voter, opinion)) => given.extend(opinion.map(|opinion| (voter, opinion))),
@@ -77,40 +77,40 @@ pub(super) async fn ask(voters: &dyn Voters, commitment: &StateCommitment) -> Ve
                 if other > 0 {
                     tracing::error!(?given, size = commitment.size, "the voters do not agree on the state; no state commitment is made");
                 }
-                return Verdict::Open;
+                return PollResult::Open;
             }
         }
     }
 }
 
 /// A queued request for the indexer to check a commitment.
-pub struct Question {
-    pub(super) said: StateCommitment,
+pub struct CommitmentCheckRequest {
+    pub(super) commitment: StateCommitment,
     pub(super) reply: oneshot::Sender<Opinion>,
 }
 
 /// Requests the local indexer's opinion of a commitment.
 #[derive(Clone, Debug)]
-pub struct Checker {
-    questions: mpsc::Sender<Question>,
+pub struct CommitmentChecker {
+    requests: mpsc::Sender<CommitmentCheckRequest>,
     progress: watch::Receiver<Progress>,
 }
 
-impl Checker {
+impl CommitmentChecker {
     /// Creates the handle and the receiving end of its queue.
     #[must_use]
-    pub fn new(progress: watch::Receiver<Progress>) -> (Self, mpsc::Receiver<Question>) {
-        let (questions, asked) = mpsc::channel(WAITING_MAX);
-        (Self { questions, progress }, asked)
+    pub fn new(progress: watch::Receiver<Progress>) -> (Self, mpsc::Receiver<CommitmentCheckRequest>) {
+        let (questions, asked) = mpsc::channel(QUEUE_CAPACITY);
+        (Self { requests: questions, progress }, asked)
     }
 
     /// Returns this node's opinion; none while it has none.
     pub async fn opinion(&self, commitment: StateCommitment) -> Option<Opinion> {
         let mut progress = self.progress.clone();
         let reached = progress.wait_for(|seen| seen.tree_size >= TreeSize(commitment.size));
-        drop(tokio::time::timeout(WITHIN, reached).await.ok()?.ok()?);
+        drop(tokio::time::timeout(CHECK_TIMEOUT, reached).await.ok()?.ok()?);
         let (reply, answer) = oneshot::channel();
-        self.questions.try_send(Question { said: commitment, reply }).ok()?;
+        self.requests.try_send(CommitmentCheckRequest { commitment, reply }).ok()?;
         answer.await.ok().filter(|opinion| *opinion != Opinion::Unspecified)
     }
 }

@@ -10,12 +10,12 @@ use proofline_ledger::TreeSize;
 /// Checkpoints larger than this node's tree, kept until they can be compared. For each member it keeps the smallest, which can be compared
 /// first, and the largest, which may be the last one from a node that stopped. Those in between never evict either.
 #[derive(Clone, Debug, Default)]
-pub struct Ahead(Arc<Mutex<BTreeMap<u64, BySize>>>);
+pub struct PendingCheckpoints(Arc<Mutex<BTreeMap<u64, NotesBySize>>>);
 
 /// Signed notes of one member.
-type BySize = BTreeMap<TreeSize, Vec<u8>>;
+type NotesBySize = BTreeMap<TreeSize, Vec<u8>>;
 
-impl Ahead {
+impl PendingCheckpoints {
     pub(crate) fn keep(&self, shown_by: u64, size: TreeSize, note: Vec<u8>) {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let of_member = all.entry(shown_by).or_default();
@@ -36,7 +36,7 @@ mod tests {
 
     #[test]
     fn of_what_each_node_shows_ahead_of_this_one_the_smallest_and_the_largest_are_kept() {
-        let ahead = Ahead::default();
+        let ahead = PendingCheckpoints::default();
         for (node, size) in [(2, 70), (3, 8), (2, 90), (2, 60), (2, 80), (2, 75)] {
             ahead.keep(node, TreeSize(size), format!("{size}").into_bytes());
         }

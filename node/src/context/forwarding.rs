@@ -7,24 +7,24 @@ use tokio::sync::Semaphore;
 /// Bytes waiting to be forwarded, over all streams.
 const BYTES_MAX: usize = 16 << 20;
 /// Timeout for one batch to get its permits, and then to be accepted by the connection to the leader.
-const PASSED_WITHIN: Duration = Duration::from_secs(30);
+const FORWARD_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The byte budget that forwarded streams share. Clones share it too.
 #[derive(Clone, Debug)]
-pub struct Forwarding {
-    pub(crate) room: Arc<Semaphore>,
+pub struct ForwardLimiter {
+    pub(crate) permits: Arc<Semaphore>,
     pub(crate) bytes_max: usize,
-    pub(crate) within: Duration,
+    pub(crate) timeout: Duration,
 }
 
-impl Default for Forwarding {
+impl Default for ForwardLimiter {
     fn default() -> Self {
-        Self::new(BYTES_MAX, PASSED_WITHIN)
+        Self::new(BYTES_MAX, FORWARD_TIMEOUT)
     }
 }
 
-impl Forwarding {
+impl ForwardLimiter {
     pub(crate) fn new(bytes_max: usize, timeout: Duration) -> Self {
-        Self { room: Arc::new(Semaphore::new(bytes_max)), bytes_max, within: timeout }
+        Self { permits: Arc::new(Semaphore::new(bytes_max)), bytes_max, timeout }
     }
 }

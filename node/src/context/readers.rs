@@ -7,25 +7,25 @@ use std::{
 };
 
 /// How long a reader stays cached. The ledger records at most one entry an hour.
-const KNOWN_FOR: Duration = Duration::from_mins(5);
+const CACHE_TTL: Duration = Duration::from_mins(5);
 /// Cache capacity; when it is full the cache is cleared, and readers are recorded again.
-const KNOWN_MAX: usize = 4_096;
+const CACHE_CAPACITY: usize = 4_096;
 
 /// Recently recorded readers, with their purposes. Clones share the cache.
 #[derive(Clone, Debug, Default)]
-pub struct Readers(Arc<Mutex<BTreeMap<(String, String), Instant>>>);
+pub struct RecentReaderCache(Arc<Mutex<BTreeMap<(String, String), Instant>>>);
 
-impl Readers {
+impl RecentReaderCache {
     /// Returns whether a reader was seen recently with this purpose.
     pub(crate) fn knows(&self, reading: &(String, String)) -> bool {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).get(reading).is_some_and(|at| at.elapsed() < KNOWN_FOR)
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).get(reading).is_some_and(|at| at.elapsed() < CACHE_TTL)
     }
 
     /// Caches a reader, and returns whether it was absent.
     pub(crate) fn is_new(&self, reader: String, purpose: String) -> bool {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        known.retain(|_, at| at.elapsed() < KNOWN_FOR);
-        if known.len() >= KNOWN_MAX {
+        known.retain(|_, at| at.elapsed() < CACHE_TTL);
+        if known.len() >= CACHE_CAPACITY {
             known.clear();
         }
         known.insert((reader, purpose), Instant::now()).is_none()

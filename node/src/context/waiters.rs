@@ -12,9 +12,9 @@ const EXPECTED_FOR: Duration = Duration::from_secs(60);
 
 /// When the last such caller came. Clones share it.
 #[derive(Clone, Debug, Default)]
-pub struct Waiters(Arc<Mutex<Option<Instant>>>);
+pub struct ApplyWaiters(Arc<Mutex<Option<Instant>>>);
 
-impl Waiters {
+impl ApplyWaiters {
     pub(crate) fn note(&self) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
     }
@@ -30,7 +30,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn callers_are_expected_for_a_while_after_the_last_one() {
-        let waiters = Waiters::default();
+        let waiters = ApplyWaiters::default();
         assert!(!waiters.are_expected());
         waiters.clone().note();
         tokio::time::advance(EXPECTED_FOR / 2).await;

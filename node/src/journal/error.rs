@@ -8,7 +8,7 @@ use crate::damage::{REPLACE, is_damage};
 
 /// Why the Raft log could not be opened, read or written. `exit.rs` maps each to an exit code.
 #[derive(Debug, Error)]
-pub enum JournalError {
+pub enum RaftLogError {
     /// The database found bytes that it did not write.
     #[error("the Raft log is damaged ({reason}); {REPLACE}")]
     Corrupted {
@@ -137,7 +137,7 @@ pub enum JournalError {
     Stopped,
 }
 
-impl JournalError {
+impl RaftLogError {
     /// Classifies a database error as corruption or disk failure.
     pub(super) fn database(action: &'static str, source: rocksdb::Error) -> Self {
         if is_damage(&source) {

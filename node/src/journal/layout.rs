@@ -4,9 +4,9 @@
 use openraft::{CommittedLeaderId, LogId, Vote};
 
 /// Takes fixed-size pieces off the front of a slice; `None` when it is too short.
-pub(super) struct Cursor<'a>(pub(super) &'a [u8]);
+pub(super) struct ByteCursor<'a>(pub(super) &'a [u8]);
 
-impl<'a> Cursor<'a> {
+impl<'a> ByteCursor<'a> {
     pub(super) fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
         let (head, tail) = self.0.split_first_chunk::<N>()?;
         self.0 = tail;

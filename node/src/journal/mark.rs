@@ -21,8 +21,8 @@ use std::{
 use openraft::{LogId, Vote};
 
 use super::{
-    JournalError,
-    layout::{Cursor, put_log_id, put_optional, put_vote},
+    RaftLogError,
+    layout::{ByteCursor, put_log_id, put_optional, put_vote},
     record::ChainHash,
 };
 use crate::durable;
@@ -34,12 +34,12 @@ const BODY_BYTES: usize = 8 + 8 + 18 + 25 + 32;
 
 /// The end of the log: its last log id, and the chain hash that the next record names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Tip {
+pub(super) struct LogTip {
     pub(super) log_id: Option<LogId<u64>>,
     pub(super) chain: ChainHash,
 }
 
-impl Tip {
+impl LogTip {
     pub(super) const EMPTY: Self = Self { log_id: None, chain: ChainHash::START };
 
     /// Returns the index of the record that comes next.
@@ -50,22 +50,22 @@ impl Tip {
 
 /// What the Raft log must at least hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Mark {
+pub(super) struct HighWaterMark {
     pub(super) vote: Option<Vote<u64>>,
-    pub(super) tip: Tip,
+    pub(super) tip: LogTip,
 }
 
-impl Mark {
-    pub(super) const EMPTY: Self = Self { vote: None, tip: Tip::EMPTY };
+impl HighWaterMark {
+    pub(super) const EMPTY: Self = Self { vote: None, tip: LogTip::EMPTY };
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Slot {
+enum MarkSlot {
     First,
     Second,
 }
 
-impl Slot {
+impl MarkSlot {
     /// Returns the slot for `generation`.
     fn of(generation: u64) -> Self {
         if generation.is_multiple_of(2) { Self::First } else { Self::Second }
@@ -81,7 +81,7 @@ impl Slot {
 
 /// The open high-water file.
 #[derive(Debug)]
-pub(super) struct HighWater {
+pub(super) struct HighWaterFile {
     file: File,
     path: PathBuf,
     /// The generation of the newest durable mark.
@@ -90,26 +90,26 @@ pub(super) struct HighWater {
     is_ahead: bool,
 }
 
-impl HighWater {
+impl HighWaterFile {
     /// Creates the file for an empty Raft log.
     ///
     /// On return: both slots and the file's name are durable. A crash inside leaves no file, and no Raft log either.
-    pub(super) fn create(path: &Path) -> Result<(), JournalError> {
-        let mut content = encode(0, &Mark::EMPTY);
-        content.extend_from_slice(&encode(1, &Mark::EMPTY));
+    pub(super) fn create(path: &Path) -> Result<(), RaftLogError> {
+        let mut content = encode(0, &HighWaterMark::EMPTY);
+        content.extend_from_slice(&encode(1, &HighWaterMark::EMPTY));
         durable::replace(path, &content).map_err(|source| file_error("creating", path, source))
     }
 
     /// Opens the file and returns the newest mark that can be read.
-    pub(super) fn open(path: &Path) -> Result<(Self, Mark), JournalError> {
+    pub(super) fn open(path: &Path) -> Result<(Self, HighWaterMark), RaftLogError> {
         let failed = |source| file_error("opening", path, source);
         let file = match OpenOptions::new().read(true).write(true).open(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                return Err(JournalError::MarkMissing { path: path.to_owned() });
+                return Err(RaftLogError::MarkMissing { path: path.to_owned() });
             }
             other => other.map_err(failed)?,
         };
-        let (generation, mark) = newest(&file).map_err(failed)?.ok_or_else(|| JournalError::MarkDamaged { path: path.to_owned() })?;
+        let (generation, mark) = newest(&file).map_err(failed)?.ok_or_else(|| RaftLogError::MarkDamaged { path: path.to_owned() })?;
         // A process that was killed may have left it unsynced.
         file.sync_data().map_err(failed)?;
         Ok((Self { file, path: path.to_owned(), generation, is_ahead: false }, mark))
@@ -118,7 +118,7 @@ impl HighWater {
     /// Replaces the mark.
     ///
     /// On return: `mark` is durable. A crash inside leaves it or the one before.
-    pub(super) fn write(&mut self, mark: &Mark) -> Result<(), JournalError> {
+    pub(super) fn write(&mut self, mark: &HighWaterMark) -> Result<(), RaftLogError> {
         self.raise(mark)?;
         self.sync()
     }
@@ -126,15 +126,15 @@ impl HighWater {
     /// Replaces the mark without waiting for the disk.
     ///
     /// On return: `mark` survives the end of the process. A power cut before [`Self::sync`] may leave the one that was synced last.
-    pub(super) fn raise(&mut self, mark: &Mark) -> Result<(), JournalError> {
+    pub(super) fn raise(&mut self, mark: &HighWaterMark) -> Result<(), RaftLogError> {
         let generation = self.generation.saturating_add(1);
         self.is_ahead = true;
-        let written = self.file.write_all_at(&encode(generation, mark), Slot::of(generation).offset());
+        let written = self.file.write_all_at(&encode(generation, mark), MarkSlot::of(generation).offset());
         written.map_err(|source| file_error("writing", &self.path, source))
     }
 
     /// On return: the newest mark is durable.
-    pub(super) fn sync(&mut self) -> Result<(), JournalError> {
+    pub(super) fn sync(&mut self) -> Result<(), RaftLogError> {
         if self.is_ahead {
             self.file.sync_data().map_err(|source| file_error("writing", &self.path, source))?;
             (self.generation, self.is_ahead) = (self.generation.saturating_add(1), false);
@@ -143,10 +143,10 @@ impl HighWater {
     }
 }
 
-fn newest(file: &File) -> io::Result<Option<(u64, Mark)>> {
+fn newest(file: &File) -> io::Result<Option<(u64, HighWaterMark)>> {
     let mut marks = Vec::with_capacity(2);
     let mut slot = [0; SLOT_BYTES];
-    for which in [Slot::First, Slot::Second] {
+    for which in [MarkSlot::First, MarkSlot::Second] {
         match file.read_exact_at(&mut slot, which.offset()) {
             Ok(()) => marks.extend(decode(&slot)),
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {}
@@ -156,7 +156,7 @@ fn newest(file: &File) -> io::Result<Option<(u64, Mark)>> {
     Ok(marks.into_iter().max_by_key(|(generation, _)| *generation))
 }
 
-fn encode(generation: u64, mark: &Mark) -> Vec<u8> {
+fn encode(generation: u64, mark: &HighWaterMark) -> Vec<u8> {
     let mut slot = Vec::with_capacity(SLOT_BYTES);
     slot.extend_from_slice(MAGIC);
     slot.extend_from_slice(&generation.to_be_bytes());
@@ -169,30 +169,30 @@ fn encode(generation: u64, mark: &Mark) -> Vec<u8> {
     slot
 }
 
-fn decode(slot: &[u8]) -> Option<(u64, Mark)> {
+fn decode(slot: &[u8]) -> Option<(u64, HighWaterMark)> {
     let (body, rest) = slot.split_at_checked(BODY_BYTES)?;
     let (checksum, padding) = rest.split_first_chunk::<32>()?;
     if blake3::derive_key(CONTEXT, body) != *checksum || padding.iter().any(|byte| *byte != 0) {
         return None;
     }
-    let mut cursor = Cursor(body);
+    let mut cursor = ByteCursor(body);
     if cursor.array::<8>()? != *MAGIC {
         return None;
     }
     let generation = cursor.u64()?;
-    let vote = cursor.optional(Cursor::vote)?;
-    let log_id = cursor.optional(Cursor::log_id)?;
+    let vote = cursor.optional(ByteCursor::vote)?;
+    let log_id = cursor.optional(ByteCursor::log_id)?;
     let chain = ChainHash(cursor.array()?);
     cursor.end()?;
-    Some((generation, Mark { vote, tip: Tip { log_id, chain } }))
+    Some((generation, HighWaterMark { vote, tip: LogTip { log_id, chain } }))
 }
 
-fn file_error(action: &'static str, path: &Path, source: io::Error) -> JournalError {
-    JournalError::File { action, path: path.to_owned(), source }
+fn file_error(action: &'static str, path: &Path, source: io::Error) -> RaftLogError {
+    RaftLogError::File { action, path: path.to_owned(), source }
 }
 
 #[cfg(test)]
-impl HighWater {
+impl HighWaterFile {
     /// Makes every write from now on fail, as a disk does that went read-only.
     pub(super) fn break_disk(&mut self) {
         self.file = File::open(&self.path).unwrap();
@@ -217,30 +217,30 @@ mod tests {
         fn with_marks(indexes: &[u64]) -> Self {
             let root = tempfile::tempdir().unwrap();
             let path = root.path().join("high-water");
-            HighWater::create(&path).unwrap();
-            let (mut file, _) = HighWater::open(&path).unwrap();
+            HighWaterFile::create(&path).unwrap();
+            let (mut file, _) = HighWaterFile::open(&path).unwrap();
             indexes.iter().for_each(|index| file.write(&mark(*index)).unwrap());
             Self { _root: root, path }
         }
 
-        fn damage(&self, slot: Slot) {
+        fn damage(&self, slot: MarkSlot) {
             let file = OpenOptions::new().write(true).open(&self.path).unwrap();
             file.write_all_at(&[0xff; 16], slot.offset() + 40).unwrap();
         }
 
-        fn read(&self) -> Result<Mark, JournalError> {
-            HighWater::open(&self.path).map(|(_, mark)| mark)
+        fn read(&self) -> Result<HighWaterMark, RaftLogError> {
+            HighWaterFile::open(&self.path).map(|(_, mark)| mark)
         }
     }
 
-    fn mark(index: u64) -> Mark {
+    fn mark(index: u64) -> HighWaterMark {
         let log_id = Some(LogId::new(CommittedLeaderId::new(2, 1), index));
-        Mark { vote: Some(Vote::new_committed(2, 1)), tip: Tip { log_id, chain: ChainHash([9; 32]) } }
+        HighWaterMark { vote: Some(Vote::new_committed(2, 1)), tip: LogTip { log_id, chain: ChainHash([9; 32]) } }
     }
 
     #[test]
     fn a_new_file_marks_an_empty_journal() {
-        assert_eq!(World::with_marks(&[]).read().unwrap(), Mark::EMPTY);
+        assert_eq!(World::with_marks(&[]).read().unwrap(), HighWaterMark::EMPTY);
     }
 
     #[test]
@@ -255,49 +255,49 @@ mod tests {
     fn a_torn_newest_slot_leaves_the_mark_before_it() {
         // Generations 2, 3 and 4 were written: the newest lies in the first slot.
         let world = World::with_marks(&[10, 11, 12]);
-        world.damage(Slot::First);
+        world.damage(MarkSlot::First);
         assert_eq!(world.read().unwrap(), mark(11));
     }
 
     #[test]
     fn marks_that_are_not_synced_never_overwrite_the_one_that_is() {
         let world = World::with_marks(&[10]);
-        let (mut file, _) = HighWater::open(&world.path).unwrap();
+        let (mut file, _) = HighWaterFile::open(&world.path).unwrap();
         (11..=14).for_each(|index| file.raise(&mark(index)).unwrap());
         assert_eq!(world.read().unwrap(), mark(14));
-        world.damage(Slot::Second);
+        world.damage(MarkSlot::Second);
         assert_eq!(world.read().unwrap(), mark(10));
     }
 
     #[test]
     fn the_next_write_heals_a_damaged_slot() {
         let world = World::with_marks(&[10, 11, 12]);
-        world.damage(Slot::First);
-        let (mut file, _) = HighWater::open(&world.path).unwrap();
+        world.damage(MarkSlot::First);
+        let (mut file, _) = HighWaterFile::open(&world.path).unwrap();
         file.write(&mark(13)).unwrap();
-        world.damage(Slot::Second);
+        world.damage(MarkSlot::Second);
         assert_eq!(world.read().unwrap(), mark(13));
     }
 
     #[test]
     fn two_damaged_slots_are_refused() {
         let world = World::with_marks(&[10, 11]);
-        world.damage(Slot::First);
-        world.damage(Slot::Second);
-        assert!(matches!(world.read(), Err(JournalError::MarkDamaged { .. })));
+        world.damage(MarkSlot::First);
+        world.damage(MarkSlot::Second);
+        assert!(matches!(world.read(), Err(RaftLogError::MarkDamaged { .. })));
     }
 
     #[test]
     fn an_emptied_file_is_refused() {
         let world = World::with_marks(&[10]);
         fs::write(&world.path, []).unwrap();
-        assert!(matches!(world.read(), Err(JournalError::MarkDamaged { .. })));
+        assert!(matches!(world.read(), Err(RaftLogError::MarkDamaged { .. })));
     }
 
     #[test]
     fn a_missing_file_is_refused() {
         let world = World::with_marks(&[10]);
         fs::remove_file(&world.path).unwrap();
-        assert!(matches!(world.read(), Err(JournalError::MarkMissing { .. })));
+        assert!(matches!(world.read(), Err(RaftLogError::MarkMissing { .. })));
     }
 }

@@ -8,59 +8,59 @@ use std::path::Path;
 use openraft::{LogId, Vote};
 
 use super::{
-    JournalError, JournalTrace,
+    RaftLogError, RaftLogPresence,
     extent::RecordSizes,
-    mark::{HighWater, Mark, Tip},
+    mark::{HighWaterFile, HighWaterMark, LogTip},
     record,
-    records::{Purged, Records},
+    records::{PurgePoint, RecordDb},
 };
 
 /// A Raft log that passed all checks.
-pub(super) struct Opened {
-    pub(super) records: Records,
-    pub(super) high_water: HighWater,
+pub(super) struct VerifiedRaftLog {
+    pub(super) records: RecordDb,
+    pub(super) high_water: HighWaterFile,
     pub(super) vote: Option<Vote<u64>>,
     pub(super) committed: Option<LogId<u64>>,
-    pub(super) purged: Option<Purged>,
-    pub(super) tip: Tip,
+    pub(super) purged: Option<PurgePoint>,
+    pub(super) tip: LogTip,
     pub(super) sizes: RecordSizes,
 }
 
 /// Inspects the files without opening the database.
-pub(super) fn trace(records_path: &Path, mark_path: &Path) -> Result<JournalTrace, JournalError> {
-    if Records::exist(records_path) {
-        return Ok(JournalTrace::Used);
+pub(super) fn trace(records_path: &Path, mark_path: &Path) -> Result<RaftLogPresence, RaftLogError> {
+    if RecordDb::exist(records_path) {
+        return Ok(RaftLogPresence::Used);
     }
     if !mark_path.exists() {
-        return Ok(JournalTrace::None);
+        return Ok(RaftLogPresence::None);
     }
-    let (_, mark) = HighWater::open(mark_path)?;
-    Ok(if mark == Mark::EMPTY { JournalTrace::Unused } else { JournalTrace::Used })
+    let (_, mark) = HighWaterFile::open(mark_path)?;
+    Ok(if mark == HighWaterMark::EMPTY { RaftLogPresence::Unused } else { RaftLogPresence::Used })
 }
 
 /// Opens the Raft log in `records_path`, or creates an empty one.
 ///
 /// On return: a new log's high-water file is durable. A crash inside leaves at most that file, marking nothing.
-pub(super) fn open(records_path: &Path, mark_path: &Path) -> Result<Opened, JournalError> {
-    if !Records::exist(records_path) && !mark_path.exists() {
-        HighWater::create(mark_path)?;
+pub(super) fn open(records_path: &Path, mark_path: &Path) -> Result<VerifiedRaftLog, RaftLogError> {
+    if !RecordDb::exist(records_path) && !mark_path.exists() {
+        HighWaterFile::create(mark_path)?;
     }
-    let (mut high_water, mark) = HighWater::open(mark_path)?;
-    let records = Records::open(records_path)?;
+    let (mut high_water, mark) = HighWaterFile::open(mark_path)?;
+    let records = RecordDb::open(records_path)?;
     let (vote, committed, purged) = (records.vote()?, records.committed()?, records.purged()?);
     let (tip, sizes) = verify(&records, purged, &mark)?;
     check_vote(vote, &mark)?;
     // After a power cut the mark may lag entries that were acknowledged. Opening the database has synced them.
     if tip.next_index() > mark.tip.next_index() {
-        high_water.write(&Mark { vote, tip })?;
+        high_water.write(&HighWaterMark { vote, tip })?;
     }
-    Ok(Opened { records, high_water, vote, committed, purged, tip, sizes })
+    Ok(VerifiedRaftLog { records, high_water, vote, committed, purged, tip, sizes })
 }
 
 /// Walks the whole chain and returns its end, and how large its records are.
-fn verify(records: &Records, purged: Option<Purged>, mark: &Mark) -> Result<(Tip, RecordSizes), JournalError> {
+fn verify(records: &RecordDb, purged: Option<PurgePoint>, mark: &HighWaterMark) -> Result<(LogTip, RecordSizes), RaftLogError> {
     let mut sizes = RecordSizes::default();
-    let mut tip = purged.map_or(Tip::EMPTY, |at| Tip { log_id: Some(at.log_id), chain: at.chain });
+    let mut tip = purged.map_or(LogTip::EMPTY, |at| LogTip { log_id: Some(at.log_id), chain: at.chain });
     let mut marked = covered(&tip, mark).then_some(tip);
     records.walk(tip.next_index(), |index, bytes| {
         tip = follow(&tip, index, bytes)?;
@@ -75,46 +75,46 @@ fn verify(records: &Records, purged: Option<Purged>, mark: &Mark) -> Result<(Tip
 }
 
 /// Returns whether the mark is in the purged part: it was committed, and the state holds it.
-fn covered(purged: &Tip, mark: &Mark) -> bool {
+fn covered(purged: &LogTip, mark: &HighWaterMark) -> bool {
     mark.tip.log_id.is_none_or(|at| at.index < purged.next_index())
 }
 
-fn follow(tip: &Tip, index: u64, bytes: &[u8]) -> Result<Tip, JournalError> {
+fn follow(tip: &LogTip, index: u64, bytes: &[u8]) -> Result<LogTip, RaftLogError> {
     if index != tip.next_index() {
-        return Err(JournalError::Hole { missing: tip.next_index() });
+        return Err(RaftLogError::Hole { missing: tip.next_index() });
     }
-    let link = record::link(index, bytes).map_err(|damage| JournalError::RecordDamaged { index, damage })?;
+    let link = record::link(index, bytes).map_err(|damage| RaftLogError::RecordDamaged { index, damage })?;
     if link.previous != tip.chain {
-        return Err(JournalError::ChainBroken { index });
+        return Err(RaftLogError::ChainBroken { index });
     }
-    Ok(Tip { log_id: Some(link.log_id), chain: link.hash })
+    Ok(LogTip { log_id: Some(link.log_id), chain: link.hash })
 }
 
-fn check_mark(marked: Option<Tip>, mark: &Mark, tip: &Tip) -> Result<(), JournalError> {
+fn check_mark(marked: Option<LogTip>, mark: &HighWaterMark, tip: &LogTip) -> Result<(), RaftLogError> {
     let Some(at) = mark.tip.log_id else { return Ok(()) };
     match marked {
-        None => Err(JournalError::Regressed { mark: at, last: tip.log_id }),
+        None => Err(RaftLogError::Regressed { mark: at, last: tip.log_id }),
         Some(found) if found.log_id.is_some_and(|id| id.index == at.index) && found != mark.tip => {
-            Err(JournalError::MarkContradicted { mark: at })
+            Err(RaftLogError::MarkContradicted { mark: at })
         }
         Some(_) => Ok(()),
     }
 }
 
-fn check_vote(stored: Option<Vote<u64>>, mark: &Mark) -> Result<(), JournalError> {
+fn check_vote(stored: Option<Vote<u64>>, mark: &HighWaterMark) -> Result<(), RaftLogError> {
     match mark.vote {
-        Some(promised) if stored.is_none_or(|stored| stored < promised) => Err(JournalError::VoteRegressed { mark: promised, stored }),
+        Some(promised) if stored.is_none_or(|stored| stored < promised) => Err(RaftLogError::VoteRegressed { mark: promised, stored }),
         _ => Ok(()),
     }
 }
 
 /// Returns the end of the log as it was right before `since`.
-pub(super) fn tip_before(records: &Records, purged: Option<Purged>, since: u64) -> Result<Tip, JournalError> {
-    let Some(index) = since.checked_sub(1) else { return Ok(Tip::EMPTY) };
+pub(super) fn tip_before(records: &RecordDb, purged: Option<PurgePoint>, since: u64) -> Result<LogTip, RaftLogError> {
+    let Some(index) = since.checked_sub(1) else { return Ok(LogTip::EMPTY) };
     if let Some(at) = purged.filter(|at| at.log_id.index == index) {
-        return Ok(Tip { log_id: Some(at.log_id), chain: at.chain });
+        return Ok(LogTip { log_id: Some(at.log_id), chain: at.chain });
     }
-    let bytes = records.record(index)?.ok_or(JournalError::Hole { missing: index })?;
-    let link = record::link(index, &bytes).map_err(|damage| JournalError::RecordDamaged { index, damage })?;
-    Ok(Tip { log_id: Some(link.log_id), chain: link.hash })
+    let bytes = records.record(index)?.ok_or(RaftLogError::Hole { missing: index })?;
+    let link = record::link(index, &bytes).map_err(|damage| RaftLogError::RecordDamaged { index, damage })?;
+    Ok(LogTip { log_id: Some(link.log_id), chain: link.hash })
 }

@@ -15,11 +15,11 @@ const SLOTS: u64 = 1024;
 const BYTES_MAX: usize = 16 << 20;
 
 #[derive(Clone, Debug)]
-pub(super) struct Recent {
+pub(super) struct EntryCache {
     slots: Arc<[ArcSwapOption<Entry<TypeConfig>>]>,
 }
 
-impl Recent {
+impl EntryCache {
     pub(super) fn new() -> Self {
         Self { slots: (0..SLOTS).map(|_| ArcSwapOption::empty()).collect() }
     }
@@ -42,15 +42,15 @@ impl Recent {
 
 /// The only writer of an [`EntryCache`]. The cache holds the entries `oldest..next`.
 #[derive(Debug)]
-pub(super) struct RecentWriter {
-    recent: Recent,
+pub(super) struct EntryCacheWriter {
+    recent: EntryCache,
     oldest: u64,
     next: u64,
     bytes: usize,
 }
 
-impl RecentWriter {
-    pub(super) fn new(recent: Recent) -> Self {
+impl EntryCacheWriter {
+    pub(super) fn new(recent: EntryCache) -> Self {
         Self { recent, oldest: 0, next: 0, bytes: 0 }
     }
 
@@ -110,14 +110,14 @@ mod tests {
         Entry { log_id, payload: EntryPayload::Normal(Group::new(Bytes::from(vec![0; bytes]))) }
     }
 
-    fn filled(entries: impl Iterator<Item = Entry<TypeConfig>>) -> (Recent, RecentWriter) {
-        let recent = Recent::new();
-        let mut writer = RecentWriter::new(recent.clone());
+    fn filled(entries: impl Iterator<Item = Entry<TypeConfig>>) -> (EntryCache, EntryCacheWriter) {
+        let recent = EntryCache::new();
+        let mut writer = EntryCacheWriter::new(recent.clone());
         entries.for_each(|entry| writer.push(entry));
         (recent, writer)
     }
 
-    fn held(recent: &Recent) -> Vec<u64> {
+    fn held(recent: &EntryCache) -> Vec<u64> {
         (0..4 * SLOTS).filter(|index| recent.entry(*index).is_some()).collect()
     }
 

@@ -13,8 +13,8 @@ use openraft::{Entry, EntryPayload, LogId};
 use thiserror::Error;
 
 use super::{
-    JournalError,
-    layout::{Cursor, put_log_id},
+    RaftLogError,
+    layout::{ByteCursor, put_log_id},
 };
 use crate::raft_types::{Group, TypeConfig};
 
@@ -71,13 +71,13 @@ pub enum RecordDamage {
 
 #[derive(Clone, Copy)]
 #[repr(u8)]
-enum Kind {
+enum RecordKind {
     Blank = 0,
     Group = 1,
     Membership = 2,
 }
 
-impl Kind {
+impl RecordKind {
     fn parse(byte: u8) -> Result<Self, RecordDamage> {
         match byte {
             0 => Ok(Self::Blank),
@@ -90,22 +90,22 @@ impl Kind {
 
 /// The chained part of a record whose checksum was verified.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Link {
+pub(super) struct ChainLink {
     pub(super) log_id: LogId<u64>,
     pub(super) previous: ChainHash,
     pub(super) hash: ChainHash,
 }
 
 /// Encodes `entry` as the record that follows `previous`.
-pub(super) fn encode(entry: &Entry<TypeConfig>, previous: ChainHash) -> Result<(Vec<u8>, ChainHash), JournalError> {
+pub(super) fn encode(entry: &Entry<TypeConfig>, previous: ChainHash) -> Result<(Vec<u8>, ChainHash), RaftLogError> {
     let membership;
-    let (kind, payload): (Kind, &[u8]) = match &entry.payload {
-        EntryPayload::Blank => (Kind::Blank, &[]),
-        EntryPayload::Normal(group) => (Kind::Group, group.bytes()),
+    let (kind, payload): (RecordKind, &[u8]) = match &entry.payload {
+        EntryPayload::Blank => (RecordKind::Blank, &[]),
+        EntryPayload::Normal(group) => (RecordKind::Group, group.bytes()),
         EntryPayload::Membership(members) => {
             let index = entry.log_id.index;
-            membership = serde_json::to_vec(members).map_err(|source| JournalError::Payload { index, source })?;
-            (Kind::Membership, &membership)
+            membership = serde_json::to_vec(members).map_err(|source| RaftLogError::Payload { index, source })?;
+            (RecordKind::Membership, &membership)
         }
     };
     let mut record = Vec::with_capacity(HEADER_BYTES + payload.len() + HASH_BYTES);
@@ -120,40 +120,40 @@ pub(super) fn encode(entry: &Entry<TypeConfig>, previous: ChainHash) -> Result<(
 }
 
 /// Verifies the record stored under `index` and returns its chain link.
-pub(super) fn link(index: u64, record: &[u8]) -> Result<Link, RecordDamage> {
+pub(super) fn link(index: u64, record: &[u8]) -> Result<ChainLink, RecordDamage> {
     parse(index, record).map(|(link, _)| link)
 }
 
 /// Verifies the record stored under `index` and returns its entry. The payload is not copied.
 pub(super) fn decode(index: u64, record: Vec<u8>) -> Result<Entry<TypeConfig>, RecordDamage> {
-    let (Link { log_id, .. }, kind) = parse(index, &record)?;
+    let (ChainLink { log_id, .. }, kind) = parse(index, &record)?;
     let end = record.len().saturating_sub(HASH_BYTES);
     let payload = Bytes::from(record).slice(HEADER_BYTES..end);
     let payload = match kind {
-        Kind::Blank => EntryPayload::Blank,
-        Kind::Group => EntryPayload::Normal(Group::new(payload)),
-        Kind::Membership => EntryPayload::Membership(serde_json::from_slice(&payload).map_err(|_| RecordDamage::Payload)?),
+        RecordKind::Blank => EntryPayload::Blank,
+        RecordKind::Group => EntryPayload::Normal(Group::new(payload)),
+        RecordKind::Membership => EntryPayload::Membership(serde_json::from_slice(&payload).map_err(|_| RecordDamage::Payload)?),
     };
     Ok(Entry { log_id, payload })
 }
 
-fn parse(index: u64, record: &[u8]) -> Result<(Link, Kind), RecordDamage> {
+fn parse(index: u64, record: &[u8]) -> Result<(ChainLink, RecordKind), RecordDamage> {
     let (body, hash) = record.split_last_chunk::<HASH_BYTES>().ok_or(RecordDamage::Short)?;
     let hash = ChainHash(*hash);
     if ChainHash::over(body) != hash {
         return Err(RecordDamage::Checksum);
     }
-    let mut cursor = Cursor(body);
+    let mut cursor = ByteCursor(body);
     if cursor.byte().ok_or(RecordDamage::Short)? != VERSION {
         return Err(RecordDamage::Version);
     }
     let log_id = cursor.log_id().ok_or(RecordDamage::Short)?;
-    let kind = Kind::parse(cursor.byte().ok_or(RecordDamage::Short)?)?;
+    let kind = RecordKind::parse(cursor.byte().ok_or(RecordDamage::Short)?)?;
     let previous = ChainHash(cursor.array().ok_or(RecordDamage::Short)?);
     if log_id.index != index {
         return Err(RecordDamage::Misplaced);
     }
-    Ok((Link { log_id, previous, hash }, kind))
+    Ok((ChainLink { log_id, previous, hash }, kind))
 }
 
 #[cfg(test)]

@@ -7,14 +7,14 @@
 use openraft::{Entry, EntryPayload, LogId, LogIdOptionExt as _, Vote};
 use tokio::sync::watch;
 
-use super::JournalError;
+use super::RaftLogError;
 use crate::raft_types::TypeConfig;
 
 /// The index of the entry that readers see and the disk may lack. After a failed write it stays.
 #[derive(Clone, Debug)]
-pub struct Unsynced(pub watch::Receiver<Option<u64>>);
+pub struct UnsyncedIndex(pub watch::Receiver<Option<u64>>);
 
-impl Unsynced {
+impl UnsyncedIndex {
     /// Returns whether an append may be sent before it is synced: one group that this node proposed as the leader.
     pub fn is_allowed(entries: &[Entry<TypeConfig>], vote: Option<Vote<u64>>, node_id: u64) -> bool {
         let ([Entry { log_id, payload: EntryPayload::Normal(_) }], Some(vote)) = (entries, vote) else { return false };
@@ -25,8 +25,8 @@ impl Unsynced {
     ///
     /// # Errors
     /// [`RaftLogError::Stopped`] if it never will.
-    pub async fn wait_for(&mut self, committed: Option<LogId<u64>>) -> Result<(), JournalError> {
+    pub async fn wait_for(&mut self, committed: Option<LogId<u64>>) -> Result<(), RaftLogError> {
         let synced = self.0.wait_for(|unsynced| unsynced.is_none_or(|index| index >= committed.next_index()));
-        synced.await.map(drop).map_err(|_| JournalError::Stopped)
+        synced.await.map(drop).map_err(|_| RaftLogError::Stopped)
     }
 }

@@ -12,22 +12,22 @@ use tokio::{
 
 /// Closes a connection after an idle timeout: both when the caller sends nothing and when it does not read its response.
 #[derive(Debug)]
-pub(super) struct IdleLimit<S> {
+pub(super) struct IdleTimeout<S> {
     stream: S,
-    within: Duration,
+    timeout: Duration,
     deadline: Pin<Box<Sleep>>,
 }
 
-impl<S> IdleLimit<S> {
+impl<S> IdleTimeout<S> {
     /// Fails `stream` when no byte was transferred for `timeout`.
     pub(super) fn new(stream: S, timeout: Duration) -> Self {
-        Self { stream, within: timeout, deadline: Box::pin(sleep(timeout)) }
+        Self { stream, timeout, deadline: Box::pin(sleep(timeout)) }
     }
 
     /// Passes on the stream's poll result: progress resets the deadline, and a pending poll checks it.
     fn watch<T>(&mut self, cx: &mut Context<'_>, polled: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
         if polled.is_ready() {
-            self.deadline.as_mut().reset(Instant::now() + self.within);
+            self.deadline.as_mut().reset(Instant::now() + self.timeout);
             return polled;
         }
         ready!(self.deadline.as_mut().poll(cx));
@@ -35,14 +35,14 @@ impl<S> IdleLimit<S> {
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for IdleLimit<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for IdleTimeout<S> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let polled = Pin::new(&mut self.stream).poll_read(cx, buf);
         self.watch(cx, polled)
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for IdleLimit<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for IdleTimeout<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         let polled = Pin::new(&mut self.stream).poll_write(cx, buf);
         self.watch(cx, polled)
@@ -73,21 +73,21 @@ mod tests {
     #[tokio::test]
     async fn silence_ends_a_connection() {
         let (near, _far) = tokio::io::duplex(16);
-        let error = IdleLimit::new(near, SOON).read_u8().await.unwrap_err();
+        let error = IdleTimeout::new(near, SOON).read_u8().await.unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::TimedOut);
     }
 
     #[tokio::test]
     async fn a_reader_that_does_not_read_ends_a_connection() {
         let (near, _far) = tokio::io::duplex(16);
-        let error = IdleLimit::new(near, SOON).write_all(&[0; 64]).await.unwrap_err();
+        let error = IdleTimeout::new(near, SOON).write_all(&[0; 64]).await.unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::TimedOut);
     }
 
     #[tokio::test]
     async fn what_moves_goes_through() {
         let (near, mut far) = tokio::io::duplex(16);
-        let mut near = IdleLimit::new(near, Duration::from_secs(60));
+        let mut near = IdleTimeout::new(near, Duration::from_secs(60));
         far.write_all(b"ping").await.unwrap();
         let mut bytes = [0; 4];
         near.read_exact(&mut bytes).await.unwrap();

@@ -10,7 +10,7 @@ use hyper_util::{
 use tokio::{sync::Semaphore, time::sleep};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use super::idle::IdleLimit;
+use super::idle::IdleTimeout;
 use crate::{access::Caller, tls::Connection};
 
 /// The resource limits of a listener that accepts unauthenticated clients.
@@ -19,7 +19,7 @@ pub(super) struct HttpLimits {
     /// Concurrent connections; further ones are closed.
     pub(super) connections: usize,
     /// Timeout for a whole request head, and for the pause between two requests over HTTP/1.
-    pub(super) head_within: Duration,
+    pub(super) header_timeout: Duration,
     /// The idle timeout.
     pub(super) idle: Duration,
     /// Maximum age of a connection; requests in flight may then finish.
@@ -64,9 +64,9 @@ async fn serve_one(connection: Connection, routes: Router, limits: HttpLimits, s
     let caller: Option<Caller> = Caller::of(connection.caller());
     let service = TowerToHyperService::new(routes.layer(Extension(caller)));
     let mut builder = auto::Builder::new(TokioExecutor::new());
-    builder.http1().timer(TokioTimer::new()).header_read_timeout(limits.head_within).max_buf_size(HEAD_BYTES_MAX as usize);
+    builder.http1().timer(TokioTimer::new()).header_read_timeout(limits.header_timeout).max_buf_size(HEAD_BYTES_MAX as usize);
     builder.http2().timer(TokioTimer::new()).max_concurrent_streams(STREAMS_MAX).max_header_list_size(HEAD_BYTES_MAX);
-    let stream = TokioIo::new(IdleLimit::new(connection, limits.idle));
+    let stream = TokioIo::new(IdleTimeout::new(connection, limits.idle));
     let mut serving = std::pin::pin!(builder.serve_connection(stream, service));
     tokio::select! {
         served = serving.as_mut() => return drop(served),
@@ -91,13 +91,13 @@ mod tests {
     use crate::tls::{Security, incoming};
 
     const LONG: Duration = Duration::from_secs(60);
-    const PATIENT: HttpLimits = HttpLimits { connections: 2, head_within: LONG, idle: LONG, age: LONG };
+    const PATIENT: HttpLimits = HttpLimits { connections: 2, header_timeout: LONG, idle: LONG, age: LONG };
 
     async fn serving(limits: HttpLimits) -> SocketAddr {
         let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = socket.local_addr().unwrap();
         let routes = Router::new().route("/", get(|| async { "here\n" }));
-        let connections = incoming(socket, Security::Plaintext, crate::tls::Room::of(64)).unwrap();
+        let connections = incoming(socket, Security::Plaintext, crate::tls::ConnectionLimiter::new(64)).unwrap();
         tokio::spawn(serve(connections, routes, limits, CancellationToken::new()));
         address
     }
@@ -136,7 +136,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_request_head_that_does_not_end_costs_its_connection() {
-        let address = serving(HttpLimits { head_within: Duration::from_millis(50), ..PATIENT }).await;
+        let address = serving(HttpLimits { header_timeout: Duration::from_millis(50), ..PATIENT }).await;
         let mut stream = TcpStream::connect(address).await.unwrap();
         stream.write_all(b"GET / HTTP/1.1\r\nHost: x\r\nA-Header-That-Never-").await.unwrap();
         assert!(!rest(stream).await.contains("here"));

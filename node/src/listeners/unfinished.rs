@@ -10,7 +10,7 @@ use hyper::body::{Body, Frame, SizeHint};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::Status;
 
-use crate::inbox::NotAdmitted;
+use crate::inbox::AdmissionError;
 
 /// Bytes in front of each message: a flag, and its length.
 const PREFIX_BYTES: usize = 5;
@@ -22,41 +22,41 @@ const MESSAGE_BYTES_MAX: usize = 8 << 20;
 /// counts with its full length once that is known, because its whole buffer is allocated then, however slowly it arrives. Clones share one
 /// budget.
 #[derive(Clone, Debug)]
-pub(super) struct Unfinished {
-    room: Arc<Semaphore>,
+pub(super) struct PartialMessageLimiter {
+    permits: Arc<Semaphore>,
 }
 
-impl Unfinished {
+impl PartialMessageLimiter {
     /// Creates a budget of `bytes`.
     pub(super) fn of(bytes: usize) -> Self {
-        Self { room: Arc::new(Semaphore::new(bytes)) }
+        Self { permits: Arc::new(Semaphore::new(bytes)) }
     }
 
     /// Counts the incoming bytes of a call. Over the limit its body ends with `RESOURCE_EXHAUSTED`: nothing was appended.
     pub(super) fn count(self, request: Request) -> Request {
-        request.map(|inner| AxumBody::new(Counted { inner, room: self.room, held: None, messages: Messages::default() }))
+        request.map(|inner| AxumBody::new(LimitedBody { inner, permits: self.permits, held: None, messages: FrameTracker::default() }))
     }
 }
 
 /// A body that holds permits for its partially received message.
-struct Counted {
+struct LimitedBody {
     inner: AxumBody,
-    room: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     held: Option<OwnedSemaphorePermit>,
-    messages: Messages,
+    messages: FrameTracker,
 }
 
-impl Counted {
+impl LimitedBody {
     /// Adjusts the permits held to `bytes`.
-    fn hold(&mut self, bytes: usize) -> Result<(), NotAdmitted> {
+    fn hold(&mut self, bytes: usize) -> Result<(), AdmissionError> {
         let held = self.held.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
         if bytes <= held {
             // Dropping the split-off permits releases them.
             drop(self.held.as_mut().and_then(|permit| permit.split(held - bytes)));
             return Ok(());
         }
-        let more = u32::try_from(bytes - held).map_err(|_| NotAdmitted::Full)?;
-        let more = Arc::clone(&self.room).try_acquire_many_owned(more).map_err(|_| NotAdmitted::Full)?;
+        let more = u32::try_from(bytes - held).map_err(|_| AdmissionError::Full)?;
+        let more = Arc::clone(&self.permits).try_acquire_many_owned(more).map_err(|_| AdmissionError::Full)?;
         match &mut self.held {
             Some(permit) => permit.merge(more),
             none => *none = Some(more),
@@ -65,7 +65,7 @@ impl Counted {
     }
 }
 
-impl Body for Counted {
+impl Body for LimitedBody {
     type Data = Bytes;
     type Error = axum::BoxError;
 
@@ -90,14 +90,14 @@ impl Body for Counted {
 
 /// Tracks the gRPC message frames in a body, without decoding them.
 #[derive(Debug, Default)]
-struct Messages {
+struct FrameTracker {
     /// Bytes of the message that is arriving.
     unfinished: usize,
     /// Its length, from the prefix bytes received so far.
     length: u64,
 }
 
-impl Messages {
+impl FrameTracker {
     fn arrived(&mut self, mut bytes: &[u8]) {
         while let Some((first, rest)) = bytes.split_first() {
             if self.unfinished < PREFIX_BYTES {
@@ -140,7 +140,7 @@ mod tests {
     fn only_what_is_unfinished_counts_however_it_is_cut() {
         let three = [message(3), message(0), message(10)].concat();
         for cut in 1..three.len() {
-            let mut messages = Messages::default();
+            let mut messages = FrameTracker::default();
             three.chunks(cut).for_each(|part| messages.arrived(part));
             assert_eq!(messages.claimed(), 0, "cut every {cut} bytes");
             messages.arrived(&message(10)[..4]);
@@ -150,7 +150,7 @@ mod tests {
         }
     }
 
-    fn counted(limiter: &Unfinished, parts: Vec<Vec<u8>>) -> AxumBody {
+    fn counted(limiter: &PartialMessageLimiter, parts: Vec<Vec<u8>>) -> AxumBody {
         let frames = parts.into_iter().map(|part| Ok::<_, axum::Error>(Frame::data(Bytes::from(part))));
         let body = AxumBody::new(StreamBody::new(futures::stream::iter(frames)));
         limiter.clone().count(Request::new(body)).into_body()
@@ -158,22 +158,22 @@ mod tests {
 
     #[tokio::test]
     async fn messages_that_are_whole_give_their_room_back() {
-        let unfinished = Unfinished::of(1_000);
+        let unfinished = PartialMessageLimiter::of(1_000);
         let halves = |_| [message(900)[..300].to_vec(), message(900)[300..].to_vec()];
         let body = counted(&unfinished, (0..10).flat_map(halves).collect());
         assert_eq!(body.collect().await.unwrap().to_bytes().len(), 9_050);
-        assert_eq!(unfinished.room.available_permits(), 1_000);
+        assert_eq!(unfinished.permits.available_permits(), 1_000);
     }
 
     #[tokio::test]
     async fn beyond_the_bound_a_call_ends_and_what_it_held_is_free_again() {
-        let unfinished = Unfinished::of(3_000);
+        let unfinished = PartialMessageLimiter::of(3_000);
         let mut first = counted(&unfinished, vec![message(2_000)[..5].to_vec()]);
         first.frame().await.unwrap().unwrap();
         let error = counted(&unfinished, vec![message(2_000)[..5].to_vec()]).collect().await.unwrap_err();
         let status = Status::from_error(Box::new(error));
         assert_eq!(status.code(), tonic::Code::ResourceExhausted, "{status:?}");
         drop(first);
-        assert_eq!(unfinished.room.available_permits(), 3_000);
+        assert_eq!(unfinished.permits.available_permits(), 3_000);
     }
 }

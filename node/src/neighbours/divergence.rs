@@ -7,19 +7,19 @@ use std::collections::BTreeMap;
 use proofline_ledger::{Hash, TreeSize};
 use proofline_proto::v1::{Divergence, NodeStatus};
 
-use crate::replica::{Comparison, LogIndex, StateAt, StateHistory};
+use crate::replica::{LogIndex, StateAt, StateComparison, StateHistory};
 
 /// What is known of each member's state.
 #[derive(Debug, Default)]
 pub(super) struct DivergenceDetector {
     /// The oldest state of each member that this node has not reached yet. Newer ones would stay ahead of a node that lags.
-    pending: BTreeMap<u64, Sample>,
+    pending: BTreeMap<u64, StateSample>,
     /// Where each member first differed. It stays until the member agrees again or is removed, even while it is unreachable.
     diverged: BTreeMap<u64, LogIndex>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Sample {
+struct StateSample {
     index: LogIndex,
     is_index_exact: bool,
     state: StateAt,
@@ -30,18 +30,18 @@ impl DivergenceDetector {
     pub(super) fn observe(&mut self, node: u64, status: &NodeStatus, history: &StateHistory) {
         // A node without entries has no state to compare.
         let digest = Hash::from_slice(&status.state_digest).filter(|_| status.tree_size > 0);
-        let newest = digest.map(|digest| Sample {
+        let newest = digest.map(|digest| StateSample {
             index: LogIndex(status.applied_log_index),
             is_index_exact: status.applied_log_index_exact,
             state: StateAt { size: TreeSize(status.tree_size), digest },
         });
         for sample in self.pending.remove(&node).into_iter().chain(newest) {
-            let Sample { index, is_index_exact, state } = sample;
+            let StateSample { index, is_index_exact, state } = sample;
             match if is_index_exact { history.compare_at(index, state) } else { history.compare_by_size(state) } {
-                Comparison::Same => drop(self.diverged.remove(&node)),
-                Comparison::Different => drop(self.diverged.entry(node).or_insert(index)),
-                Comparison::Ahead => drop(self.pending.entry(node).or_insert(sample)),
-                Comparison::Unknown => {}
+                StateComparison::Same => drop(self.diverged.remove(&node)),
+                StateComparison::Different => drop(self.diverged.entry(node).or_insert(index)),
+                StateComparison::Ahead => drop(self.pending.entry(node).or_insert(sample)),
+                StateComparison::Unknown => {}
             }
         }
     }

@@ -3,21 +3,21 @@
 use std::time::Duration;
 
 use ed25519_dalek::Signer as _;
-use proofline_ledger::{Outcome, PreparedDelivery, PreparedItem, Refusal, Waiting, signed};
+use proofline_ledger::{Outcome, PreparedDelivery, PreparedItem, QueuedMessage, Refusal, signed};
 use proofline_proto::{
     peer::{Item, item},
     v1::{DeliveryResult, Outlet, OutletDelivery},
 };
 
-use super::Dispatcher;
-use crate::inbox::{Applied, Lost, NotAdmitted, Submission};
+use super::OutletDispatcher;
+use crate::inbox::{AdmissionError, AppliedSubmission, Submission, SubmissionError};
 
 /// Delay before a rejected result is proposed again.
-const AGAIN: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// The result of delivering a message.
 #[derive(Clone, Debug)]
-pub(super) struct Said {
+pub(super) struct DeliveryReport {
     pub(super) result: DeliveryResult,
     pub(super) http_status: u32,
     pub(super) error: String,
@@ -28,7 +28,7 @@ pub(super) struct Said {
 
 /// The outcome of recording a result.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Recorded {
+pub(super) enum RecordDeliveryOutcome {
     /// It is in the log, or another one is.
     Settled,
     /// The ledger refused it.
@@ -37,9 +37,9 @@ pub(super) enum Recorded {
     Lost,
 }
 
-impl Dispatcher {
+impl OutletDispatcher {
     /// Records a delivery result in the log.
-    pub(super) async fn record(&self, outlet: &Outlet, message: &Waiting, report: Said) -> Recorded {
+    pub(super) async fn record(&self, outlet: &Outlet, message: &QueuedMessage, report: DeliveryReport) -> RecordDeliveryOutcome {
         let unsigned = self.delivery(outlet, message, report);
         loop {
             let origin = self.state.view().origin(&self.origin);
@@ -47,31 +47,35 @@ impl Dispatcher {
             let delivery = OutletDelivery { signature, ..unsigned.clone() };
             let prepared = match PreparedDelivery::new(delivery.clone(), &origin) {
                 Ok(prepared) => prepared,
-                Err(refusal) => return Recorded::Refused(Box::new(refusal)),
+                Err(refusal) => return RecordDeliveryOutcome::Refused(Box::new(refusal)),
             };
             let item = Item { item: Some(item::Item::Delivery(delivery.clone())) };
             let answer = match self.inbox.admit_command(Submission::new(item, PreparedItem::Delivery(prepared))) {
-                Ok(ticket) => ticket.answer().await,
-                Err(NotAdmitted::ShuttingDown) => return Recorded::Lost,
-                Err(NotAdmitted::Full) => Err(Lost::NotLeader),
+                Ok(ticket) => ticket.result().await,
+                Err(AdmissionError::ShuttingDown) => return RecordDeliveryOutcome::Lost,
+                Err(AdmissionError::Full) => Err(SubmissionError::NotLeader),
             };
             match answer {
-                Ok(Applied { outcome: Outcome::Refused(Refusal::AlreadyDone { .. }) | Outcome::Delivered(_), .. }) => {
-                    return Recorded::Settled;
+                Ok(AppliedSubmission { outcome: Outcome::Refused(Refusal::AlreadyDone { .. }) | Outcome::Delivered(_), .. }) => {
+                    return RecordDeliveryOutcome::Settled;
                 }
                 // The successor log inherits the message, and accepts the result.
-                Ok(Applied { outcome: Outcome::Refused(Refusal::LogEnding { .. } | Refusal::Forged { .. }), .. }) => {
-                    tokio::time::sleep(AGAIN).await
+                Ok(AppliedSubmission { outcome: Outcome::Refused(Refusal::LogEnding { .. } | Refusal::Forged { .. }), .. }) => {
+                    tokio::time::sleep(RETRY_DELAY).await
                 }
-                Ok(Applied { outcome: Outcome::Refused(refusal), .. }) => return Recorded::Refused(Box::new(refusal)),
-                Ok(Applied { .. }) | Err(Lost::ShuttingDown) => return Recorded::Lost,
+                Ok(AppliedSubmission { outcome: Outcome::Refused(refusal), .. }) => {
+                    return RecordDeliveryOutcome::Refused(Box::new(refusal));
+                }
+                Ok(AppliedSubmission { .. }) | Err(SubmissionError::ShuttingDown) => return RecordDeliveryOutcome::Lost,
                 // Either this node stays the leader and a retry succeeds, or it loses leadership and this future is dropped.
-                Err(Lost::NotLeader | Lost::ClockNotTrusted | Lost::FateUnknown) => tokio::time::sleep(AGAIN).await,
+                Err(SubmissionError::NotLeader | SubmissionError::ClockNotTrusted | SubmissionError::FateUnknown) => {
+                    tokio::time::sleep(RETRY_DELAY).await
+                }
             }
         }
     }
 
-    fn delivery(&self, outlet: &Outlet, message: &Waiting, report: Said) -> OutletDelivery {
+    fn delivery(&self, outlet: &Outlet, message: &QueuedMessage, report: DeliveryReport) -> OutletDelivery {
         OutletDelivery {
             outlet_id: outlet.outlet_id.clone(),
             containment_id: message.containment,

@@ -1,6 +1,6 @@
 //! Builds an outgoing message from the log and this node's files, anew for each attempt.
 
-use proofline_ledger::{EntryIndex, Store, StoreFault, Waiting, outlets};
+use proofline_ledger::{EntryIndex, QueuedMessage, Store, StoreFault, outlets};
 use proofline_proto::v1::{
     Command, Containment, Decision, Event, Outlet, SharedSignals, SignalKind, command::Action, entry_core::Body, outlet::Kind,
 };
@@ -9,103 +9,109 @@ use thiserror::Error;
 
 use super::{
     OutletSettings, notice,
-    security_event::{self, Initiator, OfStream},
+    security_event::{self, Initiator, StreamEvent},
     webhook,
 };
-use crate::post::Message;
+use crate::post::HttpRequest;
 
 /// Why a message cannot be sent from this node.
 #[derive(Debug, Error)]
-pub(super) enum NotSendable {
+pub(super) enum ComposeError {
     #[error("{0}")]
     Unable(String),
     #[error(transparent)]
     Store(#[from] StoreFault),
 }
 
-impl Message {
+impl HttpRequest {
     /// Builds and signs the message for an outlet.
     pub(super) fn compose(
         store: &impl Store,
         origin: &str,
         settings: &OutletSettings,
         outlet: &Outlet,
-        message: &Waiting,
+        message: &QueuedMessage,
         unix_s: u64,
-    ) -> Result<Self, NotSendable> {
-        settings.check(outlet).map_err(NotSendable::Unable)?;
-        let keys = settings.keys().map_err(NotSendable::Unable)?;
+    ) -> Result<Self, ComposeError> {
+        settings.check(outlet).map_err(ComposeError::Unable)?;
+        let keys = settings.keys().map_err(ComposeError::Unable)?;
         match &outlet.kind {
             Some(Kind::SharedSignals(stream)) => {
-                let key = keys.signing(&stream.key_id, stream.algorithm()).map_err(NotSendable::Unable)?;
+                let key = keys.signing(&stream.key_id, stream.algorithm()).map_err(ComposeError::Unable)?;
                 let claims = claims(store, origin, outlet, stream, message)?;
-                let body = security_event::sign(stream, &key, &claims).map_err(NotSendable::Unable)?;
+                let body = security_event::sign(stream, &key, &claims).map_err(ComposeError::Unable)?;
                 let mut headers = vec![("content-type", "application/secevent+jwt".to_owned()), ("accept", "application/json".to_owned())];
-                let token = keys.token(outlet).map_err(NotSendable::Unable)?;
+                let token = keys.token(outlet).map_err(ComposeError::Unable)?;
                 headers.extend(token.map(|token| ("authorization", format!("Bearer {}", token.as_str()))));
                 Ok(Self { endpoint: stream.endpoint.clone(), headers, body })
             }
             Some(Kind::Webhook(it)) => {
-                let key = keys.of_webhook(&it.key_id).map_err(NotSendable::Unable)?;
+                let key = keys.of_webhook(&it.key_id).map_err(ComposeError::Unable)?;
                 let body = match message.signal.kind() {
                     SignalKind::ApprovalWaits | SignalKind::Finding => notice::payload(origin, message, &event(store, message.entry)?),
                     _ => webhook::payload(origin, message, &change(store, message.entry)?),
                 };
-                let body = body.map_err(NotSendable::Unable)?;
+                let body = body.map_err(ComposeError::Unable)?;
                 let mut headers = vec![("content-type", "application/json".to_owned())];
                 headers.extend(webhook::headers(&key, &outlet.outlet_id, &message.jti, unix_s, &body));
                 Ok(Self { endpoint: it.endpoint.clone(), headers, body })
             }
-            None => Err(NotSendable::Unable("the outlet is of no kind".to_owned())),
+            None => Err(ComposeError::Unable("the outlet is of no kind".to_owned())),
         }
     }
 }
 
 /// Returns the claims for a stream: a containment change, or an event about the stream itself.
-fn claims(store: &impl Store, origin: &str, outlet: &Outlet, stream: &SharedSignals, message: &Waiting) -> Result<String, NotSendable> {
-    let about_stream = |event: OfStream<'_>| security_event::about_stream(stream, &outlet.outlet_id, message, event);
+fn claims(
+    store: &impl Store,
+    origin: &str,
+    outlet: &Outlet,
+    stream: &SharedSignals,
+    message: &QueuedMessage,
+) -> Result<String, ComposeError> {
+    let about_stream = |event: StreamEvent<'_>| security_event::about_stream(stream, &outlet.outlet_id, message, event);
     let claims = match message.signal.kind() {
-        SignalKind::Verification => about_stream(OfStream::Verification { state: &verification_state(store, message.entry)? }),
-        SignalKind::StreamEnabled => about_stream(OfStream::Updated { status: "enabled" }),
+        SignalKind::Verification => about_stream(StreamEvent::Verification { state: &verification_state(store, message.entry)? }),
+        SignalKind::StreamEnabled => about_stream(StreamEvent::Updated { status: "enabled" }),
         _ => {
             let change = change(store, message.entry)?;
             let by = initiator(store, EntryIndex(change.cause_index))?;
             security_event::claims(origin, stream, message, &change, by)
         }
     };
-    claims.map_err(NotSendable::Unable)
+    claims.map_err(ComposeError::Unable)
 }
 
 /// Returns the verification state that an operator asked to have echoed.
-fn verification_state(store: &impl Store, index: EntryIndex) -> Result<String, NotSendable> {
+fn verification_state(store: &impl Store, index: EntryIndex) -> Result<String, ComposeError> {
     let action = match outlets::core(store, index)?.and_then(|core| core.body) {
         Some(Body::Command(signed)) => Command::decode(signed.command.as_slice()).ok().and_then(|command| command.action),
         Some(_) | None => None,
     };
     match action {
         Some(Action::VerifyOutlet(it)) => Ok(it.state),
-        Some(_) | None => Err(NotSendable::Unable(format!("entry {index} asks for no verification"))),
+        Some(_) | None => Err(ComposeError::Unable(format!("entry {index} asks for no verification"))),
     }
 }
 
-fn event(store: &impl Store, index: EntryIndex) -> Result<(Event, Decision), NotSendable> {
+fn event(store: &impl Store, index: EntryIndex) -> Result<(Event, Decision), ComposeError> {
     let core = outlets::core(store, index)?.unwrap_or_default();
     let event = match core.body {
         Some(Body::Event(recorded)) => Event::decode(recorded.event).ok(),
         Some(_) | None => None,
     };
-    event.zip(core.decision).ok_or_else(|| NotSendable::Unable(format!("entry {index} is not an event")))
+    event.zip(core.decision).ok_or_else(|| ComposeError::Unable(format!("entry {index} is not an event")))
 }
 
-fn change(store: &impl Store, index: EntryIndex) -> Result<Containment, NotSendable> {
+fn change(store: &impl Store, index: EntryIndex) -> Result<Containment, ComposeError> {
     match outlets::core(store, index)?.and_then(|core| core.body) {
         Some(Body::Containment(change)) => Ok(change),
-        Some(_) | None => Err(NotSendable::Unable(format!("entry {index} does not change a containment"))),
+        Some(_) | None => Err(ComposeError::Unable(format!("entry {index} does not change a containment"))),
     }
 }
 
 /// A change caused by a command is an admin's; any other is the ledger's own.
-fn initiator(store: &impl Store, cause: EntryIndex) -> Result<Initiator, NotSendable> {
+fn initiator(store: &impl Store, cause: EntryIndex) -> Result<Initiator, ComposeError> {
     Ok(match outlets::core(store, cause)?.and_then(|core| core.body) {
         Some(Body::Command(_)) => Initiator::Admin,
         Some(_) | None => Initiator::Policy,

@@ -1,12 +1,12 @@
 //! The webhook payload for one event: a pending approval request, or a rule's finding.
 
-use proofline_ledger::{Waiting, limits::APPROVAL_WAITS_NS};
+use proofline_ledger::{QueuedMessage, limits::APPROVAL_WAITS_NS};
 use proofline_proto::console;
 use proofline_proto::v1::{ActionIntent, ActionVerb, Decision, Event, SignalKind, event::Body};
 use proofline_verifier::{escape, rfc3339_of_nanoseconds, rule_description};
 use serde::Serialize;
 
-use super::webhook::Envelope;
+use super::webhook::WebhookEnvelope;
 
 /// Resources that a payload names.
 const RESOURCES_MAX: usize = 10;
@@ -14,7 +14,7 @@ const RESOURCES_MAX: usize = 10;
 const RESOURCE_CHARACTERS_MAX: usize = 500;
 
 #[derive(Serialize)]
-struct Data<'a> {
+struct NoticeData<'a> {
     /// The whole message in a sentence, for a chat or a pager.
     text: String,
     origin: &'a str,
@@ -43,7 +43,7 @@ struct Data<'a> {
 }
 
 /// Returns the payload as JSON: the same bytes on every node, however often it is sent.
-pub(super) fn payload(origin: &str, message: &Waiting, (event, decision): &(Event, Decision)) -> Result<String, String> {
+pub(super) fn payload(origin: &str, message: &QueuedMessage, (event, decision): &(Event, Decision)) -> Result<String, String> {
     let signal = &message.signal;
     let is_approval_request = signal.kind() == SignalKind::ApprovalWaits;
     let resources = resources(event);
@@ -60,7 +60,7 @@ pub(super) fn payload(origin: &str, message: &Waiting, (event, decision): &(Even
         format!("proofline entry {}", message.entry)
     };
     let link = if is_approval_request { console::approval_link } else { console::incident_link };
-    let mut data = Data {
+    let mut data = NoticeData {
         text: String::new(),
         origin,
         entry_index: message.entry.to_string(),
@@ -84,12 +84,12 @@ pub(super) fn payload(origin: &str, message: &Waiting, (event, decision): &(Even
     };
     data.text = text(&data, is_approval_request);
     let kind = if is_approval_request { "approval.waits" } else { "finding.recorded" };
-    let payload = Envelope { r#type: kind.to_owned(), timestamp: rfc3339_of_nanoseconds(message.committed.0), data };
+    let payload = WebhookEnvelope { r#type: kind.to_owned(), timestamp: rfc3339_of_nanoseconds(message.committed.0), data };
     serde_json::to_string(&payload).map_err(|error| error.to_string())
 }
 
 /// Returns a self-contained summary for the person on call.
-fn text(data: &Data<'_>, is_approval_request: bool) -> String {
+fn text(data: &NoticeData<'_>, is_approval_request: bool) -> String {
     let agent = if data.agent_id.is_empty() { "An agent without a name" } else { data.agent_id };
     let whom = if data.principal_subject.is_empty() { String::new() } else { format!(" for {}", data.principal_subject) };
     let on = data.resources.first().map(|uri| format!(" on {uri}")).unwrap_or_default();
@@ -160,7 +160,7 @@ mod tests {
 
     use super::*;
 
-    fn waiting(kind: SignalKind) -> Waiting {
+    fn waiting(kind: SignalKind) -> QueuedMessage {
         let signal = Signal {
             kind: kind.into(),
             session_id: "ticket-88".to_owned(),
@@ -172,7 +172,7 @@ mod tests {
             rule_description: "A refund above 100".to_owned(),
             ..Signal::default()
         };
-        Waiting {
+        QueuedMessage {
             jti: "00".repeat(16),
             entry: EntryIndex(22),
             ordinal: 0,

@@ -1,7 +1,7 @@
 //! Security event tokens: what a message says in the terms of CAEP 1.0, and its signed form (RFC 8417, RFC 7515).
 
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
-use proofline_ledger::Waiting;
+use proofline_ledger::QueuedMessage;
 use proofline_proto::console::incident_link;
 use proofline_proto::v1::{Containment, SharedSignals, Signal, SignalKind, SigningAlgorithm, SubjectForm, Target, TargetKind};
 use serde::{Serialize, Serializer, ser::SerializeMap as _};
@@ -23,7 +23,7 @@ pub(super) enum Initiator {
 }
 
 #[derive(Serialize)]
-struct Header<'a> {
+struct JwsHeader<'a> {
     typ: &'static str,
     alg: &'static str,
     kid: &'a str,
@@ -38,20 +38,20 @@ struct Claims<'a> {
     aud: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
     txn: Option<String>,
-    sub_id: Subject<'a>,
-    events: Events<'a>,
+    sub_id: SubjectId<'a>,
+    events: EventsClaim<'a>,
 }
 
 #[derive(Serialize)]
 #[serde(untagged)]
-enum Subject<'a> {
-    Simple(Member<'a>),
-    Complex(Complex<'a>),
+enum SubjectId<'a> {
+    Simple(SubjectMember<'a>),
+    Complex(ComplexSubject<'a>),
 }
 
 #[derive(Serialize)]
 #[serde(tag = "format", rename_all = "snake_case")]
-enum Member<'a> {
+enum SubjectMember<'a> {
     IssSub { iss: &'a str, sub: &'a str },
     JwtId { iss: &'a str, jti: &'a str },
     Opaque { id: String },
@@ -59,37 +59,37 @@ enum Member<'a> {
 
 /// Its members name one subject together: a session of a principal, carried on by an application.
 #[derive(Serialize)]
-struct Complex<'a> {
+struct ComplexSubject<'a> {
     format: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
-    session: Option<Member<'a>>,
+    session: Option<SubjectMember<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    user: Option<Member<'a>>,
+    user: Option<SubjectMember<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    application: Option<Member<'a>>,
+    application: Option<SubjectMember<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    device: Option<Member<'a>>,
-    tenant: Member<'a>,
+    device: Option<SubjectMember<'a>>,
+    tenant: SubjectMember<'a>,
 }
 
 /// Exactly one event, under its type.
-struct Events<'a> {
+struct EventsClaim<'a> {
     types: &'static str,
     name: &'static str,
-    event: Said<'a>,
+    event: SecurityEventBody<'a>,
 }
 
 #[derive(Serialize)]
 #[serde(untagged)]
-enum Said<'a> {
-    Change(Caep<'a>),
-    Stream(OfStream<'a>),
+enum SecurityEventBody<'a> {
+    Change(CaepEvent<'a>),
+    Stream(StreamEvent<'a>),
 }
 
 /// An event of the framework, about the stream itself.
 #[derive(Serialize)]
 #[serde(untagged)]
-pub(super) enum OfStream<'a> {
+pub(super) enum StreamEvent<'a> {
     Verification {
         #[serde(skip_serializing_if = "str::is_empty")]
         state: &'a str,
@@ -99,7 +99,7 @@ pub(super) enum OfStream<'a> {
     },
 }
 
-impl Serialize for Events<'_> {
+impl Serialize for EventsClaim<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut events = serializer.serialize_map(Some(1))?;
         events.serialize_entry(&format!("{}{}", self.types, self.name), &self.event)?;
@@ -108,7 +108,7 @@ impl Serialize for Events<'_> {
 }
 
 #[derive(Serialize)]
-struct Reason {
+struct LocalizedReason {
     en: String,
 }
 
@@ -119,10 +119,10 @@ struct TokenClaims {
 }
 
 #[derive(Serialize)]
-struct Caep<'a> {
+struct CaepEvent<'a> {
     event_timestamp: u64,
     initiating_entity: &'static str,
-    reason_admin: Reason,
+    reason_admin: LocalizedReason,
     #[serde(skip_serializing_if = "Option::is_none")]
     claims: Option<TokenClaims>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -139,7 +139,7 @@ struct Caep<'a> {
 pub(super) fn claims(
     origin: &str,
     stream: &SharedSignals,
-    message: &Waiting,
+    message: &QueuedMessage,
     change: &Containment,
     by: Initiator,
 ) -> Result<String, String> {
@@ -160,10 +160,15 @@ pub(super) fn claims(
 }
 
 /// Returns the claims of an event about the stream itself.
-pub(super) fn about_stream(stream: &SharedSignals, stream_id: &str, message: &Waiting, event: OfStream<'_>) -> Result<String, String> {
+pub(super) fn about_stream(
+    stream: &SharedSignals,
+    stream_id: &str,
+    message: &QueuedMessage,
+    event: StreamEvent<'_>,
+) -> Result<String, String> {
     let name = match event {
-        OfStream::Verification { .. } => "verification",
-        OfStream::Updated { .. } => "stream-updated",
+        StreamEvent::Verification { .. } => "verification",
+        StreamEvent::Updated { .. } => "stream-updated",
     };
     let claims = Claims {
         iss: &stream.issuer,
@@ -171,8 +176,8 @@ pub(super) fn about_stream(stream: &SharedSignals, stream_id: &str, message: &Wa
         iat: message.committed.0 / 1_000_000_000,
         aud: &stream.audience,
         txn: None,
-        sub_id: Subject::Simple(Member::Opaque { id: stream_id.to_owned() }),
-        events: Events { types: SSF_EVENT_TYPES, name, event: Said::Stream(event) },
+        sub_id: SubjectId::Simple(SubjectMember::Opaque { id: stream_id.to_owned() }),
+        events: EventsClaim { types: SSF_EVENT_TYPES, name, event: SecurityEventBody::Stream(event) },
     };
     serde_json::to_string(&claims).map_err(|error| error.to_string())
 }
@@ -181,18 +186,18 @@ fn events<'a>(
     origin: &str,
     signal: &Signal,
     target: &'a Target,
-    message: &Waiting,
+    message: &QueuedMessage,
     change: &Containment,
     by: Initiator,
     event_timestamp: u64,
-) -> Result<Events<'a>, String> {
-    let bare = Caep {
+) -> Result<EventsClaim<'a>, String> {
+    let bare = CaepEvent {
         event_timestamp,
         initiating_entity: match by {
             Initiator::Admin => "admin",
             Initiator::Policy => "policy",
         },
-        reason_admin: Reason { en: format!("{} (containment {}, entry {})", change.reason, message.containment, message.entry) },
+        reason_admin: LocalizedReason { en: format!("{} (containment {}, entry {})", change.reason, message.containment, message.entry) },
         claims: None,
         credential_type: None,
         change_type: None,
@@ -202,12 +207,12 @@ fn events<'a>(
     let (name, event) = match signal.kind() {
         SignalKind::SessionRevoked => ("session-revoked", bare),
         SignalKind::TokenClaimsChange if !signal.token_issuer.is_empty() => {
-            ("token-claims-change", Caep { claims: Some(TokenClaims { scope: "" }), ..bare })
+            ("token-claims-change", CaepEvent { claims: Some(TokenClaims { scope: "" }), ..bare })
         }
         // Only the subject can name a token, and that takes its issuer.
         SignalKind::TokenClaimsChange | SignalKind::CredentialChange => {
             let (credential_type, change_type) = (Some(CREDENTIAL_TYPE), Some("revoke"));
-            ("credential-change", Caep { credential_type, change_type, friendly_name: Some(&target.id), ..bare })
+            ("credential-change", CaepEvent { credential_type, change_type, friendly_name: Some(&target.id), ..bare })
         }
         SignalKind::ContainmentChange
         | SignalKind::Verification
@@ -218,20 +223,20 @@ fn events<'a>(
             return Err("this kind of change is not sent to streams".to_owned());
         }
     };
-    Ok(Events { types: CAEP_EVENT_TYPES, name, event: Said::Change(event) })
+    Ok(EventsClaim { types: CAEP_EVENT_TYPES, name, event: SecurityEventBody::Change(event) })
 }
 
-fn subject<'a>(form: SubjectForm, signal: &'a Signal, target: &'a Target) -> Subject<'a> {
-    let opaque = |id: &str| Member::Opaque { id: id.to_owned() };
+fn subject<'a>(form: SubjectForm, signal: &'a Signal, target: &'a Target) -> SubjectId<'a> {
+    let opaque = |id: &str| SubjectMember::Opaque { id: id.to_owned() };
     let user = (!signal.principal_issuer.is_empty() && !signal.principal_subject.is_empty())
-        .then(|| Member::IssSub { iss: &signal.principal_issuer, sub: &signal.principal_subject });
+        .then(|| SubjectMember::IssSub { iss: &signal.principal_issuer, sub: &signal.principal_subject });
     let is_of_session = !signal.session_id.is_empty();
     match (form, user) {
-        _ if !signal.token_issuer.is_empty() => Subject::Simple(Member::JwtId { iss: &signal.token_issuer, jti: &target.id }),
+        _ if !signal.token_issuer.is_empty() => SubjectId::Simple(SubjectMember::JwtId { iss: &signal.token_issuer, jti: &target.id }),
         // Its owner is unknown: it is named by its own id.
-        _ if target.kind() == TargetKind::Credential && !is_of_session => Subject::Simple(opaque(&target.id)),
-        (SubjectForm::Simple, Some(user)) => Subject::Simple(user),
-        (SubjectForm::Simple | SubjectForm::Complex | SubjectForm::Unspecified, user) => Subject::Complex(Complex {
+        _ if target.kind() == TargetKind::Credential && !is_of_session => SubjectId::Simple(opaque(&target.id)),
+        (SubjectForm::Simple, Some(user)) => SubjectId::Simple(user),
+        (SubjectForm::Simple | SubjectForm::Complex | SubjectForm::Unspecified, user) => SubjectId::Complex(ComplexSubject {
             format: "complex",
             session: is_of_session.then(|| opaque(&signal.session_id)),
             user,
@@ -249,7 +254,7 @@ pub(super) fn sign(stream: &SharedSignals, key: &OutletKey, claims: &str) -> Res
         SigningAlgorithm::Eddsa => "EdDSA",
         SigningAlgorithm::Unspecified => return Err("the stream names no algorithm".to_owned()),
     };
-    let header = Header { typ: "secevent+jwt", alg, kid: &stream.key_id };
+    let header = JwsHeader { typ: "secevent+jwt", alg, kid: &stream.key_id };
     let header = serde_json::to_string(&header).map_err(|error| error.to_string())?;
     let signed = format!("{}.{}", BASE64_URL_SAFE_NO_PAD.encode(header), BASE64_URL_SAFE_NO_PAD.encode(claims));
     let signature = BASE64_URL_SAFE_NO_PAD.encode(key.sign(signed.as_bytes())?);

@@ -4,11 +4,11 @@ use proofline_ledger::{Endpoint, Scheme};
 use proofline_proto::v1::{Outlet, outlet::Kind};
 
 use super::keys::KeyDirectory;
-use crate::post::Post;
+use crate::post::HttpClient;
 
 /// Whether an endpoint on this machine may be reached without TLS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Plaintext {
+pub enum PlaintextPolicy {
     /// No: the node is secured, and so is what it sends.
     Refused,
     /// Yes, on loopback: the node was started for development.
@@ -31,12 +31,12 @@ pub struct OutletSettings {
     /// Timeout of one attempt, from the DNS lookup to the end of the response.
     pub timeout: Duration,
     /// Whether plaintext is allowed.
-    pub plaintext: Plaintext,
+    pub plaintext: PlaintextPolicy,
 }
 
 impl OutletSettings {
-    pub(super) fn post(&self) -> Result<Post, String> {
-        Post::new(self.roots.as_deref(), self.timeout)
+    pub(super) fn post(&self) -> Result<HttpClient, String> {
+        HttpClient::new(self.roots.as_deref(), self.timeout)
     }
 
     pub(super) fn keys(&self) -> Result<KeyDirectory<'_>, String> {
@@ -66,8 +66,8 @@ impl OutletSettings {
             None => return Err("the outlet is of no kind".to_owned()),
         };
         match (Endpoint::parse(endpoint).map(|of| of.scheme), self.plaintext) {
-            (Some(Scheme::Https), _) | (Some(Scheme::HttpLoopback), Plaintext::Loopback) => Ok(()),
-            (Some(Scheme::HttpLoopback), Plaintext::Refused) => Err("the endpoint has no TLS, but this node requires it".to_owned()),
+            (Some(Scheme::Https), _) | (Some(Scheme::HttpLoopback), PlaintextPolicy::Loopback) => Ok(()),
+            (Some(Scheme::HttpLoopback), PlaintextPolicy::Refused) => Err("the endpoint has no TLS, but this node requires it".to_owned()),
             (None, _) => Err("the endpoint is not a valid URL".to_owned()),
         }
     }

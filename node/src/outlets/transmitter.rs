@@ -9,7 +9,7 @@ use super::{
 
 /// Metadata of a Shared Signals transmitter. Streams are registered by operators, so it lists no endpoint to create or change one.
 #[derive(Debug, Serialize)]
-struct Transmitter {
+struct TransmitterMetadata {
     spec_version: &'static str,
     issuer: String,
     jwks_uri: String,
@@ -21,7 +21,7 @@ struct Transmitter {
 #[must_use]
 pub fn transmitter(settings: &OutletSettings) -> Option<String> {
     let issuer = settings.issuer.clone()?;
-    let transmitter = Transmitter {
+    let transmitter = TransmitterMetadata {
         spec_version: "1_0",
         jwks_uri: format!("{}/jwks.json", issuer.trim_end_matches('/')),
         issuer,

@@ -2,7 +2,7 @@
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use ed25519_dalek::Signer as _;
-use proofline_ledger::Waiting;
+use proofline_ledger::QueuedMessage;
 use proofline_proto::console::incident_link;
 use proofline_proto::v1::{Containment, Target};
 use ring::{digest, hmac};
@@ -12,7 +12,7 @@ use super::keys::WebhookKey;
 
 /// The envelope of every payload.
 #[derive(Serialize)]
-pub(super) struct Envelope<D> {
+pub(super) struct WebhookEnvelope<D> {
     pub(super) r#type: String,
     pub(super) timestamp: String,
     pub(super) data: D,
@@ -24,13 +24,13 @@ const TARGETS_BYTES_MAX: usize = 12 << 10;
 const TARGET_FRAME_BYTES: usize = 48;
 
 #[derive(Serialize)]
-struct Data<'a> {
+struct ContainmentData<'a> {
     origin: &'a str,
     entry_index: String,
     containment_id: String,
     change: String,
     action: String,
-    targets: Vec<Named<'a>>,
+    targets: Vec<TargetData<'a>>,
     /// More are in the entry.
     targets_left_out: usize,
     cause_index: String,
@@ -44,14 +44,14 @@ struct Data<'a> {
 }
 
 #[derive(Serialize)]
-struct Named<'a> {
+struct TargetData<'a> {
     kind: String,
     tenant_id: &'a str,
     id: &'a str,
 }
 
 /// Returns the payload of a change as JSON: the same bytes on every node and for every attempt.
-pub(super) fn payload(origin: &str, message: &Waiting, change: &Containment) -> Result<String, String> {
+pub(super) fn payload(origin: &str, message: &QueuedMessage, change: &Containment) -> Result<String, String> {
     let short = |name: &str, prefix: &str| name.trim_start_matches(prefix).to_ascii_lowercase();
     let kind = short(change.change().as_str_name(), "CONTAINMENT_CHANGE_");
     // A message that another outlet could not deliver is about one target of the change, when it says so.
@@ -66,16 +66,16 @@ pub(super) fn payload(origin: &str, message: &Waiting, change: &Containment) -> 
     });
     let named = |target: &&'_ Target| (short(target.kind().as_str_name(), "TARGET_KIND_"), target.tenant_id.clone(), target.id.clone());
     let fitting: Vec<_> = fitting.map(named).collect();
-    let payload = Envelope {
+    let payload = WebhookEnvelope {
         r#type: format!("containment.{kind}"),
         timestamp: proofline_verifier::rfc3339_of_nanoseconds(message.committed.0),
-        data: Data {
+        data: ContainmentData {
             origin,
             entry_index: message.entry.to_string(),
             containment_id: message.containment.to_string(),
             change: kind,
             action: short(change.action().as_str_name(), "CONTAINMENT_ACTION_"),
-            targets: fitting.iter().map(|(kind, tenant_id, id)| Named { kind: kind.clone(), tenant_id, id }).collect(),
+            targets: fitting.iter().map(|(kind, tenant_id, id)| TargetData { kind: kind.clone(), tenant_id, id }).collect(),
             targets_left_out: targets.len() - fitting.len(),
             cause_index: change.cause_index.to_string(),
             reason: &change.reason,

@@ -6,30 +6,30 @@ use std::{
     time::{Duration, Instant},
 };
 
-use proofline_ledger::{Direction, OutletAt, StoreFault, UnixNanos, Waiting, limits::OUTBOX_MAX, outlets};
+use proofline_ledger::{Direction, OutletAt, QueuedMessage, StoreFault, UnixNanos, limits::OUTBOX_MAX, outlets};
 use proofline_proto::v1::{DeliveryResult, OutletState, SignalKind};
 
 use super::{
-    Dispatcher,
-    delivery::{Recorded, Said},
-    message::NotSendable,
-    schedule::{self, Patience, Protocol, Standing, Verdict, judge},
+    OutletDispatcher,
+    delivery::{DeliveryReport, RecordDeliveryOutcome},
+    message::ComposeError,
+    schedule::{self, AttemptOutcome, OutletProtocol, RetryPolicy, RetryState, classify},
 };
 use crate::{
     clock::unix_ns,
-    post::{Answer, Message, NoAnswer, Post},
+    post::{HttpClient, HttpError, HttpRequest, HttpResponse},
 };
 
 /// Messages read from each end of a longer outbox.
 const WINDOW: usize = 128;
 /// How often a blocked worker checks again.
-const LOOK_AGAIN: Duration = Duration::from_secs(5);
+const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// How long a message is held back after the ledger refused its result.
-const HELD: Duration = Duration::from_secs(3_600);
+const REFUSED_RESULT_BACKOFF: Duration = Duration::from_secs(3_600);
 
 /// This leader's attempts for a message: lost with leadership.
 #[derive(Clone, Debug)]
-struct Tried {
+struct DeliveryAttempts {
     attempts: u32,
     key_failures: u32,
     first_unix_ns: u64,
@@ -39,45 +39,45 @@ struct Tried {
     held_until: Option<Instant>,
 }
 
-pub(super) struct Worker {
-    with: Dispatcher,
+pub(super) struct OutletWorker {
+    dispatcher: OutletDispatcher,
     outlet_id: String,
-    post: Option<Arc<Post>>,
-    tried: HashMap<String, Tried>,
+    post: Option<Arc<HttpClient>>,
+    attempts: HashMap<String, DeliveryAttempts>,
     /// An attempt failed since the last success.
     failing: bool,
     /// The last configuration problem that was logged.
-    told: Option<String>,
+    logged_problem: Option<String>,
 }
 
 /// What a worker does next.
-enum Step {
-    Escalate(Vec<Waiting>),
-    Send(Box<Waiting>),
+enum WorkerStep {
+    Escalate(Vec<QueuedMessage>),
+    Send(Box<QueuedMessage>),
     Wait(Duration),
 }
 
-impl Worker {
-    pub(super) fn new(dispatcher: Dispatcher, outlet_id: String, post: Option<Arc<Post>>) -> Self {
-        Self { with: dispatcher, outlet_id, post, tried: HashMap::new(), failing: false, told: None }
+impl OutletWorker {
+    pub(super) fn new(dispatcher: OutletDispatcher, outlet_id: String, post: Option<Arc<HttpClient>>) -> Self {
+        Self { dispatcher, outlet_id, post, attempts: HashMap::new(), failing: false, logged_problem: None }
     }
 
     /// Works until the outlet is removed, and returns its id.
     pub(super) async fn run(mut self) -> Result<String, StoreFault> {
-        let mut progress = self.with.progress.clone();
+        let mut progress = self.dispatcher.progress.clone();
         loop {
             let seen = progress.borrow_and_update().outlet_generation;
-            let known = outlets::all(&*self.with.state.view())?.into_iter().find(|it| it.outlet.outlet_id == self.outlet_id);
+            let known = outlets::all(&*self.dispatcher.state.view())?.into_iter().find(|it| it.outlet.outlet_id == self.outlet_id);
             let Some(at) = known else { return Ok(self.outlet_id) };
             let waiting = self.window(&at)?;
             match self.next(&at, waiting) {
-                Step::Escalate(late) => {
+                WorkerStep::Escalate(late) => {
                     for message in late {
                         self.escalate(&at, &message).await;
                     }
                 }
-                Step::Send(message) => self.send(&at, &message).await?,
-                Step::Wait(pause) => {
+                WorkerStep::Send(message) => self.send(&at, &message).await?,
+                WorkerStep::Wait(pause) => {
                     let changed = async { progress.wait_for(|now| now.outlet_generation != seen).await.map(|_| ()) };
                     if let Ok(Err(_)) = tokio::time::timeout(pause, changed).await {
                         // The node shuts down, and drops this.
@@ -88,9 +88,9 @@ impl Worker {
         }
     }
 
-    fn window(&self, at: &OutletAt) -> Result<Vec<Waiting>, StoreFault> {
-        let state = self.with.state.view();
-        let from = |end, limit| outlets::waiting(&*state, &self.with.origin, &at.outlet, end, limit);
+    fn window(&self, at: &OutletAt) -> Result<Vec<QueuedMessage>, StoreFault> {
+        let state = self.dispatcher.state.view();
+        let from = |end, limit| outlets::waiting(&*state, &self.dispatcher.origin, &at.outlet, end, limit);
         if at.update_waits || !at.outlet.escalate_to.is_empty() {
             // Read all: any of them may be the `stream-updated`, which can be queued beyond the limit, or be due for escalation to another
             // outlet.
@@ -104,41 +104,41 @@ impl Worker {
         Ok(found)
     }
 
-    fn next(&self, at: &OutletAt, waiting: Vec<Waiting>) -> Step {
+    fn next(&self, at: &OutletAt, waiting: Vec<QueuedMessage>) -> WorkerStep {
         let (now, unix_now) = (Instant::now(), UnixNanos(unix_ns()));
         let (late, waiting): (Vec<_>, Vec<_>) = waiting
             .into_iter()
-            .filter(|it| self.tried.get(&it.jti).and_then(|tried| tried.held_until).is_none_or(|until| until <= now))
+            .filter(|it| self.attempts.get(&it.jti).and_then(|tried| tried.held_until).is_none_or(|until| until <= now))
             .partition(|it| it.escalates_at.is_some_and(|at| at <= unix_now));
         if !late.is_empty() {
-            return Step::Escalate(late);
+            return WorkerStep::Escalate(late);
         }
         let escalation = waiting.iter().filter_map(|it| it.escalates_at).min();
-        let pause = escalation.map_or(LOOK_AGAIN, |at| Duration::from_nanos(at.0 - unix_now.0).min(LOOK_AGAIN));
+        let pause = escalation.map_or(RECHECK_INTERVAL, |at| Duration::from_nanos(at.0 - unix_now.0).min(RECHECK_INTERVAL));
         if at.state != OutletState::Active {
-            return Step::Wait(pause);
+            return WorkerStep::Wait(pause);
         }
         // Messages without an attempt come first: the receiver may accept them even if it rejected the others.
-        let due = |of: &Waiting| self.tried.get(&of.jti).map(|tried| tried.due);
+        let due = |of: &QueuedMessage| self.attempts.get(&of.jti).map(|tried| tried.due);
         // A receiver learns that its stream is enabled before it gets the backlog. If that fails, no revocation waits for it.
         match waiting.into_iter().min_by_key(|it| (due(it), it.signal.kind() != SignalKind::StreamEnabled)) {
-            None => Step::Wait(pause),
+            None => WorkerStep::Wait(pause),
             Some(message) => match due(&message).map(|due| due.saturating_duration_since(now)).filter(|until| !until.is_zero()) {
-                Some(until) => Step::Wait(pause.min(until)),
-                None => Step::Send(Box::new(message)),
+                Some(until) => WorkerStep::Wait(pause.min(until)),
+                None => WorkerStep::Send(Box::new(message)),
             },
         }
     }
 
-    async fn escalate(&mut self, at: &OutletAt, message: &Waiting) {
+    async fn escalate(&mut self, at: &OutletAt, message: &QueuedMessage) {
         tracing::error!(
             outlet = self.outlet_id,
             jti = message.jti,
             to = at.outlet.escalate_to,
             "a message was not acknowledged in time, and is escalated"
         );
-        let tried = self.tried.get(&message.jti);
-        let report = Said {
+        let tried = self.attempts.get(&message.jti);
+        let report = DeliveryReport {
             result: DeliveryResult::Escalated,
             http_status: 0,
             error: String::new(),
@@ -149,24 +149,25 @@ impl Worker {
         self.record(at, message, report).await;
     }
 
-    async fn send(&mut self, at: &OutletAt, message: &Waiting) -> Result<(), StoreFault> {
+    async fn send(&mut self, at: &OutletAt, message: &QueuedMessage) -> Result<(), StoreFault> {
         let Some(post) = self.post.clone() else {
-            self.wait(message, LOOK_AGAIN, |_| ());
+            self.wait(message, RECHECK_INTERVAL, |_| ());
             return Ok(());
         };
-        let (store, began) = (self.with.state.view(), unix_ns());
-        let composed = Message::compose(&*store, &self.with.origin, &self.with.settings, &at.outlet, message, began / 1_000_000_000);
+        let (store, began) = (self.dispatcher.state.view(), unix_ns());
+        let composed =
+            HttpRequest::compose(&*store, &self.dispatcher.origin, &self.dispatcher.settings, &at.outlet, message, began / 1_000_000_000);
         drop(store);
         let composed = match composed {
             Ok(composed) => composed,
-            Err(NotSendable::Store(fault)) => return Err(fault),
-            Err(NotSendable::Unable(reason)) => {
-                self.tell(reason);
-                self.wait(message, LOOK_AGAIN, |_| ());
+            Err(ComposeError::Store(fault)) => return Err(fault),
+            Err(ComposeError::Unable(reason)) => {
+                self.log_problem(reason);
+                self.wait(message, RECHECK_INTERVAL, |_| ());
                 return Ok(());
             }
         };
-        self.told = None;
+        self.logged_problem = None;
         let sent = post.send(&composed, |status| status == 400).await;
         self.wait(message, Duration::ZERO, |tried| {
             tried.attempts += 1;
@@ -177,42 +178,42 @@ impl Worker {
     }
 
     /// Logs why this node cannot send: once, and again when the reason changes.
-    fn tell(&mut self, reason: String) {
-        if self.told.as_ref() != Some(&reason) {
+    fn log_problem(&mut self, reason: String) {
+        if self.logged_problem.as_ref() != Some(&reason) {
             tracing::error!(outlet = self.outlet_id, reason, "this node is the leader, but cannot send to an outlet");
-            self.with.metrics.outlet_alarm();
-            self.told = Some(reason);
+            self.dispatcher.metrics.outlet_alarm();
+            self.logged_problem = Some(reason);
         }
     }
 
     /// Records an attempt, and when the next one is due.
-    fn wait(&mut self, message: &Waiting, pause: Duration, note: impl FnOnce(&mut Tried)) {
+    fn wait(&mut self, message: &QueuedMessage, pause: Duration, note: impl FnOnce(&mut DeliveryAttempts)) {
         let now = Instant::now();
-        let new = || Tried { attempts: 0, key_failures: 0, first_unix_ns: 0, due: now, not_before: now, held_until: None };
-        let tried = self.tried.entry(message.jti.clone()).or_insert_with(new);
+        let new = || DeliveryAttempts { attempts: 0, key_failures: 0, first_unix_ns: 0, due: now, not_before: now, held_until: None };
+        let tried = self.attempts.entry(message.jti.clone()).or_insert_with(new);
         note(tried);
         tried.due = now + pause;
     }
 
-    async fn conclude(&mut self, at: &OutletAt, message: &Waiting, sent: &Result<Answer, NoAnswer>) {
-        let protocol = Protocol::of(&at.outlet);
-        let Some(tried) = self.tried.get(&message.jti).cloned() else { return };
-        let verdict = judge(protocol, sent, tried.key_failures);
+    async fn conclude(&mut self, at: &OutletAt, message: &QueuedMessage, sent: &Result<HttpResponse, HttpError>) {
+        let protocol = OutletProtocol::of(&at.outlet);
+        let Some(tried) = self.attempts.get(&message.jti).cloned() else { return };
+        let verdict = classify(protocol, sent, tried.key_failures);
         let (result, error) = match verdict {
-            Verdict::Delivered => {
+            AttemptOutcome::Delivered => {
                 self.recover();
                 (DeliveryResult::Delivered, String::new())
             }
-            Verdict::DeadLetter { error } => (DeliveryResult::DeadLetter, error),
-            Verdict::Pause { error } => (DeliveryResult::Paused, error),
-            Verdict::Disable { error } => (DeliveryResult::Disabled, error),
-            Verdict::Again { error, not_before } => {
+            AttemptOutcome::DeadLetter { error } => (DeliveryResult::DeadLetter, error),
+            AttemptOutcome::Pause { error } => (DeliveryResult::Paused, error),
+            AttemptOutcome::Disable { error } => (DeliveryResult::Disabled, error),
+            AttemptOutcome::Retry { error, not_before } => {
                 let since = message.committed.max(at.active_since).0;
                 let age = Duration::from_nanos(unix_ns().saturating_sub(since));
-                let state = Standing { jti: &message.jti, attempts: tried.attempts, age };
-                let settings = &self.with.settings;
-                let policy = Patience { first: settings.retry_first, give_up_after: settings.give_up_after };
-                match schedule::pause(protocol, state, policy, not_before) {
+                let state = RetryState { jti: &message.jti, attempts: tried.attempts, age };
+                let settings = &self.dispatcher.settings;
+                let policy = RetryPolicy { first: settings.retry_first, give_up_after: settings.give_up_after };
+                match schedule::backoff(protocol, state, policy, not_before) {
                     Some(pause) => {
                         let reason = sent.as_ref().map_or_else(ToString::to_string, |_| String::new());
                         tracing::warn!(
@@ -223,7 +224,7 @@ impl Worker {
                             ?pause,
                             "a message was not accepted, and will be retried"
                         );
-                        self.with.metrics.outlet_attempt_failed();
+                        self.dispatcher.metrics.outlet_attempt_failed();
                         self.failing = true;
                         let asked = Instant::now() + not_before.unwrap_or_default();
                         return self.wait(message, pause, |tried| {
@@ -235,7 +236,7 @@ impl Worker {
                 }
             }
         };
-        let report = Said {
+        let report = DeliveryReport {
             result,
             http_status: sent.as_ref().map_or(0, |answer| answer.status.into()),
             error,
@@ -260,25 +261,25 @@ impl Worker {
     fn recover(&mut self) {
         if std::mem::take(&mut self.failing) {
             let now = Instant::now();
-            self.tried.values_mut().for_each(|tried| tried.due = tried.due.min(now.max(tried.not_before)));
+            self.attempts.values_mut().for_each(|tried| tried.due = tried.due.min(now.max(tried.not_before)));
         }
     }
 
-    async fn record(&mut self, at: &OutletAt, message: &Waiting, report: Said) {
+    async fn record(&mut self, at: &OutletAt, message: &QueuedMessage, report: DeliveryReport) {
         let result = report.result;
-        match self.with.record(&at.outlet, message, report).await {
-            Recorded::Settled => {
-                self.with.metrics.outlet_delivery(result);
+        match self.dispatcher.record(&at.outlet, message, report).await {
+            RecordDeliveryOutcome::Settled => {
+                self.dispatcher.metrics.outlet_delivery(result);
                 if matches!(result, DeliveryResult::Delivered | DeliveryResult::DeadLetter) {
-                    self.tried.remove(&message.jti);
+                    self.attempts.remove(&message.jti);
                 }
             }
             // The worker is dropped with leadership.
-            Recorded::Lost => self.wait(message, LOOK_AGAIN, |_| ()),
-            Recorded::Refused(refusal) => {
+            RecordDeliveryOutcome::Lost => self.wait(message, RECHECK_INTERVAL, |_| ()),
+            RecordDeliveryOutcome::Refused(refusal) => {
                 tracing::error!(outlet = self.outlet_id, jti = message.jti, %refusal, "cannot record the result of a message");
-                self.with.metrics.outlet_alarm();
-                self.wait(message, LOOK_AGAIN, |tried| tried.held_until = Some(Instant::now() + HELD));
+                self.dispatcher.metrics.outlet_alarm();
+                self.wait(message, RECHECK_INTERVAL, |tried| tried.held_until = Some(Instant::now() + REFUSED_RESULT_BACKOFF));
             }
         }
     }

@@ -7,17 +7,17 @@ use proofline_ledger::{Retention, Store, listing, payloads};
 use super::{Vault, VaultError};
 
 /// Retention policies read per page.
-const TENANTS_AT_ONCE: usize = 256;
+const TENANTS_PER_PAGE: usize = 256;
 /// Payloads of one tenant scanned per round. The next round continues with the rest.
-const LOOKED_AT_MAX: u64 = 65_536;
+const SCANNED_MAX: u64 = 65_536;
 
 /// Pending maintenance work.
 #[derive(Debug, Default)]
-pub struct Chores {
+pub struct PayloadMaintenance {
     has_erasures: bool,
     /// Tenants that this round has yet to scan.
     round: VecDeque<Retention>,
-    looked_at: u64,
+    scanned: u64,
     /// Per tenant: the sweep's cursor, and the number of held payloads found so far.
     sweeping: BTreeMap<String, (Option<Vec<u8>>, u64)>,
     held: BTreeMap<String, u64>,
@@ -25,7 +25,7 @@ pub struct Chores {
 
 /// The result of one maintenance step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum MaintenanceStep {
     /// There may be more.
     Done,
     /// Rows of erased payloads were deleted, but are still in SST files.
@@ -36,7 +36,7 @@ pub enum Step {
     Nothing,
 }
 
-impl Chores {
+impl PayloadMaintenance {
     /// Notes that the state may have erasures that the store has not applied.
     pub fn erase(&mut self) {
         self.has_erasures = true;
@@ -53,7 +53,7 @@ impl Chores {
         }
         let mut after = String::new();
         loop {
-            let page = payloads::retentions(state, &after, TENANTS_AT_ONCE)?;
+            let page = payloads::retentions(state, &after, TENANTS_PER_PAGE)?;
             let Some(last) = page.last() else { return Ok(()) };
             after.clone_from(&last.tenant);
             self.round.extend(page);
@@ -70,35 +70,35 @@ impl Chores {
     ///
     /// # Errors
     /// [`VaultError`] when the disk or the state fails.
-    pub fn step(&mut self, vault: &Vault, state: &impl Store, now_unix_ns: u64) -> Result<Step, VaultError> {
+    pub fn step(&mut self, vault: &Vault, state: &impl Store, now_unix_ns: u64) -> Result<MaintenanceStep, VaultError> {
         if self.has_erasures {
             self.has_erasures = vault.destroy_keys(state, now_unix_ns)? > 0;
-            return Ok(Step::Done);
+            return Ok(MaintenanceStep::Done);
         }
         if vault.remove_erased()? {
-            return Ok(Step::RowsGone);
+            return Ok(MaintenanceStep::RowsGone);
         }
         self.sweep_some(vault, state)
     }
 
-    fn sweep_some(&mut self, vault: &Vault, state: &impl Store) -> Result<Step, VaultError> {
-        let Some(retention) = self.round.front() else { return Ok(Step::Nothing) };
+    fn sweep_some(&mut self, vault: &Vault, state: &impl Store) -> Result<MaintenanceStep, VaultError> {
+        let Some(retention) = self.round.front() else { return Ok(MaintenanceStep::Nothing) };
         let (from, before) = self.sweeping.remove(&retention.tenant).unwrap_or_default();
         let swept = vault.sweep(state, retention, listing::last_committed(state)?, from.as_deref())?;
         if swept.deleted > 0 {
             tracing::info!(tenant = retention.tenant, deleted = swept.deleted, "expired payloads were deleted");
         }
         let held = before + swept.held;
-        self.looked_at += swept.deleted + swept.held;
+        self.scanned += swept.deleted + swept.held;
         let is_counted = swept.next.is_none();
         match swept.next {
             Some(next) => drop(self.sweeping.insert(retention.tenant.clone(), (Some(next), held))),
             None => drop(self.held.insert(retention.tenant.clone(), held)),
         }
-        if is_counted || self.looked_at >= LOOKED_AT_MAX {
-            self.looked_at = 0;
+        if is_counted || self.scanned >= SCANNED_MAX {
+            self.scanned = 0;
             self.round.pop_front();
         }
-        Ok(if is_counted { Step::Counted } else { Step::Done })
+        Ok(if is_counted { MaintenanceStep::Counted } else { MaintenanceStep::Done })
     }
 }

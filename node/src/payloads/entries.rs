@@ -15,7 +15,7 @@ use crate::store::StateStore;
 
 /// The prefix by itself is the key of the sequence number up to which all payloads have a copy.
 const PREFIX: [u8; 2] = [u8::MAX; 2];
-const COPIED_AT_ONCE: usize = 256;
+const COPIES_PER_STEP: usize = 256;
 
 pub(super) fn copy_key(index: EntryIndex, digest: &[u8]) -> Vec<u8> {
     [&PREFIX[..], &index.0.to_be_bytes(), digest].concat()
@@ -52,7 +52,7 @@ impl Vault {
 
     /// Backfills some entry copies for payloads stored by release 0.1.0. Writer thread only.
     pub(crate) fn copy_entries(&self, store: &StateStore) -> Result<(), VaultError> {
-        let taken = self.taken(self.row(PLACES, &PREFIX)?.unwrap_or(0), COPIED_AT_ONCE)?;
+        let taken = self.list_after(self.row(PLACES, &PREFIX)?.unwrap_or(0), COPIES_PER_STEP)?;
         let size = listing::head(&*store.view())?.size;
         let mut batch = WriteBatch::default();
         // A crash may have rolled the state back: the next start resumes there.

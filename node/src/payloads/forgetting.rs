@@ -20,25 +20,25 @@ use rocksdb::{BottommostLevelCompaction, CompactOptions, Direction, FlushOptions
 use super::{
     Vault, VaultError,
     rows::{
-        ARRIVALS, ERASED, ErasedRow, FAMILIES, PAYLOADS, PLACES, PlaceRow, REWRITES, RewriteRow, THROUGH, TOTALS, TotalsRow, Waiting,
-        entry_of, generation, payload_key, place_key, rewrite_key, subject_id, subject_of_rewrite, tenant_prefix,
+        ARRIVALS, ERASED, ErasedRow, ErasureStage, FAMILIES, LocationRow, PAYLOADS, PLACES, REWRITES, RewriteRow, THROUGH, TOTALS,
+        TotalsRow, entry_of, generation, location_key, payload_key, rewrite_key, subject_id, subject_of_rewrite, tenant_prefix,
     },
 };
 
 /// Subjects whose keys one step destroys. Each costs a few fsyncs, which block puts.
-const SUBJECTS_AT_ONCE: usize = 32;
+const SUBJECTS_PER_STEP: usize = 32;
 /// Rows that one step removes.
-const ROWS_AT_ONCE: usize = 256;
+const ROWS_PER_STEP: usize = 256;
 /// Bytes of encrypted payloads that one step reads: values are stored with their keys.
-const BYTES_AT_ONCE: usize = 16 << 20;
+const BYTES_PER_STEP: usize = 16 << 20;
 /// Timeout for the database to delete a file that it replaced.
-const REMOVED_WITHIN: Duration = Duration::from_secs(2);
+const FILE_REMOVAL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Polling interval while waiting for that.
-const LOOKED_AGAIN: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The result of one sweep step over a tenant's payloads.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Swept {
+pub struct SweepResult {
     /// Payloads that were deleted.
     pub deleted: u64,
     /// Expired payloads kept by a hold.
@@ -49,7 +49,7 @@ pub struct Swept {
 
 /// The progress of an erasure on this node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Destroyed {
+pub struct ErasureStatus {
     /// The newest erasure whose keys were destroyed; 0: none.
     pub by: u64,
     /// When the keys were destroyed.
@@ -70,7 +70,7 @@ impl Vault {
     /// # Errors
     /// [`VaultError`] when the disk fails.
     pub fn destroy_keys(&self, state: &impl Store, now_unix_ns: u64) -> Result<u64, VaultError> {
-        let waiting = payloads::erasures(state, self.through()?, SUBJECTS_AT_ONCE)?;
+        let waiting = payloads::erasures(state, self.through()?, SUBJECTS_PER_STEP)?;
         let Some(last) = waiting.last() else { return Ok(0) };
         let mut subjects = BTreeMap::<[u8; 32], &Erasure>::new();
         for erasure in &waiting {
@@ -100,7 +100,7 @@ impl Vault {
     fn note_erasure(&self, batch: &mut WriteBatch, id: &[u8; 32], index: u64, tenant: &str) -> Result<(), VaultError> {
         batch.put_cf(self.family(ERASED)?, id, ErasedRow { index, destroyed_unix_ns: 0 }.encode_to_vec());
         let row = RewriteRow { tenant: tenant.to_owned(), index };
-        batch.put_cf(self.family(REWRITES)?, rewrite_key(Waiting::ForRows, id, 0), row.encode_to_vec());
+        batch.put_cf(self.family(REWRITES)?, rewrite_key(ErasureStage::DeleteRows, id, 0), row.encode_to_vec());
         Ok(())
     }
 
@@ -109,7 +109,7 @@ impl Vault {
     /// # Errors
     /// [`VaultError`] when the disk fails.
     pub fn remove_erased(&self) -> Result<bool, VaultError> {
-        let Some((key, row)) = self.rewrites(Waiting::ForRows, 1)?.pop() else { return Ok(false) };
+        let Some((key, row)) = self.rewrites(ErasureStage::DeleteRows, 1)?.pop() else { return Ok(false) };
         let Some(id) = subject_of_rewrite(&key) else { return Err(VaultError::Damaged { what: REWRITES }) };
         let (found, is_all) = self.sealed_in(&(generation(&id, 0)..generation(&id, row.index)))?;
         let mut batch = WriteBatch::default();
@@ -122,7 +122,7 @@ impl Vault {
         if is_all {
             // Even if there were no rows: payloads that expired earlier may still be in files.
             batch.delete_cf(self.family(REWRITES)?, &key);
-            batch.put_cf(self.family(REWRITES)?, rewrite_key(Waiting::ForFiles, &id, row.index), row.encode_to_vec());
+            batch.put_cf(self.family(REWRITES)?, rewrite_key(ErasureStage::RewriteFiles, &id, row.index), row.encode_to_vec());
         }
         self.write(batch)?;
         Ok(true)
@@ -134,7 +134,7 @@ impl Vault {
     /// # Errors
     /// [`VaultError`] when the disk fails.
     pub fn rewrite(&self) -> Result<bool, VaultError> {
-        let waiting = self.rewrites(Waiting::ForFiles, usize::MAX)?;
+        let waiting = self.rewrites(ErasureStage::RewriteFiles, usize::MAX)?;
         let Some((key, row)) = waiting.first() else { return Ok(true) };
         // Rewrite one row so that there is something to flush, which also rotates the write-ahead log.
         let mut again = WriteBatch::default();
@@ -148,21 +148,21 @@ impl Vault {
         flush.set_wait(true);
         self.db.flush_cfs_opt(&families, &flush).map_err(|error| VaultError::database("flushing", error))?;
         let tables = self.tables()?;
-        let has_any = |table: &&Table| ranges.iter().any(|range| table.meets(&range.start, &range.end));
+        let has_any = |table: &&SstFile| ranges.iter().any(|range| table.overlaps(&range.start, &range.end));
         old.extend(tables.iter().filter(has_any).map(|table| table.path.clone()));
         let mut options = CompactOptions::default();
         options.set_bottommost_level_compaction(BottommostLevelCompaction::Force);
         options.set_exclusive_manual_compaction(false);
-        for range in joined(&ranges, &tables) {
+        for range in merge_ranges(&ranges, &tables) {
             self.db.compact_range_cf_opt(self.family(PAYLOADS)?, Some(range.start), Some(range.end), &options);
         }
         // RocksDB does not report whether it compacted, and deletes replaced files a little later.
-        let until = Instant::now() + REMOVED_WITHIN;
+        let until = Instant::now() + FILE_REMOVAL_TIMEOUT;
         while old.iter().any(|path| path.exists()) {
             if Instant::now() > until {
                 return Ok(false);
             }
-            thread::sleep(LOOKED_AGAIN);
+            thread::sleep(POLL_INTERVAL);
         }
         let mut batch = WriteBatch::default();
         for (key, _) in &waiting {
@@ -181,14 +181,14 @@ impl Vault {
     ///
     /// # Errors
     /// [`VaultError`] when the disk or the state fails.
-    pub fn sweep(&self, state: &impl Store, retention: &Retention, now: UnixNanos, from: Option<&[u8]>) -> Result<Swept, VaultError> {
+    pub fn sweep(&self, state: &impl Store, retention: &Retention, now: UnixNanos, from: Option<&[u8]>) -> Result<SweepResult, VaultError> {
         let tenant = &retention.tenant;
         let first = tenant_prefix(tenant);
         let last = [&first[..], &[u8::MAX; 41]].concat();
-        let keys = self.keys_in(PLACES, from.unwrap_or(&first), &last, ROWS_AT_ONCE)?;
-        let mut swept = Swept::default();
+        let keys = self.keys_in(PLACES, from.unwrap_or(&first), &last, ROWS_PER_STEP)?;
+        let mut swept = SweepResult::default();
         let mut past = Vec::new();
-        let mut is_over = keys.len() < ROWS_AT_ONCE;
+        let mut is_over = keys.len() < ROWS_PER_STEP;
         for key in &keys {
             let (index, digest) = entry_of(key).ok_or(VaultError::Damaged { what: "the key of a payload's row" })?;
             // A state rolled back by a crash does not have the entry yet.
@@ -219,17 +219,17 @@ impl Vault {
     ///
     /// # Errors
     /// [`VaultError`] when the disk fails.
-    pub fn destroyed(&self, subject: &Subject) -> Result<Destroyed, VaultError> {
+    pub fn destroyed(&self, subject: &Subject) -> Result<ErasureStatus, VaultError> {
         let id = subject_id(subject);
         let keys = self.keys.count(&id)?;
         let row = self.erased(&id)?;
         if row.destroyed_unix_ns == 0 {
-            return Ok(Destroyed { keys, ..Destroyed::default() });
+            return Ok(ErasureStatus { keys, ..ErasureStatus::default() });
         }
-        let has_rows = self.row::<RewriteRow>(REWRITES, &rewrite_key(Waiting::ForRows, &id, 0))?.is_some();
-        let (from, to) = (rewrite_key(Waiting::ForFiles, &id, 0), rewrite_key(Waiting::ForFiles, &id, u64::MAX));
+        let has_rows = self.row::<RewriteRow>(REWRITES, &rewrite_key(ErasureStage::DeleteRows, &id, 0))?.is_some();
+        let (from, to) = (rewrite_key(ErasureStage::RewriteFiles, &id, 0), rewrite_key(ErasureStage::RewriteFiles, &id, u64::MAX));
         let is_rewritten = !has_rows && self.keys_in(REWRITES, &from, &to, 1)?.is_empty();
-        Ok(Destroyed { by: row.index, unix_ns: row.destroyed_unix_ns, keys, is_rewritten })
+        Ok(ErasureStatus { by: row.index, unix_ns: row.destroyed_unix_ns, keys, is_rewritten })
     }
 
     pub(super) fn erased(&self, id: &[u8; 32]) -> Result<ErasedRow, VaultError> {
@@ -245,8 +245,8 @@ impl Vault {
     pub(super) fn remove(&self, batch: &mut WriteBatch, tenant: &str, removed: &[(EntryIndex, [u8; 32])]) -> Result<(), VaultError> {
         let mut totals = self.totals_row(tenant)?;
         for (index, digest) in removed {
-            let place_key = place_key(tenant, *index, digest);
-            let Some(place) = self.row::<PlaceRow>(PLACES, &place_key)? else { continue };
+            let place_key = location_key(tenant, *index, digest);
+            let Some(place) = self.row::<LocationRow>(PLACES, &place_key)? else { continue };
             batch.delete_cf(self.family(PAYLOADS)?, payload_key(&place.subject, place.since, *index, digest));
             batch.delete_cf(self.family(ARRIVALS)?, place.number.to_be_bytes());
             batch.delete_cf(self.family(PLACES)?, &place_key);
@@ -257,7 +257,7 @@ impl Vault {
         Ok(())
     }
 
-    fn rewrites(&self, stage: Waiting, limit: usize) -> Result<Vec<(Vec<u8>, RewriteRow)>, VaultError> {
+    fn rewrites(&self, stage: ErasureStage, limit: usize) -> Result<Vec<(Vec<u8>, RewriteRow)>, VaultError> {
         let (from, to) = (rewrite_key(stage, &[0; 32], 0), rewrite_key(stage, &[u8::MAX; 32], u64::MAX));
         let mut found = Vec::new();
         for key in self.keys_in(REWRITES, &from, &to, limit)? {
@@ -275,7 +275,7 @@ impl Vault {
             if key[..] >= range.end[..] {
                 break;
             }
-            if found.len() == ROWS_AT_ONCE || bytes > BYTES_AT_ONCE {
+            if found.len() == ROWS_PER_STEP || bytes > BYTES_PER_STEP {
                 return Ok((found, false));
             }
             bytes += sealed.len();
@@ -285,10 +285,10 @@ impl Vault {
     }
 
     /// Returns the SST files of the payload column family.
-    fn tables(&self) -> Result<Vec<Table>, VaultError> {
+    fn tables(&self) -> Result<Vec<SstFile>, VaultError> {
         let live = self.db.live_files().map_err(|error| VaultError::database("listing the files of", error))?;
         let sealed = live.into_iter().filter(|file| file.column_family_name == PAYLOADS);
-        let of = |file: rocksdb::LiveFile| Table {
+        let of = |file: rocksdb::LiveFile| SstFile {
             path: self.database().join(file.name.trim_start_matches('/')),
             first: file.start_key.unwrap_or_default(),
             last: file.end_key.unwrap_or_default(),
@@ -305,26 +305,26 @@ impl Vault {
 }
 
 /// An SST file of encrypted payloads, with its first and last key.
-struct Table {
+struct SstFile {
     path: PathBuf,
     first: Vec<u8>,
     last: Vec<u8>,
 }
 
-impl Table {
+impl SstFile {
     /// Returns whether the file's keys overlap a range.
-    fn meets(&self, from: &[u8], to: &[u8]) -> bool {
+    fn overlaps(&self, from: &[u8], to: &[u8]) -> bool {
         self.first.as_slice() < to && from <= self.last.as_slice()
     }
 }
 
 /// Merges adjacent ranges that overlap the same file, so that it is compacted only once. `ranges` must be sorted.
-fn joined<'a>(ranges: &'a [Range<Vec<u8>>], tables: &[Table]) -> Vec<Range<&'a [u8]>> {
+fn merge_ranges<'a>(ranges: &'a [Range<Vec<u8>>], tables: &[SstFile]) -> Vec<Range<&'a [u8]>> {
     let mut joined = Vec::<Range<&[u8]>>::new();
     for range in ranges {
         let meets_both = |last: &Range<&[u8]>| {
-            let mut near = tables.iter().filter(|table| table.meets(&range.start, &range.end));
-            near.any(|table| table.meets(last.start, last.end))
+            let mut near = tables.iter().filter(|table| table.overlaps(&range.start, &range.end));
+            near.any(|table| table.overlaps(last.start, last.end))
         };
         match joined.last_mut().filter(|last| meets_both(last)) {
             Some(last) => last.end = &range.end,
@@ -344,12 +344,12 @@ mod tests {
 
     #[test]
     fn ranges_that_meet_one_table_are_written_again_together() {
-        let table = |first, last| Table { path: PathBuf::new(), first: vec![first], last: vec![last] };
+        let table = |first, last| SstFile { path: PathBuf::new(), first: vec![first], last: vec![last] };
         let tables = [table(0, 30), table(40, 60)];
         let ranges = [range(1, 2), range(5, 6), range(41, 42), range(90, 91)];
-        let together: Vec<_> = joined(&ranges, &tables).into_iter().map(|it| it.start[0]..it.end[0]).collect();
+        let together: Vec<_> = merge_ranges(&ranges, &tables).into_iter().map(|it| it.start[0]..it.end[0]).collect();
         assert_eq!(together, [1..6, 41..42, 90..91]);
-        assert_eq!(joined(&ranges, &[table(0, 99)]).len(), 1);
-        assert!(tables[0].meets(&[30], &[31]) && !tables[0].meets(&[31], &[32]), "the last key is in the table");
+        assert_eq!(merge_ranges(&ranges, &[table(0, 99)]).len(), 1);
+        assert!(tables[0].overlaps(&[30], &[31]) && !tables[0].overlaps(&[31], &[32]), "the last key is in the table");
     }
 }

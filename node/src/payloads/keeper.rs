@@ -22,7 +22,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{Chores, Put, Step, VaultError, vault::Vault};
+use super::{MaintenanceStep, PayloadMaintenance, PutOutcome, VaultError, vault::Vault};
 use crate::{clock::unix_ns, failure::FailureReporter, replica::Progress, store::StateStore};
 
 /// Concurrency limit for client payloads: each holds its content in memory.
@@ -30,12 +30,12 @@ const CLIENTS_MAX: usize = 16;
 /// The same for other nodes.
 const NODES_MAX: usize = 16;
 /// Capacity of the writer's request queue.
-const WAITING_MAX: usize = 64;
+const QUEUE_CAPACITY: usize = 64;
 /// Interval between sweeps for expired payloads.
-const SWEEP_EVERY: Duration = Duration::from_secs(60);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 
-enum Request {
-    Put { of: Box<CommittedPayload>, salt: Vec<u8>, content: Vec<u8>, done: oneshot::Sender<Result<Put, VaultError>> },
+enum WriterRequest {
+    Put { payload: Box<CommittedPayload>, salt: Vec<u8>, content: Vec<u8>, done: oneshot::Sender<Result<PutOutcome, VaultError>> },
     CatchUp,
     Sweep,
 }
@@ -44,17 +44,17 @@ enum Request {
 #[derive(Clone, Debug)]
 pub struct Payloads {
     vault: Arc<Vault>,
-    requests: mpsc::Sender<Request>,
+    requests: mpsc::Sender<WriterRequest>,
     clients: Arc<Semaphore>,
     nodes: Arc<Semaphore>,
     held: Arc<ArcSwap<BTreeMap<String, u64>>>,
     incarnation: [u8; 16],
-    reached: Arc<ArcSwap<BTreeMap<u64, Reached>>>,
+    repair_cursors: Arc<ArcSwap<BTreeMap<u64, RepairCursor>>>,
 }
 
 /// How far this node has scanned another node's payload list.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Reached {
+pub(super) struct RepairCursor {
     /// The incarnation that the other node's sequence numbers belong to.
     pub(super) incarnation: Vec<u8>,
     /// Payloads up to this number are stored here, or are not wanted.
@@ -62,16 +62,16 @@ pub(super) struct Reached {
 }
 
 /// The store's single writer, before its thread starts.
-pub struct Keeper {
+pub struct PayloadWriter {
     vault: Arc<Vault>,
     state: StateStore,
-    requests: mpsc::Receiver<Request>,
+    requests: mpsc::Receiver<WriterRequest>,
     failures: FailureReporter,
-    chores: Chores,
+    chores: PayloadMaintenance,
     held: Arc<ArcSwap<BTreeMap<String, u64>>>,
 }
 
-impl Keeper {
+impl PayloadWriter {
     /// Applies all pending erasures, and takes ownership of the store.
     ///
     /// On return: no key remains of a subject that the state lists as erased.
@@ -87,7 +87,7 @@ impl Keeper {
             tracing::info!(erased, "erasures were carried out before serving");
         }
         let (vault, held) = (Arc::new(vault), Arc::<ArcSwap<_>>::default());
-        let (sender, requests) = mpsc::channel(WAITING_MAX);
+        let (sender, requests) = mpsc::channel(QUEUE_CAPACITY);
         let payloads = Payloads {
             vault: Arc::clone(&vault),
             requests: sender,
@@ -95,9 +95,9 @@ impl Keeper {
             nodes: Arc::new(Semaphore::new(NODES_MAX)),
             held: Arc::clone(&held),
             incarnation: incarnation()?,
-            reached: Arc::default(),
+            repair_cursors: Arc::default(),
         };
-        Ok((Self { vault, state, requests, failures, chores: Chores::default(), held }, payloads))
+        Ok((Self { vault, state, requests, failures, chores: PayloadMaintenance::default(), held }, payloads))
     }
 
     /// Starts the writer and rewriter threads. They exit when the last [`Payloads`] is dropped, or on the first error.
@@ -122,19 +122,21 @@ impl Keeper {
     fn work(&mut self, rewriter: &Rewriter) -> Result<(), VaultError> {
         // What was removed before this process began may still be in files.
         rewriter.wake();
-        let mut step = Step::Done;
+        let mut step = MaintenanceStep::Done;
         loop {
             let request = match self.requests.try_recv() {
-                Err(TryRecvError::Empty) if step == Step::Nothing => self.requests.blocking_recv().ok_or(TryRecvError::Disconnected),
+                Err(TryRecvError::Empty) if step == MaintenanceStep::Nothing => {
+                    self.requests.blocking_recv().ok_or(TryRecvError::Disconnected)
+                }
                 other => other,
             };
             match request {
-                Ok(Request::Sweep) => {
+                Ok(WriterRequest::Sweep) => {
                     self.chores.sweep(&*self.state.view())?;
                     rewriter.wake();
                 }
-                Ok(Request::CatchUp) => self.chores.erase(),
-                Ok(Request::Put { of, salt, content, done }) => {
+                Ok(WriterRequest::CatchUp) => self.chores.erase(),
+                Ok(WriterRequest::Put { payload: of, salt, content, done }) => {
                     let content = zeroize::Zeroizing::new(content);
                     let put = self.vault.put(&*self.state.view(), &of, &salt, &content)?;
                     // The caller may be gone.
@@ -145,14 +147,14 @@ impl Keeper {
             }
             let before = step;
             step = self.chores.step(&self.vault, &*self.state.view(), unix_ns())?;
-            if before == Step::RowsGone && step != Step::RowsGone {
+            if before == MaintenanceStep::RowsGone && step != MaintenanceStep::RowsGone {
                 rewriter.wake();
             }
-            if step == Step::Nothing && !self.vault.has_all_entries() {
+            if step == MaintenanceStep::Nothing && !self.vault.has_all_entries() {
                 self.vault.copy_entries(&self.state)?;
-                step = Step::Done;
+                step = MaintenanceStep::Done;
             }
-            if step == Step::Counted {
+            if step == MaintenanceStep::Counted {
                 self.held.store(Arc::new(self.chores.held().clone()));
             }
         }
@@ -222,19 +224,19 @@ impl Payloads {
     }
 
     /// Publishes how far this node has scanned the other nodes' payload lists.
-    pub(super) fn set_reached(&self, reached: &BTreeMap<u64, Reached>) {
-        self.reached.store(Arc::new(reached.clone()));
+    pub(super) fn set_repair_cursors(&self, reached: &BTreeMap<u64, RepairCursor>) {
+        self.repair_cursors.store(Arc::new(reached.clone()));
     }
 
     /// Returns this node's last sequence number, and its repair cursor for each other node.
     #[must_use]
     pub fn progress(&self) -> v1::PayloadProgress {
-        let of = |(node_id, reached): (&u64, &Reached)| v1::PayloadReached {
+        let of = |(node_id, reached): (&u64, &RepairCursor)| v1::PayloadReached {
             node_id: *node_id,
             incarnation: reached.incarnation.clone(),
             number: reached.number,
         };
-        let reached = self.reached.load().iter().map(of).collect();
+        let reached = self.repair_cursors.load().iter().map(of).collect();
         v1::PayloadProgress { incarnation: self.incarnation.to_vec(), last: self.vault.last_number(), reached }
     }
 
@@ -254,9 +256,9 @@ impl Payloads {
     ///
     /// # Errors
     /// [`VaultError::Stopped`] when the thread has ended: the node does, too.
-    pub async fn put(&self, committed: CommittedPayload, salt: Vec<u8>, content: Vec<u8>) -> Result<Put, VaultError> {
+    pub async fn put(&self, committed: CommittedPayload, salt: Vec<u8>, content: Vec<u8>) -> Result<PutOutcome, VaultError> {
         let (done, answer) = oneshot::channel();
-        let request = Request::Put { of: Box::new(committed), salt, content, done };
+        let request = WriterRequest::Put { payload: Box::new(committed), salt, content, done };
         self.requests.send(request).await.map_err(|_| VaultError::Stopped)?;
         answer.await.map_err(|_| VaultError::Stopped)?
     }
@@ -269,7 +271,7 @@ impl Payloads {
 
     /// Triggers erasures as they are applied, and periodic sweeps, until shutdown.
     pub async fn follow(self, mut progress: watch::Receiver<Progress>, shutdown: CancellationToken) {
-        let mut sweeps = tokio::time::interval_at(Instant::now() + SWEEP_EVERY, SWEEP_EVERY);
+        let mut sweeps = tokio::time::interval_at(Instant::now() + SWEEP_INTERVAL, SWEEP_INTERVAL);
         sweeps.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut known = None;
         loop {
@@ -277,7 +279,7 @@ impl Payloads {
             let seen = (now.erasures, now.taken);
             if known != Some(seen) {
                 known = Some(seen);
-                if self.requests.send(Request::CatchUp).await.is_err() {
+                if self.requests.send(WriterRequest::CatchUp).await.is_err() {
                     return;
                 }
             }
@@ -287,7 +289,7 @@ impl Payloads {
                     Ok(_) => continue,
                     Err(_) => return,
                 },
-                _ = sweeps.tick() => Request::Sweep,
+                _ = sweeps.tick() => WriterRequest::Sweep,
             };
             if self.requests.send(request).await.is_err() {
                 return;

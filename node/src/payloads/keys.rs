@@ -41,11 +41,11 @@ pub(super) struct SubjectKey {
 
 /// The directory of key files.
 #[derive(Debug)]
-pub(super) struct KeyFiles {
+pub(super) struct SubjectKeyFiles {
     root: PathBuf,
 }
 
-impl KeyFiles {
+impl SubjectKeyFiles {
     /// On return: the directory exists, accessible only to this user.
     pub(super) fn open(root: PathBuf) -> Result<Self, VaultError> {
         let failed = |source| VaultError::File { action: "creating", path: root.clone(), source };
@@ -67,7 +67,7 @@ impl KeyFiles {
     }
 
     /// Generates a key. It is durable on return, before anything is encrypted with it.
-    pub(super) fn draw(&self, id: KeyId) -> Result<SubjectKey, VaultError> {
+    pub(super) fn generate(&self, id: KeyId) -> Result<SubjectKey, VaultError> {
         let path = self.path(id);
         let mut bytes = Zeroizing::new([0; KEY_BYTES]);
         SystemRandom::new().fill(&mut bytes[..]).map_err(|_| VaultError::Randomness)?;
@@ -82,7 +82,7 @@ impl KeyFiles {
     pub(super) fn destroy_before(&self, subject: &[u8; 32], erasure: u64) -> Result<u64, VaultError> {
         let directory = self.directory(subject);
         let mut destroyed = 0;
-        for (path, since) in self.of(subject)? {
+        for (path, since) in self.list(subject)? {
             if since.is_some_and(|since| since >= erasure) {
                 continue;
             }
@@ -101,11 +101,11 @@ impl KeyFiles {
 
     /// Returns how many keys of a subject there are.
     pub(super) fn count(&self, subject: &[u8; 32]) -> Result<u64, VaultError> {
-        Ok(self.of(subject)?.iter().filter(|(_, since)| since.is_some()).count() as u64)
+        Ok(self.list(subject)?.iter().filter(|(_, since)| since.is_some()).count() as u64)
     }
 
     /// Lists a subject's key files, each with the erasure index from its name (`None` for a partly written file).
-    fn of(&self, subject: &[u8; 32]) -> Result<Vec<(PathBuf, Option<u64>)>, VaultError> {
+    fn list(&self, subject: &[u8; 32]) -> Result<Vec<(PathBuf, Option<u64>)>, VaultError> {
         let (directory, prefix) = (self.directory(subject), OsString::from(hex::encode(subject)));
         let failed = |source| VaultError::File { action: "listing", path: directory.clone(), source };
         let listed = match fs::read_dir(&directory) {

@@ -6,31 +6,31 @@ use super::VaultError;
 
 const GIB: u64 = 1 << 30;
 /// The default reserve is the disk size divided by this.
-const USUAL_PART: u64 = 20;
+const DEFAULT_DIVISOR: u64 = 20;
 /// Lower bound of the default reserve.
-const USUAL_BYTES_MIN: u64 = GIB;
+const DEFAULT_BYTES_MIN: u64 = GIB;
 /// Upper bound of the default reserve.
-const USUAL_BYTES_MAX: u64 = 16 * GIB;
+const DEFAULT_BYTES_MAX: u64 = 16 * GIB;
 
 /// How much of its disk the payload store never fills.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reserve {
+pub enum DiskReserve {
     /// A twentieth of the disk, at least 1 GiB, at most 16 GiB.
-    Usual,
+    Default,
     /// A fixed number of bytes.
     Bytes(u64),
 }
 
-impl Reserve {
-    fn of(self, disk_bytes: u64) -> u64 {
+impl DiskReserve {
+    fn bytes_for(self, disk_bytes: u64) -> u64 {
         match self {
-            Self::Usual => (disk_bytes / USUAL_PART).clamp(USUAL_BYTES_MIN, USUAL_BYTES_MAX),
+            Self::Default => (disk_bytes / DEFAULT_DIVISOR).clamp(DEFAULT_BYTES_MIN, DEFAULT_BYTES_MAX),
             Self::Bytes(bytes) => bytes,
         }
     }
 
     /// Returns how many bytes of the disk under a directory are free beyond the reserve.
-    pub(super) fn room(self, directory: &Path) -> Result<u64, VaultError> {
+    pub(super) fn available_bytes(self, directory: &Path) -> Result<u64, VaultError> {
         let failed = |source: rustix::io::Errno| VaultError::File {
             action: "checking free space at",
             path: directory.to_owned(),
@@ -38,7 +38,7 @@ impl Reserve {
         };
         let disk = rustix::fs::statvfs(directory).map_err(failed)?;
         let free = disk.f_bavail.saturating_mul(disk.f_frsize);
-        Ok(free.saturating_sub(self.of(disk.f_blocks.saturating_mul(disk.f_frsize))))
+        Ok(free.saturating_sub(self.bytes_for(disk.f_blocks.saturating_mul(disk.f_frsize))))
     }
 }
 
@@ -48,8 +48,8 @@ mod tests {
 
     #[test]
     fn the_usual_reserve_is_a_part_of_the_disk_within_bounds() {
-        let reserves = [10, 40, 1_000].map(|size| Reserve::Usual.of(size * GIB));
+        let reserves = [10, 40, 1_000].map(|size| DiskReserve::Default.bytes_for(size * GIB));
         assert_eq!(reserves, [GIB, 2 * GIB, 16 * GIB]);
-        assert_eq!(Reserve::Bytes(7).of(GIB), 7);
+        assert_eq!(DiskReserve::Bytes(7).bytes_for(GIB), 7);
     }
 }

@@ -30,7 +30,7 @@ pub(super) struct PlainRow {
 
 /// A row of [`PLACES`].
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct PlaceRow {
+pub(super) struct LocationRow {
     #[prost(bytes = "vec", tag = "1")]
     pub(super) subject: Vec<u8>,
     /// The erasure since which its key is in use.
@@ -77,11 +77,11 @@ pub(super) struct RewriteRow {
 /// The pending stage of an erasure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-pub(super) enum Waiting {
+pub(super) enum ErasureStage {
     /// The subject's rows must be deleted. One row of [`REWRITES`] per subject.
-    ForRows = 0,
+    DeleteRows = 0,
     /// The files that contained them must be compacted. One row per erasure, so the rewriter deletes only the rows it has seen.
-    ForFiles = 1,
+    RewriteFiles = 1,
 }
 
 /// A row of [`TOTALS`].
@@ -98,7 +98,7 @@ pub(super) fn subject_id(subject: &Subject) -> [u8; 32] {
     blake3::derive_key("proofline/v1 payload subject", &subject.key())
 }
 
-pub(super) fn rewrite_key(waiting: Waiting, subject: &[u8; 32], index: u64) -> Vec<u8> {
+pub(super) fn rewrite_key(waiting: ErasureStage, subject: &[u8; 32], index: u64) -> Vec<u8> {
     [&[waiting as u8], &subject[..], &index.to_be_bytes()].concat()
 }
 
@@ -112,7 +112,7 @@ pub(super) fn tenant_prefix(tenant: &str) -> Vec<u8> {
     key
 }
 
-pub(super) fn place_key(tenant: &str, index: EntryIndex, digest: &[u8]) -> Vec<u8> {
+pub(super) fn location_key(tenant: &str, index: EntryIndex, digest: &[u8]) -> Vec<u8> {
     [&tenant_prefix(tenant)[..], &index.0.to_be_bytes(), digest].concat()
 }
 
@@ -134,5 +134,5 @@ pub(super) fn entry_of(key: &[u8]) -> Option<(EntryIndex, [u8; 32])> {
 
 /// Returns the associated data of an encrypted payload: it cannot be decrypted at another location.
 pub(super) fn seal_context(payload: &CommittedPayload, subject: &[u8; 32]) -> Vec<u8> {
-    [&b"proofline/v1 sealed payload"[..], subject, &place_key(&payload.tenant, payload.index, &payload.commitment.digest)].concat()
+    [&b"proofline/v1 sealed payload"[..], subject, &location_key(&payload.tenant, payload.index, &payload.commitment.digest)].concat()
 }

@@ -8,7 +8,7 @@ use std::{
     sync::atomic::{AtomicBool, AtomicU64, Ordering},
 };
 
-use proofline_ledger::{CommittedPayload, EntryIndex, Standing, Store, payloads};
+use proofline_ledger::{CommittedPayload, EntryIndex, RetentionStatus, Store, payloads};
 use prost::Message;
 use rocksdb::{
     Cache, ColumnFamily, ColumnFamilyDescriptor, DB, DBCompressionType, Direction, IteratorMode, Options, WriteBatch, WriteOptions,
@@ -16,11 +16,11 @@ use rocksdb::{
 use zeroize::{Zeroize as _, Zeroizing};
 
 use super::{
-    Reserve, VaultError,
-    keys::{KeyFiles, KeyId, SubjectKey},
+    DiskReserve, VaultError,
+    keys::{KeyId, SubjectKey, SubjectKeyFiles},
     rows::{
-        ARRIVALS, ArrivalRow, ERASED, FAMILIES, PAYLOADS, PLACES, PlaceRow, PlainRow, TOTALS, TotalsRow, entry_of, payload_key, place_key,
-        seal_context, subject_id, tenant_prefix,
+        ARRIVALS, ArrivalRow, ERASED, FAMILIES, LocationRow, PAYLOADS, PLACES, PlainRow, TOTALS, TotalsRow, entry_of, location_key,
+        payload_key, seal_context, subject_id, tenant_prefix,
     },
 };
 use crate::sst::{self, Filter};
@@ -35,13 +35,13 @@ const OPEN_FILES_MAX: i32 = 128;
 /// Input limit of one compaction, and therefore its temporary disk usage: less than any default reserve.
 const COMPACTION_BYTES_MAX: u64 = 256 << 20;
 /// Level-0 file counts at which writes slow down and stop. They are high because a rewrite can delay compaction.
-const WAITING_FILES: [i32; 2] = [200, 400];
+const LEVEL_ZERO_TRIGGERS: [i32; 2] = [200, 400];
 /// Expired payloads leave the SST files within this time.
-const REWRITTEN_WITHIN_S: u64 = 7 * 86_400;
+const PERIODIC_COMPACTION_S: u64 = 7 * 86_400;
 
 /// The outcome of storing a payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Put {
+pub enum PutOutcome {
     /// It is on the disk now, or was before.
     Kept,
     /// Its subject was erased by a later entry.
@@ -56,7 +56,7 @@ pub enum Put {
 
 /// A decrypted payload.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Opened {
+pub struct DecryptedPayload {
     /// What its digest was salted with.
     pub salt: Vec<u8>,
     /// The content. Wiped when it is dropped.
@@ -65,7 +65,7 @@ pub struct Opened {
 
 /// Statistics of one tenant's stored payloads.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Totals {
+pub struct PayloadTotals {
     /// Payloads.
     pub payloads: u64,
     /// Bytes of their contents.
@@ -77,12 +77,12 @@ pub struct Totals {
 /// The store. Written by one thread; read by any.
 pub struct Vault {
     pub(super) db: DB,
-    pub(super) keys: KeyFiles,
+    pub(super) keys: SubjectKeyFiles,
     last_number: AtomicU64,
     pub(super) has_all_entries: AtomicBool,
     synced: WriteOptions,
     root: PathBuf,
-    reserve: Reserve,
+    reserve: DiskReserve,
 }
 
 impl Vault {
@@ -90,7 +90,7 @@ impl Vault {
     ///
     /// # Errors
     /// [`VaultError`] when it is damaged or not accessible.
-    pub fn open(root: &Path, reserve: Reserve) -> Result<Self, VaultError> {
+    pub fn open(root: &Path, reserve: DiskReserve) -> Result<Self, VaultError> {
         let mut options = Options::default();
         options.create_if_missing(true);
         options.create_missing_column_families(true);
@@ -103,7 +103,7 @@ impl Vault {
             DB::open_cf_descriptors(&options, root.join(DATABASE), families).map_err(|error| VaultError::database("opening", error))?;
         let mut synced = WriteOptions::default();
         synced.set_sync(true);
-        let (keys, root) = (KeyFiles::open(root.join("keys"))?, root.to_owned());
+        let (keys, root) = (SubjectKeyFiles::open(root.join("keys"))?, root.to_owned());
         let vault = Self { db, keys, last_number: AtomicU64::new(0), has_all_entries: AtomicBool::new(false), synced, root, reserve };
         let last = vault.db.iterator_cf(vault.family(ARRIVALS)?, IteratorMode::End).next().transpose();
         let last = last.map_err(|error| VaultError::database("reading", error))?;
@@ -115,29 +115,29 @@ impl Vault {
 
     /// Stores a payload that was checked against its commitment. Writer thread only.
     ///
-    /// On return of [`Put::Kept`]: it is durable.
+    /// On return of [`PutOutcome::Kept`]: it is durable.
     ///
     /// # Errors
     /// [`VaultError`] when the disk or the state fails.
-    pub fn put(&self, state: &impl Store, payload: &CommittedPayload, salt: &[u8], content: &[u8]) -> Result<Put, VaultError> {
-        let Some(subject) = &payload.subject else { return Ok(Put::NoSubject) };
+    pub fn put(&self, state: &impl Store, payload: &CommittedPayload, salt: &[u8], content: &[u8]) -> Result<PutOutcome, VaultError> {
+        let Some(subject) = &payload.subject else { return Ok(PutOutcome::NoSubject) };
         let id = subject_id(subject);
         let known = payloads::erasure(state, subject)?.map_or(0, |erasure| erasure.index.0);
         let since = known.max(self.erased(&id)?.index);
         if since > payload.index.0 {
-            return Ok(Put::Erased(EntryIndex(since)));
+            return Ok(PutOutcome::Erased(EntryIndex(since)));
         }
-        if payload.standing(state)? == Standing::Past {
-            return Ok(Put::Expired);
+        if payload.standing(state)? == RetentionStatus::Past {
+            return Ok(PutOutcome::Expired);
         }
-        let place = place_key(&payload.tenant, payload.index, &payload.commitment.digest);
-        if self.row::<PlaceRow>(PLACES, &place)?.is_some() {
+        let place = location_key(&payload.tenant, payload.index, &payload.commitment.digest);
+        if self.row::<LocationRow>(PLACES, &place)?.is_some() {
             match self.get(payload) {
-                Ok(Some(_)) if self.entry(state, payload.index)?.is_some() => return Ok(Put::Kept),
+                Ok(Some(_)) if self.entry(state, payload.index)?.is_some() => return Ok(PutOutcome::Kept),
                 Ok(Some(_)) => {
                     let mut batch = WriteBatch::default();
                     self.copy_entry(&mut batch, payload)?;
-                    return self.write(batch).map(|()| Put::Kept);
+                    return self.write(batch).map(|()| PutOutcome::Kept);
                 }
                 // Its key or its bytes are gone: replace it with the new upload.
                 Ok(None) => self.clear(payload)?,
@@ -145,13 +145,13 @@ impl Vault {
                 Err(error) => return Err(error),
             }
         }
-        if self.room()? <= content.len() as u64 {
-            return Ok(Put::Full);
+        if self.available_bytes()? <= content.len() as u64 {
+            return Ok(PutOutcome::Full);
         }
         let key_id = KeyId { subject: id, since };
         let key = match self.keys.load(key_id)? {
             Some(key) => key,
-            None => self.keys.draw(key_id)?,
+            None => self.keys.generate(key_id)?,
         };
         let mut row = PlainRow { salt: salt.to_vec(), content: content.to_vec() };
         let mut plain = Zeroizing::new(row.encode_to_vec());
@@ -161,7 +161,7 @@ impl Vault {
         let digest = &payload.commitment.digest;
         let mut batch = WriteBatch::default();
         batch.put_cf(self.family(PAYLOADS)?, payload_key(&id, since, payload.index, digest), sealed);
-        let row = PlaceRow { subject: id.to_vec(), since, number, bytes: content.len() as u64, key_mark: key.mark().to_vec() };
+        let row = LocationRow { subject: id.to_vec(), since, number, bytes: content.len() as u64, key_mark: key.mark().to_vec() };
         batch.put_cf(self.family(PLACES)?, &place, row.encode_to_vec());
         self.copy_entry(&mut batch, payload)?;
         let arrival = ArrivalRow { index: payload.index.0, digest: digest.clone() };
@@ -172,7 +172,7 @@ impl Vault {
         self.write(batch)?;
         // Only after the write, so that a reader who lists up to this number finds the payload.
         self.last_number.store(number, Ordering::Release);
-        Ok(Put::Kept)
+        Ok(PutOutcome::Kept)
     }
 
     /// Removes the remains of a payload that cannot be decrypted.
@@ -187,16 +187,16 @@ impl Vault {
     ///
     /// # Errors
     /// [`VaultError`] when the file system cannot be queried.
-    pub fn room(&self) -> Result<u64, VaultError> {
-        self.reserve.room(&self.root)
+    pub fn available_bytes(&self) -> Result<u64, VaultError> {
+        self.reserve.available_bytes(&self.root)
     }
 
     /// Decrypts a payload; `None` if it or its key is missing.
     ///
     /// # Errors
     /// [`VaultError`] when the disk fails, or decryption does.
-    pub fn get(&self, payload: &CommittedPayload) -> Result<Option<Opened>, VaultError> {
-        let Some((place, key)) = self.place(payload)? else { return Ok(None) };
+    pub fn get(&self, payload: &CommittedPayload) -> Result<Option<DecryptedPayload>, VaultError> {
+        let Some((place, key)) = self.locate(payload)? else { return Ok(None) };
         let damaged = VaultError::Damaged { what: "a payload" };
         let row = payload_key(&place.subject, place.since, payload.index, &payload.commitment.digest);
         let sealed = self.db.get_cf(self.family(PAYLOADS)?, row).map_err(|error| VaultError::database("reading", error))?;
@@ -204,7 +204,7 @@ impl Vault {
         let Ok(subject) = <[u8; 32]>::try_from(place.subject.as_slice()) else { return Err(damaged) };
         let plain = key.open(&seal_context(payload, &subject), &sealed).and_then(|plain| PlainRow::decode(&plain[..]).ok());
         let PlainRow { salt, content } = plain.ok_or(damaged)?;
-        Ok(Some(Opened { salt, content: Zeroizing::new(content) }))
+        Ok(Some(DecryptedPayload { salt, content: Zeroizing::new(content) }))
     }
 
     /// Returns whether a payload and its key are stored here. Does not read the ciphertext.
@@ -212,12 +212,13 @@ impl Vault {
     /// # Errors
     /// [`VaultError`] when the disk fails.
     pub fn has(&self, payload: &CommittedPayload) -> Result<bool, VaultError> {
-        Ok(self.place(payload)?.is_some())
+        Ok(self.locate(payload)?.is_some())
     }
 
     /// Finds a payload's location and key. The payload counts as missing if its key is gone, or was regenerated after a loss.
-    fn place(&self, payload: &CommittedPayload) -> Result<Option<(PlaceRow, SubjectKey)>, VaultError> {
-        let Some(place) = self.row::<PlaceRow>(PLACES, &place_key(&payload.tenant, payload.index, &payload.commitment.digest))? else {
+    fn locate(&self, payload: &CommittedPayload) -> Result<Option<(LocationRow, SubjectKey)>, VaultError> {
+        let Some(place) = self.row::<LocationRow>(PLACES, &location_key(&payload.tenant, payload.index, &payload.commitment.digest))?
+        else {
             return Ok(None);
         };
         let Ok(subject) = place.subject.as_slice().try_into() else { return Err(VaultError::Damaged { what: PLACES }) };
@@ -237,7 +238,7 @@ impl Vault {
     ///
     /// # Errors
     /// [`VaultError`] when the disk fails.
-    pub fn taken(&self, after: u64, limit: usize) -> Result<Vec<(u64, EntryIndex, Vec<u8>)>, VaultError> {
+    pub fn list_after(&self, after: u64, limit: usize) -> Result<Vec<(u64, EntryIndex, Vec<u8>)>, VaultError> {
         let from = after.saturating_add(1).to_be_bytes();
         let rows = self.db.iterator_cf(self.family(ARRIVALS)?, IteratorMode::From(&from, Direction::Forward)).take(limit);
         rows.map(|row| {
@@ -253,12 +254,12 @@ impl Vault {
     ///
     /// # Errors
     /// [`VaultError`] when the disk fails.
-    pub fn totals(&self, tenant: &str) -> Result<Totals, VaultError> {
+    pub fn totals(&self, tenant: &str) -> Result<PayloadTotals, VaultError> {
         let TotalsRow { payloads, bytes } = self.totals_row(tenant)?;
         let first = tenant_prefix(tenant);
         let last = [&first[..], &[u8::MAX; 41]].concat();
         let oldest = self.keys_in(PLACES, &first, &last, 1)?.first().and_then(|key| entry_of(key)).map(|(index, _)| index);
-        Ok(Totals { payloads, bytes, oldest })
+        Ok(PayloadTotals { payloads, bytes, oldest })
     }
 
     pub(super) fn database(&self) -> PathBuf {
@@ -301,9 +302,9 @@ fn family_options(cache: &Cache, name: &str) -> Options {
     // Each new payload is looked up in these two first, and is usually in neither.
     let filter = if [PLACES, ERASED].contains(&name) { Filter::Bloom } else { Filter::None };
     options.set_block_based_table_factory(&sst::block_options(cache, filter));
-    options.set_periodic_compaction_seconds(REWRITTEN_WITHIN_S);
+    options.set_periodic_compaction_seconds(PERIODIC_COMPACTION_S);
     options.set_max_compaction_bytes(COMPACTION_BYTES_MAX);
-    let [slowed_down, stopped] = WAITING_FILES;
+    let [slowed_down, stopped] = LEVEL_ZERO_TRIGGERS;
     options.set_level_zero_slowdown_writes_trigger(slowed_down);
     options.set_level_zero_stop_writes_trigger(stopped);
     // Ciphertext does not compress.

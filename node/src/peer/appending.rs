@@ -22,61 +22,61 @@ use prost::Message as _;
 use tokio::{sync::mpsc, time::Instant};
 use tonic::{Code, Status, Streaming, transport::Channel};
 
-use crate::directories::Directories;
+use crate::directories::DirectoryIds;
 
 /// How long a commit notification waits for entries. The timer rounds it up to the next millisecond.
-const HELD_FOR: Duration = Duration::from_millis(1);
+const COMMIT_DELAY: Duration = Duration::from_millis(1);
 /// How long a response may be reused for the next append. Raft treats every response as proof of liveness.
-const ANSWER_STANDS_FOR: Duration = Duration::from_millis(5);
+const CACHED_ACK_TTL: Duration = Duration::from_millis(5);
 /// A larger append may block at the follower until earlier entries are applied, so the commit notification is sent first.
 const REPLACING_BYTES_MAX: usize = 1 << 20;
 
 /// How the next append is sent. Sending consumes the value, so a failed or cancelled append closes its stream, and its response cannot be
 /// mistaken for a later one's.
 #[derive(Debug, Default)]
-pub(super) enum Appending {
+pub(super) enum AppendTransport {
     /// Nothing is open.
     #[default]
     Closed,
     /// The last append got its response on this stream.
-    Open(Box<Open<Streaming<AppendEntriesResponse>>>),
+    Open(Box<AppendStream<Streaming<AppendEntriesResponse>>>),
     /// The follower runs the first release, which has only the unary RPC. An upgrade breaks a call, and the next append retries the stream.
-    Singly,
+    Unary,
 }
 
 /// The node that an append goes to.
-pub(super) struct Addressee<'a> {
+pub(super) struct AppendTarget<'a> {
     pub(super) client: PeerClient<Channel>,
     pub(super) node: u64,
-    pub(super) directories: &'a Directories,
+    pub(super) directories: &'a DirectoryIds,
 }
 
-impl Appending {
+impl AppendTransport {
     /// Returns the response, and the transport for the next append.
-    pub(super) async fn send(self, request: AppendEntriesRequest, to: Addressee<'_>) -> Result<(AppendEntriesResponse, Self), Status> {
+    pub(super) async fn send(self, request: AppendEntriesRequest, to: AppendTarget<'_>) -> Result<(AppendEntriesResponse, Self), Status> {
         match self {
             Self::Open(mut open) => Ok((open.send(request).await?, Self::Open(open))),
             // Raft opens a connection for each leadership check, and sends a single heartbeat over it.
             Self::Closed if !request.entries.is_empty() => Self::open(request, to).await,
-            Self::Closed | Self::Singly => Ok((to.call(request).await?, self)),
+            Self::Closed | Self::Unary => Ok((to.call(request).await?, self)),
         }
     }
 
-    async fn open(first: AppendEntriesRequest, mut to: Addressee<'_>) -> Result<(AppendEntriesResponse, Self), Status> {
+    async fn open(first: AppendEntriesRequest, mut to: AppendTarget<'_>) -> Result<(AppendEntriesResponse, Self), Status> {
         let (requests, sent) = requests();
-        requests.send(Request::Now(first.clone())).await;
+        requests.send(QueuedAppend::Now(first.clone())).await;
         match to.client.append_stream(to.directories.request(to.node, sent)).await {
             Ok(answers) => {
-                let mut open = Box::new(Open { requests, answers: answers.into_inner(), confirmed: None });
-                Ok((open.answer().await?, Self::Open(open)))
+                let mut open = Box::new(AppendStream { requests, responses: answers.into_inner(), confirmed: None });
+                Ok((open.response().await?, Self::Open(open)))
             }
-            Err(status) if status.code() == Code::Unimplemented => Ok((to.call(first).await?, Self::Singly)),
+            Err(status) if status.code() == Code::Unimplemented => Ok((to.call(first).await?, Self::Unary)),
             Err(status) => Err(status),
         }
     }
 }
 
-impl Addressee<'_> {
+impl AppendTarget<'_> {
     async fn call(mut self, request: AppendEntriesRequest) -> Result<AppendEntriesResponse, Status> {
         Ok(self.client.append_entries(self.directories.request(self.node, request)).await?.into_inner())
     }
@@ -84,43 +84,43 @@ impl Addressee<'_> {
 
 /// A stream of appends, and the stream `A` of their responses.
 #[derive(Debug)]
-pub(super) struct Open<A> {
-    requests: Requests,
-    answers: A,
+pub(super) struct AppendStream<A> {
+    requests: AppendQueue,
+    responses: A,
     /// The last response, if it allows deferring a commit notification.
-    confirmed: Option<Confirmed>,
+    confirmed: Option<CachedAck>,
 }
 
 /// The follower's acknowledgement that its log ends with `last`.
 #[derive(Debug)]
-struct Confirmed {
+struct CachedAck {
     vote: Option<Vote>,
     last: Option<LogId>,
     at: Instant,
-    answer: AppendEntriesResponse,
+    response: AppendEntriesResponse,
 }
 
-impl<A: Stream<Item = Result<AppendEntriesResponse, Status>> + Unpin> Open<A> {
+impl<A: Stream<Item = Result<AppendEntriesResponse, Status>> + Unpin> AppendStream<A> {
     async fn send(&mut self, request: AppendEntriesRequest) -> Result<AppendEntriesResponse, Status> {
-        let is_same = |it: &&Confirmed| (it.vote, it.last) == (request.vote, request.previous) && it.at.elapsed() < ANSWER_STANDS_FOR;
-        if let Some(answer) = self.confirmed.as_ref().filter(is_same).map(|it| it.answer).filter(|_| request.entries.is_empty()) {
-            self.requests.send(Request::Held(request)).await;
+        let is_same = |it: &&CachedAck| (it.vote, it.last) == (request.vote, request.previous) && it.at.elapsed() < CACHED_ACK_TTL;
+        if let Some(answer) = self.confirmed.as_ref().filter(is_same).map(|it| it.response).filter(|_| request.entries.is_empty()) {
+            self.requests.send(QueuedAppend::Deferred(request)).await;
             return Ok(answer);
         }
         // A change of the membership may close this stream as soon as it is committed.
         let are_groups = request.entries.iter().all(|entry| matches!(entry.payload, Some(Payload::Group(_))));
         let (vote, last) = (request.vote, request.entries.last().and_then(|entry| entry.log_id));
-        self.requests.send(Request::Now(request)).await;
-        let answer = self.answer().await?;
+        self.requests.send(QueuedAppend::Now(request)).await;
+        let answer = self.response().await?;
         let may_wait = are_groups && last.is_some() && answer.commit_may_wait && matches!(answer.result, Some(Answer::Success(_)));
-        self.confirmed = may_wait.then(|| Confirmed { vote, last, at: Instant::now(), answer });
+        self.confirmed = may_wait.then(|| CachedAck { vote, last, at: Instant::now(), response: answer });
         Ok(answer)
     }
 
     /// Returns the response to the last request. Responses to deferred requests precede it and are skipped, since it supersedes them.
-    async fn answer(&mut self) -> Result<AppendEntriesResponse, Status> {
+    async fn response(&mut self) -> Result<AppendEntriesResponse, Status> {
         loop {
-            let answer = self.answers.next().await.ok_or_else(|| Status::unavailable("the node is shutting down"))??;
+            let answer = self.responses.next().await.ok_or_else(|| Status::unavailable("the node is shutting down"))??;
             if self.requests.unawaited.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |count| count.checked_sub(1)).is_err() {
                 return Ok(answer);
             }
@@ -129,38 +129,38 @@ impl<A: Stream<Item = Result<AppendEntriesResponse, Status>> + Unpin> Open<A> {
 }
 
 #[derive(Debug)]
-enum Request {
+enum QueuedAppend {
     Now(AppendEntriesRequest),
     /// Its response is not awaited, and the next request replaces it.
-    Held(AppendEntriesRequest),
+    Deferred(AppendEntriesRequest),
 }
 
 #[derive(Debug)]
-struct Requests {
-    sender: mpsc::Sender<Request>,
+struct AppendQueue {
+    sender: mpsc::Sender<QueuedAppend>,
     /// Deferred requests that were sent, and whose responses are still unread.
     unawaited: Arc<AtomicUsize>,
 }
 
-impl Requests {
-    async fn send(&self, request: Request) {
+impl AppendQueue {
+    async fn send(&self, request: QueuedAppend) {
         // If the stream has ended, the response stream reports why.
         drop(self.sender.send(request).await);
     }
 }
 
 /// Returns the request queue, and the stream of requests that are actually sent.
-fn requests() -> (Requests, impl Stream<Item = AppendEntriesRequest> + Send + 'static) {
+fn requests() -> (AppendQueue, impl Stream<Item = AppendEntriesRequest> + Send + 'static) {
     let ((sender, receiver), unawaited) = (mpsc::channel(2), Arc::<AtomicUsize>::default());
     let sent = stream::unfold((receiver, Arc::clone(&unawaited)), async |(mut receiver, unawaited)| {
         let mut next = receiver.recv().await?;
         let due = loop {
             let held = match next {
-                Request::Now(request) => break [None, Some(request)],
-                Request::Held(request) => request,
+                QueuedAppend::Now(request) => break [None, Some(request)],
+                QueuedAppend::Deferred(request) => request,
             };
-            match tokio::time::timeout(HELD_FOR, receiver.recv()).await.ok().flatten() {
-                Some(Request::Now(large)) if large.encoded_len() > REPLACING_BYTES_MAX => break [Some(held), Some(large)],
+            match tokio::time::timeout(COMMIT_DELAY, receiver.recv()).await.ok().flatten() {
+                Some(QueuedAppend::Now(large)) if large.encoded_len() > REPLACING_BYTES_MAX => break [Some(held), Some(large)],
                 Some(newer) => next = newer,
                 None => break [Some(held), None],
             }
@@ -169,7 +169,7 @@ fn requests() -> (Requests, impl Stream<Item = AppendEntriesRequest> + Send + 's
         unawaited.fetch_add(held.is_some().into(), Ordering::SeqCst);
         Some((stream::iter(due.into_iter().flatten()), (receiver, unawaited)))
     });
-    (Requests { sender, unawaited }, sent.flatten())
+    (AppendQueue { sender, unawaited }, sent.flatten())
 }
 
 #[cfg(test)]
@@ -195,7 +195,7 @@ mod tests {
     }
 
     /// Opens a stream to a node that takes only part of entry 9, and returns what the node gets.
-    fn open(commit_may_wait: bool) -> (Open<Answers>, mpsc::UnboundedReceiver<AppendEntriesRequest>) {
+    fn open(commit_may_wait: bool) -> (AppendStream<Answers>, mpsc::UnboundedReceiver<AppendEntriesRequest>) {
         let ((requests, sent), (answer, answers), (tell, got)) = (requests(), mpsc::unbounded_channel(), mpsc::unbounded_channel());
         tokio::spawn(sent.for_each(move |request| {
             let result = if request == entries(9) { id(8).map(Answer::Partial) } else { Some(Answer::Success(Success {})) };
@@ -203,7 +203,7 @@ mod tests {
             tell.send(request).unwrap();
             async {}
         }));
-        (Open { requests, answers: UnboundedReceiverStream::new(answers), confirmed: None }, got)
+        (AppendStream { requests, responses: UnboundedReceiverStream::new(answers), confirmed: None }, got)
     }
 
     fn so_far(got: &mut mpsc::UnboundedReceiver<AppendEntriesRequest>) -> Vec<AppendEntriesRequest> {
@@ -240,7 +240,7 @@ mod tests {
         let of_raft = AppendEntriesRequest { entries: vec![LogEntry { log_id: id(7), payload: None }], ..entries(7) };
         for (may_wait, first, pause, second) in [
             (false, entries(7), Duration::ZERO, commit(7)),
-            (true, entries(7), ANSWER_STANDS_FOR, commit(7)),
+            (true, entries(7), CACHED_ACK_TTL, commit(7)),
             (true, entries(7), Duration::ZERO, commit(8)),
             (true, entries(7), Duration::ZERO, other_vote),
             (true, entries(9), Duration::ZERO, commit(9)),

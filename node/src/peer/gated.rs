@@ -14,42 +14,42 @@ use openraft::{
 };
 use tokio::sync::watch;
 
-use crate::{journal::Unsynced, member::Member, raft_types::TypeConfig};
+use crate::{journal::UnsyncedIndex, member::Member, raft_types::TypeConfig};
 
-type Failed = RPCError<u64, Member, RaftError<u64>>;
+type RaftRpcError = RPCError<u64, Member, RaftError<u64>>;
 
 /// Wraps Raft's network, and each of its connections.
 #[derive(Debug)]
-pub struct Gated<N> {
+pub struct GatedNetwork<N> {
     /// The wrapped network or connection.
     pub network: N,
     /// The unsynced entries of this node's Raft log.
-    pub unsynced: Unsynced,
+    pub unsynced: UnsyncedIndex,
     /// The latest vote saved to the Raft log.
     pub vote: watch::Receiver<Option<Vote<u64>>>,
 }
 
-impl<N> Gated<N> {
+impl<N> GatedNetwork<N> {
     /// Returns this node's vote if it is for a later leader than `vote`. Returned as a response, it stops the replication task.
     fn superseding(&self, vote: Vote<u64>) -> Option<Vote<u64>> {
         self.vote.borrow().filter(|own| own.leader_id > vote.leader_id)
     }
 }
 
-impl<F: RaftNetworkFactory<TypeConfig>> RaftNetworkFactory<TypeConfig> for Gated<F> {
-    type Network = Gated<F::Network>;
+impl<F: RaftNetworkFactory<TypeConfig>> RaftNetworkFactory<TypeConfig> for GatedNetwork<F> {
+    type Network = GatedNetwork<F::Network>;
 
     async fn new_client(&mut self, target: u64, member: &Member) -> Self::Network {
-        Gated { network: self.network.new_client(target, member).await, unsynced: self.unsynced.clone(), vote: self.vote.clone() }
+        GatedNetwork { network: self.network.new_client(target, member).await, unsynced: self.unsynced.clone(), vote: self.vote.clone() }
     }
 }
 
-impl<N: RaftNetwork<TypeConfig>> RaftNetwork<TypeConfig> for Gated<N> {
+impl<N: RaftNetwork<TypeConfig>> RaftNetwork<TypeConfig> for GatedNetwork<N> {
     async fn append_entries(
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<u64>, Failed> {
+    ) -> Result<AppendEntriesResponse<u64>, RaftRpcError> {
         if let Some(higher) = self.superseding(rpc.vote) {
             return Ok(AppendEntriesResponse::HigherVote(higher));
         }
@@ -58,7 +58,7 @@ impl<N: RaftNetwork<TypeConfig>> RaftNetwork<TypeConfig> for Gated<N> {
         self.network.append_entries(rpc, option).await
     }
 
-    async fn vote(&mut self, rpc: VoteRequest<u64>, option: RPCOption) -> Result<VoteResponse<u64>, Failed> {
+    async fn vote(&mut self, rpc: VoteRequest<u64>, option: RPCOption) -> Result<VoteResponse<u64>, RaftRpcError> {
         self.network.vote(rpc, option).await
     }
 

@@ -22,7 +22,7 @@ use crate::{
 /// (openraft 0.9.25, `apply_to_state_machine`), so a follower that is catching up would otherwise hold its whole backlog in memory, parsed.
 const UNAPPLIED_BYTES_MAX: u64 = 8 << 20;
 /// How long an append waits for capacity. Shorter than the leader's append timeout.
-const ROOM_WITHIN: Duration = Duration::from_millis(100);
+const BACKPRESSURE_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Handles a leader's append for the ledger `origin`.
 ///
@@ -40,7 +40,7 @@ pub async fn append_entries(
     validate_append(&request)
         .inspect_err(|error| tracing::warn!(%error, vote = %request.vote, "rejected an append of a deposed leader"))?;
     let previous = request.prev_log_id;
-    let is_put_off = previous.is_some() && !has_room(raft, &request).await;
+    let is_put_off = previous.is_some() && !wait_for_capacity(raft, &request).await;
     if is_put_off {
         request.entries.clear();
     }
@@ -54,28 +54,28 @@ pub async fn append_entries(
         response => response,
     };
     if !groups.is_empty() && matches!(response, AppendEntriesResponse::Success) {
-        tokio::spawn(prepare_behind_the_answer(groups, Arc::clone(origin)));
+        tokio::spawn(prepare_after_response(groups, Arc::clone(origin)));
     }
     convert::append_response(response)
 }
 
 /// Yields first, because the leader is waiting for the fsync and the response. The task is detached: the applier finds a group prepared, or
 /// waits for it then.
-async fn prepare_behind_the_answer(groups: Vec<Group>, origin: Arc<str>) {
+async fn prepare_after_response(groups: Vec<Group>, origin: Arc<str>) {
     tokio::task::yield_now().await;
     drop(start_preparing(groups.into_iter(), &origin));
 }
 
 /// Waits, with a timeout, until the apply backlog is small, and returns whether it is. Uncommitted entries do not count: committing them
 /// may require this append.
-async fn has_room(raft: &Raft, request: &AppendEntriesRequest<TypeConfig>) -> bool {
+async fn wait_for_capacity(raft: &Raft, request: &AppendEntriesRequest<TypeConfig>) -> bool {
     let Some(average) = payload_bytes(request).checked_div(request.entries.len() as u64) else { return true };
     let committed = request.leader_commit.next_index();
     let unapplied = |seen: &RaftDataMetrics<u64>| seen.last_log.next_index().min(committed).saturating_sub(seen.last_applied.next_index());
     // Estimates the backlog's size from the average size of the incoming entries.
     let has_room = |seen: &RaftDataMetrics<u64>| unapplied(seen).saturating_mul(average) <= UNAPPLIED_BYTES_MAX;
     let mut seen = raft.data_metrics();
-    tokio::time::timeout(ROOM_WITHIN, seen.wait_for(has_room)).await.is_ok()
+    tokio::time::timeout(BACKPRESSURE_TIMEOUT, seen.wait_for(has_room)).await.is_ok()
 }
 
 fn payload_bytes(request: &AppendEntriesRequest<TypeConfig>) -> u64 {
@@ -127,8 +127,9 @@ pub async fn install_snapshot(
 }
 
 /// Reports which snapshot files were already received, and a progress counter.
-pub async fn arrivals(received: &crate::store::Arrivals, request: peer::GetArrivalsRequest) -> peer::GetArrivalsResponse {
+pub async fn arrivals(received: &crate::store::ReceivedFiles, request: peer::GetArrivalsRequest) -> peer::GetArrivalsResponse {
     let (files, steps) = (received.clone(), received.steps());
-    let listed = tokio::task::spawn_blocking(move || if request.coming.is_empty() { Vec::new() } else { files.among(&request.coming) });
+    let listed =
+        tokio::task::spawn_blocking(move || if request.coming.is_empty() { Vec::new() } else { files.retain_and_list(&request.coming) });
     peer::GetArrivalsResponse { digests: listed.await.unwrap_or_default(), steps }
 }

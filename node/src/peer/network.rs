@@ -11,14 +11,14 @@ use tonic::{Status, transport::Channel};
 
 use super::{
     PeerError,
-    appending::{Addressee, Appending},
+    appending::{AppendTarget, AppendTransport},
     convert,
-    reach::{Reach, root_cause},
+    reach::{Reachability, root_cause},
     transfer,
 };
 use crate::{
-    directories::Directories,
-    elections::Leads,
+    directories::DirectoryIds,
+    elections::LeaderLiveness,
     replica::{HEARTBEAT, Member, TypeConfig},
     tls::{AddressError, Transport},
 };
@@ -32,16 +32,16 @@ const BACKOFF: Duration = Duration::from_millis(100);
 #[derive(Clone, Debug)]
 pub struct PeerNetwork {
     transport: Transport,
-    leads: Leads,
-    directories: Directories,
+    leads: LeaderLiveness,
+    directories: DirectoryIds,
     /// By node, and by the address that it was reached at.
-    reaches: BTreeMap<(u64, String), Arc<Reach>>,
+    reaches: BTreeMap<(u64, String), Arc<Reachability>>,
 }
 
 impl PeerNetwork {
     /// Creates the network from the transport, this node's leader status, and the peers' data directory ids.
     #[must_use]
-    pub fn new(transport: Transport, leads: Leads, directories: Directories) -> Self {
+    pub fn new(transport: Transport, leads: LeaderLiveness, directories: DirectoryIds) -> Self {
         Self { transport, leads, directories, reaches: BTreeMap::new() }
     }
 }
@@ -51,15 +51,15 @@ impl RaftNetworkFactory<TypeConfig> for PeerNetwork {
 
     async fn new_client(&mut self, target: u64, member: &Member) -> PeerConnection {
         let address = member.peer_address.clone();
-        let reach = self.reaches.entry((target, address.clone())).or_insert_with(|| Arc::new(Reach::new(target, address)));
+        let reach = self.reaches.entry((target, address.clone())).or_insert_with(|| Arc::new(Reachability::new(target, address)));
         PeerConnection {
             target,
             channel: self.transport.channel(member),
             leads: self.leads.clone(),
             directories: self.directories.clone(),
             reach: Arc::clone(reach),
-            is_asked: false,
-            appending: Appending::Closed,
+            is_in_flight: false,
+            appending: AppendTransport::Closed,
         }
     }
 }
@@ -69,19 +69,19 @@ impl RaftNetworkFactory<TypeConfig> for PeerNetwork {
 pub struct PeerConnection {
     target: u64,
     channel: Result<Channel, AddressError>,
-    leads: Leads,
-    directories: Directories,
-    reach: Arc<Reach>,
+    leads: LeaderLiveness,
+    directories: DirectoryIds,
+    reach: Arc<Reachability>,
     /// Set during a call. If it is still set at the next one, the caller timed out.
-    is_asked: bool,
-    appending: Appending,
+    is_in_flight: bool,
+    appending: AppendTransport,
 }
 
 impl PeerConnection {
     /// Returns another connection to the same node, over the same channel.
-    fn beside(&self) -> Self {
+    fn duplicate(&self) -> Self {
         let (channel, leads, directories) = (self.channel.clone(), self.leads.clone(), self.directories.clone());
-        Self { channel, leads, directories, reach: Arc::clone(&self.reach), appending: Appending::Closed, ..*self }
+        Self { channel, leads, directories, reach: Arc::clone(&self.reach), appending: AppendTransport::Closed, ..*self }
     }
 
     fn client(&self) -> Result<PeerClient<Channel>, Unreachable> {
@@ -89,23 +89,24 @@ impl PeerConnection {
         Ok(PeerClient::new(channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX).max_encoding_message_size(MESSAGE_BYTES_MAX))
     }
 
-    async fn append(&mut self, rpc: AppendEntriesRequest<TypeConfig>) -> Result<AppendEntriesResponse<u64>, NotAppended> {
-        let request = convert::append_request(rpc).map_err(NotAppended::Unusable)?;
-        let to = Addressee { client: self.client().map_err(NotAppended::Address)?, node: self.target, directories: &self.directories };
-        let (response, next) = std::mem::take(&mut self.appending).send(request, to).await.map_err(NotAppended::Unreached)?;
+    async fn append(&mut self, rpc: AppendEntriesRequest<TypeConfig>) -> Result<AppendEntriesResponse<u64>, AppendRpcError> {
+        let request = convert::append_request(rpc).map_err(AppendRpcError::Unusable)?;
+        let to =
+            AppendTarget { client: self.client().map_err(AppendRpcError::Address)?, node: self.target, directories: &self.directories };
+        let (response, next) = std::mem::take(&mut self.appending).send(request, to).await.map_err(AppendRpcError::Unreached)?;
         self.appending = next;
-        convert::parse_append_response(response).map_err(NotAppended::Unusable)
+        convert::parse_append_response(response).map_err(AppendRpcError::Unusable)
     }
 }
 
 /// Why an append RPC failed.
-enum NotAppended {
+enum AppendRpcError {
     Address(Unreachable),
     Unreached(Status),
     Unusable(PeerError),
 }
 
-impl Display for NotAppended {
+impl Display for AppendRpcError {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Address(error) => error.fmt(out),
@@ -115,12 +116,12 @@ impl Display for NotAppended {
     }
 }
 
-impl From<NotAppended> for RPCError<u64, Member, RaftError<u64>> {
-    fn from(error: NotAppended) -> Self {
+impl From<AppendRpcError> for RPCError<u64, Member, RaftError<u64>> {
+    fn from(error: AppendRpcError) -> Self {
         match error {
-            NotAppended::Address(error) => error.into(),
-            NotAppended::Unreached(status) => unreachable(&status).into(),
-            NotAppended::Unusable(error) => unusable(&error).into(),
+            AppendRpcError::Address(error) => error.into(),
+            AppendRpcError::Unreached(status) => unreachable(&status).into(),
+            AppendRpcError::Unusable(error) => unusable(&error).into(),
         }
     }
 }
@@ -131,14 +132,14 @@ impl RaftNetwork<TypeConfig> for PeerConnection {
         rpc: AppendEntriesRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<AppendEntriesResponse<u64>, RPCError<u64, Member, RaftError<u64>>> {
-        if std::mem::replace(&mut self.is_asked, true) {
+        if std::mem::replace(&mut self.is_in_flight, true) {
             self.reach.failed(&"no answer in time");
         }
         let answered = self.append(rpc).await;
-        self.is_asked = false;
+        self.is_in_flight = false;
         match answered {
             Ok(response) => {
-                self.reach.answered();
+                self.reach.succeeded();
                 Ok(response)
             }
             Err(error) => {
@@ -171,7 +172,7 @@ impl RaftNetwork<TypeConfig> for PeerConnection {
             transfer::sending::send(client, vote, snapshot, option.hard_ttl(), |chunks| self.directories.request(self.target, chunks));
         tokio::select! {
             sent = sending => sent.inspect_err(|error| self.reach.snapshot_failed(error)),
-            higher = give_signs_of_life(self.beside(), vote, &self.leads) => Ok(SnapshotResponse::new(higher)),
+            higher = send_heartbeats(self.duplicate(), vote, &self.leads) => Ok(SnapshotResponse::new(higher)),
             closed = cancel => Err(closed.into()),
         }
     }
@@ -188,7 +189,7 @@ impl RaftNetwork<TypeConfig> for PeerConnection {
 /// the leader, and never receive a snapshot that takes longer than the election timeout.
 ///
 /// Sends only while Raft confirms that this node `leads`: a leader with a hung disk must not prevent elections.
-pub async fn give_signs_of_life(mut node: impl RaftNetwork<TypeConfig>, vote: Vote<u64>, leads: &Leads) -> Vote<u64> {
+pub async fn send_heartbeats(mut node: impl RaftNetwork<TypeConfig>, vote: Vote<u64>, leads: &LeaderLiveness) -> Vote<u64> {
     loop {
         tokio::time::sleep(HEARTBEAT).await;
         if !leads.now() {

@@ -12,35 +12,35 @@ use tonic::Status;
 /// A slow disk's stall does not count as unreachable.
 const LOST_AFTER: Duration = Duration::from_secs(1);
 /// Failures further apart than this are unrelated: a leader calls its followers far more often.
-const ASKED_WITHIN: Duration = Duration::from_secs(5);
+const FAILURE_GAP_MAX: Duration = Duration::from_secs(5);
 /// Minimum interval between log lines about failed snapshot transfers.
-const SNAPSHOT_TOLD_EVERY: Duration = Duration::from_secs(60);
+const SNAPSHOT_LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The reachability of one peer, across all connections to it.
 #[derive(Debug)]
-pub(super) struct Reach {
+pub(super) struct Reachability {
     node: u64,
     address: String,
-    seen: Mutex<Seen>,
+    seen: Mutex<ReachabilityState>,
 }
 
 #[derive(Debug, Default)]
-struct Seen {
+struct ReachabilityState {
     /// The times of the first and the latest failure in the current streak.
     failing: Option<(Instant, Instant)>,
     is_lost: bool,
-    snapshot_told: Option<Instant>,
+    snapshot_logged: Option<Instant>,
 }
 
-impl Reach {
+impl Reachability {
     /// Starts by assuming that the peer is reachable.
     pub(super) fn new(node: u64, address: String) -> Self {
         Self { node, address, seen: Mutex::default() }
     }
 
     /// Records a successful call.
-    pub(super) fn answered(&self) {
-        if self.seen().answered() {
+    pub(super) fn succeeded(&self) {
+        if self.seen().succeeded() {
             tracing::info!(node = self.node, address = self.address, "a node can be reached again");
         }
     }
@@ -59,30 +59,30 @@ impl Reach {
         }
     }
 
-    fn seen(&self) -> std::sync::MutexGuard<'_, Seen> {
+    fn seen(&self) -> std::sync::MutexGuard<'_, ReachabilityState> {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Each method returns whether to log the event.
-impl Seen {
-    fn answered(&mut self) -> bool {
+impl ReachabilityState {
+    fn succeeded(&mut self) -> bool {
         self.failing = None;
         std::mem::replace(&mut self.is_lost, false)
     }
 
     fn failed(&mut self, now: Instant) -> bool {
         // Only a leader makes calls, so failures from before a gap are irrelevant.
-        let going_on = self.failing.filter(|(_, last)| now.duration_since(*last) < ASKED_WITHIN);
+        let going_on = self.failing.filter(|(_, last)| now.duration_since(*last) < FAILURE_GAP_MAX);
         let since = going_on.map_or(now, |(since, _)| since);
         self.failing = Some((since, now));
         now.duration_since(since) >= LOST_AFTER && !std::mem::replace(&mut self.is_lost, true)
     }
 
     fn snapshot_failed(&mut self, now: Instant) -> bool {
-        let is_due = self.snapshot_told.is_none_or(|told| now.duration_since(told) >= SNAPSHOT_TOLD_EVERY);
+        let is_due = self.snapshot_logged.is_none_or(|told| now.duration_since(told) >= SNAPSHOT_LOG_INTERVAL);
         if is_due {
-            self.snapshot_told = Some(now);
+            self.snapshot_logged = Some(now);
         }
         is_due
     }
@@ -105,20 +105,20 @@ mod tests {
 
     #[test]
     fn a_peer_is_lost_once_when_it_was_silent_for_a_while_and_found_once() {
-        let mut seen = Seen::default();
+        let mut seen = ReachabilityState::default();
         let begin = Instant::now();
         let at = |ms| begin + Duration::from_millis(ms);
-        assert_eq!([seen.failed(at(0)), seen.failed(at(900)), seen.answered()], [false; 3], "a pause");
+        assert_eq!([seen.failed(at(0)), seen.failed(at(900)), seen.succeeded()], [false; 3], "a pause");
         assert_eq!([seen.failed(at(1_000)), seen.failed(at(1_900))], [false; 2], "it counts from the answer on");
         assert_eq!([seen.failed(at(2_000)), seen.failed(at(3_000))], [true, false]);
-        assert_eq!([seen.answered(), seen.answered()], [true, false]);
+        assert_eq!([seen.succeeded(), seen.succeeded()], [true, false]);
         assert_eq!([seen.failed(at(4_000)), seen.failed(at(60_000)), seen.failed(at(60_900))], [false; 3], "nobody asked in between");
         assert!(seen.failed(at(61_000)));
     }
 
     #[test]
     fn a_snapshot_that_does_not_arrive_is_told_of_once_a_minute() {
-        let mut seen = Seen::default();
+        let mut seen = ReachabilityState::default();
         let begin = Instant::now();
         let told = [0, 1, 59, 60, 100, 120].map(|seconds| seen.snapshot_failed(begin + Duration::from_secs(seconds)));
         assert_eq!(told, [true, false, false, true, false, true]);

@@ -25,7 +25,7 @@ use crate::{
 
 const CONTEXT: &str = "proofline/v1 snapshot file";
 /// Chunks queued between the disk and the connection.
-const PIECES_WAITING: usize = 4;
+const CHUNK_QUEUE_CAPACITY: usize = 4;
 
 /// Why a snapshot transfer failed.
 #[derive(Debug, Error)]
@@ -96,8 +96,8 @@ pub(super) async fn receive(
     files: SnapshotFiles,
     announced: u32,
 ) -> Result<SnapshotFiles, TransferError> {
-    let (pieces, incoming) = mpsc::channel(PIECES_WAITING);
-    let writing = task::spawn_blocking(move || Receiving::new(files, announced).run(incoming));
+    let (pieces, incoming) = mpsc::channel(CHUNK_QUEUE_CAPACITY);
+    let writing = task::spawn_blocking(move || SnapshotReceiver::new(files, announced).run(incoming));
     let mut broken = None;
     loop {
         match next_part(&mut chunks).await {
@@ -125,7 +125,7 @@ pub(super) async fn check(snapshot: Snapshot<TypeConfig>) -> Result<Snapshot<Typ
         // The digests of the files are of what the sender read from its disk.
         let checked = snapshot.snapshot.check(&snapshot.meta).and_then(|()| snapshot.snapshot.verify());
         if checked.is_err() {
-            snapshot.snapshot.arrivals.iter().for_each(crate::store::Arrivals::clear);
+            snapshot.snapshot.arrivals.iter().for_each(crate::store::ReceivedFiles::clear);
         }
         match checked {
             Ok(()) => Ok(snapshot),
@@ -145,15 +145,15 @@ async fn next_part(chunks: &mut (impl Stream<Item = Result<SnapshotChunk, Status
 }
 
 /// The files of a snapshot as they arrive.
-struct Receiving {
+struct SnapshotReceiver {
     files: SnapshotFiles,
     announced: u32,
     received: u32,
-    current: Option<Arriving>,
+    current: Option<IncomingFile>,
 }
 
 /// One file as it arrives.
-struct Arriving {
+struct IncomingFile {
     header: FileHeader,
     path: PathBuf,
     file: File,
@@ -161,7 +161,7 @@ struct Arriving {
     hasher: blake3::Hasher,
 }
 
-impl Receiving {
+impl SnapshotReceiver {
     fn new(files: SnapshotFiles, announced: u32) -> Self {
         Self { files, announced, received: 0, current: None }
     }
@@ -197,14 +197,14 @@ impl Receiving {
             io::ErrorKind::AlreadyExists => named(&header.name),
             _ => TransferError::File { path: path.clone(), source },
         })?;
-        self.current = Some(Arriving { header, path, file, bytes: 0, hasher: blake3::Hasher::new_derive_key(CONTEXT) });
+        self.current = Some(IncomingFile { header, path, file, bytes: 0, hasher: blake3::Hasher::new_derive_key(CONTEXT) });
         Ok(())
     }
 
     fn end_current(&mut self) -> Result<(), TransferError> {
         if let Some(arriving) = self.current.take() {
             arriving.check()?;
-            let Arriving { header, path, file, .. } = arriving;
+            let IncomingFile { header, path, file, .. } = arriving;
             let kept = file.sync_all().and_then(|()| self.files.arrivals.iter().try_for_each(|arrivals| arrivals.keep(&path, &header)));
             kept.map_err(|source| TransferError::File { path, source })?;
             self.received = self.received.saturating_add(1);
@@ -213,7 +213,7 @@ impl Receiving {
     }
 }
 
-impl Arriving {
+impl IncomingFile {
     fn write(&mut self, piece: &[u8]) -> Result<(), TransferError> {
         self.bytes = self.bytes.saturating_add(piece.len() as u64);
         if self.bytes > self.header.size_bytes {

@@ -12,18 +12,18 @@ use prost::Message;
 
 use super::refuse;
 use crate::{
-    archive::{Archived, read},
+    archive::{TileArchiveReader, read},
     config::Config,
     data_dir::DataDir,
     durable,
     error::NodeError,
-    server::{Founding, initialise},
-    store::{Restoring, StateStore},
+    server::{InitMode, initialise},
+    store::{RestoreTarget, StateStore},
 };
 
 /// In the data directory: the checkpoint of the backup that its state was made from.
 const RESTORED: &str = "restored-from";
-const TOLD_EVERY: Duration = Duration::from_secs(10);
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(super) struct Backup {
     root: PathBuf,
@@ -72,7 +72,7 @@ impl Backup {
     /// Fills the node's empty data directory, unless an earlier plan did so from the same backup.
     pub(super) fn restore(&self, config: &Config) -> Result<(), NodeError> {
         let (marker, newest) = (config.data_dir.join(RESTORED), self.heads.last().map(|head| head.checkpoint.clone()).unwrap_or_default());
-        initialise(config, Founding::Join)?;
+        initialise(config, InitMode::Join)?;
         let dir = DataDir::open_any(&config.data_dir, &config.genesis.origin)?;
         if StateStore::exists(&dir) {
             let is_same = fs::read(&marker).is_ok_and(|from| from == newest)
@@ -84,9 +84,9 @@ impl Backup {
             };
         }
         let diverged = |divergence: Divergence| NodeError::Refused(format!("cannot restore {}: {divergence}", self.root.display()));
-        let (mut replay, mut told) = (Replay::over(Restoring::begin(&dir)?).map_err(diverged)?, Instant::now());
+        let (mut replay, mut told) = (Replay::over(RestoreTarget::begin(&dir)?).map_err(diverged)?, Instant::now());
         for (log, head) in (0..).zip(&self.heads) {
-            let archived = Archived::open(&self.archive(), log)?;
+            let archived = TileArchiveReader::open(&self.archive(), log)?;
             let Some(size) = logs::note_size(&head.checkpoint) else {
                 return refuse(format!("{} is damaged: its checkpoint cannot be read", self.root.join(logs::backup_head(log)).display()));
             };
@@ -96,7 +96,7 @@ impl Backup {
                     let page: v1::SignaturesPage = decoded(&self.root.join(logs::backup_page(index)))?;
                     replay.sign_with(page.statements);
                     signed_to = page.next_index;
-                    if told.elapsed() > TOLD_EVERY {
+                    if told.elapsed() > LOG_INTERVAL {
                         tracing::info!(log, done = logs::within(index), of = logs::within(size), "restoring");
                         told = Instant::now();
                     }

@@ -18,8 +18,8 @@ use serde_json::Value;
 
 use super::refuse;
 use crate::{
-    archive::{Archived, read},
-    command_line::Planning,
+    archive::{TileArchiveReader, read},
+    command_line::RecoverPlanArgs,
     config::Config,
     error::NodeError,
     store::StateDb,
@@ -28,24 +28,24 @@ use crate::{
 
 /// How a checkpoint relates to the survivor's log.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Relation {
+pub(super) enum CheckpointRelation {
     Agrees,
     IsLonger,
     Contradicts,
 }
 
 /// A checkpoint that the log's key signed.
-pub(super) struct Found {
+pub(super) struct FoundCheckpoint {
     pub(super) source: String,
     pub(super) size: TreeSize,
-    pub(super) relation: Relation,
+    pub(super) relation: CheckpointRelation,
     root: Hash,
     note: Vec<u8>,
 }
 
 #[derive(Default)]
-pub(super) struct Known {
-    pub(super) found: Vec<Found>,
+pub(super) struct KnownCheckpoints {
+    pub(super) found: Vec<FoundCheckpoint>,
     /// Sources that gave no checkpoint of this log, and why.
     pub(super) silent: Vec<(String, String)>,
     /// How far the survivor is committed, or agrees with a source.
@@ -56,10 +56,10 @@ pub(super) struct Known {
     commands: BTreeMap<u64, v1::SignedCommand>,
 }
 
-impl Known {
+impl KnownCheckpoints {
     pub(super) async fn gather(
         config: &Config,
-        options: &Planning,
+        options: &RecoverPlanArgs,
         of_backup: Option<PathBuf>,
         state: &StateDb,
         committed: TreeSize,
@@ -89,7 +89,7 @@ impl Known {
                 known.silent.push((source, problem));
             }
         }
-        let contradicting = known.found.iter().filter(|it| it.relation == Relation::Contradicts).min_by_key(|it| it.size);
+        let contradicting = known.found.iter().filter(|it| it.relation == CheckpointRelation::Contradicts).min_by_key(|it| it.size);
         if let Some(found) = contradicting.filter(|it| it.size <= known.agreed) {
             return two_histories(&found.source);
         }
@@ -132,30 +132,30 @@ impl Known {
             return Ok(());
         }
         let is_of_log =
-            |signature: &[u8]| signed::check(&log.log_public_key, signed.text().as_bytes(), signature) == signed::Signed::Authentic;
+            |signature: &[u8]| signed::check(&log.log_public_key, signed.text().as_bytes(), signature) == signed::SignatureCheck::Authentic;
         if !signed.signatures().iter().any(|line| is_of_log(&line.signature)) {
             return refuse(format!("the key of {origin} did not sign the checkpoint of {source}"));
         }
         let relation = if size > listing::head(state)?.size {
-            Relation::IsLonger
+            CheckpointRelation::IsLonger
         } else if LogTree::new(state, size).root()? == root {
             self.agreed = self.agreed.max(size);
-            Relation::Agrees
+            CheckpointRelation::Agrees
         } else {
-            Relation::Contradicts
+            CheckpointRelation::Contradicts
         };
-        self.found.push(Found { source: source.to_owned(), size, relation, root, note });
+        self.found.push(FoundCheckpoint { source: source.to_owned(), size, relation, root, note });
         Ok(())
     }
 
     /// An archive has entries, so it also shows where the survivor begins to differ, and which operators changed after its end.
     fn add_archive(&mut self, state: &StateDb, path: &Path, committed: TreeSize) -> Result<(), NodeError> {
         let source = path.display().to_string();
-        if let Ok(later) = Archived::open(path, state.log() + 1) {
+        if let Ok(later) = TileArchiveReader::open(path, state.log() + 1) {
             return self.add(state, &source, later.note);
         }
-        let archived = match Archived::open(path, state.log()) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound && Archived::open(path, 0).is_ok() => {
+        let archived = match TileArchiveReader::open(path, state.log()) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound && TileArchiveReader::open(path, 0).is_ok() => {
                 self.silent.push((source, "it ends before this log".to_owned()));
                 return Ok(());
             }
@@ -171,7 +171,7 @@ impl Known {
             tree.push(LogHash::leaf(&exact), |_, _| ());
             match listing::entry(state, EntryIndex(index))? {
                 Some(own) if own == exact && same_to == index => same_to += 1,
-                Some(_) => found.relation = Relation::Contradicts,
+                Some(_) => found.relation = CheckpointRelation::Contradicts,
                 None => (),
             }
             self.commands.extend(operator_command(&exact).map(|command| (index, command)));

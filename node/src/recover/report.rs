@@ -5,17 +5,17 @@ use std::path::Path;
 use proofline_ledger::TreeSize;
 use proofline_proto::{logs, v1::Loss};
 
-use super::known::{Known, Relation};
+use super::known::{CheckpointRelation, KnownCheckpoints};
 
-pub(super) fn planned(origin: &str, loss: &Loss, known: &Known, committed: TreeSize, out: &Path) -> String {
+pub(super) fn planned(origin: &str, loss: &Loss, known: &KnownCheckpoints, committed: TreeSize, out: &Path) -> String {
     let (entries, uncommitted) = (logs::within(loss.size), loss.size - committed.0);
     let mut lines = vec![format!("{origin} would end with {entries} entries. This node never saw {uncommitted} of them committed.\n")];
     lines.push("Compared with:".to_owned());
     lines.extend(known.found.iter().map(|found| {
         let relation = match found.relation {
-            Relation::Agrees => "agrees",
-            Relation::IsLonger => "LONGER than this node's log",
-            Relation::Contradicts => "CONTRADICTS this node's journal",
+            CheckpointRelation::Agrees => "agrees",
+            CheckpointRelation::IsLonger => "LONGER than this node's log",
+            CheckpointRelation::Contradicts => "CONTRADICTS this node's journal",
         };
         format!("  {}: {} entries, {relation}", found.source, found.size.leaves())
     }));
@@ -32,7 +32,7 @@ pub(super) fn planned(origin: &str, loss: &Loss, known: &Known, committed: TreeS
     lines.join("\n")
 }
 
-fn losses(loss: &Loss, known: &Known, out: &Path) -> Vec<String> {
+fn losses(loss: &Loss, known: &KnownCheckpoints, out: &Path) -> Vec<String> {
     let lost = loss.lost();
     if lost.is_empty() && loss.from_backup {
         let denied = "The new log denies every action until two responders run `proofline log confirm`.";

@@ -13,43 +13,43 @@ use openraft::{
     CommittedLeaderId, Entry, EntryPayload, LogId, LogIdOptionExt as _, Membership, RaftLogReader as _, StorageError, Vote,
     storage::RaftLogStorage as _,
 };
-use proofline_ledger::{Ending, EntryIndex, Hash, KeyIndex, TreeSize, listing};
+use proofline_ledger::{EntryIndex, Hash, KeyIndex, LogEnd, TreeSize, listing};
 
 use super::refuse;
 use crate::{
     config::Config,
     contradiction,
-    data_dir::{DataDir, Identity},
+    data_dir::{DataDir, NodeIdentity},
     error::NodeError,
     failure, genesis,
-    journal::Journal,
+    journal::RaftLog,
     member::Member,
     payloads::Vault,
-    replica::{ApplyError, Machine, RecoveryError},
+    replica::{ApplyError, RecoveryError, StateMachine},
     store::{StateDb, StateStore, StateWriter},
 };
 
 /// Waits for a thread when it is dropped: a database must not be in use when the process ends. Declare it after what the thread serves.
-struct Joined(Option<JoinHandle<()>>);
+struct JoinOnDrop(Option<JoinHandle<()>>);
 
-impl Drop for Joined {
+impl Drop for JoinOnDrop {
     fn drop(&mut self) {
         drop(self.0.take().map(JoinHandle::join));
     }
 }
 
 /// A directory that is removed when this is dropped.
-struct Scratch(PathBuf);
+struct ScratchDir(PathBuf);
 
-impl Drop for Scratch {
+impl Drop for ScratchDir {
     fn drop(&mut self) {
         drop(fs::remove_dir_all(&self.0));
     }
 }
 
 pub(super) struct Survivor {
-    journal: Journal,
-    _writing: Joined,
+    raft_log: RaftLog,
+    _writing: JoinOnDrop,
     last: LogId<u64>,
     store: StateStore,
     writer: StateWriter,
@@ -57,18 +57,18 @@ pub(super) struct Survivor {
 }
 
 /// The state after applying a prefix of the Raft log.
-pub(super) struct Rebuilt {
-    machine: Machine,
-    _applying: Joined,
+pub(super) struct RebuiltState {
+    machine: StateMachine,
+    _applying: JoinOnDrop,
     store: StateStore,
     /// How far the log is known to be committed.
     pub(super) committed: TreeSize,
     /// From there on: the size of the log before each Raft entry.
     sizes: Vec<(u64, TreeSize)>,
-    _scratch: Scratch,
+    _scratch: ScratchDir,
 }
 
-fn unread(error: StorageError<u64>) -> NodeError {
+fn read_error(error: StorageError<u64>) -> NodeError {
     RecoveryError::Read(Box::new(error)).into()
 }
 
@@ -77,7 +77,7 @@ impl Survivor {
         if !DataDir::is_initialised(&config.data_dir)? {
             return refuse(format!("{} is not the data directory of a node", config.data_dir.display()));
         }
-        let identity = Identity { origin: config.genesis.origin.clone(), node_id: config.node_id };
+        let identity = NodeIdentity { origin: config.genesis.origin.clone(), node_id: config.node_id };
         let survivor = Self::open(DataDir::open(&config.data_dir, identity)?).await?;
         genesis::check(&*survivor.store.view(), &config.genesis)?;
         Ok(survivor)
@@ -87,15 +87,15 @@ impl Survivor {
         contradiction::check(dir.root())?;
         let (store, writer) = StateStore::open(&dir)?;
         // Nothing is applied to this state, so all of it is on the disk.
-        let (journal, writing) = Journal::open(&dir, Box::new(|_| Ok(())), failure::channel().0)?;
-        let mut it = Self { journal, _writing: Joined(Some(writing)), last: LogId::default(), store, writer, dir };
-        it.journal.follow_state(it.store.view().position()?.applied).await?;
-        it.last = it.journal.get_log_state().await.map_err(unread)?.last_log_id.unwrap_or_default();
+        let (journal, writing) = RaftLog::open(&dir, Box::new(|_| Ok(())), failure::channel().0)?;
+        let mut it = Self { raft_log: journal, _writing: JoinOnDrop(Some(writing)), last: LogId::default(), store, writer, dir };
+        it.raft_log.follow_state(it.store.view().position()?.applied).await?;
+        it.last = it.raft_log.get_log_state().await.map_err(read_error)?.last_log_id.unwrap_or_default();
         Ok(it)
     }
 
     /// Returns term and index of the last record.
-    pub(super) fn journal_end(&self) -> (u64, u64) {
+    pub(super) fn raft_log_end(&self) -> (u64, u64) {
         (self.last.leader_id.term, self.last.index)
     }
 
@@ -104,21 +104,27 @@ impl Survivor {
     }
 
     /// Applies the Raft entries before `end` to a copy of the state, committed or not.
-    pub(super) async fn rebuild(&mut self, end: u64) -> Result<Rebuilt, NodeError> {
+    pub(super) async fn rebuild(&mut self, end: u64) -> Result<RebuiltState, NodeError> {
         // Below the state, where the next start removes what a crash leaves.
-        let scratch = Scratch(self.dir.state().join("recovery"));
+        let scratch = ScratchDir(self.dir.state().join("recovery"));
         let dir = DataDir::open(&scratch.0, self.dir.identity().clone())?;
         self.store.copy_to(&dir)?;
         let (store, writer) = StateStore::open(&dir)?;
         let mut next = store.view().position()?.applied.next_index();
-        let (machine, applying) = Machine::start(store.clone(), writer, &dir.identity().origin, failure::channel().0)?;
+        let (machine, applying) = StateMachine::start(store.clone(), writer, &dir.identity().origin, failure::channel().0)?;
         let size = machine.progress().borrow().tree_size;
-        let mut it =
-            Rebuilt { machine, _applying: Joined(Some(applying)), store, committed: size, sizes: vec![(next, size)], _scratch: scratch };
-        let end = end.min(self.journal.get_log_state().await.map_err(unread)?.last_log_id.next_index());
+        let mut it = RebuiltState {
+            machine,
+            _applying: JoinOnDrop(Some(applying)),
+            store,
+            committed: size,
+            sizes: vec![(next, size)],
+            _scratch: scratch,
+        };
+        let end = end.min(self.raft_log.get_log_state().await.map_err(read_error)?.last_log_id.next_index());
         tracing::info!(records = end.saturating_sub(next), "applying the journal");
         while next < end {
-            let entries = self.journal.limited_get_log_entries(next, end).await.map_err(unread)?;
+            let entries = self.raft_log.limited_get_log_entries(next, end).await.map_err(read_error)?;
             if entries.is_empty() {
                 return refuse(format!("the journal lacks record {next}"));
             }
@@ -127,7 +133,7 @@ impl Survivor {
                 let size = it.machine.progress().borrow().tree_size;
                 next += 1;
                 // A majority cosigned everything before a successor, and the successor's first entries follow from that.
-                if next <= self.journal.committed().next_index() || size.log() > it.committed.log() {
+                if next <= self.raft_log.committed().next_index() || size.log() > it.committed.log() {
                     it.committed = size;
                     it.sizes.clear();
                 }
@@ -138,13 +144,13 @@ impl Survivor {
     }
 
     /// As [`Self::rebuild`], in the directory of an earlier copy.
-    pub(super) async fn rebuild_instead(&mut self, earlier: Rebuilt, end: u64) -> Result<Rebuilt, NodeError> {
+    pub(super) async fn rebuild_instead(&mut self, earlier: RebuiltState, end: u64) -> Result<RebuiltState, NodeError> {
         drop(earlier);
         self.rebuild(end).await
     }
 
     /// Begins the successor in the copy, with this node as its only member, and installs it.
-    pub(super) async fn continue_with(&mut self, kept: Rebuilt, ending: Ending, config: &Config) -> Result<(), NodeError> {
+    pub(super) async fn continue_with(&mut self, kept: RebuiltState, ending: LogEnd, config: &Config) -> Result<(), NodeError> {
         let own = config.node_id;
         let configured = config.members.iter().find(|member| member.node_id == own).map(Member::from);
         let member = configured.or(kept.state().position()?.membership.membership().get_node(&own).cloned());
@@ -158,20 +164,21 @@ impl Survivor {
             other => other.into(),
         })?;
 
-        let term = self.journal.read_vote().await.map_err(unread)?.map_or(0, |vote| vote.leader_id.term).max(self.last.leader_id.term) + 1;
+        let term =
+            self.raft_log.read_vote().await.map_err(read_error)?.map_or(0, |vote| vote.leader_id.term).max(self.last.leader_id.term) + 1;
         let alone = Membership::new(vec![BTreeSet::from([own])], BTreeMap::from([(own, member)]));
         let log_id = LogId::new(CommittedLeaderId::new(term, own), self.last.index + 1);
         kept.machine.apply_entries(vec![Entry { log_id, payload: EntryPayload::Membership(alone) }]).await?;
         let snapshot = kept.store.build_snapshot()?;
 
         self.store.ended().take_from(kept.store.ended(), kept.state().log())?;
-        self.journal.save_vote(&Vote::new(term, own)).await.map_err(unread)?;
+        self.raft_log.save_vote(&Vote::new(term, own)).await.map_err(read_error)?;
         self.writer.install(&snapshot.meta, &snapshot.files)?;
-        Ok(self.journal.follow_state(Some(log_id)).await?)
+        Ok(self.raft_log.follow_state(Some(log_id)).await?)
     }
 }
 
-impl Rebuilt {
+impl RebuiltState {
     pub(super) fn state(&self) -> Arc<StateDb> {
         self.store.view()
     }

@@ -11,7 +11,7 @@ use std::{
 };
 
 use openraft::{Entry, EntryPayload, LogId, SnapshotMeta, StoredMembership};
-use proofline_ledger::{Ending, NoSuccessor, Tally};
+use proofline_ledger::{ChunkHasher, LogEnd, SuccessionError};
 use proofline_ledger::{Ledger, Outcome, RecentKeys, Refusal, StoreFault, TreeSize};
 use thiserror::Error;
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
@@ -23,11 +23,11 @@ use crate::{
 };
 
 /// Capacity of the command queue. Raft sends one at a time; a snapshot builder may add another.
-const WAITING_MAX: usize = 16;
+const QUEUE_CAPACITY: usize = 16;
 /// States buffered for comparison with state commitments; older ones are dropped.
 const STATES_MAX: usize = 8_192;
 /// Chunks of rows that are hashed between two applies: a few milliseconds.
-const TALLIED_AT_ONCE: usize = 16;
+const TALLY_CHUNKS_PER_STEP: usize = 16;
 /// Deep, because rules are evaluated on this thread.
 const STACK_BYTES: usize = 16 << 20;
 
@@ -54,7 +54,7 @@ pub enum ApplyError {
     Stopped,
 }
 
-pub(super) enum Command {
+pub(super) enum ApplierCommand {
     Apply(Vec<Entry<TypeConfig>>),
     Adopt(StoredSnapshot),
     Install(SnapshotMeta<u64, Member>, SnapshotFiles),
@@ -62,42 +62,42 @@ pub(super) enum Command {
     Tally(oneshot::Sender<Option<usize>>),
     DropTally,
     /// Begins the next log after a loss.
-    Succeed(Box<Ending>),
+    Succeed(Box<LogEnd>),
 }
 
-struct Request {
-    command: Command,
+struct ApplierRequest {
+    command: ApplierCommand,
     done: oneshot::Sender<Result<Vec<Outcomes>, ApplyError>>,
 }
 
 /// Sends commands to the thread. The thread ends when the last sender is gone.
 #[derive(Clone, Debug)]
-pub(super) struct ApplierHandle(mpsc::Sender<Request>);
+pub(super) struct ApplierHandle(mpsc::Sender<ApplierRequest>);
 
 impl ApplierHandle {
     /// Runs `command` on the apply thread. An apply returns one element per entry, other commands none.
-    pub(super) async fn run(&self, command: Command) -> Result<Vec<Outcomes>, ApplyError> {
+    pub(super) async fn run(&self, command: ApplierCommand) -> Result<Vec<Outcomes>, ApplyError> {
         let (done, answer) = oneshot::channel();
-        self.0.send(Request { command, done }).await.map_err(|_| ApplyError::Stopped)?;
+        self.0.send(ApplierRequest { command, done }).await.map_err(|_| ApplyError::Stopped)?;
         answer.await.map_err(|_| ApplyError::Stopped)?
     }
 }
 
 /// A handle that makes the apply thread pre-hash rows for the end of the log.
 #[derive(Clone, Debug)]
-pub struct Tallying(pub(super) ApplierHandle);
+pub struct TallyHandle(pub(super) ApplierHandle);
 
-impl Tallying {
+impl TallyHandle {
     /// Hashes for a moment. Returns how many chunks are left; `None` until each was hashed once.
     pub(crate) async fn advance(&self) -> Result<Option<usize>, ApplyError> {
         let (tell, behind) = oneshot::channel();
-        self.0.run(Command::Tally(tell)).await?;
+        self.0.run(ApplierCommand::Tally(tell)).await?;
         behind.await.map_err(|_| ApplyError::Stopped)
     }
 
     /// Frees the memory, and spares later applies the work.
     pub(crate) async fn stop(&self) -> Result<(), ApplyError> {
-        self.0.run(Command::DropTally).await.map(drop)
+        self.0.run(ApplierCommand::DropTally).await.map(drop)
     }
 }
 
@@ -106,7 +106,7 @@ pub(super) struct Applier {
     ledger: Ledger,
     /// Of the first log.
     origin: Arc<str>,
-    tally: Option<Tally>,
+    tally: Option<ChunkHasher>,
     progress: watch::Sender<Progress>,
     states: broadcast::Sender<StateAt>,
     keys: RecentKeys,
@@ -148,7 +148,7 @@ impl Applier {
 
     /// Starts the thread.
     pub(super) fn start(self) -> Result<(ApplierHandle, JoinHandle<()>), ApplyError> {
-        let (sender, requests) = mpsc::channel(WAITING_MAX);
+        let (sender, requests) = mpsc::channel(QUEUE_CAPACITY);
         let thread = thread::Builder::new()
             .name("apply".to_owned())
             .stack_size(STACK_BYTES)
@@ -157,9 +157,9 @@ impl Applier {
         Ok((ApplierHandle(sender), thread))
     }
 
-    fn serve(mut self, mut requests: mpsc::Receiver<Request>) {
-        while let Some(Request { command, done }) = requests.blocking_recv() {
-            let result = self.carry_out(command);
+    fn serve(mut self, mut requests: mpsc::Receiver<ApplierRequest>) {
+        while let Some(ApplierRequest { command, done }) = requests.blocking_recv() {
+            let result = self.execute(command);
             let failure = result.as_ref().err().and_then(ApplyError::failure);
             let ends = failure.is_some();
             if let Some(failure) = failure {
@@ -173,18 +173,18 @@ impl Applier {
         }
     }
 
-    fn carry_out(&mut self, command: Command) -> Result<Vec<Outcomes>, ApplyError> {
+    fn execute(&mut self, command: ApplierCommand) -> Result<Vec<Outcomes>, ApplyError> {
         match command {
-            Command::Apply(entries) => return entries.iter().map(|entry| self.apply(entry)).collect(),
-            Command::Adopt(snapshot) => self.writer.adopt(snapshot)?,
-            Command::Install(meta, files) => self.install(&meta, &files)?,
-            Command::Tally(tell) => {
+            ApplierCommand::Apply(entries) => return entries.iter().map(|entry| self.apply(entry)).collect(),
+            ApplierCommand::Adopt(snapshot) => self.writer.adopt(snapshot)?,
+            ApplierCommand::Install(meta, files) => self.install(&meta, &files)?,
+            ApplierCommand::Tally(tell) => {
                 let tally = self.tally.get_or_insert_default();
-                tally.advance(&*self.writer.database(), TALLIED_AT_ONCE)?;
+                tally.advance(&*self.writer.database(), TALLY_CHUNKS_PER_STEP)?;
                 let _gave_up = tell.send(tally.behind());
             }
-            Command::DropTally => self.tally = None,
-            Command::Succeed(ending) => self.succeed(*ending)?,
+            ApplierCommand::DropTally => self.tally = None,
+            ApplierCommand::Succeed(ending) => self.succeed(*ending)?,
         }
         Ok(Vec::new())
     }
@@ -258,12 +258,12 @@ impl Applier {
         self.ledger.ending(&*self.writer.database())?.map_or(Ok(()), |ending| self.succeed(ending))
     }
 
-    fn succeed(&mut self, ending: Ending) -> Result<(), ApplyError> {
+    fn succeed(&mut self, ending: LogEnd) -> Result<(), ApplyError> {
         let (began, tally) = (std::time::Instant::now(), self.tally.take().unwrap_or_default());
         tracing::info!(origin = self.ledger.origin(), entries = self.ledger.tree_size().leaves(), "the log has ended");
         let changes = self.ledger.succeed(&*self.writer.database(), tally, ending).map_err(|error| match error {
-            NoSuccessor::Refused(refusal) => ApplyError::NoSuccessor(Box::new(refusal)),
-            NoSuccessor::Store(fault) => fault.into(),
+            SuccessionError::Refused(refusal) => ApplyError::NoSuccessor(Box::new(refusal)),
+            SuccessionError::Store(fault) => fault.into(),
         })?;
         self.progress.send_modify(|progress| progress.taken = TreeSize(u64::MAX));
         self.writer.succeed(changes)?;

@@ -24,7 +24,7 @@ pub struct SnapshotEntries(pub(super) u64);
 
 impl SnapshotEntries {
     /// The default.
-    pub const USUAL: Self = Self(20_000);
+    pub const DEFAULT: Self = Self(20_000);
 
     /// Takes 100 to 1,000,000 entries.
     #[must_use]
@@ -47,7 +47,7 @@ impl SnapshotEntries {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ElectionSlice {
     /// The node's position among the nodes, from 0; it wraps around after the last one.
-    pub place: u64,
+    pub position: u64,
     /// Number of nodes.
     pub nodes: NonZeroU64,
 }
@@ -56,7 +56,7 @@ impl ElectionSlice {
     /// Returns how long a leader may be silent before this node starts an election: the lease, as this node counts it, plus a timeout from
     /// the slice, picked by the random `lot`.
     #[must_use]
-    pub fn patience(self, lot: u64) -> Duration {
+    pub fn leader_timeout(self, lot: u64) -> Duration {
         let (low, high) = self.millis();
         Duration::from_millis(high + low + lot % (high - low))
     }
@@ -64,12 +64,12 @@ impl ElectionSlice {
     /// Returns how long this node gives an election, its own or another's, to end.
     #[must_use]
     pub(crate) fn timeout(self, lot: u64) -> Duration {
-        ELECTION_MIN + self.spread(lot)
+        ELECTION_MIN + self.jitter(lot)
     }
 
     /// Returns a jitter that differs from every other node's, as long as each has its own slice.
     #[must_use]
-    pub(crate) fn spread(self, lot: u64) -> Duration {
+    pub(crate) fn jitter(self, lot: u64) -> Duration {
         let (low, high) = self.millis();
         Duration::from_millis(low + lot % (high - low)) - ELECTION_MIN
     }
@@ -77,7 +77,7 @@ impl ElectionSlice {
     fn millis(self) -> (u64, u64) {
         let (low, high) = (millis(ELECTION_MIN), millis(ELECTION_MAX));
         let width = ((high - low) / self.nodes).max(1);
-        let from = low + width * (self.place % self.nodes);
+        let from = low + width * (self.position % self.nodes);
         (from, from + width)
     }
 }
@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     fn slice(place: u64) -> (u64, u64) {
-        ElectionSlice { place, nodes: NonZeroU64::new(3).unwrap() }.millis()
+        ElectionSlice { position: place, nodes: NonZeroU64::new(3).unwrap() }.millis()
     }
 
     #[test]
@@ -126,7 +126,7 @@ mod tests {
 
     #[test]
     fn nobody_stands_before_the_lease_of_those_that_are_asked_is_over() {
-        let patience = |place, lot| ElectionSlice { place, nodes: NonZeroU64::new(3).unwrap() }.patience(lot).as_millis();
+        let patience = |place, lot| ElectionSlice { position: place, nodes: NonZeroU64::new(3).unwrap() }.leader_timeout(lot).as_millis();
         assert_eq!([patience(0, 0), patience(0, 99), patience(0, 100)], [1100, 1199, 1100]);
         assert_eq!([patience(1, u64::MAX), patience(2, 0)], [1300 + u128::from(u64::MAX % 100), 1500]);
         assert!(patience(0, 0) > u128::from(millis(ELECTION_MAX)));
@@ -135,12 +135,12 @@ mod tests {
     #[test]
     fn a_log_is_kept_as_long_as_the_operator_says_within_reason() {
         assert_eq!([99, 100, 1_000_000, 1_000_001].map(|entries| SnapshotEntries::new(entries).is_some()), [false, true, true, false]);
-        let slice = ElectionSlice { place: 0, nodes: NonZeroU64::new(3).unwrap() };
+        let slice = ElectionSlice { position: 0, nodes: NonZeroU64::new(3).unwrap() };
         let kept = |snapshot| {
             let config = raft_config("example.org/log", slice, snapshot).unwrap();
             (snapshot.kept(), config.replication_lag_threshold, config.max_in_snapshot_log_to_keep)
         };
-        assert_eq!(kept(SnapshotEntries::USUAL), (10_000, 40_000, u64::MAX));
+        assert_eq!(kept(SnapshotEntries::DEFAULT), (10_000, 40_000, u64::MAX));
         assert_eq!(kept(SnapshotEntries::new(100).unwrap()), (50, 200, u64::MAX));
     }
 
@@ -148,8 +148,8 @@ mod tests {
     fn every_slice_makes_a_valid_configuration() {
         for nodes in 1..=9 {
             for place in 0..=nodes {
-                let slice = ElectionSlice { place, nodes: NonZeroU64::new(nodes).unwrap() };
-                raft_config("example.org/log", slice, SnapshotEntries::USUAL).unwrap();
+                let slice = ElectionSlice { position: place, nodes: NonZeroU64::new(nodes).unwrap() };
+                raft_config("example.org/log", slice, SnapshotEntries::DEFAULT).unwrap();
             }
         }
     }

@@ -18,7 +18,7 @@ pub struct StateHistory(VecDeque<(LogIndex, StateAt)>);
 
 /// How another node's state relates to this node's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Comparison {
+pub(crate) enum StateComparison {
     Same,
     Different,
     /// This node has not applied that much yet.
@@ -45,28 +45,28 @@ impl StateHistory {
     }
 
     /// Compares the state that another node had after the Raft entry `index`.
-    pub(crate) fn compare_at(&self, index: LogIndex, other: StateAt) -> Comparison {
+    pub(crate) fn compare_at(&self, index: LogIndex, other: StateAt) -> StateComparison {
         let from = self.0.partition_point(|(at, _)| *at < index);
         let mut own = self.0.range(from..).take_while(|(at, _)| *at == index).map(|(_, own)| own);
         match own.find(|own| own.size.log() == other.size.log()) {
-            Some(own) if *own == other => Comparison::Same,
-            Some(_) => Comparison::Different,
+            Some(own) if *own == other => StateComparison::Same,
+            Some(_) => StateComparison::Different,
             // At either end of the history, one of the two states of a change of logs may be missing.
-            None if self.0.back().is_none_or(|(last, _)| *last <= index) => Comparison::Ahead,
-            None if from == 0 => Comparison::Unknown,
-            None => Comparison::Different,
+            None if self.0.back().is_none_or(|(last, _)| *last <= index) => StateComparison::Ahead,
+            None if from == 0 => StateComparison::Unknown,
+            None => StateComparison::Different,
         }
     }
 
     /// Compares a state whose Raft index is not known exactly. Raft entries are applied whole, so nodes that agree pass through the
     /// same sizes.
-    pub(crate) fn compare_by_size(&self, other: StateAt) -> Comparison {
+    pub(crate) fn compare_by_size(&self, other: StateAt) -> StateComparison {
         let from = self.0.partition_point(|(_, own)| own.size < other.size);
         match self.0.get(from) {
-            None => Comparison::Ahead,
-            Some((_, own)) if *own == other => Comparison::Same,
-            Some((_, own)) if from == 0 && own.size > other.size => Comparison::Unknown,
-            Some(_) => Comparison::Different,
+            None => StateComparison::Ahead,
+            Some((_, own)) if *own == other => StateComparison::Same,
+            Some((_, own)) if from == 0 && own.size > other.size => StateComparison::Unknown,
+            Some(_) => StateComparison::Different,
         }
     }
 }
@@ -76,7 +76,7 @@ mod tests {
     use proofline_ledger::Hash;
     use proofline_proto::logs;
 
-    use super::{Comparison::*, *};
+    use super::{StateComparison::*, *};
 
     fn state(size: u64, digest: u8) -> StateAt {
         StateAt { size: TreeSize(size), digest: Hash([digest; 32]) }

@@ -5,22 +5,22 @@ use openraft::{
     AnyError, Entry, EntryPayload, LogId, OptionalSend, RaftSnapshotBuilder, Snapshot, SnapshotMeta, StorageError, StorageIOError,
     StoredMembership, storage::RaftStateMachine,
 };
-use proofline_ledger::Ending;
+use proofline_ledger::LogEnd;
 use proofline_ledger::RecentKeys;
 use tokio::{
     sync::{broadcast, watch},
     task::{self, JoinError},
 };
 
-use super::Tallying;
+use super::TallyHandle;
 use super::{
-    Applies, ApplyError, Member, Outcomes, Progress, StateAt, StateHistory, TypeConfig,
-    applier::{Applier, ApplierHandle, Command},
+    ApplyError, ApplyFeed, Member, Outcomes, Progress, StateAt, StateHistory, TypeConfig,
+    applier::{Applier, ApplierCommand, ApplierHandle},
     start_preparing,
 };
 use crate::{
     failure::FailureReporter,
-    store::{Position, SnapshotFiles, StateStore, StateWriter, StoreError, StoredSnapshot},
+    store::{AppliedPosition, SnapshotFiles, StateStore, StateWriter, StoreError, StoredSnapshot},
 };
 
 /// The state machine that Raft drives: hands committed entries to the apply thread, and snapshots to and from the store.
@@ -28,7 +28,7 @@ use crate::{
 /// Parsing and signature checks of an apply's groups run in parallel before the entries go, in order, to the one thread
 /// that applies. The thread ends when this is dropped.
 #[derive(Debug)]
-pub struct Machine {
+pub struct StateMachine {
     store: StateStore,
     applier: ApplierHandle,
     progress: watch::Receiver<Progress>,
@@ -45,7 +45,7 @@ pub struct SnapshotBuilder {
     applier: ApplierHandle,
 }
 
-impl Machine {
+impl StateMachine {
     /// Starts the apply thread over an opened store, for the ledger `origin`.
     ///
     /// # Errors
@@ -71,29 +71,29 @@ impl Machine {
 
     /// Subscribes to the results of future applies.
     #[must_use]
-    pub fn applies(&self) -> Applies {
-        Applies { states: self.states.subscribe(), keys: self.keys.clone(), history: self.history.clone() }
+    pub fn applies(&self) -> ApplyFeed {
+        ApplyFeed { states: self.states.subscribe(), keys: self.keys.clone(), history: self.history.clone() }
     }
 
     /// Returns the handle that prepares for the end of the log.
     #[must_use]
-    pub fn tallying(&self) -> Tallying {
-        Tallying(self.applier.clone())
+    pub fn tallying(&self) -> TallyHandle {
+        TallyHandle(self.applier.clone())
     }
 
     /// Begins the next log after a loss. Raft must not run.
-    pub(crate) async fn succeed(&self, ending: Ending) -> Result<(), ApplyError> {
-        self.applier.run(Command::Succeed(Box::new(ending))).await.map(drop)
+    pub(crate) async fn succeed(&self, ending: LogEnd) -> Result<(), ApplyError> {
+        self.applier.run(ApplierCommand::Succeed(Box::new(ending))).await.map(drop)
     }
 
     /// Applies the next committed entries, and returns one element per entry.
     pub(crate) async fn apply_entries(&self, entries: Vec<Entry<TypeConfig>>) -> Result<Vec<Outcomes>, ApplyError> {
         prepare(&entries, &self.store.view().origin(&self.origin)).await.map_err(|_| ApplyError::Stopped)?;
-        self.applier.run(Command::Apply(entries)).await
+        self.applier.run(ApplierCommand::Apply(entries)).await
     }
 
     /// Reads how far the state was applied.
-    pub(super) fn position(&self) -> Result<Position, StoreError> {
+    pub(super) fn position(&self) -> Result<AppliedPosition, StoreError> {
         self.store.view().position()
     }
 }
@@ -106,11 +106,11 @@ async fn prepare(entries: &[Entry<TypeConfig>], origin: &Arc<str>) -> Result<(),
     join_all(start_preparing(groups, origin)).await.into_iter().collect()
 }
 
-impl RaftStateMachine<TypeConfig> for Machine {
+impl RaftStateMachine<TypeConfig> for StateMachine {
     type SnapshotBuilder = SnapshotBuilder;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId<u64>>, StoredMembership<u64, Member>), StorageError<u64>> {
-        let Position { applied, membership } =
+        let AppliedPosition { applied, membership } =
             self.position().map_err(|error| StorageIOError::read_state_machine(AnyError::new(&error)))?;
         Ok((applied, membership))
     }
@@ -134,12 +134,12 @@ impl RaftStateMachine<TypeConfig> for Machine {
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta<u64, Member>, files: Box<SnapshotFiles>) -> Result<(), StorageError<u64>> {
-        let installed = self.applier.run(Command::Install(meta.clone(), *files)).await;
+        let installed = self.applier.run(ApplierCommand::Install(meta.clone(), *files)).await;
         installed.map(drop).map_err(|error| StorageIOError::write_snapshot(Some(meta.signature()), AnyError::new(&error)).into())
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<TypeConfig>>, StorageError<u64>> {
-        Ok(self.store.lend_snapshot().map(|stored| raft_snapshot(&stored)))
+        Ok(self.store.lease_snapshot().map(|stored| raft_snapshot(&stored)))
     }
 }
 
@@ -154,7 +154,7 @@ impl SnapshotBuilder {
         let store = self.store.clone();
         let built = task::spawn_blocking(move || store.build_snapshot()).await.map_err(|_| ApplyError::Stopped)??;
         let snapshot = raft_snapshot(&built);
-        self.applier.run(Command::Adopt(built)).await?;
+        self.applier.run(ApplierCommand::Adopt(built)).await?;
         Ok(snapshot)
     }
 }

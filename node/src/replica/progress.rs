@@ -49,7 +49,7 @@ pub struct Progress {
 
 /// The results of applies, for the indexer.
 #[derive(Debug)]
-pub struct Applies {
+pub struct ApplyFeed {
     /// The state after each group. A slow subscriber loses the oldest.
     pub states: broadcast::Receiver<StateAt>,
     /// The keys of recent entries, in a bounded buffer.

@@ -6,9 +6,9 @@
 use openraft::{LogId, RaftLogReader as _, StorageError};
 use thiserror::Error;
 
-use super::{ApplyError, Machine};
+use super::{ApplyError, StateMachine};
 use crate::{
-    journal::{Journal, JournalError},
+    journal::{RaftLog, RaftLogError},
     store::StoreError,
 };
 
@@ -17,7 +17,7 @@ use crate::{
 pub enum RecoveryError {
     /// The Raft log does not match the state, or failed.
     #[error(transparent)]
-    Journal(#[from] JournalError),
+    Journal(#[from] RaftLogError),
     /// The Raft log could not be read.
     #[error("reading the journal failed: {0}")]
     Read(#[from] Box<StorageError<u64>>),
@@ -35,7 +35,7 @@ pub enum RecoveryError {
 ///
 /// # Errors
 /// [`RecoveryError`] when one of the two lost what the other relies on.
-pub async fn recover(journal: &mut Journal, machine: &Machine) -> Result<(), RecoveryError> {
+pub async fn recover(journal: &mut RaftLog, machine: &StateMachine) -> Result<(), RecoveryError> {
     let mut applied = machine.position()?.applied;
     journal.follow_state(applied).await?;
     let end = next(journal.committed());

@@ -12,7 +12,7 @@ use tonic::Status;
 
 use super::{
     Api,
-    status::{again, malformed, shutting_down, unknown},
+    status::{malformed, retryable_status, shutting_down, unknown},
 };
 use crate::{
     access::{Caller, check_collector},
@@ -37,7 +37,7 @@ impl Api {
         loop {
             let seen = *progress.borrow_and_update();
             if let Some(ahead) = request.intent_indexes.iter().find(|index| **index >= seen.tree_size.0) {
-                return Err(again(Reason::EntryNotApplied, format!("this node has not applied entry {ahead} yet")));
+                return Err(retryable_status(Reason::EntryNotApplied, format!("this node has not applied entry {ahead} yet")));
             }
             let asked_again = request.clone();
             let states = self.read_applied(move |applied| states(applied, &asked_again, seen.last_committed)).await??;

@@ -18,30 +18,30 @@ use tokio_stream::wrappers::WatchStream;
 use tonic::{Request, Response, Status};
 
 use super::{
-    Reading, caller,
-    lineage::Pages,
+    OpenLog, caller,
+    lineage::LineagePageStream,
     readers::reader,
-    reading::{View, fault, names_rejected, page, tenant},
+    reading::{CheckpointView, fault, names_rejected, page, tenant},
     receipt::receipt,
-    status::{again, beyond, refused, unknown},
-    walk::Chunks,
+    status::{beyond, refused, retryable_status, unknown},
+    walk::EntryChunkStream,
 };
-use crate::access::{Rpc, Scope};
+use crate::access::{Rpc, TenantScope};
 
 /// Maximum number of a sealed session's rejected events in one response.
 const REJECTED_MAX: usize = 1_000;
 
-pub(super) type Notes = Pin<Box<dyn Stream<Item = Result<GetCheckpointResponse, Status>> + Send>>;
+pub(super) type CheckpointStream = Pin<Box<dyn Stream<Item = Result<GetCheckpointResponse, Status>> + Send>>;
 
 #[tonic::async_trait]
-impl Audit for Reading {
-    type WatchCheckpointsStream = Notes;
-    type ReadEntriesStream = Chunks;
-    type TraceLineageStream = Pages;
+impl Audit for OpenLog {
+    type WatchCheckpointsStream = CheckpointStream;
+    type ReadEntriesStream = EntryChunkStream;
+    type TraceLineageStream = LineagePageStream;
 
     async fn get_checkpoint(&self, request: Request<GetCheckpointRequest>) -> Result<Response<GetCheckpointResponse>, Status> {
         let caller = caller(&request)?;
-        self.check_role(&caller, Rpc::GetCheckpoint, Scope::Everything)?;
+        self.check_role(&caller, Rpc::GetCheckpoint, TenantScope::Everything)?;
         let log_size = match (request.get_ref().covering_all, self.live()) {
             (false, _) => 0,
             (true, Some(api)) => api.all_published(&caller).await?.0,
@@ -55,8 +55,8 @@ impl Audit for Reading {
         answer.await.map(Response::new)
     }
 
-    async fn watch_checkpoints(&self, request: Request<WatchCheckpointsRequest>) -> Result<Response<Notes>, Status> {
-        self.check_role(&caller(&request)?, Rpc::WatchCheckpoints, Scope::Everything)?;
+    async fn watch_checkpoints(&self, request: Request<WatchCheckpointsRequest>) -> Result<Response<CheckpointStream>, Status> {
+        self.check_role(&caller(&request)?, Rpc::WatchCheckpoints, TenantScope::Everything)?;
         let news = self.live().map_or_else(|| stream::iter([None]).boxed(), |api| WatchStream::new(api.published.clone()).boxed());
         let (log, shown) = (self.clone(), |checkpoint| GetCheckpointResponse { checkpoint, ..Default::default() });
         let published = news.filter_map(move |_| std::future::ready(log.note().map(|note| note.map(shown)).transpose()));
@@ -69,24 +69,25 @@ impl Audit for Reading {
         let entry = self.read(move |view| view.entry(index)).await?;
         let tenant = tenant(&entry);
         // Auditors of any tenant get the genesis with the registrations, too: every proof begins with it.
-        let is_vouching = index.0 == logs::first(self.log) && self.check_role(&caller, Rpc::GetRegistrations, Scope::AnyTenant).is_ok();
+        let is_vouching =
+            index.0 == logs::first(self.log) && self.check_role(&caller, Rpc::GetRegistrations, TenantScope::AnyTenant).is_ok();
         if !is_vouching {
-            self.check_role(&caller, Rpc::GetEntry, Scope::Of(tenant.as_deref()))?;
+            self.check_role(&caller, Rpc::GetEntry, TenantScope::OwnerTenant(tenant.as_deref()))?;
         }
-        self.reads_log(&caller, &purpose).await?;
+        self.record_read(&caller, &purpose).await?;
         Ok(Response::new(GetEntryResponse { entry }))
     }
 
-    async fn read_entries(&self, request: Request<ReadEntriesRequest>) -> Result<Response<Chunks>, Status> {
+    async fn read_entries(&self, request: Request<ReadEntriesRequest>) -> Result<Response<EntryChunkStream>, Status> {
         let (caller, purpose) = reader(&request)?;
-        self.walk(caller, &purpose, None, request.into_inner()).await.map(Response::new)
+        self.stream_entries(caller, &purpose, None, request.into_inner()).await.map(Response::new)
     }
 
     async fn list_sessions(&self, request: Request<ListSessionsRequest>) -> Result<Response<ListSessionsResponse>, Status> {
         let (caller, purpose) = reader(&request)?;
         let asked = request.into_inner();
-        self.check_role(&caller, Rpc::ListSessions, Scope::Tenant(&asked.tenant_id))?;
-        self.reads_log(&caller, &purpose).await?;
+        self.check_role(&caller, Rpc::ListSessions, TenantScope::Tenant(&asked.tenant_id))?;
+        self.record_read(&caller, &purpose).await?;
         let limit = page(asked.page_size)?;
         let (found, size) = self
             .read(move |view| {
@@ -104,14 +105,14 @@ impl Audit for Reading {
     async fn list_session(&self, request: Request<ListSessionRequest>) -> Result<Response<ListSessionResponse>, Status> {
         let (caller, purpose) = reader(&request)?;
         let asked = request.into_inner();
-        self.check_role(&caller, Rpc::ListSession, Scope::Tenant(&asked.tenant_id))?;
-        self.reads_log(&caller, &purpose).await?;
+        self.check_role(&caller, Rpc::ListSession, TenantScope::Tenant(&asked.tenant_id))?;
+        self.record_read(&caller, &purpose).await?;
         let limit = page(asked.page_size)?;
         self.read(move |view| session_page(view, &asked, limit)).await.map(Response::new)
     }
 
     async fn get_inclusion_proof(&self, request: Request<GetInclusionProofRequest>) -> Result<Response<GetInclusionProofResponse>, Status> {
-        self.check_role(&caller(&request)?, Rpc::GetInclusionProof, Scope::Everything)?;
+        self.check_role(&caller(&request)?, Rpc::GetInclusionProof, TenantScope::Everything)?;
         let index = EntryIndex(request.into_inner().index);
         let proof = self.read(move |view| {
             view.check_covers(index)?;
@@ -129,7 +130,7 @@ impl Audit for Reading {
     }
 
     async fn get_receipt(&self, request: Request<GetReceiptRequest>) -> Result<Response<GetReceiptResponse>, Status> {
-        self.check_role(&caller(&request)?, Rpc::GetReceipt, Scope::Everything)?;
+        self.check_role(&caller(&request)?, Rpc::GetReceipt, TenantScope::Everything)?;
         let index = EntryIndex(request.into_inner().index);
         let no_key = || {
             refused(
@@ -140,7 +141,9 @@ impl Audit for Reading {
         let (first, keys) = self.live().map(|api| (api.origin.clone(), api.log_keys.clone())).ok_or_else(no_key)?;
         let receipt = self.read(move |view| {
             view.check_covers(index)?;
-            let key = keys.of(&view.state).ok_or_else(|| again(Reason::NotPublished, "this node does not have the key of this log yet"))?;
+            let key = keys
+                .of(&view.state)
+                .ok_or_else(|| retryable_status(Reason::NotPublished, "this node does not have the key of this log yet"))?;
             receipt(view, index, &view.state.origin(&first), &key)
         });
         receipt.await.map(Response::new)
@@ -150,7 +153,7 @@ impl Audit for Reading {
         &self,
         request: Request<GetConsistencyProofRequest>,
     ) -> Result<Response<GetConsistencyProofResponse>, Status> {
-        self.check_role(&caller(&request)?, Rpc::GetConsistencyProof, Scope::Everything)?;
+        self.check_role(&caller(&request)?, Rpc::GetConsistencyProof, TenantScope::Everything)?;
         let asked = request.into_inner();
         self.read(move |view| consistency(view, &asked)).await.map(Response::new)
     }
@@ -158,8 +161,8 @@ impl Audit for Reading {
     async fn get_session_proof(&self, request: Request<GetSessionProofRequest>) -> Result<Response<GetSessionProofResponse>, Status> {
         let (caller, purpose) = reader(&request)?;
         let asked = request.into_inner();
-        self.check_role(&caller, Rpc::GetSessionProof, Scope::Tenant(&asked.tenant_id))?;
-        self.reads_log(&caller, &purpose).await?;
+        self.check_role(&caller, Rpc::GetSessionProof, TenantScope::Tenant(&asked.tenant_id))?;
+        self.record_read(&caller, &purpose).await?;
         let proof = self.read(move |view| session_proof(view, &asked)).await?;
         Ok(Response::new(GetSessionProofResponse { proof: Some(proof) }))
     }
@@ -169,7 +172,7 @@ impl Audit for Reading {
         self.facts(&caller, request.into_inner()).await.map(Response::new)
     }
 
-    async fn trace_lineage(&self, request: Request<TraceLineageRequest>) -> Result<Response<Pages>, Status> {
+    async fn trace_lineage(&self, request: Request<TraceLineageRequest>) -> Result<Response<LineagePageStream>, Status> {
         let caller = caller(&request)?;
         self.lineage(&caller, request.into_inner()).await.map(Response::new)
     }
@@ -181,7 +184,7 @@ impl Audit for Reading {
             let known = listing::collector(&*self.registry(), &id).map_err(fault)?.and_then(|it| it.registration);
             tenant_id = known.ok_or_else(|| unknown(Reason::UnknownCollector, format!("collector {id:?} is not registered")))?.tenant_id;
         }
-        let scope = if tenant_id == "*" { Scope::Everything } else { Scope::Tenant(&tenant_id) };
+        let scope = if tenant_id == "*" { TenantScope::Everything } else { TenantScope::Tenant(&tenant_id) };
         self.check_role(&caller, Rpc::GetRegistrations, scope)?;
         let answer = self.read(move |view| {
             let mut tree = view.tree();
@@ -193,7 +196,7 @@ impl Audit for Reading {
     }
 }
 
-fn consistency(view: &View, request: &GetConsistencyProofRequest) -> Result<GetConsistencyProofResponse, Status> {
+fn consistency(view: &CheckpointView, request: &GetConsistencyProofRequest) -> Result<GetConsistencyProofResponse, Status> {
     let second = if request.second_size == 0 { view.size().0 } else { request.second_size };
     view.check_covers(EntryIndex(second.saturating_sub(1)))?;
     let mut tree = proofline_ledger::LogTree::new(&*view.state, TreeSize(second));
@@ -207,12 +210,12 @@ fn consistency(view: &View, request: &GetConsistencyProofRequest) -> Result<GetC
     })
 }
 
-fn find_session(view: &View, tenant: &str, session: &str) -> Result<SessionAt, Status> {
+fn find_session(view: &CheckpointView, tenant: &str, session: &str) -> Result<SessionAt, Status> {
     let found = session_at(&*view.state, tenant, session, view.size()).map_err(fault)?;
     found.ok_or_else(|| unknown(Reason::UnknownSession, format!("session {session:?} of tenant {tenant:?} is not in the published log")))
 }
 
-fn session_proof(view: &View, request: &GetSessionProofRequest) -> Result<SessionProof, Status> {
+fn session_proof(view: &CheckpointView, request: &GetSessionProofRequest) -> Result<SessionProof, Status> {
     let session = find_session(view, &request.tenant_id, &request.session_id)?;
     let position = Position(request.position);
     let path = session_path(&*view.state, &session, position).map_err(fault)?;
@@ -229,10 +232,10 @@ fn session_proof(view: &View, request: &GetSessionProofRequest) -> Result<Sessio
     })
 }
 
-fn session_page(view: &View, request: &ListSessionRequest, limit: usize) -> Result<ListSessionResponse, Status> {
+fn session_page(view: &CheckpointView, request: &ListSessionRequest, limit: usize) -> Result<ListSessionResponse, Status> {
     let session = find_session(view, &request.tenant_id, &request.session_id)?;
     let found = session_entries(&*view.state, &session, Position(request.from_position), limit).map_err(fault)?;
-    let mut sources = Sources::default();
+    let mut sources = PageBatches::default();
     let members: Vec<_> = found.iter().map(|(index, _)| sources.member(view, *index)).collect::<Result<_, _>>()?;
     let next = request.from_position + members.len() as u64;
     let summary = session.summary();
@@ -253,13 +256,13 @@ fn session_page(view: &View, request: &ListSessionRequest, limit: usize) -> Resu
 
 /// The batches that the entries of one page came in.
 #[derive(Default)]
-struct Sources {
+struct PageBatches {
     batches: Vec<SignedBatch>,
-    places: BTreeMap<(String, u32, u64, u64), usize>,
+    positions: BTreeMap<(String, u32, u64, u64), usize>,
 }
 
-impl Sources {
-    fn member(&mut self, view: &View, index: EntryIndex) -> Result<SessionMember, Status> {
+impl PageBatches {
+    fn member(&mut self, view: &CheckpointView, index: EntryIndex) -> Result<SessionMember, Status> {
         let entry = view.entry(index)?;
         let body = entry::parse(&entry).and_then(|(_, core)| core.body);
         let Some(Body::Event(event)) = body else {
@@ -267,11 +270,11 @@ impl Sources {
         };
         let at = event.at.ok_or_else(|| Status::data_loss("an event entry has no batch position"))?;
         let key = (at.collector_id.clone(), at.lane, at.epoch, at.sequence);
-        let position = match self.places.get(&key) {
+        let position = match self.positions.get(&key) {
             Some(position) => *position,
             None => {
                 self.batches.push(SignedBatch::find(&*view.state, &at).map_err(fault)?);
-                self.places.insert(key, self.batches.len() - 1);
+                self.positions.insert(key, self.batches.len() - 1);
                 self.batches.len() - 1
             }
         };

@@ -9,18 +9,18 @@ use proofline_proto::{
 use tonic::{Request, Response, Status};
 
 use super::{
-    Desk, caller,
+    LogRouter, caller,
     readers::reader,
-    reading::{View, blocking, fault, page, tenant},
+    reading::{CheckpointView, blocking, fault, page, tenant},
     status::malformed,
 };
-use crate::access::{Caller, Rpc, Scope, check_collector};
+use crate::access::{Caller, Rpc, TenantScope, check_collector};
 
 const KEYS_MAX: usize = 1_000;
 const SUBJECTS_MAX: usize = 64;
 
 #[tonic::async_trait]
-impl Browse for Desk {
+impl Browse for LogRouter {
     type FollowTenantStream = BoxStream<'static, Result<v1::FollowTenantResponse, Status>>;
 
     async fn get_own_roles(&self, request: Request<v1::GetOwnRolesRequest>) -> Result<Response<v1::GetOwnRolesResponse>, Status> {
@@ -38,12 +38,12 @@ impl Browse for Desk {
 
     async fn find_sessions(&self, request: Request<v1::FindSessionsRequest>) -> Result<Response<v1::FindSessionsResponse>, Status> {
         let (log, (caller, purpose), asked) = (self.open_for(&request).await?, reader(&request)?, request.into_inner());
-        log.check_role(&caller, Rpc::FindSessions, Scope::Tenant(&asked.tenant_id))?;
+        log.check_role(&caller, Rpc::FindSessions, TenantScope::Tenant(&asked.tenant_id))?;
         if asked.filter.as_ref().is_some_and(|filter| filter.subjects.len() > SUBJECTS_MAX) {
             return Err(malformed(Reason::Malformed, format!("a filter may name at most {SUBJECTS_MAX} subjects")));
         }
         let limit = page(asked.page_size)?;
-        log.reads_log(&caller, &purpose).await?;
+        log.record_read(&caller, &purpose).await?;
         log.read(move |view| find_sessions(&view.state.frozen(), &asked, limit, view.size()).map_err(fault)).await.map(Response::new)
     }
 
@@ -55,18 +55,19 @@ impl Browse for Desk {
         log.check_keys(&caller, Rpc::CountKeys, &asked.keys)?;
         // Keys are indexed up to a second after their entries. A count waits for that, as a lineage query does.
         if let Some(api) = log.live() {
-            let _waiting = api.asking.admit(&caller.to_string())?;
+            let _waiting = api.lineage_wait_limiter.admit(&caller.to_string())?;
             api.covered(&v1::LineageQuestion { starts: asked.keys.iter().take(1).cloned().collect(), ..Default::default() }).await?;
         }
-        log.reads_log(&caller, &purpose).await?;
+        log.record_read(&caller, &purpose).await?;
         log.read(move |view| count_keys(&view.state.frozen(), &asked).map_err(fault)).await.map(Response::new)
     }
 
     async fn follow_tenant(&self, request: Request<v1::FollowTenantRequest>) -> Result<Response<Self::FollowTenantStream>, Status> {
         let (log, (caller, purpose)) = (self.open_for(&request).await?, reader(&request)?);
         let v1::FollowTenantRequest { tenant_id, from_index } = request.into_inner();
-        let all =
-            log.walk(caller, &purpose, Some(tenant_id.clone()), v1::ReadEntriesRequest { from_index, limit: 0, follow: true }).await?;
+        let all = log
+            .stream_entries(caller, &purpose, Some(tenant_id.clone()), v1::ReadEntriesRequest { from_index, limit: 0, follow: true })
+            .await?;
         let own = all.and_then(move |chunk| {
             let (log, tenant_id) = (log.clone(), tenant_id.clone());
             async move { log.read(move |view| of_tenant(view, &chunk, &tenant_id)).await }
@@ -83,7 +84,7 @@ impl Browse for Desk {
     }
 }
 
-fn of_tenant(view: &View, chunk: &v1::ReadEntriesResponse, wanted: &str) -> Result<v1::FollowTenantResponse, Status> {
+fn of_tenant(view: &CheckpointView, chunk: &v1::ReadEntriesResponse, wanted: &str) -> Result<v1::FollowTenantResponse, Status> {
     let body = |exact: &[u8]| entry::parse(exact).and_then(|(_, core)| core.body);
     // The kill switch for all tenants concerns each of them. Other commands for all tenants do not.
     let is_own =

@@ -10,7 +10,7 @@ use super::{Api, status::malformed};
 use crate::{access::Caller, certificates::KEY_HASH_BYTES};
 
 /// Certificates or keys in one request.
-const AT_ONCE_MAX: usize = 256;
+const PER_REQUEST_MAX: usize = 256;
 
 impl Api {
     pub(super) async fn keep_certificates(
@@ -39,5 +39,9 @@ impl Api {
 }
 
 fn check_number(given: usize) -> Result<(), Status> {
-    if given <= AT_ONCE_MAX { Ok(()) } else { Err(malformed(Reason::TooLarge, format!("give at most {AT_ONCE_MAX} certificates at once"))) }
+    if given <= PER_REQUEST_MAX {
+        Ok(())
+    } else {
+        Err(malformed(Reason::TooLarge, format!("give at most {PER_REQUEST_MAX} certificates at once")))
+    }
 }

@@ -8,7 +8,7 @@ use std::{
 };
 
 use futures::{Stream, StreamExt as _, stream};
-use proofline_ledger::{ContainmentEntry, EntryIndex, Wanted, listing};
+use proofline_ledger::{ContainmentEntry, EntryIndex, ListFilter, listing};
 use proofline_proto::{
     Reason,
     v1::{
@@ -22,10 +22,10 @@ use tonic::Status;
 use super::{
     Api,
     reading::page,
-    status::{again, beyond_log, malformed, no_leader},
+    status::{beyond_log, malformed, no_leader, retryable_status},
 };
 use crate::{
-    access::{Caller, Rpc, Scope},
+    access::{Caller, Rpc, TenantScope},
     leadership::Leadership,
     replica::Progress,
     store::StateDb,
@@ -40,13 +40,13 @@ const PAGE_MAX: usize = 100;
 /// Subjects of one request for their status.
 const SUBJECTS_MAX: usize = 1_000;
 
-pub(super) type Changes = Pin<Box<dyn Stream<Item = Result<WatchContainmentResponse, Status>> + Send>>;
+pub(super) type ContainmentStream = Pin<Box<dyn Stream<Item = Result<WatchContainmentResponse, Status>> + Send>>;
 
 impl Api {
     pub(super) async fn containments(&self, caller: &Caller, request: ListContainmentsRequest) -> Result<ListContainmentsResponse, Status> {
-        self.check_role(caller, Rpc::ListContainments, Scope::Tenant(&request.tenant_id))?;
+        self.check_role(caller, Rpc::ListContainments, TenantScope::Tenant(&request.tenant_id))?;
         let limit = page(request.page_size)?.min(PAGE_MAX);
-        let wanted = if request.released { Wanted::Everything } else { Wanted::Open };
+        let wanted = if request.released { ListFilter::Everything } else { ListFilter::Open };
         let read = move |applied: &StateDb| listing::containments(applied, &request.tenant_id, wanted, request.after_id, limit);
         let containments = self.read_applied(read).await?;
         let next_after = containments.last().filter(|_| containments.len() == limit).map_or(0, |it| it.containment_id);
@@ -58,19 +58,19 @@ impl Api {
         caller: &Caller,
         request: GetContainmentStatusRequest,
     ) -> Result<GetContainmentStatusResponse, Status> {
-        self.check_role(caller, Rpc::GetContainmentStatus, Scope::Tenant(&request.tenant_id))?;
+        self.check_role(caller, Rpc::GetContainmentStatus, TenantScope::Tenant(&request.tenant_id))?;
         if !(1..=SUBJECTS_MAX).contains(&request.subjects.len()) {
             return Err(malformed(Reason::Malformed, format!("ask for 1 to {SUBJECTS_MAX} subjects")));
         }
-        reached(self.progress.clone(), request.min_size).await?;
+        wait_for_index(self.progress.clone(), request.min_size).await?;
         let read = move |applied: &StateDb| listing::containment_statuses(&applied.frozen(), &request.tenant_id, &request.subjects);
         Ok(GetContainmentStatusResponse { statuses: self.read_applied(read).await? })
     }
 
-    pub(super) async fn watch(&self, caller: Caller, request: WatchContainmentRequest) -> Result<Changes, Status> {
-        let watcher = Watcher { api: self.clone(), caller, tenant: request.tenant_id, next: request.from_index, sent: None };
+    pub(super) async fn watch(&self, caller: Caller, request: WatchContainmentRequest) -> Result<ContainmentStream, Status> {
+        let watcher = ContainmentWatcher { api: self.clone(), caller, tenant: request.tenant_id, next: request.from_index, sent: None };
         watcher.check()?;
-        reached(self.progress.clone(), request.from_index).await?;
+        wait_for_index(self.progress.clone(), request.from_index).await?;
         let steps = stream::try_unfold(watcher, |watcher| async move { watcher.step().await.map(Some) });
         Ok(Box::pin(steps.flat_map(|answers: Result<Vec<_>, Status>| match answers {
             Ok(answers) => stream::iter(answers.into_iter().map(Ok).collect::<Vec<_>>()),
@@ -89,7 +89,7 @@ impl Api {
 
 /// Waits until this node reaches `from`, since the watcher may come from a node that was ahead. On timeout the index is reported as out of
 /// range.
-async fn reached(mut progress: watch::Receiver<Progress>, from: u64) -> Result<(), Status> {
+async fn wait_for_index(mut progress: watch::Receiver<Progress>, from: u64) -> Result<(), Status> {
     match tokio::time::timeout(HEARTBEAT, progress.wait_for(|seen| seen.tree_size.0 >= from)).await {
         Ok(Ok(_)) => return Ok(()),
         Ok(Err(_)) => return Err(shutting_down()),
@@ -99,11 +99,11 @@ async fn reached(mut progress: watch::Receiver<Progress>, from: u64) -> Result<(
 }
 
 fn shutting_down() -> Status {
-    again(Reason::ShuttingDown, "the node is shutting down")
+    retryable_status(Reason::ShuttingDown, "the node is shutting down")
 }
 
 /// Streams changes in log order. All changes below `next` were sent.
-struct Watcher {
+struct ContainmentWatcher {
     api: Api,
     caller: Caller,
     tenant: String,
@@ -112,10 +112,10 @@ struct Watcher {
     sent: Option<Instant>,
 }
 
-impl Watcher {
+impl ContainmentWatcher {
     /// A role that was revoked ends the stream within a heartbeat.
     fn check(&self) -> Result<(), Status> {
-        let scope = if self.tenant == "*" { Scope::Everything } else { Scope::Tenant(&self.tenant) };
+        let scope = if self.tenant == "*" { TenantScope::Everything } else { TenantScope::Tenant(&self.tenant) };
         self.api.check_role(&self.caller, Rpc::WatchContainment, scope)
     }
 
@@ -190,7 +190,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_node_that_shuts_down_before_it_is_as_far_as_the_watcher_says_so() {
         let (applied, progress) = watch::channel(nothing());
-        let waiting = tokio::spawn(reached(progress.clone(), 5));
+        let waiting = tokio::spawn(wait_for_index(progress.clone(), 5));
         drop(applied);
         assert_eq!(waiting.await.unwrap().unwrap_err().code(), tonic::Code::Unavailable);
     }
@@ -198,6 +198,6 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn an_index_of_no_ledger_is_refused_when_the_node_does_not_get_there() {
         let (_applied, progress) = watch::channel(nothing());
-        assert_eq!(reached(progress, 5).await.unwrap_err().code(), tonic::Code::OutOfRange);
+        assert_eq!(wait_for_index(progress, 5).await.unwrap_err().code(), tonic::Code::OutOfRange);
     }
 }

@@ -17,15 +17,15 @@ use proofline_proto::{
 };
 use tonic::{Request, Response, Status};
 
-use super::{Api, caller, containment::Changes, reading::page};
+use super::{Api, caller, containment::ContainmentStream, reading::page};
 use crate::{
-    access::{Rpc, Scope},
+    access::{Rpc, TenantScope},
     store::StateDb,
 };
 
 #[tonic::async_trait]
 impl Control for Api {
-    type WatchContainmentStream = Changes;
+    type WatchContainmentStream = ContainmentStream;
 
     async fn submit_command(&self, request: Request<SubmitCommandRequest>) -> Result<Response<SubmitCommandResponse>, Status> {
         let caller = caller(&request)?;
@@ -33,7 +33,7 @@ impl Control for Api {
         self.check_submitter(&caller, &command).await?;
         let settled = match self.submit(item::Item::Command(command.clone())).await {
             Ok(settled) => settled,
-            Err(refusal) => return self.taken_before(command, refusal).await.map(Response::new),
+            Err(refusal) => return self.replay_response(command, refusal).await.map(Response::new),
         };
         match settled.outcome {
             Some(propose_response::Outcome::Commanded(done)) => {
@@ -48,7 +48,7 @@ impl Control for Api {
     async fn list_agents(&self, request: Request<ListAgentsRequest>) -> Result<Response<ListAgentsResponse>, Status> {
         let caller = caller(&request)?;
         let asked = request.into_inner();
-        self.check_role(&caller, Rpc::ListAgents, Scope::Tenant(&asked.tenant_id))?;
+        self.check_role(&caller, Rpc::ListAgents, TenantScope::Tenant(&asked.tenant_id))?;
         let limit = page(asked.page_size)?;
         let state = AgentState::try_from(asked.state).map_err(|_| Status::invalid_argument("unknown agent state"))?;
         let (agents, next_after) =
@@ -59,7 +59,7 @@ impl Control for Api {
     async fn list_collectors(&self, request: Request<ListCollectorsRequest>) -> Result<Response<ListCollectorsResponse>, Status> {
         let caller = caller(&request)?;
         let ListCollectorsRequest { after_collector_id: after, page_size, tenant_id: tenant } = request.into_inner();
-        let scope = if tenant.is_empty() { Scope::Everything } else { Scope::Tenant(&tenant) };
+        let scope = if tenant.is_empty() { TenantScope::Everything } else { TenantScope::Tenant(&tenant) };
         self.check_role(&caller, Rpc::ListCollectors, scope)?;
         let limit = page(page_size)?;
         let read = move |applied: &StateDb| match tenant.as_str() {
@@ -85,7 +85,7 @@ impl Control for Api {
         self.containment_statuses(&caller, request.into_inner()).await.map(Response::new)
     }
 
-    async fn watch_containment(&self, request: Request<WatchContainmentRequest>) -> Result<Response<Changes>, Status> {
+    async fn watch_containment(&self, request: Request<WatchContainmentRequest>) -> Result<Response<ContainmentStream>, Status> {
         let caller = caller(&request)?;
         self.watch(caller, request.into_inner()).await.map(Response::new)
     }
@@ -146,7 +146,7 @@ impl Control for Api {
     }
 
     async fn list_operators(&self, request: Request<ListOperatorsRequest>) -> Result<Response<ListOperatorsResponse>, Status> {
-        self.check_role(&caller(&request)?, Rpc::ListOperators, Scope::Everything)?;
+        self.check_role(&caller(&request)?, Rpc::ListOperators, TenantScope::Everything)?;
         let asked = request.into_inner();
         let limit = page(asked.page_size)?;
         let operators = self.read_applied(move |applied| listing::operators(applied, &asked.after_operator_id, limit)).await?;
@@ -156,7 +156,7 @@ impl Control for Api {
     }
 
     async fn list_grants(&self, request: Request<ListGrantsRequest>) -> Result<Response<ListGrantsResponse>, Status> {
-        self.check_role(&caller(&request)?, Rpc::ListGrants, Scope::Everything)?;
+        self.check_role(&caller(&request)?, Rpc::ListGrants, TenantScope::Everything)?;
         let asked = request.into_inner();
         let limit = page(asked.page_size)?;
         let (grants, next_after) = self.read_applied(move |applied| listing::grants(applied, &asked.after, limit)).await?;
@@ -164,25 +164,25 @@ impl Control for Api {
     }
 
     async fn cluster_status(&self, request: Request<ClusterStatusRequest>) -> Result<Response<ClusterStatusResponse>, Status> {
-        self.check_role(&caller(&request)?, Rpc::ClusterStatus, Scope::Everything)?;
+        self.check_role(&caller(&request)?, Rpc::ClusterStatus, TenantScope::Everything)?;
         Ok(Response::new(self.cluster().await))
     }
 
     async fn change_membership(&self, request: Request<ChangeMembershipRequest>) -> Result<Response<ChangeMembershipResponse>, Status> {
         let caller = caller(&request)?;
-        self.check_role(&caller, Rpc::ChangeMembership, Scope::Everything)?;
+        self.check_role(&caller, Rpc::ChangeMembership, TenantScope::Everything)?;
         tracing::info!(%caller, "a membership change was requested");
         self.change_members(&caller, request.into_inner()).await.map(Response::new)
     }
 
     async fn put_certificates(&self, request: Request<PutCertificatesRequest>) -> Result<Response<PutCertificatesResponse>, Status> {
         let caller = caller(&request)?;
-        self.check_role(&caller, Rpc::PutCertificates, Scope::Everything)?;
+        self.check_role(&caller, Rpc::PutCertificates, TenantScope::Everything)?;
         self.keep_certificates(&caller, request.into_inner()).await.map(Response::new)
     }
 
     async fn get_certificates(&self, request: Request<GetCertificatesRequest>) -> Result<Response<GetCertificatesResponse>, Status> {
-        self.check_role(&caller(&request)?, Rpc::GetCertificates, Scope::Everything)?;
+        self.check_role(&caller(&request)?, Rpc::GetCertificates, TenantScope::Everything)?;
         self.kept_certificates(request.into_inner()).await.map(Response::new)
     }
 }

@@ -1,7 +1,7 @@
 //! Handlers for reads about decisions: rules, pending approvals, unresolved intents, and facts.
 
 use proofline_ledger::{
-    ENGINE, EntryIndex, RuleSet, StoreFault, UnixNanos, Wanted,
+    ENGINE, EntryIndex, ListFilter, RuleSet, StoreFault, UnixNanos,
     listing::{self, UnresolvedPage, UnresolvedQuery},
 };
 use proofline_proto::{
@@ -17,12 +17,12 @@ use prost::Message as _;
 use tonic::Status;
 
 use super::{
-    Api, Reading,
-    reading::{View, fault, page, tenant},
+    Api, OpenLog,
+    reading::{CheckpointView, fault, page, tenant},
     status::unknown,
 };
 use crate::{
-    access::{Caller, Rpc, Scope},
+    access::{Caller, Rpc, TenantScope},
     store::StateDb,
 };
 
@@ -31,13 +31,13 @@ const ACTIVATIONS_MAX: usize = 100;
 /// Length of a cursor in the list of tools.
 const TOOL_CURSOR_BYTES: usize = 16;
 
-impl Reading {
+impl OpenLog {
     pub(super) async fn facts(&self, caller: &Caller, request: GetFactsRequest) -> Result<GetFactsResponse, Status> {
         let index = EntryIndex(request.index);
-        let read = move |view: &View| Ok((view.entry(index)?, listing::facts(&*view.state, index).map_err(fault)?));
+        let read = move |view: &CheckpointView| Ok((view.entry(index)?, listing::facts(&*view.state, index).map_err(fault)?));
         let (entry, facts) = self.read(read).await?;
         let tenant = tenant(&entry);
-        self.check_role(caller, Rpc::GetFacts, Scope::Of(tenant.as_deref()))?;
+        self.check_role(caller, Rpc::GetFacts, TenantScope::OwnerTenant(tenant.as_deref()))?;
         let none = || unknown(Reason::NoFacts, format!("entry {index} has no facts, because it has no findings"));
         let facts = facts.ok_or_else(none)?;
         Ok(GetFactsResponse { facts: facts.encode_to_vec() })
@@ -47,7 +47,7 @@ impl Reading {
 impl Api {
     pub(super) async fn rules(&self, caller: &Caller, request: GetRulesRequest) -> Result<GetRulesResponse, Status> {
         // They judge the events of every tenant.
-        self.check_role(caller, Rpc::GetRules, Scope::AnyTenant)?;
+        self.check_role(caller, Rpc::GetRules, TenantScope::AnyTenant)?;
         let sets = self.read_applied(|applied| listing::rule_sets(applied, ACTIVATIONS_MAX)).await?;
         let activations: Vec<RuleSetSummary> = sets.iter().map(|(summary, _)| summary.clone()).collect();
         let wanted =
@@ -64,7 +64,7 @@ impl Api {
     }
 
     pub(super) async fn approvals(&self, caller: &Caller, request: ListApprovalsRequest) -> Result<ListApprovalsResponse, Status> {
-        self.check_role(caller, Rpc::ListApprovals, Scope::Tenant(&request.tenant_id))?;
+        self.check_role(caller, Rpc::ListApprovals, TenantScope::Tenant(&request.tenant_id))?;
         let limit = page(request.page_size)?;
         let (wanted, after) = (wanted(request.answered), EntryIndex(request.after_intent_index));
         let read = move |applied: &StateDb| {
@@ -80,7 +80,7 @@ impl Api {
     }
 
     pub(super) async fn unresolved(&self, caller: &Caller, request: ListUnresolvedRequest) -> Result<ListUnresolvedResponse, Status> {
-        let scope = if request.tenant_id == "*" { Scope::Everything } else { Scope::Tenant(&request.tenant_id) };
+        let scope = if request.tenant_id == "*" { TenantScope::Everything } else { TenantScope::Tenant(&request.tenant_id) };
         self.check_role(caller, Rpc::ListUnresolved, scope)?;
         let limit = page(request.page_size)?;
         if request.tenant_id == "*" && request.after_index > 0 && request.after_tenant_id.is_empty() {
@@ -90,7 +90,7 @@ impl Api {
     }
 
     pub(super) async fn servers(&self, caller: &Caller, request: ListServersRequest) -> Result<ListServersResponse, Status> {
-        self.check_role(caller, Rpc::ListServers, Scope::Tenant(&request.tenant_id))?;
+        self.check_role(caller, Rpc::ListServers, TenantScope::Tenant(&request.tenant_id))?;
         let limit = page(request.page_size)?;
         let servers =
             self.read_applied(move |applied| listing::servers(applied, &request.tenant_id, &request.after_server_id, limit)).await?;
@@ -99,7 +99,7 @@ impl Api {
     }
 
     pub(super) async fn tools(&self, caller: &Caller, request: ListToolsRequest) -> Result<ListToolsResponse, Status> {
-        self.check_role(caller, Rpc::ListTools, Scope::Tenant(&request.tenant_id))?;
+        self.check_role(caller, Rpc::ListTools, TenantScope::Tenant(&request.tenant_id))?;
         let limit = page(request.page_size)?;
         if !matches!(request.after.len(), 0 | TOOL_CURSOR_BYTES) {
             return Err(Status::invalid_argument("`after` must be the `next_after` of the previous page"));
@@ -110,7 +110,7 @@ impl Api {
     }
 
     pub(super) async fn purposes(&self, caller: &Caller, request: ListPurposesRequest) -> Result<ListPurposesResponse, Status> {
-        self.check_role(caller, Rpc::ListPurposes, Scope::Tenant(&request.tenant_id))?;
+        self.check_role(caller, Rpc::ListPurposes, TenantScope::Tenant(&request.tenant_id))?;
         let limit = page(request.page_size)?;
         let purposes =
             self.read_applied(move |applied| listing::purposes(applied, &request.tenant_id, &request.after_purpose_id, limit)).await?;
@@ -119,7 +119,7 @@ impl Api {
     }
 
     pub(super) async fn incidents(&self, caller: &Caller, request: ListIncidentsRequest) -> Result<ListIncidentsResponse, Status> {
-        self.check_role(caller, Rpc::ListIncidents, Scope::Tenant(&request.tenant_id))?;
+        self.check_role(caller, Rpc::ListIncidents, TenantScope::Tenant(&request.tenant_id))?;
         let limit = page(request.page_size)?;
         let found = self
             .read_applied({
@@ -134,7 +134,7 @@ impl Api {
     }
 
     pub(super) async fn holds(&self, caller: &Caller, request: ListHoldsRequest) -> Result<ListHoldsResponse, Status> {
-        self.check_role(caller, Rpc::ListHolds, Scope::Tenant(&request.tenant_id))?;
+        self.check_role(caller, Rpc::ListHolds, TenantScope::Tenant(&request.tenant_id))?;
         let limit = page(request.page_size)?;
         let wanted = wanted(request.released);
         let read = move |applied: &StateDb| listing::holds(applied, &request.tenant_id, wanted, request.after_id, limit);
@@ -159,6 +159,6 @@ fn unresolved(applied: &StateDb, request: &ListUnresolvedRequest, limit: usize) 
     Ok(ListUnresolvedResponse { intents, next_after, next_after_tenant_id })
 }
 
-fn wanted(everything: bool) -> Wanted {
-    if everything { Wanted::Everything } else { Wanted::Open }
+fn wanted(everything: bool) -> ListFilter {
+    if everything { ListFilter::Everything } else { ListFilter::Open }
 }

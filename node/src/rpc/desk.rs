@@ -9,25 +9,25 @@ use proofline_proto::{
 use tonic::{Request, Response, Status, service::Routes};
 
 use super::{
-    Api, CLIENT_MESSAGE_BYTES_MAX, Reading, Shelf,
-    audit::Notes,
+    Api, ArchivedLogServer, CLIENT_MESSAGE_BYTES_MAX, OpenLog,
+    audit::CheckpointStream,
     caller,
-    lineage::Pages,
+    lineage::LineagePageStream,
     status::{log_ended, log_not_here, malformed},
-    walk::Chunks,
+    walk::EntryChunkStream,
 };
-use crate::{access::Caller, context::Answering};
+use crate::{access::Caller, context::QueryLimiter};
 
 /// Routes reads to the logs that this process serves.
 #[derive(Clone)]
-pub(crate) enum Desk {
+pub(crate) enum LogRouter {
     /// A member of the cluster: the newest log, and the ended ones that it keeps.
     Node(Arc<Api>),
     /// A server of one ended log.
-    Shelf(Arc<Shelf>),
+    Archive(Arc<ArchivedLogServer>),
 }
 
-impl Desk {
+impl LogRouter {
     pub(crate) fn services(self) -> Routes {
         let audit = v1::audit_server::AuditServer::new(self.clone()).max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX);
         Routes::new(audit)
@@ -36,26 +36,26 @@ impl Desk {
     }
 
     /// Opens a log for one call: the newest one here, unless `log` names another.
-    pub(crate) async fn open(&self, log: Option<u32>, caller: Option<&Caller>) -> Result<Reading, Status> {
+    pub(crate) async fn open(&self, log: Option<u32>, caller: Option<&Caller>) -> Result<OpenLog, Status> {
         let own = match self {
             Self::Node(api) => api.state.view().log(),
-            Self::Shelf(shelf) => shelf.log.size.log(),
+            Self::Archive(shelf) => shelf.log.size.log(),
         };
         let log = log.unwrap_or(own);
         let (ended, grants) = match (self, caller) {
             (Self::Node(_), _) if log == own => (None, Vec::new()),
             (Self::Node(api), _) => (Some(api.ended_log(log).await?), Vec::new()),
-            (Self::Shelf(_), _) if log != own => return Err(log_not_here(log)),
-            (Self::Shelf(shelf), None) => (Some(Arc::clone(&shelf.log)), Vec::new()),
-            (Self::Shelf(shelf), Some(caller)) => {
+            (Self::Archive(_), _) if log != own => return Err(log_not_here(log)),
+            (Self::Archive(shelf), None) => (Some(Arc::clone(&shelf.log)), Vec::new()),
+            (Self::Archive(shelf), Some(caller)) => {
                 let request = v1::AdmitReaderRequest { log, reader: caller.to_string(), ..Default::default() };
                 (Some(Arc::clone(&shelf.log)), shelf.newest.admit(&request).await?)
             }
         };
-        Ok(Reading { desk: self.clone(), log, ended, grants })
+        Ok(OpenLog { router: self.clone(), log, ended, grants })
     }
 
-    pub(super) async fn open_for<T: Sync>(&self, request: &Request<T>) -> Result<Reading, Status> {
+    pub(super) async fn open_for<T: Sync>(&self, request: &Request<T>) -> Result<OpenLog, Status> {
         let number = |name: &'static str| {
             let read = request.metadata().get(name).map(|given| given.to_str().ok().and_then(|text| text.parse::<u32>().ok()));
             read.map(|it| it.ok_or_else(|| malformed(Reason::Malformed, format!("the metadata {name} must be the number of a log"))))
@@ -75,23 +75,23 @@ impl Desk {
     pub(super) fn node(&self) -> Result<&Api, Status> {
         match self {
             Self::Node(api) => Ok(api),
-            Self::Shelf(_) => Err(Status::unimplemented("this server only reads an ended log: ask a node")),
+            Self::Archive(_) => Err(Status::unimplemented("this server only reads an ended log: ask a node")),
         }
     }
 
     /// Returns the concurrency limiter for lineage queries.
-    pub(super) fn answering(&self) -> &Answering {
+    pub(super) fn lineage_limiter(&self) -> &QueryLimiter {
         match self {
-            Self::Node(api) => &api.answering,
-            Self::Shelf(shelf) => &shelf.answering,
+            Self::Node(api) => &api.lineage_limiter,
+            Self::Archive(shelf) => &shelf.lineage_limiter,
         }
     }
 
     /// Returns the concurrency limiter for sequential reads of a log.
-    pub(super) fn reading(&self) -> &Answering {
+    pub(super) fn read_limiter(&self) -> &QueryLimiter {
         match self {
-            Self::Node(api) => &api.reading,
-            Self::Shelf(shelf) => &shelf.reading,
+            Self::Node(api) => &api.read_limiter,
+            Self::Archive(shelf) => &shelf.read_limiter,
         }
     }
 }
@@ -99,10 +99,10 @@ impl Desk {
 macro_rules! pass_on {
     ($($call:ident($request:ident) -> $answer:ty;)*) => {
         #[tonic::async_trait]
-        impl Audit for Desk {
-            type WatchCheckpointsStream = Notes;
-            type ReadEntriesStream = Chunks;
-            type TraceLineageStream = Pages;
+        impl Audit for LogRouter {
+            type WatchCheckpointsStream = CheckpointStream;
+            type ReadEntriesStream = EntryChunkStream;
+            type TraceLineageStream = LineagePageStream;
 
             $(async fn $call(&self, request: Request<v1::$request>) -> Result<Response<$answer>, Status> {
                 self.open_for(&request).await?.$call(request).await
@@ -112,9 +112,9 @@ macro_rules! pass_on {
 }
 
 pass_on! {
-    watch_checkpoints(WatchCheckpointsRequest) -> Notes;
-    read_entries(ReadEntriesRequest) -> Chunks;
-    trace_lineage(TraceLineageRequest) -> Pages;
+    watch_checkpoints(WatchCheckpointsRequest) -> CheckpointStream;
+    read_entries(ReadEntriesRequest) -> EntryChunkStream;
+    trace_lineage(TraceLineageRequest) -> LineagePageStream;
     get_checkpoint(GetCheckpointRequest) -> v1::GetCheckpointResponse;
     get_entry(GetEntryRequest) -> v1::GetEntryResponse;
     list_sessions(ListSessionsRequest) -> v1::ListSessionsResponse;

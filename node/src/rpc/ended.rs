@@ -13,14 +13,14 @@ use tonic::Status;
 use super::{
     Api,
     reading::{blocking, fault},
-    status::{again, log_ended, log_not_here, refusal_status, refused},
+    status::{log_ended, log_not_here, refusal_status, refused, retryable_status},
 };
 use crate::store::{EndedLog, StateDb};
 
 impl Api {
     pub(super) async fn ended_log(&self, log: u32) -> Result<Arc<EndedLog>, Status> {
         let store = self.state.clone();
-        let unread = move |error| again(Reason::LogNotHere, format!("this node cannot read log {log}: {error}"));
+        let unread = move |error| retryable_status(Reason::LogNotHere, format!("this node cannot read log {log}: {error}"));
         blocking(move || store.ended().get(&store.view(), log).map_err(unread)?.ok_or_else(|| log_not_here(log))).await
     }
 

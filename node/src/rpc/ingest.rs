@@ -18,15 +18,15 @@ use tonic::{Request, Response, Status, Streaming};
 use super::{
     Api, caller,
     status::{fault_status, malformed},
-    submit::{Route, Settled},
+    submit::{Route, SubmitResult},
 };
 use crate::access::{Caller, check_collector};
 
-type Receipts = std::pin::Pin<Box<dyn Stream<Item = Result<AppendResponse, Status>> + Send>>;
+type ReceiptStream = std::pin::Pin<Box<dyn Stream<Item = Result<AppendResponse, Status>> + Send>>;
 
 #[tonic::async_trait]
 impl Ingest for Api {
-    type AppendStreamStream = Receipts;
+    type AppendStreamStream = ReceiptStream;
 
     async fn open_lane(&self, request: Request<OpenLaneRequest>) -> Result<Response<OpenLaneResponse>, Status> {
         let caller = caller(&request)?;
@@ -62,7 +62,7 @@ impl Ingest for Api {
         self.approvals_of(&caller, request.into_inner()).await.map(Response::new)
     }
 
-    async fn append_stream(&self, request: Request<Streaming<AppendRequest>>) -> Result<Response<Receipts>, Status> {
+    async fn append_stream(&self, request: Request<Streaming<AppendRequest>>) -> Result<Response<ReceiptStream>, Status> {
         let caller = caller(&request)?;
         let api = self.clone();
         // Responses are in batch order, and the stream's window bounds how many are pending.
@@ -134,7 +134,7 @@ impl Api {
     }
 }
 
-fn receipt(settled: Settled) -> Result<AppendResponse, Status> {
+fn receipt(settled: SubmitResult) -> Result<AppendResponse, Status> {
     match settled?.outcome {
         Some(propose_response::Outcome::Appended(receipt)) => Ok(receipt),
         _ => Err(other_outcome()),

@@ -6,7 +6,9 @@ use std::{
 };
 
 use futures::Stream;
-use proofline_ledger::{Lineage, LineageFault, QuestionProblem, Under, indexed_commitment, limits::ACCESS_QUESTION_BYTES_MAX, listing};
+use proofline_ledger::{
+    Lineage, LineageBasis, LineageFault, QuestionProblem, indexed_commitment, limits::ACCESS_QUESTION_BYTES_MAX, listing,
+};
 use proofline_proto::{
     Reason,
     v1::{AccessKind, Dimension, LineagePage, LineageQuestion, TraceLineageRequest},
@@ -20,32 +22,32 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status};
 
 use super::{
-    Reading,
+    OpenLog,
     readers::check_purpose,
-    reading::{View, fault, page},
-    status::{again, ask_by_index, beyond, beyond_commitment, malformed, refused},
+    reading::{CheckpointView, fault, page},
+    status::{ask_by_index, beyond, beyond_commitment, malformed, refused, retryable_status},
 };
 use crate::{
-    access::{Caller, Rpc, Scope},
-    context::Room,
-    published::Published,
-    store::{Frozen, StateDb},
+    access::{Caller, Rpc, TenantScope},
+    context::QueryPermit,
+    published::LatestCheckpoint,
+    store::{FrozenState, StateDb},
 };
 
 /// Timeout for a whole response: a held snapshot keeps compacted data on disk.
-const ANSWER_WITHIN: Duration = Duration::from_secs(900);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(900);
 /// Pages that are made ahead of the reader.
 const PAGES_AHEAD: usize = 2;
 /// How long a reader may leave a page unread.
-pub(super) const TAKEN_WITHIN: Duration = Duration::from_secs(30);
+pub(super) const SLOW_READER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Attempts to find a state and a checkpoint that match. They disagree only briefly.
-const LOOKS_MAX: usize = 5;
+const VIEW_ATTEMPTS_MAX: usize = 5;
 
-pub(super) type Pages = Pin<Box<dyn Stream<Item = Result<LineagePage, Status>> + Send>>;
+pub(super) type LineagePageStream = Pin<Box<dyn Stream<Item = Result<LineagePage, Status>> + Send>>;
 
-impl Reading {
+impl OpenLog {
     /// Runs a lineage query, after recording the access.
-    pub(super) async fn lineage(&self, caller: &Caller, request: TraceLineageRequest) -> Result<Pages, Status> {
+    pub(super) async fn lineage(&self, caller: &Caller, request: TraceLineageRequest) -> Result<LineagePageStream, Status> {
         let question =
             request.question.clone().ok_or_else(|| malformed(Reason::MalformedQuestion, "the request has no query (field `question`)"))?;
         let page_entries = page(request.page_entries)?;
@@ -57,27 +59,35 @@ impl Reading {
         self.check_scope(caller, &question)?;
         recordable(&question)?;
         if let Some(api) = self.live() {
-            let _waiting = api.asking.admit(&caller.to_string())?;
+            let _waiting = api.lineage_wait_limiter.admit(&caller.to_string())?;
             api.covered(&question).await?;
         }
-        let permit = self.desk.answering().admit(&caller.to_string())?;
+        let permit = self.router.lineage_limiter().admit(&caller.to_string())?;
         let (resolved, to_record) = oneshot::channel();
         let (recorded, may_answer) = oneshot::channel();
         let (pages, taken) = mpsc::channel(PAGES_AHEAD);
-        let answer =
-            Answer { log: self.clone(), caller: caller.clone(), question, page_entries, resolved, may_answer, pages, _room: permit };
-        tokio::task::spawn_blocking(move || answer.give(&Handle::current()));
+        let answer = LineageResponder {
+            log: self.clone(),
+            caller: caller.clone(),
+            question,
+            page_entries,
+            resolved,
+            may_answer,
+            pages,
+            _permit: permit,
+        };
+        tokio::task::spawn_blocking(move || answer.run(&Handle::current()));
         let question = to_record.await.map_err(|_| Status::internal("the query was interrupted"))??;
         self.record(caller, kind, &request.purpose, question).await?;
         // If the responder was interrupted, the receiver is gone and the page stream ends.
-        drop(recorded.send(Recorded));
+        drop(recorded.send(AccessLogged));
         Ok(Box::pin(ReceiverStream::new(taken)))
     }
 
     /// Authorizes a query. A query about one tenant only ever reaches that tenant's entries.
     fn check_scope(&self, caller: &Caller, question: &LineageQuestion) -> Result<(), Status> {
         if question.starts.is_empty() {
-            return self.check_role(caller, Rpc::TraceLineage, Scope::Everything);
+            return self.check_role(caller, Rpc::TraceLineage, TenantScope::Everything);
         }
         self.check_keys(caller, Rpc::TraceLineage, &question.starts)
     }
@@ -88,9 +98,9 @@ impl Reading {
                 // A collector belongs to one tenant permanently, as does every entry that carries its id.
                 let known = listing::collector(&*self.registry(), &start.value).map_err(fault)?;
                 let tenant = known.and_then(|it| it.registration).map(|it| it.tenant_id);
-                return self.check_role(caller, rpc, Scope::Of(tenant.as_deref()));
+                return self.check_role(caller, rpc, TenantScope::OwnerTenant(tenant.as_deref()));
             }
-            let scope = if start.tenant_id.is_empty() { Scope::Everything } else { Scope::Tenant(&start.tenant_id) };
+            let scope = if start.tenant_id.is_empty() { TenantScope::Everything } else { TenantScope::Tenant(&start.tenant_id) };
             self.check_role(caller, rpc, scope)
         })
     }
@@ -101,13 +111,13 @@ impl Reading {
         if resolved.from_unix_ns == 0 && resolved.to_unix_ns == 0 {
             return Ok(());
         }
-        let seen = self.check_role(caller, Rpc::TraceLineage, Scope::Everything);
+        let seen = self.check_role(caller, Rpc::TraceLineage, TenantScope::Everything);
         seen.map_err(|status| if status.code() == Code::PermissionDenied { ask_by_index(resolved) } else { status })
     }
 }
 
 pub(super) fn not_recorded(status: Status) -> Status {
-    again(Reason::NotRecorded, format!("the query could not be recorded in the log, so it was not run: {}", status.message()))
+    retryable_status(Reason::NotRecorded, format!("the query could not be recorded in the log, so it was not run: {}", status.message()))
 }
 
 /// Encodes a query, unless it is too large to record.
@@ -121,32 +131,33 @@ fn recordable(question: &LineageQuestion) -> Result<Vec<u8>, Status> {
 }
 
 /// Signals that the access is recorded in the log.
-struct Recorded;
+struct AccessLogged;
 
 /// Produces the response to one lineage query, on a blocking thread.
-struct Answer {
-    log: Reading,
+struct LineageResponder {
+    log: OpenLog,
     caller: Caller,
     question: LineageQuestion,
     page_entries: usize,
     /// Receives the exact bytes of the query to record, or the error.
     resolved: oneshot::Sender<Result<Vec<u8>, Status>>,
-    may_answer: oneshot::Receiver<Recorded>,
+    may_answer: oneshot::Receiver<AccessLogged>,
     pages: mpsc::Sender<Result<LineagePage, Status>>,
-    _room: Room,
+    _permit: QueryPermit,
 }
 
-impl Answer {
-    fn give(self, runtime: &Handle) {
-        let Self { log, caller, question, page_entries, resolved, may_answer, pages, _room } = self;
-        let until = Instant::now() + ANSWER_WITHIN;
-        let View { state, is_unsigned: unsigned, .. } = match log.view() {
+impl LineageResponder {
+    fn run(self, runtime: &Handle) {
+        let Self { log, caller, question, page_entries, resolved, may_answer, pages, _permit: _room } = self;
+        let until = Instant::now() + RESPONSE_TIMEOUT;
+        let CheckpointView { state, is_unsigned: unsigned, .. } = match log.view() {
             Ok(view) => view,
             Err(status) => return drop(resolved.send(Err(status))),
         };
-        let looked = Look::of(&log, &state);
+        let looked = ConsistentView::of(&log, &state);
         let begun = looked.as_ref().map_err(Clone::clone).and_then(|look| {
-            let under = Under { note: look.published.note.clone(), size: look.published.size, commitment: look.commitment, page_entries };
+            let under =
+                LineageBasis { note: look.published.note.clone(), size: look.published.size, commitment: look.commitment, page_entries };
             let lineage = Lineage::begin(&look.frozen, question, under).map_err(lineage_status)?;
             log.check_window(&caller, lineage.question()).map(|()| lineage)
         });
@@ -165,7 +176,7 @@ impl Answer {
             let mut denied = None;
             let mut goes_on = || {
                 let may_ask = log.check_scope(&caller, &asked).and_then(|()| log.check_window(&caller, &asked));
-                denied = may_ask.and_then(|()| in_time(until)).err();
+                denied = may_ask.and_then(|()| check_deadline(until)).err();
                 denied.is_none() && !pages.is_closed()
             };
             let made = if goes_on() { lineage.next_page(&mut goes_on) } else { Err(LineageFault::Stopped) };
@@ -175,7 +186,8 @@ impl Answer {
                 Err(error) => Err(denied.unwrap_or_else(|| lineage_status(error))),
             };
             let is_end = page.is_err();
-            let taken = runtime.block_on(tokio::time::timeout(TAKEN_WITHIN, pages.send(page.map(|page| LineagePage { unsigned, ..page }))));
+            let taken =
+                runtime.block_on(tokio::time::timeout(SLOW_READER_TIMEOUT, pages.send(page.map(|page| LineagePage { unsigned, ..page }))));
             if is_end || !matches!(taken, Ok(Ok(()))) {
                 return;
             }
@@ -183,21 +195,21 @@ impl Answer {
     }
 }
 
-fn in_time(until: Instant) -> Result<(), Status> {
-    let late = || refused(Reason::AnswerTooLong, format!("the query took longer than {} s: narrow it", ANSWER_WITHIN.as_secs()));
+fn check_deadline(until: Instant) -> Result<(), Status> {
+    let late = || refused(Reason::AnswerTooLong, format!("the query took longer than {} s: narrow it", RESPONSE_TIMEOUT.as_secs()));
     if Instant::now() < until { Ok(()) } else { Err(late()) }
 }
 
 /// A frozen state, and the checkpoint under which it is read.
-struct Look<'a> {
-    frozen: Frozen<'a>,
-    published: Published,
+struct ConsistentView<'a> {
+    frozen: FrozenState<'a>,
+    published: LatestCheckpoint,
     commitment: Option<proofline_ledger::CommitmentAt>,
 }
 
-impl<'a> Look<'a> {
-    fn of(log: &Reading, state: &'a StateDb) -> Result<Self, Status> {
-        for _ in 0..LOOKS_MAX {
+impl<'a> ConsistentView<'a> {
+    fn of(log: &OpenLog, state: &'a StateDb) -> Result<Self, Status> {
+        for _ in 0..VIEW_ATTEMPTS_MAX {
             let published = log.view()?.published;
             let frozen = state.frozen();
             let commitment = indexed_commitment(&frozen).map_err(fault)?;
@@ -207,7 +219,7 @@ impl<'a> Look<'a> {
                 return Ok(Self { frozen, published, commitment });
             }
         }
-        Err(again(Reason::NothingCommitted, "the state is being replaced"))
+        Err(retryable_status(Reason::NothingCommitted, "the state is being replaced"))
     }
 }
 
@@ -225,7 +237,7 @@ pub(super) fn lineage_status(error: LineageFault) -> Status {
             | QuestionProblem::Backwards { .. }
             | QuestionProblem::EdgeTwice,
         ) => malformed(Reason::MalformedQuestion, message),
-        LineageFault::NothingCommitted => again(Reason::NothingCommitted, message),
+        LineageFault::NothingCommitted => retryable_status(Reason::NothingCommitted, message),
         // Never delivered: a denied caller gets the denial instead, and otherwise the reader is gone.
         LineageFault::Stopped => Status::cancelled(message),
         LineageFault::TooWide => refused(Reason::LineageTooWide, message),

@@ -14,23 +14,23 @@ use prost::Message as _;
 use tonic::{Request, Response, Status};
 
 use super::{
-    Api, Desk, caller,
+    Api, LogRouter, caller,
     readers::reader,
     reading::{blocking, fault, page},
-    status::{again, malformed, refusal_status, refused},
+    status::{malformed, refusal_status, refused, retryable_status},
 };
 use crate::{
-    access::{Caller, Rpc, Scope},
+    access::{Caller, Rpc, TenantScope},
     log_keys::signed_alone,
     signed_tree::SignedTree,
 };
 
-const ANSWER_WITHIN: Duration = Duration::from_secs(3);
+const PEER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Approximate size limit of the rows in one response.
 const ROWS_BYTES_MAX: usize = 2 << 20;
 
 #[tonic::async_trait]
-impl Logs for Desk {
+impl Logs for LogRouter {
     async fn list_logs(&self, request: Request<ListLogsRequest>) -> Result<Response<ListLogsResponse>, Status> {
         caller(&request)?;
         let (mut answer, here) = match self {
@@ -44,7 +44,7 @@ impl Logs for Desk {
                 });
                 read.await?
             }
-            Self::Shelf(shelf) => (shelf.newest.logs().await?, vec![shelf.log.size.log()]),
+            Self::Archive(shelf) => (shelf.newest.logs().await?, vec![shelf.log.size.log()]),
         };
         (0..).zip(&mut answer.logs).for_each(|(number, log)| log.here = here.contains(&number));
         Ok(Response::new(answer))
@@ -52,13 +52,13 @@ impl Logs for Desk {
 
     async fn prepare_successor(&self, request: Request<PrepareSuccessorRequest>) -> Result<Response<PrepareSuccessorResponse>, Status> {
         let api = self.node()?;
-        api.check_role(&caller(&request)?, Rpc::PrepareSuccessor, Scope::Everything)?;
+        api.check_role(&caller(&request)?, Rpc::PrepareSuccessor, TenantScope::Everything)?;
         api.prepare_successor(request.into_inner().log_public_key).await.map(Response::new)
     }
 
     async fn admit_reader(&self, request: Request<AdmitReaderRequest>) -> Result<Response<AdmitReaderResponse>, Status> {
         let (api, server) = (self.node()?, caller(&request)?);
-        api.check_role(&server, Rpc::AdmitReader, Scope::Everything)?;
+        api.check_role(&server, Rpc::AdmitReader, TenantScope::Everything)?;
         let asked = request.into_inner();
         let kind = asked.kind();
         if asked.log >= api.state.view().log() || matches!(kind, AccessKind::PayloadRead | AccessKind::Membership) {
@@ -75,7 +75,7 @@ impl Logs for Desk {
 
     async fn begin_backup(&self, request: Request<v1::BeginBackupRequest>) -> Result<Response<v1::BeginBackupResponse>, Status> {
         let (api, caller) = (self.node()?, caller(&request)?);
-        api.check_role(&caller, Rpc::BeginBackup, Scope::Everything)?;
+        api.check_role(&caller, Rpc::BeginBackup, TenantScope::Everything)?;
         // Recorded as an export with an empty query, meaning every entry, which all apply versions accept.
         api.record_under(&caller, AccessKind::EvidenceExport, "backup", &request.get_ref().purpose, Vec::new()).await?;
         let peer_roots = api.peers.root_digests().map_err(|error| Status::internal(error.to_string()))?;
@@ -86,16 +86,16 @@ impl Logs for Desk {
         let (caller, purpose) = reader(&request)?;
         let (from, to) = (EntryIndex(request.get_ref().from_index), EntryIndex(request.get_ref().to_index));
         let reading = self.open(Some(logs::log_of(from.0)), Some(&caller)).await?;
-        reading.check_role(&caller, Rpc::ReadSignatures, Scope::Everything)?;
-        reading.reads_log(&caller, &purpose).await?;
-        let room = self.reading().admit(&caller.to_string())?;
+        reading.check_role(&caller, Rpc::ReadSignatures, TenantScope::Everything)?;
+        reading.record_read(&caller, &purpose).await?;
+        let room = self.read_limiter().admit(&caller.to_string())?;
         let page = reading.read(move |view| {
             let _room = room;
             if view.is_unsigned {
-                return Err(again(Reason::LogNotHere, "this server has the log from tiles, without the collectors' signatures"));
+                return Err(retryable_status(Reason::LogNotHere, "this server has the log from tiles, without the collectors' signatures"));
             }
             if to.0 > view.size().0 {
-                return Err(again(Reason::CheckpointBehind, format!("this node has published only up to {}", view.size())));
+                return Err(retryable_status(Reason::CheckpointBehind, format!("this node has published only up to {}", view.size())));
             }
             listing::signatures(&*view.state, from, to).map_err(fault)
         });
@@ -106,12 +106,12 @@ impl Logs for Desk {
         let (caller, purpose) = reader(&request)?;
         let asked = request.into_inner();
         let reading = self.open(Some(asked.log), Some(&caller)).await?;
-        reading.check_role(&caller, Rpc::ProveRows, Scope::Everything)?;
+        reading.check_role(&caller, Rpc::ProveRows, TenantScope::Everything)?;
         let ended = reading.ended.clone().ok_or_else(|| malformed(Reason::Malformed, format!("log {} has not ended", asked.log)))?;
         let no_table = || malformed(Reason::Malformed, format!("the table must be one of {}", Table::ALL.map(Table::name).join(", ")));
         let (table, limit) = (Table::ALL.into_iter().find(|it| it.name() == asked.table).ok_or_else(no_table)?, page(asked.page_size)?);
-        let room = self.answering().admit(&caller.to_string())?;
-        reading.reads_log(&caller, &purpose).await?;
+        let room = self.lineage_limiter().admit(&caller.to_string())?;
+        reading.record_read(&caller, &purpose).await?;
         let proven = blocking(move || {
             let _room = room;
             ended.inheritance().and_then(|all| all.prove(&*ended.state, table, &asked.from_key, limit)).map_err(fault)
@@ -133,7 +133,7 @@ impl Api {
         }
         let files = self.log_keys.files.clone();
         let key = match &public_key[..] {
-            [] => blocking(move || files.draw().map_err(|error| Status::internal(format!("cannot write a log key: {error}")))).await?,
+            [] => blocking(move || files.generate().map_err(|error| Status::internal(format!("cannot write a log key: {error}")))).await?,
             named => self.log_key(named).await.map_err(|problem| refused(Reason::SuccessorNotReady, problem))?,
         };
         let log_public_key = key.verifying_key().to_bytes().to_vec();
@@ -156,10 +156,10 @@ impl Api {
             if node == self.peers.node_id() {
                 return Readiness { name: member.name, ..self.prepare_log(log_public_key).await };
             }
-            let problem = match tokio::time::timeout(ANSWER_WITHIN, self.peers.prepare_log(node, log_public_key.to_vec())).await {
+            let problem = match tokio::time::timeout(PEER_TIMEOUT, self.peers.prepare_log(node, log_public_key.to_vec())).await {
                 Ok(Ok(answer)) => return Readiness { name: member.name, ..answer },
                 Ok(Err(status)) => format!("it does not answer ({})", status.message()),
-                Err(_) => format!("no answer within {} s", ANSWER_WITHIN.as_secs()),
+                Err(_) => format!("no answer within {} s", PEER_TIMEOUT.as_secs()),
             };
             Readiness { name: member.name, problem, working: false }
         });

@@ -21,31 +21,31 @@ use tonic::Status;
 
 use super::{
     Api,
-    repaired::Survey,
-    status::{again, late, no_leader, refused},
+    repaired::RepairSurvey,
+    status::{deadline_exceeded, no_leader, refused, retryable_status},
     submit::Route,
     version,
 };
 use crate::{access::Caller, clock::unix_ns, leadership::Leadership, replica::Member};
 
 /// Timeout for a member's status.
-const ANSWER_WITHIN: Duration = Duration::from_secs(1);
+const PEER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Timeout for probing a node that is to be added.
-const PROBED_WITHIN: Duration = Duration::from_secs(5);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay between probe attempts.
-const PROBED_AGAIN: Duration = Duration::from_millis(200);
+const PROBE_RETRY_DELAY: Duration = Duration::from_millis(200);
 /// How long new members may take to catch up, unless the request says otherwise.
-const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(600);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(600);
 /// In each round a learner receives what was appended during the previous one. A round this short means it has caught up.
 const SHORT_ROUND: Duration = Duration::from_millis(100);
 /// Rounds are never short for a distant node.
 const ROUNDS_MAX: usize = 10;
 /// Timeout for committing one change.
-const CHANGED_WITHIN: Duration = Duration::from_secs(30);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How a membership change treats payloads that would be on too few of the remaining voters.
 #[derive(Clone, Copy, Debug)]
-enum Payloads {
+enum PayloadPolicy {
     /// Wait for repair until this deadline, then fail.
     RepairedBy(Instant),
     /// The caller accepts their loss.
@@ -54,9 +54,9 @@ enum Payloads {
 
 /// What becomes of voters that a change removes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Removed {
+enum RemovalMode {
     /// They stay as non-voting members.
-    AreLearners,
+    DemoteToLearner,
     /// They leave the cluster.
     Leave,
 }
@@ -72,9 +72,9 @@ impl Api {
         let quorum = voters.len() / 2 + 1;
         let term = self.raft.metrics().borrow().current_term;
         let leader_id = match *self.leadership.borrow() {
-            Leadership::Nobody => 0,
+            Leadership::NoLeader => 0,
             Leadership::Other(leader) => leader,
-            Leadership::Rising | Leadership::Here | Leadership::Alone => self.peers.node_id(),
+            Leadership::Elected | Leadership::Here | Leadership::NoQuorum => self.peers.node_id(),
         };
         let failure_tolerance = u32::try_from(alive.saturating_sub(quorum)).unwrap_or(0);
         let apply_version = self.progress.borrow().apply_version;
@@ -94,8 +94,8 @@ impl Api {
             return self.own_status().await.unwrap_or_else(|status| unknown(status.message().to_owned()));
         }
         let before = unix_ns();
-        match tokio::time::timeout(ANSWER_WITHIN, self.peers.status(node_id)).await {
-            Err(_) => unknown(format!("no answer within {} s", ANSWER_WITHIN.as_secs())),
+        match tokio::time::timeout(PEER_TIMEOUT, self.peers.status(node_id)).await {
+            Err(_) => unknown(format!("no answer within {} s", PEER_TIMEOUT.as_secs())),
             Ok(Err(status)) => unknown(status.message().to_owned()),
             Ok(Ok(answer)) => {
                 let middle = i128::midpoint(before.into(), unix_ns().into());
@@ -119,13 +119,13 @@ impl Api {
         }
         let (api, caller) = (self.clone(), caller.clone());
         // In a task of its own: a caller that hangs up does not leave a change half done.
-        let changing = tokio::spawn(async move { api.carry_out(&caller, request).await });
+        let changing = tokio::spawn(async move { api.execute_change(&caller, request).await });
         changing.await.map_err(|_| Status::internal("the change was interrupted"))?
     }
 
-    async fn carry_out(&self, caller: &Caller, request: ChangeMembershipRequest) -> Result<ChangeMembershipResponse, Status> {
+    async fn execute_change(&self, caller: &Caller, request: ChangeMembershipRequest) -> Result<ChangeMembershipResponse, Status> {
         let within = match request.catch_up_within_s {
-            0 => CAUGHT_UP_WITHIN,
+            0 => CATCH_UP_TIMEOUT,
             seconds @ 1..=86_400 => Duration::from_secs(seconds.into()),
             _ => return Err(Status::invalid_argument("catch_up_within_s is at most 86400")),
         };
@@ -162,7 +162,7 @@ impl Api {
         for (node_id, member) in &added {
             self.add_learner(*node_id, member, until).await?;
         }
-        let payloads = if request.lose_payloads { Payloads::MayBeLost } else { Payloads::RepairedBy(until) };
+        let payloads = if request.lose_payloads { PayloadPolicy::MayBeLost } else { PayloadPolicy::RepairedBy(until) };
         if !added.is_empty() {
             self.make_voters(added.into_keys().collect(), payloads).await?;
         }
@@ -178,8 +178,9 @@ impl Api {
             None => (),
         }
         let answer = self.probe(member).await;
-        let unreachable =
-            |reason| again(Reason::MemberUnreachable, format!("{member} does not answer ({reason}); the membership has not changed"));
+        let unreachable = |reason| {
+            retryable_status(Reason::MemberUnreachable, format!("{member} does not answer ({reason}); the membership has not changed"))
+        };
         let status = answer.map_err(unreachable)?.status.unwrap_or_default();
         self.check_release(member, &status)?;
         match status.node_id {
@@ -200,7 +201,7 @@ impl Api {
 
     /// Fetches a node's status, with retries, since it may be starting. On timeout, returns the last error.
     async fn probe(&self, member: &Member) -> Result<GetStatusResponse, String> {
-        let until = Instant::now() + PROBED_WITHIN;
+        let until = Instant::now() + PROBE_TIMEOUT;
         let mut reason = "no answer in time".to_owned();
         while Instant::now() < until {
             match tokio::time::timeout_at(until, self.peers.probe(member)).await {
@@ -208,7 +209,7 @@ impl Api {
                 Ok(Err(status)) => status.message().clone_into(&mut reason),
                 Err(_) => break,
             }
-            tokio::time::sleep_until(until.min(Instant::now() + PROBED_AGAIN)).await;
+            tokio::time::sleep_until(until.min(Instant::now() + PROBE_RETRY_DELAY)).await;
         }
         Err(reason)
     }
@@ -223,17 +224,18 @@ impl Api {
         let caught_up = tokio::time::timeout_at(until, async {
             tokio::select! {
                 caught_up = self.catch_up(node_id, member) => caught_up?,
-                () = self.stands_still(node_id) => return Err(late(Reason::DidNotCatchUp, format!("{member} makes no progress"))),
+                () = self.wait_until_stalled(node_id) => return Err(deadline_exceeded(Reason::DidNotCatchUp, format!("{member} makes no progress"))),
             }
             // The apply version may have been raised meanwhile. From now on the node is a member, and is checked before any raise.
-            let answer = self.probe(member).await.map_err(|reason| again(Reason::MemberUnreachable, format!("{member}: {reason}")))?;
+            let answer =
+                self.probe(member).await.map_err(|reason| retryable_status(Reason::MemberUnreachable, format!("{member}: {reason}")))?;
             self.check_release(member, &answer.status.unwrap_or_default())
         });
         let caught_up = caught_up.await;
         let error = match caught_up {
             Ok(Ok(())) => return Ok(()),
             Ok(Err(error)) => error,
-            Err(_) => late(
+            Err(_) => deadline_exceeded(
                 Reason::DidNotCatchUp,
                 format!("{member} did not catch up in time; it is removed again, unless it was a member before"),
             ),
@@ -241,21 +243,21 @@ impl Api {
         if was_member {
             return Err(error);
         }
-        let removed = self.change(ChangeMembers::RemoveNodes(BTreeSet::from([node_id])), Removed::Leave).await;
+        let removed = self.change(ChangeMembers::RemoveNodes(BTreeSet::from([node_id])), RemovalMode::Leave).await;
         tracing::warn!(node = node_id, removed = removed.is_ok(), reason = error.message(), "a new member did not become a voter");
         Err(error)
     }
 
     /// Returns once a new member has made no progress on entries or a snapshot between two checks.
-    async fn stands_still(&self, node_id: u64) {
+    async fn wait_until_stalled(&self, node_id: u64) {
         let mut before = None;
         loop {
-            let steps = tokio::time::timeout(ANSWER_WITHIN, self.peers.snapshot_steps(node_id)).await.ok().and_then(Result::ok);
+            let steps = tokio::time::timeout(PEER_TIMEOUT, self.peers.snapshot_steps(node_id)).await.ok().and_then(Result::ok);
             let matched = self.raft.metrics().borrow().replication.as_ref().and_then(|all| all.get(&node_id).copied()?);
             if before.replace((steps, matched)) == Some((steps, matched)) {
                 return;
             }
-            tokio::time::sleep(CAUGHT_UP_WITHIN).await;
+            tokio::time::sleep(CATCH_UP_TIMEOUT).await;
         }
     }
 
@@ -283,54 +285,56 @@ impl Api {
         match ended.await {
             Ok(seen) if seen.replication.is_some() => Ok(()),
             Ok(_) => Err(no_leader("the leader changed: retry")),
-            Err(_) => Err(again(Reason::RaftStopped, "Raft has stopped")),
+            Err(_) => Err(retryable_status(Reason::RaftStopped, "Raft has stopped")),
         }
     }
 
     /// A new voter counts for a majority: it needs what a majority acknowledged before.
-    async fn make_voters(&self, added: BTreeSet<u64>, payloads: Payloads) -> Result<(), Status> {
+    async fn make_voters(&self, added: BTreeSet<u64>, payloads: PayloadPolicy) -> Result<(), Status> {
         let voters: BTreeSet<u64> = self.peers.voters().into_iter().collect();
         let new: BTreeSet<u64> = added.difference(&voters).copied().collect();
-        if let Payloads::RepairedBy(until) = payloads {
+        if let PayloadPolicy::RepairedBy(until) = payloads {
             let meanwhile = format!("node {new:?} is a learner");
             self.wait_repaired(until, &meanwhile, |survey| survey.are_complete(&new, &voters)).await?;
         }
-        self.change(ChangeMembers::AddVoterIds(added), Removed::Leave).await
+        self.change(ChangeMembers::AddVoterIds(added), RemovalMode::Leave).await
     }
 
     /// Demotes departing voters to learners first, so that their payloads can still be fetched, and then removes them.
-    async fn remove(&self, node_ids: BTreeSet<u64>, payloads: Payloads) -> Result<(), Status> {
+    async fn remove(&self, node_ids: BTreeSet<u64>, payloads: PayloadPolicy) -> Result<(), Status> {
         let voters: BTreeSet<u64> = self.peers.voters().into_iter().collect();
         let staying: BTreeSet<u64> = voters.difference(&node_ids).copied().collect();
         let leaving: BTreeSet<u64> = voters.intersection(&node_ids).copied().collect();
         if !leaving.is_empty() {
             // Raft itself refuses to remove all voters.
-            if let Payloads::RepairedBy(until) = payloads
+            if let PayloadPolicy::RepairedBy(until) = payloads
                 && !staying.is_empty()
             {
-                let enough = |survey: &Survey| survey.majority_is_complete(&staying, &voters);
+                let enough = |survey: &RepairSurvey| survey.majority_is_complete(&staying, &voters);
                 self.wait_repaired(until, "no voter was removed", enough).await?;
             }
             // A leader that removes itself steps down, so it could not perform a second step.
-            let removed = if leaving.contains(&self.peers.node_id()) { Removed::Leave } else { Removed::AreLearners };
+            let removed = if leaving.contains(&self.peers.node_id()) { RemovalMode::Leave } else { RemovalMode::DemoteToLearner };
             self.change(ChangeMembers::RemoveVoters(leaving), removed).await?;
         }
         let learners: BTreeSet<u64> = self.peers.members().into_keys().filter(|it| node_ids.contains(it)).collect();
         if learners.is_empty() || learners.contains(&self.peers.node_id()) {
             return Ok(());
         }
-        if let Payloads::RepairedBy(until) = payloads {
+        if let PayloadPolicy::RepairedBy(until) = payloads {
             let meanwhile = format!("node {learners:?} is no longer a voter, but still a learner");
             self.wait_repaired(until, &meanwhile, |survey| survey.have_nothing_left(&learners, &staying)).await?;
         }
-        self.change(ChangeMembers::RemoveNodes(learners), Removed::Leave).await
+        self.change(ChangeMembers::RemoveNodes(learners), RemovalMode::Leave).await
     }
 
-    async fn change(&self, change: ChangeMembers<u64, Member>, removed: Removed) -> Result<(), Status> {
-        let is_kept = removed == Removed::AreLearners;
-        match tokio::time::timeout(CHANGED_WITHIN, self.raft.change_membership(change, is_kept)).await {
+    async fn change(&self, change: ChangeMembers<u64, Member>, removed: RemovalMode) -> Result<(), Status> {
+        let is_kept = removed == RemovalMode::DemoteToLearner;
+        match tokio::time::timeout(CHANGE_TIMEOUT, self.raft.change_membership(change, is_kept)).await {
             Ok(changed) => changed.map(drop).map_err(changed_status),
-            Err(_) => Err(late(Reason::FateUnknown, "the change is not committed yet: check it with `proofline status`".to_owned())),
+            Err(_) => {
+                Err(deadline_exceeded(Reason::FateUnknown, "the change is not committed yet: check it with `proofline status`".to_owned()))
+            }
         }
     }
 }
@@ -345,6 +349,6 @@ fn changed_status(error: RaftError<u64, ClientWriteError<u64, Member>>) -> Statu
     match error {
         RaftError::APIError(ClientWriteError::ForwardToLeader(_)) => no_leader("the leader changed: retry"),
         RaftError::APIError(ClientWriteError::ChangeMembershipError(error)) => refused(Reason::Membership, error.to_string()),
-        RaftError::Fatal(error) => again(Reason::RaftStopped, error.to_string()),
+        RaftError::Fatal(error) => retryable_status(Reason::RaftStopped, error.to_string()),
     }
 }

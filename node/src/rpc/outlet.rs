@@ -19,10 +19,10 @@ use super::{
     reading::{names_rejected, page, tenant},
     status::unknown,
 };
-use crate::access::{Caller, Rpc, Scope};
+use crate::access::{Caller, Rpc, TenantScope};
 
 /// Timeout for a member's report of outlet problems.
-const ANSWER_WITHIN: Duration = Duration::from_secs(1);
+const PEER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Pending messages on the first page of an outlet.
 const PENDING_MAX: usize = 100;
 /// Entries on a page: each may have 64 KiB.
@@ -30,7 +30,7 @@ const AFTER_MAX: usize = 50;
 
 impl Api {
     pub(super) async fn outlets_of(&self, caller: &Caller, request: ListOutletsRequest) -> Result<ListOutletsResponse, Status> {
-        self.check_role(caller, Rpc::ListOutlets, Scope::Tenant(&request.tenant_id))?;
+        self.check_role(caller, Rpc::ListOutlets, TenantScope::Tenant(&request.tenant_id))?;
         let limit = page(request.page_size)?;
         let known = self.read_applied(outlets::all).await?;
         let is_asked_for = |it: &OutletAt| {
@@ -67,11 +67,11 @@ impl Api {
             if node_id == self.peers.node_id() {
                 return (node_id, self.outlet_problems().await.map_err(|status| status.message().to_owned()));
             }
-            let answer = tokio::time::timeout(ANSWER_WITHIN, self.peers.outlet_problems(node_id)).await;
+            let answer = tokio::time::timeout(PEER_TIMEOUT, self.peers.outlet_problems(node_id)).await;
             let problems = match answer {
                 Ok(Ok(problems)) => Ok(problems),
                 Ok(Err(status)) => Err(status.message().to_owned()),
-                Err(_) => Err(format!("no answer within {} s", ANSWER_WITHIN.as_secs())),
+                Err(_) => Err(format!("no answer within {} s", PEER_TIMEOUT.as_secs())),
             };
             (node_id, problems)
         });
@@ -79,7 +79,7 @@ impl Api {
     }
 
     pub(super) async fn deliveries(&self, caller: &Caller, request: ListDeliveriesRequest) -> Result<ListDeliveriesResponse, Status> {
-        self.check_role(caller, Rpc::ListDeliveries, Scope::Tenant(&request.tenant_id))?;
+        self.check_role(caller, Rpc::ListDeliveries, TenantScope::Tenant(&request.tenant_id))?;
         let (limit, origin) = (page(request.page_size)?, Arc::clone(&self.origin));
         if (request.containment_id == 0) == request.outlet_id.is_empty() {
             return Err(Status::invalid_argument("ask for the deliveries of one containment or of one outlet"));
@@ -94,7 +94,7 @@ impl Api {
     }
 
     pub(super) async fn after(&self, caller: &Caller, request: AfterContainmentRequest) -> Result<AfterContainmentResponse, Status> {
-        self.check_role(caller, Rpc::AfterContainment, Scope::Tenant(&request.tenant_id))?;
+        self.check_role(caller, Rpc::AfterContainment, TenantScope::Tenant(&request.tenant_id))?;
         let limit = page(request.page_size)?.min(AFTER_MAX);
         let missing = format!("containment {} is not known for this tenant", request.containment_id);
         let found = self.read_applied(move |applied| after_containment(applied, &request, limit)).await?;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use proofline_ledger::{
-    CommittedPayload, EntryIndex, Refusal, Standing, StoreFault, Subject, TreeSize,
+    CommittedPayload, EntryIndex, Refusal, RetentionStatus, StoreFault, Subject, TreeSize,
     entry::asks_for_approval,
     limits::{PAYLOAD_BYTES_MAX, RETENTION_FLOOR_DAYS},
     payloads,
@@ -20,23 +20,23 @@ use proofline_proto::{
 };
 use tonic::{Code, Request, Response, Status};
 
-use super::status::is;
+use super::status::has_reason;
 use super::{
     Api, caller,
     reading::tenant,
-    status::{again, beyond_log, busy, erased, exhausted, malformed, refusal_status, refused, unknown, vault_status},
+    status::{beyond_log, busy, erased, exhausted, malformed, refusal_status, refused, retryable_status, unknown, vault_status},
 };
 use crate::payloads::fetch_entry;
 use crate::{
-    access::{Caller, Rpc, Scope, check_collector},
-    payloads::{Destroyed, Opened, Put, fetch, in_time},
+    access::{Caller, Rpc, TenantScope, check_collector},
+    payloads::{DecryptedPayload, ErasureStatus, PutOutcome, fetch, with_peer_timeout},
     store::StateDb,
 };
 
 /// Timeout for this node to apply the entry of an uploaded payload.
-const APPLIED_WITHIN: Duration = Duration::from_secs(3);
+const APPLY_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long the remaining nodes are waited for once a majority has a payload.
-const REST_WITHIN: Duration = Duration::from_millis(300);
+const STRAGGLER_TIMEOUT: Duration = Duration::from_millis(300);
 /// Payloads that one page between nodes lists.
 const LISTED_MAX: u32 = 1_000;
 /// Holds that a report names.
@@ -46,7 +46,7 @@ const HOLDS_MAX: usize = 1_000;
 impl Payloads for Api {
     async fn put_payload(&self, request: Request<PutPayloadRequest>) -> Result<Response<PutPayloadResponse>, Status> {
         let caller = caller(&request)?;
-        self.bring(&caller, request.into_inner()).await.map(Response::new)
+        self.upload_payload(&caller, request.into_inner()).await.map(Response::new)
     }
 
     async fn get_payload(&self, request: Request<GetPayloadRequest>) -> Result<Response<GetPayloadResponse>, Status> {
@@ -62,21 +62,21 @@ impl Payloads for Api {
     async fn get_retention(&self, request: Request<GetRetentionRequest>) -> Result<Response<RetentionReport>, Status> {
         let caller = caller(&request)?;
         let asked = request.into_inner();
-        self.check_role(&caller, Rpc::GetRetention, Scope::Tenant(&asked.tenant_id))?;
+        self.check_role(&caller, Rpc::GetRetention, TenantScope::Tenant(&asked.tenant_id))?;
         self.retention_of(asked.tenant_id).await.map(Response::new)
     }
 }
 
 /// The result of replicating a payload to one node.
-enum Handed {
-    Kept,
+enum ReplicationOutcome {
+    Stored,
     Erased(Status),
-    Not(Status),
+    Failed(Status),
 }
 
 impl Api {
     /// Stores an uploaded payload on this node and replicates it. Succeeds once a majority of the voters has it.
-    async fn bring(&self, caller: &Caller, request: PutPayloadRequest) -> Result<PutPayloadResponse, Status> {
+    async fn upload_payload(&self, caller: &Caller, request: PutPayloadRequest) -> Result<PutPayloadResponse, Status> {
         self.check_begun()?;
         let registered = check_collector(&self.state.view(), caller, &request.collector_id)?;
         if registered.revoked_at_index != 0 {
@@ -87,22 +87,22 @@ impl Api {
         let _room = self.payloads.admit_client().ok_or_else(full)?;
         let PutPayloadRequest { collector_id, index, digest, salt, content } = request;
         if self.progress.borrow().tree_size <= TreeSize(index) {
-            return Err(again(Reason::EntryNotApplied, format!("this node has not applied entry {index} yet")));
+            return Err(retryable_status(Reason::EntryNotApplied, format!("this node has not applied entry {index} yet")));
         }
         let of = self.find(index, digest).await?.filter(|of| of.collector == collector_id).ok_or_else(|| no_commitment(index))?;
         let place = PayloadPlace { index, digest: of.commitment.digest.clone() };
         let entry = of.entry().to_vec();
-        let here = self.keep(of, salt.clone(), content.clone()).await;
+        let here = self.store_locally(of, salt.clone(), content.clone()).await;
         if let Err(status) = &here
-            && !is(status, Reason::PayloadStoreFull)
+            && !has_reason(status, Reason::PayloadStoreFull)
         {
             return here.map(|()| PutPayloadResponse::default());
         }
-        self.hand_over(HeldPayload { place: Some(place), salt, content, entry }, here.err()).await
+        self.replicate_payload(HeldPayload { place: Some(place), salt, content, entry }, here.err()).await
     }
 
     /// Checks a payload against its commitment and puts it on this node's disk.
-    async fn keep(&self, committed: CommittedPayload, salt: Vec<u8>, content: Vec<u8>) -> Result<(), Status> {
+    async fn store_locally(&self, committed: CommittedPayload, salt: Vec<u8>, content: Vec<u8>) -> Result<(), Status> {
         let index = committed.index;
         if committed.subject.is_none() {
             let message =
@@ -111,10 +111,10 @@ impl Api {
         }
         committed.check(&salt, &content).map_err(|wrong| malformed(Reason::WrongPayload, wrong.to_string()))?;
         match self.payloads.put(committed, salt, content).await.map_err(|error| vault_status(&error))? {
-            Put::Kept => Ok(()),
-            Put::Erased(by) => Err(erased(by.0)),
-            Put::Expired | Put::NoSubject => Err(expired(index)),
-            Put::Full => {
+            PutOutcome::Kept => Ok(()),
+            PutOutcome::Erased(by) => Err(erased(by.0)),
+            PutOutcome::Expired | PutOutcome::NoSubject => Err(expired(index)),
+            PutOutcome::Full => {
                 self.metrics.payloads_refused_full.inc();
                 let own = self.peers.node_id();
                 Err(exhausted(Reason::PayloadStoreFull, format!("the disk of node {own} has no room for payloads")))
@@ -123,27 +123,27 @@ impl Api {
     }
 
     /// Replicates a payload to every other node. `full` is set if this node has no space for it; a majority of others then suffices.
-    async fn hand_over(&self, payload: HeldPayload, full: Option<Status>) -> Result<PutPayloadResponse, Status> {
+    async fn replicate_payload(&self, payload: HeldPayload, full: Option<Status>) -> Result<PutPayloadResponse, Status> {
         let (own, voters) = (self.peers.node_id(), self.peers.voters());
         let mut holding = usize::from(voters.contains(&own) && full.is_none());
         let others = self.peers.members().into_keys().filter(|node| *node != own);
         let hand = |node: u64| {
             let payload = payload.clone();
-            async move { (node, handed(in_time(self.peers.store_payload(node, payload)).await)) }
+            async move { (node, replication_outcome(with_peer_timeout(self.peers.store_payload(node, payload)).await)) }
         };
         let mut handing: FuturesUnordered<_> = others.map(hand).collect();
         let mut last = None;
         loop {
             let next = if holding * 2 > voters.len() {
                 // Nodes that are late get it through repair.
-                tokio::time::timeout(REST_WITHIN, handing.next()).await.unwrap_or(None)
+                tokio::time::timeout(STRAGGLER_TIMEOUT, handing.next()).await.unwrap_or(None)
             } else {
                 handing.next().await
             };
             match next {
-                Some((node, Handed::Kept)) => holding += usize::from(voters.contains(&node)),
-                Some((_, Handed::Erased(status))) => return Err(status),
-                Some((node, Handed::Not(status))) => last = Some((node, status)),
+                Some((node, ReplicationOutcome::Stored)) => holding += usize::from(voters.contains(&node)),
+                Some((_, ReplicationOutcome::Erased(status))) => return Err(status),
+                Some((node, ReplicationOutcome::Failed(status))) => last = Some((node, status)),
                 None => break,
             }
         }
@@ -155,7 +155,10 @@ impl Api {
             return Err(full);
         }
         let why = last.map_or_else(String::new, |(node, status)| format!("; node {node}: {}", status.message()));
-        Err(again(Reason::PayloadNotDurable, format!("{holding} of {} voters have the payload; send it again{why}", voters.len())))
+        Err(retryable_status(
+            Reason::PayloadNotDurable,
+            format!("{holding} of {} voters have the payload; send it again{why}", voters.len()),
+        ))
     }
 
     /// Returns a payload, after recording the access.
@@ -169,7 +172,7 @@ impl Api {
             entry => entry,
         };
         let tenant = entry.as_deref().and_then(tenant);
-        let scope = Scope::Of(tenant.as_deref());
+        let scope = TenantScope::OwnerTenant(tenant.as_deref());
         // A caller who may approve an action may read its payload.
         let is_asked = entry.as_deref().is_some_and(asks_for_approval) && self.check_role(caller, Rpc::GetEntry, scope).is_ok();
         if !is_asked {
@@ -184,10 +187,10 @@ impl Api {
         // The access entry follows every erasure acknowledged earlier, so those are now applied here.
         self.check_not_erased(&of).await?;
         // The sweep may not have deleted it yet.
-        if self.standing(&of).await? == Standing::Past {
+        if self.standing(&of).await? == RetentionStatus::Past {
             return Err(expired(of.index));
         }
-        let Opened { salt, content } = match self.opened(&of).await {
+        let DecryptedPayload { salt, content } = match self.opened(&of).await {
             Ok(Some(opened)) => opened,
             Ok(None) => self.fetched(&of).await?,
             // Another node may have an intact copy, which then repairs this one.
@@ -207,28 +210,28 @@ impl Api {
         by.map_or(Ok(()), |erasure| Err(erased(erasure.index.0)))
     }
 
-    async fn standing(&self, committed: &CommittedPayload) -> Result<Standing, Status> {
+    async fn standing(&self, committed: &CommittedPayload) -> Result<RetentionStatus, Status> {
         let committed = committed.clone();
         self.read_applied(move |state| committed.standing(state)).await
     }
 
-    async fn opened(&self, committed: &CommittedPayload) -> Result<Option<Opened>, Status> {
+    async fn opened(&self, committed: &CommittedPayload) -> Result<Option<DecryptedPayload>, Status> {
         let (vault, committed) = (self.payloads.vault().clone(), committed.clone());
         let opening = tokio::task::spawn_blocking(move || vault.get(&committed)).await;
         opening.map_err(|_| Status::internal("a read was interrupted"))?.map_err(|error| vault_status(&error))
     }
 
     /// Fetches a missing payload from another node, and stores it.
-    async fn fetched(&self, committed: &CommittedPayload) -> Result<Opened, Status> {
+    async fn fetched(&self, committed: &CommittedPayload) -> Result<DecryptedPayload, Status> {
         let mut silent = Vec::new();
         for node in self.peers.members().into_keys().filter(|node| *node != self.peers.node_id()) {
             match fetch(&self.peers, node, committed).await {
                 Ok(Some((salt, content))) => {
-                    match self.keep(committed.clone(), salt.clone(), content.clone()).await {
-                        Err(status) if !is(&status, Reason::PayloadStoreFull) => return Err(status),
+                    match self.store_locally(committed.clone(), salt.clone(), content.clone()).await {
+                        Err(status) if !has_reason(&status, Reason::PayloadStoreFull) => return Err(status),
                         Ok(()) | Err(_) => (),
                     }
-                    return Ok(Opened { salt, content: content.into() });
+                    return Ok(DecryptedPayload { salt, content: content.into() });
                 }
                 Ok(None) => (),
                 Err(status) => silent.push(format!("node {node}: {}", status.message())),
@@ -236,11 +239,11 @@ impl Api {
         }
         if !silent.is_empty() {
             let message = format!("the payload of entry {} is not on the nodes that answer; {}", committed.index, silent.join("; "));
-            return Err(again(Reason::PayloadNotAtHand, message));
+            return Err(retryable_status(Reason::PayloadNotAtHand, message));
         }
         match self.standing(committed).await? {
-            Standing::Past => Err(expired(committed.index)),
-            Standing::InTime | Standing::Held => Err(unknown(
+            RetentionStatus::Past => Err(expired(committed.index)),
+            RetentionStatus::InTime | RetentionStatus::Held => Err(unknown(
                 Reason::PayloadNotUploaded,
                 format!("the payload of entry {} was never uploaded, or it has expired", committed.index),
             )),
@@ -259,14 +262,16 @@ impl Api {
 
     /// Asks the other nodes for the entry of a payload whose log is not here.
     async fn entry_elsewhere(&self, caller: &Caller, location: &PayloadPlace) -> Result<Option<Vec<u8>>, Status> {
-        self.check_role(caller, Rpc::GetEntry, Scope::AnyTenant)?;
+        self.check_role(caller, Rpc::GetEntry, TenantScope::AnyTenant)?;
         let message = format!("no node has this payload of entry {}: it was erased, has expired, or was never uploaded", location.index);
         let mut missing = unknown(Reason::PayloadNotUploaded, message);
         for node in self.peers.members().into_keys().filter(|node| *node != self.peers.node_id()) {
             match fetch_entry(&self.peers, node, location).await {
                 Ok(None) => (),
                 Ok(entry) => return Ok(entry),
-                Err(status) => missing = again(Reason::PayloadNotAtHand, format!("node {node} may have the payload: {}", status.message())),
+                Err(status) => {
+                    missing = retryable_status(Reason::PayloadNotAtHand, format!("node {node} may have the payload: {}", status.message()))
+                }
             }
         }
         Err(missing)
@@ -277,14 +282,14 @@ impl Api {
         self.waiters.note();
         let mut progress = self.progress.clone();
         let applied = progress.wait_for(|seen| seen.tree_size > TreeSize(index));
-        match tokio::time::timeout(APPLIED_WITHIN, applied).await {
+        match tokio::time::timeout(APPLY_TIMEOUT, applied).await {
             Ok(Ok(_)) => Ok(()),
-            Ok(Err(_)) | Err(_) => Err(again(Reason::EntryNotApplied, format!("this node has not applied entry {index} yet"))),
+            Ok(Err(_)) | Err(_) => Err(retryable_status(Reason::EntryNotApplied, format!("this node has not applied entry {index} yet"))),
         }
     }
 
     async fn erasure_of(&self, caller: &Caller, request: GetErasureRequest) -> Result<GetErasureResponse, Status> {
-        self.check_role(caller, Rpc::GetErasure, Scope::Tenant(&request.tenant_id))?;
+        self.check_role(caller, Rpc::GetErasure, TenantScope::Tenant(&request.tenant_id))?;
         let subject = subject(&request)?;
         let erasure = self.read_applied(move |state| payloads::erasure(state, &subject)).await?;
         let members = self.peers.members();
@@ -294,7 +299,7 @@ impl Api {
                 let answer = if *node == self.peers.node_id() {
                     self.own_erasure(&request).await
                 } else {
-                    in_time(self.peers.node_erasure(*node, request)).await
+                    with_peer_timeout(self.peers.node_erasure(*node, request)).await
                 };
                 let silent = |status: Status| NodeErasure { error: status.message().to_owned(), ..NodeErasure::default() };
                 NodeErasure { node_id: *node, name: member.name.clone(), ..answer.unwrap_or_else(silent) }
@@ -343,7 +348,7 @@ impl Api {
         let is_of_ended = logs::log_of(index) < self.state.view().log();
         let given = CommittedPayload::of(&entry, &digest).filter(|of| is_of_ended && of.index.0 == index);
         let of = self.find(index, digest).await?.or(given).ok_or_else(|| no_commitment(index))?;
-        self.keep(of, salt, content).await?;
+        self.store_locally(of, salt, content).await?;
         Ok(StorePayloadResponse {})
     }
 
@@ -362,7 +367,7 @@ impl Api {
         let limit = request.limit.min(LISTED_MAX) as usize;
         // Read before the list: what is written meanwhile may be missing from it.
         let through = vault.last_number();
-        let listing = tokio::task::spawn_blocking(move || vault.taken(request.after, limit)).await;
+        let listing = tokio::task::spawn_blocking(move || vault.list_after(request.after, limit)).await;
         let taken = listing.map_err(|_| Status::internal("a read was interrupted"))?.map_err(|error| vault_status(&error))?;
         let place = |(number, index, digest): (u64, EntryIndex, Vec<u8>)| TakenPayload {
             number,
@@ -376,16 +381,16 @@ impl Api {
         let (vault, subject) = (self.payloads.vault().clone(), subject(request)?);
         let reading = tokio::task::spawn_blocking(move || vault.destroyed(&subject)).await;
         let done = reading.map_err(|_| Status::internal("a read was interrupted"))?.map_err(|error| vault_status(&error))?;
-        let Destroyed { by, unix_ns, keys, is_rewritten } = done;
+        let ErasureStatus { by, unix_ns, keys, is_rewritten } = done;
         Ok(NodeErasure { destroyed_by: by, destroyed_unix_ns: unix_ns, keys, rewritten: is_rewritten, ..NodeErasure::default() })
     }
 }
 
-fn handed(response: Result<StorePayloadResponse, Status>) -> Handed {
+fn replication_outcome(response: Result<StorePayloadResponse, Status>) -> ReplicationOutcome {
     match response {
-        Ok(StorePayloadResponse {}) => Handed::Kept,
-        Err(status) if is(&status, Reason::PayloadErased) => Handed::Erased(status),
-        Err(status) => Handed::Not(status),
+        Ok(StorePayloadResponse {}) => ReplicationOutcome::Stored,
+        Err(status) if has_reason(&status, Reason::PayloadErased) => ReplicationOutcome::Erased(status),
+        Err(status) => ReplicationOutcome::Failed(status),
     }
 }
 

@@ -23,15 +23,15 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::{
     Api,
-    status::{again, denied, refused},
+    status::{denied, refused, retryable_status},
 };
 use crate::{
     clock::unix_ns,
-    cosigner::NotCosigned,
-    directories::Meant,
+    cosigner::CosignError,
+    directories::DirectoryMatch,
     failure::Failure,
     peer::{self, PeerError},
-    peers::Standing,
+    peers::PeerMembership,
     replica::{Member, stopped},
     signed_tree::SignedTree,
     store::StateDb,
@@ -39,7 +39,7 @@ use crate::{
 };
 
 /// How long a node without a log tolerates calls meant for another data directory before it exits.
-const MISTAKEN_MAX: Duration = Duration::from_secs(3);
+const WRONG_DIRECTORY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The service between nodes. The listener requires a peer certificate, and this service requires membership, with two exceptions:
 ///
@@ -47,26 +47,26 @@ const MISTAKEN_MAX: Duration = Duration::from_secs(3);
 /// - Raft RPCs from non-members are accepted while no member leads: all the members that this node knows may have been replaced while it
 ///   was down, and it could not learn of that otherwise. Raft checks by terms what the cluster decided meanwhile.
 #[derive(Clone)]
-pub struct PeerRpc(Api);
+pub struct PeerService(Api);
 
-impl PeerRpc {
+impl PeerService {
     pub(super) fn new(api: Api) -> Self {
         Self(api)
     }
 
-    fn check_caller<T>(&self, request: &Request<T>, about: About) -> Result<(), Status> {
+    fn check_caller<T>(&self, request: &Request<T>, about: PeerCallKind) -> Result<(), Status> {
         self.check(request.extensions().get(), about)
     }
 
-    fn check(&self, caller: Option<&tls::Caller>, about: About) -> Result<(), Status> {
+    fn check(&self, caller: Option<&tls::Caller>, about: PeerCallKind) -> Result<(), Status> {
         let identity = match caller.map(|caller| (caller.channel, &caller.identity)) {
             Some((tls::Channel::Plaintext, _)) => return Ok(()),
             Some((tls::Channel::Tls, Some(identity))) => identity,
             Some((tls::Channel::Tls, None)) | None => return Err(Status::unauthenticated("the peer certificate carries no SPIFFE id")),
         };
-        match (self.0.peers.standing(identity.node_name().unwrap_or_default()), about) {
-            (Standing::Member | Standing::NobodyKnown, _) | (Standing::Stranger, About::Raft) => Ok(()),
-            (Standing::Stranger, About::Service) | (Standing::StrangerToLedCluster, _) => {
+        match (self.0.peers.membership_of(identity.node_name().unwrap_or_default()), about) {
+            (PeerMembership::Member | PeerMembership::MembershipUnknown, _) | (PeerMembership::NonMember, PeerCallKind::Raft) => Ok(()),
+            (PeerMembership::NonMember, PeerCallKind::Service) | (PeerMembership::NonMemberWithLeader, _) => {
                 tracing::warn!(%identity, "rejected a caller that is not a member");
                 Err(denied(Reason::NotAMember, format!("{identity} is not a member of this cluster")))
             }
@@ -75,10 +75,10 @@ impl PeerRpc {
 
     /// Rejects calls meant for another data directory. If they persist, a node without a log exits: it was initialized with the id of a
     /// node that ran before. A single call may be meant for a previous owner of this address.
-    fn check_meant<T>(&self, request: &Request<T>) -> Result<(), Status> {
-        let Meant::Another { for_so_long } = self.0.directories.meant(request.metadata()) else { return Ok(()) };
+    fn check_target_directory<T>(&self, request: &Request<T>) -> Result<(), Status> {
+        let DirectoryMatch::Another { duration: for_so_long } = self.0.directories.match_request(request.metadata()) else { return Ok(()) };
         let node_id = self.0.peers.node_id();
-        if for_so_long >= MISTAKEN_MAX && self.0.raft.metrics().borrow().last_log_index.unwrap_or_default() == 0 {
+        if for_so_long >= WRONG_DIRECTORY_TIMEOUT && self.0.raft.metrics().borrow().last_log_index.unwrap_or_default() == 0 {
             self.0.failures.report(Failure::DirectoryReplaced { node_id });
         }
         Err(refused(
@@ -103,30 +103,30 @@ impl PeerRpc {
 
 /// What a call between nodes is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum About {
+enum PeerCallKind {
     /// Consensus: log, votes, snapshots.
     Raft,
     /// Anything else.
     Service,
 }
 
-type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
-type Settled = Answers<ProposeResponse>;
+type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+type ProposeResponseStream = ResponseStream<ProposeResponse>;
 
 #[tonic::async_trait]
-impl Peer for PeerRpc {
-    type AppendStreamStream = Answers<AppendEntriesResponse>;
-    type ProposeStreamStream = Settled;
+impl Peer for PeerService {
+    type AppendStreamStream = ResponseStream<AppendEntriesResponse>;
+    type ProposeStreamStream = ProposeResponseStream;
 
     async fn append_entries(&self, request: Request<AppendEntriesRequest>) -> Result<Response<AppendEntriesResponse>, Status> {
-        self.check_caller(&request, About::Raft)?;
-        self.check_meant(&request)?;
+        self.check_caller(&request, PeerCallKind::Raft)?;
+        self.check_target_directory(&request)?;
         self.append(request.into_inner()).await.map(Response::new)
     }
 
     async fn append_stream(&self, request: Request<Streaming<AppendEntriesRequest>>) -> Result<Response<Self::AppendStreamStream>, Status> {
-        self.check_caller(&request, About::Raft)?;
-        self.check_meant(&request)?;
+        self.check_caller(&request, PeerCallKind::Raft)?;
+        self.check_target_directory(&request)?;
         let call = Arc::new((self.clone(), request.extensions().get::<tls::Caller>().cloned()));
         // An open stream would keep this node from shutting down.
         let answers = request.into_inner().take_until(stopped(&self.0.raft)).then(move |request| {
@@ -134,7 +134,7 @@ impl Peer for PeerRpc {
             async move {
                 let (rpc, caller) = &*call;
                 // The caller may have been removed since the stream began.
-                rpc.check(caller.as_ref(), About::Raft)?;
+                rpc.check(caller.as_ref(), PeerCallKind::Raft)?;
                 rpc.append(request?).await
             }
         });
@@ -142,8 +142,8 @@ impl Peer for PeerRpc {
     }
 
     async fn request_vote(&self, request: Request<VoteRequest>) -> Result<Response<VoteResponse>, Status> {
-        self.check_caller(&request, About::Raft)?;
-        self.check_meant(&request)?;
+        self.check_caller(&request, PeerCallKind::Raft)?;
+        self.check_target_directory(&request)?;
         if self.0.raft.metrics().borrow().last_log_index.is_none() {
             // If this node ran before, its votes were lost. It votes only once a leader has sent it the log.
             return Err(refused(Reason::NothingYet, "this node has no log yet, so it does not vote"));
@@ -153,30 +153,30 @@ impl Peer for PeerRpc {
     }
 
     async fn install_snapshot(&self, request: Request<Streaming<SnapshotChunk>>) -> Result<Response<InstallSnapshotResponse>, Status> {
-        self.check_caller(&request, About::Raft)?;
-        self.check_meant(&request)?;
+        self.check_caller(&request, PeerCallKind::Raft)?;
+        self.check_target_directory(&request)?;
         let response = peer::install_snapshot(&self.0.raft, request.into_inner()).await;
         response.map(Response::new).map_err(|error| peer_status(&error))
     }
 
     async fn get_arrivals(&self, request: Request<GetArrivalsRequest>) -> Result<Response<GetArrivalsResponse>, Status> {
-        self.check_caller(&request, About::Raft)?;
+        self.check_caller(&request, PeerCallKind::Raft)?;
         Ok(Response::new(peer::arrivals(self.0.state.arrivals(), request.into_inner()).await))
     }
 
     async fn propose(&self, request: Request<ProposeRequest>) -> Result<Response<ProposeResponse>, Status> {
-        self.check_caller(&request, About::Service)?;
+        self.check_caller(&request, PeerCallKind::Service)?;
         self.0.submit_here(submission(request.into_inner())?).await.map(Response::new)
     }
 
-    async fn propose_stream(&self, request: Request<Streaming<ProposeRequest>>) -> Result<Response<Settled>, Status> {
-        self.check_caller(&request, About::Service)?;
+    async fn propose_stream(&self, request: Request<Streaming<ProposeRequest>>) -> Result<Response<ProposeResponseStream>, Status> {
+        self.check_caller(&request, PeerCallKind::Service)?;
         let batches = request.into_inner().map(|request| submission(request?));
         Ok(Response::new(Box::pin(self.0.stream_here(batches))))
     }
 
     async fn cosign(&self, request: Request<CosignRequest>) -> Result<Response<CosignResponse>, Status> {
-        self.check_caller(&request, About::Service)?;
+        self.check_caller(&request, PeerCallKind::Service)?;
         let asked = request.into_inner();
         let root = Hash::from_slice(&asked.root).ok_or_else(|| Status::invalid_argument("the root is not 32 bytes"))?;
         let cosignature = self.0.cosigner.cosign(SignedTree { size: TreeSize(asked.size), root }).await;
@@ -185,7 +185,7 @@ impl Peer for PeerRpc {
     }
 
     async fn check_commitment(&self, request: Request<CheckCommitmentRequest>) -> Result<Response<CheckCommitmentResponse>, Status> {
-        self.check_caller(&request, About::Service)?;
+        self.check_caller(&request, PeerCallKind::Service)?;
         let said = request.into_inner().commitment.ok_or_else(|| Status::invalid_argument("no commitment is named"))?;
         let opinion = self.0.checker.opinion(said).await;
         let opinion = opinion.ok_or_else(|| Status::unavailable("this node has not computed so much, or has gone beyond it"))?;
@@ -193,7 +193,7 @@ impl Peer for PeerRpc {
     }
 
     async fn get_status(&self, request: Request<GetStatusRequest>) -> Result<Response<GetStatusResponse>, Status> {
-        self.check_caller(&request, About::Service)?;
+        self.check_caller(&request, PeerCallKind::Service)?;
         let status = self.0.own_status().await?;
         let outlets = if request.get_ref().outlets { self.0.outlet_problems().await? } else { Vec::new() };
         Ok(Response::new(GetStatusResponse {
@@ -205,7 +205,7 @@ impl Peer for PeerRpc {
     }
 
     async fn exchange_checkpoint(&self, request: Request<PublishedCheckpoint>) -> Result<Response<PublishedCheckpoint>, Status> {
-        self.check_caller(&request, About::Service)?;
+        self.check_caller(&request, PeerCallKind::Service)?;
         let shown_by = self.sender(&request);
         let shown = request.into_inner().checkpoint;
         let own = self.0.published_note().unwrap_or_default();
@@ -218,27 +218,27 @@ impl Peer for PeerRpc {
     }
 
     async fn store_payload(&self, request: Request<HeldPayload>) -> Result<Response<StorePayloadResponse>, Status> {
-        self.check_caller(&request, About::Service)?;
+        self.check_caller(&request, PeerCallKind::Service)?;
         self.0.store_payload_here(request.into_inner()).await.map(Response::new)
     }
 
     async fn fetch_payload(&self, request: Request<PayloadPlace>) -> Result<Response<HeldPayload>, Status> {
-        self.check_caller(&request, About::Service)?;
+        self.check_caller(&request, PeerCallKind::Service)?;
         self.0.payload_here(request.into_inner()).await.map(Response::new)
     }
 
     async fn list_payloads(&self, request: Request<ListPayloadsRequest>) -> Result<Response<ListPayloadsResponse>, Status> {
-        self.check_caller(&request, About::Service)?;
+        self.check_caller(&request, PeerCallKind::Service)?;
         self.0.payloads_here(request.into_inner()).await.map(Response::new)
     }
 
     async fn get_node_erasure(&self, request: Request<GetErasureRequest>) -> Result<Response<NodeErasure>, Status> {
-        self.check_caller(&request, About::Service)?;
+        self.check_caller(&request, PeerCallKind::Service)?;
         self.0.own_erasure(request.get_ref()).await.map(Response::new)
     }
 
     async fn prepare_log(&self, request: Request<PrepareLogRequest>) -> Result<Response<Readiness>, Status> {
-        self.check_caller(&request, About::Service)?;
+        self.check_caller(&request, PeerCallKind::Service)?;
         Ok(Response::new(self.0.prepare_log(&request.get_ref().log_public_key).await))
     }
 
@@ -261,23 +261,23 @@ fn peer_status(error: &PeerError) -> Status {
         PeerError::Malformed(_) | PeerError::MalformedMembership(_) | PeerError::InvalidLog(_) => {
             Status::invalid_argument(error.to_string())
         }
-        PeerError::Stopped(_) => again(Reason::RaftStopped, error.to_string()),
+        PeerError::Stopped(_) => retryable_status(Reason::RaftStopped, error.to_string()),
         PeerError::Transfer(_) => Status::data_loss(error.to_string()),
     }
 }
 
-fn cosign_status(error: &NotCosigned) -> Status {
+fn cosign_status(error: &CosignError) -> Status {
     match error {
-        NotCosigned::Behind { .. } | NotCosigned::Unconfirmed { .. } | NotCosigned::Unchecked { .. } | NotCosigned::ShuttingDown => {
-            again(Reason::NotYetCosigned, error.to_string())
+        CosignError::Behind { .. } | CosignError::Unconfirmed { .. } | CosignError::Unchecked { .. } | CosignError::ShuttingDown => {
+            retryable_status(Reason::NotYetCosigned, error.to_string())
         }
-        NotCosigned::OtherRoot { .. }
-        | NotCosigned::Ended(_)
-        | NotCosigned::BehindSigned { .. }
-        | NotCosigned::Inconsistent { .. }
-        | NotCosigned::NotAuthentic(_)
-        | NotCosigned::AheadOfTime { .. } => refused(Reason::NotCosigned, error.to_string()),
-        NotCosigned::Store(_) | NotCosigned::SignedTree(_) | NotCosigned::Origin(_) => Status::internal(error.to_string()),
+        CosignError::OtherRoot { .. }
+        | CosignError::Ended(_)
+        | CosignError::BehindSigned { .. }
+        | CosignError::Inconsistent { .. }
+        | CosignError::NotAuthentic(_)
+        | CosignError::AheadOfTime { .. } => refused(Reason::NotCosigned, error.to_string()),
+        CosignError::Store(_) | CosignError::SignedTree(_) | CosignError::Origin(_) => Status::internal(error.to_string()),
     }
 }
 
@@ -319,7 +319,7 @@ impl Api {
             unreached: round.unreached.to_vec(),
             diverged: round.diverged.to_vec(),
             ended_logs: self.state.ended().before(head.size.log()).into_iter().collect(),
-            ending: self.certificates.ending(),
+            ending: self.certificates.expiring(),
         })
     }
 }

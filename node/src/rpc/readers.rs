@@ -15,19 +15,19 @@ use proofline_proto::{
 use tonic::{Request, Status};
 
 use super::{
-    Api, Desk, Reading, caller,
+    Api, LogRouter, OpenLog, caller,
     lineage::not_recorded,
-    status::{is, malformed},
+    status::{has_reason, malformed},
 };
-use crate::{access::Caller, answer::SOON};
+use crate::{access::Caller, answer::RETRY_DELAY};
 
 /// The gRPC metadata key or HTTP header in which a reader states its purpose.
 pub(crate) const PURPOSE: &str = "proofline-purpose";
-const TRIED_FOR: Duration = Duration::from_hours(1);
-const AGAIN: Duration = Duration::from_secs(5);
+const RETRY_TIMEOUT: Duration = Duration::from_hours(1);
+const RECORD_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// How long an entry about a reader waits for the next log to begin.
-const SUCCESSOR_WITHIN: Duration = Duration::from_secs(5);
+const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) fn check_purpose(purpose: &str) -> Result<(), Status> {
     if purpose.len() > ACCESS_TEXT_BYTES_MAX || purpose.chars().any(char::is_control) {
@@ -37,16 +37,16 @@ pub(super) fn check_purpose(purpose: &str) -> Result<(), Status> {
     Ok(())
 }
 
-impl Reading {
+impl OpenLog {
     /// Records that a caller reads entries, sessions or archives.
-    pub(crate) async fn reads_log(&self, caller: &Caller, purpose: &[u8]) -> Result<(), Status> {
-        let readers = match &self.desk {
-            Desk::Node(api) if self.ended.is_none() => {
-                api.reads_log(caller, purpose);
+    pub(crate) async fn record_read(&self, caller: &Caller, purpose: &[u8]) -> Result<(), Status> {
+        let readers = match &self.router {
+            LogRouter::Node(api) if self.ended.is_none() => {
+                api.record_read(caller, purpose);
                 return Ok(());
             }
-            Desk::Node(api) => &api.readers,
-            Desk::Shelf(shelf) => &shelf.readers,
+            LogRouter::Node(api) => &api.readers,
+            LogRouter::Archive(shelf) => &shelf.readers,
         };
         let purpose = std::str::from_utf8(purpose).ok().filter(|it| check_purpose(it).is_ok()).unwrap_or_default();
         // Purposes contain no line break, so this key cannot collide with one for the newest log.
@@ -60,10 +60,12 @@ impl Reading {
 
     /// Records an access to this log in the newest log.
     pub(super) async fn record(&self, caller: &Caller, kind: AccessKind, purpose: &str, question: Vec<u8>) -> Result<(), Status> {
-        match &self.desk {
-            Desk::Node(api) if self.ended.is_none() => api.record(AccessRecorded { question, ..api.access(caller, kind, purpose)? }).await,
-            Desk::Node(api) => api.record_under(caller, kind, &format!("log {}", self.log), purpose, question).await,
-            Desk::Shelf(shelf) => {
+        match &self.router {
+            LogRouter::Node(api) if self.ended.is_none() => {
+                api.record(AccessRecorded { question, ..api.access(caller, kind, purpose)? }).await
+            }
+            LogRouter::Node(api) => api.record_under(caller, kind, &format!("log {}", self.log), purpose, question).await,
+            LogRouter::Archive(shelf) => {
                 let (reader, purpose) = (caller.to_string(), purpose.to_owned());
                 shelf.newest.admit(&AdmitReaderRequest { log: self.log, reader, kind: kind.into(), question, purpose }).await.map(drop)
             }
@@ -88,11 +90,11 @@ impl Api {
     /// Appends an access record to the log. If that fails, the request must fail too.
     pub(super) async fn record(&self, access: AccessRecorded) -> Result<(), Status> {
         let began = Instant::now();
-        let is_changing = |status: &Status| is(status, Reason::LogEnding) || is(status, Reason::LogEnded);
+        let is_changing = |status: &Status| has_reason(status, Reason::LogEnding) || has_reason(status, Reason::LogEnded);
         loop {
             let signature = self.node_key.sign(&signed::access(&self.newest_origin(), &access)).to_bytes().to_vec();
             match self.submit(item::Item::Access(AccessRecorded { signature, ..access.clone() })).await {
-                Err(status) if is_changing(&status) && began.elapsed() < SUCCESSOR_WITHIN => tokio::time::sleep(SOON).await,
+                Err(status) if is_changing(&status) && began.elapsed() < SUCCESSOR_TIMEOUT => tokio::time::sleep(RETRY_DELAY).await,
                 recorded => return recorded.map(drop).map_err(not_recorded),
             }
         }
@@ -115,7 +117,7 @@ impl Api {
     }
 
     /// Records, in the background, that a caller reads entries, sessions or archives. An invalid purpose is omitted.
-    pub(crate) fn reads_log(&self, caller: &Caller, purpose: &[u8]) {
+    pub(crate) fn record_read(&self, caller: &Caller, purpose: &[u8]) {
         if self.progress.borrow().apply_version < 2 {
             return;
         }
@@ -129,11 +131,11 @@ impl Api {
         tokio::spawn(async move {
             let began = Instant::now();
             while let Err(status) = api.record(access.clone()).await {
-                if began.elapsed() > TRIED_FOR {
+                if began.elapsed() > RETRY_TIMEOUT {
                     tracing::error!(reader = access.reader, reason = status.message(), "cannot record a reader of the log");
                     return;
                 }
-                tokio::time::sleep(AGAIN).await;
+                tokio::time::sleep(RECORD_RETRY_DELAY).await;
             }
         });
     }

@@ -7,29 +7,29 @@ use proofline_proto::{Reason, v1};
 use tonic::Status;
 
 use super::{
-    Api, Desk,
-    status::{again, beyond, fault_status, log_ended, malformed},
+    Api, LogRouter,
+    status::{beyond, fault_status, log_ended, malformed, retryable_status},
     submitter::named_tenant,
 };
 use crate::{
-    access::{Caller, Rpc, Scope, check_grants},
-    published::Published,
+    access::{Caller, Rpc, TenantScope, check_grants},
+    published::LatestCheckpoint,
     store::{EndedLog, StateDb},
 };
 
 /// A consistent view of the log: a state, and the checkpoint under which it is read.
 #[derive(Clone)]
-pub(super) struct View {
+pub(super) struct CheckpointView {
     pub(super) state: Arc<StateDb>,
-    pub(super) published: Published,
+    pub(super) published: LatestCheckpoint,
     /// The statements of collectors have no signatures.
     pub(super) is_unsigned: bool,
 }
 
 /// One log, open for one call.
 #[derive(Clone)]
-pub(crate) struct Reading {
-    pub(super) desk: Desk,
+pub(crate) struct OpenLog {
+    pub(super) router: LogRouter,
     /// Its number.
     pub(crate) log: u32,
     pub(super) ended: Option<Arc<EndedLog>>,
@@ -42,57 +42,57 @@ pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T,
     tokio::task::spawn_blocking(work).await.map_err(|_| Status::internal("a read was interrupted"))?
 }
 
-impl Reading {
+impl OpenLog {
     /// Returns the node, if the log was still growing when the call came.
     pub(super) fn live(&self) -> Option<&Api> {
-        self.desk.node().ok().filter(|_| self.ended.is_none())
+        self.router.node().ok().filter(|_| self.ended.is_none())
     }
 
     /// Checks the caller's role. The roles of the newest log apply to every log.
-    pub(crate) fn check_role(&self, caller: &Caller, rpc: Rpc, scope: Scope<'_>) -> Result<(), Status> {
-        match &self.desk {
-            Desk::Node(api) => api.check_role(caller, rpc, scope),
-            Desk::Shelf(_) => Ok(check_grants(&self.grants, caller, rpc, scope)?),
+    pub(crate) fn check_role(&self, caller: &Caller, rpc: Rpc, scope: TenantScope<'_>) -> Result<(), Status> {
+        match &self.router {
+            LogRouter::Node(api) => api.check_role(caller, rpc, scope),
+            LogRouter::Archive(_) => Ok(check_grants(&self.grants, caller, rpc, scope)?),
         }
     }
 
     /// Returns the newest state that is here: a collector stays with its tenant in all logs.
     pub(super) fn registry(&self) -> Arc<StateDb> {
-        match &self.desk {
-            Desk::Node(api) => api.state.view(),
-            Desk::Shelf(shelf) => Arc::clone(&shelf.log.state),
+        match &self.router {
+            LogRouter::Node(api) => api.state.view(),
+            LogRouter::Archive(shelf) => Arc::clone(&shelf.log.state),
         }
     }
 
     /// Returns a view under the newest checkpoint; `None` while there is none. Fails if the log has ended since the request arrived.
-    pub(super) fn look(&self) -> Result<Option<View>, Status> {
+    pub(super) fn try_view(&self) -> Result<Option<CheckpointView>, Status> {
         if let Some(ended) = &self.ended {
-            let published = Published { note: ended.note.clone(), size: ended.size };
-            return Ok(Some(View { state: Arc::clone(&ended.state), published, is_unsigned: ended.is_unsigned }));
+            let published = LatestCheckpoint { note: ended.note.clone(), size: ended.size };
+            return Ok(Some(CheckpointView { state: Arc::clone(&ended.state), published, is_unsigned: ended.is_unsigned }));
         }
-        let api = self.desk.node()?;
+        let api = self.router.node()?;
         let published = api.published.borrow().clone().filter(|published| published.size.log() == self.log);
         let state = api.state.view();
         if state.log() != self.log {
             return Err(log_ended(&api.newest_origin()));
         }
-        Ok(published.map(|published| View { state, published, is_unsigned: false }))
+        Ok(published.map(|published| CheckpointView { state, published, is_unsigned: false }))
     }
 
-    pub(super) fn view(&self) -> Result<View, Status> {
-        self.look()?.ok_or_else(|| again(Reason::NotPublished, "no checkpoint is published yet"))
+    pub(super) fn view(&self) -> Result<CheckpointView, Status> {
+        self.try_view()?.ok_or_else(|| retryable_status(Reason::NotPublished, "no checkpoint is published yet"))
     }
 
     /// Returns the newest checkpoint.
     pub(crate) fn note(&self) -> Result<Option<Vec<u8>>, Status> {
-        Ok(self.look()?.map(|view| view.published.note))
+        Ok(self.try_view()?.map(|view| view.published.note))
     }
 
     /// Runs `read` on a blocking thread, under the newest published checkpoint.
     pub(super) async fn read<T, F>(&self, read: F) -> Result<T, Status>
     where
         T: Send + 'static,
-        F: FnOnce(&View) -> Result<T, Status> + Send + 'static,
+        F: FnOnce(&CheckpointView) -> Result<T, Status> + Send + 'static,
     {
         let view = self.view()?;
         blocking(move || read(&view)).await
@@ -107,7 +107,7 @@ impl Reading {
         T: Send + 'static,
         F: FnOnce(&StateDb, TreeSize) -> Result<Option<T>, StoreFault> + Send + 'static,
     {
-        if self.look()?.is_none() {
+        if self.try_view()?.is_none() {
             return Ok(None);
         }
         self.read(move |view| read(&view.state, view.size()).map_err(fault)).await
@@ -126,7 +126,7 @@ impl Api {
     }
 }
 
-impl View {
+impl CheckpointView {
     pub(super) fn size(&self) -> TreeSize {
         self.published.size
     }

@@ -9,16 +9,16 @@ use proofline_verifier::{CoseReceipt, KeyName, LogHash, ReceiptAlgorithm, Signat
 use tonic::Status;
 
 use super::{
-    reading::{View, fault},
-    status::{again, beyond},
+    reading::{CheckpointView, fault},
+    status::{beyond, retryable_status},
 };
 
 /// Signs a receipt for an entry that is published.
-pub(super) fn receipt(view: &View, index: EntryIndex, origin: &str, log_key: &SigningKey) -> Result<GetReceiptResponse, Status> {
+pub(super) fn receipt(view: &CheckpointView, index: EntryIndex, origin: &str, log_key: &SigningKey) -> Result<GetReceiptResponse, Status> {
     let mut tree = view.tree();
     let path = tree.inclusion_path(index).map_err(fault)?.ok_or_else(|| beyond(view.size().0))?;
     if path.is_empty() {
-        return Err(again(
+        return Err(retryable_status(
             Reason::NotPublished,
             "a log of one entry has no inclusion path, so it cannot give a receipt: retry after the next entry",
         ));

@@ -15,15 +15,15 @@ use tonic::Status;
 use super::{Api, status::refused};
 
 /// Timeout for a member's repair progress.
-const ANSWER_WITHIN: Duration = Duration::from_secs(1);
+const PEER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Interval between surveys.
-const ASKED_AGAIN: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The members' repair progress. Unreachable members are absent.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Survey(BTreeMap<u64, PayloadProgress>);
+pub(super) struct RepairSurvey(BTreeMap<u64, PayloadProgress>);
 
-impl Survey {
+impl RepairSurvey {
     /// Returns whether `node` has scanned everything that `source` had stored when it was polled.
     fn has_seen(&self, node: u64, source: u64) -> bool {
         let (Some(own), Some(other)) = (self.0.get(&node), self.0.get(&source)) else { return false };
@@ -59,7 +59,12 @@ impl Api {
     ///
     /// # Errors
     /// `PAYLOADS_NOT_REPAIRED` on timeout; `meanwhile` describes the membership at that point.
-    pub(super) async fn wait_repaired(&self, until: Instant, meanwhile: &str, enough: impl Fn(&Survey) -> bool) -> Result<(), Status> {
+    pub(super) async fn wait_repaired(
+        &self,
+        until: Instant,
+        meanwhile: &str,
+        enough: impl Fn(&RepairSurvey) -> bool,
+    ) -> Result<(), Status> {
         loop {
             let (survey, silent) = self.survey().await;
             if enough(&survey) {
@@ -73,22 +78,22 @@ impl Api {
                 );
                 return Err(refused(Reason::PayloadsNotRepaired, message));
             }
-            tokio::time::sleep_until(until.min(Instant::now() + ASKED_AGAIN)).await;
+            tokio::time::sleep_until(until.min(Instant::now() + POLL_INTERVAL)).await;
         }
     }
 
-    async fn survey(&self) -> (Survey, BTreeSet<u64>) {
+    async fn survey(&self) -> (RepairSurvey, BTreeSet<u64>) {
         let members: BTreeSet<u64> = self.peers.members().into_keys().collect();
         let asked = members.iter().map(|node| async move {
             if *node == self.peers.node_id() {
                 return Some((*node, self.payloads.progress()));
             }
-            let answer = tokio::time::timeout(ANSWER_WITHIN, self.peers.status(*node)).await.ok()?.ok()?;
+            let answer = tokio::time::timeout(PEER_TIMEOUT, self.peers.status(*node)).await.ok()?.ok()?;
             Some((*node, answer.status?.payloads?))
         });
         let said: BTreeMap<u64, PayloadProgress> = futures::future::join_all(asked).await.into_iter().flatten().collect();
         let silent = members.into_iter().filter(|node| !said.contains_key(node)).collect();
-        (Survey(said), silent)
+        (RepairSurvey(said), silent)
     }
 }
 
@@ -107,8 +112,8 @@ mod tests {
         PayloadProgress { incarnation: Vec::new(), last, reached: reached.iter().map(cursor).collect() }
     }
 
-    fn survey(progress: &[(u64, PayloadProgress)]) -> Survey {
-        Survey(
+    fn survey(progress: &[(u64, PayloadProgress)]) -> RepairSurvey {
+        RepairSurvey(
             progress.iter().map(|(node, it)| (*node, PayloadProgress { incarnation: node.to_be_bytes().to_vec(), ..it.clone() })).collect(),
         )
     }

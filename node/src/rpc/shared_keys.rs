@@ -10,7 +10,7 @@ use tonic::Status;
 use super::{Api, status::denied};
 use crate::{
     clock::unix_ns,
-    shared_keys::{self, NotShared},
+    shared_keys::{self, KeyRequestError},
 };
 
 impl Api {
@@ -21,9 +21,9 @@ impl Api {
         if let Err(refused) = shared_keys::check(&request, &self.origin, &registered, unix_ns()) {
             tracing::warn!(node, %refused, "refused to give the shared keys to a node");
             let reason = match refused {
-                NotShared::OtherTime => return Err(Status::failed_precondition(refused.to_string())),
-                NotShared::NotRegistered => Reason::KeyNotRegistered,
-                NotShared::Forged => Reason::SignatureDoesNotVerify,
+                KeyRequestError::ClockSkew => return Err(Status::failed_precondition(refused.to_string())),
+                KeyRequestError::NotRegistered => Reason::KeyNotRegistered,
+                KeyRequestError::Forged => Reason::SignatureDoesNotVerify,
             };
             return Err(denied(reason, refused.to_string()));
         }

@@ -9,11 +9,11 @@ use proofline_ledger::{EntryIndex, Refusal, StoreFault};
 use proofline_proto::{Reason, v1::LineageQuestion};
 use tonic::{Code, Status};
 
-pub(super) use crate::answer::again;
+pub(super) use crate::answer::retryable_status;
 use crate::{
-    answer::{Answer, SOON},
-    context::NoRoom,
-    inbox::{Lost, NotAdmitted},
+    answer::{RETRY_DELAY, StatusBuilder},
+    context::QueryLimitError,
+    inbox::{AdmissionError, SubmissionError},
     payloads::VaultError,
 };
 
@@ -42,116 +42,124 @@ pub(super) fn refusal_status(refusal: &Refusal) -> Status {
     answer(refusal).status(refusal.to_string())
 }
 
-fn answer(refusal: &Refusal) -> Answer {
+fn answer(refusal: &Refusal) -> StatusBuilder {
     use Code::{Aborted, AlreadyExists, FailedPrecondition, InvalidArgument, NotFound, PermissionDenied, ResourceExhausted, Unavailable};
     match refusal {
-        Refusal::Malformed(_) => Answer::new(InvalidArgument, Reason::Malformed),
-        Refusal::TooLarge { limit, .. } => Answer::new(InvalidArgument, Reason::TooLarge).with("limit", limit),
-        Refusal::WeakKey(_) => Answer::new(InvalidArgument, Reason::WeakKey),
-        Refusal::Forged { .. } => Answer::new(PermissionDenied, Reason::SignatureDoesNotVerify),
-        Refusal::NotBegun => Answer::new(Unavailable, Reason::NotBegun).retry(SOON),
-        Refusal::LogEnding { .. } => Answer::new(Unavailable, Reason::LogEnding).retry(SOON),
-        Refusal::AlreadyBegun { .. } => Answer::new(FailedPrecondition, Reason::AlreadyBegun),
-        Refusal::UnknownCollector(_) => Answer::new(NotFound, Reason::UnknownCollector),
-        Refusal::CollectorRevoked { at, .. } => Answer::new(PermissionDenied, Reason::CollectorRevoked).with("entry", at),
-        Refusal::KeyNotRegistered(_) => Answer::new(PermissionDenied, Reason::KeyNotRegistered),
-        Refusal::LaneNotOpen { current, .. } => Answer::new(FailedPrecondition, Reason::LaneNotOpen).with("current_epoch", current),
-        Refusal::EpochFenced { current, .. } => Answer::new(FailedPrecondition, Reason::EpochFenced).with("current_epoch", current),
-        Refusal::EpochClosed(_) => Answer::new(FailedPrecondition, Reason::EpochClosed),
-        Refusal::WrongSequence { expected, previous, .. } => Answer::new(Aborted, Reason::WrongSequence)
+        Refusal::Malformed(_) => StatusBuilder::new(InvalidArgument, Reason::Malformed),
+        Refusal::TooLarge { limit, .. } => StatusBuilder::new(InvalidArgument, Reason::TooLarge).with("limit", limit),
+        Refusal::WeakKey(_) => StatusBuilder::new(InvalidArgument, Reason::WeakKey),
+        Refusal::Forged { .. } => StatusBuilder::new(PermissionDenied, Reason::SignatureDoesNotVerify),
+        Refusal::NotBegun => StatusBuilder::new(Unavailable, Reason::NotBegun).retry(RETRY_DELAY),
+        Refusal::LogEnding { .. } => StatusBuilder::new(Unavailable, Reason::LogEnding).retry(RETRY_DELAY),
+        Refusal::AlreadyBegun { .. } => StatusBuilder::new(FailedPrecondition, Reason::AlreadyBegun),
+        Refusal::UnknownCollector(_) => StatusBuilder::new(NotFound, Reason::UnknownCollector),
+        Refusal::CollectorRevoked { at, .. } => StatusBuilder::new(PermissionDenied, Reason::CollectorRevoked).with("entry", at),
+        Refusal::KeyNotRegistered(_) => StatusBuilder::new(PermissionDenied, Reason::KeyNotRegistered),
+        Refusal::LaneNotOpen { current, .. } => StatusBuilder::new(FailedPrecondition, Reason::LaneNotOpen).with("current_epoch", current),
+        Refusal::EpochFenced { current, .. } => StatusBuilder::new(FailedPrecondition, Reason::EpochFenced).with("current_epoch", current),
+        Refusal::EpochClosed(_) => StatusBuilder::new(FailedPrecondition, Reason::EpochClosed),
+        Refusal::WrongSequence { expected, previous, .. } => StatusBuilder::new(Aborted, Reason::WrongSequence)
             .with("expected_sequence", expected)
             .with("expected_previous", hex::encode(previous.0)),
         Refusal::WrongPrevious { expected, .. } => {
-            Answer::new(Aborted, Reason::WrongPrevious).with("expected_previous", hex::encode(expected.0))
+            StatusBuilder::new(Aborted, Reason::WrongPrevious).with("expected_previous", hex::encode(expected.0))
         }
-        Refusal::Equivocation { recorded, .. } => Answer::new(AlreadyExists, Reason::Equivocation).with("entry", recorded),
+        Refusal::Equivocation { recorded, .. } => StatusBuilder::new(AlreadyExists, Reason::Equivocation).with("entry", recorded),
         Refusal::QuotaExceeded { retry_after_s, .. } => {
-            Answer::new(ResourceExhausted, Reason::QuotaExceeded).retry(Duration::from_secs(*retry_after_s))
+            StatusBuilder::new(ResourceExhausted, Reason::QuotaExceeded).retry(Duration::from_secs(*retry_after_s))
         }
-        Refusal::BeyondQuota { limit, .. } => Answer::new(FailedPrecondition, Reason::BeyondQuota).with("limit", limit),
+        Refusal::BeyondQuota { limit, .. } => StatusBuilder::new(FailedPrecondition, Reason::BeyondQuota).with("limit", limit),
         Refusal::ErasureDeferred { hold, recorded } => {
-            Answer::new(FailedPrecondition, Reason::ErasureDeferred).with("hold", hold).with("entry", recorded)
+            StatusBuilder::new(FailedPrecondition, Reason::ErasureDeferred).with("hold", hold).with("entry", recorded)
         }
-        Refusal::BelowRetentionFloor { floor, .. } => Answer::new(InvalidArgument, Reason::BelowRetentionFloor).with("floor_days", floor),
-        Refusal::CommandExpired => Answer::new(FailedPrecondition, Reason::CommandExpired),
-        Refusal::CommandLivesTooLong => Answer::new(InvalidArgument, Reason::CommandLivesTooLong),
-        Refusal::CommandReplayed { at } => Answer::new(AlreadyExists, Reason::CommandReplayed).with(REPLAYED_ENTRY, at),
-        Refusal::UnknownOperator(_) => Answer::new(PermissionDenied, Reason::UnknownOperator),
-        Refusal::OperatorLacksRole { .. } => Answer::new(PermissionDenied, Reason::OperatorLacksRole),
-        Refusal::SecondOperatorNeeded => Answer::new(PermissionDenied, Reason::SecondOperatorNeeded),
-        Refusal::KeyInUse(_) => Answer::new(AlreadyExists, Reason::KeyInUse),
-        Refusal::UnknownSubject { .. } => Answer::new(NotFound, Reason::UnknownSubject),
-        Refusal::AlreadyDone { .. } => Answer::new(FailedPrecondition, Reason::AlreadyDone),
-        Refusal::AlreadyContained { containment } => Answer::new(AlreadyExists, Reason::AlreadyContained).with("containment", containment),
-        Refusal::LastNode => Answer::new(FailedPrecondition, Reason::LastNode),
-        Refusal::LastRegistrars => Answer::new(FailedPrecondition, Reason::LastRegistrars),
-        Refusal::IllegalTransition { .. } => Answer::new(FailedPrecondition, Reason::IllegalTransition),
-        Refusal::NotOwned { .. } => Answer::new(FailedPrecondition, Reason::NotOwned),
-        Refusal::NoRules => Answer::new(FailedPrecondition, Reason::NoRules),
-        Refusal::WrongStage { .. } => Answer::new(FailedPrecondition, Reason::WrongStage),
-        Refusal::NothingContained { .. } => Answer::new(FailedPrecondition, Reason::NothingContained),
-        Refusal::BadRules { .. } => Answer::new(InvalidArgument, Reason::BadRules),
-        Refusal::RulesDenyEverything => Answer::new(FailedPrecondition, Reason::RulesDenyEverything),
+        Refusal::BelowRetentionFloor { floor, .. } => {
+            StatusBuilder::new(InvalidArgument, Reason::BelowRetentionFloor).with("floor_days", floor)
+        }
+        Refusal::CommandExpired => StatusBuilder::new(FailedPrecondition, Reason::CommandExpired),
+        Refusal::CommandLivesTooLong => StatusBuilder::new(InvalidArgument, Reason::CommandLivesTooLong),
+        Refusal::CommandReplayed { at } => StatusBuilder::new(AlreadyExists, Reason::CommandReplayed).with(REPLAYED_ENTRY, at),
+        Refusal::UnknownOperator(_) => StatusBuilder::new(PermissionDenied, Reason::UnknownOperator),
+        Refusal::OperatorLacksRole { .. } => StatusBuilder::new(PermissionDenied, Reason::OperatorLacksRole),
+        Refusal::SecondOperatorNeeded => StatusBuilder::new(PermissionDenied, Reason::SecondOperatorNeeded),
+        Refusal::KeyInUse(_) => StatusBuilder::new(AlreadyExists, Reason::KeyInUse),
+        Refusal::UnknownSubject { .. } => StatusBuilder::new(NotFound, Reason::UnknownSubject),
+        Refusal::AlreadyDone { .. } => StatusBuilder::new(FailedPrecondition, Reason::AlreadyDone),
+        Refusal::AlreadyContained { containment } => {
+            StatusBuilder::new(AlreadyExists, Reason::AlreadyContained).with("containment", containment)
+        }
+        Refusal::LastNode => StatusBuilder::new(FailedPrecondition, Reason::LastNode),
+        Refusal::LastRegistrars => StatusBuilder::new(FailedPrecondition, Reason::LastRegistrars),
+        Refusal::IllegalTransition { .. } => StatusBuilder::new(FailedPrecondition, Reason::IllegalTransition),
+        Refusal::NotOwned { .. } => StatusBuilder::new(FailedPrecondition, Reason::NotOwned),
+        Refusal::NoRules => StatusBuilder::new(FailedPrecondition, Reason::NoRules),
+        Refusal::WrongStage { .. } => StatusBuilder::new(FailedPrecondition, Reason::WrongStage),
+        Refusal::NothingContained { .. } => StatusBuilder::new(FailedPrecondition, Reason::NothingContained),
+        Refusal::BadRules { .. } => StatusBuilder::new(InvalidArgument, Reason::BadRules),
+        Refusal::RulesDenyEverything => StatusBuilder::new(FailedPrecondition, Reason::RulesDenyEverything),
         Refusal::LaterVersion { needed, in_force } => {
-            Answer::new(FailedPrecondition, Reason::LaterApplyVersion).with("needed", needed).with("in_force", in_force)
+            StatusBuilder::new(FailedPrecondition, Reason::LaterApplyVersion).with("needed", needed).with("in_force", in_force)
         }
-        Refusal::UnknownVersion { known, .. } => Answer::new(FailedPrecondition, Reason::UnknownApplyVersion).with("known", known),
-        Refusal::OtherRuleEngine { here, .. } => Answer::new(FailedPrecondition, Reason::OtherRuleEngine).with("engine", here),
-        Refusal::ApprovalLife => Answer::new(InvalidArgument, Reason::ApprovalLife),
-        Refusal::ApproverIsRequester { .. } => Answer::new(PermissionDenied, Reason::ApproverIsRequester),
-        Refusal::ApproverWithoutSubject { .. } => Answer::new(PermissionDenied, Reason::ApproverWithoutSubject),
-        Refusal::CheckpointNotNewer { .. } => Answer::new(FailedPrecondition, Reason::CheckpointNotNewer),
+        Refusal::UnknownVersion { known, .. } => StatusBuilder::new(FailedPrecondition, Reason::UnknownApplyVersion).with("known", known),
+        Refusal::OtherRuleEngine { here, .. } => StatusBuilder::new(FailedPrecondition, Reason::OtherRuleEngine).with("engine", here),
+        Refusal::ApprovalLife => StatusBuilder::new(InvalidArgument, Reason::ApprovalLife),
+        Refusal::ApproverIsRequester { .. } => StatusBuilder::new(PermissionDenied, Reason::ApproverIsRequester),
+        Refusal::ApproverWithoutSubject { .. } => StatusBuilder::new(PermissionDenied, Reason::ApproverWithoutSubject),
+        Refusal::CheckpointNotNewer { .. } => StatusBuilder::new(FailedPrecondition, Reason::CheckpointNotNewer),
         Refusal::CommitmentOutOfPlace { committed, .. } => {
-            Answer::new(FailedPrecondition, Reason::CommitmentOutOfPlace).with("committed_size", committed)
+            StatusBuilder::new(FailedPrecondition, Reason::CommitmentOutOfPlace).with("committed_size", committed)
         }
-        Refusal::CheckpointNotCosigned { .. } => Answer::new(FailedPrecondition, Reason::CheckpointNotCosigned),
+        Refusal::CheckpointNotCosigned { .. } => StatusBuilder::new(FailedPrecondition, Reason::CheckpointNotCosigned),
     }
 }
 
-impl From<NoRoom> for Status {
-    fn from(why: NoRoom) -> Self {
+impl From<QueryLimitError> for Status {
+    fn from(why: QueryLimitError) -> Self {
         busy(Reason::TooManyQuestions, why.to_string())
     }
 }
 
-impl From<NotAdmitted> for Status {
-    fn from(why: NotAdmitted) -> Self {
+impl From<AdmissionError> for Status {
+    fn from(why: AdmissionError) -> Self {
         match why {
-            NotAdmitted::Full => Answer::new(Code::ResourceExhausted, Reason::InboxFull).retry(SOON).status(why.to_string()),
-            NotAdmitted::ShuttingDown => shutting_down(why.to_string()),
+            AdmissionError::Full => {
+                StatusBuilder::new(Code::ResourceExhausted, Reason::InboxFull).retry(RETRY_DELAY).status(why.to_string())
+            }
+            AdmissionError::ShuttingDown => shutting_down(why.to_string()),
         }
     }
 }
 
-impl From<Lost> for Status {
-    fn from(why: Lost) -> Self {
+impl From<SubmissionError> for Status {
+    fn from(why: SubmissionError) -> Self {
         match why {
-            Lost::NotLeader => no_leader(&why.to_string()),
-            Lost::ClockNotTrusted => {
-                Answer::new(Code::Unavailable, Reason::ClockNotTrusted).retry(Duration::from_secs(1)).status(why.to_string())
+            SubmissionError::NotLeader => no_leader(&why.to_string()),
+            SubmissionError::ClockNotTrusted => {
+                StatusBuilder::new(Code::Unavailable, Reason::ClockNotTrusted).retry(Duration::from_secs(1)).status(why.to_string())
             }
-            Lost::FateUnknown => Answer::new(Code::DeadlineExceeded, Reason::FateUnknown).retry(SOON).status(why.to_string()),
-            Lost::ShuttingDown => shutting_down(why.to_string()),
+            SubmissionError::FateUnknown => {
+                StatusBuilder::new(Code::DeadlineExceeded, Reason::FateUnknown).retry(RETRY_DELAY).status(why.to_string())
+            }
+            SubmissionError::ShuttingDown => shutting_down(why.to_string()),
         }
     }
 }
 
 pub(super) fn shutting_down(message: String) -> Status {
-    Answer::new(Code::Unavailable, Reason::ShuttingDown).retry(SOON).status(message)
+    StatusBuilder::new(Code::Unavailable, Reason::ShuttingDown).retry(RETRY_DELAY).status(message)
 }
 
 /// No leader can accept a write now; nothing was appended. Retryable.
 pub(super) fn no_leader(message: &str) -> Status {
-    Answer::new(Code::Unavailable, Reason::NoLeader).retry(SOON).status(message.to_owned())
+    StatusBuilder::new(Code::Unavailable, Reason::NoLeader).retry(RETRY_DELAY).status(message.to_owned())
 }
 
 /// The leader did not respond to a forwarded request. Writes are idempotent, so the client may retry.
-pub(super) fn unanswered(leader: u64, status: &Status) -> Status {
+pub(super) fn leader_unreachable(leader: u64, status: &Status) -> Status {
     let message = format!(
         "the leader, node {leader}, did not answer ({}): the request may have succeeded, and it is safe to send it again",
         status.message()
     );
-    Answer::new(Code::DeadlineExceeded, Reason::FateUnknown).retry(SOON).status(message)
+    StatusBuilder::new(Code::DeadlineExceeded, Reason::FateUnknown).retry(RETRY_DELAY).status(message)
 }
 
 /// The leader acknowledged something that is not in this node's log.
@@ -159,50 +167,50 @@ pub(super) fn contradicted(leader: u64) -> Status {
     let message = format!(
         "the leader, node {leader}, acknowledged what is not in this node's log: the request may have succeeded; compare the nodes with `proofline status`"
     );
-    Answer::new(Code::DeadlineExceeded, Reason::LeaderContradicted).retry(SOON).status(message)
+    StatusBuilder::new(Code::DeadlineExceeded, Reason::LeaderContradicted).retry(RETRY_DELAY).status(message)
 }
 
 /// `FAILED_PRECONDITION`.
 pub(super) fn refused(reason: Reason, message: impl Into<String>) -> Status {
-    Answer::new(Code::FailedPrecondition, reason).status(message.into())
+    StatusBuilder::new(Code::FailedPrecondition, reason).status(message.into())
 }
 
 /// `INVALID_ARGUMENT`.
 pub(super) fn malformed(reason: Reason, message: impl Into<String>) -> Status {
-    Answer::new(Code::InvalidArgument, reason).status(message.into())
+    StatusBuilder::new(Code::InvalidArgument, reason).status(message.into())
 }
 
 /// `PERMISSION_DENIED`.
 pub(super) fn denied(reason: Reason, message: impl Into<String>) -> Status {
-    Answer::new(Code::PermissionDenied, reason).status(message.into())
+    StatusBuilder::new(Code::PermissionDenied, reason).status(message.into())
 }
 
 /// `NOT_FOUND`.
 pub(super) fn unknown(reason: Reason, message: impl Into<String>) -> Status {
-    Answer::new(Code::NotFound, reason).status(message.into())
+    StatusBuilder::new(Code::NotFound, reason).status(message.into())
 }
 
 /// `DEADLINE_EXCEEDED`.
-pub(super) fn late(reason: Reason, message: impl Into<String>) -> Status {
-    Answer::new(Code::DeadlineExceeded, reason).status(message.into())
+pub(super) fn deadline_exceeded(reason: Reason, message: impl Into<String>) -> Status {
+    StatusBuilder::new(Code::DeadlineExceeded, reason).status(message.into())
 }
 
 /// A request timed out. If it was a write, it may be in the log.
-pub(crate) fn no_answer(within: Duration) -> Status {
+pub(crate) fn request_timed_out(within: Duration) -> Status {
     let message = format!("no answer within {} s: a write may have succeeded, and it is safe to send it again", within.as_secs());
-    Answer::new(Code::DeadlineExceeded, Reason::FateUnknown).retry(SOON).status(message)
+    StatusBuilder::new(Code::DeadlineExceeded, Reason::FateUnknown).retry(RETRY_DELAY).status(message)
 }
 
 /// The requested entry is not covered by a published checkpoint yet.
 pub(super) fn beyond(published: u64) -> Status {
     let message = format!("beyond the newest published checkpoint, which covers {published} entries");
-    Answer::new(Code::OutOfRange, Reason::BeyondCheckpoint).with("published_size", published).status(message)
+    StatusBuilder::new(Code::OutOfRange, Reason::BeyondCheckpoint).with("published_size", published).status(message)
 }
 
 /// The requested range of a query by key is not covered by a state commitment yet.
 pub(super) fn beyond_commitment(covered: u64) -> Status {
     let message = format!("beyond the newest state commitment that is published, which covers {covered} entries");
-    Answer::new(Code::OutOfRange, Reason::BeyondCommitment).with("commitment_size", covered).status(message)
+    StatusBuilder::new(Code::OutOfRange, Reason::BeyondCommitment).with("commitment_size", covered).status(message)
 }
 
 /// Denies a time window to a caller who may not see the entries that prove it, and gives the equivalent index range.
@@ -212,22 +220,22 @@ pub(super) fn ask_by_index(resolved: &LineageQuestion) -> Status {
     let message = format!(
         "a window of time may need entries of other tenants as proof. Without a role for all tenants, ask for the same window by index: --from {from} --to {to}"
     );
-    Answer::new(Code::PermissionDenied, Reason::LacksRole).with("from_index", from).with("to_index", to).status(message)
+    StatusBuilder::new(Code::PermissionDenied, Reason::LacksRole).with("from_index", from).with("to_index", to).status(message)
 }
 
 /// A concurrency limit is reached. Retryable.
 pub(super) fn busy(reason: Reason, message: impl Into<String>) -> Status {
-    Answer::new(Code::ResourceExhausted, reason).retry(SOON).status(message.into())
+    StatusBuilder::new(Code::ResourceExhausted, reason).retry(RETRY_DELAY).status(message.into())
 }
 
 /// A resource is exhausted, and retrying soon will not help.
 pub(super) fn exhausted(reason: Reason, message: impl Into<String>) -> Status {
-    Answer::new(Code::ResourceExhausted, reason).status(message.into())
+    StatusBuilder::new(Code::ResourceExhausted, reason).status(message.into())
 }
 
 /// The subject of a payload was erased.
 pub(super) fn erased(by: u64) -> Status {
-    Answer::new(Code::NotFound, Reason::PayloadErased).with("entry", by).status(format!("payload erased at index {by}"))
+    StatusBuilder::new(Code::NotFound, Reason::PayloadErased).with("entry", by).status(format!("payload erased at index {by}"))
 }
 
 /// The payload store failed.
@@ -238,13 +246,13 @@ pub(super) fn vault_status(error: &VaultError) -> Status {
         VaultError::State(_) | VaultError::File { .. } | VaultError::Database { .. } | VaultError::Randomness => Code::Internal,
     };
     tracing::error!(%error, "the payload store failed");
-    Answer::new(code, Reason::PayloadStoreFault).status(error.to_string())
+    StatusBuilder::new(code, Reason::PayloadStoreFault).status(error.to_string())
 }
 
 /// A watcher asked for what does not exist yet.
 pub(super) fn beyond_log(size: u64) -> Status {
     let message = format!("beyond the end of the log, which has {size} entries");
-    Answer::new(Code::OutOfRange, Reason::BeyondLog).with("tree_size", size).status(message)
+    StatusBuilder::new(Code::OutOfRange, Reason::BeyondLog).with("tree_size", size).status(message)
 }
 
 /// The caller does not know the newest log.
@@ -254,16 +262,19 @@ pub(super) fn log_ended(newest: &str) -> Status {
         "this log has ended, and the ledger goes on as {newest}. Upgrade this program: it then follows by itself. A client of your own must \
          open its lanes again, sign for the new origin, and send the metadata `proofline-newest-log: {log}` (docs/LOGS.md)"
     );
-    Answer::new(Code::FailedPrecondition, Reason::LogEnded).with("successor", newest).with("log", log).status(message)
+    StatusBuilder::new(Code::FailedPrecondition, Reason::LogEnded).with("successor", newest).with("log", log).status(message)
 }
 
 /// Another node, or a server of ended logs, may have it.
 pub(crate) fn log_not_here(log: u32) -> Status {
-    Answer::new(Code::Unavailable, Reason::LogNotHere).with("log", log).retry(SOON).status(format!("this node does not have log {log}"))
+    StatusBuilder::new(Code::Unavailable, Reason::LogNotHere)
+        .with("log", log)
+        .retry(RETRY_DELAY)
+        .status(format!("this node does not have log {log}"))
 }
 
 /// Returns whether a status has this reason.
-pub(super) fn is(status: &Status, reason: Reason) -> bool {
+pub(super) fn has_reason(status: &Status, reason: Reason) -> bool {
     tonic_types::StatusExt::get_details_error_info(status).is_some_and(|info| info.reason == reason.as_str())
 }
 
@@ -274,15 +285,15 @@ pub(super) fn fault_status(fault: &StoreFault) -> Status {
         StoreFault::Unreadable { .. } => Code::Internal,
     };
     tracing::error!(%fault, "a read failed");
-    Answer::new(code, Reason::StoreFault).status(fault.to_string())
+    StatusBuilder::new(code, Reason::StoreFault).status(fault.to_string())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn replayed() -> Answer {
-        Answer::new(Code::AlreadyExists, Reason::CommandReplayed)
+    fn replayed() -> StatusBuilder {
+        StatusBuilder::new(Code::AlreadyExists, Reason::CommandReplayed)
     }
 
     #[test]

@@ -1,13 +1,13 @@
 //! Authorizes command submission: the caller needs a role for the command's tenant.
 
-use proofline_ledger::{Owner, StoreFault, Wanted, listing, owner_of};
+use proofline_ledger::{ListFilter, Owner, StoreFault, listing, owner_of};
 use proofline_proto::v1::{Command, SignedCommand, command::Action};
 use prost::Message as _;
 use tonic::Status;
 
 use super::Api;
 use crate::{
-    access::{Caller, Rpc, Scope},
+    access::{Caller, Rpc, TenantScope},
     store::StateDb,
 };
 
@@ -16,12 +16,12 @@ impl Api {
     pub(super) async fn check_submitter(&self, caller: &Caller, command: &SignedCommand) -> Result<(), Status> {
         let action = action(command);
         let tenant = match action.as_ref().map_or(Owner::NoTenant, owner_of) {
-            Owner::Tenant(tenant) => return self.check_role(caller, Rpc::SubmitCommand, Scope::Tenant(tenant)),
-            Owner::NoTenant => return self.check_role(caller, Rpc::SubmitCommand, Scope::Everything),
+            Owner::Tenant(tenant) => return self.check_role(caller, Rpc::SubmitCommand, TenantScope::Tenant(tenant)),
+            Owner::NoTenant => return self.check_role(caller, Rpc::SubmitCommand, TenantScope::Everything),
             Owner::OfContainment(id) => self.read_applied(move |applied| tenant_of_containment(applied, id)).await?,
             Owner::OfHold(id) => self.read_applied(move |applied| tenant_of_hold(applied, id)).await?,
         };
-        self.check_role(caller, Rpc::SubmitCommand, Scope::Of(tenant.as_deref()))
+        self.check_role(caller, Rpc::SubmitCommand, TenantScope::OwnerTenant(tenant.as_deref()))
     }
 }
 
@@ -39,7 +39,7 @@ fn action(command: &SignedCommand) -> Option<Action> {
 }
 
 fn tenant_of_containment(applied: &StateDb, id: u64) -> Result<Option<String>, StoreFault> {
-    let next = listing::containments(applied, "*", Wanted::Everything, id.saturating_sub(1), 1)?;
+    let next = listing::containments(applied, "*", ListFilter::Everything, id.saturating_sub(1), 1)?;
     let found = next.into_iter().find(|it| it.containment_id == id);
     Ok(found.and_then(|it| it.targets.into_iter().next()).map(|target| target.tenant_id))
 }

@@ -12,43 +12,43 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
-use super::{Reading, lineage::TAKEN_WITHIN, reading::fault, status::late as too_late};
+use super::{OpenLog, lineage::SLOW_READER_TIMEOUT, reading::fault, status::deadline_exceeded as too_late};
 use crate::{
-    access::{Caller, Rpc, Scope},
-    context::Room,
+    access::{Caller, Rpc, TenantScope},
+    context::QueryPermit,
 };
 
 /// Entries in one message of a read, and their bytes.
 const CHUNK_ENTRIES: usize = 512;
 const CHUNK_BYTES: usize = 1 << 20;
 
-pub(super) type Chunks = Pin<Box<dyn Stream<Item = Result<ReadEntriesResponse, Status>> + Send>>;
+pub(super) type EntryChunkStream = Pin<Box<dyn Stream<Item = Result<ReadEntriesResponse, Status>> + Send>>;
 
-impl Reading {
+impl OpenLog {
     /// Streams all entries. With `tenant` a role for that tenant is enough, so the entries of others must be taken out afterwards.
-    pub(super) async fn walk(
+    pub(super) async fn stream_entries(
         &self,
         caller: Caller,
         purpose: &[u8],
         tenant: Option<String>,
         request: ReadEntriesRequest,
-    ) -> Result<Chunks, Status> {
+    ) -> Result<EntryChunkStream, Status> {
         let next = request.from_index.max(logs::first(self.log));
         let end = if request.limit == 0 { u64::MAX } else { next.saturating_add(request.limit) };
-        let walk = Walk { log: self.clone(), caller, tenant, next, end, follows: request.follow };
+        let walk = EntryStreamer { log: self.clone(), caller, tenant, next, end, follows: request.follow };
         walk.check_role()?;
-        self.reads_log(&walk.caller, purpose).await?;
-        let permit = self.desk.reading().admit(&walk.caller.to_string())?;
+        self.record_read(&walk.caller, purpose).await?;
+        let permit = self.router.read_limiter().admit(&walk.caller.to_string())?;
         let ((sender, taken), (late, was_late)) = (mpsc::channel(1), oneshot::channel());
-        tokio::spawn(walk.give(sender, late, permit));
+        tokio::spawn(walk.run(sender, late, permit));
         let late = stream::once(was_late).filter_map(|late| async move { late.ok().map(Err) });
         Ok(Box::pin(ReceiverStream::new(taken).chain(late)))
     }
 }
 
 /// Streams the log in order, at the reader's pace.
-struct Walk {
-    log: Reading,
+struct EntryStreamer {
+    log: OpenLog,
     caller: Caller,
     tenant: Option<String>,
     next: u64,
@@ -56,17 +56,17 @@ struct Walk {
     follows: bool,
 }
 
-impl Walk {
+impl EntryStreamer {
     fn check_role(&self) -> Result<(), Status> {
         match &self.tenant {
-            Some(tenant) => self.log.check_role(&self.caller, Rpc::FollowTenant, Scope::Tenant(tenant)),
-            None => self.log.check_role(&self.caller, Rpc::ReadEntries, Scope::Everything),
+            Some(tenant) => self.log.check_role(&self.caller, Rpc::FollowTenant, TenantScope::Tenant(tenant)),
+            None => self.log.check_role(&self.caller, Rpc::ReadEntries, TenantScope::Everything),
         }
     }
 
     /// Sends entries until the end, or until the reader disconnects. A reader that reads nothing for `SLOW_READER_TIMEOUT` loses its
     /// permit.
-    async fn give(mut self, to: mpsc::Sender<Result<ReadEntriesResponse, Status>>, late: oneshot::Sender<Status>, _permit: Room) {
+    async fn run(mut self, to: mpsc::Sender<Result<ReadEntriesResponse, Status>>, late: oneshot::Sender<Status>, _permit: QueryPermit) {
         loop {
             let step = tokio::select! {
                 () = to.closed() => return,
@@ -74,11 +74,11 @@ impl Walk {
             };
             let Some(message) = step else { return };
             let is_end = message.is_err();
-            match tokio::time::timeout(TAKEN_WITHIN, to.send(message)).await {
+            match tokio::time::timeout(SLOW_READER_TIMEOUT, to.send(message)).await {
                 Ok(Ok(())) if !is_end => (),
                 Ok(Ok(()) | Err(_)) => return,
                 Err(_) => {
-                    let message = format!("the caller read no entries for {} s: continue from the last one", TAKEN_WITHIN.as_secs());
+                    let message = format!("the caller read no entries for {} s: continue from the last one", SLOW_READER_TIMEOUT.as_secs());
                     return drop(late.send(too_late(Reason::AnswerTooLong, message)));
                 }
             }
@@ -89,7 +89,7 @@ impl Walk {
         let mut news = self.log.live().filter(|_| self.follows).map(|api| api.published.clone());
         while self.next < self.end {
             news.iter_mut().for_each(tokio::sync::watch::Receiver::mark_unchanged);
-            let covered = self.log.look()?.map_or(0, |view| view.size().0);
+            let covered = self.log.try_view()?.map_or(0, |view| view.size().0);
             if self.next < covered {
                 // A following reader may stay for months, so it is reauthorized for each message.
                 self.check_role()?;

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use proofline_ledger::{LineageFault, Reach, TreeSize, reach};
+use proofline_ledger::{LineageFault, QueryCoverage, TreeSize, reach};
 use proofline_proto::{Reason, v1::LineageQuestion};
 use tokio::sync::watch;
 use tonic::Status;
@@ -11,13 +11,13 @@ use tonic::Status;
 use super::{
     Api,
     lineage::{lineage_status, not_recorded},
-    status::{again, no_leader, shutting_down},
+    status::{no_leader, retryable_status, shutting_down},
     submit::Route,
 };
 use crate::access::Caller;
 
 /// How long a query waits before the client should retry on another node, which may be ahead. Shorter than a client's timeout per attempt.
-const COVERED_WITHIN: Duration = Duration::from_secs(4);
+const COVERAGE_TIMEOUT: Duration = Duration::from_secs(4);
 
 impl Api {
     /// Waits until a published state commitment covers the query's window.
@@ -33,7 +33,7 @@ impl Api {
             let size = *size.insert(self.log_size().await.map_err(not_recorded)?);
             self.covered_at_last(question, size, &mut covered).await
         };
-        match tokio::time::timeout(COVERED_WITHIN, covering).await {
+        match tokio::time::timeout(COVERAGE_TIMEOUT, covering).await {
             Ok(done) => done,
             Err(_) => Err(behind(size, covered)),
         }
@@ -44,22 +44,22 @@ impl Api {
     /// # Errors
     /// A status on timeout, when there is no leader, or when too many requests are waiting.
     pub(super) async fn all_published(&self, caller: &Caller) -> Result<TreeSize, Status> {
-        let _waiting = self.asking.admit(&caller.to_string())?;
+        let _waiting = self.lineage_wait_limiter.admit(&caller.to_string())?;
         let covering = async {
             let size = self.log_size().await?;
-            waited(&self.progress, |progress| progress.tree_size >= size).await?;
+            wait_until(&self.progress, |progress| progress.tree_size >= size).await?;
             self.published_over(size).await?;
             Ok::<_, Status>(size)
         };
         let late = || {
-            let seconds = COVERED_WITHIN.as_secs();
-            again(Reason::CheckpointBehind, format!("no published checkpoint covers the newest entries after {seconds} s"))
+            let seconds = COVERAGE_TIMEOUT.as_secs();
+            retryable_status(Reason::CheckpointBehind, format!("no published checkpoint covers the newest entries after {seconds} s"))
         };
-        tokio::time::timeout(COVERED_WITHIN, covering).await.map_err(|_| late())?
+        tokio::time::timeout(COVERAGE_TIMEOUT, covering).await.map_err(|_| late())?
     }
 
     async fn published_over(&self, size: TreeSize) -> Result<(), Status> {
-        waited(&self.published, |it| it.as_ref().is_some_and(|published| published.size >= size)).await
+        wait_until(&self.published, |it| it.as_ref().is_some_and(|published| published.size >= size)).await
     }
 
     /// Returns the log's current size according to the leader: this node may have applied less.
@@ -75,20 +75,20 @@ impl Api {
     }
 
     async fn covered_at_last(&self, question: &LineageQuestion, size: TreeSize, covered: &mut Option<TreeSize>) -> Result<(), Status> {
-        waited(&self.progress, |progress| progress.tree_size >= size).await?;
+        wait_until(&self.progress, |progress| progress.tree_size >= size).await?;
         if question.starts.is_empty() {
             *covered = self.published.borrow().as_ref().map(|published| published.size);
             return self.published_over(size).await;
         }
-        let mut answers = self.answers.clone();
+        let mut answers = self.index_updates.clone();
         loop {
             answers.mark_unchanged();
             let of = question.clone();
             match self.read_applied(move |state| reach(&state.frozen(), &of, size)).await? {
-                Reach::Whole => return Ok(()),
-                Reach::Short(short) => *covered = Some(short),
+                QueryCoverage::Whole => return Ok(()),
+                QueryCoverage::Short(short) => *covered = Some(short),
                 // Fail fast: it could take long here, and another node may have a commitment.
-                Reach::Nothing => return Err(lineage_status(LineageFault::NothingCommitted)),
+                QueryCoverage::Nothing => return Err(lineage_status(LineageFault::NothingCommitted)),
             }
             answers.changed().await.map_err(|_| ended())?;
         }
@@ -101,11 +101,11 @@ fn behind(size: Option<TreeSize>, covered: Option<TreeSize>) -> Status {
         Some(covered) => format!("only {covered} can be proven now: retry, or query a window that ends there (to_index, --to)"),
         None => "this node has not applied them: retry, or use another node".to_owned(),
     };
-    let seconds = COVERED_WITHIN.as_secs();
-    again(Reason::CommitmentBehind, format!("the log had {size} entries when you asked, and after {seconds} s {how_far}"))
+    let seconds = COVERAGE_TIMEOUT.as_secs();
+    retryable_status(Reason::CommitmentBehind, format!("the log had {size} entries when you asked, and after {seconds} s {how_far}"))
 }
 
-async fn waited<T>(what: &watch::Receiver<T>, is_there: impl FnMut(&T) -> bool) -> Result<(), Status> {
+async fn wait_until<T>(what: &watch::Receiver<T>, is_there: impl FnMut(&T) -> bool) -> Result<(), Status> {
     what.clone().wait_for(is_there).await.map(drop).map_err(|_| ended())
 }
 

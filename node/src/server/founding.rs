@@ -7,10 +7,10 @@ use openraft::error::{InitializeError, RaftError};
 use super::NodeError;
 use crate::{
     config::{Config, MemberEntry},
-    data_dir::{DataDir, DataDirError, Identity},
-    directories::Directories,
+    data_dir::{DataDir, DataDirError, NodeIdentity},
+    directories::DirectoryIds,
     durable,
-    journal::{Journal, JournalError, JournalTrace},
+    journal::{RaftLog, RaftLogError, RaftLogPresence},
     replica::{Member, Raft},
     signed_tree::{SignedTreeError, SignedTreeFile},
     store::StateStore,
@@ -26,42 +26,42 @@ const BOOTSTRAP: &str = "bootstrap";
 ///
 /// # Errors
 /// [`NodeError`] when the directory is in use, not accessible, or lost something.
-pub fn initialise(config: &Config, founding: Founding) -> Result<String, NodeError> {
+pub fn initialise(config: &Config, founding: InitMode) -> Result<String, NodeError> {
     let is_new = !DataDir::is_initialised(&config.data_dir)?;
     let dir = DataDir::open(&config.data_dir, identity(config))?;
     let (signed, high_water) = (dir.root().join(SIGNED_TREE), dir.high_water());
-    match (signed.exists(), Journal::trace(&dir)?) {
-        (true, JournalTrace::None) => return Err(JournalError::Gone { path: high_water }.into()),
-        (true, JournalTrace::Unused | JournalTrace::Used) => drop(SignedTreeFile::open(&signed)?),
-        (false, JournalTrace::Used) => return Err(SignedTreeError::Missing { path: signed }.into()),
-        (false, JournalTrace::None | JournalTrace::Unused) if StateStore::exists(&dir) => {
+    match (signed.exists(), RaftLog::trace(&dir)?) {
+        (true, RaftLogPresence::None) => return Err(RaftLogError::Gone { path: high_water }.into()),
+        (true, RaftLogPresence::Unused | RaftLogPresence::Used) => drop(SignedTreeFile::open(&signed)?),
+        (false, RaftLogPresence::Used) => return Err(SignedTreeError::Missing { path: signed }.into()),
+        (false, RaftLogPresence::None | RaftLogPresence::Unused) if StateStore::exists(&dir) => {
             return Err(SignedTreeError::Missing { path: signed }.into());
         }
         (false, trace) => {
             // In this order, so that a signed-tree file without a high-water file indicates data loss.
-            if trace == JournalTrace::None {
-                Journal::create(&dir)?;
+            if trace == RaftLogPresence::None {
+                RaftLog::create(&dir)?;
             }
             SignedTreeFile::create(&signed)?;
         }
     }
-    if founding == Founding::Bootstrap {
+    if founding == InitMode::Bootstrap {
         let failed = |source| DataDirError::File { path: dir.root().to_owned(), source };
         durable::replace(&dir.root().join(BOOTSTRAP), b"founds the cluster at its first start\n").map_err(failed)?;
     }
-    Directories::open(dir.root()).map_err(|source| DataDirError::File { path: dir.root().to_owned(), source })?;
-    Ok(told(config, founding, is_new))
+    DirectoryIds::open(dir.root()).map_err(|source| DataDirError::File { path: dir.root().to_owned(), source })?;
+    Ok(init_report(config, founding, is_new))
 }
 
-fn told(config: &Config, founding: Founding, is_new: bool) -> String {
+fn init_report(config: &Config, founding: InitMode, is_new: bool) -> String {
     let (id, origin, path) = (config.node_id, &config.genesis.origin, config.data_dir.display());
     let done = if is_new { "is prepared" } else { "was prepared before, and has not changed" };
     let next = match founding {
-        Founding::Bootstrap => {
+        InitMode::Bootstrap => {
             let members: Vec<String> = config.members.iter().map(|member| member.node_id.to_string()).collect();
             format!("Its first start founds a new cluster of the nodes {}.", members.join(", "))
         }
-        Founding::Join => format!("It waits to be added to its cluster: `proofline membership add {id}`."),
+        InitMode::Join => format!("It waits to be added to its cluster: `proofline membership add {id}`."),
     };
     format!(
         "{path} {done} for node {id} of {origin}. {next}\nUse this only for a node that has never run. If node {id} ran before and lost its \
@@ -77,19 +77,19 @@ impl From<&MemberEntry> for Member {
 
 /// How a new node comes into its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Founding {
+pub enum InitMode {
     /// It is one of the first members.
     Bootstrap,
     /// It will be added to a cluster that exists.
     Join,
 }
 
-pub(super) fn identity(config: &Config) -> Identity {
-    Identity { origin: config.genesis.origin.clone(), node_id: config.node_id }
+pub(super) fn identity(config: &Config) -> NodeIdentity {
+    NodeIdentity { origin: config.genesis.origin.clone(), node_id: config.node_id }
 }
 
 /// Bootstraps the cluster, if `init --bootstrap` requested it and no other node has done so.
-pub(super) async fn found(raft: &Raft, root: &Path, members: &[MemberEntry]) -> Result<(), NodeError> {
+pub(super) async fn bootstrap_cluster(raft: &Raft, root: &Path, members: &[MemberEntry]) -> Result<(), NodeError> {
     let marker = root.join(BOOTSTRAP);
     if !marker.exists() {
         return Ok(());

@@ -5,14 +5,14 @@ use std::{sync::Arc, time::Duration};
 use tokio::sync::{mpsc, watch};
 
 use crate::{
-    completeness::{Confirmed, Indexer, Question},
+    completeness::{CommitmentCheckRequest, ConfirmedCommitment, Indexer},
     config::Config,
-    context::Context,
+    context::NodeContext,
     cosigner::Cosigner,
     failure::FailureReporter,
-    outlets::Dispatcher,
+    outlets::OutletDispatcher,
     publisher::Publisher,
-    replica::{Applies, Progress},
+    replica::{ApplyFeed, Progress},
     signed_tree::SignedTreeFile,
     store::StateStore,
 };
@@ -21,7 +21,7 @@ pub(super) fn cosigner(
     config: &Config,
     state: &StateStore,
     progress: &watch::Receiver<Progress>,
-    confirmed: &watch::Receiver<Confirmed>,
+    confirmed: &watch::Receiver<ConfirmedCommitment>,
     signed: SignedTreeFile,
     failures: &FailureReporter,
 ) -> Cosigner {
@@ -37,11 +37,11 @@ pub(super) fn cosigner(
 }
 
 pub(super) fn indexing(
-    context: &Context,
+    context: &NodeContext,
     interval: Duration,
-    applies: Applies,
-    questions: mpsc::Receiver<Question>,
-    confirmed: watch::Sender<Confirmed>,
+    applies: ApplyFeed,
+    questions: mpsc::Receiver<CommitmentCheckRequest>,
+    confirmed: watch::Sender<ConfirmedCommitment>,
     answers: watch::Sender<()>,
 ) -> Indexer {
     Indexer {
@@ -53,16 +53,16 @@ pub(super) fn indexing(
         keys: applies.keys,
         inbox: context.inbox.clone(),
         voters: Arc::new(context.peers.clone()),
-        questions,
+        check_requests: questions,
         confirmed,
-        answers,
+        index_updates: answers,
         interval,
         metrics: Arc::clone(&context.metrics),
         failures: context.failures.clone(),
     }
 }
 
-pub(super) fn publishing(context: &Context) -> Publisher {
+pub(super) fn publishing(context: &NodeContext) -> Publisher {
     Publisher {
         log_keys: context.log_keys.clone(),
         state: context.state.clone(),
@@ -76,10 +76,10 @@ pub(super) fn publishing(context: &Context) -> Publisher {
     }
 }
 
-impl Dispatcher {
+impl OutletDispatcher {
     /// Builds the dispatcher from the node's configuration and context.
     #[must_use]
-    pub fn of(config: &Config, context: &Context) -> Self {
+    pub fn of(config: &Config, context: &NodeContext) -> Self {
         Self {
             origin: Arc::clone(&context.origin),
             node_id: config.node_id,

@@ -6,7 +6,7 @@ use proofline_proto::v1::Predecessor;
 
 use crate::{
     certificates::OwnCredentials,
-    config::Secured,
+    config::TransportSecurity,
     error::NodeError,
     member::Member,
     superseded,
@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// The TLS settings of this node's listeners and outgoing connections.
-pub(super) struct Secure {
+pub(super) struct NodeTls {
     pub(super) transport: Transport,
     pub(super) peers: Security,
     pub(super) clients: Security,
@@ -23,7 +23,7 @@ pub(super) struct Secure {
     pub(super) own: Option<OwnCredentials>,
 }
 
-impl Secure {
+impl NodeTls {
     /// Returns how to call the client listeners of other nodes; `None` if the certificate for clients names no node.
     pub(super) fn as_client(&self) -> Option<Transport> {
         self.own.as_ref().map_or(Some(Transport::Plaintext), |own| Transport::mutual(Arc::clone(&own.clients)).ok())
@@ -35,16 +35,16 @@ impl Secure {
         superseded::losses(&transport, members).await
     }
 
-    pub(super) fn of(secured: &Secured) -> Result<Self, NodeError> {
+    pub(super) fn of(secured: &TransportSecurity) -> Result<Self, NodeError> {
         match secured {
-            Secured::Loopback => Ok(Self {
+            TransportSecurity::Loopback => Ok(Self {
                 transport: Transport::Plaintext,
                 peers: Security::Plaintext,
                 clients: Security::Plaintext,
                 tiles: Security::Plaintext,
                 own: None,
             }),
-            Secured::Mutual { peers, clients } => {
+            TransportSecurity::Mutual { peers, clients } => {
                 let peers = Arc::new(Credentials::open(peers.clone())?);
                 let clients = Arc::new(Credentials::open(clients.clone())?);
                 Ok(Self {

@@ -16,7 +16,7 @@ use proofline_proto::peer::FileHeader;
 
 /// The files of unfinished transfers. Clones share them.
 #[derive(Clone, Debug)]
-pub struct Arrivals {
+pub struct ReceivedFiles {
     root: PathBuf,
     steps: Arc<AtomicU64>,
 }
@@ -25,7 +25,7 @@ fn stem(header: &FileHeader) -> String {
     format!("{}-{}", header.name, header.size_bytes)
 }
 
-impl Arrivals {
+impl ReceivedFiles {
     pub(super) fn new(root: PathBuf) -> Self {
         Self { root, steps: Arc::default() }
     }
@@ -55,7 +55,7 @@ impl Arrivals {
     }
 
     /// Removes the files that are not in `coming`, and returns the digests of the rest.
-    pub(crate) fn among(&self, coming: &[FileHeader]) -> Vec<Vec<u8>> {
+    pub(crate) fn retain_and_list(&self, coming: &[FileHeader]) -> Vec<Vec<u8>> {
         let wanted: BTreeSet<String> = coming.iter().map(stem).collect();
         let digest = |file: fs::DirEntry| {
             let name = file.file_name().into_string().ok()?;

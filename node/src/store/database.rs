@@ -15,11 +15,11 @@ use rocksdb::{
 use tokio::sync::watch;
 
 use self::{
-    gathered::{Gathered, Layers},
+    gathered::{Layers, WriteBuffer},
     sweeping::swept,
 };
 use super::{
-    Position, StoreError,
+    AppliedPosition, StoreError,
     directory::Directory,
     position::{APPLIED, MEMBERSHIP, encode_applied},
 };
@@ -38,7 +38,7 @@ const ROW_FRAME_BYTES: usize = 12;
 /// Batch capacity reserved for the position after the rows. Without it RocksDB copies the whole batch.
 const POSITION_BYTES: usize = 128;
 /// Sorts after every key of a table whose keys begin with a hash or a depth.
-const BEHIND_ALL: [u8; 64] = [u8::MAX; 64];
+const MAX_KEY: [u8; 64] = [u8::MAX; 64];
 
 type RawRow = (Box<[u8]>, Box<[u8]>);
 
@@ -76,7 +76,7 @@ pub struct Successor {
 pub struct StateDb {
     db: DB,
     unlogged: WriteOptions,
-    gathered: Gathered,
+    write_buffer: WriteBuffer,
     /// Readers never see it change: the next log gets another database.
     successor: Option<Successor>,
     /// What compactions drop while a sweep is in progress.
@@ -109,7 +109,8 @@ impl StateDb {
             open(&options::of_database(), directory.path(), families.collect()).map_err(|error| StoreError::database("opening", error))?;
         let mut unlogged = WriteOptions::default();
         unlogged.disable_wal(true);
-        let opened = Self { db, unlogged, gathered: Gathered::default(), successor: None, sweep, damage: caches.damage.clone(), directory };
+        let opened =
+            Self { db, unlogged, write_buffer: WriteBuffer::default(), successor: None, sweep, damage: caches.damage.clone(), directory };
         match opened.apply_version()? {
             later if later > APPLY_VERSION => Err(StoreError::LaterVersion(later)),
             _ => opened.identified(),
@@ -156,8 +157,8 @@ impl StateDb {
         applied: &LogId<u64>,
         membership: Option<&StoredMembership<u64, Member>>,
     ) -> Result<(), StoreError> {
-        if membership.is_none() && Gathered::takes(rows.clone()) {
-            return self.gather(rows, applied);
+        if membership.is_none() && WriteBuffer::accepts(rows.clone()) {
+            return self.buffer_rows(rows, applied);
         }
         let mut batch = self.batch_of(rows)?;
         let family = self.family(POSITION)?;
@@ -197,7 +198,7 @@ impl StateDb {
     pub(crate) fn forget(&self, tables: &[Table]) -> Result<(), StoreError> {
         let mut batch = WriteBatch::default();
         for table in tables {
-            batch.delete_range_cf(self.family(table.name())?, &[][..], &BEHIND_ALL[..]);
+            batch.delete_range_cf(self.family(table.name())?, &[][..], &MAX_KEY[..]);
         }
         self.write_batch(batch)
     }
@@ -207,7 +208,7 @@ impl StateDb {
         let tables: Vec<Table> = tables.into_iter().collect();
         for table in &tables {
             // Whole files go at once, whatever their size. The tombstones cover the few that are left.
-            let gone = self.db.delete_file_in_range_cf(self.family(table.name())?, &[][..], &BEHIND_ALL[..]);
+            let gone = self.db.delete_file_in_range_cf(self.family(table.name())?, &[][..], &MAX_KEY[..]);
             gone.map_err(|error| StoreError::database("freeing files of", error))?;
         }
         self.forget(&tables)
@@ -215,7 +216,7 @@ impl StateDb {
 
     /// Writes after everything that was applied, so that no flush contains the batch without that.
     fn write_batch(&self, batch: WriteBatch) -> Result<(), StoreError> {
-        self.settled()?.write_opt(batch, &self.unlogged).map_err(|error| StoreError::database("writing", error))
+        self.drain_buffer()?.write_opt(batch, &self.unlogged).map_err(|error| StoreError::database("writing", error))
     }
 
     fn batch_of<'a>(&self, rows: impl Iterator<Item = ChangeRef<'a>> + Clone) -> Result<WriteBatch, StoreError> {
@@ -242,20 +243,20 @@ impl StateDb {
 
     /// Returns a point-in-time view of the state.
     #[must_use]
-    pub fn frozen(&self) -> Frozen<'_> {
+    pub fn frozen(&self) -> FrozenState<'_> {
         // Under the lock, so that the database is not ahead of the layers.
-        let layers = self.gathered.layers();
-        Frozen { of: self, snapshot: self.db.snapshot(), layers: layers.clone() }
+        let layers = self.write_buffer.layers();
+        FrozenState { state: self, snapshot: self.db.snapshot(), layers: layers.clone() }
     }
 
     /// Returns how far the Raft log was applied.
     ///
     /// # Errors
     /// [`StoreError`] when the position cannot be read.
-    pub fn position(&self) -> Result<Position, StoreError> {
-        let gathered = self.gathered.layers().applied();
+    pub fn position(&self) -> Result<AppliedPosition, StoreError> {
+        let gathered = self.write_buffer.layers().applied();
         let written = position_in(&self.db)?;
-        Ok(Position { applied: written.applied.max(gathered), ..written })
+        Ok(AppliedPosition { applied: written.applied.max(gathered), ..written })
     }
 
     pub(super) fn flush_durably(&self) -> Result<(), StoreError> {
@@ -263,12 +264,12 @@ impl StateDb {
         let families = names.map(|name| self.family(name)).collect::<Result<Vec<_>, _>>()?;
         let mut options = FlushOptions::default();
         options.set_wait(true);
-        self.settled()?.flush_cfs_opt(&families, &options).map_err(|error| StoreError::database("flushing", error))
+        self.drain_buffer()?.flush_cfs_opt(&families, &options).map_err(|error| StoreError::database("flushing", error))
     }
 
     /// Links the state as it is now into the new directory `path`: one consistent position over all tables.
     pub(super) fn checkpoint(&self, path: &Path) -> Result<(), StoreError> {
-        Checkpoint::new(self.settled()?)
+        Checkpoint::new(self.drain_buffer()?)
             .and_then(|checkpoint| checkpoint.create_checkpoint(path))
             .map_err(|error| StoreError::database("snapshotting", error))
     }
@@ -312,37 +313,37 @@ impl StateDb {
 }
 
 /// A point-in-time view of the state: later writes are not visible.
-pub struct Frozen<'a> {
-    of: &'a StateDb,
+pub struct FrozenState<'a> {
+    state: &'a StateDb,
     snapshot: rocksdb::Snapshot<'a>,
     layers: Layers,
 }
 
-impl Store for Frozen<'_> {
+impl Store for FrozenState<'_> {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, StoreFault> {
         match self.layers.row(table, key) {
             Some(row) => Ok(row),
-            None => self.snapshot.get_cf(self.of.table(table)?, key).map_err(|error| self.of.unreadable(table, error)),
+            None => self.snapshot.get_cf(self.state.table(table)?, key).map_err(|error| self.state.unreadable(table, error)),
         }
     }
 
     fn scan(&self, table: Table, range: KeyRange<'_>, direction: Direction, limit: usize) -> Result<Vec<Row>, StoreFault> {
         let Some((reading, mode)) = reading(range, direction) else { return Ok(Vec::new()) };
-        let below = |limit| self.of.collect(table, self.snapshot.iterator_cf_opt(self.of.table(table)?, reading, mode).take(limit));
+        let below = |limit| self.state.collect(table, self.snapshot.iterator_cf_opt(self.state.table(table)?, reading, mode).take(limit));
         self.layers.scan((table, range, direction, limit), below)
     }
 }
 
 impl Store for StateDb {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, StoreFault> {
-        if let Some(row) = self.gathered.layers().row(table, key) {
+        if let Some(row) = self.write_buffer.layers().row(table, key) {
             return Ok(row);
         }
         self.db.get_cf(self.table(table)?, key).map_err(|error| self.unreadable(table, error))
     }
 
     fn scan(&self, table: Table, range: KeyRange<'_>, direction: Direction, limit: usize) -> Result<Vec<Row>, StoreFault> {
-        if self.gathered.layers().have_rows_of(table) {
+        if self.write_buffer.layers().have_rows_of(table) {
             return self.frozen().scan(table, range, direction, limit);
         }
         let Some((reading, mode)) = reading(range, direction) else { return Ok(Vec::new()) };
@@ -383,7 +384,7 @@ fn reading(range: KeyRange<'_>, direction: Direction) -> Option<(ReadOptions, It
 }
 
 /// Reads how far the state in the database directory `path` was applied, without opening it for writing.
-pub(super) fn position_at(path: &Path) -> Result<Position, StoreError> {
+pub(super) fn position_at(path: &Path) -> Result<AppliedPosition, StoreError> {
     let mut options = Options::default();
     options.set_keep_log_file_num(1);
     options.set_max_open_files(CHECKED_FILES_MAX);
@@ -415,10 +416,10 @@ pub(super) fn read_all_at(path: &Path, step: impl Fn()) -> Result<(), StoreError
     Ok(())
 }
 
-fn position_in(db: &DB) -> Result<Position, StoreError> {
+fn position_in(db: &DB) -> Result<AppliedPosition, StoreError> {
     let family = family_of(db, POSITION)?;
     let row = |key| db.get_cf(family, key).map_err(|error| StoreError::database("reading", error));
-    Position::decode(row(APPLIED)?.as_deref(), row(MEMBERSHIP)?.as_deref())
+    AppliedPosition::decode(row(APPLIED)?.as_deref(), row(MEMBERSHIP)?.as_deref())
 }
 
 fn family_of<'a>(db: &'a DB, name: &str) -> Result<&'a ColumnFamily, StoreError> {

@@ -17,12 +17,12 @@ pub(super) struct Directory {
 
 impl Directory {
     /// Wraps a directory that stays until it is retired.
-    pub(super) fn kept(path: PathBuf) -> Self {
+    pub(super) fn persistent(path: PathBuf) -> Self {
         Self { path, retired: AtomicBool::new(false) }
     }
 
     /// Wraps a directory that is removed with its last holder, unless `keep` is called.
-    pub(super) fn passing(path: PathBuf) -> Self {
+    pub(super) fn temporary(path: PathBuf) -> Self {
         Self { path, retired: AtomicBool::new(true) }
     }
 
@@ -57,7 +57,7 @@ pub(super) fn is_table(name: impl AsRef<Path>) -> bool {
 }
 
 /// Files that the last holder removes inline. Larger directories go to another thread, since the last holder may be the apply thread.
-const REMOVED_AT_ONCE: usize = 128;
+const INLINE_REMOVAL_MAX: usize = 128;
 
 impl Drop for Directory {
     fn drop(&mut self) {
@@ -70,7 +70,7 @@ impl Drop for Directory {
                 tracing::warn!(path = %path.display(), %error, "an unused directory remains until the next start");
             }
         };
-        if fs::read_dir(&self.path).is_ok_and(|mut files| files.nth(REMOVED_AT_ONCE).is_some()) {
+        if fs::read_dir(&self.path).is_ok_and(|mut files| files.nth(INLINE_REMOVAL_MAX).is_some()) {
             drop(std::thread::Builder::new().name("remove".to_owned()).spawn(remove));
         } else {
             remove();

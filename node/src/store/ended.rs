@@ -12,7 +12,7 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-use proofline_ledger::{Inheritance, StoreFault, Tally, TreeSize, close_log, listing};
+use proofline_ledger::{ChunkHasher, Inheritance, StoreFault, TreeSize, close_log, listing};
 use proofline_proto::v1;
 
 use super::{
@@ -47,7 +47,7 @@ impl EndedLog {
     }
 
     fn open_with(path: &Path, end: &v1::Predecessor, caches: &Caches) -> Result<Self, StoreError> {
-        let state = StateDb::open_to_read(Arc::new(Directory::kept(path.to_owned())), caches)?;
+        let state = StateDb::open_to_read(Arc::new(Directory::persistent(path.to_owned())), caches)?;
         let size = check_end(&state, path, end)?;
         let is_unsigned = path.join(UNSIGNED).exists();
         Ok(Self { state: Arc::new(state), note: end.checkpoint.clone(), size, is_unsigned, inheritance: Mutex::default() })
@@ -62,7 +62,7 @@ impl EndedLog {
         let closing = path.with_extension(CLOSING);
         let emptied = remove(&closing).and_then(|()| fs::create_dir_all(&closing));
         emptied.and_then(|()| durable::replace(&closing.join(UNSIGNED), b"rebuilt from tiles\n")).map_err(failed(path))?;
-        let state = fill(StateDb::open(Arc::new(Directory::kept(closing)), &Caches::new())?)?;
+        let state = fill(StateDb::open(Arc::new(Directory::persistent(closing)), &Caches::new())?)?;
         Ok(finish(state, path, end)?)
     }
 
@@ -71,7 +71,7 @@ impl EndedLog {
         let mut known = self.inheritance.lock().unwrap_or_else(PoisonError::into_inner);
         match &*known {
             Some(known) => Ok(Arc::clone(known)),
-            None => Ok(Arc::clone(known.insert(Arc::new(Inheritance::of(&*self.state, Tally::default())?)))),
+            None => Ok(Arc::clone(known.insert(Arc::new(Inheritance::of(&*self.state, ChunkHasher::default())?)))),
         }
     }
 }
@@ -149,7 +149,7 @@ impl EndedLogs {
             if !closing.exists() {
                 return Ok(None);
             }
-            finish(StateDb::open(Arc::new(Directory::kept(closing)), &self.caches)?, &path, &end)?;
+            finish(StateDb::open(Arc::new(Directory::persistent(closing)), &self.caches)?, &path, &end)?;
         }
         let opened = Arc::new(EndedLog::open_with(&path, &end, &self.caches)?);
         open.insert(log, Arc::clone(&opened));

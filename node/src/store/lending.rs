@@ -7,24 +7,24 @@ use std::{
 };
 
 /// The number of leased snapshots, by their last Raft index.
-type Ends = Arc<Mutex<BTreeMap<u64, usize>>>;
+type LeaseCounts = Arc<Mutex<BTreeMap<u64, usize>>>;
 
 /// Tracks the snapshots in transfer, and the index through which the Raft log is purged.
 #[derive(Debug, Default)]
-pub(super) struct Lending(Ends, Arc<AtomicU64>);
+pub(super) struct SnapshotLeases(LeaseCounts, Arc<AtomicU64>);
 
 /// A snapshot counts as in transfer until this is dropped.
 #[derive(Debug)]
-pub(super) struct Loan {
-    ends: Ends,
+pub(super) struct SnapshotLease {
+    ends: LeaseCounts,
     end: u64,
     purged: Arc<AtomicU64>,
 }
 
-impl Lending {
-    pub(super) fn lend(&self, end: u64) -> Loan {
+impl SnapshotLeases {
+    pub(super) fn lend(&self, end: u64) -> SnapshotLease {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner).entry(end).or_default() += 1;
-        Loan { ends: Arc::clone(&self.0), end, purged: Arc::clone(&self.1) }
+        SnapshotLease { ends: Arc::clone(&self.0), end, purged: Arc::clone(&self.1) }
     }
 
     pub(super) fn recall_before(&self, purged: u64) {
@@ -37,13 +37,13 @@ impl Lending {
     }
 }
 
-impl Loan {
+impl SnapshotLease {
     pub(super) fn is_recalled(&self) -> bool {
         self.end < self.purged.load(Ordering::Relaxed)
     }
 }
 
-impl Drop for Loan {
+impl Drop for SnapshotLease {
     fn drop(&mut self) {
         let mut ends = self.ends.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(count) = ends.get_mut(&self.end) {
@@ -61,7 +61,7 @@ mod tests {
 
     #[test]
     fn the_oldest_counts_until_it_is_everywhere() {
-        let lending = Lending::default();
+        let lending = SnapshotLeases::default();
         assert_eq!(lending.oldest(), None);
         let (newer, one, other) = (lending.lend(9), lending.lend(5), lending.lend(5));
         assert_eq!(lending.oldest(), Some(5));

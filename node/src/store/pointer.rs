@@ -17,7 +17,7 @@ use crate::durable;
 /// The content of `CURRENT`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Pointer {
+pub(super) struct StatePointer {
     pub(super) database: u64,
     pub(super) snapshot: Option<u64>,
     /// The state's apply version, if above 1. A release that knows only version 1 rejects a pointer with this field, so it cannot apply old
@@ -31,7 +31,7 @@ pub(super) fn exists(root: &Path) -> bool {
     file(root).exists()
 }
 
-impl Pointer {
+impl StatePointer {
     /// The pointer of a new state.
     const FIRST: Self = Self { database: 1, snapshot: None, apply_version: None };
 
@@ -88,11 +88,11 @@ impl Pointer {
 
 /// Numbers for new directories, never used twice.
 #[derive(Debug)]
-pub(super) struct Numbers(AtomicU64);
+pub(super) struct DirectoryCounter(AtomicU64);
 
-impl Numbers {
+impl DirectoryCounter {
     /// Removes everything that `pointer` does not name, and continues after its numbers.
-    pub(super) fn clean(root: &Path, pointer: &Pointer) -> Result<Self, StoreError> {
+    pub(super) fn clean(root: &Path, pointer: &StatePointer) -> Result<Self, StoreError> {
         let failed = |source| StoreError::File { action: "cleaning", path: root.to_owned(), source };
         for entry in fs::read_dir(root).map_err(failed)? {
             let path = entry.map_err(failed)?.path();

@@ -5,7 +5,7 @@ use crate::member::Member;
 
 /// How far the Raft log was applied, and the membership at that point.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Position {
+pub struct AppliedPosition {
     /// The last applied Raft entry.
     pub applied: Option<LogId<u64>>,
     /// The last applied membership.
@@ -30,7 +30,7 @@ fn decode_applied(row: &[u8]) -> Option<LogId<u64>> {
     Some(LogId::new(leader, u64::from_be_bytes(index.try_into().ok()?)))
 }
 
-impl Position {
+impl AppliedPosition {
     /// Reads the two rows; a state that never applied anything has neither.
     pub(super) fn decode(applied: Option<&[u8]>, membership: Option<&[u8]>) -> Result<Self, StoreError> {
         let applied = match applied {

@@ -4,26 +4,26 @@ use std::{fs, path::PathBuf, sync::Arc};
 
 use proofline_ledger::{Changes, Direction, KeyRange, Row, Store, StoreFault, Table, WritableStore, listing};
 
-use super::{EndedLogs, StateDb, StoreError, database::Caches, directory::Directory, pointer::Pointer};
+use super::{EndedLogs, StateDb, StoreError, database::Caches, directory::Directory, pointer::StatePointer};
 use crate::{data_dir::DataDir, durable};
 
 /// A state that is being filled. It becomes the directory's with [`Self::finish`]; a crash before leaves the directory without a state.
-pub(crate) struct Restoring {
+pub(crate) struct RestoreTarget {
     state: StateDb,
     ended: EndedLogs,
     scratch: Directory,
     target: PathBuf,
 }
 
-impl Restoring {
+impl RestoreTarget {
     pub(crate) fn begin(dir: &DataDir) -> Result<Self, StoreError> {
-        let (scratch, caches) = (Directory::passing(dir.root().join("restoring")), Caches::new());
-        let target = Pointer::read(&dir.state())?.database_path(&dir.state());
+        let (scratch, caches) = (Directory::temporary(dir.root().join("restoring")), Caches::new());
+        let target = StatePointer::read(&dir.state())?.database_path(&dir.state());
         for left_over in [scratch.path(), &target] {
             drop(fs::remove_dir_all(left_over));
         }
         scratch.create()?;
-        let state = StateDb::open(Arc::new(Directory::kept(scratch.path().join("db"))), &caches)?;
+        let state = StateDb::open(Arc::new(Directory::persistent(scratch.path().join("db"))), &caches)?;
         Ok(Self { state, ended: EndedLogs::new(dir.logs(), caches), scratch, target })
     }
 
@@ -35,7 +35,7 @@ impl Restoring {
     }
 }
 
-impl Store for Restoring {
+impl Store for RestoreTarget {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, StoreFault> {
         self.state.get(table, key)
     }
@@ -45,7 +45,7 @@ impl Store for Restoring {
     }
 }
 
-impl WritableStore for Restoring {
+impl WritableStore for RestoreTarget {
     fn write(&mut self, changes: Changes) -> Result<(), StoreFault> {
         self.state.write(changes)
     }

@@ -6,9 +6,9 @@ use std::{
 
 use openraft::{LogId, SnapshotMeta};
 
-use super::Arrivals;
+use super::ReceivedFiles;
 use super::directory::is_table;
-use super::{Position, StoreError, database, directory::Directory, lending::Loan};
+use super::{AppliedPosition, StoreError, database, directory::Directory, lending::SnapshotLease};
 use crate::member::Member;
 
 /// A directory of snapshot files. Raft hands it around; it is never read into memory.
@@ -16,9 +16,9 @@ use crate::member::Member;
 pub struct SnapshotFiles {
     directory: Arc<Directory>,
     /// The lease, held as long as the files are.
-    loan: Option<Arc<Loan>>,
+    loan: Option<Arc<SnapshotLease>>,
     /// Set for an incoming snapshot.
-    pub(crate) arrivals: Option<Arrivals>,
+    pub(crate) arrivals: Option<ReceivedFiles>,
 }
 
 /// One file of a snapshot.
@@ -47,7 +47,7 @@ impl SnapshotFiles {
         Self { directory, loan: None, arrivals: None }
     }
 
-    pub(super) fn arriving(self, arrivals: Arrivals) -> Self {
+    pub(super) fn arriving(self, arrivals: ReceivedFiles) -> Self {
         Self { arrivals: Some(arrivals), ..self }
     }
 
@@ -58,18 +58,18 @@ impl SnapshotFiles {
 
     /// Reports progress on these files to the sender.
     pub(crate) fn step(&self) {
-        self.arrivals.iter().for_each(Arrivals::step);
+        self.arrivals.iter().for_each(ReceivedFiles::step);
     }
 
     /// Returns the same files with a lease, for sending.
-    pub(super) fn lent(&self, loan: Loan) -> Self {
+    pub(super) fn lent(&self, loan: SnapshotLease) -> Self {
         Self { directory: Arc::clone(&self.directory), loan: Some(Arc::new(loan)), arrivals: None }
     }
 
     /// Refers to files under a path that this value does not own: nothing there is created, read or removed.
     #[must_use]
     pub fn named(path: PathBuf) -> Self {
-        Self::new(Arc::new(Directory::kept(path)))
+        Self::new(Arc::new(Directory::persistent(path)))
     }
 
     /// Returns the directory's path.
@@ -167,8 +167,8 @@ impl StoredSnapshot {
 }
 
 /// Describes a snapshot of `position`. The same position gives the same description, on every node.
-fn meta(position: Position) -> SnapshotMeta<u64, Member> {
-    let Position { applied, membership } = position;
+fn meta(position: AppliedPosition) -> SnapshotMeta<u64, Member> {
+    let AppliedPosition { applied, membership } = position;
     let snapshot_id = applied.map_or_else(|| "empty".to_owned(), |at| at.to_string());
     SnapshotMeta { last_log_id: applied, last_membership: membership, snapshot_id }
 }

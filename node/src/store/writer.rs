@@ -3,7 +3,7 @@ use std::sync::Arc;
 use openraft::{LogId, SnapshotMeta, StoredMembership};
 use proofline_ledger::{ChangeRef, Changes, Table, WritableStore as _};
 
-use super::{SnapshotFiles, StateDb, StateStore, StoreError, StoredSnapshot, directory::Directory, pointer::Pointer};
+use super::{SnapshotFiles, StateDb, StateStore, StoreError, StoredSnapshot, directory::Directory, pointer::StatePointer};
 use crate::member::Member;
 
 /// The single writer of the replicated state: commits applied entries, and sets the newest snapshot. It belongs to the apply thread.
@@ -11,11 +11,11 @@ use crate::member::Member;
 #[derive(Debug)]
 pub struct StateWriter {
     store: StateStore,
-    pointer: Pointer,
+    pointer: StatePointer,
 }
 
 impl StateWriter {
-    pub(super) fn new(store: StateStore, pointer: Pointer) -> Self {
+    pub(super) fn new(store: StateStore, pointer: StatePointer) -> Self {
         Self { store, pointer }
     }
 
@@ -50,7 +50,7 @@ impl StateWriter {
         if apply_version <= self.pointer.apply_version.unwrap_or(1) {
             return Ok(());
         }
-        self.point(Pointer { apply_version: Some(apply_version), ..self.pointer })
+        self.point(StatePointer { apply_version: Some(apply_version), ..self.pointer })
     }
 
     /// Makes a snapshot that was built here the newest one, unless a newer one came meanwhile.
@@ -63,7 +63,7 @@ impl StateWriter {
         if !built.is_newer_than(self.store.snapshot().as_deref()) {
             return Ok(());
         }
-        self.point(Pointer { snapshot: Some(built.number), ..self.pointer })?;
+        self.point(StatePointer { snapshot: Some(built.number), ..self.pointer })?;
         self.replace_snapshot(built);
         Ok(())
     }
@@ -78,13 +78,13 @@ impl StateWriter {
     pub fn install(&mut self, announced: &SnapshotMeta<u64, Member>, received: &SnapshotFiles) -> Result<(), StoreError> {
         let number = self.store.numbers.next();
         let root = self.store.root.clone();
-        let kept = Directory::passing(Pointer::snapshot_name(&root, number));
+        let kept = Directory::temporary(StatePointer::snapshot_name(&root, number));
         received.link_into(&kept)?;
         let files = SnapshotFiles::new(Arc::new(kept));
         files.check(announced)?;
         let stored = StoredSnapshot { meta: announced.clone(), files, number };
 
-        let live = Directory::passing(Pointer::database_name(&root, number));
+        let live = Directory::temporary(StatePointer::database_name(&root, number));
         received.link_into(&live)?;
         let live = Arc::new(live);
         let database = StateDb::open(Arc::clone(&live), &self.store.caches)?;
@@ -92,7 +92,7 @@ impl StateWriter {
         database.empty(Table::OF_ONE_NODE)?;
         database.flush_durably()?;
         let apply_version = Some(database.apply_version()?).filter(|version| *version > 1).max(self.pointer.apply_version);
-        self.point(Pointer { database: number, snapshot: Some(number), apply_version })?;
+        self.point(StatePointer { database: number, snapshot: Some(number), apply_version })?;
         live.keep();
         self.store.current.swap(Arc::new(database)).retire();
         self.replace_snapshot(stored);
@@ -109,7 +109,7 @@ impl StateWriter {
     pub fn succeed(&mut self, changes: Changes) -> Result<(), StoreError> {
         let (old, root) = (self.store.view(), self.store.root.clone());
         let copy = |number| {
-            let copy = Directory::passing(Pointer::database_name(&root, number));
+            let copy = Directory::temporary(StatePointer::database_name(&root, number));
             old.checkpoint(copy.path()).and_then(|()| copy.sync()).map(|()| copy)
         };
         self.store.ended.take(old.log(), copy(self.store.numbers.next())?.path())?;
@@ -122,13 +122,13 @@ impl StateWriter {
         database.write(changes)?;
         database.flush_durably()?;
         let database = database.identified()?;
-        self.point(Pointer { database: number, apply_version: Some(database.apply_version()?), ..self.pointer })?;
+        self.point(StatePointer { database: number, apply_version: Some(database.apply_version()?), ..self.pointer })?;
         live.keep();
         self.store.current.swap(Arc::new(database)).retire();
         Ok(())
     }
 
-    fn point(&mut self, pointer: Pointer) -> Result<(), StoreError> {
+    fn point(&mut self, pointer: StatePointer) -> Result<(), StoreError> {
         pointer.write(&self.store.root)?;
         self.pointer = pointer;
         Ok(())

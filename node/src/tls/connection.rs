@@ -14,7 +14,7 @@ use tokio_rustls::server::TlsStream;
 use tokio_util::sync::WaitForCancellationFutureOwned;
 use tonic::transport::server::Connected;
 
-use super::{SpiffeId, room::Place};
+use super::{SpiffeId, room::ConnectionSlot};
 
 /// The remote end of a connection. Every request on the connection carries it in its extensions.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,8 +41,8 @@ pub enum Channel {
 pub struct Connection {
     stream: Stream,
     caller: Caller,
-    place: Place,
-    away: Pin<Box<WaitForCancellationFutureOwned>>,
+    slot: ConnectionSlot,
+    evicted: Pin<Box<WaitForCancellationFutureOwned>>,
 }
 
 #[derive(Debug)]
@@ -52,20 +52,20 @@ enum Stream {
 }
 
 impl Connection {
-    pub(super) fn plaintext(stream: TcpStream, address: SocketAddr, slot: Place) -> Self {
+    pub(super) fn plaintext(stream: TcpStream, address: SocketAddr, slot: ConnectionSlot) -> Self {
         Self::new(Stream::Plaintext(stream), Caller { address, channel: Channel::Plaintext, identity: None }, slot)
     }
 
-    pub(super) fn tls(stream: TlsStream<TcpStream>, address: SocketAddr, slot: Place) -> Self {
+    pub(super) fn tls(stream: TlsStream<TcpStream>, address: SocketAddr, slot: ConnectionSlot) -> Self {
         let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
         let identity = certificate.and_then(|certificate| SpiffeId::of_certificate(certificate).ok());
         Self::new(Stream::Tls(Box::new(stream)), Caller { address, channel: Channel::Tls, identity }, slot)
     }
 
-    fn new(stream: Stream, caller: Caller, slot: Place) -> Self {
+    fn new(stream: Stream, caller: Caller, slot: ConnectionSlot) -> Self {
         slot.admit(caller.identity.as_ref().map(SpiffeId::as_str));
-        let away = Box::pin(slot.away().cancelled_owned());
-        Self { stream, caller, place: slot, away }
+        let away = Box::pin(slot.eviction_token().cancelled_owned());
+        Self { stream, caller, slot, evicted: away }
     }
 
     /// Returns the remote end.
@@ -85,7 +85,7 @@ impl Connected for Connection {
 
 impl AsyncRead for Connection {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        if self.away.as_mut().poll(cx).is_ready() {
+        if self.evicted.as_mut().poll(cx).is_ready() {
             return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
         }
         let before = buf.filled().len();
@@ -94,7 +94,7 @@ impl AsyncRead for Connection {
             Stream::Tls(stream) => Pin::new(stream).poll_read(cx, buf),
         };
         if buf.filled().len() > before {
-            self.place.heard();
+            self.slot.mark_active();
         }
         answer
     }

@@ -33,7 +33,7 @@ pub struct TlsFiles {
 
 /// The side of a connection that presents a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ShownBy {
+pub(crate) enum CertificateUsage {
     /// The side that accepts.
     Server,
     /// The side that connects.
@@ -90,11 +90,11 @@ pub enum CredentialsError {
 pub struct Credentials {
     files: TlsFiles,
     provider: Arc<CryptoProvider>,
-    loaded: ArcSwap<Loaded>,
+    loaded: ArcSwap<LoadedCredentials>,
 }
 
 #[derive(Debug)]
-struct Loaded {
+struct LoadedCredentials {
     seen: Option<FileState>,
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
@@ -114,7 +114,7 @@ impl Credentials {
     pub fn open(files: TlsFiles) -> Result<Self, CredentialsError> {
         let provider = Arc::new(ring::default_provider());
         let seen = files.state()?;
-        let loaded = ArcSwap::from_pointee(Loaded::read(&files, &provider, Some(seen))?);
+        let loaded = ArcSwap::from_pointee(LoadedCredentials::read(&files, &provider, Some(seen))?);
         Ok(Self { files, provider, loaded })
     }
 
@@ -140,16 +140,16 @@ impl Credentials {
     }
 
     /// Checks that a chain leads to the roots, is currently valid, and is allowed for this usage.
-    pub(crate) fn check(&self, chain: &[CertificateDer<'_>], shown_by: ShownBy) -> Result<(), rustls::Error> {
+    pub(crate) fn check(&self, chain: &[CertificateDer<'_>], shown_by: CertificateUsage) -> Result<(), rustls::Error> {
         self.refresh();
         let (leaf, intermediates) = chain.split_first().ok_or(CertificateError::BadEncoding)?;
         let (roots, now) = (Arc::clone(&self.loaded.load().roots), UnixTime::now());
         match shown_by {
-            ShownBy::Server => {
+            CertificateUsage::Server => {
                 let algorithms = self.provider.signature_verification_algorithms.all;
                 verify_server_cert_signed_by_trust_anchor(&ParsedCertificate::try_from(leaf)?, &roots, intermediates, now, algorithms)
             }
-            ShownBy::Client => {
+            CertificateUsage::Client => {
                 let verifier = WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(&self.provider)).build();
                 let verifier = verifier.map_err(|error| rustls::Error::General(error.to_string()))?;
                 verifier.verify_client_cert(leaf, intermediates, now).map(drop)
@@ -192,7 +192,7 @@ impl Credentials {
         if seen.is_none() || seen == loaded.seen {
             return;
         }
-        match Loaded::read(&self.files, &self.provider, seen) {
+        match LoadedCredentials::read(&self.files, &self.provider, seen) {
             Ok(fresh) => {
                 tracing::info!(certificate = %self.files.certificate.display(), "using the new certificate files");
                 self.loaded.store(Arc::new(fresh));
@@ -205,7 +205,7 @@ impl Credentials {
     }
 }
 
-impl Loaded {
+impl LoadedCredentials {
     fn read(files: &TlsFiles, provider: &Arc<CryptoProvider>, seen: Option<FileState>) -> Result<Self, CredentialsError> {
         let chain = certificates(&files.certificate)?;
         let key = PrivateKeyDer::from_pem_file(&files.key).map_err(|source| CredentialsError::Pem { path: files.key.clone(), source })?;

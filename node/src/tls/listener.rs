@@ -11,12 +11,12 @@ use tokio_stream::wrappers::TcpListenerStream;
 
 use super::{
     Connection, Credentials,
-    room::{Place, Room},
+    room::{ConnectionLimiter, ConnectionSlot},
 };
 
-const HANDSHAKE_TIME: Duration = Duration::from_secs(5);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Backoff after a failed accept, as when file descriptors run out.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// How a listener authenticates its callers.
 #[derive(Clone, Debug)]
@@ -51,34 +51,34 @@ pub enum ListenError {
 pub fn incoming(
     listener: TcpListener,
     security: Security,
-    limiter: Arc<Room>,
+    limiter: Arc<ConnectionLimiter>,
 ) -> Result<impl Stream<Item = Result<Connection, Infallible>> + Send, ListenError> {
     let address = listener.local_addr()?;
     if matches!(security, Security::Plaintext) && !address.ip().is_loopback() {
         return Err(ListenError::PlaintextBeyondLoopback { address });
     }
-    let (handshakes, accepted_into) = (limiter.places() + 1, limiter);
+    let (handshakes, accepted_into) = (limiter.capacity() + 1, limiter);
     Ok(TcpListenerStream::new(listener)
         // The slot is acquired at once: a connection over the limit evicts another, whose handshake then ends.
-        .map(move |accepted| admit(accepted, security.clone(), accepted_into.enter()))
+        .map(move |accepted| admit(accepted, security.clone(), accepted_into.acquire()))
         .buffer_unordered(handshakes)
         .filter_map(|connection| async { connection.map(Ok) })
         .boxed())
 }
 
-async fn admit(accepted: io::Result<TcpStream>, security: Security, slot: Place) -> Option<Connection> {
+async fn admit(accepted: io::Result<TcpStream>, security: Security, slot: ConnectionSlot) -> Option<Connection> {
     let stream = match accepted {
         Ok(stream) => stream,
         Err(error) => {
             tracing::warn!(%error, "cannot accept a connection");
-            tokio::time::sleep(ACCEPT_PAUSE).await;
+            tokio::time::sleep(ACCEPT_BACKOFF).await;
             return None;
         }
     };
-    let away = slot.away();
+    let away = slot.eviction_token();
     let shaken = tokio::select! {
         () = away.cancelled() => return None,
-        shaken = timeout(HANDSHAKE_TIME, shake_hands(stream, security, slot)) => shaken,
+        shaken = timeout(HANDSHAKE_TIMEOUT, handshake(stream, security, slot)) => shaken,
     };
     match shaken {
         Ok(Ok(connection)) => Some(connection),
@@ -93,7 +93,7 @@ async fn admit(accepted: io::Result<TcpStream>, security: Security, slot: Place)
     }
 }
 
-async fn shake_hands(stream: TcpStream, security: Security, slot: Place) -> io::Result<Connection> {
+async fn handshake(stream: TcpStream, security: Security, slot: ConnectionSlot) -> io::Result<Connection> {
     stream.set_nodelay(true)?;
     let address = stream.peer_addr()?;
     match security {

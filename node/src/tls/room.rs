@@ -17,72 +17,72 @@ const SHARE: usize = 4;
 /// Invariant: no connection waits for a slot. At the limit, a new one evicts another: an unauthenticated one if possible, otherwise the one
 /// idle for longest. So silent callers evict each other, and active connections stay. One identity holds at most a quarter of the slots.
 #[derive(Debug)]
-pub struct Room {
-    places: usize,
+pub struct ConnectionLimiter {
+    capacity: usize,
     since: Instant,
-    taken: Mutex<Taken>,
+    table: Mutex<SlotTable>,
 }
 
 #[derive(Debug, Default)]
-struct Taken {
+struct SlotTable {
     next: u64,
-    seats: BTreeMap<u64, Arc<Seat>>,
+    slots: BTreeMap<u64, Arc<SlotState>>,
 }
 
 /// The state of one connection.
 #[derive(Debug)]
-struct Seat {
+struct SlotState {
     number: u64,
     /// When it last sent data, in milliseconds since the limiter was created.
-    heard: AtomicU64,
-    standing: Mutex<Standing>,
-    away: CancellationToken,
+    last_active: AtomicU64,
+    auth: Mutex<AuthState>,
+    evicted: CancellationToken,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Standing {
+enum AuthState {
     /// Its handshake is not done.
-    Stranger,
+    Unauthenticated,
     /// Its handshake is done; with its identity, if it has one.
     Admitted(Option<Arc<str>>),
 }
 
 /// A connection's slot in the limiter, released on drop.
 #[derive(Debug)]
-pub(super) struct Place {
-    room: Arc<Room>,
-    seat: Arc<Seat>,
+pub(super) struct ConnectionSlot {
+    limiter: Arc<ConnectionLimiter>,
+    state: Arc<SlotState>,
 }
 
-impl Room {
+impl ConnectionLimiter {
     /// Creates a limiter with this capacity, at least 1.
     #[must_use]
-    pub fn of(capacity: usize) -> Arc<Self> {
-        Arc::new(Self { places: capacity.max(1), since: Instant::now(), taken: Mutex::default() })
+    pub fn new(capacity: usize) -> Arc<Self> {
+        Arc::new(Self { capacity: capacity.max(1), since: Instant::now(), table: Mutex::default() })
     }
 
     /// Returns the capacity.
     #[must_use]
-    pub fn places(&self) -> usize {
-        self.places
+    pub fn capacity(&self) -> usize {
+        self.capacity
     }
 
     /// Acquires a slot for a newly accepted connection.
-    pub(super) fn enter(self: &Arc<Self>) -> Place {
-        let mut taken = self.taken.lock().unwrap_or_else(PoisonError::into_inner);
-        if taken.seats.len() >= self.places {
-            taken.send_away(|_| true);
+    pub(super) fn acquire(self: &Arc<Self>) -> ConnectionSlot {
+        let mut taken = self.table.lock().unwrap_or_else(PoisonError::into_inner);
+        if taken.slots.len() >= self.capacity {
+            taken.evict(|_| true);
         }
         let number = taken.next;
         taken.next += 1;
-        let seat = Arc::new(Seat {
+        let seat = Arc::new(SlotState {
             number,
-            heard: AtomicU64::new(self.now()),
-            standing: Mutex::new(Standing::Stranger),
-            away: CancellationToken::new(),
+            last_active: AtomicU64::new(self.now()),
+            auth: Mutex::new(AuthState::Unauthenticated),
+            evicted: CancellationToken::new(),
         });
-        taken.seats.insert(number, Arc::clone(&seat));
-        Place { room: Arc::clone(self), seat }
+        taken.slots.insert(number, Arc::clone(&seat));
+        ConnectionSlot { limiter: Arc::clone(self), state: seat }
     }
 
     fn now(&self) -> u64 {
@@ -90,55 +90,56 @@ impl Room {
     }
 }
 
-impl Taken {
+impl SlotTable {
     /// Evicts one connection that matches `may_go`: unauthenticated ones first, then the one idle for longest.
-    fn send_away(&mut self, may_go: impl Fn(&Standing) -> bool) {
-        let candidates = self.seats.values().map(|seat| (seat.standing(), seat)).filter(|(standing, _)| may_go(standing));
-        let order =
-            |(standing, seat): &(Standing, &Arc<Seat>)| (*standing != Standing::Stranger, seat.heard.load(Ordering::Relaxed), seat.number);
+    fn evict(&mut self, may_go: impl Fn(&AuthState) -> bool) {
+        let candidates = self.slots.values().map(|seat| (seat.auth(), seat)).filter(|(standing, _)| may_go(standing));
+        let order = |(standing, seat): &(AuthState, &Arc<SlotState>)| {
+            (*standing != AuthState::Unauthenticated, seat.last_active.load(Ordering::Relaxed), seat.number)
+        };
         if let Some((_, seat)) = candidates.min_by_key(order) {
-            seat.away.cancel();
+            seat.evicted.cancel();
             let number = seat.number;
-            self.seats.remove(&number);
+            self.slots.remove(&number);
         }
     }
 }
 
-impl Seat {
-    fn standing(&self) -> Standing {
-        self.standing.lock().unwrap_or_else(PoisonError::into_inner).clone()
+impl SlotState {
+    fn auth(&self) -> AuthState {
+        self.auth.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
 
-impl Place {
+impl ConnectionSlot {
     /// Records the connection's identity after its handshake. If that identity is at its quota, evicts one of its other connections.
     pub(super) fn admit(&self, identity: Option<&str>) {
         let identity: Option<Arc<str>> = identity.map(Arc::from);
-        let standing = Standing::Admitted(identity.clone());
-        let mut taken = self.room.taken.lock().unwrap_or_else(PoisonError::into_inner);
+        let standing = AuthState::Admitted(identity.clone());
+        let mut taken = self.limiter.table.lock().unwrap_or_else(PoisonError::into_inner);
         if identity.is_some() {
-            let held = taken.seats.values().filter(|seat| seat.standing() == standing).count();
-            if held >= (self.room.places / SHARE).max(1) {
-                taken.send_away(|of| *of == standing);
+            let held = taken.slots.values().filter(|seat| seat.auth() == standing).count();
+            if held >= (self.limiter.capacity / SHARE).max(1) {
+                taken.evict(|of| *of == standing);
             }
         }
-        *self.seat.standing.lock().unwrap_or_else(PoisonError::into_inner) = standing;
+        *self.state.auth.lock().unwrap_or_else(PoisonError::into_inner) = standing;
     }
 
     /// Records that data arrived.
-    pub(super) fn heard(&self) {
-        self.seat.heard.store(self.room.now(), Ordering::Relaxed);
+    pub(super) fn mark_active(&self) {
+        self.state.last_active.store(self.limiter.now(), Ordering::Relaxed);
     }
 
     /// Returns a token that is cancelled when this connection is evicted.
-    pub(super) fn away(&self) -> CancellationToken {
-        self.seat.away.clone()
+    pub(super) fn eviction_token(&self) -> CancellationToken {
+        self.state.evicted.clone()
     }
 }
 
-impl Drop for Place {
+impl Drop for ConnectionSlot {
     fn drop(&mut self) {
-        self.room.taken.lock().unwrap_or_else(PoisonError::into_inner).seats.remove(&self.seat.number);
+        self.limiter.table.lock().unwrap_or_else(PoisonError::into_inner).slots.remove(&self.state.number);
     }
 }
 
@@ -146,16 +147,16 @@ impl Drop for Place {
 mod tests {
     use super::*;
 
-    fn is_away(slot: &Place) -> bool {
-        slot.away().is_cancelled()
+    fn is_away(slot: &ConnectionSlot) -> bool {
+        slot.eviction_token().is_cancelled()
     }
 
     #[test]
     fn strangers_give_way_before_anybody_who_showed_a_certificate() {
-        let room = Room::of(8);
-        let known = room.enter();
+        let room = ConnectionLimiter::new(8);
+        let known = room.acquire();
         known.admit(Some("spiffe://a"));
-        let strangers: Vec<Place> = (0..100).map(|_| room.enter()).collect();
+        let strangers: Vec<ConnectionSlot> = (0..100).map(|_| room.acquire()).collect();
         assert!(!is_away(&known), "whoever showed a certificate stays");
         assert_eq!(strangers.iter().filter(|place| !is_away(place)).count(), 7);
         assert!(strangers.iter().rev().take(7).all(|place| !is_away(place)), "the newest stay");
@@ -163,12 +164,12 @@ mod tests {
 
     #[test]
     fn one_identity_takes_a_quarter_of_the_room_and_pushes_out_itself() {
-        let room = Room::of(8);
-        let other = room.enter();
+        let room = ConnectionLimiter::new(8);
+        let other = room.acquire();
         other.admit(Some("spiffe://b"));
-        let many: Vec<Place> = (0..20)
+        let many: Vec<ConnectionSlot> = (0..20)
             .map(|_| {
-                let place = room.enter();
+                let place = room.acquire();
                 place.admit(Some("spiffe://a"));
                 place
             })
@@ -179,22 +180,22 @@ mod tests {
 
     #[test]
     fn among_equals_the_one_that_was_silent_for_the_longest_goes() {
-        let room = Room::of(3);
-        let places: Vec<Place> = (0..3).map(|_| room.enter()).collect();
+        let room = ConnectionLimiter::new(3);
+        let places: Vec<ConnectionSlot> = (0..3).map(|_| room.acquire()).collect();
         places.iter().for_each(|place| place.admit(None));
-        places[0].seat.heard.store(30, Ordering::Relaxed);
-        places[1].seat.heard.store(10, Ordering::Relaxed);
-        places[2].seat.heard.store(20, Ordering::Relaxed);
-        let _fourth = room.enter();
+        places[0].state.last_active.store(30, Ordering::Relaxed);
+        places[1].state.last_active.store(10, Ordering::Relaxed);
+        places[2].state.last_active.store(20, Ordering::Relaxed);
+        let _fourth = room.acquire();
         assert_eq!(places.iter().map(is_away).collect::<Vec<_>>(), [false, true, false]);
     }
 
     #[test]
     fn a_place_is_given_back() {
-        let room = Room::of(2);
-        drop((room.enter(), room.enter()));
-        let (one, other) = (room.enter(), room.enter());
+        let room = ConnectionLimiter::new(2);
+        drop((room.acquire(), room.acquire()));
+        let (one, other) = (room.acquire(), room.acquire());
         assert!(!is_away(&one) && !is_away(&other));
-        assert_eq!(room.places(), 2);
+        assert_eq!(room.capacity(), 2);
     }
 }

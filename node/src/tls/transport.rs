@@ -12,11 +12,11 @@ use tower::service_fn;
 use super::{Credentials, CredentialsError, SpiffeError, SpiffeId};
 use crate::member::Member;
 
-const CONNECT_TIME: Duration = Duration::from_secs(1);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Keep-alive interval and timeout, which detect a silently dead peer. Only nodes see these pings: a proxy has no certificate to terminate
 /// the TLS between them.
-const KEEP_ALIVE_EVERY: Duration = Duration::from_secs(2);
-const KEEP_ALIVE_TIME: Duration = Duration::from_secs(3);
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
+const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Enough for an append of the usual size without waiting for the receiver.
 const STREAM_WINDOW_BYTES: u32 = 8 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
@@ -95,9 +95,9 @@ impl Transport {
             .ok()
             .filter(|endpoint| endpoint.uri().port_u16().is_some())
             .ok_or_else(|| AddressError::Malformed { name: name.clone(), address: address.clone() })?
-            .connect_timeout(CONNECT_TIME)
-            .http2_keep_alive_interval(KEEP_ALIVE_EVERY)
-            .keep_alive_timeout(KEEP_ALIVE_TIME)
+            .connect_timeout(CONNECT_TIMEOUT)
+            .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
+            .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
         Ok(match self {

@@ -17,15 +17,15 @@ use openraft::{RaftNetwork as _, RaftNetworkFactory as _, ServerState, Snapshot,
 use proofline_ledger::RecentKeys;
 use proofline_node::{
     data_dir::DataDir,
-    directories::Directories,
-    elections::{self, Leads, Silence},
+    directories::DirectoryIds,
+    elections::{self, LeaderLiveness, LeaderSilence},
     failure,
-    journal::Journal,
+    journal::RaftLog,
     peer::{self, MESSAGE_BYTES_MAX, PeerNetwork},
     peers::Peers,
-    replica::{self, Applies, ElectionSlice, Group, Machine, Member, Progress, Raft, SnapshotEntries, StateAt, raft_config},
+    replica::{self, ApplyFeed, ElectionSlice, Group, Member, Progress, Raft, SnapshotEntries, StateAt, StateMachine, raft_config},
     store::StateStore,
-    tls::{Room, Security, Transport, incoming},
+    tls::{ConnectionLimiter, Security, Transport, incoming},
 };
 use proofline_proto::peer::peer_server::{Peer, PeerServer};
 use proofline_proto::{peer as message, v1};
@@ -41,7 +41,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::world::{ORIGIN, dir, entry, log_id};
 
-const PATIENCE: Option<Duration> = Some(Duration::from_secs(20));
+const TIMEOUT: Option<Duration> = Some(Duration::from_secs(20));
 
 /// A running node.
 pub(crate) struct Node {
@@ -51,11 +51,11 @@ pub(crate) struct Node {
     pub(crate) states: broadcast::Sender<StateAt>,
     pub(crate) keys: RecentKeys,
     pub(crate) member: Member,
-    appends: Arc<Appends>,
+    appends: Arc<AppendCounters>,
     threads: Vec<std::thread::JoinHandle<()>>,
     server: Option<JoinHandle<()>>,
-    leads: Leads,
-    standing: Vec<JoinHandle<()>>,
+    leads: LeaderLiveness,
+    election_tasks: Vec<JoinHandle<()>>,
     // After `store`: a database that is still open when its directory goes flushes in vain for seconds, on the one thread
     // that flushes for every database of this process.
     root: Option<TempDir>,
@@ -68,23 +68,23 @@ impl Drop for Node {
     }
 }
 
-struct Service {
+struct TestPeerService {
     raft: Raft,
     origin: Arc<str>,
-    snapshots: Snapshots,
-    appends: Arc<Appends>,
+    snapshots: SnapshotHandling,
+    appends: Arc<AppendCounters>,
 }
 
 /// Counts the append calls that a node received.
 #[derive(Default)]
-struct Appends {
+struct AppendCounters {
     /// Behave like the first release.
     knows_no_streams: AtomicBool,
     streams: AtomicUsize,
     calls: AtomicUsize,
 }
 
-impl Appends {
+impl AppendCounters {
     /// Returns how many streams and how many single calls were begun.
     fn begun(&self) -> (usize, usize) {
         (self.streams.load(Ordering::SeqCst), self.calls.load(Ordering::SeqCst))
@@ -93,7 +93,7 @@ impl Appends {
 
 /// How a node handles incoming snapshots.
 #[derive(Clone, Copy, PartialEq)]
-enum Snapshots {
+enum SnapshotHandling {
     Taken,
     /// They never finish.
     Held,
@@ -104,7 +104,7 @@ fn status(error: peer::PeerError) -> Status {
 }
 
 #[tonic::async_trait]
-impl Peer for Service {
+impl Peer for TestPeerService {
     async fn append_entries(
         &self,
         request: Request<message::AppendEntriesRequest>,
@@ -140,7 +140,7 @@ impl Peer for Service {
         &self,
         request: Request<Streaming<message::SnapshotChunk>>,
     ) -> Result<Response<message::InstallSnapshotResponse>, Status> {
-        if self.snapshots == Snapshots::Held {
+        if self.snapshots == SnapshotHandling::Held {
             std::future::pending::<()>().await;
         }
         peer::install_snapshot(&self.raft, request.into_inner()).await.map(Response::new).map_err(status)
@@ -219,20 +219,20 @@ impl Node {
     }
 
     async fn start_in(id: u64, root: TempDir) -> Self {
-        Self::start_with(id, root, Snapshots::Taken).await
+        Self::start_with(id, root, SnapshotHandling::Taken).await
     }
 
-    async fn start_with(id: u64, root: TempDir, snapshots: Snapshots) -> Self {
+    async fn start_with(id: u64, root: TempDir, snapshots: SnapshotHandling) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let member =
             Member { name: format!("node-{id}"), peer_address: listener.local_addr().unwrap().to_string(), client_address: String::new() };
         let dir: DataDir = dir(root.path(), id);
         let (failures, _) = failure::channel();
         let (store, writer) = StateStore::open(&dir).unwrap();
-        let (machine, apply) = Machine::start(store.clone(), writer, ORIGIN, failures.clone()).unwrap();
+        let (machine, apply) = StateMachine::start(store.clone(), writer, ORIGIN, failures.clone()).unwrap();
         let (progress, states) = (machine.progress(), broadcast::Sender::new(64));
         // Forwarded, so that a test can subscribe when it is ready.
-        let Applies { states: mut made, keys, .. } = machine.applies();
+        let ApplyFeed { states: mut made, keys, .. } = machine.applies();
         let passed = states.clone();
         tokio::spawn(async move {
             while let Ok(state) = made.recv().await {
@@ -241,18 +241,18 @@ impl Node {
         });
         let flushed = store.clone();
         let flush_state = Box::new(move |index| flushed.flush_through(index).map_err(|error| error.to_string()));
-        let (mut journal, journal_thread) = Journal::open(&dir, flush_state, failures).unwrap();
+        let (mut journal, journal_thread) = RaftLog::open(&dir, flush_state, failures).unwrap();
         replica::recover(&mut journal, &machine).await.unwrap();
-        let slice = ElectionSlice { place: id - 1, nodes: NonZeroU64::new(3).unwrap() };
-        let mut config = raft_config(ORIGIN, slice, SnapshotEntries::USUAL).unwrap();
+        let slice = ElectionSlice { position: id - 1, nodes: NonZeroU64::new(3).unwrap() };
+        let mut config = raft_config(ORIGIN, slice, SnapshotEntries::DEFAULT).unwrap();
         config.max_in_snapshot_log_to_keep = 0;
         config.purge_batch_size = 1;
-        let leads = Leads::default();
+        let leads = LeaderLiveness::default();
         let raft = Raft::new(
             id,
             Arc::new(config),
-            proofline_node::peer::Gated {
-                network: PeerNetwork::new(Transport::Plaintext, leads.clone(), Directories::default()),
+            proofline_node::peer::GatedNetwork {
+                network: PeerNetwork::new(Transport::Plaintext, leads.clone(), DirectoryIds::default()),
                 unsynced: journal.unsynced(),
                 vote: journal.vote(),
             },
@@ -263,20 +263,43 @@ impl Node {
         .unwrap();
         let (_, stands_aside) = watch::channel(false);
         let never = CancellationToken::new;
-        let electors = Peers::new(id, raft.clone(), Transport::Plaintext, Directories::default(), Silence::default());
-        let asking = leads.clone().keep_asking(raft.clone(), id, stands_aside.clone(), never());
-        let standing = elections::stand(raft.clone(), electors, slice, elections::any_lot, stands_aside, Silence::default(), never());
+        let electors = Peers::new(id, raft.clone(), Transport::Plaintext, DirectoryIds::default(), LeaderSilence::default());
+        let asking = leads.clone().poll_raft(raft.clone(), id, stands_aside.clone(), never());
+        let standing = elections::run_election_timer(
+            raft.clone(),
+            electors,
+            slice,
+            elections::random_jitter,
+            stands_aside,
+            LeaderSilence::default(),
+            never(),
+        );
         let standing = vec![tokio::spawn(asking), tokio::spawn(standing)];
-        let appends = Arc::<Appends>::default();
-        let service = PeerServer::new(Service { raft: raft.clone(), origin: Arc::from(ORIGIN), snapshots, appends: Arc::clone(&appends) })
-            .max_decoding_message_size(MESSAGE_BYTES_MAX)
-            .max_encoding_message_size(MESSAGE_BYTES_MAX);
-        let accepted = incoming(listener, Security::Plaintext, Room::of(64)).unwrap();
+        let appends = Arc::<AppendCounters>::default();
+        let service =
+            PeerServer::new(TestPeerService { raft: raft.clone(), origin: Arc::from(ORIGIN), snapshots, appends: Arc::clone(&appends) })
+                .max_decoding_message_size(MESSAGE_BYTES_MAX)
+                .max_encoding_message_size(MESSAGE_BYTES_MAX);
+        let accepted = incoming(listener, Security::Plaintext, ConnectionLimiter::new(64)).unwrap();
         let server = tokio::spawn(async move {
             tonic::transport::Server::builder().add_service(service).serve_with_incoming(accepted).await.unwrap();
         });
         let threads = vec![apply, journal_thread];
-        Self { raft, store, progress, states, keys, member, appends, threads, server: Some(server), leads, standing, root: Some(root), id }
+        Self {
+            raft,
+            store,
+            progress,
+            states,
+            keys,
+            member,
+            appends,
+            threads,
+            server: Some(server),
+            leads,
+            election_tasks: standing,
+            root: Some(root),
+            id,
+        }
     }
 
     /// Stops the node; its directory stays.
@@ -287,7 +310,7 @@ impl Node {
 
     /// Ends everything that holds the databases but the handle to the state.
     async fn end(&mut self) {
-        self.standing.iter().for_each(JoinHandle::abort);
+        self.election_tasks.iter().for_each(JoinHandle::abort);
         // It may have ended by itself.
         drop(self.raft.shutdown().await);
         if let Some(server) = self.server.take() {
@@ -312,7 +335,7 @@ impl Node {
     }
 
     pub(crate) async fn applied(&self, index: Option<u64>) {
-        let reached = self.raft.wait(PATIENCE).applied_index_at_least(index, "applied").await;
+        let reached = self.raft.wait(TIMEOUT).applied_index_at_least(index, "applied").await;
         reached.unwrap();
     }
 }
@@ -324,9 +347,9 @@ pub(crate) async fn initialize(first: &Node, nodes: &[&Node]) {
 
 /// Waits until one of `nodes` leads, and returns it.
 pub(crate) async fn leader<'a>(nodes: &[&'a Node]) -> &'a Node {
-    let metrics = nodes[0].raft.wait(PATIENCE).metrics(|metrics| metrics.current_leader.is_some(), "a leader").await.unwrap();
+    let metrics = nodes[0].raft.wait(TIMEOUT).metrics(|metrics| metrics.current_leader.is_some(), "a leader").await.unwrap();
     let leader = nodes.iter().find(|node| Some(node.id) == metrics.current_leader).unwrap();
-    leader.raft.wait(PATIENCE).state(ServerState::Leader, "leading").await.unwrap();
+    leader.raft.wait(TIMEOUT).state(ServerState::Leader, "leading").await.unwrap();
     leader
 }
 
@@ -344,7 +367,7 @@ async fn three_nodes_agree_on_what_was_written() {
 }
 
 async fn connection_to(node: &Node) -> impl openraft::RaftNetwork<replica::TypeConfig> {
-    PeerNetwork::new(Transport::Plaintext, Leads::default(), Directories::default()).new_client(node.id, &node.member).await
+    PeerNetwork::new(Transport::Plaintext, LeaderLiveness::default(), DirectoryIds::default()).new_client(node.id, &node.member).await
 }
 
 /// Appends the entry `index` as the leader of term 1.
@@ -352,7 +375,7 @@ async fn append(over: &mut impl openraft::RaftNetwork<replica::TypeConfig>, inde
     let prev_log_id = index.checked_sub(1).map(|before| log_id(1, before));
     let request =
         AppendEntriesRequest { vote: Vote::new_committed(1, 1), prev_log_id, entries: vec![entry(1, index)], leader_commit: None };
-    over.append_entries(request, RPCOption::new(PATIENCE.unwrap())).await.unwrap()
+    over.append_entries(request, RPCOption::new(TIMEOUT.unwrap())).await.unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -392,7 +415,7 @@ async fn a_leader_that_falls_silent_is_replaced() {
     first.stop().await;
     let [left, right] = nodes.as_slice() else { panic!("two are left") };
     let another = |seen: &openraft::RaftMetrics<u64, Member>| seen.current_leader.is_some_and(|now| now != leading);
-    let led_by = left.raft.wait(PATIENCE).metrics(another, "another leader").await.unwrap().current_leader;
+    let led_by = left.raft.wait(TIMEOUT).metrics(another, "another leader").await.unwrap().current_leader;
     let next = [left, right].into_iter().find(|node| Some(node.id) == led_by).unwrap();
     next.write(1).await;
 }
@@ -413,7 +436,7 @@ async fn a_new_node_catches_up_from_a_snapshot_when_the_log_is_gone() {
     leader(&[&old]).await;
     old.write(30).await;
     old.raft.trigger().snapshot().await.unwrap();
-    let purged = old.raft.wait(PATIENCE).metrics(|metrics| metrics.purged.is_some(), "purged").await.unwrap().purged;
+    let purged = old.raft.wait(TIMEOUT).metrics(|metrics| metrics.purged.is_some(), "purged").await.unwrap().purged;
     old.write(3).await;
 
     old.raft.add_learner(2, new.member.clone(), true).await.unwrap();
@@ -434,15 +457,16 @@ async fn a_node_hears_that_the_leader_lives_while_a_snapshot_is_on_its_way_to_it
     leader(&[&from]).await;
     from.write(1).await;
     from.raft.trigger().snapshot().await.unwrap();
-    let snapshot = from.raft.wait(PATIENCE).metrics(|seen| seen.snapshot.is_some(), "a snapshot").await.map(|_| from.store.snapshot());
+    let snapshot = from.raft.wait(TIMEOUT).metrics(|seen| seen.snapshot.is_some(), "a snapshot").await.map(|_| from.store.snapshot());
     let snapshot = snapshot.unwrap().unwrap();
     let snapshot = Snapshot { meta: snapshot.meta.clone(), snapshot: Box::new(snapshot.files.clone()) };
 
-    let to = Node::start_with(2, tempfile::tempdir().unwrap(), Snapshots::Held).await;
-    let mut connection = PeerNetwork::new(Transport::Plaintext, from.leads.clone(), Directories::default()).new_client(2, &to.member).await;
+    let to = Node::start_with(2, tempfile::tempdir().unwrap(), SnapshotHandling::Held).await;
+    let mut connection =
+        PeerNetwork::new(Transport::Plaintext, from.leads.clone(), DirectoryIds::default()).new_client(2, &to.member).await;
     let vote = Vote::new_committed(7, 1);
-    let sending = connection.full_snapshot(vote, snapshot, std::future::pending(), RPCOption::new(PATIENCE.unwrap()));
-    let heard = to.raft.wait(PATIENCE);
+    let sending = connection.full_snapshot(vote, snapshot, std::future::pending(), RPCOption::new(TIMEOUT.unwrap()));
+    let heard = to.raft.wait(TIMEOUT);
     tokio::select! {
         sent = sending => panic!("it is never taken: {sent:?}"),
         heard = heard.metrics(|seen| seen.vote == vote, "the leader") => drop(heard.unwrap()),
@@ -460,7 +484,7 @@ async fn a_restarted_leader_wins_a_new_term_before_it_answers_reads() {
     let root = node.stop().await;
 
     let node = Node::start_in(1, root).await;
-    node.raft.wait(PATIENCE).state(ServerState::Leader, "leading again").await.unwrap();
+    node.raft.wait(TIMEOUT).state(ServerState::Leader, "leading again").await.unwrap();
     let read = node.raft.ensure_linearizable().await.unwrap();
     assert!(node.raft.metrics().borrow().current_term > before);
     assert!(read > applied, "the read waits for an entry of the new term");
@@ -508,9 +532,9 @@ async fn a_state_that_the_log_has_left_behind_is_refused_at_the_start() {
     let dir = dir(root.path(), 1);
     let (failures, _) = failure::channel();
     let (store, writer) = StateStore::open(&dir).unwrap();
-    let (machine, _) = Machine::start(store, writer, ORIGIN, failures.clone()).unwrap();
-    let (mut journal, _) = Journal::open(&dir, Box::new(|_| Ok(())), failures).unwrap();
+    let (machine, _) = StateMachine::start(store, writer, ORIGIN, failures.clone()).unwrap();
+    let (mut journal, _) = RaftLog::open(&dir, Box::new(|_| Ok(())), failures).unwrap();
     journal.purge(crate::world::log_id(1, 10)).await.unwrap();
     let error = replica::recover(&mut journal, &machine).await.unwrap_err();
-    assert!(matches!(error, replica::RecoveryError::Journal(proofline_node::journal::JournalError::StateBehind { .. })), "{error}");
+    assert!(matches!(error, replica::RecoveryError::Journal(proofline_node::journal::RaftLogError::StateBehind { .. })), "{error}");
 }

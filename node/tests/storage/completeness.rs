@@ -11,14 +11,14 @@ use proofline_ledger::{
     CommitmentAt, Hash, KeyIndex, LogTree, Store as _, Table, TreeSize, indexed_commitment, listing, newest_commitment, signed,
 };
 use proofline_node::{
-    completeness::{Checker, Confirmed, Indexer, Voters},
-    cosigner::{Cosigner, CosignerHandle, NotCosigned},
+    completeness::{CommitmentChecker, ConfirmedCommitment, Indexer, Voters},
+    cosigner::{CosignError, Cosigner, CosignerHandle},
     exit::ExitCode,
     failure::{self, Failure, FailureWatch},
-    inbox::{Inbox, Outbox, inbox},
+    inbox::{Inbox, InboxReceiver, inbox},
     leadership::Leadership,
     metrics::Metrics,
-    publisher::Published,
+    publisher::LatestCheckpoint,
     replica::Group,
     signed_tree::{SignedTree, SignedTreeFile},
 };
@@ -39,19 +39,19 @@ use tokio_util::sync::CancellationToken;
 use crate::cluster::{Node, initialize, leader};
 use crate::recheck::{batch, genesis, key, opening, registration};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The voters that an indexer polls before it proposes.
 #[derive(Default)]
-struct Others(Mutex<Vec<(u64, Answer)>>);
+struct FakeVoters(Mutex<Vec<(u64, VoterBehavior)>>);
 
 #[derive(Clone)]
-enum Answer {
-    Of(Checker),
+enum VoterBehavior {
+    Checker(CommitmentChecker),
     Always(Option<Opinion>),
 }
 
-impl Voters for Others {
+impl Voters for FakeVoters {
     fn others(&self) -> Vec<u64> {
         self.0.lock().unwrap().iter().map(|(id, _)| *id).collect()
     }
@@ -60,8 +60,8 @@ impl Voters for Others {
         let answer = self.0.lock().unwrap().iter().find(|(id, _)| *id == voter).map(|(_, answer)| answer.clone());
         Box::pin(async move {
             match answer? {
-                Answer::Of(checker) => checker.opinion(commitment).await,
-                Answer::Always(opinion) => opinion,
+                VoterBehavior::Checker(checker) => checker.opinion(commitment).await,
+                VoterBehavior::Always(opinion) => opinion,
             }
         })
     }
@@ -71,14 +71,14 @@ impl Voters for Others {
 struct Voter {
     cosigner: CosignerHandle,
     failed: FailureWatch,
-    published: watch::Sender<Option<Published>>,
+    published: watch::Sender<Option<LatestCheckpoint>>,
     leadership: watch::Sender<Leadership>,
-    confirmed: watch::Receiver<Confirmed>,
+    confirmed: watch::Receiver<ConfirmedCommitment>,
     answers: watch::Receiver<()>,
-    others: Arc<Others>,
-    checker: Checker,
+    others: Arc<FakeVoters>,
+    checker: CommitmentChecker,
     indexer: Option<Indexer>,
-    proposals: Option<Outbox>,
+    proposals: Option<InboxReceiver>,
     tasks: JoinSet<()>,
     _signed: TempDir,
     _inbox: Inbox,
@@ -97,15 +97,15 @@ impl Voter {
         let node = Node::start(id).await;
         let (failures, failed) = failure::channel();
         let (published, seen) = watch::channel(None);
-        let (leadership, leads) = watch::channel(Leadership::Nobody);
-        let (confirming, confirmed) = watch::channel(Confirmed::NOTHING);
+        let (leadership, leads) = watch::channel(Leadership::NoLeader);
+        let (confirming, confirmed) = watch::channel(ConfirmedCommitment::NOTHING);
         let (answering, answers) = watch::channel(());
         let (inbox, proposals) = inbox();
         let signed = tempfile::tempdir().unwrap();
         let file = signed.path().join("signed-tree");
         SignedTreeFile::create(&file).unwrap();
-        let (checker, questions) = Checker::new(node.progress.clone());
-        let others = Arc::new(Others::default());
+        let (checker, questions) = CommitmentChecker::new(node.progress.clone());
+        let others = Arc::new(FakeVoters::default());
         let voters = Arc::clone(&others);
         let indexer = Indexer {
             state: node.store.clone(),
@@ -116,9 +116,9 @@ impl Voter {
             keys: node.keys.clone(),
             inbox: inbox.clone(),
             voters,
-            questions,
+            check_requests: questions,
             confirmed: confirming,
-            answers: answering,
+            index_updates: answering,
             interval: Duration::from_millis(100),
             metrics: Arc::new(Metrics::default()),
             failures: failures.clone(),
@@ -160,7 +160,7 @@ impl Voter {
     }
 
     /// Asks this node to sign everything that it has.
-    async fn cosign(&self) -> Result<(), NotCosigned> {
+    async fn cosign(&self) -> Result<(), CosignError> {
         let state = self.node.store.view();
         let size = listing::head(&*state).unwrap().size;
         let root = LogTree::new(&*state, size).root().unwrap();
@@ -168,21 +168,21 @@ impl Voter {
     }
 
     async fn failure(&self) -> Failure {
-        tokio::time::timeout(PATIENCE, self.failed.failed()).await.expect("the node stops")
+        tokio::time::timeout(TIMEOUT, self.failed.failed()).await.expect("the node stops")
     }
 
     /// Waits until this node has confirmed `commitment`.
     async fn confirms(&self, commitment: CommitmentAt) {
         let mut confirmed = self.confirmed.clone();
         let reached = confirmed.wait_for(|known| known.through >= Some(commitment.index));
-        drop(tokio::time::timeout(PATIENCE, reached).await.expect("confirmed in time").unwrap());
+        drop(tokio::time::timeout(TIMEOUT, reached).await.expect("confirmed in time").unwrap());
     }
 
     /// Publishes everything that this node has, and waits until the map is written.
     async fn publish(&self) {
         let size = listing::head(&*self.node.store.view()).unwrap().size;
-        self.published.send_replace(Some(Published { note: Vec::new(), size }));
-        tokio::time::timeout(PATIENCE, self.answers.clone().changed()).await.expect("it is written in time").unwrap();
+        self.published.send_replace(Some(LatestCheckpoint { note: Vec::new(), size }));
+        tokio::time::timeout(TIMEOUT, self.answers.clone().changed()).await.expect("it is written in time").unwrap();
         assert!(indexed_commitment(&*self.node.store.view()).unwrap().is_some());
     }
 }
@@ -198,7 +198,7 @@ async fn three() -> [Voter; 3] {
     let voters = [Voter::start(1).await, Voter::start(2).await, Voter::start(3).await];
     for voter in &voters {
         let others = voters.iter().filter(|other| other.node.id != voter.node.id);
-        *voter.others.0.lock().unwrap() = others.map(|other| (other.node.id, Answer::Of(other.checker.clone()))).collect();
+        *voter.others.0.lock().unwrap() = others.map(|other| (other.node.id, VoterBehavior::Checker(other.checker.clone()))).collect();
     }
     initialize(&voters[0].node, &voters.each_ref().map(|voter| &voter.node)).await;
     let first = leader(&voters.each_ref().map(|voter| &voter.node)).await;
@@ -223,7 +223,7 @@ fn truth(node: &Node) -> v1::StateCommitment {
     v1::StateCommitment { size: head.size.0, map_root: index.root().0.to_vec(), state_digest: head.state_digest.0.to_vec() }
 }
 
-async fn stops_at(false_one: impl FnOnce(v1::StateCommitment) -> v1::StateCommitment) -> Vec<(Failure, NotCosigned)> {
+async fn stops_at(false_one: impl FnOnce(v1::StateCommitment) -> v1::StateCommitment) -> Vec<(Failure, CosignError)> {
     let mut voters = three().await;
     voters.iter_mut().for_each(Voter::index);
     let first = leader(&voters.each_ref().map(|voter| &voter.node)).await;
@@ -248,7 +248,7 @@ async fn a_leader_that_lies_about_the_map_stops_every_node_and_gets_no_cosignatu
             "{failure}"
         );
         assert_eq!(ExitCode::from(&failure) as u8, 15);
-        assert!(matches!(refused, NotCosigned::Unconfirmed { .. }), "{refused}");
+        assert!(matches!(refused, CosignError::Unconfirmed { .. }), "{refused}");
     }
 }
 
@@ -257,7 +257,7 @@ async fn a_leader_that_lies_about_the_state_stops_every_node_and_gets_no_cosigna
     for (failure, refused) in stops_at(|truth| v1::StateCommitment { state_digest: vec![9; 32], ..truth }).await {
         assert!(matches!(&failure, Failure::OtherState { reason } if reason.contains("0909")), "{failure}");
         assert_eq!(ExitCode::from(&failure) as u8, 16);
-        assert!(matches!(refused, NotCosigned::Unconfirmed { .. }), "{refused}");
+        assert!(matches!(refused, CosignError::Unconfirmed { .. }), "{refused}");
     }
 }
 
@@ -271,7 +271,7 @@ async fn the_leader_commits_to_what_is_true_once_and_every_node_finds_it_so() {
     };
     let mut proposals = voters[position].proposals.take().unwrap();
     voters[position].leadership.send_replace(Leadership::Here);
-    let gathered = tokio::time::timeout(PATIENCE, proposals.group()).await.expect("it proposes").unwrap();
+    let gathered = tokio::time::timeout(TIMEOUT, proposals.group()).await.expect("it proposes").unwrap();
     let expected = truth(&voters[position].node);
     let Some(Item::Commitment(said)) = gathered.items[0].item.clone() else { panic!("{:?}", gathered.items) };
     assert_eq!(said, expected);
@@ -294,7 +294,7 @@ async fn the_leader_commits_to_what_is_true_once_and_every_node_finds_it_so() {
     // A query scans the entries that no commitment covers, so that range is kept short.
     let asked = (0..1_000).map(|_| Item::Access(access())).collect();
     write(&voters[position].node, asked).await;
-    let gathered = tokio::time::timeout(PATIENCE, proposals.group()).await.expect("it proposes").unwrap();
+    let gathered = tokio::time::timeout(TIMEOUT, proposals.group()).await.expect("it proposes").unwrap();
     let Some(Item::Commitment(again)) = gathered.items[0].item.clone() else { panic!("{:?}", gathered.items) };
     assert_eq!((again.map_root, again.size), (commitment.map_root.0.to_vec(), commitment.index.0 + 1 + 1_000));
 }
@@ -328,14 +328,14 @@ async fn what_a_snapshot_says_about_keys_is_computed_again_before_it_is_cosigned
     let root_page = old.node.store.view().get(Table::KeyMap, &[0]).unwrap();
     assert!(root_page.is_some(), "the sender has a map to send");
     old.node.raft.trigger().snapshot().await.unwrap();
-    old.node.raft.wait(Some(PATIENCE)).metrics(|metrics| metrics.purged.is_some(), "purged").await.unwrap();
+    old.node.raft.wait(Some(TIMEOUT)).metrics(|metrics| metrics.purged.is_some(), "purged").await.unwrap();
 
     old.node.raft.add_learner(2, new.node.member.clone(), true).await.unwrap();
     new.node.applied(old.node.last_applied()).await;
     assert!(new.node.store.snapshot().is_some(), "it came as a snapshot");
     assert_eq!(new.node.store.view().get(Table::KeyMap, &[0]).unwrap(), None, "the sender's map is not taken over");
     assert_eq!(indexed_commitment(&*new.node.store.view()).unwrap(), None);
-    assert!(matches!(new.cosign().await, Err(NotCosigned::Unconfirmed { .. })), "not before it is computed again");
+    assert!(matches!(new.cosign().await, Err(CosignError::Unconfirmed { .. })), "not before it is computed again");
     new.index();
     new.confirms(commitment).await;
     new.cosign().await.unwrap();
@@ -360,7 +360,7 @@ async fn a_long_log_without_commitments_is_indexed_before_one_is_proposed() {
     let mut proposals = voter.proposals.take().unwrap();
     voter.leadership.send_replace(Leadership::Here);
     voter.index();
-    let gathered = tokio::time::timeout(PATIENCE, proposals.group()).await.expect("it proposes").unwrap();
+    let gathered = tokio::time::timeout(TIMEOUT, proposals.group()).await.expect("it proposes").unwrap();
     let Some(Item::Commitment(commitment)) = gathered.items[0].item.clone() else { panic!("{:?}", gathered.items) };
     let state = voter.node.store.view();
     let size = listing::head(&*state).unwrap().size;
@@ -373,9 +373,9 @@ async fn a_long_log_without_commitments_is_indexed_before_one_is_proposed() {
 }
 
 /// Starts three nodes. The first leads, and the others respond to its poll with `opinions`. Returns it and its proposals.
-async fn proposes_among(opinions: [Option<Opinion>; 2]) -> (Voter, Outbox) {
+async fn proposes_among(opinions: [Option<Opinion>; 2]) -> (Voter, InboxReceiver) {
     let [mut first, second, third] = three().await;
-    let answers = [second.node.id, third.node.id].into_iter().zip(opinions.map(Answer::Always));
+    let answers = [second.node.id, third.node.id].into_iter().zip(opinions.map(VoterBehavior::Always));
     *first.others.0.lock().unwrap() = answers.collect();
     let proposals = first.proposals.take().unwrap();
     applied_everywhere(std::slice::from_ref(&first), &second.node).await;
@@ -399,7 +399,7 @@ async fn a_leader_whom_most_voters_contradict_ends_alone_and_commits_to_nothing(
 async fn one_other_voter_who_computed_the_same_is_enough() {
     for silent in [None, Some(Opinion::OtherMap)] {
         let (_first, mut proposals) = proposes_among([silent, Some(Opinion::Same)]).await;
-        let gathered = tokio::time::timeout(PATIENCE, proposals.group()).await.expect("it proposes").unwrap();
+        let gathered = tokio::time::timeout(TIMEOUT, proposals.group()).await.expect("it proposes").unwrap();
         assert!(matches!(gathered.items[0].item, Some(Item::Commitment(_))));
     }
 }
@@ -412,8 +412,8 @@ async fn without_a_majority_of_one_opinion_nothing_is_proposed_and_nobody_ends()
         assert!(proposed.is_err(), "{opinions:?}");
         // As soon as one voter agrees, it proposes.
         let id = first.others.others()[0];
-        *first.others.0.lock().unwrap() = vec![(id, Answer::Always(Some(Opinion::Same)))];
-        let gathered = tokio::time::timeout(PATIENCE, proposals.group()).await.expect("it proposes").unwrap();
+        *first.others.0.lock().unwrap() = vec![(id, VoterBehavior::Always(Some(Opinion::Same)))];
+        let gathered = tokio::time::timeout(TIMEOUT, proposals.group()).await.expect("it proposes").unwrap();
         assert!(matches!(gathered.items[0].item, Some(Item::Commitment(_))));
     }
 }
@@ -435,5 +435,5 @@ async fn requests_for_what_will_never_be_hold_up_no_other() {
     voters[0].cosign().await.unwrap();
     assert!(endless.iter().all(|request| !request.is_finished()), "it was answered before any of them gave up");
     let refused = endless.remove(0).await.unwrap().unwrap_err();
-    assert!(matches!(refused, NotCosigned::Behind { .. }), "{refused}");
+    assert!(matches!(refused, CosignError::Behind { .. }), "{refused}");
 }

@@ -7,9 +7,9 @@ use std::{
 
 use openraft::{Vote, storage::RaftLogStorage as _};
 use proofline_node::{
-    data_dir::{DataDir, DataDirError, Identity},
+    data_dir::{DataDir, DataDirError, NodeIdentity},
     exit::ExitCode,
-    journal::JournalError,
+    journal::RaftLogError,
 };
 
 use crate::{
@@ -23,7 +23,7 @@ async fn with_ten_entries() -> World {
     world
 }
 
-fn refusal(world: &World) -> (JournalError, ExitCode) {
+fn refusal(world: &World) -> (RaftLogError, ExitCode) {
     let error = world.open().err().expect("the Raft log must be refused");
     let code = ExitCode::from(&error);
     (error, code)
@@ -80,7 +80,7 @@ async fn a_last_record_lost_as_a_torn_tail_is_refused() {
     let world = with_ten_entries().await;
     cut(&world.wal(), 20);
     let (error, code) = refusal(&world);
-    assert!(matches!(error, JournalError::Regressed { mark, last: Some(last) } if mark == log_id(1, 9) && last == log_id(1, 8)), "{error}");
+    assert!(matches!(error, RaftLogError::Regressed { mark, last: Some(last) } if mark == log_id(1, 9) && last == log_id(1, 8)), "{error}");
     assert_eq!(code, ExitCode::StorageRegressed);
 }
 
@@ -89,16 +89,16 @@ async fn a_tail_lost_below_the_mark_is_refused() {
     let world = with_ten_entries().await;
     cut(&world.wal(), 1000);
     let (error, code) = refusal(&world);
-    assert!(matches!(error, JournalError::Regressed { last: Some(last), .. } if last < log_id(1, 9)), "{error}");
+    assert!(matches!(error, RaftLogError::Regressed { last: Some(last), .. } if last < log_id(1, 9)), "{error}");
     assert_eq!(code, ExitCode::StorageRegressed);
 }
 
 #[tokio::test]
 async fn a_journal_that_is_gone_is_refused() {
     let world = with_ten_entries().await;
-    fs::remove_dir_all(world.dir().journal()).unwrap();
+    fs::remove_dir_all(world.dir().raft_log()).unwrap();
     let (error, code) = refusal(&world);
-    assert!(matches!(error, JournalError::Regressed { last: None, .. }), "{error}");
+    assert!(matches!(error, RaftLogError::Regressed { last: None, .. }), "{error}");
     assert_eq!(code, ExitCode::StorageRegressed);
 }
 
@@ -117,7 +117,7 @@ async fn a_deleted_mark_is_refused() {
     let world = with_ten_entries().await;
     fs::remove_file(world.dir().high_water()).unwrap();
     let (error, code) = refusal(&world);
-    assert!(matches!(error, JournalError::MarkMissing { .. }), "{error}");
+    assert!(matches!(error, RaftLogError::MarkMissing { .. }), "{error}");
     assert_eq!(code, ExitCode::StorageDamaged);
 }
 
@@ -136,7 +136,7 @@ async fn two_bad_slots_of_the_mark_are_refused() {
     flip(&world.dir().high_water(), 30);
     flip(&world.dir().high_water(), 4096 + 30);
     let (error, code) = refusal(&world);
-    assert!(matches!(error, JournalError::MarkDamaged { .. }), "{error}");
+    assert!(matches!(error, RaftLogError::MarkDamaged { .. }), "{error}");
     assert_eq!(code, ExitCode::StorageDamaged);
 }
 
@@ -144,7 +144,7 @@ async fn two_bad_slots_of_the_mark_are_refused() {
 async fn a_directory_of_another_cluster_is_refused_before_anything_is_opened() {
     let world = with_ten_entries().await;
     for (origin, node_id) in [("example.org/other", 1), (ORIGIN, 2)] {
-        let identity = Identity { origin: origin.to_owned(), node_id };
+        let identity = NodeIdentity { origin: origin.to_owned(), node_id };
         let error = DataDir::open(&world.data(), identity).unwrap_err();
         assert!(matches!(error, DataDirError::Foreign { .. }), "{error}");
         assert_eq!(ExitCode::from(&error), ExitCode::ForeignDataDirectory);
@@ -157,7 +157,7 @@ async fn the_journal_of_another_node_under_this_mark_is_refused() {
     theirs.run(async |journal| append(journal, 2, 0..10).await).await;
     fs::copy(ours.dir().high_water(), theirs.dir().high_water()).unwrap();
     let (error, code) = refusal(&theirs);
-    assert!(matches!(error, JournalError::MarkContradicted { .. }), "{error}");
+    assert!(matches!(error, RaftLogError::MarkContradicted { .. }), "{error}");
     assert_eq!(code, ExitCode::StorageDamaged);
 }
 
@@ -172,10 +172,10 @@ async fn a_legal_truncation_leaves_a_journal_that_opens() {
 async fn a_crash_after_the_mark_was_lowered_for_a_truncation_leaves_the_longer_log() {
     let world = with_ten_entries().await;
     let database = world.root.path().join("copy");
-    copy_directory(&world.dir().journal(), &database);
+    copy_directory(&world.dir().raft_log(), &database);
     world.run(async |journal| journal.truncate(log_id(1, 6)).await.unwrap()).await;
-    fs::remove_dir_all(world.dir().journal()).unwrap();
-    fs::rename(&database, world.dir().journal()).unwrap();
+    fs::remove_dir_all(world.dir().raft_log()).unwrap();
+    fs::rename(&database, world.dir().raft_log()).unwrap();
     assert_eq!(world.run(async |journal| last(journal).await).await, Some(log_id(1, 9)));
 }
 
@@ -235,7 +235,7 @@ async fn a_state_behind_the_purge_point_is_refused() {
             journal.follow_state(Some(log_id(1, 3))).await.unwrap_err()
         })
         .await;
-    assert!(matches!(error, JournalError::StateBehind { .. }), "{error}");
+    assert!(matches!(error, RaftLogError::StateBehind { .. }), "{error}");
     assert_eq!(ExitCode::from(&error), ExitCode::StorageRegressed);
 }
 
@@ -260,12 +260,12 @@ async fn a_lost_vote_is_refused() {
     let world = World::new();
     world.run(async |journal| journal.save_vote(&Vote::new(1, 2)).await.unwrap()).await;
     let database = world.root.path().join("copy");
-    copy_directory(&world.dir().journal(), &database);
+    copy_directory(&world.dir().raft_log(), &database);
     world.run(async |journal| journal.save_vote(&Vote::new(2, 3)).await.unwrap()).await;
-    fs::remove_dir_all(world.dir().journal()).unwrap();
-    fs::rename(&database, world.dir().journal()).unwrap();
+    fs::remove_dir_all(world.dir().raft_log()).unwrap();
+    fs::rename(&database, world.dir().raft_log()).unwrap();
     let (error, code) = refusal(&world);
-    assert!(matches!(error, JournalError::VoteRegressed { .. }), "{error}");
+    assert!(matches!(error, RaftLogError::VoteRegressed { .. }), "{error}");
     assert_eq!(code, ExitCode::StorageRegressed);
 }
 
@@ -273,12 +273,12 @@ async fn a_lost_vote_is_refused() {
 async fn a_mark_that_a_power_cut_left_behind_is_raised_at_the_start() {
     let world = with_ten_entries().await;
     let (mark, database) = (fs::read(world.dir().high_water()).unwrap(), world.root.path().join("copy"));
-    copy_directory(&world.dir().journal(), &database);
+    copy_directory(&world.dir().raft_log(), &database);
     world.run(async |journal| append(journal, 1, 10..13).await).await;
     fs::write(world.dir().high_water(), mark).unwrap();
     assert_eq!(world.run(async |journal| last(journal).await).await, Some(log_id(1, 12)));
-    fs::remove_dir_all(world.dir().journal()).unwrap();
-    fs::rename(&database, world.dir().journal()).unwrap();
+    fs::remove_dir_all(world.dir().raft_log()).unwrap();
+    fs::rename(&database, world.dir().raft_log()).unwrap();
     assert_eq!(refusal(&world).1, ExitCode::StorageRegressed);
 }
 

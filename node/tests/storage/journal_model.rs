@@ -1,7 +1,7 @@
 //! Random histories of a Raft log, with a crash after every step: what is recovered is what was acknowledged.
 
 use openraft::{LogId, Vote, storage::RaftLogStorage as _};
-use proofline_node::journal::Journal;
+use proofline_node::journal::RaftLog;
 use proptest::{collection::vec, prelude::*};
 
 use crate::{
@@ -51,19 +51,19 @@ impl Model {
         self.entries.last().or(self.purged.as_ref()).map_or(0, |at| at.index + 1)
     }
 
-    async fn append(&mut self, journal: &mut Journal, count: u64) {
+    async fn append(&mut self, journal: &mut RaftLog, count: u64) {
         let new = self.next()..self.next() + count;
         append(journal, self.term, new.clone()).await;
         self.entries.extend(new.map(|index| log_id(self.term, index)));
     }
 
-    async fn purge(&mut self, journal: &mut Journal, upto: LogId<u64>) {
+    async fn purge(&mut self, journal: &mut RaftLog, upto: LogId<u64>) {
         journal.purge(upto).await.unwrap();
         self.purged = Some(upto);
         self.entries.retain(|entry| entry.index > upto.index);
     }
 
-    async fn take(&mut self, journal: &mut Journal, step: Step) {
+    async fn take(&mut self, journal: &mut RaftLog, step: Step) {
         match step {
             Step::Append { new_term, count } => {
                 self.term += u64::from(new_term);
@@ -97,7 +97,7 @@ impl Model {
         }
     }
 
-    async fn check(&self, journal: &mut Journal) {
+    async fn check(&self, journal: &mut RaftLog) {
         let expected: Vec<u64> = self.entries.iter().map(|entry| entry.index).collect();
         assert_eq!(indexes(journal).await, expected);
         assert_eq!(last(journal).await, self.entries.last().copied().or(self.purged));

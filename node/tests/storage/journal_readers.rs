@@ -9,7 +9,7 @@ use openraft::{
     RaftLogReader as _,
     storage::{RaftLogStorage as _, RaftLogStorageExt as _},
 };
-use proofline_node::journal::JournalReader;
+use proofline_node::journal::RaftEntryReader;
 
 use crate::world::{World, entry, indexes, log_id};
 
@@ -19,7 +19,7 @@ const PURGED: u64 = 1_900;
 const READERS: u64 = 4;
 
 /// Reads around the index where records are being removed, until stopped. Returns how many reads were not empty.
-async fn read_around(mut reader: JournalReader, front: Arc<AtomicU64>, done: Arc<AtomicBool>, offset: u64) -> u64 {
+async fn read_around(mut reader: RaftEntryReader, front: Arc<AtomicU64>, done: Arc<AtomicBool>, offset: u64) -> u64 {
     let mut got_some = 0;
     while !done.load(Ordering::Relaxed) {
         // The records that are removed next, and those after them.

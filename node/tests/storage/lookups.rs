@@ -7,7 +7,7 @@ use std::{
 
 use proofline_ledger::{Store as _, Table};
 use proofline_node::{
-    payloads::{Reserve, Vault},
+    payloads::{DiskReserve, Vault},
     store::StateStore,
 };
 use rocksdb::{BlockBasedOptions, DB, Options, PerfContext, PerfMetric, PerfStatsLevel, SstFileWriter, perf::set_perf_stats};
@@ -58,7 +58,7 @@ fn the_large_filter_of_a_file_from_an_earlier_release_is_not_read_for_each_looku
 #[test]
 fn every_table_of_both_databases_writes_partitioned_filters_and_indexes() {
     let (world, payloads) = (World::new(), tempfile::tempdir().unwrap());
-    let _open = (StateStore::open(&world.dir()).unwrap(), Vault::open(payloads.path(), Reserve::Bytes(0)).unwrap());
+    let _open = (StateStore::open(&world.dir()).unwrap(), Vault::open(payloads.path(), DiskReserve::Bytes(0)).unwrap());
     for (database, at_least) in [(named_like(&world.dir().state(), "db-"), Table::ALL.len()), (payloads.path().join("db"), 6)] {
         let options = fs::read_to_string(named_like(&database, "OPTIONS-")).unwrap();
         // The family `default` stays empty.

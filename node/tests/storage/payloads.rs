@@ -7,7 +7,7 @@ use std::{
 };
 
 use proofline_ledger::{CommittedPayload, EntryIndex, Rehearsal, Subject, UnixNanos, payloads};
-use proofline_node::payloads::{Chores, Put, Reserve, Step, Vault};
+use proofline_node::payloads::{DiskReserve, MaintenanceStep, PayloadMaintenance, PutOutcome, Vault};
 use proofline_proto::v1::{self, command::Action};
 
 const TENANT: &str = "acme";
@@ -16,18 +16,18 @@ const DAY_NS: u64 = 24 * 3_600 * 1_000_000_000;
 const START: UnixNanos = UnixNanos(1_700_000_000_000_000_000);
 
 /// A ledger in memory, and one node's payload store.
-struct Desk {
+struct PayloadFixture {
     ledger: Rehearsal,
     root: tempfile::TempDir,
 }
 
-impl Desk {
+impl PayloadFixture {
     fn new() -> Self {
         Self { ledger: Rehearsal::new(START, "").unwrap(), root: tempfile::tempdir().unwrap() }
     }
 
     fn open(&self) -> Vault {
-        Vault::open(self.root.path(), Reserve::Bytes(0)).unwrap()
+        Vault::open(self.root.path(), DiskReserve::Bytes(0)).unwrap()
     }
 
     /// Appends an event of a subject that commits to a content.
@@ -53,7 +53,7 @@ impl Desk {
         CommittedPayload::find(self.ledger.store(), index, &digest).unwrap().unwrap()
     }
 
-    fn put(&self, vault: &Vault, payload: &CommittedPayload, content: &[u8]) -> Put {
+    fn put(&self, vault: &Vault, payload: &CommittedPayload, content: &[u8]) -> PutOutcome {
         vault.put(self.ledger.store(), payload, &SALT, content).unwrap()
     }
 
@@ -103,12 +103,12 @@ fn content(vault: &Vault, payload: &CommittedPayload) -> Option<Vec<u8>> {
 
 #[test]
 fn a_payload_is_read_back_after_a_restart_and_lies_sealed_on_the_disk() {
-    let mut desk = Desk::new();
+    let mut desk = PayloadFixture::new();
     let secret = b"the patient's name is Ada".repeat(40);
     let of = desk.commit("u-1", &secret);
     let vault = desk.open();
     assert_eq!(content(&vault, &of), None);
-    assert_eq!((desk.put(&vault, &of, &secret), desk.put(&vault, &of, &secret)), (Put::Kept, Put::Kept));
+    assert_eq!((desk.put(&vault, &of, &secret), desk.put(&vault, &of, &secret)), (PutOutcome::Kept, PutOutcome::Kept));
     drop(vault);
     let vault = desk.open();
     assert_eq!(content(&vault, &of).unwrap(), secret);
@@ -124,7 +124,7 @@ fn a_payload_is_read_back_after_a_restart_and_lies_sealed_on_the_disk() {
 
 #[test]
 fn an_erasure_leaves_neither_key_nor_sealed_bytes() {
-    let mut desk = Desk::new();
+    let mut desk = PayloadFixture::new();
     let (mine, other) = (noise(1, 900_000), noise(2, 1_000));
     let (of_mine, of_other) = (desk.commit("u-1", &mine), desk.commit("u-2", &other));
     let vault = desk.open();
@@ -151,13 +151,13 @@ fn an_erasure_leaves_neither_key_nor_sealed_bytes() {
 
 #[test]
 fn what_is_put_while_files_are_written_again_stays_and_what_was_erased_goes() {
-    let mut desk = Desk::new();
+    let mut desk = PayloadFixture::new();
     let erased: Vec<_> = (0..6).map(|seed| noise(seed, 900_000)).collect();
     let put: Vec<_> = (100..164).map(|seed| noise(seed, 20_000)).collect();
     let of_erased: Vec<_> = erased.iter().map(|content| desk.commit("u-1", content)).collect();
     let of_put: Vec<_> = put.iter().map(|content| desk.commit("u-2", content)).collect();
     let vault = desk.open();
-    of_erased.iter().zip(&erased).for_each(|(of, content)| assert_eq!(desk.put(&vault, of, content), Put::Kept));
+    of_erased.iter().zip(&erased).for_each(|(of, content)| assert_eq!(desk.put(&vault, of, content), PutOutcome::Kept));
     desk.erase("u-1");
     assert_eq!(vault.destroy_keys(desk.ledger.store(), 77).unwrap(), 1);
     while vault.remove_erased().unwrap() {}
@@ -170,7 +170,7 @@ fn what_is_put_while_files_are_written_again_stays_and_what_was_erased_goes() {
                 times += 1;
             }
         });
-        of_put.iter().zip(&put).for_each(|(of, content)| assert_eq!(desk.put(&vault, of, content), Put::Kept));
+        of_put.iter().zip(&put).for_each(|(of, content)| assert_eq!(desk.put(&vault, of, content), PutOutcome::Kept));
         is_put.store(true, Ordering::SeqCst);
         rewriting.join().unwrap();
     });
@@ -186,7 +186,7 @@ fn what_is_put_while_files_are_written_again_stays_and_what_was_erased_goes() {
 
 #[test]
 fn a_copy_of_the_database_from_before_opens_nothing_without_the_key() {
-    let mut desk = Desk::new();
+    let mut desk = PayloadFixture::new();
     let secret = noise(1, 5_000);
     let of = desk.commit("u-1", &secret);
     let vault = desk.open();
@@ -197,25 +197,25 @@ fn a_copy_of_the_database_from_before_opens_nothing_without_the_key() {
     for file in files(&desk.root.path().join("db")) {
         fs::copy(&file, copy.path().join("db").join(file.file_name().unwrap())).unwrap();
     }
-    let restored = Vault::open(copy.path(), Reserve::Bytes(0)).unwrap();
+    let restored = Vault::open(copy.path(), DiskReserve::Bytes(0)).unwrap();
     assert_eq!(content(&restored, &of), None);
     assert!(!restored.has(&of).unwrap(), "what does not open is not here");
-    assert_eq!(desk.put(&restored, &of, &secret), Put::Kept);
+    assert_eq!(desk.put(&restored, &of, &secret), PutOutcome::Kept);
     assert_eq!((content(&restored, &of), restored.has(&of).unwrap()), (Some(secret), true));
-    assert_eq!((restored.totals(TENANT).unwrap().payloads, restored.taken(0, 9).unwrap().len()), (1, 1), "it counts once");
+    assert_eq!((restored.totals(TENANT).unwrap().payloads, restored.list_after(0, 9).unwrap().len()), (1, 1), "it counts once");
 }
 
 #[test]
 fn what_a_lost_key_sealed_is_not_here_even_when_the_subject_has_a_new_key() {
-    let mut desk = Desk::new();
+    let mut desk = PayloadFixture::new();
     let of: Vec<_> = (0..3).map(|n| desk.commit("u-1", &noise(n, 5_000))).collect();
     let vault = desk.open();
-    assert!((0..2).all(|n| desk.put(&vault, &of[usize::from(n)], &noise(n, 5_000)) == Put::Kept));
+    assert!((0..2).all(|n| desk.put(&vault, &of[usize::from(n)], &noise(n, 5_000)) == PutOutcome::Kept));
     fs::remove_file(&desk.keys()[0]).unwrap();
-    assert_eq!(desk.put(&vault, &of[2], &noise(2, 5_000)), Put::Kept, "under a new key");
+    assert_eq!(desk.put(&vault, &of[2], &noise(2, 5_000)), PutOutcome::Kept, "under a new key");
     let here = || of.iter().map(|of| (vault.has(of).unwrap(), content(&vault, of).is_some())).collect::<Vec<_>>();
     assert_eq!(here(), [(false, false), (false, false), (true, true)]);
-    assert!((0..2).all(|n| desk.put(&vault, &of[usize::from(n)], &noise(n, 5_000)) == Put::Kept), "as whoever fetched them does");
+    assert!((0..2).all(|n| desk.put(&vault, &of[usize::from(n)], &noise(n, 5_000)) == PutOutcome::Kept), "as whoever fetched them does");
     assert_eq!(here(), [(true, true); 3]);
     desk.erase("u-1");
     desk.forget(&vault, 1);
@@ -224,11 +224,11 @@ fn what_a_lost_key_sealed_is_not_here_even_when_the_subject_has_a_new_key() {
 
 #[test]
 fn a_damaged_payload_is_told_from_a_missing_one_and_can_be_put_again() {
-    let mut desk = Desk::new();
+    let mut desk = PayloadFixture::new();
     let content = noise(1, 50_000);
     let (of, other) = (desk.commit("u-1", &content), desk.commit("u-1", b"another"));
     let vault = desk.open();
-    assert_eq!((desk.put(&vault, &of, &content), desk.put(&vault, &other, b"another")), (Put::Kept, Put::Kept));
+    assert_eq!((desk.put(&vault, &of, &content), desk.put(&vault, &other, b"another")), (PutOutcome::Kept, PutOutcome::Kept));
     drop(vault);
     // Opened once more, it has the rows in a table.
     drop(desk.open());
@@ -236,7 +236,7 @@ fn a_damaged_payload_is_told_from_a_missing_one_and_can_be_put_again() {
     let vault = desk.open();
     assert!(vault.get(&of).is_err_and(|error| error.is_damage()));
     assert_eq!(self::content(&vault, &other).unwrap(), b"another");
-    assert_eq!(desk.put(&vault, &of, &content), Put::Kept);
+    assert_eq!(desk.put(&vault, &of, &content), PutOutcome::Kept);
     assert_eq!(self::content(&vault, &of).unwrap(), content);
 }
 
@@ -255,17 +255,21 @@ fn damage(root: &Path, digest: &[u8]) {
 
 #[test]
 fn what_an_erasure_covers_is_not_taken_again_even_by_a_state_that_does_not_know_it() {
-    let mut desk = Desk::new();
+    let mut desk = PayloadFixture::new();
     let before = desk.commit("u-1", b"before");
     let stale = Rehearsal::new(START, "").unwrap();
     let vault = desk.open();
     desk.put(&vault, &before, b"before");
     let index = EntryIndex(desk.erase("u-1"));
-    assert_eq!(desk.put(&vault, &before, b"before"), Put::Erased(index), "the state knows, the store has not caught up");
+    assert_eq!(desk.put(&vault, &before, b"before"), PutOutcome::Erased(index), "the state knows, the store has not caught up");
     desk.forget(&vault, 1);
-    assert_eq!(vault.put(stale.store(), &before, &SALT, b"before").unwrap(), Put::Erased(index), "the store knows, the state does not");
+    assert_eq!(
+        vault.put(stale.store(), &before, &SALT, b"before").unwrap(),
+        PutOutcome::Erased(index),
+        "the store knows, the state does not"
+    );
     let behind = desk.commit("u-1", b"behind");
-    assert_eq!(desk.put(&vault, &behind, b"behind"), Put::Kept, "under a fresh key");
+    assert_eq!(desk.put(&vault, &behind, b"behind"), PutOutcome::Kept, "under a fresh key");
     assert_eq!((content(&vault, &before), content(&vault, &behind).unwrap()), (None, b"behind".to_vec()));
     let done = vault.destroyed(&subject("u-1")).unwrap();
     assert_eq!((done.by, done.keys), (index.0, 1));
@@ -277,10 +281,10 @@ fn what_an_erasure_covers_is_not_taken_again_even_by_a_state_that_does_not_know_
 
 #[test]
 fn erasures_that_were_committed_while_the_store_was_closed_are_carried_out_in_one_go() {
-    let mut desk = Desk::new();
+    let mut desk = PayloadFixture::new();
     let vault = desk.open();
     let of: Vec<_> = (0..5).map(|n| desk.commit(&format!("u-{n}"), b"a payload")).collect();
-    assert!(of.iter().all(|of| desk.put(&vault, of, b"a payload") == Put::Kept));
+    assert!(of.iter().all(|of| desk.put(&vault, of, b"a payload") == PutOutcome::Kept));
     drop(vault);
     for n in 0..4 {
         desk.erase(&format!("u-{n}"));
@@ -293,7 +297,7 @@ fn erasures_that_were_committed_while_the_store_was_closed_are_carried_out_in_on
 
 #[test]
 fn a_half_written_key_and_one_half_destroyed_go_with_the_erasure() {
-    let mut desk = Desk::new();
+    let mut desk = PayloadFixture::new();
     let of = desk.commit("u-1", b"a payload");
     let vault = desk.open();
     desk.put(&vault, &of, b"a payload");
@@ -307,11 +311,11 @@ fn a_half_written_key_and_one_half_destroyed_go_with_the_erasure() {
 
 #[test]
 fn a_payload_is_listed_by_the_number_under_which_it_came() {
-    let mut desk = Desk::new();
+    let mut desk = PayloadFixture::new();
     let vault = desk.open();
     let of: Vec<_> = (0..4).map(|n| desk.commit(&format!("u-{n}"), b"a payload")).collect();
-    assert!(of.iter().rev().all(|of| desk.put(&vault, of, b"a payload") == Put::Kept));
-    let indexes = |after, limit| vault.taken(after, limit).unwrap().into_iter().map(|(_, index, _)| index).collect::<Vec<_>>();
+    assert!(of.iter().rev().all(|of| desk.put(&vault, of, b"a payload") == PutOutcome::Kept));
+    let indexes = |after, limit| vault.list_after(after, limit).unwrap().into_iter().map(|(_, index, _)| index).collect::<Vec<_>>();
     assert_eq!(indexes(0, 9), of.iter().rev().map(|of| of.index).collect::<Vec<_>>());
     assert_eq!((indexes(1, 2), indexes(4, 9)), (vec![of[2].index, of[1].index], vec![]));
     desk.erase("u-2");
@@ -321,10 +325,10 @@ fn a_payload_is_listed_by_the_number_under_which_it_came() {
 
 #[test]
 fn keys_of_many_subjects_go_at_once_and_their_rows_and_files_follow() {
-    let mut desk = Desk::new();
+    let mut desk = PayloadFixture::new();
     let vault = desk.open();
     let of: Vec<_> = (0..70).map(|n| desk.commit(&format!("u-{n}"), &noise(n, 30_000))).collect();
-    assert!((0..70).all(|n| desk.put(&vault, &of[usize::from(n)], &noise(n, 30_000)) == Put::Kept));
+    assert!((0..70).all(|n| desk.put(&vault, &of[usize::from(n)], &noise(n, 30_000)) == PutOutcome::Kept));
     for n in 0..69 {
         desk.erase(&format!("u-{n}"));
     }
@@ -335,7 +339,7 @@ fn keys_of_many_subjects_go_at_once_and_their_rows_and_files_follow() {
     assert!(of[..69].iter().all(|of| !vault.has(of).unwrap() && content(&vault, of).is_none()), "without its key nothing opens");
     assert!(bytes() > 2_000_000, "files wait, and nobody waits for them");
     let late = desk.commit("u-5", b"of a later contract");
-    assert_eq!(desk.put(&vault, &late, b"of a later contract"), Put::Kept);
+    assert_eq!(desk.put(&vault, &late, b"of a later contract"), PutOutcome::Kept);
     drop(vault);
     let vault = desk.open();
     assert!(!vault.destroyed(&subject("u-5")).unwrap().is_rewritten, "what is left to do is not forgotten");
@@ -349,22 +353,22 @@ fn keys_of_many_subjects_go_at_once_and_their_rows_and_files_follow() {
 
 #[test]
 fn a_round_of_the_sweep_goes_on_until_what_is_past_its_time_is_gone() {
-    let mut desk = Desk::new();
+    let mut desk = PayloadFixture::new();
     let vault = desk.open();
     for n in 0..2_000 {
         let content = format!("payload {n}");
         let of = desk.commit("u-1", content.as_bytes());
-        assert_eq!(desk.put(&vault, &of, content.as_bytes()), Put::Kept);
+        assert_eq!(desk.put(&vault, &of, content.as_bytes()), PutOutcome::Kept);
     }
     let set = v1::SetRetention { tenant_id: TENANT.to_owned(), days: 183, reason: "a law".to_owned() };
     desk.ledger.govern(Action::SetRetention(set)).unwrap();
     desk.ledger.wait(184 * DAY_NS);
     let young = desk.commit("u-1", b"young");
     desk.put(&vault, &young, b"young");
-    let mut chores = Chores::default();
+    let mut chores = PayloadMaintenance::default();
     chores.sweep(desk.ledger.store()).unwrap();
     let mut steps = 0;
-    while chores.step(&vault, desk.ledger.store(), 1).unwrap() != Step::Nothing {
+    while chores.step(&vault, desk.ledger.store(), 1).unwrap() != MaintenanceStep::Nothing {
         steps += 1;
     }
     assert_eq!(vault.totals(TENANT).unwrap().payloads, 1);
@@ -373,18 +377,18 @@ fn a_round_of_the_sweep_goes_on_until_what_is_past_its_time_is_gone() {
 
 #[test]
 fn what_would_reach_into_the_reserve_is_refused_and_what_is_here_is_kept() {
-    let mut desk = Desk::new();
+    let mut desk = PayloadFixture::new();
     let (kept, refused) = (desk.commit("u-1", b"kept"), desk.commit("u-2", b"refused"));
-    assert_eq!(desk.put(&desk.open(), &kept, b"kept"), Put::Kept);
-    let vault = Vault::open(desk.root.path(), Reserve::Bytes(u64::MAX)).unwrap();
-    assert_eq!((vault.room().unwrap(), desk.put(&vault, &refused, b"refused")), (0, Put::Full));
+    assert_eq!(desk.put(&desk.open(), &kept, b"kept"), PutOutcome::Kept);
+    let vault = Vault::open(desk.root.path(), DiskReserve::Bytes(u64::MAX)).unwrap();
+    assert_eq!((vault.available_bytes().unwrap(), desk.put(&vault, &refused, b"refused")), (0, PutOutcome::Full));
     assert_eq!((desk.keys().len(), vault.totals(TENANT).unwrap().payloads), (1, 1), "nothing was drawn or written");
-    assert_eq!((desk.put(&vault, &kept, b"kept"), content(&vault, &kept).unwrap()), (Put::Kept, b"kept".to_vec()));
+    assert_eq!((desk.put(&vault, &kept, b"kept"), content(&vault, &kept).unwrap()), (PutOutcome::Kept, b"kept".to_vec()));
 }
 
 #[test]
 fn age_takes_what_nothing_holds_in_bounded_steps() {
-    let mut desk = Desk::new();
+    let mut desk = PayloadFixture::new();
     let vault = desk.open();
     let old: Vec<_> = (0..300).map(|n| desk.commit(&format!("u-{}", n % 3), format!("payload {n}").as_bytes())).collect();
     for (n, of) in old.iter().enumerate() {
@@ -406,7 +410,7 @@ fn age_takes_what_nothing_holds_in_bounded_steps() {
     assert_eq!((first.deleted + second.deleted, first.held + second.held, second.next), (200, 100, None));
     assert_eq!((content(&vault, &old[0]), content(&vault, &old[1]).unwrap()), (None, b"payload 1".to_vec()));
     assert_eq!(content(&vault, &new).unwrap(), b"young");
-    assert_eq!((vault.totals(TENANT).unwrap().payloads, vault.taken(0, 999).unwrap().len()), (101, 101));
-    assert_eq!(desk.put(&vault, &old[0], b"payload 0"), Put::Expired, "and it is not taken again");
-    assert_eq!(desk.put(&vault, &old[1], b"payload 1"), Put::Kept);
+    assert_eq!((vault.totals(TENANT).unwrap().payloads, vault.list_after(0, 999).unwrap().len()), (101, 101));
+    assert_eq!(desk.put(&vault, &old[0], b"payload 0"), PutOutcome::Expired, "and it is not taken again");
+    assert_eq!(desk.put(&vault, &old[1], b"payload 1"), PutOutcome::Kept);
 }

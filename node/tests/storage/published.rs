@@ -5,7 +5,7 @@ use std::time::Duration;
 use ed25519_dalek::{Signer as _, SigningKey};
 use proofline_ledger::{Change, Changes, LogTree, Table, TreeSize, UnixNanos};
 use proofline_node::{
-    publisher::{Diverged, follow_published},
+    publisher::{DivergenceError, follow_published},
     replica::{LogIndex, Progress},
     store::{StateStore, StateWriter},
 };
@@ -84,5 +84,5 @@ async fn a_note_that_cannot_be_read_is_passed_over_and_one_of_another_tree_ends_
     assert_eq!(seen.note, good);
     replicate(&writer, &progress, 3, note(LogHash::from_bytes([9; 32])));
     let ended = tokio::time::timeout(within, following).await.unwrap().unwrap();
-    assert!(matches!(ended, Err(Diverged::OtherTree { .. })), "{ended:?}");
+    assert!(matches!(ended, Err(DivergenceError::OtherTree { .. })), "{ended:?}");
 }

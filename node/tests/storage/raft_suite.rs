@@ -13,8 +13,8 @@ use openraft::{
 };
 use proofline_node::{
     failure,
-    journal::{Journal, JournalReader},
-    replica::{Machine, TypeConfig},
+    journal::{RaftEntryReader, RaftLog},
+    replica::{StateMachine, TypeConfig},
     store::StateStore,
 };
 use tempfile::TempDir;
@@ -23,9 +23,9 @@ use crate::world::{ORIGIN, dir};
 
 /// The Raft log accepts only contiguous entries, as Raft appends them. The suite leaves holes, and once it appends what it purged before;
 /// this fills the holes with blank entries and drops what is purged.
-struct Filled(Journal);
+struct GapFillingLog(RaftLog);
 
-impl Filled {
+impl GapFillingLog {
     async fn fill(&mut self, to: &LogId<u64>) -> Result<(), StorageError<u64>> {
         let next = self.0.get_log_state().await?.last_log_id.map_or(0, |at| at.index + 1);
         for index in next..to.index {
@@ -36,7 +36,7 @@ impl Filled {
     }
 }
 
-impl RaftLogReader<TypeConfig> for Filled {
+impl RaftLogReader<TypeConfig> for GapFillingLog {
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: RB,
@@ -45,14 +45,14 @@ impl RaftLogReader<TypeConfig> for Filled {
     }
 }
 
-impl RaftLogStorage<TypeConfig> for Filled {
-    type LogReader = JournalReader;
+impl RaftLogStorage<TypeConfig> for GapFillingLog {
+    type LogReader = RaftEntryReader;
 
     async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, StorageError<u64>> {
         self.0.get_log_state().await
     }
 
-    async fn get_log_reader(&mut self) -> JournalReader {
+    async fn get_log_reader(&mut self) -> RaftEntryReader {
         self.0.get_log_reader().await
     }
 
@@ -94,13 +94,13 @@ impl RaftLogStorage<TypeConfig> for Filled {
     }
 }
 
-struct Builder {
+struct SuiteStoreBuilder {
     root: TempDir,
     built: AtomicU64,
 }
 
-impl StoreBuilder<TypeConfig, Filled, Machine, ()> for Builder {
-    async fn build(&self) -> Result<((), Filled, Machine), StorageError<u64>> {
+impl StoreBuilder<TypeConfig, GapFillingLog, StateMachine, ()> for SuiteStoreBuilder {
+    async fn build(&self) -> Result<((), GapFillingLog, StateMachine), StorageError<u64>> {
         let number = self.built.fetch_add(1, Ordering::Relaxed);
         let dir = dir(&self.root.path().join(number.to_string()), 0);
         let (failures, _) = failure::channel();
@@ -108,14 +108,14 @@ impl StoreBuilder<TypeConfig, Filled, Machine, ()> for Builder {
         let flushed = store.clone();
         // The suite cuts logs of which nothing was applied.
         let flush_state = Box::new(move |_| flushed.flush_durably().map_err(|error| error.to_string()));
-        let (machine, _) = Machine::start(store, writer, ORIGIN, failures.clone()).unwrap();
-        let (journal, _) = Journal::open(&dir, flush_state, failures).unwrap();
-        Ok(((), Filled(journal), machine))
+        let (machine, _) = StateMachine::start(store, writer, ORIGIN, failures.clone()).unwrap();
+        let (journal, _) = RaftLog::open(&dir, flush_state, failures).unwrap();
+        Ok(((), GapFillingLog(journal), machine))
     }
 }
 
 #[test]
 fn journal_and_state_machine_keep_the_contract_of_raft() {
-    let builder = Builder { root: tempfile::tempdir().unwrap(), built: AtomicU64::new(0) };
+    let builder = SuiteStoreBuilder { root: tempfile::tempdir().unwrap(), built: AtomicU64::new(0) };
     Suite::test_all(builder).unwrap();
 }

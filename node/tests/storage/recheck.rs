@@ -5,10 +5,10 @@ use std::sync::Arc;
 use ed25519_dalek::{Signer as _, SigningKey};
 use proofline_ledger::{Change, Changes, Ledger, LogTree, PreparedGroup, Store as _, Table, TreeSize, UnixNanos};
 use proofline_node::{
-    completeness::Confirmed,
-    cosigner::{Cosigner, NotCosigned},
+    completeness::ConfirmedCommitment,
+    cosigner::{CosignError, Cosigner},
     failure,
-    recheck::NotAuthentic,
+    recheck::RecheckError,
     replica::{LogIndex, Progress},
     signed_tree::{SignedTree, SignedTreeFile},
     store::{StateStore, StateWriter},
@@ -235,7 +235,7 @@ impl Node {
     }
 
     /// Asks the node to cosign everything, when it signed `signed` entries before and did not apply `taken` of them.
-    async fn cosign(&self, signed: u64, taken: u64) -> Result<(), NotCosigned> {
+    async fn cosign(&self, signed: u64, taken: u64) -> Result<(), CosignError> {
         let path = self.world.root.path().join("signed-tree");
         let _ = std::fs::remove_file(&path);
         SignedTreeFile::create(&path).unwrap();
@@ -260,7 +260,7 @@ impl Node {
         };
         let (_progress, seen) = watch::channel(progress);
         let (failures, _failed) = failure::channel();
-        let (_confirming, confirmed) = watch::channel(Confirmed::NOTHING);
+        let (_confirming, confirmed) = watch::channel(ConfirmedCommitment::NOTHING);
         let state = self.store.clone();
         let (handle, serving) =
             Cosigner { genesis: genesis(), key: key(20), state, progress: seen, confirmed, signed: file, failures }.start();
@@ -268,7 +268,7 @@ impl Node {
         let answer = loop {
             match handle.cosign(self.tree(self.size.0)).await {
                 // The request timed out while verification continues: retry.
-                Err(NotCosigned::Unchecked { .. }) if taken != u64::MAX => (),
+                Err(CosignError::Unchecked { .. }) if taken != u64::MAX => (),
                 answer => break answer,
             }
         };
@@ -294,8 +294,8 @@ fn replaced(row: &[u8], from: &[u8], to: &[u8]) -> Vec<u8> {
     [&row[..at], to, &row[at + from.len()..]].concat()
 }
 
-fn refuted(error: &NotCosigned) -> Arc<NotAuthentic> {
-    let NotCosigned::NotAuthentic(why) = error else { panic!("{error}") };
+fn refuted(error: &CosignError) -> Arc<RecheckError> {
+    let CosignError::NotAuthentic(why) = error else { panic!("{error}") };
     Arc::clone(why)
 }
 
@@ -326,13 +326,13 @@ async fn a_batch_that_its_collector_did_not_sign_is_not_cosigned() {
     let forged = replaced(&row, &public(COLLECTOR), &public(THIEF));
     node.put(Table::Statements, key_of_row.clone(), forged);
     let error = node.cosign(3, 8).await.unwrap_err();
-    assert!(matches!(&*refuted(&error), NotAuthentic::Signature { index: 3, .. }), "{error}");
+    assert!(matches!(&*refuted(&error), RecheckError::Signature { index: 3, .. }), "{error}");
     // A valid signature by a key that is not registered for this collector.
     let (own, stolen) = (statement(COLLECTOR, 1, &BatchDigest::NONE, &three()), statement(THIEF, 1, &BatchDigest::NONE, &three()));
     let row = replaced(&row, &own.public_key, &stolen.public_key);
     node.put(Table::Statements, key_of_row, replaced(&row, &own.signature, &stolen.signature));
     let error = node.cosign(3, 8).await.unwrap_err();
-    assert!(matches!(&*refuted(&error), NotAuthentic::OtherKey { index: 3, .. }), "{error}");
+    assert!(matches!(&*refuted(&error), RecheckError::OtherKey { index: 3, .. }), "{error}");
     // Entries that this node applied itself were verified then.
     node.cosign(3, 3).await.unwrap();
 }
@@ -347,7 +347,7 @@ async fn an_entry_that_is_not_in_the_tree_is_not_cosigned() {
     node.put(Table::Entries, 3_u64.to_be_bytes().to_vec(), other);
     assert_ne!(node.tree(8), asked, "the tile that is not full is hashed from its entries");
     let error = node.cosign(0, 8).await.unwrap_err();
-    assert!(matches!(&*refuted(&error), NotAuthentic::Entry { index: 3, .. }), "{error}");
+    assert!(matches!(&*refuted(&error), RecheckError::Entry { index: 3, .. }), "{error}");
 }
 
 /// An entry 7 with a delivery result, signed with one key in the name of node 1.
@@ -368,10 +368,10 @@ async fn a_delivery_that_its_node_did_not_sign_is_not_cosigned() {
     node.cosign(7, 8).await.unwrap();
     node.put(Table::Entries, entry.clone(), delivery(THIEF, |_| ()));
     let error = node.cosign(7, 8).await.unwrap_err();
-    assert!(matches!(&*refuted(&error), NotAuthentic::OtherNode { index: 7, node_id: 1 }), "{error}");
+    assert!(matches!(&*refuted(&error), RecheckError::OtherNode { index: 7, node_id: 1 }), "{error}");
     node.put(Table::Entries, entry, delivery(20, |it| it.http_status = 202));
     let error = node.cosign(7, 8).await.unwrap_err();
-    assert!(matches!(&*refuted(&error), NotAuthentic::Signature { index: 7, .. }), "{error}");
+    assert!(matches!(&*refuted(&error), RecheckError::Signature { index: 7, .. }), "{error}");
 }
 
 #[tokio::test]
@@ -384,7 +384,7 @@ async fn a_long_walk_names_what_is_wrong_wherever_it_lies() {
     let (row_key, row) = statements(&node).swap_remove(4);
     node.put(Table::Statements, row_key.clone(), replaced(&row, &public(COLLECTOR), &public(THIEF)));
     let error = node.cosign(3, 603).await.unwrap_err();
-    assert!(matches!(&*refuted(&error), NotAuthentic::Signature { index: 403, .. }), "{error}");
+    assert!(matches!(&*refuted(&error), RecheckError::Signature { index: 403, .. }), "{error}");
     node.cosign(503, 603).await.unwrap();
     node.put(Table::Statements, row_key, row);
     node.cosign(0, 603).await.unwrap();
@@ -393,7 +393,7 @@ async fn a_long_walk_names_what_is_wrong_wherever_it_lies() {
     let other = node.store.view().get(Table::Entries, &301_u64.to_be_bytes()).unwrap().unwrap();
     node.put(Table::Entries, 300_u64.to_be_bytes().to_vec(), other);
     let error = node.cosign(0, 603).await.unwrap_err();
-    assert!(matches!(&*refuted(&error), NotAuthentic::NotIncluded { index: 300, .. }), "{error}");
+    assert!(matches!(&*refuted(&error), RecheckError::NotIncluded { index: 300, .. }), "{error}");
     node.put(Table::Entries, 300_u64.to_be_bytes().to_vec(), entry);
     node.cosign(0, 603).await.unwrap();
 }
@@ -402,5 +402,5 @@ async fn a_long_walk_names_what_is_wrong_wherever_it_lies() {
 async fn nothing_is_cosigned_while_a_snapshot_is_being_installed() {
     let node = Node::new();
     let error = node.cosign(0, u64::MAX).await.unwrap_err();
-    assert!(matches!(error, NotCosigned::Unchecked { .. }), "{error}");
+    assert!(matches!(error, CosignError::Unchecked { .. }), "{error}");
 }

@@ -7,7 +7,7 @@ use proofline_ledger::{Change, Changes, Direction, KeyRange, MapStore, Row, Stor
 use proofline_node::{
     exit::ExitCode,
     failure,
-    replica::{Machine, TypeConfig},
+    replica::{StateMachine, TypeConfig},
     store::{StateStore, StateWriter, StoreError},
 };
 use proptest::prelude::*;
@@ -18,10 +18,10 @@ fn open(world: &World) -> (StateStore, StateWriter) {
     StateStore::open(&world.dir()).unwrap()
 }
 
-fn machine(world: &World) -> (Machine, StateStore, std::thread::JoinHandle<()>) {
+fn machine(world: &World) -> (StateMachine, StateStore, std::thread::JoinHandle<()>) {
     let (store, writer) = open(world);
     let (reporter, _) = failure::channel();
-    let (machine, thread) = Machine::start(store.clone(), writer, ORIGIN, reporter).unwrap();
+    let (machine, thread) = StateMachine::start(store.clone(), writer, ORIGIN, reporter).unwrap();
     (machine, store, thread)
 }
 
@@ -287,16 +287,16 @@ async fn the_store_knows_where_the_snapshots_end_that_are_on_their_way() {
     let (mut machine, store, _) = machine(&world);
     machine.apply([blank(0), blank(1)]).await.unwrap();
     machine.get_snapshot_builder().await.build_snapshot().await.unwrap();
-    assert_eq!(store.oldest_lent(), None);
+    assert_eq!(store.oldest_leased(), None);
     let sending = machine.get_current_snapshot().await.unwrap().unwrap();
     machine.apply([blank(2)]).await.unwrap();
     machine.get_snapshot_builder().await.build_snapshot().await.unwrap();
     let newer = machine.get_current_snapshot().await.unwrap().unwrap();
-    assert_eq!(store.oldest_lent(), Some(1));
+    assert_eq!(store.oldest_leased(), Some(1));
     drop(sending);
-    assert_eq!(store.oldest_lent(), Some(2));
+    assert_eq!(store.oldest_leased(), Some(2));
     drop(newer);
-    assert_eq!(store.oldest_lent(), None);
+    assert_eq!(store.oldest_leased(), None);
 }
 
 #[tokio::test]

@@ -5,7 +5,7 @@ use std::{fs, path::PathBuf, sync::Arc, time::Duration};
 use futures::StreamExt as _;
 use proofline_node::{
     replica::Member,
-    tls::{Caller, Credentials, ListenError, Room, Security, TlsFiles, Transport, incoming},
+    tls::{Caller, ConnectionLimiter, Credentials, ListenError, Security, TlsFiles, Transport, incoming},
 };
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair, KeyUsagePurpose, SanType,
@@ -28,10 +28,10 @@ impl Authority {
         Self(CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap())
     }
 
-    fn issue(&self, spiffe: &str, years: (i32, i32)) -> Issued {
+    fn issue(&self, spiffe: &str, years: (i32, i32)) -> IssuedCertificate {
         let key = KeyPair::generate().unwrap();
         let certificate = leaf(spiffe, years).signed_by(&key, &self.0).unwrap();
-        Issued { certificate: certificate.pem(), key: key.serialize_pem() }
+        IssuedCertificate { certificate: certificate.pem(), key: key.serialize_pem() }
     }
 
     fn pem(&self) -> String {
@@ -39,7 +39,7 @@ impl Authority {
     }
 }
 
-struct Issued {
+struct IssuedCertificate {
     certificate: String,
     key: String,
 }
@@ -53,26 +53,26 @@ fn leaf(spiffe: &str, (from, to): (i32, i32)) -> CertificateParams {
     params
 }
 
-fn self_signed(spiffe: &str) -> Issued {
+fn self_signed(spiffe: &str) -> IssuedCertificate {
     let key = KeyPair::generate().unwrap();
     let certificate = leaf(spiffe, VALID).self_signed(&key).unwrap();
-    Issued { certificate: certificate.pem(), key: key.serialize_pem() }
+    IssuedCertificate { certificate: certificate.pem(), key: key.serialize_pem() }
 }
 
 /// Certificate files on the disk.
-struct Files {
+struct CertificateFiles {
     root: TempDir,
 }
 
-impl Files {
-    fn new(issued: &Issued, roots: &Authority) -> Self {
+impl CertificateFiles {
+    fn new(issued: &IssuedCertificate, roots: &Authority) -> Self {
         let files = Self { root: tempfile::tempdir().unwrap() };
         files.write(issued);
         fs::write(files.path("roots.pem"), roots.pem()).unwrap();
         files
     }
 
-    fn write(&self, issued: &Issued) {
+    fn write(&self, issued: &IssuedCertificate) {
         fs::write(self.path("certificate.pem"), &issued.certificate).unwrap();
         fs::write(self.path("key.pem"), &issued.key).unwrap();
     }
@@ -98,7 +98,7 @@ impl Listener {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let (known, callers) = mpsc::unbounded_channel();
-        let accepted = incoming(listener, security, Room::of(64)).unwrap().inspect(move |connection| {
+        let accepted = incoming(listener, security, ConnectionLimiter::new(64)).unwrap().inspect(move |connection| {
             if let Ok(connection) = connection {
                 known.send(connection.caller().clone()).unwrap();
             }
@@ -125,7 +125,7 @@ fn node(name: &str) -> String {
 
 struct Cluster {
     peers: Authority,
-    beta: Files,
+    beta: CertificateFiles,
     listener: Listener,
 }
 
@@ -133,13 +133,13 @@ impl Cluster {
     /// The node beta listens; what calls it is up to the test.
     async fn new() -> Self {
         let peers = Authority::new("peers");
-        let beta = Files::new(&peers.issue(&node("beta"), VALID), &peers);
+        let beta = CertificateFiles::new(&peers.issue(&node("beta"), VALID), &peers);
         let listener = Listener::start(Security::Mutual(beta.credentials())).await;
         Self { peers, beta, listener }
     }
 
-    async fn called_by(&self, issued: &Issued) -> Result<(), tonic::Status> {
-        let transport = Transport::mutual(Files::new(issued, &self.peers).credentials()).unwrap();
+    async fn called_by(&self, issued: &IssuedCertificate) -> Result<(), tonic::Status> {
+        let transport = Transport::mutual(CertificateFiles::new(issued, &self.peers).credentials()).unwrap();
         call(&transport, &self.listener.member("beta")).await
     }
 }
@@ -189,8 +189,8 @@ async fn a_client_certificate_opens_nothing_on_the_peer_listener_and_the_reverse
     let server = peers.issue(&node("beta"), VALID);
     for (accepted, sent) in [(&peers, &client), (&clients, &peer)] {
         // The server proves itself with a certificate that the caller accepts; the caller's own is the one in question.
-        let listener = Listener::start(Security::Mutual(Files::new(&server, accepted).credentials())).await;
-        let transport = Transport::mutual(Files::new(sent, &peers).credentials()).unwrap();
+        let listener = Listener::start(Security::Mutual(CertificateFiles::new(&server, accepted).credentials())).await;
+        let transport = Transport::mutual(CertificateFiles::new(sent, &peers).credentials()).unwrap();
         call(&transport, &listener.member("beta")).await.unwrap_err();
     }
 }
@@ -198,7 +198,8 @@ async fn a_client_certificate_opens_nothing_on_the_peer_listener_and_the_reverse
 #[tokio::test]
 async fn a_node_that_answers_under_another_name_is_not_talked_to() {
     let cluster = Cluster::new().await;
-    let transport = Transport::mutual(Files::new(&cluster.peers.issue(&node("alpha"), VALID), &cluster.peers).credentials()).unwrap();
+    let transport =
+        Transport::mutual(CertificateFiles::new(&cluster.peers.issue(&node("alpha"), VALID), &cluster.peers).credentials()).unwrap();
     call(&transport, &cluster.listener.member("gamma")).await.unwrap_err();
 }
 
@@ -206,8 +207,8 @@ async fn a_node_that_answers_under_another_name_is_not_talked_to() {
 async fn a_server_under_another_root_or_with_an_expired_certificate_is_not_talked_to() {
     let peers = Authority::new("peers");
     for server in [Authority::new("others").issue(&node("beta"), VALID), peers.issue(&node("beta"), EXPIRED), self_signed(&node("beta"))] {
-        let listener = Listener::start(Security::Mutual(Files::new(&server, &peers).credentials())).await;
-        let transport = Transport::mutual(Files::new(&peers.issue(&node("alpha"), VALID), &peers).credentials()).unwrap();
+        let listener = Listener::start(Security::Mutual(CertificateFiles::new(&server, &peers).credentials())).await;
+        let transport = Transport::mutual(CertificateFiles::new(&peers.issue(&node("alpha"), VALID), &peers).credentials()).unwrap();
         call(&transport, &listener.member("beta")).await.unwrap_err();
     }
 }
@@ -215,7 +216,7 @@ async fn a_server_under_another_root_or_with_an_expired_certificate_is_not_talke
 #[tokio::test]
 async fn replaced_certificate_files_are_used_for_the_next_connection() {
     let mut cluster = Cluster::new().await;
-    let caller = Files::new(&cluster.peers.issue(&node("alpha"), EXPIRED), &cluster.peers);
+    let caller = CertificateFiles::new(&cluster.peers.issue(&node("alpha"), EXPIRED), &cluster.peers);
     let transport = Transport::mutual(caller.credentials()).unwrap();
     call(&transport, &cluster.listener.member("beta")).await.unwrap_err();
 
@@ -251,7 +252,7 @@ async fn plaintext_serves_loopback_addresses_only() {
     assert_eq!(listener.callers.recv().await.unwrap().identity, None);
 
     let everywhere = TcpListener::bind("0.0.0.0:0").await.unwrap();
-    let refused = incoming(everywhere, Security::Plaintext, Room::of(64)).err().unwrap();
+    let refused = incoming(everywhere, Security::Plaintext, ConnectionLimiter::new(64)).err().unwrap();
     assert!(matches!(refused, ListenError::PlaintextBeyondLoopback { .. }), "{refused}");
 }
 
@@ -262,8 +263,8 @@ async fn a_certificate_that_names_no_node_cannot_call_nodes() {
     params.subject_alt_names = vec![SanType::DnsName("alpha.example.org".try_into().unwrap())];
     let key = KeyPair::generate().unwrap();
     let certificate = params.signed_by(&key, &peers.0).unwrap();
-    let nameless = Issued { certificate: certificate.pem(), key: key.serialize_pem() };
-    Transport::mutual(Files::new(&nameless, &peers).credentials()).unwrap_err();
+    let nameless = IssuedCertificate { certificate: certificate.pem(), key: key.serialize_pem() };
+    Transport::mutual(CertificateFiles::new(&nameless, &peers).credentials()).unwrap_err();
 }
 
 #[test]

@@ -12,9 +12,9 @@ use openraft::{
     storage::{RaftLogStorage as _, RaftLogStorageExt as _},
 };
 use proofline_node::{
-    data_dir::{DataDir, Identity},
+    data_dir::{DataDir, NodeIdentity},
     failure,
-    journal::{Journal, JournalError},
+    journal::{RaftLog, RaftLogError},
     replica::{Group, TypeConfig},
 };
 use tempfile::TempDir;
@@ -27,8 +27,8 @@ pub(crate) struct World {
 }
 
 /// An open Raft log, with its writer thread.
-pub(crate) struct OpenJournal {
-    pub(crate) journal: Journal,
+pub(crate) struct OpenRaftLog {
+    pub(crate) journal: RaftLog,
     thread: JoinHandle<()>,
 }
 
@@ -45,14 +45,14 @@ impl World {
         self.root.path().join("data")
     }
 
-    pub(crate) fn open(&self) -> Result<OpenJournal, JournalError> {
+    pub(crate) fn open(&self) -> Result<OpenRaftLog, RaftLogError> {
         let (reporter, _) = failure::channel();
-        let (journal, thread) = Journal::open(&self.dir(), Box::new(|_| Ok(())), reporter)?;
-        Ok(OpenJournal { journal, thread })
+        let (journal, thread) = RaftLog::open(&self.dir(), Box::new(|_| Ok(())), reporter)?;
+        Ok(OpenRaftLog { journal, thread })
     }
 
     /// Opens the Raft log, runs `work`, and closes it.
-    pub(crate) async fn run<R>(&self, work: impl AsyncFnOnce(&mut Journal) -> R) -> R {
+    pub(crate) async fn run<R>(&self, work: impl AsyncFnOnce(&mut RaftLog) -> R) -> R {
         let mut open = self.open().unwrap();
         let result = work(&mut open.journal).await;
         open.close();
@@ -61,14 +61,14 @@ impl World {
 
     /// Returns the write-ahead log that holds the newest records.
     pub(crate) fn wal(&self) -> PathBuf {
-        let logs = fs::read_dir(self.dir().journal()).unwrap().map(|entry| entry.unwrap().path());
+        let logs = fs::read_dir(self.dir().raft_log()).unwrap().map(|entry| entry.unwrap().path());
         logs.filter(|path| path.extension().is_some_and(|extension| extension == "log"))
             .max_by_key(|path| fs::metadata(path).unwrap().len())
             .unwrap()
     }
 }
 
-impl OpenJournal {
+impl OpenRaftLog {
     /// Closes the Raft log and waits until its database is unlocked.
     pub(crate) fn close(self) {
         let Self { journal, thread } = self;
@@ -78,7 +78,7 @@ impl OpenJournal {
 }
 
 pub(crate) fn dir(root: &Path, node_id: u64) -> DataDir {
-    DataDir::open(root, Identity { origin: ORIGIN.to_owned(), node_id }).unwrap()
+    DataDir::open(root, NodeIdentity { origin: ORIGIN.to_owned(), node_id }).unwrap()
 }
 
 pub(crate) fn log_id(term: u64, index: u64) -> LogId<u64> {
@@ -91,16 +91,16 @@ pub(crate) fn entry(term: u64, index: u64) -> Entry<TypeConfig> {
 }
 
 /// Appends one entry at a time, so that each is a write of its own.
-pub(crate) async fn append(journal: &mut Journal, term: u64, indexes: impl Iterator<Item = u64>) {
+pub(crate) async fn append(journal: &mut RaftLog, term: u64, indexes: impl Iterator<Item = u64>) {
     for index in indexes {
         journal.blocking_append([entry(term, index)]).await.unwrap();
     }
 }
 
-pub(crate) async fn indexes(journal: &mut Journal) -> Vec<u64> {
+pub(crate) async fn indexes(journal: &mut RaftLog) -> Vec<u64> {
     journal.try_get_log_entries(..).await.unwrap().iter().map(|entry| entry.log_id.index).collect()
 }
 
-pub(crate) async fn last(journal: &mut Journal) -> Option<LogId<u64>> {
+pub(crate) async fn last(journal: &mut RaftLog) -> Option<LogId<u64>> {
     journal.get_log_state().await.unwrap().last_log_id
 }

@@ -10,7 +10,7 @@ use super::fault::{AnswerError, AnswerFault};
 use super::key::EntryKey;
 use super::key_range::{ListRange, OpenList};
 use super::page_entries::{Commitment, CommitmentError, PageEntryError, limit};
-use super::question::{Question, QuestionError};
+use super::question::{LineageQuery, LineageQueryError};
 use super::set_proof::{SetProofError, fold_set};
 use super::walk::{LineageEdge, LineageNode, Walk, WalkError};
 use super::window;
@@ -25,15 +25,15 @@ use crate::trust::VerifiedCheckpoint;
 pub struct AnswerVerifier {
     checkpoint: VerifiedCheckpoint,
     note: Vec<u8>,
-    asked: Option<v1::LineageQuestion>,
+    expected_query: Option<v1::LineageQuestion>,
     pages: u64,
     has_ended: bool,
-    answer: Option<Answer>,
+    answer: Option<AnswerState>,
 }
 
 /// An entry that belongs to an answer.
 #[derive(Clone, Debug, PartialEq)]
-pub struct FoundEntry {
+pub struct AnswerEntry {
     /// The parsed entry.
     pub entry: LogEntry,
     /// Its leaf in the log tree.
@@ -48,9 +48,9 @@ pub struct VerifiedPage {
     /// Whether the answer ends here.
     pub is_last: bool,
     /// Entries of the answer, each on one page only.
-    pub found: Vec<FoundEntry>,
+    pub found: Vec<AnswerEntry>,
     /// Supporting entries: the commitment and the window boundaries.
-    pub beside: Vec<FoundEntry>,
+    pub beside: Vec<AnswerEntry>,
     /// Keys that were reached.
     pub nodes: Vec<LineageNode>,
     /// The edges through which they were reached.
@@ -59,7 +59,7 @@ pub struct VerifiedPage {
 
 /// Whether an answer is complete or truncated.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Extent {
+pub enum AnswerExtent {
     /// The answer contains every entry in the window that matches the query.
     Complete,
     /// The answer ends before its last page.
@@ -75,7 +75,7 @@ pub enum Extent {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AnswerSummary {
     /// The query.
-    pub question: Question,
+    pub question: LineageQuery,
     /// The commitment's index, and the number of entries that it covers.
     pub commitment: Option<(EntryIndex, TreeSize)>,
     /// Pages that were verified.
@@ -83,14 +83,14 @@ pub struct AnswerSummary {
     /// Entries of the answer.
     pub entries: u64,
     /// Whether the answer is complete.
-    pub extent: Extent,
+    pub extent: AnswerExtent,
 }
 
 /// State carried from page to page.
 #[derive(Debug)]
-struct Answer {
+struct AnswerState {
     message: v1::LineageQuestion,
-    question: Question,
+    question: LineageQuery,
     commitment_index: u64,
     commitment: Option<Commitment>,
     walk: Walk,
@@ -98,7 +98,7 @@ struct Answer {
     /// The next expected index, in a query over all entries.
     next: EntryIndex,
     /// Window boundary entries, which a later page may list without repeating them.
-    held: BTreeMap<u64, FoundEntry>,
+    boundary_entries: BTreeMap<u64, AnswerEntry>,
     entries: u64,
     /// The window ends at the query's end time, not merely at the end of the commitment or checkpoint.
     shows_end: bool,
@@ -108,13 +108,13 @@ impl AnswerVerifier {
     /// Creates a verifier from a trusted checkpoint and its signed note.
     #[must_use]
     pub fn new(checkpoint: VerifiedCheckpoint, note: &[u8]) -> Self {
-        Self { checkpoint, note: note.to_vec(), asked: None, pages: 0, has_ended: false, answer: None }
+        Self { checkpoint, note: note.to_vec(), expected_query: None, pages: 0, has_ended: false, answer: None }
     }
 
     /// Requires the answer to match this query.
     #[must_use]
     pub fn asking(self, question: v1::LineageQuestion) -> Self {
-        Self { asked: Some(question), ..self }
+        Self { expected_query: Some(question), ..self }
     }
 
     /// Returns the checkpoint that the answer is verified against.
@@ -155,10 +155,10 @@ impl AnswerVerifier {
         let is_first = self.answer.is_none();
         let mut answer = match self.answer.take() {
             Some(answer) => answer,
-            None => Answer::begin(page)?,
+            None => AnswerState::begin(page)?,
         };
-        let shown = include(page, &self.checkpoint)?;
-        answer.commit(page, &shown, &self.checkpoint, self.asked.as_ref())?;
+        let shown = verify_included_entries(page, &self.checkpoint)?;
+        answer.check_commitment(page, &shown, &self.checkpoint, self.expected_query.as_ref())?;
         let bounds: BTreeSet<EntryIndex> =
             if is_first { window::bounds(&answer.question, self.checkpoint.size.0).into_iter().collect() } else { BTreeSet::new() };
         if is_first {
@@ -169,7 +169,7 @@ impl AnswerVerifier {
         let listed = answer.take(page, &shown, &bounds)?;
         answer.check_nothing_else(&shown, &listed, &bounds)?;
         batch_parts::verify(shown.values().map(|it| &it.entry), page, &self.checkpoint)?;
-        let verified = answer.sort(page, shown, &listed);
+        let verified = answer.split_entries(page, shown, &listed);
         self.answer = Some(answer);
         Ok(verified)
     }
@@ -192,10 +192,10 @@ impl AnswerVerifier {
     }
 }
 
-impl Answer {
+impl AnswerState {
     fn begin(page: &v1::LineagePage) -> Result<Self, AnswerFault> {
-        let message = page.question.clone().ok_or(QuestionError::Missing)?;
-        let question = Question::parse(&message)?;
+        let message = page.question.clone().ok_or(LineageQueryError::Missing)?;
+        let question = LineageQuery::parse(&message)?;
         Ok(Self {
             walk: Walk::new(&question),
             next: question.from,
@@ -204,17 +204,17 @@ impl Answer {
             commitment_index: page.commitment_index,
             commitment: None,
             open: None,
-            held: BTreeMap::new(),
+            boundary_entries: BTreeMap::new(),
             entries: 0,
             shows_end: true,
         })
     }
 
     /// Checks a page's commitment and the range that it covers. Without a commitment, nothing would bind the entries to the query.
-    fn commit(
+    fn check_commitment(
         &mut self,
         page: &v1::LineagePage,
-        included: &BTreeMap<u64, FoundEntry>,
+        included: &BTreeMap<u64, AnswerEntry>,
         checkpoint: &VerifiedCheckpoint,
         request: Option<&v1::LineageQuestion>,
     ) -> Result<(), AnswerFault> {
@@ -234,14 +234,14 @@ impl Answer {
         if self.question.from.0 < logs::start(checkpoint.size.0) {
             return Err(AnswerFault::LogMissing(logs::log_of(self.question.from.0)));
         }
-        request.map_or(Ok(()), |request| Ok(self.question.check_asked(request, most)?))
+        request.map_or(Ok(()), |request| Ok(self.question.check_matches_request(request, most)?))
     }
 
     /// Adds a page's entries to the answer and returns those that the page lists.
     fn take(
         &mut self,
         page: &v1::LineagePage,
-        included: &BTreeMap<u64, FoundEntry>,
+        included: &BTreeMap<u64, AnswerEntry>,
         bounds: &BTreeSet<EntryIndex>,
     ) -> Result<BTreeSet<EntryIndex>, AnswerFault> {
         match self.commitment.filter(|_| !self.question.starts.is_empty()) {
@@ -254,7 +254,7 @@ impl Answer {
     fn take_every(
         &mut self,
         page: &v1::LineagePage,
-        included: &BTreeMap<u64, FoundEntry>,
+        included: &BTreeMap<u64, AnswerEntry>,
         bounds: &BTreeSet<EntryIndex>,
     ) -> Result<BTreeSet<EntryIndex>, AnswerFault> {
         if let Some(range) = page.ranges.first() {
@@ -271,7 +271,7 @@ impl Answer {
             }
         }
         // The window's last entry may have been on the first page, as a boundary.
-        if page.last && self.held.contains_key(&self.next.0) {
+        if page.last && self.boundary_entries.contains_key(&self.next.0) {
             listed.insert(self.next);
             self.next.0 += 1;
         }
@@ -284,7 +284,7 @@ impl Answer {
     fn take_lists(
         &mut self,
         page: &v1::LineagePage,
-        included: &BTreeMap<u64, FoundEntry>,
+        included: &BTreeMap<u64, AnswerEntry>,
         commitment: &Commitment,
     ) -> Result<BTreeSet<EntryIndex>, AnswerFault> {
         let parse = |range| ListRange::verify_map(range, &commitment.map_root);
@@ -293,11 +293,11 @@ impl Answer {
             range.verify_list(&of.range_path, commitment.size.0)?;
         }
         for index in self.in_window(included) {
-            if self.walk.knows(index) {
+            if self.walk.has_entry(index) {
                 return Err(PageEntryError::Repeated(index).into());
             }
             if let Some(one) = included.get(&index.0) {
-                self.walk.know(index, &EntryKeys::of(&one.entry));
+                self.walk.record_entry(index, &EntryKeys::of(&one.entry));
             }
         }
         let mut listed = BTreeSet::new();
@@ -312,9 +312,9 @@ impl Answer {
 
     fn take_range(&mut self, range: &ListRange<'_>, listed: &mut BTreeSet<EntryIndex>) -> Result<(), AnswerFault> {
         let list = match self.open.take() {
-            Some(list) if list.key != range.key => return Err(list.cut().into()),
+            Some(list) if list.key != range.key => return Err(list.truncation_error().into()),
             Some(mut list) => {
-                list.go_on(range, &self.question)?;
+                list.append(range, &self.question)?;
                 list
             }
             None => {
@@ -329,7 +329,7 @@ impl Answer {
             }
         };
         for index in OpenList::in_window(range, &self.question) {
-            if !self.walk.knows(index) {
+            if !self.walk.has_entry(index) {
                 return Err(PageEntryError::Missing(index).into());
             }
             self.walk.take(index)?;
@@ -346,7 +346,7 @@ impl Answer {
     /// Checks on the last page that the traversal is finished.
     fn check_walked(&mut self) -> Result<(), AnswerFault> {
         if let Some(list) = &self.open {
-            return Err(list.cut().into());
+            return Err(list.truncation_error().into());
         }
         self.walk.expected().map_or(Ok(()), |missing| Err(WalkError::NoList(missing).into()))
     }
@@ -354,7 +354,7 @@ impl Answer {
     /// Checks that a page has no extraneous entries.
     fn check_nothing_else(
         &self,
-        included: &BTreeMap<u64, FoundEntry>,
+        included: &BTreeMap<u64, AnswerEntry>,
         listed: &BTreeSet<EntryIndex>,
         bounds: &BTreeSet<EntryIndex>,
     ) -> Result<(), AnswerFault> {
@@ -365,45 +365,50 @@ impl Answer {
     }
 
     /// Splits a page's entries into results and supporting entries.
-    fn sort(&mut self, page: &v1::LineagePage, included: BTreeMap<u64, FoundEntry>, listed: &BTreeSet<EntryIndex>) -> VerifiedPage {
+    fn split_entries(
+        &mut self,
+        page: &v1::LineagePage,
+        included: BTreeMap<u64, AnswerEntry>,
+        listed: &BTreeSet<EntryIndex>,
+    ) -> VerifiedPage {
         let (mut found, mut beside) = (Vec::new(), Vec::new());
         for (index, one) in included {
             if listed.contains(&EntryIndex(index)) {
-                self.held.remove(&index);
+                self.boundary_entries.remove(&index);
                 found.push(one);
             } else {
                 if self.question.contains(EntryIndex(index)) {
-                    self.held.insert(index, one.clone());
+                    self.boundary_entries.insert(index, one.clone());
                 }
                 beside.push(one);
             }
         }
-        found.extend(listed.iter().filter_map(|index| self.held.remove(&index.0)));
+        found.extend(listed.iter().filter_map(|index| self.boundary_entries.remove(&index.0)));
         self.entries += found.len() as u64;
-        let (nodes, edges) = self.walk.found();
+        let (nodes, edges) = self.walk.drain_found();
         VerifiedPage { number: page.number, is_last: page.last, found, beside, nodes, edges }
     }
 
-    fn in_window(&self, included: &BTreeMap<u64, FoundEntry>) -> Vec<EntryIndex> {
+    fn in_window(&self, included: &BTreeMap<u64, AnswerEntry>) -> Vec<EntryIndex> {
         included.keys().map(|index| EntryIndex(*index)).filter(|index| self.question.contains(*index)).collect()
     }
 
-    fn extent(&mut self, has_ended: bool) -> Extent {
+    fn extent(&mut self, has_ended: bool) -> AnswerExtent {
         if self.question.starts.is_empty() {
-            return if has_ended { Extent::Complete } else { Extent::CutShort { list: None, from: self.next.0 } };
+            return if has_ended { AnswerExtent::Complete } else { AnswerExtent::CutShort { list: None, from: self.next.0 } };
         }
         if has_ended {
-            return if self.shows_end { Extent::Complete } else { Extent::CutShort { list: None, from: self.question.to.0 } };
+            return if self.shows_end { AnswerExtent::Complete } else { AnswerExtent::CutShort { list: None, from: self.question.to.0 } };
         }
         match &self.open {
-            Some(list) => Extent::CutShort { list: Some(list.key.clone()), from: list.position },
-            None => Extent::CutShort { list: self.walk.expected(), from: 0 },
+            Some(list) => AnswerExtent::CutShort { list: Some(list.key.clone()), from: list.position },
+            None => AnswerExtent::CutShort { list: self.walk.expected(), from: 0 },
         }
     }
 }
 
 /// Verifies the inclusion of a page's entries in the log, and parses them.
-fn include(page: &v1::LineagePage, checkpoint: &VerifiedCheckpoint) -> Result<BTreeMap<u64, FoundEntry>, AnswerFault> {
+fn verify_included_entries(page: &v1::LineagePage, checkpoint: &VerifiedCheckpoint) -> Result<BTreeMap<u64, AnswerEntry>, AnswerFault> {
     let leaves: Vec<_> = page.entries.iter().map(|one| (checkpoint.size.leaf_of(one.index), LogHash::leaf(&one.entry))).collect();
     let path = parse_path::<LogHash>(&page.log_path).map_err(|error| AnswerFault::NotIncluded(error.into()))?;
     if !(leaves.is_empty() && path.is_empty()) {
@@ -422,7 +427,7 @@ fn include(page: &v1::LineagePage, checkpoint: &VerifiedCheckpoint) -> Result<BT
             return Err(AnswerFault::TimeFalls(index));
         }
         newest = entry.committed_unix_ns;
-        entries.insert(index.0, FoundEntry { entry, leaf });
+        entries.insert(index.0, AnswerEntry { entry, leaf });
     }
     Ok(entries)
 }

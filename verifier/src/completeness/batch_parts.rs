@@ -17,14 +17,14 @@ use crate::trust::VerifiedCheckpoint;
 
 /// Identifies a batch.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct BatchPlace {
+pub(crate) struct BatchId {
     collector_id: String,
     lane: u32,
     epoch: u64,
     sequence: u64,
 }
 
-impl std::fmt::Display for BatchPlace {
+impl std::fmt::Display for BatchId {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(out, "batch {} of collector {:?}, lane {}, epoch {}", self.sequence, self.collector_id, self.lane, self.epoch)
     }
@@ -100,11 +100,11 @@ pub(super) fn verify<'a>(
     page: &v1::LineagePage,
     checkpoint: &VerifiedCheckpoint,
 ) -> Result<(), BatchPartError> {
-    let mut batches: BTreeMap<BatchPlace, Vec<PageEvent<'_>>> = BTreeMap::new();
+    let mut batches: BTreeMap<BatchId, Vec<PageEvent<'_>>> = BTreeMap::new();
     for entry in entries {
         if let Body::Event(recorded) = &entry.body {
             let at = recorded.at.clone().unwrap_or_default();
-            batches.entry(place_of_event(&at)).or_default().push(PageEvent { index: entry.index, at, exact: &recorded.event });
+            batches.entry(batch_id_of_event(&at)).or_default().push(PageEvent { index: entry.index, at, exact: &recorded.event });
         }
     }
     let statements = in_order(&page.statements)?;
@@ -136,26 +136,26 @@ pub(crate) fn check_unsigned<'a>(
 }
 
 /// A statement, and the set proof of its events.
-struct Signed<'a> {
+struct StatementProof<'a> {
     statement: &'a v1::BatchStatement,
     path: &'a [Vec<u8>],
 }
 
-fn in_order(parts: &[v1::StatementPart]) -> Result<BTreeMap<BatchPlace, Signed<'_>>, BatchPartError> {
-    let mut statements = BTreeMap::<BatchPlace, Signed<'_>>::new();
+fn in_order(parts: &[v1::StatementPart]) -> Result<BTreeMap<BatchId, StatementProof<'_>>, BatchPartError> {
+    let mut statements = BTreeMap::<BatchId, StatementProof<'_>>::new();
     for part in parts {
         let statement = part.statement.as_ref().ok_or(BatchPartError::NoStatement)?;
-        let place = place_of_statement(statement);
+        let place = batch_id_of_statement(statement);
         if statements.last_key_value().is_some_and(|(last, _)| *last >= place) {
             return Err(BatchPartError::Order(place.to_string()));
         }
-        statements.insert(place, Signed { statement, path: &part.batch_path });
+        statements.insert(place, StatementProof { statement, path: &part.batch_path });
     }
     Ok(statements)
 }
 
-fn verify_events(batch_id: &BatchPlace, proof: &Signed<'_>, events: &[PageEvent<'_>]) -> Result<(), BatchPartError> {
-    let Signed { statement, path } = proof;
+fn verify_events(batch_id: &BatchId, proof: &StatementProof<'_>, events: &[PageEvent<'_>]) -> Result<(), BatchPartError> {
+    let StatementProof { statement, path } = proof;
     let mut first = None;
     for event in events {
         // A batch's entries are contiguous, so each must imply the same index for the batch's first event.
@@ -178,11 +178,11 @@ fn verify_events(batch_id: &BatchPlace, proof: &Signed<'_>, events: &[PageEvent<
 }
 
 /// Returns the id of an event's batch.
-pub(crate) fn place_of_event(position: &v1::BatchPosition) -> BatchPlace {
-    BatchPlace { collector_id: position.collector_id.clone(), lane: position.lane, epoch: position.epoch, sequence: position.sequence }
+pub(crate) fn batch_id_of_event(position: &v1::BatchPosition) -> BatchId {
+    BatchId { collector_id: position.collector_id.clone(), lane: position.lane, epoch: position.epoch, sequence: position.sequence }
 }
 
 /// Returns the id of a statement's batch.
-pub(crate) fn place_of_statement(statement: &v1::BatchStatement) -> BatchPlace {
-    BatchPlace { collector_id: statement.collector_id.clone(), lane: statement.lane, epoch: statement.epoch, sequence: statement.sequence }
+pub(crate) fn batch_id_of_statement(statement: &v1::BatchStatement) -> BatchId {
+    BatchId { collector_id: statement.collector_id.clone(), lane: statement.lane, epoch: statement.epoch, sequence: statement.sequence }
 }

@@ -8,7 +8,7 @@ use v1::entry_core::Body;
 
 use super::key::EntryKey;
 use crate::entry::LogEntry;
-use crate::registry::{Named, command_names};
+use crate::registry::{CommandObject, command_names};
 
 /// The keys of one entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -27,7 +27,7 @@ impl EntryKeys {
     /// Reads the keys of an entry.
     #[must_use]
     pub fn of(entry: &LogEntry) -> Self {
-        let mut keys = Gathered::default();
+        let mut keys = KeyCollector::default();
         if let Some(place) = &entry.session {
             keys.add(Dimension::Session, &place.tenant_id, &place.session_id);
         }
@@ -64,9 +64,9 @@ impl EntryKeys {
 
 /// Collects an entry's keys, skipping empty values.
 #[derive(Default)]
-struct Gathered(EntryKeys);
+struct KeyCollector(EntryKeys);
 
-impl Gathered {
+impl KeyCollector {
     fn add(&mut self, dimension: Dimension, tenant_id: &str, value: &str) -> Option<EntryKey> {
         let key = key(dimension, tenant_id, value)?;
         self.0.carried.insert(key.clone());
@@ -92,12 +92,12 @@ impl Gathered {
     fn command(&mut self, action: &Action) {
         for named in command_names(action) {
             match named {
-                Named::Collector(id) => drop(self.add(Dimension::Collector, "", id)),
-                Named::Agent(tenant, id) => drop(self.add(Dimension::Agent, tenant, id)),
-                Named::Server(tenant, id) => drop(self.add(Dimension::Server, tenant, id)),
-                Named::Session(tenant, id) => drop(self.add(Dimension::Session, tenant, id)),
-                Named::Tool(tenant, server, name) => self.tool(tenant, server, name),
-                Named::Target(target) => target.into_iter().for_each(|target| self.target(target)),
+                CommandObject::Collector(id) => drop(self.add(Dimension::Collector, "", id)),
+                CommandObject::Agent(tenant, id) => drop(self.add(Dimension::Agent, tenant, id)),
+                CommandObject::Server(tenant, id) => drop(self.add(Dimension::Server, tenant, id)),
+                CommandObject::Session(tenant, id) => drop(self.add(Dimension::Session, tenant, id)),
+                CommandObject::Tool(tenant, server, name) => self.tool(tenant, server, name),
+                CommandObject::Target(target) => target.into_iter().for_each(|target| self.target(target)),
             }
         }
     }

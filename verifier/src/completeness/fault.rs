@@ -3,10 +3,10 @@
 use thiserror::Error;
 
 use super::batch_parts::BatchPartError;
-use super::key_range::{MapOrRange, RangeError};
+use super::key_range::{MapOrRangeError, RangeError};
 use super::map::MapError;
 use super::page_entries::{CommitmentError, PageEntryError};
-use super::question::QuestionError;
+use super::question::LineageQueryError;
 use super::set_proof::SetProofError;
 use super::walk::WalkError;
 use super::window::WindowError;
@@ -53,7 +53,7 @@ pub enum AnswerFault {
     OtherAnswer(&'static str),
     /// The query is invalid, or not the expected one.
     #[error(transparent)]
-    Question(#[from] QuestionError),
+    Question(#[from] LineageQueryError),
     /// The entries are not in the log.
     #[error(transparent)]
     NotIncluded(SetProofError),
@@ -100,11 +100,11 @@ pub enum AnswerFault {
     EndUnknown(u32),
 }
 
-impl From<MapOrRange> for AnswerFault {
-    fn from(cause: MapOrRange) -> Self {
+impl From<MapOrRangeError> for AnswerFault {
+    fn from(cause: MapOrRangeError) -> Self {
         match cause {
-            MapOrRange::Map(error) => Self::Map(error),
-            MapOrRange::Range(error) => Self::Range(error),
+            MapOrRangeError::Map(error) => Self::Map(error),
+            MapOrRangeError::Range(error) => Self::Range(error),
         }
     }
 }

@@ -102,7 +102,7 @@ impl KeyHash {
     }
 
     /// Returns whether both hashes share their first `bits` bits.
-    pub(super) fn begins_like(&self, other: &Self, bits: usize) -> bool {
+    pub(super) fn shares_prefix(&self, other: &Self, bits: usize) -> bool {
         (0..bits).all(|depth| self.bit(depth) == other.bit(depth))
     }
 }

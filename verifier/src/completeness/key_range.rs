@@ -5,7 +5,7 @@ use thiserror::Error;
 
 use super::key::{EntryKey, KeyHash, list_leaf};
 use super::map::{self, MapError, MapValue};
-use super::question::Question;
+use super::question::LineageQuery;
 use super::set_proof::{SetProofError, fold_set};
 use crate::coordinate::{EntryIndex, LeafIndex, TreeSize};
 use crate::hash::{ContentHash, TreeHash};
@@ -88,7 +88,7 @@ pub(super) struct ListRange<'a> {
 
 impl<'a> ListRange<'a> {
     /// Parses a range and checks it against the root of the map.
-    pub(super) fn verify_map(range: &'a v1::KeyRange, map_root: &[u8; 32]) -> Result<Self, MapOrRange> {
+    pub(super) fn verify_map(range: &'a v1::KeyRange, map_root: &[u8; 32]) -> Result<Self, MapOrRangeError> {
         let key = range.key.as_ref().and_then(EntryKey::parse).ok_or(RangeError::NoKey)?;
         let path = range.map_path.iter().map(|hash| map::exactly("hash", hash)).collect::<Result<Vec<_>, _>>()?;
         let value = parse_value(range)?;
@@ -128,7 +128,7 @@ impl<'a> ListRange<'a> {
 
 /// An error from either of the two checks made when a range is parsed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub(super) enum MapOrRange {
+pub(super) enum MapOrRangeError {
     #[error(transparent)]
     Map(#[from] MapError),
     #[error(transparent)]
@@ -165,18 +165,18 @@ pub(super) struct OpenList {
 
 impl OpenList {
     /// Starts a list from its first range.
-    pub(super) fn begin(range: &ListRange<'_>, window: &Question) -> Result<Self, RangeError> {
+    pub(super) fn begin(range: &ListRange<'_>, window: &LineageQuery) -> Result<Self, RangeError> {
         let is_head_missing = range.from > 0 && range.indexes.first().is_none_or(|first| *first >= window.from.0);
         if is_head_missing {
             return Err(RangeError::Head { key: range.key.clone(), from: range.from });
         }
         let mut list = Self { key: range.key.clone(), count: range.count, position: range.from, last: None };
-        list.go_on(range, window)?;
+        list.append(range, window)?;
         Ok(list)
     }
 
     /// Appends the next range.
-    pub(super) fn go_on(&mut self, range: &ListRange<'_>, window: &Question) -> Result<(), RangeError> {
+    pub(super) fn append(&mut self, range: &ListRange<'_>, window: &LineageQuery) -> Result<(), RangeError> {
         if (range.from, range.count) != (self.position, self.count) {
             return Err(RangeError::Gap { key: self.key.clone(), from: range.from, expected: self.position });
         }
@@ -190,17 +190,17 @@ impl OpenList {
     }
 
     /// Returns whether the list has no more entries in the window.
-    pub(super) fn is_finished(&self, window: &Question) -> bool {
+    pub(super) fn is_finished(&self, window: &LineageQuery) -> bool {
         self.position >= self.count || self.last.is_some_and(|last| last >= window.to.0)
     }
 
     /// Returns the error for a list that is truncated here.
-    pub(super) fn cut(&self) -> RangeError {
+    pub(super) fn truncation_error(&self) -> RangeError {
         RangeError::Tail { key: self.key.clone(), position: self.position, count: self.count }
     }
 
     /// Returns the indexes of a range that are within the window.
-    pub(super) fn in_window<'a>(range: &'a ListRange<'_>, window: &'a Question) -> impl Iterator<Item = EntryIndex> + 'a {
+    pub(super) fn in_window<'a>(range: &'a ListRange<'_>, window: &'a LineageQuery) -> impl Iterator<Item = EntryIndex> + 'a {
         range.indexes.iter().map(|index| EntryIndex(*index)).filter(|index| window.contains(*index))
     }
 }

@@ -66,7 +66,7 @@ pub(super) fn verify(key_hash: &KeyHash, value: &MapValue, path: &[[u8; 32]], ro
     let begin = match value {
         MapValue::Listed { count, root } => leaf(key_hash, &[&count.to_be_bytes()[..], root].concat()),
         MapValue::Nothing => EMPTY,
-        MapValue::Other { key, .. } if key == key_hash || !key.begins_like(key_hash, path.len()) => return Err(MapError::OtherPlace),
+        MapValue::Other { key, .. } if key == key_hash || !key.shares_prefix(key_hash, path.len()) => return Err(MapError::OtherPlace),
         MapValue::Other { key, value } => leaf(key, value),
     };
     // The path starts at the leaf: its last hash is the sibling of a child of the root.

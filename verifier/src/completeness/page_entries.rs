@@ -5,7 +5,7 @@ use thiserror::Error;
 use v1::entry_core::Body;
 
 use super::map::{MapError, exactly};
-use super::question::Question;
+use super::question::LineageQuery;
 use crate::coordinate::{EntryIndex, TreeSize};
 use crate::entry::LogEntry;
 use crate::report::{Outcome, Refusal};
@@ -97,7 +97,7 @@ impl Commitment {
 }
 
 /// Returns the maximum end index of a window.
-pub(super) fn limit(commitment: Option<&Commitment>, question: &Question, checkpoint: TreeSize) -> u64 {
+pub(super) fn limit(commitment: Option<&Commitment>, question: &LineageQuery, checkpoint: TreeSize) -> u64 {
     match commitment {
         Some(commitment) if !question.starts.is_empty() => commitment.size.0,
         Some(_) | None => checkpoint.0,

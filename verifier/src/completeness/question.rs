@@ -17,7 +17,7 @@ pub const DEPTH_MAX: u32 = 32;
 
 /// A query is invalid, or differs from the one that was sent.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum QuestionError {
+pub enum LineageQueryError {
     /// The page has no query.
     #[error("the page states no question")]
     Missing,
@@ -43,7 +43,7 @@ pub enum QuestionError {
     Another(&'static str),
 }
 
-impl Refusal for QuestionError {
+impl Refusal for LineageQueryError {
     fn outcome(&self) -> Outcome {
         match self {
             Self::Missing | Self::Unknown(_) => Outcome::NotChecked,
@@ -67,7 +67,7 @@ pub enum Direction {
 
 /// A lineage query, with its time range resolved to a window of indexes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Question {
+pub struct LineageQuery {
     /// Start keys; if empty, the query selects every entry of the window.
     pub starts: Vec<EntryKey>,
     /// Direction of traversal.
@@ -86,26 +86,26 @@ pub struct Question {
     pub to_unix_ns: u64,
 }
 
-impl Question {
+impl LineageQuery {
     /// Parses the query as a page states it.
     ///
     /// # Errors
-    /// [`QuestionError`].
-    pub fn parse(message: &v1::LineageQuestion) -> Result<Self, QuestionError> {
-        let starts = message.starts.iter().map(EntryKey::parse).collect::<Option<Vec<_>>>().ok_or(QuestionError::Unknown("start"))?;
+    /// [`LineageQueryError`].
+    pub fn parse(message: &v1::LineageQuestion) -> Result<Self, LineageQueryError> {
+        let starts = message.starts.iter().map(EntryKey::parse).collect::<Option<Vec<_>>>().ok_or(LineageQueryError::Unknown("start"))?;
         if starts.iter().any(|it| it.dimension == Dimension::ParentSession) {
-            return Err(QuestionError::Unknown("start"));
+            return Err(LineageQueryError::Unknown("start"));
         }
         let different: BTreeSet<_> = starts.iter().collect();
         if starts.len() > STARTS_MAX || different.len() != starts.len() {
-            return Err(QuestionError::Starts(starts.len()));
+            return Err(LineageQueryError::Starts(starts.len()));
         }
         if message.depth > DEPTH_MAX {
-            return Err(QuestionError::Depth(message.depth));
+            return Err(LineageQueryError::Depth(message.depth));
         }
         let (from, to) = (EntryIndex(message.from_index), EntryIndex(message.to_index));
         if from > to {
-            return Err(QuestionError::Window { from, to });
+            return Err(LineageQueryError::Window { from, to });
         }
         let direction = parse_direction(message.direction)?;
         let (from_unix_ns, to_unix_ns) = (message.from_unix_ns, message.to_unix_ns);
@@ -146,7 +146,7 @@ impl Question {
     }
 
     /// Checks that this is the query that was sent, with its window filled in. The index of a bound given as a time is not compared.
-    pub(super) fn check_asked(&self, request: &v1::LineageQuestion, limit: u64) -> Result<(), QuestionError> {
+    pub(super) fn check_matches_request(&self, request: &v1::LineageQuestion, limit: u64) -> Result<(), LineageQueryError> {
         let starts = request.starts.iter().map(EntryKey::parse).collect::<Option<Vec<_>>>();
         let to = if request.to_index == 0 { limit } else { request.to_index };
         let differences = [
@@ -159,21 +159,21 @@ impl Question {
             ("last index", self.to_unix_ns == 0 && self.to.0 != to.max(self.from.0)),
         ];
         let first = differences.into_iter().find(|(_, differs)| *differs);
-        first.map_or(Ok(()), |(what, _)| Err(QuestionError::Another(what)))
+        first.map_or(Ok(()), |(what, _)| Err(LineageQueryError::Another(what)))
     }
 }
 
-fn parse_direction(value: i32) -> Result<Direction, QuestionError> {
+fn parse_direction(value: i32) -> Result<Direction, LineageQueryError> {
     match v1::LineageDirection::try_from(value) {
         Ok(v1::LineageDirection::Unspecified) => Ok(Direction::None),
         Ok(v1::LineageDirection::Up) => Ok(Direction::Up),
         Ok(v1::LineageDirection::Down) => Ok(Direction::Down),
         Ok(v1::LineageDirection::Both) => Ok(Direction::Both),
-        Err(_) => Err(QuestionError::Unknown("direction")),
+        Err(_) => Err(LineageQueryError::Unknown("direction")),
     }
 }
 
-fn parse_kinds(values: &[i32]) -> Result<BTreeSet<Dimension>, QuestionError> {
+fn parse_kinds(values: &[i32]) -> Result<BTreeSet<Dimension>, LineageQueryError> {
     let parse = |kind: &i32| Dimension::try_from(*kind).ok().filter(|it| !matches!(it, Dimension::Unspecified | Dimension::ParentSession));
-    values.iter().map(parse).collect::<Option<_>>().ok_or(QuestionError::Unknown("dimension"))
+    values.iter().map(parse).collect::<Option<_>>().ok_or(LineageQueryError::Unknown("dimension"))
 }

@@ -10,12 +10,12 @@ use std::ops::RangeInclusive;
 use proofline_proto::logs;
 use proofline_proto::v1::{self, Dimension, LineageDirection};
 
-use super::answer::{AnswerSummary, AnswerVerifier, Extent, VerifiedPage};
+use super::answer::{AnswerExtent, AnswerSummary, AnswerVerifier, VerifiedPage};
 use super::entry_keys::EntryKeys;
 use super::fault::{AnswerError, AnswerFault};
 use super::key::EntryKey;
-use super::question::{Question, QuestionError, STARTS_MAX};
-use super::stretch::LogStretch;
+use super::question::{LineageQuery, LineageQueryError, STARTS_MAX};
+use super::stretch::LogSegment;
 use super::walk::Walk;
 use crate::coordinate::EntryIndex;
 use crate::policy::{LogEnd, Policy};
@@ -28,14 +28,14 @@ const KEY_BYTES_MAX: usize = 8 * 1024;
 #[derive(Debug)]
 pub struct SpanVerifier {
     /// `None` accepts the query on the first page, for a single log.
-    asked: Option<v1::LineageQuestion>,
+    expected_query: Option<v1::LineageQuestion>,
     first: u32,
     last: u32,
     ends: BTreeMap<u32, LogEnd>,
     /// The log and query of the current or next part.
     wanted: Option<(u32, v1::LineageQuestion)>,
     part: Option<AnswerVerifier>,
-    stretches: Vec<LogStretch>,
+    stretches: Vec<LogSegment>,
     /// The first answer of the newest log that has responded.
     newest: Option<AnswerSummary>,
     /// Set only for a query by key over several logs.
@@ -51,15 +51,15 @@ impl SpanVerifier {
     pub fn new(policy: &Policy, origin: &str, request: v1::LineageQuestion, logs: RangeInclusive<u32>) -> Self {
         let (first, last) = logs.into_inner();
         let ends = policy.ended_logs(origin).map(|ended| (ended.number(), ended.end())).collect();
-        let mut span = Self { asked: Some(request), last: last.max(first), ends, ..Self::of_one_log(first) };
-        span.wanted = Some((first, span.question_for(first)));
+        let mut span = Self { expected_query: Some(request), last: last.max(first), ends, ..Self::of_one_log(first) };
+        span.wanted = Some((first, span.query_for(first)));
         span
     }
 
     /// Creates a verifier for one log's answer to any query.
     pub(crate) fn of_one_log(log: u32) -> Self {
         Self {
-            asked: None,
+            expected_query: None,
             first: log,
             last: log,
             ends: BTreeMap::new(),
@@ -81,7 +81,7 @@ impl SpanVerifier {
 
     /// Returns the segment of each log that the answer covers so far.
     #[must_use]
-    pub fn stretches(&self) -> &[LogStretch] {
+    pub fn stretches(&self) -> &[LogSegment] {
         &self.stretches
     }
 
@@ -107,17 +107,17 @@ impl SpanVerifier {
         let unfinished = self.part.take().and_then(AnswerVerifier::finish);
         let cut = unfinished.as_ref().map(|part| part.extent.clone()).or_else(|| self.first_gap());
         let newest = self.newest.or(unfinished)?;
-        let question = Question { from: self.stretches.first()?.from, to: self.stretches.last()?.to, ..newest.question };
+        let question = LineageQuery { from: self.stretches.first()?.from, to: self.stretches.last()?.to, ..newest.question };
         let entries = self.stretches.iter().map(|it| it.entries).sum();
         Some(AnswerSummary { question, commitment: newest.commitment, pages: self.pages, entries, extent: cut.unwrap_or(newest.extent) })
     }
 
     /// Finds the first gap that remains although every received part is complete.
-    fn first_gap(&self) -> Option<Extent> {
-        let at = |from| Extent::CutShort { list: None, from };
+    fn first_gap(&self) -> Option<AnswerExtent> {
+        let at = |from| AnswerExtent::CutShort { list: None, from };
         if let Some((log, question)) = &self.wanted {
             let list = question.starts.first().and_then(EntryKey::parse).filter(|_| self.stretch(*log).is_some());
-            return Some(list.map_or(at(logs::first(*log)), |key| Extent::CutShort { list: Some(key), from: 0 }));
+            return Some(list.map_or(at(logs::first(*log)), |key| AnswerExtent::CutShort { list: Some(key), from: 0 }));
         }
         // No entry shows that the time begins in this log, and not in an earlier one.
         if self.newest.as_ref()?.question.from_unix_ns != 0 && self.first > 0 && self.stretches.first()?.from.0 == logs::first(self.first) {
@@ -128,7 +128,7 @@ impl SpanVerifier {
         if self.newest.as_ref()?.question.to_unix_ns != 0 && last.end.is_some_and(|end| end.size().0 == last.to.0) {
             return Some(at(last.to.0));
         }
-        self.stretches.iter().filter_map(LogStretch::passed_end).find_map(|end| end.lost().next()).map(at)
+        self.stretches.iter().filter_map(LogSegment::passed_end).find_map(|end| end.lost().next()).map(at)
     }
 
     fn verify(&mut self, page: &v1::LineagePage, checkpoint: &VerifiedCheckpoint, note: &[u8]) -> Result<VerifiedPage, AnswerFault> {
@@ -137,7 +137,7 @@ impl SpanVerifier {
         let mut part = match self.part.take() {
             Some(part) => part,
             None if checkpoint.log() != log => return Err(AnswerFault::LogMissing(log)),
-            None if self.asked.is_some() => AnswerVerifier::new(checkpoint.clone(), note).asking(question.clone()),
+            None if self.expected_query.is_some() => AnswerVerifier::new(checkpoint.clone(), note).asking(question.clone()),
             None => AnswerVerifier::new(checkpoint.clone(), note),
         };
         let mut verified = part.push(page).map_err(|error| error.fault)?;
@@ -156,18 +156,18 @@ impl SpanVerifier {
             self.part = Some(part);
         }
         if let Some(walk) = &mut self.walk {
-            (verified.nodes, verified.edges) = walk.found();
+            (verified.nodes, verified.edges) = walk.drain_found();
         }
         Ok(verified)
     }
 
-    fn stretch(&self, log: u32) -> Option<&LogStretch> {
+    fn stretch(&self, log: u32) -> Option<&LogSegment> {
         self.stretches.get(log.checked_sub(self.first)? as usize)
     }
 
     /// Returns the query with its window clamped to one log.
-    fn question_for(&self, log: u32) -> v1::LineageQuestion {
-        let mut question = self.asked.clone().unwrap_or_default();
+    fn query_for(&self, log: u32) -> v1::LineageQuestion {
+        let mut question = self.expected_query.clone().unwrap_or_default();
         let end = self.ends.get(&log).map(|end| end.window_end(!question.starts.is_empty()));
         question.from_index = if log == self.first { question.from_index.min(end.unwrap_or(u64::MAX)) } else { 0 };
         if log < self.last || end.is_some_and(|end| question.to_index > end) {
@@ -177,11 +177,11 @@ impl SpanVerifier {
     }
 
     fn begin_log(&mut self, page: &v1::LineagePage, checkpoint: &VerifiedCheckpoint) -> Result<(), AnswerFault> {
-        let question = Question::parse(page.question.as_ref().ok_or(QuestionError::Missing)?)?;
+        let question = LineageQuery::parse(page.question.as_ref().ok_or(LineageQueryError::Missing)?)?;
         if self.stretches.is_empty() && self.first < self.last && !question.starts.is_empty() {
             self.walk = Some(Walk::new(&question));
         }
-        self.stretches.push(LogStretch::new(checkpoint, question.from, question.to));
+        self.stretches.push(LogSegment::new(checkpoint, question.from, question.to));
         Ok(())
     }
 
@@ -189,8 +189,8 @@ impl SpanVerifier {
     fn keep(&mut self, log: u32, page: &v1::LineagePage, verified: &mut VerifiedPage) {
         let Some(stretch) = self.stretches.get_mut((log - self.first) as usize) else { return };
         if let Some(walk) = &mut self.walk {
-            verified.beside.extend(verified.found.extract_if(.., |one| walk.knows(one.entry.index)));
-            verified.found.iter().for_each(|one| walk.know(one.entry.index, &EntryKeys::of(&one.entry)));
+            verified.beside.extend(verified.found.extract_if(.., |one| walk.has_entry(one.entry.index)));
+            verified.found.iter().for_each(|one| walk.record_entry(one.entry.index, &EntryKeys::of(&one.entry)));
             for (key, range) in page.ranges.iter().filter_map(|range| Some((EntryKey::parse(range.key.as_ref()?)?, range))) {
                 let list = self.lists.entry(log).or_default().entry(key).or_default();
                 let new = list.last().map_or(stretch.from.0, |last| last + 1)..stretch.to.0;
@@ -222,13 +222,13 @@ impl SpanVerifier {
 
     fn next_part(&mut self) -> Result<Option<(u32, v1::LineageQuestion)>, AnswerFault> {
         if let Some(next) = self.stretches.last().map(|it| it.log() + 1).filter(|next| *next <= self.last) {
-            return Ok(Some((next, self.question_for(next))));
+            return Ok(Some((next, self.query_for(next))));
         }
         let Some(walk) = &mut self.walk else { return Ok(None) };
         while let Some(key) = walk.expected() {
-            let list = |of: &LogStretch| self.lists.get(&of.log())?.get(&key);
+            let list = |of: &LogSegment| self.lists.get(&of.log())?.get(&key);
             if let Some(lacking) = self.stretches.iter().find(|it| it.from < it.to && list(it).is_none()) {
-                return Ok(Some((lacking.log(), self.further_question(lacking))));
+                return Ok(Some((lacking.log(), self.follow_up_query(lacking))));
             }
             self.stretches.iter().filter_map(list).flatten().try_for_each(|index| walk.take(EntryIndex(*index)))?;
             walk.close_list();
@@ -237,14 +237,15 @@ impl SpanVerifier {
     }
 
     /// Builds a follow-up query for the lists of as many pending nodes as fit.
-    fn further_question(&self, segment: &LogStretch) -> v1::LineageQuestion {
+    fn follow_up_query(&self, segment: &LogSegment) -> v1::LineageQuestion {
         // Only a downward query returns the lists of child sessions.
-        let goes_down = self.asked.as_ref().is_some_and(|it| matches!(it.direction(), LineageDirection::Down | LineageDirection::Both));
+        let goes_down =
+            self.expected_query.as_ref().is_some_and(|it| matches!(it.direction(), LineageDirection::Down | LineageDirection::Both));
         let has = |key: &EntryKey| self.lists.get(&segment.log()).is_some_and(|lists| lists.contains_key(key));
         let has_children = |key: &EntryKey| has(&EntryKey { dimension: Dimension::ParentSession, ..key.clone() });
         let lacks = |key: &&EntryKey| !has(key) || (goes_down && key.dimension == Dimension::Session && !has_children(key));
         let (mut starts, mut bytes) = (Vec::new(), 0);
-        for key in self.walk.iter().flat_map(Walk::waiting).filter(lacks).map(EntryKey::to_message) {
+        for key in self.walk.iter().flat_map(Walk::pending).filter(lacks).map(EntryKey::to_message) {
             if starts.contains(&key) {
                 continue;
             }

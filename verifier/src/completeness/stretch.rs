@@ -12,7 +12,7 @@ use crate::trust::VerifiedCheckpoint;
 /// The part of one log that evidence covers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct LogStretch {
+pub struct LogSegment {
     /// The log.
     pub origin: KeyName,
     /// First index that is covered.
@@ -29,7 +29,7 @@ pub struct LogStretch {
     pub passes_end: bool,
 }
 
-impl LogStretch {
+impl LogSegment {
     pub(crate) fn new(under: &VerifiedCheckpoint, from: EntryIndex, to: EntryIndex) -> Self {
         Self { origin: under.origin.clone(), from, to, entries: 0, is_unsigned: false, end: under.end, passes_end: false }
     }
@@ -53,7 +53,7 @@ impl LogStretch {
     }
 }
 
-impl fmt::Display for LogStretch {
+impl fmt::Display for LogSegment {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "log {}: {} of the entries {} to {}, the last excluded", self.log(), self.entries, self.from, self.to)?;
         if self.is_unsigned { out.write_str("; signatures are missing") } else { Ok(()) }

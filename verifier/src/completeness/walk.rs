@@ -7,7 +7,7 @@ use thiserror::Error;
 
 use super::entry_keys::EntryKeys;
 use super::key::EntryKey;
-use super::question::{Direction, Question};
+use super::question::{Direction, LineageQuery};
 use crate::coordinate::EntryIndex;
 use crate::report::{Outcome, Refusal};
 
@@ -66,16 +66,16 @@ pub struct LineageEdge {
 
 /// The interned id of a key in this traversal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Number(u32);
+struct NodeId(u32);
 
-impl Number {
-    fn place(self) -> usize {
+impl NodeId {
+    fn index(self) -> usize {
         self.0 as usize
     }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Way {
+enum StepDirection {
     Nowhere,
     Up,
     Down,
@@ -83,26 +83,26 @@ enum Way {
 
 /// A node with a direction. Starts have distance 0, and nothing else has.
 #[derive(Clone, Copy, Debug)]
-struct State {
-    node: Number,
-    way: Way,
+struct WalkState {
+    node: NodeId,
+    way: StepDirection,
     distance: u32,
 }
 
 /// An entry's keys and edges: enough to traverse it again when another list includes it, without keeping the entry.
 #[derive(Debug, Default)]
-struct Leads {
-    carried: Box<[Number]>,
-    own_session: Option<Number>,
-    up: Box<[Number]>,
-    down: Box<[Number]>,
+struct EntryLinks {
+    carried: Box<[NodeId]>,
+    own_session: Option<NodeId>,
+    up: Box<[NodeId]>,
+    down: Box<[NodeId]>,
 }
 
 /// A cursor over the lists of the current state.
 #[derive(Debug)]
-struct Reading {
-    state: State,
-    lists: Vec<Number>,
+struct ListCursor {
+    state: WalkState,
+    lists: Vec<NodeId>,
     at: usize,
     taken: Vec<u64>,
 }
@@ -113,23 +113,23 @@ pub(super) struct Walk {
     direction: Direction,
     depth: u32,
     kinds: BTreeSet<Dimension>,
-    numbers: BTreeMap<EntryKey, Number>,
+    numbers: BTreeMap<EntryKey, NodeId>,
     keys: Vec<EntryKey>,
-    states: Vec<State>,
-    reached: BTreeSet<(Number, Way)>,
+    states: Vec<WalkState>,
+    reached: BTreeSet<(NodeId, StepDirection)>,
     next_state: usize,
-    reading: Option<Reading>,
+    cursor: Option<ListCursor>,
     /// Lists already received, with their indexes within the window.
-    given: BTreeMap<Number, Vec<u64>>,
-    leads: BTreeMap<u64, Leads>,
-    steps: BTreeSet<(Number, Number)>,
+    received: BTreeMap<NodeId, Vec<u64>>,
+    links: BTreeMap<u64, EntryLinks>,
+    steps: BTreeSet<(NodeId, NodeId)>,
     nodes: Vec<LineageNode>,
     edges: Vec<LineageEdge>,
 }
 
 impl Walk {
     /// Starts from the start keys of a query.
-    pub(super) fn new(question: &Question) -> Self {
+    pub(super) fn new(question: &LineageQuery) -> Self {
         let mut walk = Self {
             direction: question.direction,
             depth: question.depth,
@@ -139,18 +139,18 @@ impl Walk {
             states: Vec::new(),
             reached: BTreeSet::new(),
             next_state: 0,
-            reading: None,
-            given: BTreeMap::new(),
-            leads: BTreeMap::new(),
+            cursor: None,
+            received: BTreeMap::new(),
+            links: BTreeMap::new(),
             steps: BTreeSet::new(),
             nodes: Vec::new(),
             edges: Vec::new(),
         };
-        let ways: &[Way] = match question.direction {
-            Direction::None => &[Way::Nowhere],
-            Direction::Up => &[Way::Up],
-            Direction::Down => &[Way::Down],
-            Direction::Both => &[Way::Up, Way::Down],
+        let ways: &[StepDirection] = match question.direction {
+            Direction::None => &[StepDirection::Nowhere],
+            Direction::Up => &[StepDirection::Up],
+            Direction::Down => &[StepDirection::Down],
+            Direction::Both => &[StepDirection::Up, StepDirection::Down],
         };
         for start in &question.starts {
             let node = walk.number(start);
@@ -160,24 +160,24 @@ impl Walk {
     }
 
     /// Records an entry's keys and edges.
-    pub(super) fn know(&mut self, index: EntryIndex, keys: &EntryKeys) {
+    pub(super) fn record_entry(&mut self, index: EntryIndex, keys: &EntryKeys) {
         let mut numbers = |of: &BTreeSet<EntryKey>| of.iter().map(|key| self.number(key)).collect();
-        let leads = Leads { carried: numbers(&keys.carried), own_session: None, up: numbers(&keys.up), down: numbers(&keys.down) };
+        let leads = EntryLinks { carried: numbers(&keys.carried), own_session: None, up: numbers(&keys.up), down: numbers(&keys.down) };
         let own_session = keys.own_session.as_ref().map(|key| self.number(key));
-        self.leads.insert(index.0, Leads { own_session, ..leads });
+        self.links.insert(index.0, EntryLinks { own_session, ..leads });
     }
 
     /// Returns whether an entry was seen already.
-    pub(super) fn knows(&self, index: EntryIndex) -> bool {
-        self.leads.contains_key(&index.0)
+    pub(super) fn has_entry(&self, index: EntryIndex) -> bool {
+        self.links.contains_key(&index.0)
     }
 
     /// Returns the key of the list that must come next; `None` if the traversal is finished.
     pub(super) fn expected(&mut self) -> Option<EntryKey> {
         loop {
-            if let Some(list) = self.reading.as_ref().and_then(|reading| reading.lists.get(reading.at).copied()) {
-                if !self.given.contains_key(&list) {
-                    return self.keys.get(list.place()).cloned();
+            if let Some(list) = self.cursor.as_ref().and_then(|reading| reading.lists.get(reading.at).copied()) {
+                if !self.received.contains_key(&list) {
+                    return self.keys.get(list.index()).cloned();
                 }
                 self.follow_given(list);
                 continue;
@@ -185,24 +185,24 @@ impl Walk {
             let state = *self.states.get(self.next_state)?;
             self.next_state += 1;
             let lists = if self.is_read(state) { self.lists_of(state) } else { Vec::new() };
-            self.reading = Some(Reading { state, lists, at: 0, taken: Vec::new() });
+            self.cursor = Some(ListCursor { state, lists, at: 0, taken: Vec::new() });
         }
     }
 
     /// Returns the reached nodes whose lists are still to be read, starting with the current one.
-    pub(super) fn waiting(&self) -> impl Iterator<Item = &EntryKey> {
+    pub(super) fn pending(&self) -> impl Iterator<Item = &EntryKey> {
         let states = self.states.iter().skip(self.next_state.saturating_sub(1));
-        states.filter(|state| self.is_read(**state)).filter_map(|state| self.keys.get(state.node.place()))
+        states.filter(|state| self.is_read(**state)).filter_map(|state| self.keys.get(state.node.index()))
     }
 
     /// Processes the next entry of the expected list.
     pub(super) fn take(&mut self, index: EntryIndex) -> Result<(), WalkError> {
-        let Some(reading) = &mut self.reading else { return Ok(()) };
+        let Some(reading) = &mut self.cursor else { return Ok(()) };
         let Some(list) = reading.lists.get(reading.at).copied() else { return Ok(()) };
         reading.taken.push(index.0);
         let state = reading.state;
-        if !self.leads.get(&index.0).is_some_and(|leads| leads.carried.contains(&list)) {
-            let key = self.keys.get(list.place()).cloned();
+        if !self.links.get(&index.0).is_some_and(|leads| leads.carried.contains(&list)) {
+            let key = self.keys.get(list.index()).cloned();
             return key.map_or(Ok(()), |key| Err(WalkError::NotCarried { index, key }));
         }
         self.follow(state, list, index.0);
@@ -211,120 +211,121 @@ impl Walk {
 
     /// Ends the expected list.
     pub(super) fn close_list(&mut self) {
-        if let Some(reading) = &mut self.reading {
+        if let Some(reading) = &mut self.cursor {
             if let Some(list) = reading.lists.get(reading.at) {
-                self.given.insert(*list, std::mem::take(&mut reading.taken));
+                self.received.insert(*list, std::mem::take(&mut reading.taken));
             }
             reading.at += 1;
         }
     }
 
     /// Drains the nodes and edges found since the last call.
-    pub(super) fn found(&mut self) -> (Vec<LineageNode>, Vec<LineageEdge>) {
+    pub(super) fn drain_found(&mut self) -> (Vec<LineageNode>, Vec<LineageEdge>) {
         (std::mem::take(&mut self.nodes), std::mem::take(&mut self.edges))
     }
 
-    fn number(&mut self, key: &EntryKey) -> Number {
+    fn number(&mut self, key: &EntryKey) -> NodeId {
         if let Some(number) = self.numbers.get(key) {
             return *number;
         }
         // A ledger of 2^32 keys would not fit an answer.
-        let number = Number(u32::try_from(self.keys.len()).unwrap_or(u32::MAX));
+        let number = NodeId(u32::try_from(self.keys.len()).unwrap_or(u32::MAX));
         self.keys.push(key.clone());
         self.numbers.insert(key.clone(), number);
         number
     }
 
-    fn dimension(&self, node: Number) -> Dimension {
-        self.keys.get(node.place()).map_or(Dimension::Unspecified, |key| key.dimension)
+    fn dimension(&self, node: NodeId) -> Dimension {
+        self.keys.get(node.index()).map_or(Dimension::Unspecified, |key| key.dimension)
     }
 
-    fn is_read(&self, state: State) -> bool {
-        state.distance == 0 || (state.distance < self.depth && leads_on(self.dimension(state.node), state.way))
+    fn is_read(&self, state: WalkState) -> bool {
+        state.distance == 0 || (state.distance < self.depth && has_edges(self.dimension(state.node), state.way))
     }
 
-    fn lists_of(&mut self, state: State) -> Vec<Number> {
+    fn lists_of(&mut self, state: WalkState) -> Vec<NodeId> {
         let parents = self
             .keys
-            .get(state.node.place())
-            .filter(|key| key.dimension == Dimension::Session && state.way == Way::Down)
+            .get(state.node.index())
+            .filter(|key| key.dimension == Dimension::Session && state.way == StepDirection::Down)
             .map(|key| EntryKey { dimension: Dimension::ParentSession, ..key.clone() });
         let parents = parents.map(|key| self.number(&key));
         [state.node].into_iter().chain(parents).collect()
     }
 
     /// Traverses a list again that was received for another state.
-    fn follow_given(&mut self, list: Number) {
-        let Some(state) = self.reading.as_ref().map(|reading| reading.state) else { return };
-        let indexes = self.given.remove(&list).unwrap_or_default();
+    fn follow_given(&mut self, list: NodeId) {
+        let Some(state) = self.cursor.as_ref().map(|reading| reading.state) else { return };
+        let indexes = self.received.remove(&list).unwrap_or_default();
         for index in &indexes {
             self.follow(state, list, *index);
         }
-        self.given.insert(list, indexes);
-        if let Some(reading) = &mut self.reading {
+        self.received.insert(list, indexes);
+        if let Some(reading) = &mut self.cursor {
             reading.at += 1;
         }
     }
 
     /// Follows the edges of one entry in a state's list.
-    fn follow(&mut self, state: State, list: Number, index: u64) {
-        let Some(leads) = self.leads.get(&index) else { return };
+    fn follow(&mut self, state: WalkState, list: NodeId, index: u64) {
+        let Some(leads) = self.links.get(&index) else { return };
         let next = next_nodes(leads, state, self.dimension(state.node), self.dimension(list));
         for node in next {
             self.step(state, node, index);
         }
     }
 
-    fn step(&mut self, from: State, to: Number, by: u64) {
+    fn step(&mut self, from: WalkState, to: NodeId, by: u64) {
         let distance = from.distance + 1;
         let dimension = self.dimension(to);
         if distance > self.depth || !(self.kinds.is_empty() || self.kinds.contains(&dimension)) {
             return;
         }
         if from.node != to && self.steps.insert((from.node, to)) {
-            let ends = (self.keys.get(from.node.place()).cloned(), self.keys.get(to.place()).cloned());
+            let ends = (self.keys.get(from.node.index()).cloned(), self.keys.get(to.index()).cloned());
             if let (Some(from), Some(to)) = ends {
                 self.edges.push(LineageEdge { from, to, by: EntryIndex(by) });
             }
         }
         self.reach(to, from.way, distance);
-        if self.direction == Direction::Both && from.way == Way::Up && dimension == Dimension::Session {
-            self.reach(to, Way::Down, distance);
+        if self.direction == Direction::Both && from.way == StepDirection::Up && dimension == Dimension::Session {
+            self.reach(to, StepDirection::Down, distance);
         }
     }
 
-    fn reach(&mut self, node: Number, way: Way, distance: u32) {
-        let is_new = [Way::Nowhere, Way::Up, Way::Down].iter().all(|way| !self.reached.contains(&(node, *way)));
+    fn reach(&mut self, node: NodeId, way: StepDirection, distance: u32) {
+        let is_new =
+            [StepDirection::Nowhere, StepDirection::Up, StepDirection::Down].iter().all(|way| !self.reached.contains(&(node, *way)));
         if self.reached.insert((node, way)) {
-            self.states.push(State { node, way, distance });
+            self.states.push(WalkState { node, way, distance });
         }
-        if let Some(key) = self.keys.get(node.place()).filter(|_| is_new) {
+        if let Some(key) = self.keys.get(node.index()).filter(|_| is_new) {
             self.nodes.push(LineageNode { key: key.clone(), distance });
         }
     }
 }
 
 /// Returns whether such a node has outgoing edges, according to the table in section 17.5.
-fn leads_on(node: Dimension, way: Way) -> bool {
+fn has_edges(node: Dimension, way: StepDirection) -> bool {
     use Dimension::{Agent, Collector, Credential, ParentSession, Principal, Resource, Rule, Server, Session, System, Tool, Unspecified};
     match (node, way) {
-        (_, Way::Nowhere) | (Unspecified | ParentSession, _) => false,
-        (Session | Credential | Collector | Rule, Way::Up | Way::Down) => true,
-        (Resource | Tool | Server | System, way) => way == Way::Up,
-        (Principal | Agent, way) => way == Way::Down,
+        (_, StepDirection::Nowhere) | (Unspecified | ParentSession, _) => false,
+        (Session | Credential | Collector | Rule, StepDirection::Up | StepDirection::Down) => true,
+        (Resource | Tool | Server | System, way) => way == StepDirection::Up,
+        (Principal | Agent, way) => way == StepDirection::Down,
     }
 }
 
 /// The next nodes of one entry, by dimension and value.
-fn next_nodes(links: &Leads, state: State, node: Dimension, list: Dimension) -> Vec<Number> {
+fn next_nodes(links: &EntryLinks, state: WalkState, node: Dimension, list: Dimension) -> Vec<NodeId> {
     let own = links.own_session;
     match (node, state.way) {
-        (Dimension::Session, Way::Up) if own == Some(state.node) => links.up.to_vec(),
-        (Dimension::Session, Way::Up) => own.into_iter().collect(),
-        (Dimension::Session, Way::Down) if list == Dimension::ParentSession => own.into_iter().collect(),
-        (Dimension::Session, Way::Down) if own == Some(state.node) => links.down.to_vec(),
+        (Dimension::Session, StepDirection::Up) if own == Some(state.node) => links.up.to_vec(),
+        (Dimension::Session, StepDirection::Up) => own.into_iter().collect(),
+        (Dimension::Session, StepDirection::Down) if list == Dimension::ParentSession => own.into_iter().collect(),
+        (Dimension::Session, StepDirection::Down) if own == Some(state.node) => links.down.to_vec(),
         (Dimension::Session, _) => Vec::new(),
-        (node, way) if leads_on(node, way) => own.into_iter().collect(),
+        (node, way) if has_edges(node, way) => own.into_iter().collect(),
         (_, _) => Vec::new(),
     }
 }

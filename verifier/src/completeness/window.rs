@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use proofline_proto::logs;
 use thiserror::Error;
 
-use super::answer::FoundEntry;
-use super::question::Question;
+use super::answer::AnswerEntry;
+use super::question::LineageQuery;
 use crate::coordinate::EntryIndex;
 use crate::report::{Outcome, Refusal};
 
@@ -45,7 +45,7 @@ impl Refusal for WindowError {
 }
 
 /// Returns the boundary entries that exist: those just before and at the window's start, and just before and at its end.
-pub(super) fn bounds(query: &Question, size: u64) -> Vec<EntryIndex> {
+pub(super) fn bounds(query: &LineageQuery, size: u64) -> Vec<EntryIndex> {
     if !query.has_time() {
         return Vec::new();
     }
@@ -54,13 +54,13 @@ pub(super) fn bounds(query: &Question, size: u64) -> Vec<EntryIndex> {
 }
 
 /// Returns whether the window's end time was reached: an entry at or after it proves that no earlier one can follow.
-pub(super) fn shows_end(query: &Question, limit: u64, entries: &BTreeMap<u64, FoundEntry>) -> bool {
-    let is_behind = |it: &FoundEntry| it.entry.committed_unix_ns >= query.to_unix_ns;
+pub(super) fn shows_end(query: &LineageQuery, limit: u64, entries: &BTreeMap<u64, AnswerEntry>) -> bool {
+    let is_behind = |it: &AnswerEntry| it.entry.committed_unix_ns >= query.to_unix_ns;
     query.to_unix_ns == 0 || query.to.0 < limit || entries.get(&query.to.0).is_some_and(is_behind)
 }
 
 /// Checks the ends of a window against the entries of the first page. No window reaches beyond `limit`.
-pub(super) fn verify(query: &Question, size: u64, limit: u64, entries: &BTreeMap<u64, FoundEntry>) -> Result<(), WindowError> {
+pub(super) fn verify(query: &LineageQuery, size: u64, limit: u64, entries: &BTreeMap<u64, AnswerEntry>) -> Result<(), WindowError> {
     if let Some(missing) = bounds(query, size).into_iter().find(|index| !entries.contains_key(&index.0)) {
         return Err(WindowError::NoBound(missing));
     }

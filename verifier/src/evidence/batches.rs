@@ -10,7 +10,7 @@ use crate::completeness::{BatchPartError, check_unsigned};
 use crate::coordinate::{EntryIndex, LeafIndex, TreeSize};
 use crate::entry::LogEntry;
 use crate::hash::{ContentHash, TreeHash};
-use crate::registry::{Registry, Tenure};
+use crate::registry::{RegistrationStatus, Registry};
 use crate::report::{Outcome, Refusal};
 use crate::signed::{SignedError, verify_statement};
 use crate::tree::{self, TreeError, parse_hash, parse_path};
@@ -71,7 +71,7 @@ impl Refusal for BatchError {
 }
 
 /// A recorded event with its batch statement and inclusion path.
-struct Signed<'a> {
+struct SignedEvent<'a> {
     index: EntryIndex,
     /// The event's position in its batch, according to the ledger.
     at: v1::BatchPosition,
@@ -82,12 +82,12 @@ struct Signed<'a> {
 }
 
 /// The events of a file, each with its batch statement.
-pub(super) struct Batches<'a> {
-    events: Vec<Signed<'a>>,
+pub(super) struct SessionBatches<'a> {
+    events: Vec<SignedEvent<'a>>,
     statements: &'a [v1::BatchStatement],
 }
 
-impl<'a> Batches<'a> {
+impl<'a> SessionBatches<'a> {
     /// Matches each event with its statement. Unused and duplicate statements are errors.
     pub(super) fn assign(evidence: &'a v1::SessionEvidence, members: &'a [LogEntry]) -> Result<Self, BatchError> {
         let statements = &evidence.statements[..];
@@ -104,7 +104,7 @@ impl<'a> Batches<'a> {
             let statement = statements.get(number).ok_or(missing)?;
             used.insert(number);
             let at = recorded.at.clone().unwrap_or_default();
-            events.push(Signed { index, at, exact: &recorded.event, event, statement, path: &proof.batch_path });
+            events.push(SignedEvent { index, at, exact: &recorded.event, event, statement, path: &proof.batch_path });
         }
         check_each_once(statements, &used)?;
         Ok(Self { events, statements })
@@ -159,7 +159,7 @@ impl<'a> Batches<'a> {
                 of_session = named;
             }
             let agent = if named.is_empty() { of_session } else { named };
-            if let Tenure::Current(registered) = registry.collector(&one.statement.collector_id, one.index) {
+            if let RegistrationStatus::Current(registered) = registry.collector(&one.statement.collector_id, one.index) {
                 let collector = || one.statement.collector_id.clone();
                 let outside = outside_scope(registered, one.event, Some(agent));
                 outside.map_or(Ok(()), |what| Err(BatchError::OutOfScope { index: one.index, collector: collector(), what }))?;
@@ -180,7 +180,7 @@ impl<'a> Batches<'a> {
     }
 }
 
-impl Signed<'_> {
+impl SignedEvent<'_> {
     fn names_its_statement(&self) -> bool {
         let (at, of) = (&self.at, self.statement);
         at.collector_id == of.collector_id && (at.lane, at.epoch, at.sequence, at.count) == (of.lane, of.epoch, of.sequence, of.event_count)
@@ -218,17 +218,19 @@ fn position(statement: &v1::BatchStatement) -> (&str, u32, u64, u64) {
 pub(super) fn verify_key(index: EntryIndex, statement: &v1::BatchStatement, registry: &Registry) -> Result<(), BatchError> {
     let collector = statement.collector_id.clone();
     match registry.collector(&collector, index) {
-        Tenure::Unknown => Err(BatchError::UnknownCollector { index, collector }),
-        Tenure::Ended(at) => Err(BatchError::CollectorRevoked { index, collector, at }),
-        Tenure::Current(registered) if registered.public_key != statement.public_key => Err(BatchError::OtherKey { index, collector }),
-        Tenure::Current(_) => Ok(()),
+        RegistrationStatus::Unknown => Err(BatchError::UnknownCollector { index, collector }),
+        RegistrationStatus::Ended(at) => Err(BatchError::CollectorRevoked { index, collector, at }),
+        RegistrationStatus::Current(registered) if registered.public_key != statement.public_key => {
+            Err(BatchError::OtherKey { index, collector })
+        }
+        RegistrationStatus::Current(_) => Ok(()),
     }
 }
 
 /// Checks that an event is within its collector's registered scope. The agent is checked only if the event names one.
 pub(super) fn verify_scope(index: EntryIndex, event: &v1::Event, collector: &str, registry: &Registry) -> Result<(), BatchError> {
     let named = event.attribution.as_ref().and_then(|it| it.agent.as_ref()).map_or("", |agent| &agent.agent_id);
-    let Tenure::Current(registered) = registry.collector(collector, index) else { return Ok(()) };
+    let RegistrationStatus::Current(registered) = registry.collector(collector, index) else { return Ok(()) };
     let outside = outside_scope(registered, event, Some(named).filter(|agent| !agent.is_empty()));
     outside.map_or(Ok(()), |what| Err(BatchError::OutOfScope { index, collector: collector.to_owned(), what }))
 }

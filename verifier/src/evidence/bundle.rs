@@ -9,21 +9,21 @@ mod payloads;
 
 use proofline_proto::v1;
 
-use crate::completeness::{AnswerSummary, Direction, Extent, LogStretch, Question, VerifiedPage};
+use crate::completeness::{AnswerExtent, AnswerSummary, Direction, LineageQuery, LogSegment, VerifiedPage};
 use crate::consistency::{ConsistencyProof, HeldCheckpoint};
 use crate::evidence::{FormatError, begin, facts, part, trust};
 use crate::policy::Policy;
 use crate::report::{CheckName, Completeness, EvidenceKind, Fact, NotProven, Outcome, Refusal as _, Report};
 use crate::rfc3339;
 use crate::trust::VerifiedCheckpoint;
-use crate::watched::Watched;
+use crate::watched::WatchCoverage;
 
 pub(crate) use archive::ArchiveError;
-use logs::Log;
+use logs::BundleLog;
 pub use manifest::{EVIDENCE_FORMAT, Manifest, ManifestError, ManifestMember};
-use members::{MemberError, Members};
-use pages::Pages;
-use payloads::Disclosed;
+use members::{BundleMembers, MemberError};
+use pages::PageVerifier;
+use payloads::PayloadVerifier;
 
 const CHECKS: [CheckName; 24] = [
     CheckName::Members,
@@ -75,7 +75,7 @@ pub(super) fn verify_answer(
     policy: &Policy,
     held: Option<&HeldCheckpoint>,
     on_page: &mut dyn FnMut(&VerifiedPage),
-) -> (Report, Option<Question>) {
+) -> (Report, Option<LineageQuery>) {
     let mut report = begin(EvidenceKind::Evidence, &CHECKS, held);
     report.completeness = Completeness::Unknown;
     report.not_proven.extend(NOT_PROVEN);
@@ -90,37 +90,37 @@ fn walk(
     policy: &Policy,
     held: Option<&HeldCheckpoint>,
     on_page: &mut dyn FnMut(&VerifiedPage),
-) -> Option<Question> {
-    let describe = |it: &Members<'_>| format!("{EVIDENCE_FORMAT}, {} members, {} bytes", it.manifest.members.len(), file.len());
-    let members = report.settle(CheckName::Format, describe, Members::open(file))?;
-    let (note, own_proof) = report.settle(CheckName::Format, |_| describe(&members), beginning(&members))?;
+) -> Option<LineageQuery> {
+    let describe = |it: &BundleMembers<'_>| format!("{EVIDENCE_FORMAT}, {} members, {} bytes", it.manifest.members.len(), file.len());
+    let members = report.record_check(CheckName::Format, describe, BundleMembers::open(file))?;
+    let (note, own_proof) = report.record_check(CheckName::Format, |_| describe(&members), beginning(&members))?;
     let held = held.map(|held| HeldCheckpoint { checkpoint: held.checkpoint.clone(), proof: held.proof.clone().or(own_proof) });
     let checkpoint = trust(report, &note, policy, held.as_ref())?;
-    report.settle(CheckName::Members, |()| "every member is the one that the manifest names".to_owned(), members.check())?;
-    report.settle(CheckName::Origin, |()| checkpoint.origin.to_string(), check_origin(&members, &checkpoint))?;
-    let logs = Log::all(report, &members, &checkpoint, policy)?;
-    let disclosed = match Disclosed::open(&members, logs.iter().flat_map(|log| &log.commands)) {
+    report.record_check(CheckName::Members, |()| "every member is the one that the manifest names".to_owned(), members.check())?;
+    report.record_check(CheckName::Origin, |()| checkpoint.origin.to_string(), check_origin(&members, &checkpoint))?;
+    let logs = BundleLog::all(report, &members, &checkpoint, policy)?;
+    let disclosed = match PayloadVerifier::open(&members, logs.iter().flat_map(|log| &log.commands)) {
         Ok(disclosed) => disclosed,
         Err(error) => {
             // An unreadable list is a format error, not a payload mismatch.
             let check = if error.outcome() == Outcome::Failed { CheckName::Payloads } else { CheckName::Format };
-            return report.settle(check, |_: &Question| String::new(), Err(error));
+            return report.record_check(check, |_: &LineageQuery| String::new(), Err(error));
         }
     };
 
     let answer = logs::expected(report, &members, &checkpoint, policy)?;
-    let mut watched = Watched::default();
+    let mut watched = WatchCoverage::default();
     let mut on_page = |page: &VerifiedPage| {
         page.found.iter().for_each(|one| watched.add(&one.entry));
         on_page(page);
     };
-    let pages = Pages::new(&members, &logs, answer, disclosed).verify(report, &mut on_page)?;
+    let pages = PageVerifier::new(&members, &logs, answer, disclosed).verify(report, &mut on_page)?;
     let counted = check_counts(&members, &checkpoint, &pages.summary);
-    report.settle(CheckName::Manifest, |()| "sizes, pages and entries are those of the file".to_owned(), counted)?;
+    report.record_check(CheckName::Manifest, |()| "sizes, pages and entries are those of the file".to_owned(), counted)?;
 
     report.facts.extend(facts::of_checkpoint(&checkpoint));
     report.facts.extend(facts_of(&members.manifest, &pages.summary));
-    facts::add_stretches(report, &pages.stretches);
+    facts::add_segments(report, &pages.stretches);
     report.facts.extend(pages.payloads.facts());
     watched.read_at(members.manifest.exported_unix_ns);
     let is_of_session = pages.summary.question.starts.iter().any(|key| key.dimension == v1::Dimension::Session);
@@ -129,25 +129,25 @@ fn walk(
     report.warnings.extend(logs_outside(&pages.stretches, policy));
     report.not_proven.extend(pages.not_proven());
     report.completeness = match &pages.summary.extent {
-        Extent::Complete => Completeness::Complete,
-        Extent::CutShort { .. } => Completeness::Incomplete,
+        AnswerExtent::Complete => Completeness::Complete,
+        AnswerExtent::CutShort { .. } => Completeness::Incomplete,
     };
-    pages.stretches.iter().filter_map(LogStretch::passed_end).for_each(|end| facts::add_loss(report, &end));
+    pages.stretches.iter().filter_map(LogSegment::passed_end).for_each(|end| facts::add_loss(report, &end));
     Some(pages.summary.question)
 }
 
 pub(super) fn checkpoint_in(file: &[u8]) -> Option<Vec<u8>> {
-    Members::open(file).ok()?.read("checkpoint").ok()?
+    BundleMembers::open(file).ok()?.read("checkpoint").ok()?
 }
 
 /// Reads the checkpoint, and the consistency proof where there is one.
-fn beginning(members: &Members<'_>) -> Result<(Vec<u8>, Option<ConsistencyProof>), FormatError> {
+fn beginning(members: &BundleMembers<'_>) -> Result<(Vec<u8>, Option<ConsistencyProof>), FormatError> {
     let note = part(members.read("checkpoint")?, "checkpoint")?;
     let proof = members.read("consistency-proof")?.map(|text| ConsistencyProof::parse(&text)).transpose();
     Ok((note, proof.map_err(|_| FormatError::Missing("consistency proof of this version"))?))
 }
 
-fn check_origin(members: &Members<'_>, checkpoint: &VerifiedCheckpoint) -> Result<(), MemberError> {
+fn check_origin(members: &BundleMembers<'_>, checkpoint: &VerifiedCheckpoint) -> Result<(), MemberError> {
     if members.manifest.origin == checkpoint.origin.as_str() {
         Ok(())
     } else {
@@ -156,14 +156,14 @@ fn check_origin(members: &Members<'_>, checkpoint: &VerifiedCheckpoint) -> Resul
 }
 
 /// Returns a warning about the ledger's logs that the answer does not cover.
-fn logs_outside(stretches: &[LogStretch], policy: &Policy) -> Option<String> {
+fn logs_outside(stretches: &[LogSegment], policy: &Policy) -> Option<String> {
     let (first, last) = (stretches.first()?, stretches.last()?);
     let outside = (0..first.log()).chain(last.log() + 1..=policy.newest_log(last.origin.as_str())?);
     let outside: Vec<_> = outside.map(|log| format!("log {log}")).collect();
     (!outside.is_empty()).then(|| format!("the answer says nothing about {}", outside.join(", ")))
 }
 
-fn check_counts(members: &Members<'_>, checkpoint: &VerifiedCheckpoint, summary: &AnswerSummary) -> Result<(), MemberError> {
+fn check_counts(members: &BundleMembers<'_>, checkpoint: &VerifiedCheckpoint, summary: &AnswerSummary) -> Result<(), MemberError> {
     let manifest = &members.manifest;
     let commitment_size = summary.commitment.map_or(0, |(_, size)| size.0);
     let counts = [
@@ -182,21 +182,21 @@ fn facts_of(manifest: &Manifest, summary: &AnswerSummary) -> Vec<Fact> {
     let mut facts = vec![
         fact("asked", manifest.asked.clone()),
         fact("exported", format!("{} (a claim)", rfc3339::of_nanoseconds(manifest.exported_unix_ns))),
-        fact("question", question_in_words(question)),
-        fact("window", window_in_words(question)),
+        fact("question", describe_query(question)),
+        fact("window", describe_window(question)),
     ];
     facts.extend(summary.commitment.map(|(index, size)| fact("commitment", format!("entry {index}, over {} entries", size.within_log()))));
     facts.push(fact("pages", summary.pages.to_string()));
     facts.push(fact("entries", summary.entries.to_string()));
     facts.push(match &summary.extent {
-        Extent::Complete => fact("complete", format!("all of the window, up to entry {}", question.to.0.saturating_sub(1))),
-        Extent::CutShort { list: Some(key), from } => fact("incomplete from", format!("position {from} of the list of {key}")),
-        Extent::CutShort { list: None, from } => fact("incomplete from", format!("entry {from}")),
+        AnswerExtent::Complete => fact("complete", format!("all of the window, up to entry {}", question.to.0.saturating_sub(1))),
+        AnswerExtent::CutShort { list: Some(key), from } => fact("incomplete from", format!("position {from} of the list of {key}")),
+        AnswerExtent::CutShort { list: None, from } => fact("incomplete from", format!("entry {from}")),
     });
     facts
 }
 
-fn question_in_words(query: &Question) -> String {
+fn describe_query(query: &LineageQuery) -> String {
     if query.starts.is_empty() {
         return "every entry of the window".to_owned();
     }
@@ -210,7 +210,7 @@ fn question_in_words(query: &Question) -> String {
     format!("from {}; {way}", starts.join(", "))
 }
 
-fn window_in_words(query: &Question) -> String {
+fn describe_window(query: &LineageQuery) -> String {
     let time = |name: &str, unix_ns: u64| match unix_ns {
         0 => String::new(),
         _ => format!("; committed {name} {}", rfc3339::of_nanoseconds(unix_ns)),

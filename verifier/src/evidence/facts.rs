@@ -6,16 +6,16 @@ use proofline_proto::v1;
 use v1::entry_core::Body;
 use v1::event::Body as EventBody;
 
-use crate::completeness::LogStretch;
+use crate::completeness::LogSegment;
 use crate::entry::LogEntry;
 use crate::policy::LogEnd;
 use crate::report::{CheckName, Completeness, Fact, NotProven, Report};
 use crate::rfc3339;
 use crate::trust::VerifiedCheckpoint;
-use crate::watched::{Gap, Watched};
+use crate::watched::{CoverageGap, WatchCoverage};
 
 /// The value shown if no connector reported coverage.
-pub(crate) const NOBODY_SAYS: &str = "nobody who says so: what is not here may have happened unseen";
+pub(crate) const NO_COVERAGE: &str = "nobody who says so: what is not here may have happened unseen";
 /// Name of the fact that describes the segment of one log among several.
 pub(crate) const STRETCH: &str = "stretch";
 /// Name of the fact that says which entries were lost.
@@ -39,7 +39,7 @@ pub(super) fn of_checkpoint(checkpoint: &VerifiedCheckpoint) -> Vec<Fact> {
 }
 
 /// Reports the segment of each log, and any missing signatures. Segments are omitted for a ledger with one log.
-pub(super) fn add_stretches(report: &mut Report, stretches: &[LogStretch]) {
+pub(super) fn add_segments(report: &mut Report, stretches: &[LogSegment]) {
     report.facts.extend(stretches.iter().filter(|it| it.is_one_of_several()).map(|it| fact(STRETCH, it)));
     let unsigned: Vec<_> = stretches.iter().filter(|it| it.is_unsigned).collect();
     if !unsigned.is_empty() {
@@ -49,7 +49,7 @@ pub(super) fn add_stretches(report: &mut Report, stretches: &[LogStretch]) {
             .retain(|check| !matches!(check.name, CheckName::BatchSignatures | CheckName::BatchInclusion | CheckName::CollectorKeys));
         report.not_proven.push(NotProven::SignaturesMissing);
     }
-    let missing = |it: &LogStretch| format!("log {} was served from tiles: the collectors' signatures are missing", it.log());
+    let missing = |it: &LogSegment| format!("log {} was served from tiles: the collectors' signatures are missing", it.log());
     report.warnings.extend(unsigned.into_iter().map(missing));
 }
 
@@ -117,7 +117,7 @@ pub(super) fn of_session(members: &[LogEntry]) -> Vec<Fact> {
 }
 
 /// Describes connector coverage and its gaps. If the query was for a session (`is_of_session`), a lack of any coverage is reported too.
-pub(super) fn of_watch(watched: &Watched, is_of_session: bool) -> Vec<Fact> {
+pub(super) fn of_watch(watched: &WatchCoverage, is_of_session: bool) -> Vec<Fact> {
     let time = rfc3339::of_nanoseconds;
     let (mut facts, mut gaps) = (Vec::new(), Vec::new());
     let is_one = watched.sessions().nth(1).is_none();
@@ -134,9 +134,9 @@ pub(super) fn of_watch(watched: &Watched, is_of_session: bool) -> Vec<Fact> {
         facts.extend(connectors.into_iter().map(said));
     }
     if is_of_session && watched.sessions().next().is_none() {
-        facts.push(fact("watched by", NOBODY_SAYS));
+        facts.push(fact("watched by", NO_COVERAGE));
     }
-    let said = |(session, gap): &(&String, Gap)| {
+    let said = |(session, gap): &(&String, CoverageGap)| {
         let until = gap.to_unix_ns.map_or_else(|| "on".to_owned(), |to| format!("to {}", time(to)));
         fact("nobody watched", format!("{session}, from {} {until}", time(gap.from_unix_ns)))
     };

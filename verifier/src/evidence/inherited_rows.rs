@@ -82,17 +82,17 @@ pub(super) fn verify(file: &[u8], policy: &Policy, held: Option<&HeldCheckpoint>
 
 fn walk(report: &mut Report, file: &[u8], policy: &Policy, held: Option<&HeldCheckpoint>) -> Option<()> {
     let parsed = part(InheritedRows::parse(file), "rows and proof in the form of this version");
-    let InheritedRows { rows, genesis: proof } = report.settle(CheckName::Format, |_| format!("{} bytes", file.len()), parsed)?;
+    let InheritedRows { rows, genesis: proof } = report.record_check(CheckName::Format, |_| format!("{} bytes", file.len()), parsed)?;
     let checkpoint = trust(report, proof.checkpoint.as_bytes(), policy, held)?;
     let exact = proof.entry?;
     let included = checkpoint.verify_inclusion(&exact, proof.index, &proof.path);
-    report.settle(CheckName::LogInclusion, |()| format!("entry {} of {}", proof.index, checkpoint.size), included)?;
-    let entry = [report.settle(CheckName::Entries, |_| "canonical".to_owned(), LogEntry::parse_at(&exact, proof.index))?];
+    report.record_check(CheckName::LogInclusion, |()| format!("entry {} of {}", proof.index, checkpoint.size), included)?;
+    let entry = [report.record_check(CheckName::Entries, |_| "canonical".to_owned(), LogEntry::parse_at(&exact, proof.index))?];
     let genesis = registrations::genesis(&entry, &checkpoint, policy);
-    let genesis = report.settle(CheckName::Genesis, |_| "names this origin and the policy's log key".to_owned(), genesis)?;
+    let genesis = report.record_check(CheckName::Genesis, |_| "names this origin and the policy's log key".to_owned(), genesis)?;
     let before = genesis.predecessor.clone().unwrap_or_default();
     let included = rows.iter().try_for_each(|row| verify_inherited_row(row, &before.rows_root));
-    report.settle(CheckName::RowsInclusion, |()| "each path leads to the root in the genesis entry".to_owned(), included)?;
+    report.record_check(CheckName::RowsInclusion, |()| "each path leads to the root in the genesis entry".to_owned(), included)?;
     report.facts.extend(facts::of_checkpoint(&checkpoint));
     report.facts.push(Fact { name: "inherited from", value: before.origin });
     report.facts.push(Fact { name: "rows", value: format!("{} of {}", rows.len(), before.rows) });

@@ -24,43 +24,47 @@ pub fn verify_cose_receipt(file: &[u8], entry: Option<&[u8]>, policy: &Policy, h
     let bound = walk(&mut report, file, entry, policy, held);
     let quorum_asked = policy.quorum() != &Quorum::NotAsked;
     report.not_proven.extend(match (bound, quorum_asked) {
-        (Some(Bound::ByCheckpoint), true) => None,
-        (Some(Bound::ByCheckpoint), false) => Some(NotProven::NoQuorumAsked),
-        (Some(Bound::ByLogKey) | None, _) => Some(NotProven::TreeSizeAndQuorum),
+        (Some(SizeAuthority::ByCheckpoint), true) => None,
+        (Some(SizeAuthority::ByCheckpoint), false) => Some(NotProven::NoQuorumAsked),
+        (Some(SizeAuthority::ByLogKey) | None, _) => Some(NotProven::TreeSizeAndQuorum),
     });
     report.not_proven.extend(held.is_none().then_some(NotProven::SingleView));
     report.conclude()
 }
 
 /// The source of trust in the tree size.
-enum Bound {
+enum SizeAuthority {
     /// A trusted checkpoint that covers it.
     ByCheckpoint,
     /// Nothing but the log key's signature over a root.
     ByLogKey,
 }
 
-fn walk(report: &mut Report, file: &[u8], entry: Option<&[u8]>, policy: &Policy, held: Option<&HeldCheckpoint>) -> Option<Bound> {
+fn walk(report: &mut Report, file: &[u8], entry: Option<&[u8]>, policy: &Policy, held: Option<&HeldCheckpoint>) -> Option<SizeAuthority> {
     let parsed = CoseReceipt::parse(file).and_then(|receipt| Ok((entry.ok_or(CoseReceiptError::NoEntry)?, receipt)));
     let describe = |(_, it): &(&[u8], CoseReceipt)| format!("COSE receipt of entry {}, {} bytes", it.subject, file.len());
-    let (entry, receipt) = report.settle(CheckName::Format, describe, parsed)?;
+    let (entry, receipt) = report.record_check(CheckName::Format, describe, parsed)?;
     // A receipt counts from the start of its log.
     let first = logs::first(logs::number(receipt.origin.as_str()));
     let (index, size) = (EntryIndex(first + receipt.index.0.min(logs::SPAN - 1)), TreeSize(first + receipt.size.0.min(logs::SPAN - 1)));
-    let root = report.settle(CheckName::LogInclusion, |root| format!("entry {index} of {size}, root {root}"), receipt.root_over(entry))?;
+    let root =
+        report.record_check(CheckName::LogInclusion, |root| format!("entry {index} of {size}, root {root}"), receipt.root_over(entry))?;
     let tree = Checkpoint { origin: receipt.origin.clone(), size, root };
     let key = receipt.verify_signature(&root, policy).and_then(|key| policy.check_end(&tree).map(|()| key));
-    report.settle(CheckName::LogSignature, |key| format!("{} signed the root with key {}", key.name(), key.id()), key)?;
-    let mut bound = Bound::ByLogKey;
+    report.record_check(CheckName::LogSignature, |key| format!("{} signed the root with key {}", key.name(), key.id()), key)?;
+    let mut bound = SizeAuthority::ByLogKey;
     if let Some(held) = held {
         let consistent = held.verify_with_head(&tree, policy);
         let describe = |size: &_| format!("one log with the checkpoint of size {size}");
-        if report.settle(CheckName::Consistency, describe, consistent)? >= size {
-            bound = Bound::ByCheckpoint;
+        if report.record_check(CheckName::Consistency, describe, consistent)? >= size {
+            bound = SizeAuthority::ByCheckpoint;
         }
     }
-    let parsed =
-        report.settle(CheckName::Entries, |it| format!("canonical, and names index {}", it.index), LogEntry::parse_at(entry, index))?;
+    let parsed = report.record_check(
+        CheckName::Entries,
+        |it| format!("canonical, and names index {}", it.index),
+        LogEntry::parse_at(entry, index),
+    )?;
     report.facts.push(Fact { name: "origin", value: receipt.origin.to_string() });
     report.facts.push(Fact { name: "root", value: root.to_string() });
     report.facts.extend(facts::of_entry(&parsed));

@@ -5,11 +5,11 @@ use thiserror::Error;
 use v1::command::Action;
 use v1::entry_core::Body;
 
-use crate::completeness::LogStretch;
+use crate::completeness::LogSegment;
 use crate::consistency::HeldCheckpoint;
 use crate::coordinate::{EntryIndex, SessionPosition};
 use crate::entry::{EntryError, LogEntry, continued_by};
-use crate::evidence::batches::Batches;
+use crate::evidence::batches::SessionBatches;
 use crate::evidence::registrations::{self, RegistrationError};
 use crate::evidence::{FormatError, begin, decode_file, facts, part, trust, verify_proven};
 use crate::hash::{ContentHash, TreeHash as _};
@@ -19,7 +19,7 @@ use crate::registry::Registry;
 use crate::report::{CheckName, Completeness, EvidenceKind, NotProven, Outcome, Refusal, Report};
 use crate::tree::Frontier;
 use crate::trust::VerifiedCheckpoint;
-use crate::watched::Watched;
+use crate::watched::WatchCoverage;
 
 /// The value of the `format` field in a session evidence file of this version.
 pub const SESSION_EVIDENCE_FORMAT: &str = "proofline/session-evidence/v1";
@@ -110,28 +110,28 @@ pub(super) fn parts(mut evidence: v1::SessionEvidence) -> Vec<v1::SessionEvidenc
 
 /// The parts of a session that have passed their checks.
 #[derive(Default)]
-struct Checked {
+struct VerifiedParts {
     members: Vec<LogEntry>,
-    stretches: Vec<LogStretch>,
+    stretches: Vec<LogSegment>,
     seal: Option<EntryIndex>,
 }
 
 fn walk(report: &mut Report, file: &[u8], policy: &Policy, held: Option<&HeldCheckpoint>) -> Option<()> {
-    let parts = report.settle(CheckName::Format, |_| format!("{SESSION_EVIDENCE_FORMAT}, {} bytes", file.len()), open(file))?;
+    let parts = report.record_check(CheckName::Format, |_| format!("{SESSION_EVIDENCE_FORMAT}, {} bytes", file.len()), open(file))?;
     let checkpoint = trust(report, &parts.last()?.0.checkpoint, policy, held)?;
-    let (unmade, mut checked) = (report.checks.clone(), Checked::default());
+    let (unmade, mut checked) = (report.checks.clone(), VerifiedParts::default());
     for (evidence, last) in &parts {
         // Reset the checks, so that one that passed for an earlier part is not reported as passed if this part fails before it.
         report.checks.clone_from(&unmade);
         let own = trust(report, &evidence.checkpoint, policy, None)?;
-        report.settle(CheckName::Origin, |()| own.origin.to_string(), check_origin(evidence, &own, &checkpoint))?;
+        report.record_check(CheckName::Origin, |()| own.origin.to_string(), check_origin(evidence, &own, &checkpoint))?;
         walk_part(report, (evidence, last), &own, policy, &mut checked)?;
     }
-    let Checked { members, stretches, seal } = checked;
+    let VerifiedParts { members, stretches, seal } = checked;
     report.facts.extend(facts::of_checkpoint(&checkpoint));
     report.facts.extend(facts::of_session(&members));
-    facts::add_stretches(report, &stretches);
-    let mut watched = Watched::default();
+    facts::add_segments(report, &stretches);
+    let mut watched = WatchCoverage::default();
     members.iter().for_each(|member| watched.add(member));
     checkpoint.cosigners.iter().for_each(|it| watched.read_at(it.unix_s.saturating_mul(1_000_000_000)));
     report.facts.extend(facts::of_watch(&watched, true));
@@ -153,37 +153,51 @@ fn walk_part(
     (evidence, last): (&v1::SessionEvidence, &v1::ProvenEntry),
     checkpoint: &VerifiedCheckpoint,
     policy: &Policy,
-    before: &mut Checked,
+    before: &mut VerifiedParts,
 ) -> Option<()> {
     let included = verify_proven(last, checkpoint);
-    report.settle(CheckName::LastInclusion, |()| format!("entry {} of {}", last.index, checkpoint.size), included)?;
-    let session = Session::parse(evidence, last);
-    let session =
-        report.settle(CheckName::Entries, |it| format!("{} entries are canonical", before.members.len() + it.members.len()), session)?;
-    report.settle(CheckName::SessionIdentity, |()| format!("all are of session {:?}", evidence.session_id), session.check_identity())?;
-    let seal =
-        report.settle(CheckName::SessionOrder, describe_order, session.check_continues(before).and_then(|()| session.check_order()))?;
-    report.settle(CheckName::SessionRoots, |it| format!("all committed roots; the last is {it}"), session.check_roots())?;
+    report.record_check(CheckName::LastInclusion, |()| format!("entry {} of {}", last.index, checkpoint.size), included)?;
+    let session = SessionPart::parse(evidence, last);
+    let session = report.record_check(
+        CheckName::Entries,
+        |it| format!("{} entries are canonical", before.members.len() + it.members.len()),
+        session,
+    )?;
+    report.record_check(
+        CheckName::SessionIdentity,
+        |()| format!("all are of session {:?}", evidence.session_id),
+        session.check_identity(),
+    )?;
+    let seal = report.record_check(
+        CheckName::SessionOrder,
+        describe_order,
+        session.check_continues(before).and_then(|()| session.check_order()),
+    )?;
+    report.record_check(CheckName::SessionRoots, |it| format!("all committed roots; the last is {it}"), session.check_roots())?;
 
     let registry = registry(report, evidence, checkpoint, &session, policy)?;
-    let batches = report.settle(
+    let batches = report.record_check(
         CheckName::Statements,
-        |it: &Batches<'_>| format!("{} statements, each used", it.statements()),
-        Batches::assign(evidence, &session.members),
+        |it: &SessionBatches<'_>| format!("{} statements, each used", it.statements()),
+        SessionBatches::assign(evidence, &session.members),
     )?;
-    report.settle(CheckName::BatchSignatures, |()| "all verify".to_owned(), batches.check_signatures(checkpoint, evidence.unsigned))?;
-    report.settle(CheckName::BatchInclusion, |()| "each event is in its signed batch".to_owned(), batches.check_inclusion())?;
-    report.settle(CheckName::CollectorKeys, |()| "each was registered when used".to_owned(), batches.check_keys(&registry))?;
-    report.settle(
+    report.record_check(
+        CheckName::BatchSignatures,
+        |()| "all verify".to_owned(),
+        batches.check_signatures(checkpoint, evidence.unsigned),
+    )?;
+    report.record_check(CheckName::BatchInclusion, |()| "each event is in its signed batch".to_owned(), batches.check_inclusion())?;
+    report.record_check(CheckName::CollectorKeys, |()| "each was registered when used".to_owned(), batches.check_keys(&registry))?;
+    report.record_check(
         CheckName::CollectorScope,
         |()| "tenant, agent and vantage are registered".to_owned(),
         batches.check_scope(&registry, &before.members),
     )?;
-    report.settle(CheckName::EventSession, |()| "each event names the session".to_owned(), batches.check_session(evidence))?;
+    report.record_check(CheckName::EventSession, |()| "each event names the session".to_owned(), batches.check_session(evidence))?;
 
     report.warnings.extend(registry.retired_keys_in(policy));
-    let stretch = LogStretch::new(checkpoint, session.members.first()?.index, EntryIndex(last.index + 1));
-    before.stretches.push(LogStretch { entries: session.members.len() as u64, is_unsigned: evidence.unsigned, ..stretch });
+    let stretch = LogSegment::new(checkpoint, session.members.first()?.index, EntryIndex(last.index + 1));
+    before.stretches.push(LogSegment { entries: session.members.len() as u64, is_unsigned: evidence.unsigned, ..stretch });
     before.members.extend(session.members);
     before.seal = seal;
     Some(())
@@ -194,18 +208,18 @@ fn registry(
     report: &mut Report,
     evidence: &v1::SessionEvidence,
     checkpoint: &VerifiedCheckpoint,
-    session: &Session<'_>,
+    session: &SessionPart<'_>,
     policy: &Policy,
 ) -> Option<Registry> {
     let proven = registrations::verify(&evidence.registrations, checkpoint);
-    let proven = report.settle(CheckName::RegistrationsInclusion, |it| format!("{} entries", it.len()), proven)?;
+    let proven = report.record_check(CheckName::RegistrationsInclusion, |it| format!("{} entries", it.len()), proven)?;
     let genesis = registrations::genesis(&proven, checkpoint, policy);
-    let genesis = report.settle(CheckName::Genesis, |_| "names this origin and the policy's log key".to_owned(), genesis)?;
+    let genesis = report.record_check(CheckName::Genesis, |_| "names this origin and the policy's log key".to_owned(), genesis)?;
     let registry = registrations::replay(genesis, &proven).and_then(|registry| {
         session.seals().try_for_each(|(entry, seal)| registry.authorised(entry, seal).map(drop).map_err(RegistrationError::Command))?;
         Ok(registry)
     });
-    report.settle(CheckName::CommandSignatures, |_| "operators with the role signed each command".to_owned(), registry)
+    report.record_check(CheckName::CommandSignatures, |_| "operators with the role signed each command".to_owned(), registry)
 }
 
 fn open(file: &[u8]) -> Result<Vec<(v1::SessionEvidence, v1::ProvenEntry)>, FormatError> {
@@ -236,12 +250,12 @@ fn describe_order(seal: &Option<EntryIndex>) -> String {
 }
 
 /// The entries of a file, in the order of their positions.
-struct Session<'a> {
+struct SessionPart<'a> {
     evidence: &'a v1::SessionEvidence,
     members: Vec<LogEntry>,
 }
 
-impl<'a> Session<'a> {
+impl<'a> SessionPart<'a> {
     fn parse(evidence: &'a v1::SessionEvidence, last: &v1::ProvenEntry) -> Result<Self, SessionError> {
         let entries = evidence.members.iter().map(|member| &member.entry);
         let parse =
@@ -266,7 +280,7 @@ impl<'a> Session<'a> {
     }
 
     /// Checks that the first entry refers to exactly the preceding part, or to none if there is none.
-    fn check_continues(&self, before: &Checked) -> Result<(), SessionError> {
+    fn check_continues(&self, before: &VerifiedParts) -> Result<(), SessionError> {
         let Some((first, exact)) = self.members.first().zip(self.evidence.members.first()) else { return Ok(()) };
         let index = first.index;
         let previous = before.members.last().and_then(|last| Some((last.index.0, last.session.as_ref()?)));

@@ -5,7 +5,7 @@ use thiserror::Error;
 
 use crate::consistency::HeldCheckpoint;
 use crate::coordinate::{EntryIndex, SessionPosition, TreeSize};
-use crate::entry::{EntryError, LogEntry, SessionPlace};
+use crate::entry::{EntryError, LogEntry, SessionLocation};
 use crate::evidence::{FormatError, begin, decode_file, facts, part, trust, verify_proven};
 use crate::hash::ContentHash;
 use crate::policy::Policy;
@@ -23,7 +23,7 @@ const CHECKS: [CheckName; 6] = [
 
 /// An error verifying an entry's inclusion in its session.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-enum PlaceError {
+enum SessionProofError {
     #[error(transparent)]
     Entry(#[from] EntryError),
     #[error("an entry belongs to no session")]
@@ -42,7 +42,7 @@ enum PlaceError {
     Root { computed: ContentHash, named: ContentHash },
 }
 
-impl Refusal for PlaceError {
+impl Refusal for SessionProofError {
     fn outcome(&self) -> Outcome {
         match self {
             Self::Entry(error) => error.outcome(),
@@ -68,19 +68,20 @@ pub fn verify_session_proof(file: &[u8], policy: &Policy, held: Option<&HeldChec
 }
 
 fn walk(report: &mut Report, file: &[u8], policy: &Policy, held: Option<&HeldCheckpoint>) -> Option<()> {
-    let (proof, last) = report.settle(CheckName::Format, |_| format!("canonical SessionProof, {} bytes", file.len()), open(file))?;
+    let (proof, last) = report.record_check(CheckName::Format, |_| format!("canonical SessionProof, {} bytes", file.len()), open(file))?;
     let checkpoint = trust(report, &proof.checkpoint, policy, held)?;
     let included = verify_proven(&last, &checkpoint);
-    report.settle(CheckName::LastInclusion, |()| format!("entry {} of {}", last.index, checkpoint.size), included)?;
-    let both = Both::parse(&proof, &last);
-    let both = report.settle(CheckName::Entries, |it| format!("entries {} and {} are canonical", it.entry.index, it.last.index), both)?;
-    let places = report.settle(CheckName::SessionIdentity, |_| "both entries are of one session".to_owned(), both.places())?;
+    report.record_check(CheckName::LastInclusion, |()| format!("entry {} of {}", last.index, checkpoint.size), included)?;
+    let both = EntryPair::parse(&proof, &last);
+    let both =
+        report.record_check(CheckName::Entries, |it| format!("entries {} and {} are canonical", it.entry.index, it.last.index), both)?;
+    let places = report.record_check(CheckName::SessionIdentity, |_| "both entries are of one session".to_owned(), both.locations())?;
     let order = both.check_order(&proof, places);
-    report.settle(CheckName::SessionOrder, |()| format!("position {} of {}", proof.position, proof.session_size), order)?;
+    report.record_check(CheckName::SessionOrder, |()| format!("position {} of {}", proof.position, proof.session_size), order)?;
     let roots = both.fold(&proof, places);
-    let roots = report.settle(CheckName::SessionInclusion, |it| format!("the path leads to session root {}", it.whole), roots)?;
+    let roots = report.record_check(CheckName::SessionInclusion, |it| format!("the path leads to session root {}", it.whole), roots)?;
     let own = expect_root(roots.through_leaf, places.entry.root);
-    report.settle(CheckName::SessionRoots, |()| "the entry's own session root follows from the path".to_owned(), own)?;
+    report.record_check(CheckName::SessionRoots, |()| "the entry's own session root follows from the path".to_owned(), own)?;
     report.facts.extend(facts::of_checkpoint(&checkpoint));
     report.facts.extend(facts::of_entry(&both.entry));
     report.not_proven.extend(facts::not_shown_by(&both.entry));
@@ -94,49 +95,49 @@ fn open(file: &[u8]) -> Result<(v1::SessionProof, v1::ProvenEntry), FormatError>
 }
 
 /// The entry that the proof is about, and the last one of its session, which commits to it.
-struct Both {
+struct EntryPair {
     entry: LogEntry,
     last: LogEntry,
 }
 
 #[derive(Clone, Copy)]
-struct Places<'a> {
-    entry: &'a SessionPlace,
-    last: &'a SessionPlace,
+struct LocationPair<'a> {
+    entry: &'a SessionLocation,
+    last: &'a SessionLocation,
 }
 
-impl Both {
-    fn parse(proof: &v1::SessionProof, last: &v1::ProvenEntry) -> Result<Self, PlaceError> {
+impl EntryPair {
+    fn parse(proof: &v1::SessionProof, last: &v1::ProvenEntry) -> Result<Self, SessionProofError> {
         Ok(Self { entry: LogEntry::parse(&proof.entry)?, last: LogEntry::parse_at(&last.entry, EntryIndex(last.index))? })
     }
 
-    fn places(&self) -> Result<Places<'_>, PlaceError> {
+    fn locations(&self) -> Result<LocationPair<'_>, SessionProofError> {
         let (Some(entry), Some(last)) = (&self.entry.session, &self.last.session) else {
-            return Err(PlaceError::NoSession);
+            return Err(SessionProofError::NoSession);
         };
-        let name = |of: &SessionPlace| (of.tenant_id.clone(), of.session_id.clone());
+        let name = |of: &SessionLocation| (of.tenant_id.clone(), of.session_id.clone());
         if name(entry) == name(last) {
-            Ok(Places { entry, last })
+            Ok(LocationPair { entry, last })
         } else {
-            Err(PlaceError::OtherSession { entry: name(entry), last: name(last) })
+            Err(SessionProofError::OtherSession { entry: name(entry), last: name(last) })
         }
     }
 
-    fn check_order(&self, proof: &v1::SessionProof, places: Places<'_>) -> Result<(), PlaceError> {
+    fn check_order(&self, proof: &v1::SessionProof, places: LocationPair<'_>) -> Result<(), SessionProofError> {
         let (position, last_position) = (places.entry.position, places.last.position);
         if proof.position != position.0 {
-            return Err(PlaceError::Position { named: SessionPosition(proof.position), actual: position });
+            return Err(SessionProofError::Position { named: SessionPosition(proof.position), actual: position });
         }
         if proof.session_size.checked_sub(1) != Some(last_position.0) {
-            return Err(PlaceError::SessionSize { named: TreeSize(proof.session_size), last: last_position });
+            return Err(SessionProofError::SessionSize { named: TreeSize(proof.session_size), last: last_position });
         }
         if position.cmp(&last_position) != self.entry.index.cmp(&self.last.index) || position > last_position {
-            return Err(PlaceError::Order { index: self.entry.index, position, last_index: self.last.index, last_position });
+            return Err(SessionProofError::Order { index: self.entry.index, position, last_index: self.last.index, last_position });
         }
         Ok(())
     }
 
-    fn fold(&self, proof: &v1::SessionProof, places: Places<'_>) -> Result<PathRoots<ContentHash>, PlaceError> {
+    fn fold(&self, proof: &v1::SessionProof, places: LocationPair<'_>) -> Result<PathRoots<ContentHash>, SessionProofError> {
         let path = parse_path(&proof.session_path)?;
         let roots = fold_path(self.entry.session_leaf, places.entry.position.into(), TreeSize(proof.session_size), &path)?;
         expect_root(roots.whole, places.last.root)?;
@@ -144,6 +145,6 @@ impl Both {
     }
 }
 
-fn expect_root(computed: ContentHash, named: ContentHash) -> Result<(), PlaceError> {
-    if computed == named { Ok(()) } else { Err(PlaceError::Root { computed, named }) }
+fn expect_root(computed: ContentHash, named: ContentHash) -> Result<(), SessionProofError> {
+    if computed == named { Ok(()) } else { Err(SessionProofError::Root { computed, named }) }
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use proofline_proto::v1::{Finding, FindingKind, Severity, Verdict};
 
 use super::text::safe;
-use super::timeline::{Row, Shown};
+use super::timeline::{DisplayOptions, TimelineRow};
 use crate::control::rule_description;
 
 /// Maximum number of groups of similar actions listed for each verdict.
@@ -22,22 +22,22 @@ const REASONS_MAX: usize = 3;
 #[derive(Debug, Default)]
 pub(super) struct Findings {
     /// The first row of each group of similar actions, and the number of further ones.
-    stopped: Vec<(Row, u64)>,
+    stopped: Vec<(TimelineRow, u64)>,
     /// Number of denied or held actions that are not listed.
-    further: u64,
-    rules: BTreeMap<String, Found>,
+    omitted: u64,
+    rules: BTreeMap<String, RuleFindings>,
 }
 
 /// The findings of one rule.
 #[derive(Debug, Default)]
-struct Found {
+struct RuleFindings {
     count: u64,
     severity: i32,
     first: Vec<u64>,
 }
 
 impl Findings {
-    pub(super) fn add(&mut self, row: &Row) {
+    pub(super) fn add(&mut self, row: &TimelineRow) {
         for finding in &row.findings {
             let found = self.rules.entry(finding.rule_id.clone()).or_default();
             found.count += 1;
@@ -51,12 +51,12 @@ impl Findings {
         }
     }
 
-    fn add_stopped(&mut self, row: &Row) {
+    fn add_stopped(&mut self, row: &TimelineRow) {
         let alike = self.stopped.iter().filter(|(known, _)| known.verdict == row.verdict).count();
         match self.stopped.iter_mut().find(|(known, _)| known.is_like(row)) {
             Some((_, more)) => *more += 1,
             None if alike < STOPPED_MAX => self.stopped.push((row.clone(), 0)),
-            None => self.further += 1,
+            None => self.omitted += 1,
         }
     }
 
@@ -66,7 +66,7 @@ impl Findings {
     }
 
     /// Renders denied actions, then held ones, with rule descriptions.
-    pub(super) fn denials(&self, options: Shown) -> String {
+    pub(super) fn denials(&self, options: DisplayOptions) -> String {
         if self.stopped.is_empty() {
             return "<h2>Denials</h2><p>No actions were denied or held for approval.</p>\n".to_owned();
         }
@@ -74,7 +74,7 @@ impl Findings {
         stopped.sort_by_key(|(row, _)| (row.verdict, row.index));
         let rows: String = stopped.into_iter().map(|(row, more)| denial(row, *more, options)).collect();
         let further =
-            if self.further > 0 { format!("<p class=\"note\">{} more in the timeline.</p>", self.further) } else { String::new() };
+            if self.omitted > 0 { format!("<p class=\"note\">{} more in the timeline.</p>", self.omitted) } else { String::new() };
         let head =
             "<tr><th>Entry</th><th>Observed</th><th>Agent</th><th>On behalf of</th><th>Action</th><th>Verdict</th><th>Reason</th></tr>";
         format!("<h2>Denials</h2><table><thead>{head}</thead><tbody>{rows}</tbody></table>{further}\n")
@@ -98,7 +98,7 @@ impl Findings {
     }
 }
 
-impl Found {
+impl RuleFindings {
     fn html(&self, id: &str) -> String {
         let severity = Severity::try_from(self.severity).unwrap_or_default().as_str_name().trim_start_matches("SEVERITY_").to_lowercase();
         let entries: Vec<_> = self.first.iter().map(u64::to_string).collect();
@@ -114,7 +114,7 @@ impl Found {
     }
 }
 
-fn denial(row: &Row, more: u64, options: Shown) -> String {
+fn denial(row: &TimelineRow, more: u64, options: DisplayOptions) -> String {
     let alike = if more > 0 { format!(" <span class=\"note\">(and {more} similar)</span>") } else { String::new() };
     format!(
         "<tr><td class=\"n\">{}</td><td class=\"t\">{}</td><td>{}</td><td>{}</td><td>{}{alike}</td><td class=\"t\">{}</td><td>{}</td></tr>",
@@ -129,7 +129,7 @@ fn denial(row: &Row, more: u64, options: Shown) -> String {
 }
 
 /// Describes the rules that caused a verdict, most severe first. Observe-only, informational and approved findings are skipped.
-fn reasons(row: &Row) -> String {
+fn reasons(row: &TimelineRow) -> String {
     let decides = |it: &&Finding| !matches!(it.kind(), FindingKind::ObserveOnly | FindingKind::Approved) && it.severity() != Severity::Info;
     let ids: Vec<_> = row.findings.iter().filter(decides).map(|it| it.rule_id.as_str()).collect();
     let mut said: Vec<_> = ids.iter().take(REASONS_MAX).map(|id| in_words(id)).collect();

@@ -4,19 +4,19 @@ use proofline_proto::v1::entry_core::Body;
 
 use super::findings::Findings;
 use super::text::{count, safe};
-use crate::control::{BUILT_IN, Control, Counted, counted_controls, is_change};
+use crate::control::{BUILT_IN, Control, CountKind, counted_controls, is_change};
 use crate::entry::LogEntry;
 
 /// Counts of a file's entries by kind.
 #[derive(Debug, Default)]
-pub(super) struct Tally {
+pub(super) struct EntryCounts {
     pub(super) entries: u64,
     events: u64,
     changes: u64,
     containments: u64,
 }
 
-impl Tally {
+impl EntryCounts {
     pub(super) fn add(&mut self, entry: &LogEntry) {
         self.entries += 1;
         match &entry.body {
@@ -50,14 +50,14 @@ impl Tally {
     }
 
     /// Counts the evidence for a control; returns the number and its label.
-    fn count(&self, control: &Control, counted: Counted, findings: &Findings) -> (u64, String) {
+    fn count(&self, control: &Control, counted: CountKind, findings: &Findings) -> (u64, String) {
         let found = findings.counts().filter(|(rule, _)| !rule.starts_with(BUILT_IN) && control.takes_rule(rule)).map(|(_, count)| count);
         let (number, one, many) = match counted {
-            Counted::Entries => (self.entries, "entry", "entries"),
-            Counted::Events => (self.events, "event", "events"),
-            Counted::Changes => (self.changes, "change", "changes"),
-            Counted::Findings => (found.sum::<u64>(), "finding", "findings"),
-            Counted::Responses => (found.sum::<u64>() + self.containments, "finding or containment", "findings and containments"),
+            CountKind::Entries => (self.entries, "entry", "entries"),
+            CountKind::Events => (self.events, "event", "events"),
+            CountKind::Changes => (self.changes, "change", "changes"),
+            CountKind::Findings => (found.sum::<u64>(), "finding", "findings"),
+            CountKind::Responses => (found.sum::<u64>() + self.containments, "finding or containment", "findings and containments"),
         };
         (number, count(number, one, many))
     }

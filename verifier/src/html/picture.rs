@@ -18,7 +18,7 @@ const LABEL_CHARACTERS: usize = 30;
 
 /// The keys and edges collected from entries.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Picture {
+pub(super) struct LineageGraph {
     /// Entries that carry each key.
     nodes: BTreeMap<EntryKey, u64>,
     edges: BTreeSet<(EntryKey, EntryKey)>,
@@ -26,12 +26,12 @@ pub(super) struct Picture {
 
 /// A node's grid cell. Nodes beyond the limit of their layer share one cell.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Place {
+struct GridCell {
     layer: usize,
     row: usize,
 }
 
-impl Picture {
+impl LineageGraph {
     /// Adds an entry's keys and edges.
     pub(super) fn add(&mut self, keys: &EntryKeys) {
         let Some(own) = &keys.own_session else { return };
@@ -51,13 +51,13 @@ impl Picture {
 
     /// Renders the graph; empty if there are no nodes.
     pub(super) fn draw(&self) -> String {
-        let (places, left_out) = self.places();
+        let (places, left_out) = self.layout();
         let rows = places.values().map(|place| place.row + 1).max().unwrap_or(0);
         if rows == 0 {
             return String::new();
         }
         let (width, height) = (COLUMN * (LAYERS - 1) + WIDTH + 20, rows * ROW + 20);
-        let lines: BTreeSet<(Place, Place)> = self
+        let lines: BTreeSet<(GridCell, GridCell)> = self
             .edges
             .iter()
             .filter_map(|(from, to)| Some((*places.get(from)?, *places.get(to)?)))
@@ -73,7 +73,7 @@ impl Picture {
     }
 
     /// Assigns each node a cell, most frequent first, and counts the nodes of each layer that share the overflow cell.
-    fn places(&self) -> (BTreeMap<EntryKey, Place>, BTreeMap<usize, usize>) {
+    fn layout(&self) -> (BTreeMap<EntryKey, GridCell>, BTreeMap<usize, usize>) {
         let (mut places, mut left_out) = (BTreeMap::new(), BTreeMap::new());
         for of in 0..LAYERS {
             let mut keys: Vec<_> = self.nodes.iter().filter(|(key, _)| layer(key.dimension) == Some(of)).collect();
@@ -82,13 +82,13 @@ impl Picture {
                 left_out.insert(of, keys.len() - LAYER_NODES_MAX);
             }
             for (row, (key, _)) in keys.into_iter().enumerate() {
-                places.insert(key.clone(), Place { layer: of, row: row.min(LAYER_NODES_MAX) });
+                places.insert(key.clone(), GridCell { layer: of, row: row.min(LAYER_NODES_MAX) });
             }
         }
         (places, left_out)
     }
 
-    fn node(&self, key: &EntryKey, cell: Place) -> String {
+    fn node(&self, key: &EntryKey, cell: GridCell) -> String {
         let count = self.nodes.get(key).copied().unwrap_or(0);
         let title = format!("{} {}, in {count} entries", dimension_name(key.dimension), key.value);
         boxed(cell, &safe(&title), &short(label(key), LABEL_CHARACTERS))
@@ -105,11 +105,11 @@ fn label(key: &EntryKey) -> &str {
 
 fn counted(layer: usize, count: usize) -> String {
     let label = format!("and {count} more");
-    boxed(Place { layer, row: LAYER_NODES_MAX }, &label, &label)
+    boxed(GridCell { layer, row: LAYER_NODES_MAX }, &label, &label)
 }
 
 /// Renders a box with a title; both texts must be escaped already.
-fn boxed(cell: Place, title: &str, label: &str) -> String {
+fn boxed(cell: GridCell, title: &str, label: &str) -> String {
     let (x, y) = (10 + cell.layer * COLUMN, 10 + cell.row * ROW);
     format!(
         "<g class=\"l{}\"><title>{title}</title><rect x=\"{x}\" y=\"{y}\" width=\"{WIDTH}\" height=\"{HEIGHT}\" rx=\"4\"/><text x=\"{}\" y=\"{}\">{label}</text></g>",
@@ -119,10 +119,10 @@ fn boxed(cell: Place, title: &str, label: &str) -> String {
     )
 }
 
-fn line(from: Place, to: Place) -> String {
-    let middle = |place: Place| 10 + place.row * ROW + HEIGHT / 2;
-    let left = |place: Place| 10 + place.layer * COLUMN;
-    let right = |place: Place| left(place) + WIDTH;
+fn line(from: GridCell, to: GridCell) -> String {
+    let middle = |place: GridCell| 10 + place.row * ROW + HEIGHT / 2;
+    let left = |place: GridCell| 10 + place.layer * COLUMN;
+    let right = |place: GridCell| left(place) + WIDTH;
     let (y1, y2) = (middle(from), middle(to));
     // Sessions lead to sessions too: those lines leave and arrive on the right.
     let (x1, x2, bend1, bend2) = if from.layer == to.layer {

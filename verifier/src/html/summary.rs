@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use proofline_proto::v1::{Dimension, Verdict};
 
 use super::text::{count, safe, short};
-use super::timeline::{Initiator, Row, Shown};
-use crate::completeness::{Question, dimension_name};
-use crate::evidence::facts::{LOST, NOBODY_SAYS, STRETCH};
+use super::timeline::{DisplayOptions, Initiator, TimelineRow};
+use crate::completeness::{LineageQuery, dimension_name};
+use crate::evidence::facts::{LOST, NO_COVERAGE, STRETCH};
 use crate::report::{Completeness, Report};
 use crate::rfc3339::{day_in_words, time_of_day};
 
@@ -36,7 +36,7 @@ pub(super) struct Summary {
 }
 
 /// Returns the section's title, escaped.
-pub(super) fn title(report: &Report, question: Option<&Question>) -> String {
+pub(super) fn title(report: &Report, question: Option<&LineageQuery>) -> String {
     let parts = question.map_or_else(|| of_facts(report), of_question);
     let mut characters = parts.chars();
     let first = characters.next().map(|it| it.to_ascii_uppercase());
@@ -52,7 +52,7 @@ fn of_facts(report: &Report) -> String {
     parts.join(", ")
 }
 
-fn of_question(query: &Question) -> String {
+fn of_question(query: &LineageQuery) -> String {
     let mut parts: Vec<String> = match query.starts.len() {
         0 => vec!["all entries in a range".to_owned()],
         rules if rules > KEYS_MAX && asks_for_rules(query) => vec![format!("findings of {rules} rules")],
@@ -66,12 +66,12 @@ fn of_question(query: &Question) -> String {
     parts.join(", ")
 }
 
-fn asks_for_rules(query: &Question) -> bool {
+fn asks_for_rules(query: &LineageQuery) -> bool {
     !query.starts.is_empty() && query.starts.iter().all(|key| key.dimension == Dimension::Rule)
 }
 
 /// Renders the two verdicts. A proven empty result is not shown as a success, because a misspelt id gives the same result.
-pub(super) fn badges(report: &Report, question: Option<&Question>, is_empty: bool) -> String {
+pub(super) fn badges(report: &Report, question: Option<&LineageQuery>, is_empty: bool) -> String {
     let nothing = question.filter(|_| is_empty && report.completeness == Completeness::Complete).map(|question| {
         if question.starts.is_empty() {
             "Proven: no entries in this range."
@@ -93,7 +93,7 @@ pub(super) fn badges(report: &Report, question: Option<&Question>, is_empty: boo
 }
 
 impl Summary {
-    pub(super) fn add(&mut self, row: &Row) {
+    pub(super) fn add(&mut self, row: &TimelineRow) {
         if row.is_containment {
             if self.containments.len() < NAMED_MAX {
                 self.containments.push(row.action.clone());
@@ -125,7 +125,7 @@ impl Summary {
     }
 
     /// Returns the paragraph.
-    pub(super) fn paragraph(&self, report: &Report, question: Option<&Question>, options: Shown) -> String {
+    pub(super) fn paragraph(&self, report: &Report, question: Option<&LineageQuery>, options: DisplayOptions) -> String {
         let mut sentences = Vec::new();
         if self.events > 0 {
             sentences.push(format!("{}{}.", self.who(options), self.when()));
@@ -136,7 +136,7 @@ impl Summary {
         }
         sentences.push(extent(report).to_owned());
         sentences.extend(report.facts.iter().filter(|it| it.name == STRETCH).map(|it| format!("From {}.", safe(&it.value))));
-        if question.is_some_and(Question::has_time) {
+        if question.is_some_and(LineageQuery::has_time) {
             sentences.push(
                 "The query filters by commit time: events that occurred in this period but were committed later are not included."
                     .to_owned(),
@@ -148,7 +148,7 @@ impl Summary {
         format!("<p class=\"lead\">{}</p>\n", sentences.join(" "))
     }
 
-    fn who(&self, options: Shown) -> String {
+    fn who(&self, options: DisplayOptions) -> String {
         let mut acted: Vec<_> = self.acted.iter().collect();
         acted.sort_by_key(|(_, count)| Reverse(**count));
         let said = |((agent, initiator), _): &(&(String, Initiator), &u64)| {
@@ -225,7 +225,7 @@ fn unwatched(report: &Report) -> Vec<String> {
     if values("nobody watched").count() > NAMED_MAX {
         said.push("The appendix lists more monitoring gaps.".to_owned());
     }
-    if values("watched by").any(|it| it == NOBODY_SAYS) {
+    if values("watched by").any(|it| it == NO_COVERAGE) {
         said.push("No connector reported monitoring coverage, so actions may be missing.".to_owned());
     }
     said

@@ -23,7 +23,7 @@ pub(super) struct Initiator {
 
 /// One entry, prepared for display. Its text is not escaped yet.
 #[derive(Clone, Debug)]
-pub(super) struct Row {
+pub(super) struct TimelineRow {
     pub(super) index: u64,
     /// By the collector's clock; `None` if there is no such time, as for the ledger's own entries.
     pub(super) happened_unix_ns: Option<u64>,
@@ -42,7 +42,7 @@ pub(super) struct Row {
 
 /// Optional details to show in all rows of a section.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Shown {
+pub(super) struct DisplayOptions {
     /// The session, where there are several.
     pub(super) sessions: bool,
     /// The subject's issuer, if there are several.
@@ -50,7 +50,7 @@ pub(super) struct Shown {
 }
 
 impl Initiator {
-    pub(super) fn html(&self, options: Shown) -> String {
+    pub(super) fn html(&self, options: DisplayOptions) -> String {
         if options.issuers && !self.issuer.is_empty() {
             format!("{} ({})", safe(&self.subject), safe(&self.issuer))
         } else {
@@ -63,7 +63,7 @@ impl Initiator {
     }
 }
 
-impl Row {
+impl TimelineRow {
     pub(super) fn of(entry: &LogEntry) -> Self {
         let event = entry.event.as_ref();
         let attribution = event.and_then(|it| it.attribution.as_ref());
@@ -88,7 +88,7 @@ impl Row {
     }
 
     /// Notes a duplicate report of this call, with its verdict if that differs.
-    pub(super) fn reported_again(&mut self, by: &Self) {
+    pub(super) fn add_duplicate(&mut self, by: &Self) {
         let verdict = if by.verdict == self.verdict { String::new() } else { format!(", {}", verdict(by.verdict)) };
         self.action += &format!("; also reported by {} (entry {}{verdict})", by.vantage, by.index);
     }
@@ -118,7 +118,7 @@ impl Row {
     }
 
     /// Returns the group header: day, agent and initiator. Consecutive rows with the same header are listed under it.
-    fn group(&self, options: Shown) -> String {
+    fn group(&self, options: DisplayOptions) -> String {
         let session =
             if options.sessions && !self.session.is_empty() { format!(", session {}", safe(&self.session)) } else { String::new() };
         let agent = if self.agent.is_empty() { String::new() } else { format!(", {}", safe(&self.agent)) };
@@ -138,12 +138,12 @@ impl Row {
             self.happened_unix_ns.map(time_of_day).unwrap_or_default(),
             safe(&self.action),
             self.verdict_html(),
-            self.gravest()
+            self.most_severe_finding()
         )
     }
 
     /// Returns the most severe finding and the number of others. Informational findings appear only in the table of rules.
-    fn gravest(&self) -> String {
+    fn most_severe_finding(&self) -> String {
         let mut told = self.findings.iter().filter(|it| it.severity() != v1::Severity::Info);
         match (told.next(), told.count()) {
             (None, _) => String::new(),
@@ -154,7 +154,7 @@ impl Row {
 }
 
 /// Renders the timeline; `further` is the number of omitted entries.
-pub(super) fn timeline(rows: &[Row], further: u64, options: Shown) -> String {
+pub(super) fn timeline(rows: &[TimelineRow], further: u64, options: DisplayOptions) -> String {
     let mut body = String::new();
     let mut group = String::new();
     for row in rows {

@@ -8,7 +8,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use proofline_proto::logs;
 
-use super::prefixes::{Prefixes, parse_last};
+use super::prefixes::{PrefixProofs, parse_last};
 use super::{Policy, PolicyKey, PolicyLineError};
 use crate::checkpoint::{Checkpoint, parse_base64_hash, parse_decimal};
 use crate::coordinate::TreeSize;
@@ -67,7 +67,7 @@ impl LogEnd {
 pub struct EndedLog {
     key: VerifierKey,
     end: LogEnd,
-    pub(super) proven: Prefixes,
+    pub(super) proven: PrefixProofs,
 }
 
 impl EndedLog {
@@ -79,7 +79,7 @@ impl EndedLog {
         if key.signature_type() != SignatureType::Ed25519 || key.name() != &last.origin {
             return Err(PolicyLineError::KeyRole { key: key.to_string(), role: "log" });
         }
-        Ok(Self { key, end: LogEnd { size: last.size, map_root: None, lost_entries: 0 }, proven: Prefixes::of(last) })
+        Ok(Self { key, end: LogEnd { size: last.size, map_root: None, lost_entries: 0 }, proven: PrefixProofs::of(last) })
     }
 
     /// Marks the end as the loss of a majority, with the root of the map that the registrars signed.

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use super::PolicyLineError;
-use super::prefixes::{Prefixes, parse_last};
+use super::prefixes::{PrefixProofs, parse_last};
 use crate::checkpoint::Checkpoint;
 use crate::coordinate::TreeSize;
 use crate::hash::LogHash;
@@ -17,7 +17,7 @@ pub(super) const FORMER: &str = "#proofline-former";
 /// Nodes that once cosigned for a log, and the checkpoint at which they were replaced.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FormerSet {
-    pub(super) proven: Prefixes,
+    pub(super) proven: PrefixProofs,
     nodes: Vec<VerifierKey>,
 }
 
@@ -36,7 +36,7 @@ impl FormerSet {
                 return Err(PolicyLineError::DuplicateKey(node.name().to_string()));
             }
         }
-        if nodes.is_empty() { Err(PolicyLineError::FormerForm) } else { Ok(Self { proven: Prefixes::of(last), nodes }) }
+        if nodes.is_empty() { Err(PolicyLineError::FormerForm) } else { Ok(Self { proven: PrefixProofs::of(last), nodes }) }
     }
 
     /// Returns the checkpoint at which the set was replaced.

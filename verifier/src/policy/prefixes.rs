@@ -16,13 +16,13 @@ use crate::tree::verify_consistency;
 pub(super) const PREFIX: &str = "#proofline-prefix";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Prefixes {
+pub(super) struct PrefixProofs {
     pub(super) last: Checkpoint,
     /// Consistency paths to `last`, by the size that they start from.
     pub(super) paths: BTreeMap<TreeSize, Vec<LogHash>>,
 }
 
-impl Prefixes {
+impl PrefixProofs {
     pub(super) fn of(last: Checkpoint) -> Self {
         Self { last, paths: BTreeMap::new() }
     }

@@ -2,12 +2,12 @@
 
 use proofline_proto::v1::{self, command::Action};
 
-use self::Named::{Agent, Collector, Server, Session, Target, Tool};
+use self::CommandObject::{Agent, Collector, Server, Session, Target, Tool};
 use super::Registry;
 use crate::coordinate::EntryIndex;
 
 /// An object that a command refers to, and that has an index key.
-pub(crate) enum Named<'a> {
+pub(crate) enum CommandObject<'a> {
     Collector(&'a str),
     /// Tenant and id.
     Agent(&'a str, &'a str),
@@ -51,7 +51,7 @@ macro_rules! commands {
 
         /// Returns the objects under which a command's entry is indexed.
         #[allow(unused_variables, reason = "most commands name nothing that has a key")]
-        pub(crate) fn command_names(action: &Action) -> Vec<Named<'_>> {
+        pub(crate) fn command_names(action: &Action) -> Vec<CommandObject<'_>> {
             match action {
                 $(Action::$command($it) => vec![$($named),*],)*
             }

@@ -114,9 +114,9 @@ fn by_id<'a>(nodes: impl Iterator<Item = &'a v1::NodeKey>) -> Vec<&'a v1::NodeKe
 }
 
 /// Id, key, subject and roles of an operator. The order of roles means nothing.
-type Powers<'a> = (&'a str, &'a [u8], &'a str, BTreeSet<&'a i32>);
+type OperatorIdentity<'a> = (&'a str, &'a [u8], &'a str, BTreeSet<&'a i32>);
 
-fn powers<'a>(operators: impl Iterator<Item = &'a v1::OperatorKey>) -> Vec<Powers<'a>> {
+fn powers<'a>(operators: impl Iterator<Item = &'a v1::OperatorKey>) -> Vec<OperatorIdentity<'a>> {
     let mut all: Vec<_> =
         operators.map(|it| (&it.operator_id[..], &it.public_key[..], &it.subject[..], it.roles.iter().collect())).collect();
     all.sort();

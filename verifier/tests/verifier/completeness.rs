@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use proofline_proto::v1;
-use proofline_verifier::{AnswerError, AnswerSummary, AnswerVerifier, EntryKeys, Extent, LogEntry, Policy, command_authority};
+use proofline_verifier::{AnswerError, AnswerExtent, AnswerSummary, AnswerVerifier, EntryKeys, LogEntry, Policy, command_authority};
 use proptest::prelude::*;
 use prost::Message as _;
 use v1::Dimension as D;
@@ -87,7 +87,7 @@ fn every_honest_answer_verifies_and_is_complete_whatever_the_page_size() {
             for page in &pages {
                 verifier.push(page).unwrap_or_else(|error| panic!("{asked:?}, {page_entries} on a page: {error}"));
             }
-            assert_eq!(verifier.finish().unwrap().extent, Extent::Complete);
+            assert_eq!(verifier.finish().unwrap().extent, AnswerExtent::Complete);
         }
     }
 }
@@ -97,7 +97,7 @@ fn an_answer_without_its_last_page_says_from_where_it_is_incomplete() {
     let pages = around_main(&LINEAGE);
     for cut in 1..pages.len() {
         let summary = verify(&LINEAGE, &pages[..cut]).unwrap();
-        assert!(matches!(summary.extent, Extent::CutShort { list: Some(_), .. }), "{:?}", summary.extent);
+        assert!(matches!(summary.extent, AnswerExtent::CutShort { list: Some(_), .. }), "{:?}", summary.extent);
     }
 }
 
@@ -299,7 +299,7 @@ proptest! {
             pages.iter().map(|page| proofline_verifier::decode_canonical("LineagePage", page)).collect();
         if let Ok(decoded) = decoded {
             // Without its last page the answer is incomplete, and says so.
-            let is_complete = verify(&LINEAGE, &decoded).is_ok_and(|it| it.extent == Extent::Complete);
+            let is_complete = verify(&LINEAGE, &decoded).is_ok_and(|it| it.extent == AnswerExtent::Complete);
             prop_assert!(!is_complete, "page {page}, bit {bit}");
         }
     }

@@ -149,7 +149,7 @@ pub(crate) struct ImportArguments {
     pub(crate) issuer: Option<String>,
     /// How user ids enter the log: as a keyed hash, or unchanged if they are already opaque
     #[arg(long, value_enum, default_value = "pseudonym")]
-    pub(crate) subjects: Subjects,
+    pub(crate) subjects: SubjectMode,
     /// Key of the pseudonyms, created if missing [default: `pseudonym.key` in the directory of the journals]
     #[arg(long, value_name = "FILE")]
     pub(crate) pseudonym_key: Option<PathBuf>,
@@ -160,7 +160,7 @@ pub(crate) struct ImportArguments {
 
 /// How a user's id becomes a subject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Subjects {
+pub(crate) enum SubjectMode {
     // A keyed hash, because the id may name a person. Not a doc comment: help for values would double the length of the help.
     Pseudonym,
     // Unchanged, because the id is already opaque.

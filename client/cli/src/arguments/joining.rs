@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
-use proofline_joining::{Fingerprint, Role, Signs};
+use proofline_joining::{Fingerprint, Role, SigningRole};
 
 use super::{SignerFile, VantageName, registry::signer};
 
@@ -36,12 +36,12 @@ pub(crate) enum JoinCommand {
         tenant: Option<String>,
         /// Role of your signing key, which decides what you may sign, repeatable
         #[arg(long, value_enum)]
-        signs: Vec<SignsName>,
+        signs: Vec<SigningRoleName>,
         /// Your subject at the identity provider, as in events: without it you cannot approve actions of agents
         #[arg(long, default_value = "", hide_default_value = true)]
         subject: String,
         #[command(flatten)]
-        place: JoinPlace,
+        place: JoinPaths,
     },
     /// Request a certificate and a registration for a collector
     #[command(after_help = "Example:\n  proofline join collector gateway --tenant acme --vantage gateway-observed")]
@@ -58,7 +58,7 @@ pub(crate) enum JoinCommand {
         #[arg(long = "agent", value_name = "AGENT_ID", default_value = "*")]
         agents: Vec<String>,
         #[command(flatten)]
-        place: JoinPlace,
+        place: JoinPaths,
     },
     /// Request that this machine becomes a node of the cluster
     #[command(after_help = "Example:\n  proofline join node node-4 --host node-4.example")]
@@ -79,7 +79,7 @@ pub(crate) enum JoinCommand {
         #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:7480")]
         tiles_listen: String,
         #[command(flatten)]
-        place: JoinPlace,
+        place: JoinPaths,
     },
     /// Request a certificate and the auditor's role for a server of ended logs
     #[command(after_help = "Example:\n  proofline join log-server shelf --host shelf.example")]
@@ -90,7 +90,7 @@ pub(crate) enum JoinCommand {
         #[arg(long, env = "PROOFLINE_HOST")]
         host: String,
         #[command(flatten)]
-        place: JoinPlace,
+        place: JoinPaths,
     },
     /// Check the fingerprint of the answer, and write the profile or the configuration
     #[command(after_help = "Examples:\n  proofline join answer\n  proofline join answer ann.answer")]
@@ -111,7 +111,7 @@ pub(crate) enum JoinCommand {
 
 /// Paths for keys and requests.
 #[derive(Debug, Args)]
-pub(crate) struct JoinPlace {
+pub(crate) struct JoinPaths {
     /// Directory for keys, profile and configuration [default: ~/.config/proofline; for a node /var/lib/proofline]
     #[arg(long, value_name = "DIR", env = "PROOFLINE_DIR")]
     pub(crate) dir: Option<PathBuf>,
@@ -160,7 +160,7 @@ pub(crate) enum RoleName {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum SignsName {
+pub(crate) enum SigningRoleName {
     Registrar,
     Responder,
 }
@@ -175,11 +175,11 @@ impl From<RoleName> for Role {
     }
 }
 
-impl From<SignsName> for Signs {
-    fn from(name: SignsName) -> Self {
+impl From<SigningRoleName> for SigningRole {
+    fn from(name: SigningRoleName) -> Self {
         match name {
-            SignsName::Registrar => Self::Registrar,
-            SignsName::Responder => Self::Responder,
+            SigningRoleName::Registrar => Self::Registrar,
+            SigningRoleName::Responder => Self::Responder,
         }
     }
 }

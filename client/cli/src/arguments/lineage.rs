@@ -49,7 +49,7 @@ pub(crate) struct KeyArguments {
 
 /// Direction, depth and window of a query.
 #[derive(Clone, Debug, Args)]
-pub(crate) struct ReachArguments {
+pub(crate) struct ScopeArguments {
     /// On whose authority it acted (up), what it touched (down), or both
     #[arg(long, value_enum, default_value_t = DirectionName::Both, help_heading = SCOPE)]
     pub(crate) direction: DirectionName,
@@ -61,10 +61,10 @@ pub(crate) struct ReachArguments {
     pub(crate) kind: Vec<KindName>,
     /// Start at this entry index, or at this time of commit (RFC 3339)
     #[arg(long, value_name = "INDEX|TIME", help_heading = SCOPE)]
-    pub(crate) from: Option<WindowEnd>,
+    pub(crate) from: Option<WindowBound>,
     /// Stop before this entry index or time [default: the end of the log now; waits until that is provable]
     #[arg(long, value_name = "INDEX|TIME", help_heading = SCOPE)]
-    pub(crate) to: Option<WindowEnd>,
+    pub(crate) to: Option<WindowBound>,
     /// Purpose of the query: recorded in the log with your identity
     #[arg(long, value_name = "TEXT", default_value = "")]
     pub(crate) purpose: String,
@@ -98,7 +98,7 @@ pub(crate) struct LineageArguments {
     #[command(flatten)]
     pub(crate) keys: KeyArguments,
     #[command(flatten)]
-    pub(crate) reach: ReachArguments,
+    pub(crate) reach: ScopeArguments,
     #[command(flatten)]
     pub(crate) filter: FilterArguments,
     /// Print lines for other systems: JSON events of the Open Cybersecurity Schema Framework (OCSF), or CSV
@@ -120,7 +120,7 @@ pub(crate) struct BlastRadiusArguments {
     pub(crate) tenant: String,
     /// Stop before this entry index or time [default: the end of the log now; waits until that is provable]
     #[arg(long, value_name = "INDEX|TIME")]
-    pub(crate) to: Option<WindowEnd>,
+    pub(crate) to: Option<WindowBound>,
     /// Purpose of the query: recorded in the log with your identity
     #[arg(long, value_name = "TEXT", default_value = "")]
     pub(crate) purpose: String,
@@ -162,7 +162,7 @@ pub(crate) struct EvidenceArguments {
     #[arg(long, value_name = "ID")]
     pub(crate) control: Option<String>,
     #[command(flatten)]
-    pub(crate) reach: ReachArguments,
+    pub(crate) reach: ScopeArguments,
     /// File to write
     #[arg(long, value_name = "FILE")]
     pub(crate) out: PathBuf,
@@ -255,12 +255,12 @@ pub(crate) enum LineFormat {
 
 /// A bound of a window.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum WindowEnd {
+pub(crate) enum WindowBound {
     Index(u64),
     UnixNs(u64),
 }
 
-impl FromStr for WindowEnd {
+impl FromStr for WindowBound {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {

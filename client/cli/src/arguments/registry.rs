@@ -10,7 +10,7 @@ const SIGNING: &str = "Signing";
 
 /// The signers of a command, and whether to submit it or write it to a file.
 #[derive(Debug, Args)]
-pub(crate) struct Signing {
+pub(crate) struct SigningArguments {
     /// Operator id and signing key file; repeat it for a second signature [default: the profile's]
     #[arg(long = "signer", value_name = "OPERATOR=KEYFILE", value_parser = signer, help_heading = SIGNING)]
     pub(crate) signers: Vec<SignerFile>,
@@ -49,7 +49,7 @@ pub(crate) fn signer(text: &str) -> Result<SignerFile, String> {
 /// A public key, given in hex or as a key file.
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
-pub(crate) struct PublicKey {
+pub(crate) struct PublicKeyArguments {
     /// Public key: 64 hex digits
     #[arg(long, value_name = "HEX", value_parser = public_key)]
     pub(crate) public_key: Option<[u8; 32]>,

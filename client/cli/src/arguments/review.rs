@@ -2,20 +2,20 @@
 
 use clap::{Args, Subcommand};
 
-use super::WindowEnd;
+use super::WindowBound;
 
 /// Default time after an intent within which it explains an access.
-pub(crate) const EXPLAINS_FOR_S: u64 = 300;
+pub(crate) const INTENT_WINDOW_S: u64 = 300;
 
 /// Window and purpose of a query.
 #[derive(Debug, Args)]
 pub(crate) struct WindowArguments {
     /// Start at this entry index, or at this time of commit (RFC 3339)
     #[arg(long, value_name = "INDEX|TIME")]
-    pub(crate) from: Option<WindowEnd>,
+    pub(crate) from: Option<WindowBound>,
     /// Stop before this entry index or time [default: the end of the log now; waits until that is provable]
     #[arg(long, value_name = "INDEX|TIME")]
-    pub(crate) to: Option<WindowEnd>,
+    pub(crate) to: Option<WindowBound>,
     /// Purpose of the query: recorded in the log with your identity
     #[arg(long, value_name = "TEXT", default_value = "")]
     pub(crate) purpose: String,
@@ -30,7 +30,7 @@ pub(crate) enum ReviewCommand {
         index: u64,
         /// Stop before this entry index or time [default: the end of the log now; waits until that is provable]
         #[arg(long, value_name = "INDEX|TIME")]
-        to: Option<WindowEnd>,
+        to: Option<WindowBound>,
         /// Purpose of the query: recorded in the log with your identity
         #[arg(long, value_name = "TEXT", default_value = "")]
         purpose: String,
@@ -82,7 +82,7 @@ Example:
         #[arg(long, env = "PROOFLINE_TENANT")]
         tenant: String,
         /// How long after an intent its access may happen
-        #[arg(long, value_name = "SECONDS", default_value_t = EXPLAINS_FOR_S)]
+        #[arg(long, value_name = "SECONDS", default_value_t = INTENT_WINDOW_S)]
         within: u64,
         #[command(flatten)]
         window: WindowArguments,

@@ -10,11 +10,11 @@ use proofline_verifier::{EntryKey, escape};
 use super::{agent, lineage};
 use crate::{
     connection::Connection,
-    exit::{NothingThere, is_unknown_session},
+    exit::{NotFoundError, is_unknown_session},
 };
 
 /// Timeout for listing the known names.
-const WITHIN: Duration = Duration::from_secs(3);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Explains why a query has no results, if a cause can be found.
 pub(super) async fn reason(question: &v1::LineageQuestion, purpose: &str, connection: &Connection) -> Result<Option<String>> {
@@ -33,7 +33,7 @@ pub(super) async fn reason(question: &v1::LineageQuestion, purpose: &str, connec
         }
     }
     for key in question.starts.iter().filter_map(EntryKey::parse) {
-        if let Some(meant) = meant(&key, connection).await {
+        if let Some(meant) = suggestion(&key, connection).await {
             return Ok(Some(meant));
         }
     }
@@ -41,7 +41,11 @@ pub(super) async fn reason(question: &v1::LineageQuestion, purpose: &str, connec
 }
 
 /// Adds a spelling suggestion to an unknown-session error.
-pub(super) async fn named<T>(found: Result<T, impl Into<anyhow::Error>>, session: &SessionName, connection: &Connection) -> Result<T> {
+pub(super) async fn with_suggestion<T>(
+    found: Result<T, impl Into<anyhow::Error>>,
+    session: &SessionName,
+    connection: &Connection,
+) -> Result<T> {
     let error = match found {
         Ok(found) => return Ok(found),
         Err(error) => error.into(),
@@ -50,18 +54,18 @@ pub(super) async fn named<T>(found: Result<T, impl Into<anyhow::Error>>, session
         return Err(error);
     }
     let SessionName { tenant_id, session_id: value } = session.clone();
-    Err(match meant(&EntryKey { dimension: Dimension::Session, tenant_id, value }, connection).await {
+    Err(match suggestion(&EntryKey { dimension: Dimension::Session, tenant_id, value }, connection).await {
         Some(hint) => {
             let what = error.to_string();
-            error.context(NothingThere { what, hint })
+            error.context(NotFoundError { what, hint })
         }
         None => error,
     })
 }
 
 /// Suggests the known name that is closest to the key's.
-async fn meant(key: &EntryKey, connection: &Connection) -> Option<String> {
-    let known = tokio::time::timeout(WITHIN, known(key, connection)).await.ok()?.ok()?;
+async fn suggestion(key: &EntryKey, connection: &Connection) -> Option<String> {
+    let known = tokio::time::timeout(LOOKUP_TIMEOUT, known(key, connection)).await.ok()?.ok()?;
     nearest(&key.value, known).map(|id| format!("did you mean \"{}\"?", escape(&id)))
 }
 
@@ -84,12 +88,12 @@ async fn sessions(tenant: &str, connection: &Connection) -> Result<Vec<String>, 
 
 /// Returns the closest known name; `None` if none is close, or if the name itself is known.
 fn nearest(typed: &str, known: Vec<String>) -> Option<String> {
-    let (edits, name) = known.into_iter().map(|name| (edits(typed, &name), name)).min()?;
+    let (edits, name) = known.into_iter().map(|name| (edit_distance(typed, &name), name)).min()?;
     (edits > 0 && edits * 3 <= typed.chars().count()).then_some(name)
 }
 
 /// Returns the Levenshtein distance.
-fn edits(one: &str, other: &str) -> usize {
+fn edit_distance(one: &str, other: &str) -> usize {
     // The distances from the prefix of `one` read so far to each prefix of `other`.
     let mut row: Vec<usize> = (0..=other.chars().count()).collect();
     for (read, character) in one.chars().enumerate() {
@@ -111,7 +115,7 @@ mod tests {
     #[test]
     fn edits_are_counted_as_a_person_would_make_them() {
         for (one, other, expected) in [("", "", 0), ("", "ab", 2), ("ab", "", 2), ("tickt-88", "ticket-88", 1), ("kitten", "sitting", 3)] {
-            assert_eq!((edits(one, other), edits(other, one)), (expected, expected), "{one} {other}");
+            assert_eq!((edit_distance(one, other), edit_distance(other, one)), (expected, expected), "{one} {other}");
         }
     }
 

@@ -8,10 +8,10 @@ use serde_json::json;
 
 use super::signing::submit;
 use crate::{
-    arguments::Signing,
+    arguments::SigningArguments,
     connection::Connection,
     describe, form,
-    output::{Answer, line_width, lines},
+    output::{CommandOutput, line_width, lines},
 };
 
 const PAGE_SIZE: u32 = 500;
@@ -37,7 +37,7 @@ pub(crate) enum AgentCommand {
         #[arg(long)]
         reason: String,
         #[command(flatten)]
-        signing: Signing,
+        signing: SigningArguments,
     },
     /// Change the state of an agent: first approved, then production, which needs rules in force
     #[command(
@@ -56,7 +56,7 @@ pub(crate) enum AgentCommand {
         #[arg(long)]
         reason: String,
         #[command(flatten)]
-        signing: Signing,
+        signing: SigningArguments,
     },
     /// List agents, also unregistered ones that events name
     #[command(after_help = "Example:\n  proofline agent list --tenant acme --state unregistered")]
@@ -102,7 +102,7 @@ pub(crate) struct AgentRegistration {
     #[arg(long, value_name = "ID", default_value = "")]
     pipeline_run: String,
     #[command(flatten)]
-    signing: Signing,
+    signing: SigningArguments,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -128,7 +128,7 @@ impl From<AgentStateName> for v1::AgentState {
     }
 }
 
-pub(super) async fn run(command: AgentCommand, connection: &Connection) -> Result<Answer> {
+pub(super) async fn run(command: AgentCommand, connection: &Connection) -> Result<CommandOutput> {
     match command {
         AgentCommand::Register(it) => register(*it, connection).await,
         AgentCommand::Revoke { id, tenant, reason, signing } => {
@@ -144,7 +144,7 @@ pub(super) async fn run(command: AgentCommand, connection: &Connection) -> Resul
     }
 }
 
-async fn register(arguments: AgentRegistration, connection: &Connection) -> Result<Answer> {
+async fn register(arguments: AgentRegistration, connection: &Connection) -> Result<CommandOutput> {
     let deployment = v1::Deployment {
         repository: arguments.repository,
         revision: arguments.revision,
@@ -163,11 +163,11 @@ async fn register(arguments: AgentRegistration, connection: &Connection) -> Resu
     submit(action, &arguments.signing, connection).await
 }
 
-pub(super) async fn list(tenant: &str, state: Option<AgentStateName>, connection: &Connection) -> Result<Answer> {
+pub(super) async fn list(tenant: &str, state: Option<AgentStateName>, connection: &Connection) -> Result<CommandOutput> {
     let found = agents(tenant, state.map_or(v1::AgentState::Unspecified, Into::into), connection).await?;
     let json = found.iter().map(|it| form::to_json("AgentSummary", it)).collect::<Result<Vec<_>, _>>()?;
     let text = lines(HEADINGS, SHARES, found.into_iter().map(row), line_width());
-    Ok(Answer::new("proofline.agents/v1", json!({ "agents": json }), text))
+    Ok(CommandOutput::new("proofline.agents/v1", json!({ "agents": json }), text))
 }
 
 /// Lists the agents of a tenant in a state; `Unspecified` means any.
@@ -176,7 +176,7 @@ pub(super) async fn agents(tenant: &str, state: v1::AgentState, connection: &Con
         let request = v1::ListAgentsRequest { tenant_id: tenant.to_owned(), state: state.into(), after_agent_id, page_size: PAGE_SIZE };
         async move { link.control_api().list_agents(request).await }
     };
-    connection.every(ask, |page| (page.agents, page.next_after)).await
+    connection.all_pages(ask, |page| (page.agents, page.next_after)).await
 }
 
 fn row(agent: v1::AgentSummary) -> [String; 7] {

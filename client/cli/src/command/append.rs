@@ -9,36 +9,36 @@ use std::{
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::ValueEnum as _;
-use proofline_client::{AppendError, Appended, Collector, EVENT_BYTES_MAX, Link, SourceEvent, SourceKey};
+use proofline_client::{AppendError, AppendReport, Collector, EVENT_BYTES_MAX, Link, SourceEvent, SourceKey};
 use proofline_ledger::misformed;
 use proofline_proto::v1;
 use prost::Message as _;
 use serde_json::{Value, json};
 
-use super::summary::Summary;
+use super::summary::AppendSummary;
 use crate::{
     arguments::{AppendArguments, VantageName},
     connection::Connection,
     exit::Exit,
     form,
     json_values::JsonValues,
-    lane::tell_of_loss,
-    output::{Answer, table},
+    lane::warn_of_loss,
+    output::{CommandOutput, table},
 };
 
 /// Events per batch.
 const BATCH_EVENTS: usize = 256;
 
-pub(super) async fn run(mut arguments: AppendArguments, connection: &Connection) -> Result<Answer> {
+pub(super) async fn run(mut arguments: AppendArguments, connection: &Connection) -> Result<CommandOutput> {
     let own = arguments.lane.named(connection)?;
     arguments.tenant = arguments.tenant.or(own.tenant);
     arguments.vantage = arguments.vantage.or_else(|| VantageName::from_str(own.vantage.as_deref()?, true).ok());
     let mut collector = arguments.lane.open(connection)?;
-    let scope = Scope::of(&own.id, connection).await;
+    let scope = CollectorScope::of(&own.id, connection).await;
     check(&arguments, &scope)?;
-    let mut appending = Appending { scope, ..Appending::default() };
+    let mut appending = AppendProgress { scope, ..AppendProgress::default() };
     let ended = appending.append_all(&arguments, &mut collector).await;
-    tell_of_loss(&collector);
+    warn_of_loss(&collector);
     appending.take(&collector.take_untold())?;
     // Report the committed events even if the rest could not be read or sent.
     let Err(error) = ended else {
@@ -46,19 +46,19 @@ pub(super) async fn run(mut arguments: AppendArguments, connection: &Connection)
         return Ok(match collector.close().await {
             Ok(_) => answer,
             Err(error) => {
-                answer.failing(anyhow::Error::from(error).context("every event is in the log, but closing the lane got no answer"))
+                answer.with_error(anyhow::Error::from(error).context("every event is in the log, but closing the lane got no answer"))
             }
         });
     };
     let how_far = match error.downcast_ref() {
-        Some(AppendError::Journal(_)) => appending.how_far_with_a_broken_journal(),
-        Some(_) | None => appending.how_far(&collector),
+        Some(AppendError::Journal(_)) => appending.progress_message_after_journal_error(),
+        Some(_) | None => appending.progress_message(&collector),
     };
-    Ok(appending.answer().failing(error.context(how_far)))
+    Ok(appending.answer().with_error(error.context(how_far)))
 }
 
 /// Validates every line before any is sent: a half-appended file is hard to resume.
-fn check(arguments: &AppendArguments, scope: &Scope) -> Result<()> {
+fn check(arguments: &AppendArguments, scope: &CollectorScope) -> Result<()> {
     if is_standard_input(&arguments.file) || !arguments.file.is_file() {
         return Ok(());
     }
@@ -95,9 +95,9 @@ fn check_form(event: SourceEvent) -> Result<()> {
 
 /// The collector's registration, if a node returned it. Checked locally because the ledger records rejections permanently.
 #[derive(Default)]
-struct Scope(Option<v1::RegisterCollector>);
+struct CollectorScope(Option<v1::RegisterCollector>);
 
-impl Scope {
+impl CollectorScope {
     async fn of(collector: &str, connection: &Connection) -> Self {
         let request = v1::GetCollectorHeadRequest { collector_id: collector.to_owned(), lane: 0 };
         let call = |link: Link| {
@@ -105,7 +105,7 @@ impl Scope {
             async move { link.ingest_api().get_collector_head(request).await }
         };
         // If this call fails, the append fails with the same error.
-        Self(connection.in_short().client.call(call).await.ok().and_then(|head| head.registration))
+        Self(connection.with_short_timeout().client.call(call).await.ok().and_then(|head| head.registration))
     }
 
     fn check(&self, event: &v1::Event) -> Result<()> {
@@ -132,7 +132,7 @@ impl Scope {
 }
 
 /// Parses an event, and fills in defaults from the flags and the clock.
-fn read(json: &Value, arguments: &AppendArguments, scope: &Scope) -> Result<SourceEvent> {
+fn read(json: &Value, arguments: &AppendArguments, scope: &CollectorScope) -> Result<SourceEvent> {
     let mut event: v1::Event = form::from_json("Event", json)?;
     if event.tenant_id.is_empty() {
         event.tenant_id = arguments.tenant.clone().context("the event has no tenant_id: add it, or give --tenant")?;
@@ -155,9 +155,9 @@ fn read(json: &Value, arguments: &AppendArguments, scope: &Scope) -> Result<Sour
 
 /// The receipts of an append so far.
 #[derive(Default)]
-struct Appending {
-    scope: Scope,
-    summary: Summary,
+struct AppendProgress {
+    scope: CollectorScope,
+    summary: AppendSummary,
     rows: Vec<[String; 4]>,
     receipts: Vec<Value>,
     /// Receipts of events that an earlier run left in the journal.
@@ -165,10 +165,10 @@ struct Appending {
     /// The last line up to which all events are in the log.
     taken: u64,
     /// Lines of the call in flight.
-    under_way: Vec<(u64, SourceKey)>,
+    in_flight: Vec<(u64, SourceKey)>,
 }
 
-impl Appending {
+impl AppendProgress {
     /// On success every line is in the log. Events before an unreadable line are in the log or in the journal.
     async fn append_all(&mut self, arguments: &AppendArguments, collector: &mut Collector) -> Result<()> {
         let mut events = events(&arguments.file)?;
@@ -195,17 +195,17 @@ impl Appending {
 
     /// Appends events, given with their line numbers. With no events, flushes the journal.
     async fn append(&mut self, some: Vec<(u64, SourceEvent)>, collector: &mut Collector) -> Result<()> {
-        self.under_way = some.iter().filter_map(|(number, event)| Some((*number, event.source?))).collect();
+        self.in_flight = some.iter().filter_map(|(number, event)| Some((*number, event.source?))).collect();
         let last = some.last().map(|(number, _)| *number);
         let appended = collector.append(some.into_iter().map(|(_, event)| event).collect()).await?;
         self.taken = last.unwrap_or(self.taken);
-        self.under_way.clear();
+        self.in_flight.clear();
         self.take(&appended)
     }
 
     /// Describes up to which line events are in the log or in the journal.
-    fn how_far(&self, collector: &Collector) -> String {
-        let signed = self.under_way.iter().take_while(|(_, source)| collector.knows(source)).last();
+    fn progress_message(&self, collector: &Collector) -> String {
+        let signed = self.in_flight.iter().take_while(|(_, source)| collector.knows(source)).last();
         let taken = signed.map_or(self.taken, |(number, _)| *number);
         match (taken, collector.waiting_events()) {
             (0, 0) => "nothing was appended".to_owned(),
@@ -221,7 +221,7 @@ impl Appending {
     }
 
     /// After a failed write, events may or may not be in the journal.
-    fn how_far_with_a_broken_journal(&self) -> String {
+    fn progress_message_after_journal_error(&self) -> String {
         let taken = match self.taken {
             0 => "none of the events is in the log yet".to_owned(),
             taken => format!("the events up to line {taken} are in the log"),
@@ -229,7 +229,7 @@ impl Appending {
         format!("{taken}; the next append sends those of the others that the journal has")
     }
 
-    fn take(&mut self, appended: &Appended) -> Result<()> {
+    fn take(&mut self, appended: &AppendReport) -> Result<()> {
         self.summary.add(appended);
         for (told, receipts) in [(&mut self.earlier, &appended.earlier), (&mut self.receipts, &appended.receipts)] {
             for receipt in receipts {
@@ -243,7 +243,7 @@ impl Appending {
     }
 
     /// A rejected event is recorded only as a rejection, so the output must point it out.
-    fn answer(self) -> Answer {
+    fn answer(self) -> CommandOutput {
         let mut text = table(["ENTRY", "SESSION POSITION", "VERDICT", "FINDINGS"], self.rows);
         let rejected = self.summary.rejected();
         let but = if rejected > 0 { format!(", {rejected} REJECTED: the log records the rejection, not the event") } else { String::new() };
@@ -251,7 +251,7 @@ impl Appending {
         text.push_str(&format!("\n{} appended{waited}, {} known before{but}\n", self.summary.appended, self.summary.known));
         let json = json!({ "receipts": self.receipts, "earlier": self.earlier, "summary": self.summary.json() });
         let exit = if rejected > 0 { Exit::Failed } else { Exit::Done };
-        Answer::new("proofline.append/v1", json, text).ending(exit)
+        CommandOutput::new("proofline.append/v1", json, text).with_exit(exit)
     }
 }
 

@@ -11,13 +11,13 @@ use proofline_ledger::limits::APPROVAL_WAITS_NS;
 use proofline_proto::v1::{self, command::Action};
 use serde_json::json;
 
-use self::call::Call;
+use self::call::PendingCall;
 use super::signing::submit;
 use crate::{
-    arguments::Signing,
+    arguments::SigningArguments,
     connection::Connection,
     describe, form,
-    output::{Answer, facts, table},
+    output::{CommandOutput, facts, table},
 };
 
 const PAGE_SIZE: u32 = 1_000;
@@ -54,10 +54,10 @@ pub(crate) enum ApprovalCommand {
     #[command(
         after_help = "Example:\n  proofline approval grant 4711 --tenant acme --reason 'called the customer' --signer rita=rita.key.pem"
     )]
-    Grant(AnswerArguments),
+    Grant(ResolveArguments),
     /// Deny this action
     #[command(after_help = "Example:\n  proofline approval deny 4711 --tenant acme --reason 'not ours' --signer rita=rita.key.pem")]
-    Deny(AnswerArguments),
+    Deny(ResolveArguments),
     /// Withdraw an unused approval; the agent must then request it again
     #[command(
         after_help = "Example:\n  proofline approval withdraw 4711 --tenant acme --reason 'wrong customer' --signer rita=rita.key.pem"
@@ -72,12 +72,12 @@ pub(crate) enum ApprovalCommand {
         #[arg(long)]
         reason: String,
         #[command(flatten)]
-        signing: Signing,
+        signing: SigningArguments,
     },
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct AnswerArguments {
+pub(crate) struct ResolveArguments {
     /// Number of the approval request, as in `approval list`
     intent: u64,
     /// Tenant
@@ -90,7 +90,7 @@ pub(crate) struct AnswerArguments {
     #[arg(long, value_name = "MINUTES", default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=1440))]
     holds_for: u64,
     #[command(flatten)]
-    signing: Signing,
+    signing: SigningArguments,
 }
 
 #[derive(Debug, Args)]
@@ -103,14 +103,14 @@ pub(crate) struct UnresolvedArguments {
     older_than: u64,
 }
 
-pub(super) async fn run(command: ApprovalCommand, connection: &Connection) -> Result<Answer> {
+pub(super) async fn run(command: ApprovalCommand, connection: &Connection) -> Result<CommandOutput> {
     match command {
         ApprovalCommand::List { tenant, answered, all } => list(&tenant, answered, all, connection).await,
         ApprovalCommand::Show { intent, tenant } => show(intent, &tenant, connection).await,
         ApprovalCommand::Grant(it) => answer(it, v1::Verdict::Allow, connection).await,
         ApprovalCommand::Deny(it) => answer(it, v1::Verdict::Deny, connection).await,
         ApprovalCommand::Withdraw { intent, tenant, reason, signing } => {
-            let granted = asked_in(intent, &tenant, true, connection).await?;
+            let granted = request_at(intent, &tenant, true, connection).await?;
             let granted = granted.with_context(|| format!("entry {intent} of tenant {tenant} was never approved"))?;
             let withdrawal = v1::WithdrawApproval {
                 tenant_id: granted.tenant_id,
@@ -125,45 +125,45 @@ pub(super) async fn run(command: ApprovalCommand, connection: &Connection) -> Re
 }
 
 /// Lists approval requests. JSON has all unresolved ones, each with a `live` flag; the table has only the live ones unless `all` is set.
-async fn list(tenant: &str, answered: bool, all: bool, connection: &Connection) -> Result<Answer> {
+async fn list(tenant: &str, answered: bool, all: bool, connection: &Connection) -> Result<CommandOutput> {
     let (mut json, mut rows, mut read, mut moot) = (Vec::new(), Vec::new(), 0, Vec::new());
     for asked in approvals(tenant, answered, connection).await? {
-        let why_moot = Moot::of(&asked, now_ns());
+        let why_moot = StaleReason::of(&asked, now_ns());
         moot.extend(why_moot);
         let is_shown = all || why_moot.is_none();
         let is_read = is_shown && asked.verdict() == v1::Verdict::Unspecified && read < READ_MAX;
         read += usize::from(is_read);
-        let call = if is_read { Call::read(&asked, connection).await? } else { Call::named(&asked)? };
+        let call = if is_read { PendingCall::read(&asked, connection).await? } else { PendingCall::named(&asked)? };
         json.push(json_of(&asked, &call)?);
         if is_shown {
-            let shown = if is_read { call.in_short(CALL_CHARACTERS) } else { call.tool };
+            let shown = if is_read { call.truncated(CALL_CHARACTERS) } else { call.tool };
             rows.push(row(asked, shown));
         }
     }
     let headings = ["INTENT", "ASKED", "SESSION", "AGENT", "FOR", "RULES", "STATE", "CALL"];
-    let answer = Answer::new("proofline.approvals/v1", json!({ "approvals": json }), table(headings, rows));
-    Ok(if all { answer } else { answer.beside(left_out(&moot)) })
+    let answer = CommandOutput::new("proofline.approvals/v1", json!({ "approvals": json }), table(headings, rows));
+    Ok(if all { answer } else { answer.with_note(left_out(&moot)) })
 }
 
 /// Why an unresolved approval request is no longer pending.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Moot {
+enum StaleReason {
     /// The event happened long before it was recorded: it was imported.
-    Past,
+    Imported,
     /// It was not resolved within a day.
-    Lapsed,
+    Expired,
     /// This entry shows that the action ran or was abandoned, or that its run or session ended.
-    Over(u64),
+    Finished(u64),
 }
 
-impl Moot {
+impl StaleReason {
     fn of(request: &v1::Approval, now_ns: u64) -> Option<Self> {
         // Nodes of earlier releases do not say when the event happened.
         let is_past = request.observed_unix_ns != 0 && request.asked_unix_ns.saturating_sub(request.observed_unix_ns) > APPROVAL_WAITS_NS;
         match (request.verdict(), request.over_by_index) {
-            (v1::Verdict::Unspecified, _) if is_past => Some(Self::Past),
-            (v1::Verdict::Unspecified, index @ 1..) => Some(Self::Over(index)),
-            (v1::Verdict::Unspecified, 0) if now_ns.saturating_sub(request.asked_unix_ns) > APPROVAL_WAITS_NS => Some(Self::Lapsed),
+            (v1::Verdict::Unspecified, _) if is_past => Some(Self::Imported),
+            (v1::Verdict::Unspecified, index @ 1..) => Some(Self::Finished(index)),
+            (v1::Verdict::Unspecified, 0) if now_ns.saturating_sub(request.asked_unix_ns) > APPROVAL_WAITS_NS => Some(Self::Expired),
             _ => None,
         }
     }
@@ -174,9 +174,9 @@ pub(super) fn now_ns() -> u64 {
 }
 
 /// Describes how many approval requests a list omits, and why.
-fn left_out(moot: &[Moot]) -> String {
-    let count = |wanted: Moot| moot.iter().filter(|it| **it == wanted).count();
-    let (past, lapsed) = (count(Moot::Past), count(Moot::Lapsed));
+fn left_out(moot: &[StaleReason]) -> String {
+    let count = |wanted: StaleReason| moot.iter().filter(|it| **it == wanted).count();
+    let (past, lapsed) = (count(StaleReason::Imported), count(StaleReason::Expired));
     let reasons = [
         (past, "happened more than a day before they were recorded"),
         (lapsed, "expired without an answer"),
@@ -187,10 +187,10 @@ fn left_out(moot: &[Moot]) -> String {
 }
 
 /// Shows one action as a whole.
-async fn show(intent: u64, tenant: &str, connection: &Connection) -> Result<Answer> {
-    let asked = asked_in(intent, tenant, true, connection).await?;
+async fn show(intent: u64, tenant: &str, connection: &Connection) -> Result<CommandOutput> {
+    let asked = request_at(intent, tenant, true, connection).await?;
     let asked = asked.with_context(|| format!("entry {intent} of tenant {tenant} never needed an approval"))?;
-    let call = Call::read(&asked, connection).await?;
+    let call = PendingCall::read(&asked, connection).await?;
     let json = json_of(&asked, &call)?;
     let said = call.to_string();
     let [intent, at, session, agent, requester, rules, state, _] = row(asked, String::new());
@@ -204,14 +204,14 @@ async fn show(intent: u64, tenant: &str, connection: &Connection) -> Result<Answ
         ("state", state),
         ("call", said),
     ]);
-    Ok(Answer::new("proofline.approval/v1", json, text))
+    Ok(CommandOutput::new("proofline.approval/v1", json, text))
 }
 
-fn json_of(request: &v1::Approval, call: &Call) -> Result<serde_json::Value> {
+fn json_of(request: &v1::Approval, call: &PendingCall) -> Result<serde_json::Value> {
     let mut json = form::to_json("Approval", request)?;
     if let Some(members) = json.as_object_mut() {
         members.insert("call".to_owned(), call.json());
-        members.insert("live".to_owned(), json!(waits(request)));
+        members.insert("live".to_owned(), json!(is_pending(request)));
     }
     Ok(json)
 }
@@ -237,22 +237,22 @@ async fn page(tenant: &str, answered: bool, after: u64, page_size: u32, connecti
 }
 
 /// Returns the approval request of one intent, by reading a page of one that starts at it.
-pub(super) async fn asked_in(intent: u64, tenant: &str, answered: bool, connection: &Connection) -> Result<Option<v1::Approval>> {
+pub(super) async fn request_at(intent: u64, tenant: &str, answered: bool, connection: &Connection) -> Result<Option<v1::Approval>> {
     let found = page(tenant, answered, intent.saturating_sub(1), 1, connection).await?.approvals;
     Ok(found.into_iter().find(|asked| asked.intent_index == intent))
 }
 
-pub(super) fn waits(request: &v1::Approval) -> bool {
-    request.verdict() == v1::Verdict::Unspecified && Moot::of(request, now_ns()).is_none()
+pub(super) fn is_pending(request: &v1::Approval) -> bool {
+    request.verdict() == v1::Verdict::Unspecified && StaleReason::of(request, now_ns()).is_none()
 }
 
 pub(super) fn state(request: &v1::Approval) -> String {
     match (request.verdict(), request.used_by_index) {
-        (v1::Verdict::Unspecified, _) => match Moot::of(request, now_ns()) {
+        (v1::Verdict::Unspecified, _) => match StaleReason::of(request, now_ns()) {
             None => "waits".to_owned(),
-            Some(Moot::Past) => "imported".to_owned(),
-            Some(Moot::Lapsed) => "expired".to_owned(),
-            Some(Moot::Over(index)) => format!("over by entry {index}"),
+            Some(StaleReason::Imported) => "imported".to_owned(),
+            Some(StaleReason::Expired) => "expired".to_owned(),
+            Some(StaleReason::Finished(index)) => format!("over by entry {index}"),
         },
         _ if request.withdrawn_index != 0 => format!("withdrawn by entry {}", request.withdrawn_index),
         (verdict, 0) => format!("{} until {}", describe::verdict(verdict), describe::time(request.expires_unix_ns)),
@@ -267,12 +267,12 @@ fn row(request: v1::Approval, call: String) -> [String; 8] {
     [request.intent_index.to_string(), asked, request.session_id, request.agent_id, requester, request.rules.join(" "), state, call]
 }
 
-async fn answer(arguments: AnswerArguments, verdict: v1::Verdict, connection: &Connection) -> Result<Answer> {
-    let asked = asked_in(arguments.intent, &arguments.tenant, false, connection).await?;
+async fn answer(arguments: ResolveArguments, verdict: v1::Verdict, connection: &Connection) -> Result<CommandOutput> {
+    let asked = request_at(arguments.intent, &arguments.tenant, false, connection).await?;
     let asked =
         asked.with_context(|| format!("entry {} of tenant {} does not wait for an approval", arguments.intent, arguments.tenant))?;
     // Show the call before signing, so that the approver knows what they approve.
-    let call = Call::read(&asked, connection).await?;
+    let call = PendingCall::read(&asked, connection).await?;
     anstream::eprintln!("{} {}: {call}", if verdict == v1::Verdict::Allow { "lets through" } else { "refuses" }, arguments.intent);
     let expires = SystemTime::now() + Duration::from_secs(arguments.holds_for * 60);
     let approval = v1::ResolveApproval {
@@ -288,7 +288,7 @@ async fn answer(arguments: AnswerArguments, verdict: v1::Verdict, connection: &C
 }
 
 /// Lists allowed intents without an outcome.
-pub(super) async fn unresolved(arguments: UnresolvedArguments, connection: &Connection) -> Result<Answer> {
+pub(super) async fn unresolved(arguments: UnresolvedArguments, connection: &Connection) -> Result<CommandOutput> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH)?;
     let before = now.saturating_sub(Duration::from_secs(arguments.older_than));
     let before_unix_ns = if arguments.older_than == 0 { 0 } else { u64::try_from(before.as_nanos())? };
@@ -313,7 +313,7 @@ pub(super) async fn unresolved(arguments: UnresolvedArguments, connection: &Conn
         .into_iter()
         .map(|it| [it.index.to_string(), describe::time(it.committed_unix_ns), it.tenant_id, it.session_id, it.agent_id, it.tool]);
     let headings = ["INTENT", "COMMITTED", "TENANT", "SESSION", "AGENT", "TOOL"];
-    Ok(Answer::new("proofline.unresolved/v1", json!({ "intents": json }), table(headings, rows)))
+    Ok(CommandOutput::new("proofline.unresolved/v1", json!({ "intents": json }), table(headings, rows)))
 }
 
 #[cfg(test)]
@@ -329,13 +329,13 @@ mod tests {
             ..Default::default()
         };
         let (now, earlier_release) = (2 * APPROVAL_WAITS_NS, 0);
-        let of = |it: &v1::Approval| Moot::of(it, now);
+        let of = |it: &v1::Approval| StaleReason::of(it, now);
         assert_eq!([of(&asked(now, 0)), of(&asked(earlier_release, 0))], [None, None]);
         let moot = [of(&asked(1, 0)).unwrap(), of(&asked(now, 7)).unwrap(), of(&asked(1, 7)).unwrap()];
-        assert_eq!(moot, [Moot::Past, Moot::Over(7), Moot::Past]);
+        assert_eq!(moot, [StaleReason::Imported, StaleReason::Finished(7), StaleReason::Imported]);
         let answered = v1::Approval { verdict: v1::Verdict::Allow.into(), ..asked(1, 0) };
         assert_eq!(of(&answered), None);
-        assert_eq!(Moot::of(&asked(now, 0), now + APPROVAL_WAITS_NS + 1), Some(Moot::Lapsed));
+        assert_eq!(StaleReason::of(&asked(now, 0), now + APPROVAL_WAITS_NS + 1), Some(StaleReason::Expired));
         assert_eq!(
             left_out(&moot),
             "not listed: 2 happened more than a day before they were recorded; 1 finished without an answer (use --all)"

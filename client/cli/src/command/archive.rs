@@ -1,7 +1,7 @@
 //! `proofline archive` and `proofline archive-check`: the log as tlog-tiles in a directory.
 
 use anyhow::{Context as _, Result, ensure};
-use proofline_client::{ArchiveFinding, Archived, TileArchive, TileArchiveError};
+use proofline_client::{ArchiveFinding, ArchiveReport, TileArchive, TileArchiveError};
 use proofline_verifier::{Checkpoint, EndedLog, Policy, VerifiedCheckpoint};
 use serde_json::json;
 
@@ -10,18 +10,18 @@ use super::{
     verify,
 };
 use crate::{
-    arguments::{ArchiveArguments, ArchiveCheckArguments, Global},
-    connection::{Checked, Connection},
+    arguments::{ArchiveArguments, ArchiveCheckArguments, GlobalOptions},
+    connection::{CheckedCheckpoint, Connection},
     exit::Exit,
-    output::{Answer, facts},
+    output::{CommandOutput, facts},
     progress,
 };
 
 pub(super) const EVERY_END: &str = "the trust policy does not name the end of every earlier log: derive one with `proofline node policy`";
 const NOT_IN_IT: &str = "signatures of collectors over batches, facts of decisions, payloads, the trust policy";
 
-pub(super) async fn run(arguments: &ArchiveArguments, connection: &Connection) -> Result<Answer> {
-    let Checked { note, checkpoint, .. } = connection.checked_checkpoint().await?;
+pub(super) async fn run(arguments: &ArchiveArguments, connection: &Connection) -> Result<CommandOutput> {
+    let CheckedCheckpoint { note, checkpoint, .. } = connection.checked_checkpoint().await?;
     let archive = TileArchive::at(&arguments.directory);
     let is_wanted = |log| arguments.log.is_none_or(|wanted| wanted == log);
     let ended: Vec<_> =
@@ -34,7 +34,7 @@ pub(super) async fn run(arguments: &ArchiveArguments, connection: &Connection) -
     if is_wanted(checkpoint.log()) {
         runs.push((checkpoint.to_checkpoint(), extend(&archive, &checkpoint, &note, connection).await?));
     }
-    let archived = Archived { kept: runs.iter().map(|(_, it)| it.kept).sum(), fetched: runs.iter().map(|(_, it)| it.fetched).sum() };
+    let archived = ArchiveReport { kept: runs.iter().map(|(_, it)| it.kept).sum(), fetched: runs.iter().map(|(_, it)| it.fetched).sum() };
     let (checkpoint, _) = runs.last().context("the trust policy names no such log")?;
     let entries = archived.kept + archived.fetched;
     let directory = arguments.directory.display().to_string();
@@ -57,10 +57,10 @@ pub(super) async fn run(arguments: &ArchiveArguments, connection: &Connection) -
         "kept": archived.kept.to_string(),
     });
     add_ended(&mut json, &ended);
-    Ok(Answer::new("proofline.archive/v1", json, text))
+    Ok(CommandOutput::new("proofline.archive/v1", json, text))
 }
 
-async fn extend(archive: &TileArchive, to: &VerifiedCheckpoint, note: &[u8], connection: &Connection) -> Result<Archived> {
+async fn extend(archive: &TileArchive, to: &VerifiedCheckpoint, note: &[u8], connection: &Connection) -> Result<ArchiveReport> {
     let bar = progress::bar(to.size.within_log().0, "entries");
     let archived = archive.of_log(to.log()).extend(&connection.client, to, note, |entries| bar.inc(entries)).await;
     bar.finish_and_clear();
@@ -68,12 +68,12 @@ async fn extend(archive: &TileArchive, to: &VerifiedCheckpoint, note: &[u8], con
 }
 
 /// Archives an ended log up to its end. After that, no node has to serve it.
-async fn finish(archive: &TileArchive, ended: &EndedLog, connection: &Connection) -> Result<Archived> {
+async fn finish(archive: &TileArchive, ended: &EndedLog, connection: &Connection) -> Result<ArchiveReport> {
     let (log, is_last) = (ended.number(), |note: &[u8]| Checkpoint::parse_note(note).is_ok_and(|it| &it == ended.last()));
     if let Some(note) = archive.of_log(log).checkpoint().ok().filter(|note| is_last(note)) {
         match find(archive, &[connection.policy()?.verify_checkpoint(&note)?])?.0 {
             ArchiveFinding::Whole { .. } | ArchiveFinding::Superfluous(_) => {
-                return Ok(Archived { kept: ended.last().size.within_log().0, fetched: 0 });
+                return Ok(ArchiveReport { kept: ended.last().size.within_log().0, fetched: 0 });
             }
             ArchiveFinding::Altered(file) => return Err(TileArchiveError::Differs { file }.into()),
             ArchiveFinding::OtherRoot(computed) => {
@@ -137,7 +137,7 @@ fn find<'a>(archive: &TileArchive, all: &'a [VerifiedCheckpoint]) -> Result<(Arc
 }
 
 /// Works offline.
-pub(super) fn check(arguments: &ArchiveCheckArguments, global: &Global) -> Result<Answer> {
+pub(super) fn check(arguments: &ArchiveCheckArguments, global: &GlobalOptions) -> Result<CommandOutput> {
     let policy = verify::policy(arguments.policy.as_deref(), global)?;
     let archive = TileArchive::at(&arguments.directory);
     let all = checkpoints(&archive, &policy, arguments.log)?;
@@ -174,5 +174,5 @@ pub(super) fn check(arguments: &ArchiveCheckArguments, global: &Global) -> Resul
         "root": checkpoint.root.to_string(),
     });
     add_ended(&mut json, &ended);
-    Ok(Answer::new("proofline.archive-check/v1", json, text).ending(exit))
+    Ok(CommandOutput::new("proofline.archive-check/v1", json, text).with_exit(exit))
 }

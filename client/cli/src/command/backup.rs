@@ -11,10 +11,10 @@ use serde_json::json;
 
 use super::verify;
 use crate::{
-    arguments::Global,
-    connection::{Checked, Connection},
+    arguments::GlobalOptions,
+    connection::{CheckedCheckpoint, Connection},
     exit::Exit,
-    output::{Answer, facts},
+    output::{CommandOutput, facts},
     own, progress,
 };
 
@@ -45,16 +45,20 @@ fn mib_or_all(text: &str) -> Result<u64, String> {
     if text == "all" { Ok(u64::MAX) } else { text.parse().map_err(|_| "give a whole number of MiB, or `all`".to_owned()) }
 }
 
-pub(super) async fn run(arguments: &BackupArguments, global: &Global, connect: impl FnOnce() -> Result<Connection>) -> Result<Answer> {
+pub(super) async fn run(
+    arguments: &BackupArguments,
+    global: &GlobalOptions,
+    connect: impl FnOnce() -> Result<Connection>,
+) -> Result<CommandOutput> {
     if arguments.check { check(arguments, global) } else { update(arguments, &connect()?).await }
 }
 
-async fn update(arguments: &BackupArguments, connection: &Connection) -> Result<Answer> {
+async fn update(arguments: &BackupArguments, connection: &Connection) -> Result<CommandOutput> {
     let backup = Backup::at(&arguments.directory).rereading(arguments.reread.saturating_mul(1 << 20));
     let request = &v1::BeginBackupRequest { purpose: arguments.purpose.clone() };
     let begun = connection.client.call(|link: Link| async move { link.logs_api().begin_backup(request.clone()).await }).await?;
     connection.client.all_published().await?;
-    let Checked { note, checkpoint, .. } = connection.checked_checkpoint().await?;
+    let CheckedCheckpoint { note, checkpoint, .. } = connection.checked_checkpoint().await?;
     let (policy, bar) = (connection.policy()?, progress::bar(0, "entries"));
     let report = backup.update(&connection.client, &policy, (&checkpoint, &note), &begun.peer_roots, advancing(&bar)).await;
     bar.finish_and_clear();
@@ -99,14 +103,14 @@ async fn update(arguments: &BackupArguments, connection: &Connection) -> Result<
         "reread_bytes": reread_bytes.to_string(),
         "repaired": repaired,
     });
-    Ok(Answer::new("proofline.backup/v1", json, facts(rows)))
+    Ok(CommandOutput::new("proofline.backup/v1", json, facts(rows)))
 }
 
 /// Works offline.
-fn check(arguments: &BackupArguments, global: &Global) -> Result<Answer> {
+fn check(arguments: &BackupArguments, global: &GlobalOptions) -> Result<CommandOutput> {
     let directory = arguments.directory.display().to_string();
     ensure!(arguments.directory.is_dir(), "{directory} is not a directory: name the one that `proofline backup` wrote");
-    let global = Global { profile: global.profile.clone().or_else(own::profile), ..global.clone() };
+    let global = GlobalOptions { profile: global.profile.clone().or_else(own::profile), ..global.clone() };
     let has_policy = arguments.policy.is_some() || global.profile.is_some();
     let policy = has_policy.then(|| verify::policy(arguments.policy.as_deref(), &global)).transpose()?;
     let bar = progress::bar(0, "entries");
@@ -146,7 +150,7 @@ fn check(arguments: &BackupArguments, global: &Global) -> Result<Answer> {
         "damaged": found.damaged,
         "missing": found.missing,
     });
-    Ok(Answer::new("proofline.backup-check/v1", json, facts(rows)).ending(exit))
+    Ok(CommandOutput::new("proofline.backup-check/v1", json, facts(rows)).with_exit(exit))
 }
 
 fn advancing(bar: &ProgressBar) -> impl FnMut(u64, u64) {

@@ -9,13 +9,13 @@ use serde_json::json;
 
 use super::genesis::write_new;
 use crate::{
-    connection::{Checked, Connection},
+    connection::{CheckedCheckpoint, Connection},
     exit::Exit,
-    output::{Answer, facts},
+    output::{CommandOutput, facts},
 };
 
-pub(super) async fn run(out: Option<&Path>, connection: &Connection) -> Result<Answer> {
-    let Checked { note, checkpoint, comparison } = connection.checked_checkpoint().await?;
+pub(super) async fn run(out: Option<&Path>, connection: &Connection) -> Result<CommandOutput> {
+    let CheckedCheckpoint { note, checkpoint, comparison } = connection.checked_checkpoint().await?;
     out.map_or(Ok(()), |path| write_new(path, &note))?;
     let cosigners: Vec<_> = checkpoint.cosigners.iter().map(|it| it.name.clone()).collect();
     let mut rows = vec![
@@ -39,7 +39,7 @@ pub(super) async fn run(out: Option<&Path>, connection: &Connection) -> Result<A
     add_ended(&mut json, &ended);
     // Other commands only warn. This one exists to compare.
     let exit = if connection.unproven()?.is_empty() { Exit::Done } else { Exit::Undecided };
-    Ok(Answer::new("proofline.checkpoint/v1", json, facts(rows)).ending(exit))
+    Ok(CommandOutput::new("proofline.checkpoint/v1", json, facts(rows)).with_exit(exit))
 }
 
 /// Describes how each earlier log ended, and which entries were lost.

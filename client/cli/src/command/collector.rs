@@ -8,10 +8,10 @@ use serde_json::{Value, json};
 
 use super::signing::submit;
 use crate::{
-    arguments::{PublicKey, Signing, VantageName},
+    arguments::{PublicKeyArguments, SigningArguments, VantageName},
     connection::Connection,
     form,
-    output::{Answer, facts, table},
+    output::{CommandOutput, facts, table},
 };
 
 const PAGE_SIZE: u32 = 500;
@@ -31,7 +31,7 @@ pub(crate) enum CollectorCommand {
         #[arg(long)]
         reason: String,
         #[command(flatten)]
-        signing: Signing,
+        signing: SigningArguments,
     },
     /// List collectors
     #[command(after_help = "Examples:\n  proofline collector list\n  proofline collector list --tenant acme")]
@@ -56,7 +56,7 @@ pub(crate) struct CollectorRegistration {
     /// Collector id
     id: String,
     #[command(flatten)]
-    public_key: PublicKey,
+    public_key: PublicKeyArguments,
     /// SPIFFE id in the collector's client certificate
     #[arg(long, value_name = "URI")]
     spiffe_id: String,
@@ -79,10 +79,10 @@ pub(crate) struct CollectorRegistration {
     #[arg(long, default_value_t = 0)]
     payload_bytes_per_hour: u64,
     #[command(flatten)]
-    signing: Signing,
+    signing: SigningArguments,
 }
 
-pub(super) async fn run(command: CollectorCommand, connection: &Connection) -> Result<Answer> {
+pub(super) async fn run(command: CollectorCommand, connection: &Connection) -> Result<CommandOutput> {
     match command {
         CollectorCommand::Register(it) => register(*it, connection).await,
         CollectorCommand::Revoke { id, reason, signing } => {
@@ -94,7 +94,7 @@ pub(super) async fn run(command: CollectorCommand, connection: &Connection) -> R
     }
 }
 
-async fn register(arguments: CollectorRegistration, connection: &Connection) -> Result<Answer> {
+async fn register(arguments: CollectorRegistration, connection: &Connection) -> Result<CommandOutput> {
     let action = Action::RegisterCollector(v1::RegisterCollector {
         public_key: arguments.public_key.load()?,
         collector_id: arguments.id,
@@ -115,16 +115,16 @@ pub(super) async fn collectors(tenant: &str, connection: &Connection) -> Result<
         let request = v1::ListCollectorsRequest { after_collector_id, page_size: PAGE_SIZE, tenant_id: tenant.to_owned() };
         async move { link.control_api().list_collectors(request).await }
     };
-    let mut found = connection.every(ask, |page| (page.collectors, page.next_after)).await?;
+    let mut found = connection.all_pages(ask, |page| (page.collectors, page.next_after)).await?;
     // A node of an earlier release lists those of all tenants.
     found.retain(|it| tenant.is_empty() || it.registration.as_ref().is_some_and(|of| of.tenant_id == tenant));
     Ok(found)
 }
 
-pub(super) async fn list(tenant: &str, connection: &Connection) -> Result<Answer> {
+pub(super) async fn list(tenant: &str, connection: &Connection) -> Result<CommandOutput> {
     let found = collectors(tenant, connection).await?;
     let json = found.iter().map(|it| form::to_json("CollectorSummary", it)).collect::<Result<Vec<_>, _>>()?;
-    Ok(Answer::new("proofline.collectors/v1", json!({ "collectors": json }), table(HEADINGS, found.iter().map(row))))
+    Ok(CommandOutput::new("proofline.collectors/v1", json!({ "collectors": json }), table(HEADINGS, found.iter().map(row))))
 }
 
 const HEADINGS: [&str; 6] = ["COLLECTOR", "TENANT", "IDENTITY", "AGENTS", "PUBLIC KEY", "STATE"];
@@ -139,7 +139,7 @@ fn row(collector: &v1::CollectorSummary) -> [String; 6] {
     [registration.collector_id, registration.tenant_id, registration.spiffe_id, registration.agents.join(" "), key, state]
 }
 
-async fn head(id: String, lane: u32, connection: &Connection) -> Result<Answer> {
+async fn head(id: String, lane: u32, connection: &Connection) -> Result<CommandOutput> {
     let request = v1::GetCollectorHeadRequest { collector_id: id, lane };
     let call = |link: Link| {
         let request = request.clone();
@@ -159,5 +159,5 @@ async fn head(id: String, lane: u32, connection: &Connection) -> Result<Answer> 
         ("digest", hex::encode(&last.digest)),
     ]);
     let json = json!({ "state": state, "head": form::to_json("GetCollectorHeadResponse", &head).unwrap_or(Value::Null) });
-    Ok(Answer::new("proofline.collector-head/v1", json, text))
+    Ok(CommandOutput::new("proofline.collector-head/v1", json, text))
 }

@@ -12,14 +12,14 @@ use crate::{
     arguments::{CommandFileCommand, SignerFile},
     command_file::{CommandFile, SCHEMA},
     connection::Connection,
-    output::Answer,
+    output::CommandOutput,
 };
 
-pub(super) async fn run(command: CommandFileCommand, connect: impl FnOnce() -> Result<Connection>) -> Result<Answer> {
+pub(super) async fn run(command: CommandFileCommand, connect: impl FnOnce() -> Result<Connection>) -> Result<CommandOutput> {
     match command {
         CommandFileCommand::Show { file } => {
             let command = CommandFile::read(&file)?;
-            Ok(Answer::new(SCHEMA, command.json(), command.text()))
+            Ok(CommandOutput::new(SCHEMA, command.json(), command.text()))
         }
         CommandFileCommand::Sign { file, signer, yes } => {
             let mut command = CommandFile::read(&file)?;

@@ -5,13 +5,13 @@ use clap::CommandFactory as _;
 use clap_complete::{Shell, generate};
 use serde_json::json;
 
-use crate::{command::Arguments, output::Answer};
+use crate::{command::Arguments, output::CommandOutput};
 
-pub(super) fn run(shell: Shell) -> Result<Answer> {
+pub(super) fn run(shell: Shell) -> Result<CommandOutput> {
     let mut script = Vec::new();
     generate(shell, &mut Arguments::command(), "proofline", &mut script);
     let script = String::from_utf8(script)?;
-    Ok(Answer::new("proofline.completions/v1", json!({ "script": script }), script))
+    Ok(CommandOutput::new("proofline.completions/v1", json!({ "script": script }), script))
 }
 
 #[cfg(test)]

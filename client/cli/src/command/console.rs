@@ -30,13 +30,13 @@ use tokio::{
     signal::unix::{SignalKind, signal},
 };
 
-use self::{gate::Gate, launch::Launch, visit::Console};
+use self::{gate::AuthGate, launch::LaunchFile, visit::ConsoleState};
 use crate::{
     arguments::{SignerFile, signer},
     connection::Connection,
     otlp::content::known_pseudonyms,
-    output::Answer,
-    own::Own,
+    output::CommandOutput,
+    own::ProfileIdentity,
 };
 
 #[derive(Debug, Args)]
@@ -69,19 +69,19 @@ pub(crate) struct ConsoleArguments {
     no_browser: bool,
 }
 
-pub(super) async fn run(arguments: ConsoleArguments, connect: impl FnOnce() -> Result<Connection>) -> Result<Answer> {
+pub(super) async fn run(arguments: ConsoleArguments, connect: impl FnOnce() -> Result<Connection>) -> Result<CommandOutput> {
     let (directory, port, connection) = (arguments.open_dir.clone().unwrap_or_else(launch::directory), arguments.port, connect());
     // The desktop menu entry may have no profile, while the running service has one.
-    if let Some(file) = Launch::running(&directory, port, connection.as_ref().ok().map(|it| it.profile.path.as_path()))? {
+    if let Some(file) = LaunchFile::running(&directory, port, connection.as_ref().ok().map(|it| it.profile.path.as_path()))? {
         launch::show(&file, port, !arguments.no_browser);
-        return Ok(Answer::printed());
+        return Ok(CommandOutput::printed());
     }
     let console = console(&arguments, connection?)?;
     let taken = || format!("cannot listen on 127.0.0.1:{port}. Do not type your passphrase into a page there; --port takes another port");
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await.with_context(taken)?;
     let port = listener.local_addr()?.port();
-    let launch = Launch::begin(&directory, port, &console.connection.profile.path)?;
-    let (file, gate) = (launch.file.clone(), Gate::new(launch)?);
+    let launch = LaunchFile::begin(&directory, port, &console.connection.profile.path)?;
+    let (file, gate) = (launch.file.clone(), AuthGate::new(launch)?);
     let (mut interrupted, mut terminated) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
     launch::show(&file, port, !arguments.no_browser);
     tokio::select! {
@@ -89,14 +89,14 @@ pub(super) async fn run(arguments: ConsoleArguments, connect: impl FnOnce() -> R
         _ = interrupted.recv() => {}
         _ = terminated.recv() => {}
     }
-    Ok(Answer::printed())
+    Ok(CommandOutput::printed())
 }
 
-fn console(arguments: &ConsoleArguments, connection: Connection) -> Result<Console> {
-    let own = Own::of(&connection.profile.path).operator.map(|own| SignerFile { operator_id: own.id, file: own.key });
+fn console(arguments: &ConsoleArguments, connection: Connection) -> Result<ConsoleState> {
+    let own = ProfileIdentity::of(&connection.profile.path).operator.map(|own| SignerFile { operator_id: own.id, file: own.key });
     let mut pseudonyms = Vec::from_iter(known_pseudonyms(&connection.beside_profile("journals/pseudonym.key"))?);
     for file in &arguments.pseudonym_key {
         pseudonyms.push(known_pseudonyms(file)?.with_context(|| format!("{} does not exist", file.display()))?);
     }
-    Ok(Console::new(connection, arguments.tenant.clone(), arguments.signer.clone().or(own), pseudonyms))
+    Ok(ConsoleState::new(connection, arguments.tenant.clone(), arguments.signer.clone().or(own), pseudonyms))
 }

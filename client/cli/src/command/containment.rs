@@ -12,17 +12,17 @@ use tonic::Code;
 
 use super::{agent, effect, incident::incidents, signing::submit};
 use crate::{
-    arguments::{OutputFormat, Signing},
+    arguments::{OutputFormat, SigningArguments},
     connection::Connection,
     describe,
     exit::Exit,
     form,
-    output::{Answer, Layout, print_json, print_text, table},
+    output::{CommandOutput, JsonLayout, print_json, print_text, table},
 };
 
 const PAGE_SIZE: u32 = 100;
 /// Delay before a broken stream is reopened.
-const PAUSE: Duration = Duration::from_millis(500);
+const RECONNECT_DELAY: Duration = Duration::from_millis(500);
 
 /// The target of a containment, and its action.
 #[derive(Debug, Subcommand)]
@@ -57,7 +57,7 @@ pub(crate) enum ContainCommand {
     #[command(after_help = "Example:\n  proofline contain halt --tenant '*' --reason 'incident 4711' --signer rita=rita.key.pem")]
     Halt {
         #[command(flatten)]
-        why: Why,
+        why: ContainmentArguments,
     },
 }
 
@@ -75,12 +75,12 @@ pub(crate) struct TargetArguments {
     /// Id, as in events
     id: String,
     #[command(flatten)]
-    why: Why,
+    why: ContainmentArguments,
 }
 
 /// Tenant, reason and signers of a containment.
 #[derive(Debug, Args)]
-pub(crate) struct Why {
+pub(crate) struct ContainmentArguments {
     /// Tenant
     #[arg(long, env = "PROOFLINE_TENANT")]
     tenant: String,
@@ -91,7 +91,7 @@ pub(crate) struct Why {
     #[arg(long, value_name = "ID", default_value = "")]
     incident: String,
     #[command(flatten)]
-    signing: Signing,
+    signing: SigningArguments,
 }
 
 #[derive(Debug, Subcommand)]
@@ -142,13 +142,13 @@ pub(crate) enum ContainmentCommand {
         #[arg(long, value_name = "ID", default_value = "")]
         incident: String,
         #[command(flatten)]
-        signing: Signing,
+        signing: SigningArguments,
     },
 }
 
 impl ContainCommand {
     /// Returns the command to sign, and its signers.
-    fn into_parts(self) -> (v1::Contain, Signing) {
+    fn into_parts(self) -> (v1::Contain, SigningArguments) {
         use v1::{ContainmentAction as Do, TargetKind as Kind};
         let with_identities = matches!(&self, Self::Suspend(it) | Self::Revoke(it) if it.with_identities);
         let (kind, action, id, why) = match self {
@@ -165,7 +165,7 @@ impl ContainCommand {
     }
 }
 
-pub(super) async fn contain(command: ContainCommand, connection: &Connection) -> Result<Answer> {
+pub(super) async fn contain(command: ContainCommand, connection: &Connection) -> Result<CommandOutput> {
     let (contain, signing) = command.into_parts();
     let tenant = contain.target.as_ref().map_or_else(String::new, |target| target.tenant_id.clone());
     let answer = match submit(Action::Contain(contain.clone()), &signing, connection).await {
@@ -179,7 +179,7 @@ pub(super) async fn contain(command: ContainCommand, connection: &Connection) ->
         return Ok(answer);
     }
     // The containment is in force: optional lookups must not delay reporting it.
-    let connection = &connection.in_short();
+    let connection = &connection.with_short_timeout();
     // Show the number, which a release needs, and the targets.
     let committed = answer.json.get("index").and_then(|index| index.as_str()?.parse::<u64>().ok());
     let began = match committed {
@@ -200,16 +200,17 @@ pub(super) async fn contain(command: ContainCommand, connection: &Connection) ->
             text.push_str("and every session below it\n");
             text.push_str(&in_use(&began.in_use));
         }
-        let (target, incident) = tokio::join!(doubt(first, connection), doubt_of_incident(&began.incident_id, &tenant, connection));
+        let (target, incident) =
+            tokio::join!(unknown_target_warning(first, connection), unknown_incident_warning(&began.incident_id, &tenant, connection));
         text.extend(target);
         text.extend(incident);
     }
     let (proven, size) = (answer.json.get("proven"), answer.json.get("checkpoint_size"));
-    Ok(Answer::new("proofline.containment/v1", json!({ "containment": json, "proven": proven, "checkpoint_size": size }), text))
+    Ok(CommandOutput::new("proofline.containment/v1", json!({ "containment": json, "proven": proven, "checkpoint_size": size }), text))
 }
 
 /// Warns if the log does not know the target; `None` if that cannot be checked.
-async fn doubt(target: &v1::Target, connection: &Connection) -> Option<&'static str> {
+async fn unknown_target_warning(target: &v1::Target, connection: &Connection) -> Option<&'static str> {
     let v1::Target { tenant_id, id, .. } = target;
     match target.kind() {
         v1::TargetKind::Session => {
@@ -234,7 +235,7 @@ async fn doubt(target: &v1::Target, connection: &Connection) -> Option<&'static 
 }
 
 /// Warns if the containment names an incident that is not open yet. It is linked once that is opened.
-async fn doubt_of_incident(id: &str, tenant: &str, connection: &Connection) -> Option<String> {
+async fn unknown_incident_warning(id: &str, tenant: &str, connection: &Connection) -> Option<String> {
     if id.is_empty() || tenant == "*" {
         return None;
     }
@@ -246,7 +247,7 @@ async fn doubt_of_incident(id: &str, tenant: &str, connection: &Connection) -> O
     })
 }
 
-pub(super) async fn run(command: ContainmentCommand, connection: &Connection, format: OutputFormat) -> Result<Answer> {
+pub(super) async fn run(command: ContainmentCommand, connection: &Connection, format: OutputFormat) -> Result<CommandOutput> {
     match command {
         ContainmentCommand::List { tenant, released } => list(&tenant, released, connection).await,
         ContainmentCommand::Watch { tenant, from } => watch(&tenant, from, connection, format).await,
@@ -260,14 +261,14 @@ pub(super) async fn run(command: ContainmentCommand, connection: &Connection, fo
 
 /// Releases a containment of the tenant, and prints its targets because numbers are easily confused. Other containments may cover the same
 /// targets.
-async fn release(release: v1::Release, tenant: &str, signing: &Signing, connection: &Connection) -> Result<Answer> {
+async fn release(release: v1::Release, tenant: &str, signing: &SigningArguments, connection: &Connection) -> Result<CommandOutput> {
     let id = release.containment_id;
-    check_owner(id, tenant, &connection.in_short()).await?;
+    check_owner(id, tenant, &connection.with_short_timeout()).await?;
     let answer = submit(Action::Release(release), signing, connection).await?;
     if answer.exit != Exit::Done || signing.sign_to.is_some() {
         return Ok(answer);
     }
-    let connection = connection.in_short();
+    let connection = connection.with_short_timeout();
     let Ok(Some(lifted)) = containment(id, tenant, &connection.client).await else { return Ok(answer) };
     let (action, reason) = (describe::containment_action(lifted.action()), escape(&lifted.reason));
     let mut text = format!("{}containment {id} released ({action}, {reason}); it no longer covers\n", answer.text);
@@ -276,7 +277,7 @@ async fn release(release: v1::Release, tenant: &str, signing: &Signing, connecti
     if let Some(object) = json.as_object_mut() {
         object.insert("containment".to_owned(), form::to_json("ContainmentSummary", &lifted)?);
     }
-    Ok(Answer::new(answer.schema, json, text))
+    Ok(CommandOutput::new(answer.schema, json, text))
 }
 
 /// Lists the identities that the session used and that remain usable elsewhere.
@@ -314,7 +315,7 @@ async fn check_owner(id: u64, tenant: &str, connection: &Connection) -> Result<(
     if tenant == "*" {
         return Ok(());
     }
-    match known_anywhere(id, tenant, connection).await {
+    match find_on_any_node(id, tenant, connection).await {
         Ok(Some(it)) if it.targets.iter().all(|target| target.tenant_id == tenant) => Ok(()),
         Ok(Some(_)) => bail!("containment {id} covers all tenants, so nothing was released: give --tenant '*'"),
         Ok(None) => bail!("no answering node knows containment {id} of tenant {tenant}, so nothing was released"),
@@ -327,7 +328,7 @@ async fn check_owner(id: u64, tenant: &str, connection: &Connection) -> Result<(
 }
 
 /// Looks a containment up on each node in turn: the first may lag.
-async fn known_anywhere(id: u64, tenant: &str, connection: &Connection) -> Result<Option<v1::ContainmentSummary>, CallError> {
+async fn find_on_any_node(id: u64, tenant: &str, connection: &Connection) -> Result<Option<v1::ContainmentSummary>, CallError> {
     let first = containment(id, tenant, &connection.client).await?;
     if first.is_some() {
         return Ok(first);
@@ -351,11 +352,11 @@ async fn containment(id: u64, tenant: &str, client: &Client) -> Result<Option<v1
     Ok(page.containments.into_iter().find(|it| it.containment_id == id))
 }
 
-pub(super) async fn list(tenant: &str, released: bool, connection: &Connection) -> Result<Answer> {
+pub(super) async fn list(tenant: &str, released: bool, connection: &Connection) -> Result<CommandOutput> {
     let found = containments(tenant, released, connection).await?;
     let json = found.iter().map(|it| form::to_json("ContainmentSummary", it)).collect::<Result<Vec<_>, _>>()?;
     let headings = ["ID", "ACTION", "TARGET", "TARGETS", "CAUSE", "REASON", "STATE"];
-    Ok(Answer::new("proofline.containments/v1", json!({ "containments": json }), table(headings, found.iter().map(row))))
+    Ok(CommandOutput::new("proofline.containments/v1", json!({ "containments": json }), table(headings, found.iter().map(row))))
 }
 
 pub(super) async fn containments(tenant: &str, released: bool, connection: &Connection) -> Result<Vec<v1::ContainmentSummary>> {
@@ -393,7 +394,7 @@ fn row(summary: &v1::ContainmentSummary) -> [String; 7] {
 }
 
 /// Streams changes, reconnecting when a node fails. No change is printed twice.
-async fn watch(tenant: &str, from: u64, connection: &Connection, format: OutputFormat) -> Result<Answer> {
+async fn watch(tenant: &str, from: u64, connection: &Connection, format: OutputFormat) -> Result<CommandOutput> {
     let mut next = from;
     loop {
         let call = |link: Link| {
@@ -408,7 +409,7 @@ async fn watch(tenant: &str, from: u64, connection: &Connection, format: OutputF
                 Ok(None) => break,
                 Err(status) => {
                     eprintln!("the node stopped answering ({}); continuing from entry {next}", status.message());
-                    tokio::time::sleep(PAUSE).await;
+                    tokio::time::sleep(RECONNECT_DELAY).await;
                     break;
                 }
             };
@@ -417,7 +418,7 @@ async fn watch(tenant: &str, from: u64, connection: &Connection, format: OutputF
             match format {
                 OutputFormat::Table => print_text(&format!("entry {}  {}", answer.index, describe::containment(change)))?,
                 OutputFormat::Json => {
-                    print_json("proofline.containment-change/v1", &form::to_json("WatchContainmentResponse", &answer)?, Layout::Line)?;
+                    print_json("proofline.containment-change/v1", &form::to_json("WatchContainmentResponse", &answer)?, JsonLayout::Line)?;
                 }
             }
         }

@@ -8,7 +8,7 @@ use std::{
 
 use anyhow::{Context as _, Result, bail};
 use clap::Subcommand;
-use proofline_client::{Existing, Link, write_file};
+use proofline_client::{IfExists, Link, write_file};
 use proofline_ledger::RuleSet;
 use proofline_proto::v1;
 use proofline_verifier::{EntryIndex, Integrity, Policy, TlogProof, verify_tlog_proof};
@@ -21,7 +21,7 @@ use crate::{
     connection::Connection,
     describe,
     exit::Exit,
-    output::{Answer, facts as rows},
+    output::{CommandOutput, facts as rows},
 };
 
 const SCHEMA: &str = "proofline.decision/v1";
@@ -29,7 +29,7 @@ const SCHEMA: &str = "proofline.decision/v1";
 /// All inputs of a decision.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Form {
+struct DecisionFile {
     schema: String,
     /// The entry and its proof: the exact text of a `.tlog-proof`.
     proof: String,
@@ -61,27 +61,30 @@ pub(crate) enum DecisionCommand {
     },
 }
 
-pub(super) async fn run(command: DecisionCommand, connect: impl FnOnce() -> Result<Connection>) -> Result<Answer> {
+pub(super) async fn run(command: DecisionCommand, connect: impl FnOnce() -> Result<Connection>) -> Result<CommandOutput> {
     match command {
         DecisionCommand::Export { index, out } => export(index, &out, &connect()?).await,
         DecisionCommand::Check { file, policy } => check(&file, &policy),
     }
 }
 
-async fn export(index: u64, out: &Path, connection: &Connection) -> Result<Answer> {
+async fn export(index: u64, out: &Path, connection: &Connection) -> Result<CommandOutput> {
     let proof = connection.client.tlog_proof(EntryIndex(index)).await?;
     let log = connection.client.of_entry(proof.index).await?;
     let facts = log.call(|link: Link| async move { link.audit_api().get_facts(v1::GetFactsRequest { index }).await }).await?;
-    let form = Form {
+    let form = DecisionFile {
         schema: SCHEMA.to_owned(),
         proof: proof.encode(),
         facts: hex::encode(facts.facts),
         rules: rules_at(index, connection).await?,
     };
     let text = format!("{}\n", serde_json::to_string_pretty(&form)?);
-    write_file(out, text.as_bytes(), Existing::Replaced).with_context(|| out.display().to_string())?;
-    let answer = decide_again(&form, &connection.policy_for(proof.checkpoint.as_bytes()).await?)?;
-    Ok(Answer { text: format!("{}: entry {index}, its facts, and the rules that were in force\n{}", out.display(), answer.text), ..answer })
+    write_file(out, text.as_bytes(), IfExists::Replaced).with_context(|| out.display().to_string())?;
+    let answer = reevaluate(&form, &connection.policy_for(proof.checkpoint.as_bytes()).await?)?;
+    Ok(CommandOutput {
+        text: format!("{}: entry {index}, its facts, and the rules that were in force\n{}", out.display(), answer.text),
+        ..answer
+    })
 }
 
 /// Returns the rules that were in force when an entry was made.
@@ -97,17 +100,17 @@ async fn rules_at(index: u64, connection: &Connection) -> Result<String> {
     }
 }
 
-fn check(file: &Path, policy: &Path) -> Result<Answer> {
+fn check(file: &Path, policy: &Path) -> Result<CommandOutput> {
     let read = |path: &Path| fs::read(path).with_context(|| path.display().to_string());
-    let form: Form = serde_json::from_slice(&read(file)?).with_context(|| format!("{} is not a decision file", file.display()))?;
+    let form: DecisionFile = serde_json::from_slice(&read(file)?).with_context(|| format!("{} is not a decision file", file.display()))?;
     if form.schema != SCHEMA {
         bail!("{} is not a decision file: its schema is {:?}", file.display(), form.schema);
     }
-    decide_again(&form, &Policy::parse(&read(policy)?).with_context(|| policy.display().to_string())?)
+    reevaluate(&form, &Policy::parse(&read(policy)?).with_context(|| policy.display().to_string())?)
 }
 
 /// The recorded decision next to the re-evaluated one.
-struct Compared {
+struct DecisionComparison {
     index: u64,
     verdict: v1::Verdict,
     recorded: BTreeSet<String>,
@@ -115,11 +118,11 @@ struct Compared {
     mistakes: Vec<String>,
 }
 
-fn decide_again(form: &Form, policy: &Policy) -> Result<Answer> {
+fn reevaluate(form: &DecisionFile, policy: &Policy) -> Result<CommandOutput> {
     let report = verify_tlog_proof(form.proof.as_bytes(), policy, None);
     if report.integrity() != Integrity::Verified {
         let text = format!("the proof of the entry does not verify\n{report}");
-        return Ok(Answer::new(SCHEMA, json!({ "integrity": "not verified" }), text).ending(exit_of(report.integrity())));
+        return Ok(CommandOutput::new(SCHEMA, json!({ "integrity": "not verified" }), text).with_exit(exit_of(report.integrity())));
     }
     let compared = compare(form)?;
     let exit = if compared.mistakes.is_empty() { Exit::Done } else { Exit::ProvenWrong };
@@ -137,10 +140,10 @@ fn decide_again(form: &Form, policy: &Policy) -> Result<Answer> {
         "index": compared.index.to_string(), "integrity": "verified", "verdict": describe::verdict(compared.verdict),
         "recorded": compared.recorded, "again": compared.again, "mistakes": compared.mistakes,
     });
-    Ok(Answer::new(SCHEMA, json, text).ending(exit))
+    Ok(CommandOutput::new(SCHEMA, json, text).with_exit(exit))
 }
 
-fn compare(form: &Form) -> Result<Compared> {
+fn compare(form: &DecisionFile) -> Result<DecisionComparison> {
     let proof = TlogProof::parse(form.proof.as_bytes())?;
     let entry = v1::Entry::decode(proof.entry.as_deref().context("the proof carries no entry")?)?;
     let core = v1::EntryCore::decode(entry.core)?;
@@ -167,5 +170,5 @@ fn compare(form: &Form) -> Result<Compared> {
     if rules.denies(&facts) && decision.verdict() != v1::Verdict::Deny {
         mistakes.push("a rule denies the event, but the entry does not".to_owned());
     }
-    Ok(Compared { index: core.index, verdict: decision.verdict(), recorded, again, mistakes })
+    Ok(DecisionComparison { index: core.index, verdict: decision.verdict(), recorded, again, mistakes })
 }

@@ -12,16 +12,16 @@ use serde_json::{Value, json};
 use super::sealed;
 use crate::{
     connection::Connection,
-    describe::{self, Described},
+    describe::{self, DecodedEntry},
     form,
-    output::{Answer, facts, table},
+    output::{CommandOutput, facts, table},
 };
 
 const PAGE_SIZE: u32 = 50;
 
 /// Counts over the entries that a containment covers.
 #[derive(Default)]
-struct Effect {
+struct ContainmentEffect {
     containment: v1::ContainmentSummary,
     verdicts: BTreeMap<&'static str, u64>,
     /// Index and delay of the last event that was covered.
@@ -37,8 +37,8 @@ struct Effect {
     entries: Vec<Value>,
 }
 
-pub(super) async fn run(id: u64, tenant: &str, connection: &Connection) -> Result<Answer> {
-    let mut effect = Effect::default();
+pub(super) async fn run(id: u64, tenant: &str, connection: &Connection) -> Result<CommandOutput> {
+    let mut effect = ContainmentEffect::default();
     let mut after_index = 0;
     loop {
         let request = v1::AfterContainmentRequest { tenant_id: tenant.to_owned(), containment_id: id, after_index, page_size: PAGE_SIZE };
@@ -59,10 +59,10 @@ pub(super) async fn run(id: u64, tenant: &str, connection: &Connection) -> Resul
     }
 }
 
-impl Effect {
+impl ContainmentEffect {
     fn take(&mut self, entry: &v1::AfterEntry) -> Result<()> {
         let core = v1::EntryCore::decode(v1::Entry::decode(entry.entry.as_slice())?.core)?;
-        let described = Described::new(&entry.entry)?;
+        let described = DecodedEntry::new(&entry.entry)?;
         if let (Some(Body::Event(_)), Some(decision)) = (&core.body, &core.decision) {
             *self.verdicts.entry(describe::verdict(decision.verdict())).or_default() += 1;
             self.last_event = Some((entry.index, entry.delay_ns));
@@ -84,7 +84,7 @@ impl Effect {
     }
 
     /// The first line of the output: whether denied actions ran anyway. The ledger only denies; the agent's runtime enforces.
-    fn went_on(&self) -> String {
+    fn violations_line(&self) -> String {
         let Some((outcome, action)) = self.carried_out.values().min_by_key(|(outcome, _)| *outcome) else {
             return "no denied action was reported as carried out\n".to_owned();
         };
@@ -96,7 +96,7 @@ impl Effect {
         format!("{}\n", escape(&told))
     }
 
-    fn answer(self) -> Result<Answer> {
+    fn answer(self) -> Result<CommandOutput> {
         let verdicts: Vec<String> = self.verdicts.iter().map(|(verdict, count)| format!("{count} {verdict}")).collect();
         let last =
             self.last_event.map_or_else(|| "none".to_owned(), |(index, delay)| format!("entry {index}, {} after", describe::delay(delay)));
@@ -112,7 +112,7 @@ impl Effect {
         } else {
             format!("released by entry {}", self.containment.released_by_index)
         };
-        let mut text = self.went_on();
+        let mut text = self.violations_line();
         text += &facts([
             ("containment", format!("{} {}", describe::containment_action(self.containment.action()), target)),
             ("began", describe::time(self.containment.began_unix_ns)),
@@ -134,7 +134,7 @@ impl Effect {
             "rejected_unknown": self.rejected_unknown,
             "entries": self.entries,
         });
-        Ok(Answer::new("proofline.containment-effect/v1", json, text))
+        Ok(CommandOutput::new("proofline.containment-effect/v1", json, text))
     }
 }
 
@@ -170,8 +170,8 @@ mod tests {
         v1::AfterEntry { index, delay_ns: 1, entry, carried_out: (intent_index != 0).then_some(action) }
     }
 
-    fn answer(entries: &[v1::AfterEntry]) -> Answer {
-        let mut effect = Effect::default();
+    fn answer(entries: &[v1::AfterEntry]) -> CommandOutput {
+        let mut effect = ContainmentEffect::default();
         entries.iter().for_each(|it| effect.take(it).unwrap());
         effect.answer().unwrap()
     }

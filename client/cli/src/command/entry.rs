@@ -4,31 +4,31 @@ use anyhow::Result;
 use proofline_proto::logs;
 use proofline_verifier::{EntryIndex, LogHash, TreeHash as _, TreeSize, VerifiedCheckpoint, escape};
 
-use super::findings::Findings;
+use super::findings::FindingCounts;
 use crate::{
     arguments::EntryArguments,
     connection::Connection,
-    describe::{Described, ENTRY_SCHEMA},
-    output::{Answer, facts},
+    describe::{DecodedEntry, ENTRY_SCHEMA},
+    output::{CommandOutput, facts},
 };
 
-pub(super) async fn run(arguments: &EntryArguments, connection: &Connection) -> Result<Answer> {
+pub(super) async fn run(arguments: &EntryArguments, connection: &Connection) -> Result<CommandOutput> {
     let proven = connection.client.proven_entry(&connection.policy()?, EntryIndex(arguments.index)).await?;
     connection.compare(&proven.note).await?;
     let bytes = proven.exact;
-    let entry = Described::new(&bytes)?;
+    let entry = DecodedEntry::new(&bytes)?;
     let mut json = entry.json()?;
     let mut text = facts([
         ("entry", entry.index.to_string()),
         ("committed", entry.time()),
         ("what", entry.kind().to_owned()),
-        ("session", entry.place()),
+        ("session", entry.session_position()),
         ("who", entry.actor()),
         ("decision", entry.decision()),
         ("leaf hash", LogHash::leaf(&bytes).to_string()),
         ("proven", proven_by(&proven.checkpoint)),
     ]);
-    let mut findings = Findings::default();
+    let mut findings = FindingCounts::default();
     findings.add(entry.findings());
     text.push_str(&findings.in_words(connection).await);
     text.push_str(&format!("\n{}\n", printable(&json)?));
@@ -36,7 +36,7 @@ pub(super) async fn run(arguments: &EntryArguments, connection: &Connection) -> 
         members.insert("checkpoint_size".to_owned(), proven.checkpoint.size.to_string().into());
         members.insert("leaf_hash".to_owned(), LogHash::leaf(&bytes).to_string().into());
     }
-    Ok(Answer::new(ENTRY_SCHEMA, json, text))
+    Ok(CommandOutput::new(ENTRY_SCHEMA, json, text))
 }
 
 fn proven_by(checkpoint: &VerifiedCheckpoint) -> String {

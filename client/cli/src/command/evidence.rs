@@ -3,42 +3,43 @@
 use std::{fs, path::Path, process};
 
 use anyhow::{Context as _, Result, bail};
-use proofline_client::{EvidenceExportError, EvidenceOrder, Existing, Exported, PayloadsWanted, write_file};
+use proofline_client::{EvidenceExportError, EvidenceRequest, ExportReport, IfExists, IncludePayloads, write_file};
 use proofline_proto::v1;
 use proofline_verifier::{
-    Checkpoint, Control, EntryKey, Extent, FileReport, FoundEntry, HeldCheckpoint, Policy, Report, TreeSize, controls, verify_evidence,
+    AnswerEntry, AnswerExtent, Checkpoint, Control, EntryKey, FileReport, HeldCheckpoint, Policy, Report, TreeSize, controls,
+    verify_evidence,
 };
 use serde_json::json;
 
 use super::{
     absence, lineage,
-    prove::{Held, check_free, compared},
+    prove::{HeldComparison, check_free, compared},
     question,
 };
 use crate::{
     arguments::{EvidenceArguments, EvidenceCommand},
     connection::Connection,
-    exit::{Exit, NothingThere},
-    output::{Answer, table},
+    exit::{Exit, NotFoundError},
+    output::{CommandOutput, table},
     progress,
 };
 
 const PAGE_ENTRIES: u32 = 500;
 
-pub(super) async fn run(command: EvidenceCommand, connect: impl Fn() -> Result<Connection>) -> Result<Answer> {
+pub(super) async fn run(command: EvidenceCommand, connect: impl Fn() -> Result<Connection>) -> Result<CommandOutput> {
     match command {
         EvidenceCommand::Export(arguments) => export(*arguments, &connect()?).await,
         EvidenceCommand::Controls => Ok(list()),
     }
 }
 
-fn list() -> Answer {
+fn list() -> CommandOutput {
     let rows = controls().map(|it| [it.id.to_owned(), it.source.to_owned(), it.shows.to_owned()]);
     let json: Vec<_> = controls().map(|it| json!({ "id": it.id, "source": it.source, "shows": it.shows })).collect();
-    Answer::new("proofline.controls/v1", json!({ "controls": json }), table(["CONTROL", "SOURCE", "WHAT THE LEDGER SHOWS"], rows))
+    CommandOutput::new("proofline.controls/v1", json!({ "controls": json }), table(["CONTROL", "SOURCE", "WHAT THE LEDGER SHOWS"], rows))
 }
 
-async fn export(arguments: EvidenceArguments, connection: &Connection) -> Result<Answer> {
+async fn export(arguments: EvidenceArguments, connection: &Connection) -> Result<CommandOutput> {
     let control = arguments.control.as_deref().map(find).transpose()?;
     let question = match &control {
         Some(control) => question::of_control(control, &arguments.keys, &arguments.reach)?,
@@ -47,9 +48,9 @@ async fn export(arguments: EvidenceArguments, connection: &Connection) -> Result
     };
     let held = arguments.consistent_with.as_deref().map(read_checkpoint).transpose()?;
     let asked = question::in_words(&question, control.as_ref());
-    let order = EvidenceOrder { consistent_with: held.as_ref().map(|(_, size)| *size), ..order(&arguments, asked, &question)? };
-    let (Exported { summary, checkpoint }, bytes) = exported(&order, connection).await?;
-    if summary.entries == 0 && summary.extent == Extent::Complete && !arguments.empty_is_fine {
+    let order = EvidenceRequest { consistent_with: held.as_ref().map(|(_, size)| *size), ..order(&arguments, asked, &question)? };
+    let (ExportReport { summary, checkpoint }, bytes) = exported(&order, connection).await?;
+    if summary.entries == 0 && summary.extent == AnswerExtent::Complete && !arguments.empty_is_fine {
         connection.compare_newest(&checkpoint).await?;
         return Err(nothing(&question, control.as_ref(), &arguments.reach.purpose, connection).await?.into());
     }
@@ -62,7 +63,7 @@ async fn export(arguments: EvidenceArguments, connection: &Connection) -> Result
     // The file and its report are output even if the checkpoint cannot be compared.
     let (held, undecided) = match compared(&checked, connection.compare_newest(&checkpoint)).await {
         Ok(held) => (held, None),
-        Err(error) => (Held::NotCompared, Some(error)),
+        Err(error) => (HeldComparison::NotCompared, Some(error)),
     };
     // An empty result for a control does not suggest a misspelled key.
     let note = match &control {
@@ -79,16 +80,16 @@ async fn export(arguments: EvidenceArguments, connection: &Connection) -> Result
         "held": held.in_json(),
         "speaking": control.map(|_| speaking.to_string()),
     });
-    let answer = held.end(Answer::new("proofline.evidence/v1", json, text), &checked);
+    let answer = held.end(CommandOutput::new("proofline.evidence/v1", json, text), &checked);
     Ok(match undecided {
-        Some(error) => answer.failing(error),
-        None if answer.exit == Exit::Done => answer.ending(lineage::exit_of(&summary.extent)),
+        Some(error) => answer.with_error(error),
+        None if answer.exit == Exit::Done => answer.with_exit(lineage::exit_of(&summary.extent)),
         None => answer,
     })
 }
 
-fn order(arguments: &EvidenceArguments, asked: String, question: &v1::LineageQuestion) -> Result<EvidenceOrder> {
-    Ok(EvidenceOrder {
+fn order(arguments: &EvidenceArguments, asked: String, question: &v1::LineageQuestion) -> Result<EvidenceRequest> {
+    Ok(EvidenceRequest {
         asked,
         request: v1::TraceLineageRequest {
             question: Some(question.clone()),
@@ -99,8 +100,8 @@ fn order(arguments: &EvidenceArguments, asked: String, question: &v1::LineageQue
         exported_unix_ns: u64::try_from(jiff::Timestamp::now().as_nanosecond())?,
         consistent_with: None,
         out: arguments.out.clone(),
-        payloads: if arguments.payloads { PayloadsWanted::Yes } else { PayloadsWanted::No },
-        existing: if arguments.force { Existing::Replaced } else { Existing::Kept },
+        payloads: if arguments.payloads { IncludePayloads::Yes } else { IncludePayloads::No },
+        existing: if arguments.force { IfExists::Replaced } else { IfExists::Kept },
     })
 }
 
@@ -108,19 +109,19 @@ fn order(arguments: &EvidenceArguments, asked: String, question: &v1::LineageQue
 fn check(file: &[u8], policy: &Policy, held: Option<&HeldCheckpoint>, control: Option<&Control>) -> (Report, usize) {
     let mut speaking = 0;
     let report = verify_evidence(file, policy, held, &mut |page| {
-        let speaks = |one: &&FoundEntry| control.is_some_and(|control| control.takes_entry(&one.entry));
+        let speaks = |one: &&AnswerEntry| control.is_some_and(|control| control.takes_entry(&one.entry));
         speaking += page.found.iter().filter(speaks).count();
     });
     (report, speaking)
 }
 
 /// Exports to a temporary file and returns its bytes: an empty export may not be wanted.
-async fn exported(order: &EvidenceOrder, connection: &Connection) -> Result<(Exported, Vec<u8>)> {
+async fn exported(order: &EvidenceRequest, connection: &Connection) -> Result<(ExportReport, Vec<u8>)> {
     check_free([&*order.out], order.existing)?;
     let name = order.out.file_name().unwrap_or_default().to_string_lossy();
     let beside = order.out.with_file_name(format!(".{name}.{}.new", process::id()));
     let counter = progress::counter("entries");
-    let to_beside = EvidenceOrder { out: beside.clone(), existing: Existing::Replaced, ..order.clone() };
+    let to_beside = EvidenceRequest { out: beside.clone(), existing: IfExists::Replaced, ..order.clone() };
     let exported = connection.client.export_evidence(connection.policy()?, &to_beside, |entries| counter.inc(entries)).await;
     counter.finish_and_clear();
     let exported = exported.map_err(|error| match error {
@@ -138,7 +139,7 @@ async fn nothing(
     control: Option<&Control>,
     purpose: &str,
     connection: &Connection,
-) -> Result<NothingThere> {
+) -> Result<NotFoundError> {
     let keys: Vec<_> = question.starts.iter().filter_map(EntryKey::parse).map(|key| key.to_string()).collect();
     let what = match control {
         Some(control) => format!("no entry is evidence for control {}", control.id),
@@ -150,7 +151,7 @@ async fn nothing(
     let is_typed = control.is_none() && !keys.is_empty();
     let reason = reason.or_else(|| is_typed.then(|| "Check the spelling and the tenant.".to_owned()));
     let hint = reason.into_iter().chain(["To prove that there is none, add --empty-is-fine".to_owned()]).collect::<Vec<_>>().join(" ");
-    Ok(NothingThere { what, hint })
+    Ok(NotFoundError { what, hint })
 }
 
 fn find(id: &str) -> Result<Control> {

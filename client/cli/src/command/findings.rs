@@ -14,13 +14,13 @@ pub(super) const BUILT_IN: &str = "built-in/";
 
 /// Descriptions of the rules in force, by id.
 #[derive(Default)]
-pub(super) struct RuleWords(BTreeMap<String, String>);
+pub(super) struct RuleDescriptions(BTreeMap<String, String>);
 
-impl RuleWords {
+impl RuleDescriptions {
     /// Fetches the rules in force. If that is denied or times out, only the shipped rules have descriptions.
     pub(super) async fn in_force(connection: &Connection) -> Self {
         let call = |link: Link| async move { link.control_api().get_rules(v1::GetRulesRequest::default()).await };
-        let text = connection.in_short().client.call(call).await.map(|it| it.rules).unwrap_or_default();
+        let text = connection.with_short_timeout().client.call(call).await.map(|it| it.rules).unwrap_or_default();
         RuleSet::parse(&text).map(|set| Self::of_set(&set)).unwrap_or_default()
     }
 
@@ -38,9 +38,9 @@ impl RuleWords {
 
 /// Severity and count of each finding.
 #[derive(Default)]
-pub(super) struct Findings(BTreeMap<String, (i32, u64)>);
+pub(super) struct FindingCounts(BTreeMap<String, (i32, u64)>);
 
-impl Findings {
+impl FindingCounts {
     pub(super) fn add(&mut self, findings: &[v1::Finding]) {
         for finding in findings {
             let (severity, times) = self.0.entry(finding.rule_id.clone()).or_default();
@@ -52,11 +52,11 @@ impl Findings {
     /// Formats the findings as a table after an empty line; empty without findings. Fetches the rules only if a rule has a finding.
     pub(super) async fn in_words(self, connection: &Connection) -> String {
         let is_of_rule = |id: &String| !id.starts_with(BUILT_IN);
-        let words = if self.0.keys().any(is_of_rule) { RuleWords::in_force(connection).await } else { RuleWords::default() };
+        let words = if self.0.keys().any(is_of_rule) { RuleDescriptions::in_force(connection).await } else { RuleDescriptions::default() };
         self.table(&words)
     }
 
-    fn table(self, words: &RuleWords) -> String {
+    fn table(self, words: &RuleDescriptions) -> String {
         let mut found: Vec<_> = self.0.into_iter().collect();
         found.sort_by_key(|(_, (severity, _))| Reverse(*severity));
         let rows = found.into_iter().map(|(id, (_, times))| {
@@ -80,8 +80,8 @@ mod tests {
     fn findings_are_said_once_each_in_the_words_of_the_rules_in_force() {
         let own = r#"@id("mine") @containment("deny") @severity("high") @description("No refunds at night")
             forbid(principal, action in Action::"intent", resource) when { context.hour < 6 };"#;
-        let words = RuleWords::of_set(&RuleSet::parse(own).unwrap());
-        let mut findings = Findings::default();
+        let words = RuleDescriptions::of_set(&RuleSet::parse(own).unwrap());
+        let mut findings = FindingCounts::default();
         findings.add(&[finding("built-in/contained", v1::Severity::Low), finding("mine", v1::Severity::High)]);
         findings.add(&[finding("mine", v1::Severity::High), finding("of-somebody-else", v1::Severity::Info)]);
         let table = findings.table(&words);
@@ -96,14 +96,14 @@ mod tests {
                 "of-somebody-else 1",
             ]
         );
-        assert_eq!(Findings::default().table(&words), "");
+        assert_eq!(FindingCounts::default().table(&words), "");
     }
 
     #[test]
     fn a_rule_without_words_does_not_get_those_of_a_shipped_rule() {
         let own = r#"@id("D06-blast-radius") @containment("deny") @severity("high")
             forbid(principal, action in Action::"intent", resource) when { context.hour < 6 };"#;
-        assert_eq!(RuleWords::of_set(&RuleSet::parse(own).unwrap()).of("D06-blast-radius"), "");
-        assert_ne!(RuleWords::default().of("D06-blast-radius"), "");
+        assert_eq!(RuleDescriptions::of_set(&RuleSet::parse(own).unwrap()).of("D06-blast-radius"), "");
+        assert_ne!(RuleDescriptions::default().of("D06-blast-radius"), "");
     }
 }

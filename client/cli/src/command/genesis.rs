@@ -3,7 +3,7 @@
 use std::{fs, path::Path};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use proofline_client::{Existing, policy_of, write_file};
+use proofline_client::{IfExists, policy_of, write_file};
 use proofline_ledger::{check_genesis, limits::APPLY_VERSION_FINAL};
 use proofline_proto::v1;
 use proofline_verifier::{decode_canonical, escape_json};
@@ -15,13 +15,13 @@ use sha2::{Digest as _, Sha256};
 use crate::{
     arguments::GenesisCommand,
     form,
-    output::{Answer, facts},
+    output::{CommandOutput, facts},
 };
 
 /// The plan file.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Plan {
+struct GenesisPlan {
     origin: String,
     log_public_key: String,
     /// Set it for nodes of a release that does not support the newest version.
@@ -74,7 +74,7 @@ enum Role {
     Operator,
 }
 
-pub(super) fn run(command: GenesisCommand) -> Result<Answer> {
+pub(super) fn run(command: GenesisCommand) -> Result<CommandOutput> {
     match command {
         GenesisCommand::Create { plan, out, policy } => create(&plan, &out, policy.as_deref()),
         GenesisCommand::Show { file } => {
@@ -86,7 +86,7 @@ pub(super) fn run(command: GenesisCommand) -> Result<Answer> {
     }
 }
 
-fn create(plan: &Path, out: &Path, policy: Option<&Path>) -> Result<Answer> {
+fn create(plan: &Path, out: &Path, policy: Option<&Path>) -> Result<CommandOutput> {
     let text = fs::read_to_string(plan).with_context(|| plan.display().to_string())?;
     let genesis = genesis(toml::from_str(&text).with_context(|| plan.display().to_string())?)?;
     // Validate now: a node would only reject it at its first start.
@@ -98,7 +98,7 @@ fn create(plan: &Path, out: &Path, policy: Option<&Path>) -> Result<Answer> {
     show(&genesis, out)
 }
 
-fn genesis(plan: Plan) -> Result<v1::Genesis> {
+fn genesis(plan: GenesisPlan) -> Result<v1::Genesis> {
     let operator = |it: Operator| -> Result<v1::OperatorKey> {
         let public_key = public_key(&it.public_key).with_context(|| format!("operator {:?}", it.id))?;
         Ok(v1::OperatorKey {
@@ -144,10 +144,10 @@ pub(super) fn check_callers(genesis: &v1::Genesis) -> Result<()> {
 }
 
 pub(super) fn write_new(path: &Path, content: &[u8]) -> Result<()> {
-    write_file(path, content, Existing::Kept).with_context(|| path.display().to_string())
+    write_file(path, content, IfExists::Kept).with_context(|| path.display().to_string())
 }
 
-fn show(genesis: &v1::Genesis, file: &Path) -> Result<Answer> {
+fn show(genesis: &v1::Genesis, file: &Path) -> Result<CommandOutput> {
     let sha256 = hex::encode(Sha256::digest(genesis.encode_to_vec()));
     let responders = genesis.operators.iter().filter(|operator| operator.roles.contains(&v1::OperatorRole::Responder.into())).count();
     let mut text = facts([
@@ -161,7 +161,7 @@ fn show(genesis: &v1::Genesis, file: &Path) -> Result<Answer> {
     let whole: Value = form::to_json("Genesis", genesis)?;
     text.push_str(&format!("\n{}\n", escape_json(&serde_json::to_string_pretty(&whole)?)));
     let json = json!({ "file": file.display().to_string(), "sha256": sha256, "genesis": whole });
-    Ok(Answer::new("proofline.genesis/v1", json, text))
+    Ok(CommandOutput::new("proofline.genesis/v1", json, text))
 }
 
 impl OperatorRole {

@@ -17,16 +17,16 @@ use proofline_client::{AppendError, Collector, SourceEvent};
 use proofline_traces::Pseudonyms;
 
 use self::{
-    reader::{Item, Reader, Whose},
-    report::Report,
+    reader::{EventOwner, ImportItem, ImportReader},
+    report::ImportReport,
 };
 use crate::{
-    arguments::{ImportArguments, ImportCommand, Subjects},
+    arguments::{ImportArguments, ImportCommand, SubjectMode},
     connection::Connection,
     exit::Exit,
-    lane::tell_of_loss,
+    lane::warn_of_loss,
     otlp::content::{PayloadStore, pseudonyms},
-    output::Answer,
+    output::CommandOutput,
     progress,
 };
 
@@ -35,19 +35,19 @@ const BATCH_EVENTS: usize = 512;
 /// Time after which a partial batch is sent when the input pauses.
 const LINGER: Duration = Duration::from_millis(200);
 
-pub(super) async fn run(command: ImportCommand, connect: impl Fn() -> Result<Connection>) -> Result<Answer> {
+pub(super) async fn run(command: ImportCommand, connect: impl Fn() -> Result<Connection>) -> Result<CommandOutput> {
     match command {
-        ImportCommand::Otlp(it) => import::<traces::Traces>(&it, &it.common, it.payloads.as_deref(), connect).await,
-        ImportCommand::Ocsf(it) => import::<ocsf::Activities>(&it, &it.common, None, connect).await,
+        ImportCommand::Otlp(it) => import::<traces::OtlpReader>(&it, &it.common, it.payloads.as_deref(), connect).await,
+        ImportCommand::Ocsf(it) => import::<ocsf::OcsfReader>(&it, &it.common, None, connect).await,
     }
 }
 
-async fn import<R: Reader>(
+async fn import<R: ImportReader>(
     input: &R::Arguments,
     arguments: &ImportArguments,
     payloads: Option<&Path>,
     connect: impl Fn() -> Result<Connection>,
-) -> Result<Answer> {
+) -> Result<CommandOutput> {
     if arguments.dry_run {
         return dry_run::run::<R>(input, arguments, connect().ok().as_ref()).await;
     }
@@ -72,7 +72,7 @@ async fn import<R: Reader>(
     }
     let ended = import.import_all(&mut reader).await;
     import.report.read = reader.tally(import.report.appended.known);
-    tell_of_loss(&import.collector);
+    warn_of_loss(&import.collector);
     import.report.appended.add(&import.collector.take_untold());
     import.progress.finish_and_clear();
     let answer = import.report.answer(since);
@@ -80,7 +80,7 @@ async fn import<R: Reader>(
         Ok(()) => match import.collector.close().await {
             Ok(_) => import.report.judge(answer),
             Err(error) => {
-                answer.failing(anyhow::Error::from(error).context("every event is in the log, but closing the lane got no answer"))
+                answer.with_error(anyhow::Error::from(error).context("every event is in the log, but closing the lane got no answer"))
             }
         },
         // Nothing was appended, so there is no summary to print.
@@ -90,7 +90,7 @@ async fn import<R: Reader>(
                 (0, _) | (_, Some(AppendError::Journal(_))) => String::new(),
                 (events, _) => format!("{events} events wait in the journal; "),
             };
-            answer.failing(error.context(format!("{waiting}fix this, then repeat the import: it continues where this one ended")))
+            answer.with_error(error.context(format!("{waiting}fix this, then repeat the import: it continues where this one ended")))
         }
     })
 }
@@ -100,19 +100,19 @@ struct Import {
     collector: Collector,
     payloads: Option<PayloadStore>,
     batch: Vec<SourceEvent>,
-    report: Report,
+    report: ImportReport,
     progress: ProgressBar,
 }
 
-fn whose(arguments: &ImportArguments, connection: &Connection) -> Result<Whose> {
+fn whose(arguments: &ImportArguments, connection: &Connection) -> Result<EventOwner> {
     let pseudonyms = match arguments.subjects {
-        Subjects::AsGiven => Pseudonyms::AsGiven,
-        Subjects::Pseudonym => {
+        SubjectMode::AsGiven => Pseudonyms::AsGiven,
+        SubjectMode::Pseudonym => {
             let beside = || arguments.lane.journals(connection).join("pseudonym.key");
             pseudonyms(&arguments.pseudonym_key.clone().unwrap_or_else(beside))?
         }
     };
-    Ok(Whose::of(arguments, pseudonyms))
+    Ok(EventOwner::of(arguments, pseudonyms))
 }
 
 impl Import {
@@ -121,13 +121,13 @@ impl Import {
             collector: arguments.lane.open(connection)?,
             payloads: payloads.map(PayloadStore::open).transpose()?,
             batch: Vec::new(),
-            report: Report::default(),
+            report: ImportReport::default(),
             progress: progress::counter("events"),
         })
     }
 
     /// On success every readable event is in the log.
-    async fn import_all(&mut self, reader: &mut impl Reader) -> Result<()> {
+    async fn import_all(&mut self, reader: &mut impl ImportReader) -> Result<()> {
         let read = self.read_all(reader).await;
         if read.as_ref().err().is_some_and(|error| Exit::of(error) == Exit::Unreachable) {
             return read;
@@ -140,7 +140,7 @@ impl Import {
         read
     }
 
-    async fn read_all(&mut self, reader: &mut impl Reader) -> Result<()> {
+    async fn read_all(&mut self, reader: &mut impl ImportReader) -> Result<()> {
         loop {
             let items = tokio::select! {
                 items = reader.next() => items,
@@ -153,13 +153,13 @@ impl Import {
                     continue;
                 }
             };
-            self.report.tell(reader.take_problems(), &self.progress);
+            self.report.add_problems(reader.take_problems(), &self.progress);
             let Some(items) = items else { return Ok(()) };
             self.take(items).await?;
         }
     }
 
-    async fn take(&mut self, items: Vec<Item>) -> Result<()> {
+    async fn take(&mut self, items: Vec<ImportItem>) -> Result<()> {
         let was_imported_by_first_release = items.iter().filter_map(|it| it.first_release).any(|it| self.collector.knows(&it.key));
         for event in items {
             self.progress.inc(1);
@@ -175,7 +175,7 @@ impl Import {
         Ok(())
     }
 
-    async fn take_event(&mut self, Item { key, mut event, content, .. }: Item) -> Result<()> {
+    async fn take_event(&mut self, ImportItem { key, mut event, content, .. }: ImportItem) -> Result<()> {
         if let Some(payloads) = self.payloads.as_mut().filter(|_| !content.is_empty()) {
             payloads.commit(&mut event, &content)?;
             self.report.committed += content.len() as u64;

@@ -8,10 +8,10 @@ use serde_json::json;
 
 use super::{containment, lineage, signing::submit};
 use crate::{
-    arguments::{DirectionName, KeyArguments, SeverityName, Signing, WindowEnd},
+    arguments::{DirectionName, KeyArguments, SeverityName, SigningArguments, WindowBound},
     connection::Connection,
     describe, form,
-    output::{Answer, table},
+    output::{CommandOutput, table},
 };
 
 const PAGE_SIZE: u32 = 500;
@@ -38,7 +38,7 @@ pub(crate) enum IncidentCommand {
         #[arg(long, value_name = "ID")]
         containment: Vec<u64>,
         #[command(flatten)]
-        signing: Signing,
+        signing: SigningArguments,
     },
     /// Record that the incident has reached its next stage
     #[command(
@@ -55,7 +55,7 @@ pub(crate) enum IncidentCommand {
         tenant: String,
         /// Stop before this entry index or time [default: the end of the log now; waits until that is provable]
         #[arg(long, value_name = "INDEX|TIME")]
-        to: Option<WindowEnd>,
+        to: Option<WindowBound>,
         /// Purpose of the query: recorded in the log with your identity
         #[arg(long, value_name = "TEXT", default_value = "")]
         purpose: String,
@@ -92,7 +92,7 @@ pub(crate) struct AdvanceArguments {
     #[arg(long, value_name = "ID")]
     containment: Vec<u64>,
     #[command(flatten)]
-    signing: Signing,
+    signing: SigningArguments,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -157,7 +157,7 @@ pub(crate) enum HoldCommand {
         #[arg(long)]
         reason: String,
         #[command(flatten)]
-        signing: Signing,
+        signing: SigningArguments,
     },
     /// List the holds in force
     #[command(after_help = "Example:\n  proofline hold list --tenant acme")]
@@ -175,7 +175,7 @@ pub(crate) enum HoldCommand {
 pub(crate) struct HoldArguments {
     /// What to protect
     #[arg(value_enum)]
-    kind: HeldKind,
+    kind: HoldTargetKind,
     /// Id, as in events; omit it for a tenant
     #[arg(default_value = "", hide_default_value = true)]
     id: String,
@@ -189,11 +189,11 @@ pub(crate) struct HoldArguments {
     #[arg(long)]
     authority: String,
     #[command(flatten)]
-    signing: Signing,
+    signing: SigningArguments,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum HeldKind {
+pub(crate) enum HoldTargetKind {
     Session,
     Agent,
     Credential,
@@ -201,19 +201,19 @@ pub(crate) enum HeldKind {
     Tenant,
 }
 
-impl From<HeldKind> for v1::TargetKind {
-    fn from(kind: HeldKind) -> Self {
+impl From<HoldTargetKind> for v1::TargetKind {
+    fn from(kind: HoldTargetKind) -> Self {
         match kind {
-            HeldKind::Session => Self::Session,
-            HeldKind::Agent => Self::Agent,
-            HeldKind::Credential => Self::Credential,
-            HeldKind::Server => Self::Server,
-            HeldKind::Tenant => Self::Tenant,
+            HoldTargetKind::Session => Self::Session,
+            HoldTargetKind::Agent => Self::Agent,
+            HoldTargetKind::Credential => Self::Credential,
+            HoldTargetKind::Server => Self::Server,
+            HoldTargetKind::Tenant => Self::Tenant,
         }
     }
 }
 
-pub(super) async fn run(command: IncidentCommand, connection: &Connection) -> Result<Answer> {
+pub(super) async fn run(command: IncidentCommand, connection: &Connection) -> Result<CommandOutput> {
     match command {
         IncidentCommand::Open { id, tenant, title, severity, containment, signing } => {
             let severity = v1::Severity::from(severity).into();
@@ -238,7 +238,7 @@ pub(super) async fn run(command: IncidentCommand, connection: &Connection) -> Re
 }
 
 /// Counts the targets of the incident's containments and everything below them, like the blast radius of one session.
-async fn scope(id: &str, tenant: String, to: Option<WindowEnd>, purpose: String, connection: &Connection) -> Result<Answer> {
+async fn scope(id: &str, tenant: String, to: Option<WindowBound>, purpose: String, connection: &Connection) -> Result<CommandOutput> {
     let incident = incidents(&tenant, true, connection).await?.into_iter().find(|it| it.incident_id == id);
     let taken_in = incident.map(|it| it.containments).unwrap_or_default();
     let known = containment::containments(&tenant, true, connection).await?;
@@ -249,7 +249,7 @@ async fn scope(id: &str, tenant: String, to: Option<WindowEnd>, purpose: String,
     // A server has no downward edges: the sessions that used it are found upwards.
     let direction = if keys.server.is_empty() { DirectionName::Down } else { DirectionName::Both };
     let reached = lineage::reached_from(&keys, direction, to, purpose, "proofline.incident-scope/v1", connection).await?;
-    Ok(reached.resting_on(
+    Ok(reached.with_unproven(
         "which containments the incident has, which comes from the node. What is below them is proven as far as the summary says",
     ))
 }
@@ -274,11 +274,11 @@ fn keys_of(tenant: String, containments: impl Iterator<Item = v1::ContainmentSum
     keys
 }
 
-async fn list(tenant: &str, closed: bool, connection: &Connection) -> Result<Answer> {
+async fn list(tenant: &str, closed: bool, connection: &Connection) -> Result<CommandOutput> {
     let found = incidents(tenant, closed, connection).await?;
     let json = found.iter().map(|it| form::to_json("IncidentSummary", it)).collect::<Result<Vec<_>, _>>()?;
     let headings = ["INCIDENT", "TITLE", "SEVERITY", "OPENED", "REACHED", "NEXT", "DUE", "CONTAINMENTS"];
-    Ok(Answer::new("proofline.incidents/v1", json!({ "incidents": json }), table(headings, found.into_iter().map(row))))
+    Ok(CommandOutput::new("proofline.incidents/v1", json!({ "incidents": json }), table(headings, found.into_iter().map(row))))
 }
 
 pub(super) async fn incidents(tenant: &str, closed: bool, connection: &Connection) -> Result<Vec<v1::IncidentSummary>, CallError> {
@@ -286,7 +286,7 @@ pub(super) async fn incidents(tenant: &str, closed: bool, connection: &Connectio
         let request = v1::ListIncidentsRequest { tenant_id: tenant.to_owned(), closed, after_incident_id, page_size: PAGE_SIZE };
         async move { link.control_api().list_incidents(request).await }
     };
-    connection.every(ask, |page| (page.incidents, page.next_after)).await
+    connection.all_pages(ask, |page| (page.incidents, page.next_after)).await
 }
 
 fn row(incident: v1::IncidentSummary) -> [String; 8] {
@@ -299,7 +299,7 @@ fn row(incident: v1::IncidentSummary) -> [String; 8] {
     [incident.incident_id, incident.title, severity, opened, reached, next, due, containments.join(" ")]
 }
 
-pub(super) async fn hold(command: HoldCommand, connection: &Connection) -> Result<Answer> {
+pub(super) async fn hold(command: HoldCommand, connection: &Connection) -> Result<CommandOutput> {
     match command {
         HoldCommand::Place(it) => {
             let HoldArguments { kind, id, tenant, matter, authority, signing } = *it;
@@ -313,19 +313,19 @@ pub(super) async fn hold(command: HoldCommand, connection: &Connection) -> Resul
     }
 }
 
-pub(super) async fn holds(tenant: &str, released: bool, connection: &Connection) -> Result<Answer> {
+pub(super) async fn holds(tenant: &str, released: bool, connection: &Connection) -> Result<CommandOutput> {
     let ask = |link: Link, after_id| {
         let request = v1::ListHoldsRequest { tenant_id: tenant.to_owned(), released, after_id, page_size: PAGE_SIZE };
         async move { link.control_api().list_holds(request).await }
     };
-    let found = connection.every(ask, |page| (page.holds, page.next_after)).await?;
+    let found = connection.all_pages(ask, |page| (page.holds, page.next_after)).await?;
     let json = found.iter().map(|it| form::to_json("HoldSummary", it)).collect::<Result<Vec<_>, _>>()?;
     let rows = found.into_iter().map(|it| {
         let state = if it.released_by_index == 0 { "in force".to_owned() } else { format!("released by entry {}", it.released_by_index) };
         let target = it.target.as_ref().map_or_else(String::new, describe::target);
         [it.hold_id.to_string(), target, it.matter, it.authority, it.placed_index.to_string(), state]
     });
-    Ok(Answer::new(
+    Ok(CommandOutput::new(
         "proofline.holds/v1",
         json!({ "holds": json }),
         table(["ID", "HELD", "MATTER", "AUTHORITY", "PLACED BY", "STATE"], rows),

@@ -9,22 +9,22 @@ use std::{
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::ValueEnum as _;
-use proofline_client::Existing;
-use proofline_joining::{Answer as Given, Fingerprint, NewKeys, Request, Role, Wanted, write_private};
+use proofline_client::IfExists;
+use proofline_joining::{Fingerprint, JoinRequest, JoinResponse as Given, KeyFiles, RequestedIdentity, Role, write_private};
 use serde_json::json;
 
 use crate::{
-    arguments::{JoinCommand, JoinPlace, VantageName},
-    asking::agrees,
-    output::{Answer, facts},
-    own::{self, Named, Own},
+    arguments::{JoinCommand, JoinPaths, VantageName},
+    asking::confirm,
+    output::{CommandOutput, facts},
+    own::{self, NamedKey, ProfileIdentity},
 };
 
 /// The node's state directory in the packages.
 const NODE: &str = "/var/lib/proofline";
 const EVERY_TENANT: &str = "*";
 
-pub(super) fn run(command: JoinCommand) -> Result<Answer> {
+pub(super) fn run(command: JoinCommand) -> Result<CommandOutput> {
     match command {
         JoinCommand::Person { name, roles, tenant, signs, subject, place } => {
             let roles: Vec<Role> = match (roles.is_empty(), signs.is_empty()) {
@@ -35,25 +35,26 @@ pub(super) fn run(command: JoinCommand) -> Result<Answer> {
             let everywhere = || (!signs.is_empty()).then(|| EVERY_TENANT.to_owned());
             let tenant =
                 tenant.or_else(everywhere).context("give the tenant whose records you need as --tenant, or '*' for all tenants")?;
-            let wants = Wanted::Person { roles, tenant, signs: signs.iter().map(|it| (*it).into()).collect(), subject, serves_at: None };
-            ask(&name, wants, place, &own::directory())
+            let wants =
+                RequestedIdentity::Person { roles, tenant, signs: signs.iter().map(|it| (*it).into()).collect(), subject, serves_at: None };
+            create_request(&name, wants, place, &own::directory())
         }
         JoinCommand::Collector { name, tenant, vantages, agents, place } => {
             let vantages = vantages.into_iter().map(spelled).collect();
-            ask(&name, Wanted::Collector { tenant, vantages, agents }, place, &own::directory())
+            create_request(&name, RequestedIdentity::Collector { tenant, vantages, agents }, place, &own::directory())
         }
         JoinCommand::Node { name, host, peer_port, client_port, tiles_listen, place } => {
             let machine = || fs::read_to_string("/proc/sys/kernel/hostname").map(|name| name.trim().to_owned());
             let host = host.map_or_else(machine, Ok)?;
             let name = name.map_or_else(machine, Ok)?;
-            ask(&name, Wanted::Node { host, peer_port, client_port, tiles_listen }, place, Path::new(NODE))
+            create_request(&name, RequestedIdentity::Node { host, peer_port, client_port, tiles_listen }, place, Path::new(NODE))
         }
         JoinCommand::LogServer { name, host, place } => {
             let (roles, tenant) = (vec![Role::Auditor], EVERY_TENANT.to_owned());
-            let wants = Wanted::Person { roles, tenant, signs: Vec::new(), subject: String::new(), serves_at: Some(host) };
-            ask(&name, wants, place, &own::directory())
+            let wants = RequestedIdentity::Person { roles, tenant, signs: Vec::new(), subject: String::new(), serves_at: Some(host) };
+            create_request(&name, wants, place, &own::directory())
         }
-        JoinCommand::Answer { file, fingerprint, dir, no_init } => take(file, fingerprint, dir, no_init),
+        JoinCommand::Answer { file, fingerprint, dir, no_init } => install_answer(file, fingerprint, dir, no_init),
     }
 }
 
@@ -61,13 +62,13 @@ fn spelled(vantage: VantageName) -> String {
     vantage.to_possible_value().map(|it| it.get_name().to_owned()).unwrap_or_default()
 }
 
-fn ask(name: &str, wants: Wanted, paths: JoinPlace, usual: &Path) -> Result<Answer> {
+fn create_request(name: &str, wants: RequestedIdentity, paths: JoinPaths, usual: &Path) -> Result<CommandOutput> {
     let directory = paths.dir.unwrap_or_else(|| usual.to_owned());
     fs::create_dir_all(&directory).with_context(|| format!("{}: name another directory with --dir", directory.display()))?;
     let out = paths.out.unwrap_or_else(|| PathBuf::from(format!("{name}.request")));
     ensure!(!out.exists(), "{} exists already", out.display());
-    let request = Request::new(wants, &NewKeys { directory: &directory, name })?;
-    request.write(&out, Existing::Kept)?;
+    let request = JoinRequest::new(wants, &KeyFiles { directory: &directory, name })?;
+    request.write(&out, IfExists::Kept)?;
     let fingerprint = request.fingerprint().to_string();
     let mut text = facts([
         ("request", out.display().to_string()),
@@ -82,7 +83,7 @@ fn ask(name: &str, wants: Wanted, paths: JoinPlace, usual: &Path) -> Result<Answ
         "fingerprint": fingerprint,
         "directory": directory.display().to_string(),
     });
-    Ok(Answer::new("proofline.join/v1", json, text))
+    Ok(CommandOutput::new("proofline.join/v1", json, text))
 }
 
 /// Returns the directory of the keys that an answer is for.
@@ -97,7 +98,7 @@ fn own_answer(directory: Option<&PathBuf>) -> Result<PathBuf> {
     let is_own = |path: &PathBuf| {
         path.extension().is_some_and(|it| it == "answer")
             && Given::read(path)
-                .is_ok_and(|(answer, _)| NewKeys { directory: &keys_of(&answer, directory), name: &answer.name }.tls().exists())
+                .is_ok_and(|(answer, _)| KeyFiles { directory: &keys_of(&answer, directory), name: &answer.name }.tls().exists())
     };
     match files.into_iter().filter(is_own).collect::<Vec<_>>().as_slice() {
         [one] => Ok(one.clone()),
@@ -106,12 +107,17 @@ fn own_answer(directory: Option<&PathBuf>) -> Result<PathBuf> {
     }
 }
 
-fn take(file: Option<PathBuf>, expected: Option<Fingerprint>, directory: Option<PathBuf>, no_init: bool) -> Result<Answer> {
+fn install_answer(
+    file: Option<PathBuf>,
+    expected: Option<Fingerprint>,
+    directory: Option<PathBuf>,
+    no_init: bool,
+) -> Result<CommandOutput> {
     let file = file.map_or_else(|| own_answer(directory.as_ref()), Ok)?;
     let (answer, found) = Given::read(&file)?;
     let is_node = answer.place.is_some();
     let directory = keys_of(&answer, directory.as_ref());
-    let keys = NewKeys { directory: &directory, name: &answer.name };
+    let keys = KeyFiles { directory: &directory, name: &answer.name };
     ensure!(keys.tls().exists(), "{} does not exist: give the directory of the request's keys with --dir", keys.tls().display());
     // An attacker who can replace the trust policy can forge the log.
     match expected {
@@ -121,7 +127,7 @@ fn take(file: Option<PathBuf>, expected: Option<Fingerprint>, directory: Option<
         None => {
             anstream::eprintln!("{}", facts([("ledger", answer.origin.clone()), ("fingerprint", found.to_string())]));
             let question = "Did the registrar tell you this fingerprint, by phone or in person?";
-            if !agrees(question, "give the fingerprint that the registrar told you with --fingerprint")? {
+            if !confirm(question, "give the fingerprint that the registrar told you with --fingerprint")? {
                 bail!("nothing was written");
             }
         }
@@ -129,7 +135,7 @@ fn take(file: Option<PathBuf>, expected: Option<Fingerprint>, directory: Option<
     if is_node { place::take(&answer, &keys, no_init) } else { write_profile(&answer, &keys) }
 }
 
-fn write_profile(answer: &Given, keys: &NewKeys<'_>) -> Result<Answer> {
+fn write_profile(answer: &Given, keys: &KeyFiles<'_>) -> Result<CommandOutput> {
     let path = keys.directory.join(own::PROFILE);
     if let Ok(text) = fs::read_to_string(&path) {
         let origin = toml::from_str::<toml::Table>(&text).ok().and_then(|it| Some(it.get("origin")?.as_str()?.to_owned()));
@@ -142,16 +148,20 @@ fn write_profile(answer: &Given, keys: &NewKeys<'_>) -> Result<Answer> {
     write_private(&file("clients-root.pem"), &answer.certificates.clients_root)?;
     write_private(&file(&certificate), &answer.certificates.client)?;
     let name = |path: PathBuf| path.file_name().map(PathBuf::from).unwrap_or_default();
-    let named = |tenant: Option<&String>, vantage: Option<&String>| Named {
+    let named = |tenant: Option<&String>, vantage: Option<&String>| NamedKey {
         id: answer.name.clone(),
         key: name(keys.signing()),
         tenant: tenant.cloned(),
         vantage: vantage.cloned(),
     };
     let own = match &answer.wants {
-        Wanted::Collector { tenant, vantages, .. } => Own { collector: Some(named(Some(tenant), vantages.first())), operator: None },
-        Wanted::Person { signs, .. } if !signs.is_empty() => Own { collector: None, operator: Some(named(None, None)) },
-        _ => Own::default(),
+        RequestedIdentity::Collector { tenant, vantages, .. } => {
+            ProfileIdentity { collector: Some(named(Some(tenant), vantages.first())), operator: None }
+        }
+        RequestedIdentity::Person { signs, .. } if !signs.is_empty() => {
+            ProfileIdentity { collector: None, operator: Some(named(None, None)) }
+        }
+        _ => ProfileIdentity::default(),
     };
     let mut profile = toml::Table::new();
     profile.insert("origin".to_owned(), answer.origin.clone().into());
@@ -162,12 +172,14 @@ fn write_profile(answer: &Given, keys: &NewKeys<'_>) -> Result<Answer> {
     profile.extend(toml::Table::try_from(&own)?);
     write_private(&path, toml::to_string(&profile)?)?;
     let next = match &answer.wants {
-        Wanted::Collector { .. } => "proofline append -",
-        Wanted::Person { serves_at: Some(_), .. } => "proofline-node serve-log --config FILE, with the profile's [tls] as its [client_tls]",
+        RequestedIdentity::Collector { .. } => "proofline append -",
+        RequestedIdentity::Person { serves_at: Some(_), .. } => {
+            "proofline-node serve-log --config FILE, with the profile's [tls] as its [client_tls]"
+        }
         _ => "proofline session list",
     };
     let usual = own::directory() == keys.directory;
     let profile = if usual { String::new() } else { format!("export PROOFLINE_PROFILE={}\n", fs::canonicalize(&path)?.display()) };
     let text = format!("{}\nnext:\n{profile}{next}\n", facts([("ledger", answer.origin.clone()), ("profile", path.display().to_string())]));
-    Ok(Answer::new("proofline.joined/v1", json!({ "origin": answer.origin, "profile": path.display().to_string() }), text))
+    Ok(CommandOutput::new("proofline.joined/v1", json!({ "origin": answer.origin, "profile": path.display().to_string() }), text))
 }

@@ -15,7 +15,7 @@ use zeroize::Zeroizing;
 
 use crate::{
     asking::read_key,
-    output::{Answer, facts},
+    output::{CommandOutput, facts},
 };
 
 #[derive(Debug, Subcommand)]
@@ -43,7 +43,7 @@ pub(crate) enum KeysCommand {
     },
 }
 
-pub(super) fn run(command: KeysCommand) -> Result<Answer> {
+pub(super) fn run(command: KeysCommand) -> Result<CommandOutput> {
     match command {
         KeysCommand::Generate { file, passphrase } => {
             let key = generate_key()?;
@@ -72,8 +72,8 @@ fn locked(file: &Path, key: &SigningKey) -> Result<Zeroizing<String>> {
     Ok(lock_key(&key.to_pkcs8_pem(Default::default())?, &new_passphrase(&file.display().to_string())?)?)
 }
 
-fn show(file: &Path, key: &SigningKey) -> Answer {
+fn show(file: &Path, key: &SigningKey) -> CommandOutput {
     let public_key = hex::encode(key.verifying_key().as_bytes());
     let text = facts([("file", file.display().to_string()), ("public key", public_key.clone())]);
-    Answer::new("proofline.key/v1", json!({ "file": file.display().to_string(), "public_key": public_key }), text)
+    CommandOutput::new("proofline.key/v1", json!({ "file": file.display().to_string(), "public_key": public_key }), text)
 }

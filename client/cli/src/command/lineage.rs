@@ -9,20 +9,20 @@ use bytes::Bytes;
 use proofline_client::TracedPage;
 use proofline_proto::logs;
 use proofline_proto::v1::{self, Dimension};
-use proofline_verifier::{AnswerSummary, EntryKey, Extent, FoundEntry, LineageEdge, LineageNode, LogStretch, dimension_name};
+use proofline_verifier::{AnswerEntry, AnswerExtent, AnswerSummary, EntryKey, LineageEdge, LineageNode, LogSegment, dimension_name};
 use serde_json::{Value, json};
 
-use super::{absence, entry::entries_in_words, findings::Findings, question};
+use super::{absence, entry::entries_in_words, findings::FindingCounts, question};
 use crate::{
     arguments::{
-        BlastRadiusArguments, DirectionName, FilterArguments, KeyArguments, LineFormat, LineageArguments, OutputFormat, ReachArguments,
-        WindowEnd,
+        BlastRadiusArguments, DirectionName, FilterArguments, KeyArguments, LineFormat, LineageArguments, OutputFormat, ScopeArguments,
+        WindowBound,
     },
     connection::Connection,
-    describe::{Described, EntryRow, entry_table},
+    describe::{DecodedEntry, EntryRow, entry_table},
     exit::Exit,
-    ocsf::export::Exported,
-    output::{Answer, Layout, facts, line_width, print_json, print_text, table},
+    ocsf::export::OcsfEntry,
+    output::{CommandOutput, JsonLayout, facts, line_width, print_json, print_text, table},
 };
 
 const SCHEMA: &str = "proofline.lineage/v1";
@@ -31,50 +31,50 @@ const PAGE_ENTRIES: u32 = 500;
 const DEPTH_MAX: u32 = proofline_verifier::DEPTH_MAX;
 
 /// The extent of a query's result, overall and for each log.
-pub(super) struct Traced {
+pub(super) struct QueryResult {
     pub(super) summary: AnswerSummary,
     /// Empty while the ledger has one log.
-    stretches: Vec<LogStretch>,
+    stretches: Vec<LogSegment>,
 }
 
 /// Output format of entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Shown {
+enum EntryFormat {
     Text,
     Json,
     Ocsf,
     Csv,
 }
 
-pub(super) async fn run(arguments: LineageArguments, connection: &Connection, format: OutputFormat) -> Result<Answer> {
+pub(super) async fn run(arguments: LineageArguments, connection: &Connection, format: OutputFormat) -> Result<CommandOutput> {
     let LineageArguments { keys, reach, filter, format: lines } = arguments;
     let question = question::of_keys(&keys, &reach)?;
     let shown = match (lines, format) {
-        (Some(LineFormat::Ocsf), _) => Shown::Ocsf,
-        (Some(LineFormat::Csv), _) => Shown::Csv,
-        (None, OutputFormat::Json) => Shown::Json,
-        (None, OutputFormat::Table) => Shown::Text,
+        (Some(LineFormat::Ocsf), _) => EntryFormat::Ocsf,
+        (Some(LineFormat::Csv), _) => EntryFormat::Csv,
+        (None, OutputFormat::Json) => EntryFormat::Json,
+        (None, OutputFormat::Table) => EntryFormat::Text,
     };
-    if shown == Shown::Csv {
+    if shown == EntryFormat::Csv {
         print_text(&csv::heading())?;
     }
-    let (mut kept, mut rows, mut findings, mut given) = (KeptEntries::default(), Vec::new(), Findings::default(), 0);
+    let (mut kept, mut rows, mut findings, mut given) = (EntryCache::default(), Vec::new(), FindingCounts::default(), 0);
     let traced = trace(question.clone(), reach.purpose.clone(), connection, |traced, origin| {
         kept.add(traced);
         for one in &traced.verified.found {
             let Some(bytes) = kept.bytes(one.entry.index.0) else { continue };
-            let described = Described::new(bytes)?;
-            if takes(&filter, &described) {
+            let described = DecodedEntry::new(bytes)?;
+            if matches_filter(&filter, &described) {
                 given += 1;
                 findings.add(described.findings());
                 show(one, &described, origin, shown, &mut rows)?;
             }
         }
-        if shown == Shown::Json { print_json(SCHEMA, &page_json(traced), Layout::Line) } else { Ok(()) }.map_err(Into::into)
+        if shown == EntryFormat::Json { print_json(SCHEMA, &page_json(traced), JsonLayout::Line) } else { Ok(()) }.map_err(Into::into)
     })
     .await?;
     rows.sort_by_key(|row| row.index);
-    if shown == Shown::Text {
+    if shown == EntryFormat::Text {
         print_text(&entry_table(rows, line_width()))?;
         print_text(&findings.in_words(connection).await)?;
     }
@@ -83,18 +83,18 @@ pub(super) async fn run(arguments: LineageArguments, connection: &Connection, fo
         return Ok(answer);
     }
     let reason = absence::reason(&question, &reach.purpose, connection).await?;
-    Ok(answer.beside(reason.unwrap_or_default()))
+    Ok(answer.with_note(reason.unwrap_or_default()))
 }
 
 /// Returns whether an entry passes the filters.
-pub(super) fn takes(filter: &FilterArguments, entry: &Described) -> bool {
+pub(super) fn matches_filter(filter: &FilterArguments, entry: &DecodedEntry) -> bool {
     let happened = entry.happened_unix_ns();
     filter.verdict.is_none_or(|wanted| entry.verdict() == Some(wanted.verdict()))
         && filter.happened_from.is_none_or(|from| happened >= from)
         && filter.happened_to.is_none_or(|to| happened < to)
 }
 
-pub(super) async fn blast_radius(arguments: BlastRadiusArguments, connection: &Connection) -> Result<Answer> {
+pub(super) async fn blast_radius(arguments: BlastRadiusArguments, connection: &Connection) -> Result<CommandOutput> {
     reached_from(&arguments.keys(), DirectionName::Down, arguments.to, arguments.purpose, "proofline.blast-radius/v1", connection).await
 }
 
@@ -102,12 +102,12 @@ pub(super) async fn blast_radius(arguments: BlastRadiusArguments, connection: &C
 pub(super) async fn reached_from(
     keys: &KeyArguments,
     direction: DirectionName,
-    to: Option<WindowEnd>,
+    to: Option<WindowBound>,
     purpose: String,
     schema: &'static str,
     connection: &Connection,
-) -> Result<Answer> {
-    let reach = ReachArguments { direction, depth: DEPTH_MAX, kind: Vec::new(), from: None, to, purpose: String::new() };
+) -> Result<CommandOutput> {
+    let reach = ScopeArguments { direction, depth: DEPTH_MAX, kind: Vec::new(), from: None, to, purpose: String::new() };
     let mut reached = BTreeMap::<Dimension, BTreeSet<String>>::new();
     let traced = trace(question::of_keys(keys, &reach)?, purpose, connection, |traced, _| {
         for node in &traced.verified.nodes {
@@ -129,7 +129,7 @@ pub(super) async fn reached_from(
     let kinds: serde_json::Map<String, Value> =
         reached.iter().map(|(dimension, values)| (dimension_name(*dimension).to_owned(), json!(values))).collect();
     let json = json!({ "reached": kinds, "summary": traced.json() });
-    Ok(Answer::new(schema, json, text).ending(exit_of(&traced.summary.extent)))
+    Ok(CommandOutput::new(schema, json, text).with_exit(exit_of(&traced.summary.extent)))
 }
 
 /// Runs a query. Passes each page to `each` after verifying it and comparing its checkpoint with the held one.
@@ -138,7 +138,7 @@ pub(super) async fn trace(
     purpose: String,
     connection: &Connection,
     mut each: impl FnMut(&TracedPage, &str) -> Result<()>,
-) -> Result<Traced> {
+) -> Result<QueryResult> {
     let request =
         v1::TraceLineageRequest { question: Some(question), kind: v1::AccessKind::Lineage.into(), purpose, page_entries: PAGE_ENTRIES };
     let mut answer = connection.client.trace(connection.policy()?, request).await?;
@@ -157,17 +157,17 @@ pub(super) async fn trace(
         each(&traced, &origin)?;
     }
     let stretches = answer.stretches().iter().filter(|it| it.is_one_of_several()).cloned().collect();
-    Ok(Traced { summary: answer.finish().context("the ledger's answer has no page")?, stretches })
+    Ok(QueryResult { summary: answer.finish().context("the ledger's answer has no page")?, stretches })
 }
 
 /// The exact bytes of the entries that a page may show: its own, and the boundary entries of the window.
 #[derive(Default)]
-struct KeptEntries {
+struct EntryCache {
     first: BTreeMap<u64, Bytes>,
     own: BTreeMap<u64, Bytes>,
 }
 
-impl KeptEntries {
+impl EntryCache {
     fn add(&mut self, page: &TracedPage) {
         self.own = page.page.entries.iter().map(|one| (one.index, one.entry.clone())).collect();
         if page.page.number == 0 {
@@ -187,13 +187,13 @@ impl KeptEntries {
 }
 
 /// Prints an entry, or keeps it for the table, whose columns are as wide as their contents.
-fn show(one: &FoundEntry, described: &Described, origin: &str, shown: Shown, rows: &mut Vec<EntryRow>) -> Result<()> {
+fn show(one: &AnswerEntry, described: &DecodedEntry, origin: &str, shown: EntryFormat, rows: &mut Vec<EntryRow>) -> Result<()> {
     match shown {
-        Shown::Text => rows.push(described.entry_row()),
-        Shown::Json => print_json(crate::describe::ENTRY_SCHEMA, &described.json()?, Layout::Line)?,
-        Shown::Csv => print_text(&csv::line(one, described))?,
-        Shown::Ocsf if one.entry.event.is_none() => (),
-        Shown::Ocsf => Exported { entry: &one.entry, leaf: one.leaf, origin }.events().iter().try_for_each(|event| {
+        EntryFormat::Text => rows.push(described.entry_row()),
+        EntryFormat::Json => print_json(crate::describe::ENTRY_SCHEMA, &described.json()?, JsonLayout::Line)?,
+        EntryFormat::Csv => print_text(&csv::line(one, described))?,
+        EntryFormat::Ocsf if one.entry.event.is_none() => (),
+        EntryFormat::Ocsf => OcsfEntry { entry: &one.entry, leaf: one.leaf, origin }.events().iter().try_for_each(|event| {
             let text = serde_json::to_string(event)?;
             print_text(&proofline_verifier::escape_json(&text))
         })?,
@@ -213,28 +213,28 @@ fn page_json(page: &TracedPage) -> Value {
 }
 
 /// Prints the summary: after the rows, or to standard error if the rows are for other programs.
-fn ended(traced: &Traced, shown: Shown, given: u64) -> Result<Answer> {
+fn ended(traced: &QueryResult, shown: EntryFormat, given: u64) -> Result<CommandOutput> {
     let (mut text, summary) = (traced.text(), &traced.summary);
     if given < summary.entries {
         text.push_str(&format!("shown: {given} of the {} entries that the proof covers\n", summary.entries));
     }
     match shown {
-        Shown::Text => print_text(&format!("\n{text}"))?,
-        Shown::Json => print_json(SCHEMA, &json!({ "summary": traced.json(), "shown": given.to_string() }), Layout::Line)?,
-        Shown::Ocsf | Shown::Csv => anstream::eprint!("{text}"),
+        EntryFormat::Text => print_text(&format!("\n{text}"))?,
+        EntryFormat::Json => print_json(SCHEMA, &json!({ "summary": traced.json(), "shown": given.to_string() }), JsonLayout::Line)?,
+        EntryFormat::Ocsf | EntryFormat::Csv => anstream::eprint!("{text}"),
     }
-    Ok(Answer::new(SCHEMA, Value::Null, String::new()).ending(exit_of(&summary.extent)))
+    Ok(CommandOutput::new(SCHEMA, Value::Null, String::new()).with_exit(exit_of(&summary.extent)))
 }
 
-fn extent(extent: &Extent) -> (&'static str, String) {
+fn extent(extent: &AnswerExtent) -> (&'static str, String) {
     match extent {
-        Extent::Complete => ("complete", "the answer has every matching entry of the window".to_owned()),
-        Extent::CutShort { list: Some(key), from } => ("incomplete", format!("cut short at position {from} of the list of {key}")),
-        Extent::CutShort { list: None, from } => ("incomplete", format!("cut short at entry {from}")),
+        AnswerExtent::Complete => ("complete", "the answer has every matching entry of the window".to_owned()),
+        AnswerExtent::CutShort { list: Some(key), from } => ("incomplete", format!("cut short at position {from} of the list of {key}")),
+        AnswerExtent::CutShort { list: None, from } => ("incomplete", format!("cut short at entry {from}")),
     }
 }
 
-impl Traced {
+impl QueryResult {
     pub(super) fn losses(&self) -> impl Iterator<Item = String> {
         self.stretches.iter().filter_map(|it| it.passed_end()?.lost_in_words())
     }
@@ -242,7 +242,7 @@ impl Traced {
     pub(super) fn extent(&self) -> (&'static str, String) {
         let (completeness, why) = extent(&self.summary.extent);
         let mut losses = self.stretches.iter().filter_map(|it| it.passed_end()?.lost().next());
-        let is_lost = losses.any(|from| self.summary.extent == Extent::CutShort { list: None, from });
+        let is_lost = losses.any(|from| self.summary.extent == AnswerExtent::CutShort { list: None, from });
         (completeness, if is_lost { "entries of the window are lost; what survived is here".to_owned() } else { why })
     }
 
@@ -263,7 +263,7 @@ impl Traced {
     }
 
     pub(super) fn json(&self) -> Value {
-        let stretch = |it: &LogStretch| {
+        let stretch = |it: &LogSegment| {
             let lost = it.passed_end().map(|end| end.lost()).unwrap_or_default();
             json!({
                 "log": it.log(), "origin": it.origin.as_str(), "from_index": it.from.to_string(), "to_index": it.to.to_string(),
@@ -281,7 +281,7 @@ impl Traced {
 
 /// An empty result is valid, but a misspelled key gives one too.
 pub(super) fn nothing_found(summary: &AnswerSummary) -> &'static str {
-    if summary.entries == 0 && summary.extent == Extent::Complete && !summary.question.starts.is_empty() {
+    if summary.entries == 0 && summary.extent == AnswerExtent::Complete && !summary.question.starts.is_empty() {
         "proven: no entry of the window matches. Check the spelling and the tenant\n"
     } else {
         ""
@@ -302,9 +302,9 @@ pub(super) fn summary_json(summary: &AnswerSummary) -> Value {
 }
 
 /// A result that is not proven complete is undecided.
-pub(super) fn exit_of(extent: &Extent) -> Exit {
+pub(super) fn exit_of(extent: &AnswerExtent) -> Exit {
     match extent {
-        Extent::Complete => Exit::Done,
-        Extent::CutShort { .. } => Exit::Undecided,
+        AnswerExtent::Complete => Exit::Done,
+        AnswerExtent::CutShort { .. } => Exit::Undecided,
     }
 }

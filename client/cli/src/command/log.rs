@@ -15,9 +15,9 @@ use tokio::task::JoinSet;
 
 pub(super) use self::ending::await_successor;
 use crate::{
-    arguments::{SignerFile, Signing, signer},
+    arguments::{SignerFile, SigningArguments, signer},
     connection::Connection,
-    output::{Answer, facts},
+    output::{CommandOutput, facts},
 };
 
 pub(super) const UNCONFIRMED: &str =
@@ -47,7 +47,7 @@ pub(crate) enum LogCommand {
         #[arg(long, value_name = "HEX", value_parser = log_key)]
         log_key: Option<[u8; 32]>,
         #[command(flatten)]
-        signing: Signing,
+        signing: SigningArguments,
     },
     /// Sign the order that `proofline-node recover plan` wrote after a majority was lost; needs no node and no profile
     #[command(after_help = "Example:\n  proofline log sign plan/order --signer alice=alice.key.pem")]
@@ -72,11 +72,11 @@ pub(crate) enum LogCommand {
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
-        signing: Signing,
+        signing: SigningArguments,
     },
 }
 
-pub(super) async fn run(command: LogCommand, connect: impl FnOnce() -> Result<Connection>) -> Result<Answer> {
+pub(super) async fn run(command: LogCommand, connect: impl FnOnce() -> Result<Connection>) -> Result<CommandOutput> {
     match command {
         LogCommand::List => list(&connect()?).await,
         LogCommand::Prepare { log_key } => ending::readiness(&ending::prepare(log_key, &connect()?).await?),
@@ -111,8 +111,8 @@ fn lost_entries(loss: &v1::Loss) -> String {
 }
 
 /// Calls every node and server of ended logs once, and returns the responses by endpoint.
-async fn ask_everybody(connection: &Connection) -> Vec<(String, v1::ListLogsResponse)> {
-    let client = connection.in_short().client;
+async fn list_logs_on_all_nodes(connection: &Connection) -> Vec<(String, v1::ListLogsResponse)> {
+    let client = connection.with_short_timeout().client;
     let mut links: Vec<_> = (0..=client.newest_log()).flat_map(|log| client.of_log(log).links().to_vec()).collect();
     links.sort_by(|one, other| one.endpoint().cmp(other.endpoint()));
     links.dedup_by(|one, other| one.endpoint() == other.endpoint());
@@ -125,12 +125,12 @@ async fn ask_everybody(connection: &Connection) -> Vec<(String, v1::ListLogsResp
     answers
 }
 
-async fn list(connection: &Connection) -> Result<Answer> {
+async fn list(connection: &Connection) -> Result<CommandOutput> {
     let all = match connection.client.learn_logs().await?.summaries() {
         [] => connection.client.call(list_logs).await?.logs,
         several => several.to_vec(),
     };
-    let answers = ask_everybody(connection).await;
+    let answers = list_logs_on_all_nodes(connection).await;
     let described = all.iter().map(|log| {
         // A lost machine that came back has the log, but not its end.
         let is_it = |its: &v1::LogSummary| its.here && its.origin == log.origin && its.end.is_some() == log.end.is_some();
@@ -140,8 +140,8 @@ async fn list(connection: &Connection) -> Result<Answer> {
     let (texts, json): (Vec<_>, Vec<_>) = described.collect::<Result<_>>()?;
     let unconfirmed = answers.iter().any(|(_, answer)| answer.unconfirmed && answer.logs.len() == all.len());
     let text = texts.join("\n") + if unconfirmed { UNCONFIRMED } else { "" } + "\n";
-    let answer = Answer::new("proofline.logs/v1", json!({ "logs": json, "unconfirmed": unconfirmed }), text);
-    Ok(answer.resting_on("this list is the word of the nodes; `proofline node policy` verifies it"))
+    let answer = CommandOutput::new("proofline.logs/v1", json!({ "logs": json, "unconfirmed": unconfirmed }), text);
+    Ok(answer.with_unproven("this list is the word of the nodes; `proofline node policy` verifies it"))
 }
 
 fn describe(log: &v1::LogSummary, served_by: &[&str]) -> Result<(String, Value)> {

@@ -6,13 +6,13 @@ use anyhow::Result;
 use proofline_proto::v1;
 use serde_json::json;
 
-use crate::{arguments::MembershipCommand, connection::Connection, output::Answer};
+use crate::{arguments::MembershipCommand, connection::Connection, output::CommandOutput};
 
 /// The node's limit: a day.
 const CATCH_UP_MAX_S: u32 = 86_400;
-const ANSWER_WITHIN: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
-pub(super) async fn run(command: MembershipCommand, connection: &Connection) -> Result<Answer> {
+pub(super) async fn run(command: MembershipCommand, connection: &Connection) -> Result<CommandOutput> {
     let (change, within) = match command {
         MembershipCommand::Add { node_id, peer_address, client_address, name, within, lose_payloads } => {
             let member = v1::Member { node_id, peer_address, client_address, name };
@@ -25,8 +25,8 @@ pub(super) async fn run(command: MembershipCommand, connection: &Connection) -> 
     let catch_up_within_s = u32::try_from(within.as_secs()).unwrap_or(u32::MAX).clamp(1, CATCH_UP_MAX_S);
     let change = v1::ChangeMembershipRequest { catch_up_within_s, ..change };
     // Leave time for the response after the node's own timeout.
-    let within = within + ANSWER_WITHIN;
+    let within = within + RESPONSE_TIMEOUT;
     let voters: Vec<String> = connection.client.change_membership(change, within).await?.iter().map(ToString::to_string).collect();
     let text = format!("voters: {}\n", voters.join(", "));
-    Ok(Answer::new("proofline.membership/v1", json!({ "voters": voters }), text))
+    Ok(CommandOutput::new("proofline.membership/v1", json!({ "voters": voters }), text))
 }

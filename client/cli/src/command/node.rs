@@ -19,9 +19,9 @@ use super::{
     signing::submit,
 };
 use crate::{
-    arguments::{PublicKey, Signing},
+    arguments::{PublicKeyArguments, SigningArguments},
     connection::Connection,
-    output::{Answer, facts},
+    output::{CommandOutput, facts},
     progress,
 };
 
@@ -37,9 +37,9 @@ pub(crate) enum NodeCommand {
         #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
         node_id: u64,
         #[command(flatten)]
-        public_key: PublicKey,
+        public_key: PublicKeyArguments,
         #[command(flatten)]
-        signing: Signing,
+        signing: SigningArguments,
     },
     /// Retire the key of a node: its cosignatures no longer count
     #[command(after_help = "Example:\n  proofline node retire 3 --reason 'disk lost' --signer alice=a.pem --sign-to retire-3.command")]
@@ -50,7 +50,7 @@ pub(crate) enum NodeCommand {
         #[arg(long)]
         reason: String,
         #[command(flatten)]
-        signing: Signing,
+        signing: SigningArguments,
     },
     /// Write the trust policy for the current and all former nodes and logs, derived from the verified entries
     #[command(after_help = "Example:\n  proofline node policy --out ledger-2.policy --for may.checkpoint run-42.evidence.zip")]
@@ -64,7 +64,7 @@ pub(crate) enum NodeCommand {
     },
 }
 
-pub(super) async fn run(command: NodeCommand, connection: &Connection) -> Result<Answer> {
+pub(super) async fn run(command: NodeCommand, connection: &Connection) -> Result<CommandOutput> {
     match command {
         NodeCommand::Register { name, node_id, public_key, signing } => {
             let node = v1::NodeKey { node_id, name, public_key: public_key.load()? };
@@ -78,7 +78,7 @@ pub(super) async fn run(command: NodeCommand, connection: &Connection) -> Result
 }
 
 /// Derives the trust policy from the log. The current policy must verify at least a prefix of it.
-async fn policy(out: &Path, older: &[PathBuf], connection: &Connection) -> Result<Answer> {
+async fn policy(out: &Path, older: &[PathBuf], connection: &Connection) -> Result<CommandOutput> {
     let present = connection.policy()?;
     let mut earlier = older.iter().map(|path| read_note(path).with_context(|| path.display().to_string())).collect::<Result<Vec<_>>>()?;
     let held = connection.held_checkpoints()?;
@@ -120,7 +120,7 @@ async fn policy(out: &Path, older: &[PathBuf], connection: &Connection) -> Resul
     });
     add_ended(&mut json, &ended);
     let text = if left_out.is_empty() { text } else { text + note };
-    Ok(Answer::new("proofline.policy/v1", json, text))
+    Ok(CommandOutput::new("proofline.policy/v1", json, text))
 }
 
 fn read_note(path: &Path) -> Result<Vec<u8>> {

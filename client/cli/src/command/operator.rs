@@ -8,10 +8,10 @@ use serde_json::json;
 
 use super::signing::submit;
 use crate::{
-    arguments::{PublicKey, Signing},
+    arguments::{PublicKeyArguments, SigningArguments},
     connection::Connection,
     form,
-    output::{Answer, table},
+    output::{CommandOutput, table},
 };
 
 const PAGE_SIZE: u32 = 500;
@@ -25,7 +25,7 @@ pub(crate) enum OperatorCommand {
         /// Operator id
         id: String,
         #[command(flatten)]
-        public_key: PublicKey,
+        public_key: PublicKeyArguments,
         /// Role of the signing key, which decides what it may sign, repeatable
         #[arg(long = "role", value_enum, required = true)]
         roles: Vec<OperatorRoleName>,
@@ -33,7 +33,7 @@ pub(crate) enum OperatorCommand {
         #[arg(long, default_value = "")]
         subject: String,
         #[command(flatten)]
-        signing: Signing,
+        signing: SigningArguments,
     },
     /// Revoke an operator's signing key
     #[command(after_help = "Example:\n  proofline operator revoke carol --reason left --signer alice=a.pem --signer bob=b.pem")]
@@ -44,7 +44,7 @@ pub(crate) enum OperatorCommand {
         #[arg(long)]
         reason: String,
         #[command(flatten)]
-        signing: Signing,
+        signing: SigningArguments,
     },
     /// List the operators with the roles of their signing keys
     #[command(after_help = "Example:\n  proofline operator list")]
@@ -66,7 +66,7 @@ impl From<OperatorRoleName> for v1::OperatorRole {
     }
 }
 
-pub(super) async fn run(command: OperatorCommand, connection: &Connection) -> Result<Answer> {
+pub(super) async fn run(command: OperatorCommand, connection: &Connection) -> Result<CommandOutput> {
     match command {
         OperatorCommand::Register { id, public_key, roles, subject, signing } => {
             let roles = roles.into_iter().map(|name| v1::OperatorRole::from(name).into()).collect();
@@ -80,14 +80,14 @@ pub(super) async fn run(command: OperatorCommand, connection: &Connection) -> Re
     }
 }
 
-pub(super) async fn list(connection: &Connection) -> Result<Answer> {
+pub(super) async fn list(connection: &Connection) -> Result<CommandOutput> {
     let ask = |link: Link, after_operator_id| {
         let request = v1::ListOperatorsRequest { after_operator_id, page_size: PAGE_SIZE };
         async move { link.control_api().list_operators(request).await }
     };
-    let found = connection.every(ask, |page| (page.operators, page.next_after)).await?;
+    let found = connection.all_pages(ask, |page| (page.operators, page.next_after)).await?;
     let json = found.iter().map(|it| form::to_json("OperatorSummary", it)).collect::<Result<Vec<_>, _>>()?;
-    Ok(Answer::new("proofline.operators/v1", json!({ "operators": json }), table(HEADINGS, found.iter().map(row))))
+    Ok(CommandOutput::new("proofline.operators/v1", json!({ "operators": json }), table(HEADINGS, found.iter().map(row))))
 }
 
 const HEADINGS: [&str; 5] = ["OPERATOR", "ROLES", "SUBJECT", "PUBLIC KEY", "STATE"];

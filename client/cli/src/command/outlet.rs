@@ -11,10 +11,10 @@ use serde_json::json;
 
 use super::signing::submit;
 use crate::{
-    arguments::{SeverityName, Signing},
+    arguments::{SeverityName, SigningArguments},
     connection::Connection,
     describe, form,
-    output::{Answer, facts, table},
+    output::{CommandOutput, facts, table},
 };
 
 const PAGE_SIZE: u32 = 1_000;
@@ -72,7 +72,7 @@ pub(crate) enum OutletCommand {
         #[arg(long)]
         reason: String,
         #[command(flatten)]
-        signing: Signing,
+        signing: SigningArguments,
     },
     /// Remove an outlet and its waiting messages; takes two registrars
     #[command(after_help = "Example:\n  proofline outlet remove idp --reason replaced --signer alice=a.pem --sign-to remove-idp.command")]
@@ -87,7 +87,7 @@ pub(crate) struct OutletChange {
     #[arg(long)]
     reason: String,
     #[command(flatten)]
-    signing: Signing,
+    signing: SigningArguments,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -165,7 +165,7 @@ pub(crate) struct OutletArguments {
     #[arg(long)]
     escalations_only: bool,
     #[command(flatten)]
-    signing: Signing,
+    signing: SigningArguments,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -182,7 +182,7 @@ pub(crate) enum SubjectName {
 
 impl OutletRegistration {
     /// Returns the outlet to register, and its signers.
-    fn into_parts(self) -> (v1::Outlet, Signing) {
+    fn into_parts(self) -> (v1::Outlet, SigningArguments) {
         match self {
             Self::Webhook { common, approvals, findings_from } => {
                 let webhook = v1::Webhook { endpoint: common.endpoint.clone(), key_id: common.key_id.clone() };
@@ -216,7 +216,7 @@ impl OutletRegistration {
 }
 
 impl OutletArguments {
-    fn into_parts(self, kind: Kind) -> (v1::Outlet, Signing) {
+    fn into_parts(self, kind: Kind) -> (v1::Outlet, SigningArguments) {
         let outlet = v1::Outlet {
             outlet_id: self.id,
             tenant_id: self.tenant,
@@ -230,7 +230,7 @@ impl OutletArguments {
     }
 }
 
-pub(super) async fn run(command: OutletCommand, connect: impl Fn() -> Result<Connection>) -> Result<Answer> {
+pub(super) async fn run(command: OutletCommand, connect: impl Fn() -> Result<Connection>) -> Result<CommandOutput> {
     match command {
         OutletCommand::Key { file, kind } => key(&file, kind),
         OutletCommand::Register(registration) => {
@@ -268,7 +268,7 @@ pub(super) async fn run(command: OutletCommand, connect: impl Fn() -> Result<Con
 /// Returns an empty state, as the framework specifies. Apply version 1 requires one, and gets a random one.
 async fn default_state(connection: &Connection) -> Result<String> {
     let ask = |link: Link| async move { link.browse_api().get_own_roles(v1::GetOwnRolesRequest {}).await };
-    if connection.in_short().client.call(ask).await.is_ok_and(|own| own.apply_version >= 2) {
+    if connection.with_short_timeout().client.call(ask).await.is_ok_and(|own| own.apply_version >= 2) {
         return Ok(String::new());
     }
     anstream::eprintln!("note: no node confirms apply version 2, so the event gets a random state, which a strict receiver refuses");
@@ -277,7 +277,7 @@ async fn default_state(connection: &Connection) -> Result<String> {
     Ok(hex::encode(state))
 }
 
-fn key(file: &Path, kind: KeyKind) -> Result<Answer> {
+fn key(file: &Path, kind: KeyKind) -> Result<CommandOutput> {
     let suffix = if kind == KeyKind::Secret { ".secret" } else { ".key.pem" };
     let id = file.file_name().and_then(|name| name.to_str()).and_then(|name| name.strip_suffix(suffix));
     let id = id.with_context(|| format!("name the file <KEY_ID>{suffix}, so that the nodes find it"))?;
@@ -302,7 +302,7 @@ fn key(file: &Path, kind: KeyKind) -> Result<Answer> {
     };
     let shown = file.display().to_string();
     let json = json!({ "file": shown, "key_id": id, "public_key": public_key });
-    Ok(Answer::new(
+    Ok(CommandOutput::new(
         "proofline.outlet-key/v1",
         json,
         facts([("file", shown.clone()), ("key id", id.to_owned()), ("public key", public_key.clone())]),
@@ -314,10 +314,10 @@ pub(super) async fn outlets(tenant: &str, connection: &Connection) -> Result<Vec
         let request = v1::ListOutletsRequest { tenant_id: tenant.to_owned(), after_outlet_id: after, page_size: PAGE_SIZE };
         async move { link.control_api().list_outlets(request).await }
     };
-    Ok(connection.every(ask, |page| (page.outlets, page.next_after)).await?)
+    Ok(connection.all_pages(ask, |page| (page.outlets, page.next_after)).await?)
 }
 
-async fn list(tenant: &str, connection: &Connection) -> Result<Answer> {
+async fn list(tenant: &str, connection: &Connection) -> Result<CommandOutput> {
     let found = outlets(tenant, connection).await?;
     let json = found.iter().map(|it| form::to_json("OutletStatus", it)).collect::<Result<Vec<_>, _>>()?;
     let mut text = table(["ID", "TENANT", "KIND", "ENDPOINT", "STATE", "WAITING", "LAST"], found.iter().map(row));
@@ -336,7 +336,7 @@ async fn list(tenant: &str, connection: &Connection) -> Result<Answer> {
             text.push('\n');
         }
     }
-    Ok(Answer::new("proofline.outlets/v1", json!({ "outlets": json }), text))
+    Ok(CommandOutput::new("proofline.outlets/v1", json!({ "outlets": json }), text))
 }
 
 pub(super) fn row(status: &v1::OutletStatus) -> [String; 7] {
@@ -360,7 +360,7 @@ pub(super) fn row(status: &v1::OutletStatus) -> [String; 7] {
     ]
 }
 
-async fn deliveries(mut query: v1::ListDeliveriesRequest, connection: &Connection) -> Result<Answer> {
+async fn deliveries(mut query: v1::ListDeliveriesRequest, connection: &Connection) -> Result<CommandOutput> {
     let (mut found, mut pending) = (Vec::new(), Vec::new());
     loop {
         let request = query.clone();
@@ -386,7 +386,7 @@ async fn deliveries(mut query: v1::ListDeliveriesRequest, connection: &Connectio
         text += "waiting\n";
         text += &table(["ENTRY", "ABOUT", "SINCE", "JTI"], pending.iter().map(pending_row));
     }
-    Ok(Answer::new("proofline.deliveries/v1", json, text))
+    Ok(CommandOutput::new("proofline.deliveries/v1", json, text))
 }
 
 fn delivery_row(recorded: &v1::RecordedDelivery) -> [String; 8] {

@@ -17,13 +17,13 @@ use serde_json::json;
 
 use super::signing::submit;
 use crate::{
-    arguments::Signing,
+    arguments::SigningArguments,
     connection::Connection,
     describe,
-    exit::{Exit, WrongArguments},
+    exit::{Exit, UsageError},
     form,
-    kept_payload::KeptPayload,
-    output::{Answer, facts, table},
+    kept_payload::PayloadRecord,
+    output::{CommandOutput, facts, table},
 };
 
 #[derive(Debug, Subcommand)]
@@ -125,7 +125,7 @@ pub(crate) struct EraseArguments {
     #[arg(long)]
     ground: String,
     #[command(flatten)]
-    signing: Signing,
+    signing: SigningArguments,
 }
 
 #[derive(Debug, Subcommand)]
@@ -144,7 +144,7 @@ pub(crate) enum RetentionCommand {
         #[arg(long)]
         reason: String,
         #[command(flatten)]
-        signing: Signing,
+        signing: SigningArguments,
     },
     /// Show the retention of a tenant, and the payloads that holds keep longer
     #[command(after_help = "Example:\n  proofline retention show --tenant acme")]
@@ -155,7 +155,7 @@ pub(crate) enum RetentionCommand {
     },
 }
 
-pub(super) async fn run(command: PayloadCommand, connect: impl Fn() -> Result<Connection>) -> Result<Answer> {
+pub(super) async fn run(command: PayloadCommand, connect: impl Fn() -> Result<Connection>) -> Result<CommandOutput> {
     match command {
         PayloadCommand::Commit(it) => commit(&it),
         PayloadCommand::Put(it) => put(it, &connect()?).await,
@@ -169,7 +169,7 @@ pub(super) async fn run(command: PayloadCommand, connect: impl Fn() -> Result<Co
     }
 }
 
-pub(super) async fn retention(command: RetentionCommand, connection: &Connection) -> Result<Answer> {
+pub(super) async fn retention(command: RetentionCommand, connection: &Connection) -> Result<CommandOutput> {
     match command {
         RetentionCommand::Set { days, tenant, reason, signing } => {
             submit(Action::SetRetention(v1::SetRetention { tenant_id: tenant, days, reason }), &signing, connection).await
@@ -178,35 +178,35 @@ pub(super) async fn retention(command: RetentionCommand, connection: &Connection
     }
 }
 
-fn commit(arguments: &CommitArguments) -> Result<Answer> {
+fn commit(arguments: &CommitArguments) -> Result<CommandOutput> {
     let content = fs::read(&arguments.file).with_context(|| arguments.file.display().to_string())?;
     let mut salt = [0; 32];
     getrandom::fill(&mut salt).map_err(|error| anyhow::anyhow!("the system has no random numbers: {error}"))?;
     let mut commitment = commit_to(&arguments.name, &arguments.media_type, &salt, &content);
     if let Some(subject) = &arguments.subject {
         if !subject.contains(' ') {
-            return Err(WrongArguments("--subject needs the issuer, a space, and the subject").into());
+            return Err(UsageError("--subject needs the issuer, a space, and the subject").into());
         }
         commitment.key_ref = format!("subject:{subject}");
     }
-    let kept = KeptPayload { digest: commitment.digest.clone(), salt: salt.to_vec(), content };
+    let kept = PayloadRecord { digest: commitment.digest.clone(), salt: salt.to_vec(), content };
     kept.append(&arguments.keep, &arguments.name)?;
     let json = form::to_json("Commitment", &commitment)?;
     let text = format!("{}\n", serde_json::to_string(&json)?);
-    Ok(Answer::new("proofline.commitment/v1", json!({ "commitment": json }), text))
+    Ok(CommandOutput::new("proofline.commitment/v1", json!({ "commitment": json }), text))
 }
 
-async fn put(arguments: PutArguments, connection: &Connection) -> Result<Answer> {
+async fn put(arguments: PutArguments, connection: &Connection) -> Result<CommandOutput> {
     let mut kept = Vec::new();
     for file in &arguments.files {
-        kept.extend(KeptPayload::read_all(file)?);
+        kept.extend(PayloadRecord::read_all(file)?);
     }
     let places = match (&arguments.session, &arguments.tenant) {
         (Some(session), Some(tenant)) => committed_in(session, tenant, connection).await?,
         _ => BTreeMap::new(),
     };
     let (mut given, mut rows) = (Vec::new(), Vec::new());
-    for KeptPayload { digest, salt, content } in kept {
+    for PayloadRecord { digest, salt, content } in kept {
         let index = arguments.index.or_else(|| places.get(&digest).copied());
         let index = index.with_context(|| format!("no published entry of the session commits to {}", hex::encode(&digest)))?;
         let bytes = content.len();
@@ -219,7 +219,11 @@ async fn put(arguments: PutArguments, connection: &Connection) -> Result<Answer>
         }));
         rows.push([index.to_string(), hex::encode(&digest), bytes.to_string(), on]);
     }
-    Ok(Answer::new("proofline.payloads-put/v1", json!({ "payloads": given }), table(["ENTRY", "DIGEST", "BYTES", "ON DISK AT"], rows)))
+    Ok(CommandOutput::new(
+        "proofline.payloads-put/v1",
+        json!({ "payloads": given }),
+        table(["ENTRY", "DIGEST", "BYTES", "ON DISK AT"], rows),
+    ))
 }
 
 /// Finds which entry of a session commits to which digest.
@@ -238,7 +242,7 @@ async fn committed_in(session: &str, tenant: &str, connection: &Connection) -> R
     Ok(found)
 }
 
-async fn get(arguments: &GetArguments, connection: &Connection) -> Result<Answer> {
+async fn get(arguments: &GetArguments, connection: &Connection) -> Result<CommandOutput> {
     let index = EntryIndex(arguments.index);
     let entry = LogEntry::parse_at(&connection.client.entry(index).await?, index)?;
     let commitments = entry.event.map(|event| event.payloads).unwrap_or_default();
@@ -255,16 +259,20 @@ async fn get(arguments: &GetArguments, connection: &Connection) -> Result<Answer
         PayloadRead::Given { content, .. } => {
             write_new(&arguments.out, &content)?;
             let text = format!("{}: {} bytes, as entry {index} commits to\n", arguments.out.display(), content.len());
-            Ok(Answer::new("proofline.payload-read/v1", json!({ "index": index.to_string(), "bytes": content.len().to_string() }), text))
+            Ok(CommandOutput::new(
+                "proofline.payload-read/v1",
+                json!({ "index": index.to_string(), "bytes": content.len().to_string() }),
+                text,
+            ))
         }
         PayloadRead::Erased { by } => {
             let json = json!({ "index": index.to_string(), "erased_by": by.to_string() });
-            Ok(Answer::new("proofline.payload-read/v1", json, format!("payload erased at index {by}\n")).ending(Exit::Failed))
+            Ok(CommandOutput::new("proofline.payload-read/v1", json, format!("payload erased at index {by}\n")).with_exit(Exit::Failed))
         }
         PayloadRead::NotHeld(reason) => {
             let json = json!({ "index": index.to_string(), "not_held": reason.as_str() });
             let text = format!("the ledger does not have the payload ({})\n", reason.as_str());
-            Ok(Answer::new("proofline.payload-read/v1", json, text).ending(Exit::Failed))
+            Ok(CommandOutput::new("proofline.payload-read/v1", json, text).with_exit(Exit::Failed))
         }
     }
 }
@@ -274,11 +282,11 @@ fn write_new(path: &Path, content: &[u8]) -> Result<()> {
     write().with_context(|| path.display().to_string())
 }
 
-async fn erasure(arguments: SubjectArguments, connection: &Connection) -> Result<Answer> {
+async fn erasure(arguments: SubjectArguments, connection: &Connection) -> Result<CommandOutput> {
     let request = v1::GetErasureRequest { tenant_id: arguments.tenant, issuer: arguments.issuer, subject: arguments.subject };
     let found = connection.client.erasure(request).await?;
     if found.erased_by == 0 {
-        return Ok(Answer::new("proofline.erasure/v1", form::to_json("GetErasureResponse", &found)?, "never erased\n".to_owned()));
+        return Ok(CommandOutput::new("proofline.erasure/v1", form::to_json("GetErasureResponse", &found)?, "never erased\n".to_owned()));
     }
     let is_done = |node: &v1::NodeErasure| node.error.is_empty() && node.destroyed_by >= found.erased_by;
     let rows = found.nodes.iter().map(|node| {
@@ -301,10 +309,10 @@ async fn erasure(arguments: SubjectArguments, connection: &Connection) -> Result
         table(["NODE", "NAME", "KEYS FROM BEFORE", "FILES", "KEYS NOW"], rows)
     );
     let exit = if found.nodes.iter().all(is_done) { Exit::Done } else { Exit::Degraded };
-    Ok(Answer::new("proofline.erasure/v1", form::to_json("GetErasureResponse", &found)?, text).ending(exit))
+    Ok(CommandOutput::new("proofline.erasure/v1", form::to_json("GetErasureResponse", &found)?, text).with_exit(exit))
 }
 
-async fn show(tenant: &str, connection: &Connection) -> Result<Answer> {
+async fn show(tenant: &str, connection: &Connection) -> Result<CommandOutput> {
     let report = connection.client.retention(tenant).await?;
     let setting = match report.days {
         0 => "none: nothing is deleted by age".to_owned(),
@@ -326,5 +334,5 @@ async fn show(tenant: &str, connection: &Connection) -> Result<Answer> {
         [hold.hold_id.to_string(), target, hold.matter.clone(), hold.authority.clone()]
     });
     text += &table(["HOLD", "ON", "MATTER", "AUTHORITY"], rows);
-    Ok(Answer::new("proofline.retention/v1", form::to_json("RetentionReport", &report)?, text))
+    Ok(CommandOutput::new("proofline.retention/v1", form::to_json("RetentionReport", &report)?, text))
 }

@@ -10,10 +10,10 @@ use std::{
 
 use anyhow::{Context as _, Error, Result, anyhow, bail};
 use clap::ValueEnum as _;
-use proofline_client::{Collector, Decided, JournalError, Permit, Proposal, ProposeError, Proposed};
+use proofline_client::{Collector, JournalError, Permit, Proposal, ProposalDecision, ProposalResult, ProposeError};
 use proofline_ledger::misformed;
 use proofline_proto::v1::{self, FindingKind, OutcomeStatus, event::Body};
-use proofline_tools::{Call, Intended, Pseudonyms, Reading};
+use proofline_tools::{Call, CallClassifier, CallIntent, Pseudonyms};
 use serde_json::{Value, json};
 use tokio::process::Command;
 
@@ -22,27 +22,27 @@ use crate::{
     connection::Connection,
     exit::Exit,
     form,
-    output::{Answer, facts},
-    own::Named,
+    output::{CommandOutput, facts},
+    own::NamedKey,
 };
 
 const SCHEMA: &str = "proofline.propose/v1";
 /// Timeout for flushing the journal at exit; the next command sends the rest.
-const SETTLED_WITHIN: Duration = Duration::from_secs(2);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Retry interval for a lane that another process has locked briefly.
-const LOOK_AGAIN: Duration = Duration::from_millis(50);
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-pub(super) async fn run(arguments: ProposeArguments, connection: &Connection) -> Result<Answer> {
+pub(super) async fn run(arguments: ProposeArguments, connection: &Connection) -> Result<CommandOutput> {
     let own = arguments.of.named(connection)?;
     let proposal = proposal(&arguments, own)?;
     let proposer = arguments.of.proposer(connection)?;
     let answer = match proposer.propose(&proposal).await {
-        Ok(Proposed::Allowed(permit)) if arguments.command.is_empty() => Ok(permitted(&permit)?),
-        Ok(Proposed::Allowed(permit)) => carry_out(&arguments.command, permit).await,
+        Ok(ProposalResult::Allowed(permit)) if arguments.command.is_empty() => Ok(permitted(&permit)?),
+        Ok(ProposalResult::Allowed(permit)) => execute(&arguments.command, permit).await,
         Ok(other) => not_allowed(other),
         Err(error) => Err(no_verdict(error)),
     };
-    match tokio::time::timeout(SETTLED_WITHIN, proposer.close()).await {
+    match tokio::time::timeout(CLOSE_TIMEOUT, proposer.close()).await {
         Ok(Ok(())) => {}
         // The missing verdict is the error to report.
         Ok(Err(_)) | Err(_) if answer.is_err() => {}
@@ -53,10 +53,10 @@ pub(super) async fn run(arguments: ProposeArguments, connection: &Connection) ->
     answer
 }
 
-fn proposal(options: &ProposeArguments, own: Named) -> Result<Proposal> {
+fn proposal(options: &ProposeArguments, own: NamedKey) -> Result<Proposal> {
     let (map, given) = (options.map.load()?, options.arguments.as_deref().map(json_of).transpose()?.unwrap_or_default());
     let call = Call { server: &options.server, tool: &options.tool, arguments: &given };
-    let Intended { intent, arguments } = Reading::new(&map, &options.issuer, &Pseudonyms::AsGiven).intend(&call);
+    let CallIntent { intent, arguments } = CallClassifier::new(&map, &options.issuer, &Pseudonyms::AsGiven).intend(&call);
     let vantage = options.vantage.or_else(|| VantageName::from_str(own.vantage.as_deref()?, true).ok());
     let initiator = v1::Principal {
         kind: v1::PrincipalKind::Human.into(),
@@ -99,7 +99,7 @@ fn json_of(typed: &str) -> Result<Value> {
 }
 
 /// Runs an allowed command, and reports its outcome.
-async fn carry_out(command: &[OsString], permit: Permit) -> Result<Answer> {
+async fn execute(command: &[OsString], permit: Permit) -> Result<CommandOutput> {
     let (program, arguments) = command.split_first().context("no command is named")?;
     let began = Instant::now();
     let mut child = match Command::new(program).args(arguments).spawn() {
@@ -118,7 +118,7 @@ async fn carry_out(command: &[OsString], permit: Permit) -> Result<Answer> {
     };
     report(permit, outcome_of(status, began.elapsed())).await;
     let code = status.code().or_else(|| Some(128 + status.signal()?)).and_then(|code| u8::try_from(code).ok());
-    Ok(Answer::new(SCHEMA, Value::Null, String::new()).ending(code.map_or(Exit::Failed, Exit::OfCommand)))
+    Ok(CommandOutput::new(SCHEMA, Value::Null, String::new()).with_exit(code.map_or(Exit::Failed, Exit::OfCommand)))
 }
 
 fn outcome_of(status: ExitStatus, took: Duration) -> v1::ActionOutcome {
@@ -138,7 +138,7 @@ async fn report(permit: Permit, outcome: v1::ActionOutcome) {
 }
 
 /// Prints the permit with which another process reports the outcome.
-fn permitted(permit: &Permit) -> Result<Answer> {
+fn permitted(permit: &Permit) -> Result<CommandOutput> {
     let decided = permit.decided();
     let name = PermitName { lane: decided.lane, event_id: decided.event_id.clone() }.to_string();
     let mut json = json_of_decided("allow", decided)?;
@@ -151,18 +151,18 @@ fn permitted(permit: &Permit) -> Result<Answer> {
         ("permit", name.clone()),
         ("afterwards", format!("proofline outcome {name} succeeded (or failed)")),
     ]);
-    Ok(Answer::new(SCHEMA, json, text))
+    Ok(CommandOutput::new(SCHEMA, json, text))
 }
 
 /// Explains why nothing runs, and what to do next.
-fn not_allowed(proposed: Proposed<Permit>) -> Result<Answer> {
+fn not_allowed(proposed: ProposalResult<Permit>) -> Result<CommandOutput> {
     let (word, decided, exit, said) = match proposed {
-        Proposed::Allowed(_) => bail!("what is allowed is run"),
-        Proposed::Denied(of) => {
+        ProposalResult::Allowed(_) => bail!("what is allowed is run"),
+        ProposalResult::Denied(of) => {
             let said = format!("denied by {} (entry {}); nothing was run", reasons(&of), of.index);
             ("deny", of, Exit::Denied, said)
         }
-        Proposed::ApprovalNeeded(of) => {
+        ProposalResult::ApprovalNeeded(of) => {
             let how = if of.receipt.action_digest.is_empty() {
                 "which is impossible without the arguments of the call: give --arguments".to_owned()
             } else {
@@ -174,22 +174,22 @@ fn not_allowed(proposed: Proposed<Permit>) -> Result<Answer> {
             let said = format!("{} requires an approval; {how}. Nothing was run", reasons(&of));
             ("require_approval", of, Exit::ApprovalNeeded, said)
         }
-        Proposed::StepUpNeeded(of) => {
+        ProposalResult::StepUpNeeded(of) => {
             let said =
                 format!("{} requires that the person signs in again; then propose the same call again. Nothing was run", reasons(&of));
             ("step_up", of, Exit::SignInNeeded, said)
         }
-        Proposed::Rejected(of) => {
+        ProposalResult::Rejected(of) => {
             let reason = of.receipt.rejection().as_str_name().trim_start_matches("REJECTION_REASON_").to_ascii_lowercase();
             let field = if of.receipt.field.is_empty() { String::new() } else { format!(", {}", of.receipt.field) };
             let said = format!("the ledger rejected the description of the call: {reason}{field} (entry {}). Nothing was run", of.index);
             ("rejected", of, Exit::Failed, said)
         }
     };
-    Ok(Answer::new(SCHEMA, json_of_decided(word, &decided)?, String::new()).failing(anyhow!(said)).ending(exit))
+    Ok(CommandOutput::new(SCHEMA, json_of_decided(word, &decided)?, String::new()).with_error(anyhow!(said)).with_exit(exit))
 }
 
-fn json_of_decided(word: &str, decided: &Decided) -> Result<Value> {
+fn json_of_decided(word: &str, decided: &ProposalDecision) -> Result<Value> {
     Ok(json!({
         "go": word == "allow",
         "verdict": word,
@@ -200,7 +200,7 @@ fn json_of_decided(word: &str, decided: &Decided) -> Result<Value> {
 }
 
 /// Names the rules and containments that caused the verdict.
-fn reasons(decided: &Decided) -> String {
+fn reasons(decided: &ProposalDecision) -> String {
     let counts = |finding: &&v1::Finding| match finding.kind() {
         FindingKind::Match | FindingKind::RuleError => true,
         FindingKind::BuiltIn => finding.severity() == v1::Severity::Critical,
@@ -223,13 +223,13 @@ fn no_verdict(error: ProposeError) -> Error {
     error.context("no verdict, and nothing was run")
 }
 
-pub(super) async fn outcome(arguments: OutcomeArguments, connection: &Connection) -> Result<Answer> {
+pub(super) async fn outcome(arguments: OutcomeArguments, connection: &Connection) -> Result<CommandOutput> {
     let OutcomeArguments { permit, status, of } = arguments;
     let until = Instant::now() + connection.client.retry().within;
     let mut collector: Collector = loop {
         match of.open(permit.lane, connection) {
             // Another `propose` briefly locks each lane.
-            Err(error) if is_in_use(&error) && Instant::now() < until => tokio::time::sleep(LOOK_AGAIN).await,
+            Err(error) if is_in_use(&error) && Instant::now() < until => tokio::time::sleep(RETRY_INTERVAL).await,
             opened => break opened?,
         }
     };
@@ -241,7 +241,7 @@ pub(super) async fn outcome(arguments: OutcomeArguments, connection: &Connection
     }
     collector.close().await?;
     let text = format!("reported {}\n", OutcomeStatus::from(status).as_str_name().trim_start_matches("OUTCOME_STATUS_"));
-    Ok(Answer::new("proofline.outcome/v1", json!({ "permit": permit.to_string() }), text))
+    Ok(CommandOutput::new("proofline.outcome/v1", json!({ "permit": permit.to_string() }), text))
 }
 
 fn is_in_use(error: &Error) -> bool {

@@ -3,26 +3,26 @@
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
-use proofline_client::{Client, EvidenceExportError, Existing, ExportError, SessionName, write_file};
+use proofline_client::{Client, EvidenceExportError, ExportError, IfExists, SessionName, write_file};
 use proofline_proto::v1;
 use proofline_verifier::{EntryIndex, FileReport, HeldCheckpoint, SessionPosition, verify, verify_cose_receipt};
 use prost::Message as _;
 use serde_json::json;
 
 use super::{absence, verify::exit_of};
-use crate::{arguments::ProveArguments, connection::Connection, exit::Exit, output::Answer};
+use crate::{arguments::ProveArguments, connection::Connection, exit::Exit, output::CommandOutput};
 
 const ROWS_MAX: u32 = 1_000;
 
-pub(super) async fn run(arguments: ProveArguments, connection: &Connection) -> Result<Answer> {
+pub(super) async fn run(arguments: ProveArguments, connection: &Connection) -> Result<CommandOutput> {
     // Report an unreadable trust policy before fetching anything.
     connection.policy()?;
-    let existing = if arguments.force { Existing::Replaced } else { Existing::Kept };
+    let existing = if arguments.force { IfExists::Replaced } else { IfExists::Kept };
     if let Some(index) = arguments.receipt {
         return receipt(EntryIndex(index), &arguments.out, existing, connection).await;
     }
     check_free([&*arguments.out], existing)?;
-    let Fetched { file, checkpoint } = fetch(&arguments, connection).await?;
+    let ProofFile { file, checkpoint } = fetch(&arguments, connection).await?;
     // A file that does not verify is evidence against the ledger, so it is written anyway.
     let name = arguments.out.display().to_string();
     let checked = FileReport { file: name.clone(), report: verify(&file, &connection.policy_for(&checkpoint).await?, None) };
@@ -30,11 +30,11 @@ pub(super) async fn run(arguments: ProveArguments, connection: &Connection) -> R
     write_file(&arguments.out, &file, existing).with_context(|| arguments.out.display().to_string())?;
     let text = format!("{name}: {} bytes\n{}", file.len(), checked.report);
     let json = json!({ "file": name, "bytes": file.len().to_string(), "report": checked.to_json(), "held": held.in_json() });
-    Ok(held.end(Answer::new("proofline.prove/v1", json, text), &checked))
+    Ok(held.end(CommandOutput::new("proofline.prove/v1", json, text), &checked))
 }
 
 /// The result of comparing a checkpoint with the held one.
-pub(super) enum Held {
+pub(super) enum HeldComparison {
     /// Both belong to the same history.
     Same,
     /// They contradict each other. The file is evidence of that, and is kept.
@@ -43,7 +43,7 @@ pub(super) enum Held {
     NotCompared,
 }
 
-impl Held {
+impl HeldComparison {
     pub(super) fn in_json(&self) -> &'static str {
         match self {
             Self::Same => "same log",
@@ -52,10 +52,10 @@ impl Held {
         }
     }
 
-    pub(super) fn end(self, answer: Answer, checked: &FileReport) -> Answer {
+    pub(super) fn end(self, answer: CommandOutput, checked: &FileReport) -> CommandOutput {
         match self {
-            Self::Contradicted(error) => answer.failing(error),
-            Self::Same | Self::NotCompared => answer.ending(exit_of(checked.report.integrity())),
+            Self::Contradicted(error) => answer.with_error(error),
+            Self::Same | Self::NotCompared => answer.with_exit(exit_of(checked.report.integrity())),
         }
     }
 }
@@ -64,27 +64,27 @@ impl Held {
 ///
 /// # Errors
 /// The comparison is undecided.
-pub(super) async fn compared(checked: &FileReport, comparing: impl Future<Output = Result<()>>) -> Result<Held> {
+pub(super) async fn compared(checked: &FileReport, comparing: impl Future<Output = Result<()>>) -> Result<HeldComparison> {
     if exit_of(checked.report.integrity()) != Exit::Done {
-        return Ok(Held::NotCompared);
+        return Ok(HeldComparison::NotCompared);
     }
     match comparing.await {
-        Ok(()) => Ok(Held::Same),
-        Err(error) if Exit::of(&error) == Exit::ProvenWrong => Ok(Held::Contradicted(error)),
+        Ok(()) => Ok(HeldComparison::Same),
+        Err(error) if Exit::of(&error) == Exit::ProvenWrong => Ok(HeldComparison::Contradicted(error)),
         Err(error) => Err(error),
     }
 }
 
 /// Refuses to overwrite evidence, which may have been shared already, without `--force`.
-pub(super) fn check_free<const N: usize>(files: [&Path; N], existing: Existing) -> Result<()> {
-    match files.into_iter().find(|file| existing == Existing::Kept && file.is_file()) {
+pub(super) fn check_free<const N: usize>(files: [&Path; N], existing: IfExists) -> Result<()> {
+    match files.into_iter().find(|file| existing == IfExists::Kept && file.is_file()) {
         Some(file) => Err(EvidenceExportError::Exists(file.to_owned()).into()),
         None => Ok(()),
     }
 }
 
 /// Writes a receipt, and next to it the entry and the checkpoint.
-async fn receipt(index: EntryIndex, out: &Path, existing: Existing, connection: &Connection) -> Result<Answer> {
+async fn receipt(index: EntryIndex, out: &Path, existing: IfExists, connection: &Connection) -> Result<CommandOutput> {
     let (entry, checkpoint) = (out.with_extension("entry"), out.with_extension("checkpoint"));
     check_free([out, &entry, &checkpoint], existing)?;
     let fetched = connection.client.receipt(index).await?;
@@ -107,46 +107,46 @@ async fn receipt(index: EntryIndex, out: &Path, existing: Existing, connection: 
         "report": checked.to_json(),
         "held": held.in_json(),
     });
-    Ok(held.end(Answer::new("proofline.prove/v1", json, text), &checked))
+    Ok(held.end(CommandOutput::new("proofline.prove/v1", json, text), &checked))
 }
 
 /// A file, and the checkpoint in it.
-struct Fetched {
+struct ProofFile {
     file: Vec<u8>,
     checkpoint: Vec<u8>,
 }
 
-async fn fetch(arguments: &ProveArguments, connection: &Connection) -> Result<Fetched> {
-    let client = &connection.reading(arguments.log).await?;
+async fn fetch(arguments: &ProveArguments, connection: &Connection) -> Result<ProofFile> {
+    let client = &connection.client_for(arguments.log).await?;
     if let Some((table, log)) = arguments.rows.clone().zip(arguments.log) {
         let from_key = hex::decode(arguments.from_key.as_deref().unwrap_or_default()).context("--from-key is not hex")?;
         let proof = client.inherited_rows(&v1::ProveRowsRequest { log, table, from_key, page_size: ROWS_MAX }).await?;
         if let Some(last) = proof.rows.get(ROWS_MAX as usize - 1) {
             anstream::eprintln!("there may be more rows: continue with --from-key {}00", hex::encode(&last.key));
         }
-        return Ok(Fetched { file: proof.encode().into_bytes(), checkpoint: proof.genesis.checkpoint.into_bytes() });
+        return Ok(ProofFile { file: proof.encode().into_bytes(), checkpoint: proof.genesis.checkpoint.into_bytes() });
     }
     if let Some(index) = arguments.index {
         let proof = client.tlog_proof(EntryIndex(index)).await?;
-        return Ok(Fetched { file: proof.encode().into_bytes(), checkpoint: proof.checkpoint.into_bytes() });
+        return Ok(ProofFile { file: proof.encode().into_bytes(), checkpoint: proof.checkpoint.into_bytes() });
     }
     let tenant_id = arguments.tenant.clone().context("--session needs --tenant")?;
     let session_id = arguments.session.clone().context("give --index, --receipt or --session")?;
     let session = SessionName { tenant_id, session_id };
     connection.catch_up().await;
     let fetched = fetch_of_session(&session, arguments.position.map(SessionPosition), client).await;
-    absence::named(fetched, &session, connection).await
+    absence::with_suggestion(fetched, &session, connection).await
 }
 
-async fn fetch_of_session(session: &SessionName, position: Option<SessionPosition>, client: &Client) -> Result<Fetched, ExportError> {
+async fn fetch_of_session(session: &SessionName, position: Option<SessionPosition>, client: &Client) -> Result<ProofFile, ExportError> {
     Ok(match position {
         Some(position) => {
             let proof = client.session_proof(session, position).await?;
-            Fetched { file: proof.encode_to_vec(), checkpoint: proof.checkpoint }
+            ProofFile { file: proof.encode_to_vec(), checkpoint: proof.checkpoint }
         }
         None => {
             let evidence = client.session_evidence(session).await?;
-            Fetched { file: evidence.encode_to_vec(), checkpoint: evidence.checkpoint }
+            ProofFile { file: evidence.encode_to_vec(), checkpoint: evidence.checkpoint }
         }
     })
 }

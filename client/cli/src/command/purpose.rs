@@ -11,10 +11,10 @@ use serde_json::json;
 
 use super::signing::submit;
 use crate::{
-    arguments::Signing,
+    arguments::SigningArguments,
     connection::Connection,
     describe, form,
-    output::{Answer, table},
+    output::{CommandOutput, table},
 };
 
 const PAGE_SIZE: u32 = 500;
@@ -70,7 +70,7 @@ pub(crate) struct PurposeArguments {
     #[arg(long, default_value = "")]
     description: String,
     #[command(flatten)]
-    signing: Signing,
+    signing: SigningArguments,
 }
 
 #[derive(Debug, Subcommand)]
@@ -109,10 +109,10 @@ pub(crate) struct ServerArguments {
     #[arg(long)]
     approved: bool,
     #[command(flatten)]
-    signing: Signing,
+    signing: SigningArguments,
 }
 
-pub(super) async fn purpose(command: PurposeCommand, connection: &Connection) -> Result<Answer> {
+pub(super) async fn purpose(command: PurposeCommand, connection: &Connection) -> Result<CommandOutput> {
     match command {
         PurposeCommand::Declare(it) => declare(*it, connection).await,
         PurposeCommand::List { tenant } => purposes(&tenant, connection).await,
@@ -125,10 +125,10 @@ pub(super) async fn declared(tenant: &str, connection: &Connection) -> Result<Ve
         let request = v1::ListPurposesRequest { tenant_id: tenant.to_owned(), after_purpose_id, page_size: PAGE_SIZE };
         async move { link.control_api().list_purposes(request).await }
     };
-    connection.every(ask, |page| (page.purposes, page.next_after)).await
+    connection.all_pages(ask, |page| (page.purposes, page.next_after)).await
 }
 
-async fn purposes(tenant: &str, connection: &Connection) -> Result<Answer> {
+async fn purposes(tenant: &str, connection: &Connection) -> Result<CommandOutput> {
     let found = declared(tenant, connection).await?;
     let json = found.iter().map(|it| form::to_json("DeclarePurpose", it)).collect::<Result<Vec<_>, _>>()?;
     let any = |names: &[String]| if names.is_empty() { "any".to_owned() } else { names.join(" ") };
@@ -137,10 +137,10 @@ async fn purposes(tenant: &str, connection: &Connection) -> Result<Answer> {
         [it.purpose_id.clone(), any(&it.allowed_tools), any(&it.allowed_resources), any(&it.regions), ends, it.description.clone()]
     });
     let headings = ["PURPOSE", "TOOLS", "RESOURCES", "REGIONS", "ENDS", "DESCRIPTION"];
-    Ok(Answer::new("proofline.purposes/v1", json!({ "purposes": json }), table(headings, rows)))
+    Ok(CommandOutput::new("proofline.purposes/v1", json!({ "purposes": json }), table(headings, rows)))
 }
 
-async fn declare(arguments: PurposeArguments, connection: &Connection) -> Result<Answer> {
+async fn declare(arguments: PurposeArguments, connection: &Connection) -> Result<CommandOutput> {
     let PurposeArguments { id, tenant, tools, resources, classification_max, regions, valid_days, description, signing } = arguments;
     let expires_unix_ns = match valid_days {
         Some(days) => u64::try_from((SystemTime::now() + DAY * days).duration_since(UNIX_EPOCH)?.as_nanos())?,
@@ -165,28 +165,28 @@ async fn declare(arguments: PurposeArguments, connection: &Connection) -> Result
     submit(Action::DeclarePurpose(declared), &signing, connection).await
 }
 
-pub(super) async fn server(command: ServerCommand, connection: &Connection) -> Result<Answer> {
+pub(super) async fn server(command: ServerCommand, connection: &Connection) -> Result<CommandOutput> {
     match command {
         ServerCommand::Register(it) => register(*it, connection).await,
         ServerCommand::List { tenant } => list(&tenant, connection).await,
     }
 }
 
-async fn register(arguments: ServerArguments, connection: &Connection) -> Result<Answer> {
+async fn register(arguments: ServerArguments, connection: &Connection) -> Result<CommandOutput> {
     let ServerArguments { id, tenant, name, business_owner, technical_owner, approved, signing } = arguments;
     let server = v1::RegisterServer { tenant_id: tenant, server_id: id, name, business_owner, technical_owner, approved };
     submit(Action::RegisterServer(server), &signing, connection).await
 }
 
-async fn list(tenant: &str, connection: &Connection) -> Result<Answer> {
+async fn list(tenant: &str, connection: &Connection) -> Result<CommandOutput> {
     let ask = |link: Link, after_server_id| {
         let request = v1::ListServersRequest { tenant_id: tenant.to_owned(), after_server_id, page_size: PAGE_SIZE };
         async move { link.control_api().list_servers(request).await }
     };
-    let found = connection.every(ask, |page| (page.servers, page.next_after)).await?;
+    let found = connection.all_pages(ask, |page| (page.servers, page.next_after)).await?;
     let json = found.iter().map(|it| form::to_json("ServerSummary", it)).collect::<Result<Vec<_>, _>>()?;
     let headings = ["SERVER", "STATE", "FIRST SEEN", "BUSINESS OWNER", "TECHNICAL OWNER"];
-    Ok(Answer::new("proofline.servers/v1", json!({ "servers": json }), table(headings, found.into_iter().map(row))))
+    Ok(CommandOutput::new("proofline.servers/v1", json!({ "servers": json }), table(headings, found.into_iter().map(row))))
 }
 
 fn row(summary: v1::ServerSummary) -> [String; 5] {

@@ -5,28 +5,28 @@ use proofline_proto::v1::{self, Dimension};
 use proofline_verifier::{Control, ControlRules, EntryKey, shipped_rules};
 
 use crate::{
-    arguments::{KeyArguments, ReachArguments, WindowEnd},
-    exit::WrongArguments,
+    arguments::{KeyArguments, ScopeArguments, WindowBound},
+    exit::UsageError,
 };
 
 const CONTROL_DEPTH: u32 = 0;
 
 /// Returns the query that starts from the given keys.
-pub(super) fn of_keys(keys: &KeyArguments, reach: &ReachArguments) -> Result<v1::LineageQuestion> {
+pub(super) fn of_keys(keys: &KeyArguments, reach: &ScopeArguments) -> Result<v1::LineageQuestion> {
     let starts = starts(keys)?;
     if starts.is_empty() {
-        return Err(WrongArguments("nothing to start from: give --session, --agent, --resource or another key").into());
+        return Err(UsageError("nothing to start from: give --session, --agent, --resource or another key").into());
     }
     Ok(question(starts, reach))
 }
 
 /// Returns the query for every entry of a window.
-pub(super) fn of_window(reach: &ReachArguments) -> v1::LineageQuestion {
+pub(super) fn of_window(reach: &ScopeArguments) -> v1::LineageQuestion {
     v1::LineageQuestion { direction: 0, depth: 0, kinds: Vec::new(), ..question(Vec::new(), reach) }
 }
 
 /// Returns the query for a control's evidence: findings of the shipped rules, or every entry.
-pub(super) fn of_control(control: &Control, keys: &KeyArguments, reach: &ReachArguments) -> Result<v1::LineageQuestion> {
+pub(super) fn of_control(control: &Control, keys: &KeyArguments, reach: &ScopeArguments) -> Result<v1::LineageQuestion> {
     if control.rules == ControlRules::EveryEntry {
         return Ok(of_window(reach));
     }
@@ -54,7 +54,7 @@ fn starts(keys: &KeyArguments) -> Result<Vec<v1::Key>> {
             let tenant_id = match (&keys.tenant, dimension) {
                 (_, Dimension::Collector) => String::new(),
                 (Some(tenant), _) => tenant.clone(),
-                (None, _) => return Err(WrongArguments("give --tenant, or set PROOFLINE_TENANT").into()),
+                (None, _) => return Err(UsageError("give --tenant, or set PROOFLINE_TENANT").into()),
             };
             starts.push(EntryKey { dimension, tenant_id, value: value.clone() }.to_message());
         }
@@ -62,11 +62,11 @@ fn starts(keys: &KeyArguments) -> Result<Vec<v1::Key>> {
     Ok(starts)
 }
 
-fn question(starts: Vec<v1::Key>, reach: &ReachArguments) -> v1::LineageQuestion {
-    let ends = |end: Option<WindowEnd>| match end {
+fn question(starts: Vec<v1::Key>, reach: &ScopeArguments) -> v1::LineageQuestion {
+    let ends = |end: Option<WindowBound>| match end {
         None => (0, 0),
-        Some(WindowEnd::Index(index)) => (index, 0),
-        Some(WindowEnd::UnixNs(unix_ns)) => (0, unix_ns),
+        Some(WindowBound::Index(index)) => (index, 0),
+        Some(WindowBound::UnixNs(unix_ns)) => (0, unix_ns),
     };
     let ((from_index, from_unix_ns), (to_index, to_unix_ns)) = (ends(reach.from), ends(reach.to));
     v1::LineageQuestion {
@@ -125,18 +125,18 @@ mod tests {
     #[test]
     fn every_control_asks_a_question_that_a_node_takes() {
         let keys = KeyArguments { tenant: Some("acme".to_owned()), ..KeyArguments::default() };
-        let reach = ReachArguments {
+        let reach = ScopeArguments {
             direction: crate::arguments::DirectionName::Both,
             depth: 8,
             kind: Vec::new(),
-            from: Some(WindowEnd::Index(5)),
+            from: Some(WindowBound::Index(5)),
             to: None,
             purpose: String::new(),
         };
         for control in proofline_verifier::controls() {
             let question = of_control(&control, &keys, &reach).unwrap();
             assert!(
-                proofline_verifier::Question::parse(&v1::LineageQuestion { to_index: 9, ..question.clone() }).is_ok(),
+                proofline_verifier::LineageQuery::parse(&v1::LineageQuestion { to_index: 9, ..question.clone() }).is_ok(),
                 "{}",
                 control.id
             );

@@ -6,7 +6,7 @@
 use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
 use indicatif::ProgressBar;
-use proofline_client::{EntryReader, Link, Reading, TileArchive};
+use proofline_client::{EntryReader, Link, ReadMode, TileArchive};
 use proofline_ledger::{Divergence, Replay};
 use proofline_proto::{logs, v1};
 use proofline_verifier::{
@@ -20,33 +20,37 @@ use super::{
     verify,
 };
 use crate::{
-    arguments::{Global, ReplayArguments},
+    arguments::{GlobalOptions, ReplayArguments},
     connection::Connection,
     exit::Exit,
-    output::{Answer, facts},
+    output::{CommandOutput, facts},
     progress,
 };
 
-pub(super) async fn run(arguments: &ReplayArguments, global: &Global, connect: impl Fn() -> Result<Connection>) -> Result<Answer> {
+pub(super) async fn run(
+    arguments: &ReplayArguments,
+    global: &GlobalOptions,
+    connect: impl Fn() -> Result<Connection>,
+) -> Result<CommandOutput> {
     match &arguments.archive {
         Some(directory) => of_archive(&TileArchive::at(directory), &verify::policy(arguments.policy.as_deref(), global)?),
         None => of_ledger(arguments, &connect()?).await,
     }
 }
 
-fn of_archive(archive: &TileArchive, policy: &Policy) -> Result<Answer> {
+fn of_archive(archive: &TileArchive, policy: &Policy) -> Result<CommandOutput> {
     let all = archive::checkpoints(archive, policy, None)?;
     let checkpoint = all.last().context("the archive has no log")?.to_checkpoint();
-    let mut replaying = Replaying::new(policy.ended_logs(checkpoint.origin.as_str()).cloned().collect(), checkpoint.size)?;
+    let mut replaying = ReplayProgress::new(policy.ended_logs(checkpoint.origin.as_str()).cloned().collect(), checkpoint.size)?;
     for log in &all {
         archive.of_log(log.log()).entries(log.size).try_for_each(|entries| entries.map(|entries| replaying.take(log.log(), entries)))?;
     }
     let run = replaying.finish();
-    let tree = if head(&run.tree) == checkpoint.head() { Tree::OfTheCheckpoint } else { Tree::Another };
+    let tree = if head(&run.tree) == checkpoint.head() { TreeMatch::Matches } else { TreeMatch::Differs };
     Ok(answer(run, &checkpoint, tree))
 }
 
-async fn of_ledger(arguments: &ReplayArguments, connection: &Connection) -> Result<Answer> {
+async fn of_ledger(arguments: &ReplayArguments, connection: &Connection) -> Result<CommandOutput> {
     let newest = connection.checked_checkpoint().await?.checkpoint.to_checkpoint();
     let to = TreeSize(arguments.to.unwrap_or(newest.size.0));
     if to > newest.size {
@@ -65,30 +69,30 @@ fn head(tree: &Frontier<LogHash>) -> TreeHead<LogHash> {
 }
 
 /// The result of a replay.
-struct Run {
+struct ReplayResult {
     /// The logs before the last one, and the trees computed from their entries.
     ended: Vec<EndedLog>,
     earlier: Vec<TreeHead<LogHash>>,
     tree: Frontier<LogHash>,
     divergence: Option<Divergence>,
-    state: Option<Rederived>,
+    state: Option<DerivedState>,
 }
 
-struct Rederived {
+struct DerivedState {
     log_root: String,
     state_digest: String,
 }
 
 /// Whether the bytes that were read are the log of the checkpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Tree {
-    OfTheCheckpoint,
-    Another,
+enum TreeMatch {
+    Matches,
+    Differs,
 }
 
-async fn read(ended: Vec<EndedLog>, to: TreeSize, connection: &Connection) -> Result<Run> {
-    let mut entries = EntryReader::new(connection.client.clone(), EntryIndex(0), Reading::Until(EntryIndex(to.0)));
-    let mut replaying = Replaying::new(ended, to)?;
+async fn read(ended: Vec<EndedLog>, to: TreeSize, connection: &Connection) -> Result<ReplayResult> {
+    let mut entries = EntryReader::new(connection.client.clone(), EntryIndex(0), ReadMode::Until(EntryIndex(to.0)));
+    let mut replaying = ReplayProgress::new(ended, to)?;
     while let Some(run) = entries.next().await? {
         replaying.take(logs::log_of(run.first.0), run.entries);
     }
@@ -96,7 +100,7 @@ async fn read(ended: Vec<EndedLog>, to: TreeSize, connection: &Connection) -> Re
 }
 
 /// A replay in progress.
-struct Replaying {
+struct ReplayProgress {
     bar: ProgressBar,
     ended: Vec<EndedLog>,
     earlier: Vec<TreeHead<LogHash>>,
@@ -105,7 +109,7 @@ struct Replaying {
     divergence: Option<Divergence>,
 }
 
-impl Replaying {
+impl ReplayProgress {
     fn new(mut ended: Vec<EndedLog>, size: TreeSize) -> Result<Self> {
         ended.retain(|it| it.number() < logs::log_of(size.0));
         ensure!(ended.len() == logs::log_of(size.0) as usize, archive::EVERY_END);
@@ -124,10 +128,10 @@ impl Replaying {
         }
     }
 
-    fn finish(self) -> Run {
+    fn finish(self) -> ReplayResult {
         self.bar.finish_and_clear();
         let (state, unfinished) = finish(self.replay);
-        Run { ended: self.ended, earlier: self.earlier, tree: self.tree, divergence: self.divergence.or(unfinished), state }
+        ReplayResult { ended: self.ended, earlier: self.earlier, tree: self.tree, divergence: self.divergence.or(unfinished), state }
     }
 }
 
@@ -138,18 +142,18 @@ fn push(replay: &mut Option<Replay>, entry: Bytes) -> Option<Divergence> {
     Some(divergence)
 }
 
-fn finish(replay: Option<Replay>) -> (Option<Rederived>, Option<Divergence>) {
+fn finish(replay: Option<Replay>) -> (Option<DerivedState>, Option<Divergence>) {
     match replay.map(Replay::finish) {
         None => (None, None),
         Some(Err(divergence)) => (None, Some(divergence)),
         Some(Ok((ledger, _))) => {
-            let state = Rederived { log_root: hex::encode(ledger.log_root().0), state_digest: hex::encode(ledger.state_digest().0) };
+            let state = DerivedState { log_root: hex::encode(ledger.log_root().0), state_digest: hex::encode(ledger.state_digest().0) };
             (Some(state), None)
         }
     }
 }
 
-async fn compare_root(run: &Run, checkpoint: &Checkpoint, connection: &Connection) -> Result<Tree> {
+async fn compare_root(run: &ReplayResult, checkpoint: &Checkpoint, connection: &Connection) -> Result<TreeMatch> {
     let read = head(&run.tree);
     let path = if read.size == checkpoint.head().size {
         Vec::new()
@@ -160,18 +164,18 @@ async fn compare_root(run: &Run, checkpoint: &Checkpoint, connection: &Connectio
         parse_path::<LogHash>(&connection.client.of_log(logs::log_of(checkpoint.size.0)).call(call).await?.path)?
     };
     let is_same = verify_consistency(read, checkpoint.head(), &path).is_ok();
-    Ok(if is_same { Tree::OfTheCheckpoint } else { Tree::Another })
+    Ok(if is_same { TreeMatch::Matches } else { TreeMatch::Differs })
 }
 
-fn answer(run: Run, checkpoint: &Checkpoint, tree: Tree) -> Answer {
-    let tree = if run.ended.iter().map(|it| it.last().head()).eq(run.earlier.iter().copied()) { tree } else { Tree::Another };
+fn answer(run: ReplayResult, checkpoint: &Checkpoint, tree: TreeMatch) -> CommandOutput {
+    let tree = if run.ended.iter().map(|it| it.last().head()).eq(run.earlier.iter().copied()) { tree } else { TreeMatch::Differs };
     let entries = run.earlier.iter().map(|it| it.size.0).sum::<u64>() + run.tree.size().0;
     let (verdict, exit) = match (&run.divergence, tree) {
-        (None, Tree::OfTheCheckpoint) => ("the log is what its submissions produce", Exit::Done),
+        (None, TreeMatch::Matches) => ("the log is what its submissions produce", Exit::Done),
         // Only --to ends inside a batch: nothing is wrong with what was replayed.
-        (Some(Divergence::Incomplete(_)), Tree::OfTheCheckpoint) => ("replayed up to a batch that continues after --to", Exit::Done),
+        (Some(Divergence::Incomplete(_)), TreeMatch::Matches) => ("replayed up to a batch that continues after --to", Exit::Done),
         (Some(_), _) => ("PROVEN WRONG: the log is not what its submissions produce", Exit::ProvenWrong),
-        (None, Tree::Another) => ("PROVEN WRONG: the entries that were read are not those of the checkpoint", Exit::ProvenWrong),
+        (None, TreeMatch::Differs) => ("PROVEN WRONG: the entries that were read are not those of the checkpoint", Exit::ProvenWrong),
     };
     let divergence = run.divergence.as_ref().filter(|_| exit == Exit::ProvenWrong).map(ToString::to_string);
     let (log_root, state_digest) = run.state.map(|it| (it.log_root, it.state_digest)).unwrap_or_default();
@@ -195,5 +199,5 @@ fn answer(run: Run, checkpoint: &Checkpoint, tree: Tree) -> Answer {
         "divergence": divergence,
     });
     add_ended(&mut json, &run.ended);
-    Answer::new("proofline.replay/v1", json, text).ending(exit)
+    CommandOutput::new("proofline.replay/v1", json, text).with_exit(exit)
 }

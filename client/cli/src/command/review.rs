@@ -2,7 +2,8 @@
 
 use anyhow::{Context as _, Result, ensure};
 use proofline_client::{
-    AccessReview, Authority, Coverage, Declared, LinkName, Numbering, Use, authority_of, coverage_of, explain, numbering_of, review_access,
+    AccessReview, Authority, CollectorNumbering, Coverage, LinkName, PurposeDeclared, Usage, authority_of, coverage_of, explain,
+    numbering_of, review_access,
 };
 use proofline_proto::v1;
 use proofline_verifier::{EntryIndex, LogEntry, escape, rfc3339_of_nanoseconds};
@@ -10,17 +11,17 @@ use serde_json::{Value, json};
 
 use super::{
     collector,
-    findings::Findings,
-    lineage::{self, Traced},
+    findings::FindingCounts,
+    lineage::{self, QueryResult},
     purpose, question, unasked,
 };
 use crate::{
-    arguments::{DirectionName, KeyArguments, ReachArguments, ReviewCommand, WindowArguments, WindowEnd},
+    arguments::{DirectionName, KeyArguments, ReviewCommand, ScopeArguments, WindowArguments, WindowBound},
     connection::Connection,
-    output::{Answer, table},
+    output::{CommandOutput, table},
 };
 
-pub(super) async fn run(command: ReviewCommand, connection: &Connection) -> Result<Answer> {
+pub(super) async fn run(command: ReviewCommand, connection: &Connection) -> Result<CommandOutput> {
     match command {
         ReviewCommand::Action { index, to, purpose } => action(index, to, purpose, connection).await,
         ReviewCommand::Authority { session, tenant, window } => {
@@ -34,7 +35,7 @@ pub(super) async fn run(command: ReviewCommand, connection: &Connection) -> Resu
             let (entries, summary) = of_keys(&keys, window, connection).await?;
             let reviewed = access(&review_access(&entries, &declared), &summary);
             Ok(reviewed
-                .resting_on("what the purposes grant, which comes from the node. What was used is proven as far as the summary says"))
+                .with_unproven("what the purposes grant, which comes from the node. What was used is proven as far as the summary says"))
         }
         ReviewCommand::Coverage { tenant: Some(tenant), window } => {
             let found = collector::collectors(&tenant, connection).await?;
@@ -44,7 +45,7 @@ pub(super) async fn run(command: ReviewCommand, connection: &Connection) -> Resu
             );
             let collector = found.into_iter().filter_map(|it| Some(it.registration?.collector_id)).collect();
             let (entries, summary) = of_keys(&KeyArguments { collector, ..KeyArguments::default() }, window, connection).await?;
-            Ok(coverage(&coverage_of(&entries), &summary).resting_on("which collectors the tenant has, which comes from the node"))
+            Ok(coverage(&coverage_of(&entries), &summary).with_unproven("which collectors the tenant has, which comes from the node"))
         }
         ReviewCommand::Coverage { tenant: None, window } => {
             let (reach, purpose) = reach(window);
@@ -61,19 +62,19 @@ pub(super) async fn run(command: ReviewCommand, connection: &Connection) -> Resu
 }
 
 /// Depth 0: only the entries of the keys themselves.
-fn reach(window: WindowArguments) -> (ReachArguments, String) {
+fn reach(window: WindowArguments) -> (ScopeArguments, String) {
     let WindowArguments { from, to, purpose } = window;
-    (ReachArguments { direction: DirectionName::Down, depth: 0, kind: Vec::new(), from, to, purpose: String::new() }, purpose)
+    (ScopeArguments { direction: DirectionName::Down, depth: 0, kind: Vec::new(), from, to, purpose: String::new() }, purpose)
 }
 
-async fn of_keys(keys: &KeyArguments, window: WindowArguments, connection: &Connection) -> Result<(Vec<LogEntry>, Traced)> {
+async fn of_keys(keys: &KeyArguments, window: WindowArguments, connection: &Connection) -> Result<(Vec<LogEntry>, QueryResult)> {
     let (reach, purpose) = reach(window);
     let asked = v1::LineageQuestion { direction: 0, ..question::of_keys(keys, &reach)? };
     gather(asked, purpose, connection).await
 }
 
 /// Runs a query, and returns the entries in log order.
-async fn gather(query: v1::LineageQuestion, purpose: String, connection: &Connection) -> Result<(Vec<LogEntry>, Traced)> {
+async fn gather(query: v1::LineageQuestion, purpose: String, connection: &Connection) -> Result<(Vec<LogEntry>, QueryResult)> {
     let mut entries = Vec::new();
     let summary = lineage::trace(query, purpose, connection, |traced, _| {
         entries.extend(traced.verified.found.iter().map(|one| one.entry.clone()));
@@ -85,11 +86,11 @@ async fn gather(query: v1::LineageQuestion, purpose: String, connection: &Connec
     Ok((entries, summary))
 }
 
-fn answer(schema: &'static str, mut json: Value, text: &str, traced: &Traced) -> Answer {
+fn answer(schema: &'static str, mut json: Value, text: &str, traced: &QueryResult) -> CommandOutput {
     if let Some(object) = json.as_object_mut() {
         object.insert("summary".to_owned(), traced.json());
     }
-    Answer::new(schema, json, format!("{text}\n{}", traced.text())).ending(lineage::exit_of(&traced.summary.extent))
+    CommandOutput::new(schema, json, format!("{text}\n{}", traced.text())).with_exit(lineage::exit_of(&traced.summary.extent))
 }
 
 /// Returns the label of a link. To users, "intent" would mean the action itself.
@@ -97,7 +98,7 @@ pub(super) fn label(link: LinkName) -> String {
     if link == LinkName::Intent { "purpose".to_owned() } else { link.as_str().to_owned() }
 }
 
-async fn action(index: u64, to: Option<WindowEnd>, purpose: String, connection: &Connection) -> Result<Answer> {
+async fn action(index: u64, to: Option<WindowBound>, purpose: String, connection: &Connection) -> Result<CommandOutput> {
     let entry = LogEntry::parse(&connection.client.entry(EntryIndex(index)).await?)?;
     let place = entry.session.context("the entry belongs to no session, so it has no action")?;
     let keys = KeyArguments { session: vec![place.session_id], tenant: Some(place.tenant_id), ..KeyArguments::default() };
@@ -118,13 +119,13 @@ async fn action(index: u64, to: Option<WindowEnd>, purpose: String, connection: 
         None if is_stopped && *name == LinkName::Outcome => [label(*name), "-".to_owned(), "none: the call was not allowed".to_owned()],
         None => [label(*name), "-".to_owned(), format!("ABSENT: {}", name.absence())],
     });
-    let mut findings = Findings::default();
+    let mut findings = FindingCounts::default();
     findings.add(decision.map_or(&[][..], |decision| decision.findings.as_slice()));
     let text = table(["LINK", "ENTRY", "WHAT"], rows) + &findings.in_words(connection).await;
     Ok(answer("proofline.explanation/v1", json, &text, &summary))
 }
 
-fn authority(report: &Authority, summary: &Traced) -> Answer {
+fn authority(report: &Authority, summary: &QueryResult) -> CommandOutput {
     let index = |it: Option<EntryIndex>| it.map_or_else(|| "-".to_owned(), |it| it.to_string());
     let rows = report.credentials.iter().map(|(id, held)| {
         let end = if held.not_after_unix_ns == 0 { "none named".to_owned() } else { rfc3339_of_nanoseconds(held.not_after_unix_ns) };
@@ -160,10 +161,10 @@ fn authority(report: &Authority, summary: &Traced) -> Answer {
     answer("proofline.authority/v1", json, &format!("{counts}\n{held}"), summary)
 }
 
-fn access(report: &AccessReview, summary: &Traced) -> Answer {
-    let tier = |it: &Use| it.tier.as_str_name().trim_start_matches("RISK_TIER_").to_owned();
-    let last = |it: &Use| format!("{} at {}", it.last.0, rfc3339_of_nanoseconds(it.last.1));
-    let used = |what: &str, name: &String, it: Option<&Use>| {
+fn access(report: &AccessReview, summary: &QueryResult) -> CommandOutput {
+    let tier = |it: &Usage| it.tier.as_str_name().trim_start_matches("RISK_TIER_").to_owned();
+    let last = |it: &Usage| format!("{} at {}", it.last.0, rfc3339_of_nanoseconds(it.last.1));
+    let used = |what: &str, name: &String, it: Option<&Usage>| {
         ["used, not granted".to_owned(), what.to_owned(), name.clone(), it.map(tier).unwrap_or_default(), it.map(last).unwrap_or_default()]
     };
     let idle =
@@ -174,8 +175,8 @@ fn access(report: &AccessReview, summary: &Traced) -> Answer {
     rows.extend(report.resources_not_used.iter().map(|uri| idle("resource", uri)));
     rows.extend(report.credentials_not_used.iter().map(|id| idle("credential", id)));
     let purposes = report.purposes.iter().map(|(id, declared)| match declared {
-        Declared::Yes => escape(id),
-        Declared::No => format!("{} (declared by nobody)", escape(id)),
+        PurposeDeclared::Yes => escape(id),
+        PurposeDeclared::No => format!("{} (declared by nobody)", escape(id)),
     });
     let mut text = format!("purposes: {}\n", purposes.collect::<Vec<_>>().join(", "));
     for (is_any, what) in [(report.any_tool, "tool"), (report.any_resource, "resource")] {
@@ -184,15 +185,15 @@ fn access(report: &AccessReview, summary: &Traced) -> Answer {
         }
     }
     text.push_str(&table(["FINDING", "KIND", "NAME", "RISK", "LAST USE"], rows));
-    let uses = |report: &std::collections::BTreeMap<String, Use>| -> Vec<Value> {
-        let one = |(name, it): (&String, &Use)| {
+    let uses = |report: &std::collections::BTreeMap<String, Usage>| -> Vec<Value> {
+        let one = |(name, it): (&String, &Usage)| {
             let (index, at) = (it.last.0.to_string(), it.last.1.to_string());
             json!({ "name": name, "times": it.times.to_string(), "risk": tier(it), "last_index": index, "last_unix_ns": at })
         };
         report.iter().map(one).collect()
     };
     let json = json!({
-        "purposes": report.purposes.iter().map(|(id, it)| json!({ "id": id, "declared": *it == Declared::Yes })).collect::<Vec<_>>(),
+        "purposes": report.purposes.iter().map(|(id, it)| json!({ "id": id, "declared": *it == PurposeDeclared::Yes })).collect::<Vec<_>>(),
         "any_tool": report.any_tool, "any_resource": report.any_resource,
         "tools_used": uses(&report.tools), "resources_used": uses(&report.resources),
         "granted_not_used": { "tools": report.tools_not_used, "resources": report.resources_not_used, "credentials": report.credentials_not_used },
@@ -201,7 +202,7 @@ fn access(report: &AccessReview, summary: &Traced) -> Answer {
     answer("proofline.access-review/v1", json, &text, summary)
 }
 
-fn coverage(report: &Coverage, summary: &Traced) -> Answer {
+fn coverage(report: &Coverage, summary: &QueryResult) -> CommandOutput {
     let share =
         |count: u64| if report.events == 0 { "-".to_owned() } else { format!("{:.1} %", 100.0 * count as f64 / report.events as f64) };
     let row = |name: &str, count: u64| [name.to_owned(), count.to_string(), share(count)];
@@ -230,7 +231,7 @@ fn coverage(report: &Coverage, summary: &Traced) -> Answer {
     answer("proofline.attribution-coverage/v1", json, &table(["WHAT", "EVENTS", "SHARE"], rows), summary)
 }
 
-fn numbering(report: &Numbering, summary: &Traced) -> Answer {
+fn numbering(report: &CollectorNumbering, summary: &QueryResult) -> CommandOutput {
     let missing = |it: &[u64]| it.iter().map(u64::to_string).collect::<Vec<_>>().join(" ");
     let rows = report.epochs.iter().map(|((lane, epoch), it)| {
         let opened = it.opened.map_or_else(|| "-".to_owned(), |it| it.to_string());

@@ -8,10 +8,10 @@ use serde_json::json;
 
 use super::signing::submit;
 use crate::{
-    arguments::Signing,
+    arguments::SigningArguments,
     connection::Connection,
     form,
-    output::{Answer, table},
+    output::{CommandOutput, table},
 };
 
 const PAGE_SIZE: u32 = 500;
@@ -40,7 +40,7 @@ pub(crate) struct RoleArguments {
     #[arg(long, env = "PROOFLINE_TENANT")]
     tenant: String,
     #[command(flatten)]
-    pub(super) signing: Signing,
+    pub(super) signing: SigningArguments,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -62,7 +62,7 @@ impl From<RoleName> for v1::Role {
     }
 }
 
-pub(super) async fn run(command: RoleCommand, connection: &Connection) -> Result<Answer> {
+pub(super) async fn run(command: RoleCommand, connection: &Connection) -> Result<CommandOutput> {
     let (action, signing) = match command {
         RoleCommand::Grant(it) => (Action::GrantRole(v1::GrantRole { grant: Some(grant(&it)) }), it.signing),
         RoleCommand::Revoke(it) => (Action::RevokeRole(v1::RevokeRole { grant: Some(grant(&it)) }), it.signing),
@@ -71,18 +71,18 @@ pub(super) async fn run(command: RoleCommand, connection: &Connection) -> Result
     submit(action, &signing, connection).await
 }
 
-pub(super) async fn list(connection: &Connection) -> Result<Answer> {
+pub(super) async fn list(connection: &Connection) -> Result<CommandOutput> {
     let ask = |link: Link, after| {
         let request = v1::ListGrantsRequest { after, page_size: PAGE_SIZE };
         async move { link.control_api().list_grants(request).await }
     };
-    let found = connection.every(ask, |page| (page.grants, page.next_after)).await?;
+    let found = connection.all_pages(ask, |page| (page.grants, page.next_after)).await?;
     let json = found.iter().map(|it| form::to_json("RoleGrant", it)).collect::<Result<Vec<_>, _>>()?;
     let row = |of: &v1::RoleGrant| {
         let role = of.role().as_str_name().trim_start_matches("ROLE_").to_ascii_lowercase();
         [of.spiffe_id.clone(), role, of.tenant_id.clone()]
     };
-    Ok(Answer::new("proofline.roles/v1", json!({ "grants": json }), table(["IDENTITY", "ROLE", "TENANT"], found.iter().map(row))))
+    Ok(CommandOutput::new("proofline.roles/v1", json!({ "grants": json }), table(["IDENTITY", "ROLE", "TENANT"], found.iter().map(row))))
 }
 
 fn grant(arguments: &RoleArguments) -> v1::RoleGrant {

@@ -20,11 +20,11 @@ use serde_json::{Value, json};
 
 use super::signing::submit;
 use crate::{
-    arguments::Signing,
+    arguments::SigningArguments,
     connection::Connection,
     describe,
     exit::Exit,
-    output::{Answer, table},
+    output::{CommandOutput, table},
 };
 
 const TEST_HELP: &str = "\
@@ -126,15 +126,15 @@ pub(crate) struct ActivateArguments {
     #[arg(long)]
     denies_everything: bool,
     #[command(flatten)]
-    signing: Signing,
+    signing: SigningArguments,
 }
 
-pub(super) async fn run(command: RulesCommand, connect: impl FnOnce() -> Result<Connection>) -> Result<Answer> {
+pub(super) async fn run(command: RulesCommand, connect: impl FnOnce() -> Result<Connection>) -> Result<CommandOutput> {
     match command {
         RulesCommand::Check { file, denies_everything } => check(&file, denies_everything),
         RulesCommand::Test { file, scenarios } => scenario::run(&pack::read(&file)?, &scenarios),
         RulesCommand::Schema => {
-            Ok(Answer::new("proofline.rule-schema/v1", json!({ "schema_text": RuleSet::schema() }), RuleSet::schema().to_owned()))
+            Ok(CommandOutput::new("proofline.rule-schema/v1", json!({ "schema_text": RuleSet::schema() }), RuleSet::schema().to_owned()))
         }
         RulesCommand::Simulate(it) => simulate::run(&it, &connect()?).await,
         RulesCommand::Activate(it) => activate(it, &connect()?).await,
@@ -142,14 +142,15 @@ pub(super) async fn run(command: RulesCommand, connect: impl FnOnce() -> Result<
     }
 }
 
-fn check(file: &Path, denies_everything: bool) -> Result<Answer> {
+fn check(file: &Path, denies_everything: bool) -> Result<CommandOutput> {
     let set = match RuleSet::parse(&pack::read(file)?) {
         Ok(set) => set,
         Err(problems) => {
             let json =
                 problems.iter().map(|it| json!({ "line": it.line, "column": it.column, "rule": it.rule, "fault": it.fault.to_string() }));
             let json = json!({ "problems": json.collect::<Vec<_>>() });
-            return Ok(Answer::new("proofline.rule-check/v1", json, format!("{}\n", pack::said(file, &problems))).ending(Exit::ProvenWrong));
+            return Ok(CommandOutput::new("proofline.rule-check/v1", json, format!("{}\n", pack::format_problems(file, &problems)))
+                .with_exit(Exit::ProvenWrong));
         }
     };
     let digest = hex::encode(set.digest().0);
@@ -159,9 +160,9 @@ fn check(file: &Path, denies_everything: bool) -> Result<Answer> {
     let rules: Vec<Value> = set.rules().map(json_of).collect();
     let denies = set.denies_everything();
     let json = json!({ "digest": digest, "engine": ENGINE, "rules": rules, "problems": [], "denies_everything": denies });
-    let answer = Answer::new("proofline.rule-check/v1", json, text);
+    let answer = CommandOutput::new("proofline.rule-check/v1", json, text);
     if denies && !denies_everything {
-        return Ok(answer.failing(anyhow::anyhow!(
+        return Ok(answer.with_error(anyhow::anyhow!(
             "the set denies every event, even the most harmless one. If that is intended, give --denies-everything"
         )));
     }
@@ -182,13 +183,13 @@ fn json_of(rule: &Rule) -> Value {
     })
 }
 
-async fn activate(arguments: ActivateArguments, connection: &Connection) -> Result<Answer> {
+async fn activate(arguments: ActivateArguments, connection: &Connection) -> Result<CommandOutput> {
     let set = pack::load(&arguments.rules)?;
     if set.denies_everything() && !arguments.denies_everything {
         bail!("the set denies every event, even the most harmless one. If that is intended, give --denies-everything");
     }
     let (report, found) = match &arguments.simulation {
-        Some(file) => (simulate::reported(file, &set, connection)?, None),
+        Some(file) => (simulate::report_digest(file, &set, connection)?, None),
         None => {
             let found = simulate::simulate(&set, 0, None, connection).await?;
             // The signer sees the result first.
@@ -210,7 +211,7 @@ async fn activate(arguments: ActivateArguments, connection: &Connection) -> Resu
     Ok(answer)
 }
 
-async fn show(rule: Option<&str>, activated_index: u64, only_text: bool, connection: &Connection) -> Result<Answer> {
+async fn show(rule: Option<&str>, activated_index: u64, only_text: bool, connection: &Connection) -> Result<CommandOutput> {
     let call = |link: Link| async move { link.control_api().get_rules(v1::GetRulesRequest { activated_index }).await };
     let found = connection.client.call(call).await?;
     let summary = |it: &v1::RuleSetSummary| {
@@ -225,12 +226,12 @@ async fn show(rule: Option<&str>, activated_index: u64, only_text: bool, connect
     });
     let rules: String = found.rules.lines().map(|line| format!("{}\n", escape(line))).collect();
     if only_text {
-        return Ok(Answer::new("proofline.rules/v1", json, rules));
+        return Ok(CommandOutput::new("proofline.rules/v1", json, rules));
     }
     let Some(set) = &found.rule_set else {
         return match rule {
             Some(id) => one::show(id, None),
-            None => Ok(Answer::new("proofline.rules/v1", json, "no rules are in force\n".to_owned())),
+            None => Ok(CommandOutput::new("proofline.rules/v1", json, "no rules are in force\n".to_owned())),
         };
     };
     // Verify the rules against their digest, which every decision records.
@@ -248,5 +249,5 @@ async fn show(rule: Option<&str>, activated_index: u64, only_text: bool, connect
         hex::encode(&set.digest),
         hex::encode(&set.simulation_digest)
     );
-    Ok(Answer::new("proofline.rules/v1", json, text))
+    Ok(CommandOutput::new("proofline.rules/v1", json, text))
 }

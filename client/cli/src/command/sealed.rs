@@ -33,7 +33,7 @@ pub(super) fn rejected(entries: &[u64], is_unknown: bool) -> String {
 }
 
 /// Warns if the agent of a session that is about to be sealed may still run; `None` if unknown.
-pub(super) async fn doubt(session: &SessionName, connection: &Connection) -> Option<String> {
+pub(super) async fn seal_warning(session: &SessionName, connection: &Connection) -> Option<String> {
     connection.catch_up().await;
     let summary = connection.client.session_summary(session).await.ok().filter(|it| !it.sealed)?;
     let is_stopped = match ContainmentState::of_session(&summary, connection).await.ok()? {

@@ -10,12 +10,12 @@ use proofline_proto::v1::{self, command::Action};
 use proofline_verifier::{TreeSize, escape};
 use serde_json::json;
 
-use super::{absence, entry::entries_in_words, findings::Findings, sealed, session_state::ContainmentState, signing::submit};
+use super::{absence, entry::entries_in_words, findings::FindingCounts, sealed, session_state::ContainmentState, signing::submit};
 use crate::{
-    arguments::Signing,
+    arguments::SigningArguments,
     connection::Connection,
-    describe::{Described, entry_table},
-    output::{Answer, facts, line_width, lines},
+    describe::{DecodedEntry, entry_table},
+    output::{CommandOutput, facts, line_width, lines},
     watch,
 };
 
@@ -40,7 +40,7 @@ pub(crate) enum SessionCommand {
         #[arg(long, value_name = "N")]
         log: Option<u32>,
         #[command(flatten)]
-        selection: newest::Selection,
+        selection: newest::SessionFilterArguments,
     },
     /// Show every entry of a session
     #[command(after_help = "Example:\n  proofline session show run-42 --tenant acme")]
@@ -54,7 +54,7 @@ pub(crate) enum SessionCommand {
         #[arg(long)]
         reason: String,
         #[command(flatten)]
-        signing: Signing,
+        signing: SigningArguments,
     },
 }
 
@@ -67,27 +67,33 @@ pub(crate) struct SessionSelector {
     tenant: String,
 }
 
-pub(super) async fn run(command: SessionCommand, connection: &Connection) -> Result<Answer> {
+pub(super) async fn run(command: SessionCommand, connection: &Connection) -> Result<CommandOutput> {
     match command {
         SessionCommand::List { tenant, limit, log, selection } => {
-            list(&tenant, limit, selection.filter(), &connection.reading(log).await?, connection).await
+            list(&tenant, limit, selection.filter(), &connection.client_for(log).await?, connection).await
         }
         SessionCommand::Show(it) => show(it, connection).await,
         SessionCommand::Seal { session, reason, signing } => {
             let name = SessionName { tenant_id: session.tenant, session_id: session.session };
             if signing.sign_to.is_none()
-                && let Some(doubt) = sealed::doubt(&name, &connection.in_short()).await
+                && let Some(doubt) = sealed::seal_warning(&name, &connection.with_short_timeout()).await
             {
                 anstream::eprintln!("{doubt}");
             }
             let SessionName { tenant_id, session_id } = name.clone();
             let seal = v1::SealSession { tenant_id, session_id, reason };
-            absence::named(submit(Action::SealSession(seal), &signing, connection).await, &name, connection).await
+            absence::with_suggestion(submit(Action::SealSession(seal), &signing, connection).await, &name, connection).await
         }
     }
 }
 
-async fn list(tenant: &str, limit: usize, filter: Option<v1::SessionFilter>, logs: &Client, connection: &Connection) -> Result<Answer> {
+async fn list(
+    tenant: &str,
+    limit: usize,
+    filter: Option<v1::SessionFilter>,
+    logs: &Client,
+    connection: &Connection,
+) -> Result<CommandOutput> {
     let (mut found, covered) = match &filter {
         Some(filter) => newest::first(tenant, filter, limit.saturating_add(1), logs).await?,
         None => logs.sessions(tenant, limit.saturating_add(1)).await?,
@@ -108,7 +114,8 @@ async fn list(tenant: &str, limit: usize, filter: Option<v1::SessionFilter>, log
     }
     let rows = found.iter().zip(&states).map(|(session, state)| row(session, state.label(session)));
     let json = json!({ "sessions": json, "is_whole": is_whole, "checkpoint_size": covered.map(|size| size.to_string()) });
-    Ok(Answer::new("proofline.sessions/v1", json, lines(HEADINGS, SHARES, rows, line_width())).beside(beside.trim_start().to_owned()))
+    Ok(CommandOutput::new("proofline.sessions/v1", json, lines(HEADINGS, SHARES, rows, line_width()))
+        .with_note(beside.trim_start().to_owned()))
 }
 
 fn row(session: &v1::SessionSummary, state: String) -> [String; 8] {
@@ -124,13 +131,13 @@ fn row(session: &v1::SessionSummary, state: String) -> [String; 8] {
     ]
 }
 
-async fn show(selector: SessionSelector, connection: &Connection) -> Result<Answer> {
+async fn show(selector: SessionSelector, connection: &Connection) -> Result<CommandOutput> {
     let name = SessionName { tenant_id: selector.tenant, session_id: selector.session };
     connection.catch_up().await;
     let found = connection.client.session(&name).await;
-    let SessionView { summary, members, size, rejected, rejected_unknown } = absence::named(found, &name, connection).await?;
+    let SessionView { summary, members, size, rejected, rejected_unknown } = absence::with_suggestion(found, &name, connection).await?;
     let state = ContainmentState::of_session(&summary, connection).await?;
-    let entries = members.iter().map(|member| Described::new(&member.entry)).collect::<Result<Vec<_>, _>>()?;
+    let entries = members.iter().map(|member| DecodedEntry::new(&member.entry)).collect::<Result<Vec<_>, _>>()?;
     let (watched, watch) = watch::of_session(&(summary.tenant_id.clone(), summary.session_id.clone()), &members)?;
     let mut known = vec![
         ("session", summary.session_id.clone()),
@@ -150,11 +157,11 @@ async fn show(selector: SessionSelector, connection: &Connection) -> Result<Answ
     known.extend(watched);
     let mut text = facts(known);
     text.push('\n');
-    text.push_str(&entry_table(entries.iter().map(Described::entry_row).collect(), line_width()));
-    let mut findings = Findings::default();
+    text.push_str(&entry_table(entries.iter().map(DecodedEntry::entry_row).collect(), line_width()));
+    let mut findings = FindingCounts::default();
     entries.iter().for_each(|entry| findings.add(entry.findings()));
     text.push_str(&findings.in_words(connection).await);
-    let entries = entries.iter().map(Described::json).collect::<Result<Vec<_>, _>>()?;
+    let entries = entries.iter().map(DecodedEntry::json).collect::<Result<Vec<_>, _>>()?;
     let session = state.json(&summary)?;
     let rejected: Vec<_> = rejected.iter().map(ToString::to_string).collect();
     let json = json!({
@@ -165,7 +172,7 @@ async fn show(selector: SessionSelector, connection: &Connection) -> Result<Answ
         "rejected_unknown": rejected_unknown || (summary.sealed && logs::log_of(size.0) < connection.client.newest_log()),
         "checkpoint_size": size.to_string(),
     });
-    Ok(Answer::new("proofline.session/v1", json, text))
+    Ok(CommandOutput::new("proofline.session/v1", json, text))
 }
 
 fn as_of(size: TreeSize, connection: &Connection) -> String {

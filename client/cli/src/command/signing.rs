@@ -6,35 +6,37 @@ use std::{
 };
 
 use anyhow::Result;
-use proofline_client::{CallError, Client, CommandError, Committed, Link, ProofError, ProvenEntry, RetryPolicy, Signatory, sign_command};
+use proofline_client::{
+    CallError, Client, CommandError, CommandReceipt, Link, ProofError, ProvenEntry, RetryPolicy, Signatory, sign_command,
+};
 use proofline_proto::v1::{self, SignedCommand, command::Action};
 use prost::Message as _;
 use serde_json::json;
 
 use super::entry::cosigners;
 use crate::{
-    arguments::{PublicKey, SignerFile, Signing},
+    arguments::{PublicKeyArguments, SignerFile, SigningArguments},
     asking::read_key,
     command_file::CommandFile,
     connection::Connection,
-    exit::{Exit, WrongArguments},
-    output::Answer,
-    own::Own,
+    exit::{Exit, UsageError},
+    output::CommandOutput,
+    own::ProfileIdentity,
 };
 
 /// Long enough for every retry, too short to be useful to a thief.
-pub(super) const LIFE: Duration = Duration::from_secs(300);
+pub(super) const COMMAND_LIFETIME: Duration = Duration::from_secs(300);
 /// Margin for clock skew: the ledger rejects commands that expire more than 24 hours ahead of its own time.
-const CLOCKS_DIFFER: Duration = Duration::from_secs(60);
+const CLOCK_SKEW: Duration = Duration::from_secs(60);
 /// Timeout for each other node when the first node's acknowledgement cannot be proven.
-const OTHER_WITHIN: Duration = Duration::from_secs(3);
+const FALLBACK_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Signs an action with every signer, and submits it or writes it to a file.
-pub(super) async fn submit(action: Action, signing: &Signing, connection: &Connection) -> Result<Answer> {
+pub(super) async fn submit(action: Action, signing: &SigningArguments, connection: &Connection) -> Result<CommandOutput> {
     let signatories = signatories(&signing.signers, connection)?;
     if signing.sign_to.is_some() {
         // Signing also works offline, for the newest log that the profile knows.
-        drop(connection.in_short().client.learn_logs().await);
+        drop(connection.with_short_timeout().client.learn_logs().await);
     }
     loop {
         let logs = connection.client.known_logs();
@@ -52,12 +54,12 @@ pub(super) async fn submit_for(
     origin: &str,
     action: Action,
     by: &[Signatory],
-    signing: &Signing,
+    signing: &SigningArguments,
     connection: &Connection,
-) -> Result<Answer> {
+) -> Result<CommandOutput> {
     let life = match signing.sign_to {
-        Some(_) => Duration::from_secs(signing.valid_for * 3_600) - CLOCKS_DIFFER,
-        None => LIFE,
+        Some(_) => Duration::from_secs(signing.valid_for * 3_600) - CLOCK_SKEW,
+        None => COMMAND_LIFETIME,
     };
     let command = sign_command(origin, action, SystemTime::now() + life, by)?;
     match &signing.sign_to {
@@ -71,25 +73,25 @@ pub(super) fn signatories(given: &[SignerFile], connection: &Connection) -> Resu
     if !given.is_empty() {
         return given.iter().map(SignerFile::load).collect();
     }
-    let own = Own::of(&connection.profile.path).operator;
-    let own = own.ok_or(WrongArguments("no signer: give --signer OPERATOR=KEYFILE, or use a profile with a signing key"))?;
+    let own = ProfileIdentity::of(&connection.profile.path).operator;
+    let own = own.ok_or(UsageError("no signer: give --signer OPERATOR=KEYFILE, or use a profile with a signing key"))?;
     Ok(vec![Signatory { operator_id: own.id, key: read_key(&own.key)? }])
 }
 
 /// Submits a signed command and verifies its inclusion: an acknowledgement alone is unverified. If the proof fails, retries on every other
 /// node, which is safe because commands are idempotent.
-pub(super) async fn send(command: SignedCommand, connection: &Connection) -> Result<Answer> {
+pub(super) async fn send(command: SignedCommand, connection: &Connection) -> Result<CommandOutput> {
     let committed = connection.client.submit(command.clone()).await?;
     let node = connection.client.link().endpoint().to_owned();
     if registers_second_node(&command, connection).await {
-        return Ok(answer(&committed, Found::NotYet, String::new()).ending(Exit::Undecided));
+        return Ok(answer(&committed, ProofStatus::NotYet, String::new()).with_exit(Exit::Undecided));
     }
     let error = match prove(&connection.client, &command, &committed, connection).await {
-        Ok(proven) => return Ok(answer(&committed, Found::Proven(&proven), String::new())),
+        Ok(proven) => return Ok(answer(&committed, ProofStatus::Proven(&proven), String::new())),
         Err(error) => error,
     };
     let doubt = format!("{node} acknowledged the command as entry {}, without proof: {error:#}\n", committed.index);
-    let found = through_others(&command, connection).await;
+    let found = retry_on_other_nodes(&command, connection).await;
     let lied = Exit::of(&error) == Exit::ProvenWrong || found.as_ref().is_some_and(|(other, _)| other.index != committed.index);
     let exit = match (lied, &found) {
         (true, _) => Exit::ProvenWrong,
@@ -98,11 +100,11 @@ pub(super) async fn send(command: SignedCommand, connection: &Connection) -> Res
     };
     let is_unread = matches!(error.downcast_ref(), Some(ProofError::NotAllowed { .. }));
     Ok(match found {
-        Some((committed, proven)) => answer(&committed, Found::Proven(&proven), doubt),
-        None if is_unread => answer(&committed, Found::NotAllowed, doubt),
-        None => answer(&committed, Found::Nowhere, doubt),
+        Some((committed, proven)) => answer(&committed, ProofStatus::Proven(&proven), doubt),
+        None if is_unread => answer(&committed, ProofStatus::NotAllowed, doubt),
+        None => answer(&committed, ProofStatus::Unproven, doubt),
     }
-    .ending(exit))
+    .with_exit(exit))
 }
 
 /// A majority of two registered nodes is both, so waiting for a checkpoint would only keep the second one from joining.
@@ -113,32 +115,32 @@ async fn registers_second_node(command: &SignedCommand, connection: &Connection)
         return false;
     };
     let call = |link: Link| async move { link.control_api().cluster_status(v1::ClusterStatusRequest {}).await };
-    let status = connection.in_short().client.call(call).await;
+    let status = connection.with_short_timeout().client.call(call).await;
     status.is_ok_and(|status| matches!(status.nodes.as_slice(), [only] if only.node_id != new.node_id))
 }
 
 /// The result of fetching the proof of a command.
 #[derive(Clone, Copy)]
-enum Found<'a> {
+enum ProofStatus<'a> {
     Proven(&'a ProvenEntry),
     /// The caller may not read entries. Nothing suggests that the node is wrong.
     NotAllowed,
     /// No checkpoint can cover it before a new node has joined.
     NotYet,
     /// No node proves it.
-    Nowhere,
+    Unproven,
 }
 
 /// Proves that the command is in the log, and that the log extends the held checkpoint.
-async fn prove(client: &Client, command: &SignedCommand, committed: &Committed, connection: &Connection) -> Result<ProvenEntry> {
+async fn prove(client: &Client, command: &SignedCommand, committed: &CommandReceipt, connection: &Connection) -> Result<ProvenEntry> {
     let proven = client.prove_command(&connection.policy()?, command, committed).await?;
     connection.compare(&proven.note).await?;
     Ok(proven)
 }
 
 /// Retries on each other node until one commits or already has the command, and proves it.
-async fn through_others(command: &SignedCommand, connection: &Connection) -> Option<(Committed, ProvenEntry)> {
-    let retry = RetryPolicy { within: OTHER_WITHIN.min(connection.client.retry().within), ..connection.client.retry() };
+async fn retry_on_other_nodes(command: &SignedCommand, connection: &Connection) -> Option<(CommandReceipt, ProvenEntry)> {
+    let retry = RetryPolicy { within: FALLBACK_TIMEOUT.min(connection.client.retry().within), ..connection.client.retry() };
     let first = connection.client.link().endpoint().to_owned();
     for node in (0..connection.client.links().len()).filter_map(|place| connection.client.pinned(place)) {
         if node.link().endpoint() == first {
@@ -154,27 +156,27 @@ async fn through_others(command: &SignedCommand, connection: &Connection) -> Opt
 }
 
 /// Formats the result of a command, after any warning about it.
-fn answer(committed: &Committed, found: Found<'_>, doubt: String) -> Answer {
+fn answer(committed: &CommandReceipt, found: ProofStatus<'_>, doubt: String) -> CommandOutput {
     let index = committed.index;
     let text = match found {
-        Found::Proven(proven) => {
+        ProofStatus::Proven(proven) => {
             let (size, by) = (proven.checkpoint.size.within_log(), cosigners(&proven.checkpoint));
             format!("{doubt}committed as entry {index}, proven in the tree of {size} entries, cosigned by {by}\n")
         }
-        Found::NotAllowed => format!(
+        ProofStatus::NotAllowed => format!(
             "{doubt}NOT CHECKED: your certificate may not read the entry; nothing suggests that the node is wrong. Ask someone with the role AUDITOR \
              of '*' to run `proofline entry {index}`, or have it granted to you\n"
         ),
-        Found::NotYet => format!(
+        ProofStatus::NotYet => format!(
             "acknowledged as entry {index}, without proof for now: checkpoints need both nodes, and pause until the new one is a member\n"
         ),
-        Found::Nowhere => {
+        ProofStatus::Unproven => {
             format!("{doubt}NOT PROVEN: do not rely on it. No other node can prove it either; compare the nodes with `proofline status`\n")
         }
     };
     let proven = match found {
-        Found::Proven(proven) => Some(proven),
-        Found::NotAllowed | Found::NotYet | Found::Nowhere => None,
+        ProofStatus::Proven(proven) => Some(proven),
+        ProofStatus::NotAllowed | ProofStatus::NotYet | ProofStatus::Unproven => None,
     };
     let json = json!({
         "index": index.to_string(),
@@ -182,19 +184,19 @@ fn answer(committed: &Committed, found: Found<'_>, doubt: String) -> Answer {
         "covered": proven.is_some(),
         "checkpoint_size": proven.map(|proven| proven.checkpoint.size.to_string()),
     });
-    Answer::new("proofline.command/v1", json, text)
+    CommandOutput::new("proofline.command/v1", json, text)
 }
 
-fn write(command: &CommandFile, file: &Path) -> Result<Answer> {
+fn write(command: &CommandFile, file: &Path) -> Result<CommandOutput> {
     command.create(file)?;
     Ok(written(command, file))
 }
 
 /// Describes a command file, and the next step.
-pub(super) fn written(command: &CommandFile, file: &Path) -> Answer {
+pub(super) fn written(command: &CommandFile, file: &Path) -> CommandOutput {
     let next = if command.is_signed_by_enough() { "submit" } else { "sign" };
     let text = format!("{}\nnext: proofline command {next} {}\n", command.text(), file.display());
-    Answer::new(crate::command_file::SCHEMA, command.json(), text)
+    CommandOutput::new(crate::command_file::SCHEMA, command.json(), text)
 }
 
 impl SignerFile {
@@ -203,13 +205,13 @@ impl SignerFile {
     }
 }
 
-impl PublicKey {
+impl PublicKeyArguments {
     /// Returns the public key, from hex or from the key file.
     pub(super) fn load(&self) -> Result<Vec<u8>> {
         match (&self.public_key, &self.key) {
             (Some(key), _) => Ok(key.to_vec()),
             (None, Some(file)) => Ok(read_key(file)?.verifying_key().as_bytes().to_vec()),
-            (None, None) => Err(WrongArguments("give --public-key or --key").into()),
+            (None, None) => Err(UsageError("give --public-key or --key").into()),
         }
     }
 }

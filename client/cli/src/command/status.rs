@@ -19,13 +19,13 @@ use crate::{
     connection::{Connection, ends_in},
     exit::Exit,
     form,
-    output::{Answer, facts, table},
+    output::{CommandOutput, facts, table},
 };
 
 /// Far longer than a node takes to publish the index of what it has applied.
 const RECHECK_AFTER: Duration = Duration::from_millis(500);
 
-pub(super) async fn run(connection: &Connection) -> Result<Answer> {
+pub(super) async fn run(connection: &Connection) -> Result<CommandOutput> {
     let call = |link: Link| async move { link.control_api().cluster_status(v1::ClusterStatusRequest {}).await };
     let mut status = connection.client.call(call).await?;
     let mut earlier = Vec::new();
@@ -33,7 +33,7 @@ pub(super) async fn run(connection: &Connection) -> Result<Answer> {
         tokio::time::sleep(RECHECK_AFTER).await;
         earlier = std::mem::replace(&mut status, connection.client.call(call).await?).nodes;
     }
-    let health = Health::of(&status, &earlier);
+    let health = ClusterHealth::of(&status, &earlier);
     let leader = status.nodes.iter().find(|node| node.node_id == status.leader_id).map_or("none", |node| node.name.as_str());
     let mut text = facts([
         ("origin", status.origin.clone()),
@@ -49,29 +49,33 @@ pub(super) async fn run(connection: &Connection) -> Result<Answer> {
     for line in unreached(&status.nodes) {
         text.push_str(&format!("\n{line}\n"));
     }
-    let ending = Ending::of(&status.nodes, SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs());
+    let ending = CertificateExpiry::of(&status.nodes, SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs());
     if !ending.is_empty() {
         text.push('\n');
         text.extend(ending.iter().map(|of| format!("{}\n", escape(&of.in_words()))));
     }
-    let ending: Vec<_> = ending.iter().map(Ending::to_json).collect();
-    let unconfirmed = logs::number(&status.origin) > 0 && is_unconfirmed(&connection.in_short()).await.unwrap_or_default();
+    let ending: Vec<_> = ending.iter().map(CertificateExpiry::to_json).collect();
+    let unconfirmed = logs::number(&status.origin) > 0 && is_unconfirmed(&connection.with_short_timeout()).await.unwrap_or_default();
     let mut json = json!({ "state": health.as_str(), "status": form::to_json("ClusterStatusResponse", &status)?, "ending": ending });
     if let Some(members) = json.as_object_mut().filter(|_| unconfirmed) {
         members.insert("unconfirmed".to_owned(), true.into());
         text.push_str(UNCONFIRMED);
     }
-    if let (Some(members), Health::Diverged(divergence)) = (json.as_object_mut(), &health) {
+    if let (Some(members), ClusterHealth::Diverged(divergence)) = (json.as_object_mut(), &health) {
         members.insert("diverged".to_owned(), divergence.to_json());
     }
-    let exit = if unconfirmed && health == Health::Whole { Exit::Degraded } else { health.exit() };
-    Ok(Answer::new("proofline.status/v1", json, text).ending(exit))
+    let exit = if unconfirmed && health == ClusterHealth::Healthy { Exit::Degraded } else { health.exit() };
+    Ok(CommandOutput::new("proofline.status/v1", json, text).with_exit(exit))
 }
 
 /// Lists the cluster's problems, the most severe first.
-pub(super) fn troubles(status: &v1::ClusterStatusResponse, now_s: u64) -> Vec<String> {
-    let health = Some(Health::of(status, &[])).filter(|health| *health != Health::Whole).map(|health| health.in_words());
-    health.into_iter().chain(unreached(&status.nodes)).chain(Ending::of(&status.nodes, now_s).iter().map(Ending::in_words)).collect()
+pub(super) fn problems(status: &v1::ClusterStatusResponse, now_s: u64) -> Vec<String> {
+    let health = Some(ClusterHealth::of(status, &[])).filter(|health| *health != ClusterHealth::Healthy).map(|health| health.in_words());
+    health
+        .into_iter()
+        .chain(unreached(&status.nodes))
+        .chain(CertificateExpiry::of(&status.nodes, now_s).iter().map(CertificateExpiry::in_words))
+        .collect()
 }
 
 /// Describes the apply version in force, and what blocks an upgrade.
@@ -130,13 +134,13 @@ pub(super) fn row(node: &v1::NodeStatus) -> [String; 9] {
 
 /// A certificate or root that expires soon, as reported by any node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Ending {
+struct CertificateExpiry {
     seconds_left: u64,
     what: String,
     kind: String,
 }
 
-impl Ending {
+impl CertificateExpiry {
     /// The earliest first, without duplicates. A certificate that one node uses and others store counts once.
     fn of(nodes: &[v1::NodeStatus], now_s: u64) -> BTreeSet<Self> {
         let all = || nodes.iter().flat_map(|node| &node.ending);
@@ -167,16 +171,16 @@ impl Ending {
 
 /// The health of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Health {
-    Whole,
+enum ClusterHealth {
+    Healthy,
     NoLeader,
     /// Fewer than a majority respond, even if the node that was called still reports a leader.
     NoQuorum(Vec<String>),
-    Missing(Vec<String>),
+    Degraded(Vec<String>),
     Diverged(Divergence),
 }
 
-impl Health {
+impl ClusterHealth {
     /// `earlier` is the previous status, if it was fetched twice.
     fn of(status: &v1::ClusterStatusResponse, earlier: &[v1::NodeStatus]) -> Self {
         if let Some(divergence) = Divergence::find(&status.nodes, earlier) {
@@ -186,36 +190,36 @@ impl Health {
         match status.leader_id {
             _ if missing.len() * 2 >= status.nodes.len() => Self::NoQuorum(missing),
             0 => Self::NoLeader,
-            _ if missing.is_empty() => Self::Whole,
-            _ => Self::Missing(missing),
+            _ if missing.is_empty() => Self::Healthy,
+            _ => Self::Degraded(missing),
         }
     }
 
     fn as_str(&self) -> &'static str {
         match self {
-            Self::Whole => "ok",
+            Self::Healthy => "ok",
             Self::NoLeader => "no_leader",
             Self::NoQuorum(_) => "no_quorum",
-            Self::Missing(_) => "degraded",
+            Self::Degraded(_) => "degraded",
             Self::Diverged(_) => "diverged",
         }
     }
 
     fn in_words(&self) -> String {
         match self {
-            Self::Whole => "ok".to_owned(),
+            Self::Healthy => "ok".to_owned(),
             Self::NoLeader => "NO LEADER: writes are refused".to_owned(),
             Self::NoQuorum(nodes) => format!("NO QUORUM: writes are refused; no answer from {}", nodes.join(", ")),
-            Self::Missing(nodes) => format!("DEGRADED: no answer from {}", nodes.join(", ")),
+            Self::Degraded(nodes) => format!("DEGRADED: no answer from {}", nodes.join(", ")),
             Self::Diverged(divergence) => format!("DIVERGED: {divergence}"),
         }
     }
 
     fn exit(&self) -> Exit {
         match self {
-            Self::Whole => Exit::Done,
+            Self::Healthy => Exit::Done,
             Self::NoLeader | Self::NoQuorum(_) => Exit::Unreachable,
-            Self::Missing(_) => Exit::Degraded,
+            Self::Degraded(_) => Exit::Degraded,
             Self::Diverged(_) => Exit::ProvenWrong,
         }
     }
@@ -237,13 +241,13 @@ mod tests {
         }
     }
 
-    fn health(nodes: Vec<v1::NodeStatus>) -> Health {
-        Health::of(&v1::ClusterStatusResponse { leader_id: 1, nodes, ..Default::default() }, &[])
+    fn health(nodes: Vec<v1::NodeStatus>) -> ClusterHealth {
+        ClusterHealth::of(&v1::ClusterStatusResponse { leader_id: 1, nodes, ..Default::default() }, &[])
     }
 
     #[test]
     fn nodes_that_lag_behind_are_no_divergence() {
-        assert_eq!(health(vec![node(7, 1, ""), node(6, 2, ""), node(7, 1, "")]), Health::Whole);
+        assert_eq!(health(vec![node(7, 1, ""), node(6, 2, ""), node(7, 1, "")]), ClusterHealth::Healthy);
     }
 
     #[test]
@@ -266,7 +270,7 @@ mod tests {
         let kept = ending("spiffe://a/node/node-1", "kept", 50);
         let nodes = [vec![root.clone(), gateway.clone(), own], vec![root, gateway, kept]];
         let nodes = nodes.map(|ending| v1::NodeStatus { ending, ..Default::default() });
-        let told: Vec<_> = Ending::of(&nodes, 100).iter().map(Ending::in_words).collect();
+        let told: Vec<_> = CertificateExpiry::of(&nodes, 100).iter().map(CertificateExpiry::in_words).collect();
         let expected = [
             "the peer_tls certificate of spiffe://a/node/node-1 HAS ENDED",
             "the certificate of spiffe://a/gateway ends in 2 days",

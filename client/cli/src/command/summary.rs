@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use proofline_client::Appended;
+use proofline_client::AppendReport;
 use proofline_proto::v1;
 use serde_json::{Value, json};
 
@@ -10,7 +10,7 @@ use crate::describe;
 
 /// Counts over receipts.
 #[derive(Debug, Default)]
-pub(super) struct Summary {
+pub(super) struct AppendSummary {
     /// Accepted events; excludes rejected ones.
     pub(super) appended: u64,
     pub(super) known: u64,
@@ -26,8 +26,8 @@ pub(super) struct Summary {
     last: Option<u64>,
 }
 
-impl Summary {
-    pub(super) fn add(&mut self, appended: &Appended) {
+impl AppendSummary {
+    pub(super) fn add(&mut self, appended: &AppendReport) {
         self.known += appended.known as u64;
         self.earlier += appended.earlier.len() as u64;
         for receipt in appended.earlier.iter().chain(&appended.receipts) {
@@ -120,8 +120,8 @@ mod tests {
         let taken = v1::EventReceipt { verdict: v1::Verdict::Deny.into(), ..Default::default() };
         let rejected = v1::EventReceipt { rejection: v1::RejectionReason::TenantOutOfScope.into(), ..Default::default() };
         let receipt = v1::AppendResponse { first_index: 7, events: vec![taken, rejected.clone(), rejected], ..Default::default() };
-        let mut summary = Summary::default();
-        summary.add(&Appended { receipts: vec![receipt], earlier: Vec::new(), known: 4 });
+        let mut summary = AppendSummary::default();
+        summary.add(&AppendReport { receipts: vec![receipt], earlier: Vec::new(), known: 4 });
         let rows = summary.rows();
         let count = |name: &str| rows.iter().find(|[of, _]| of == name).map(|[_, count]| count.as_str());
         assert_eq!((count("events appended"), count("events rejected"), count("events known before")), (Some("1"), Some("2"), Some("4")));
@@ -136,8 +136,8 @@ mod tests {
         let rejected = v1::EventReceipt { rejection: v1::RejectionReason::Unattributed.into(), ..Default::default() };
         let of = |first_index, events| v1::AppendResponse { first_index, events, ..Default::default() };
         let (waited, now) = (of(4, vec![v1::EventReceipt::default(), rejected]), of(6, vec![v1::EventReceipt::default()]));
-        let mut summary = Summary::default();
-        summary.add(&Appended { receipts: vec![now], earlier: vec![waited], known: 0 });
+        let mut summary = AppendSummary::default();
+        summary.add(&AppendReport { receipts: vec![now], earlier: vec![waited], known: 0 });
         assert_eq!((summary.appended, summary.rejected(), summary.batches, summary.earlier), (2, 1, 2, 1));
         let entries = summary.rows().into_iter().find(|[name, _]| name == "entries").map(|[_, which]| which);
         assert_eq!(entries.as_deref(), Some("4 to 6"));

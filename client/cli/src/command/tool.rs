@@ -8,10 +8,10 @@ use serde_json::json;
 
 use super::signing::submit;
 use crate::{
-    arguments::Signing,
+    arguments::SigningArguments,
     connection::Connection,
     describe, form,
-    output::{Answer, table},
+    output::{CommandOutput, table},
 };
 
 const PAGE_SIZE: u32 = 500;
@@ -57,7 +57,7 @@ pub(crate) struct PinArguments {
     #[arg(long)]
     reason: String,
     #[command(flatten)]
-    signing: Signing,
+    signing: SigningArguments,
 }
 
 fn digest(text: &str) -> Result<[u8; 32], String> {
@@ -66,7 +66,7 @@ fn digest(text: &str) -> Result<[u8; 32], String> {
     Ok(digest)
 }
 
-pub(super) async fn run(command: ToolCommand, connection: &Connection) -> Result<Answer> {
+pub(super) async fn run(command: ToolCommand, connection: &Connection) -> Result<CommandOutput> {
     match command {
         ToolCommand::List { tenant, drifted } => list(&tenant, drifted, connection).await,
         ToolCommand::Pin(it) => submit(Action::PinTool(pin(&it, false)), &it.signing, connection).await,
@@ -85,18 +85,18 @@ fn pin(arguments: &PinArguments, beside_others: bool) -> v1::PinTool {
     }
 }
 
-async fn list(tenant: &str, drifted: bool, connection: &Connection) -> Result<Answer> {
+async fn list(tenant: &str, drifted: bool, connection: &Connection) -> Result<CommandOutput> {
     let ask = |link: Link, after| {
         let request = v1::ListToolsRequest { tenant_id: tenant.to_owned(), after, page_size: PAGE_SIZE };
         async move { link.control_api().list_tools(request).await }
     };
-    let mut found = connection.every(ask, |page| (page.tools, page.next_after)).await?;
+    let mut found = connection.all_pages(ask, |page| (page.tools, page.next_after)).await?;
     found.retain(|it| it.drift || !drifted);
     // They come in the order of their hashes.
     found.sort_by(|one, other| (&one.server_id, &one.tool_name).cmp(&(&other.server_id, &other.tool_name)));
     let json = found.iter().map(|it| form::to_json("ToolSummary", it)).collect::<Result<Vec<_>, _>>()?;
     let headings = ["SERVER", "TOOL", "STATE", "NEWEST DEFINITION", "SINCE", "GOOD"];
-    Ok(Answer::new("proofline.tools/v1", json!({ "tools": json }), table(headings, found.into_iter().map(row))))
+    Ok(CommandOutput::new("proofline.tools/v1", json!({ "tools": json }), table(headings, found.into_iter().map(row))))
 }
 
 fn row(tool: v1::ToolSummary) -> [String; 6] {

@@ -3,50 +3,50 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Result, ensure};
-use proofline_client::{Explained, ReportedAccess, ReportedAccesses};
+use proofline_client::{IntentMatch, ReportedAccess, ReportedAccesses};
 use proofline_proto::v1::{self, Dimension};
-use proofline_verifier::{EntryIndex, EntryKey, Extent, LogEntry, STARTS_MAX};
+use proofline_verifier::{AnswerExtent, EntryIndex, EntryKey, LogEntry, STARTS_MAX};
 use serde_json::{Value, json};
 
 use super::{
     agent::agents,
     collector::collectors,
-    lineage::{self, Traced},
+    lineage::{self, QueryResult},
     question,
 };
 use crate::{
-    arguments::{DirectionName, ReachArguments, WindowArguments, WindowEnd},
+    arguments::{DirectionName, ScopeArguments, WindowArguments, WindowBound},
     connection::Connection,
     describe::{time, verdict},
     exit::Exit,
-    output::{Answer, facts, table},
+    output::{CommandOutput, facts, table},
     progress,
 };
 
 /// Whether the registry knows who acted. The list has this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Actor {
+pub(super) enum ActorKind {
     Unregistered,
     Unnamed,
     Registered,
 }
 
-pub(super) struct Unasked {
+pub(super) struct UnexplainedAccesses {
     pub(super) reported: usize,
-    pub(super) accesses: Vec<(Actor, ReportedAccess)>,
-    answers: Vec<Traced>,
+    pub(super) accesses: Vec<(ActorKind, ReportedAccess)>,
+    answers: Vec<QueryResult>,
     /// Entries that record a rejection in place of a report.
     rejected: Vec<EntryIndex>,
 }
 
 /// The collectors of a tenant, revoked ones too.
-pub(super) struct Reporters {
+pub(super) struct TenantCollectors {
     all: Vec<v1::Key>,
     /// Those that may report for a target.
     pub(super) targets: Vec<v1::Key>,
 }
 
-impl Reporters {
+impl TenantCollectors {
     pub(super) async fn of(tenant: &str, connection: &Connection) -> Result<Self> {
         let found: Vec<_> = collectors(tenant, connection).await?.into_iter().filter_map(|it| it.registration).collect();
         let key = |it: &v1::RegisterCollector| v1::Key {
@@ -60,9 +60,14 @@ impl Reporters {
 }
 
 /// Passes the verified entries of any number of keys to `each`.
-async fn ask(keys: &[v1::Key], window: &WindowArguments, connection: &Connection, mut each: impl FnMut(&LogEntry)) -> Result<Vec<Traced>> {
+async fn query(
+    keys: &[v1::Key],
+    window: &WindowArguments,
+    connection: &Connection,
+    mut each: impl FnMut(&LogEntry),
+) -> Result<Vec<QueryResult>> {
     let (from, to) = (window.from, window.to);
-    let reach = ReachArguments { direction: DirectionName::Down, depth: 0, kind: Vec::new(), from, to, purpose: String::new() };
+    let reach = ScopeArguments { direction: DirectionName::Down, depth: 0, kind: Vec::new(), from, to, purpose: String::new() };
     let mut answers = Vec::new();
     for starts in keys.chunks(STARTS_MAX) {
         let asked = v1::LineageQuestion { starts: starts.to_vec(), ..question::of_window(&reach) };
@@ -75,11 +80,11 @@ async fn ask(keys: &[v1::Key], window: &WindowArguments, connection: &Connection
     Ok(answers)
 }
 
-impl Unasked {
+impl UnexplainedAccesses {
     /// The window selects the reports. Their intents may be anywhere in the log. `read` is called for each entry.
     pub(super) async fn find(
         tenant: &str,
-        by: &Reporters,
+        by: &TenantCollectors,
         within_s: u64,
         window: WindowArguments,
         connection: &Connection,
@@ -93,33 +98,33 @@ impl Unasked {
             reported.add(entry);
             rejected.extend(matches!(entry.body, v1::entry_core::Body::Rejection(_)).then_some(entry.index));
         };
-        let mut answers = ask(&by.targets, &window, connection, add).await?;
+        let mut answers = query(&by.targets, &window, connection, add).await?;
         if let Some(earliest) = reported.earliest_intent_ns() {
             // The log records each query, so with many keys query by collector instead.
             let keys =
                 if reported.keys().len() <= STARTS_MAX { reported.keys().map(EntryKey::to_message).collect() } else { by.all.clone() };
-            let window = WindowArguments { from: Some(WindowEnd::UnixNs(earliest.min(first_commit))), to: None, ..window };
+            let window = WindowArguments { from: Some(WindowBound::UnixNs(earliest.min(first_commit))), to: None, ..window };
             let compare = |entry: &LogEntry| {
                 read();
                 reported.compare(entry);
             };
-            answers.extend(ask(&keys, &window, connection, compare).await?);
+            answers.extend(query(&keys, &window, connection, compare).await?);
         }
         let known = agents(tenant, v1::AgentState::Unspecified, connection).await?;
         let registered: BTreeSet<_> = known.iter().filter(|it| it.state() != v1::AgentState::Unregistered).map(|it| &it.agent_id).collect();
         let actor = |agent: &String| match registered.contains(agent) {
-            true => Actor::Registered,
-            false if agent.is_empty() => Actor::Unnamed,
-            false => Actor::Unregistered,
+            true => ActorKind::Registered,
+            false if agent.is_empty() => ActorKind::Unnamed,
+            false => ActorKind::Unregistered,
         };
-        let unasked = reported.all().iter().filter(|it| !matches!(it.explained, Explained::Allowed(_)));
+        let unasked = reported.all().iter().filter(|it| !matches!(it.explained, IntentMatch::Allowed(_)));
         let mut accesses: Vec<_> = unasked.map(|it| (actor(&it.agent), it.clone())).collect();
         accesses.sort_by_key(|(actor, it)| (*actor, it.unix_ns, it.index));
         Ok(Self { reported: reported.all().len(), accesses, answers, rejected })
     }
 
     pub(super) fn of_unregistered(&self) -> usize {
-        self.accesses.partition_point(|(actor, _)| *actor == Actor::Unregistered)
+        self.accesses.partition_point(|(actor, _)| *actor == ActorKind::Unregistered)
     }
 
     /// Explains why the result may lack reports or intents, if it may.
@@ -127,7 +132,11 @@ impl Unasked {
         let rejected = |first| {
             format!("the ledger rejected {} of the targets' events; `proofline entry {first}` shows the first", self.rejected.len())
         };
-        self.answers.iter().find(|it| it.summary.extent != Extent::Complete).map(|it| it.extent().1).or(self.rejected.first().map(rejected))
+        self.answers
+            .iter()
+            .find(|it| it.summary.extent != AnswerExtent::Complete)
+            .map(|it| it.extent().1)
+            .or(self.rejected.first().map(rejected))
     }
 
     /// Returns the entry before which the reports end.
@@ -136,14 +145,14 @@ impl Unasked {
     }
 }
 
-pub(super) async fn run(tenant: &str, within_s: u64, window: WindowArguments, connection: &Connection) -> Result<Answer> {
-    let reporters = Reporters::of(tenant, connection).await?;
+pub(super) async fn run(tenant: &str, within_s: u64, window: WindowArguments, connection: &Connection) -> Result<CommandOutput> {
+    let reporters = TenantCollectors::of(tenant, connection).await?;
     ensure!(
         !reporters.targets.is_empty(),
         "no collector of tenant {tenant:?} has the vantage target-observed, so no target reports accesses. See `proofline import ocsf --help`"
     );
     let progress = progress::counter("entries");
-    let found = Unasked::find(tenant, &reporters, within_s, window, connection, || progress.inc(1)).await;
+    let found = UnexplainedAccesses::find(tenant, &reporters, within_s, window, connection, || progress.inc(1)).await;
     progress.finish_and_clear();
     let found = found?;
     let [reported, unasked, unregistered] = [found.reported, found.accesses.len(), found.of_unregistered()].map(|it| it.to_string());
@@ -151,7 +160,7 @@ pub(super) async fn run(tenant: &str, within_s: u64, window: WindowArguments, co
     let json = json!({
         "reported": reported, "unasked": unasked, "of_unregistered_agents": unregistered, "completeness": completeness,
         "accesses": found.accesses.iter().map(json).collect::<Vec<_>>(),
-        "summaries": found.answers.iter().map(Traced::json).collect::<Vec<_>>(),
+        "summaries": found.answers.iter().map(QueryResult::json).collect::<Vec<_>>(),
     });
     let why = found.gap().unwrap_or_else(|| "the answer has every report of the window, and every intent that could match".to_owned());
     let sums = facts([
@@ -161,8 +170,8 @@ pub(super) async fn run(tenant: &str, within_s: u64, window: WindowArguments, co
         ("completeness", format!("{completeness}: {why}")),
     ]);
     let rows = table(["ENTRY", "HAPPENED", "AGENT", "CREDENTIAL", "ACCESS", "RESULT", "INTENT"], found.accesses.iter().map(row));
-    let answer = Answer::new("proofline.unasked/v1", json, format!("{rows}\n{sums}").trim_start().to_owned()).ending(exit);
-    Ok(answer.resting_on("which collectors the tenant has and which agents are registered, which comes from the node"))
+    let answer = CommandOutput::new("proofline.unasked/v1", json, format!("{rows}\n{sums}").trim_start().to_owned()).with_exit(exit);
+    Ok(answer.with_unproven("which collectors the tenant has and which agents are registered, which comes from the node"))
 }
 
 fn verb(access: &ReportedAccess) -> String {
@@ -173,27 +182,27 @@ fn status(access: &ReportedAccess) -> String {
     access.status.as_str_name().trim_start_matches("OUTCOME_STATUS_").to_ascii_lowercase()
 }
 
-fn row((actor, it): &(Actor, ReportedAccess)) -> [String; 7] {
+fn row((actor, it): &(ActorKind, ReportedAccess)) -> [String; 7] {
     let agent = match actor {
-        Actor::Unregistered => format!("{} (UNREGISTERED)", it.agent),
-        Actor::Unnamed => "not named".to_owned(),
-        Actor::Registered => it.agent.clone(),
+        ActorKind::Unregistered => format!("{} (UNREGISTERED)", it.agent),
+        ActorKind::Unnamed => "not named".to_owned(),
+        ActorKind::Registered => it.agent.clone(),
     };
     let intent = match it.explained {
-        Explained::Refused(index, said) => format!("{} in entry {index}", verdict(said)),
-        Explained::No | Explained::Allowed(_) => "none".to_owned(),
+        IntentMatch::Refused(index, said) => format!("{} in entry {index}", verdict(said)),
+        IntentMatch::No | IntentMatch::Allowed(_) => "none".to_owned(),
     };
     let access = format!("{} {}", verb(it).trim_start_matches("resource_").replace("unspecified", "use"), it.resource);
     [it.index.to_string(), time(it.unix_ns), agent, it.credential.clone(), access, status(it), intent]
 }
 
-fn json((actor, it): &(Actor, ReportedAccess)) -> Value {
+fn json((actor, it): &(ActorKind, ReportedAccess)) -> Value {
     let refused = match it.explained {
-        Explained::Refused(index, said) => json!({ "index": index.to_string(), "verdict": verdict(said) }),
-        Explained::No | Explained::Allowed(_) => Value::Null,
+        IntentMatch::Refused(index, said) => json!({ "index": index.to_string(), "verdict": verdict(said) }),
+        IntentMatch::No | IntentMatch::Allowed(_) => Value::Null,
     };
     json!({
-        "index": it.index.to_string(), "happened_unix_ns": it.unix_ns.to_string(), "agent_id": it.agent, "registered": *actor == Actor::Registered,
+        "index": it.index.to_string(), "happened_unix_ns": it.unix_ns.to_string(), "agent_id": it.agent, "registered": *actor == ActorKind::Registered,
         "subject": it.subject, "credential_id": it.credential, "session_id": it.session, "resource": it.resource, "verb": verb(it),
         "status": status(it), "refused_intent": refused,
     })

@@ -6,7 +6,7 @@ use proofline_ledger::limits::APPLY_VERSION_FINAL;
 use proofline_proto::v1::{self, command::Action};
 
 use super::signing::submit;
-use crate::{arguments::Signing, connection::Connection, exit::WrongArguments, output::Answer};
+use crate::{arguments::SigningArguments, connection::Connection, exit::UsageError, output::CommandOutput};
 
 #[derive(Debug, Args)]
 pub(crate) struct UpgradeArguments {
@@ -20,14 +20,14 @@ pub(crate) struct UpgradeArguments {
     #[arg(long)]
     draft: bool,
     #[command(flatten)]
-    signing: Signing,
+    signing: SigningArguments,
 }
 
-pub(super) async fn run(arguments: UpgradeArguments, connection: &Connection) -> Result<Answer> {
+pub(super) async fn run(arguments: UpgradeArguments, connection: &Connection) -> Result<CommandOutput> {
     let to = arguments.to.unwrap_or(APPLY_VERSION_FINAL);
     if to > APPLY_VERSION_FINAL && !arguments.draft {
         return Err(
-            WrongArguments("this apply version may still change, and later releases may not open a log that uses it. For a log that you will delete, give --draft").into()
+            UsageError("this apply version may still change, and later releases may not open a log that uses it. For a log that you will delete, give --draft").into()
         );
     }
     submit(Action::RaiseApplyVersion(v1::RaiseApplyVersion { to, reason: arguments.reason }), &arguments.signing, connection).await

@@ -13,17 +13,17 @@ use proofline_verifier::{
 };
 
 use crate::{
-    arguments::{Global, VerifyArguments},
+    arguments::{GlobalOptions, VerifyArguments},
     connection::held_beside,
-    exit::{Exit, WrongArguments},
-    output::Answer,
+    exit::{Exit, UsageError},
+    output::CommandOutput,
 };
 
 /// Longest file that is read.
 const FILE_BYTES_MAX: u64 = 1 << 30;
 
 /// Verifies every file, without network or clock.
-pub(super) fn run(arguments: &VerifyArguments, global: &Global) -> Result<Answer> {
+pub(super) fn run(arguments: &VerifyArguments, global: &GlobalOptions) -> Result<CommandOutput> {
     let policy = policy(arguments.policy.as_deref(), global)?;
     let held = held(arguments)?;
     let entry = arguments.entry.as_ref().map(|path| read(path).with_context(|| path.display().to_string())).transpose()?;
@@ -37,11 +37,11 @@ pub(super) fn run(arguments: &VerifyArguments, global: &Global) -> Result<Answer
         reports.add(file.to_string_lossy().into_owned(), report);
     }
     let exit = exit_of(reports.integrity());
-    Ok(Answer::new(VERIFY_SCHEMA, reports.to_json(), reports.to_string()).ending(exit))
+    Ok(CommandOutput::new(VERIFY_SCHEMA, reports.to_json(), reports.to_string()).with_exit(exit))
 }
 
 /// Reads the given trust policy, else the profile's with the planned log changes followed under that profile.
-pub(super) fn policy(given: Option<&Path>, global: &Global) -> Result<Policy> {
+pub(super) fn policy(given: Option<&Path>, global: &GlobalOptions) -> Result<Policy> {
     let path = policy_path(given, global)?;
     let policy = Policy::parse(&read(&path).with_context(|| path.display().to_string())?).with_context(|| path.display().to_string())?;
     crate::connection::warn_of(&policy);
@@ -51,11 +51,11 @@ pub(super) fn policy(given: Option<&Path>, global: &Global) -> Result<Policy> {
     }
 }
 
-fn policy_path(given: Option<&Path>, global: &Global) -> Result<PathBuf> {
+fn policy_path(given: Option<&Path>, global: &GlobalOptions) -> Result<PathBuf> {
     match (given, &global.profile) {
         (Some(policy), _) => Ok(policy.to_owned()),
         (None, Some(profile)) => Ok(Profile::load(profile)?.policy),
-        (None, None) => Err(WrongArguments("no trust policy: give --policy FILE, or a profile").into()),
+        (None, None) => Err(UsageError("no trust policy: give --policy FILE, or a profile").into()),
     }
 }
 

@@ -9,22 +9,22 @@ use std::{
 use proofline_client::Client;
 
 /// Lifetime of the cache. After it the profile's first node, which may be the nearest, is tried again.
-const REMEMBERED_FOR: Duration = Duration::from_mins(10);
+const CACHE_TTL: Duration = Duration::from_mins(10);
 
 /// Writes the cache when dropped.
 #[derive(Debug)]
-pub(super) struct Answered {
+pub(super) struct LastNodeCache {
     client: Client,
     began_with: String,
     file: PathBuf,
 }
 
-impl Answered {
+impl LastNodeCache {
     /// Makes the client try the cached node first.
     pub(super) fn begin(client: Client, profile: &Path) -> (Client, Self) {
         let file = profile.with_extension("node");
         let age = fs::metadata(&file).and_then(|of| of.modified()).ok().and_then(|at| at.elapsed().ok());
-        let last = age.filter(|age| *age < REMEMBERED_FOR).and_then(|_| fs::read_to_string(&file).ok());
+        let last = age.filter(|age| *age < CACHE_TTL).and_then(|_| fs::read_to_string(&file).ok());
         let client = match last {
             Some(endpoint) => client.asking_first(endpoint.trim()),
             None => client,
@@ -34,7 +34,7 @@ impl Answered {
     }
 }
 
-impl Drop for Answered {
+impl Drop for LastNodeCache {
     fn drop(&mut self) {
         let now = self.client.link().endpoint();
         if now != self.began_with {

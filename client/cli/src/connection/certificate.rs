@@ -6,24 +6,24 @@ use proofline_client::{Client, OwnCertificate};
 use proofline_verifier::escape;
 
 /// Timeout for a renewal.
-const WITHIN: Duration = Duration::from_secs(1);
-const TOLD_WITHIN: Duration = Duration::from_hours(14 * 24);
+const RENEWAL_TIMEOUT: Duration = Duration::from_secs(1);
+const WARNING_PERIOD: Duration = Duration::from_hours(14 * 24);
 const DAY_S: u64 = 86_400;
 
 /// Fetches a newer certificate if the current one expires soon, and warns if no node has one.
-pub(crate) async fn look_after_certificate(client: &Client) {
+pub(crate) async fn renew_certificate_if_due(client: &Client) {
     // If the file is unreadable, the command has already reported that.
     let present = || client.certificate().ok().flatten();
     if !present().is_some_and(|held| held.is_due()) {
         return;
     }
-    let looked = tokio::time::timeout(WITHIN, client.renew_certificate()).await;
+    let looked = tokio::time::timeout(RENEWAL_TIMEOUT, client.renew_certificate()).await;
     let reason = match looked {
         Ok(Ok(_)) => "no node has a newer one".to_owned(),
         Ok(Err(error)) => format!("a newer one could not be fetched: {error}"),
         Err(_) => "no node answered in time whether there is a newer one".to_owned(),
     };
-    if let Some(left) = present().as_ref().map(OwnCertificate::left).filter(|left| *left < TOLD_WITHIN) {
+    if let Some(left) = present().as_ref().map(OwnCertificate::left).filter(|left| *left < WARNING_PERIOD) {
         let told = format!("the certificate of this profile {}, and {reason}", ends_in(left.as_secs()));
         anstream::eprintln!("{}; ask the keeper of the root keys to renew it", escape(&told));
     }

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use jiff::Timestamp;
 use proofline_proto::v1::{self, event};
 
-use super::{Described, outcome, verdict};
+use super::{DecodedEntry, outcome, verdict};
 use crate::output::lines;
 
 const COLUMNS: usize = 6;
@@ -25,7 +25,7 @@ pub(crate) struct EntryRow {
     verdict: String,
 }
 
-impl Described {
+impl DecodedEntry {
     /// When an event happened, by the clock of its collector; when anything else was committed.
     pub(crate) fn happened_unix_ns(&self) -> u64 {
         self.event.as_ref().map_or(self.core.committed_unix_ns, |event| event.observed_unix_ns)
@@ -70,7 +70,7 @@ impl Described {
         self.core.decision.as_ref().map_or(&[][..], |decision| decision.findings.as_slice())
     }
 
-    pub(crate) fn gravest_finding(&self) -> Option<&v1::Finding> {
+    pub(crate) fn most_severe_finding(&self) -> Option<&v1::Finding> {
         self.findings().iter().min_by_key(|finding| Reverse(finding.severity))
     }
 
@@ -82,7 +82,7 @@ impl Described {
         if decision.same_call_as != 0 {
             return format!("{verdict} (the call of entry {})", decision.same_call_as);
         }
-        match (self.gravest_finding(), decision.findings.len()) {
+        match (self.most_severe_finding(), decision.findings.len()) {
             (None, _) => verdict.to_owned(),
             (Some(gravest), 1) => format!("{verdict} {}", gravest.rule_id),
             (Some(gravest), all) => format!("{verdict} {} +{}", gravest.rule_id, all - 1),
@@ -129,7 +129,7 @@ mod tests {
         v1::Finding { rule_id: (*rule).to_owned(), severity: (*severity).into(), ..Default::default() }
     }
 
-    fn refund(index: u64, observed_unix_ns: u64, rules: &[(&str, v1::Severity)]) -> Described {
+    fn refund(index: u64, observed_unix_ns: u64, rules: &[(&str, v1::Severity)]) -> DecodedEntry {
         let resource = v1::Resource { uri: "crm://customers/7".to_owned(), ..Default::default() };
         let intent = v1::ActionIntent {
             tool: Some(v1::Tool { name: "refund".to_owned(), ..Default::default() }),
@@ -154,7 +154,7 @@ mod tests {
             body: Some(v1::entry_core::Body::Event(v1::RecordedEvent { at: None, event: event.encode_to_vec().into() })),
             ..Default::default()
         };
-        Described::new(&v1::Entry { core: core.encode_to_vec().into(), session_root: Vec::new() }.encode_to_vec()).unwrap()
+        DecodedEntry::new(&v1::Entry { core: core.encode_to_vec().into(), session_root: Vec::new() }.encode_to_vec()).unwrap()
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::io::{BufRead, Read as _};
 
 use anyhow::{Context as _, Result, anyhow, bail};
 
-use super::files::{Contents, unpacked};
+use super::files::{FileContents, decompress};
 
 /// Longest document that is read.
 const DOCUMENT_BYTES_MAX: usize = 1 << 30;
@@ -15,27 +15,27 @@ const ALIKE: usize = 12;
 pub(super) struct Document {
     /// Line, or number of the message, where it begins.
     pub(super) line: u64,
-    pub(super) content: Result<Content>,
+    pub(super) content: Result<DocumentContent>,
 }
 
-pub(crate) enum Content {
+pub(crate) enum DocumentContent {
     Json(String),
     Protobuf(Vec<u8>),
 }
 
 /// Iterates over the documents of a file. An error ends the file; a problem in one document is returned in that document.
 pub(super) enum Documents {
-    Texts(Texts<Box<dyn BufRead>>),
+    Texts(JsonSplitter<Box<dyn BufRead>>),
     Message(Option<Box<dyn BufRead>>),
     Messages { input: Box<dyn BufRead>, number: u64 },
 }
 
 impl Documents {
-    pub(super) fn of(contents: Contents) -> Self {
+    pub(super) fn of(contents: FileContents) -> Self {
         match contents {
-            Contents::Text(input) => Self::Texts(Texts::new(input)),
-            Contents::Message(input) => Self::Message(Some(input)),
-            Contents::Messages(input) => Self::Messages { input, number: 0 },
+            FileContents::Text(input) => Self::Texts(JsonSplitter::new(input)),
+            FileContents::Message(input) => Self::Message(Some(input)),
+            FileContents::Messages(input) => Self::Messages { input, number: 0 },
         }
     }
 
@@ -47,11 +47,12 @@ impl Documents {
                 let mut bytes = Vec::new();
                 input.take(DOCUMENT_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
                 check_length(bytes.len())?;
-                Ok(Some(Document { line: 1, content: Ok(Content::Protobuf(bytes)) }))
+                Ok(Some(Document { line: 1, content: Ok(DocumentContent::Protobuf(bytes)) }))
             }
             Self::Messages { input, number } => {
                 *number += 1;
-                next_message(input).map(|bytes| bytes.map(|bytes| Document { line: *number, content: unpacked(bytes).and_then(of_bytes) }))
+                next_message(input)
+                    .map(|bytes| bytes.map(|bytes| Document { line: *number, content: decompress(bytes).and_then(of_bytes) }))
             }
         }
     }
@@ -74,15 +75,15 @@ fn check_length(bytes: usize) -> Result<()> {
     if bytes > DOCUMENT_BYTES_MAX { bail!("a document has more than {DOCUMENT_BYTES_MAX} bytes") } else { Ok(()) }
 }
 
-fn of_bytes(bytes: Vec<u8>) -> Result<Content> {
+fn of_bytes(bytes: Vec<u8>) -> Result<DocumentContent> {
     match bytes.trim_ascii_start().first() {
-        Some(b'{' | b'[') => Ok(Content::Json(String::from_utf8(bytes)?)),
-        _ => Ok(Content::Protobuf(bytes)),
+        Some(b'{' | b'[') => Ok(DocumentContent::Json(String::from_utf8(bytes)?)),
+        _ => Ok(DocumentContent::Protobuf(bytes)),
     }
 }
 
 /// JSON objects in a text. Lists around them, commas between them and empty lines do not matter.
-pub(super) struct Texts<R> {
+pub(super) struct JsonSplitter<R> {
     input: R,
     line: Vec<u8>,
     /// Offset in the current line.
@@ -90,7 +91,7 @@ pub(super) struct Texts<R> {
     number: u64,
 }
 
-impl<R: BufRead> Texts<R> {
+impl<R: BufRead> JsonSplitter<R> {
     pub(super) fn new(input: R) -> Self {
         Self { input, line: Vec::new(), at: 0, number: 0 }
     }
@@ -134,13 +135,13 @@ impl<R: BufRead> Texts<R> {
     fn object(&mut self) -> Result<Document> {
         let line = self.number;
         let mut object = Vec::new();
-        let mut scan = Scan::default();
+        let mut scan = ObjectScanner::default();
         loop {
             let taken = scan.take(self.rest());
             object.extend_from_slice(self.rest().get(..taken).unwrap_or_default());
             self.at += taken;
             if scan.is_whole() {
-                return Ok(Document { line, content: String::from_utf8(object).map(Content::Json).map_err(Into::into) });
+                return Ok(Document { line, content: String::from_utf8(object).map(DocumentContent::Json).map_err(Into::into) });
             }
             let is_cut = scan.is_in_text;
             let has_next = self.next_line()?;
@@ -167,13 +168,13 @@ impl<R: BufRead> Texts<R> {
 
 /// Finds the end of an object.
 #[derive(Default)]
-struct Scan {
+struct ObjectScanner {
     depth: usize,
     is_in_text: bool,
     is_escaped: bool,
 }
 
-impl Scan {
+impl ObjectScanner {
     fn is_whole(&self) -> bool {
         self.depth == 0
     }
@@ -203,15 +204,15 @@ impl Scan {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use super::{Content, Texts};
+    use super::{DocumentContent, JsonSplitter};
 
     fn read(text: &str) -> Vec<(u64, Result<String, String>)> {
-        let mut texts = Texts::new(text.as_bytes());
+        let mut texts = JsonSplitter::new(text.as_bytes());
         let mut read = Vec::new();
         while let Some(document) = texts.next().unwrap() {
             let content = document.content.map(|content| match content {
-                Content::Json(text) => serde_json::from_str::<serde_json::Value>(&text).unwrap().to_string(),
-                Content::Protobuf(_) => unreachable!(),
+                DocumentContent::Json(text) => serde_json::from_str::<serde_json::Value>(&text).unwrap().to_string(),
+                DocumentContent::Protobuf(_) => unreachable!(),
             });
             read.push((document.line, content.map_err(|error| error.to_string())));
         }

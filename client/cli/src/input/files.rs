@@ -19,7 +19,7 @@ const ZSTD: &[u8] = &[0x28, 0xb5, 0x2f, 0xfd];
 const LAYERS_MAX: usize = 3;
 
 /// Unsupported file types: magic bytes and message.
-const FOREIGN: [(&[u8], &str); 8] = [
+const UNSUPPORTED: [(&[u8], &str); 8] = [
     (b"PK\x03\x04", "a ZIP archive: unpack it first"),
     (b"PAR1", "Parquet: convert it to JSON first"),
     (&[0xfd, b'7', b'z', b'X', b'Z', 0], "packed with xz: unpack it first"),
@@ -31,7 +31,7 @@ const FOREIGN: [(&[u8], &str); 8] = [
 ];
 
 /// What a file holds.
-pub(super) enum Contents {
+pub(super) enum FileContents {
     /// JSON in UTF-8.
     Text(Box<dyn BufRead>),
     /// One message in protobuf.
@@ -41,7 +41,7 @@ pub(super) enum Contents {
 }
 
 /// Opens a file, or standard input for `-`.
-pub(super) fn open(path: &Path) -> Result<Contents> {
+pub(super) fn open(path: &Path) -> Result<FileContents> {
     let raw: Box<dyn Read> = match path {
         path if path == Path::new("-") => Box::new(io::stdin()),
         path => Box::new(File::open(path)?),
@@ -51,28 +51,28 @@ pub(super) fn open(path: &Path) -> Result<Contents> {
         let beginning = peek(&mut input)?;
         input = match &beginning {
             begins if begins.starts_with(GZIP) => Box::new(BufReader::new(MultiGzDecoder::new(input))),
-            begins if begins.starts_with(ZSTD) => Box::new(BufReader::new(Frames::new(input)?)),
+            begins if begins.starts_with(ZSTD) => Box::new(BufReader::new(ZstdFrames::new(input)?)),
             begins => return contents(begins, input),
         };
     }
     bail!("it is packed more than {LAYERS_MAX} times")
 }
 
-fn contents(begins: &[u8], input: Box<dyn BufRead>) -> Result<Contents> {
-    if let Some((_, what)) = FOREIGN.iter().find(|(magic, _)| begins.starts_with(magic)) {
+fn contents(begins: &[u8], input: Box<dyn BufRead>) -> Result<FileContents> {
+    if let Some((_, what)) = UNSUPPORTED.iter().find(|(magic, _)| begins.starts_with(magic)) {
         bail!("this is {what}");
     }
     let after_length = begins.get(4..).unwrap_or_default();
     if begins.first() == Some(&0) && (after_length.starts_with(ZSTD) || after_length.first().is_some_and(|it| [b'\n', b'{'].contains(it))) {
-        return Ok(Contents::Messages(input));
+        return Ok(FileContents::Messages(input));
     }
     // A message begins with the tag of its first field, which is also a line feed; what follows is a length.
     let rest = begins.trim_ascii_start();
     if begins.first() == Some(&b'\n') && rest.first().is_some_and(|it| !b"{[".contains(it)) {
-        return Ok(Contents::Message(input));
+        return Ok(FileContents::Message(input));
     }
     let text = DecodeReaderBytesBuilder::new().bom_sniffing(true).utf8_passthru(true).strip_bom(true).build(input);
-    Ok(Contents::Text(Box::new(BufReader::new(text))))
+    Ok(FileContents::Text(Box::new(BufReader::new(text))))
 }
 
 /// Peeks at the start of the input. A pipe may return fewer bytes than requested.
@@ -85,25 +85,25 @@ fn peek(input: &mut Box<dyn BufRead>) -> Result<Vec<u8>> {
 }
 
 /// Decompresses one individually compressed message.
-pub(super) fn unpacked(bytes: Vec<u8>) -> Result<Vec<u8>> {
+pub(super) fn decompress(bytes: Vec<u8>) -> Result<Vec<u8>> {
     if !bytes.starts_with(ZSTD) {
         return Ok(bytes);
     }
     let mut plain = Vec::new();
-    Frames::new(Cursor::new(bytes))?.read_to_end(&mut plain).context("it is damaged")?;
+    ZstdFrames::new(Cursor::new(bytes))?.read_to_end(&mut plain).context("it is damaged")?;
     Ok(plain)
 }
 
 /// All frames of a zstd file: exporters append one after the other.
-struct Frames<R: BufRead>(Option<StreamingDecoder<R, ruzstd::decoding::FrameDecoder>>);
+struct ZstdFrames<R: BufRead>(Option<StreamingDecoder<R, ruzstd::decoding::FrameDecoder>>);
 
-impl<R: BufRead> Frames<R> {
+impl<R: BufRead> ZstdFrames<R> {
     fn new(input: R) -> Result<Self> {
         Ok(Self(Some(StreamingDecoder::new(input).context("it begins like zstd and is none")?)))
     }
 }
 
-impl<R: BufRead> Read for Frames<R> {
+impl<R: BufRead> Read for ZstdFrames<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while let Some(frame) = &mut self.0 {
             let read = frame.read(buffer)?;

@@ -21,7 +21,7 @@ const DAY_MS: u64 = 86_400_000;
 
 /// Why a record gives no event.
 #[derive(Debug, PartialEq, Eq, Error)]
-pub(crate) enum Unfit {
+pub(crate) enum RecordError {
     #[error("Proofline exported this record, so the ledger has it already")]
     Own,
     #[error("it is not an OCSF event: it has no class_uid")]
@@ -37,7 +37,7 @@ pub(crate) enum Unfit {
 }
 
 /// Settings for all records of an import.
-pub(crate) struct Mapping {
+pub(crate) struct OcsfMapping {
     pub(crate) tenant_id: String,
     pub(crate) issuer: String,
     pub(crate) pseudonyms: Pseudonyms,
@@ -47,9 +47,9 @@ pub(crate) struct Mapping {
     pub(crate) renamed: Vec<(String, String)>,
 }
 
-struct Record(Value);
+struct OcsfRecord(Value);
 
-impl Record {
+impl OcsfRecord {
     /// Finds an attribute by its dotted name, also in a record that a SIEM has flattened.
     fn get(&self, name: &str) -> Option<&Value> {
         self.0.get(name).or_else(|| name.split('.').try_fold(&self.0, |value, part| value.get(part)))
@@ -171,19 +171,19 @@ fn without_user(url: &str) -> String {
     format!("{scheme}://{}", rest.get(user_end..).unwrap_or_default())
 }
 
-impl Mapping {
+impl OcsfMapping {
     /// Returns an event for each resource of an API Activity, and none for another class.
-    pub(crate) fn events(&self, mut record: Value) -> Result<Vec<v1::Event>, Unfit> {
+    pub(crate) fn events(&self, mut record: Value) -> Result<Vec<v1::Event>, RecordError> {
         prune(&mut record);
-        let record = Record(record);
+        let record = OcsfRecord(record);
         if record.is_own() {
-            return Err(Unfit::Own);
+            return Err(RecordError::Own);
         }
-        if record.number("class_uid").ok_or(Unfit::NoClass)? != API_ACTIVITY {
+        if record.number("class_uid").ok_or(RecordError::NoClass)? != API_ACTIVITY {
             return Ok(Vec::new());
         }
-        let unix_ms = record.unix_ms().ok_or(Unfit::NoTime)?;
-        let resources = Some(record.resources()).filter(|it| !it.is_empty()).ok_or(Unfit::NoResource)?;
+        let unix_ms = record.unix_ms().ok_or(RecordError::NoTime)?;
+        let resources = Some(record.resources()).filter(|it| !it.is_empty()).ok_or(RecordError::NoResource)?;
         let attribution = self.attribution(&record);
         let common = v1::Event {
             tenant_id: self.tenant_id.clone(),
@@ -205,15 +205,15 @@ impl Mapping {
             let body = Some(v1::event::Body::DataAccess(record.access(renamed.unwrap_or(resource))));
             let event = v1::Event { event_id, body, ..common.clone() };
             match misformed(&event) {
-                Some(part) => Err(Unfit::Misformed(part)),
-                None if event.encoded_len() > EVENT_BYTES_MAX => Err(Unfit::TooLong),
+                Some(part) => Err(RecordError::Misformed(part)),
+                None if event.encoded_len() > EVENT_BYTES_MAX => Err(RecordError::TooLong),
                 None => Ok(event),
             }
         };
         resources.into_iter().map(event).collect()
     }
 
-    fn attribution(&self, record: &Record) -> v1::Attribution {
+    fn attribution(&self, record: &OcsfRecord) -> v1::Attribution {
         let agent = if self.agent_from.is_empty() { record.text(&AGENT) } else { record.text(&self.agent_from) };
         let kind = match record.number("actor.user.type_id") {
             Some(3) => PrincipalKind::System,
@@ -239,7 +239,7 @@ impl Mapping {
 
 /// Makes a session for one actor on one day. The target's own session is only an alias: several agents may share it, and the ledger
 /// would reject all but the first, or credit the first with what has no agent.
-fn session(record: &Record, by: &v1::Attribution, unix_ms: u64) -> v1::SessionRef {
+fn session(record: &OcsfRecord, by: &v1::Attribution, unix_ms: u64) -> v1::SessionRef {
     let named = record.text(&["actor.session.uid"]);
     let hash = blake3::Hasher::new().update(json!([named, unix_ms / DAY_MS]).to_string().as_bytes()).update(&by.encode_to_vec()).finalize();
     v1::SessionRef {
@@ -256,7 +256,7 @@ mod tests {
     #[test]
     fn a_record_without_an_id_is_the_same_access_whatever_names_its_agent() {
         let event = |user: &str, agent_from: &[&str]| {
-            let mapping = Mapping {
+            let mapping = OcsfMapping {
                 tenant_id: "acme".to_owned(),
                 issuer: "https://idp.test".to_owned(),
                 pseudonyms: Pseudonyms::AsGiven,

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::schema::{API_ACTIVITY, MILLISECOND_NS, PRODUCT, prune};
 use crate::{
-    describe::{self, Described, verdict},
+    describe::{self, DecodedEntry, verdict},
     form,
 };
 
@@ -27,14 +27,14 @@ const SUCCESS: u64 = 1;
 const FAILURE: u64 = 2;
 
 /// A verified entry.
-pub(crate) struct Exported<'a> {
+pub(crate) struct OcsfEntry<'a> {
     pub(crate) entry: &'a LogEntry,
     pub(crate) leaf: LogHash,
     /// Of the entry's log.
     pub(crate) origin: &'a str,
 }
 
-impl Exported<'_> {
+impl OcsfEntry<'_> {
     /// Returns what names and dates one of the entry's lines. The JSON form of `tail --out` has the same members.
     pub(crate) fn stamp(&self, line: usize) -> Value {
         let LogEntry { index, committed_unix_ns, event, .. } = self.entry;
@@ -54,7 +54,7 @@ impl Exported<'_> {
 
     /// Returns the events. Their number and order must stay as they are: `tail --out` resumes by counting them.
     pub(crate) fn events(&self) -> Vec<Value> {
-        let described = Described::of(self.entry);
+        let described = DecodedEntry::of(self.entry);
         let mut events = match (&self.entry.event, &self.entry.body) {
             (Some(event), _) => self.of_event(event, &described),
             (None, Body::Containment(change)) => vec![containment(change)],
@@ -67,7 +67,7 @@ impl Exported<'_> {
         events
     }
 
-    fn of_event(&self, event: &v1::Event, described: &Described) -> Vec<Value> {
+    fn of_event(&self, event: &v1::Event, described: &DecodedEntry) -> Vec<Value> {
         let decision = self.entry.decision.clone().unwrap_or_default();
         let collector = if let Body::Event(it) = &self.entry.body { collector(it.at.as_ref()) } else { "" };
         let (common, source) = (common(event, &decision), json!({ "name": agent(event).agent_id, "svc_name": collector }));
@@ -130,7 +130,7 @@ fn class((uid, name, profiles): Class, (activity_id, activity_name): (u64, &str)
     })
 }
 
-fn message(entry: &Described) -> String {
+fn message(entry: &DecodedEntry) -> String {
     format!("{}: {}", entry.kind(), entry.what()).trim_end_matches([':', ' ']).to_owned()
 }
 
@@ -208,7 +208,7 @@ fn resources(event: &v1::Event) -> Vec<&v1::Resource> {
     }
 }
 
-fn activity(event: &v1::Event, described: &Described) -> (u64, &'static str) {
+fn activity(event: &v1::Event, described: &DecodedEntry) -> (u64, &'static str) {
     let verb = match &event.body {
         Some(event::Body::ActionIntent(it)) => it.verb(),
         Some(event::Body::DataAccess(it)) => it.verb(),
@@ -243,7 +243,7 @@ fn containment(change: &v1::Containment) -> Value {
 }
 
 /// Everything else is an activity at the ledger's own API.
-fn of_ledger(body: &Body, described: &Described) -> Value {
+fn of_ledger(body: &Body, described: &DecodedEntry) -> Value {
     let failed = |severity: v1::Severity, code: &str| json!({ "severity_id": severity as i32, "status_id": FAILURE, "status_code": code });
     let from = |collector: &str| json!({ "src_endpoint": { "svc_name": collector } });
     let own = match body {

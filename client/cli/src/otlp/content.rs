@@ -12,7 +12,7 @@ use std::{
 };
 
 use proofline_proto::v1;
-use proofline_traces::{Content, Pseudonyms};
+use proofline_traces::{EventContent, Pseudonyms};
 use serde_json::json;
 use thiserror::Error;
 
@@ -65,7 +65,7 @@ fn new_pseudonyms(path: &Path) -> Result<Pseudonyms, ContentError> {
 }
 
 /// Makes pseudonyms under a throwaway key.
-pub(crate) fn passing_pseudonyms() -> Result<Pseudonyms, ContentError> {
+pub(crate) fn ephemeral_pseudonyms() -> Result<Pseudonyms, ContentError> {
     Ok(Pseudonyms::Keyed(Box::new(random()?)))
 }
 
@@ -84,7 +84,7 @@ impl PayloadStore {
     }
 
     /// Keeps the content of an event with fresh salts, and puts their digests into the event.
-    pub(crate) fn commit(&mut self, event: &mut v1::Event, content: &[Content]) -> Result<(), ContentError> {
+    pub(crate) fn commit(&mut self, event: &mut v1::Event, content: &[EventContent]) -> Result<(), ContentError> {
         let session = event.session.as_ref().map_or("", |session| session.session_id.as_str());
         let path = self.directory.join(format!("{}.jsonl", file_name(session)));
         let mut lines = String::new();

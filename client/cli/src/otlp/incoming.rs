@@ -11,40 +11,42 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use indicatif::ProgressBar;
-use proofline_traces::{Document, Place, Signals, Trace, TraceId, Traces, Trouble, read_json, read_protobuf};
+use proofline_traces::{
+    InputPosition, ParsedDocument, SignalCounts, SkippedSpan, Trace, TraceAssembler, TraceId, read_json, read_protobuf,
+};
 use tokio::sync::mpsc;
 
-use crate::input::{Content, Problem, Read, read};
+use crate::input::{DocumentContent, InputItem, InputProblem, read};
 
 /// Idle time after which a trace counts as complete: exporters send every few seconds.
-const WHOLE_AFTER: Duration = Duration::from_secs(5);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time that a span may wait for its parent.
-const ORPHANED_AFTER: Duration = Duration::from_secs(60);
+const ORPHAN_TIMEOUT: Duration = Duration::from_secs(60);
 const TICK: Duration = Duration::from_secs(1);
 
 /// When a trace is emitted.
-enum Taking {
+enum FlushPolicy {
     /// After the document with this number.
     After(HashMap<u64, Vec<TraceId>>),
     /// After an idle timeout. Only time spent waiting for the input counts.
-    Quiet { waited: Duration, touched: HashMap<TraceId, Duration> },
+    Idle { waited: Duration, touched: HashMap<TraceId, Duration> },
 }
 
 /// A stream of complete traces.
-pub(crate) struct Incoming {
+pub(crate) struct TraceStream {
     files: Vec<PathBuf>,
-    input: mpsc::Receiver<Read<Document>>,
-    traces: Traces,
+    input: mpsc::Receiver<InputItem<ParsedDocument>>,
+    traces: TraceAssembler,
     ready: VecDeque<Trace>,
-    taking: Taking,
+    flush_policy: FlushPolicy,
     /// Of the file that is being read.
-    signals: Signals,
+    signals: SignalCounts,
     has_agents: bool,
     has_ended: bool,
-    pub(crate) problems: Vec<Problem>,
+    pub(crate) problems: Vec<InputProblem>,
 }
 
-impl Incoming {
+impl TraceStream {
     /// Begins to read.
     ///
     /// # Errors
@@ -53,17 +55,17 @@ impl Incoming {
         let is_file = |path: &PathBuf| path.metadata().map(|it| it.is_file()).with_context(|| path.display().to_string());
         let are_files = files.iter().filter(|path| path.as_path() != Path::new("-")).map(is_file).collect::<Result<Vec<_>>>()?;
         let taking = if are_files.len() == files.len() && are_files.into_iter().all(|it| it) {
-            Taking::After(ends(files, progress).await?)
+            FlushPolicy::After(ends(files, progress).await?)
         } else {
-            Taking::Quiet { waited: Duration::ZERO, touched: HashMap::new() }
+            FlushPolicy::Idle { waited: Duration::ZERO, touched: HashMap::new() }
         };
         Ok(Self {
             files: files.to_owned(),
             input: read(files, parse)?,
-            traces: Traces::default(),
+            traces: TraceAssembler::default(),
             ready: VecDeque::new(),
-            taking,
-            signals: Signals::default(),
+            flush_policy: taking,
+            signals: SignalCounts::default(),
             has_agents: false,
             has_ended: false,
             problems: Vec::new(),
@@ -79,7 +81,7 @@ impl Incoming {
             if self.has_ended {
                 return None;
             }
-            let waiting = Waiting { since: Instant::now(), taking: &mut self.taking };
+            let waiting = IdleTimer { since: Instant::now(), flush_policy: &mut self.flush_policy };
             let read = tokio::time::timeout(TICK, self.input.recv()).await;
             drop(waiting);
             match read {
@@ -93,20 +95,20 @@ impl Incoming {
         }
     }
 
-    fn take(&mut self, read: Read<Document>) {
+    fn take(&mut self, read: InputItem<ParsedDocument>) {
         match read {
-            Read::Document { number, place, document } => {
+            InputItem::Document { number, place, document } => {
                 match document {
                     Ok(document) => self.take_document(document),
                     Err(error) => self.problems.push(self.problem(place, String::new(), format!("{error:#}"))),
                 }
-                if let Taking::After(ends) = &mut self.taking {
+                if let FlushPolicy::After(ends) = &mut self.flush_policy {
                     let whole = ends.remove(&number).unwrap_or_default();
                     self.ready.extend(whole.into_iter().filter_map(|trace| self.traces.take(trace)));
                 }
             }
-            Read::End { file, ended } => {
-                let place = Place { file: u32::try_from(file).unwrap_or(u32::MAX), line: 0 };
+            InputItem::End { file, ended } => {
+                let place = InputPosition { file: u32::try_from(file).unwrap_or(u32::MAX), line: 0 };
                 let signals = std::mem::take(&mut self.signals);
                 let has_agents = std::mem::take(&mut self.has_agents);
                 let has_problems = self.problems.iter().any(|it| it.file == self.name(place));
@@ -121,12 +123,12 @@ impl Incoming {
         }
     }
 
-    fn take_document(&mut self, document: Document) {
+    fn take_document(&mut self, document: ParsedDocument) {
         self.signals += document.signals;
         self.has_agents |= !document.spans.is_empty();
         self.report(document.troubles);
         for span in document.spans {
-            if let Taking::Quiet { waited, touched } = &mut self.taking {
+            if let FlushPolicy::Idle { waited, touched } = &mut self.flush_policy {
                 touched.insert(span.trace(), *waited);
             }
             self.traces.push(span);
@@ -134,10 +136,10 @@ impl Incoming {
     }
 
     fn take_quiet(&mut self) {
-        let Taking::Quiet { waited, touched } = &mut self.taking else { return };
+        let FlushPolicy::Idle { waited, touched } = &mut self.flush_policy else { return };
         let is_due = |trace: &TraceId, since: &Duration| {
             let quiet = waited.saturating_sub(*since);
-            quiet >= ORPHANED_AFTER || (quiet >= WHOLE_AFTER && self.traces.waiting(*trace).next().is_none())
+            quiet >= ORPHAN_TIMEOUT || (quiet >= IDLE_TIMEOUT && self.traces.waiting(*trace).next().is_none())
         };
         let due: Vec<TraceId> = touched.iter().filter(|(trace, since)| is_due(trace, since)).map(|(trace, _)| *trace).collect();
         for trace in due {
@@ -147,36 +149,36 @@ impl Incoming {
     }
 
     /// Records problems of single spans.
-    pub(crate) fn report(&mut self, troubles: Vec<Trouble>) {
+    pub(crate) fn report(&mut self, troubles: Vec<SkippedSpan>) {
         let problems: Vec<_> = troubles.into_iter().map(|it| self.problem(it.place, it.span, it.fault.to_string())).collect();
         self.problems.extend(problems);
     }
 
-    fn problem(&self, place: Place, span: String, reason: String) -> Problem {
-        Problem { file: self.name(place), line: place.line, span, reason }
+    fn problem(&self, place: InputPosition, span: String, reason: String) -> InputProblem {
+        InputProblem { file: self.name(place), line: place.line, span, reason }
     }
 
-    fn name(&self, place: Place) -> String {
+    fn name(&self, place: InputPosition) -> String {
         crate::input::name(&self.files, place.file as usize)
     }
 }
 
 /// Adds its lifetime to the idle time, also when the future is cancelled.
-struct Waiting<'a> {
+struct IdleTimer<'a> {
     since: Instant,
-    taking: &'a mut Taking,
+    flush_policy: &'a mut FlushPolicy,
 }
 
-impl Drop for Waiting<'_> {
+impl Drop for IdleTimer<'_> {
     fn drop(&mut self) {
-        if let Taking::Quiet { waited, .. } = self.taking {
+        if let FlushPolicy::Idle { waited, .. } = self.flush_policy {
             *waited += self.since.elapsed();
         }
     }
 }
 
 /// Says what a file without a trace has instead.
-fn has(signals: Signals) -> String {
+fn has(signals: SignalCounts) -> String {
     let parts = [
         (signals.log_records, "log records, none of which says what an agent did"),
         (signals.metrics, "metrics"),
@@ -192,7 +194,7 @@ async fn ends(files: &[PathBuf], progress: &ProgressBar) -> Result<HashMap<u64, 
     let mut input = read(files, parse)?;
     let mut last: HashMap<TraceId, u64> = HashMap::new();
     while let Some(read) = input.recv().await {
-        let Read::Document { number, document: Ok(document), .. } = read else { continue };
+        let InputItem::Document { number, document: Ok(document), .. } = read else { continue };
         last.extend(document.spans.iter().map(|span| (span.trace(), number)));
         progress.tick();
     }
@@ -205,9 +207,9 @@ async fn ends(files: &[PathBuf], progress: &ProgressBar) -> Result<HashMap<u64, 
     Ok(ends)
 }
 
-fn parse(content: Content, place: Place) -> Result<Document> {
+fn parse(content: DocumentContent, place: InputPosition) -> Result<ParsedDocument> {
     Ok(match content {
-        Content::Json(text) => read_json(&text, place)?,
-        Content::Protobuf(bytes) => read_protobuf(&bytes, place)?,
+        DocumentContent::Json(text) => read_json(&text, place)?,
+        DocumentContent::Protobuf(bytes) => read_protobuf(&bytes, place)?,
     })
 }

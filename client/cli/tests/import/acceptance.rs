@@ -49,7 +49,7 @@ fn check(files: &Files, framework: &str, instrumentation: &str) {
         .unwrap();
     assert!(run.status.success(), "{name}: {}", String::from_utf8_lossy(&run.stderr));
     let tools = files.write(&format!("{name}.toml"), TOOLS);
-    let said = crate::Said::from(command(&[&out]).arg("--tools").arg(tools).output().unwrap());
+    let said = crate::DryRunOutput::from(command(&[&out]).arg("--tools").arg(tools).output().unwrap());
     assert_eq!(said.code, Some(0), "{name}: {}", said.err);
     let seen: Value = serde_json::from_str(&fs::read_to_string(Path::new(&out).with_extension("expected.json")).unwrap()).unwrap();
     let (mut imported, mut expected) = (imported(&said.events), expected(&seen));

@@ -19,13 +19,13 @@ fn repository() -> PathBuf {
 }
 
 /// The output of a dry run.
-struct Said {
+struct DryRunOutput {
     code: Option<i32>,
     events: Vec<Value>,
     err: String,
 }
 
-impl From<Output> for Said {
+impl From<Output> for DryRunOutput {
     fn from(output: Output) -> Self {
         let events = String::from_utf8(output.stdout).unwrap().lines().map(|line| serde_json::from_str(line).unwrap()).collect();
         Self { code: output.status.code(), events, err: String::from_utf8(output.stderr).unwrap() }
@@ -39,7 +39,7 @@ fn command(files: &[&Path]) -> Command {
     command
 }
 
-fn dry_run(files: &[&Path]) -> Said {
+fn dry_run(files: &[&Path]) -> DryRunOutput {
     command(files).output().unwrap().into()
 }
 
@@ -100,7 +100,7 @@ fn one_file_says_the_same_in_every_form() {
     }
     let mut piped = command(&[Path::new("-")]).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     piped.stdin.take().unwrap().write_all(text.as_bytes()).unwrap();
-    assert_eq!(sorted(Said::from(piped.wait_with_output().unwrap()).events), clean, "standard input");
+    assert_eq!(sorted(DryRunOutput::from(piped.wait_with_output().unwrap()).events), clean, "standard input");
 }
 
 #[test]

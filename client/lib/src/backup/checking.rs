@@ -8,13 +8,13 @@ use proofline_proto::{
     v1::{self, command::Action, entry_core::Body},
 };
 use proofline_verifier::{
-    ContentHash, EntryIndex, Frontier, LogEntry, Registry, Tenure, TreeHash as _, facts_digest, parse_hash, verify_statement,
+    ContentHash, EntryIndex, Frontier, LogEntry, RegistrationStatus, Registry, TreeHash as _, facts_digest, parse_hash, verify_statement,
 };
 use prost::Message as _;
 
 /// Verifies the signatures and facts of one log, entry by entry.
 #[derive(Clone)]
-pub(super) struct Checking {
+pub(super) struct SignatureChecker {
     pub(super) next: u64,
     pub(super) registrations: Vec<v1::IndexedEntry>,
     origin: String,
@@ -22,14 +22,14 @@ pub(super) struct Checking {
 }
 
 /// The unconsumed part of a page.
-pub(super) struct Rest<'a> {
+pub(super) struct PageCursor<'a> {
     statements: Iter<'a, v1::BatchStatement>,
     facts: Peekable<Iter<'a, v1::IndexedEntry>>,
     /// Leaves of the current batch.
     leaves: Frontier<ContentHash>,
 }
 
-impl<'a> Rest<'a> {
+impl<'a> PageCursor<'a> {
     pub(super) fn of(page: &'a v1::SignaturesPage) -> Self {
         Self { statements: page.statements.iter(), facts: page.facts.iter().peekable(), leaves: Frontier::default() }
     }
@@ -50,7 +50,7 @@ pub(super) fn genesis_of(registrations: &[v1::IndexedEntry]) -> Option<v1::Genes
     Some(genesis)
 }
 
-impl Checking {
+impl SignatureChecker {
     pub(super) fn of_log(log: u32) -> Self {
         Self {
             next: logs::first(log),
@@ -82,7 +82,7 @@ impl Checking {
     }
 
     /// Verifies the next entry, consuming its signature and facts from the page.
-    pub(super) fn check(&mut self, entry: Bytes, page: &mut Rest<'_>) -> Result<(), String> {
+    pub(super) fn check(&mut self, entry: Bytes, page: &mut PageCursor<'_>) -> Result<(), String> {
         let (index, core) = (self.next, core_of(entry.clone()).ok_or("it is no entry")?);
         self.next += 1;
         if let Some(decision) = core.decision {
@@ -109,7 +109,7 @@ impl Checking {
         if position != (&at.collector_id, at.lane, at.epoch, at.sequence, at.count) || statement.events_root != root.as_bytes() {
             return Err("the signature is of another batch".to_owned());
         }
-        if !matches!(self.registry.collector(&at.collector_id, EntryIndex(index)), Tenure::Current(it) if it.public_key == statement.public_key)
+        if !matches!(self.registry.collector(&at.collector_id, EntryIndex(index)), RegistrationStatus::Current(it) if it.public_key == statement.public_key)
         {
             return Err("the key is not the one registered for the collector".to_owned());
         }

@@ -8,7 +8,7 @@ use std::{
 use prost::Message;
 
 use super::BackupError;
-use crate::{Existing, TileArchive, TileArchiveError, write_file};
+use crate::{IfExists, TileArchive, TileArchiveError, write_file};
 
 pub(super) const GENESIS: &str = "genesis.bin";
 pub(super) const ARCHIVE: &str = "archive/";
@@ -61,7 +61,7 @@ impl Directory {
     pub(super) fn write(&self, path: &str, content: &[u8]) -> Result<(), BackupError> {
         let path = self.root.join(path);
         let made = path.parent().map_or(Ok(()), fs::create_dir_all);
-        made.and_then(|()| write_file(&path, content, Existing::Replaced)).map_err(|source| BackupError::File { path, source })
+        made.and_then(|()| write_file(&path, content, IfExists::Replaced)).map_err(|source| BackupError::File { path, source })
     }
 
     pub(super) fn remove(&self, path: &str) -> Result<(), BackupError> {

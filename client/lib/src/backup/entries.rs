@@ -15,7 +15,7 @@ use super::{
     inventory::{FileRecord, Inventory},
 };
 use crate::{
-    Client, EntryReader, Reading, TileArchiveError,
+    Client, EntryReader, ReadMode, TileArchiveError,
     tile::{TileFile, TileTree, WIDTH, bundle, bundle_path, tile_path, unbundle},
     tile_archive::bundles,
 };
@@ -43,7 +43,7 @@ pub(super) struct VerifiedEntries {
 
 /// Which bundles an attempt reuses from disk. It fetches the others.
 #[derive(Clone, Copy)]
-enum Reuse {
+enum BundleReuse {
     Readable,
     MatchingTheirTile,
     None,
@@ -83,7 +83,7 @@ impl EntryUpdate<'_> {
         damaged: &mut BTreeSet<String>,
         progress: &mut impl FnMut(u64),
     ) -> Result<VerifiedEntries, BackupError> {
-        let mut reuse = Reuse::Readable;
+        let mut reuse = BundleReuse::Readable;
         loop {
             let mut attempt = Attempt::default();
             let result = self.attempt(&mut attempt, start.clone(), reuse, damaged, progress).await;
@@ -99,9 +99,9 @@ impl EntryUpdate<'_> {
             }
             attempt.verified.written.difference(&attempt.staged).try_for_each(|path| self.directory.remove(path))?;
             reuse = match reuse {
-                Reuse::Readable if attempt.reused_any => Reuse::MatchingTheirTile,
-                Reuse::MatchingTheirTile if attempt.reused_any => Reuse::None,
-                Reuse::Readable | Reuse::MatchingTheirTile | Reuse::None => return Err(error),
+                BundleReuse::Readable if attempt.reused_any => BundleReuse::MatchingTheirTile,
+                BundleReuse::MatchingTheirTile if attempt.reused_any => BundleReuse::None,
+                BundleReuse::Readable | BundleReuse::MatchingTheirTile | BundleReuse::None => return Err(error),
             };
         }
     }
@@ -110,7 +110,7 @@ impl EntryUpdate<'_> {
         &self,
         attempt: &mut Attempt,
         mut tree: TileTree,
-        reuse: Reuse,
+        reuse: BundleReuse,
         damaged: &mut BTreeSet<String>,
         progress: &mut impl FnMut(u64),
     ) -> Result<(), BackupError> {
@@ -146,19 +146,19 @@ impl EntryUpdate<'_> {
         Ok(())
     }
 
-    fn reusable(&self, number: u64, width: u64, reuse: Reuse) -> Result<Option<Vec<Bytes>>, BackupError> {
+    fn reusable(&self, number: u64, width: u64, reuse: BundleReuse) -> Result<Option<Vec<Bytes>>, BackupError> {
         let path = self.path(&bundle_path(number, width));
         let record = self.inventory.and_then(|inventory| inventory.files.get(&path));
         let content = self.directory.read(&path)?.filter(|content| record.is_none_or(|record| record.matches(content)));
         let Some(content) = content.map(Bytes::from) else { return Ok(None) };
         let Some(entries) = unbundle(&content, width) else { return Ok(None) };
         let is_reusable = match reuse {
-            Reuse::Readable => true,
-            Reuse::MatchingTheirTile => {
+            BundleReuse::Readable => true,
+            BundleReuse::MatchingTheirTile => {
                 let leaves = entries.iter().flat_map(|entry| *LogHash::leaf(entry).as_bytes()).collect();
                 self.directory.read(&self.path(&tile_path(0, number, width)))? == Some(leaves)
             }
-            Reuse::None => false,
+            BundleReuse::None => false,
         };
         Ok(is_reusable.then(|| entries.into_iter().map(|entry| content.slice_ref(entry)).collect()))
     }
@@ -167,7 +167,7 @@ impl EntryUpdate<'_> {
     async fn fetch(&self, attempt: &mut Attempt, number: u64, width: u64) -> Result<Vec<Bytes>, BackupError> {
         let mut reader = attempt.reader.take().filter(|reader| reader.next_bundle == number).unwrap_or_else(|| {
             let (from, end) = (EntryIndex(logs::start(self.to.size.0) + number * WIDTH), EntryIndex(self.to.size.0));
-            let entries = EntryReader::new(self.client.of_log(self.to.log()), from, Reading::Until(end));
+            let entries = EntryReader::new(self.client.of_log(self.to.log()), from, ReadMode::Until(end));
             BundleReader { entries, waiting: VecDeque::new(), next_bundle: number }
         });
         let mut entries = Vec::new();

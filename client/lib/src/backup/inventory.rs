@@ -35,7 +35,7 @@ pub(super) struct FileRecord {
 }
 
 /// The result of loading an inventory.
-pub(super) enum Stored {
+pub(super) enum InventoryState {
     Intact(Inventory),
     Damaged,
     Missing,
@@ -56,10 +56,10 @@ impl Inventory {
         format!("signatures/{log}/inventory")
     }
 
-    pub(super) fn load(directory: &Directory, log: u32) -> Result<Stored, BackupError> {
-        let Some(file) = directory.read(&Self::path(log))? else { return Ok(Stored::Missing) };
+    pub(super) fn load(directory: &Directory, log: u32) -> Result<InventoryState, BackupError> {
+        let Some(file) = directory.read(&Self::path(log))? else { return Ok(InventoryState::Missing) };
         let content = file.split_last_chunk::<32>().filter(|(content, checksum)| blake3::hash(content) == **checksum);
-        Ok(content.and_then(|(content, _)| Self::decode(content).ok()).map_or(Stored::Damaged, Stored::Intact))
+        Ok(content.and_then(|(content, _)| Self::decode(content).ok()).map_or(InventoryState::Damaged, InventoryState::Intact))
     }
 
     pub(super) fn save(&self, directory: &Directory, log: u32) -> Result<(), BackupError> {

@@ -6,10 +6,10 @@ use prost::Message as _;
 
 use super::{
     Backup, BackupError,
-    checking::{Checking, genesis_of},
+    checking::{SignatureChecker, genesis_of},
     directory::{Directory, GENESIS, archive_path},
     head::{self, StoredHead, checkpoint_path, signed_checkpoint},
-    inventory::{Inventory, Stored, scrub},
+    inventory::{Inventory, InventoryState, scrub},
     pages::PageWalk,
 };
 use crate::ArchiveFinding;
@@ -31,20 +31,20 @@ pub struct BackupCheck {
 }
 
 /// Why a log is not intact.
-enum Failure {
+enum CheckFailure {
     /// These files are damaged or missing.
     Files(Vec<String>),
     Error(BackupError),
 }
 
-impl<E: Into<BackupError>> From<E> for Failure {
+impl<E: Into<BackupError>> From<E> for CheckFailure {
     fn from(error: E) -> Self {
         Self::Error(error.into())
     }
 }
 
-fn bad(path: String) -> Failure {
-    Failure::Files(vec![path])
+fn bad(path: String) -> CheckFailure {
+    CheckFailure::Files(vec![path])
 }
 
 impl Backup {
@@ -70,12 +70,12 @@ impl Backup {
                     found.files += intact.files;
                     end = intact.genesis.predecessor;
                 }
-                Err(Failure::Files(paths)) => {
+                Err(CheckFailure::Files(paths)) => {
                     for path in paths {
                         if directory.size(&path)?.is_some() { found.damaged.push(path) } else { found.missing.push(path) }
                     }
                 }
-                Err(Failure::Error(error)) => return Err(error),
+                Err(CheckFailure::Error(error)) => return Err(error),
             }
         }
         Ok(found)
@@ -94,7 +94,7 @@ fn check_log(
     log: u32,
     end: Option<&v1::Predecessor>,
     progress: &mut impl FnMut(u64, u64),
-) -> Result<IntactLog, Failure> {
+) -> Result<IntactLog, CheckFailure> {
     let (stored, head_path) = (StoredHead::read(directory, log)?, logs::backup_head(log));
     let has_inventory = check_inventory(directory, log, &stored)?;
     let (note, head) = (stored.note.ok_or_else(|| bad(checkpoint_path(log)))?, stored.head.ok_or_else(|| bad(head_path.clone()))?);
@@ -117,7 +117,7 @@ fn check_log(
         (Some(archived), Some(checkpoint)) if note == head.checkpoint || archived.size > checkpoint.size => (archived, checkpoint),
         (None, Some(_)) => return Err(bad(checkpoint_path(log))),
         (Some(_), None) => return Err(bad(head_path)),
-        (Some(_), Some(_)) | (None, None) => return Err(Failure::Files(vec![checkpoint_path(log), head_path])),
+        (Some(_), Some(_)) | (None, None) => return Err(CheckFailure::Files(vec![checkpoint_path(log), head_path])),
     };
 
     let (total, mut done) = (archived.size.within_log().0, 0);
@@ -131,7 +131,7 @@ fn check_log(
         (ArchiveFinding::Altered(file) | ArchiveFinding::Missing(file), _) => return Err(bad(archive_path(log, &file))),
         (ArchiveFinding::OtherRoot(_), _) => return Err(bad(checkpoint_path(log))),
     };
-    let mut walk = PageWalk::new(directory, Checking::of_log(log), archived.size.0, 0);
+    let mut walk = PageWalk::new(directory, SignatureChecker::of_log(log), archived.size.0, 0);
     while walk.checking.next < checkpoint.size.0 {
         if !walk.take_stored()? {
             return Err(bad(logs::backup_page(walk.checking.next)));
@@ -149,11 +149,11 @@ fn check_log(
 }
 
 /// Compares every file with the inventory, unless a later run has outdated that. Returns whether the log has one.
-fn check_inventory(directory: &Directory, log: u32, stored: &StoredHead) -> Result<bool, Failure> {
+fn check_inventory(directory: &Directory, log: u32, stored: &StoredHead) -> Result<bool, CheckFailure> {
     let mut inventory = match Inventory::load(directory, log)? {
-        Stored::Intact(inventory) => inventory,
-        Stored::Damaged => return Err(bad(Inventory::path(log))),
-        Stored::Missing => return Ok(false),
+        InventoryState::Intact(inventory) => inventory,
+        InventoryState::Damaged => return Err(bad(Inventory::path(log))),
+        InventoryState::Missing => return Ok(false),
     };
     let (log_key, size) = (genesis_of(&inventory.head.registrations).map(|genesis| genesis.log_public_key), inventory.size());
     let later = stored.notes().filter_map(|note| signed_checkpoint(note, log_key.as_ref()?)).any(|it| Some(it.size.0) > size);
@@ -164,5 +164,5 @@ fn check_inventory(directory: &Directory, log: u32, stored: &StoredHead) -> Resu
     inventory.files.values_mut().for_each(|record| record.checked_in_run = 1);
     scrub(directory, [&mut inventory].into_iter(), u64::MAX)?;
     let damaged: Vec<_> = inventory.damaged().cloned().collect();
-    if damaged.is_empty() { Ok(true) } else { Err(Failure::Files(damaged)) }
+    if damaged.is_empty() { Ok(true) } else { Err(CheckFailure::Files(damaged)) }
 }

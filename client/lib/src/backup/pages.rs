@@ -7,7 +7,7 @@ use prost::Message as _;
 
 use super::{
     BackupError,
-    checking::{Checking, Rest},
+    checking::{PageCursor, SignatureChecker},
     directory::{Directory, decode_exactly},
     inventory::FileRecord,
 };
@@ -24,7 +24,7 @@ pub(super) struct PageWalk<'a> {
     /// Size of the log's archive.
     size: u64,
     run: u64,
-    pub(super) checking: Checking,
+    pub(super) checking: SignatureChecker,
     /// Digest of the pages of this walk, in order.
     pub(super) digest: blake3::Hasher,
     pub(super) files: BTreeMap<String, FileRecord>,
@@ -32,7 +32,7 @@ pub(super) struct PageWalk<'a> {
 }
 
 impl<'a> PageWalk<'a> {
-    pub(super) fn new(directory: &'a Directory, checking: Checking, size: u64, run: u64) -> Self {
+    pub(super) fn new(directory: &'a Directory, checking: SignatureChecker, size: u64, run: u64) -> Self {
         Self { directory, size, run, checking, digest: blake3::Hasher::new(), files: BTreeMap::new(), written: BTreeSet::new() }
     }
 
@@ -88,16 +88,16 @@ impl<'a> PageWalk<'a> {
         Ok(found)
     }
 
-    fn advance(&mut self, checking: Checking, content: &[u8]) {
+    fn advance(&mut self, checking: SignatureChecker, content: &[u8]) {
         self.files.insert(logs::backup_page(self.checking.next), FileRecord::of(content, self.run));
         self.digest.update(content);
         self.checking = checking;
     }
 
     /// Compares the next page with the entries, and returns the state after it.
-    fn check(&self, page: &v1::SignaturesPage) -> Result<Checking, BackupError> {
+    fn check(&self, page: &v1::SignaturesPage) -> Result<SignatureChecker, BackupError> {
         let (mut checking, archive) = (self.checking.clone(), self.directory.archive().of_log(logs::log_of(self.size)));
-        let (range, mut rest) = (checking.next..page.next_index, Rest::of(page));
+        let (range, mut rest) = (checking.next..page.next_index, PageCursor::of(page));
         let wrong = |index, problem| BackupError::Wrong { index, problem };
         if range.is_empty() || range.end > self.size {
             return Err(wrong(range.start, format!("its page ends at {}", range.end)));

@@ -16,11 +16,11 @@ use thiserror::Error;
 
 use super::{
     Backup, BackupError,
-    checking::Checking,
+    checking::SignatureChecker,
     directory::{ARCHIVE, Directory, GENESIS},
     entries::EntryUpdate,
     head::{self, StoredHead, authentic_checkpoint, checkpoint_path},
-    inventory::{FileRecord, Inventory, Stored, scrub},
+    inventory::{FileRecord, Inventory, InventoryState, scrub},
     pages::PageWalk,
 };
 use crate::{Client, TileArchive, TileArchiveError};
@@ -181,7 +181,7 @@ impl Backup {
             let source = io::Error::other("another backup has run here meanwhile");
             return Err(BackupError::File { path: directory.root.clone(), source });
         }
-        let (mut walk, mut reported) = (PageWalk::new(directory, Checking::of_log(log), size, 0), 0);
+        let (mut walk, mut reported) = (PageWalk::new(directory, SignatureChecker::of_log(log), size, 0), 0);
         walk.update(&client, 0, &mut BTreeSet::new(), &mut |done| progress(done - std::mem::replace(&mut reported, done))).await?;
         if let Some(genesis) = walk.checking.genesis().filter(|_| log == 0) {
             directory.write(GENESIS, &genesis.encode_to_vec())?;
@@ -217,9 +217,9 @@ impl<'a> LogUpdate<'a> {
     fn load(directory: &'a Directory, client: &Client, log: u32) -> Result<Self, BackupError> {
         let stored = StoredHead::read(directory, log)?;
         let (inventory, is_damaged) = match Inventory::load(directory, log)? {
-            Stored::Intact(inventory) => (Some(inventory).filter(|_| !stored.has_digest()), false),
-            Stored::Damaged => (None, true),
-            Stored::Missing => (None, stored.head.is_some() && !stored.has_digest()),
+            InventoryState::Intact(inventory) => (Some(inventory).filter(|_| !stored.has_digest()), false),
+            InventoryState::Damaged => (None, true),
+            InventoryState::Missing => (None, stored.head.is_some() && !stored.has_digest()),
         };
         let (damaged, client) = (is_damaged.then(|| Inventory::path(log)).into_iter().collect(), client.of_log(log));
         Ok(Self { directory, client, log, stored, inventory, damaged, verified: BTreeMap::new(), written: BTreeSet::new() })
@@ -288,7 +288,7 @@ impl<'a> LogUpdate<'a> {
         let entries = update.run(&start.unwrap_or_default(), &mut self.damaged, progress).await?;
         self.verified.extend(entries.files);
         self.written.extend(entries.written);
-        self.store(checkpoint_path(self.log), &note, run, Expected::when(is_complete))?;
+        self.store(checkpoint_path(self.log), &note, run, FileExpectation::when(is_complete))?;
         archive.remove_stale(&entries.partial)?;
 
         let (head, fetched_bytes) = self.update_pages((to, &note), inventory.as_ref(), peer_roots, run, progress).await?;
@@ -345,12 +345,12 @@ impl<'a> LogUpdate<'a> {
         let stored_to = old_size.filter(|old_size| *old_size <= size).unwrap_or(0);
         let is_page = |path: &String| path.starts_with("signatures/") && *path != logs::backup_head(log);
         let intact = inventory.filter(|_| !self.damaged.iter().any(is_page));
-        let resumed = intact.and_then(|inventory| Checking::resumed(inventory.size()?, inventory.head.registrations.clone()));
+        let resumed = intact.and_then(|inventory| SignatureChecker::resumed(inventory.size()?, inventory.head.registrations.clone()));
 
-        let mut walk = PageWalk::new(self.directory, resumed.unwrap_or_else(|| Checking::of_log(log)), size, run);
+        let mut walk = PageWalk::new(self.directory, resumed.unwrap_or_else(|| SignatureChecker::of_log(log)), size, run);
         walk.update(&self.client, stored_to, &mut self.damaged, progress).await?;
         if let Some(genesis) = walk.checking.genesis().filter(|_| log == 0) {
-            self.store(GENESIS.to_owned(), &genesis.encode_to_vec(), run, Expected::when(old_head.is_some()))?;
+            self.store(GENESIS.to_owned(), &genesis.encode_to_vec(), run, FileExpectation::when(old_head.is_some()))?;
         }
         let head = match old_head {
             Some(head) if head.checkpoint == note && (inventory.is_some() || head::matches_pages(&head, &walk)) => head,
@@ -360,7 +360,7 @@ impl<'a> LogUpdate<'a> {
         let head = v1::BackupHead { pages_digest: Vec::new(), ..head };
         let was_right = self.stored.head.take().is_some_and(|old| v1::BackupHead { pages_digest: Vec::new(), ..old } == head);
         let had_size = old_size.map_or(self.stored.note.is_some(), |old_size| old_size == size);
-        self.store(logs::backup_head(log), &head.encode_to_vec(), run, Expected::when(had_size && !was_right))?;
+        self.store(logs::backup_head(log), &head.encode_to_vec(), run, FileExpectation::when(had_size && !was_right))?;
         let fetched_bytes = walk.fetched_bytes();
         self.verified.extend(walk.files);
         self.written.extend(walk.written);
@@ -368,11 +368,11 @@ impl<'a> LogUpdate<'a> {
     }
 
     /// Writes a small file, unless it already has this content.
-    fn store(&mut self, path: String, content: &[u8], run: u64, expected: Expected) -> Result<(), BackupError> {
+    fn store(&mut self, path: String, content: &[u8], run: u64, expected: FileExpectation) -> Result<(), BackupError> {
         if self.directory.read(&path)?.as_deref() != Some(content) {
             self.directory.write(&path, content)?;
             self.written.insert(path.clone());
-            self.damaged.extend((expected == Expected::Stored).then(|| path.clone()));
+            self.damaged.extend((expected == FileExpectation::Stored).then(|| path.clone()));
         }
         self.verified.insert(path, FileRecord::of(content, run));
         Ok(())
@@ -381,12 +381,12 @@ impl<'a> LogUpdate<'a> {
 
 /// Whether an earlier run should have left the file with this content, in which case writing it counts as a repair.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Expected {
+enum FileExpectation {
     Stored,
     New,
 }
 
-impl Expected {
+impl FileExpectation {
     fn when(is_stored: bool) -> Self {
         if is_stored { Self::Stored } else { Self::New }
     }

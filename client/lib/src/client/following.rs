@@ -12,11 +12,11 @@ use proofline_proto::{Reason, v1};
 use tokio::{task::JoinSet, time::Instant};
 use tonic::{Code, Response, Status};
 
-use super::{Client, Link, timed};
+use super::{Client, Link, with_timeout};
 use crate::{call::CallError, fault::Fault, known_logs::KnownLogs, refusal::Refusal};
 
 /// How long a survey waits for the other nodes after the first response.
-const OTHERS_WITHIN: Duration = Duration::from_secs(1);
+const SURVEY_GRACE_PERIOD: Duration = Duration::from_secs(1);
 
 impl Client {
     /// Returns the cached list of logs, without making a request.
@@ -32,7 +32,7 @@ impl Client {
     }
 
     pub(crate) fn recall_logs(&self, copy: &std::path::Path) {
-        self.ledger.logs.recall(copy);
+        self.ledger.logs.merge_file(copy);
     }
 
     /// Fetches the list of logs from one node, and from all nodes if it differs from the cache. Sign for [`KnownLogs::newest_origin`] of
@@ -110,12 +110,12 @@ impl Client {
             return;
         }
         let (began, nodes) = (Instant::now(), self.ledger.nodes.len());
-        let mut requests: JoinSet<_> = self.ledger.nodes.iter().map(|link| timed(self.retry.attempt, list(link.clone()))).collect();
+        let mut requests: JoinSet<_> = self.ledger.nodes.iter().map(|link| with_timeout(self.retry.attempt, list(link.clone()))).collect();
         let (mut responses, mut until) = (Vec::new(), began + self.retry.attempt);
         while let Ok(Some(answered)) = tokio::time::timeout_at(until, requests.join_next()).await {
             let Ok(Ok(answer)) = answered else { continue };
             responses.push(answer.into_inner());
-            until = until.min(Instant::now() + OTHERS_WITHIN);
+            until = until.min(Instant::now() + SURVEY_GRACE_PERIOD);
             if is_clear(&self.known_logs().weigh(&responses, nodes)) {
                 break;
             }

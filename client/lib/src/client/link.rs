@@ -15,7 +15,7 @@ use tonic::{
     transport::Channel,
 };
 
-use crate::{known_logs::Memory, profile::Endpoint};
+use crate::{known_logs::KnownLogsCache, profile::Endpoint};
 
 /// Maximum size of a received message: a page of a thousand large entries.
 const RECEIVED_BYTES_MAX: usize = 80 << 20;
@@ -28,7 +28,7 @@ pub type LogChannel = InterceptedService<Channel, LogMetadata>;
 /// Adds the newest known log, and the log being read, to the metadata of each request.
 #[derive(Clone, Debug)]
 pub struct LogMetadata {
-    known: Arc<Memory>,
+    known: Arc<KnownLogsCache>,
     log: Option<u32>,
     at_least: u32,
 }
@@ -48,20 +48,20 @@ impl Interceptor for LogMetadata {
 pub struct Link {
     pub(super) endpoint: Arc<str>,
     channel: Channel,
-    pub(super) place: usize,
-    known: Arc<Memory>,
+    pub(super) index: usize,
+    known: Arc<KnownLogsCache>,
     /// The log that `Audit` reads; `None` is the newest.
     pub(super) log: Option<u32>,
 }
 
 impl Link {
-    pub(super) fn new(endpoint: &Endpoint, channel: Channel, index: usize, known: Arc<Memory>) -> Self {
-        Self { endpoint: endpoint.to_string().into(), channel, place: index, known, log: None }
+    pub(super) fn new(endpoint: &Endpoint, channel: Channel, index: usize, known: Arc<KnownLogsCache>) -> Self {
+        Self { endpoint: endpoint.to_string().into(), channel, index, known, log: None }
     }
 
     /// Returns the same connection for another client.
     pub(super) fn at(&self, index: usize, log: Option<u32>) -> Self {
-        Self { place: index, log, ..self.clone() }
+        Self { index, log, ..self.clone() }
     }
 
     /// A policy that names a successor keeps the client away from lost machines, even if it has never contacted the successor.

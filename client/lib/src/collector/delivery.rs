@@ -2,13 +2,13 @@
 
 use proofline_proto::v1;
 
-use super::{Chain, Collector, proves_untakeable};
+use super::{ChainState, Collector, is_epoch_over};
 use crate::{
     append_error::AppendError,
     call::CallError,
     client::Client,
     fault::Fault,
-    journal::{Purpose, Standing, Submission},
+    journal::{BatchStatus, Purpose, Submission},
     refusal::Reason,
 };
 
@@ -16,28 +16,28 @@ impl Collector {
     /// Retries a batch of the open epoch until it is acknowledged.
     pub(super) async fn deliver(&mut self, submission: Submission) -> Result<v1::AppendResponse, AppendError> {
         let Some(batch) = self.signed_batch(submission) else { return Err(self.taken_over()) };
-        let receipt = send(&self.client, &batch).await.map_err(|error| self.not_taken(error))?;
+        let receipt = send(&self.client, &batch).await.map_err(|error| self.handle_send_error(error))?;
         self.acknowledge(submission, &batch, receipt)
     }
 
     /// Sends the only pending batch, to the successor if its log ends first.
     pub(super) async fn deliver_anywhere(&mut self, submission: Submission) -> Result<Vec<v1::AppendResponse>, AppendError> {
         let sent = self.deliver(submission).await;
-        self.or_move_on(sent.map(|receipt| vec![receipt])).await
+        self.or_migrate(sent.map(|receipt| vec![receipt])).await
     }
 
     /// Handles a failure to send a batch of the open epoch. A permanently refused batch may still be in flight through another node, so its
     /// position is not reused, and the next call starts a new epoch.
-    pub(super) fn not_taken(&mut self, error: CallError) -> AppendError {
+    pub(super) fn handle_send_error(&mut self, error: CallError) -> AppendError {
         match error {
-            CallError::Refused(refusal) if proves_untakeable(&Fault::Refused(refusal.clone())) => self.taken_over(),
+            CallError::Refused(refusal) if is_epoch_over(&Fault::Refused(refusal.clone())) => self.taken_over(),
             CallError::Refused(_) => {
-                self.chain = Chain::Unopened;
+                self.chain = ChainState::Unopened;
                 error.into()
             }
             // No node serves the batch's log. Reopening the lane shows whether the batch was accepted.
             CallError::GaveUp { .. } if error.refusal().is_some_and(|it| it.reason == Reason::LogNotHere) => {
-                self.chain = Chain::Unopened;
+                self.chain = ChainState::Unopened;
                 error.into()
             }
             CallError::GaveUp { .. } => error.into(),
@@ -57,7 +57,7 @@ impl Collector {
     }
 
     pub(super) fn signed_batches(&self) -> Vec<(Submission, v1::Batch)> {
-        let signed = self.journal.state().waiting().filter(|(_, waiting)| waiting.standing == Standing::Signed);
+        let signed = self.journal.state().waiting().filter(|(_, waiting)| waiting.status == BatchStatus::Signed);
         signed.map(|(submission, waiting)| (submission, waiting.batch.clone())).collect()
     }
 
@@ -83,9 +83,9 @@ impl Collector {
         let purpose = self.journal.state().waiting_at(submission).map(|waiting| waiting.purpose);
         self.journal.acknowledged(submission, receipt.clone())?;
         if purpose == Some(Purpose::Record) {
-            self.untold.push((submission, receipt.clone()));
+            self.unreported.push((submission, receipt.clone()));
         }
-        if let Some(moving) = &mut self.moving {
+        if let Some(moving) = &mut self.migration {
             moving.receipts.push(receipt.clone());
         }
         Ok(receipt)
@@ -97,8 +97,8 @@ impl Collector {
 
     pub(super) fn taken_over(&mut self) -> AppendError {
         let ours = self.journal.state().epoch();
-        (self.pipeline, self.moving) = (None, None);
-        self.chain = Chain::TakenOver(ours);
+        (self.pipeline, self.migration) = (None, None);
+        self.chain = ChainState::TakenOver(ours);
         AppendError::TakenOver { ours }
     }
 }

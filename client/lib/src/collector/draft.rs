@@ -6,21 +6,21 @@ use prost::Message as _;
 
 use crate::{
     SourceKey,
-    journal::{Purpose, Waiting},
+    journal::{PendingBatch, Purpose},
     lane::{BATCH_BYTES_MAX, BATCH_EVENTS_MAX},
     source::SourceEvent,
 };
 
 /// Events that will be signed together.
 #[derive(Debug, Default)]
-pub(super) struct Draft {
+pub(super) struct DraftBatch {
     pub(super) events: Vec<Bytes>,
     bytes: usize,
     pub(super) sources: Vec<SourceKey>,
     pub(super) purpose: Purpose,
 }
 
-impl Draft {
+impl DraftBatch {
     pub(super) fn of(event: SourceEvent) -> Self {
         let mut draft = Self::default();
         draft.push(event);
@@ -39,7 +39,7 @@ impl Draft {
     }
 
     /// Copies an orphaned batch, which the ledger provably never accepted.
-    pub(super) fn again(pending: &Waiting) -> Self {
+    pub(super) fn from_pending(pending: &PendingBatch) -> Self {
         let bytes = pending.batch.events.iter().map(Bytes::len).sum();
         Self { events: pending.batch.events.clone(), bytes, sources: pending.sources.clone(), purpose: pending.purpose }
     }
@@ -50,7 +50,7 @@ impl Draft {
         self.sources.extend(event.source);
     }
 
-    pub(super) fn has_room(&self, bytes: usize) -> bool {
+    pub(super) fn has_capacity(&self, bytes: usize) -> bool {
         self.events.len() < BATCH_EVENTS_MAX && self.bytes + bytes <= BATCH_BYTES_MAX
     }
 }

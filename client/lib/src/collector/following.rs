@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use tonic::Code;
 
 use super::{
-    Appended, Chain, Collector,
+    AppendReport, ChainState, Collector,
     delivery::{is_not_in_the_log, send},
 };
 use crate::{
@@ -25,13 +25,13 @@ use crate::{
 /// A copy of the known logs in the journal's directory: that of the profile may be read-only.
 pub(super) const LOGS: &str = "logs";
 /// Timeout for requests that the collector can do without.
-const SHORT: Duration = Duration::from_secs(3);
+const OPTIONAL_CALL_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long the journal's sources are trusted without checking for a loss. No recovery is this fast.
-const ASK_EVERY: Duration = Duration::from_secs(1);
+const LOSS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A migration in progress. It is stored here because the caller may cancel the call at any time.
 #[derive(Debug, Default)]
-pub(super) struct Moving {
+pub(super) struct LogMigration {
     pub(super) receipts: Vec<v1::AppendResponse>,
     /// Nonce of an unacknowledged open request. With a new nonce, the first request could arrive late and fence its own retry.
     pub(super) nonce: Option<[u8; 16]>,
@@ -43,13 +43,13 @@ impl Collector {
     ///
     /// # Errors
     /// [`AppendError`].
-    pub async fn follow(&mut self) -> Result<Appended, AppendError> {
+    pub async fn follow(&mut self) -> Result<AppendReport, AppendError> {
         if self.epoch() == Epoch(0) {
-            return Ok(Appended::default());
+            return Ok(AppendReport::default());
         }
         self.client.learn_logs().await?;
-        let done = if self.is_outdated() { self.ready().await? } else { Appended::default() };
-        Ok(self.told(done))
+        let done = if self.is_outdated() { self.ready().await? } else { AppendReport::default() };
+        Ok(self.mark_reported(done))
     }
 
     /// Counts the sources that this process has forgotten because the ledger lost their events. Reading them again restores the events.
@@ -59,22 +59,22 @@ impl Collector {
     }
 
     /// Checks for a loss before deduplicating: the apparent duplicates may be the lost events.
-    pub(super) async fn follow_for(&mut self, events: &[SourceEvent]) -> Result<Appended, AppendError> {
+    pub(super) async fn follow_for(&mut self, events: &[SourceEvent]) -> Result<AppendReport, AppendError> {
         if !events.iter().filter_map(|event| event.source.as_ref()).any(|source| self.knows(source)) {
-            return Ok(Appended::default());
+            return Ok(AppendReport::default());
         }
-        if self.asked_for_logs.is_none_or(|at| at.elapsed() > ASK_EVERY) {
+        if self.logs_checked_at.is_none_or(|at| at.elapsed() > LOSS_CHECK_INTERVAL) {
             if let Err(error) = self.client.with_retry(self.short()).learn_logs().await {
                 tracing::debug!(%error, "cannot check whether the log has ended: deduplicating by the journal alone");
             }
-            self.asked_for_logs = Some(Instant::now());
+            self.logs_checked_at = Some(Instant::now());
         }
-        if self.is_outdated() { self.ready().await } else { Ok(Appended::default()) }
+        if self.is_outdated() { self.ready().await } else { Ok(AppendReport::default()) }
     }
 
     fn short(&self) -> RetryPolicy {
         let RetryPolicy { within, attempt } = self.client.retry();
-        RetryPolicy { within: within.min(SHORT), attempt: attempt.min(SHORT / 2) }
+        RetryPolicy { within: within.min(OPTIONAL_CALL_TIMEOUT), attempt: attempt.min(OPTIONAL_CALL_TIMEOUT / 2) }
     }
 
     /// Returns whether the newest log that the client knows differs from the journal's.
@@ -83,37 +83,37 @@ impl Collector {
     }
 
     /// Returns whether a batch failed only because its log is no longer the newest.
-    pub(super) fn is_left_behind(&self, error: &AppendError) -> bool {
+    pub(super) fn is_log_ended_error(&self, error: &AppendError) -> bool {
         matches!(error, AppendError::Call(CallError::Refused(_))) && self.is_outdated()
     }
 
     /// Migrates to the successor if sending failed because the log ended.
-    pub(super) async fn or_move_on(
+    pub(super) async fn or_migrate(
         &mut self,
         sent: Result<Vec<v1::AppendResponse>, AppendError>,
     ) -> Result<Vec<v1::AppendResponse>, AppendError> {
         match sent {
-            Err(error) if self.is_left_behind(&error) => self.move_on().await,
+            Err(error) if self.is_log_ended_error(&error) => self.migrate().await,
             sent => sent,
         }
     }
 
     /// Delivers all pending batches to the newest log. Cancellation safe and idempotent.
-    pub(super) async fn move_on(&mut self) -> Result<Vec<v1::AppendResponse>, AppendError> {
-        self.moving.get_or_insert_default();
+    pub(super) async fn migrate(&mut self) -> Result<Vec<v1::AppendResponse>, AppendError> {
+        self.migration.get_or_insert_default();
         // A cancelled call may have opened the lane already.
-        if matches!(self.chain, Chain::Open(_)) && !self.is_outdated() {
+        if matches!(self.chain, ChainState::Open(_)) && !self.is_outdated() {
             self.journal.sync().await?;
             match Box::pin(self.send_waiting(&mut Vec::new())).await {
-                Err(error) if !self.is_left_behind(&error) => return Err(error),
+                Err(error) if !self.is_log_ended_error(&error) => return Err(error),
                 _ => (),
             }
         }
-        if !matches!(self.chain, Chain::Open(_)) || self.is_outdated() {
+        if !matches!(self.chain, ChainState::Open(_)) || self.is_outdated() {
             // Boxed, so that this rare path does not enlarge the future of every append.
             Box::pin(self.reopen()).await?;
         }
-        Ok(self.moving.take().unwrap_or_default().receipts)
+        Ok(self.migration.take().unwrap_or_default().receipts)
     }
 
     /// Rejects a receipt that lost machines may have issued. The successor decides whether the batch counts.
@@ -123,7 +123,7 @@ impl Collector {
         if end.loss().is_none() && receipt.first_index < end.size {
             return Ok(());
         }
-        self.chain = Chain::Unopened;
+        self.chain = ChainState::Unopened;
         let message = format!("{} has ended, and its receipt for entry {} does not count", end.origin, receipt.first_index);
         let values = [("successor".to_owned(), known.newest_origin().to_owned())].into();
         Err(CallError::Refused(Refusal { code: Code::FailedPrecondition, reason: Reason::LogEnded, message, values, retry_after: None })

@@ -8,7 +8,7 @@ use proofline_proto::v1;
 use prost::Message as _;
 use tokio::sync::watch;
 
-use super::{Collector, Draft, proposing::outcome_event};
+use super::{Collector, DraftBatch, proposing::outcome_event};
 use crate::{
     append_error::AppendError,
     call::CallError,
@@ -63,7 +63,7 @@ impl Collector {
     pub async fn claim_lane(&mut self) -> Result<(), AppendError> {
         self.flush_all().await?;
         self.ready().await?;
-        let submission = self.sign(Draft::default()).await?;
+        let submission = self.sign(DraftBatch::default()).await?;
         self.deliver_anywhere(submission).await.map(drop)
     }
 

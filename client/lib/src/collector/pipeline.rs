@@ -5,11 +5,11 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
-use super::{Collector, WINDOW, proves_untakeable};
+use super::{Collector, WINDOW, is_epoch_over};
 use crate::{
     append_error::AppendError,
-    call::Attempts,
-    client::{Link, timed},
+    call::RetryState,
+    client::{Link, with_timeout},
     fault::Fault,
     journal::Submission,
 };
@@ -34,21 +34,21 @@ impl Collector {
             let fault = match self.pump_once(max_pending, &mut receipts, &mut attempts).await {
                 Ok(Ok(())) => return Ok(receipts),
                 Ok(Err(fault)) => fault,
-                Err(error) if self.is_left_behind(&error) => break,
+                Err(error) if self.is_log_ended_error(&error) => break,
                 Err(error) => return Err(error),
             };
             let link = self.pipeline.take().map_or_else(|| self.client.link().clone(), |pipeline| pipeline.link);
-            if proves_untakeable(&fault) {
+            if is_epoch_over(&fault) {
                 return Err(self.taken_over());
             }
             let fault = self.client.follow(self.client.newest_log(), fault).await;
             if self.is_outdated() {
                 break;
             }
-            self.client.leave(&link, &fault);
-            attempts.pause(&link.endpoint(), fault).await?;
+            self.client.fail_over(&link, &fault);
+            attempts.back_off(&link.endpoint(), fault).await?;
         }
-        receipts.extend(self.move_on().await?);
+        receipts.extend(self.migrate().await?);
         Ok(receipts)
     }
 
@@ -57,7 +57,7 @@ impl Collector {
         &mut self,
         max_pending: usize,
         receipts: &mut Vec<v1::AppendResponse>,
-        attempts: &mut Attempts,
+        attempts: &mut RetryState,
     ) -> Result<Result<(), Fault>, AppendError> {
         if let Err(fault) = self.connect_stream().await {
             return Ok(Err(fault));
@@ -82,7 +82,7 @@ impl Collector {
         let link = self.client.link().clone();
         let (requests, batches) = mpsc::channel(WINDOW);
         let mut ingest = link.ingest_api();
-        let answer = timed(self.client.retry().attempt, ingest.append_stream(ReceiverStream::new(batches))).await;
+        let answer = with_timeout(self.client.retry().attempt, ingest.append_stream(ReceiverStream::new(batches))).await;
         self.pipeline = Some(Pipeline { link, requests, receipts: answer?.into_inner(), sent: None });
         Ok(())
     }
@@ -107,11 +107,11 @@ impl Collector {
 
     async fn next_receipt(&mut self) -> Result<v1::AppendResponse, Fault> {
         let Some(pipeline) = &mut self.pipeline else { return Err(broken()) };
-        timed(self.client.retry().attempt, pipeline.receipts.message()).await?.ok_or_else(broken)
+        with_timeout(self.client.retry().attempt, pipeline.receipts.message()).await?.ok_or_else(broken)
     }
 
     fn take_receipt(&mut self, receipt: v1::AppendResponse) -> Result<v1::AppendResponse, AppendError> {
-        self.client.look_after_certificate();
+        self.client.renew_in_background();
         let Some((submission, batch)) = self.journal.state().first_waiting().map(|(at, waiting)| (at, waiting.batch.clone())) else {
             return Ok(receipt);
         };

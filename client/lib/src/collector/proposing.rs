@@ -9,28 +9,28 @@ use proofline_proto::v1::{self, event::Body};
 use prost::Message as _;
 use tokio::time::Instant;
 
-use super::{Chain, Collector, Draft, delivery::check_receipt, foreign_outcomes::is_placeholder};
+use super::{ChainState, Collector, DraftBatch, delivery::check_receipt, foreign_outcomes::is_placeholder};
 use crate::{
     append_error::AppendError,
     call::CallError,
     client::Link,
     journal::{Purpose, Submission},
     lane::EVENT_BYTES_MAX,
-    proposal::{Decided, Proposal, ProposeError, Proposed, observed_now},
+    proposal::{Proposal, ProposalDecision, ProposalResult, ProposeError, observed_now},
     truncation::truncate_event,
 };
 
 /// How long to wait for a node's verdict before also sending the request to the next node.
-const NODE_WITHIN: Duration = Duration::from_secs(1);
+const HEDGE_DELAY: Duration = Duration::from_secs(1);
 
 /// An action that may run, once. Pass its outcome to [`Collector::report`]. Otherwise the outcome is UNKNOWN once the collector is closed
 /// or reopened.
 #[derive(Debug)]
 #[must_use = "an action that was allowed needs an outcome"]
-pub struct Allowed {
+pub struct AllowedAction {
     pub(crate) submission: Submission,
     /// The verdict.
-    pub decided: Decided,
+    pub decided: ProposalDecision,
 }
 
 impl Collector {
@@ -42,47 +42,51 @@ impl Collector {
     ///
     /// # Errors
     /// [`ProposeError`]: the action must not run.
-    pub async fn propose(&mut self, proposal: &Proposal) -> Result<Proposed<Allowed>, ProposeError> {
+    pub async fn propose(&mut self, proposal: &Proposal) -> Result<ProposalResult<AllowedAction>, ProposeError> {
         self.propose_until(proposal, Instant::now() + proposal.within).await
     }
 
-    pub(crate) async fn propose_until(&mut self, proposal: &Proposal, until: Instant) -> Result<Proposed<Allowed>, ProposeError> {
+    pub(crate) async fn propose_until(
+        &mut self,
+        proposal: &Proposal,
+        until: Instant,
+    ) -> Result<ProposalResult<AllowedAction>, ProposeError> {
         let event = proposal.event();
         let bytes = event.encoded_len();
         if bytes > EVENT_BYTES_MAX {
             return Err(AppendError::EventTooLarge { place: 0, bytes }.into());
         }
-        let asking = tokio::time::timeout_at(until, self.ask(&event, until));
+        let asking = tokio::time::timeout_at(until, self.request_verdict(&event, until));
         let (submission, receipt) = asking.await.map_err(|_| ProposeError::Late(proposal.within))??;
         let verdict = receipt.events.first().cloned().unwrap_or_default();
         let (index, lane) = (receipt.first_index, self.signer.name().lane);
-        let decided = Decided { index, lane, event_id: event.event_id, receipt: verdict };
+        let decided = ProposalDecision { index, lane, event_id: event.event_id, receipt: verdict };
         if decided.receipt.verdict() == v1::Verdict::Allow {
             // The caller gets the verdict only after this is written.
-            let told_until = unix_s().saturating_add(proposal.outcome_within.as_secs());
-            self.journal.told(submission, receipt, told_until).map_err(AppendError::from)?;
+            let told_until = unix_s().saturating_add(proposal.outcome_timeout.as_secs());
+            self.journal.acknowledged_to_caller(submission, receipt, told_until).map_err(AppendError::from)?;
             self.permitted.insert(submission);
         } else {
             self.journal.acknowledged(submission, receipt).map_err(AppendError::from)?;
         }
-        Ok(Proposed::of(decided, |decided| Allowed { submission, decided }))
+        Ok(ProposalResult::of(decided, |decided| AllowedAction { submission, decided }))
     }
 
     /// Signs an intent after all pending batches, so that rules see what preceded it, and requests its verdict.
-    async fn ask(&mut self, event: &v1::Event, until: Instant) -> Result<(Submission, v1::AppendResponse), AppendError> {
+    async fn request_verdict(&mut self, event: &v1::Event, until: Instant) -> Result<(Submission, v1::AppendResponse), AppendError> {
         loop {
-            self.clear_the_way().await?;
-            match self.ask_once(event, until).await {
+            self.flush_and_open().await?;
+            match self.request_verdict_once(event, until).await {
                 // The ended log did not accept it, so retry in the successor.
-                Err(error) if self.is_left_behind(&error) => (),
+                Err(error) if self.is_log_ended_error(&error) => (),
                 answered => return answered,
             }
         }
     }
 
-    async fn ask_once(&mut self, event: &v1::Event, until: Instant) -> Result<(Submission, v1::AppendResponse), AppendError> {
+    async fn request_verdict_once(&mut self, event: &v1::Event, until: Instant) -> Result<(Submission, v1::AppendResponse), AppendError> {
         // The verdict is not returned until the intent is on disk, so the sync and the request can run concurrently.
-        let submission = self.write_signed(Draft::alone(event, Purpose::Propose))?;
+        let submission = self.write_signed(DraftBatch::alone(event, Purpose::Propose))?;
         let Some(batch) = self.signed_batch(submission) else { return Err(self.taken_over()) };
         let request = v1::ProposeRequest { batch: Some(batch.clone()) };
         let call = |link: Link| {
@@ -91,9 +95,9 @@ impl Collector {
         };
         let within = until.saturating_duration_since(Instant::now());
         let (answer, synced): (Result<_, CallError>, _) =
-            tokio::join!(self.client.call_widely(within, NODE_WITHIN, call), self.journal.sync());
+            tokio::join!(self.client.call_hedged(within, HEDGE_DELAY, call), self.journal.sync());
         synced?;
-        let receipt = receipt_of(answer.map_err(|error| self.not_taken(error))?);
+        let receipt = receipt_of(answer.map_err(|error| self.handle_send_error(error))?);
         check_receipt(&batch, &receipt)?;
         self.check_log(&receipt)?;
         Ok((submission, receipt))
@@ -103,8 +107,8 @@ impl Collector {
     ///
     /// # Errors
     /// [`AppendError`]. Anything already in the journal is retried by the next call or the next process.
-    pub async fn report(&mut self, allowed: Allowed, outcome: v1::ActionOutcome) -> Result<(), AppendError> {
-        self.note(allowed.submission, &outcome).await?;
+    pub async fn report(&mut self, allowed: AllowedAction, outcome: v1::ActionOutcome) -> Result<(), AppendError> {
+        self.record_outcome(allowed.submission, &outcome).await?;
         self.flush().await.map(drop)
     }
 
@@ -117,7 +121,7 @@ impl Collector {
         let known = self.journal.state().allowed().find(|(_, allowed)| is_it(&allowed.event)).map(|(submission, _)| submission);
         let submission = known.ok_or(ProposeError::NotAllowed)?;
         self.permitted.insert(submission);
-        self.note(submission, &outcome).await?;
+        self.record_outcome(submission, &outcome).await?;
         Ok(self.flush().await.map(drop)?)
     }
 
@@ -128,7 +132,7 @@ impl Collector {
     }
 
     /// Adopts and returns the intents whose outcome deadline is after `due_after_unix_s`: this process now reports on them.
-    pub(crate) fn take_up(&mut self, due_after_unix_s: u64) -> Vec<(Submission, v1::Event)> {
+    pub(crate) fn adopt_intents(&mut self, due_after_unix_s: u64) -> Vec<(Submission, v1::Event)> {
         let open = self.journal.state().allowed().filter(|(_, allowed)| allowed.told_until_unix_s > due_after_unix_s);
         let open: Vec<_> = open.filter_map(|(of, allowed)| Some((of, v1::Event::decode(allowed.event.clone()).ok()?))).collect();
         self.permitted.extend(open.iter().map(|(submission, _)| *submission));
@@ -136,10 +140,10 @@ impl Collector {
     }
 
     /// Signs the outcome of an intent, once. On return, it is on disk and will be sent.
-    pub(crate) async fn note(&mut self, submission: Submission, outcome: &v1::ActionOutcome) -> Result<(), AppendError> {
+    pub(crate) async fn record_outcome(&mut self, submission: Submission, outcome: &v1::ActionOutcome) -> Result<(), AppendError> {
         // The outcome can be queued after in-flight batches at once, even while no node responds.
         if self.pipeline.is_some() || !self.is_under_way() {
-            self.clear_the_way().await?;
+            self.flush_and_open().await?;
         }
         if self.given_up_elsewhere.remove(&submission) && is_placeholder(outcome.status()) {
             self.journal.superseded(submission)?;
@@ -158,7 +162,7 @@ impl Collector {
     }
 
     pub(crate) async fn take_back(&mut self) -> Result<(), AppendError> {
-        if matches!(self.chain, Chain::TakenOver(_)) {
+        if matches!(self.chain, ChainState::TakenOver(_)) {
             self.recover().await?;
         }
         Ok(())
@@ -166,26 +170,26 @@ impl Collector {
 
     /// Returns whether the next intent can be signed at once.
     pub(crate) fn is_ready(&self) -> bool {
-        matches!(self.chain, Chain::Open(_)) && !self.owes() && !self.is_outdated()
+        matches!(self.chain, ChainState::Open(_)) && !self.has_backlog() && !self.is_outdated()
     }
 
     /// Returns whether any batch or outcome is still to be delivered.
-    pub(crate) fn owes(&self) -> bool {
-        self.waiting() > 0 || self.moving.is_some() || self.first_abandoned().is_some()
+    pub(crate) fn has_backlog(&self) -> bool {
+        self.waiting() > 0 || self.migration.is_some() || self.first_abandoned().is_some()
     }
 
     /// Returns whether an intent is pending whose caller gave up.
-    pub(super) fn has_unheard_proposal(&self) -> bool {
+    pub(super) fn has_abandoned_proposal(&self) -> bool {
         self.journal.state().waiting().any(|(_, waiting)| waiting.purpose == Purpose::Propose)
     }
 
-    async fn clear_the_way(&mut self) -> Result<(), AppendError> {
+    async fn flush_and_open(&mut self) -> Result<(), AppendError> {
         self.flush_all().await?;
         self.ready().await.map(drop)
     }
 
     /// Returns the outcome of the first intent that was allowed and abandoned.
-    pub(super) fn missing_outcome(&self) -> Option<Draft> {
+    pub(super) fn missing_outcome(&self) -> Option<DraftBatch> {
         let (submission, status) = self.first_abandoned()?;
         self.outcome(submission, v1::ActionOutcome { status: status.into(), ..Default::default() })
     }
@@ -199,9 +203,9 @@ impl Collector {
     }
 
     /// Builds the outcome event for an intent, or returns `None` if it already has one.
-    fn outcome(&self, submission: Submission, outcome: v1::ActionOutcome) -> Option<Draft> {
+    fn outcome(&self, submission: Submission, outcome: v1::ActionOutcome) -> Option<DraftBatch> {
         let intent = v1::Event::decode(self.journal.state().allowed_at(submission)?.event.clone()).ok()?;
-        Some(Draft::alone(&outcome_event(intent, outcome), Purpose::Resolve(submission)))
+        Some(DraftBatch::alone(&outcome_event(intent, outcome), Purpose::Resolve(submission)))
     }
 }
 

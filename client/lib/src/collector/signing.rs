@@ -1,6 +1,6 @@
 //! Opens epochs, and signs batches at the next position of the lane's chain.
 
-use super::{Chain, Collector, Draft};
+use super::{ChainState, Collector, DraftBatch};
 use crate::{
     append_error::AppendError,
     journal::Submission,
@@ -9,43 +9,43 @@ use crate::{
 
 impl Collector {
     /// Signs the next batch of the open chain. On return: it is on disk.
-    pub(super) async fn sign(&mut self, draft: Draft) -> Result<Submission, AppendError> {
+    pub(super) async fn sign(&mut self, draft: DraftBatch) -> Result<Submission, AppendError> {
         let submission = self.write_signed(draft)?;
         self.journal.sync().await?;
         Ok(submission)
     }
 
-    pub(super) async fn sign_as(&mut self, submission: Submission, draft: Draft) -> Result<(), AppendError> {
+    pub(super) async fn sign_as(&mut self, submission: Submission, draft: DraftBatch) -> Result<(), AppendError> {
         self.write_as(submission, draft)?;
         Ok(self.journal.sync().await?)
     }
 
     /// Signs the next batch and writes it to the journal without syncing: it survives a process crash, but not yet a system crash.
-    pub(super) fn write_signed(&mut self, draft: Draft) -> Result<Submission, AppendError> {
+    pub(super) fn write_signed(&mut self, draft: DraftBatch) -> Result<Submission, AppendError> {
         let submission = self.journal.state().next_submission();
         self.write_as(submission, draft)?;
         Ok(submission)
     }
 
-    fn write_as(&mut self, submission: Submission, draft: Draft) -> Result<(), AppendError> {
+    fn write_as(&mut self, submission: Submission, draft: DraftBatch) -> Result<(), AppendError> {
         let position = match &self.chain {
-            Chain::Open(position) => position,
-            Chain::Unopened => return Err(AppendError::NotOpen),
-            Chain::TakenOver(ours) => return Err(AppendError::TakenOver { ours: *ours }),
+            ChainState::Open(position) => position,
+            ChainState::Unopened => return Err(AppendError::NotOpen),
+            ChainState::TakenOver(ours) => return Err(AppendError::TakenOver { ours: *ours }),
         };
         let is_closing = draft.events.is_empty();
         let (batch, next) = self.signer.sign(position, draft.events)?;
         // The position counts as used from here on, even if the write fails.
-        self.chain = if is_closing { Chain::Unopened } else { Chain::Open(next) };
+        self.chain = if is_closing { ChainState::Unopened } else { ChainState::Open(next) };
         Ok(self.journal.signed(submission, batch, &draft.sources, draft.purpose)?)
     }
 
     /// Reopens the lane, which fences every earlier epoch.
     pub(super) async fn open_lane(&mut self) -> Result<ChainPosition, AppendError> {
         let nonce = new_nonce()?;
-        let nonce = self.moving.as_mut().map_or(nonce, |moving| *moving.nonce.get_or_insert(nonce));
+        let nonce = self.migration.as_mut().map_or(nonce, |moving| *moving.nonce.get_or_insert(nonce));
         let opened = self.signer.open_with(&self.client, nonce).await;
-        if let Some(moving) = &mut self.moving {
+        if let Some(moving) = &mut self.migration {
             moving.nonce = None;
         }
         Ok(opened?)
@@ -59,7 +59,7 @@ impl Collector {
         }
         self.journal.opened(position.epoch)?;
         let Some(lost) = self.lost_before(position) else { return Ok(()) };
-        self.journal.lost_behind(position.last().0, position.last().1)?;
+        self.journal.lost_after(position.last().0, position.last().1)?;
         Err(lost)
     }
 

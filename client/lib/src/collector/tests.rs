@@ -10,18 +10,18 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::{BATCH_EVENTS_MAX, Endpoint, LaneName, Profile, RetryPolicy, SourceKey};
-use double::{Double, Mishap, ORIGIN};
+use double::{FakeLedger, InjectedFault, ORIGIN};
 
 /// A ledger that fails as planned, and a directory for journals.
 struct World {
-    ledger: Double,
+    ledger: FakeLedger,
     client: Client,
     directory: TempDir,
 }
 
 impl World {
     async fn new() -> Self {
-        let ledger = Double::default();
+        let ledger = FakeLedger::default();
         // Two nodes of one ledger.
         let endpoints = [ledger.serve().await, ledger.serve().await].map(|it| Endpoint::parse(&format!("http://{it}")).unwrap());
         let profile =
@@ -84,7 +84,7 @@ async fn a_source_that_is_read_again_appends_and_opens_nothing() {
 #[tokio::test]
 async fn lost_answers_and_elections_double_nothing() {
     let world = World::new().await;
-    let mishaps = [Mishap::AnswerLost, Mishap::NoLeader, Mishap::AnswerLost, Mishap::AnswerLost];
+    let mishaps = [InjectedFault::AnswerLost, InjectedFault::NoLeader, InjectedFault::AnswerLost, InjectedFault::AnswerLost];
     world.ledger.plan(mishaps.map(Some));
     let mut collector = world.collector();
     collector.append(events(&["a"])).await.unwrap();
@@ -98,13 +98,13 @@ async fn a_pipeline_survives_a_stream_that_breaks_anywhere() {
     let world = World::new().await;
     let names: Vec<String> = (0..60).map(|number| format!("event-{number:02}")).collect();
     let plan = (0..200).map(|call| match call % 7 {
-        3 => Some(Mishap::AnswerLost),
-        5 => Some(Mishap::NoLeader),
+        3 => Some(InjectedFault::AnswerLost),
+        5 => Some(InjectedFault::NoLeader),
         _ => None,
     });
     world.ledger.plan(plan);
     let mut collector = world.collector();
-    let mut appended = Appended::default();
+    let mut appended = AppendReport::default();
     for name in &names {
         appended.extend(collector.enqueue(events(&[name])).await.unwrap());
     }
@@ -119,7 +119,7 @@ async fn what_a_crash_left_unanswered_is_sent_by_the_next_process() {
     let world = World::new().await;
     let mut collector = world.hasty_collector();
     collector.append(events(&["a"])).await.unwrap();
-    world.ledger.plan([Some(Mishap::NoLeader)]);
+    world.ledger.plan([Some(InjectedFault::NoLeader)]);
     let refused = collector.append(events(&["b"])).await.unwrap_err();
     assert!(refused.is_retryable());
     drop(collector);
@@ -134,7 +134,7 @@ async fn what_a_crash_left_unanswered_is_sent_by_the_next_process() {
 async fn reading_a_source_again_sends_what_waits_though_nothing_is_new() {
     let world = World::new().await;
     let mut collector = world.hasty_collector();
-    world.ledger.plan([None, Some(Mishap::NoLeader)]);
+    world.ledger.plan([None, Some(InjectedFault::NoLeader)]);
     collector.append(events(&["a"])).await.unwrap_err();
     drop(collector);
     let appended = world.collector().append(events(&["a"])).await.unwrap();
@@ -146,7 +146,7 @@ async fn reading_a_source_again_sends_what_waits_though_nothing_is_new() {
 async fn an_accepted_batch_whose_answer_was_lost_is_not_signed_again() {
     let world = World::new().await;
     let mut collector = world.hasty_collector();
-    world.ledger.plan([None, Some(Mishap::AnswerLost)]);
+    world.ledger.plan([None, Some(InjectedFault::AnswerLost)]);
     collector.append(events(&["a"])).await.unwrap_err();
     drop(collector);
     world.ledger.take_over();
@@ -160,7 +160,7 @@ async fn an_accepted_batch_whose_answer_was_lost_is_not_signed_again() {
 async fn a_fenced_batch_that_was_never_taken_is_signed_again() {
     let world = World::new().await;
     let mut collector = world.hasty_collector();
-    world.ledger.plan([None, Some(Mishap::NoLeader)]);
+    world.ledger.plan([None, Some(InjectedFault::NoLeader)]);
     collector.append(events(&["a"])).await.unwrap_err();
     drop(collector);
     world.ledger.take_over();
@@ -174,19 +174,19 @@ async fn a_fenced_batch_that_was_never_taken_is_signed_again() {
 async fn receipts_that_came_before_a_call_failed_are_told_once() {
     let world = World::new().await;
     let mut collector = world.hasty_collector();
-    world.ledger.plan([None, Some(Mishap::NoLeader)]);
+    world.ledger.plan([None, Some(InjectedFault::NoLeader)]);
     collector.append(events(&["a"])).await.unwrap_err();
-    assert_eq!((collector.take_untold(), collector.waiting_events()), (Appended::default(), 1));
+    assert_eq!((collector.take_untold(), collector.waiting_events()), (AppendReport::default(), 1));
     drop(collector);
     // The pending batch is signed again and accepted, and then the call fails.
     let mut collector = world.hasty_collector();
-    world.ledger.plan([None, None, None, Some(Mishap::NoLeader)]);
+    world.ledger.plan([None, None, None, Some(InjectedFault::NoLeader)]);
     collector.append(events(&["b", "c"])).await.unwrap_err();
     let untold = collector.take_untold();
     assert_eq!((untold.earlier.len(), untold.receipts.len()), (1, 0), "it is of a process before");
-    assert_eq!((collector.take_untold(), collector.waiting_events()), (Appended::default(), 2));
+    assert_eq!((collector.take_untold(), collector.waiting_events()), (AppendReport::default(), 2));
     let appended = collector.flush().await.unwrap();
-    assert_eq!((appended.earlier.len(), collector.take_untold()), (1, Appended::default()), "what a call hands out is told");
+    assert_eq!((appended.earlier.len(), collector.take_untold()), (1, AppendReport::default()), "what a call hands out is told");
     assert_eq!(world.ledger.events(), ["a", "b", "c"]);
 }
 
@@ -199,7 +199,7 @@ async fn a_journal_that_its_lane_has_gone_beyond_is_noticed() {
     collector.append(events(&["a"])).await.unwrap();
     assert!(!collector.is_behind_its_lane().await.unwrap(), "everything came from here");
     assert!(std::process::Command::new("cp").arg("-r").args([&journal, &copy]).status().unwrap().success());
-    world.ledger.plan([Some(Mishap::AnswerLost)]);
+    world.ledger.plan([Some(InjectedFault::AnswerLost)]);
     collector.append(events(&["b"])).await.unwrap_err();
     assert!(!collector.is_behind_its_lane().await.unwrap(), "what has no answer was written down before it was sent");
     drop(collector);
@@ -217,7 +217,7 @@ async fn a_call_that_failed_is_caught_up_before_the_next_batch() {
     let world = World::new().await;
     let mut collector = world.hasty_collector();
     collector.append(events(&["a"])).await.unwrap();
-    world.ledger.plan([Some(Mishap::AnswerLost)]);
+    world.ledger.plan([Some(InjectedFault::AnswerLost)]);
     collector.append(events(&["b"])).await.unwrap_err();
     collector.append(events(&["c"])).await.unwrap();
     assert_eq!(world.ledger.events(), ["a", "b", "c"]);
@@ -242,9 +242,9 @@ async fn a_lane_that_somebody_else_opened_is_not_taken_back_unasked() {
 #[tokio::test]
 async fn a_pipeline_that_broke_is_driven_on_without_another_event() {
     let world = World::new().await;
-    world.ledger.plan([None, None, Some(Mishap::NoLeader), Some(Mishap::AnswerLost), Some(Mishap::NoLeader)]);
+    world.ledger.plan([None, None, Some(InjectedFault::NoLeader), Some(InjectedFault::AnswerLost), Some(InjectedFault::NoLeader)]);
     let mut collector = world.collector();
-    let mut appended = Appended::default();
+    let mut appended = AppendReport::default();
     for name in ["a", "b", "c"] {
         appended.extend(collector.enqueue(events(&[name])).await.unwrap());
     }
@@ -258,9 +258,9 @@ async fn a_pipeline_that_broke_is_driven_on_without_another_event() {
 #[tokio::test]
 async fn driving_may_be_dropped_at_any_time_and_loses_no_receipt() {
     let world = World::new().await;
-    world.ledger.plan((0..40).map(|call| (call % 3 == 1).then_some(Mishap::AnswerLost)));
+    world.ledger.plan((0..40).map(|call| (call % 3 == 1).then_some(InjectedFault::AnswerLost)));
     let mut collector = world.collector();
-    let mut appended = Appended::default();
+    let mut appended = AppendReport::default();
     for number in 0..10 {
         appended.extend(collector.enqueue(events(&[&format!("event-{number}")])).await.unwrap());
     }
@@ -364,7 +364,7 @@ async fn many_events_become_batches_of_the_allowed_size() {
 async fn a_replaced_key_signs_again_what_the_old_one_could_not_deliver() {
     let world = World::new().await;
     let mut collector = world.hasty_collector();
-    world.ledger.plan([None, Some(Mishap::AnswerLost), None, Some(Mishap::NoLeader)]);
+    world.ledger.plan([None, Some(InjectedFault::AnswerLost), None, Some(InjectedFault::NoLeader)]);
     collector.append(events(&["a"])).await.unwrap_err();
     collector.append(events(&["b"])).await.unwrap_err();
     drop(collector);

@@ -98,8 +98,8 @@ async fn an_unsigned_checkpoint_is_not_remembered() {
 fn a_checkpoint_that_changed_since_it_was_compared_is_not_replaced() {
     let world = World::new();
     let shown = policy().verify_checkpoint(&note(5, 1)).unwrap();
-    assert_eq!(world.held.replace(&shown, None, &note(5, 1)).unwrap(), Replaced::Done);
-    assert_eq!(world.held.replace(&shown, None, &note(5, 1)).unwrap(), Replaced::ChangedMeanwhile);
+    assert_eq!(world.held.replace(&shown, None, &note(5, 1)).unwrap(), ReplaceResult::Done);
+    assert_eq!(world.held.replace(&shown, None, &note(5, 1)).unwrap(), ReplaceResult::ChangedMeanwhile);
 }
 
 #[test]

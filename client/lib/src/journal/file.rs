@@ -33,17 +33,17 @@ pub(super) fn open(path: &Path) -> Result<(File, Vec<Record>), JournalError> {
     let offset = |rest: &[u8]| bytes.len().saturating_sub(rest.len()) as u64;
     loop {
         match read(rest) {
-            Next::Record(record, behind) => {
+            ReadResult::Record(record, behind) => {
                 records.push(*record);
                 rest = behind;
             }
-            Next::End => break,
-            Next::Torn => {
+            ReadResult::End => break,
+            ReadResult::Torn => {
                 tracing::info!(path = %path.display(), bytes = rest.len(), "truncating a torn last record after a crash");
                 file.set_len(offset(rest)).and_then(|()| file.sync_all()).map_err(at(path))?;
                 break;
             }
-            Next::Damaged => return Err(JournalError::Damaged { path: path.to_owned(), offset: offset(rest) }),
+            ReadResult::Damaged => return Err(JournalError::Damaged { path: path.to_owned(), offset: offset(rest) }),
         }
     }
     Ok((file, records))
@@ -63,36 +63,36 @@ pub(super) fn frame(record: &Record) -> io::Result<Vec<u8>> {
     Ok(framed)
 }
 
-enum Next<'a> {
+enum ReadResult<'a> {
     Record(Box<Record>, &'a [u8]),
     End,
     Torn,
     Damaged,
 }
 
-fn read(bytes: &[u8]) -> Next<'_> {
+fn read(bytes: &[u8]) -> ReadResult<'_> {
     if bytes.is_empty() {
-        return Next::End;
+        return ReadResult::End;
     }
     // Every complete record ends with its mark, so only zeros after a head mean a torn write.
     let is_hole = bytes.iter().skip(HEAD_BYTES).all(|byte| *byte == 0);
-    let Some((length, rest)) = bytes.split_first_chunk::<LENGTH_BYTES>() else { return Next::Torn };
-    let Some((head_check, rest)) = rest.split_first_chunk::<HEAD_CHECK_BYTES>() else { return Next::Torn };
-    let Some((body_check, rest)) = rest.split_first_chunk::<BODY_CHECK_BYTES>() else { return Next::Torn };
+    let Some((length, rest)) = bytes.split_first_chunk::<LENGTH_BYTES>() else { return ReadResult::Torn };
+    let Some((head_check, rest)) = rest.split_first_chunk::<HEAD_CHECK_BYTES>() else { return ReadResult::Torn };
+    let Some((body_check, rest)) = rest.split_first_chunk::<BODY_CHECK_BYTES>() else { return ReadResult::Torn };
     if *head_check != check(HEAD_CONTEXT, &[length, body_check]) {
-        return if is_hole { Next::Torn } else { Next::Damaged };
+        return if is_hole { ReadResult::Torn } else { ReadResult::Damaged };
     }
     let Some((body, end)) = usize::try_from(u32::from_be_bytes(*length)).ok().and_then(|length| rest.split_at_checked(length)) else {
-        return Next::Torn;
+        return ReadResult::Torn;
     };
-    let Some((mark, behind)) = end.split_first() else { return Next::Torn };
+    let Some((mark, behind)) = end.split_first() else { return ReadResult::Torn };
     if *mark == 0 && behind.iter().all(|byte| *byte == 0) {
-        return Next::Torn;
+        return ReadResult::Torn;
     }
     if *mark != END_MARK || *body_check != check(BODY_CONTEXT, &[body]) {
-        return Next::Damaged;
+        return ReadResult::Damaged;
     }
-    Record::decode(body).map_or(Next::Damaged, |record| Next::Record(Box::new(record), behind))
+    Record::decode(body).map_or(ReadResult::Damaged, |record| ReadResult::Record(Box::new(record), behind))
 }
 
 fn check<const N: usize>(context: &str, parts: &[&[u8]]) -> [u8; N] {

@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use super::steps::{Kept, Moved, SourceRun, Taken};
+use super::steps::{CommitPosition, MigrationRecord, SnapshotRecord, SourceRun};
 use crate::source::SourceKey;
 
 /// Sources in one record of a compacted journal.
@@ -12,9 +12,9 @@ const BYTES_PER_SOURCE: usize = SourceKey::BYTES + 14;
 
 /// A source has no batch position while its batch is pending, or if the first release compacted it.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Sources(HashMap<SourceKey, Option<Arc<Taken>>>);
+pub(super) struct SourceIndex(HashMap<SourceKey, Option<Arc<CommitPosition>>>);
 
-impl Sources {
+impl SourceIndex {
     pub(super) fn contains(&self, source: &SourceKey) -> bool {
         self.0.contains_key(source)
     }
@@ -27,7 +27,7 @@ impl Sources {
         self.len().saturating_mul(BYTES_PER_SOURCE)
     }
 
-    pub(super) fn add(&mut self, sources: &[SourceKey], taken: Option<Taken>) {
+    pub(super) fn add(&mut self, sources: &[SourceKey], taken: Option<CommitPosition>) {
         let taken = taken.map(Arc::new);
         self.0.extend(sources.iter().map(|source| (*source, taken.clone())));
     }
@@ -36,11 +36,11 @@ impl Sources {
         self.0.remove(source);
     }
 
-    pub(super) fn forget_lost(&mut self, moved: &Moved) {
+    pub(super) fn forget_lost(&mut self, moved: &MigrationRecord) {
         self.0.retain(|_, taken| taken.as_ref().is_none_or(|taken| !moved.loses(taken)));
     }
 
-    pub(super) fn keep(&mut self, kept: &Kept) -> Result<(), &'static str> {
+    pub(super) fn keep(&mut self, kept: &SnapshotRecord) -> Result<(), &'static str> {
         let sources = parse(&kept.sources)?;
         let mut left = sources.as_slice();
         for run in &kept.runs {
@@ -51,13 +51,17 @@ impl Sources {
         Ok(())
     }
 
-    pub(super) fn snapshot(&self) -> Vec<Kept> {
+    pub(super) fn snapshot(&self) -> Vec<SnapshotRecord> {
         let mut all: Vec<_> = self.0.iter().map(|(source, taken)| (taken.as_deref(), source)).collect();
         all.sort();
         let records = all.chunks(SOURCES_PER_RECORD).map(|some| {
             let runs = some.chunk_by(|one, other| one.0 == other.0);
             let runs = runs.map(|run| SourceRun { sources: run.len() as u64, taken: run.first().and_then(|(taken, _)| taken.copied()) });
-            Kept { sources: some.iter().map(|(_, source)| source.to_vec()).collect(), runs: runs.collect(), ..Kept::default() }
+            SnapshotRecord {
+                sources: some.iter().map(|(_, source)| source.to_vec()).collect(),
+                runs: runs.collect(),
+                ..SnapshotRecord::default()
+            }
         });
         records.collect()
     }

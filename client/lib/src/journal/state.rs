@@ -6,8 +6,11 @@ use proofline_proto::v1;
 use prost::Message as _;
 
 use super::{
-    sources::{self, Sources},
-    steps::{Acknowledged, Allowed, Founded, Kept, Moved, Opened, Place, Purpose, ReadTo, Record, Signed, Step, Submission, Taken},
+    sources::{self, SourceIndex},
+    steps::{
+        BatchRecord, CommitPosition, EpochRecord, HeaderRecord, LanePosition, MigrationRecord, OpenIntent, Purpose, ReceiptRecord, Record,
+        SnapshotRecord, SourceOffset, Step, Submission,
+    },
 };
 use crate::{
     lane::{Epoch, LaneName, Sequence},
@@ -16,7 +19,7 @@ use crate::{
 
 /// Whether the signature of a pending batch is still usable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub(crate) enum BatchStatus {
     /// The ledger may accept it, or already has: it is retried unchanged.
     Signed,
     /// The ledger has not accepted it and never will: its events are signed again.
@@ -25,18 +28,18 @@ pub(crate) enum Standing {
 
 /// A batch without a receipt.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Waiting {
+pub(crate) struct PendingBatch {
     pub(crate) batch: v1::Batch,
     pub(crate) sources: Vec<SourceKey>,
     pub(crate) purpose: Purpose,
-    pub(crate) standing: Standing,
+    pub(crate) status: BatchStatus,
     /// For an intent: the boot id when it was signed.
     pub(crate) boot: Vec<u8>,
 }
 
 /// The fold of all records.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct State {
+pub(crate) struct JournalState {
     founded: Option<LaneName>,
     /// Origin of the log that the pending batches were signed for; `None` is the first log.
     successor: Option<String>,
@@ -45,13 +48,13 @@ pub(crate) struct State {
     /// The newest batch that the ledger gave a receipt for.
     acknowledged: Option<(Epoch, Sequence)>,
     next_submission: u64,
-    waiting: BTreeMap<Submission, Waiting>,
-    allowed: BTreeMap<Submission, Allowed>,
-    sources: Sources,
-    read: ReadTo,
+    waiting: BTreeMap<Submission, PendingBatch>,
+    allowed: BTreeMap<Submission, OpenIntent>,
+    sources: SourceIndex,
+    read: SourceOffset,
 }
 
-impl State {
+impl JournalState {
     pub(crate) fn founded(&self) -> Option<&LaneName> {
         self.founded.as_ref()
     }
@@ -73,29 +76,29 @@ impl State {
     }
 
     /// The batches without a receipt, in the order in which they were first signed.
-    pub(crate) fn waiting(&self) -> impl Iterator<Item = (Submission, &Waiting)> {
+    pub(crate) fn waiting(&self) -> impl Iterator<Item = (Submission, &PendingBatch)> {
         self.waiting.iter().map(|(submission, waiting)| (*submission, waiting))
     }
 
-    pub(crate) fn first_waiting(&self) -> Option<(Submission, &Waiting)> {
+    pub(crate) fn first_waiting(&self) -> Option<(Submission, &PendingBatch)> {
         self.waiting().next()
     }
 
-    pub(crate) fn waiting_at(&self, submission: Submission) -> Option<&Waiting> {
+    pub(crate) fn waiting_at(&self, submission: Submission) -> Option<&PendingBatch> {
         self.waiting.get(&submission)
     }
 
     /// The intents that were allowed and have no outcome yet.
-    pub(crate) fn allowed(&self) -> impl Iterator<Item = (Submission, &Allowed)> {
+    pub(crate) fn allowed(&self) -> impl Iterator<Item = (Submission, &OpenIntent)> {
         self.allowed.iter().map(|(submission, allowed)| (*submission, allowed))
     }
 
-    pub(crate) fn allowed_at(&self, submission: Submission) -> Option<&Allowed> {
+    pub(crate) fn allowed_at(&self, submission: Submission) -> Option<&OpenIntent> {
         self.allowed.get(&submission)
     }
 
     /// The offset reached in an ordered source.
-    pub(crate) fn read(&self) -> ReadTo {
+    pub(crate) fn read(&self) -> SourceOffset {
         self.read
     }
 
@@ -136,21 +139,21 @@ impl State {
         Ok(())
     }
 
-    fn acknowledge(&mut self, record: Acknowledged) -> Result<(), &'static str> {
+    fn acknowledge(&mut self, record: ReceiptRecord) -> Result<(), &'static str> {
         let pending = self.waiting.remove(&Submission(record.submission)).ok_or("a receipt refers to a batch that is not pending")?;
         self.acknowledged = self.acknowledged.max(Some((Epoch(pending.batch.epoch), Sequence(pending.batch.sequence))));
         let last_index = record.receipt.as_ref().map(|it| it.first_index.saturating_add((it.events.len() as u64).saturating_sub(1)));
         let receipt = record.receipt.unwrap_or_default();
         let is_allowed = receipt.events.first().is_some_and(|event| event.verdict() == v1::Verdict::Allow);
         if let Some(event) = pending.batch.events.first().filter(|_| is_allowed && pending.purpose == Purpose::Propose) {
-            let allowed = Allowed { submission: record.submission, event: event.clone(), told_until_unix_s: record.told_until_unix_s };
+            let allowed = OpenIntent { submission: record.submission, event: event.clone(), told_until_unix_s: record.told_until_unix_s };
             self.allowed.insert(Submission(record.submission), allowed);
         }
         if let Purpose::Read(position) = pending.purpose {
-            self.read = ReadTo { position, last_index };
+            self.read = SourceOffset { position, last_index };
         }
-        let place = Place { epoch: pending.batch.epoch, sequence: pending.batch.sequence };
-        self.sources.add(&pending.sources, Some(Taken { place, last_index: last_index.unwrap_or_default() }));
+        let place = LanePosition { epoch: pending.batch.epoch, sequence: pending.batch.sequence };
+        self.sources.add(&pending.sources, Some(CommitPosition { place, last_index: last_index.unwrap_or_default() }));
         self.forget_rejected(&pending.sources, &receipt);
         Ok(())
     }
@@ -166,8 +169,8 @@ impl State {
         }
     }
 
-    fn move_on(&mut self, record: Moved) -> Result<(), &'static str> {
-        if self.waiting.values().any(|waiting| waiting.standing == Standing::Signed) {
+    fn move_on(&mut self, record: MigrationRecord) -> Result<(), &'static str> {
+        if self.waiting.values().any(|waiting| waiting.status == BatchStatus::Signed) {
             return Err("a batch of an earlier log is not settled");
         }
         self.sources.forget_lost(&record);
@@ -179,7 +182,7 @@ impl State {
         Ok(())
     }
 
-    fn open(&mut self, record: Opened) -> Result<(), &'static str> {
+    fn open(&mut self, record: EpochRecord) -> Result<(), &'static str> {
         if Epoch(record.epoch) <= self.epoch {
             return Err("epochs do not increase");
         }
@@ -187,11 +190,11 @@ impl State {
         Ok(())
     }
 
-    fn sign(&mut self, record: Signed) -> Result<(), &'static str> {
+    fn sign(&mut self, record: BatchRecord) -> Result<(), &'static str> {
         let (submission, purpose) = (Submission(record.submission), record.purpose());
         let batch = record.batch.ok_or("a signed batch is missing")?;
         match self.waiting.get(&submission) {
-            Some(waiting) if waiting.standing == Standing::Signed => return Err("a batch is signed twice"),
+            Some(waiting) if waiting.status == BatchStatus::Signed => return Err("a batch is signed twice"),
             Some(_) => {}
             None if record.submission == self.next_submission => self.next_submission += 1,
             None => return Err("a batch is numbered out of order"),
@@ -200,10 +203,10 @@ impl State {
         self.sources.add(&sources, None);
         match purpose {
             Purpose::Resolve(intent) => drop(self.allowed.remove(&intent)),
-            Purpose::Read(position) => self.read = ReadTo { position, last_index: None },
+            Purpose::Read(position) => self.read = SourceOffset { position, last_index: None },
             Purpose::Record | Purpose::Propose => {}
         }
-        self.waiting.insert(submission, Waiting { batch, sources, purpose, standing: Standing::Signed, boot: record.boot });
+        self.waiting.insert(submission, PendingBatch { batch, sources, purpose, status: BatchStatus::Signed, boot: record.boot });
         Ok(())
     }
 
@@ -213,13 +216,13 @@ impl State {
             // A closing batch has nothing to sign again, and the caller of a proposal has given up.
             self.waiting.remove(&submission);
         } else {
-            waiting.standing = Standing::Orphaned;
+            waiting.status = BatchStatus::Orphaned;
         }
         Ok(())
     }
 
     fn supersede(&mut self, submission: Submission) -> Result<(), &'static str> {
-        if self.waiting.get(&submission).is_some_and(|waiting| waiting.standing == Standing::Signed) {
+        if self.waiting.get(&submission).is_some_and(|waiting| waiting.status == BatchStatus::Signed) {
             return Err("a batch is dropped that the ledger may have");
         }
         self.waiting.remove(&submission);
@@ -227,12 +230,12 @@ impl State {
         Ok(())
     }
 
-    fn keep(&mut self, record: Kept) -> Result<(), &'static str> {
+    fn keep(&mut self, record: SnapshotRecord) -> Result<(), &'static str> {
         self.sources.keep(&record)?;
         self.next_submission = self.next_submission.max(record.next_submission);
         self.allowed.extend(record.allowed.into_iter().map(|allowed| (Submission(allowed.submission), allowed)));
         self.read = record.read.unwrap_or(self.read);
-        if let Some(Place { epoch, sequence }) = record.acknowledged {
+        if let Some(LanePosition { epoch, sequence }) = record.acknowledged {
             self.acknowledged = Some((Epoch(epoch), Sequence(sequence)));
         }
         Ok(())
@@ -240,29 +243,29 @@ impl State {
 
     /// Returns records whose fold is this state.
     pub(crate) fn snapshot(&self) -> Vec<Record> {
-        let mut steps: Vec<Step> = self.founded.iter().map(|lane| Step::Founded(Founded::of(lane))).collect();
+        let mut steps: Vec<Step> = self.founded.iter().map(|lane| Step::Founded(HeaderRecord::of(lane))).collect();
         if self.successor.is_some() {
-            steps.push(Step::Moved(Moved { successor: self.successor.clone(), ..Moved::default() }));
+            steps.push(Step::Moved(MigrationRecord { successor: self.successor.clone(), ..MigrationRecord::default() }));
         }
         if self.epoch > Epoch(0) {
-            steps.push(Step::Opened(Opened { epoch: self.epoch.0 }));
+            steps.push(Step::Opened(EpochRecord { epoch: self.epoch.0 }));
         }
         steps.extend(self.sources.snapshot().into_iter().map(Step::Kept));
         for allowed in self.allowed.values() {
-            steps.push(Step::Kept(Kept { allowed: vec![allowed.clone()], ..Kept::default() }));
+            steps.push(Step::Kept(SnapshotRecord { allowed: vec![allowed.clone()], ..SnapshotRecord::default() }));
         }
         for (submission, waiting) in &self.waiting {
             // Lets the numbering jump to this batch.
-            steps.push(Step::Kept(Kept { next_submission: submission.0, ..Kept::default() }));
-            let signed = Signed::new(*submission, waiting.batch.clone(), &waiting.sources, waiting.purpose);
-            steps.push(Step::Signed(Signed { boot: waiting.boot.clone(), ..signed }));
-            if waiting.standing == Standing::Orphaned {
-                steps.push(Step::Orphaned(super::steps::Orphaned { submission: submission.0 }));
+            steps.push(Step::Kept(SnapshotRecord { next_submission: submission.0, ..SnapshotRecord::default() }));
+            let signed = BatchRecord::new(*submission, waiting.batch.clone(), &waiting.sources, waiting.purpose);
+            steps.push(Step::Signed(BatchRecord { boot: waiting.boot.clone(), ..signed }));
+            if waiting.status == BatchStatus::Orphaned {
+                steps.push(Step::Orphaned(super::steps::OrphanRecord { submission: submission.0 }));
             }
         }
-        let acknowledged = self.acknowledged.map(|(epoch, sequence)| Place { epoch: epoch.0, sequence: sequence.0 });
+        let acknowledged = self.acknowledged.map(|(epoch, sequence)| LanePosition { epoch: epoch.0, sequence: sequence.0 });
         let read = Some(self.read).filter(|read| read.position > 0);
-        steps.push(Step::Kept(Kept { next_submission: self.next_submission, acknowledged, read, ..Kept::default() }));
+        steps.push(Step::Kept(SnapshotRecord { next_submission: self.next_submission, acknowledged, read, ..SnapshotRecord::default() }));
         steps.into_iter().map(|step| Record { step: Some(step) }).collect()
     }
 

@@ -34,26 +34,26 @@ pub(crate) struct Record {
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub(crate) enum Step {
     #[prost(message, tag = "1")]
-    Founded(Founded),
+    Founded(HeaderRecord),
     #[prost(message, tag = "2")]
-    Opened(Opened),
+    Opened(EpochRecord),
     #[prost(message, tag = "3")]
-    Signed(Signed),
+    Signed(BatchRecord),
     #[prost(message, tag = "4")]
-    Acknowledged(Acknowledged),
+    Acknowledged(ReceiptRecord),
     #[prost(message, tag = "5")]
-    Orphaned(Orphaned),
+    Orphaned(OrphanRecord),
     #[prost(message, tag = "6")]
-    Kept(Kept),
+    Kept(SnapshotRecord),
     #[prost(message, tag = "7")]
-    Moved(Moved),
+    Moved(MigrationRecord),
     #[prost(message, tag = "8")]
-    Superseded(Superseded),
+    Superseded(SupersessionRecord),
 }
 
 /// Identifies the journal's lane. The first record of every journal.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct Founded {
+pub(crate) struct HeaderRecord {
     #[prost(string, tag = "1")]
     pub(crate) origin: String,
     #[prost(string, tag = "2")]
@@ -64,20 +64,20 @@ pub(crate) struct Founded {
 
 /// The ledger assigned an epoch.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct Opened {
+pub(crate) struct EpochRecord {
     #[prost(uint64, tag = "1")]
     pub(crate) epoch: u64,
 }
 
 /// The lane continues in another log. Its epochs continue from what that log inherited, which after a loss may be lower than before.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct Moved {
+pub(crate) struct MigrationRecord {
     /// Origin of that log; `None` is the first.
     #[prost(string, optional, tag = "1")]
     pub(crate) successor: Option<String>,
     /// The newest batch of the lane that the ledger has.
     #[prost(message, required, tag = "2")]
-    pub(crate) head: Place,
+    pub(crate) head: LanePosition,
     /// The sizes at which logs ended in a loss.
     #[prost(uint64, repeated, tag = "3")]
     pub(crate) ends: Vec<u64>,
@@ -85,9 +85,9 @@ pub(crate) struct Moved {
 
 /// The lane position and log index at which the ledger committed a batch.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
-pub(crate) struct Taken {
+pub(crate) struct CommitPosition {
     #[prost(message, required, tag = "1")]
-    pub(crate) place: Place,
+    pub(crate) place: LanePosition,
     /// Entry of its last event; 0 without a receipt.
     #[prost(uint64, tag = "2")]
     pub(crate) last_index: u64,
@@ -99,12 +99,12 @@ pub(crate) struct SourceRun {
     #[prost(uint64, tag = "1")]
     pub(crate) sources: u64,
     #[prost(message, optional, tag = "2")]
-    pub(crate) taken: Option<Taken>,
+    pub(crate) taken: Option<CommitPosition>,
 }
 
 /// A batch as it will be sent, and the sources that its events came from.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct Signed {
+pub(crate) struct BatchRecord {
     #[prost(uint64, tag = "1")]
     pub(crate) submission: u64,
     #[prost(message, optional, tag = "2")]
@@ -127,7 +127,7 @@ pub(crate) struct Signed {
 
 /// The ledger's receipt.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct Acknowledged {
+pub(crate) struct ReceiptRecord {
     #[prost(uint64, tag = "1")]
     pub(crate) submission: u64,
     #[prost(message, optional, tag = "2")]
@@ -139,7 +139,7 @@ pub(crate) struct Acknowledged {
 
 /// An intent that was allowed and has no outcome yet.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct Allowed {
+pub(crate) struct OpenIntent {
     #[prost(uint64, tag = "1")]
     pub(crate) submission: u64,
     /// The exact event.
@@ -152,32 +152,32 @@ pub(crate) struct Allowed {
 
 /// The ledger has not accepted a batch, and never will.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct Orphaned {
+pub(crate) struct OrphanRecord {
     #[prost(uint64, tag = "1")]
     pub(crate) submission: u64,
 }
 
 /// A copy of the journal has already logged the outcome for an allowed intent or an orphaned batch.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct Superseded {
+pub(crate) struct SupersessionRecord {
     #[prost(uint64, tag = "1")]
     pub(crate) submission: u64,
 }
 
 /// The state that compaction keeps, apart from the pending batches.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct Kept {
+pub(crate) struct SnapshotRecord {
     #[prost(uint64, tag = "1")]
     pub(crate) next_submission: u64,
     #[prost(bytes = "vec", repeated, tag = "2")]
     pub(crate) sources: Vec<Vec<u8>>,
     /// The newest acknowledged batch, or the ledger's actual head if that was found to be earlier.
     #[prost(message, optional, tag = "3")]
-    pub(crate) acknowledged: Option<Place>,
+    pub(crate) acknowledged: Option<LanePosition>,
     #[prost(message, repeated, tag = "4")]
-    pub(crate) allowed: Vec<Allowed>,
+    pub(crate) allowed: Vec<OpenIntent>,
     #[prost(message, optional, tag = "5")]
-    pub(crate) read: Option<ReadTo>,
+    pub(crate) read: Option<SourceOffset>,
     /// The batches of `sources`, in their order. The first release did not keep them.
     #[prost(message, repeated, tag = "6")]
     pub(crate) runs: Vec<SourceRun>,
@@ -185,7 +185,7 @@ pub(crate) struct Kept {
 
 /// The offset reached in an ordered source.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub struct ReadTo {
+pub struct SourceOffset {
     /// The offset; 0 before the first event.
     #[prost(uint64, tag = "1")]
     pub position: u64,
@@ -196,23 +196,23 @@ pub struct ReadTo {
 
 /// A position in a lane.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
-pub(crate) struct Place {
+pub(crate) struct LanePosition {
     #[prost(uint64, tag = "1")]
     pub(crate) epoch: u64,
     #[prost(uint64, tag = "2")]
     pub(crate) sequence: u64,
 }
 
-impl Moved {
+impl MigrationRecord {
     /// Checks both: the lane position alone misleads if another process has used the lane since, and the index alone misleads if lost
     /// machines continued from before the end.
-    pub(crate) fn loses(&self, taken: &Taken) -> bool {
+    pub(crate) fn loses(&self, taken: &CommitPosition) -> bool {
         taken.place > self.head
             || self.ends.iter().any(|end| taken.last_index >= *end && logs::start(taken.last_index) == logs::start(*end))
     }
 }
 
-impl Signed {
+impl BatchRecord {
     pub(crate) fn new(submission: Submission, batch: v1::Batch, sources: &[SourceKey], purpose: Purpose) -> Self {
         Self {
             submission: submission.0,
@@ -235,14 +235,14 @@ impl Signed {
     }
 }
 
-impl Founded {
+impl HeaderRecord {
     pub(crate) fn of(lane: &LaneName) -> Self {
         Self { origin: lane.origin.clone(), collector_id: lane.collector_id.clone(), lane: lane.lane }
     }
 }
 
-impl From<Founded> for LaneName {
-    fn from(header: Founded) -> Self {
+impl From<HeaderRecord> for LaneName {
+    fn from(header: HeaderRecord) -> Self {
         Self { origin: header.origin, collector_id: header.collector_id, lane: header.lane }
     }
 }

@@ -51,7 +51,7 @@ impl World {
     }
 
     /// Signs two batches and acknowledges the first. Returns the state, and the length of the file, after each step.
-    async fn history(&self) -> Vec<(State, usize)> {
+    async fn history(&self) -> Vec<(JournalState, usize)> {
         let mut journal = self.open().unwrap();
         let mut steps = vec![(journal.state().clone(), self.bytes().len())];
         journal.opened(Epoch(1)).unwrap();
@@ -156,7 +156,7 @@ async fn an_orphan_keeps_its_events_and_place_until_it_is_signed_again() {
     journal.orphaned(Submission(1)).await.unwrap();
     drop(journal);
     let mut journal = world.open().unwrap();
-    assert_eq!(journal.state().first_waiting().unwrap().1.standing, Standing::Orphaned);
+    assert_eq!(journal.state().first_waiting().unwrap().1.status, BatchStatus::Orphaned);
     let again = v1::Batch { epoch: 2, sequence: 1, ..batch(1, "second") };
     journal.signed(Submission(1), again.clone(), &[source("b"), source("c")], Purpose::Record).unwrap();
     assert_eq!(journal.state().first_waiting().unwrap().1.batch, again);
@@ -263,7 +263,7 @@ async fn an_intent_that_was_allowed_stays_until_its_outcome_is_signed() {
         journal.signed(Submission(submission), batch(submission + 1, INTENT), &[], purpose).unwrap();
     }
     journal.acknowledged(Submission(0), allowed(1)).unwrap();
-    journal.told(Submission(1), allowed(2), 7).unwrap();
+    journal.acknowledged_to_caller(Submission(1), allowed(2), 7).unwrap();
     journal.acknowledged(Submission(2), allowed(3)).unwrap();
     assert_eq!(journal.state().allowed_at(Submission(2)).unwrap().told_until_unix_s, 0, "nobody heard of it");
     journal.compact().unwrap();
@@ -304,7 +304,9 @@ fn sources_beyond_the_head_or_the_end_are_forgotten_also_after_a_compaction() {
     for (head, end) in [((Epoch(1), Sequence(1)), 50), ((Epoch(2), Sequence(9)), 42)] {
         let world = World::new();
         let mut journal = world.open().unwrap();
-        journal.append(Step::Kept(Kept { sources: vec![source("of the first release").to_vec()], ..Kept::default() })).unwrap();
+        journal
+            .append(Step::Kept(SnapshotRecord { sources: vec![source("of the first release").to_vec()], ..SnapshotRecord::default() }))
+            .unwrap();
         journal.opened(Epoch(7)).unwrap();
         for (number, name) in (0..).zip(["a", "b", "c"]) {
             journal.signed(Submission(number), batch(number + 1, name), &[source(name)], Purpose::Record).unwrap();

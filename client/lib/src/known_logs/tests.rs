@@ -40,9 +40,9 @@ fn newest_after<const N: usize>(surveys: [&[v1::ListLogsResponse]; N]) -> [u32; 
     let profile = directory.path().join("profile.toml");
     fs::write(&profile, "").unwrap();
     surveys.map(|answers| {
-        Memory::open(LEDGER, &profile).learn(answers, 3);
-        assert_eq!(Memory::open("another.example/ledger", &profile).get().newest(), 0);
-        Memory::open(LEDGER, &profile).get().newest()
+        KnownLogsCache::open(LEDGER, &profile).learn(answers, 3);
+        assert_eq!(KnownLogsCache::open("another.example/ledger", &profile).get().newest(), 0);
+        KnownLogsCache::open(LEDGER, &profile).get().newest()
     })
 }
 

@@ -8,7 +8,7 @@ use v1::event::Body;
 
 /// The usage of a tool or resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Use {
+pub struct Usage {
     /// Number of uses.
     pub times: u64,
     /// The highest risk tier reported for its tool.
@@ -21,15 +21,15 @@ pub struct Use {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AccessReview {
     /// Purposes that the agent acted under; undeclared ones grant nothing.
-    pub purposes: BTreeMap<String, Declared>,
+    pub purposes: BTreeMap<String, PurposeDeclared>,
     /// Whether any tool is granted, because a purpose does not restrict tools.
     pub any_tool: bool,
     /// Whether any resource is granted, because a purpose does not restrict resources.
     pub any_resource: bool,
     /// Tools that were called and allowed.
-    pub tools: BTreeMap<String, Use>,
+    pub tools: BTreeMap<String, Usage>,
     /// Resources that such calls named.
-    pub resources: BTreeMap<String, Use>,
+    pub resources: BTreeMap<String, Usage>,
     /// Tools that purposes allow and the agent never called.
     pub tools_not_used: BTreeSet<String>,
     /// Resources or URI prefixes that purposes allow and the agent never named.
@@ -44,7 +44,7 @@ pub struct AccessReview {
 
 /// Whether a purpose is in the registry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Declared {
+pub enum PurposeDeclared {
     /// It is declared.
     Yes,
     /// It is not declared.
@@ -61,7 +61,7 @@ pub fn review_access<'a>(entries: impl IntoIterator<Item = &'a LogEntry>, declar
             shown.extend(of.credential.iter().map(|it| it.credential_id.clone()));
             if !of.purpose_id.is_empty() {
                 let is_declared = declared.iter().any(|it| it.purpose_id == of.purpose_id);
-                review.purposes.insert(of.purpose_id.clone(), if is_declared { Declared::Yes } else { Declared::No });
+                review.purposes.insert(of.purpose_id.clone(), if is_declared { PurposeDeclared::Yes } else { PurposeDeclared::No });
             }
         }
         match &event.body {
@@ -83,10 +83,10 @@ impl AccessReview {
     fn note(&mut self, entry: &LogEntry, intent: &v1::ActionIntent) {
         let tier = intent.tool.as_ref().map(v1::Tool::tier).unwrap_or_default();
         let last = (entry.index, entry.committed_unix_ns);
-        let add = |uses: &mut BTreeMap<String, Use>, name: &str| {
+        let add = |uses: &mut BTreeMap<String, Usage>, name: &str| {
             if !name.is_empty() {
-                let known = uses.entry(name.to_owned()).or_insert(Use { times: 0, tier, last });
-                *known = Use { times: known.times + 1, tier: known.tier.max(tier), last };
+                let known = uses.entry(name.to_owned()).or_insert(Usage { times: 0, tier, last });
+                *known = Usage { times: known.times + 1, tier: known.tier.max(tier), last };
             }
         };
         add(&mut self.tools, intent.tool.as_ref().map_or("", |it| &it.name));
@@ -111,7 +111,7 @@ impl AccessReview {
     }
 }
 
-fn riskiest_first(uses: &BTreeMap<String, Use>, is_granted: impl Fn(&String) -> bool) -> Vec<String> {
+fn riskiest_first(uses: &BTreeMap<String, Usage>, is_granted: impl Fn(&String) -> bool) -> Vec<String> {
     let mut found: Vec<_> = uses.iter().filter(|(name, _)| !is_granted(name)).collect();
     found.sort_by_key(|(_, of)| (std::cmp::Reverse(of.tier), std::cmp::Reverse(of.last)));
     found.into_iter().map(|(name, _)| name.clone()).collect()

@@ -8,7 +8,7 @@ use v1::event::Body;
 
 /// A credential that a session held.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct CredentialHeld {
+pub struct HeldCredential {
     /// Its reported kind.
     pub kind: v1::CredentialKind,
     /// Its audience.
@@ -27,7 +27,7 @@ pub struct CredentialHeld {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Authority {
     /// By credential id.
-    pub credentials: BTreeMap<String, CredentialHeld>,
+    pub credentials: BTreeMap<String, HeldCredential>,
     /// Every scope of any of them.
     pub scopes: BTreeSet<String>,
     /// Every audience of any of them.
@@ -76,7 +76,7 @@ pub fn authority_of<'a>(entries: impl IntoIterator<Item = &'a LogEntry>) -> Auth
 
 impl Authority {
     /// Merges a credential's reported attributes. One without an id cannot be told from others, and is ignored.
-    fn hold(&mut self, credential: &v1::Credential) -> Option<&mut CredentialHeld> {
+    fn hold(&mut self, credential: &v1::Credential) -> Option<&mut HeldCredential> {
         if credential.credential_id.is_empty() {
             return None;
         }

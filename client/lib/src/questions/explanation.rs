@@ -52,7 +52,7 @@ impl LinkName {
 
 /// A link that is on record.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LinkFound {
+pub struct ChainLink {
     /// The entry that shows it.
     pub index: EntryIndex,
     /// A one-line description.
@@ -63,7 +63,7 @@ pub struct LinkFound {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Explanation {
     /// Every link once.
-    pub links: Vec<(LinkName, Option<LinkFound>)>,
+    pub links: Vec<(LinkName, Option<ChainLink>)>,
 }
 
 impl Explanation {
@@ -83,7 +83,7 @@ pub struct NotAnAction(pub EntryIndex);
 /// # Errors
 /// [`NotAnAction`].
 pub fn explain(entries: &[LogEntry], at: EntryIndex) -> Result<Explanation, NotAnAction> {
-    let events: Vec<Recorded<'_>> = entries.iter().filter_map(Recorded::of).collect();
+    let events: Vec<EventEntry<'_>> = entries.iter().filter_map(EventEntry::of).collect();
     let selected = events.iter().copied().find(|it| it.entry.index == at).ok_or(NotAnAction(at))?;
     let (action, outcome) = match selected.body {
         Body::ActionIntent(_) => (Some(selected), outcome_of(&events, &selected.event.event_id)),
@@ -98,42 +98,42 @@ pub fn explain(entries: &[LogEntry], at: EntryIndex) -> Result<Explanation, NotA
         (LinkName::PolicyDecision, policy_decision(&events, decided)),
         (LinkName::Credential, credential(&events, decided)),
         (LinkName::Session, entries.first().and_then(session)),
-        (LinkName::Action, action.map(|it| it.found(what(it.body) + &seen_by(&events, it)))),
-        (LinkName::Outcome, outcome.map(|it| it.found(came_of(it.body)))),
+        (LinkName::Action, action.map(|it| it.found(describe_action(it.body) + &seen_by(&events, it)))),
+        (LinkName::Outcome, outcome.map(|it| it.found(describe_outcome(it.body)))),
     ];
     Ok(Explanation { links })
 }
 
 /// An entry with its decoded event and body.
 #[derive(Clone, Copy)]
-struct Recorded<'a> {
+struct EventEntry<'a> {
     entry: &'a LogEntry,
     event: &'a v1::Event,
     body: &'a Body,
 }
 
-impl<'a> Recorded<'a> {
+impl<'a> EventEntry<'a> {
     fn of(entry: &'a LogEntry) -> Option<Self> {
         let event = entry.event.as_ref()?;
         Some(Self { entry, event, body: event.body.as_ref()? })
     }
 
-    fn found(&self, detail: String) -> LinkFound {
-        LinkFound { index: self.entry.index, detail }
+    fn found(&self, detail: String) -> ChainLink {
+        ChainLink { index: self.entry.index, detail }
     }
 }
 
-fn intent_named<'a>(events: &[Recorded<'a>], id: &[u8]) -> Option<Recorded<'a>> {
+fn intent_named<'a>(events: &[EventEntry<'a>], id: &[u8]) -> Option<EventEntry<'a>> {
     events.iter().copied().find(|it| matches!(it.body, Body::ActionIntent(_)) && it.event.event_id == id)
 }
 
-fn outcome_of<'a>(events: &[Recorded<'a>], id: &[u8]) -> Option<Recorded<'a>> {
+fn outcome_of<'a>(events: &[EventEntry<'a>], id: &[u8]) -> Option<EventEntry<'a>> {
     events.iter().copied().find(|it| matches!(it.body, Body::ActionOutcome(outcome) if outcome.intent_event_id == id))
 }
 
 /// Returns the intent that the action names as its cause, or else the last that was declared before it.
-fn prompt(events: &[Recorded<'_>], action: Recorded<'_>) -> Option<LinkFound> {
-    let declared = |it: &&Recorded<'_>| matches!(it.body, Body::IntentDeclared(_)) && it.entry.index < action.entry.index;
+fn prompt(events: &[EventEntry<'_>], action: EventEntry<'_>) -> Option<ChainLink> {
+    let declared = |it: &&EventEntry<'_>| matches!(it.body, Body::IntentDeclared(_)) && it.entry.index < action.entry.index;
     let cause = action.event.session.as_ref().map(|it| it.parent_event_id.as_slice()).filter(|it| !it.is_empty());
     let named = events.iter().filter(declared).find(|it| Some(it.event.event_id.as_slice()) == cause);
     let found = named.or_else(|| events.iter().rev().find(declared))?;
@@ -143,7 +143,7 @@ fn prompt(events: &[Recorded<'_>], action: Recorded<'_>) -> Option<LinkFound> {
 }
 
 /// The ledger's own decision counts if rules were in force; an external engine's counts if it names the action.
-fn policy_decision(events: &[Recorded<'_>], action: Recorded<'_>) -> Option<LinkFound> {
+fn policy_decision(events: &[EventEntry<'_>], action: EventEntry<'_>) -> Option<ChainLink> {
     let by_rules = action.entry.decision.as_ref().filter(|it| !it.rule_set_digest.is_empty()).map(|decision| {
         let rules: Vec<&str> = decision.findings.iter().map(|it| it.rule_id.as_str()).collect();
         let verdict = decision.verdict().as_str_name().trim_start_matches("VERDICT_");
@@ -161,9 +161,9 @@ fn policy_decision(events: &[Recorded<'_>], action: Recorded<'_>) -> Option<Link
 }
 
 /// Returns where the credential of the action was issued, or else where the session showed it first.
-fn credential(events: &[Recorded<'_>], action: Recorded<'_>) -> Option<LinkFound> {
+fn credential(events: &[EventEntry<'_>], action: EventEntry<'_>) -> Option<ChainLink> {
     let of =
-        |it: &Recorded<'_>| it.event.attribution.as_ref().and_then(|it| it.credential.clone()).filter(|it| !it.credential_id.is_empty());
+        |it: &EventEntry<'_>| it.event.attribution.as_ref().and_then(|it| it.credential.clone()).filter(|it| !it.credential_id.is_empty());
     let id = of(&action)?.credential_id;
     let issued = events.iter().find_map(|it| match it.body {
         Body::CredentialIssued(issued) => {
@@ -177,15 +177,15 @@ fn credential(events: &[Recorded<'_>], action: Recorded<'_>) -> Option<LinkFound
     })
 }
 
-fn session(first: &LogEntry) -> Option<LinkFound> {
+fn session(first: &LogEntry) -> Option<ChainLink> {
     let place = first.session.as_ref()?;
     let attribution = first.event.as_ref().and_then(|it| it.attribution.as_ref());
     let by = attribution.and_then(|it| it.agent.as_ref()).map_or("an unnamed agent", |it| it.agent_id.as_str());
     let of = attribution.and_then(|it| it.initiator.as_ref()).map_or("nobody named", |it| it.subject.as_str());
-    Some(LinkFound { index: first.index, detail: format!("{} by {by} for {of}", place.session_id) })
+    Some(ChainLink { index: first.index, detail: format!("{} by {by} for {of}", place.session_id) })
 }
 
-fn what(body: &Body) -> String {
+fn describe_action(body: &Body) -> String {
     match body {
         Body::ActionIntent(it) => {
             let verb = it.verb().as_str_name().trim_start_matches("ACTION_VERB_");
@@ -201,17 +201,17 @@ fn what(body: &Body) -> String {
 }
 
 /// Lists the vantages that reported a call, if there are several.
-fn seen_by(events: &[Recorded<'_>], action: Recorded<'_>) -> String {
+fn seen_by(events: &[EventEntry<'_>], action: EventEntry<'_>) -> String {
     let first = action.entry.same_call_as().unwrap_or(action.entry.index);
-    let is_report = |it: &&Recorded<'_>| {
+    let is_report = |it: &&EventEntry<'_>| {
         matches!(it.body, Body::ActionIntent(_)) && (it.entry.index == first || it.entry.same_call_as() == Some(first))
     };
-    let vantage = |it: &Recorded<'_>| it.event.vantage().as_str_name().trim_start_matches("VANTAGE_").to_owned();
+    let vantage = |it: &EventEntry<'_>| it.event.vantage().as_str_name().trim_start_matches("VANTAGE_").to_owned();
     let reports: Vec<_> = events.iter().filter(is_report).map(|it| format!("{} in entry {}", vantage(it), it.entry.index)).collect();
     if reports.len() < 2 { String::new() } else { format!(", seen by {}", reports.join(", ")) }
 }
 
-fn came_of(body: &Body) -> String {
+fn describe_outcome(body: &Body) -> String {
     let status = |it: v1::OutcomeStatus| it.as_str_name().trim_start_matches("OUTCOME_STATUS_").to_owned();
     match body {
         Body::ActionOutcome(it) if it.error_type.is_empty() => format!("{}, {} records", status(it.status()), it.records),

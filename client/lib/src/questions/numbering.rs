@@ -30,7 +30,7 @@ pub struct EpochNumbering {
 
 /// The gap analysis of one collector.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Numbering {
+pub struct CollectorNumbering {
     /// By lane and epoch.
     pub epochs: BTreeMap<(u32, u64), EpochNumbering>,
     /// Heartbeats.
@@ -46,8 +46,8 @@ pub struct Numbering {
 }
 
 /// Reads every entry of a collector, in log order. A silence counts when it is longer than `silence_max_ns`.
-pub fn numbering_of<'a>(entries: impl IntoIterator<Item = &'a LogEntry>, silence_max_ns: u64) -> Numbering {
-    let mut reading = Reading { silence_max_ns, ..Reading::default() };
+pub fn numbering_of<'a>(entries: impl IntoIterator<Item = &'a LogEntry>, silence_max_ns: u64) -> CollectorNumbering {
+    let mut reading = NumberingBuilder { silence_max_ns, ..NumberingBuilder::default() };
     for entry in entries {
         reading.take(entry);
     }
@@ -55,15 +55,15 @@ pub fn numbering_of<'a>(entries: impl IntoIterator<Item = &'a LogEntry>, silence
 }
 
 #[derive(Default)]
-struct Reading {
-    numbering: Numbering,
+struct NumberingBuilder {
+    numbering: CollectorNumbering,
     silence_max_ns: u64,
     last: Option<(EntryIndex, u64)>,
     since_heartbeat: u64,
     has_begun: bool,
 }
 
-impl Reading {
+impl NumberingBuilder {
     fn take(&mut self, entry: &LogEntry) {
         let now = entry.committed_unix_ns;
         if let Some((before, then)) = self.last.replace((entry.index, now))

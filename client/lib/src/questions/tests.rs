@@ -144,7 +144,7 @@ fn a_review_sets_granted_against_used() {
     };
     let declared = [purpose("refunds", &["refund", "mail"], &["crm://*", "mail://*"]), purpose("another", &["wipe"], &[])];
     let review = review_access(&run, &declared);
-    assert_eq!(review.purposes, [("refunds".to_owned(), Declared::Yes)].into());
+    assert_eq!(review.purposes, [("refunds".to_owned(), PurposeDeclared::Yes)].into());
     assert_eq!(review.tools_not_used, ["mail".to_owned()].into());
     assert_eq!(review.resources_not_used, ["mail://*".to_owned()].into());
     assert_eq!(review.tools_not_granted, ["wipe", "peek"], "the riskiest first");
@@ -152,7 +152,7 @@ fn a_review_sets_granted_against_used() {
     assert_eq!(review.tools["wipe"].last, (EntryIndex(1), 1));
     assert_eq!(review.credentials_not_used, ["spare".to_owned()].into());
     let undeclared = review_access(&run, &[]);
-    assert_eq!(undeclared.purposes, [("refunds".to_owned(), Declared::No)].into());
+    assert_eq!(undeclared.purposes, [("refunds".to_owned(), PurposeDeclared::No)].into());
     assert_eq!(undeclared.tools_not_granted.len(), 3, "what nobody declared grants nothing");
 }
 

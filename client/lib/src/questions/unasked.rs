@@ -13,7 +13,7 @@ const SKEW_NS: u64 = 60_000_000_000;
 
 /// Whether an intent matches an access.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Explained {
+pub enum IntentMatch {
     /// No intent matches.
     No,
     /// This intent matches, and the ledger did not allow it.
@@ -45,7 +45,7 @@ pub struct ReportedAccess {
     /// How it ended at the target.
     pub status: v1::OutcomeStatus,
     /// The matching intent, if any.
-    pub explained: Explained,
+    pub explained: IntentMatch,
     /// How far the deciding intent is from the access: whether it came later, by how long, and its entry. The nearest wins.
     distance: Option<(bool, u64, Reverse<EntryIndex>)>,
 }
@@ -97,7 +97,7 @@ impl ReportedAccesses {
                 verb: access.verb(),
                 status: access.status(),
                 resource: access.resource.unwrap_or_default().uri,
-                explained: Explained::No,
+                explained: IntentMatch::No,
                 distance: None,
             });
         }
@@ -121,8 +121,8 @@ impl ReportedAccesses {
             return;
         };
         let matched = match decision.verdict() {
-            v1::Verdict::Allow => Explained::Allowed(entry.index),
-            verdict => Explained::Refused(entry.index, verdict),
+            v1::Verdict::Allow => IntentMatch::Allowed(entry.index),
+            verdict => IntentMatch::Refused(entry.index, verdict),
         };
         let intent_ns = happened(entry, event);
         let times = (intent_ns.saturating_sub(SKEW_NS), 0)..=(intent_ns.saturating_add(self.within_ns), usize::MAX);

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use proofline_proto::{logs, v1};
 use proofline_verifier::{Checkpoint, EndedLog, FormerSet, Policy, TreeSize, TrustError, VerifierKey, verify_cosigned_by};
 
-use super::{RegisteredError, Registrations};
+use super::{PolicyDerivationError, RegistryReplay};
 use crate::{
     client::{Client, Link},
     genesis::GenesisPolicyError,
@@ -39,16 +39,16 @@ impl Client {
         newest: &[u8],
         earlier: &[Vec<u8>],
         read: impl Fn(u64),
-    ) -> Result<PolicyOverTime, RegisteredError> {
+    ) -> Result<PolicyOverTime, PolicyDerivationError> {
         let (present, last) = (&self.followed(present).await, parse(newest)?);
         let mut first = present.newest_log(last.origin.as_str()).unwrap_or(0).min(logs::log_of(last.size.0));
         loop {
-            let given = Given { present, newest, earlier, kept: self.kept(first, logs::log_of(last.size.0)).await? };
-            let mut log = Registrations { log: first, ..given.before_reading() };
+            let given = PolicyInputs { present, newest, earlier, kept: self.kept(first, logs::log_of(last.size.0)).await? };
+            let mut log = RegistryReplay { log: first, ..given.before_reading() };
             log.read(self, last.size, &read).await?;
             match given.derive(&log) {
                 // The end of the log before it is an anchor too.
-                Err(RegisteredError::NoAnchor) if first > 0 => first -= 1,
+                Err(PolicyDerivationError::NoAnchor) if first > 0 => first -= 1,
                 derived => {
                     let PolicyOverTime { policy, vouched } = derived?;
                     return Ok(PolicyOverTime { policy: self.add_paths(policy, &given).await?, vouched });
@@ -58,7 +58,7 @@ impl Client {
     }
 
     /// Fetches the old checkpoints that the ledger keeps of these logs.
-    async fn kept(&self, first: u32, last: u32) -> Result<Vec<v1::FormerCheckpoint>, RegisteredError> {
+    async fn kept(&self, first: u32, last: u32) -> Result<Vec<v1::FormerCheckpoint>, PolicyDerivationError> {
         let (request, mut kept) = (v1::GetCheckpointRequest { with_former: true, ..Default::default() }, Vec::new());
         for log in first..=last {
             kept.extend(self.of_log(log).call(|link: Link| async move { link.audit_api().get_checkpoint(request).await }).await?.former);
@@ -71,7 +71,7 @@ impl Client {
     }
 
     /// Adds the paths that make a policy trust the earlier checkpoints.
-    async fn add_paths(&self, policy: Policy, given: &Given<'_>) -> Result<Policy, RegisteredError> {
+    async fn add_paths(&self, policy: Policy, given: &PolicyInputs<'_>) -> Result<Policy, PolicyDerivationError> {
         let mut former = policy.former().to_vec();
         for set in &mut former {
             for size in given.prefixes_wanted(&policy, set) {
@@ -89,11 +89,11 @@ impl Client {
                 (Err(TrustError::EndedLog { size, last }), Some(mut ended)) => {
                     ended.add_prefix(size, consistency_proof(self, size, last).await.map_err(no_path)?.path);
                     if !ended.proves(&checkpoint) {
-                        return Err(RegisteredError::NoPrefix { size });
+                        return Err(PolicyDerivationError::NoPrefix { size });
                     }
                     policy = policy.with_ended(ended);
                 }
-                (Err(TrustError::BeyondEnd { size, .. }), _) => return Err(RegisteredError::NoPrefix { size }),
+                (Err(TrustError::BeyondEnd { size, .. }), _) => return Err(PolicyDerivationError::NoPrefix { size }),
                 (verified, _) => drop(verified?),
             }
         }
@@ -102,7 +102,7 @@ impl Client {
 }
 
 /// The policy and checkpoints that the log is checked against.
-pub(super) struct Given<'a> {
+pub(super) struct PolicyInputs<'a> {
     pub(super) present: &'a Policy,
     pub(super) newest: &'a [u8],
     pub(super) earlier: &'a [Vec<u8>],
@@ -110,14 +110,14 @@ pub(super) struct Given<'a> {
     pub(super) kept: Vec<v1::FormerCheckpoint>,
 }
 
-impl Given<'_> {
-    pub(super) fn before_reading(&self) -> Registrations {
+impl PolicyInputs<'_> {
+    pub(super) fn before_reading(&self) -> RegistryReplay {
         let notes = self.notes().filter_map(|note| parse(note).ok()).map(|checkpoint| checkpoint.size);
         let sizes = notes.chain(self.named().into_iter().map(|checkpoint| checkpoint.size));
-        Registrations { roots: sizes.map(|size| (size, None)).collect(), ..Default::default() }
+        RegistryReplay { roots: sizes.map(|size| (size, None)).collect(), ..Default::default() }
     }
 
-    pub(super) fn derive(&self, log: &Registrations) -> Result<PolicyOverTime, RegisteredError> {
+    pub(super) fn derive(&self, log: &RegistryReplay) -> Result<PolicyOverTime, PolicyDerivationError> {
         let newest = parse(self.newest)?;
         let first = TreeSize(logs::first(log.ended.first().map_or(log.log, |(ended, _)| ended.number())));
         let unread = self.present.former().iter().filter(|set| set.last().size < first && self.present.ended(&set.last().origin).is_some());
@@ -140,7 +140,7 @@ impl Given<'_> {
         }
         let moved = log.ended.iter().map(|(read, _)| read.last()).find(|last| policy.ended(&last.origin).map(EndedLog::last) != Some(last));
         if let Some(last) = moved {
-            return Err(RegisteredError::Contradicted { size: last.size });
+            return Err(PolicyDerivationError::Contradicted { size: last.size });
         }
         for note in self.earlier {
             let checkpoint = parse(note)?;
@@ -153,7 +153,7 @@ impl Given<'_> {
     }
 
     /// Returns how far the present policy vouches for what was read.
-    fn vouched(&self, log: &Registrations, found: &Policy) -> Result<TreeSize, RegisteredError> {
+    fn vouched(&self, log: &RegistryReplay, found: &Policy) -> Result<TreeSize, PolicyDerivationError> {
         match self.present.verify_checkpoint(self.newest) {
             Ok(verified) => Ok(verified.size),
             Err(error @ (TrustError::QuorumNotKnown { .. } | TrustError::QuorumNotMet { .. } | TrustError::UnknownSuccessor { .. })) => {
@@ -161,10 +161,10 @@ impl Given<'_> {
                 let anchors = self.notes().filter_map(|note| trusted_prefix(log, self.present, note)).map(|anchor| anchor.size);
                 let ends = log.ended.iter().map(|(ended, _)| ended.last());
                 let pinned = ends.filter(|last| self.present.ended(&last.origin).is_some_and(|ended| ended.last() == *last));
-                let vouched = anchors.chain(pinned.map(|last| last.size)).max().ok_or(RegisteredError::NoAnchor)?;
+                let vouched = anchors.chain(pinned.map(|last| last.size)).max().ok_or(PolicyDerivationError::NoAnchor)?;
                 match error {
                     _ if self.lacks_only_nodes(log, vouched) => Ok(vouched),
-                    TrustError::UnknownSuccessor { .. } => Err(RegisteredError::Unwitnessed),
+                    TrustError::UnknownSuccessor { .. } => Err(PolicyDerivationError::Unwitnessed),
                     other => Err(other.into()),
                 }
             }
@@ -184,7 +184,7 @@ impl Given<'_> {
     }
 
     /// Each set ends with the checkpoint that the ledger kept of it, or else with the command that replaced it.
-    fn former_sets(&self, log: &Registrations) -> Result<Vec<FormerSet>, RegisteredError> {
+    fn former_sets(&self, log: &RegistryReplay) -> Result<Vec<FormerSet>, PolicyDerivationError> {
         let mut sets = Vec::new();
         for (with_command, policy) in &log.replaced {
             let kept = self.kept.iter().find(|kept| kept.command_index == with_command.size.0 - 1);
@@ -198,7 +198,7 @@ impl Given<'_> {
 
     /// Registrars replace nodes, but not the external witnesses that a reader asks for. Only the nodes at the size `vouched` are
     /// excused: a later command could register the key of a witness as that of a node.
-    fn lacks_only_nodes(&self, log: &Registrations, vouched: TreeSize) -> bool {
+    fn lacks_only_nodes(&self, log: &RegistryReplay, vouched: TreeSize) -> bool {
         let replaced = log.replaced.iter().map(|(with_command, nodes)| (with_command.size, nodes)).filter(|(size, _)| *size > vouched);
         let ended = log.ended.iter().map(|(ended, nodes)| (ended.last().size, nodes)).filter(|(size, _)| *size >= vouched);
         let Some((_, nodes)) = replaced.chain(ended).min_by_key(|(size, _)| *size) else { return false };
@@ -227,23 +227,23 @@ fn is_same_ledger(one: &Checkpoint, other: &Checkpoint) -> bool {
     logs::split(one.origin.as_str()).0 == logs::split(other.origin.as_str()).0
 }
 
-fn trusted_prefix(log: &Registrations, policy: &Policy, note: &[u8]) -> Option<Checkpoint> {
+fn trusted_prefix(log: &RegistryReplay, policy: &Policy, note: &[u8]) -> Option<Checkpoint> {
     parse(note).ok().filter(|checkpoint| check_prefix(log, checkpoint, true).is_ok() && policy.verify_checkpoint(note).is_ok())
 }
 
 /// Only a trusted checkpoint can prove the log wrong.
-fn check_prefix(log: &Registrations, checkpoint: &Checkpoint, is_trusted: bool) -> Result<(), RegisteredError> {
+fn check_prefix(log: &RegistryReplay, checkpoint: &Checkpoint, is_trusted: bool) -> Result<(), PolicyDerivationError> {
     let size = checkpoint.size;
     match log.roots.get(&size).copied().flatten() {
         Some(root) if root == checkpoint.root => Ok(()),
-        Some(_) if is_trusted => Err(RegisteredError::Contradicted { size }),
-        Some(_) | None => Err(RegisteredError::NoPrefix { size }),
+        Some(_) if is_trusted => Err(PolicyDerivationError::Contradicted { size }),
+        Some(_) | None => Err(PolicyDerivationError::NoPrefix { size }),
     }
 }
 
-fn no_path(error: HeldError) -> RegisteredError {
+fn no_path(error: HeldError) -> PolicyDerivationError {
     match error {
         HeldError::Call(call) => call.into(),
-        other => RegisteredError::Path(Box::new(other)),
+        other => PolicyDerivationError::Path(Box::new(other)),
     }
 }

@@ -5,7 +5,7 @@ use proofline_verifier::{Checkpoint, KeyName, NoteSignature, SignatureType, Sign
 use prost::Message as _;
 use v1::command::Action;
 
-use super::{over_time::Given, *};
+use super::{over_time::PolicyInputs, *};
 use crate::{Signatory, policy_of, sign_command};
 
 const ORIGIN: &str = "ledger.example/agents";
@@ -88,8 +88,8 @@ fn checkpoint(entries: &[Vec<u8>]) -> VerifiedCheckpoint {
     Policy::parse(format!("log {}\nquorum none\n", log_key()).as_bytes()).unwrap().verify_checkpoint(&note(entries, &[])).unwrap()
 }
 
-fn policy(entries: &[Vec<u8>], verified: &VerifiedCheckpoint) -> Result<Policy, RegisteredError> {
-    let mut registrations = Registrations::default();
+fn policy(entries: &[Vec<u8>], verified: &VerifiedCheckpoint) -> Result<Policy, PolicyDerivationError> {
+    let mut registrations = RegistryReplay::default();
     entries.iter().try_for_each(|entry| registrations.take(entry))?;
     registrations.policy(verified.head())
 }
@@ -113,7 +113,7 @@ fn a_replaced_node_is_replaced_in_the_policy() {
 fn a_node_that_one_person_registered_is_in_no_policy() {
     let entries = log([registered(4, &BOTH[..1])]);
     let refused = policy(&entries, &checkpoint(&entries)).unwrap_err();
-    assert!(matches!(refused, RegisteredError::Command(CommandError::TooFewSigners { .. })), "{refused}");
+    assert!(matches!(refused, PolicyDerivationError::Command(CommandError::TooFewSigners { .. })), "{refused}");
     assert_eq!(refused.outcome(), Outcome::Failed);
 }
 
@@ -121,8 +121,8 @@ fn a_node_that_one_person_registered_is_in_no_policy() {
 fn entries_that_are_not_the_checkpoints_give_no_policy() {
     let (entries, others) = (log([retired(3)]), log([retired(2)]));
     let refused = policy(&others, &checkpoint(&entries)).unwrap_err();
-    assert!(matches!(refused, RegisteredError::OtherTree { size: TreeSize(2) }), "{refused}");
-    assert!(matches!(policy(&entries[1..], &checkpoint(&entries)), Err(RegisteredError::Entry { .. })), "another index");
+    assert!(matches!(refused, PolicyDerivationError::OtherTree { size: TreeSize(2) }), "{refused}");
+    assert!(matches!(policy(&entries[1..], &checkpoint(&entries)), Err(PolicyDerivationError::Entry { .. })), "another index");
 }
 
 /// Nodes 1, 2 and 3 become 3, 4 and 5.
@@ -130,7 +130,7 @@ fn two_replaced() -> Vec<Vec<u8>> {
     log([retired(1), registered(4, &BOTH), retired(2), registered(5, &BOTH)])
 }
 
-fn derive(entries: &[Vec<u8>], given: &Given<'_>) -> Result<PolicyOverTime, RegisteredError> {
+fn derive(entries: &[Vec<u8>], given: &PolicyInputs<'_>) -> Result<PolicyOverTime, PolicyDerivationError> {
     let mut log = given.before_reading();
     entries.iter().try_for_each(|entry| log.take(entry))?;
     given.derive(&log)
@@ -142,7 +142,7 @@ fn a_set_ends_with_its_kept_checkpoint_if_that_is_true_and_else_with_the_command
     let (true_one, of_another_log, too_late) = (note(&entries[..1], &[1, 2]), note(&log([retired(3)]), &[2, 3]), note(&entries, &[3, 4]));
     let kept = (1..).zip([true_one, of_another_log, too_late]);
     let kept = kept.map(|(command_index, checkpoint)| v1::FormerCheckpoint { command_index, checkpoint }).collect();
-    let found = derive(&entries, &Given { present: &present, newest: &note(&entries, &[4, 5]), earlier: &[], kept }).unwrap();
+    let found = derive(&entries, &PolicyInputs { present: &present, newest: &note(&entries, &[4, 5]), earlier: &[], kept }).unwrap();
     let sets: Vec<_> = found.policy.former().iter().map(|set| (set.last().size.0, set.nodes().len())).collect();
     assert_eq!(sets, [(1, 3), (3, 2), (4, 3), (5, 2)]);
     assert_eq!(found.vouched, TreeSize(1));
@@ -152,16 +152,16 @@ fn a_set_ends_with_its_kept_checkpoint_if_that_is_true_and_else_with_the_command
 fn an_outdated_policy_needs_a_checkpoint_that_it_trusts_and_the_nodes_of_today() {
     let (entries, present) = (two_replaced(), policy_of(&genesis()).unwrap());
     let with = |cosigners: &[u8], earlier: &[Vec<u8>]| {
-        derive(&entries, &Given { present: &present, newest: &note(&entries, cosigners), earlier, kept: Vec::new() })
+        derive(&entries, &PolicyInputs { present: &present, newest: &note(&entries, cosigners), earlier, kept: Vec::new() })
     };
     let first = || note(&entries[..1], &[1, 2]);
     assert_eq!(with(&[4, 5], &[first()]).unwrap().vouched, TreeSize(1));
-    assert!(matches!(with(&[4, 5], &[]), Err(RegisteredError::NoAnchor)));
-    assert!(matches!(with(&[4, 5], &[note(&entries[..1], &[4, 5])]), Err(RegisteredError::NoAnchor)));
-    assert!(matches!(with(&[5, 6], &[first()]), Err(RegisteredError::Untrusted(_))));
+    assert!(matches!(with(&[4, 5], &[]), Err(PolicyDerivationError::NoAnchor)));
+    assert!(matches!(with(&[4, 5], &[note(&entries[..1], &[4, 5])]), Err(PolicyDerivationError::NoAnchor)));
+    assert!(matches!(with(&[5, 6], &[first()]), Err(PolicyDerivationError::Untrusted(_))));
     let other = log([retired(3)]);
-    assert!(matches!(with(&[4, 5], &[first(), note(&other, &[1, 2])]), Err(RegisteredError::Contradicted { size: TreeSize(2) })));
-    assert!(matches!(with(&[4, 5], &[first(), note(&other, &[8, 9])]), Err(RegisteredError::NoPrefix { size: TreeSize(2) })));
+    assert!(matches!(with(&[4, 5], &[first(), note(&other, &[1, 2])]), Err(PolicyDerivationError::Contradicted { size: TreeSize(2) })));
+    assert!(matches!(with(&[4, 5], &[first(), note(&other, &[8, 9])]), Err(PolicyDerivationError::NoPrefix { size: TreeSize(2) })));
 }
 
 #[test]
@@ -171,9 +171,10 @@ fn registrars_cannot_replace_an_external_witness() {
     // They register its key as that of a node, and retire it.
     let entries = log([registered(9, &BOTH), retired(9), retired(1), registered(4, &BOTH)]);
     let earlier = &[note(&entries[..1], &[1, 2, 9])];
-    let with =
-        |cosigners: &[u8]| derive(&entries, &Given { present: &present, newest: &note(&entries, cosigners), earlier, kept: Vec::new() });
-    assert!(matches!(with(&[3, 4]), Err(RegisteredError::Untrusted(_))));
+    let with = |cosigners: &[u8]| {
+        derive(&entries, &PolicyInputs { present: &present, newest: &note(&entries, cosigners), earlier, kept: Vec::new() })
+    };
+    assert!(matches!(with(&[3, 4]), Err(PolicyDerivationError::Untrusted(_))));
     with(&[3, 4, 9]).unwrap();
 }
 
@@ -189,10 +190,10 @@ fn successor(entries: &[Vec<u8>], signers: &[(&str, u8)], later: &[Body]) -> v1:
     v1::Genesis { origin, log_public_key: public(50), nodes: vec![node(3)], predecessor: Some(before.into()), ..genesis() }
 }
 
-fn go_on(entries: &[Vec<u8>], next: v1::Genesis) -> Result<(), RegisteredError> {
+fn go_on(entries: &[Vec<u8>], next: v1::Genesis) -> Result<(), PolicyDerivationError> {
     let core = v1::EntryCore { index: logs::first(1), body: Some(Body::Genesis(next)), ..Default::default() };
     let next = v1::Entry { core: core.encode_to_vec().into(), ..Default::default() }.encode_to_vec();
-    let mut log = Registrations::default();
+    let mut log = RegistryReplay::default();
     entries.iter().chain([&next]).try_for_each(|entry| log.take(entry))
 }
 
@@ -227,5 +228,5 @@ fn a_lost_registration_counts_but_an_old_one_does_not_count_again() {
         go_on(entries, next)
     };
     with_erin(&log([])).unwrap();
-    assert!(matches!(with_erin(&log([joins[0].clone(), leaves])), Err(RegisteredError::Succession(SuccessionError::NotLater))));
+    assert!(matches!(with_erin(&log([joins[0].clone(), leaves])), Err(PolicyDerivationError::Succession(SuccessionError::NotLater))));
 }

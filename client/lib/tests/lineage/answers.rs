@@ -2,9 +2,9 @@
 
 use std::{fs, path::Path};
 
-use proofline_client::{Client, EvidenceExportError, EvidenceOrder, Existing, LineageError, PayloadsWanted};
+use proofline_client::{Client, EvidenceExportError, EvidenceRequest, IfExists, IncludePayloads, LineageError};
 use proofline_proto::v1;
-use proofline_verifier::{AnswerSummary, Completeness, Extent, HeldCheckpoint, Integrity, Policy, TreeSize, verify};
+use proofline_verifier::{AnswerExtent, AnswerSummary, Completeness, HeldCheckpoint, Integrity, Policy, TreeSize, verify};
 use v1::Dimension as D;
 use v1::LineageDirection as Way;
 
@@ -46,7 +46,7 @@ async fn an_honest_answer_comes_with_nodes_edges_and_entries() {
     let directory = tempfile::tempdir().unwrap();
     let client = node(|_, _| ()).serve(directory.path()).await;
     let (summary, nodes, edges) = trace(&client).await.unwrap();
-    assert_eq!(summary.extent, Extent::Complete);
+    assert_eq!(summary.extent, AnswerExtent::Complete);
     assert!(summary.entries > 10 && nodes > 15 && edges > 15, "{summary:?}, {nodes}, {edges}");
 }
 
@@ -55,7 +55,7 @@ async fn an_answer_that_ends_early_is_incomplete() {
     let directory = tempfile::tempdir().unwrap();
     let client = node(|_, pages| pages.truncate(2)).serve(directory.path()).await;
     let (summary, ..) = trace(&client).await.unwrap();
-    assert!(matches!(summary.extent, Extent::CutShort { .. }));
+    assert!(matches!(summary.extent, AnswerExtent::CutShort { .. }));
 }
 
 fn lies() -> Vec<(&'static str, Lie)> {
@@ -107,15 +107,15 @@ async fn a_lying_node_is_refused_by_the_check_that_meets_it() {
     }
 }
 
-fn order(out: &Path) -> EvidenceOrder {
-    EvidenceOrder {
+fn order(out: &Path) -> EvidenceRequest {
+    EvidenceRequest {
         request: request(),
         asked: "everything around run s-main".to_owned(),
         exported_unix_ns: 1_700_000_300_000_000_000,
         consistent_with: None,
         out: out.to_owned(),
-        existing: Existing::Kept,
-        payloads: PayloadsWanted::No,
+        existing: IfExists::Kept,
+        payloads: IncludePayloads::No,
     }
 }
 
@@ -133,7 +133,7 @@ async fn an_exported_file_verifies_and_replaces_another_only_when_told() {
 
     let again = client.export_evidence(trusted(), &order(&out), |_| ()).await;
     assert!(matches!(again, Err(EvidenceExportError::Exists(_))));
-    let replacing = EvidenceOrder { asked: "again".to_owned(), existing: Existing::Replaced, ..order(&out) };
+    let replacing = EvidenceRequest { asked: "again".to_owned(), existing: IfExists::Replaced, ..order(&out) };
     client.export_evidence(trusted(), &replacing, |_| ()).await.unwrap();
     assert_ne!(fs::read(&out).unwrap(), first);
 }
@@ -144,7 +144,7 @@ async fn an_exported_file_proves_that_it_continues_an_older_checkpoint() {
     let out = directory.path().join("run.evidence.zip");
     let older = lineage().world.cut(6);
     let client = node(|_, _| ()).serve(directory.path()).await;
-    let order = EvidenceOrder { consistent_with: Some(TreeSize(6)), ..order(&out) };
+    let order = EvidenceRequest { consistent_with: Some(TreeSize(6)), ..order(&out) };
     client.export_evidence(trusted(), &order, |_| ()).await.unwrap();
     let held = HeldCheckpoint { checkpoint: older.checkpoint().into_bytes(), proof: None };
     let report = verify(&fs::read(&out).unwrap(), &trusted(), Some(&held));

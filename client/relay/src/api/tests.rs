@@ -9,11 +9,11 @@ use tower::ServiceExt as _;
 
 use super::*;
 use crate::{
-    answer::{Answer, Finding, Verdict},
-    caller::Callers,
-    identity::Identities,
-    mcp::Servers,
-    request::{Payload, SignIn, Status},
+    answer::{AuthorizationResponse, Finding, Verdict},
+    caller::CallerRegistry,
+    identity::TokenVerifier,
+    mcp::UpstreamServers,
+    request::{Payload, ReportedStatus, SignInRequest},
 };
 
 fn contract() -> Value {
@@ -41,9 +41,9 @@ fn taken<T: DeserializeOwned>(other: &str) -> BTreeSet<String> {
 }
 
 async fn status(method: &Method, path: &str) -> StatusCode {
-    let (identities, mcp) = (Identities::new(&[]).unwrap(), Servers::new(&[]).unwrap());
-    let relay = Relay { callers: Callers::default(), tenants: BTreeMap::new(), identities, mcp };
-    let routes = routes(Arc::new(relay)).layer(Extension(Hosts::default())).layer(Extension(Origin::Network));
+    let (identities, mcp) = (TokenVerifier::new(&[]).unwrap(), UpstreamServers::new(&[]).unwrap());
+    let relay = Relay { callers: CallerRegistry::default(), tenants: BTreeMap::new(), identities, mcp };
+    let routes = routes(Arc::new(relay)).layer(Extension(AllowedHosts::default())).layer(Extension(RequestOrigin::Network));
     let request = Request::builder().method(method).uri(path).header(header::HOST, "localhost").body(Body::empty()).unwrap();
     routes.oneshot(request).await.unwrap().status()
 }
@@ -65,19 +65,19 @@ async fn each_path_is_described_and_answers() {
 #[test]
 fn each_member_and_word_is_described() {
     let other = r#"{"?": 1}"#;
-    assert_eq!(taken::<Question>(other), described("Question"));
-    assert_eq!(taken::<Outcome>(other), described("Outcome"));
+    assert_eq!(taken::<AuthorizationRequest>(other), described("Question"));
+    assert_eq!(taken::<OutcomeReport>(other), described("Outcome"));
     assert_eq!(taken::<Payload>(other), described("Payload"));
-    assert_eq!(taken::<SignIn>(other), described("SignIn"));
-    assert_eq!(taken::<Events>(other), described("Events"));
-    assert_eq!(taken::<Word>("\"?\""), described("Word"));
+    assert_eq!(taken::<SignInRequest>(other), described("SignIn"));
+    assert_eq!(taken::<EventsRequest>(other), described("Events"));
+    assert_eq!(taken::<ErrorCode>("\"?\""), described("Word"));
     let listed = |of: &Value| of["enum"].as_array().unwrap().iter().map(|word| word.as_str().unwrap().to_owned()).collect();
     let schemas = &contract()["components"]["schemas"];
     assert_eq!(taken::<Verdict>("\"?\""), listed(&schemas["Answer"]["properties"]["verdict"]));
-    assert_eq!(taken::<Status>("\"?\""), listed(&schemas["Outcome"]["properties"]["status"]));
+    assert_eq!(taken::<ReportedStatus>("\"?\""), listed(&schemas["Outcome"]["properties"]["status"]));
 
     let text = Some("x".to_owned());
-    let answer = Answer {
+    let answer = AuthorizationResponse {
         id: "q".to_owned(),
         go: true,
         verdict: Verdict::Allow,
@@ -94,7 +94,7 @@ fn each_member_and_word_is_described() {
 #[test]
 fn each_cause_of_a_problem_is_described() {
     let described = &contract()["components"]["schemas"]["Health"]["properties"]["problems"]["items"]["properties"]["cause"]["enum"];
-    assert_eq!(*described, json!(crate::fault::Cause::ALL.map(crate::fault::Cause::name)));
+    assert_eq!(*described, json!(crate::fault::FaultCause::ALL.map(crate::fault::FaultCause::name)));
 }
 
 #[test]
@@ -103,5 +103,5 @@ fn what_is_described_of_an_event_is_none_of_its_body() {
         "id": "e", "session": "s", "parent_session": "p", "agent": "a", "subject": "u", "observed": "2026-03-02T12:00:00Z", "payloads": [],
     });
     assert_eq!(keys(&whole), described("Event"));
-    assert!(read::<Happened>(whole.to_string().as_bytes()).unwrap().body.is_empty());
+    assert!(read::<EventReport>(whole.to_string().as_bytes()).unwrap().body.is_empty());
 }

@@ -8,11 +8,11 @@ use std::{
 use proofline_proto::v1;
 
 use crate::{
-    answer::{Answer, Problem, Verdict},
+    answer::{ApiError, AuthorizationResponse, Verdict},
     caller::Caller,
-    event::{now_ns, now_s, question, request_id},
-    questions::Stage,
-    request::{self, Question},
+    event::{now_ns, now_s, prepare_intent, request_id},
+    questions::RequestState,
+    request::{self, AuthorizationRequest},
     tenant::Tenant,
 };
 
@@ -22,41 +22,46 @@ const APPROVAL_KEPT_S: u64 = 7 * 24 * 3_600;
 impl Tenant {
     /// Requests a verdict. While an approval of the same `action` is pending, the response names the entry that first requested it, because
     /// responders can find it only under that index.
-    pub(crate) async fn attempt(self: &Arc<Self>, request: Question, action: &str, caller: &Caller) -> Result<Answer, Problem> {
+    pub(crate) async fn authorize_action(
+        self: &Arc<Self>,
+        request: AuthorizationRequest,
+        action: &str,
+        caller: &Caller,
+    ) -> Result<AuthorizationResponse, ApiError> {
         let id = request::id(request.id.as_deref())?;
-        let asked = question(&request, &id, caller, None, &self.config, &self.tools)?.event;
-        self.telemetry.hear_question(caller, request.via, v1::Event { observed_unix_ns: now_ns(), ..asked }).await;
+        let asked = prepare_intent(&request, &id, caller, None, &self.config, &self.tools)?.event;
+        self.telemetry.note_authorization(caller, request.via, v1::Event { observed_unix_ns: now_ns(), ..asked }).await;
         let key = format!("action:{}", request_id(caller, action));
-        let waits = self.waiting(&key).await;
-        let answer = self.ask(Question { id: Some(id.clone()), ..request }, caller, None).await?;
+        let waits = self.pending_approval(&key).await;
+        let answer = self.authorize(AuthorizationRequest { id: Some(id.clone()), ..request }, caller, None).await?;
         if answer.verdict != Verdict::RequireApproval {
             return Ok(answer);
         }
         // No caller waits under this id. A retry finds it on disk.
-        self.forget(&request_id(caller, &id));
+        self.close_request(&request_id(caller, &id));
         match waits.filter(|first| first.why == answer.why) {
-            Some(first) => Ok(Answer { index: first.index, ..answer }),
+            Some(first) => Ok(AuthorizationResponse { index: first.index, ..answer }),
             None => {
                 let record = serde_json::to_vec(&answer).unwrap_or_default();
-                self.records.remember(key, record, now_s() + APPROVAL_KEPT_S).await?;
+                self.store.put_idempotency_record(key, record, now_s() + APPROVAL_KEPT_S).await?;
                 Ok(answer)
             }
         }
     }
 
     /// Returns the response that first requested approval of an action, as long as that approval is pending.
-    async fn waiting(&self, key: &str) -> Option<Answer> {
-        let first: Answer = serde_json::from_slice(&self.records.remembered(key).ok()??).ok()?;
+    async fn pending_approval(&self, key: &str) -> Option<AuthorizationResponse> {
+        let first: AuthorizationResponse = serde_json::from_slice(&self.store.idempotency_record(key).ok()??).ok()?;
         let index = first.index.as_deref()?.parse().ok()?;
-        (!self.is_answered(index, Duration::ZERO).await).then_some(first)
+        (!self.is_approval_resolved(index, Duration::ZERO).await).then_some(first)
     }
 
     /// Returns the id of the oldest running call whose id has this prefix.
-    pub(crate) fn oldest_run(&self, beginning: &str, caller: &Caller) -> Option<String> {
+    pub(crate) fn oldest_running_call(&self, beginning: &str, caller: &Caller) -> Option<String> {
         let (of_caller, beginning) = (request_id(caller, ""), request_id(caller, beginning));
-        let open = self.questions.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let open = self.requests.open.lock().unwrap_or_else(PoisonError::into_inner);
         let runs = open.iter().filter(|(key, open)| {
-            key.starts_with(&beginning) && open.stage.try_lock().is_ok_and(|stage| matches!(&*stage, Stage::Runs(..)))
+            key.starts_with(&beginning) && open.stage.try_lock().is_ok_and(|stage| matches!(&*stage, RequestState::Running(..)))
         });
         runs.filter_map(|(key, _)| key.strip_prefix(&of_caller)).min().map(str::to_owned)
     }

@@ -1,17 +1,27 @@
 //! Builds authorization responses, with the messages that agents and people read.
 
-use proofline_client::Decided;
+use proofline_client::ProposalDecision;
 use proofline_proto::v1::{self, FindingKind};
 
-use crate::answer::{Answer, Finding, Verdict};
+use crate::answer::{AuthorizationResponse, Finding, Verdict};
 
-fn answer(id: &str, verdict: Verdict, message: String) -> Answer {
+fn answer(id: &str, verdict: Verdict, message: String) -> AuthorizationResponse {
     let go = matches!(verdict, Verdict::Allow | Verdict::Unavailable);
-    Answer { id: id.to_owned(), go, verdict, message, why: Vec::new(), index: None, contained: None, wait: None, sign_in: None }
+    AuthorizationResponse {
+        id: id.to_owned(),
+        go,
+        verdict,
+        message,
+        why: Vec::new(),
+        index: None,
+        contained: None,
+        wait: None,
+        sign_in: None,
+    }
 }
 
 /// Builds a response that lists the decision's findings against the call.
-fn decided(id: &str, verdict: Verdict, decision: &Decided, message: String) -> Answer {
+fn decided(id: &str, verdict: Verdict, decision: &ProposalDecision, message: String) -> AuthorizationResponse {
     let counts = |finding: &&v1::Finding| match finding.kind() {
         FindingKind::Match | FindingKind::RuleError => true,
         FindingKind::BuiltIn => finding.severity() == v1::Severity::Critical,
@@ -19,44 +29,50 @@ fn decided(id: &str, verdict: Verdict, decision: &Decided, message: String) -> A
     };
     let findings = || decision.receipt.findings.iter().filter(counts);
     let contained = findings().find(|it| it.containment_id != 0).map(|it| it.containment_id.to_string());
-    Answer {
-        why: findings().map(Finding::of).collect(),
+    AuthorizationResponse {
+        why: findings().map(Finding::from_proto).collect(),
         index: (decision.index > 0).then(|| decision.index.to_string()),
         contained,
         ..answer(id, verdict, message)
     }
 }
 
-fn rules(decision: &Decided) -> String {
+fn rules(decision: &ProposalDecision) -> String {
     let why = decided("", Verdict::Deny, decision, String::new()).why;
     let rules: Vec<_> = why.into_iter().map(|it| it.rule).collect();
     if rules.is_empty() { "the ledger".to_owned() } else { rules.join(", ") }
 }
 
-pub(super) fn allowed(id: &str, decision: &Decided) -> Answer {
-    Answer { why: Vec::new(), ..decided(id, Verdict::Allow, decision, "allowed".to_owned()) }
+pub(super) fn allowed(id: &str, decision: &ProposalDecision) -> AuthorizationResponse {
+    AuthorizationResponse { why: Vec::new(), ..decided(id, Verdict::Allow, decision, "allowed".to_owned()) }
 }
 
-pub(super) fn denied(id: &str, decision: &Decided) -> Answer {
+pub(super) fn denied(id: &str, decision: &ProposalDecision) -> AuthorizationResponse {
     decided(id, Verdict::Deny, decision, format!("denied by {}", rules(decision)))
 }
 
-pub(super) fn approval_needed(id: &str, decision: &Decided) -> Answer {
+pub(super) fn approval_needed(id: &str, decision: &ProposalDecision) -> AuthorizationResponse {
     let how = if decision.receipt.action_digest.is_empty() {
         "that is impossible without the arguments of the call: send `arguments`".to_owned()
     } else {
         format!("a responder can grant it with `proofline approval grant {}`. Then ask again with the same id", decision.index)
     };
     let wait = Some(format!("/v1/ask/{id}?wait_s=60")).filter(|_| !decision.receipt.action_digest.is_empty());
-    Answer { wait, ..decided(id, Verdict::RequireApproval, decision, format!("{} requires an approval; {how}", rules(decision))) }
+    AuthorizationResponse {
+        wait,
+        ..decided(id, Verdict::RequireApproval, decision, format!("{} requires an approval; {how}", rules(decision)))
+    }
 }
 
-pub(super) fn step_up(id: &str, decision: &Decided, sign_in: &str) -> Answer {
+pub(super) fn step_up(id: &str, decision: &ProposalDecision, sign_in: &str) -> AuthorizationResponse {
     let place = if sign_in.is_empty() { String::new() } else { format!(" at {sign_in}") };
     let message = format!("{} requires that the person signs in again{place}. Then ask again with the same id", rules(decision));
-    Answer { sign_in: Some(sign_in.to_owned()).filter(|it| !it.is_empty()), ..decided(id, Verdict::StepUp, decision, message) }
+    AuthorizationResponse {
+        sign_in: Some(sign_in.to_owned()).filter(|it| !it.is_empty()),
+        ..decided(id, Verdict::StepUp, decision, message)
+    }
 }
 
-pub(super) fn unavailable(id: &str) -> Answer {
+pub(super) fn unavailable(id: &str) -> AuthorizationResponse {
     answer(id, Verdict::Unavailable, "the ledger is unreachable, and this tool may run without a verdict".to_owned())
 }

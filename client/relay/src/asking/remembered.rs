@@ -6,29 +6,29 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 use crate::{
-    answer::{Answer, Problem, Word},
+    answer::{ApiError, AuthorizationResponse, ErrorCode},
     event::now_s,
-    fault::{Cause, Fault},
-    questions::Waits,
-    records::{Records, Write},
-    request::Outcome,
+    fault::{Fault, FaultCause},
+    questions::PendingApproval,
+    records::{RelayStore, WriteOp},
+    request::OutcomeReport,
 };
 
 /// A stored authorization response, and the outcome of the call.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) struct Remembered {
+pub(super) struct IdempotencyRecord {
     pub(super) fingerprint: [u8; 32],
-    pub(super) answer: Answer,
+    pub(super) answer: AuthorizationResponse,
     /// Digest of what the caller reported, and the outcome that it became.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) outcome: Option<(String, Vec<u8>)>,
     /// For a request that awaits approval: what is proposed again afterwards.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) waits: Option<Waits>,
+    pub(super) waits: Option<PendingApproval>,
 }
 
-impl Remembered {
-    pub(super) fn new(fingerprint: [u8; 32], answer: Answer) -> Self {
+impl IdempotencyRecord {
+    pub(super) fn new(fingerprint: [u8; 32], answer: AuthorizationResponse) -> Self {
         Self { fingerprint, answer, outcome: None, waits: None }
     }
 
@@ -37,39 +37,39 @@ impl Remembered {
         serde_json::to_vec(self).unwrap_or_default()
     }
 
-    pub(super) fn write(&self, key: String) -> Write {
-        Write::Remember { key, record: self.encode(), at_s: now_s() }
+    pub(super) fn write(&self, key: String) -> WriteOp {
+        WriteOp::PutIdempotencyRecord { key, record: self.encode(), at_s: now_s() }
     }
 
-    pub(super) fn read(records: &Records, key: &str) -> Result<Option<Self>, Fault> {
-        records.remembered(key)?.map(|record| serde_json::from_slice(&record).map_err(|error| unreadable(key, &error))).transpose()
+    pub(super) fn read(records: &RelayStore, key: &str) -> Result<Option<Self>, Fault> {
+        records.idempotency_record(key)?.map(|record| serde_json::from_slice(&record).map_err(|error| unreadable(key, &error))).transpose()
     }
 
     /// Checks a report on a completed call. Repeating the same outcome is idempotent.
-    pub(super) fn judge_outcome(&self, digest: &str) -> Result<(), Problem> {
-        let conflict = |error, message: &str| Err(Problem::new(error, message));
+    pub(super) fn check_repeated_outcome(&self, digest: &str) -> Result<(), ApiError> {
+        let conflict = |error, message: &str| Err(ApiError::new(error, message));
         match &self.outcome {
             Some((known, _)) if known == digest => Ok(()),
-            Some(_) => conflict(Word::AlreadyReported, "another outcome was reported"),
-            None if self.answer.go => conflict(Word::AlreadyReported, "the time for a report is over, and the outcome is UNKNOWN"),
-            None => conflict(Word::NotAllowed, "the call was not allowed, so it cannot have an outcome"),
+            Some(_) => conflict(ErrorCode::AlreadyReported, "another outcome was reported"),
+            None if self.answer.go => conflict(ErrorCode::AlreadyReported, "the time for a report is over, and the outcome is UNKNOWN"),
+            None => conflict(ErrorCode::NotAllowed, "the call was not allowed, so it cannot have an outcome"),
         }
     }
 }
 
 /// Returns the outcome that a caller reported for the authorization request that became `event`.
-pub(crate) fn stored_outcome(records: &Records, event: &v1::Event) -> Result<Option<v1::ActionOutcome>, Fault> {
+pub(crate) fn stored_outcome(records: &RelayStore, event: &v1::Event) -> Result<Option<v1::ActionOutcome>, Fault> {
     let Some(key) = event.correlation.as_ref().map(|it| it.request_id.as_str()) else { return Ok(None) };
-    let Some((_, outcome)) = Remembered::read(records, key)?.and_then(|remembered| remembered.outcome) else { return Ok(None) };
+    let Some((_, outcome)) = IdempotencyRecord::read(records, key)?.and_then(|remembered| remembered.outcome) else { return Ok(None) };
     v1::ActionOutcome::decode(outcome.as_slice()).map(Some).map_err(|error| unreadable(key, &error))
 }
 
 fn unreadable(key: &str, error: &dyn std::error::Error) -> Fault {
-    Fault::new(Cause::DiskError, format!("the stored answer to {key:?} is damaged: {error}"))
+    Fault::new(FaultCause::DiskError, format!("the stored answer to {key:?} is damaged: {error}"))
 }
 
 /// Digests what a caller reports.
-pub(super) fn digest(report: &Outcome) -> String {
+pub(super) fn digest(report: &OutcomeReport) -> String {
     let result = report.result.as_ref().map(|result| {
         let mut result = result.clone();
         result.sort_all_objects();

@@ -23,8 +23,8 @@ fn free(ancestors: &[&str]) -> v1::ContainmentStatus {
 }
 
 /// The session `bad` is contained, and a node has cleared `leaf` below `top`.
-fn cleared() -> State {
-    let mut state = State { is_known: true, ..State::default() };
+fn cleared() -> CacheState {
+    let mut state = CacheState { is_known: true, ..CacheState::default() };
     state.change(&began(1, TargetKind::Session, "bad"));
     state.observe(&event("leaf", "top", "worker"));
     let (generation, sessions) = state.begin_request(|_| true);
@@ -35,7 +35,7 @@ fn cleared() -> State {
 
 #[test]
 fn nothing_is_ruled_out_before_the_containments_are_read_to_the_end() {
-    let mut state = State::default();
+    let mut state = CacheState::default();
     state.change(&began(1, TargetKind::Server, "crm"));
     assert!(!state.rules_out(&event("s", "", "worker")));
     state.is_known = true;
@@ -82,7 +82,7 @@ fn the_first_event_of_an_ancestor_voids_the_clearance_and_other_sessions_do_not(
 
 #[test]
 fn the_most_recently_used_sessions_are_kept() {
-    let mut state = State::default();
+    let mut state = CacheState::default();
     for number in 0..5 * SESSIONS_MAX {
         state.touch("busy");
         state.touch(&number.to_string());

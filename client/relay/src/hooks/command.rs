@@ -13,15 +13,15 @@ use clap::Args;
 use http::Method;
 use serde_json::{Map, Value};
 
-use super::dialect::{CodingAgent, Moment};
-use crate::remote::{Remote, RemoteArguments};
+use super::dialect::{CodingAgent, HookPhase};
+use crate::remote::{RelayClient, RemoteArguments};
 
 /// Longer than the relay's authorization timeout, and shorter than the agent's hook timeout.
-const WITHIN: Duration = Duration::from_secs(20);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 /// The only exit code on which agents block a call. They show the reason to the model.
-const BLOCKS: u8 = 2;
+const EXIT_BLOCK: u8 = 2;
 /// The exit code after a call: agents continue with its result, and show the reason to the user.
-const WARNS: u8 = 1;
+const EXIT_WARN: u8 = 1;
 
 /// The arguments of `proofline-relay hook`.
 #[derive(Debug, Args)]
@@ -48,14 +48,14 @@ pub async fn hook(arguments: &HookArguments) -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("Proofline: {error:#}");
-            ExitCode::from(if is_over(arguments.agent, &input) { WARNS } else { BLOCKS })
+            ExitCode::from(if is_after_call(arguments.agent, &input) { EXIT_WARN } else { EXIT_BLOCK })
         }
     }
 }
 
 async fn answer(arguments: &HookArguments, input: Bytes) -> Result<()> {
     let path = format!("/v1/hooks/{}", arguments.agent.name());
-    let (status, answer) = Remote::new(&arguments.relay)?.call(Method::POST, &path, input, WITHIN).await?;
+    let (status, answer) = RelayClient::new(&arguments.relay)?.call(Method::POST, &path, input, REQUEST_TIMEOUT).await?;
     let said: Option<Map<String, Value>> = serde_json::from_slice(&answer).ok();
     // Agents treat output that is not JSON as no decision.
     let said = said.with_context(|| format!("the server at {} is not a relay: it answered {status}", arguments.relay.relay))?;
@@ -65,8 +65,8 @@ async fn answer(arguments: &HookArguments, input: Bytes) -> Result<()> {
 }
 
 /// Tells whether the hook comes after its call. One that cannot be read may come before.
-fn is_over(agent: CodingAgent, input: &[u8]) -> bool {
+fn is_after_call(agent: CodingAgent, input: &[u8]) -> bool {
     let input: Option<Map<String, Value>> = serde_json::from_slice(input).ok();
     let event = input.as_ref().and_then(|it| it.get("hook_event_name")?.as_str());
-    event.and_then(|event| agent.moment(event)) == Some(Moment::After)
+    event.and_then(|event| agent.phase(event)) == Some(HookPhase::After)
 }

@@ -4,7 +4,7 @@ use clap::ValueEnum;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::request::Status;
+use crate::request::ReportedStatus;
 
 /// A coding agent that has hooks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -17,14 +17,14 @@ pub enum CodingAgent {
 
 /// Whether a hook runs before or after its tool call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Moment {
+pub(super) enum HookPhase {
     Before,
     After,
 }
 
 /// The JSON input of a hook. Unknown members are ignored, because agents add them with new releases.
 #[derive(Clone, Debug, Deserialize)]
-pub(super) struct Heard {
+pub(super) struct HookInput {
     pub(super) hook_event_name: String,
     pub(super) session_id: String,
     /// The sub-agent that makes the call.
@@ -45,7 +45,7 @@ struct McpContext {
     server_name: String,
 }
 
-impl Heard {
+impl HookInput {
     /// Returns the MCP server, where the agent names it beside the tool.
     pub(super) fn server(&self) -> &str {
         self.mcp_context.as_ref().map_or("", |of| of.server_name.as_str())
@@ -66,11 +66,11 @@ impl CodingAgent {
         }
     }
 
-    pub(super) fn moment(self, event: &str) -> Option<Moment> {
+    pub(super) fn phase(self, event: &str) -> Option<HookPhase> {
         match (self, event) {
-            (Self::ClaudeCode | Self::Codex, "PreToolUse") | (Self::GeminiCli, "BeforeTool") => Some(Moment::Before),
+            (Self::ClaudeCode | Self::Codex, "PreToolUse") | (Self::GeminiCli, "BeforeTool") => Some(HookPhase::Before),
             (Self::ClaudeCode | Self::Codex, "PostToolUse") | (Self::ClaudeCode, "PostToolUseFailure") | (Self::GeminiCli, "AfterTool") => {
-                Some(Moment::After)
+                Some(HookPhase::After)
             }
             _ => None,
         }
@@ -87,20 +87,20 @@ impl CodingAgent {
     }
 
     /// Says how a call ended.
-    pub(super) fn status(self, input: &Heard) -> Status {
+    pub(super) fn status(self, input: &HookInput) -> ReportedStatus {
         let member = |name: &str| input.tool_response.get(name).filter(|it| !it.is_null());
         match self {
-            Self::ClaudeCode if input.hook_event_name == "PostToolUse" => Status::Succeeded,
-            Self::ClaudeCode if input.is_interrupt == Some(true) => Status::Cancelled,
-            Self::ClaudeCode => Status::Failed,
+            Self::ClaudeCode if input.hook_event_name == "PostToolUse" => ReportedStatus::Succeeded,
+            Self::ClaudeCode if input.is_interrupt == Some(true) => ReportedStatus::Cancelled,
+            Self::ClaudeCode => ReportedStatus::Failed,
             // Only MCP servers say it. Of a command there is the output, without its exit code.
             Self::Codex => match member("isError") {
-                Some(Value::Bool(true)) => Status::Failed,
-                Some(Value::Bool(false)) => Status::Succeeded,
-                _ => Status::Unknown,
+                Some(Value::Bool(true)) => ReportedStatus::Failed,
+                Some(Value::Bool(false)) => ReportedStatus::Succeeded,
+                _ => ReportedStatus::Unknown,
             },
-            Self::GeminiCli if member("error").is_some() => Status::Failed,
-            Self::GeminiCli => Status::Succeeded,
+            Self::GeminiCli if member("error").is_some() => ReportedStatus::Failed,
+            Self::GeminiCli => ReportedStatus::Succeeded,
         }
     }
 }

@@ -7,10 +7,10 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use super::dialect::CodingAgent;
-use crate::remote::{Remote, RemoteArguments};
+use crate::remote::{RelayClient, RemoteArguments};
 
 /// The agent's hook timeout. The hook times out earlier, because most agents run the call if a hook does not respond in time.
-const WAITS_S: u64 = 30;
+const HOOK_TIMEOUT_S: u64 = 30;
 
 const CLAUDE_CODE: &str = "\
 Paste it into ~/.claude/settings.json, or into the managed settings, which users cannot switch off.
@@ -57,7 +57,7 @@ pub struct SetupArguments {
 pub fn setup(arguments: &SetupArguments) -> Result<()> {
     let is_socket = arguments.relay.relay.starts_with("unix:");
     ensure!(is_socket || arguments.relay.token_file.is_some(), "the hooks need the caller's token: --token-file FILE");
-    let remote = Remote::new(&arguments.relay)?;
+    let remote = RelayClient::new(&arguments.relay)?;
     let command = command(&std::env::current_exe()?, arguments)?;
     let (settings, notes) = match arguments.agent {
         CodingAgent::ClaudeCode => {
@@ -99,8 +99,8 @@ fn or_block(command: &str) -> String {
 
 fn claude_code(address: Option<&str>, command: &str) -> String {
     let hook = |command: &str| match address {
-        Some(address) => json!({ "type": "http", "url": address, "timeout": WAITS_S }),
-        None => json!({ "type": "command", "command": command, "timeout": WAITS_S }),
+        Some(address) => json!({ "type": "http", "url": address, "timeout": HOOK_TIMEOUT_S }),
+        None => json!({ "type": "command", "command": command, "timeout": HOOK_TIMEOUT_S }),
     };
     let mut before = hook(&or_block(command));
     if let Some(members) = before.as_object_mut() {
@@ -115,14 +115,14 @@ fn codex(command: &str) -> String {
     let hook = |event: &str, command: &str, more: &str| {
         // A text in JSON is one in TOML, too.
         let command = Value::from(command);
-        format!("[[hooks.{event}]]\n[[hooks.{event}.hooks]]\ntype = \"command\"\ncommand = {command}\ntimeout = {WAITS_S}\n{more}")
+        format!("[[hooks.{event}]]\n[[hooks.{event}.hooks]]\ntype = \"command\"\ncommand = {command}\ntimeout = {HOOK_TIMEOUT_S}\n{more}")
     };
     let before = hook("PreToolUse", &or_block(command), "onFailure = \"block\"\n");
     format!("{before}\n{}", hook("PostToolUse", command, "").trim_end())
 }
 
 fn gemini_cli(command: &str) -> String {
-    let hook = |command: &str| json!({ "name": "proofline", "type": "command", "command": command, "timeout": WAITS_S * 1_000 });
+    let hook = |command: &str| json!({ "name": "proofline", "type": "command", "command": command, "timeout": HOOK_TIMEOUT_S * 1_000 });
     pretty(&json!({ "hooks": { "BeforeTool": group(&hook(&or_block(command))), "AfterTool": group(&hook(command)) } }))
 }
 

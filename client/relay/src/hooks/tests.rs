@@ -6,7 +6,7 @@ use axum::http::Request;
 use tower::ServiceExt as _;
 
 use super::*;
-use crate::{caller::Callers, identity::Identities, mcp::Servers, request::Status};
+use crate::{caller::CallerRegistry, identity::TokenVerifier, mcp::UpstreamServers, request::ReportedStatus};
 
 fn claude_code(event: &str) -> Value {
     json!({
@@ -36,25 +36,25 @@ fn with(mut input: Value, more: &Value) -> Value {
     input
 }
 
-fn hear(agent: &str, input: &Value) -> (CodingAgent, Moment, Heard) {
-    heard(agent, input.to_string().as_bytes()).unwrap()
+fn hear(agent: &str, input: &Value) -> (CodingAgent, HookPhase, HookInput) {
+    parse_hook(agent, input.to_string().as_bytes()).unwrap()
 }
 
-fn names(agent: &str, input: &Value) -> Names {
+fn names(agent: &str, input: &Value) -> CallIds {
     let (agent, _, call) = hear(agent, input);
-    Names::of(agent, &call)
+    CallIds::new(agent, &call)
 }
 
 #[test]
 fn each_agent_tells_of_a_call_before_and_after_it() {
     let cases = [
-        ("claude-code", claude_code("PreToolUse"), Moment::Before),
-        ("claude-code", claude_code("PostToolUse"), Moment::After),
-        ("claude-code", claude_code("PostToolUseFailure"), Moment::After),
-        ("codex", codex("PreToolUse"), Moment::Before),
-        ("codex", codex("PostToolUse"), Moment::After),
-        ("gemini-cli", gemini_cli("BeforeTool"), Moment::Before),
-        ("gemini-cli", gemini_cli("AfterTool"), Moment::After),
+        ("claude-code", claude_code("PreToolUse"), HookPhase::Before),
+        ("claude-code", claude_code("PostToolUse"), HookPhase::After),
+        ("claude-code", claude_code("PostToolUseFailure"), HookPhase::After),
+        ("codex", codex("PreToolUse"), HookPhase::Before),
+        ("codex", codex("PostToolUse"), HookPhase::After),
+        ("gemini-cli", gemini_cli("BeforeTool"), HookPhase::Before),
+        ("gemini-cli", gemini_cli("AfterTool"), HookPhase::After),
     ];
     for (agent, of, expected) in cases {
         assert_eq!(hear(agent, &of).1, expected, "{agent} {of}");
@@ -68,15 +68,18 @@ fn the_outcome_is_what_the_agent_knows() {
         let (agent, _, call) = hear(agent, &with(of, &more));
         agent.status(&call)
     };
-    assert_eq!(status("claude-code", claude_code("PostToolUse"), json!({ "tool_response": { "stdout": "ok" } })), Status::Succeeded);
-    assert_eq!(status("claude-code", claude_code("PostToolUseFailure"), json!({ "error": "exit code 1" })), Status::Failed);
-    assert_eq!(status("claude-code", claude_code("PostToolUseFailure"), json!({ "is_interrupt": true })), Status::Cancelled);
-    assert_eq!(status("codex", codex("PostToolUse"), json!({ "tool_response": "output" })), Status::Unknown);
-    assert_eq!(status("codex", codex("PostToolUse"), json!({ "tool_response": { "isError": true } })), Status::Failed);
-    assert_eq!(status("codex", codex("PostToolUse"), json!({ "tool_response": { "isError": false } })), Status::Succeeded);
+    assert_eq!(
+        status("claude-code", claude_code("PostToolUse"), json!({ "tool_response": { "stdout": "ok" } })),
+        ReportedStatus::Succeeded
+    );
+    assert_eq!(status("claude-code", claude_code("PostToolUseFailure"), json!({ "error": "exit code 1" })), ReportedStatus::Failed);
+    assert_eq!(status("claude-code", claude_code("PostToolUseFailure"), json!({ "is_interrupt": true })), ReportedStatus::Cancelled);
+    assert_eq!(status("codex", codex("PostToolUse"), json!({ "tool_response": "output" })), ReportedStatus::Unknown);
+    assert_eq!(status("codex", codex("PostToolUse"), json!({ "tool_response": { "isError": true } })), ReportedStatus::Failed);
+    assert_eq!(status("codex", codex("PostToolUse"), json!({ "tool_response": { "isError": false } })), ReportedStatus::Succeeded);
     let response = |error: Value| json!({ "tool_response": { "llmContent": "text", "error": error } });
-    assert_eq!(status("gemini-cli", gemini_cli("AfterTool"), response(Value::Null)), Status::Succeeded);
-    assert_eq!(status("gemini-cli", gemini_cli("AfterTool"), response(json!({ "message": "no such file" }))), Status::Failed);
+    assert_eq!(status("gemini-cli", gemini_cli("AfterTool"), response(Value::Null)), ReportedStatus::Succeeded);
+    assert_eq!(status("gemini-cli", gemini_cli("AfterTool"), response(json!({ "message": "no such file" }))), ReportedStatus::Failed);
 }
 
 #[test]
@@ -106,7 +109,7 @@ fn a_sub_agent_has_a_session_below_the_main_one() {
 
 #[test]
 fn a_refusal_says_what_helps() {
-    let answer = |verdict| Answer {
+    let answer = |verdict| AuthorizationResponse {
         id: "q".to_owned(),
         go: false,
         verdict,
@@ -117,18 +120,18 @@ fn a_refusal_says_what_helps() {
         wait: Some("/v1/ask/q?wait_s=60".to_owned()),
         sign_in: Some("https://login.acme.example".to_owned()),
     };
-    assert_eq!(refusal(&answer(Verdict::Deny)), "Proofline: denied by no-drop");
-    let approval = refusal(&answer(Verdict::RequireApproval));
+    assert_eq!(denial_message(&answer(Verdict::Deny)), "Proofline: denied by no-drop");
+    let approval = denial_message(&answer(Verdict::RequireApproval));
     assert!(approval.contains("approval 17") && approval.contains("again"), "{approval}");
-    assert!(refusal(&answer(Verdict::StepUp)).contains("at https://login.acme.example"));
-    let nobody = Answer { wait: None, message: "nobody can give one".to_owned(), ..answer(Verdict::RequireApproval) };
-    assert_eq!(refusal(&nobody), "Proofline: nobody can give one");
+    assert!(denial_message(&answer(Verdict::StepUp)).contains("at https://login.acme.example"));
+    let nobody = AuthorizationResponse { wait: None, message: "nobody can give one".to_owned(), ..answer(Verdict::RequireApproval) };
+    assert_eq!(denial_message(&nobody), "Proofline: nobody can give one");
 }
 
 async fn post(path: &str, body: String) -> (StatusCode, Value) {
-    let (identities, mcp) = (Identities::new(&[]).unwrap(), Servers::new(&[]).unwrap());
-    let relay = Relay { callers: Callers::default(), tenants: BTreeMap::new(), identities, mcp };
-    let routes = routes().layer(Extension(Origin::Network)).with_state(Arc::new(relay));
+    let (identities, mcp) = (TokenVerifier::new(&[]).unwrap(), UpstreamServers::new(&[]).unwrap());
+    let relay = Relay { callers: CallerRegistry::default(), tenants: BTreeMap::new(), identities, mcp };
+    let routes = routes().layer(Extension(RequestOrigin::Network)).with_state(Arc::new(relay));
     let answer = routes.oneshot(Request::post(path).body(Body::from(body)).unwrap()).await.unwrap();
     let status = answer.status();
     let said = axum::body::to_bytes(answer.into_body(), 1 << 10).await.unwrap();

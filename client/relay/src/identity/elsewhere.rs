@@ -9,33 +9,33 @@ use axum::{
 
 use super::keys::{client, secure};
 use crate::{
-    answer::{Problem, Word},
+    answer::{ApiError, ErrorCode},
     caller::token,
-    config::ElsewhereConfig,
-    request::SignIn,
+    config::IdentityTeamConfig,
+    request::SignInRequest,
 };
 
 /// A client of the identity team's relay.
 #[derive(Debug)]
-pub(crate) struct IdentityTeam {
+pub(crate) struct IdentityTeamClient {
     address: String,
     token: String,
     http: reqwest::Client,
 }
 
-impl IdentityTeam {
-    pub(crate) fn new(config: &ElsewhereConfig) -> Result<Self> {
+impl IdentityTeamClient {
+    pub(crate) fn new(config: &IdentityTeamConfig) -> Result<Self> {
         let token = token(&config.token_file).with_context(|| config.token_file.display().to_string())?;
         let address = format!("{}/v1/sign-in", secure(&config.relay)?.trim_end_matches('/'));
         Ok(Self { address, token, http: client()? })
     }
 
     /// Forwards a sign-in, and returns that relay's response.
-    pub(crate) async fn pass_on(&self, request: &SignIn) -> Result<Response<Body>, Problem> {
+    pub(crate) async fn forward(&self, request: &SignInRequest) -> Result<Response<Body>, ApiError> {
         let sent = self.http.post(&self.address).bearer_auth(&self.token).json(request).send().await;
         let away = |error: reqwest::Error| {
             let message = format!("the relay of the identity team does not answer: {}", error.without_url());
-            Problem::new(Word::IssuerAway, message)
+            ApiError::new(ErrorCode::IssuerAway, message)
         };
         let answer = sent.map_err(away)?;
         let status = answer.status();

@@ -9,91 +9,91 @@ use tokio::{sync::Mutex, time::Instant};
 
 use super::SPIFFE;
 use crate::{
-    answer::{Problem, Word},
+    answer::{ApiError, ErrorCode},
     config::IdentityConfig,
 };
 
 /// A key that its issuer withdraws is dropped within this time.
-const KNOWN_FOR: Duration = Duration::from_secs(3_600);
+const CACHE_TTL: Duration = Duration::from_secs(3_600);
 /// A rate limit, so that tokens with made-up key ids cannot trigger a fetch each.
-const ASKED_EVERY: Duration = Duration::from_secs(10);
-const ANSWER_WITHIN: Duration = Duration::from_secs(5);
-const DESCRIPTION: &str = "/.well-known/openid-configuration";
+const REFRESH_INTERVAL_MIN: Duration = Duration::from_secs(10);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
+const DISCOVERY_PATH: &str = "/.well-known/openid-configuration";
 
 #[derive(Debug)]
-pub(super) struct Keys {
-    place: Place,
+pub(super) struct JwksCache {
+    source: JwksSource,
     http: reqwest::Client,
-    held: Mutex<Held>,
+    cached: Mutex<CachedKeys>,
 }
 
 #[derive(Debug)]
-enum Place {
+enum JwksSource {
     File(String),
     Address(String),
     /// Found through the issuer's OIDC discovery document.
-    Described(String),
+    Discovery(String),
 }
 
 #[derive(Debug, Default)]
-struct Held {
+struct CachedKeys {
     keys: Vec<Jwk>,
-    read: Option<Instant>,
-    asked: Option<Instant>,
+    fetched_at: Option<Instant>,
+    attempted_at: Option<Instant>,
     /// Why they could not be read the last time.
     fault: Option<String>,
 }
 
 #[derive(Deserialize)]
-struct Description {
+struct DiscoveryDocument {
     issuer: String,
     jwks_uri: String,
 }
 
-impl Keys {
+impl JwksCache {
     pub(super) fn new(config: &IdentityConfig) -> Result<Self> {
         let place = match &config.keys {
-            Some(keys) if keys.contains("://") => Place::Address(secure(keys)?),
-            Some(file) => Place::File(file.clone()),
+            Some(keys) if keys.contains("://") => JwksSource::Address(secure(keys)?),
+            Some(file) => JwksSource::File(file.clone()),
             None => {
                 let issuer = &config.issuer;
                 ensure!(!issuer.starts_with(SPIFFE), "identity {issuer:?}: add `keys`, the file or address of the trust domain's bundle");
-                Place::Described(secure(issuer)?)
+                JwksSource::Discovery(secure(issuer)?)
             }
         };
-        Ok(Self { place, http: client()?, held: Mutex::default() })
+        Ok(Self { source: place, http: client()?, cached: Mutex::default() })
     }
 
     /// Returns the key that a token names.
-    pub(super) async fn find(&self, id: Option<&str>, field: &str) -> Result<Jwk, Problem> {
-        let mut held = self.held.lock().await;
-        let is_old = held.read.is_none_or(|at| at.elapsed() >= KNOWN_FOR);
-        let may_ask = held.asked.is_none_or(|at| at.elapsed() >= ASKED_EVERY);
+    pub(super) async fn find(&self, id: Option<&str>, field: &str) -> Result<Jwk, ApiError> {
+        let mut held = self.cached.lock().await;
+        let is_old = held.fetched_at.is_none_or(|at| at.elapsed() >= CACHE_TTL);
+        let may_ask = held.attempted_at.is_none_or(|at| at.elapsed() >= REFRESH_INTERVAL_MIN);
         if may_ask && (is_old || named(&held.keys, id).is_none()) {
             let read = self.read().await;
-            held.asked = Some(Instant::now());
+            held.attempted_at = Some(Instant::now());
             held.fault = read.as_ref().err().map(|error| format!("{error:#}"));
             match read {
-                Ok(set) => (held.keys, held.read) = (set.keys, held.asked),
+                Ok(set) => (held.keys, held.fetched_at) = (set.keys, held.attempted_at),
                 Err(error) => tracing::warn!("the keys of an issuer cannot be read: {error:#}"),
             }
         }
         match (named(&held.keys, id), &held.fault) {
             (Some(key), _) => Ok(key.clone()),
-            (None, Some(fault)) => Err(Problem::new(Word::IssuerAway, fault)),
-            (None, None) => Err(Problem::invalid(field, format!("its issuer has no key {:?}", id.unwrap_or_default()))),
+            (None, Some(fault)) => Err(ApiError::new(ErrorCode::IssuerAway, fault)),
+            (None, None) => Err(ApiError::invalid(field, format!("its issuer has no key {:?}", id.unwrap_or_default()))),
         }
     }
 
     async fn read(&self) -> Result<JwkSet> {
-        match &self.place {
-            Place::File(path) => {
+        match &self.source {
+            JwksSource::File(path) => {
                 let text = fs::read_to_string(path).with_context(|| path.clone())?;
                 serde_json::from_str(&text).with_context(|| format!("{path} is not a JWK set"))
             }
-            Place::Address(address) => self.get(address).await,
-            Place::Described(issuer) => {
-                let description: Description = self.get(&format!("{}{DESCRIPTION}", issuer.trim_end_matches('/'))).await?;
+            JwksSource::Address(address) => self.get(address).await,
+            JwksSource::Discovery(issuer) => {
+                let description: DiscoveryDocument = self.get(&format!("{}{DISCOVERY_PATH}", issuer.trim_end_matches('/'))).await?;
                 ensure!(description.issuer == *issuer, "{issuer} describes {}", description.issuer);
                 self.get(&secure(&description.jwks_uri)?).await
             }
@@ -118,7 +118,7 @@ fn named<'a>(keys: &'a [Jwk], id: Option<&str>) -> Option<&'a Jwk> {
 pub(super) fn client() -> Result<reqwest::Client> {
     // Another part of the process may have chosen before.
     drop(tokio_rustls::rustls::crypto::ring::default_provider().install_default());
-    let client = reqwest::Client::builder().timeout(ANSWER_WITHIN).redirect(reqwest::redirect::Policy::none());
+    let client = reqwest::Client::builder().timeout(FETCH_TIMEOUT).redirect(reqwest::redirect::Policy::none());
     Ok(client.build()?)
 }
 

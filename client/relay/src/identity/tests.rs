@@ -4,7 +4,7 @@ use jsonwebtoken::{Algorithm, EncodingKey, Header, encode, jwk::Jwk};
 use serde_json::{Value, json};
 
 use super::*;
-use crate::answer::Word;
+use crate::answer::ErrorCode;
 
 const IDP: &str = "https://idp.acme.example";
 const DOMAIN: &str = "spiffe://acme.example";
@@ -31,7 +31,7 @@ impl Provider {
         fs::write(self.directory.path().join("jwks.json"), set.to_string()).unwrap();
     }
 
-    fn identities(&self) -> Identities {
+    fn identities(&self) -> TokenVerifier {
         let keys = self.directory.path().join("jwks.json").display().to_string();
         let of = |issuer: &str| IdentityConfig {
             issuer: issuer.to_owned(),
@@ -39,7 +39,7 @@ impl Provider {
             keys: Some(keys.clone()),
             fresh_s: 300,
         };
-        Identities::new(&[of(IDP), of(DOMAIN)]).unwrap()
+        TokenVerifier::new(&[of(IDP), of(DOMAIN)]).unwrap()
     }
 
     fn token(&self, changed: &Value) -> String {
@@ -85,7 +85,7 @@ async fn a_token_that_does_not_hold_is_refused() {
     ];
     for changed in cases {
         let problem = identities.workload(&provider.token(&changed)).await.unwrap_err();
-        assert_eq!((problem.error, problem.field.as_deref()), (Word::Invalid, Some("workload_token")), "{changed}: {problem:?}");
+        assert_eq!((problem.error, problem.field.as_deref()), (ErrorCode::Invalid, Some("workload_token")), "{changed}: {problem:?}");
     }
     let forged = signed(&key(2), "first", &json!({}));
     assert!(identities.workload(&forged).await.is_err(), "signed by another key");
@@ -124,5 +124,5 @@ async fn a_new_key_is_looked_for_but_not_at_will() {
     tokio::time::advance(Duration::from_secs(11)).await;
     identities.workload(&token).await.unwrap();
     let unknown = identities.workload(&signed(&next, "third", &json!({}))).await.unwrap_err();
-    assert_eq!(unknown.error, Word::IssuerAway);
+    assert_eq!(unknown.error, ErrorCode::IssuerAway);
 }

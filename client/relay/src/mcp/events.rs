@@ -5,22 +5,22 @@ const LINE_BYTES_MAX: usize = 24 << 20;
 
 /// The parser state of one event stream.
 #[derive(Debug, Default)]
-pub(super) struct Events {
+pub(super) struct SseParser {
     line: Vec<u8>,
     data: Vec<u8>,
-    is_behind_return: bool,
+    is_after_cr: bool,
     /// The client may ask for the rest of the stream on another connection.
     pub(super) is_resumable: bool,
 }
 
-impl Events {
+impl SseParser {
     /// Reads on, and returns the data of the events that ended.
     pub(super) fn read(&mut self, bytes: &[u8]) -> Vec<Vec<u8>> {
         let mut ended = Vec::new();
         for &byte in bytes {
             // A return and a newline end one line, not two.
-            let is_same_end = byte == b'\n' && self.is_behind_return;
-            self.is_behind_return = byte == b'\r';
+            let is_same_end = byte == b'\n' && self.is_after_cr;
+            self.is_after_cr = byte == b'\r';
             match byte {
                 b'\n' if is_same_end => {}
                 b'\r' | b'\n' => ended.extend(self.end_line()),
@@ -58,7 +58,7 @@ mod tests {
         for end in ["\n", "\r\n", "\r"] {
             let stream = stream.replace('\n', end);
             for size in [1, 2, 7, stream.len()] {
-                let mut events = Events::default();
+                let mut events = SseParser::default();
                 let found: Vec<_> = stream.as_bytes().chunks(size).flat_map(|chunk| events.read(chunk)).collect();
                 assert_eq!(found, [b"{\"id\":\n1}".to_vec(), b"2".to_vec()], "{end:?} {size}");
                 assert!(events.is_resumable);

@@ -19,14 +19,14 @@ use prost::Message;
 use serde_json::Value;
 
 use super::{
-    gate::Speaker,
-    message::{Call, outcome},
-    streamable::speaker,
+    gate::McpClient,
+    message::{ToolCall, outcome},
+    streamable::client_from_headers,
 };
 use crate::{
     Relay,
-    answer::Problem,
-    caller::Origin,
+    answer::ApiError,
+    caller::RequestOrigin,
     otlp::grpc::{message, refusal, reply},
 };
 
@@ -34,7 +34,7 @@ const CHECK_REQUEST: &str = "/agentgateway.dev.ext_mcp.ExtMcp/CheckRequest";
 const CHECK_RESPONSE: &str = "/agentgateway.dev.ext_mcp.ExtMcp/CheckResponse";
 const CALL: &str = "tools/call";
 /// The header with the id of a call's authorization request.
-const QUESTION: &str = "proofline-question";
+const REQUEST_ID_HEADER: &str = "proofline-question";
 const PERMISSION_DENIED: i32 = 1;
 
 /// `McpRequest`
@@ -69,11 +69,11 @@ struct McpResponse {
 #[derive(Clone, PartialEq, Message)]
 struct Metadata {
     #[prost(map = "string, message", tag = "1")]
-    fields: HashMap<String, Text>,
+    fields: HashMap<String, StringValue>,
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct Text {
+struct StringValue {
     #[prost(string, tag = "3")]
     value: String,
 }
@@ -88,7 +88,7 @@ struct Header {
 
 /// `McpRequestResult`, and `McpResponseResult` without headers.
 #[derive(Clone, PartialEq, Message)]
-struct Checked {
+struct CheckResult {
     #[prost(message, optional, tag = "1")]
     pass: Option<Pass>,
     #[prost(message, optional, tag = "3")]
@@ -114,7 +114,7 @@ struct HeaderMutation {
     set: Vec<Header>,
 }
 
-impl Checked {
+impl CheckResult {
     fn pass() -> Self {
         Self { pass: Some(Pass {}), ..Self::default() }
     }
@@ -130,67 +130,67 @@ pub(super) fn routes() -> Router<Arc<Relay>> {
 
 async fn check_request(
     State(relay): State<Arc<Relay>>,
-    Extension(origin): Extension<Origin>,
+    Extension(origin): Extension<RequestOrigin>,
     headers: HeaderMap,
     body: Bytes,
 ) -> Response<Body> {
-    answered(before(&relay, origin, &headers, &body).await)
+    grpc_response(before(&relay, origin, &headers, &body).await)
 }
 
 async fn check_response(
     State(relay): State<Arc<Relay>>,
-    Extension(origin): Extension<Origin>,
+    Extension(origin): Extension<RequestOrigin>,
     headers: HeaderMap,
     body: Bytes,
 ) -> Response<Body> {
-    answered(after(&relay, origin, &headers, &body).await)
+    grpc_response(after(&relay, origin, &headers, &body).await)
 }
 
-fn answered(checked: Result<Checked, Problem>) -> Response<Body> {
+fn grpc_response(checked: Result<CheckResult, ApiError>) -> Response<Body> {
     checked.map_or_else(|problem| refusal(&problem), |checked| reply(&checked.encode_to_vec()))
 }
 
 /// Decides a call before the gateway makes it. Everything else passes.
-async fn before(relay: &Relay, origin: Origin, headers: &HeaderMap, body: &Bytes) -> Result<Checked, Problem> {
+async fn before(relay: &Relay, origin: RequestOrigin, headers: &HeaderMap, body: &Bytes) -> Result<CheckResult, ApiError> {
     let asked: McpRequest = decoded(body)?;
     let said = asked.headers.into_iter().filter_map(|it| Some((it.key, String::from_utf8(it.value).ok()?)));
     let said = said.chain(texts(asked.metadata_context)).collect();
-    let by = spoken(relay, origin, headers, &asked.service_names, &said)?;
+    let by = identify_client(relay, origin, headers, &asked.service_names, &said)?;
     if asked.method != CALL {
-        return Ok(Checked::pass());
+        return Ok(CheckResult::pass());
     }
-    let params: Value = serde_json::from_slice(&asked.mcp_request).map_err(|error| Problem::invalid("mcp_request", error.to_string()))?;
-    let call = Call::read(&params).ok_or_else(|| Problem::invalid("mcp_request", "the call does not name its tool"))?;
-    Ok(match by.ask(&call).await {
+    let params: Value = serde_json::from_slice(&asked.mcp_request).map_err(|error| ApiError::invalid("mcp_request", error.to_string()))?;
+    let call = ToolCall::read(&params).ok_or_else(|| ApiError::invalid("mcp_request", "the call does not name its tool"))?;
+    Ok(match by.authorize(&call).await {
         Ok(question) => {
-            let set = vec![Header { key: QUESTION.to_owned(), value: question.into_bytes() }];
-            Checked { header_mutation: Some(HeaderMutation { set }), ..Checked::pass() }
+            let set = vec![Header { key: REQUEST_ID_HEADER.to_owned(), value: question.into_bytes() }];
+            CheckResult { header_mutation: Some(HeaderMutation { set }), ..CheckResult::pass() }
         }
-        Err(why) => Checked::refused(why),
+        Err(why) => CheckResult::refused(why),
     })
 }
 
 /// Records the outcome of a call, or a server's identity and tools. Never blocks the response.
-async fn after(relay: &Relay, origin: Origin, headers: &HeaderMap, body: &Bytes) -> Result<Checked, Problem> {
+async fn after(relay: &Relay, origin: RequestOrigin, headers: &HeaderMap, body: &Bytes) -> Result<CheckResult, ApiError> {
     let told: McpResponse = decoded(body)?;
     let said = texts(told.metadata_context).collect();
-    let by = spoken(relay, origin, headers, &told.service_names, &said)?;
-    let result: Value = serde_json::from_slice(&told.mcp_response).map_err(|error| Problem::invalid("mcp_response", error.to_string()))?;
+    let by = identify_client(relay, origin, headers, &told.service_names, &said)?;
+    let result: Value = serde_json::from_slice(&told.mcp_response).map_err(|error| ApiError::invalid("mcp_response", error.to_string()))?;
     if told.method == CALL {
-        if let Some(question) = said.get(QUESTION)
+        if let Some(question) = said.get(REQUEST_ID_HEADER)
             && let Err(message) = by.ledger.report(question, outcome(&result)).await
         {
             tracing::warn!("cannot record the outcome of a call: {message}");
         }
     } else if told.service_names.len() == 1 {
         // In a response merged from several servers, the tools cannot be attributed.
-        relay.mcp.gate.note(&by, &result);
+        relay.mcp.gate.record_server_info(&by, &result);
     }
-    Ok(Checked::pass())
+    Ok(CheckResult::pass())
 }
 
-fn decoded<T: Message + Default>(body: &Bytes) -> Result<T, Problem> {
-    T::decode(message(body)?).map_err(|error| Problem::invalid("body", error.to_string()))
+fn decoded<T: Message + Default>(body: &Bytes) -> Result<T, ApiError> {
+    T::decode(message(body)?).map_err(|error| ApiError::invalid("body", error.to_string()))
 }
 
 fn texts(metadata: Option<Metadata>) -> impl Iterator<Item = (String, String)> {
@@ -198,16 +198,16 @@ fn texts(metadata: Option<Metadata>) -> impl Iterator<Item = (String, String)> {
 }
 
 /// Identifies the client: the gateway is the caller, and the metadata that it forwards names agent and session.
-fn spoken(
+fn identify_client(
     relay: &Relay,
-    origin: Origin,
+    origin: RequestOrigin,
     headers: &HeaderMap,
     servers: &[String],
     metadata: &BTreeMap<String, String>,
-) -> Result<Speaker, Problem> {
+) -> Result<McpClient, ApiError> {
     let (caller, tenant) = relay.caller(headers, origin)?;
     let server = servers.first().map_or("", String::as_str);
-    Ok(speaker(tenant, caller, server, "agentgateway", |name| metadata.get(name).filter(|it| !it.is_empty()).cloned()))
+    Ok(client_from_headers(tenant, caller, server, "agentgateway", |name| metadata.get(name).filter(|it| !it.is_empty()).cloned()))
 }
 
 #[cfg(test)]
@@ -224,7 +224,7 @@ mod tests {
         assert_eq!(texts(request.metadata_context).collect::<Vec<_>>(), [("k".to_owned(), "v".to_owned())]);
         assert_eq!(request.headers, [Header { key: "h".to_owned(), value: b"x".to_vec() }]);
 
-        assert_eq!(Checked::pass().encode_to_vec(), b"\x0a\x00");
-        assert_eq!(Checked::refused("no".to_owned()).encode_to_vec(), b"\x1a\x06\x08\x01\x12\x02no");
+        assert_eq!(CheckResult::pass().encode_to_vec(), b"\x0a\x00");
+        assert_eq!(CheckResult::refused("no".to_owned()).encode_to_vec(), b"\x1a\x06\x08\x01\x12\x02no");
     }
 }

@@ -13,8 +13,8 @@ use tokio::runtime::Handle;
 use tokio_util::task::TaskTracker;
 
 use super::{
-    ledger::Ledger,
-    message::{Call, INVALID, Sent, UNREADABLE, error, meta, read, refused, text, undecided, why_not},
+    ledger::LedgerHandle,
+    message::{INVALID_REQUEST, MessageBatch, PARSE_ERROR, ToolCall, denial_message, error, meta, no_verdict_message, read, refused, text},
 };
 
 /// What Claude Code calls a call, also in its hooks.
@@ -22,22 +22,22 @@ const CLAUDE_CALL: &str = "claudecode/toolUseId";
 /// Where Codex names its session.
 const CODEX_SESSION: &str = "threadId";
 /// Long enough for the ledger to elect a new leader. agentgateway's timeout is ten seconds.
-const ASKED_WITHIN_MS: u64 = 8_000;
+const AUTHORIZATION_TIMEOUT_MS: u64 = 8_000;
 /// The relay has long since recorded the outcome of a call this old as UNKNOWN.
-const AWAITED_FOR: Duration = Duration::from_secs(3_600);
+const IN_FLIGHT_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// Beyond this size the deduplication cache is cleared, and servers and tools are recorded again.
-const TOLD_MAX: usize = 10_000;
+const RECORDED_MAX: usize = 10_000;
 
 /// The client of one MCP connection, and the server that it uses.
 #[derive(Clone, Debug)]
-pub(super) struct Speaker {
-    pub(super) ledger: Ledger,
+pub(super) struct McpClient {
+    pub(super) ledger: LedgerHandle,
     /// The server's name, as rules and tool maps know it.
     pub(super) server: String,
     pub(super) transport: &'static str,
     pub(super) agent: Option<String>,
     /// The agent's session, if the client names it.
-    pub(super) named: Option<String>,
+    pub(super) named_session: Option<String>,
     /// What counts as the session otherwise.
     pub(super) session: String,
     /// Clients number their calls, each connection anew.
@@ -47,44 +47,44 @@ pub(super) struct Speaker {
 
 /// What to do with a client's message.
 #[derive(Debug)]
-pub(super) enum Passage {
+pub(super) enum GateDecision {
     /// Forward it unchanged. Its calls are tracked under these keys.
-    On(Vec<String>),
+    Forward(Vec<String>),
     /// Send this response, and forward nothing.
-    Answer(Value),
+    Respond(Value),
     /// The same for a message that is not valid MCP.
     Unreadable(Value),
 }
 
 /// Tracks in-flight calls, and which servers and tools have been recorded.
 #[derive(Debug, Default)]
-pub(super) struct Gate {
-    running: Mutex<HashMap<String, Running>>,
-    told: Mutex<HashMap<String, [u8; 32]>>,
-    telling: TaskTracker,
+pub(super) struct CallGate {
+    running: Mutex<HashMap<String, InFlightCall>>,
+    recorded: Mutex<HashMap<String, [u8; 32]>>,
+    tasks: TaskTracker,
 }
 
 /// A forwarded call that awaits its response.
 #[derive(Debug)]
-struct Running {
-    question: String,
+struct InFlightCall {
+    request_id: String,
     since: Instant,
 }
 
 /// An event about a server or a tool, with its deduplication key and digest.
-struct News {
+struct ServerUpdate {
     key: String,
     digest: [u8; 32],
     event: Value,
 }
 
-impl Speaker {
+impl McpClient {
     /// Requests a verdict on a call, and returns the request's id if the call is allowed.
     ///
     /// # Errors
     /// Why it may not, for the model.
-    pub(super) async fn ask(&self, call: &Call<'_>) -> Result<String, String> {
-        let session = self.named.as_deref().or_else(|| text(call.meta, CODEX_SESSION)).unwrap_or(&self.session);
+    pub(super) async fn authorize(&self, call: &ToolCall<'_>) -> Result<String, String> {
+        let session = self.named_session.as_deref().or_else(|| text(call.meta, CODEX_SESSION)).unwrap_or(&self.session);
         let question = json!({
             "session": session,
             "agent": self.agent,
@@ -92,12 +92,12 @@ impl Speaker {
             "tool": call.tool,
             "call_id": text(call.meta, CLAUDE_CALL).unwrap_or_default(),
             "arguments": call.arguments,
-            "timeout_ms": ASKED_WITHIN_MS,
+            "timeout_ms": AUTHORIZATION_TIMEOUT_MS,
         });
-        match self.ledger.ask(question).await {
+        match self.ledger.authorize(question).await {
             Ok(answer) if answer.go => Ok(answer.id),
-            Ok(answer) => Err(why_not(call.tool, &answer)),
-            Err(message) => Err(undecided(call.tool, &message)),
+            Ok(answer) => Err(denial_message(call.tool, &answer)),
+            Err(message) => Err(no_verdict_message(call.tool, &message)),
         }
     }
 
@@ -106,7 +106,7 @@ impl Speaker {
     }
 
     fn event(&self, kind: &str, body: Value) -> Value {
-        let session = self.named.as_deref().unwrap_or(&self.session);
+        let session = self.named_session.as_deref().unwrap_or(&self.session);
         let mut event = json!({ "session": session, "agent": self.agent });
         if let Some(event) = event.as_object_mut() {
             event.insert(kind.to_owned(), body);
@@ -115,14 +115,14 @@ impl Speaker {
     }
 
     /// Reads which server an answer comes from: before 2026 only the first answer says so, later each one may.
-    fn connected(&self, result: &Value) -> Option<News> {
+    fn connected(&self, result: &Value) -> Option<ServerUpdate> {
         let of_each = || meta(result).get("io.modelcontextprotocol/serverInfo");
         let server = result.get("serverInfo").or_else(of_each)?;
         let (name, version) = (text(server, "name").unwrap_or_default(), text(server, "version").unwrap_or_default());
         let protocol = text(result, "protocolVersion").or_else(|| self.protocol.get().map(String::as_str)).unwrap_or_default();
         let capabilities = result.get("capabilities").and_then(Value::as_object);
         let capabilities: Vec<&String> = capabilities.into_iter().flat_map(|it| it.keys()).collect();
-        let key = format!("{}\n{}\n{}", self.ledger.tenant(), self.server, self.named.as_deref().unwrap_or(&self.session));
+        let key = format!("{}\n{}\n{}", self.ledger.tenant(), self.server, self.named_session.as_deref().unwrap_or(&self.session));
         let digest = Sha256::digest(json!([name, version, protocol]).to_string()).into();
         let body = json!({
             "server_id": self.server,
@@ -132,11 +132,11 @@ impl Speaker {
             "transport": self.transport,
             "capabilities": capabilities,
         });
-        Some(News { key, digest, event: self.event("mcp_connected", body) })
+        Some(ServerUpdate { key, digest, event: self.event("mcp_connected", body) })
     }
 
     /// Reads the definition of a tool.
-    fn defined(&self, tool: &Value) -> Option<News> {
+    fn defined(&self, tool: &Value) -> Option<ServerUpdate> {
         let name = text(tool, "name")?;
         let mut exact = tool.clone();
         exact.sort_all_objects();
@@ -158,20 +158,24 @@ impl Speaker {
             },
         });
         let key = format!("{}\n{}\n\n{name}", self.ledger.tenant(), self.server);
-        Some(News { key, digest, event: self.event("tool_defined", body) })
+        Some(ServerUpdate { key, digest, event: self.event("tool_defined", body) })
     }
 }
 
-impl Gate {
+impl CallGate {
     /// Decides what to do with a client's message. Only tool calls wait for the ledger.
-    pub(super) async fn decide(&self, client: &Speaker, sent: &[u8]) -> Passage {
-        let Some(Sent { messages, is_batch }) = read(sent) else {
-            return Passage::Unreadable(error(&Value::Null, UNREADABLE, "this message cannot be read, so it was not sent to the server"));
+    pub(super) async fn decide(&self, client: &McpClient, sent: &[u8]) -> GateDecision {
+        let Some(MessageBatch { messages, is_batch }) = read(sent) else {
+            return GateDecision::Unreadable(error(
+                &Value::Null,
+                PARSE_ERROR,
+                "this message cannot be read, so it was not sent to the server",
+            ));
         };
         if messages.iter().any(|it| it.is_call() && it.call().is_none()) {
-            return Passage::Unreadable(error(
+            return GateDecision::Unreadable(error(
                 &Value::Null,
-                INVALID,
+                INVALID_REQUEST,
                 "a tool call needs an `id`, and `params` with the `name` of the tool",
             ));
         }
@@ -182,8 +186,8 @@ impl Gate {
         let (mut allowed, mut denied) = (Vec::new(), None);
         let calls: Vec<_> = messages.iter().filter_map(|it| it.call()).collect();
         for (id, call) in calls {
-            match client.ask(&call).await {
-                Ok(question) => allowed.push((client.key(id), Running { question, since: Instant::now() })),
+            match client.authorize(&call).await {
+                Ok(question) => allowed.push((client.key(id), InFlightCall { request_id: question, since: Instant::now() })),
                 Err(why) => {
                     denied = Some((id, why));
                     break;
@@ -194,7 +198,7 @@ impl Gate {
             for id in messages.iter().filter_map(|it| it.cancelled()) {
                 self.end(client, &client.key(id), json!({ "status": "cancelled" }));
             }
-            return Passage::On(self.await_answers(allowed));
+            return GateDecision::Forward(self.track_calls(allowed));
         };
         // A batch goes through whole or not at all.
         for (_, running) in allowed {
@@ -205,35 +209,35 @@ impl Gate {
             if id == denied {
                 refused(id, &why)
             } else {
-                error(id, INVALID, "this was not sent to the server, because a call in the same batch was refused")
+                error(id, INVALID_REQUEST, "this was not sent to the server, because a call in the same batch was refused")
             }
         });
-        Passage::Answer(if is_batch { answers.collect() } else { answers.next().unwrap_or_default() })
+        GateDecision::Respond(if is_batch { answers.collect() } else { answers.next().unwrap_or_default() })
     }
 
-    fn await_answers(&self, calls: Vec<(String, Running)>) -> Vec<String> {
+    fn track_calls(&self, calls: Vec<(String, InFlightCall)>) -> Vec<String> {
         let keys = calls.iter().map(|(key, _)| key.clone()).collect();
         let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
-        running.retain(|_, call| call.since.elapsed() < AWAITED_FOR);
+        running.retain(|_, call| call.since.elapsed() < IN_FLIGHT_TIMEOUT);
         running.extend(calls);
         keys
     }
 
     /// Inspects a server's message, which has already been forwarded to the client.
-    pub(super) fn hear(self: &Arc<Self>, client: &Speaker, sent: &[u8]) {
+    pub(super) fn on_server_message(self: &Arc<Self>, client: &McpClient, sent: &[u8]) {
         let answers = read(sent).into_iter().flat_map(|it| it.messages).filter(|it| it.method.is_none());
         for answer in answers {
             let Some(id) = &answer.id else { continue };
             if !self.end(client, &client.key(id), answer.outcome())
                 && let Some(result) = &answer.result
             {
-                self.note(client, result);
+                self.record_server_info(client, result);
             }
         }
     }
 
     /// Reports the outcome of a call. Returns `false` if the call is unknown or already completed.
-    pub(super) fn end(&self, client: &Speaker, key: &str, outcome: Value) -> bool {
+    pub(super) fn end(&self, client: &McpClient, key: &str, outcome: Value) -> bool {
         let running = self.running.lock().unwrap_or_else(PoisonError::into_inner).remove(key);
         let is_known = running.is_some();
         if let Some(running) = running {
@@ -244,12 +248,12 @@ impl Gate {
 
     /// Records the server and the tools that a response describes, each once until it changes. Traffic never waits for this: if the relay
     /// is unreachable, the next such response retries.
-    pub(super) fn note(self: &Arc<Self>, client: &Speaker, result: &Value) {
+    pub(super) fn record_server_info(self: &Arc<Self>, client: &McpClient, result: &Value) {
         let tools = result.get("tools").and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default();
-        let mut news: Vec<News> =
+        let mut news: Vec<ServerUpdate> =
             client.connected(result).into_iter().chain(tools.iter().filter_map(|tool| client.defined(tool))).collect();
-        let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
-        if told.len() > TOLD_MAX {
+        let mut told = self.recorded.lock().unwrap_or_else(PoisonError::into_inner);
+        if told.len() > RECORDED_MAX {
             told.clear();
         }
         news.retain(|it| told.insert(it.key.clone(), it.digest) != Some(it.digest));
@@ -258,44 +262,44 @@ impl Gate {
             return;
         }
         let (gate, ledger) = (Arc::clone(self), client.ledger.clone());
-        self.tell(async move {
+        self.spawn(async move {
             let (keys, events): (Vec<_>, Vec<_>) = news.into_iter().map(|it| (it.key, it.event)).unzip();
             if let Err(message) = ledger.record(&events).await {
                 tracing::warn!("cannot record a server and its tools: {message}");
-                let mut told = gate.told.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut told = gate.recorded.lock().unwrap_or_else(PoisonError::into_inner);
                 told.retain(|key, _| !keys.contains(key));
             }
         });
     }
 
-    fn report(&self, client: &Speaker, running: Running, mut outcome: Value) {
+    fn report(&self, client: &McpClient, running: InFlightCall, mut outcome: Value) {
         let took = u64::try_from(running.since.elapsed().as_millis()).unwrap_or(u64::MAX);
         if let Some(outcome) = outcome.as_object_mut() {
             outcome.insert("duration_ms".to_owned(), took.into());
         }
         let ledger = client.ledger.clone();
-        self.tell(async move {
-            if let Err(message) = ledger.report(&running.question, outcome).await {
+        self.spawn(async move {
+            if let Err(message) = ledger.report(&running.request_id, outcome).await {
                 tracing::warn!("cannot record the outcome of a call: {message}");
             }
         });
     }
 
-    fn tell(&self, task: impl Future<Output = ()> + Send + 'static) {
+    fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         // A connection may end together with the process: then the relay finds out at its next start.
         if let Ok(runtime) = Handle::try_current() {
-            self.telling.spawn_on(task, &runtime);
+            self.tasks.spawn_on(task, &runtime);
         }
     }
 
     /// Shuts down with the only connection. In-flight calls get the outcome UNKNOWN.
-    pub(super) async fn close(&self, client: &Speaker) {
+    pub(super) async fn close(&self, client: &McpClient) {
         let keys: Vec<String> = self.running.lock().unwrap_or_else(PoisonError::into_inner).keys().cloned().collect();
         for key in keys {
             self.end(client, &key, json!({ "status": "unknown" }));
         }
-        self.telling.close();
-        self.telling.wait().await;
+        self.tasks.close();
+        self.tasks.wait().await;
     }
 }
 

@@ -12,41 +12,41 @@ use tokio::sync::OnceCell;
 
 use super::message::text;
 use crate::{
-    answer::{Answer, Problem},
+    answer::{ApiError, AuthorizationResponse},
     caller::Caller,
-    remote::Remote,
-    request::{Happened, Outcome, Question},
+    remote::RelayClient,
+    request::{AuthorizationRequest, EventReport, OutcomeReport},
     tenant::Tenant,
 };
 
 /// Longer than the relay takes for any authorization request.
-const WITHIN: Duration = Duration::from_secs(12);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(12);
 /// The most events that the relay accepts in one request.
 const EVENTS_MAX: usize = 1_000;
 
 #[derive(Clone, Debug)]
-pub(super) enum Ledger {
-    Here(Arc<Tenant>, Caller),
-    Beyond(Arc<Beyond>),
+pub(super) enum LedgerHandle {
+    InProcess(Arc<Tenant>, Caller),
+    Remote(Arc<RemoteRelay>),
 }
 
 /// A relay that runs as another process, and user.
 #[derive(Debug)]
-pub(super) struct Beyond {
-    remote: Remote,
+pub(super) struct RemoteRelay {
+    remote: RelayClient,
     is_self_reported: OnceCell<()>,
 }
 
-impl Ledger {
-    pub(super) fn beyond(remote: Remote) -> Self {
-        Self::Beyond(Arc::new(Beyond { remote, is_self_reported: OnceCell::new() }))
+impl LedgerHandle {
+    pub(super) fn remote(remote: RelayClient) -> Self {
+        Self::Remote(Arc::new(RemoteRelay { remote, is_self_reported: OnceCell::new() }))
     }
 
     /// Whose ledger it is; from outside there is only one.
     pub(super) fn tenant(&self) -> &str {
         match self {
-            Self::Here(tenant, _) => &tenant.id,
-            Self::Beyond(_) => "",
+            Self::InProcess(tenant, _) => &tenant.id,
+            Self::Remote(_) => "",
         }
     }
 
@@ -54,13 +54,13 @@ impl Ledger {
     ///
     /// # Errors
     /// Why it has no answer.
-    pub(super) async fn ask(&self, request: Value) -> Result<Answer, String> {
+    pub(super) async fn authorize(&self, request: Value) -> Result<AuthorizationResponse, String> {
         match self {
-            Self::Here(tenant, caller) => {
-                let request: Question = of_json(request)?;
-                attempt(tenant, caller, request).await.map_err(said)
+            Self::InProcess(tenant, caller) => {
+                let request: AuthorizationRequest = from_json(request)?;
+                authorize_action(tenant, caller, request).await.map_err(error_message)
             }
-            Self::Beyond(beyond) => {
+            Self::Remote(beyond) => {
                 let answer = beyond.post("/mcp", &request).await?;
                 serde_json::from_slice(&answer).map_err(|error| format!("the relay's answer cannot be read: {error}"))
             }
@@ -73,11 +73,11 @@ impl Ledger {
     /// Why the relay did not take it: then it records the outcome as unknown after a while.
     pub(super) async fn report(&self, request_id: &str, outcome: Value) -> Result<(), String> {
         match self {
-            Self::Here(tenant, caller) => {
-                let outcome: Outcome = of_json(outcome)?;
-                tenant.report(request_id, caller, outcome, false).await.map(drop).map_err(said)
+            Self::InProcess(tenant, caller) => {
+                let outcome: OutcomeReport = from_json(outcome)?;
+                tenant.report(request_id, caller, outcome, false).await.map(drop).map_err(error_message)
             }
-            Self::Beyond(beyond) => beyond.post(&format!("/v1/ask/{request_id}/outcome"), &outcome).await.map(drop),
+            Self::Remote(beyond) => beyond.post(&format!("/v1/ask/{request_id}/outcome"), &outcome).await.map(drop),
         }
     }
 
@@ -88,18 +88,18 @@ impl Ledger {
     pub(super) async fn record(&self, events: &[Value]) -> Result<(), String> {
         for events in events.chunks(EVENTS_MAX) {
             match self {
-                Self::Here(tenant, caller) => {
-                    let events: Vec<Happened> = of_json(events.into())?;
-                    tenant.happened(&events, caller, false).await.map(drop).map_err(said)?;
+                Self::InProcess(tenant, caller) => {
+                    let events: Vec<EventReport> = from_json(events.into())?;
+                    tenant.record_events(&events, caller, false).await.map(drop).map_err(error_message)?;
                 }
-                Self::Beyond(beyond) => beyond.post("/v1/events", &json!({ "events": events })).await.map(drop)?,
+                Self::Remote(beyond) => beyond.post("/v1/events", &json!({ "events": events })).await.map(drop)?,
             }
         }
         Ok(())
     }
 }
 
-impl Beyond {
+impl RemoteRelay {
     async fn post(&self, path: &str, body: &Value) -> Result<Bytes, String> {
         self.is_self_reported.get_or_try_init(|| self.check()).await?;
         self.call(Method::POST, path, body.to_string()).await
@@ -116,7 +116,7 @@ impl Beyond {
     }
 
     async fn call(&self, method: Method, path: &str, body: String) -> Result<Bytes, String> {
-        let (status, answer) = self.remote.call(method, path, body, WITHIN).await.map_err(|error| format!("{error:#}"))?;
+        let (status, answer) = self.remote.call(method, path, body, REQUEST_TIMEOUT).await.map_err(|error| format!("{error:#}"))?;
         if matches!(status, StatusCode::OK | StatusCode::ACCEPTED) {
             return Ok(answer);
         }
@@ -126,17 +126,21 @@ impl Beyond {
 }
 
 /// Requests a verdict on a call that may be a retry: models call again once an approval is granted.
-pub(super) async fn attempt(tenant: &Arc<Tenant>, caller: &Caller, request: Question) -> Result<Answer, Problem> {
+pub(super) async fn authorize_action(
+    tenant: &Arc<Tenant>,
+    caller: &Caller,
+    request: AuthorizationRequest,
+) -> Result<AuthorizationResponse, ApiError> {
     let mut action = json!([request.session, request.agent, request.server, request.tool, request.arguments]);
     action.sort_all_objects();
     let action = format!("mcp:{}", hex::encode(Sha256::digest(action.to_string())));
-    tenant.attempt(Question { via: "/mcp", ..request }, &action, caller).await
+    tenant.authorize_action(AuthorizationRequest { via: "/mcp", ..request }, &action, caller).await
 }
 
-fn of_json<T: DeserializeOwned>(json: Value) -> Result<T, String> {
+fn from_json<T: DeserializeOwned>(json: Value) -> Result<T, String> {
     serde_json::from_value(json).map_err(|error| error.to_string())
 }
 
-fn said(problem: Problem) -> String {
+fn error_message(problem: ApiError) -> String {
     problem.message
 }

@@ -3,16 +3,16 @@
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::answer::{Answer, Finding, Verdict};
+use crate::answer::{AuthorizationResponse, Finding, Verdict};
 
 /// JSON-RPC: a message that cannot be read.
-pub(super) const UNREADABLE: i32 = -32_700;
+pub(super) const PARSE_ERROR: i32 = -32_700;
 /// JSON-RPC: a message that is no request as the protocol has it.
-pub(super) const INVALID: i32 = -32_600;
+pub(super) const INVALID_REQUEST: i32 = -32_600;
 
 /// A JSON-RPC message. A duplicate member is a parse error, because the server might use the other value.
 #[derive(Debug, Deserialize)]
-pub(super) struct Message {
+pub(super) struct JsonRpcMessage {
     pub(super) method: Option<String>,
     pub(super) id: Option<Value>,
     #[serde(default)]
@@ -23,14 +23,14 @@ pub(super) struct Message {
 
 /// The messages of one line or body: one, a batch, or none.
 #[derive(Debug)]
-pub(super) struct Sent {
-    pub(super) messages: Vec<Message>,
+pub(super) struct MessageBatch {
+    pub(super) messages: Vec<JsonRpcMessage>,
     pub(super) is_batch: bool,
 }
 
 /// A call of a tool.
 #[derive(Debug)]
-pub(super) struct Call<'a> {
+pub(super) struct ToolCall<'a> {
     pub(super) tool: &'a str,
     pub(super) arguments: Value,
     /// What the client says beside the arguments.
@@ -38,15 +38,15 @@ pub(super) struct Call<'a> {
 }
 
 /// Reads what came in one piece; `None` if there may be a message in it that cannot be read.
-pub(super) fn read(text: &[u8]) -> Option<Sent> {
+pub(super) fn read(text: &[u8]) -> Option<MessageBatch> {
     // Servers are more lenient than this reader: text goes on only where no message can hide in it.
     if !text.iter().any(|it| matches!(it, b'{' | b'[')) {
-        return Some(Sent { messages: Vec::new(), is_batch: false });
+        return Some(MessageBatch { messages: Vec::new(), is_batch: false });
     }
     let is_batch = text.trim_ascii_start().first() == Some(&b'[');
-    let messages: serde_json::Result<Vec<Message>> =
+    let messages: serde_json::Result<Vec<JsonRpcMessage>> =
         if is_batch { serde_json::from_slice(text) } else { serde_json::from_slice(text).map(|message| vec![message]) };
-    Some(Sent { messages: messages.ok()?, is_batch })
+    Some(MessageBatch { messages: messages.ok()?, is_batch })
 }
 
 /// Returns a member that is a text.
@@ -59,7 +59,7 @@ pub(super) fn meta(object: &Value) -> &Value {
     object.get("_meta").unwrap_or(&Value::Null)
 }
 
-impl<'a> Call<'a> {
+impl<'a> ToolCall<'a> {
     /// Reads the `params` of a call; `None` if they name no tool.
     pub(super) fn read(params: &'a Value) -> Option<Self> {
         // A call without arguments has none, which is known: an approval can bind it.
@@ -68,14 +68,14 @@ impl<'a> Call<'a> {
     }
 }
 
-impl Message {
+impl JsonRpcMessage {
     pub(super) fn is_call(&self) -> bool {
         self.method.as_deref() == Some("tools/call")
     }
 
     /// Returns a call with its id, if this is one that can be answered.
-    pub(super) fn call(&self) -> Option<(&Value, Call<'_>)> {
-        if self.is_call() { Some((self.id.as_ref()?, Call::read(&self.params)?)) } else { None }
+    pub(super) fn call(&self) -> Option<(&Value, ToolCall<'_>)> {
+        if self.is_call() { Some((self.id.as_ref()?, ToolCall::read(&self.params)?)) } else { None }
     }
 
     /// Returns the id of the request that the client does not wait for any more.
@@ -105,7 +105,7 @@ pub(super) fn outcome(result: &Value) -> Value {
     let kind = if result.get("task").is_some() { "task" } else { text(result, "resultType").unwrap_or("complete") };
     match kind {
         _ if result.get("isError") == Some(&Value::Bool(true)) => json!({ "status": "failed", "error_type": "tool_error" }),
-        "complete" => json!({ "status": "succeeded", "result": shown(result) }),
+        "complete" => json!({ "status": "succeeded", "result": result_content(result) }),
         // The server did nothing yet: the client calls again with what it asks for, and that call is decided anew.
         "input_required" => json!({ "status": "cancelled", "error_type": kind }),
         // It goes on, and what comes of it is asked for by other requests.
@@ -114,7 +114,7 @@ pub(super) fn outcome(result: &Value) -> Value {
 }
 
 /// Returns what a result shows to tool maps: its structured content, or else its text, which may be JSON.
-fn shown(result: &Value) -> Value {
+fn result_content(result: &Value) -> Value {
     if let Some(content) = result.get("structuredContent").filter(|it| !it.is_null()) {
         return content.clone();
     }
@@ -135,7 +135,7 @@ pub(super) fn error(id: &Value, code: i32, why: &str) -> Value {
 }
 
 /// Tells the model why a call was not made, and what can be done about it.
-pub(super) fn why_not(tool: &str, answer: &Answer) -> String {
+pub(super) fn denial_message(tool: &str, answer: &AuthorizationResponse) -> String {
     let rules: Vec<_> = answer.why.iter().map(|Finding { rule, .. }| rule.as_str()).collect();
     let rules = if rules.is_empty() { "the ledger".to_owned() } else { rules.join(", ") };
     let more = match answer.verdict {
@@ -155,7 +155,7 @@ pub(super) fn why_not(tool: &str, answer: &Answer) -> String {
 }
 
 /// Returns the message for the model when there is no verdict.
-pub(super) fn undecided(tool: &str, message: &str) -> String {
+pub(super) fn no_verdict_message(tool: &str, message: &str) -> String {
     format!("The tool {tool:?} was not called, because there is no decision: {message}. Try again later, or tell the person you work for.")
 }
 
@@ -163,11 +163,21 @@ pub(super) fn undecided(tool: &str, message: &str) -> String {
 mod tests {
     use super::*;
 
-    fn answer(verdict: Verdict) -> Answer {
+    fn answer(verdict: Verdict) -> AuthorizationResponse {
         let why = vec![Finding { rule: "refunds".to_owned(), severity: "high".to_owned() }];
         let (index, text) = (Some("17".to_owned()), |it: &str| Some(it.to_owned()));
         let (wait, sign_in) = (text("/v1/ask/q"), text("https://login.acme.example"));
-        Answer { id: "q".to_owned(), go: false, verdict, message: "nobody can".to_owned(), why, index, contained: None, wait, sign_in }
+        AuthorizationResponse {
+            id: "q".to_owned(),
+            go: false,
+            verdict,
+            message: "nobody can".to_owned(),
+            why,
+            index,
+            contained: None,
+            wait,
+            sign_in,
+        }
     }
 
     #[test]
@@ -178,11 +188,11 @@ mod tests {
             (Verdict::StepUp, "signs in again at https://login.acme.example"),
         ];
         for (verdict, expected) in cases {
-            let said = why_not("refund", &answer(verdict));
+            let said = denial_message("refund", &answer(verdict));
             assert!(said.contains(expected) && said.contains("\"refund\" was not called"), "{said}");
         }
-        let hopeless = Answer { wait: None, ..answer(Verdict::RequireApproval) };
-        assert!(why_not("refund", &hopeless).ends_with("nobody can"));
+        let hopeless = AuthorizationResponse { wait: None, ..answer(Verdict::RequireApproval) };
+        assert!(denial_message("refund", &hopeless).ends_with("nobody can"));
     }
 
     #[test]

@@ -23,13 +23,13 @@ use tokio::{
 };
 
 use super::{
-    gate::{Gate, Passage, Speaker},
-    ledger::Ledger,
+    gate::{CallGate, GateDecision, McpClient},
+    ledger::LedgerHandle,
 };
-use crate::remote::{Remote, RemoteArguments};
+use crate::remote::{RelayClient, RemoteArguments};
 
 /// How long a server may take to end once its client has gone.
-const ENDED_WITHIN: Duration = Duration::from_secs(10);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 /// What a shell adds to the number of the signal that ended a program.
 const SIGNALLED: i32 = 128;
 
@@ -59,15 +59,15 @@ pub struct McpArguments {
 /// The server cannot be started, or the relay's address or token cannot be read.
 pub async fn mcp(arguments: McpArguments) -> Result<ExitCode> {
     let [program, rest @ ..] = arguments.command.as_slice() else { bail!("no server is named: proofline-relay mcp -- COMMAND") };
-    let remote = Remote::new(&arguments.relay)?;
+    let remote = RelayClient::new(&arguments.relay)?;
     let of_program = || Path::new(program).file_name().unwrap_or(program).to_string_lossy().into_owned();
     let connection = uuid::Uuid::now_v7().to_string();
-    let by = Speaker {
-        ledger: Ledger::beyond(remote),
+    let by = McpClient {
+        ledger: LedgerHandle::remote(remote),
         server: arguments.name.clone().unwrap_or_else(of_program),
         transport: "stdio",
         agent: arguments.agent.clone(),
-        named: arguments.session.clone().filter(|it| !it.is_empty()),
+        named_session: arguments.session.clone().filter(|it| !it.is_empty()),
         session: format!("mcp-{connection}"),
         connection,
         protocol: OnceLock::new(),
@@ -80,16 +80,16 @@ pub async fn mcp(arguments: McpArguments) -> Result<ExitCode> {
     let mut server = command.spawn().with_context(|| format!("cannot start {}", program.display()))?;
     let (input, output) = server.stdin.take().zip(server.stdout.take()).context("the server has no standard streams")?;
 
-    let proxy = Proxy { gate: Arc::default(), by, client: Mutex::new(tokio::io::stdout()) };
+    let proxy = StdioProxy { gate: Arc::default(), mcp_client: by, client: Mutex::new(tokio::io::stdout()) };
     proxy.run(lines(), input, output, async move { _ = terminated.recv().await }).await;
-    let ended = match timeout(ENDED_WITHIN, server.wait()).await {
+    let ended = match timeout(SHUTDOWN_TIMEOUT, server.wait()).await {
         Ok(ended) => ended?,
         Err(_) => {
             server.start_kill()?;
             server.wait().await?
         }
     };
-    proxy.gate.close(&proxy.by).await;
+    proxy.gate.close(&proxy.mcp_client).await;
     Ok(exit_code(ended))
 }
 
@@ -113,13 +113,13 @@ fn exit_code(status: ExitStatus) -> ExitCode {
     code.map_or(ExitCode::FAILURE, ExitCode::from)
 }
 
-struct Proxy {
-    gate: Arc<Gate>,
-    by: Speaker,
+struct StdioProxy {
+    gate: Arc<CallGate>,
+    mcp_client: McpClient,
     client: Mutex<Stdout>,
 }
 
-impl Proxy {
+impl StdioProxy {
     /// Passes lines on until the server ends, or until its client has gone and the server had time to end.
     async fn run(&self, lines: mpsc::Receiver<Vec<u8>>, input: ChildStdin, output: ChildStdout, terminated: impl Future<Output = ()>) {
         // With this future the server's input ends.
@@ -128,7 +128,7 @@ impl Proxy {
         };
         let mut server = pin!(self.to_client(output));
         tokio::select! {
-            () = client => drop(timeout(ENDED_WITHIN, server.as_mut()).await),
+            () = client => drop(timeout(SHUTDOWN_TIMEOUT, server.as_mut()).await),
             () = server.as_mut() => (),
         }
     }
@@ -136,9 +136,9 @@ impl Proxy {
     /// An authorization request blocks later lines, so that messages stay in order.
     async fn to_server(&self, mut lines: mpsc::Receiver<Vec<u8>>, mut input: ChildStdin) {
         while let Some(line) = lines.recv().await {
-            let passed = match self.gate.decide(&self.by, &line).await {
-                Passage::On(_) => input.write_all(&line).await,
-                Passage::Answer(answer) | Passage::Unreadable(answer) => self.say(&with_newline(&answer)).await,
+            let passed = match self.gate.decide(&self.mcp_client, &line).await {
+                GateDecision::Forward(_) => input.write_all(&line).await,
+                GateDecision::Respond(answer) | GateDecision::Unreadable(answer) => self.write_to_client(&with_newline(&answer)).await,
             };
             if passed.is_err() {
                 return;
@@ -151,14 +151,14 @@ impl Proxy {
         loop {
             let mut line = Vec::new();
             let is_line = output.read_until(b'\n', &mut line).await.is_ok_and(|read| read > 0);
-            if !is_line || self.say(&line).await.is_err() {
+            if !is_line || self.write_to_client(&line).await.is_err() {
                 return;
             }
-            self.gate.hear(&self.by, &line);
+            self.gate.on_server_message(&self.mcp_client, &line);
         }
     }
 
-    async fn say(&self, line: &[u8]) -> std::io::Result<()> {
+    async fn write_to_client(&self, line: &[u8]) -> std::io::Result<()> {
         let mut client = self.client.lock().await;
         client.write_all(line).await?;
         client.flush().await

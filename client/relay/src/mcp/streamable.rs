@@ -22,14 +22,14 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 use super::{
-    events::Events,
-    gate::{Gate, Passage, Speaker},
-    ledger::Ledger,
+    events::SseParser,
+    gate::{CallGate, GateDecision, McpClient},
+    ledger::LedgerHandle,
 };
 use crate::{
     Relay,
-    answer::{Problem, Word, response},
-    caller::{Caller, Origin, token},
+    answer::{ApiError, ErrorCode, response},
+    caller::{Caller, RequestOrigin, token},
     config::ServerConfig,
     tenant::Tenant,
 };
@@ -41,7 +41,7 @@ const OWN: &str = "proofline-";
 /// What servers before 2026 call a connection.
 const MCP_SESSION: &str = "mcp-session-id";
 /// Hop-by-hop headers, and those that would keep the proxy from reading a response.
-const OF_CONNECTION: [&str; 12] = [
+const HOP_BY_HOP_HEADERS: [&str; 12] = [
     "accept-encoding",
     "connection",
     "content-length",
@@ -55,45 +55,45 @@ const OF_CONNECTION: [&str; 12] = [
     "transfer-encoding",
     "upgrade",
 ];
-const CONNECTED_WITHIN: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// A longer answer passes too, and its outcome is unknown.
-const ANSWER_BYTES_MAX: usize = 24 << 20;
+const RESPONSE_BYTES_MAX: usize = 24 << 20;
 
 /// The upstream MCP servers, and the gate that all calls share.
 #[derive(Debug)]
-pub(crate) struct Servers {
+pub(crate) struct UpstreamServers {
     /// By tenant and name.
-    known: BTreeMap<(String, String), Server>,
+    known: BTreeMap<(String, String), UpstreamServer>,
     http: reqwest::Client,
-    pub(super) gate: Arc<Gate>,
+    pub(super) gate: Arc<CallGate>,
 }
 
 #[derive(Debug)]
-struct Server {
+struct UpstreamServer {
     url: reqwest::Url,
     headers: HeaderMap,
 }
 
 /// Marks a response as the upstream server's own, which must not be rewritten.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct FromServer;
+pub(crate) struct UpstreamMarker;
 
-impl Servers {
+impl UpstreamServers {
     pub(crate) fn new(configured: &[ServerConfig]) -> Result<Self> {
         // Another part of the process may have chosen before.
         drop(tokio_rustls::rustls::crypto::ring::default_provider().install_default());
         // An answer may take as long as its tool does, so only connecting has a bound.
-        let http = reqwest::Client::builder().connect_timeout(CONNECTED_WITHIN).redirect(reqwest::redirect::Policy::none());
+        let http = reqwest::Client::builder().connect_timeout(CONNECT_TIMEOUT).redirect(reqwest::redirect::Policy::none());
         let mut known = BTreeMap::new();
         for of in configured {
-            let server = Server::new(of).with_context(|| format!("mcp {:?}", of.name))?;
+            let server = UpstreamServer::new(of).with_context(|| format!("mcp {:?}", of.name))?;
             known.insert((of.tenant.clone(), of.name.clone()), server);
         }
         Ok(Self { known, http: http.build()?, gate: Arc::default() })
     }
 }
 
-impl Server {
+impl UpstreamServer {
     fn new(config: &ServerConfig) -> Result<Self> {
         let url = reqwest::Url::parse(&config.url).with_context(|| format!("{:?} is not an address", config.url))?;
         ensure!(matches!(url.scheme(), "http" | "https"), "{:?} is neither http nor https", config.url);
@@ -113,8 +113,8 @@ impl Server {
 }
 
 /// An HTTP request from an MCP client.
-struct Asked {
-    origin: Origin,
+struct ClientRequest {
+    origin: RequestOrigin,
     method: Method,
     headers: HeaderMap,
     body: Bytes,
@@ -128,7 +128,7 @@ pub(super) fn routes() -> Router<Arc<Relay>> {
 
 async fn by_header(
     State(relay): State<Arc<Relay>>,
-    Extension(origin): Extension<Origin>,
+    Extension(origin): Extension<RequestOrigin>,
     Path(name): Path<String>,
     method: Method,
     mut headers: HeaderMap,
@@ -136,42 +136,59 @@ async fn by_header(
 ) -> Response<Body> {
     // It is the relay's own token, and nothing for the server.
     let authorization = headers.remove(header::AUTHORIZATION).map(|value| value.to_str().unwrap_or_default().to_owned());
-    pass(&relay, &name, authorization, Asked { origin, method, headers, body }).await.unwrap_or_else(Problem::plain)
+    proxy_request(&relay, &name, authorization, ClientRequest { origin, method, headers, body })
+        .await
+        .unwrap_or_else(ApiError::into_http_response)
 }
 
 async fn by_path(
     State(relay): State<Arc<Relay>>,
-    Extension(origin): Extension<Origin>,
+    Extension(origin): Extension<RequestOrigin>,
     Path((token, name)): Path<(String, String)>,
     method: Method,
     headers: HeaderMap,
     body: Bytes,
 ) -> Response<Body> {
-    pass(&relay, &name, Some(format!("Bearer {token}")), Asked { origin, method, headers, body }).await.unwrap_or_else(Problem::plain)
+    proxy_request(&relay, &name, Some(format!("Bearer {token}")), ClientRequest { origin, method, headers, body })
+        .await
+        .unwrap_or_else(ApiError::into_http_response)
 }
 
 /// Passes a request on, unless it is to be answered here.
-async fn pass(relay: &Relay, name: &str, authorization: Option<String>, request: Asked) -> Result<Response<Body>, Problem> {
+async fn proxy_request(
+    relay: &Relay,
+    name: &str,
+    authorization: Option<String>,
+    request: ClientRequest,
+) -> Result<Response<Body>, ApiError> {
     let (caller, tenant) = relay.caller_with(authorization.as_deref(), request.origin)?;
     let server = relay.mcp.known.get(&(caller.tenant().to_owned(), name.to_owned()));
-    let server = server.ok_or_else(|| Problem::new(Word::NotFound, format!("the configuration has no [[mcp]] named {name:?}")))?;
+    let server = server.ok_or_else(|| ApiError::new(ErrorCode::NotFound, format!("the configuration has no [[mcp]] named {name:?}")))?;
     if request.headers.contains_key(header::CONTENT_ENCODING) {
-        return Err(Problem::invalid("content-encoding", "the proxy cannot read compressed requests"));
+        return Err(ApiError::invalid("content-encoding", "the proxy cannot read compressed requests"));
     }
-    let by = speaker(tenant, caller, name, "streamable-http", |header| request.headers.get(header)?.to_str().ok().map(str::to_owned));
+    let by = client_from_headers(tenant, caller, name, "streamable-http", |header| {
+        request.headers.get(header)?.to_str().ok().map(str::to_owned)
+    });
     let is_message = request.method == Method::POST;
     let calls = if is_message {
         match relay.mcp.gate.decide(&by, &request.body).await {
-            Passage::On(calls) => calls,
-            Passage::Answer(answer) => return Ok(response(StatusCode::OK, &answer)),
-            Passage::Unreadable(answer) => return Ok(response(StatusCode::BAD_REQUEST, &answer)),
+            GateDecision::Forward(calls) => calls,
+            GateDecision::Respond(answer) => return Ok(response(StatusCode::OK, &answer)),
+            GateDecision::Unreadable(answer) => return Ok(response(StatusCode::BAD_REQUEST, &answer)),
         }
     } else {
         Vec::new()
     };
-    let mut passing = Passing { gate: Arc::clone(&relay.mcp.gate), by, calls, seen: Seen::Nothing, lost: json!({ "status": "unknown" }) };
+    let mut passing = ResponseTap {
+        gate: Arc::clone(&relay.mcp.gate),
+        client: by,
+        calls,
+        parser: BodyParser::Nothing,
+        fallback_outcome: json!({ "status": "unknown" }),
+    };
 
-    let mut headers = passed_on(&request.headers);
+    let mut headers = forwarded_headers(&request.headers);
     for (name, value) in &server.headers {
         headers.insert(name.clone(), value.clone());
     }
@@ -181,7 +198,7 @@ async fn pass(relay: &Relay, name: &str, authorization: Option<String>, request:
     match sent {
         Ok(answer) => {
             passing.begin(&answer);
-            Ok(through(answer, passing))
+            Ok(stream_response(answer, passing))
         }
         Err(error) => {
             let message = format!("the MCP server {name:?} does not answer: {}", error.without_url());
@@ -191,25 +208,25 @@ async fn pass(relay: &Relay, name: &str, authorization: Option<String>, request:
 }
 
 /// Says who speaks, from what the client says in headers.
-pub(super) fn speaker(
+pub(super) fn client_from_headers(
     tenant: Arc<Tenant>,
     caller: Caller,
     server: &str,
     transport: &'static str,
     header: impl Fn(&str) -> Option<String>,
-) -> Speaker {
+) -> McpClient {
     let (agent, connection) = (header(AGENT), header(MCP_SESSION));
     let session = match &connection {
         Some(id) => session_of(id),
         // Since 2026 connections have no name: all that this agent does at the server is one session.
         None => format!("mcp/{}/{server}", agent.as_deref().unwrap_or(caller.name())),
     };
-    Speaker {
-        ledger: Ledger::Here(tenant, caller),
+    McpClient {
+        ledger: LedgerHandle::InProcess(tenant, caller),
         server: server.to_owned(),
         transport,
         agent,
-        named: header(SESSION),
+        named_session: header(SESSION),
         session,
         // Without one, an answer comes as the answer to its request, and nowhere else.
         connection: connection.unwrap_or_else(|| uuid::Uuid::now_v7().to_string()),
@@ -222,88 +239,88 @@ fn session_of(connection: &str) -> String {
     format!("mcp-{}", hex::encode(Sha256::digest(connection)))
 }
 
-fn passed_on(headers: &HeaderMap) -> HeaderMap {
+fn forwarded_headers(headers: &HeaderMap) -> HeaderMap {
     let mut passed = headers.clone();
-    for name in headers.keys().filter(|it| OF_CONNECTION.contains(&it.as_str()) || it.as_str().starts_with(OWN)) {
+    for name in headers.keys().filter(|it| HOP_BY_HOP_HEADERS.contains(&it.as_str()) || it.as_str().starts_with(OWN)) {
         passed.remove(name);
     }
     passed
 }
 
 /// Inspects a response while it streams through. On drop, calls that it did not respond to get the fallback outcome.
-struct Passing {
-    gate: Arc<Gate>,
-    by: Speaker,
+struct ResponseTap {
+    gate: Arc<CallGate>,
+    client: McpClient,
     calls: Vec<String>,
-    seen: Seen,
+    parser: BodyParser,
     /// What came of calls that it does not answer.
-    lost: Value,
+    fallback_outcome: Value,
 }
 
-enum Seen {
+enum BodyParser {
     Nothing,
     Whole(Vec<u8>),
-    Events(Events),
+    Events(SseParser),
 }
 
-impl Passing {
+impl ResponseTap {
     fn begin(&mut self, answer: &reqwest::Response) {
         let is = |kind: &str| answer.headers().get(header::CONTENT_TYPE).is_some_and(|it| it.as_bytes().starts_with(kind.as_bytes()));
         if is("text/event-stream") {
-            self.seen = Seen::Events(Events::default());
+            self.parser = BodyParser::Events(SseParser::default());
         } else if is("application/json") {
-            self.seen = Seen::Whole(Vec::new());
+            self.parser = BodyParser::Whole(Vec::new());
         }
         // The first answer of a connection names it.
         if let Some(id) = answer.headers().get(MCP_SESSION).and_then(|value| value.to_str().ok()) {
-            self.by.session = session_of(id);
+            self.client.session = session_of(id);
         }
         if !answer.status().is_success() {
-            self.lost = json!({ "status": "failed", "error_type": answer.status().as_u16().to_string() });
+            self.fallback_outcome = json!({ "status": "failed", "error_type": answer.status().as_u16().to_string() });
         }
     }
 
-    fn see(&mut self, bytes: &[u8]) {
-        match &mut self.seen {
-            Seen::Whole(seen) if seen.len() < ANSWER_BYTES_MAX => seen.extend_from_slice(bytes),
-            Seen::Events(events) => {
+    fn feed(&mut self, bytes: &[u8]) {
+        match &mut self.parser {
+            BodyParser::Whole(seen) if seen.len() < RESPONSE_BYTES_MAX => seen.extend_from_slice(bytes),
+            BodyParser::Events(events) => {
                 for message in events.read(bytes) {
-                    self.gate.hear(&self.by, &message);
+                    self.gate.on_server_message(&self.client, &message);
                 }
             }
-            Seen::Whole(_) | Seen::Nothing => {}
+            BodyParser::Whole(_) | BodyParser::Nothing => {}
         }
     }
 }
 
-impl Drop for Passing {
+impl Drop for ResponseTap {
     fn drop(&mut self) {
-        match &self.seen {
-            Seen::Whole(message) => self.gate.hear(&self.by, message),
+        match &self.parser {
+            BodyParser::Whole(message) => self.gate.on_server_message(&self.client, message),
             // The client asks for the rest on another connection.
-            Seen::Events(events) if events.is_resumable => return,
-            Seen::Events(_) | Seen::Nothing => {}
+            BodyParser::Events(events) if events.is_resumable => return,
+            BodyParser::Events(_) | BodyParser::Nothing => {}
         }
         for call in &self.calls {
-            self.gate.end(&self.by, call, self.lost.clone());
+            self.gate.end(&self.client, call, self.fallback_outcome.clone());
         }
     }
 }
 
 /// Lets an answer through as it comes.
-fn through(answer: reqwest::Response, passing: Passing) -> Response<Body> {
-    let (status, headers) = (answer.status(), passed_on(answer.headers()));
+fn stream_response(answer: reqwest::Response, passing: ResponseTap) -> Response<Body> {
+    let (status, headers) = (answer.status(), forwarded_headers(answer.headers()));
     let stream = stream::unfold((answer, passing), |(mut answer, mut passing)| async move {
         let chunk = answer.chunk().await.transpose()?;
         if let Ok(bytes) = &chunk {
-            passing.see(bytes);
+            passing.feed(bytes);
         }
         Some((chunk, (answer, passing)))
     });
     let mut response = Response::new(Body::from_stream(stream));
     *response.status_mut() = status;
     *response.headers_mut() = headers;
-    response.extensions_mut().insert(FromServer);
+    response.extensions_mut().insert(UpstreamMarker);
     response
 }
 
@@ -317,7 +334,7 @@ mod tests {
         for name in ["accept", "mcp-protocol-version", "mcp-session-id", "proofline-session", "host", "content-length", "accept-encoding"] {
             headers.insert(name, HeaderValue::from_static("x"));
         }
-        let passed = passed_on(&headers);
+        let passed = forwarded_headers(&headers);
         let names: std::collections::BTreeSet<&str> = passed.keys().map(HeaderName::as_str).collect();
         assert_eq!(names, ["accept", "mcp-protocol-version", "mcp-session-id"].into());
     }
@@ -334,9 +351,9 @@ mod tests {
         for (url, expected) in
             [("crm", "not an address"), ("ftp://crm.example", "neither http"), ("http://crm.example/mcp", "requires https")]
         {
-            let said = format!("{:#}", Servers::new(&[config(url)]).unwrap_err());
+            let said = format!("{:#}", UpstreamServers::new(&[config(url)]).unwrap_err());
             assert!(said.contains(expected) && said.contains("\"crm\""), "{said}");
         }
-        assert!(ServerConfig { name: "a/b".to_owned(), ..config("") }.fault().is_some());
+        assert!(ServerConfig { name: "a/b".to_owned(), ..config("") }.validation_error().is_some());
     }
 }

@@ -7,12 +7,12 @@ use std::{
 
 use redb::{CompactionMode, ReadTransaction, ReadableDatabase as _, ReadableTable as _, TableDefinition, WriteTransaction};
 
-use crate::fault::{Cause, Fault};
+use crate::fault::{Fault, FaultCause};
 
 /// Events by their position: they go to the ledger in this order.
 pub(super) const EVENTS: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("events");
 /// Idempotency records by request id.
-pub(super) const REMEMBERED: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("remembered");
+pub(super) const IDEMPOTENCY_RECORDS: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("remembered");
 /// The idempotency records' times in seconds, so that the oldest expire first.
 pub(super) const AGES: TableDefinition<'_, (u64, &str), ()> = TableDefinition::new("ages");
 /// Spooled telemetry documents by number.
@@ -70,7 +70,7 @@ impl Database {
         match rustix::fs::statvfs(&self.path) {
             Ok(space) => Ok((space.f_blocks > 0).then(|| space.f_bavail.saturating_mul(space.f_frsize))),
             Err(error) if error == rustix::io::Errno::NOSYS => Ok(None),
-            Err(error) => Err(Fault::of_disk(&format!("cannot read the free space at {}: {error}", self.path.display()), None)),
+            Err(error) => Err(Fault::from_disk_error(&format!("cannot read the free space at {}: {error}", self.path.display()), None)),
         }
     }
 
@@ -103,7 +103,7 @@ impl Database {
     }
 
     fn closed(&self) -> Fault {
-        self.failure().unwrap_or_else(|| Fault::new(Cause::DiskError, format!("{} is not open", self.path.display())))
+        self.failure().unwrap_or_else(|| Fault::new(FaultCause::DiskError, format!("{} is not open", self.path.display())))
     }
 
     fn fail(&self, error: &redb::Error) -> Fault {
@@ -113,7 +113,7 @@ impl Database {
             (redb::Error::PreviousIo, Some(first)) => first.clone(),
             _ => {
                 let kind = if let redb::Error::Io(error) = error { Some(error.kind()) } else { None };
-                Fault::of_disk(&format_args!("{}: {error}", self.path.display()), kind)
+                Fault::from_disk_error(&format_args!("{}: {error}", self.path.display()), kind)
             }
         };
         failure.insert(fault).clone()
@@ -133,7 +133,7 @@ fn open(path: &Path) -> Result<(redb::Database, Backlog, u64), redb::Error> {
     for row in transaction.open_table(DOCUMENTS)?.iter()? {
         backlog.bytes += row?.1.value().len() as u64;
     }
-    transaction.open_table(REMEMBERED)?;
+    transaction.open_table(IDEMPOTENCY_RECORDS)?;
     transaction.open_table(AGES)?;
     transaction.open_table(MARKS)?;
     transaction.open_table(WATCHES)?;

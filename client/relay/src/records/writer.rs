@@ -9,46 +9,46 @@ use redb::{Durability, ReadableTable as _, WriteTransaction};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::{
-    RESERVE_BYTES, Write,
-    database::{AGES, Backlog, DOCUMENTS, Database, EVENTS, MARKS, REMEMBERED, WATCHES},
+    RESERVE_BYTES, WriteOp,
+    database::{AGES, Backlog, DOCUMENTS, Database, EVENTS, IDEMPOTENCY_RECORDS, MARKS, WATCHES},
 };
 use crate::fault::Fault;
 
 /// The most write requests in one commit.
-const TOGETHER: usize = 1_024;
+const GROUP_COMMIT_MAX: usize = 1_024;
 /// The most records expired in one step, so that other writes do not wait long.
-const FORGOTTEN_AT_ONCE: usize = 10_000;
+const EXPIRY_BATCH_MAX: usize = 10_000;
 /// Opening after a failure reads the whole file.
-const REOPEN_EVERY: Duration = Duration::from_millis(250);
+const REOPEN_INTERVAL: Duration = Duration::from_millis(250);
 /// A compaction that fails makes the database unusable until it is opened again.
-const COMPACT_AGAIN_AFTER: Duration = Duration::from_secs(30);
+const COMPACTION_RETRY_DELAY: Duration = Duration::from_secs(30);
 
-pub(super) struct Order {
-    pub(super) writes: Vec<Write>,
+pub(super) struct WriteRequest {
+    pub(super) writes: Vec<WriteOp>,
     /// Receives the result once the write is durable. Without it, the commit need not sync.
     pub(super) done: Option<oneshot::Sender<Result<(), Fault>>>,
 }
 
-pub(super) struct Writer {
+pub(super) struct StoreWriter {
     database: Arc<Database>,
     newest: watch::Sender<u64>,
-    /// The greatest [`Write::Settled`] so far. Every commit applies it, since a failure rolls back the ones that were not durable.
+    /// The greatest [`WriteOp::Settled`] so far. Every commit applies it, since a failure rolls back the ones that were not durable.
     settled: u64,
     reopened: Option<Instant>,
     /// From when on to compact on a full disk. `None`: no event has waited since the last compaction, so the file has no pages to free.
     compact_from: Option<Instant>,
 }
 
-impl Writer {
+impl StoreWriter {
     pub(super) fn new(database: Arc<Database>, newest: watch::Sender<u64>) -> Self {
         Self { database, newest, settled: 0, reopened: None, compact_from: Some(Instant::now()) }
     }
 
-    pub(super) fn run(mut self, mut queue: mpsc::Receiver<Order>) {
+    pub(super) fn run(mut self, mut queue: mpsc::Receiver<WriteRequest>) {
         let mut orders = Vec::new();
-        while queue.blocking_recv_many(&mut orders, TOGETHER) > 0 {
+        while queue.blocking_recv_many(&mut orders, GROUP_COMMIT_MAX) > 0 {
             for write in orders.iter().flat_map(|order| &order.writes) {
-                if let Write::Settled(position) = write {
+                if let WriteOp::Settled(position) = write {
                     self.settled = self.settled.max(*position);
                 }
             }
@@ -65,7 +65,7 @@ impl Writer {
 
     fn recover(&mut self) -> Result<(), Fault> {
         let Some(failure) = self.database.failure() else { return Ok(()) };
-        if self.reopened.is_some_and(|at| at.elapsed() < REOPEN_EVERY) {
+        if self.reopened.is_some_and(|at| at.elapsed() < REOPEN_INTERVAL) {
             return Err(failure);
         }
         let reopened = self.database.reopen();
@@ -76,14 +76,14 @@ impl Writer {
         Ok(())
     }
 
-    fn commit(&self, orders: &[Order]) -> Result<(), Fault> {
+    fn commit(&self, orders: &[WriteRequest]) -> Result<(), Fault> {
         let mut newest = *self.newest.borrow();
         let committed = self.database.write(|transaction, backlog| {
             if orders.iter().all(|order| order.done.is_none()) {
                 transaction.set_durability(Durability::None)?;
             }
             let writes = orders.iter().flat_map(|order| &order.writes);
-            apply(transaction, writes.chain([&Write::Settled(self.settled)]), &mut newest, backlog)
+            apply(transaction, writes.chain([&WriteOp::Settled(self.settled)]), &mut newest, backlog)
         });
         committed.inspect_err(|fault| tracing::error!(%fault, "a write failed"))?;
         self.announce(newest);
@@ -103,7 +103,7 @@ impl Writer {
         {
             self.compact_from = self.database.compact().err().map(|fault| {
                 tracing::warn!(%fault, "the queue's file cannot be compacted");
-                Instant::now() + COMPACT_AGAIN_AFTER
+                Instant::now() + COMPACTION_RETRY_DELAY
             });
         }
     }
@@ -111,51 +111,53 @@ impl Writer {
 
 fn apply<'a>(
     transaction: &WriteTransaction,
-    writes: impl Iterator<Item = &'a Write>,
+    writes: impl Iterator<Item = &'a WriteOp>,
     newest: &mut u64,
     backlog: &mut Backlog,
 ) -> Result<(), redb::Error> {
     let mut events = transaction.open_table(EVENTS)?;
-    let mut remembered = transaction.open_table(REMEMBERED)?;
+    let mut remembered = transaction.open_table(IDEMPOTENCY_RECORDS)?;
     let mut ages = transaction.open_table(AGES)?;
     let mut documents = transaction.open_table(DOCUMENTS)?;
     let mut marks = transaction.open_table(MARKS)?;
     let mut watches = transaction.open_table(WATCHES)?;
     for write in writes {
         match write {
-            Write::EventOnce { key, .. } if remembered.get(key.as_str())?.is_some() => {}
-            Write::Event(event) | Write::EventOnce { event, .. } => {
+            WriteOp::EventOnce { key, .. } if remembered.get(key.as_str())?.is_some() => {}
+            WriteOp::Event(event) | WriteOp::EventOnce { event, .. } => {
                 *newest += 1;
                 backlog.events += 1;
                 backlog.bytes += event.len() as u64;
                 events.insert(*newest, event.as_slice())?;
-                if let Write::EventOnce { key, fingerprint, at_s, .. } = write {
+                if let WriteOp::EventOnce { key, fingerprint, at_s, .. } = write {
                     remembered.insert(key.as_str(), fingerprint.as_slice())?;
                     ages.insert((*at_s, key.as_str()), ())?;
                 }
             }
-            Write::Remember { key, record, at_s } => {
+            WriteOp::PutIdempotencyRecord { key, record, at_s } => {
                 remembered.insert(key.as_str(), record.as_slice())?;
                 ages.insert((*at_s, key.as_str()), ())?;
             }
-            Write::Settled(last) | Write::Delivered(last) => {
-                let first = if matches!(write, Write::Delivered(_)) { *last } else { 0 };
+            WriteOp::Settled(last) | WriteOp::Delivered(last) => {
+                let first = if matches!(write, WriteOp::Delivered(_)) { *last } else { 0 };
                 for row in events.extract_if(first..=*last, |_, _| true)? {
                     backlog.events -= 1;
                     backlog.bytes -= row?.1.value().len() as u64;
                 }
             }
-            Write::Document(number, document) => {
+            WriteOp::Document(number, document) => {
                 backlog.bytes += document.len() as u64;
                 documents.insert(*number, document.as_slice())?;
             }
-            Write::Told(number) => backlog.bytes -= documents.remove(*number)?.map_or(0, |document| document.value().len() as u64),
-            Write::Mark(key, value) => drop(marks.insert(key.as_slice(), value.as_slice())?),
-            Write::Watch(key, Some(value)) => drop(watches.insert(key.as_slice(), value.as_slice())?),
-            Write::Watch(key, None) => drop(watches.remove(key.as_slice())?),
-            Write::Unmark(from, to) => marks.retain_in(from.as_slice()..=to.as_slice(), |_, _| false)?,
-            Write::Forget(before_s) => {
-                let old = ages.range(..(*before_s, ""))?.take(FORGOTTEN_AT_ONCE);
+            WriteOp::RemoveDocument(number) => {
+                backlog.bytes -= documents.remove(*number)?.map_or(0, |document| document.value().len() as u64)
+            }
+            WriteOp::Mark(key, value) => drop(marks.insert(key.as_slice(), value.as_slice())?),
+            WriteOp::Watch(key, Some(value)) => drop(watches.insert(key.as_slice(), value.as_slice())?),
+            WriteOp::Watch(key, None) => drop(watches.remove(key.as_slice())?),
+            WriteOp::Unmark(from, to) => marks.retain_in(from.as_slice()..=to.as_slice(), |_, _| false)?,
+            WriteOp::ExpireBefore(before_s) => {
+                let old = ages.range(..(*before_s, ""))?.take(EXPIRY_BATCH_MAX);
                 let old: Vec<_> = old.map(|age| age.map(|(key, _)| (key.value().0, key.value().1.to_owned()))).collect::<Result<_, _>>()?;
                 for (at_s, key) in old {
                     ages.remove((at_s, key.as_str()))?;

@@ -7,7 +7,7 @@ const ENDS: [&str; 4] = ["}", "done", "esac", "fi"];
 
 /// One command, without its quotes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Command {
+pub(super) struct ShellCommand {
     pub(super) words: Vec<String>,
     /// The files that it reads (`<`) and writes (`>`).
     pub(super) redirections: Vec<(char, String)>,
@@ -21,7 +21,7 @@ pub(super) struct Command {
 
 /// A here-document, whose text starts on the line after its operator.
 #[derive(Debug)]
-struct Document {
+struct HereDocument {
     ends: String,
     /// Commands in it are run.
     is_open: bool,
@@ -30,19 +30,19 @@ struct Document {
 
 /// A left-to-right parser of one line.
 #[derive(Debug)]
-pub(super) struct Line<'a> {
+pub(super) struct LineParser<'a> {
     text: &'a str,
     at: usize,
     depth: usize,
-    found: Vec<Command>,
-    documents: Vec<Document>,
+    found: Vec<ShellCommand>,
+    documents: Vec<HereDocument>,
     /// Here-documents whose text was read.
     documents_read: usize,
 }
 
-impl<'a> Line<'a> {
+impl<'a> LineParser<'a> {
     /// Returns the commands of a line, those inside of others first.
-    pub(super) fn read(text: &'a str) -> Vec<Command> {
+    pub(super) fn read(text: &'a str) -> Vec<ShellCommand> {
         let mut line = Self::new(text, 0);
         line.list(false);
         line.finish()
@@ -52,7 +52,7 @@ impl<'a> Line<'a> {
         Self { text, at: 0, depth, found: Vec::new(), documents: Vec::new(), documents_read: 0 }
     }
 
-    fn finish(mut self) -> Vec<Command> {
+    fn finish(mut self) -> Vec<ShellCommand> {
         for command in &mut self.found {
             let documents = command.documents.drain(..).filter_map(|at| self.documents.get(at));
             command.texts.extend(documents.map(|it| it.text.clone()));
@@ -75,7 +75,7 @@ impl<'a> Line<'a> {
     }
 
     /// Steps over a text if it comes next.
-    fn takes(&mut self, text: &str) -> bool {
+    fn eat(&mut self, text: &str) -> bool {
         let comes = self.rest().starts_with(text);
         self.at += if comes { text.len() } else { 0 };
         comes
@@ -83,18 +83,18 @@ impl<'a> Line<'a> {
 
     /// Reads commands up to the end, or up to the bracket that closes a substitution.
     fn list(&mut self, is_substitution: bool) {
-        let (mut commands, mut command, mut open) = (Vec::new(), Command::default(), 0_usize);
+        let (mut commands, mut command, mut open) = (Vec::new(), ShellCommand::default(), 0_usize);
         while let Some(it) = self.peek() {
             match it {
                 ' ' | '\t' | '\r' => drop(self.bump()),
                 // The line goes on below.
-                '\\' if self.takes("\\\n") => (),
+                '\\' if self.eat("\\\n") => (),
                 '#' => self.at += self.rest().find('\n').unwrap_or(self.rest().len()),
                 '<' | '>' if !self.opens_process() => self.redirection(&mut command),
                 '&' if self.rest().starts_with("&>") => drop(self.bump()),
                 '\n' | ';' | '&' | '|' | '(' | ')' => {
                     self.bump();
-                    let is_pipe = it == '|' && !self.takes("|");
+                    let is_pipe = it == '|' && !self.eat("|");
                     end(&mut commands, &mut command, is_pipe);
                     match it {
                         '\n' => self.read_documents(),
@@ -102,7 +102,7 @@ impl<'a> Line<'a> {
                         ')' if is_substitution && open == 0 => break,
                         ')' => open = open.saturating_sub(1),
                         // `&&`, and `|&`, which is a pipe, too.
-                        _ => drop(self.takes("&")),
+                        _ => drop(self.eat("&")),
                     }
                 }
                 _ => {
@@ -130,9 +130,9 @@ impl<'a> Line<'a> {
                     word.push(it);
                     self.substitution(&mut word);
                 }
-                '$' if self.takes("$'") => self.verbatim(&mut word, Escapes::Read),
+                '$' if self.eat("$'") => self.verbatim(&mut word, Escapes::Read),
                 // A text that may be translated: otherwise like any other in quotes.
-                '$' if self.takes("$\"") => self.quoted(&mut word, Some('"')),
+                '$' if self.eat("$\"") => self.quoted(&mut word, Some('"')),
                 '$' => self.expansion(&mut word),
                 '`' => self.old_substitution(&mut word),
                 '\'' => {
@@ -194,10 +194,10 @@ impl<'a> Line<'a> {
         word.push('$');
         if self.peek() == Some('(') && self.depth < DEPTH_MAX {
             self.substitution(word);
-        } else if self.takes("{") {
+        } else if self.eat("{") {
             let inside = self.rest().split('}').next().unwrap_or_default();
             self.at += inside.len();
-            self.takes("}");
+            self.eat("}");
             let is_name = inside.chars().all(|it| it.is_ascii_alphanumeric() || it == '_');
             word.push_str(&if is_name { inside.to_owned() } else { format!("{{{inside}}}") });
         }
@@ -228,33 +228,33 @@ impl<'a> Line<'a> {
         word.push_str(&format!("$({inside})"));
     }
 
-    fn read_inside(&mut self, text: &str, read: impl FnOnce(&mut Line<'_>)) {
+    fn read_inside(&mut self, text: &str, read: impl FnOnce(&mut LineParser<'_>)) {
         if self.depth < DEPTH_MAX {
-            let mut line = Line::new(text, self.depth + 1);
+            let mut line = LineParser::new(text, self.depth + 1);
             read(&mut line);
             self.found.append(&mut line.finish());
         }
     }
 
-    fn redirection(&mut self, command: &mut Command) {
+    fn redirection(&mut self, command: &mut ShellCommand) {
         // A number right in front of it says which stream is meant.
         let before = self.text.get(..self.at).and_then(|text| text.chars().next_back());
         if before.is_some_and(|it| it.is_ascii_digit()) && command.words.last().is_some_and(|word| is_number(word)) {
             command.words.pop();
         }
-        if self.takes("<<<") {
+        if self.eat("<<<") {
             let text = self.next_word();
             command.texts.push(text);
-        } else if self.takes("<<") {
-            self.takes("-");
+        } else if self.eat("<<") {
+            self.eat("-");
             let from = self.at;
             let ends = self.next_word();
             let is_open = !self.text.get(from..self.at).unwrap_or_default().contains(['\'', '"', '\\']);
             command.documents.push(self.documents.len());
-            self.documents.push(Document { ends, is_open, text: String::new() });
+            self.documents.push(HereDocument { ends, is_open, text: String::new() });
         } else {
             let way = if self.bump() == Some('<') { '<' } else { '>' };
-            let names_stream = [">", "|", "&"].map(|sign| self.takes(sign)).ends_with(&[true]);
+            let names_stream = [">", "|", "&"].map(|sign| self.eat(sign)).ends_with(&[true]);
             let file = self.next_word();
             if !file.is_empty() && !(names_stream && (is_number(&file) || file == "-")) {
                 command.redirections.push((way, file));
@@ -263,7 +263,7 @@ impl<'a> Line<'a> {
     }
 
     fn next_word(&mut self) -> String {
-        while self.takes(" ") || self.takes("\t") {}
+        while self.eat(" ") || self.eat("\t") {}
         self.word()
     }
 
@@ -301,7 +301,7 @@ fn is_number(word: &str) -> bool {
     !word.is_empty() && word.chars().all(|it| it.is_ascii_digit())
 }
 
-fn end(commands: &mut Vec<Command>, command: &mut Command, pipes: bool) {
+fn end(commands: &mut Vec<ShellCommand>, command: &mut ShellCommand, pipes: bool) {
     let mut ended = std::mem::take(command);
     if matches!(ended.words.as_slice(), [word] if ENDS.contains(&word.as_str())) {
         ended.words.clear();

@@ -1,7 +1,7 @@
 //! The form of a map, and what is wrong with one.
 
 use proofline_proto::v1;
-use proofline_tools::{Call, Pseudonyms, Reading, ToolMap};
+use proofline_tools::{Call, CallClassifier, Pseudonyms, ToolMap};
 use serde_json::json;
 
 use super::{intent, tags, uris};
@@ -98,7 +98,7 @@ fn the_later_map_wins_by_tool_and_by_condition() {
 #[test]
 fn arguments_have_one_digest_however_they_are_written_and_without_them_there_is_none() {
     let map = ToolMap::default();
-    let mut reading = Reading::new(&map, "", &Pseudonyms::AsGiven);
+    let mut reading = CallClassifier::new(&map, "", &Pseudonyms::AsGiven);
     let mut of = |arguments: &str| {
         let arguments = serde_json::from_str(arguments).unwrap();
         reading.intend(&Call { server: "crm", tool: "refund", arguments: &arguments })

@@ -9,11 +9,11 @@ mod session;
 use std::collections::BTreeSet;
 
 use proofline_proto::v1;
-use proofline_tools::{Call, Pseudonyms, Reading, ToolMap};
+use proofline_tools::{Call, CallClassifier, Pseudonyms, ToolMap};
 use serde_json::Value;
 
 fn intent(map: &ToolMap, server: &str, tool: &str, arguments: &Value) -> v1::ActionIntent {
-    Reading::new(map, "https://idp.example", &Pseudonyms::AsGiven).intend(&Call { server, tool, arguments }).intent
+    CallClassifier::new(map, "https://idp.example", &Pseudonyms::AsGiven).intend(&Call { server, tool, arguments }).intent
 }
 
 fn tags(intent: &v1::ActionIntent) -> BTreeSet<&str> {

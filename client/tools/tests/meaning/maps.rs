@@ -1,7 +1,7 @@
 //! The shipped maps: every tool of each agent, and what real arguments mean.
 
 use proofline_proto::v1::{self, ActionVerb as Verb, RiskTier as Tier};
-use proofline_tools::{Call, Pseudonyms, Reading, ToolMap};
+use proofline_tools::{Call, CallClassifier, Pseudonyms, ToolMap};
 use serde_json::{Value, json};
 
 use super::{intent, tags, uris};
@@ -56,7 +56,7 @@ const SERVERS: [(&str, &str); 11] = [
 fn every_tool_is_in_its_map() {
     let null = Value::Null;
     let knows = |map: &ToolMap, server: &str, tool: &str| {
-        Reading::new(map, "", &Pseudonyms::AsGiven).knows(&Call { server, tool, arguments: &null })
+        CallClassifier::new(map, "", &Pseudonyms::AsGiven).knows(&Call { server, tool, arguments: &null })
     };
     for (name, tools) in [("claude-code", CLAUDE_CODE), ("codex", CODEX), ("gemini-cli", GEMINI_CLI), ("mcp-servers", "")] {
         let map = ToolMap::shipped(name).unwrap_or_else(|| panic!("{name}"));

@@ -9,7 +9,7 @@ use super::Dialect::{self, Adk, AnyAgent, ClaudeCode, Codex, Copilot, GeminiCli,
 
 /// What a span or log record represents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Act {
+pub enum SpanRole {
     /// An agent at work, or called.
     Agent,
     /// Several steps or agents: nobody acts in its own name.
@@ -36,13 +36,13 @@ pub enum Act {
 
 /// One row of the role table. The first rule that matches a span applies.
 #[derive(Clone, Copy, Debug)]
-pub struct Sign {
+pub struct RoleRule {
     pub dialect: Dialect,
     /// The attribute; [`NAME`] is the span's name, and [`EVENT`] the name of a log event.
     pub attribute: &'static str,
     /// The value; a star at its end stands for anything.
     pub value: &'static str,
-    pub act: Act,
+    pub act: SpanRole,
 }
 
 /// Stands for the name of a span.
@@ -56,106 +56,106 @@ const TRACELOOP: &str = "traceloop.span.kind";
 const VERCEL: &str = "ai.operationId";
 const MCP: &str = "mcp.method.name";
 
-const fn sign(dialect: Dialect, attribute: &'static str, value: &'static str, act: Act) -> Sign {
-    Sign { dialect, attribute, value, act }
+const fn sign(dialect: Dialect, attribute: &'static str, value: &'static str, act: SpanRole) -> RoleRule {
+    RoleRule { dialect, attribute, value, act }
 }
 
 /// The rules that determine the role of a span or log record.
 #[rustfmt::skip]
-pub static ACTS: &[Sign] = &[
-    sign(Adk, "gen_ai.tool.name", "(merged tools)", Act::Step),
-    sign(GenAi, "gen_ai.transfer.mode", "pass_control", Act::HandOver),
-    sign(Mcp, MCP, "tools/call", Act::ToolCall),
-    sign(Mcp, MCP, "initialize", Act::Connection),
-    sign(Mcp, MCP, "resources/read", Act::ResourceRead),
-    sign(Mcp, MCP, "*", Act::Step),
-    sign(GenAi, OPERATION, "execute_tool", Act::ToolCall),
-    sign(GenAi, OPERATION, "chat", Act::ModelCall),
-    sign(GenAi, OPERATION, "generate_content", Act::ModelCall),
-    sign(GenAi, OPERATION, "text_completion", Act::ModelCall),
-    sign(GenAi, OPERATION, "realtime_inference", Act::ModelCall),
-    sign(GenAi, OPERATION, "embeddings", Act::ModelCall),
-    sign(GenAi, OPERATION, "plan", Act::Plan),
-    sign(GenAi, OPERATION, "create_agent", Act::AgentMade),
-    sign(GenAi, OPERATION, "retrieval", Act::Retrieval),
-    sign(GenAi, OPERATION, "search_memory", Act::Memory(MemoryVerb::Search)),
-    sign(GenAi, OPERATION, "create_memory", Act::Memory(MemoryVerb::Create)),
-    sign(GenAi, OPERATION, "create_memory_store", Act::Memory(MemoryVerb::Create)),
-    sign(GenAi, OPERATION, "update_memory", Act::Memory(MemoryVerb::Update)),
-    sign(GenAi, OPERATION, "upsert_memory", Act::Memory(MemoryVerb::Upsert)),
-    sign(GenAi, OPERATION, "delete_memory", Act::Memory(MemoryVerb::Delete)),
-    sign(GenAi, OPERATION, "delete_memory_store", Act::Memory(MemoryVerb::Delete)),
-    sign(GenAi, OPERATION, "fetch_response", Act::Step),
-    sign(GenAi, OPERATION, "user_speech", Act::Step),
-    sign(Traceloop, TRACELOOP, "workflow", Act::Workflow),
-    sign(Traceloop, TRACELOOP, "handoff", Act::HandOver),
-    sign(Traceloop, OPERATION, "handoff", Act::HandOver),
-    sign(Traceloop, OPERATION, "agent_handoff", Act::HandOver),
-    sign(Traceloop, OPERATION, "goto", Act::HandOver),
-    sign(Traceloop, OPERATION, "vector_db_retrieve", Act::Retrieval),
-    sign(Traceloop, TRACELOOP, "task", Act::Step),
-    sign(Traceloop, TRACELOOP, "agent", Act::Agent),
-    sign(Traceloop, TRACELOOP, "tool", Act::ToolCall),
-    sign(Traceloop, TRACELOOP, "*", Act::Step),
-    sign(GenAi, OPERATION, "invoke_agent", Act::Agent),
-    sign(GenAi, OPERATION, "invoke_*", Act::Workflow),
-    sign(AnyAgent, OPERATION, "call_llm", Act::ModelCall),
-    sign(GeminiCli, OPERATION, "tool_call", Act::ToolCall),
-    sign(GeminiCli, OPERATION, "llm_call", Act::ModelCall),
-    sign(GeminiCli, OPERATION, "agent_call", Act::Agent),
-    sign(GeminiCli, OPERATION, "user_prompt", Act::Agent),
-    sign(LiteLlm, OPERATION, "acompletion", Act::ModelCall),
-    sign(LiteLlm, OPERATION, "completion", Act::ModelCall),
-    sign(LiteLlm, OPERATION, "call_mcp_tool", Act::ToolCall),
-    sign(Copilot, OPERATION, "execute_hook", Act::Step),
-    sign(OpenInference, OPEN_INFERENCE, "AGENT", Act::Agent),
-    sign(OpenInference, OPEN_INFERENCE, "TOOL", Act::ToolCall),
-    sign(OpenInference, OPEN_INFERENCE, "LLM", Act::ModelCall),
-    sign(OpenInference, OPEN_INFERENCE, "EMBEDDING", Act::ModelCall),
-    sign(OpenInference, OPEN_INFERENCE, "RETRIEVER", Act::Retrieval),
-    sign(OpenInference, OPEN_INFERENCE, "*", Act::Step),
-    sign(Vercel, VERCEL, "ai.toolCall", Act::ToolCall),
-    sign(Vercel, VERCEL, "ai.generateText", Act::Agent),
-    sign(Vercel, VERCEL, "ai.streamText", Act::Agent),
-    sign(Vercel, VERCEL, "ai.generateObject", Act::Agent),
-    sign(Vercel, VERCEL, "ai.streamObject", Act::Agent),
-    sign(Vercel, VERCEL, "ai.generate*", Act::ModelCall),
-    sign(Vercel, VERCEL, "ai.stream*", Act::ModelCall),
-    sign(Vercel, VERCEL, "ai.embed*", Act::ModelCall),
-    sign(Vercel, VERCEL, "*", Act::Step),
-    sign(LiteLlm, NAME, "raw_gen_ai_request", Act::Step),
-    sign(LiteLlm, "llm.request.type", "call_mcp_tool", Act::ToolCall),
-    sign(LiteLlm, "llm.request.type", "*", Act::ModelCall),
-    sign(ClaudeCode, NAME, "claude_code.interaction", Act::Agent),
-    sign(ClaudeCode, NAME, "claude_code.llm_request", Act::ModelCall),
-    sign(ClaudeCode, NAME, "claude_code.tool", Act::ToolCall),
-    sign(ClaudeCode, NAME, "claude_code.tool.execution", Act::Detail),
-    sign(ClaudeCode, NAME, "claude_code.*", Act::Step),
-    sign(Codex, NAME, "mcp.tools.call", Act::ToolCall),
-    sign(ClaudeCode, EVENT, "tool_result", Act::ToolCall),
-    sign(ClaudeCode, EVENT, "tool_decision", Act::Decision),
-    sign(ClaudeCode, EVENT, "api_request", Act::ModelCall),
-    sign(ClaudeCode, EVENT, "api_error", Act::ModelCall),
-    sign(Codex, EVENT, "codex.tool_result", Act::ToolCall),
-    sign(Codex, EVENT, "codex.tool_decision", Act::Decision),
-    sign(Codex, "event.kind", "response.completed", Act::ModelCall),
-    sign(GeminiCli, EVENT, "gemini_cli.tool_call", Act::ToolCall),
-    sign(GeminiCli, EVENT, "gemini_cli.api_response", Act::ModelCall),
-    sign(GeminiCli, EVENT, "gemini_cli.api_error", Act::ModelCall),
-    sign(GeminiCli, EVENT, "gemini_cli.agent.finish", Act::Agent),
-    sign(Copilot, EVENT, "copilot_chat.tool.call", Act::ToolCall),
-    sign(GenAi, EVENT, "gen_ai.client.inference.operation.details", Act::Detail),
-    sign(GenAi, EVENT, "gen_ai.*", Act::Detail),
-    sign(Codex, EVENT, "codex.*", Act::Step),
-    sign(GeminiCli, EVENT, "gemini_cli.*", Act::Step),
-    sign(Copilot, EVENT, "copilot_chat.*", Act::Step),
-    sign(Codex, "call_id", "*", Act::ToolCall),
-    sign(GenAi, NAME, "execute_tool *", Act::ToolCall),
-    sign(GenAi, NAME, "invoke_agent *", Act::Agent),
+pub static ACTS: &[RoleRule] = &[
+    sign(Adk, "gen_ai.tool.name", "(merged tools)", SpanRole::Step),
+    sign(GenAi, "gen_ai.transfer.mode", "pass_control", SpanRole::HandOver),
+    sign(Mcp, MCP, "tools/call", SpanRole::ToolCall),
+    sign(Mcp, MCP, "initialize", SpanRole::Connection),
+    sign(Mcp, MCP, "resources/read", SpanRole::ResourceRead),
+    sign(Mcp, MCP, "*", SpanRole::Step),
+    sign(GenAi, OPERATION, "execute_tool", SpanRole::ToolCall),
+    sign(GenAi, OPERATION, "chat", SpanRole::ModelCall),
+    sign(GenAi, OPERATION, "generate_content", SpanRole::ModelCall),
+    sign(GenAi, OPERATION, "text_completion", SpanRole::ModelCall),
+    sign(GenAi, OPERATION, "realtime_inference", SpanRole::ModelCall),
+    sign(GenAi, OPERATION, "embeddings", SpanRole::ModelCall),
+    sign(GenAi, OPERATION, "plan", SpanRole::Plan),
+    sign(GenAi, OPERATION, "create_agent", SpanRole::AgentMade),
+    sign(GenAi, OPERATION, "retrieval", SpanRole::Retrieval),
+    sign(GenAi, OPERATION, "search_memory", SpanRole::Memory(MemoryVerb::Search)),
+    sign(GenAi, OPERATION, "create_memory", SpanRole::Memory(MemoryVerb::Create)),
+    sign(GenAi, OPERATION, "create_memory_store", SpanRole::Memory(MemoryVerb::Create)),
+    sign(GenAi, OPERATION, "update_memory", SpanRole::Memory(MemoryVerb::Update)),
+    sign(GenAi, OPERATION, "upsert_memory", SpanRole::Memory(MemoryVerb::Upsert)),
+    sign(GenAi, OPERATION, "delete_memory", SpanRole::Memory(MemoryVerb::Delete)),
+    sign(GenAi, OPERATION, "delete_memory_store", SpanRole::Memory(MemoryVerb::Delete)),
+    sign(GenAi, OPERATION, "fetch_response", SpanRole::Step),
+    sign(GenAi, OPERATION, "user_speech", SpanRole::Step),
+    sign(Traceloop, TRACELOOP, "workflow", SpanRole::Workflow),
+    sign(Traceloop, TRACELOOP, "handoff", SpanRole::HandOver),
+    sign(Traceloop, OPERATION, "handoff", SpanRole::HandOver),
+    sign(Traceloop, OPERATION, "agent_handoff", SpanRole::HandOver),
+    sign(Traceloop, OPERATION, "goto", SpanRole::HandOver),
+    sign(Traceloop, OPERATION, "vector_db_retrieve", SpanRole::Retrieval),
+    sign(Traceloop, TRACELOOP, "task", SpanRole::Step),
+    sign(Traceloop, TRACELOOP, "agent", SpanRole::Agent),
+    sign(Traceloop, TRACELOOP, "tool", SpanRole::ToolCall),
+    sign(Traceloop, TRACELOOP, "*", SpanRole::Step),
+    sign(GenAi, OPERATION, "invoke_agent", SpanRole::Agent),
+    sign(GenAi, OPERATION, "invoke_*", SpanRole::Workflow),
+    sign(AnyAgent, OPERATION, "call_llm", SpanRole::ModelCall),
+    sign(GeminiCli, OPERATION, "tool_call", SpanRole::ToolCall),
+    sign(GeminiCli, OPERATION, "llm_call", SpanRole::ModelCall),
+    sign(GeminiCli, OPERATION, "agent_call", SpanRole::Agent),
+    sign(GeminiCli, OPERATION, "user_prompt", SpanRole::Agent),
+    sign(LiteLlm, OPERATION, "acompletion", SpanRole::ModelCall),
+    sign(LiteLlm, OPERATION, "completion", SpanRole::ModelCall),
+    sign(LiteLlm, OPERATION, "call_mcp_tool", SpanRole::ToolCall),
+    sign(Copilot, OPERATION, "execute_hook", SpanRole::Step),
+    sign(OpenInference, OPEN_INFERENCE, "AGENT", SpanRole::Agent),
+    sign(OpenInference, OPEN_INFERENCE, "TOOL", SpanRole::ToolCall),
+    sign(OpenInference, OPEN_INFERENCE, "LLM", SpanRole::ModelCall),
+    sign(OpenInference, OPEN_INFERENCE, "EMBEDDING", SpanRole::ModelCall),
+    sign(OpenInference, OPEN_INFERENCE, "RETRIEVER", SpanRole::Retrieval),
+    sign(OpenInference, OPEN_INFERENCE, "*", SpanRole::Step),
+    sign(Vercel, VERCEL, "ai.toolCall", SpanRole::ToolCall),
+    sign(Vercel, VERCEL, "ai.generateText", SpanRole::Agent),
+    sign(Vercel, VERCEL, "ai.streamText", SpanRole::Agent),
+    sign(Vercel, VERCEL, "ai.generateObject", SpanRole::Agent),
+    sign(Vercel, VERCEL, "ai.streamObject", SpanRole::Agent),
+    sign(Vercel, VERCEL, "ai.generate*", SpanRole::ModelCall),
+    sign(Vercel, VERCEL, "ai.stream*", SpanRole::ModelCall),
+    sign(Vercel, VERCEL, "ai.embed*", SpanRole::ModelCall),
+    sign(Vercel, VERCEL, "*", SpanRole::Step),
+    sign(LiteLlm, NAME, "raw_gen_ai_request", SpanRole::Step),
+    sign(LiteLlm, "llm.request.type", "call_mcp_tool", SpanRole::ToolCall),
+    sign(LiteLlm, "llm.request.type", "*", SpanRole::ModelCall),
+    sign(ClaudeCode, NAME, "claude_code.interaction", SpanRole::Agent),
+    sign(ClaudeCode, NAME, "claude_code.llm_request", SpanRole::ModelCall),
+    sign(ClaudeCode, NAME, "claude_code.tool", SpanRole::ToolCall),
+    sign(ClaudeCode, NAME, "claude_code.tool.execution", SpanRole::Detail),
+    sign(ClaudeCode, NAME, "claude_code.*", SpanRole::Step),
+    sign(Codex, NAME, "mcp.tools.call", SpanRole::ToolCall),
+    sign(ClaudeCode, EVENT, "tool_result", SpanRole::ToolCall),
+    sign(ClaudeCode, EVENT, "tool_decision", SpanRole::Decision),
+    sign(ClaudeCode, EVENT, "api_request", SpanRole::ModelCall),
+    sign(ClaudeCode, EVENT, "api_error", SpanRole::ModelCall),
+    sign(Codex, EVENT, "codex.tool_result", SpanRole::ToolCall),
+    sign(Codex, EVENT, "codex.tool_decision", SpanRole::Decision),
+    sign(Codex, "event.kind", "response.completed", SpanRole::ModelCall),
+    sign(GeminiCli, EVENT, "gemini_cli.tool_call", SpanRole::ToolCall),
+    sign(GeminiCli, EVENT, "gemini_cli.api_response", SpanRole::ModelCall),
+    sign(GeminiCli, EVENT, "gemini_cli.api_error", SpanRole::ModelCall),
+    sign(GeminiCli, EVENT, "gemini_cli.agent.finish", SpanRole::Agent),
+    sign(Copilot, EVENT, "copilot_chat.tool.call", SpanRole::ToolCall),
+    sign(GenAi, EVENT, "gen_ai.client.inference.operation.details", SpanRole::Detail),
+    sign(GenAi, EVENT, "gen_ai.*", SpanRole::Detail),
+    sign(Codex, EVENT, "codex.*", SpanRole::Step),
+    sign(GeminiCli, EVENT, "gemini_cli.*", SpanRole::Step),
+    sign(Copilot, EVENT, "copilot_chat.*", SpanRole::Step),
+    sign(Codex, "call_id", "*", SpanRole::ToolCall),
+    sign(GenAi, NAME, "execute_tool *", SpanRole::ToolCall),
+    sign(GenAi, NAME, "invoke_agent *", SpanRole::Agent),
 ];
 
 /// What begins the names of attributes that only agents' spans have: what is left out with one of them is worth a word.
-pub(crate) const OF_AGENTS: [&str; 8] =
+pub(crate) const AGENT_ATTRIBUTE_PREFIXES: [&str; 8] =
     ["gen_ai.", "mcp.", "openinference.", "llm.", "ai.", "traceloop.", "claude_code.", "github.copilot."];
 
 static BY_ATTRIBUTE: LazyLock<HashMap<&'static str, Vec<u16>, FixedState>> = LazyLock::new(|| {
@@ -167,7 +167,7 @@ static BY_ATTRIBUTE: LazyLock<HashMap<&'static str, Vec<u16>, FixedState>> = Laz
 });
 
 /// Tells whether a sign may stand in an attribute.
-pub(crate) fn is_sign(attribute: &str) -> bool {
+pub(crate) fn is_role_attribute(attribute: &str) -> bool {
     BY_ATTRIBUTE.contains_key(attribute)
 }
 
@@ -177,7 +177,7 @@ pub(crate) fn first(attribute: &str, value: &str) -> Option<u16> {
     BY_ATTRIBUTE.get(attribute)?.iter().find(fits).copied()
 }
 
-impl Sign {
+impl RoleRule {
     fn fits(&self, value: &str) -> bool {
         self.value.strip_suffix('*').map_or(self.value == value, |begins| value.starts_with(begins))
     }

@@ -2,15 +2,15 @@
 
 use proofline_ledger::limits::EVENT_LIST_MAX;
 use proofline_proto::v1::{self, event::Body};
-use proofline_tools::{Call, Happened, Reading};
+use proofline_tools::{Call, CallClassifier, CallEffects};
 
-use super::Part;
+use super::EventDraft;
 use crate::{
-    dialects::{acts::Act, fields::Field},
+    dialects::{acts::SpanRole, fields::Field},
     fold::is_refused,
-    moment::{Moment, event_id},
-    raw::Ending,
-    seat::Scope,
+    moment::{SpanPhase, event_id},
+    raw::SpanStatus,
+    seat::SessionScope,
     span::Span,
     value,
 };
@@ -18,17 +18,17 @@ use crate::{
 const INPUT: (Field, &str) = (Field::InputMessages, "gen_ai.input.messages");
 const OUTPUT: (Field, &str) = (Field::OutputMessages, "gen_ai.output.messages");
 
-pub(super) fn run<'a>(span: &Span, scope: Scope<'a>) -> [Part<'a>; 2] {
-    let operation = if span.act == Some(Act::Workflow) { "invoke_workflow" } else { "invoke_agent" };
+pub(super) fn run<'a>(span: &Span, scope: SessionScope<'a>) -> [EventDraft<'a>; 2] {
+    let operation = if span.act == Some(SpanRole::Workflow) { "invoke_workflow" } else { "invoke_agent" };
     let started = v1::RunStarted { workflow: span.text_or_empty(Field::Workflow), operation: operation.to_owned() };
     let ended = v1::RunEnded { status: status(span).into(), error_type: error_type(span), duration_ms: duration_ms(span) };
     [
-        Part::new(scope, Moment::Started, Body::RunStarted(started)).with(span, &[INPUT]),
-        Part::new(scope, Moment::RunEnded, Body::RunEnded(ended)).with(span, &[OUTPUT]),
+        EventDraft::new(scope, SpanPhase::Started, Body::RunStarted(started)).with(span, &[INPUT]),
+        EventDraft::new(scope, SpanPhase::RunEnded, Body::RunEnded(ended)).with(span, &[OUTPUT]),
     ]
 }
 
-pub(super) fn model_call<'a>(span: &Span, scope: Scope<'a>) -> Part<'a> {
+pub(super) fn model_call<'a>(span: &Span, scope: SessionScope<'a>) -> EventDraft<'a> {
     let call = v1::ModelCall {
         provider: span.text_or_empty(Field::Provider),
         request_model: span.text_or_empty(Field::RequestModel),
@@ -44,10 +44,10 @@ pub(super) fn model_call<'a>(span: &Span, scope: Scope<'a>) -> Part<'a> {
         operation: span.operation.clone(),
     };
     let content = [(Field::SystemInstructions, "gen_ai.system_instructions"), INPUT, OUTPUT];
-    Part::new(scope, Moment::Happened, Body::ModelCall(call)).with(span, &content)
+    EventDraft::new(scope, SpanPhase::Happened, Body::ModelCall(call)).with(span, &content)
 }
 
-pub(super) fn tool_call<'a>(span: &Span, scope: Scope<'a>, reading: &mut Reading<'_>, is_live: bool) -> Vec<Part<'a>> {
+pub(super) fn tool_call<'a>(span: &Span, scope: SessionScope<'a>, reading: &mut CallClassifier<'_>, is_live: bool) -> Vec<EventDraft<'a>> {
     let status = status(span);
     let (server, name) = (span.server(), span.tool());
     let arguments = span.get(Field::Arguments).cloned().map(value::arguments).unwrap_or_default();
@@ -61,7 +61,7 @@ pub(super) fn tool_call<'a>(span: &Span, scope: Scope<'a>, reading: &mut Reading
     let happened = if status == v1::OutcomeStatus::Succeeded {
         reading.happen(&call, span.get(Field::Result).cloned().map(value::result).as_ref())
     } else {
-        Happened::default()
+        CallEffects::default()
     };
     intent.tool = Some(v1::Tool {
         tier: intent.tool.as_ref().map(v1::Tool::tier).unwrap_or_default().into(),
@@ -72,7 +72,7 @@ pub(super) fn tool_call<'a>(span: &Span, scope: Scope<'a>, reading: &mut Reading
         ..Default::default()
     });
     let outcome = v1::ActionOutcome {
-        intent_event_id: event_id(span, Moment::Intended),
+        intent_event_id: event_id(span, SpanPhase::Intended),
         status: status.into(),
         error_type: error_type(span),
         duration_ms: duration_ms(span),
@@ -82,19 +82,20 @@ pub(super) fn tool_call<'a>(span: &Span, scope: Scope<'a>, reading: &mut Reading
         ..Default::default()
     };
     vec![
-        Part::new(scope, Moment::Intended, Body::ActionIntent(intent)).with(span, &[(Field::Arguments, "gen_ai.tool.call.arguments")]),
-        Part::new(scope, Moment::Ended, Body::ActionOutcome(outcome)).with(span, &[(Field::Result, "gen_ai.tool.call.result")]),
+        EventDraft::new(scope, SpanPhase::Intended, Body::ActionIntent(intent))
+            .with(span, &[(Field::Arguments, "gen_ai.tool.call.arguments")]),
+        EventDraft::new(scope, SpanPhase::Ended, Body::ActionOutcome(outcome)).with(span, &[(Field::Result, "gen_ai.tool.call.result")]),
     ]
 }
 
-pub(super) fn plan<'a>(span: &Span, scope: Scope<'a>) -> Part<'a> {
-    Part::new(scope, Moment::Happened, Body::IntentDeclared(v1::IntentDeclared::default())).with(span, &[OUTPUT])
+pub(super) fn plan<'a>(span: &Span, scope: SessionScope<'a>) -> EventDraft<'a> {
+    EventDraft::new(scope, SpanPhase::Happened, Body::IntentDeclared(v1::IntentDeclared::default())).with(span, &[OUTPUT])
 }
 
-pub(super) fn retrieval<'a>(span: &Span, scope: Scope<'a>) -> Part<'a> {
+pub(super) fn retrieval<'a>(span: &Span, scope: SessionScope<'a>) -> EventDraft<'a> {
     let content = [(Field::Query, "gen_ai.retrieval.query.text"), (Field::Documents, "gen_ai.retrieval.documents")];
     let source = span.text(Field::DataSource).unwrap_or_default();
-    Part::new(scope, Moment::Happened, read(span, source)).with(span, &content)
+    EventDraft::new(scope, SpanPhase::Happened, read(span, source)).with(span, &content)
 }
 
 pub(super) fn resource_read(span: &Span) -> Body {
@@ -135,11 +136,11 @@ fn status(span: &Span) -> v1::OutcomeStatus {
         _ if is_refused(span) || matches!(http, 401 | 403) => v1::OutcomeStatus::Denied,
         (_, Some("timeout"), _) => v1::OutcomeStatus::TimedOut,
         (_, Some("cancelled" | "canceled"), _) => v1::OutcomeStatus::Cancelled,
-        (Ending::Failed, ..) | (_, Some(_), _) | (.., Some("false")) => v1::OutcomeStatus::Failed,
+        (SpanStatus::Failed, ..) | (_, Some(_), _) | (.., Some("false")) => v1::OutcomeStatus::Failed,
         _ if http >= 400 => v1::OutcomeStatus::Failed,
         // Nobody saw how it ended.
-        (Ending::Unset, None, None) if span.end_unix_ns.is_none() => v1::OutcomeStatus::Unknown,
-        (Ending::Unset, None, _) => v1::OutcomeStatus::Succeeded,
+        (SpanStatus::Unset, None, None) if span.end_unix_ns.is_none() => v1::OutcomeStatus::Unknown,
+        (SpanStatus::Unset, None, _) => v1::OutcomeStatus::Succeeded,
     }
 }
 

@@ -7,20 +7,20 @@ use proofline_ledger::{
 use proofline_proto::v1;
 use prost::Message as _;
 
-use crate::fault::Fault;
+use crate::fault::SpanError;
 
 const SHOWN_CHARACTERS: usize = 40;
 
 /// Returns a fault if an event is too long.
-pub(super) fn size_fault(event: &v1::Event) -> Option<Fault> {
+pub(super) fn size_fault(event: &v1::Event) -> Option<SpanError> {
     let bytes = event.encoded_len();
-    (bytes > EVENT_BYTES_MAX).then_some(Fault::LongEvent { bytes, max: EVENT_BYTES_MAX })
+    (bytes > EVENT_BYTES_MAX).then_some(SpanError::LongEvent { bytes, max: EVENT_BYTES_MAX })
 }
 
 /// Returns what is wrong with the form of an event.
-pub(super) fn form_fault(event: &v1::Event) -> Option<Fault> {
+pub(super) fn form_fault(event: &v1::Event) -> Option<SpanError> {
     let part = misformed(event)?;
-    Some(ids(event).find_map(|(what, id)| fault_of_id(what, id)).unwrap_or(Fault::Event(part)))
+    Some(ids(event).find_map(|(what, id)| fault_of_id(what, id)).unwrap_or(SpanError::Event(part)))
 }
 
 fn ids(event: &v1::Event) -> impl Iterator<Item = (&'static str, &str)> {
@@ -39,10 +39,10 @@ fn ids(event: &v1::Event) -> impl Iterator<Item = (&'static str, &str)> {
     [session, above, agent, user, issuer, body].into_iter().flatten()
 }
 
-fn fault_of_id(what: &'static str, id: &str) -> Option<Fault> {
+fn fault_of_id(what: &'static str, id: &str) -> Option<SpanError> {
     let begins = || id.chars().take(SHOWN_CHARACTERS).collect();
     if id.len() > ID_BYTES_MAX {
-        return Some(Fault::LongId { what, bytes: id.len(), max: ID_BYTES_MAX, begins: begins() });
+        return Some(SpanError::LongId { what, bytes: id.len(), max: ID_BYTES_MAX, begins: begins() });
     }
-    id.contains(char::is_control).then(|| Fault::Control { what, found: begins() })
+    id.contains(char::is_control).then(|| SpanError::Control { what, found: begins() })
 }

@@ -2,31 +2,31 @@
 
 use crate::{
     raw::{Signal, SpanId, TraceId},
-    span::Untold,
+    span::DeferredLink,
 };
 
 /// Records that a span's events were emitted.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Mark {
+pub struct EmitMarker {
     pub(super) trace: TraceId,
     pub(super) span: SpanId,
     pub(super) signal: Signal,
-    pub(super) untold: Untold,
+    pub(super) untold: DeferredLink,
 }
 
 const NOTHING: u8 = 0;
 const CALLER: u8 = 1;
 const AGENT: u8 = 2;
 
-impl Mark {
+impl EmitMarker {
     /// Returns a key, which begins with the trace, and a value. A later mark of the same key counts.
     #[must_use]
     pub fn to_bytes(&self) -> (Vec<u8>, Vec<u8>) {
         let signal = [u8::from(self.signal == Signal::Log)];
         let (kind, session) = match &self.untold {
-            Untold::Nothing => (NOTHING, ""),
-            Untold::Caller => (CALLER, ""),
-            Untold::Agent(session) => (AGENT, session.as_str()),
+            DeferredLink::Nothing => (NOTHING, ""),
+            DeferredLink::Caller => (CALLER, ""),
+            DeferredLink::Agent(session) => (AGENT, session.as_str()),
         };
         ([&self.trace.0[..], &self.span.0, &signal].concat(), [&[kind], session.as_bytes()].concat())
     }
@@ -42,9 +42,9 @@ impl Mark {
             _ => return None,
         };
         let untold = match value.split_first()? {
-            (&NOTHING, []) => Untold::Nothing,
-            (&CALLER, []) => Untold::Caller,
-            (&AGENT, session) => Untold::Agent(String::from_utf8(session.to_vec()).ok()?),
+            (&NOTHING, []) => DeferredLink::Nothing,
+            (&CALLER, []) => DeferredLink::Caller,
+            (&AGENT, session) => DeferredLink::Agent(String::from_utf8(session.to_vec()).ok()?),
             _ => return None,
         };
         Some(Self { trace: TraceId(*trace), span: SpanId(*span), signal, untold })

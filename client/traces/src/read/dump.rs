@@ -9,9 +9,9 @@ use super::{
     json::{ending, events},
 };
 use crate::{
-    attribute::{Any, json_attributes},
-    fault::Fault,
-    raw::{Place, Raw, Side, SpanId, TraceId},
+    attribute::{AttributeValue, json_attributes},
+    fault::SpanError,
+    raw::{InputPosition, RawSpan, SpanId, SpanSide, TraceId},
 };
 
 const NS_PER_S: u64 = 1_000_000_000;
@@ -33,22 +33,22 @@ pub(super) fn is_span(value: &Value<'_>) -> bool {
     one(context, &["traceId", "trace_id"]).is_string() && one(context, &["spanId", "span_id"]).is_string() && value.get("name").is_string()
 }
 
-pub(super) fn resource<'a>(span: &'a Value<'a>) -> impl Iterator<Item = (&'a str, Any<'a>)> {
+pub(super) fn resource<'a>(span: &'a Value<'a>) -> impl Iterator<Item = (&'a str, AttributeValue<'a>)> {
     let resource = span.get("resource");
     json_attributes(one(resource, &["attributes", "_rawAttributes", "_attributes"])).into_iter()
 }
 
-pub(super) fn read<'a>(span: &'a Value<'a>, position: Place) -> Result<Raw<'a>, (Place, Fault)> {
+pub(super) fn read<'a>(span: &'a Value<'a>, position: InputPosition) -> Result<RawSpan<'a>, (InputPosition, SpanError)> {
     read_span(span, position).map_err(|fault| (position, fault))
 }
 
-fn read_span<'a>(span: &'a Value<'a>, position: Place) -> Result<Raw<'a>, Fault> {
+fn read_span<'a>(span: &'a Value<'a>, position: InputPosition) -> Result<RawSpan<'a>, SpanError> {
     let context = context(span);
     let parent = one(span, &["parentSpanId", "parent_span_id", "parent_id", "parentSpanContext"]);
     let parent = if parent.is_object() { one(parent, &["spanId", "span_id"]) } else { parent };
     let start = time("start time", one(span, &["startTimeUnixNano", "startTime", "start_time"]))?;
     let end = time("end time", one(span, &["endTimeUnixNano", "endTime", "end_time"]))?;
-    Ok(Raw {
+    Ok(RawSpan {
         trace: ids::id("traceId", one(context, &["traceId", "trace_id"]))?.map(TraceId),
         id: ids::id("spanId", one(context, &["spanId", "span_id"]))?.map(SpanId),
         parent: ids::id("parent", parent)?.map(SpanId),
@@ -60,22 +60,22 @@ fn read_span<'a>(span: &'a Value<'a>, position: Place) -> Result<Raw<'a>, Fault>
         name: Cow::Borrowed(span.get("name").as_str().unwrap_or_default()),
         attributes: json_attributes(span.get("attributes")),
         events: events(span.get("events")),
-        place: position,
-        ..Raw::default()
+        position,
+        ..RawSpan::default()
     })
 }
 
 /// Numbers are those of the JavaScript API, which begin with 0.
-fn side(kind: &Value<'_>) -> Side {
+fn side(kind: &Value<'_>) -> SpanSide {
     match (kind.as_u64(), kind.as_str()) {
-        (Some(2), _) | (_, Some("SpanKind.CLIENT" | "CLIENT")) => Side::Client,
-        (Some(1), _) | (_, Some("SpanKind.SERVER" | "SERVER")) => Side::Server,
-        _ => Side::Inside,
+        (Some(2), _) | (_, Some("SpanKind.CLIENT" | "CLIENT")) => SpanSide::Client,
+        (Some(1), _) | (_, Some("SpanKind.SERVER" | "SERVER")) => SpanSide::Server,
+        _ => SpanSide::Inside,
     }
 }
 
 /// Nanoseconds, a date, or seconds and nanoseconds.
-fn time(field: &'static str, value: &Value<'_>) -> Result<u64, Fault> {
+fn time(field: &'static str, value: &Value<'_>) -> Result<u64, SpanError> {
     if let Some([seconds, rest]) = value.as_array() {
         return Ok(ids::number(field, seconds)?.saturating_mul(NS_PER_S).saturating_add(ids::number(field, rest)?));
     }

@@ -3,11 +3,11 @@
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use serde_json_borrow::Value;
 
-use crate::fault::Fault;
+use crate::fault::SpanError;
 
 /// Reads an id: hex by OTLP; base64, as protobuf's own mapping and Tempo have it; hex that begins with `0x`, or without its
 /// leading zeros, as SDKs and Jaeger print it. Missing, empty and zero are none.
-pub(super) fn id<const N: usize>(field: &'static str, value: &Value<'_>) -> Result<Option<[u8; N]>, Fault> {
+pub(super) fn id<const N: usize>(field: &'static str, value: &Value<'_>) -> Result<Option<[u8; N]>, SpanError> {
     let text = match value {
         Value::Null => return Ok(None),
         Value::Str(text) => text.trim(),
@@ -23,13 +23,13 @@ pub(super) fn id<const N: usize>(field: &'static str, value: &Value<'_>) -> Resu
     bytes.map(|bytes| (bytes != [0; N]).then_some(bytes)).ok_or_else(|| wrong(field, N, text))
 }
 
-fn wrong(field: &'static str, bytes: usize, found: &str) -> Fault {
-    Fault::Id { field, bytes, found: found.chars().take(40).collect() }
+fn wrong(field: &'static str, bytes: usize, found: &str) -> SpanError {
+    SpanError::Id { field, bytes, found: found.chars().take(40).collect() }
 }
 
 /// Reads a whole number, which JSON may hold as a text.
-pub(super) fn number(field: &'static str, value: &Value<'_>) -> Result<u64, Fault> {
-    let wrong = || Fault::Value { field, expected: "64-bit number", found: value.to_string().chars().take(40).collect() };
+pub(super) fn number(field: &'static str, value: &Value<'_>) -> Result<u64, SpanError> {
+    let wrong = || SpanError::Value { field, expected: "64-bit number", found: value.to_string().chars().take(40).collect() };
     match value {
         Value::Null => Ok(0),
         Value::Str(text) if text.trim().is_empty() => Ok(0),

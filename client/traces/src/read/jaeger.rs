@@ -4,12 +4,12 @@ use std::borrow::Cow;
 
 use serde_json_borrow::Value;
 
-use super::{ids, json::Reading};
+use super::{ids, json::JsonReader};
 use crate::{
-    attribute::{Any, list},
-    fault::Fault,
-    raw::{Ending, Place, Raw, Side, SpanId, TraceId},
-    span::Around,
+    attribute::{AttributeValue, list},
+    fault::SpanError,
+    raw::{InputPosition, RawSpan, SpanId, SpanSide, SpanStatus, TraceId},
+    span::ResourceContext,
 };
 
 const NS_PER_US: u64 = 1_000;
@@ -18,22 +18,22 @@ pub(super) fn is_trace(value: &Value<'_>) -> bool {
     value.get("spans").is_array() && (value.get("processes").is_object() || value.get("traceID").is_string())
 }
 
-pub(super) fn read(trace: &Value<'_>, into: &mut Reading<'_>) {
+pub(super) fn read(trace: &Value<'_>, into: &mut JsonReader<'_>) {
     let processes = trace.get("processes");
     for span in list(trace.get("spans")) {
-        let place = into.lines.place(span);
+        let place = into.lines.position_of(span);
         let process = span.get("processID").as_str().map_or_else(|| span.get("process"), |id| processes.get(id));
-        let service = process.get("serviceName").as_str().map(|name| ("service.name", Any::Text(name)));
-        let around = Around::of(tags(process.get("tags")).into_iter().chain(service));
+        let service = process.get("serviceName").as_str().map(|name| ("service.name", AttributeValue::Text(name)));
+        let around = ResourceContext::from_resource(tags(process.get("tags")).into_iter().chain(service));
         into.document.take(read_span(span, place).map_err(|fault| (place, fault)), &around);
     }
 }
 
-fn tags<'a>(array: &'a Value<'a>) -> Vec<(&'a str, Any<'a>)> {
-    list(array).iter().filter_map(|tag| Some((tag.get("key").as_str()?, Any::Plain(tag.get("value"))))).collect()
+fn tags<'a>(array: &'a Value<'a>) -> Vec<(&'a str, AttributeValue<'a>)> {
+    list(array).iter().filter_map(|tag| Some((tag.get("key").as_str()?, AttributeValue::Plain(tag.get("value"))))).collect()
 }
 
-fn read_span<'a>(span: &'a Value<'a>, position: Place) -> Result<Raw<'a>, Fault> {
+fn read_span<'a>(span: &'a Value<'a>, position: InputPosition) -> Result<RawSpan<'a>, SpanError> {
     let attributes = tags(span.get("tags"));
     let tag = |name: &str| attributes.iter().find(|(known, _)| *known == name).and_then(|(_, value)| value.scalar());
     let parents = list(span.get("references")).iter().filter(|it| it.get("refType").as_str() != Some("FOLLOWS_FROM"));
@@ -46,29 +46,29 @@ fn read_span<'a>(span: &'a Value<'a>, position: Place) -> Result<Raw<'a>, Fault>
         let name = fields.iter().find(|(name, _)| *name == "event").map(|(_, value)| *value);
         (
             match name {
-                Some(Any::Plain(Value::Str(name))) => name.as_ref(),
+                Some(AttributeValue::Plain(Value::Str(name))) => name.as_ref(),
                 _ => "",
             },
             fields,
         )
     });
-    Ok(Raw {
+    Ok(RawSpan {
         trace: ids::id("traceID", span.get("traceID"))?.map(TraceId),
         id: ids::id("spanID", span.get("spanID"))?.map(SpanId),
         parent: ids::id("spanID of a reference", parent)?.map(SpanId),
         is_traced: true,
         side: match tag("span.kind").as_deref() {
-            Some("client") => Side::Client,
-            Some("server") => Side::Server,
-            _ => Side::Inside,
+            Some("client") => SpanSide::Client,
+            Some("server") => SpanSide::Server,
+            _ => SpanSide::Inside,
         },
         start_unix_ns,
         end_unix_ns: Some(start_unix_ns.saturating_add(took)),
-        ending: if has_failed { Ending::Failed } else { Ending::Unset },
+        ending: if has_failed { SpanStatus::Failed } else { SpanStatus::Unset },
         name: Cow::Borrowed(span.get("operationName").as_str().unwrap_or_default()),
         events: events.collect(),
         attributes,
-        place: position,
-        ..Raw::default()
+        position: position,
+        ..RawSpan::default()
     })
 }

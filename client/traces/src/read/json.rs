@@ -4,13 +4,13 @@ use std::borrow::Cow;
 
 use serde_json_borrow::Value;
 
-use super::{Document, dump, ids, jaeger};
+use super::{ParsedDocument, dump, ids, jaeger};
 use crate::{
-    attribute::{Any, json_attributes, list},
-    fault::{Fault, Unreadable},
+    attribute::{AttributeValue, json_attributes, list},
+    fault::{DocumentError, SpanError},
     log,
-    raw::{Ending, Place, Raw, Side, SpanId, TraceId},
-    span::Around,
+    raw::{InputPosition, RawSpan, SpanId, SpanSide, SpanStatus, TraceId},
+    span::ResourceContext,
 };
 
 /// How deep a wrapper may hide a trace.
@@ -22,10 +22,10 @@ const NAMED_MAX: usize = 8;
 ///
 /// # Errors
 /// It is no JSON, or has no telemetry in it; the text says what it has instead.
-pub fn read_json(text: &str, position: Place) -> Result<Document, Unreadable> {
-    let value: Value<'_> = serde_json::from_str(text).map_err(|error| Unreadable::Json(error.to_string()))?;
-    let mut reading = Reading { document: Document::default(), lines: Lines { text, at: 0, place: position } };
-    if reading.look(&value, WRAPPERS_MAX) { Ok(reading.document) } else { Err(Unreadable::NoTrace(has(&value))) }
+pub fn read_json(text: &str, position: InputPosition) -> Result<ParsedDocument, DocumentError> {
+    let value: Value<'_> = serde_json::from_str(text).map_err(|error| DocumentError::Json(error.to_string()))?;
+    let mut reading = JsonReader { document: ParsedDocument::default(), lines: LineTracker { text, at: 0, position: position } };
+    if reading.look(&value, WRAPPERS_MAX) { Ok(reading.document) } else { Err(DocumentError::NoTrace(has(&value))) }
 }
 
 fn has(value: &Value<'_>) -> String {
@@ -38,33 +38,33 @@ fn has(value: &Value<'_>) -> String {
 }
 
 /// Finds the line numbers of spans in a pretty-printed document.
-pub(super) struct Lines<'a> {
+pub(super) struct LineTracker<'a> {
     text: &'a str,
     /// How far lines were counted.
     at: usize,
-    place: Place,
+    position: InputPosition,
 }
 
-impl Lines<'_> {
+impl LineTracker<'_> {
     /// Returns where an object stands: its first name is a piece of the text.
-    pub(super) fn place(&mut self, object: &Value<'_>) -> Place {
+    pub(super) fn position_of(&mut self, object: &Value<'_>) -> InputPosition {
         let name = object.iter_object().and_then(|mut members| members.next()).map(|(name, _)| name);
         let at = name.map_or(0, |name| name.as_ptr().addr().wrapping_sub(self.text.as_ptr().addr()));
         // Names with escapes were copied; such a span has the place of the one before.
         if let Some(passed) = self.text.as_bytes().get(self.at..at) {
-            self.place.line += passed.iter().filter(|byte| **byte == b'\n').count() as u64;
+            self.position.line += passed.iter().filter(|byte| **byte == b'\n').count() as u64;
             self.at = at;
         }
-        self.place
+        self.position
     }
 }
 
-pub(super) struct Reading<'t> {
-    pub(super) document: Document,
-    pub(super) lines: Lines<'t>,
+pub(super) struct JsonReader<'t> {
+    pub(super) document: ParsedDocument,
+    pub(super) lines: LineTracker<'t>,
 }
 
-impl Reading<'_> {
+impl JsonReader<'_> {
     /// Returns whether there was telemetry.
     fn look(&mut self, value: &Value<'_>, wrappers: usize) -> bool {
         if let Some(items) = value.as_array() {
@@ -95,8 +95,8 @@ impl Reading<'_> {
             found = true;
         }
         if !found && dump::is_span(value) {
-            let raw = dump::read(value, self.lines.place(value));
-            self.document.take(raw, &Around::of(dump::resource(value)));
+            let raw = dump::read(value, self.lines.position_of(value));
+            self.document.take(raw, &ResourceContext::from_resource(dump::resource(value)));
             found = true;
         }
         if !found && wrappers > 0 {
@@ -114,7 +114,7 @@ impl Reading<'_> {
         for scope in scopes.iter().flat_map(|name| list(resource.get(*name))) {
             let around = of_scope(scope, &around);
             for span in list(scope.get("spans")) {
-                let place = self.lines.place(span);
+                let place = self.lines.position_of(span);
                 self.document.take(read_span(span, place).map_err(|fault| (place, fault)), &around);
             }
         }
@@ -126,21 +126,21 @@ impl Reading<'_> {
         for scope in ["scopeLogs", "scope_logs"].iter().flat_map(|name| list(resource.get(*name))) {
             let around = of_scope(scope, &around);
             for record in ["logRecords", "log_records"].iter().flat_map(|name| list(scope.get(*name))) {
-                let place = self.lines.place(record);
+                let place = self.lines.position_of(record);
                 self.document.take(read_record(record, place).map_err(|fault| (place, fault)), &around);
             }
         }
     }
 }
 
-fn around(resource_of: &Value<'_>) -> Around {
+fn around(resource_of: &Value<'_>) -> ResourceContext {
     let attributes = json_attributes(resource_of.get("resource").get("attributes"));
-    Around::of(attributes.into_iter()).by(conventions(resource_of).unwrap_or_default())
+    ResourceContext::from_resource(attributes.into_iter()).with_conventions(conventions(resource_of).unwrap_or_default())
 }
 
-fn of_scope<'a>(scope: &Value<'_>, around: &'a Around) -> Cow<'a, Around> {
+fn of_scope<'a>(scope: &Value<'_>, around: &'a ResourceContext) -> Cow<'a, ResourceContext> {
     match conventions(scope) {
-        Some(conventions) => Cow::Owned(around.clone().by(conventions)),
+        Some(conventions) => Cow::Owned(around.clone().with_conventions(conventions)),
         None => Cow::Borrowed(around),
     }
 }
@@ -150,8 +150,8 @@ fn conventions<'a>(object: &'a Value<'a>) -> Option<&'a str> {
     url.rsplit('/').next().filter(|version| !version.is_empty())
 }
 
-fn read_span<'a>(span: &'a Value<'a>, position: Place) -> Result<Raw<'a>, Fault> {
-    let mut raw = Raw { place: position, is_traced: true, ..Raw::default() };
+fn read_span<'a>(span: &'a Value<'a>, position: InputPosition) -> Result<RawSpan<'a>, SpanError> {
+    let mut raw = RawSpan { position: position, is_traced: true, ..RawSpan::default() };
     for (name, value) in span.iter_object().into_iter().flatten() {
         match name {
             "traceId" | "trace_id" => raw.trace = ids::id("traceId", value)?.map(TraceId),
@@ -170,39 +170,39 @@ fn read_span<'a>(span: &'a Value<'a>, position: Place) -> Result<Raw<'a>, Fault>
     Ok(raw)
 }
 
-pub(super) fn events<'a>(array: &'a Value<'a>) -> Vec<(&'a str, Vec<(&'a str, Any<'a>)>)> {
+pub(super) fn events<'a>(array: &'a Value<'a>) -> Vec<(&'a str, Vec<(&'a str, AttributeValue<'a>)>)> {
     list(array).iter().map(|event| (event.get("name").as_str().unwrap_or_default(), json_attributes(event.get("attributes")))).collect()
 }
 
 /// By number, or by name with or without its prefix.
-fn side(value: &Value<'_>) -> Side {
+fn side(value: &Value<'_>) -> SpanSide {
     let text = value.to_string();
     match text.trim_matches('"').trim_start_matches("SPAN_KIND_") {
-        "3" | "CLIENT" => Side::Client,
-        "2" | "SERVER" => Side::Server,
-        _ => Side::Inside,
+        "3" | "CLIENT" => SpanSide::Client,
+        "2" | "SERVER" => SpanSide::Server,
+        _ => SpanSide::Inside,
     }
 }
 
-pub(super) fn ending(code: &Value<'_>) -> Ending {
+pub(super) fn ending(code: &Value<'_>) -> SpanStatus {
     let text = code.to_string().to_ascii_uppercase();
     match text.trim_matches('"').trim_start_matches("STATUS_CODE_") {
-        "2" | "ERROR" => Ending::Failed,
-        _ => Ending::Unset,
+        "2" | "ERROR" => SpanStatus::Failed,
+        _ => SpanStatus::Unset,
     }
 }
 
-fn read_record<'a>(record: &'a Value<'a>, position: Place) -> Result<Raw<'a>, Fault> {
+fn read_record<'a>(record: &'a Value<'a>, position: InputPosition) -> Result<RawSpan<'a>, SpanError> {
     let one = |names: &[&'static str; 2]| dump::one(record, names);
     let times = [
         ids::number("timeUnixNano", one(&["timeUnixNano", "time_unix_nano"]))?,
         ids::number("observedTimeUnixNano", one(&["observedTimeUnixNano", "observed_time_unix_nano"]))?,
     ];
-    log::raw(log::Record {
+    log::raw(log::RawLogRecord {
         trace: ids::id("traceId", one(&["traceId", "trace_id"]))?.map(TraceId),
         span: ids::id("spanId", one(&["spanId", "span_id"]))?.map(SpanId),
         event_name: one(&["eventName", "event_name"]).as_str().unwrap_or_default(),
-        body: Any::Otlp(record.get("body")),
+        body: AttributeValue::Otlp(record.get("body")),
         attributes: json_attributes(record.get("attributes")),
         times,
         place: position,

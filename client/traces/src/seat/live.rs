@@ -4,17 +4,17 @@ use std::collections::HashMap;
 
 use proofline_proto::v1;
 
-use super::{Seats, Whole, alias, joined};
+use super::{TraceAttribution, TraceDefaults, alias, joined};
 use crate::{
     dialects::{Dialect, fields::Field},
     span::Span,
-    tree::Tree,
+    tree::SpanTree,
 };
 
-impl Seats {
+impl TraceAttribution {
     /// Finds the places of spans. `own` acts where nobody is named.
-    pub(crate) fn live(spans: &[Span], tree: &Tree, own: Option<&str>) -> Self {
-        let mut seats = Self::placed(spans, tree, &Whole::default());
+    pub(crate) fn live(spans: &[Span], tree: &SpanTree, own: Option<&str>) -> Self {
+        let mut seats = Self::with_defaults(spans, tree, &TraceDefaults::default());
         let own = own.map(|id| {
             seats.agents.push(v1::Agent { agent_id: id.to_owned(), name: id.to_owned(), ..Default::default() });
             seats.agents.len() - 1

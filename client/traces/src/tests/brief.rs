@@ -2,9 +2,9 @@
 
 use proofline_proto::v1::{self, event::Body};
 
-use crate::Events;
+use crate::TraceEvents;
 
-pub(super) fn brief(events: &Events) -> String {
+pub(super) fn brief(events: &TraceEvents) -> String {
     events.events.iter().map(|it| format!("{}\n", line(&it.event))).collect()
 }
 

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fs, path::PathBuf};
 
-use crate::{ACTS, Act, FIELDS, Field, On};
+use crate::{ACTS, FIELDS, Field, RuleScope, SpanRole};
 
 const BEGINS: &str = "<!-- from the code: ";
 
@@ -22,13 +22,13 @@ fn fields() -> String {
     let mut by_field: BTreeMap<Field, Vec<String>> = BTreeMap::new();
     for row in FIELDS {
         let on = match row.on {
-            On::Any => "",
-            On::Runs => " of runs",
-            On::ToolCalls => " of tool calls",
-            On::ModelCalls => " of model calls",
-            On::HandOvers => " of hand-overs",
-            On::Steps => " of steps",
-            On::Resource => " of the resource",
+            RuleScope::Any => "",
+            RuleScope::Runs => " of runs",
+            RuleScope::ToolCalls => " of tool calls",
+            RuleScope::ModelCalls => " of model calls",
+            RuleScope::HandOvers => " of hand-overs",
+            RuleScope::Steps => " of steps",
+            RuleScope::Resource => " of the resource",
         };
         by_field.entry(row.field).or_default().push(format!("`{}`{on} ({})", row.attribute, row.dialect));
     }
@@ -40,7 +40,7 @@ fn acts() -> String {
     let mut by_act: Vec<(String, Vec<String>)> = Vec::new();
     for sign in ACTS {
         let act = match sign.act {
-            Act::Memory(_) => "memory".to_owned(),
+            SpanRole::Memory(_) => "memory".to_owned(),
             act => words(&format!("{act:?}")),
         };
         let shown = format!(

@@ -8,7 +8,7 @@ use prost::Message as _;
 use serde_json::json;
 
 use super::{brief::brief, map, source};
-use crate::{Place, Traces, Unreadable, read_json, read_protobuf};
+use crate::{DocumentError, InputPosition, TraceAssembler, read_json, read_protobuf};
 
 const TRACE: &str = "5b8efff798038103d269b633813fc60c";
 
@@ -119,18 +119,18 @@ fn protobuf_says_the_same() {
     };
     let scope = ScopeSpans { spans: vec![run, call], ..Default::default() };
     let message = TracesData { resource_spans: vec![ResourceSpans { scope_spans: vec![scope], ..Default::default() }] };
-    let mut traces = Traces::default();
-    read_protobuf(&message.encode_to_vec(), Place::default()).unwrap().spans.into_iter().for_each(|span| traces.push(span));
+    let mut traces = TraceAssembler::default();
+    read_protobuf(&message.encode_to_vec(), InputPosition::default()).unwrap().spans.into_iter().for_each(|span| traces.push(span));
     assert_eq!(brief(&source().map(traces.take_all().remove(0))), told(&plain().to_string()));
-    assert!(matches!(read_protobuf(b"\n\xff\xff", Place::default()), Err(Unreadable::Protobuf(_))));
+    assert!(matches!(read_protobuf(b"\n\xff\xff", InputPosition::default()), Err(DocumentError::Protobuf(_))));
 }
 
 #[test]
 fn what_holds_no_trace_is_named_by_what_it_has() {
-    let said = |text: &str| read_json(text, Place::default()).map(|it| it.signals).unwrap_err().to_string();
+    let said = |text: &str| read_json(text, InputPosition::default()).map(|it| it.signals).unwrap_err().to_string();
     assert_eq!(said(r#"{"user": "ada", "total": 5}"#), "it has no resourceSpans; it has user, total");
     assert_eq!(said("{}"), "it has no resourceSpans; it is empty");
     assert!(said("{\"a\": ").starts_with("it is not JSON: "));
-    let metrics = read_json(r#"{"resourceMetrics": [{"scopeMetrics": []}]}"#, Place::default()).unwrap();
+    let metrics = read_json(r#"{"resourceMetrics": [{"scopeMetrics": []}]}"#, InputPosition::default()).unwrap();
     assert_eq!((metrics.signals.metrics, metrics.spans.len()), (1, 0));
 }

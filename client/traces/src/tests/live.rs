@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proofline_proto::v1::{self, event::Body};
-use proofline_tools::{Call, Reading};
+use proofline_tools::{Call, CallClassifier};
 use proptest::{prelude::*, test_runner::RngSeed};
 use serde_json::json;
 
 use super::source;
-use crate::{Live, Mark, Own, Patience, Place, Source, Span, Taken, read_json};
+use crate::{EmitMarker, FlushOutput, InputPosition, KnownIdentity, Span, SpanBuffer, SpanTimeouts, TraceSource, read_json};
 
-const PATIENCE: Patience = Patience { others_s: 10, agent_s: 600, link_s: 86_400 };
+const PATIENCE: SpanTimeouts = SpanTimeouts { others_s: 10, agent_s: 600, link_s: 86_400 };
 /// A workflow starts the lead, who starts the four others.
 const AGENTS: [&str; 5] = ["lead", "reader", "writer", "payer", "checker"];
 const CALLS: usize = 3;
@@ -38,7 +38,7 @@ fn span_of(resource: &[(&str, &str)], name: &str, id: usize, within: usize, attr
         "attributes": attributes,
     });
     let document = json!({"resourceSpans": [{"resource": {"attributes": resource}, "scopeSpans": [{"spans": [span]}]}]}).to_string();
-    read_json(&document, Place::default()).unwrap().spans.pop().unwrap()
+    read_json(&document, InputPosition::default()).unwrap().spans.pop().unwrap()
 }
 
 /// Returns the spans of the whole workflow: each agent has a run, and calls tools in it.
@@ -75,7 +75,7 @@ fn started(events: &[v1::Event]) -> BTreeSet<String> {
     events.iter().filter_map(child).collect()
 }
 
-fn events(taken: &Taken) -> impl Iterator<Item = v1::Event> {
+fn events(taken: &FlushOutput) -> impl Iterator<Item = v1::Event> {
     assert!(taken.troubles.is_empty());
     taken.events.iter().map(|it| it.event.clone())
 }
@@ -94,7 +94,7 @@ proptest! {
         for (span, delay) in spans.iter().zip(&delays).chain([(&spans[again], &590)]) {
             arrivals.entry(*delay).or_default().push(span.clone());
         }
-        let (mut live, mut told, mut disk, mut marks) = (Live::default(), Vec::new(), BTreeMap::new(), BTreeMap::new());
+        let (mut live, mut told, mut disk, mut marks) = (SpanBuffer::default(), Vec::new(), BTreeMap::new(), BTreeMap::new());
         for now in 0..1_300 {
             if let Some(spans) = arrivals.remove(&now) {
                 disk.insert(now, spans.clone());
@@ -102,12 +102,12 @@ proptest! {
             }
             let taken = live.take(&source(), now, PATIENCE, false);
             told.extend(events(&taken));
-            marks.extend(taken.marks.iter().map(Mark::to_bytes));
+            marks.extend(taken.marks.iter().map(EmitMarker::to_bytes));
             taken.documents.iter().for_each(|document| drop(disk.remove(document)));
             if now == crash_s {
-                live = Live::default();
+                live = SpanBuffer::default();
                 disk.iter().for_each(|(number, spans)| live.push(*number, spans.clone(), *number));
-                marks.iter().for_each(|(key, value)| live.restore(Mark::from_bytes(key, value).unwrap()));
+                marks.iter().for_each(|(key, value)| live.restore(EmitMarker::from_bytes(key, value).unwrap()));
             }
         }
         let calls: Vec<_> = told.iter().filter_map(|event| Some((tool(event)?, agent(event)))).collect();
@@ -125,7 +125,7 @@ proptest! {
 
 #[test]
 fn a_call_of_nobody_known_is_recorded_alone_and_linked_when_its_agent_is_known() {
-    let mut live = Live::default();
+    let mut live = SpanBuffer::default();
     live.push(1, vec![span(5, 4, "execute_tool", "pay")], 0);
     assert!(live.take(&source(), 599, PATIENCE, false).events.is_empty());
     assert_eq!(live.waiting(), 1);
@@ -140,13 +140,13 @@ fn a_call_of_nobody_known_is_recorded_alone_and_linked_when_its_agent_is_known()
     assert!(live.take(&source(), 200_000, PATIENCE, false).documents.len() == 2);
 }
 
-fn calls(live: &mut Live, now_s: u64) -> usize {
+fn calls(live: &mut SpanBuffer, now_s: u64) -> usize {
     live.take(&source(), now_s, PATIENCE, false).events.iter().filter(|it| tool(&it.event).is_some()).count()
 }
 
 #[test]
 fn a_call_waits_for_what_lies_between_it_and_its_agent() {
-    let mut live = Live::default();
+    let mut live = SpanBuffer::default();
     live.push(1, vec![span(6, 5, "execute_tool", "pay"), span(4, 0, "invoke_agent", "payer")], 0);
     assert_eq!(calls(&mut live, 300), 0, "another agent may lie between them");
     live.push(2, vec![span(5, 4, "step", "")], 310);
@@ -155,7 +155,7 @@ fn a_call_waits_for_what_lies_between_it_and_its_agent() {
 
 #[test]
 fn a_call_that_a_late_span_shows_again_is_not_told_again() {
-    let mut live = Live::default();
+    let mut live = SpanBuffer::default();
     let call = [("gen_ai.operation.name", "execute_tool"), ("gen_ai.tool.name", "pay"), ("gen_ai.agent.name", "payer")];
     live.push(1, vec![span_with(6, 5, &call)], 0);
     assert_eq!((calls(&mut live, 9), calls(&mut live, 10)), (0, 1));
@@ -165,9 +165,9 @@ fn a_call_that_a_late_span_shows_again_is_not_told_again() {
 
 #[test]
 fn what_the_configuration_knows_counts_more_than_what_the_source_says() {
-    let own = Own { person: Some("00u1".to_owned()), agent: Some("billing-01".to_owned()) };
-    let source = Source { own, ..source() };
-    let mut live = Live::default();
+    let own = KnownIdentity { person: Some("00u1".to_owned()), agent: Some("billing-01".to_owned()) };
+    let source = TraceSource { own, ..source() };
+    let mut live = SpanBuffer::default();
     live.push(1, vec![span(5, 0, "execute_tool", "pay")], 0);
     let told: Vec<_> = events(&live.take(&source, 10, PATIENCE, false)).collect();
     let by = told[0].attribution.as_ref().unwrap();
@@ -178,10 +178,10 @@ fn what_the_configuration_knows_counts_more_than_what_the_source_says() {
 fn the_resource_names_the_agent_only_where_no_missing_span_may_name_another() {
     let resource = [("gen_ai.main_agent.name", "lead")];
     let call = |id, within| span_of(&resource, "execute_tool pay", id, within, &[]);
-    let agents = |live: &mut Live, now_s| -> Vec<String> {
+    let agents = |live: &mut SpanBuffer, now_s| -> Vec<String> {
         events(&live.take(&source(), now_s, PATIENCE, false)).filter(|it| tool(it).is_some()).map(|it| agent(&it).to_owned()).collect()
     };
-    let mut live = Live::default();
+    let mut live = SpanBuffer::default();
     live.push(1, vec![call(2, 0), call(4, 3), call(6, 5)], 0);
     assert_eq!(agents(&mut live, 10), ["lead"]);
     live.push(2, vec![span_of(&resource, "invoke_agent payer", 3, 0, &[])], 100);
@@ -191,20 +191,20 @@ fn the_resource_names_the_agent_only_where_no_missing_span_may_name_another() {
 
 #[test]
 fn a_call_of_a_tool_without_a_map_has_the_digest_that_a_proxy_gives_it() {
-    let mut live = Live::default();
+    let mut live = SpanBuffer::default();
     live.push(1, vec![span_of(&[], "execute_tool echo", 2, 0, &[("gen_ai.tool.call.arguments", r#"{"b": 2, "a": 1}"#)])], 0);
     let source = source();
     let told: Vec<_> = events(&live.take(&source, 10, PATIENCE, false)).collect();
     let call = Call { server: "", tool: "echo", arguments: &json!({"a": 1, "b": 2}) };
-    let asked = Reading::new(&source.tools, "", &source.pseudonyms).intend(&call).intent;
+    let asked = CallClassifier::new(&source.tools, "", &source.pseudonyms).intend(&call).intent;
     assert_eq!(told[0].body, Some(Body::ActionIntent(asked)));
 }
 
 #[test]
 fn a_finished_step_of_a_running_agent_ends_no_run() {
     let attributes = [("openinference.span.kind", "CHAIN"), ("metadata", r#"{"lc_agent_name": "payer"}"#)];
-    let ends = |taken: &Taken| events(taken).filter(|it| matches!(it.body, Some(Body::RunEnded(_)))).count();
-    let mut live = Live::default();
+    let ends = |taken: &FlushOutput| events(taken).filter(|it| matches!(it.body, Some(Body::RunEnded(_)))).count();
+    let mut live = SpanBuffer::default();
     live.push(1, vec![span_of(&[], "tools", 3, 2, &attributes), span(4, 3, "execute_tool", "pay")], 0);
     let taken = live.take(&source(), 10, PATIENCE, false);
     assert_eq!((ends(&taken), agent(&taken.events[0].event)), (0, "payer"));
@@ -225,8 +225,8 @@ fn line(http_status: &str, agent: &str) -> Vec<v1::Event> {
     ];
     let record = json!({"timeUnixNano": "1790000000000000000", "attributes": attributes});
     let document = json!({"resourceLogs": [{"scopeLogs": [{"logRecords": [record]}]}]}).to_string();
-    let mut live = Live::default();
-    live.push(1, read_json(&document, Place::default()).unwrap().spans, 0);
+    let mut live = SpanBuffer::default();
+    live.push(1, read_json(&document, InputPosition::default()).unwrap().spans, 0);
     events(&live.take(&source(), 10, PATIENCE, false)).collect()
 }
 
@@ -255,7 +255,7 @@ fn a_gateway_names_agent_and_session_by_headers_and_its_library_tells_of_the_sam
         ("metadata.mcp_tool_call_metadata", "{'name': 'pay', 'arguments': {'amount': 5}}"),
     ];
     let library = [("mcp.method.name", "tools/call"), ("gen_ai.tool.name", "crm-pay")];
-    let mut live = Live::default();
+    let mut live = SpanBuffer::default();
     live.push(1, vec![span_with(2, 1, &gateway), span_with(3, 1, &library), span(1, 0, "request", "")], 0);
     let told: Vec<_> = events(&live.take(&source(), 10, PATIENCE, false)).collect();
     let calls: Vec<_> = told.iter().filter_map(|it| Some((tool(it)?, agent(it), session(it)))).collect();

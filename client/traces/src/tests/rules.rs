@@ -5,17 +5,17 @@ use std::collections::BTreeSet;
 use proofline_proto::v1::{self, event::Body};
 
 use super::{brief::brief, map, map_by, source};
-use crate::{Fault, Place, Pseudonyms, Source, Traces, read_json};
+use crate::{InputPosition, Pseudonyms, SpanError, TraceAssembler, TraceSource, read_json};
 
 const AGENTS: &str = include_str!("../fixtures/agents.jsonl");
 const BOOKING: &str = include_str!("../fixtures/booking.jsonl");
 const BOOKING_TOOLS: &str = include_str!("../fixtures/booking-tools.toml");
 
-fn with_tools() -> Source {
-    Source { tools: BOOKING_TOOLS.parse().unwrap(), pseudonyms: Pseudonyms::Keyed(Box::new([1; 32])), ..source() }
+fn with_tools() -> TraceSource {
+    TraceSource { tools: BOOKING_TOOLS.parse().unwrap(), pseudonyms: Pseudonyms::Keyed(Box::new([1; 32])), ..source() }
 }
 
-fn events(source: &Source, text: &str) -> Vec<v1::Event> {
+fn events(source: &TraceSource, text: &str) -> Vec<v1::Event> {
     map_by(source, text.lines()).into_iter().flat_map(|it| it.events).map(|it| it.event).collect()
 }
 
@@ -80,9 +80,9 @@ fn a_late_span_still_finds_out_who_acts() {
             "startTimeUnixNano":"{id}","endTimeUnixNano":"9","attributes":[{{"key":"gen_ai.agent.name","value":{{"stringValue":"{value}"}}}}]}}"#
         )
     };
-    let mut traces = Traces::default();
-    let push = |traces: &mut Traces, text: String| {
-        read_json(&document(&text), Place::default()).unwrap().spans.into_iter().for_each(|span| traces.push(span));
+    let mut traces = TraceAssembler::default();
+    let push = |traces: &mut TraceAssembler, text: String| {
+        read_json(&document(&text), InputPosition::default()).unwrap().spans.into_iter().for_each(|span| traces.push(span));
     };
     push(&mut traces, span(2, 1, "invoke_agent", "payer"));
     let id = traces.open().next().unwrap();
@@ -123,16 +123,16 @@ fn one_bad_span_costs_one_span() {
     let long = "a".repeat(257);
     let spans = [span("b000000000000001", "good"), span("xyz", "bad"), span("", "worse"), span("b000000000000002", &long)].join(",\n");
     let text = format!("{{\"resourceSpans\":[{{\"scopeSpans\":[{{\"spans\":[\n{spans}]}}]}}]}}");
-    let document = read_json(&text, Place { file: 0, line: 7 }).unwrap();
+    let document = read_json(&text, InputPosition { file: 0, line: 7 }).unwrap();
     let lines: Vec<u64> = document.troubles.iter().map(|it| it.place.line).collect();
     assert_eq!((lines, document.spans.len()), (vec![9, 10], 2), "{:?}", document.troubles);
-    assert!(matches!(document.troubles[0].fault, Fault::Id { field: "spanId", .. }));
-    assert_eq!(document.troubles[1].fault, Fault::Missing("spanId"));
-    let mut traces = Traces::default();
+    assert!(matches!(document.troubles[0].fault, SpanError::Id { field: "spanId", .. }));
+    assert_eq!(document.troubles[1].fault, SpanError::Missing("spanId"));
+    let mut traces = TraceAssembler::default();
     document.spans.into_iter().for_each(|span| traces.push(span));
     let events = source().map(traces.take_all().remove(0));
     assert_eq!(brief(&events).lines().filter(|line| line.contains("good")).count(), 3);
     assert_eq!(events.troubles.len(), 1);
-    assert!(matches!(&events.troubles[0].fault, Fault::LongId { bytes: 257, .. }), "{:?}", events.troubles);
+    assert!(matches!(&events.troubles[0].fault, SpanError::LongId { bytes: 257, .. }), "{:?}", events.troubles);
     assert_eq!(events.troubles[0].place.line, 11);
 }

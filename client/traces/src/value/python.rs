@@ -12,17 +12,17 @@ pub(super) fn literal(text: &str) -> Option<Value> {
     if !text.starts_with(['{', '[', '(']) {
         return None;
     }
-    let mut reader = Reader { rest: text.chars().peekable() };
+    let mut reader = LiteralParser { rest: text.chars().peekable() };
     let value = reader.value(0)?;
     reader.skip_space();
     reader.rest.next().is_none().then_some(value)
 }
 
-struct Reader<'a> {
+struct LiteralParser<'a> {
     rest: Peekable<Chars<'a>>,
 }
 
-impl Reader<'_> {
+impl LiteralParser<'_> {
     fn skip_space(&mut self) {
         while self.rest.next_if(|it| it.is_whitespace()).is_some() {}
     }

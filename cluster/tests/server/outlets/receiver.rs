@@ -52,7 +52,7 @@ pub(crate) struct Receiver {
 
 impl Receiver {
     pub(crate) async fn start(plan: &Plan, script: impl Fn(&Got, usize) -> Reply + Send + Sync + 'static) -> Self {
-        let issued = plan.client_authority().unwrap().issue(&spiffe("receiver"), Validity::usual()).unwrap();
+        let issued = plan.client_authority().unwrap().issue(&spiffe("receiver"), Validity::development()).unwrap();
         let certificate = CertificateDer::from_pem_slice(issued.certificate.as_bytes()).unwrap();
         let key = PrivateKeyDer::from_pem_slice(issued.key.as_bytes()).unwrap();
         let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))

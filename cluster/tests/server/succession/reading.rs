@@ -5,7 +5,7 @@ mod answers;
 
 use std::{fs, time::Duration};
 
-use proofline_client::{EntryReader, Reading};
+use proofline_client::{EntryReader, ReadMode};
 use proofline_cluster::{TENANT, Tls};
 use proofline_proto::{logs, v1};
 use proofline_verifier::{CheckName, Checkpoint, EntryIndex, InheritedRows, Integrity, LogEntry, Policy, TreeSize, TrustError, verify};
@@ -99,7 +99,7 @@ async fn every_reading_command_follows_a_planned_change_with_the_first_policy() 
     gateway.append([events("s", 1), events("early", 2)].concat()).await.unwrap();
     audit(&world, "archive tiles", DONE, "");
     audit(&world, "prove --receipt 1 --out old.cose-receipt", DONE, "");
-    let mut following = EntryReader::new(client(&world, "auditor"), EntryIndex(0), Reading::Follow);
+    let mut following = EntryReader::new(client(&world, "auditor"), EntryIndex(0), ReadMode::Follow);
     let mut followed = following.next().await.unwrap().unwrap().entries;
     end_log(&world);
     gateway.append(events("s", 3)).await.unwrap();

@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path, process::Stdio, time::Duration};
 
-use proofline_client::{AppendError, Appended};
+use proofline_client::{AppendError, AppendReport};
 use proofline_cluster::{Binaries, ORIGIN, Plan, PlannedNode, Tls};
 use proofline_proto::{logs, v1};
 use serde_json::Value;
@@ -82,7 +82,7 @@ async fn a_collector_comes_back_from_a_successor_that_one_node_invented() {
             .unwrap();
         collector(&world, &signer)
     };
-    let log_of = |done: Appended| logs::log_of(done.receipts[0].first_index);
+    let log_of = |done: AppendReport| logs::log_of(done.receipts[0].first_index);
     assert_eq!(log_of(reach(&[liar.node(0)]).append(events("s", 1)).await.unwrap()), 1);
 
     let mut gateway = reach(&[world.node(0), world.node(1), liar.node(0)]);
@@ -117,7 +117,7 @@ impl Site<'_> {
     }
 
     async fn take_answer(&self, name: &str) {
-        let (_, fingerprint) = proofline_joining::Answer::read(&self.0.join(format!("{name}.answer"))).unwrap();
+        let (_, fingerprint) = proofline_joining::JoinResponse::read(&self.0.join(format!("{name}.answer"))).unwrap();
         let mut command = self.command(&format!("proofline join answer {name}.answer --dir {name} --fingerprint"));
         expect(&command.arg(fingerprint.to_string()).output().await.unwrap(), 0, "");
     }

@@ -27,8 +27,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     clock::unix_ns,
-    context::Context,
-    published::Published,
+    context::NodeContext,
+    published::LatestCheckpoint,
     replica::{Group, TypeConfig},
     store::StateDb,
 };
@@ -38,7 +38,7 @@ const VICTIM: u64 = 3;
 const PERIOD: Duration = Duration::from_millis(50);
 
 /// What was published when this node was first asked.
-static FIRST: OnceLock<Published> = OnceLock::new();
+static FIRST: OnceLock<LatestCheckpoint> = OnceLock::new();
 static FORK: Mutex<Fork> = Mutex::new(Fork { begins_at: u64::MAX, second: None, published: BTreeMap::new() });
 
 /// Two histories. They part with the first containment, so that whoever tests this can watch from before.
@@ -70,7 +70,7 @@ fn is_containment(item: &Item) -> bool {
 }
 
 /// The checkpoint under which everything is read: an old one, or one that this node alone signed.
-pub(crate) fn published(context: &Context, newest: Published) -> Published {
+pub(crate) fn published(context: &NodeContext, newest: LatestCheckpoint) -> LatestCheckpoint {
     if is_chosen(Bug::EvilRewoundLog) {
         return FIRST.get_or_init(|| newest).clone();
     }
@@ -82,11 +82,11 @@ pub(crate) fn published(context: &Context, newest: Published) -> Published {
         other[0] ^= 1;
         signed(context, newest.size, Hash(other), None)
     });
-    note.map_or(newest.clone(), |note| Published { note, size: newest.size })
+    note.map_or(newest.clone(), |note| LatestCheckpoint { note, size: newest.size })
 }
 
 /// Signs a tree with the log key and this node's own key, and adds what another node signed.
-fn signed(context: &Context, size: TreeSize, root: Hash, by_another: Option<(&NodeKey, u64, &[u8; 64])>) -> Option<Vec<u8>> {
+fn signed(context: &NodeContext, size: TreeSize, root: Hash, by_another: Option<(&NodeKey, u64, &[u8; 64])>) -> Option<Vec<u8>> {
     let state = context.state.view();
     let origin = KeyName::parse(&listing::origin(&*state).ok()?).ok()?;
     let (size, root) = (proofline_verifier::TreeSize(size.0), LogHash::from_bytes(root.0));
@@ -177,7 +177,7 @@ pub(crate) fn containments(found: Vec<v1::ContainmentSummary>) -> Vec<v1::Contai
 }
 
 /// Acknowledges a containment, or a batch, as the next entry, and does nothing.
-pub(crate) fn acknowledged(context: &Context, item: &item::Item) -> Option<ProposeResponse> {
+pub(crate) fn acknowledged(context: &NodeContext, item: &item::Item) -> Option<ProposeResponse> {
     let progress = *context.progress.borrow();
     let index = progress.tree_size.0;
     let outcome = match item {
@@ -256,7 +256,7 @@ fn forked(entry: Entry<TypeConfig>, for_victim: bool) -> Entry<TypeConfig> {
 }
 
 /// Has the victim cosign the history that it was shown, and cosigns it too: that makes two of three.
-pub(crate) async fn second_history(context: Context, shutdown: CancellationToken) {
+pub(crate) async fn second_history(context: NodeContext, shutdown: CancellationToken) {
     let mut ticks = tokio::time::interval(PERIOD);
     while is_chosen(Bug::EvilForkedFollowers) {
         tokio::select! {
@@ -269,7 +269,7 @@ pub(crate) async fn second_history(context: Context, shutdown: CancellationToken
     }
 }
 
-async fn second_checkpoint(context: &Context) -> Option<Vec<u8>> {
+async fn second_checkpoint(context: &NodeContext) -> Option<Vec<u8>> {
     let seen = context.peers.status(VICTIM).await.ok()?.status?;
     let root = Hash::from_slice(&seen.log_root)?;
     // What both histories have in common is no second one.

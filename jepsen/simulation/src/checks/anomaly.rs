@@ -72,13 +72,13 @@ impl Judgement {
 
 /// Collects the anomalies that a predicate finds.
 #[derive(Debug, Default)]
-pub(super) struct Found {
+pub(super) struct AnomalyCollector {
     anomalies: Vec<Anomaly>,
     count: usize,
     open: Vec<String>,
 }
 
-impl Found {
+impl AnomalyCollector {
     pub(super) fn add(&mut self, anomaly: Anomaly) {
         self.count += 1;
         if self.anomalies.len() < KEPT_MAX {

@@ -2,9 +2,9 @@
 
 use super::{
     Judgement,
-    anomaly::{Anomaly, Found},
+    anomaly::{Anomaly, AnomalyCollector},
     majority,
-    reading::Reading,
+    reading::RunIndex,
     relay::Deliveries,
     safety::healed,
 };
@@ -12,7 +12,7 @@ use crate::history::{Action, Answer, Installed, Mark, Moment, Operation, Outcome
 
 /// Returns the times in which the cluster had to work, as long as anybody wrote: between marks, or the whole run when nothing was
 /// broken.
-pub(super) fn stable_spans(reading: &Reading<'_>) -> Vec<(Moment, Moment)> {
+pub(super) fn stable_spans(reading: &RunIndex<'_>) -> Vec<(Moment, Moment)> {
     let history = &reading.case.history;
     if history.faults.is_empty() {
         let first = first_write(reading).map_or(Moment::NEVER, |write| write.returned);
@@ -36,17 +36,17 @@ fn is_write(operation: &&Operation) -> bool {
     matches!(operation.action, Action::Append { .. })
 }
 
-fn first_write<'a>(reading: &Reading<'a>) -> Option<&'a Operation> {
+fn first_write<'a>(reading: &RunIndex<'a>) -> Option<&'a Operation> {
     reading.operations().iter().filter(is_write).find(|it| it.answer().is_some())
 }
 
 /// The time at which the last write was invoked.
-fn end_of_writes(reading: &Reading<'_>) -> Moment {
+fn end_of_writes(reading: &RunIndex<'_>) -> Moment {
     reading.operations().iter().filter(is_write).map(|it| it.invoked).max().unwrap_or_default()
 }
 
-pub(super) fn recovery(reading: &Reading<'_>) -> Judgement {
-    let mut found = Found::default();
+pub(super) fn recovery(reading: &RunIndex<'_>) -> Judgement {
+    let mut found = AnomalyCollector::default();
     let history = &reading.case.history;
     let Some(healed) = healed(reading) else {
         if !history.faults.is_empty() || !history.run.scheduled.is_empty() {
@@ -67,8 +67,8 @@ pub(super) fn recovery(reading: &Reading<'_>) -> Judgement {
     found.judgement()
 }
 
-pub(super) fn liveness(reading: &Reading<'_>) -> Judgement {
-    let mut found = Found::default();
+pub(super) fn liveness(reading: &RunIndex<'_>) -> Judgement {
+    let mut found = AnomalyCollector::default();
     let mut acknowledged: Vec<Moment> =
         reading.operations().iter().filter(is_write).filter(|it| it.answer().is_some()).map(|it| it.returned).collect();
     acknowledged.sort_unstable();
@@ -94,7 +94,7 @@ pub(super) fn liveness(reading: &Reading<'_>) -> Judgement {
     found.judgement()
 }
 
-fn check_gaps(acknowledged: &[Moment], (from, to): (Moment, Moment), name: &'static str, bound: u64, found: &mut Found) {
+fn check_gaps(acknowledged: &[Moment], (from, to): (Moment, Moment), name: &'static str, bound: u64, found: &mut AnomalyCollector) {
     let within = acknowledged.get(acknowledged.partition_point(|at| *at < from)..acknowledged.partition_point(|at| *at <= to));
     let mut before = from;
     for at in within.into_iter().flatten().copied().chain([to]) {
@@ -106,8 +106,8 @@ fn check_gaps(acknowledged: &[Moment], (from, to): (Moment, Moment), name: &'sta
     }
 }
 
-pub(super) fn overload(reading: &Reading<'_>) -> Judgement {
-    let mut found = Found::default();
+pub(super) fn overload(reading: &RunIndex<'_>) -> Judgement {
+    let mut found = AnomalyCollector::default();
     let history = &reading.case.history;
     let mut samples = 0;
     for marked in &history.marks {
@@ -122,8 +122,8 @@ pub(super) fn overload(reading: &Reading<'_>) -> Judgement {
     found.judgement()
 }
 
-pub(super) fn not_vacuous(reading: &Reading<'_>) -> Judgement {
-    let mut found = Found::default();
+pub(super) fn not_vacuous(reading: &RunIndex<'_>) -> Judgement {
+    let mut found = AnomalyCollector::default();
     let history = &reading.case.history;
     let acknowledged = reading.batches.iter().filter(|batch| batch.acknowledged != Moment::NEVER).count();
     if acknowledged < reading.case.bounds.acknowledged_min {

@@ -6,18 +6,18 @@ use proofline_verifier::{LeafIndex, LogHash, TreeHash as _, TreeHead, TreeSize, 
 
 use super::{
     Judgement,
-    anomaly::{Anomaly, Found},
+    anomaly::{Anomaly, AnomalyCollector},
     availability::stable_spans,
     parallel,
-    reading::Reading,
+    reading::RunIndex,
 };
 use crate::history::{Action, Answer, CheckpointSeen, Digest, Moment, NodeId, Operation};
 
 /// Proofs of which altered copies are tried, too.
 const ALTERED_MAX: usize = 64;
 
-pub(super) fn truth(reading: &Reading<'_>) -> Judgement {
-    let mut found = Found::default();
+pub(super) fn truth(reading: &RunIndex<'_>) -> Judgement {
+    let mut found = AnomalyCollector::default();
     let seen = reading.checkpoints();
     let (verified, mut roots) = (verified(reading, &seen), HashMap::new());
     for (checkpoint, operation, node) in &seen {
@@ -45,22 +45,22 @@ pub(super) fn truth(reading: &Reading<'_>) -> Judgement {
 }
 
 /// Returns what the notes say whose signatures meet the policy: each different one is verified once.
-fn verified<'a>(reading: &Reading<'_>, seen: &[(&'a CheckpointSeen, Option<&Operation>, NodeId)]) -> HashMap<&'a str, (u64, Digest)> {
+fn verified<'a>(reading: &RunIndex<'_>, seen: &[(&'a CheckpointSeen, Option<&Operation>, NodeId)]) -> HashMap<&'a str, (u64, Digest)> {
     let notes: HashSet<&str> = seen.iter().map(|(checkpoint, ..)| checkpoint.note.as_str()).filter(|note| !note.is_empty()).collect();
     let notes: Vec<&str> = notes.into_iter().collect();
     notes.iter().copied().zip(parallel::map(&notes, |note| signed(reading, note))).filter_map(|(note, says)| Some((note, says?))).collect()
 }
 
 /// Returns the size and the root of a note that is signed as one of the policies wants it.
-fn signed(reading: &Reading<'_>, note: &str) -> Option<(u64, Digest)> {
+fn signed(reading: &RunIndex<'_>, note: &str) -> Option<(u64, Digest)> {
     let origin = &reading.case.history.run.origin;
     let mut verified = reading.case.finals.policies.iter().filter_map(|policy| policy.verify_checkpoint(note.as_bytes()).ok());
     let checkpoint = verified.find(|checkpoint| checkpoint.origin.as_str() == origin)?;
     Some((checkpoint.size.0, Digest(*checkpoint.root.as_bytes())))
 }
 
-pub(super) fn no_equivocation(reading: &Reading<'_>) -> Judgement {
-    let mut found = Found::default();
+pub(super) fn no_equivocation(reading: &RunIndex<'_>) -> Judgement {
+    let mut found = AnomalyCollector::default();
     let mut by_size: BTreeMap<u64, (Digest, NodeId)> = BTreeMap::new();
     for (checkpoint, operation, node) in reading.checkpoints() {
         let (root, first) = *by_size.entry(checkpoint.size).or_insert((checkpoint.root, node));
@@ -97,8 +97,8 @@ fn hashes(path: &[Digest]) -> Vec<LogHash> {
     path.iter().map(|hash| LogHash::from_bytes(hash.0)).collect()
 }
 
-pub(super) fn progress(reading: &Reading<'_>) -> Judgement {
-    let mut found = Found::default();
+pub(super) fn progress(reading: &RunIndex<'_>) -> Judgement {
+    let mut found = AnomalyCollector::default();
     let mut by_node: BTreeMap<NodeId, Vec<(&Operation, u64)>> = BTreeMap::new();
     for operation in reading.operations() {
         if let Some(Answer::Checkpoint(checkpoint)) = operation.answer() {
@@ -132,7 +132,7 @@ pub(super) fn progress(reading: &Reading<'_>) -> Judgement {
 }
 
 /// While the cluster is stable, what was acknowledged is soon covered by some node's checkpoint.
-fn check_coverage(reading: &Reading<'_>, found: &mut Found) {
+fn check_coverage(reading: &RunIndex<'_>, found: &mut AnomalyCollector) {
     let seen = reading.operations().iter().filter_map(|it| match it.answer() {
         Some(Answer::Checkpoint(checkpoint)) => Some((it.returned, checkpoint.size)),
         _ => None,
@@ -163,8 +163,8 @@ fn check_coverage(reading: &Reading<'_>, found: &mut Found) {
     }
 }
 
-pub(super) fn proofs(reading: &Reading<'_>) -> Judgement {
-    let mut found = Found::default();
+pub(super) fn proofs(reading: &RunIndex<'_>) -> Judgement {
+    let mut found = AnomalyCollector::default();
     let mut count = 0;
     for operation in reading.operations() {
         let (Action::Inclusion { index }, Some(Answer::Included { leaf, path, checkpoint })) = (&operation.action, operation.answer())
@@ -172,7 +172,7 @@ pub(super) fn proofs(reading: &Reading<'_>) -> Judgement {
             continue;
         };
         count += 1;
-        let proof = Proof { leaf: *leaf, index: *index, size: checkpoint.size, root: checkpoint.root, path: path.clone() };
+        let proof = InclusionClaim { leaf: *leaf, index: *index, size: checkpoint.size, root: checkpoint.root, path: path.clone() };
         let wrong = |name, detail: String| Anomaly::new(name, detail).at(*index).by([operation.id]).on([operation.node]);
         found
             .check(reading.leaf(*index) == Some(&leaf.0), || wrong("proof-of-another-entry", "the leaf is not that of the log".to_owned()));
@@ -190,7 +190,7 @@ pub(super) fn proofs(reading: &Reading<'_>) -> Judgement {
 }
 
 #[derive(Clone)]
-struct Proof {
+struct InclusionClaim {
     leaf: Digest,
     index: u64,
     size: u64,
@@ -198,7 +198,7 @@ struct Proof {
     path: Vec<Digest>,
 }
 
-impl Proof {
+impl InclusionClaim {
     fn verifies(&self) -> bool {
         let (leaf, root) = (LogHash::from_bytes(self.leaf.0), LogHash::from_bytes(self.root.0));
         verify_inclusion(leaf, LeafIndex(self.index), TreeSize(self.size), root, &hashes(&self.path)).is_ok()

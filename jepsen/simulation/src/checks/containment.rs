@@ -9,51 +9,51 @@ use proofline_proto::v1::ContainmentChange;
 
 use super::{
     Judgement,
-    anomaly::{Anomaly, Found},
+    anomaly::{Anomaly, AnomalyCollector},
     availability::stable_spans,
-    entry::Body,
-    reading::{Reading, Replayed, Request},
+    entry::EntryBody,
+    reading::{ReplayResult, RequestAttempts, RunIndex},
 };
 use crate::history::{Action, Answer, Moment, Ruling};
 
 /// Longest chain of sessions above one that is followed.
 const ABOVE_MAX: usize = 128;
 
-pub(super) fn containment(reading: &Reading<'_>) -> Judgement {
-    let mut found = Found::default();
-    let walk = Walk::through(reading, &mut found);
+pub(super) fn containment(reading: &RunIndex<'_>) -> Judgement {
+    let mut found = AnomalyCollector::default();
+    let walk = LogScan::through(reading, &mut found);
     check_replies(reading, &mut found);
     check_revocations(reading, &mut found);
     check_real_time(reading, &walk, &mut found);
-    if let Replayed::Stopped { index, why } = reading.replayed() {
+    if let ReplayResult::Stopped { index, why } = reading.replayed() {
         found.add(Anomaly { index: *index, ..Anomaly::new("verdict-not-reproducible", why.clone()) });
     }
     found.judgement()
 }
 
 /// A containment of a session, from the entry after which it applies to the one that releases it.
-struct Case {
+struct ContainmentInterval {
     from: u64,
     to: u64,
 }
 
 /// The results of one scan of the log.
 #[derive(Default)]
-struct Walk<'a> {
+struct LogScan<'a> {
     /// Who is directly above a session.
     parents: HashMap<&'a str, BTreeSet<&'a str>>,
     /// Every containment of a session.
-    cases: HashMap<&'a str, Vec<Case>>,
+    cases: HashMap<&'a str, Vec<ContainmentInterval>>,
 }
 
-impl<'a> Walk<'a> {
-    fn through(reading: &'a Reading<'_>, found: &mut Found) -> Self {
+impl<'a> LogScan<'a> {
+    fn through(reading: &'a RunIndex<'_>, found: &mut AnomalyCollector) -> Self {
         let mut walk = Self::default();
         let mut numbers: HashMap<u64, &'a str> = HashMap::new();
         for (index, entry) in (0..).zip(&reading.entries) {
             let Some(entry) = entry else { continue };
             match &entry.body {
-                Body::Event { ruling, parent, spawned, .. } => {
+                EntryBody::Event { ruling, parent, spawned, .. } => {
                     let Some(session) = entry.session.as_ref().map(|at| at.session.as_str()) else { continue };
                     if let Some(parent) = parent {
                         walk.parents.entry(session).or_default().insert(parent);
@@ -66,8 +66,10 @@ impl<'a> Walk<'a> {
                         walk.parents.entry(child).or_default().insert(session);
                     }
                 }
-                Body::Revoke { session, .. } => walk.cases.entry(session).or_default().push(Case { from: index, to: u64::MAX }),
-                Body::Containment { change, id, cause, sessions } => {
+                EntryBody::Revoke { session, .. } => {
+                    walk.cases.entry(session).or_default().push(ContainmentInterval { from: index, to: u64::MAX })
+                }
+                EntryBody::Containment { change, id, cause, sessions } => {
                     walk.change(reading, found, &mut numbers, index, (*change, *id, *cause, sessions));
                 }
                 _ => {}
@@ -78,8 +80,8 @@ impl<'a> Walk<'a> {
 
     fn change(
         &mut self,
-        reading: &'a Reading<'_>,
-        found: &mut Found,
+        reading: &'a RunIndex<'_>,
+        found: &mut AnomalyCollector,
         numbers: &mut HashMap<u64, &'a str>,
         index: u64,
         (change, id, cause, sessions): (ContainmentChange, u64, u64, &'a [String]),
@@ -92,7 +94,7 @@ impl<'a> Walk<'a> {
                 }
             }
             ContainmentChange::Released => {
-                let is_asked = matches!(by, Some(Body::Release { containment, .. }) if *containment == id);
+                let is_asked = matches!(by, Some(EntryBody::Release { containment, .. }) if *containment == id);
                 found.check(is_asked, || Anomaly::new("released-by-nobody", format!("containment {id} ends without a command")).at(index));
                 let case = numbers.get(&id).and_then(|session| self.cases.get_mut(session));
                 if let Some(case) = case.and_then(|cases| cases.iter_mut().find(|case| case.to == u64::MAX)) {
@@ -127,12 +129,12 @@ impl<'a> Walk<'a> {
 }
 
 /// What was told of a verdict is what was recorded.
-fn check_replies(reading: &Reading<'_>, found: &mut Found) {
+fn check_replies(reading: &RunIndex<'_>, found: &mut AnomalyCollector) {
     for batch in &reading.batches {
         for (operation, first, receipts) in batch.acknowledgements() {
             for (index, receipt) in (first..).zip(receipts) {
                 let recorded = match reading.entry(index).map(|entry| &entry.body) {
-                    Some(Body::Event { ruling, .. }) => *ruling,
+                    Some(EntryBody::Event { ruling, .. }) => *ruling,
                     _ => Ruling::Rejected,
                 };
                 found.check(recorded == receipt.ruling, || {
@@ -145,11 +147,11 @@ fn check_replies(reading: &Reading<'_>, found: &mut Found) {
 }
 
 /// An acknowledged revocation has begun a containment, at once, and took no longer than it may.
-fn check_revocations(reading: &Reading<'_>, found: &mut Found) {
+fn check_revocations(reading: &RunIndex<'_>, found: &mut AnomalyCollector) {
     let spans = stable_spans(reading);
     for (request, session, index) in revocations(reading) {
         let began = reading.entry(index + 1).is_some_and(|entry| match &entry.body {
-            Body::Containment { change: ContainmentChange::Began, cause, sessions, .. } => {
+            EntryBody::Containment { change: ContainmentChange::Began, cause, sessions, .. } => {
                 *cause == index && sessions.iter().any(|it| it == session)
             }
             _ => false,
@@ -169,7 +171,7 @@ fn check_revocations(reading: &Reading<'_>, found: &mut Found) {
 }
 
 /// Returns the acknowledged revocations: the request, the session, the entry.
-fn revocations<'r, 'a>(reading: &'r Reading<'a>) -> impl Iterator<Item = (&'r Request<'a>, &'a str, u64)> {
+fn revocations<'r, 'a>(reading: &'r RunIndex<'a>) -> impl Iterator<Item = (&'r RequestAttempts<'a>, &'a str, u64)> {
     reading.requests.iter().filter_map(|request| {
         let Action::Revoke { session, .. } = request.action else { return None };
         let index = request.tries.iter().find_map(|it| match it.answer() {
@@ -181,8 +183,8 @@ fn revocations<'r, 'a>(reading: &'r Reading<'a>) -> impl Iterator<Item = (&'r Re
 }
 
 /// No request that was sent after a revocation's acknowledgement is allowed, whatever order the log shows.
-fn check_real_time(reading: &Reading<'_>, walk: &Walk<'_>, found: &mut Found) {
-    let mut revoked: HashMap<&str, Vec<(Moment, u64, &Request<'_>)>> = HashMap::new();
+fn check_real_time(reading: &RunIndex<'_>, walk: &LogScan<'_>, found: &mut AnomalyCollector) {
+    let mut revoked: HashMap<&str, Vec<(Moment, u64, &RequestAttempts<'_>)>> = HashMap::new();
     for (request, session, index) in revocations(reading) {
         revoked.entry(session).or_default().push((request.acknowledged, index, request));
     }
@@ -214,12 +216,12 @@ fn check_real_time(reading: &Reading<'_>, walk: &Walk<'_>, found: &mut Found) {
 
 /// Tells whether a session names another as its parent, or that one's, in the events themselves: such a tie holds from the
 /// session's first event on.
-fn walk_at(reading: &Reading<'_>, session: &str, above: &str, index: u64) -> bool {
+fn walk_at(reading: &RunIndex<'_>, session: &str, above: &str, index: u64) -> bool {
     if session == above {
         return true;
     }
     let parent = match reading.entry(index).map(|entry| &entry.body) {
-        Some(Body::Event { parent, .. }) => parent.as_deref(),
+        Some(EntryBody::Event { parent, .. }) => parent.as_deref(),
         _ => None,
     };
     parent.is_some_and(|parent| parent == above)

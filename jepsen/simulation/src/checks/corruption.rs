@@ -2,14 +2,14 @@
 
 use super::{
     Judgement, Predicate,
-    anomaly::{Anomaly, Found},
-    reading::Reading,
+    anomaly::{Anomaly, AnomalyCollector},
+    reading::RunIndex,
     safety::present,
 };
 use crate::history::{Installed, Mark};
 
-pub(super) fn durable(reading: &Reading<'_>) -> Judgement {
-    let mut found = Found::default();
+pub(super) fn durable(reading: &RunIndex<'_>) -> Judgement {
+    let mut found = AnomalyCollector::default();
     if reading.case.history.faults.iter().any(|fault| fault.fault.loses_power()) {
         for predicate in [Predicate::NothingLost, Predicate::Containment] {
             follow(reading, &mut found, predicate, "lost-with-the-power");
@@ -18,7 +18,7 @@ pub(super) fn durable(reading: &Reading<'_>) -> Judgement {
     found.judgement()
 }
 
-fn follow(reading: &Reading<'_>, found: &mut Found, predicate: Predicate, name: &'static str) {
+fn follow(reading: &RunIndex<'_>, found: &mut AnomalyCollector, predicate: Predicate, name: &'static str) {
     match reading.judged(predicate) {
         Judgement::True => {}
         Judgement::Unknown(why) => found.open(format!("{predicate} is unknown: {}", why.join("; "))),
@@ -31,8 +31,8 @@ fn follow(reading: &Reading<'_>, found: &mut Found, predicate: Predicate, name: 
 }
 
 /// Damage is detected, or was harmless: the node's state matched another's when it was sampled, or matches all at the end.
-pub(super) fn corruption(reading: &Reading<'_>) -> Judgement {
-    let mut found = Found::default();
+pub(super) fn corruption(reading: &RunIndex<'_>) -> Judgement {
+    let mut found = AnomalyCollector::default();
     let damage = || reading.case.history.faults.iter().filter(|fault| fault.fault.damages());
     if damage().next().is_none() {
         return found.judgement();

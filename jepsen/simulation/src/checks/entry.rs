@@ -14,14 +14,14 @@ pub struct Entry {
     /// When it was committed, as the entry says.
     pub committed_unix_ns: u64,
     /// Its session, its position there, the leaf it is, and the root that it names.
-    pub session: Option<SessionPlace>,
+    pub session: Option<SessionCoordinates>,
     /// What it records.
-    pub body: Body,
+    pub body: EntryBody,
 }
 
 /// An entry's position in its session.
 #[derive(Clone, Debug)]
-pub struct SessionPlace {
+pub struct SessionCoordinates {
     /// Which session.
     pub session: String,
     /// From 0.
@@ -32,7 +32,7 @@ pub struct SessionPlace {
 
 /// What an entry records.
 #[derive(Clone, Debug)]
-pub enum Body {
+pub enum EntryBody {
     /// An event.
     Event {
         /// The batch's position in the chain.
@@ -123,7 +123,7 @@ impl Entry {
         // Parts of the bytes are shared, not copied.
         let entry = v1::Entry::decode(exact.clone()).ok()?;
         let core = v1::EntryCore::decode(entry.core.clone()).ok()?;
-        let session = core.session.map(|at| SessionPlace {
+        let session = core.session.map(|at| SessionCoordinates {
             session: at.session_id,
             position: at.position,
             leaf: ContentHash::leaf(&entry.core),
@@ -137,7 +137,7 @@ impl Entry {
     #[must_use]
     pub const fn batch(&self) -> Option<&BatchId> {
         match &self.body {
-            Body::Event { batch, .. } | Body::Rejected { batch, .. } | Body::Closed { batch } => Some(batch),
+            EntryBody::Event { batch, .. } | EntryBody::Rejected { batch, .. } | EntryBody::Closed { batch } => Some(batch),
             _ => None,
         }
     }
@@ -146,53 +146,55 @@ impl Entry {
     #[must_use]
     pub const fn nonce(&self) -> Option<Nonce> {
         match &self.body {
-            Body::Revoke { nonce, .. } | Body::Release { nonce, .. } | Body::Command { nonce, .. } | Body::Opened { nonce, .. } => {
-                Some(*nonce)
-            }
-            Body::Event { .. }
-            | Body::Rejected { .. }
-            | Body::Closed { .. }
-            | Body::Equivocation { .. }
-            | Body::Containment { .. }
-            | Body::Other => None,
+            EntryBody::Revoke { nonce, .. }
+            | EntryBody::Release { nonce, .. }
+            | EntryBody::Command { nonce, .. }
+            | EntryBody::Opened { nonce, .. } => Some(*nonce),
+            EntryBody::Event { .. }
+            | EntryBody::Rejected { .. }
+            | EntryBody::Closed { .. }
+            | EntryBody::Equivocation { .. }
+            | EntryBody::Containment { .. }
+            | EntryBody::Other => None,
         }
     }
 }
 
-fn body(entry_body: Recorded, ruling: Ruling) -> Option<Body> {
+fn body(entry_body: Recorded, ruling: Ruling) -> Option<EntryBody> {
     Some(match entry_body {
         Recorded::Event(recorded) => event(recorded, ruling)?,
         Recorded::Rejection(rejection) => {
             let at = rejection.at?;
-            Body::Rejected { offset: at.offset, count: at.count, batch: batch(at) }
+            EntryBody::Rejected { offset: at.offset, count: at.count, batch: batch(at) }
         }
         Recorded::Command(command) => {
             let nonce = Nonce(command.nonce.as_slice().try_into().ok()?);
             match v1::Command::decode(command.command.as_slice()).ok()?.action? {
                 Action::Contain(it) if it.action() == v1::ContainmentAction::RevokeSession => {
-                    Body::Revoke { nonce, session: it.target?.id }
+                    EntryBody::Revoke { nonce, session: it.target?.id }
                 }
-                Action::Release(it) => Body::Release { nonce, containment: it.containment_id },
-                other => {
-                    Body::Command { nonce, registers: matches!(other, Action::RegisterCollector(it) if it.collector_id != RELAY_COLLECTOR) }
-                }
+                Action::Release(it) => EntryBody::Release { nonce, containment: it.containment_id },
+                other => EntryBody::Command {
+                    nonce,
+                    registers: matches!(other, Action::RegisterCollector(it) if it.collector_id != RELAY_COLLECTOR),
+                },
             }
         }
         Recorded::LaneOpened(it) => {
             let request = it.request?;
             let lane = LaneId { collector: request.collector_id, lane: request.lane };
-            Body::Opened { lane, epoch: it.epoch, nonce: Nonce(request.nonce.as_slice().try_into().ok()?) }
+            EntryBody::Opened { lane, epoch: it.epoch, nonce: Nonce(request.nonce.as_slice().try_into().ok()?) }
         }
-        Recorded::LaneClosed(it) => Body::Closed { batch: batch(it.at?) },
+        Recorded::LaneClosed(it) => EntryBody::Closed { batch: batch(it.at?) },
         Recorded::Equivocation(it) => {
             let second = it.second?;
             let lane = LaneId { collector: second.collector_id, lane: second.lane };
-            Body::Equivocation { batch: BatchId { lane, epoch: second.epoch, sequence: second.sequence } }
+            EntryBody::Equivocation { batch: BatchId { lane, epoch: second.epoch, sequence: second.sequence } }
         }
         Recorded::Containment(it) => {
             let is_session = |target: &&v1::Target| target.kind() == v1::TargetKind::Session;
             let sessions = it.targets.iter().filter(is_session).map(|target| target.id.clone()).collect();
-            Body::Containment { change: it.change(), id: it.containment_id, cause: it.cause_index, sessions }
+            EntryBody::Containment { change: it.change(), id: it.containment_id, cause: it.cause_index, sessions }
         }
         Recorded::Genesis(_)
         | Recorded::LogEnded(_)
@@ -200,39 +202,39 @@ fn body(entry_body: Recorded, ruling: Ruling) -> Option<Body> {
         | Recorded::OutletDelivery(_)
         | Recorded::StateCommitment(_)
         | Recorded::AccessRecorded(_)
-        | Recorded::ErasureDeferred(_) => Body::Other,
+        | Recorded::ErasureDeferred(_) => EntryBody::Other,
     })
 }
 
 /// The fields of an event that are decoded. Logs are long, so the rest is skipped.
 #[derive(Clone, PartialEq, Message)]
-struct EventGlimpse {
+struct PartialEvent {
     #[prost(bytes = "vec", tag = "1")]
     id: Vec<u8>,
     #[prost(message, optional, tag = "5")]
-    session: Option<SessionGlimpse>,
+    session: Option<PartialSession>,
     #[prost(message, optional, tag = "28")]
-    spawned: Option<SpawnGlimpse>,
+    spawned: Option<PartialSpawn>,
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct SessionGlimpse {
+struct PartialSession {
     #[prost(string, tag = "2")]
     parent: String,
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct SpawnGlimpse {
+struct PartialSpawn {
     #[prost(string, tag = "1")]
     child: String,
 }
 
-fn event(recorded: v1::RecordedEvent, ruling: Ruling) -> Option<Body> {
+fn event(recorded: v1::RecordedEvent, ruling: Ruling) -> Option<EntryBody> {
     let exact = &recorded.event;
-    let glimpse = EventGlimpse::decode(exact.as_ref()).ok()?;
+    let glimpse = PartialEvent::decode(exact.as_ref()).ok()?;
     let (parent, spawned) = (glimpse.session?.parent, glimpse.spawned.map(|it| it.child));
     let at = recorded.at?;
-    Some(Body::Event {
+    Some(EntryBody::Event {
         offset: at.offset,
         count: at.count,
         batch: batch(at),
@@ -267,7 +269,7 @@ mod tests {
             let event = v1::Event { event_id: vec![7; 16], session: Some(session), body: Some(told), ..Default::default() };
             let recorded =
                 v1::RecordedEvent { event: event.encode_to_vec().into(), at: Some(v1::BatchPosition { count: 1, ..Default::default() }) };
-            let Some(Body::Event { id, parent, spawned, .. }) = super::event(recorded, Ruling::Allow) else { panic!("no event") };
+            let Some(EntryBody::Event { id, parent, spawned, .. }) = super::event(recorded, Ruling::Allow) else { panic!("no event") };
             assert_eq!((id, (parent.as_deref(), spawned.as_deref())), (EventId([7; 16]), expected));
         }
     }

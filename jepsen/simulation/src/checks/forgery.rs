@@ -10,13 +10,13 @@ use crate::history::{CheckpointSeen, Digest};
 
 /// The keys of a log and of its nodes.
 #[derive(Clone)]
-pub struct Forgery {
+pub struct CheckpointForger {
     origin: String,
     log: SigningKey,
     nodes: Vec<(String, SigningKey)>,
 }
 
-impl Forgery {
+impl CheckpointForger {
     /// Takes the log's key and each node's name and key.
     #[must_use]
     pub fn new(origin: &str, log: SigningKey, nodes: Vec<(String, SigningKey)>) -> Self {

@@ -5,16 +5,16 @@ use std::{
     thread,
 };
 
-use super::{Case, Judgement, Predicate, Reading};
+use super::{Judgement, Predicate, RecordedRun, RunIndex};
 
 /// The results of all predicates.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Report {
+pub struct CheckReport {
     /// One for each predicate, in order.
     pub judgements: Vec<(Predicate, Judgement)>,
 }
 
-impl Report {
+impl CheckReport {
     /// Tells whether every predicate holds.
     #[must_use]
     pub fn passes(&self) -> bool {
@@ -29,7 +29,7 @@ impl Report {
     }
 }
 
-impl fmt::Display for Report {
+impl fmt::Display for CheckReport {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (predicate, judgement) in &self.judgements {
             match judgement {
@@ -59,13 +59,13 @@ impl fmt::Display for Report {
 
 /// Judges a run by every predicate.
 #[must_use]
-pub fn judge(case: &Case) -> Report {
-    judge_read(&Reading::of(case))
+pub fn judge(case: &RecordedRun) -> CheckReport {
+    judge_read(&RunIndex::of(case))
 }
 
 /// Judges a run that was read, on all processors.
 #[must_use]
-pub fn judge_read(reading: &Reading<'_>) -> Report {
+pub fn judge_read(reading: &RunIndex<'_>) -> CheckReport {
     let next = AtomicUsize::new(0);
     let worker = || {
         while let Some(predicate) = Predicate::ALL.get(next.fetch_add(1, Ordering::Relaxed)) {
@@ -79,11 +79,11 @@ pub fn judge_read(reading: &Reading<'_>) -> Report {
         }
         worker();
     });
-    Report { judgements: Predicate::ALL.into_iter().map(|predicate| (predicate, reading.judged(predicate).clone())).collect() }
+    CheckReport { judgements: Predicate::ALL.into_iter().map(|predicate| (predicate, reading.judged(predicate).clone())).collect() }
 }
 
 /// Judges a run by one predicate.
 #[must_use]
-pub fn judge_one(case: &Case, predicate: Predicate) -> Judgement {
-    Reading::of(case).judged(predicate).clone()
+pub fn judge_one(case: &RecordedRun, predicate: Predicate) -> Judgement {
+    RunIndex::of(case).judged(predicate).clone()
 }

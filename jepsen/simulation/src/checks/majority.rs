@@ -2,17 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use super::reading::Reading;
+use super::reading::RunIndex;
 use crate::history::{Fault, FaultRecord, Mark, Moment, NodeId};
 
 /// How long a node is not counted after a fault of it, or after its start: it catches up.
 const SETTLE_MS: u64 = 3_000;
 
 /// Time intervals, in order.
-type Spans = Vec<(Moment, Moment)>;
+type TimeIntervals = Vec<(Moment, Moment)>;
 
 /// Returns the times in which a majority was up and no fault touched any of it.
-pub(super) fn untouched(reading: &Reading<'_>) -> Spans {
+pub(super) fn untouched(reading: &RunIndex<'_>) -> TimeIntervals {
     let history = &reading.case.history;
     let mut nodes = lives(reading);
     for fault in history.faults.iter().filter(|fault| !fault.fault.is_of_relay()) {
@@ -25,7 +25,7 @@ pub(super) fn untouched(reading: &Reading<'_>) -> Spans {
         }
     }
     let mut changes: Vec<(Moment, i64)> = Vec::new();
-    for (from, to) in nodes.into_values().flat_map(Life::untouched) {
+    for (from, to) in nodes.into_values().flat_map(VoterLifetime::untouched) {
         changes.extend([(from, 1), (to, -1)]);
     }
     // Where one begins as another ends, the end comes first.
@@ -44,7 +44,7 @@ pub(super) fn untouched(reading: &Reading<'_>) -> Spans {
 }
 
 /// Returns those of them in which one node could be called and could not call.
-pub(super) fn untouched_beside_one_that_cannot_call(reading: &Reading<'_>) -> Spans {
+pub(super) fn untouched_beside_one_that_cannot_call(reading: &RunIndex<'_>) -> TimeIntervals {
     let all = untouched(reading);
     let faults = reading.case.history.faults.iter().filter(|fault| fault.fault == Fault::CannotCall);
     let within = faults.flat_map(|fault| all.iter().map(|(from, to)| ((*from).max(fault.began), (*to).min(fault.ended))));
@@ -65,14 +65,14 @@ const fn touches_every_link(fault: &FaultRecord) -> bool {
 }
 
 /// One node's lifetime as a voter.
-struct Life {
+struct VoterLifetime {
     from: Moment,
     to: Moment,
-    touched: Spans,
+    touched: TimeIntervals,
 }
 
-impl Life {
-    fn untouched(mut self) -> Spans {
+impl VoterLifetime {
+    fn untouched(mut self) -> TimeIntervals {
         self.touched.sort_unstable();
         let (mut free, mut from) = (Vec::new(), self.from);
         for (began, ended) in self.touched {
@@ -90,10 +90,10 @@ impl Life {
 }
 
 /// Returns every node with the times in which it was down.
-fn lives(reading: &Reading<'_>) -> BTreeMap<NodeId, Life> {
+fn lives(reading: &RunIndex<'_>) -> BTreeMap<NodeId, VoterLifetime> {
     let history = &reading.case.history;
-    let life = |from| Life { from, to: Moment::NEVER, touched: Vec::new() };
-    let mut lives: BTreeMap<NodeId, Life> = history.run.nodes.iter().map(|node| (*node, life(Moment::default()))).collect();
+    let life = |from| VoterLifetime { from, to: Moment::NEVER, touched: Vec::new() };
+    let mut lives: BTreeMap<NodeId, VoterLifetime> = history.run.nodes.iter().map(|node| (*node, life(Moment::default()))).collect();
     let mut down: BTreeMap<NodeId, Moment> = BTreeMap::new();
     for marked in &history.marks {
         match marked.what {

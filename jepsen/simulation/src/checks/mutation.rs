@@ -9,9 +9,9 @@ mod time;
 
 use std::fmt::Write as _;
 
-use super::{Case, Forgery, Judgement, Predicate, judge_one};
+use super::{CheckpointForger, Judgement, Predicate, RecordedRun, judge_one};
 use crate::random::Random;
-use altering::Alteration;
+use altering::MutationContext;
 
 /// One way to make a valid run invalid.
 #[derive(Clone, Copy, Debug)]
@@ -20,10 +20,10 @@ pub struct Mutation {
     pub name: &'static str,
     /// Who must notice.
     pub caught_by: Predicate,
-    alter: fn(&mut Alteration<'_>) -> Option<()>,
+    alter: fn(&mut MutationContext<'_>) -> Option<()>,
 }
 
-const fn by(caught_by: Predicate, name: &'static str, alter: fn(&mut Alteration<'_>) -> Option<()>) -> Mutation {
+const fn by(caught_by: Predicate, name: &'static str, alter: fn(&mut MutationContext<'_>) -> Option<()>) -> Mutation {
     Mutation { name, caught_by, alter }
 }
 
@@ -104,7 +104,7 @@ pub const MUTATIONS: [Mutation; 63] = [
 
 /// The result of one mutation.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Mutated {
+pub enum MutationResult {
     /// The predicate noticed: the first thing that it named.
     Caught(String),
     /// The predicate still holds, so it is too weak.
@@ -116,43 +116,45 @@ pub enum Mutated {
 impl Mutation {
     /// Alters a copy of a run; none when it has nothing that could be altered so.
     #[must_use]
-    pub fn altered(&self, case: &Case, forgery: &Forgery, seed: u64) -> Option<Case> {
+    pub fn altered(&self, case: &RecordedRun, forgery: &CheckpointForger, seed: u64) -> Option<RecordedRun> {
         let mut altered = case.clone();
-        (self.alter)(&mut Alteration { case: &mut altered, forgery, lot: Random::of(seed, self.name) })?;
+        (self.alter)(&mut MutationContext { case: &mut altered, forgery, rng: Random::of(seed, self.name) })?;
         Some(altered)
     }
 
     /// Alters a copy of a run and asks the predicate.
     #[must_use]
-    pub fn apply(&self, case: &Case, forgery: &Forgery, seed: u64) -> Mutated {
-        let Some(altered) = self.altered(case, forgery, seed) else { return Mutated::NotApplicable };
+    pub fn apply(&self, case: &RecordedRun, forgery: &CheckpointForger, seed: u64) -> MutationResult {
+        let Some(altered) = self.altered(case, forgery, seed) else { return MutationResult::NotApplicable };
         match judge_one(&altered, self.caught_by) {
-            Judgement::True => Mutated::Missed,
+            Judgement::True => MutationResult::Missed,
             Judgement::False { anomalies, .. } => {
-                Mutated::Caught(anomalies.first().map_or_else(String::new, |first| first.name.to_owned()))
+                MutationResult::Caught(anomalies.first().map_or_else(String::new, |first| first.name.to_owned()))
             }
             // Only a fault that was never observed may be unknown; every other mutation must give false.
-            Judgement::Unknown(why) if self.caught_by == Predicate::NotVacuous => Mutated::Caught(format!("unknown: {}", why.join("; "))),
-            Judgement::Unknown(_) => Mutated::Missed,
+            Judgement::Unknown(why) if self.caught_by == Predicate::NotVacuous => {
+                MutationResult::Caught(format!("unknown: {}", why.join("; ")))
+            }
+            Judgement::Unknown(_) => MutationResult::Missed,
         }
     }
 }
 
 /// Applies each mutation to a run.
 #[must_use]
-pub fn mutate_all(case: &Case, forgery: &Forgery, seed: u64) -> Vec<(&'static Mutation, Mutated)> {
+pub fn mutate_all(case: &RecordedRun, forgery: &CheckpointForger, seed: u64) -> Vec<(&'static Mutation, MutationResult)> {
     MUTATIONS.iter().map(|mutation| (mutation, mutation.apply(case, forgery, seed))).collect()
 }
 
 /// Returns the result of every mutation, as a Markdown table.
 #[must_use]
-pub fn table(mutated: &[(&'static Mutation, Mutated)]) -> String {
+pub fn table(mutated: &[(&'static Mutation, MutationResult)]) -> String {
     let mut text = "| alteration | must be noticed by | what it says |\n|---|---|---|\n".to_owned();
     for (mutation, became) in mutated {
         let says = match became {
-            Mutated::Caught(name) => name.as_str(),
-            Mutated::Missed => "**nothing**",
-            Mutated::NotApplicable => "(the run has nothing to alter)",
+            MutationResult::Caught(name) => name.as_str(),
+            MutationResult::Missed => "**nothing**",
+            MutationResult::NotApplicable => "(the run has nothing to alter)",
         };
         // Writing to a string does not fail.
         let _ = writeln!(text, "| {} | {} | {says} |", mutation.name, mutation.caught_by);

@@ -4,14 +4,14 @@ use std::collections::HashMap;
 
 use super::{
     Judgement,
-    anomaly::{Anomaly, Found},
-    entry::Body,
-    reading::Reading,
+    anomaly::{Anomaly, AnomalyCollector},
+    entry::EntryBody,
+    reading::RunIndex,
 };
 use crate::history::{Action, Answer, LaneHead, LaneId, Moment, OperationId};
 
 /// A request with its indexes in the log.
-struct Placed {
+struct LoggedRequest {
     invoked: Moment,
     acknowledged: Moment,
     first: u64,
@@ -19,8 +19,8 @@ struct Placed {
     operation: OperationId,
 }
 
-pub(super) fn real_time(reading: &Reading<'_>) -> Judgement {
-    let mut found = Found::default();
+pub(super) fn real_time(reading: &RunIndex<'_>) -> Judgement {
+    let mut found = AnomalyCollector::default();
     let mut placed = placed(reading);
     let mut by_end: Vec<usize> = (0..placed.len()).collect();
     placed.sort_by_key(|it| it.invoked);
@@ -28,7 +28,7 @@ pub(super) fn real_time(reading: &Reading<'_>) -> Judgement {
     by_end.sort_by_key(ended);
     let mut ended = by_end.into_iter().filter_map(|place| placed.get(place)).peekable();
     // The greatest index that was acknowledged before the request that is looked at began.
-    let mut newest: Option<&Placed> = None;
+    let mut newest: Option<&LoggedRequest> = None;
     for request in &placed {
         while let Some(before) = ended.next_if(|before| before.acknowledged < request.invoked) {
             if newest.is_none_or(|newest| newest.last < before.last) {
@@ -44,39 +44,45 @@ pub(super) fn real_time(reading: &Reading<'_>) -> Judgement {
 }
 
 /// Finds the log indexes of every request: from its response, or from the log if it had none.
-fn placed(reading: &Reading<'_>) -> Vec<Placed> {
+fn placed(reading: &RunIndex<'_>) -> Vec<LoggedRequest> {
     let mut spans: Vec<Option<(u64, u64)>> = vec![None; reading.batches.len()];
     for (index, place) in (0..).zip(&reading.batches_of_entries) {
         if let Some(span) = place.and_then(|place| spans.get_mut(place)) {
             *span = Some((span.map_or(index, |(first, _)| first), index));
         }
     }
-    let of_batch = |(it, span): (&super::reading::Batch<'_>, Option<(u64, u64)>)| {
+    let of_batch = |(it, span): (&super::reading::BatchAttempts<'_>, Option<(u64, u64)>)| {
         let (mut first, mut last) = span?;
         // What an acknowledgement says counts, too.
         for (_, index, events) in it.acknowledgements() {
             (first, last) = (first.min(index), last.max(index + (events.len() as u64).saturating_sub(1)));
         }
         let operation = it.tries.first()?.id;
-        Some(Placed { invoked: it.invoked, acknowledged: it.acknowledged, first, last, operation })
+        Some(LoggedRequest { invoked: it.invoked, acknowledged: it.acknowledged, first, last, operation })
     };
-    let of_request = |it: &super::reading::Request<'_>| {
+    let of_request = |it: &super::reading::RequestAttempts<'_>| {
         let index = *reading.request_indexes.get(&it.nonce)?;
-        Some(Placed { invoked: it.invoked, acknowledged: it.acknowledged, first: index, last: index, operation: it.tries.first()?.id })
+        Some(LoggedRequest {
+            invoked: it.invoked,
+            acknowledged: it.acknowledged,
+            first: index,
+            last: index,
+            operation: it.tries.first()?.id,
+        })
     };
     reading.batches.iter().zip(spans).filter_map(of_batch).chain(reading.requests.iter().filter_map(of_request)).collect()
 }
 
 /// An opening goes through the log and tells the lane's newest batch: the one read that is promised to be as new as the log.
-pub(super) fn linearizable(reading: &Reading<'_>) -> Judgement {
-    let mut found = Found::default();
+pub(super) fn linearizable(reading: &RunIndex<'_>) -> Judgement {
+    let mut found = AnomalyCollector::default();
     let mut heads: HashMap<&LaneId, (u64, LaneHead)> = HashMap::new();
     for (index, entry) in (0..).zip(&reading.entries) {
         match entry.as_ref().map(|entry| &entry.body) {
-            Some(Body::Event { batch, .. } | Body::Rejected { batch, .. } | Body::Closed { batch }) => {
+            Some(EntryBody::Event { batch, .. } | EntryBody::Rejected { batch, .. } | EntryBody::Closed { batch }) => {
                 heads.entry(&batch.lane).or_default().1 = LaneHead { epoch: batch.epoch, sequence: batch.sequence };
             }
-            Some(Body::Opened { lane, epoch, nonce }) => {
+            Some(EntryBody::Opened { lane, epoch, nonce }) => {
                 let (newest, last) = heads.entry(lane).or_default();
                 found.check(*newest < *epoch, || Anomaly::new("epoch-goes-back", format!("epoch {epoch} behind {newest}")).at(index));
                 *newest = *epoch;
@@ -97,7 +103,7 @@ pub(super) fn linearizable(reading: &Reading<'_>) -> Judgement {
 }
 
 /// Whatever the outcome of an opening, the head that it reports covers every batch acknowledged before it was invoked.
-fn check_told(reading: &Reading<'_>, found: &mut Found) {
+fn check_told(reading: &RunIndex<'_>, found: &mut AnomalyCollector) {
     let mut acknowledged: HashMap<&LaneId, Vec<(Moment, LaneHead, OperationId)>> = HashMap::new();
     for batch in reading.batches.iter().filter(|batch| batch.acknowledged != Moment::NEVER) {
         let (head, operation) = (LaneHead { epoch: batch.id.epoch, sequence: batch.id.sequence }, batch.tries.first());

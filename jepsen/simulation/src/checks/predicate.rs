@@ -1,6 +1,6 @@
 use std::fmt;
 
-use super::{Judgement, Reading, availability, checkpoints, containment, corruption, order, reads, safety, sessions, streams};
+use super::{Judgement, RunIndex, availability, checkpoints, containment, corruption, order, reads, safety, sessions, streams};
 
 macro_rules! predicates {
     ($($(#[$doc:meta])* $name:ident = $label:literal, $words:literal, $check:path;)*) => {
@@ -26,7 +26,7 @@ macro_rules! predicates {
                 match self { $(Self::$name => $words,)* }
             }
 
-            pub(super) fn check(self, reading: &Reading<'_>) -> Judgement {
+            pub(super) fn check(self, reading: &RunIndex<'_>) -> Judgement {
                 match self { $(Self::$name => $check(reading),)* }
             }
         }

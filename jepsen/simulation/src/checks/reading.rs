@@ -10,10 +10,10 @@ use proofline_verifier::{LogHash, TreeHash as _};
 use prost::bytes::Bytes;
 
 use super::{
-    Case, Judgement, Predicate,
-    entry::{Body, Entry},
+    Judgement, Predicate, RecordedRun,
+    entry::{Entry, EntryBody},
     parallel,
-    tree::Tree,
+    tree::MerkleTree,
 };
 use crate::history::{
     Action, Answer, BatchId, CheckpointSeen, Digest, EventSent, LaneId, Mark, Moment, NodeId, Nonce, Observed, Operation, Outcome, Receipt,
@@ -21,7 +21,7 @@ use crate::history::{
 
 /// All attempts of one batch.
 #[derive(Debug)]
-pub(crate) struct Batch<'a> {
+pub(crate) struct BatchAttempts<'a> {
     pub(crate) id: &'a BatchId,
     pub(crate) events: &'a [EventSent],
     pub(crate) tries: Vec<&'a Operation>,
@@ -31,7 +31,7 @@ pub(crate) struct Batch<'a> {
     pub(crate) acknowledged: Moment,
 }
 
-impl<'a> Batch<'a> {
+impl<'a> BatchAttempts<'a> {
     /// Returns every acknowledgement: the operation, the first index, the receipts.
     pub(crate) fn acknowledgements(&self) -> impl Iterator<Item = (&'a Operation, u64, &'a [Receipt])> {
         self.tries.iter().filter_map(|it| match it.answer() {
@@ -48,7 +48,7 @@ impl<'a> Batch<'a> {
 
 /// All attempts of one command or lane opening.
 #[derive(Debug)]
-pub(crate) struct Request<'a> {
+pub(crate) struct RequestAttempts<'a> {
     pub(crate) nonce: Nonce,
     pub(crate) action: &'a Action,
     pub(crate) tries: Vec<&'a Operation>,
@@ -56,7 +56,7 @@ pub(crate) struct Request<'a> {
     pub(crate) acknowledged: Moment,
 }
 
-impl Request<'_> {
+impl RequestAttempts<'_> {
     pub(crate) fn is_refused(&self) -> bool {
         is_refused(&self.tries)
     }
@@ -70,7 +70,7 @@ fn is_refused(tries: &[&Operation]) -> bool {
 
 /// The result of a replay.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Replayed {
+pub enum ReplayResult {
     /// The digest of the state that the entries lead to.
     To(Digest),
     /// The ledger would not have written these entries.
@@ -82,37 +82,37 @@ pub enum Replayed {
     },
 }
 
-static NOT_REPLAYED: Replayed = Replayed::Stopped { index: None, why: String::new() };
+static NOT_REPLAYED: ReplayResult = ReplayResult::Stopped { index: None, why: String::new() };
 
 /// A recorded run and its indexes.
-pub struct Reading<'a> {
-    pub(crate) case: &'a Case,
+pub struct RunIndex<'a> {
+    pub(crate) case: &'a RecordedRun,
     /// The longest log.
     pub(crate) log: &'a [Bytes],
     pub(crate) leaves: Vec<[u8; 32]>,
     /// Parsed; none where the bytes are no entry.
     pub(crate) entries: Vec<Option<Entry>>,
-    pub(crate) batches: Vec<Batch<'a>>,
+    pub(crate) batches: Vec<BatchAttempts<'a>>,
     batch_places: HashMap<&'a BatchId, usize>,
     /// The index of each entry's batch; `None` if the entry is of no batch that was sent.
     pub(crate) batches_of_entries: Vec<Option<usize>>,
-    pub(crate) requests: Vec<Request<'a>>,
+    pub(crate) requests: Vec<RequestAttempts<'a>>,
     pub(crate) request_places: HashMap<Nonce, usize>,
     /// Where commands and openings stand in the log.
     pub(crate) request_indexes: HashMap<Nonce, u64>,
     /// Conflicting batches for one position, by lane and epoch.
     pub(crate) equivocations: HashMap<(&'a LaneId, u64), Vec<&'a Operation>>,
     restarts: HashMap<NodeId, Vec<Moment>>,
-    tree: OnceLock<Tree>,
+    tree: OnceLock<MerkleTree>,
     judged: [OnceLock<Judgement>; Predicate::ALL.len()],
     /// By how many entries were replayed.
-    replayed: OnceLock<BTreeMap<usize, Replayed>>,
+    replayed: OnceLock<BTreeMap<usize, ReplayResult>>,
 }
 
-impl<'a> Reading<'a> {
+impl<'a> RunIndex<'a> {
     /// Reads a case.
     #[must_use]
-    pub fn of(case: &'a Case) -> Self {
+    pub fn of(case: &'a RecordedRun) -> Self {
         let log: &[Bytes] = case.finals.nodes.iter().map(|node| node.log.as_slice()).max_by_key(|log| log.len()).unwrap_or_default();
         let parsed = parallel::map(log, |exact| (*LogHash::leaf(exact).as_bytes(), Entry::parse(exact)));
         let (leaves, entries) = parsed.into_iter().unzip();
@@ -156,7 +156,7 @@ impl<'a> Reading<'a> {
                 let place = *self.request_places.entry(*nonce).or_insert(self.requests.len());
                 if place == self.requests.len() {
                     let (action, invoked) = (&operation.action, operation.invoked);
-                    self.requests.push(Request { nonce: *nonce, action, tries: Vec::new(), invoked, acknowledged: Moment::NEVER });
+                    self.requests.push(RequestAttempts { nonce: *nonce, action, tries: Vec::new(), invoked, acknowledged: Moment::NEVER });
                 }
                 if let Some(request) = self.requests.get_mut(place) {
                     request.tries.push(operation);
@@ -172,7 +172,7 @@ impl<'a> Reading<'a> {
         let place = *self.batch_places.entry(id).or_insert(self.batches.len());
         if place == self.batches.len() {
             let invoked = operation.invoked;
-            self.batches.push(Batch { id, events, tries: Vec::new(), invoked, acknowledged: Moment::NEVER });
+            self.batches.push(BatchAttempts { id, events, tries: Vec::new(), invoked, acknowledged: Moment::NEVER });
         }
         if let Some(batch) = self.batches.get_mut(place) {
             batch.tries.push(operation);
@@ -214,24 +214,25 @@ impl<'a> Reading<'a> {
     }
 
     /// Returns the batch that an entry is of, when anybody sent it.
-    pub(crate) fn batch_at(&self, index: u64) -> Option<&Batch<'a>> {
+    pub(crate) fn batch_at(&self, index: u64) -> Option<&BatchAttempts<'a>> {
         let place = *self.batches_of_entries.get(usize::try_from(index).ok()?)?;
         self.batches.get(place?)
     }
 
-    pub(crate) fn request(&self, nonce: &Nonce) -> Option<&Request<'a>> {
+    pub(crate) fn request(&self, nonce: &Nonce) -> Option<&RequestAttempts<'a>> {
         self.requests.get(*self.request_places.get(nonce)?)
     }
 
     /// Returns when the request that became an entry was first sent; `None` if no client sent it.
     pub(crate) fn sent(&self, index: u64) -> Option<Moment> {
         match &self.entry(index)?.body {
-            Body::Event { .. } | Body::Rejected { .. } | Body::Closed { .. } => Some(self.batch_at(index)?.invoked),
-            Body::Revoke { nonce, .. } | Body::Release { nonce, .. } | Body::Opened { nonce, .. } | Body::Command { nonce, .. } => {
-                Some(self.request(nonce)?.invoked)
-            }
-            Body::Equivocation { batch } => self.second_at(batch).map(|second| second.invoked).min(),
-            Body::Containment { .. } | Body::Other => None,
+            EntryBody::Event { .. } | EntryBody::Rejected { .. } | EntryBody::Closed { .. } => Some(self.batch_at(index)?.invoked),
+            EntryBody::Revoke { nonce, .. }
+            | EntryBody::Release { nonce, .. }
+            | EntryBody::Opened { nonce, .. }
+            | EntryBody::Command { nonce, .. } => Some(self.request(nonce)?.invoked),
+            EntryBody::Equivocation { batch } => self.second_at(batch).map(|second| second.invoked).min(),
+            EntryBody::Containment { .. } | EntryBody::Other => None,
         }
     }
 
@@ -259,7 +260,7 @@ impl<'a> Reading<'a> {
 
     /// Returns the root over the first entries of the log; none when it has fewer.
     pub(crate) fn root(&self, size: u64) -> Option<Digest> {
-        self.tree.get_or_init(|| Tree::over(self.leaves.iter().map(|leaf| LogHash::from_bytes(*leaf)))).root(size)
+        self.tree.get_or_init(|| MerkleTree::over(self.leaves.iter().map(|leaf| LogHash::from_bytes(*leaf)))).root(size)
     }
 
     /// Returns the result of a predicate, which is computed once and cached.
@@ -271,12 +272,12 @@ impl<'a> Reading<'a> {
     }
 
     /// Runs the ledger's replay over the log and returns the digest of the state that it leads to, or where it stopped and why.
-    pub fn replayed(&self) -> &Replayed {
+    pub fn replayed(&self) -> &ReplayResult {
         self.replayed_to(self.log.len())
     }
 
     /// As [`replayed`](Self::replayed), over the first entries of the log: as many as some node has.
-    pub(crate) fn replayed_to(&self, entries: usize) -> &Replayed {
+    pub(crate) fn replayed_to(&self, entries: usize) -> &ReplayResult {
         let replays = self.replayed.get_or_init(|| {
             let nodes = self.case.finals.nodes.iter().map(|node| node.log.len());
             nodes.chain([self.log.len()]).map(|entries| (entries, replay(self.log.get(..entries).unwrap_or_default()))).collect()
@@ -305,10 +306,10 @@ impl<'a> Reading<'a> {
         for (index, entry) in (0..).zip(&self.entries) {
             let Some(entry) = entry else { continue };
             match &entry.body {
-                Body::Event { batch, .. } | Body::Rejected { batch, .. } | Body::Closed { batch } => {
+                EntryBody::Event { batch, .. } | EntryBody::Rejected { batch, .. } | EntryBody::Closed { batch } => {
                     lanes.entry(&batch.lane).or_default().push((index, entry));
                 }
-                Body::Opened { lane, .. } => lanes.entry(lane).or_default().push((index, entry)),
+                EntryBody::Opened { lane, .. } => lanes.entry(lane).or_default().push((index, entry)),
                 _ => {}
             }
         }
@@ -320,8 +321,8 @@ fn acknowledged(operation: &Operation) -> Moment {
     if operation.answer().is_some() { operation.returned } else { Moment::NEVER }
 }
 
-fn replay(log: &[Bytes]) -> Replayed {
-    let stopped = |index, why: &Divergence| Replayed::Stopped { index, why: why.to_string() };
+fn replay(log: &[Bytes]) -> ReplayResult {
+    let stopped = |index, why: &Divergence| ReplayResult::Stopped { index, why: why.to_string() };
     let mut replay = match Replay::new() {
         Ok(replay) => replay,
         Err(why) => return stopped(None, &why),
@@ -332,7 +333,7 @@ fn replay(log: &[Bytes]) -> Replayed {
         }
     }
     match replay.finish() {
-        Ok((ledger, _)) => Replayed::To(Digest(ledger.state_digest().0)),
+        Ok((ledger, _)) => ReplayResult::To(Digest(ledger.state_digest().0)),
         Err(why) => stopped(None, &why),
     }
 }

@@ -4,13 +4,13 @@ use std::collections::HashMap;
 
 use super::{
     Judgement,
-    anomaly::{Anomaly, Found},
-    reading::Reading,
+    anomaly::{Anomaly, AnomalyCollector},
+    reading::RunIndex,
 };
 use crate::history::{Action, Answer, LaneHead, LaneId, Moment, NodeId, Operation, OperationId, Run};
 
-pub(super) fn reads(reading: &Reading<'_>) -> Judgement {
-    let mut found = Found::default();
+pub(super) fn reads(reading: &RunIndex<'_>) -> Judgement {
+    let mut found = AnomalyCollector::default();
     let by_session = positions(reading);
     for operation in reading.operations() {
         match (&operation.action, operation.answer()) {
@@ -36,7 +36,7 @@ pub(super) fn reads(reading: &Reading<'_>) -> Judgement {
     found.judgement()
 }
 
-fn positions<'a>(reading: &'a Reading<'_>) -> HashMap<&'a str, Vec<u64>> {
+fn positions<'a>(reading: &'a RunIndex<'_>) -> HashMap<&'a str, Vec<u64>> {
     let mut sessions: HashMap<&str, Vec<u64>> = HashMap::new();
     for (index, entry) in (0..).zip(&reading.entries) {
         if let Some(at) = entry.as_ref().and_then(|entry| entry.session.as_ref()) {
@@ -47,7 +47,7 @@ fn positions<'a>(reading: &'a Reading<'_>) -> HashMap<&'a str, Vec<u64>> {
 }
 
 /// Compares entries that were read with the log.
-pub(super) fn check_run(reading: &Reading<'_>, found: &mut Found, operation: &Operation, run: &Run) {
+pub(super) fn check_run(reading: &RunIndex<'_>, found: &mut AnomalyCollector, operation: &Operation, run: &Run) {
     let is_same = reading.leaves_of(run.first, run.count).is_some_and(|leaves| Run::over(run.first, leaves) == *run);
     found.check(is_same, || {
         let detail = format!("entries {}..{} are others in the log", run.first, run.end());
@@ -56,7 +56,7 @@ pub(super) fn check_run(reading: &Reading<'_>, found: &mut Found, operation: &Op
 }
 
 /// A lane head that a node reported, in an acknowledgement or a read, and when.
-struct Said {
+struct HeadObservation {
     invoked: Moment,
     returned: Moment,
     head: LaneHead,
@@ -65,8 +65,8 @@ struct Said {
 }
 
 /// A node that acknowledged a batch, or told of it, tells of it again, unless it was restarted.
-fn check_heads(reading: &Reading<'_>, found: &mut Found) {
-    let mut said: HashMap<(NodeId, &LaneId), Vec<Said>> = HashMap::new();
+fn check_heads(reading: &RunIndex<'_>, found: &mut AnomalyCollector) {
+    let mut said: HashMap<(NodeId, &LaneId), Vec<HeadObservation>> = HashMap::new();
     for operation in reading.operations() {
         let (lane, head, is_read) = match (&operation.action, operation.answer()) {
             (Action::Append { batch, .. }, Some(Answer::Appended { .. })) => {
@@ -76,19 +76,25 @@ fn check_heads(reading: &Reading<'_>, found: &mut Found) {
             _ => continue,
         };
         let (invoked, returned) = (operation.invoked, operation.returned);
-        said.entry((operation.node, lane)).or_default().push(Said { invoked, returned, head, operation: operation.id, is_read });
+        said.entry((operation.node, lane)).or_default().push(HeadObservation { invoked, returned, head, operation: operation.id, is_read });
     }
     for ((node, lane), said) in said {
         check_one_head(reading, found, node, lane, said);
     }
 }
 
-fn check_one_head(reading: &Reading<'_>, found: &mut Found, node: NodeId, lane: &LaneId, mut observations: Vec<Said>) {
+fn check_one_head(
+    reading: &RunIndex<'_>,
+    found: &mut AnomalyCollector,
+    node: NodeId,
+    lane: &LaneId,
+    mut observations: Vec<HeadObservation>,
+) {
     observations.sort_by_key(|it| it.invoked);
-    let mut ended: Vec<&Said> = observations.iter().collect();
+    let mut ended: Vec<&HeadObservation> = observations.iter().collect();
     ended.sort_by_key(|it| it.returned);
     let mut ended = ended.into_iter().peekable();
-    let mut newest: Option<&Said> = None;
+    let mut newest: Option<&HeadObservation> = None;
     for read in &observations {
         while let Some(before) = ended.next_if(|before| before.returned < read.invoked) {
             let is_new =

@@ -9,9 +9,9 @@ use proofline_proto::v1::{self, entry_core::Body as Recorded, event::Body as Tol
 use prost::{Message as _, bytes::Bytes};
 
 use super::{
-    anomaly::{Anomaly, Found},
-    entry::Body,
-    reading::Reading,
+    anomaly::{Anomaly, AnomalyCollector},
+    entry::EntryBody,
+    reading::RunIndex,
 };
 use crate::history::{Action, Operation, Outcome, RELAY_COLLECTOR, RelayEvent};
 
@@ -38,7 +38,7 @@ impl Delivery<'_> {
 pub(super) struct Deliveries<'a>(BTreeMap<(String, RelayEvent), Delivery<'a>>);
 
 impl<'a> Deliveries<'a> {
-    pub(super) fn of(reading: &Reading<'a>) -> Self {
+    pub(super) fn of(reading: &RunIndex<'a>) -> Self {
         let relayed = (0..).zip(reading.log).zip(&reading.entries);
         let relayed = relayed.filter(|(_, entry)| entry.as_ref().is_some_and(|entry| is_from_relay(&entry.body)));
         Self::new(reading.operations(), relayed.filter_map(|((index, exact), _)| Some((index, decode(exact)?))))
@@ -66,11 +66,11 @@ impl<'a> Deliveries<'a> {
         Self(all)
     }
 
-    pub(super) fn check_nothing_lost(&self, found: &mut Found) {
+    pub(super) fn check_nothing_lost(&self, found: &mut AnomalyCollector) {
         self.report(found, "relay-acknowledged-and-lost", |_, it| it.is_acknowledged() && (it.indexes.is_empty() || it.has_other_status));
     }
 
-    pub(super) fn check_nothing_invented(&self, found: &mut Found) {
+    pub(super) fn check_nothing_invented(&self, found: &mut AnomalyCollector) {
         self.report(found, "relay-refused-and-in-the-log", |kind, it| {
             // The relay closes a call whose outcome never came.
             let may_be_its_own = kind == RelayEvent::Outcome && it.has_other_status;
@@ -78,18 +78,18 @@ impl<'a> Deliveries<'a> {
         });
     }
 
-    pub(super) fn check_at_most_once(&self, found: &mut Found) {
+    pub(super) fn check_at_most_once(&self, found: &mut AnomalyCollector) {
         self.report(found, "relay-event-twice", |_, it| it.indexes.len() > 1);
     }
 
-    pub(super) fn check_not_vacuous(&self, found: &mut Found) {
+    pub(super) fn check_not_vacuous(&self, found: &mut AnomalyCollector) {
         let acknowledged = self.0.values().filter(|it| it.is_acknowledged()).count();
         if acknowledged < ACKNOWLEDGED_MIN {
             found.open(format!("the relay acknowledged {acknowledged} events, {ACKNOWLEDGED_MIN} are demanded"));
         }
     }
 
-    fn report(&self, found: &mut Found, name: &'static str, is_wrong: impl Fn(RelayEvent, &Delivery<'_>) -> bool) {
+    fn report(&self, found: &mut AnomalyCollector, name: &'static str, is_wrong: impl Fn(RelayEvent, &Delivery<'_>) -> bool) {
         for ((session, kind), delivery) in self.0.iter().filter(|((_, kind), delivery)| is_wrong(*kind, delivery)) {
             let detail = format!("{kind:?} of session {session}, at entries {:?}", delivery.indexes);
             found.add(Anomaly::new(name, detail).by(delivery.tries.iter().map(|it| it.id)));
@@ -98,17 +98,19 @@ impl<'a> Deliveries<'a> {
 }
 
 /// Tells whether the relay signed what an entry records. The history has its callers' requests, and not its batches.
-pub(super) fn is_from_relay(body: &Body) -> bool {
+pub(super) fn is_from_relay(body: &EntryBody) -> bool {
     match body {
-        Body::Event { batch, .. } | Body::Rejected { batch, .. } | Body::Closed { batch } => batch.lane.collector == RELAY_COLLECTOR,
-        Body::Opened { lane, .. } => lane.collector == RELAY_COLLECTOR,
+        EntryBody::Event { batch, .. } | EntryBody::Rejected { batch, .. } | EntryBody::Closed { batch } => {
+            batch.lane.collector == RELAY_COLLECTOR
+        }
+        EntryBody::Opened { lane, .. } => lane.collector == RELAY_COLLECTOR,
         // An honest relay never signs two batches at one position.
-        Body::Equivocation { .. }
-        | Body::Revoke { .. }
-        | Body::Release { .. }
-        | Body::Command { .. }
-        | Body::Containment { .. }
-        | Body::Other => false,
+        EntryBody::Equivocation { .. }
+        | EntryBody::Revoke { .. }
+        | EntryBody::Release { .. }
+        | EntryBody::Command { .. }
+        | EntryBody::Containment { .. }
+        | EntryBody::Other => false,
     }
 }
 
@@ -136,7 +138,7 @@ mod tests {
             body: Some(Told::ActionOutcome(v1::ActionOutcome { status: (*status).into(), ..Default::default() })),
             ..Default::default()
         };
-        let (deliveries, mut found) = (Deliveries::new(&operations, (0..).zip(statuses.iter().map(event))), Found::default());
+        let (deliveries, mut found) = (Deliveries::new(&operations, (0..).zip(statuses.iter().map(event))), AnomalyCollector::default());
         deliveries.check_nothing_lost(&mut found);
         deliveries.check_nothing_invented(&mut found);
         deliveries.check_at_most_once(&mut found);

@@ -14,18 +14,18 @@ pub struct NodeState {
     /// Digest of the replicated state, as the node kept it.
     pub state_digest: Digest,
     /// How far the Raft log was applied; none before the first entry.
-    pub applied: Option<LogPlace>,
+    pub applied: Option<RaftPosition>,
     /// The newest published checkpoint, when there is one.
     pub checkpoint: Option<CheckpointSeen>,
     /// The largest tree that the node ever signed.
     pub signed: Option<(u64, Digest)>,
     /// The Raft log; none when only the state was read.
-    pub journal: Option<JournalRead>,
+    pub journal: Option<RaftLogSummary>,
 }
 
 /// A position in the Raft log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct LogPlace {
+pub struct RaftPosition {
     /// Raft term.
     pub term: u64,
     /// Who led.
@@ -40,16 +40,16 @@ pub struct HighWater {
     /// Term of the last vote; none before the first.
     pub voted_term: Option<u64>,
     /// The last record; none before the first.
-    pub last: Option<LogPlace>,
+    pub last: Option<RaftPosition>,
     /// Hash of it.
     pub chain: [u8; 32],
 }
 
 /// The Raft log of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct JournalRead {
+pub struct RaftLogSummary {
     /// The last record; none when there is none.
-    pub last: Option<LogPlace>,
+    pub last: Option<RaftPosition>,
     /// Records that are there.
     pub records: u64,
     /// What the high-water file says.

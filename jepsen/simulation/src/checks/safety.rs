@@ -6,15 +6,15 @@ use proofline_proto::Reason;
 
 use super::{
     Judgement,
-    anomaly::{Anomaly, Found},
-    entry::Body,
-    reading::{Batch, Reading, Replayed, Request},
+    anomaly::{Anomaly, AnomalyCollector},
+    entry::EntryBody,
+    reading::{BatchAttempts, ReplayResult, RequestAttempts, RunIndex},
     relay::{Deliveries, is_from_relay},
 };
 use crate::history::{Action, Answer, LaneId, Mark, Moment, NodeId, Operation, Outcome, Receipt, Ruling};
 
-pub(super) fn agreement(reading: &Reading<'_>) -> Judgement {
-    let mut found = Found::default();
+pub(super) fn agreement(reading: &RunIndex<'_>) -> Judgement {
+    let mut found = AnomalyCollector::default();
     let nodes = &reading.case.finals.nodes;
     let Some(longest) = nodes.iter().max_by_key(|node| node.log.len()) else {
         found.open("the log of no node was read");
@@ -31,18 +31,20 @@ pub(super) fn agreement(reading: &Reading<'_>) -> Judgement {
             Anomaly::new("logs-end-apart", format!("{length} entries, {demanded} are demanded")).on([node.node, longest.node])
         });
         match reading.replayed_to(node.log.len()) {
-            Replayed::To(digest) => found.check(*digest == node.state_digest, || {
+            ReplayResult::To(digest) => found.check(*digest == node.state_digest, || {
                 let detail = format!("a replay leads to {digest}, the node has {}", node.state_digest);
                 Anomaly::new("state-is-not-of-the-log", detail).on([node.node])
             }),
-            Replayed::Stopped { index, why } => found.add(Anomaly { index: *index, ..Anomaly::new("log-does-not-replay", why.clone()) }),
+            ReplayResult::Stopped { index, why } => {
+                found.add(Anomaly { index: *index, ..Anomaly::new("log-does-not-replay", why.clone()) })
+            }
         }
     }
     found.judgement()
 }
 
-pub(super) fn nothing_lost(reading: &Reading<'_>) -> Judgement {
-    let mut found = Found::default();
+pub(super) fn nothing_lost(reading: &RunIndex<'_>) -> Judgement {
+    let mut found = AnomalyCollector::default();
     for batch in &reading.batches {
         for (operation, first, receipts) in batch.acknowledgements() {
             check_batch(reading, &mut found, batch, operation, first, receipts);
@@ -57,11 +59,18 @@ pub(super) fn nothing_lost(reading: &Reading<'_>) -> Judgement {
     found.judgement()
 }
 
-fn check_batch(reading: &Reading<'_>, found: &mut Found, batch: &Batch<'_>, operation: &Operation, first: u64, receipts: &[Receipt]) {
+fn check_batch(
+    reading: &RunIndex<'_>,
+    found: &mut AnomalyCollector,
+    batch: &BatchAttempts<'_>,
+    operation: &Operation,
+    first: u64,
+    receipts: &[Receipt],
+) {
     let lost =
         |index, detail: &str| Anomaly::new("acknowledged-and-lost", format!("batch {}: {detail}", batch.id)).at(index).by([operation.id]);
     if batch.events.is_empty() {
-        let is_there = matches!(reading.entry(first).map(|entry| &entry.body), Some(Body::Closed { batch: at }) if at == batch.id);
+        let is_there = matches!(reading.entry(first).map(|entry| &entry.body), Some(EntryBody::Closed { batch: at }) if at == batch.id);
         return found.check(is_there, || lost(first, "the closing batch is not there"));
     }
     found.check(receipts.len() == batch.events.len(), || lost(first, "there is not one receipt for each event"));
@@ -72,10 +81,12 @@ fn check_batch(reading: &Reading<'_>, found: &mut Found, batch: &Batch<'_>, oper
             continue;
         };
         let is_there = match &entry.body {
-            Body::Event { batch: at, offset: place, id, digest, .. } => {
+            EntryBody::Event { batch: at, offset: place, id, digest, .. } => {
                 at == batch.id && *place == offset && *id == event.id && *digest == event.digest && receipt.ruling != Ruling::Rejected
             }
-            Body::Rejected { batch: at, offset: place, .. } => at == batch.id && *place == offset && receipt.ruling == Ruling::Rejected,
+            EntryBody::Rejected { batch: at, offset: place, .. } => {
+                at == batch.id && *place == offset && receipt.ruling == Ruling::Rejected
+            }
             _ => false,
         };
         found.check(is_there, || lost(index, "another entry stands there, or other bytes"));
@@ -85,30 +96,30 @@ fn check_batch(reading: &Reading<'_>, found: &mut Found, batch: &Batch<'_>, oper
     }
 }
 
-fn check_request(reading: &Reading<'_>, found: &mut Found, request: &Request<'_>, operation: &Operation) {
+fn check_request(reading: &RunIndex<'_>, found: &mut AnomalyCollector, request: &RequestAttempts<'_>, operation: &Operation) {
     let lost = |detail: &str| Anomaly::new("acknowledged-and-lost", detail).by([operation.id]);
     match operation.answer() {
         Some(Answer::Commanded { index }) => {
             let is_there = match reading.entry(*index).map(|entry| &entry.body) {
-                Some(Body::Revoke { nonce, session }) => {
+                Some(EntryBody::Revoke { nonce, session }) => {
                     *nonce == request.nonce && matches!(request.action, Action::Revoke { session: asked, .. } if asked == session)
                 }
-                Some(Body::Release { nonce, .. } | Body::Command { nonce, .. }) => *nonce == request.nonce,
+                Some(EntryBody::Release { nonce, .. } | EntryBody::Command { nonce, .. }) => *nonce == request.nonce,
                 _ => false,
             };
             found.check(is_there, || lost("the command is not where it was said to be").at(*index));
         }
         Some(Answer::Opened { epoch, .. }) => {
             let body = reading.request_indexes.get(&request.nonce).and_then(|index| reading.entry(*index)).map(|entry| &entry.body);
-            let is_in_log = matches!(body, Some(Body::Opened { epoch: given, .. }) if given == epoch);
+            let is_in_log = matches!(body, Some(EntryBody::Opened { epoch: given, .. }) if given == epoch);
             found.check(is_in_log, || lost("the opening is not in the log, or with another epoch"));
         }
         _ => {}
     }
 }
 
-pub(super) fn nothing_invented(reading: &Reading<'_>) -> Judgement {
-    let mut found = Found::default();
+pub(super) fn nothing_invented(reading: &RunIndex<'_>) -> Judgement {
+    let mut found = AnomalyCollector::default();
     for (index, entry) in (0..).zip(&reading.entries) {
         match entry {
             Some(entry) if entry.index == index => check_origin(reading, &mut found, index, &entry.body),
@@ -122,46 +133,49 @@ pub(super) fn nothing_invented(reading: &Reading<'_>) -> Judgement {
     found.judgement()
 }
 
-fn check_origin(reading: &Reading<'_>, found: &mut Found, index: u64, body: &Body) {
+fn check_origin(reading: &RunIndex<'_>, found: &mut AnomalyCollector, index: u64, body: &EntryBody) {
     let phantom = |detail: &str| Anomaly::new("phantom-entry", detail).at(index);
     match body {
         _ if is_from_relay(body) => {}
-        Body::Event { offset, id, digest, .. } => {
+        EntryBody::Event { offset, id, digest, .. } => {
             let sent = reading.batch_at(index).and_then(|sent| sent.events.get(*offset as usize));
             match sent {
                 Some(sent) => found.check(sent.id == *id && sent.digest == *digest, || phantom("the event has other bytes than were sent")),
                 None => found.add(phantom("nobody sent the event")),
             }
         }
-        Body::Rejected { .. } | Body::Closed { .. } => {
+        EntryBody::Rejected { .. } | EntryBody::Closed { .. } => {
             found.check(reading.batch_at(index).is_some(), || phantom("nobody sent the batch"));
         }
-        Body::Revoke { nonce, .. }
-        | Body::Release { nonce, .. }
-        | Body::Opened { nonce, .. }
-        | Body::Command { nonce, registers: true } => {
+        EntryBody::Revoke { nonce, .. }
+        | EntryBody::Release { nonce, .. }
+        | EntryBody::Opened { nonce, .. }
+        | EntryBody::Command { nonce, registers: true } => {
             found.check(reading.request(nonce).is_some(), || phantom("nobody asked for it"));
         }
-        Body::Equivocation { batch } => {
+        EntryBody::Equivocation { batch } => {
             found.check(reading.second_at(batch).next().is_some(), || phantom("nobody signed a second batch there"));
         }
         // The harness may register nodes, and the ledger makes entries of its own.
-        Body::Command { registers: false, .. } | Body::Containment { .. } | Body::Other => {}
+        EntryBody::Command { registers: false, .. } | EntryBody::Containment { .. } | EntryBody::Other => {}
     }
 }
 
 /// A request that was refused in every attempt, or once permanently, is not in the log.
-fn check_refused(reading: &Reading<'_>, found: &mut Found) {
+fn check_refused(reading: &RunIndex<'_>, found: &mut AnomalyCollector) {
     for (index, entry) in (0..).zip(&reading.entries) {
         let Some(entry) = entry else { continue };
         let tries = match &entry.body {
-            Body::Event { .. } | Body::Rejected { .. } | Body::Closed { .. } => {
+            EntryBody::Event { .. } | EntryBody::Rejected { .. } | EntryBody::Closed { .. } => {
                 reading.batch_at(index).filter(|batch| batch.is_refused()).map(|batch| &batch.tries)
             }
-            Body::Revoke { nonce, .. } | Body::Release { nonce, .. } | Body::Opened { nonce, .. } | Body::Command { nonce, .. } => {
+            EntryBody::Revoke { nonce, .. }
+            | EntryBody::Release { nonce, .. }
+            | EntryBody::Opened { nonce, .. }
+            | EntryBody::Command { nonce, .. } => {
                 reading.request(nonce).filter(|request| request.is_refused()).map(|request| &request.tries)
             }
-            Body::Equivocation { .. } | Body::Containment { .. } | Body::Other => None,
+            EntryBody::Equivocation { .. } | EntryBody::Containment { .. } | EntryBody::Other => None,
         };
         if let Some(tries) = tries {
             let anomaly = Anomaly::new("refused-and-in-the-log", "it was said not to be appended, and never to be");
@@ -170,7 +184,7 @@ fn check_refused(reading: &Reading<'_>, found: &mut Found) {
     }
 }
 
-fn check_observed_after_sent(reading: &Reading<'_>, found: &mut Found) {
+fn check_observed_after_sent(reading: &RunIndex<'_>, found: &mut AnomalyCollector) {
     let sent: Vec<Moment> = (0..reading.size()).map(|index| reading.sent(index).unwrap_or_default()).collect();
     for (operation, run, at) in reading.runs() {
         let (Ok(first), Ok(end)) = (usize::try_from(run.first), usize::try_from(run.end())) else { continue };
@@ -190,27 +204,30 @@ fn denies(operation: &Operation, reasons: &[Reason]) -> bool {
     matches!(&operation.outcome, Outcome::Fail { reason, .. } if reasons.iter().any(|denial| denial.as_str() == reason))
 }
 
-pub(super) fn at_most_once(reading: &Reading<'_>) -> Judgement {
-    let mut found = Found::default();
+pub(super) fn at_most_once(reading: &RunIndex<'_>) -> Judgement {
+    let mut found = AnomalyCollector::default();
     let (mut ids, mut places, mut nonces, mut accused) = (HashMap::new(), HashMap::new(), HashMap::new(), HashMap::new());
     for ((index, entry), place) in (0..).zip(&reading.entries).zip(&reading.batches_of_entries) {
         let Some(entry) = entry else { continue };
         // A batch's index identifies it as well as its id does, and compares faster.
         if let Some(batch) = entry.batch() {
             let offset = match &entry.body {
-                Body::Event { offset, .. } | Body::Rejected { offset, .. } => Some(*offset),
+                EntryBody::Event { offset, .. } | EntryBody::Rejected { offset, .. } => Some(*offset),
                 _ => None,
             };
             let of = (*place, if place.is_none() { Some(batch) } else { None }, offset);
             once(&mut found, &mut places, of, index, "batch-position-twice");
         }
         match &entry.body {
-            Body::Event { id, .. } => once(&mut found, &mut ids, *id, index, "event-twice"),
-            Body::Revoke { nonce, .. } | Body::Release { nonce, .. } | Body::Opened { nonce, .. } | Body::Command { nonce, .. } => {
+            EntryBody::Event { id, .. } => once(&mut found, &mut ids, *id, index, "event-twice"),
+            EntryBody::Revoke { nonce, .. }
+            | EntryBody::Release { nonce, .. }
+            | EntryBody::Opened { nonce, .. }
+            | EntryBody::Command { nonce, .. } => {
                 once(&mut found, &mut nonces, *nonce, index, "request-twice");
             }
-            Body::Equivocation { batch } => once(&mut found, &mut accused, (&batch.lane, batch.epoch), index, "equivocation-twice"),
-            Body::Rejected { .. } | Body::Closed { .. } | Body::Containment { .. } | Body::Other => {}
+            EntryBody::Equivocation { batch } => once(&mut found, &mut accused, (&batch.lane, batch.epoch), index, "equivocation-twice"),
+            EntryBody::Rejected { .. } | EntryBody::Closed { .. } | EntryBody::Containment { .. } | EntryBody::Other => {}
         }
     }
     Deliveries::of(reading).check_at_most_once(&mut found);
@@ -237,7 +254,7 @@ pub(super) fn at_most_once(reading: &Reading<'_>) -> Judgement {
 }
 
 /// A collector that signs a second batch for a position gets an error, and the log records the equivocation once per epoch.
-fn check_second_batches(reading: &Reading<'_>, found: &mut Found, is_recorded: impl Fn(&LaneId, u64) -> bool) {
+fn check_second_batches(reading: &RunIndex<'_>, found: &mut AnomalyCollector, is_recorded: impl Fn(&LaneId, u64) -> bool) {
     for ((lane, epoch), tries) in &reading.equivocations {
         for it in tries {
             let wrong = |name, detail: &str| Anomaly::new(name, format!("{lane:?} in epoch {epoch}: {detail}")).by([it.id]);
@@ -252,7 +269,7 @@ fn check_second_batches(reading: &Reading<'_>, found: &mut Found, is_recorded: i
     }
 }
 
-fn once<K: std::hash::Hash + Eq>(found: &mut Found, seen: &mut HashMap<K, u64>, key: K, index: u64, name: &'static str) {
+fn once<K: std::hash::Hash + Eq>(found: &mut AnomalyCollector, seen: &mut HashMap<K, u64>, key: K, index: u64, name: &'static str) {
     match seen.entry(key) {
         Slot::Vacant(slot) => {
             slot.insert(index);
@@ -262,13 +279,13 @@ fn once<K: std::hash::Hash + Eq>(found: &mut Found, seen: &mut HashMap<K, u64>, 
 }
 
 /// Returns the moment from which everything was healed, when the run has one.
-pub(super) fn healed(reading: &Reading<'_>) -> Option<Moment> {
+pub(super) fn healed(reading: &RunIndex<'_>) -> Option<Moment> {
     reading.case.history.marks.iter().rev().find(|marked| marked.what == Mark::Healed).map(|marked| marked.at)
 }
 
 /// Returns how many entries every node had when they were last seen to agree: what a leader commits while nodes are stopped one
 /// after the other, the first of them need not have.
-fn recovered(reading: &Reading<'_>) -> Option<u64> {
+fn recovered(reading: &RunIndex<'_>) -> Option<u64> {
     reading.case.history.marks.iter().rev().find_map(|marked| match marked.what {
         Mark::Recovered { size } => Some(size),
         _ => None,
@@ -276,6 +293,6 @@ fn recovered(reading: &Reading<'_>) -> Option<u64> {
 }
 
 /// Returns the nodes that were read at the end.
-pub(super) fn present<'a>(reading: &'a Reading<'_>) -> impl Iterator<Item = NodeId> + 'a {
+pub(super) fn present<'a>(reading: &'a RunIndex<'_>) -> impl Iterator<Item = NodeId> + 'a {
     reading.case.finals.nodes.iter().map(|node| node.node)
 }

@@ -6,14 +6,14 @@ use proofline_verifier::{ContentHash, Frontier, TreeHash as _};
 
 use super::{
     Judgement,
-    anomaly::{Anomaly, Found},
-    entry::{Body, Entry},
-    reading::Reading,
+    anomaly::{Anomaly, AnomalyCollector},
+    entry::{Entry, EntryBody},
+    reading::RunIndex,
 };
 use crate::history::BatchId;
 
-pub(super) fn session_order(reading: &Reading<'_>) -> Judgement {
-    let mut found = Found::default();
+pub(super) fn session_order(reading: &RunIndex<'_>) -> Judgement {
+    let mut found = AnomalyCollector::default();
     check_sessions(reading, &mut found);
     let mut before = 0;
     for (index, entry) in (0..).zip(&reading.entries) {
@@ -29,7 +29,7 @@ pub(super) fn session_order(reading: &Reading<'_>) -> Judgement {
     found.judgement()
 }
 
-fn check_sessions(reading: &Reading<'_>, found: &mut Found) {
+fn check_sessions(reading: &RunIndex<'_>, found: &mut AnomalyCollector) {
     let mut trees: HashMap<&str, Frontier<ContentHash>> = HashMap::new();
     for (index, entry) in (0..).zip(&reading.entries) {
         let Some(at) = entry.as_ref().and_then(|entry| entry.session.as_ref()) else { continue };
@@ -46,29 +46,29 @@ fn check_sessions(reading: &Reading<'_>, found: &mut Found) {
 }
 
 /// What a lane's next entry may be.
-struct Next {
+struct ExpectedEntry {
     epoch: u64,
     sequence: u64,
     offset: u32,
     index: Option<u64>,
 }
 
-fn check_lane(found: &mut Found, entries: &[(u64, &Entry)]) {
-    let mut next = Next { epoch: 0, sequence: 1, offset: 0, index: None };
+fn check_lane(found: &mut AnomalyCollector, entries: &[(u64, &Entry)]) {
+    let mut next = ExpectedEntry { epoch: 0, sequence: 1, offset: 0, index: None };
     for (index, entry) in entries {
         let hole = |detail: String| Anomaly::new("hole-in-lane", detail).at(*index);
         match &entry.body {
-            Body::Opened { epoch, .. } => {
+            EntryBody::Opened { epoch, .. } => {
                 found.check(next.offset == 0, || hole("an opening stands inside a batch".to_owned()));
-                next = Next { epoch: *epoch, sequence: 1, offset: 0, index: None };
+                next = ExpectedEntry { epoch: *epoch, sequence: 1, offset: 0, index: None };
             }
-            Body::Event { batch, offset, count, .. } | Body::Rejected { batch, offset, count } => {
+            EntryBody::Event { batch, offset, count, .. } | EntryBody::Rejected { batch, offset, count } => {
                 let is_next = (batch.epoch, batch.sequence, *offset) == (next.epoch, next.sequence, next.offset);
                 let is_behind = *offset == 0 || next.index == Some(*index);
                 found.check(is_next && is_behind, || hole(out_of_order(batch, *offset, &next)));
                 next = behind(batch, *offset, *count, *index);
             }
-            Body::Closed { batch } => {
+            EntryBody::Closed { batch } => {
                 let is_next = (batch.epoch, batch.sequence, 0) == (next.epoch, next.sequence, next.offset);
                 found.check(is_next, || hole(out_of_order(batch, 0, &next)));
                 next = behind(batch, 0, 0, *index);
@@ -80,12 +80,12 @@ fn check_lane(found: &mut Found, entries: &[(u64, &Entry)]) {
     found.check(next.offset == 0, || Anomaly::new("hole-in-lane", "the log ends inside a batch").at(last));
 }
 
-fn behind(batch: &BatchId, offset: u32, count: u32, index: u64) -> Next {
+fn behind(batch: &BatchId, offset: u32, count: u32, index: u64) -> ExpectedEntry {
     let is_last = offset.saturating_add(1) >= count;
     let (sequence, offset) = if is_last { (batch.sequence.saturating_add(1), 0) } else { (batch.sequence, offset + 1) };
-    Next { epoch: batch.epoch, sequence, offset, index: Some(index + 1) }
+    ExpectedEntry { epoch: batch.epoch, sequence, offset, index: Some(index + 1) }
 }
 
-fn out_of_order(batch: &BatchId, offset: u32, next: &Next) -> String {
+fn out_of_order(batch: &BatchId, offset: u32, next: &ExpectedEntry) -> String {
     format!("{batch} event {offset} where {}/{} event {} comes next", next.epoch, next.sequence, next.offset)
 }

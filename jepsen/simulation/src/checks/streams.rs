@@ -2,19 +2,19 @@
 
 use super::{
     Judgement,
-    anomaly::{Anomaly, Found},
-    entry::Body,
-    reading::Reading,
+    anomaly::{Anomaly, AnomalyCollector},
+    entry::EntryBody,
+    reading::RunIndex,
     reads::check_run,
 };
 use crate::history::{Action, Observed, Operation};
 
-pub(super) fn streams(reading: &Reading<'_>) -> Judgement {
-    let mut found = Found::default();
+pub(super) fn streams(reading: &RunIndex<'_>) -> Judgement {
+    let mut found = AnomalyCollector::default();
     let changes: Vec<(u64, u64)> = (0..)
         .zip(&reading.entries)
         .filter_map(|(index, entry)| match &entry.as_ref()?.body {
-            Body::Containment { id, .. } => Some((index, *id)),
+            EntryBody::Containment { id, .. } => Some((index, *id)),
             _ => None,
         })
         .collect();
@@ -40,7 +40,7 @@ pub(super) fn streams(reading: &Reading<'_>) -> Judgement {
     found.judgement()
 }
 
-fn check_tail(reading: &Reading<'_>, found: &mut Found, operation: &Operation, from: u64) {
+fn check_tail(reading: &RunIndex<'_>, found: &mut AnomalyCollector, operation: &Operation, from: u64) {
     let mut next = from;
     for seen in &operation.observed {
         let Observed::Entries(run) = seen.what else { continue };
@@ -53,7 +53,7 @@ fn check_tail(reading: &Reading<'_>, found: &mut Found, operation: &Operation, f
 }
 
 /// Every change below what the stream says it sent was sent, once, in order.
-fn check_watch(found: &mut Found, operation: &Operation, from: u64, changes: &[(u64, u64)], size: u64) {
+fn check_watch(found: &mut AnomalyCollector, operation: &Operation, from: u64, changes: &[(u64, u64)], size: u64) {
     let mut next = from;
     let mut place = changes.partition_point(|(index, _)| *index < from);
     for seen in &operation.observed {

@@ -15,15 +15,15 @@ use proofline_proto::{peer, v1};
 use proofline_verifier::{Frontier, LogHash, TreeHash as _};
 use prost::bytes::Bytes;
 
-use super::{Bounds, Case, Entry, FinalState, Forgery, NodeState};
+use super::{Bounds, CheckpointForger, Entry, FinalState, NodeState, RecordedRun};
 use crate::{
     history::{
-        Action, Answer, CheckpointSeen, Digest, History, Mark, Marked, Moment, NodeId, Observation, Operation, OperationId, Outcome,
-        Process, RunHeader,
+        Action, Answer, CheckpointSeen, Digest, History, Mark, Moment, NodeId, Observation, Operation, OperationId, Outcome, Process,
+        RunHeader, TimedMark,
     },
     random::Random,
 };
-use writing::Lane;
+use writing::SyntheticLane;
 
 const ORIGIN: &str = "proofline.test/agents";
 const TENANT: &str = "acme";
@@ -34,25 +34,25 @@ const MILLISECOND: u64 = 1_000_000;
 const LOOK_EVERY: u64 = 2_000 * MILLISECOND;
 
 /// A synthetic run, and the keys of its cluster.
-pub struct Synthetic {
+pub struct SyntheticRun {
     /// The run.
-    pub case: Case,
+    pub case: RecordedRun,
     /// The keys.
-    pub forgery: Forgery,
+    pub forgery: CheckpointForger,
 }
 
 /// Makes a run of about `steps` requests; none when a key or name does not fit, which no seed leads to.
 #[must_use]
-pub fn synthesise(seed: u64, steps: usize) -> Option<Synthetic> {
-    let mut world = World::new(seed)?;
+pub fn synthesise(seed: u64, steps: usize) -> Option<SyntheticRun> {
+    let mut world = RunGenerator::new(seed)?;
     for _ in 0..steps {
         world.step()?;
     }
     world.finish()
 }
 
-struct World {
-    lot: Random,
+struct RunGenerator {
+    rng: Random,
     ledger: Ledger,
     store: MapStore,
     log: Vec<Bytes>,
@@ -62,8 +62,8 @@ struct World {
     /// Nanoseconds since the run began, of the entry that is applied next.
     now: u64,
     history: History,
-    lanes: Vec<Lane>,
-    forgery: Forgery,
+    lanes: Vec<SyntheticLane>,
+    forgery: CheckpointForger,
     operators: Vec<(String, SigningKey)>,
     published: Option<CheckpointSeen>,
     /// When a checkpoint is published and read regardless of the random choices, as in a healthy cluster.
@@ -78,7 +78,7 @@ struct World {
     next_operation: u64,
 }
 
-impl World {
+impl RunGenerator {
     fn new(seed: u64) -> Option<Self> {
         let key = |name: &str| SigningKey::from_bytes(&Digest::of(format!("{seed}/{name}").as_bytes()).0);
         let nodes: Vec<_> = (1..=NODES).map(|node| (format!("proofline.test/node-{node}"), key(&format!("node {node}")))).collect();
@@ -94,7 +94,7 @@ impl World {
             subject: "made up".to_owned(),
         };
         let mut world = Self {
-            lot: Random::of(seed, "synthetic"),
+            rng: Random::of(seed, "synthetic"),
             ledger: Ledger::open(&store).ok()?,
             store,
             log: Vec::new(),
@@ -103,7 +103,7 @@ impl World {
             now: MILLISECOND,
             history: History::of(run),
             lanes: Vec::new(),
-            forgery: Forgery::new(ORIGIN, key("log"), nodes.clone()),
+            forgery: CheckpointForger::new(ORIGIN, key("log"), nodes.clone()),
             operators: ["alice", "bob", "rita", "sam"].map(|name| (name.to_owned(), key(name))).to_vec(),
             published: None,
             look_at: 0,
@@ -123,13 +123,13 @@ impl World {
     }
 
     fn step(&mut self) -> Option<()> {
-        self.now += self.lot.between(10, 40) * MILLISECOND;
+        self.now += self.rng.between(10, 40) * MILLISECOND;
         if self.now >= self.look_at {
             self.publish()?;
             self.look()?;
             self.look_at = self.now + LOOK_EVERY;
         }
-        match self.lot.below(100) {
+        match self.rng.below(100) {
             0..50 => self.append()?,
             50..54 => self.send_again()?,
             54..56 => self.equivocate()?,
@@ -166,13 +166,13 @@ impl World {
 
     /// Draws when something that is applied now was asked, and when it was answered.
     fn span(&mut self) -> (Moment, Moment) {
-        let before = self.lot.between(1, 20 * MILLISECOND);
-        let after = self.lot.between(1, 20 * MILLISECOND);
+        let before = self.rng.between(1, 20 * MILLISECOND);
+        let after = self.rng.between(1, 20 * MILLISECOND);
         (Moment(self.now.saturating_sub(before)), Moment(self.now + after))
     }
 
     fn node(&mut self) -> NodeId {
-        NodeId(self.lot.between(1, NODES))
+        NodeId(self.rng.between(1, NODES))
     }
 
     fn operation(&mut self, node: NodeId, action: Action, (invoked, returned): (Moment, Moment), outcome: Outcome) -> Operation {
@@ -199,16 +199,16 @@ impl World {
         }
     }
 
-    fn finish(mut self) -> Option<Synthetic> {
+    fn finish(mut self) -> Option<SyntheticRun> {
         self.now += 50 * MILLISECOND;
         self.publish()?;
         self.look()?;
         self.close_streams();
         let at = Moment(self.now);
         self.history.marks = vec![
-            Marked { at: Moment(1), what: Mark::Leads { node: NodeId(1), term: 1 } },
-            Marked { at, what: Mark::Healed },
-            Marked { at, what: Mark::Recovered { size: self.log.len() as u64 } },
+            TimedMark { at: Moment(1), what: Mark::Leads { node: NodeId(1), term: 1 } },
+            TimedMark { at, what: Mark::Healed },
+            TimedMark { at, what: Mark::Recovered { size: self.log.len() as u64 } },
         ];
         self.history.operations.sort_by_key(|it| it.invoked);
         let signed = self.published.as_ref().map(|published| (published.size, published.root));
@@ -223,7 +223,7 @@ impl World {
         };
         let finals = FinalState { nodes: (1..=NODES).map(node).collect(), absent: Vec::new(), policies: vec![self.forgery.policy()?] };
         let bounds = Bounds { acknowledged_min: 10, ..Bounds::default() };
-        Some(Synthetic { case: Case { history: self.history, finals, bounds }, forgery: self.forgery })
+        Some(SyntheticRun { case: RecordedRun { history: self.history, finals, bounds }, forgery: self.forgery })
     }
 }
 

@@ -6,11 +6,11 @@ use crate::history::Digest;
 
 /// Every whole subtree: first the leaves, then pairs of them, then pairs of those.
 #[derive(Debug, Default)]
-pub(super) struct Tree {
+pub(super) struct MerkleTree {
     levels: Vec<Vec<LogHash>>,
 }
 
-impl Tree {
+impl MerkleTree {
     pub(super) fn over(leaves: impl Iterator<Item = LogHash>) -> Self {
         let mut levels = vec![leaves.collect::<Vec<_>>()];
         while let Some(below) = levels.last().filter(|below| below.len() > 1) {
@@ -50,12 +50,12 @@ mod tests {
     #[test]
     fn every_root_is_that_of_the_leaves_one_after_the_other() {
         let leaves: Vec<LogHash> = (0..70_u8).map(|leaf| LogHash::leaf(&[leaf])).collect();
-        let (tree, mut frontier) = (Tree::over(leaves.iter().copied()), Frontier::<LogHash>::default());
+        let (tree, mut frontier) = (MerkleTree::over(leaves.iter().copied()), Frontier::<LogHash>::default());
         for (size, leaf) in (0..).zip(&leaves) {
             assert_eq!(tree.root(size), Some(Digest(*frontier.root().as_bytes())), "{size}");
             frontier.push(*leaf);
         }
         assert_eq!(tree.root(70), Some(Digest(*frontier.root().as_bytes())));
-        assert_eq!((tree.root(71), Tree::over([].into_iter()).root(0).is_some()), (None, true));
+        assert_eq!((tree.root(71), MerkleTree::over([].into_iter()).root(0).is_some()), (None, true));
     }
 }

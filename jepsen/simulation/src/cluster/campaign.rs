@@ -12,24 +12,24 @@ use std::{
     thread,
 };
 
-use super::{Counts, Planted, SimulatedRun, SimulationError, simulate};
+use super::{FaultCounts, SimulatedBug, SimulatedRun, SimulationError, simulate};
 
 /// The results of many seeds.
 #[derive(Clone, Debug, Default)]
-pub struct Summary {
+pub struct CampaignSummary {
     /// Seeds that were run.
     pub seeds: u64,
     /// Those of them that were run twice.
     pub twice: u64,
     /// What happened in all of them.
-    pub counts: Counts,
+    pub counts: FaultCounts,
     /// Simulated milliseconds of all of them.
     pub simulated_ms: u64,
     /// Seeds with findings, and what was found.
     pub failed: BTreeMap<u64, Vec<String>>,
 }
 
-impl Summary {
+impl CampaignSummary {
     fn add(&mut self, run: SimulatedRun) {
         self.seeds += 1;
         self.simulated_ms += run.simulated_ms;
@@ -40,7 +40,7 @@ impl Summary {
     }
 }
 
-impl Counts {
+impl FaultCounts {
     fn add(&mut self, other: &Self) {
         self.crashes += other.crashes;
         self.lost_writes += other.lost_writes;
@@ -58,9 +58,9 @@ impl Counts {
     }
 }
 
-impl fmt::Display for Summary {
+impl fmt::Display for CampaignSummary {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Counts {
+        let FaultCounts {
             crashes,
             lost_writes,
             partitions,
@@ -105,11 +105,11 @@ impl fmt::Display for Summary {
 pub fn simulate_all(
     seeds: Range<u64>,
     twice: u64,
-    planted: Option<Planted>,
-    progress: impl Fn(&Summary) + Sync,
-) -> Result<Summary, SimulationError> {
+    planted: Option<SimulatedBug>,
+    progress: impl Fn(&CampaignSummary) + Sync,
+) -> Result<CampaignSummary, SimulationError> {
     let next = AtomicU64::new(seeds.start);
-    let summary = Mutex::new(Summary::default());
+    let summary = Mutex::new(CampaignSummary::default());
     let worker = || -> Result<(), SimulationError> {
         loop {
             let seed = next.fetch_add(1, Ordering::Relaxed);
@@ -132,7 +132,7 @@ pub fn simulate_all(
     Ok(summary.into_inner().unwrap_or_else(PoisonError::into_inner))
 }
 
-fn one(seed: u64, again: bool, planted: Option<Planted>) -> Result<SimulatedRun, SimulationError> {
+fn one(seed: u64, again: bool, planted: Option<SimulatedBug>) -> Result<SimulatedRun, SimulationError> {
     let mut run = match simulate(seed, planted, false) {
         Ok(run) => run,
         Err(SimulationError::Panicked { seed, what }) => {

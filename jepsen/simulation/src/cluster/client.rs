@@ -3,14 +3,14 @@
 use std::{sync::Arc, time::Duration};
 
 use proofline_ledger::{EntryIndex, Outcome as Applied, Refusal, listing};
-use proofline_node::inbox::Lost;
+use proofline_node::inbox::SubmissionError;
 use proofline_proto::{Reason, peer::item::Item, v1};
 use proofline_verifier::{LogHash, TreeHash as _};
 use tokio::sync::oneshot;
 
 use super::{
     node::submit,
-    world::{World, open},
+    world::{SimulationWorld, open},
 };
 use crate::{
     history::{Action, Answer, LaneHead, Moment, NodeId, Operation, OperationId, Outcome, Process, Receipt, Run},
@@ -23,38 +23,38 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(4);
 const READ_MAX: u64 = 64;
 
 /// The outcome of an operation, with the full response if it opened a lane.
-pub(super) struct Asked {
+pub(super) struct CallResult {
     pub(super) outcome: Outcome,
     pub(super) opened: Option<v1::OpenLaneResponse>,
 }
 
-impl Asked {
+impl CallResult {
     fn unknown(why: &str) -> Self {
         Self { outcome: unknown(why), opened: None }
     }
 }
 
 /// Asks one node once, and records it.
-pub(super) async fn ask(world: &Arc<World>, node: u64, action: Action, item: Item) -> Asked {
+pub(super) async fn ask(world: &Arc<SimulationWorld>, node: u64, action: Action, item: Item) -> CallResult {
     let place = begin(world, node, action);
     let (sender, answer) = oneshot::channel();
     // The node continues whether or not the client waits.
     tokio::spawn(answer_of(Arc::clone(world), node, item, sender));
     let asked = match tokio::time::timeout(ANSWER_WITHIN, answer).await {
         Ok(Ok(asked)) => asked,
-        Ok(Err(_)) => Asked::unknown("the connection broke"),
-        Err(_) => Asked::unknown("no answer in time"),
+        Ok(Err(_)) => CallResult::unknown("the connection broke"),
+        Err(_) => CallResult::unknown("no answer in time"),
     };
     end(world, place, asked.outcome.clone());
     asked
 }
 
-async fn answer_of(world: Arc<World>, node: u64, item: Item, sender: oneshot::Sender<Asked>) {
+async fn answer_of(world: Arc<SimulationWorld>, node: u64, item: Item, sender: oneshot::Sender<CallResult>) {
     if !travel(&world).await {
         return;
     }
     let asked = match world.running(node) {
-        None => Asked { outcome: Outcome::Fail { reason: "NOT_CONNECTED".to_owned(), for_good: false }, opened: None },
+        None => CallResult { outcome: Outcome::Fail { reason: "NOT_CONNECTED".to_owned(), for_good: false }, opened: None },
         Some(running) => {
             if running.life.pass().await.is_err() {
                 return;
@@ -67,7 +67,7 @@ async fn answer_of(world: Arc<World>, node: u64, item: Item, sender: oneshot::Se
                 Ok(applied) => opened(&applied.outcome),
                 Err(_) => None,
             };
-            Asked { outcome: outcome(answer.map(|applied| applied.outcome)), opened }
+            CallResult { outcome: outcome(answer.map(|applied| applied.outcome)), opened }
         }
     };
     if travel(&world).await {
@@ -83,7 +83,7 @@ fn opened(outcome: &Applied) -> Option<v1::OpenLaneResponse> {
 }
 
 /// Clients are as near as nodes are, and their connections break as often.
-async fn travel(world: &World) -> bool {
+async fn travel(world: &SimulationWorld) -> bool {
     let breaks = world.network_lot(|knobs| knobs.lost);
     let took = world.network_between(50, world.knobs.delay_us_max);
     tokio::time::sleep(Duration::from_micros(took)).await;
@@ -94,14 +94,14 @@ fn unknown(why: &str) -> Outcome {
     Outcome::Info { reason: why.to_owned() }
 }
 
-fn outcome(answer: Result<Applied, Lost>) -> Outcome {
+fn outcome(answer: Result<Applied, SubmissionError>) -> Outcome {
     let failed = |reason: &str, for_good| Outcome::Fail { reason: reason.to_owned(), for_good };
     let done = |answer| Outcome::Ok { answer };
     match answer {
-        Err(Lost::NotLeader) => failed(Reason::NoLeader.as_str(), false),
-        Err(Lost::ClockNotTrusted) => failed(Reason::ClockNotTrusted.as_str(), false),
-        Err(Lost::ShuttingDown) => failed(Reason::ShuttingDown.as_str(), false),
-        Err(Lost::FateUnknown) => unknown(Reason::FateUnknown.as_str()),
+        Err(SubmissionError::NotLeader) => failed(Reason::NoLeader.as_str(), false),
+        Err(SubmissionError::ClockNotTrusted) => failed(Reason::ClockNotTrusted.as_str(), false),
+        Err(SubmissionError::ShuttingDown) => failed(Reason::ShuttingDown.as_str(), false),
+        Err(SubmissionError::FateUnknown) => unknown(Reason::FateUnknown.as_str()),
         Ok(Applied::Appended(it)) => {
             let receipt = |it: &v1::EventReceipt| Receipt { ruling: it.verdict().into(), position: it.session_position };
             done(Answer::Appended { first_index: it.first_index, events: it.events.iter().map(receipt).collect() })
@@ -125,7 +125,7 @@ fn head(last: Option<&v1::LaneHead>) -> LaneHead {
 }
 
 /// Begins an operation of a process of its own.
-fn begin(world: &World, node: u64, action: Action) -> usize {
+fn begin(world: &SimulationWorld, node: u64, action: Action) -> usize {
     let invoked = world.moment();
     world.note(&format!("client asks node {node}: {action:?}"));
     let mut shared = world.shared();
@@ -144,7 +144,7 @@ fn begin(world: &World, node: u64, action: Action) -> usize {
     place
 }
 
-fn end(world: &World, position: usize, outcome: Outcome) {
+fn end(world: &SimulationWorld, position: usize, outcome: Outcome) {
     let returned = if matches!(outcome, Outcome::Info { .. }) { Moment::NEVER } else { world.moment() };
     world.note(&format!("operation {position}: {outcome:?}"));
     let mut shared = world.shared();
@@ -156,7 +156,7 @@ fn end(world: &World, position: usize, outcome: Outcome) {
 }
 
 /// Reads what a node has applied: a lane's head, or entries.
-pub(super) async fn read(world: &Arc<World>, node: u64, lane: Option<crate::history::LaneId>, lot: &mut Random) {
+pub(super) async fn read(world: &Arc<SimulationWorld>, node: u64, lane: Option<crate::history::LaneId>, lot: &mut Random) {
     let Some(running) = world.running(node) else { return };
     if running.life.pass().await.is_err() {
         return;

@@ -13,7 +13,7 @@ use crate::random::Random;
 
 /// The replicated state and how far it was applied.
 #[derive(Clone, Debug, Default)]
-pub(super) struct State {
+pub(super) struct StoredState {
     pub(super) store: MapStore,
     pub(super) applied: Option<LogId<u64>>,
     pub(super) membership: StoredMembership<u64, Member>,
@@ -21,7 +21,7 @@ pub(super) struct State {
 
 /// The Raft log.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Log {
+pub(super) struct StoredLog {
     pub(super) vote: Option<Vote<u64>>,
     pub(super) committed: Option<LogId<u64>>,
     pub(super) purged: Option<LogId<u64>>,
@@ -30,7 +30,7 @@ pub(super) struct Log {
 
 /// One write to the log.
 #[derive(Clone, Debug)]
-pub(super) enum Write {
+pub(super) enum LogWrite {
     Vote(Vote<u64>),
     Committed(LogId<u64>),
     Append(Vec<Entry<TypeConfig>>),
@@ -40,32 +40,32 @@ pub(super) enum Write {
 
 /// A snapshot, and the path that stands for its files.
 #[derive(Clone, Debug)]
-pub(super) struct Kept {
+pub(super) struct StoredSnapshot {
     pub(super) meta: SnapshotMeta<u64, Member>,
     pub(super) path: PathBuf,
 }
 
 /// The disk of one node, and its in-memory view.
 #[derive(Debug, Default)]
-pub(super) struct Disk {
+pub(super) struct SimulatedDisk {
     /// The log as the node sees it.
-    pub(super) log: Log,
-    synced: Log,
-    unsynced: Vec<Write>,
+    pub(super) log: StoredLog,
+    synced: StoredLog,
+    unsynced: Vec<LogWrite>,
     /// The state as the node sees it.
-    pub(super) live: State,
-    flushed: State,
-    pub(super) snapshot: Option<Kept>,
+    pub(super) live: StoredState,
+    flushed: StoredState,
+    pub(super) snapshot: Option<StoredSnapshot>,
 }
 
-impl Log {
-    fn take(&mut self, write: &Write) {
+impl StoredLog {
+    fn take(&mut self, write: &LogWrite) {
         match write {
-            Write::Vote(vote) => self.vote = Some(*vote),
-            Write::Committed(committed) => self.committed = Some(*committed),
-            Write::Append(entries) => self.entries.extend(entries.iter().map(|entry| (entry.log_id.index, entry.clone()))),
-            Write::Truncate(since) => drop(self.entries.split_off(since)),
-            Write::Purge(upto) => self.purge(upto),
+            LogWrite::Vote(vote) => self.vote = Some(*vote),
+            LogWrite::Committed(committed) => self.committed = Some(*committed),
+            LogWrite::Append(entries) => self.entries.extend(entries.iter().map(|entry| (entry.log_id.index, entry.clone()))),
+            LogWrite::Truncate(since) => drop(self.entries.split_off(since)),
+            LogWrite::Purge(upto) => self.purge(upto),
         }
     }
 
@@ -88,15 +88,15 @@ impl Log {
     }
 }
 
-impl Disk {
+impl SimulatedDisk {
     /// Writes without a sync: the node sees the write, but a crash may lose it.
-    pub(super) fn write(&mut self, write: Write) {
+    pub(super) fn write(&mut self, write: LogWrite) {
         self.log.take(&write);
         self.unsynced.push(write);
     }
 
     /// Writes to memory alone, as no node should.
-    pub(super) fn pretend(&mut self, write: &Write) {
+    pub(super) fn pretend(&mut self, write: &LogWrite) {
         self.log.take(write);
     }
 
@@ -119,13 +119,13 @@ impl Disk {
 
     /// Loses a random part of the unsynced writes, and returns how many.
     pub(super) fn crash(&mut self, lot: &mut Random) -> usize {
-        let stays = lot.place(self.unsynced.len() + 1);
+        let stays = lot.index_below(self.unsynced.len() + 1);
         let mut writes = std::mem::take(&mut self.unsynced).into_iter();
         writes.by_ref().take(stays).for_each(|write| self.synced.take(&write));
         let lost = writes.len();
-        if let Some(Write::Append(entries)) = writes.next() {
-            let torn = entries.into_iter().take(lot.place(4)).collect();
-            self.synced.take(&Write::Append(torn));
+        if let Some(LogWrite::Append(entries)) = writes.next() {
+            let torn = entries.into_iter().take(lot.index_below(4)).collect();
+            self.synced.take(&LogWrite::Append(torn));
         }
         self.log = self.synced.clone();
         for entry in self.log.entries.values_mut() {
@@ -148,14 +148,14 @@ impl Disk {
             return Err(format!("the state ends at {applied:?}, the log begins behind {purged}"));
         }
         if let Some(applied) = applied.filter(|applied| !self.log.holds(applied)) {
-            self.write(Write::Purge(applied));
+            self.write(LogWrite::Purge(applied));
             self.sync();
         }
         Ok(())
     }
 }
 
-impl State {
+impl StoredState {
     /// Returns how many entries the ledger has.
     pub(super) fn store_size(&self) -> u64 {
         Ledger::open(&self.store).map_or(0, |ledger| ledger.tree_size().0)

@@ -7,12 +7,12 @@ use tokio::time::Instant;
 use super::{
     SimulatedFault as Fault,
     node::{crash, start},
-    world::{World, open},
+    world::{SimulationWorld, open},
 };
 use crate::random::Random;
 
 /// Injects faults for as long as the safety phase lasts. Temporary faults heal by themselves.
-pub(super) async fn break_it(world: &Arc<World>) {
+pub(super) async fn inject_faults(world: &Arc<SimulationWorld>) {
     let lot = &mut Random::of(world.seed, "faults");
     let until = world.knobs.safety_ms * 1_000_000;
     while world.now_ns() < until {
@@ -23,7 +23,7 @@ pub(super) async fn break_it(world: &Arc<World>) {
     }
 }
 
-async fn inject(world: &Arc<World>, fault: Fault, lot: &mut Random) {
+async fn inject(world: &Arc<SimulationWorld>, fault: Fault, lot: &mut Random) {
     let any = lot.between(1, world.knobs.topology.nodes());
     let leader = world.leader().unwrap_or(any);
     let others = |node: u64| world.nodes().filter(move |other| *other != node);
@@ -54,7 +54,7 @@ async fn inject(world: &Arc<World>, fault: Fault, lot: &mut Random) {
     }
 }
 
-fn crash_for_a_while(world: &Arc<World>, node: u64, long: Duration) {
+fn crash_for_a_while(world: &Arc<SimulationWorld>, node: u64, long: Duration) {
     crash(world, node);
     let world = Arc::clone(world);
     tokio::spawn(async move {
@@ -63,7 +63,7 @@ fn crash_for_a_while(world: &Arc<World>, node: u64, long: Duration) {
     });
 }
 
-fn stall(world: &Arc<World>, node: u64, long: Duration) {
+fn stall(world: &Arc<SimulationWorld>, node: u64, long: Duration) {
     let Some(running) = world.running(node) else { return };
     world.shared().counts.stalls += 1;
     running.stall.send_replace(true);
@@ -74,10 +74,10 @@ fn stall(world: &Arc<World>, node: u64, long: Duration) {
 }
 
 /// Returns once all three parts are connected again.
-async fn split(world: &Arc<World>, leader: u64, lot: &mut Random) {
+async fn split(world: &Arc<SimulationWorld>, leader: u64, lot: &mut Random) {
     let mut rest: Vec<u64> = world.nodes().filter(|node| *node != leader).collect();
     // A learner has the highest id, and only with it is a pair among three voters a minority.
-    let partner = rest.remove(if lot.below(4) > 0 { rest.len() - 1 } else { lot.place(rest.len()) });
+    let partner = rest.remove(if lot.below(4) > 0 { rest.len() - 1 } else { lot.index_below(rest.len()) });
     let links = |node: u64, others: &[u64]| others.iter().flat_map(|other| [(node, *other), (*other, node)]).collect();
     let began = Instant::now();
     let [of_leader, of_partner] = [lot.between(1_800, 2_400), lot.between(2_200, 3_000)].map(Duration::from_millis);
@@ -96,8 +96,8 @@ async fn split(world: &Arc<World>, leader: u64, lot: &mut Random) {
     tokio::time::sleep_until(began + of_leader.max(of_partner)).await;
 }
 
-fn cut(world: &Arc<World>, links: Vec<(u64, u64)>, long: Duration) {
-    let change = |world: &World, by: i64| {
+fn cut(world: &Arc<SimulationWorld>, links: Vec<(u64, u64)>, long: Duration) {
+    let change = |world: &SimulationWorld, by: i64| {
         let mut shared = world.shared();
         for link in &links {
             let cuts = shared.cut.entry(*link).or_default();
@@ -118,7 +118,7 @@ fn cut(world: &Arc<World>, links: Vec<(u64, u64)>, long: Duration) {
 }
 
 /// Heals all faults and starts every node, except the one that some seeds lose permanently.
-pub(super) async fn heal(world: &Arc<World>) {
+pub(super) async fn heal(world: &Arc<SimulationWorld>) {
     world.note("healed");
     if world.knobs.leaves_one {
         let gone = Random::of(world.seed, "gone").between(1, world.knobs.topology.nodes());

@@ -12,14 +12,14 @@ use openraft::{
     AnyError, Entry, LogId, LogState, OptionalSend, RaftLogReader, StorageError, StorageIOError, Vote,
     storage::{LogFlushed, RaftLogStorage},
 };
-use proofline_node::{journal::Unsynced, replica::TypeConfig};
+use proofline_node::{journal::UnsyncedIndex, replica::TypeConfig};
 use tokio::sync::watch;
 
 use super::{
-    Planted,
-    disk::{Disk, Write},
+    SimulatedBug,
+    disk::{LogWrite, SimulatedDisk},
     node::crash,
-    world::{Life, World, open},
+    world::{Incarnation, SimulationWorld, open},
 };
 
 /// Entries of one append to a follower at most: few, so that followers catch up in several steps.
@@ -32,21 +32,21 @@ const STOPPED_WITHIN: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
 pub(super) struct SimulatedJournal {
-    pub(super) world: Arc<World>,
-    pub(super) life: Life,
-    pub(super) disk: Arc<Mutex<Disk>>,
+    pub(super) world: Arc<SimulationWorld>,
+    pub(super) life: Incarnation,
+    pub(super) disk: Arc<Mutex<SimulatedDisk>>,
     pub(super) unsynced: watch::Sender<Option<u64>>,
     pub(super) vote: watch::Sender<Option<Vote<u64>>>,
 }
 
 impl SimulatedJournal {
-    pub(super) fn gate(&self, unless: Planted) -> Unsynced {
+    pub(super) fn gate(&self, unless: SimulatedBug) -> UnsyncedIndex {
         let is_open = self.world.planted == Some(unless);
-        Unsynced(if is_open { watch::channel(None).1 } else { self.unsynced.subscribe() })
+        UnsyncedIndex(if is_open { watch::channel(None).1 } else { self.unsynced.subscribe() })
     }
 
     /// Writes once the sync before has ended, as the journal's one thread does.
-    async fn write(&self, write: Write) -> Result<(), StorageError<u64>> {
+    async fn write(&self, write: LogWrite) -> Result<(), StorageError<u64>> {
         self.unsynced.subscribe().wait_for(Option::is_none).await.map(drop).map_err(|_| dead())?;
         self.life.pass().await.map_err(|_| dead())?;
         open(&self.disk).write(write);
@@ -54,13 +54,13 @@ impl SimulatedJournal {
     }
 
     /// Writes, and waits until it is on the disk.
-    async fn write_through(&self, write: Write) -> Result<(), StorageError<u64>> {
+    async fn write_through(&self, write: LogWrite) -> Result<(), StorageError<u64>> {
         self.write(write).await?;
         self.sync().await
     }
 
     /// Syncs in the background. A failure stops the node, as in the real journal.
-    async fn sync_behind(self) {
+    async fn sync_in_background(self) {
         if self.sync().await.is_err() && self.life.is_alive() {
             crash(&self.world, self.life.node);
         }
@@ -72,9 +72,9 @@ impl SimulatedJournal {
         let (took_us, fails) = {
             let mut shared = self.world.shared();
             let knobs = &self.world.knobs;
-            let usual = shared.disks_lot.between(20, knobs.sync_us_max);
-            let is_slow = shared.is_broken && shared.disks_lot.happens(knobs.slow_sync);
-            let fails = shared.is_broken && shared.disks_lot.happens(knobs.failed_sync);
+            let usual = shared.disks_rng.between(20, knobs.sync_us_max);
+            let is_slow = shared.is_broken && shared.disks_rng.happens(knobs.slow_sync);
+            let fails = shared.is_broken && shared.disks_rng.happens(knobs.failed_sync);
             (if is_slow { usual.saturating_mul(100) } else { usual }, fails)
         };
         tokio::time::sleep(Duration::from_micros(took_us)).await;
@@ -137,14 +137,14 @@ impl RaftLogStorage<TypeConfig> for SimulatedJournal {
     }
 
     async fn save_vote(&mut self, vote: &Vote<u64>) -> Result<(), StorageError<u64>> {
-        if !matches!(self.world.planted, Some(Planted::DeposedLeaderSends | Planted::SenderUnchecked)) {
+        if !matches!(self.world.planted, Some(SimulatedBug::DeposedLeaderSends | SimulatedBug::SenderUnchecked)) {
             self.vote.send_replace(Some(*vote));
         }
-        if self.world.planted == Some(Planted::VoteNotPersisted) {
+        if self.world.planted == Some(SimulatedBug::VoteNotPersisted) {
             self.life.pass().await.map_err(|_| dead())?;
-            open(&self.disk).pretend(&Write::Vote(*vote));
+            open(&self.disk).pretend(&LogWrite::Vote(*vote));
         } else {
-            self.write_through(Write::Vote(*vote)).await?;
+            self.write_through(LogWrite::Vote(*vote)).await?;
         }
         self.world.note(&format!("node {} votes {vote}", self.life.node));
         self.world.shared().watch.voted(self.life.node, *vote);
@@ -161,10 +161,10 @@ impl RaftLogStorage<TypeConfig> for SimulatedJournal {
     }
 
     async fn save_committed(&mut self, committed: Option<LogId<u64>>) -> Result<(), StorageError<u64>> {
-        self.gate(Planted::CommittedBeforeOwnSync).wait_for(committed).await.map_err(|_| dead())?;
+        self.gate(SimulatedBug::CommittedBeforeOwnSync).wait_for(committed).await.map_err(|_| dead())?;
         let Some(committed) = committed else { return Ok(()) };
         self.life.pass().await.map_err(|_| dead())?;
-        open(&self.disk).write(Write::Committed(committed));
+        open(&self.disk).write(LogWrite::Committed(committed));
         Ok(())
     }
 
@@ -182,14 +182,14 @@ impl RaftLogStorage<TypeConfig> for SimulatedJournal {
         let previous = open(&self.disk).log.last();
         self.world.shared().watch.appended(self.life.node, previous, &entries);
         let (vote, first) = (open(&self.disk).log.vote, entries.first().map(|entry| entry.log_id.index));
-        if self.world.planted == Some(Planted::AcknowledgedBeforeSync) {
-            self.write(Write::Append(entries)).await?;
-        } else if Unsynced::is_allowed(&entries, vote, self.life.node) {
-            self.write(Write::Append(entries)).await?;
+        if self.world.planted == Some(SimulatedBug::AcknowledgedBeforeSync) {
+            self.write(LogWrite::Append(entries)).await?;
+        } else if UnsyncedIndex::is_allowed(&entries, vote, self.life.node) {
+            self.write(LogWrite::Append(entries)).await?;
             self.unsynced.send_replace(first);
-            tokio::spawn(self.clone().sync_behind());
+            tokio::spawn(self.clone().sync_in_background());
         } else {
-            self.write_through(Write::Append(entries)).await?;
+            self.write_through(LogWrite::Append(entries)).await?;
         }
         callback.log_io_completed(Ok(()));
         Ok(())
@@ -201,7 +201,7 @@ impl RaftLogStorage<TypeConfig> for SimulatedJournal {
         if self.life.is_alive() {
             self.world.shared().watch.truncated(self.life.node, removed.into_iter());
         }
-        self.write_through(Write::Truncate(since.index)).await
+        self.write_through(LogWrite::Truncate(since.index)).await
     }
 
     async fn purge(&mut self, upto: LogId<u64>) -> Result<(), StorageError<u64>> {
@@ -210,18 +210,18 @@ impl RaftLogStorage<TypeConfig> for SimulatedJournal {
         self.world.shared().counts.purges += 1;
         // As the journal: the state is on the disk before the entries that lead to it go, and Raft may ask while a snapshot that
         // brings it is still being installed.
-        let waits = self.world.planted != Some(Planted::CutBeforeInstalled);
+        let waits = self.world.planted != Some(SimulatedBug::CutBeforeInstalled);
         while waits && open(&self.disk).live.applied.is_none_or(|at| at.index < upto.index) {
             tokio::time::sleep(INSTALLED_AGAIN).await;
             self.life.pass().await.map_err(|_| dead())?;
         }
         open(&self.disk).flush();
-        self.write_through(Write::Purge(upto)).await
+        self.write_through(LogWrite::Purge(upto)).await
     }
 }
 
 /// A node that cannot write must no longer serve or vote.
-async fn must_stop(world: Arc<World>, life: Life) {
+async fn must_stop(world: Arc<SimulationWorld>, life: Incarnation) {
     tokio::time::sleep(STOPPED_WITHIN).await;
     if life.is_alive() {
         world.find(format!("node {} goes on after an fsync that failed", life.node));

@@ -17,30 +17,30 @@ use proofline_node::{
 use tokio::sync::watch;
 
 use super::{
-    Planted,
-    disk::{Disk, Kept, State},
+    SimulatedBug,
+    disk::{SimulatedDisk, StoredSnapshot, StoredState},
     journal::dead,
-    watch::{Behind, short},
-    world::{Life, ORIGIN, World, open},
+    watch::{StateAfterEntry, short},
+    world::{Incarnation, ORIGIN, SimulationWorld, open},
 };
 
 pub(super) struct SimulatedMachine {
-    world: Arc<World>,
-    life: Life,
-    disk: Arc<Mutex<Disk>>,
+    world: Arc<SimulationWorld>,
+    life: Incarnation,
+    disk: Arc<Mutex<SimulatedDisk>>,
     ledger: Ledger,
     applied: watch::Sender<Option<u64>>,
 }
 
 pub(super) struct SimulatedBuilder {
-    world: Arc<World>,
-    life: Life,
-    disk: Arc<Mutex<Disk>>,
+    world: Arc<SimulationWorld>,
+    life: Incarnation,
+    disk: Arc<Mutex<SimulatedDisk>>,
 }
 
 impl SimulatedMachine {
     /// Starts from what the disk holds.
-    pub(super) fn open(world: &Arc<World>, life: &Life, applied: watch::Sender<Option<u64>>) -> Result<Self, String> {
+    pub(super) fn open(world: &Arc<SimulationWorld>, life: &Incarnation, applied: watch::Sender<Option<u64>>) -> Result<Self, String> {
         let disk = world.disk(life.node);
         let ledger = Ledger::open(&open(&disk).live.store).map_err(|fault| fault.to_string())?;
         Ok(Self { world: Arc::clone(world), life: life.clone(), disk, ledger, applied })
@@ -65,7 +65,7 @@ impl SimulatedMachine {
         live.applied = Some(entry.log_id);
         let happens = {
             let mut shared = self.world.shared();
-            shared.disks_lot.happens(self.world.knobs.flush)
+            shared.disks_rng.happens(self.world.knobs.flush)
         };
         if happens {
             disk.flush();
@@ -76,7 +76,7 @@ impl SimulatedMachine {
     }
 
     fn report(&self, log_id: LogId<u64>, after: Option<u64>, outcomes: &[Outcome]) {
-        let behind = Behind {
+        let behind = StateAfterEntry {
             log_id,
             size: self.ledger.tree_size().0,
             digest: hex::encode(self.ledger.state_digest().0),
@@ -129,12 +129,12 @@ impl RaftStateMachine<TypeConfig> for SimulatedMachine {
         self.life.pass().await.map_err(|_| dead())?;
         let received = self.world.shared().snapshots.get(files.path()).cloned();
         let received = received.ok_or_else(|| broken("a snapshot that nobody received"))?;
-        let took_us = self.world.shared().disks_lot.between(1_000, 3_000_000);
+        let took_us = self.world.shared().disks_rng.between(1_000, 3_000_000);
         tokio::time::sleep(Duration::from_micros(took_us)).await;
         self.life.pass().await.map_err(|_| dead())?;
         self.world.note(&format!("node {} installs {meta}", self.life.node));
-        let mut state = State::clone(&received);
-        if self.world.planted == Some(Planted::SnapshotForgetsBatches) {
+        let mut state = StoredState::clone(&received);
+        if self.world.planted == Some(SimulatedBug::SnapshotForgetsBatches) {
             forget(&mut state.store, Table::Statements).map_err(|fault| broken(&fault.to_string()))?;
         }
         let mut disk = open(&self.disk);
@@ -144,7 +144,7 @@ impl RaftStateMachine<TypeConfig> for SimulatedMachine {
         self.ledger = Ledger::open(&state.store).map_err(|fault| broken(&fault.to_string()))?;
         disk.live = state;
         disk.flush();
-        disk.snapshot = Some(Kept { meta: meta.clone(), path: files.path().to_owned() });
+        disk.snapshot = Some(StoredSnapshot { meta: meta.clone(), path: files.path().to_owned() });
         self.applied.send_replace(meta.last_log_id.map(|at| at.index));
         self.world.shared().counts.installs += 1;
         Ok(())
@@ -163,7 +163,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SimulatedBuilder {
             disk.flush();
             Arc::new(disk.live.clone())
         };
-        let took_us = self.world.shared().disks_lot.between(1_000, 50_000);
+        let took_us = self.world.shared().disks_rng.between(1_000, 50_000);
         tokio::time::sleep(Duration::from_micros(took_us)).await;
         self.life.pass().await.map_err(|_| dead())?;
         let path = self.world.new_path(self.life.node);
@@ -171,7 +171,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SimulatedBuilder {
         let snapshot_id = state.applied.map_or_else(|| "empty".to_owned(), |at| at.to_string());
         let meta = SnapshotMeta { last_log_id: state.applied, last_membership: state.membership.clone(), snapshot_id };
         self.world.note(&format!("node {} has a snapshot {meta}", self.life.node));
-        let kept = Kept { meta, path };
+        let kept = StoredSnapshot { meta, path };
         let snapshot = raft_snapshot(&kept);
         let mut disk = open(&self.disk);
         // One that was installed meanwhile may cover more.
@@ -182,7 +182,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SimulatedBuilder {
     }
 }
 
-fn raft_snapshot(kept: &Kept) -> Snapshot<TypeConfig> {
+fn raft_snapshot(kept: &StoredSnapshot) -> Snapshot<TypeConfig> {
     Snapshot { meta: kept.meta.clone(), snapshot: Box::new(SnapshotFiles::named(kept.path.clone())) }
 }
 

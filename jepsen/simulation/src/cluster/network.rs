@@ -12,8 +12,8 @@ use openraft::{
     raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse},
 };
 use proofline_node::{
-    elections::{Electors, Leads},
-    inbox::{Answer, Lost},
+    elections::{LeaderLiveness, PreVoteClient},
+    inbox::{SubmissionError, SubmissionResult},
     peer::{self, PeerError, convert},
     replica::{Member, Raft, TypeConfig},
     store::SnapshotFiles,
@@ -23,90 +23,90 @@ use prost::Message as _;
 use tokio::sync::oneshot;
 
 use super::{
-    Planted,
-    disk::State,
+    SimulatedBug,
+    disk::StoredState,
     node::admit,
-    world::{Life, ORIGIN, Running, World},
+    world::{Incarnation, ORIGIN, RunningNode, SimulationWorld},
 };
 
 /// The timeout after which a caller notices that its peer is gone.
-const SILENCE: Duration = Duration::from_secs(2);
+const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 /// As the nodes' own pause after a call that did not reach its node.
 const BACKOFF: Duration = Duration::from_millis(100);
 
 /// An RPC request between nodes.
 #[derive(Clone)]
-pub(super) enum Message {
+pub(super) enum RpcRequest {
     Append(Vec<u8>),
     Vote(Vec<u8>),
-    Snapshot(Vote<u64>, SnapshotMeta<u64, Member>, Arc<State>),
+    Snapshot(Vote<u64>, SnapshotMeta<u64, Member>, Arc<StoredState>),
     Propose(Box<messages::item::Item>),
 }
 
 /// An RPC response.
-pub(super) enum Reply {
+pub(super) enum RpcResponse {
     Append(Vec<u8>),
     Vote(Vec<u8>),
     Snapshot(Vote<u64>),
-    Proposed(Answer),
+    Proposed(SubmissionResult),
     /// The peer is down, has restarted, or cannot serve the request.
     Refused(String),
 }
 
 /// Creates the connections of one incarnation of a node.
 #[derive(Clone)]
-pub(super) struct Links {
-    pub(super) world: Arc<World>,
-    pub(super) life: Life,
-    pub(super) leads: Leads,
+pub(super) struct LinkFactory {
+    pub(super) world: Arc<SimulationWorld>,
+    pub(super) life: Incarnation,
+    pub(super) leads: LeaderLiveness,
 }
 
 /// A connection to one node.
 #[derive(Clone)]
-pub(super) struct Link {
-    world: Arc<World>,
-    life: Life,
-    leads: Leads,
+pub(super) struct SimulatedLink {
+    world: Arc<SimulationWorld>,
+    life: Incarnation,
+    leads: LeaderLiveness,
     to: u64,
 }
 
-impl RaftNetworkFactory<TypeConfig> for Links {
-    type Network = Link;
+impl RaftNetworkFactory<TypeConfig> for LinkFactory {
+    type Network = SimulatedLink;
 
-    async fn new_client(&mut self, target: u64, _member: &Member) -> Link {
-        Link { world: Arc::clone(&self.world), life: self.life.clone(), leads: self.leads.clone(), to: target }
+    async fn new_client(&mut self, target: u64, _member: &Member) -> SimulatedLink {
+        SimulatedLink { world: Arc::clone(&self.world), life: self.life.clone(), leads: self.leads.clone(), to: target }
     }
 }
 
 /// Polls the other voters before one incarnation of a node starts an election.
-pub(super) struct Voters {
-    pub(super) world: Arc<World>,
-    pub(super) life: Life,
+pub(super) struct SimulatedPreVoteClient {
+    pub(super) world: Arc<SimulationWorld>,
+    pub(super) life: Incarnation,
 }
 
-impl Electors for Voters {
+impl PreVoteClient for SimulatedPreVoteClient {
     async fn would_vote(&self, voter: u64, request: VoteRequest<u64>) -> bool {
         // Whoever is getting a snapshot has less of the log, and is told so when it asks.
-        if self.world.planted == Some(Planted::SilentWhileSending) {
+        if self.world.planted == Some(SimulatedBug::SilentWhileSending) {
             return true;
         }
         let asked = messages::VoteRequest { only_asks: true, ..convert::vote_request(&request) };
-        match call(&self.world, &self.life, voter, Message::Vote(asked.encode_to_vec())).await {
-            Some(Reply::Vote(bytes)) => messages::VoteResponse::decode(bytes.as_slice()).is_ok_and(|answer| answer.granted),
+        match call(&self.world, &self.life, voter, RpcRequest::Vote(asked.encode_to_vec())).await {
+            Some(RpcResponse::Vote(bytes)) => messages::VoteResponse::decode(bytes.as_slice()).is_ok_and(|answer| answer.granted),
             _ => false,
         }
     }
 }
 
 /// Sends a message and waits for the reply; none when nothing comes back.
-pub(super) async fn call(world: &Arc<World>, life: &Life, to: u64, message: Message) -> Option<Reply> {
+pub(super) async fn call(world: &Arc<SimulationWorld>, life: &Incarnation, to: u64, message: RpcRequest) -> Option<RpcResponse> {
     life.pass().await.ok()?;
     if world.network_lot(|knobs| knobs.reset) {
-        return Some(Reply::Refused("the connection broke".to_owned()));
+        return Some(RpcResponse::Refused("the connection broke".to_owned()));
     }
     let from = life.node;
     if world.knobs.cuts_reject && world.is_cut(from, to) {
-        return Some(Reply::Refused("the connection was refused".to_owned()));
+        return Some(RpcResponse::Refused("the connection was refused".to_owned()));
     }
     if world.network_lot(|knobs| knobs.twice) {
         // The duplicate may arrive much later, and its response is dropped.
@@ -119,7 +119,7 @@ pub(super) async fn call(world: &Arc<World>, life: &Life, to: u64, message: Mess
     reply
 }
 
-async fn deliver(world: Arc<World>, from: u64, to: u64, message: Message, back: Option<oneshot::Sender<Reply>>) {
+async fn deliver(world: Arc<SimulationWorld>, from: u64, to: u64, message: RpcRequest, back: Option<oneshot::Sender<RpcResponse>>) {
     if !travel(&world, from, to).await {
         return;
     }
@@ -128,7 +128,7 @@ async fn deliver(world: Arc<World>, from: u64, to: u64, message: Message, back: 
             Some(reply) => reply,
             None => return,
         },
-        None => Reply::Refused("nobody listens there".to_owned()),
+        None => RpcResponse::Refused("nobody listens there".to_owned()),
     };
     if let Some(back) = back
         && travel(&world, to, from).await
@@ -139,7 +139,7 @@ async fn deliver(world: Arc<World>, from: u64, to: u64, message: Message, back: 
 }
 
 /// Waits as long as a message is on its way; returns whether it arrives.
-async fn travel(world: &World, from: u64, to: u64) -> bool {
+async fn travel(world: &SimulationWorld, from: u64, to: u64) -> bool {
     world.shared().counts.messages += 1;
     let usual = world.network_between(50, world.knobs.delay_us_max);
     let is_late = world.network_lot(|knobs| knobs.late);
@@ -151,34 +151,34 @@ async fn travel(world: &World, from: u64, to: u64) -> bool {
 }
 
 /// Has a node carry out a message; none when it dies over it.
-async fn serve(world: &Arc<World>, node: &Running, message: Message) -> Option<Reply> {
+async fn serve(world: &Arc<SimulationWorld>, node: &RunningNode, message: RpcRequest) -> Option<RpcResponse> {
     node.life.pass().await.ok()?;
     let reply = carry_out(world, node, message).await;
     node.life.pass().await.ok()?;
-    Some(reply.unwrap_or_else(Reply::Refused))
+    Some(reply.unwrap_or_else(RpcResponse::Refused))
 }
 
-async fn carry_out(world: &Arc<World>, node: &Running, message: Message) -> Result<Reply, String> {
+async fn carry_out(world: &Arc<SimulationWorld>, node: &RunningNode, message: RpcRequest) -> Result<RpcResponse, String> {
     let said = |error: PeerError| error.to_string();
     match message {
-        Message::Append(bytes) => {
+        RpcRequest::Append(bytes) => {
             let request = messages::AppendEntriesRequest::decode(bytes.as_slice()).map_err(|error| error.to_string())?;
             let response = match world.planted {
-                Some(Planted::DeposedLeaderSends | Planted::ReceiverUnchecked) => append_unchecked(&node.raft, request).await,
+                Some(SimulatedBug::DeposedLeaderSends | SimulatedBug::ReceiverUnchecked) => append_unchecked(&node.raft, request).await,
                 _ => peer::append_entries(&node.raft, &Arc::from(ORIGIN), request).await,
             };
             if matches!(response, Err(PeerError::InvalidLog(_))) {
                 world.shared().counts.rejected_appends += 1;
             }
-            Ok(Reply::Append(response.map_err(said)?.encode_to_vec()))
+            Ok(RpcResponse::Append(response.map_err(said)?.encode_to_vec()))
         }
-        Message::Vote(bytes) => {
+        RpcRequest::Vote(bytes) => {
             let request = messages::VoteRequest::decode(bytes.as_slice()).map_err(|error| error.to_string())?;
-            Ok(Reply::Vote(peer::request_vote(&node.raft, request).await.map_err(said)?.encode_to_vec()))
+            Ok(RpcResponse::Vote(peer::request_vote(&node.raft, request).await.map_err(said)?.encode_to_vec()))
         }
-        Message::Snapshot(vote, meta, state) => install(world, &node.raft, vote, meta, state).await,
-        Message::Propose(item) => Ok(Reply::Proposed(match admit(node, *item) {
-            Ok(ticket) => ticket.answer().await,
+        RpcRequest::Snapshot(vote, meta, state) => install(world, &node.raft, vote, meta, state).await,
+        RpcRequest::Propose(item) => Ok(RpcResponse::Proposed(match admit(node, *item) {
+            Ok(ticket) => ticket.result().await,
             Err(lost) => Err(lost),
         })),
     }
@@ -189,47 +189,53 @@ async fn append_unchecked(raft: &Raft, request: messages::AppendEntriesRequest) 
 }
 
 /// As `peer::install_snapshot` does it with files.
-async fn install(world: &World, raft: &Raft, vote: Vote<u64>, meta: SnapshotMeta<u64, Member>, state: Arc<State>) -> Result<Reply, String> {
+async fn install(
+    world: &SimulationWorld,
+    raft: &Raft,
+    vote: Vote<u64>,
+    meta: SnapshotMeta<u64, Member>,
+    state: Arc<StoredState>,
+) -> Result<RpcResponse, String> {
     let higher = raft.metrics().borrow().vote;
     if higher > vote {
-        return Ok(Reply::Snapshot(higher));
+        return Ok(RpcResponse::Snapshot(higher));
     }
     let files: Box<SnapshotFiles> = raft.begin_receiving_snapshot().await.map_err(|error| error.to_string())?;
     world.shared().snapshots.insert(files.path().to_owned(), state);
     let installed = raft.install_full_snapshot(vote, Snapshot { meta, snapshot: files }).await;
-    Ok(Reply::Snapshot(installed.map_err(|error| error.to_string())?.vote))
+    Ok(RpcResponse::Snapshot(installed.map_err(|error| error.to_string())?.vote))
 }
 
-impl Link {
-    async fn call(&self, message: Message) -> Result<Reply, Unreachable> {
+impl SimulatedLink {
+    async fn call(&self, message: RpcRequest) -> Result<RpcResponse, Unreachable> {
         match call(&self.world, &self.life, self.to, message).await {
-            Some(Reply::Refused(why)) => Err(Unreachable::from(AnyError::error(why))),
+            Some(RpcResponse::Refused(why)) => Err(Unreachable::from(AnyError::error(why))),
             Some(reply) => Ok(reply),
             None => {
-                tokio::time::sleep(SILENCE).await;
+                tokio::time::sleep(PEER_TIMEOUT).await;
                 Err(Unreachable::from(AnyError::error("no answer")))
             }
         }
     }
 }
 
-impl Link {
+impl SimulatedLink {
     async fn give_signs_of_life(&self, vote: Vote<u64>) -> Vote<u64> {
-        if self.world.planted == Some(Planted::SilentWhileSending) {
+        if self.world.planted == Some(SimulatedBug::SilentWhileSending) {
             std::future::pending::<()>().await;
         }
-        peer::give_signs_of_life(self.clone(), vote, &self.leads).await
+        peer::send_heartbeats(self.clone(), vote, &self.leads).await
     }
 }
 
-impl RaftNetwork<TypeConfig> for Link {
+impl RaftNetwork<TypeConfig> for SimulatedLink {
     async fn append_entries(
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<AppendEntriesResponse<u64>, RPCError<u64, Member, RaftError<u64>>> {
         let request = convert::append_request(rpc).map_err(|error| NetworkError::new(&error))?;
-        let Reply::Append(bytes) = self.call(Message::Append(request.encode_to_vec())).await? else { return Err(unusable()) };
+        let RpcResponse::Append(bytes) = self.call(RpcRequest::Append(request.encode_to_vec())).await? else { return Err(unusable()) };
         let response = messages::AppendEntriesResponse::decode(bytes.as_slice()).map_err(|error| NetworkError::new(&error))?;
         Ok(convert::parse_append_response(response).map_err(|error| NetworkError::new(&error))?)
     }
@@ -240,7 +246,7 @@ impl RaftNetwork<TypeConfig> for Link {
         _option: RPCOption,
     ) -> Result<VoteResponse<u64>, RPCError<u64, Member, RaftError<u64>>> {
         let request = convert::vote_request(&rpc);
-        let Reply::Vote(bytes) = self.call(Message::Vote(request.encode_to_vec())).await? else { return Err(unusable()) };
+        let RpcResponse::Vote(bytes) = self.call(RpcRequest::Vote(request.encode_to_vec())).await? else { return Err(unusable()) };
         let response = messages::VoteResponse::decode(bytes.as_slice()).map_err(|error| NetworkError::new(&error))?;
         Ok(convert::parse_vote_response(response).map_err(|error| NetworkError::new(&error))?)
     }
@@ -256,11 +262,11 @@ impl RaftNetwork<TypeConfig> for Link {
         let state = state.ok_or_else(|| Unreachable::from(AnyError::error("no such snapshot")))?;
         let sending = async {
             tokio::time::sleep(Duration::from_micros(self.world.knobs.transfer_us)).await;
-            self.call(Message::Snapshot(vote, snapshot.meta, state)).await
+            self.call(RpcRequest::Snapshot(vote, snapshot.meta, state)).await
         };
         tokio::select! {
             reply = sending => match reply? {
-                Reply::Snapshot(vote) => Ok(SnapshotResponse::new(vote)),
+                RpcResponse::Snapshot(vote) => Ok(SnapshotResponse::new(vote)),
                 _ => Err(Unreachable::from(AnyError::error("the reply to something else")).into()),
             },
             higher = self.give_signs_of_life(vote) => Ok(SnapshotResponse::new(higher)),
@@ -282,9 +288,9 @@ fn unusable() -> RPCError<u64, Member, RaftError<u64>> {
 }
 
 /// Returns the result of a proposal that was forwarded to another node.
-pub(super) fn proposed(reply: Option<Reply>) -> Answer {
+pub(super) fn proposed(reply: Option<RpcResponse>) -> SubmissionResult {
     match reply {
-        Some(Reply::Proposed(answer)) => answer,
-        _ => Err(Lost::FateUnknown),
+        Some(RpcResponse::Proposed(answer)) => answer,
+        _ => Err(SubmissionError::FateUnknown),
     }
 }

@@ -5,12 +5,12 @@ use std::{collections::BTreeMap, num::NonZeroU64, sync::Arc, time::Duration};
 use openraft::{Config, SnapshotPolicy};
 use proofline_ledger::PreparedItem;
 use proofline_node::{
-    clock::{ClockReading, ClockVerdict},
-    elections::{self, Leads, Silence},
-    inbox::{Answer, Lost, NotAdmitted, Submission, Ticket, inbox},
+    clock::{ClockStatus, ClockVerdict},
+    elections::{self, LeaderLiveness, LeaderSilence},
+    inbox::{AdmissionError, Submission, SubmissionError, SubmissionResult, SubmissionTicket, inbox},
     leadership::{self, Leadership},
-    peer::Gated,
-    proposer::{Gates, propose},
+    peer::GatedNetwork,
+    proposer::{ProposalGates, propose},
     replica::{ElectionSlice, Member, Raft, SnapshotEntries, raft_config},
 };
 use proofline_proto::peer::{Item, item};
@@ -20,8 +20,8 @@ use tokio_util::sync::CancellationToken;
 use super::{
     journal::SimulatedJournal,
     machine::SimulatedMachine,
-    network::{Links, Message, Voters, call, proposed},
-    world::{Life, ORIGIN, Running, World, open},
+    network::{LinkFactory, RpcRequest, SimulatedPreVoteClient, call, proposed},
+    world::{Incarnation, ORIGIN, RunningNode, SimulationWorld, open},
 };
 use crate::{
     history::{Mark, NodeId},
@@ -35,7 +35,7 @@ const APPLIED_WITHIN: Duration = Duration::from_secs(10);
 const STOPPED_WITHIN: Duration = Duration::from_secs(1);
 
 /// Starts a node from its disk. Returns whether it runs.
-pub(super) async fn start(world: &Arc<World>, node: u64) -> bool {
+pub(super) async fn start(world: &Arc<SimulationWorld>, node: u64) -> bool {
     if world.running(node).is_some() || world.shared().gone.contains(&node) {
         return false;
     }
@@ -46,8 +46,8 @@ pub(super) async fn start(world: &Arc<World>, node: u64) -> bool {
     started.is_ok()
 }
 
-async fn start_on(world: &Arc<World>, node: u64) -> Result<(), String> {
-    let (life, stall) = Life::new(node, world.now_ns());
+async fn start_on(world: &Arc<SimulationWorld>, node: u64) -> Result<(), String> {
+    let (life, stall) = Incarnation::new(node, world.now_ns());
     let disk = world.disk(node);
     let is_new = {
         let mut disk = open(&disk);
@@ -66,20 +66,24 @@ async fn start_on(world: &Arc<World>, node: u64) -> Result<(), String> {
         unsynced: watch::Sender::new(None),
         vote: watch::Sender::new(None),
     };
-    let raft_leads = Leads::default();
-    let electors = Voters { world: Arc::clone(world), life: life.clone() };
-    let links = Links { world: Arc::clone(world), life: life.clone(), leads: raft_leads.clone() };
-    let links = Gated { network: links, unsynced: journal.gate(super::Planted::AnnouncedBeforeOwnSync), vote: journal.vote.subscribe() };
+    let raft_leads = LeaderLiveness::default();
+    let electors = SimulatedPreVoteClient { world: Arc::clone(world), life: life.clone() };
+    let links = LinkFactory { world: Arc::clone(world), life: life.clone(), leads: raft_leads.clone() };
+    let links = GatedNetwork {
+        network: links,
+        unsynced: journal.gate(super::SimulatedBug::AnnouncedBeforeOwnSync),
+        vote: journal.vote.subscribe(),
+    };
     let config = config(world, slice(world, node))?;
     let raft = Raft::new(node, Arc::new(config), links, journal, machine).await.map_err(|error| error.to_string())?;
-    let silence = Silence::default();
+    let silence = LeaderSilence::default();
     let (leads, leadership) = watch::channel(Leadership::default());
     let shutdown = CancellationToken::new();
     tokio::spawn(leadership::follow(raft.clone(), node, silence.clone(), leads, shutdown.clone()));
     let (_, stands_aside) = watch::channel(false);
-    tokio::spawn(raft_leads.keep_asking(raft.clone(), node, stands_aside.clone(), shutdown.clone()));
+    tokio::spawn(raft_leads.poll_raft(raft.clone(), node, stands_aside.clone(), shutdown.clone()));
     let mut lots = Random::of(world.seed ^ world.now_ns(), "silence");
-    tokio::spawn(elections::stand(
+    tokio::spawn(elections::run_election_timer(
         raft.clone(),
         electors,
         slice(world, node),
@@ -90,10 +94,10 @@ async fn start_on(world: &Arc<World>, node: u64) -> Result<(), String> {
     ));
     let (inbox, outbox) = inbox();
     // The guard itself asks over gRPC, and is not simulated: clocks are off by what it lets pass.
-    let (_, clock) = watch::channel(ClockReading::judged(ClockVerdict::Agrees));
-    let gates = Gates { leadership: leadership.clone(), clock, wall: world.wall(node) };
+    let (_, clock) = watch::channel(ClockStatus::judged(ClockVerdict::Agrees));
+    let gates = ProposalGates { leadership: leadership.clone(), clock, wall: world.wall(node) };
     tokio::spawn(propose(raft.clone(), outbox, gates, shutdown.clone()));
-    let running = Running { raft: raft.clone(), life: life.clone(), stall: Arc::new(stall), inbox, leadership, applied, shutdown };
+    let running = RunningNode { raft: raft.clone(), life: life.clone(), stall: Arc::new(stall), inbox, leadership, applied, shutdown };
     world.shared().running.insert(node, running);
     world.mark(Mark::Started { node: NodeId(node) });
     tokio::spawn(observe(Arc::clone(world), raft.clone(), life));
@@ -105,14 +109,14 @@ async fn start_on(world: &Arc<World>, node: u64) -> Result<(), String> {
     Ok(())
 }
 
-fn slice(world: &World, node: u64) -> ElectionSlice {
-    ElectionSlice { place: node.saturating_sub(1), nodes: NonZeroU64::new(world.knobs.topology.nodes()).unwrap_or(NonZeroU64::MIN) }
+fn slice(world: &SimulationWorld, node: u64) -> ElectionSlice {
+    ElectionSlice { position: node.saturating_sub(1), nodes: NonZeroU64::new(world.knobs.topology.nodes()).unwrap_or(NonZeroU64::MIN) }
 }
 
 /// The real tuning, but for shorter logs, and for the election timeout: the library draws one of its own lot from the range, so
 /// the seed draws it here and leaves no choice.
-fn config(world: &World, slice: ElectionSlice) -> Result<Config, String> {
-    let mut config = raft_config(ORIGIN, slice, SnapshotEntries::USUAL).map_err(|error| error.to_string())?;
+fn config(world: &SimulationWorld, slice: ElectionSlice) -> Result<Config, String> {
+    let mut config = raft_config(ORIGIN, slice, SnapshotEntries::DEFAULT).map_err(|error| error.to_string())?;
     let entries = world.knobs.snapshot_entries;
     config.snapshot_policy = SnapshotPolicy::LogsSinceLast(entries);
     config.max_in_snapshot_log_to_keep = entries / 2;
@@ -129,7 +133,7 @@ fn member(node: u64) -> Member {
 }
 
 /// Asks the current leader to add each non-voter as a learner, and retries until that is committed.
-pub(super) async fn add_learners(world: Arc<World>) {
+pub(super) async fn add_learners(world: Arc<SimulationWorld>) {
     for learner in world.nodes().filter(|node| *node > world.knobs.topology.voters()) {
         loop {
             tokio::time::sleep(Duration::from_millis(100)).await;
@@ -143,7 +147,7 @@ pub(super) async fn add_learners(world: Arc<World>) {
 }
 
 /// Follows what Raft says of itself, and ends the node when Raft ends.
-async fn observe(world: Arc<World>, raft: Raft, life: Life) {
+async fn observe(world: Arc<SimulationWorld>, raft: Raft, life: Incarnation) {
     let mut metrics = raft.metrics();
     let (mut term, mut applied) = (0, None);
     loop {
@@ -169,7 +173,7 @@ async fn observe(world: Arc<World>, raft: Raft, life: Life) {
 }
 
 /// Ends a node between two instructions. What it had not synced is there or not, as the lot decides.
-pub(super) fn crash(world: &Arc<World>, node: u64) {
+pub(super) fn crash(world: &Arc<SimulationWorld>, node: u64) {
     let Some(running) = world.shared().running.remove(&node) else { return };
     running.life.end();
     running.stall.send_replace(false);
@@ -177,7 +181,7 @@ pub(super) fn crash(world: &Arc<World>, node: u64) {
     let lost = {
         let disk = world.disk(node);
         let mut shared = world.shared();
-        let lost = open(&disk).crash(&mut shared.disks_lot);
+        let lost = open(&disk).crash(&mut shared.disks_rng);
         shared.counts.crashes += 1;
         shared.counts.lost_writes += lost as u64;
         lost
@@ -192,31 +196,31 @@ pub(super) fn crash(world: &Arc<World>, node: u64) {
 }
 
 /// Parses an item, checks its signature, and lets it into the inbox.
-pub(super) fn admit(node: &Running, item: item::Item) -> Result<Ticket, Lost> {
+pub(super) fn admit(node: &RunningNode, item: item::Item) -> Result<SubmissionTicket, SubmissionError> {
     let goes_first = matches!(item, item::Item::Command(_) | item::Item::Genesis(_));
     let prepared = PreparedItem::new(Item { item: Some(item.clone()) }, ORIGIN);
     let submission = Submission::new(Item { item: Some(item) }, prepared);
     let admitted = if goes_first { node.inbox.admit_command(submission) } else { node.inbox.admit(submission) };
     admitted.map_err(|refused| match refused {
-        NotAdmitted::Full => Lost::NotLeader,
-        NotAdmitted::ShuttingDown => Lost::ShuttingDown,
+        AdmissionError::Full => SubmissionError::NotLeader,
+        AdmissionError::ShuttingDown => SubmissionError::ShuttingDown,
     })
 }
 
 /// Submits an item as a node does it for a client: here when it leads, else at the leader; the answer comes once this node has
 /// applied it.
-pub(super) async fn submit(world: &Arc<World>, node: &Running, item: item::Item) -> Answer {
+pub(super) async fn submit(world: &Arc<SimulationWorld>, node: &RunningNode, item: item::Item) -> SubmissionResult {
     let known = |seen: &Leadership| matches!(seen, Leadership::Here | Leadership::Other(_));
     let mut leadership = node.leadership.clone();
     let Ok(Ok(seen)) = tokio::time::timeout(LEADER_WITHIN, leadership.wait_for(known)).await.map(|seen| seen.map(|seen| *seen)) else {
-        return Err(Lost::NotLeader);
+        return Err(SubmissionError::NotLeader);
     };
-    let Leadership::Other(leader) = seen else { return admit(node, item)?.answer().await };
-    let answer = proposed(call(world, &node.life, leader, Message::Propose(Box::new(item))).await)?;
+    let Leadership::Other(leader) = seen else { return admit(node, item)?.result().await };
+    let answer = proposed(call(world, &node.life, leader, RpcRequest::Propose(Box::new(item))).await)?;
     let mut applied = node.applied.clone();
     let reached = applied.wait_for(|applied| *applied >= Some(answer.log_index.0));
     match tokio::time::timeout(APPLIED_WITHIN, reached).await {
         Ok(Ok(_)) => Ok(answer),
-        Ok(Err(_)) | Err(_) => Err(Lost::FateUnknown),
+        Ok(Err(_)) | Err(_) => Err(SubmissionError::FateUnknown),
     }
 }

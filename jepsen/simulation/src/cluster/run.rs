@@ -6,21 +6,21 @@ use proofline_ledger::{EntryIndex, Ledger, listing};
 use prost::bytes::Bytes;
 
 use super::{
-    Planted, SimulatedRun,
-    faults::{break_it, heal},
+    SimulatedBug, SimulatedRun,
+    faults::{heal, inject_faults},
     node::{add_learners, start},
-    work::Work,
-    world::{EPOCH_NS, ORIGIN, TENANT, World, open},
+    work::ClientTasks,
+    world::{EPOCH_NS, ORIGIN, SimulationWorld, TENANT, open},
 };
 use crate::{
-    checks::{Bounds, Case, FinalState, Judgement, NodeState, Predicate, judge_one},
+    checks::{Bounds, FinalState, Judgement, NodeState, Predicate, RecordedRun, judge_one},
     history::{Digest, History, Mark, NodeId, RunHeader},
 };
 
 /// How long a healed cluster may take until each collector is answered again, in simulated time.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(15);
 /// How long the nodes may take to reach the same state once all clients have stopped.
-const AGREED_WITHIN: Duration = Duration::from_secs(15);
+const AGREEMENT_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long a healed cluster works on.
 const WORKS_ON: Duration = Duration::from_secs(3);
 const LOOK: Duration = Duration::from_millis(50);
@@ -39,15 +39,15 @@ const PREDICATES: [Predicate; 9] = [
 ];
 
 /// Runs a seed on the runtime that this is called on.
-pub(super) async fn run(seed: u64, planted: Option<Planted>, keeps: bool) -> SimulatedRun {
-    let world = Arc::new(World::new(seed, planted, keeps));
+pub(super) async fn run(seed: u64, planted: Option<SimulatedBug>, keeps: bool) -> SimulatedRun {
+    let world = Arc::new(SimulationWorld::new(seed, planted, keeps));
     world.note(&format!("seed {seed}: {:?}", world.knobs));
     for node in world.nodes() {
         start(&world, node).await;
     }
     tokio::spawn(add_learners(Arc::clone(&world)));
-    let work = Work::begin(&world);
-    break_it(&world).await;
+    let work = ClientTasks::begin(&world);
+    inject_faults(&world).await;
     heal(&world).await;
     world.mark(Mark::Healed);
     let answered = until(ANSWERED_WITHIN, || is_answered(&world)).await;
@@ -58,9 +58,9 @@ pub(super) async fn run(seed: u64, planted: Option<Planted>, keeps: bool) -> Sim
     tokio::time::sleep(WORKS_ON).await;
     world.note("the work ends");
     work.end().await;
-    match until(AGREED_WITHIN, || agreed(&world).is_some()).await {
+    match until(AGREEMENT_TIMEOUT, || agreed(&world).is_some()).await {
         true => world.mark(Mark::Recovered { size: agreed(&world).unwrap_or_default() }),
-        false => world.find(format!("liveness: healed nodes do not have the same state within {AGREED_WITHIN:?}")),
+        false => world.find(format!("liveness: healed nodes do not have the same state within {AGREEMENT_TIMEOUT:?}")),
     }
     judge(&world);
     finish(&world)
@@ -76,7 +76,7 @@ async fn until(within: Duration, holds: impl Fn() -> bool) -> bool {
 }
 
 /// Tells whether every collector had a batch acknowledged that it sent after everything was healed.
-fn is_answered(world: &World) -> bool {
+fn is_answered(world: &SimulationWorld) -> bool {
     let shared = world.shared();
     let Some(healed) = shared.marks.iter().find(|marked| marked.what == Mark::Healed).map(|marked| marked.at) else { return false };
     let fresh = shared.operations.iter().rev().take_while(|it| it.invoked > healed);
@@ -90,7 +90,7 @@ fn is_answered(world: &World) -> bool {
 }
 
 /// Returns the size that all nodes have, when they have the same state.
-fn agreed(world: &World) -> Option<u64> {
+fn agreed(world: &SimulationWorld) -> Option<u64> {
     let live: Vec<u64> = world.shared().running.keys().copied().collect();
     let expected = world.knobs.topology.nodes() - u64::from(world.knobs.leaves_one);
     let state = |node: &u64| {
@@ -104,7 +104,7 @@ fn agreed(world: &World) -> Option<u64> {
     (live.len() as u64 == expected && states.iter().all(|it| it == first)).then_some(first.0)
 }
 
-fn judge(world: &World) {
+fn judge(world: &SimulationWorld) {
     let case = case(world);
     for predicate in PREDICATES {
         match judge_one(&case, predicate) {
@@ -126,7 +126,7 @@ fn judge(world: &World) {
     shared.counts.terms = shared.watch.terms() as u64;
 }
 
-fn case(world: &World) -> Case {
+fn case(world: &SimulationWorld) -> RecordedRun {
     let (operations, marks, gone) = {
         let shared = world.shared();
         (shared.operations.clone(), shared.marks.clone(), shared.gone.clone())
@@ -146,10 +146,10 @@ fn case(world: &World) -> Case {
     // Time is no promise in a simulation: the library's timers are real, what nodes wait for is drawn.
     let bounds = Bounds { revoked_ms: u64::MAX, ..Bounds::default() };
     let history = History { run, operations, faults: Vec::new(), marks };
-    Case { history, finals: FinalState { nodes, absent, policies: Vec::new() }, bounds }
+    RecordedRun { history, finals: FinalState { nodes, absent, policies: Vec::new() }, bounds }
 }
 
-fn node_state(world: &World, node: u64) -> NodeState {
+fn node_state(world: &SimulationWorld, node: u64) -> NodeState {
     let disk = world.disk(node);
     let disk = open(&disk);
     let store = &disk.live.store;
@@ -166,7 +166,7 @@ fn node_state(world: &World, node: u64) -> NodeState {
     }
 }
 
-fn finish(world: &World) -> SimulatedRun {
+fn finish(world: &SimulationWorld) -> SimulatedRun {
     let mut shared = world.shared();
     SimulatedRun {
         seed: world.seed,

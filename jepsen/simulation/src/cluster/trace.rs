@@ -2,12 +2,12 @@
 
 /// The lines so far.
 #[derive(Debug)]
-pub(super) struct Trace {
+pub(super) struct RunTrace {
     hasher: blake3::Hasher,
     kept: Option<Vec<String>>,
 }
 
-impl Trace {
+impl RunTrace {
     pub(super) fn new(keeps: bool) -> Self {
         Self { hasher: blake3::Hasher::new(), kept: keeps.then(Vec::new) }
     }

@@ -10,7 +10,7 @@ const FINDINGS_MAX: usize = 20;
 
 /// The state after one Raft entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Behind {
+pub(super) struct StateAfterEntry {
     pub(super) log_id: LogId<u64>,
     pub(super) size: u64,
     pub(super) digest: String,
@@ -24,16 +24,16 @@ type SeenEntry = (String, Option<LogId<u64>>);
 
 /// Checks each observation against the earlier ones.
 #[derive(Debug, Default)]
-pub(super) struct Watch {
+pub(super) struct InvariantChecker {
     leaders: BTreeMap<(u64, u64), u64>,
     /// By log id.
     contents: BTreeMap<(u64, u64, u64), SeenEntry>,
-    behind: BTreeMap<u64, Behind>,
+    states_after: BTreeMap<u64, StateAfterEntry>,
     votes: BTreeMap<u64, Vote<u64>>,
     findings: Vec<String>,
 }
 
-impl Watch {
+impl InvariantChecker {
     pub(super) fn find(&mut self, what: String) {
         if self.findings.len() < FINDINGS_MAX {
             self.findings.push(what);
@@ -82,25 +82,25 @@ impl Watch {
     /// Leader completeness: what was applied anywhere stays in every log that had it.
     pub(super) fn truncated(&mut self, node: u64, removed: impl Iterator<Item = LogId<u64>>) {
         for log_id in removed {
-            if self.behind.get(&log_id.index).is_some_and(|behind| behind.log_id == log_id) {
+            if self.states_after.get(&log_id.index).is_some_and(|behind| behind.log_id == log_id) {
                 self.find(format!("leader completeness: node {node} cuts off {log_id}, which was applied"));
             }
         }
     }
 
     /// State machine safety: the same entry, the same answers and the same state at every index.
-    pub(super) fn applied(&mut self, node: u64, after: Option<u64>, behind: Behind) {
+    pub(super) fn applied(&mut self, node: u64, after: Option<u64>, behind: StateAfterEntry) {
         let index = behind.log_id.index;
         if index != after.map_or(0, |after| after.saturating_add(1)) {
             self.find(format!("node {node} applies {index} after {after:?}"));
         }
-        match self.behind.get(&index) {
+        match self.states_after.get(&index) {
             Some(known) if *known != behind => {
                 self.find(format!("state machine safety: node {node} has {behind:?}, another node had {known:?}"));
             }
             Some(_) => {}
             None => {
-                self.behind.insert(index, behind);
+                self.states_after.insert(index, behind);
             }
         }
     }

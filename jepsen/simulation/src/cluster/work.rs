@@ -11,7 +11,7 @@ use std::{
 
 use ed25519_dalek::SigningKey;
 use proofline_client::Signatory;
-use proofline_ledger::{Wanted, listing};
+use proofline_ledger::{ListFilter, listing};
 use proofline_proto::{peer::item::Item, v1, v1::command::Action as Command};
 use prost::Message as _;
 use tokio::{sync::mpsc, task::JoinHandle};
@@ -19,15 +19,15 @@ use tokio::{sync::mpsc, task::JoinHandle};
 use super::{
     client::{ask, read},
     node::admit,
-    world::{EPOCH_NS, ORIGIN, TENANT, World, open},
+    world::{EPOCH_NS, ORIGIN, SimulationWorld, TENANT, open},
 };
 use crate::{
     history::{Action, Answer, Nonce, Outcome, Way},
     random::Random,
     workload::{
-        batches::{Chain, Signed},
-        event::{Kind, Maker},
-        families::Families,
+        batches::{LaneChain, SignedBatch},
+        event::{EventGenerator, EventKind},
+        families::SessionFamilies,
     },
 };
 
@@ -37,22 +37,22 @@ const REMEMBERED_MAX: usize = 32;
 const EVENTS_MAX: u64 = 4;
 
 /// The running client tasks.
-pub(super) struct Work {
+pub(super) struct ClientTasks {
     stops: Arc<AtomicBool>,
     tasks: Vec<JoinHandle<()>>,
 }
 
-impl Work {
+impl ClientTasks {
     /// Begins the ledger, and sets everybody going.
-    pub(super) fn begin(world: &Arc<World>) -> Self {
+    pub(super) fn begin(world: &Arc<SimulationWorld>) -> Self {
         let stops = Arc::new(AtomicBool::new(false));
-        let families = Families::new("s-");
+        let families = SessionFamilies::new("s-");
         let mut tasks = vec![
             tokio::spawn(found(Arc::clone(world), Arc::clone(&stops))),
             tokio::spawn(respond(Arc::clone(world), families.clone(), Arc::clone(&stops))),
         ];
         for place in 0..world.knobs.collectors {
-            let collector = Collector::new(world, place, families.clone(), Arc::clone(&stops));
+            let collector = SimulatedCollector::new(world, place, families.clone(), Arc::clone(&stops));
             tasks.push(tokio::spawn(collector.run()));
         }
         Self { stops, tasks }
@@ -79,12 +79,12 @@ async fn pause(lot: &mut Random, from_ms: u64, to_ms: u64) {
     tokio::time::sleep(Duration::from_micros(lot.between(from_ms * 1_000, to_ms * 1_000))).await;
 }
 
-fn any_node(world: &World, lot: &mut Random) -> u64 {
+fn any_node(world: &SimulationWorld, lot: &mut Random) -> u64 {
     lot.between(1, world.knobs.topology.nodes())
 }
 
 /// Proposes the genesis until the ledger has begun.
-async fn found(world: Arc<World>, stops: Arc<AtomicBool>) {
+async fn found(world: Arc<SimulationWorld>, stops: Arc<AtomicBool>) {
     let public = |name: &str| world.key(name).verifying_key().to_bytes().to_vec();
     let role = |name: &str| if matches!(name, "alice" | "bob") { v1::OperatorRole::Registrar } else { v1::OperatorRole::Responder };
     let operator = |name: &str| v1::OperatorKey {
@@ -114,13 +114,13 @@ async fn found(world: Arc<World>, stops: Arc<AtomicBool>) {
             return;
         }
         if let Ok(ticket) = admit(&leader, Item::Genesis(genesis.clone())) {
-            drop(tokio::time::timeout(Duration::from_secs(2), ticket.answer()).await);
+            drop(tokio::time::timeout(Duration::from_secs(2), ticket.result()).await);
         }
     }
 }
 
 /// Signs a command.
-fn command(world: &World, by: &[&str], command: Command, nonce: Nonce) -> Option<v1::SignedCommand> {
+fn command(world: &SimulationWorld, by: &[&str], command: Command, nonce: Nonce) -> Option<v1::SignedCommand> {
     let mut signed = v1::SignedCommand {
         origin: ORIGIN.to_owned(),
         nonce: nonce.0.to_vec(),
@@ -135,8 +135,8 @@ fn command(world: &World, by: &[&str], command: Command, nonce: Nonce) -> Option
 }
 
 /// Retries one command on one node after another until its outcome is known. Returns the node that responded, and the entry.
-async fn see_through(
-    world: &Arc<World>,
+async fn submit_with_retry(
+    world: &Arc<SimulationWorld>,
     stops: &AtomicBool,
     lot: &mut Random,
     signed: v1::SignedCommand,
@@ -159,7 +159,7 @@ fn is_final(reason: &str) -> bool {
 }
 
 /// Revokes sessions of the newest family while events of them come in, and sometimes releases them.
-async fn respond(world: Arc<World>, families: Families, stops: Arc<AtomicBool>) {
+async fn respond(world: Arc<SimulationWorld>, families: SessionFamilies, stops: Arc<AtomicBool>) {
     let lot = &mut Random::of(world.seed, "responder");
     while !stops.load(Ordering::Relaxed) {
         pause(lot, 300, 1_200).await;
@@ -174,7 +174,7 @@ async fn respond(world: Arc<World>, families: Families, stops: Arc<AtomicBool>) 
         });
         let number = nonce(lot);
         let Some(signed) = command(&world, &["rita"], contain, number) else { return };
-        let revoked = see_through(&world, &stops, lot, signed, Action::Revoke { session, nonce: number }).await;
+        let revoked = submit_with_retry(&world, &stops, lot, signed, Action::Revoke { session, nonce: number }).await;
         if let Some((node, index)) = revoked
             && lot.below(5) == 0
         {
@@ -185,43 +185,43 @@ async fn respond(world: Arc<World>, families: Families, stops: Arc<AtomicBool>) 
     }
 }
 
-async fn release(world: &Arc<World>, stops: &AtomicBool, lot: &mut Random, node: u64, index: u64) {
+async fn release(world: &Arc<SimulationWorld>, stops: &AtomicBool, lot: &mut Random, node: u64, index: u64) {
     pause(lot, 50, 400).await;
-    let cases = listing::containments(&open(&world.disk(node)).live.store, "*", Wanted::Everything, 0, usize::MAX).unwrap_or_default();
+    let cases = listing::containments(&open(&world.disk(node)).live.store, "*", ListFilter::Everything, 0, usize::MAX).unwrap_or_default();
     let Some(containment) = cases.iter().find(|it| it.cause_index == index).map(|it| it.containment_id) else { return };
     let release = Command::Release(v1::Release { containment_id: containment, reason: "simulated".to_owned(), ..Default::default() });
     let number = nonce(lot);
     let Some(signed) = command(world, &["rita", "sam"], release, number) else { return };
-    see_through(world, stops, lot, signed, Action::Release { containment, nonce: number }).await;
+    submit_with_retry(world, stops, lot, signed, Action::Release { containment, nonce: number }).await;
 }
 
 /// The outcome of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Settled {
+enum BatchOutcome {
     Acknowledged,
     Fenced,
     Open,
 }
 
-struct Collector {
-    world: Arc<World>,
+struct SimulatedCollector {
+    world: Arc<SimulationWorld>,
     stops: Arc<AtomicBool>,
-    families: Families,
-    lot: Random,
+    families: SessionFamilies,
+    rng: Random,
     key: Arc<SigningKey>,
-    chain: Chain,
-    maker: Maker,
-    remembered: VecDeque<Signed>,
+    chain: LaneChain,
+    maker: EventGenerator,
+    remembered: VecDeque<SignedBatch>,
 }
 
-impl Collector {
-    fn new(world: &Arc<World>, number: u64, families: Families, stops: Arc<AtomicBool>) -> Self {
+impl SimulatedCollector {
+    fn new(world: &Arc<SimulationWorld>, number: u64, families: SessionFamilies, stops: Arc<AtomicBool>) -> Self {
         let name = format!("collector-{number}");
         let key = Arc::new(world.key(&name));
         Self {
-            lot: Random::of(world.seed, &name),
-            chain: Chain::new(ORIGIN, &name, 0, Arc::clone(&key)),
-            maker: Maker::new(world.seed, &name, 0, TENANT, 40),
+            rng: Random::of(world.seed, &name),
+            chain: LaneChain::new(ORIGIN, &name, 0, Arc::clone(&key)),
+            maker: EventGenerator::new(world.seed, &name, 0, TENANT, 40),
             world: Arc::clone(world),
             stops,
             families,
@@ -244,7 +244,7 @@ impl Collector {
             } else {
                 self.open().await;
             }
-            pause(&mut self.lot, 1, 60).await;
+            pause(&mut self.rng, 1, 60).await;
         }
     }
 
@@ -258,36 +258,36 @@ impl Collector {
             vantages: vec![v1::Vantage::GatewayObserved.into()],
             ..Default::default()
         });
-        let nonce = nonce(&mut self.lot);
+        let nonce = nonce(&mut self.rng);
         let signed = command(&self.world, &["alice"], registration, nonce)?;
         let action = Action::Govern { what: format!("register {}", self.chain.id.collector), nonce };
-        see_through(&self.world, &self.stops, &mut self.lot, signed, action).await.map(drop)
+        submit_with_retry(&self.world, &self.stops, &mut self.rng, signed, action).await.map(drop)
     }
 
     async fn step(&mut self) {
-        match self.lot.below(100) {
+        match self.rng.below(100) {
             0..4 => self.race_an_opening().await,
             4..6 => self.deliver(0).await,
             6..14 => self.send_again().await,
             14..20 => {
-                let node = any_node(&self.world, &mut self.lot);
-                let lane = Some(self.chain.id.clone()).filter(|_| self.lot.below(2) == 0);
-                read(&self.world, node, lane, &mut self.lot).await;
+                let node = any_node(&self.world, &mut self.rng);
+                let lane = Some(self.chain.id.clone()).filter(|_| self.rng.below(2) == 0);
+                read(&self.world, node, lane, &mut self.rng).await;
             }
             _ => {
-                let count = self.lot.between(1, EVENTS_MAX);
+                let count = self.rng.between(1, EVENTS_MAX);
                 self.deliver(count).await;
             }
         }
     }
 
-    fn sign(&mut self, count: u64) -> Option<Signed> {
+    fn sign(&mut self, count: u64) -> Option<SignedBatch> {
         let now = EPOCH_NS + self.world.now_ns();
         let mut events = Vec::new();
         for _ in 0..count {
-            let session = self.families.session(&mut self.lot);
-            let kind = if self.lot.below(4) == 0 { Kind::Intent } else { Kind::Note };
-            events.push(self.maker.make(now, kind, &session, &mut self.lot));
+            let session = self.families.session(&mut self.rng);
+            let kind = if self.rng.below(4) == 0 { EventKind::Intent } else { EventKind::Note };
+            events.push(self.maker.make(now, kind, &session, &mut self.rng));
         }
         self.chain.sign(events).ok().flatten()
     }
@@ -296,12 +296,12 @@ impl Collector {
     async fn deliver(&mut self, count: u64) {
         let Some(signed) = self.sign(count) else { return };
         match self.settle(&signed).await {
-            Settled::Acknowledged => self.remember(signed),
-            Settled::Fenced | Settled::Open => self.chain.abandon(),
+            BatchOutcome::Acknowledged => self.remember(signed),
+            BatchOutcome::Fenced | BatchOutcome::Open => self.chain.abandon(),
         }
     }
 
-    fn remember(&mut self, signed: Signed) {
+    fn remember(&mut self, signed: SignedBatch) {
         self.remembered.push_back(signed);
         if self.remembered.len() > REMEMBERED_MAX {
             self.remembered.pop_front();
@@ -309,28 +309,28 @@ impl Collector {
     }
 
     /// Sends one batch to one, two or three nodes at once, and retries until its outcome is known.
-    async fn settle(&mut self, signed: &Signed) -> Settled {
+    async fn settle(&mut self, signed: &SignedBatch) -> BatchOutcome {
         loop {
-            let count = self.lot.one_of(&[1, 1, 1, 2, 2, 3]).copied().unwrap_or(1);
+            let count = self.rng.one_of(&[1, 1, 1, 2, 2, 3]).copied().unwrap_or(1);
             let mut answers = self.launch(signed, count);
             while let Some(outcome) = answers.recv().await {
                 match outcome {
-                    Outcome::Ok { .. } => return Settled::Acknowledged,
-                    Outcome::Fail { for_good: true, .. } => return Settled::Fenced,
+                    Outcome::Ok { .. } => return BatchOutcome::Acknowledged,
+                    Outcome::Fail { for_good: true, .. } => return BatchOutcome::Fenced,
                     Outcome::Fail { .. } | Outcome::Info { .. } => {}
                 }
             }
             if self.is_stopping() {
-                return Settled::Open;
+                return BatchOutcome::Open;
             }
-            pause(&mut self.lot, 20, 150).await;
+            pause(&mut self.rng, 20, 150).await;
         }
     }
 
-    fn launch(&mut self, signed: &Signed, count: usize) -> mpsc::Receiver<Outcome> {
+    fn launch(&mut self, signed: &SignedBatch, count: usize) -> mpsc::Receiver<Outcome> {
         let (sender, answers) = mpsc::channel(count.max(1));
         let mut nodes: Vec<u64> = self.world.nodes().collect();
-        self.lot.shuffle(&mut nodes);
+        self.rng.shuffle(&mut nodes);
         for node in nodes.into_iter().take(count) {
             let (world, sender, batch) = (Arc::clone(&self.world), sender.clone(), signed.batch.clone());
             let events = signed.events.iter().map(|made| made.sent.clone()).collect();
@@ -346,15 +346,15 @@ impl Collector {
 
     /// Opens the lane, by one opening that is sent again until it is answered.
     async fn open(&mut self) {
-        let nonce = nonce(&mut self.lot);
+        let nonce = nonce(&mut self.rng);
         let Some(open) = self.chain.opening(nonce) else { return };
         while !self.is_stopping() {
-            let node = any_node(&self.world, &mut self.lot);
+            let node = any_node(&self.world, &mut self.rng);
             let action = Action::OpenLane { lane: self.chain.id.clone(), nonce };
             if let Some(answer) = ask(&self.world, node, action, Item::OpenLane(open.clone())).await.opened {
                 return self.chain.opened(&answer);
             }
-            pause(&mut self.lot, 20, 150).await;
+            pause(&mut self.rng, 20, 150).await;
         }
         self.chain.abandon();
     }
@@ -365,14 +365,14 @@ impl Collector {
         let answers = self.launch(&signed, 2);
         self.open().await;
         drop(answers);
-        if self.settle(&signed).await == Settled::Acknowledged {
+        if self.settle(&signed).await == BatchOutcome::Acknowledged {
             self.remember(signed);
         }
     }
 
     /// Sends a batch again that was acknowledged some time ago: the answer must be the first one.
     async fn send_again(&mut self) {
-        let place = self.lot.place(self.remembered.len());
+        let place = self.rng.index_below(self.remembered.len());
         if let Some(signed) = self.remembered.get(place).cloned() {
             drop(self.launch(&signed, 1));
         }

@@ -16,13 +16,13 @@ use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Knobs, Planted,
-    disk::{Disk, State},
-    trace::Trace,
-    watch::Watch,
+    Knobs, SimulatedBug,
+    disk::{SimulatedDisk, StoredState},
+    trace::RunTrace,
+    watch::InvariantChecker,
 };
 use crate::{
-    history::{Digest, Mark, Marked, Moment, NodeId, Operation},
+    history::{Digest, Mark, Moment, NodeId, Operation, TimedMark},
     random::{PerMille, Random},
 };
 
@@ -33,7 +33,7 @@ pub(super) const EPOCH_NS: u64 = 1_700_000_000_000_000_000;
 
 /// One incarnation of a node, from a start to a crash. Whatever a crashed incarnation still does has no effect.
 #[derive(Clone, Debug)]
-pub(super) struct Life {
+pub(super) struct Incarnation {
     pub(super) node: u64,
     /// When it began, which no other life of the node did.
     pub(super) began_ns: u64,
@@ -43,9 +43,9 @@ pub(super) struct Life {
 
 /// The node crashed.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Dead;
+pub(super) struct NodeCrashed;
 
-impl Life {
+impl Incarnation {
     pub(super) fn new(node: u64, began_ns: u64) -> (Self, watch::Sender<bool>) {
         let (sender, stalled) = watch::channel(false);
         (Self { node, began_ns, alive: Arc::new(AtomicBool::new(true)), stalled }, sender)
@@ -60,19 +60,19 @@ impl Life {
     }
 
     /// Waits until the node does anything at all.
-    pub(super) async fn pass(&self) -> Result<(), Dead> {
+    pub(super) async fn pass(&self) -> Result<(), NodeCrashed> {
         let mut stalled = self.stalled.clone();
         // Whoever could stall it is gone when it is dead.
         drop(stalled.wait_for(|stalled| !*stalled).await);
-        if self.is_alive() { Ok(()) } else { Err(Dead) }
+        if self.is_alive() { Ok(()) } else { Err(NodeCrashed) }
     }
 }
 
 /// A running node.
 #[derive(Clone)]
-pub(super) struct Running {
+pub(super) struct RunningNode {
     pub(super) raft: Raft,
-    pub(super) life: Life,
+    pub(super) life: Incarnation,
     pub(super) stall: Arc<watch::Sender<bool>>,
     pub(super) inbox: Inbox,
     pub(super) leadership: watch::Receiver<Leadership>,
@@ -82,7 +82,7 @@ pub(super) struct Running {
 
 /// How often each fault and event occurred.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Counts {
+pub struct FaultCounts {
     /// Crashes of nodes.
     pub crashes: u64,
     /// Writes that were lost in crashes.
@@ -111,20 +111,20 @@ pub struct Counts {
     pub acknowledged: u64,
 }
 
-pub(super) struct Shared {
-    pub(super) trace: Trace,
-    pub(super) watch: Watch,
-    pub(super) counts: Counts,
+pub(super) struct SharedState {
+    pub(super) trace: RunTrace,
+    pub(super) watch: InvariantChecker,
+    pub(super) counts: FaultCounts,
     pub(super) network: Random,
-    pub(super) disks_lot: Random,
-    pub(super) running: BTreeMap<u64, Running>,
+    pub(super) disks_rng: Random,
+    pub(super) running: BTreeMap<u64, RunningNode>,
     /// Which nodes are not to be started again.
     pub(super) gone: BTreeSet<u64>,
     /// Directed links that carry nothing, and how many faults cut them.
     pub(super) cut: BTreeMap<(u64, u64), u64>,
     pub(super) operations: Vec<Operation>,
-    pub(super) marks: Vec<Marked>,
-    pub(super) snapshots: BTreeMap<PathBuf, Arc<State>>,
+    pub(super) marks: Vec<TimedMark>,
+    pub(super) snapshots: BTreeMap<PathBuf, Arc<StoredState>>,
     /// Milliseconds by which each clock is off.
     pub(super) clocks_off: BTreeMap<u64, i64>,
     /// Whether faults come now.
@@ -133,27 +133,27 @@ pub(super) struct Shared {
 }
 
 /// The state of one run.
-pub(super) struct World {
+pub(super) struct SimulationWorld {
     pub(super) seed: u64,
     pub(super) knobs: Knobs,
-    pub(super) planted: Option<Planted>,
+    pub(super) planted: Option<SimulatedBug>,
     began: Instant,
-    shared: Mutex<Shared>,
-    disks: BTreeMap<u64, Arc<Mutex<Disk>>>,
+    shared: Mutex<SharedState>,
+    disks: BTreeMap<u64, Arc<Mutex<SimulatedDisk>>>,
 }
 
-impl World {
-    pub(super) fn new(seed: u64, planted: Option<Planted>, keeps: bool) -> Self {
+impl SimulationWorld {
+    pub(super) fn new(seed: u64, planted: Option<SimulatedBug>, keeps: bool) -> Self {
         let knobs = Knobs::draw(seed);
         let mut lot = Random::of(seed, "clocks");
         let off = knobs.clock_off_ms_max;
         let offset = |lot: &mut Random| i64::try_from(lot.between(0, off)).unwrap_or(0) - i64::try_from(off / 2).unwrap_or(0);
-        let shared = Shared {
-            trace: Trace::new(keeps),
-            watch: Watch::default(),
-            counts: Counts::default(),
+        let shared = SharedState {
+            trace: RunTrace::new(keeps),
+            watch: InvariantChecker::default(),
+            counts: FaultCounts::default(),
             network: Random::of(seed, "network"),
-            disks_lot: Random::of(seed, "disks"),
+            disks_rng: Random::of(seed, "disks"),
             running: BTreeMap::new(),
             gone: BTreeSet::new(),
             cut: BTreeMap::new(),
@@ -168,11 +168,11 @@ impl World {
         Self { seed, knobs, planted, began: Instant::now(), shared: Mutex::new(shared), disks }
     }
 
-    pub(super) fn shared(&self) -> MutexGuard<'_, Shared> {
+    pub(super) fn shared(&self) -> MutexGuard<'_, SharedState> {
         self.shared.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn disk(&self, node: u64) -> Arc<Mutex<Disk>> {
+    pub(super) fn disk(&self, node: u64) -> Arc<Mutex<SimulatedDisk>> {
         self.disks.get(&node).cloned().unwrap_or_default()
     }
 
@@ -204,10 +204,10 @@ impl World {
 
     pub(super) fn mark(&self, what: Mark) {
         let at = self.moment();
-        self.shared().marks.push(Marked { at, what });
+        self.shared().marks.push(TimedMark { at, what });
     }
 
-    pub(super) fn running(&self, node: u64) -> Option<Running> {
+    pub(super) fn running(&self, node: u64) -> Option<RunningNode> {
         self.shared().running.get(&node).cloned()
     }
 
@@ -258,6 +258,6 @@ impl World {
 }
 
 /// Locks a disk; a panic elsewhere has ended the run already.
-pub(super) fn open(disk: &Mutex<Disk>) -> MutexGuard<'_, Disk> {
+pub(super) fn open(disk: &Mutex<SimulatedDisk>) -> MutexGuard<'_, SimulatedDisk> {
     disk.lock().unwrap_or_else(PoisonError::into_inner)
 }

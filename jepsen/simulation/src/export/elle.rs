@@ -7,7 +7,7 @@ use std::collections::HashMap;
 
 use super::edn;
 use crate::{
-    checks::{Body, Reading},
+    checks::{EntryBody, RunIndex},
     history::{Action, Answer, BatchId, Moment, Process},
 };
 
@@ -22,7 +22,7 @@ struct Transaction {
     answered: String,
 }
 
-pub(super) fn lines(reading: &Reading<'_>) -> Vec<String> {
+pub(super) fn lines(reading: &RunIndex<'_>) -> Vec<String> {
     let mut numbers: HashMap<(&BatchId, u32), usize> = HashMap::new();
     let mut transactions = Vec::new();
     for batch in reading.batches.iter().filter(|batch| !batch.events.is_empty()) {
@@ -51,9 +51,9 @@ pub(super) fn lines(reading: &Reading<'_>) -> Vec<String> {
 }
 
 /// Reads of whole sessions, as the lists of the events that they gave.
-fn reads(reading: &Reading<'_>, numbers: &HashMap<(&BatchId, u32), usize>) -> Vec<Transaction> {
+fn reads(reading: &RunIndex<'_>, numbers: &HashMap<(&BatchId, u32), usize>) -> Vec<Transaction> {
     let element = |index: &u64| match &reading.entry(*index)?.body {
-        Body::Event { batch, offset, .. } => numbers.get(&(batch, *offset)).map(ToString::to_string),
+        EntryBody::Event { batch, offset, .. } => numbers.get(&(batch, *offset)).map(ToString::to_string),
         _ => None,
     };
     let read = reading.operations().iter().filter_map(|operation| {

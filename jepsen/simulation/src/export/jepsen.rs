@@ -6,14 +6,14 @@ use super::edn;
 use crate::history::{FaultRecord, History, Moment, Operation, Outcome};
 
 /// A line of the history, with its time.
-struct Happened {
+struct TimedLine {
     at: Moment,
     line: String,
 }
 
 pub(super) fn lines(history: &History) -> Vec<String> {
     let end = end(history);
-    let mut happened: Vec<Happened> = Vec::new();
+    let mut happened: Vec<TimedLine> = Vec::new();
     for operation in &history.operations {
         happened.extend(of_operation(operation, end));
     }
@@ -31,7 +31,7 @@ fn end(history: &History) -> Moment {
     Moment(returned.chain(ended).max().unwrap_or_default().0 + 1)
 }
 
-fn of_operation(operation: &Operation, end: Moment) -> [Happened; 2] {
+fn of_operation(operation: &Operation, end: Moment) -> [TimedLine; 2] {
     let request = serde_json::to_value(&operation.action).unwrap_or_default();
     let f = request.get("f").and_then(Value::as_str).unwrap_or("unknown").to_owned();
     let about = format!(":process {}, :f :{f}, :node {}, :id {}", operation.process.0, operation.node.0, operation.id.0);
@@ -45,17 +45,17 @@ fn of_operation(operation: &Operation, end: Moment) -> [Happened; 2] {
     let returned = operation.returned.min(end);
     let invoked = edn::of(&json!({ "request": request }));
     [
-        Happened { at: operation.invoked, line: format!(":type :invoke, {about}, :value {invoked}") },
-        Happened { at: returned, line: format!(":type :{kind}, {about}, :value {value}") },
+        TimedLine { at: operation.invoked, line: format!(":type :invoke, {about}, :value {invoked}") },
+        TimedLine { at: returned, line: format!(":type :{kind}, {about}, :value {value}") },
     ]
 }
 
-fn of_fault(fault: &FaultRecord, end: Moment) -> [Happened; 2] {
+fn of_fault(fault: &FaultRecord, end: Moment) -> [TimedLine; 2] {
     let name = serde_json::to_value(fault.fault).unwrap_or_default();
     let name = name.as_str().unwrap_or("unknown");
     let value = edn::of(&json!({
         "targets": fault.targets, "detail": fault.detail, "installed": fault.installed, "evidence": fault.evidence,
     }));
     let line = |step: &str| format!(":type :info, :process :nemesis, :f :{step}-{name}, :value {value}");
-    [Happened { at: fault.began, line: line("start") }, Happened { at: fault.ended.min(end), line: line("stop") }]
+    [TimedLine { at: fault.began, line: line("start") }, TimedLine { at: fault.ended.min(end), line: line("stop") }]
 }

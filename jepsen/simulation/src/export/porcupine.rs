@@ -5,16 +5,16 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 
 use crate::{
-    checks::Reading,
+    checks::RunIndex,
     history::{Action, Answer, Moment, Nonce, Operation, Outcome},
 };
 
-pub(super) fn lines(reading: &Reading<'_>) -> Vec<String> {
+pub(super) fn lines(reading: &RunIndex<'_>) -> Vec<String> {
     let mut openings = BTreeSet::new();
     reading.operations().iter().filter_map(|operation| line(reading, operation, &mut openings)).map(|line| line.to_string()).collect()
 }
 
-fn line(reading: &Reading<'_>, operation: &Operation, openings: &mut BTreeSet<Nonce>) -> Option<Value> {
+fn line(reading: &RunIndex<'_>, operation: &Operation, openings: &mut BTreeSet<Nonce>) -> Option<Value> {
     let (invoked, input, output) = match (&operation.action, &operation.outcome) {
         (_, Outcome::Fail { .. }) => return None,
         (Action::Append { batch, .. }, outcome) => {

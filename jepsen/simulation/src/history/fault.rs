@@ -153,7 +153,7 @@ pub enum Installed {
 }
 
 /// Named counts that show that a fault took effect: messages dropped, bytes lost, the term before and after.
-pub type Evidence = BTreeMap<String, u64>;
+pub type FaultEvidence = BTreeMap<String, u64>;
 
 /// One fault, from its beginning to its end.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -173,7 +173,7 @@ pub struct FaultRecord {
     /// Whether it was installed.
     pub installed: Installed,
     /// What shows it. A fault that was installed and shows nothing counts as not seen.
-    pub evidence: Evidence,
+    pub evidence: FaultEvidence,
 }
 
 impl FaultRecord {
@@ -258,7 +258,7 @@ pub enum Mark {
 
 /// A mark and its time.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Marked {
+pub struct TimedMark {
     /// When.
     pub at: Moment,
     /// What.

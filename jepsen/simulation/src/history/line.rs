@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{
-    fault::{Evidence, Fault, FaultId, Installed, Mark},
+    fault::{Fault, FaultEvidence, FaultId, Installed, Mark},
     operation::{Action, Observed, Outcome},
     recorder::RunHeader,
     value::{Moment, NodeId, OperationId, Process},
@@ -24,7 +24,7 @@ pub(super) enum Line {
     /// A fault begins.
     Fault { id: FaultId, fault: Fault, targets: Vec<NodeId>, detail: String, at: Moment },
     /// A fault ends.
-    FaultEnd { id: FaultId, at: Moment, installed: Installed, evidence: Evidence },
+    FaultEnd { id: FaultId, at: Moment, installed: Installed, evidence: FaultEvidence },
     /// Something was seen from outside.
     Mark { at: Moment, what: Mark },
 }

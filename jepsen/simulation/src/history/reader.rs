@@ -10,7 +10,7 @@ use std::{
 use thiserror::Error;
 
 use super::{
-    fault::{Evidence, FaultId, FaultRecord, Installed, Mark, Marked},
+    fault::{FaultEvidence, FaultId, FaultRecord, Installed, Mark, TimedMark},
     line::Line,
     operation::{Observation, Operation, Outcome},
     recorder::RunHeader,
@@ -52,7 +52,7 @@ pub struct History {
     /// Faults, in the order in which they began.
     pub faults: Vec<FaultRecord>,
     /// What was seen from outside, in order.
-    pub marks: Vec<Marked>,
+    pub marks: Vec<TimedMark>,
 }
 
 impl History {
@@ -84,7 +84,7 @@ impl History {
     pub fn read(path: &Path) -> Result<Self, HistoryError> {
         let mut lines = BufReader::new(File::open(path)?);
         let (mut text, mut number) = (String::new(), 0);
-        let mut building: Option<Building> = None;
+        let mut building: Option<HistoryBuilder> = None;
         loop {
             text.clear();
             if lines.read_line(&mut text)? == 0 {
@@ -97,7 +97,7 @@ impl History {
                 Err(source) => return Err(HistoryError::Line { line: number, source }),
             };
             match (&mut building, line) {
-                (None, Line::Run(run)) => building = Some(Building::of(run)),
+                (None, Line::Run(run)) => building = Some(HistoryBuilder::of(run)),
                 (None, _) => return Err(HistoryError::NoHeader),
                 (Some(building), line) => building.take(line).ok_or(HistoryError::OutOfPlace { line: number })?,
             }
@@ -105,14 +105,14 @@ impl History {
     }
 }
 
-struct Building {
+struct HistoryBuilder {
     history: History,
     /// Operations that began and did not end.
     open: HashMap<OperationId, usize>,
     faults: HashMap<FaultId, usize>,
 }
 
-impl Building {
+impl HistoryBuilder {
     fn of(run: RunHeader) -> Self {
         Self { history: History::of(run), open: HashMap::new(), faults: HashMap::new() }
     }
@@ -141,7 +141,7 @@ impl Building {
             Line::Fault { id, fault, targets, detail, at } => {
                 let installed = Installed::Indeterminate;
                 let fault =
-                    FaultRecord { id, fault, targets, detail, began: at, ended: Moment::NEVER, installed, evidence: Evidence::new() };
+                    FaultRecord { id, fault, targets, detail, began: at, ended: Moment::NEVER, installed, evidence: FaultEvidence::new() };
                 let place = self.history.faults.len();
                 self.history.faults.push(fault);
                 return self.faults.insert(id, place).is_none().then_some(());
@@ -150,7 +150,7 @@ impl Building {
                 let fault = self.history.faults.get_mut(*self.faults.get(&id)?)?;
                 (fault.ended, fault.installed, fault.evidence) = (at, installed, evidence);
             }
-            Line::Mark { at, what } => self.history.marks.push(Marked { at, what }),
+            Line::Mark { at, what } => self.history.marks.push(TimedMark { at, what }),
         }
         Some(())
     }

@@ -19,14 +19,14 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot};
 
 use super::{
-    fault::{Evidence, Fault, FaultId, Installed, Mark},
+    fault::{Fault, FaultEvidence, FaultId, Installed, Mark},
     line::Line,
     operation::{Action, Observed, Outcome},
     value::{Moment, NodeId, OperationId, Process},
 };
 
 /// Lines that may wait for the disk.
-const WAITING_MAX: usize = 4_096;
+const QUEUE_CAPACITY: usize = 4_096;
 
 /// What a run was: the first line of its history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,7 +69,7 @@ impl RunHeader {
 
 /// How much a finished recorder wrote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Written {
+pub struct WriteStats {
     /// Lines.
     pub lines: u64,
     /// Bytes.
@@ -79,22 +79,22 @@ pub struct Written {
 /// Records one run. Clones record into the same file.
 #[derive(Clone, Debug)]
 pub struct Recorder {
-    lines: mpsc::Sender<Step>,
+    lines: mpsc::Sender<WriterCommand>,
     began: Instant,
-    numbers: Arc<Numbers>,
+    numbers: Arc<IdCounters>,
 }
 
 #[derive(Debug, Default)]
-struct Numbers {
+struct IdCounters {
     operation: AtomicU64,
     process: AtomicU64,
     fault: AtomicU64,
 }
 
 #[derive(Debug)]
-enum Step {
+enum WriterCommand {
     Line(Box<Line>),
-    Finish(oneshot::Sender<io::Result<Written>>),
+    Finish(oneshot::Sender<io::Result<WriteStats>>),
 }
 
 impl Recorder {
@@ -104,8 +104,8 @@ impl Recorder {
     /// When the file exists, or cannot be written.
     pub fn create(path: &Path, header: RunHeader) -> io::Result<Self> {
         let file = File::options().write(true).create_new(true).open(path)?;
-        let (lines, waiting) = mpsc::channel(WAITING_MAX);
-        let mut writer = Writer { out: BufWriter::new(file), written: Written { lines: 0, bytes: 0 }, failed: None };
+        let (lines, waiting) = mpsc::channel(QUEUE_CAPACITY);
+        let mut writer = HistoryWriter { out: BufWriter::new(file), written: WriteStats { lines: 0, bytes: 0 }, failed: None };
         writer.write(&Line::Run(header))?;
         writer.out.flush()?;
         let _: JoinHandle<()> = std::thread::Builder::new().name("history".to_owned()).spawn(move || writer.run(waiting))?;
@@ -121,7 +121,7 @@ impl Recorder {
     /// Begins a new process.
     #[must_use]
     pub fn actor(&self) -> Actor {
-        Actor { process: self.next_process(), recorder: self.clone(), owes: false }
+        Actor { process: self.next_process(), recorder: self.clone(), has_open_operation: false }
     }
 
     fn next_process(&self) -> Process {
@@ -147,16 +147,16 @@ impl Recorder {
     ///
     /// # Errors
     /// When any line could not be written: then the history is not whole, and proves nothing.
-    pub async fn finish(&self) -> io::Result<Written> {
+    pub async fn finish(&self) -> io::Result<WriteStats> {
         let (sender, answer) = oneshot::channel();
         let ended = || io::Error::other("the recorder ended before");
-        self.lines.send(Step::Finish(sender)).await.map_err(|_| ended())?;
+        self.lines.send(WriterCommand::Finish(sender)).await.map_err(|_| ended())?;
         answer.await.map_err(|_| ended())?
     }
 
     async fn line(&self, line: Line) {
         // Fails only when the recorder has finished; the history ended there.
-        let _ = self.lines.send(Step::Line(Box::new(line))).await;
+        let _ = self.lines.send(WriterCommand::Line(Box::new(line))).await;
     }
 }
 
@@ -166,7 +166,7 @@ pub struct Actor {
     recorder: Recorder,
     process: Process,
     /// An operation was begun and has no definite end.
-    owes: bool,
+    has_open_operation: bool,
 }
 
 impl Actor {
@@ -179,13 +179,13 @@ impl Actor {
     }
 
     /// As [`begin`](Self::begin), for an operation that ends elsewhere: the process goes with it.
-    pub async fn begin_away(mut self, node: NodeId, action: Action) -> AwayOperation {
+    pub async fn begin_detached(mut self, node: NodeId, action: Action) -> DetachedOperation {
         let id = self.invoke(node, action).await;
-        AwayOperation { id, actor: self }
+        DetachedOperation { id, actor: self }
     }
 
     async fn invoke(&mut self, node: NodeId, action: Action) -> OperationId {
-        if std::mem::replace(&mut self.owes, true) {
+        if std::mem::replace(&mut self.has_open_operation, true) {
             self.process = self.recorder.next_process();
         }
         let id = OperationId(self.recorder.numbers.operation.fetch_add(1, Ordering::Relaxed));
@@ -223,7 +223,7 @@ impl OpenOperation<'_> {
 
     /// Records that the operation ended: call it as soon as the answer is there.
     pub async fn end(self, outcome: Outcome) {
-        self.actor.owes = matches!(outcome, Outcome::Info { .. });
+        self.actor.has_open_operation = matches!(outcome, Outcome::Info { .. });
         let recorder = &self.actor.recorder;
         recorder.line(Line::Return { id: self.id, at: recorder.now(), outcome }).await;
     }
@@ -231,12 +231,12 @@ impl OpenOperation<'_> {
 
 /// An operation that owns its actor, so that it can end elsewhere. If it is dropped without an end, its outcome is unknown.
 #[derive(Debug)]
-pub struct AwayOperation {
+pub struct DetachedOperation {
     id: OperationId,
     actor: Actor,
 }
 
-impl AwayOperation {
+impl DetachedOperation {
     /// Records that the operation ended, and gives the process back.
     pub async fn end(mut self, outcome: Outcome) -> Actor {
         OpenOperation { id: self.id, actor: &mut self.actor }.end(outcome).await;
@@ -253,20 +253,20 @@ pub struct OpenFault {
 
 impl OpenFault {
     /// Records the end of the fault, with its outcome and evidence.
-    pub async fn end(self, installed: Installed, evidence: Evidence) {
+    pub async fn end(self, installed: Installed, evidence: FaultEvidence) {
         self.recorder.line(Line::FaultEnd { id: self.id, at: self.recorder.now(), installed, evidence }).await;
     }
 }
 
 /// The thread that writes.
-struct Writer {
+struct HistoryWriter {
     out: BufWriter<File>,
-    written: Written,
+    written: WriteStats,
     failed: Option<io::Error>,
 }
 
-impl Writer {
-    fn run(mut self, mut waiting: mpsc::Receiver<Step>) {
+impl HistoryWriter {
+    fn run(mut self, mut waiting: mpsc::Receiver<WriterCommand>) {
         loop {
             let step = match waiting.try_recv() {
                 Ok(step) => Some(step),
@@ -277,8 +277,8 @@ impl Writer {
                 }
             };
             match step {
-                Some(Step::Line(line)) => self.note(|writer| writer.write(&line)),
-                Some(Step::Finish(answer)) => {
+                Some(WriterCommand::Line(line)) => self.note(|writer| writer.write(&line)),
+                Some(WriterCommand::Finish(answer)) => {
                     // The caller has stopped waiting.
                     let _ = answer.send(self.finish());
                     return;
@@ -303,7 +303,7 @@ impl Writer {
         Ok(())
     }
 
-    fn finish(&mut self) -> io::Result<Written> {
+    fn finish(&mut self) -> io::Result<WriteStats> {
         if let Some(error) = self.failed.take() {
             return Err(error);
         }

@@ -8,12 +8,12 @@ use proofline_proto::v1;
 use proofline_verifier::open_lane_signed_bytes;
 use prost::bytes::Bytes;
 
-use super::event::Made;
+use super::event::GeneratedEvent;
 use crate::history::{BatchId, LaneId, Nonce};
 
 /// A signed batch, and what is in it.
 #[derive(Clone, Debug)]
-pub struct Signed {
+pub struct SignedBatch {
     /// Its position in the lane.
     pub id: BatchId,
     /// Where it was signed.
@@ -21,11 +21,11 @@ pub struct Signed {
     /// As it is sent.
     pub batch: v1::Batch,
     /// Its events, in order.
-    pub events: Vec<Made>,
+    pub events: Vec<GeneratedEvent>,
 }
 
 /// One lane: its names and key, and the chain while it is open.
-pub struct Chain {
+pub struct LaneChain {
     /// Whose lane it is, and which.
     pub id: LaneId,
     origin: String,
@@ -33,7 +33,7 @@ pub struct Chain {
     open: Option<VolatileLane>,
 }
 
-impl Chain {
+impl LaneChain {
     /// Names a lane that is not open yet.
     #[must_use]
     pub fn new(origin: &str, collector: &str, lane: u32, key: Arc<SigningKey>) -> Self {
@@ -65,7 +65,7 @@ impl Chain {
     ///
     /// # Errors
     /// [`LaneError`] when the events are no batch.
-    pub fn sign(&mut self, events: Vec<Made>) -> Result<Option<Signed>, LaneError> {
+    pub fn sign(&mut self, events: Vec<GeneratedEvent>) -> Result<Option<SignedBatch>, LaneError> {
         let Some(lane) = &mut self.open else { return Ok(None) };
         let at = lane.next().clone();
         let batch = lane.sign(events.iter().map(|made| Bytes::clone(&made.exact)).collect())?;
@@ -73,16 +73,16 @@ impl Chain {
         if events.is_empty() {
             self.open = None;
         }
-        Ok(Some(Signed { id, at, batch, events }))
+        Ok(Some(SignedBatch { id, at, batch, events }))
     }
 
     /// Signs other events at the position of a batch, which no honest collector does.
     ///
     /// # Errors
     /// [`LaneError`] when the events are no batch.
-    pub fn sign_again(&self, first: &Signed, events: Vec<Made>) -> Result<Signed, LaneError> {
+    pub fn sign_again(&self, first: &SignedBatch, events: Vec<GeneratedEvent>) -> Result<SignedBatch, LaneError> {
         let (batch, _) = self.signer().sign(&first.at, events.iter().map(|made| Bytes::clone(&made.exact)).collect())?;
-        Ok(Signed { id: first.id.clone(), at: first.at.clone(), batch, events })
+        Ok(SignedBatch { id: first.id.clone(), at: first.at.clone(), batch, events })
     }
 
     /// Signs an opening of the lane.

@@ -3,7 +3,7 @@
 use proofline_proto::v1::{self, event::Body};
 use prost::{Message as _, bytes::Bytes};
 
-use super::families::Session;
+use super::families::FamilySession;
 use crate::{
     history::{Digest, EventId, EventSent},
     random::Random,
@@ -14,7 +14,7 @@ const AGENT: &str = "agent-1";
 
 /// A generated event, and its exact bytes.
 #[derive(Clone, Debug)]
-pub struct Made {
+pub struct GeneratedEvent {
     /// The event as the history records it.
     pub sent: EventSent,
     /// As it is signed and sent.
@@ -22,7 +22,7 @@ pub struct Made {
 }
 
 /// Generates the events of one lane.
-pub struct Maker {
+pub struct EventGenerator {
     tenant: String,
     /// Names the run and the lane in every id.
     stamp: [u8; 8],
@@ -32,14 +32,14 @@ pub struct Maker {
 
 /// The kind of event to generate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum EventKind {
     /// Words that nobody reads.
     Note,
     /// An action that is asked for before it is done.
     Intent,
 }
 
-impl Maker {
+impl EventGenerator {
     /// Begins the events of a lane: no other lane and no other seed gives the same ids.
     #[must_use]
     pub fn new(seed: u64, collector: &str, lane: u32, tenant: &str, payload_bytes_max: u64) -> Self {
@@ -50,17 +50,17 @@ impl Maker {
     }
 
     /// Makes an event that was observed at that time, in nanoseconds since 1970.
-    pub fn make(&mut self, observed_unix_ns: u64, kind: Kind, session: &Session, lot: &mut Random) -> Made {
+    pub fn make(&mut self, observed_unix_ns: u64, kind: EventKind, session: &FamilySession, lot: &mut Random) -> GeneratedEvent {
         self.made += 1;
         let mut id = [0; 16];
         let (run, count) = id.split_at_mut(8);
         run.copy_from_slice(&self.stamp);
         count.copy_from_slice(&self.made.to_be_bytes());
         let exact = Bytes::from(self.event(EventId(id), observed_unix_ns, kind, session, lot).encode_to_vec());
-        Made { sent: EventSent { id: EventId(id), session: session.id.clone(), digest: Digest::of(&exact) }, exact }
+        GeneratedEvent { sent: EventSent { id: EventId(id), session: session.id.clone(), digest: Digest::of(&exact) }, exact }
     }
 
-    fn event(&self, id: EventId, observed_unix_ns: u64, kind: Kind, session: &Session, lot: &mut Random) -> v1::Event {
+    fn event(&self, id: EventId, observed_unix_ns: u64, kind: EventKind, session: &FamilySession, lot: &mut Random) -> v1::Event {
         v1::Event {
             event_id: id.0.to_vec(),
             tenant_id: self.tenant.clone(),
@@ -81,8 +81,8 @@ impl Maker {
         }
     }
 
-    fn body(&self, id: EventId, kind: Kind, session: &Session, lot: &mut Random) -> Body {
-        if kind == Kind::Intent {
+    fn body(&self, id: EventId, kind: EventKind, session: &FamilySession, lot: &mut Random) -> Body {
+        if kind == EventKind::Intent {
             let resource = v1::Resource { uri: format!("db://table/{}", lot.below(16)), ..Default::default() };
             return Body::ActionIntent(v1::ActionIntent {
                 verb: v1::ActionVerb::ResourceRead.into(),

@@ -14,7 +14,7 @@ const KEPT: u64 = 4;
 
 /// A session that events can be of.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Session {
+pub struct FamilySession {
     /// Its name.
     pub id: String,
     /// Empty for a root.
@@ -25,12 +25,12 @@ pub struct Session {
 
 /// Which family events are written to now.
 #[derive(Clone, Debug)]
-pub struct Families {
+pub struct SessionFamilies {
     prefix: String,
     newest: Arc<watch::Sender<u64>>,
 }
 
-impl Families {
+impl SessionFamilies {
     /// Begins the first family; all names begin with the prefix.
     #[must_use]
     pub fn new(prefix: &str) -> Self {
@@ -43,7 +43,7 @@ impl Families {
     }
 
     /// Returns a session to write to: mostly of the newest family, sometimes of one that may be revoked already.
-    pub fn session(&self, lot: &mut Random) -> Session {
+    pub fn session(&self, lot: &mut Random) -> FamilySession {
         let newest = *self.newest.borrow();
         let family = if lot.below(4) > 0 { newest } else { newest.saturating_sub(lot.below(KEPT)).max(1) };
         let mut path = Vec::new();
@@ -54,7 +54,7 @@ impl Families {
     }
 
     /// Returns a session to revoke: of the newest family, the root as often as not.
-    pub fn to_revoke(&self, lot: &mut Random) -> Session {
+    pub fn to_revoke(&self, lot: &mut Random) -> FamilySession {
         let mut path = Vec::new();
         for _ in 0..lot.below(2) * lot.below(GENERATIONS) {
             path.push(lot.below(CHILDREN));
@@ -62,13 +62,13 @@ impl Families {
         self.named(*self.newest.borrow(), &path)
     }
 
-    fn named(&self, family: u64, path: &[u64]) -> Session {
+    fn named(&self, family: u64, path: &[u64]) -> FamilySession {
         let id = |path: &[u64]| path.iter().fold(format!("{}f{family}", self.prefix), |id, child| format!("{id}.{child}"));
         let parent = path.split_last().map(|(_, above)| id(above)).unwrap_or_default();
         let own = id(path);
         let is_youngest = path.len() as u64 >= GENERATIONS;
         let spawns = if is_youngest { Vec::new() } else { (0..CHILDREN).map(|child| format!("{own}.{child}")).collect() };
-        Session { id: own, parent, spawns }
+        FamilySession { id: own, parent, spawns }
     }
 }
 
@@ -78,7 +78,7 @@ mod tests {
 
     #[test]
     fn every_session_but_the_root_names_the_one_that_spawns_it() {
-        let families = Families::new("a-");
+        let families = SessionFamilies::new("a-");
         let child = families.named(7, &[2, 0]);
         assert_eq!((child.id.as_str(), child.parent.as_str()), ("a-f7.2.0", "a-f7.2"));
         assert!(families.named(7, &[2]).spawns.contains(&child.id));

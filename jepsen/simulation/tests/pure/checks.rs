@@ -3,14 +3,16 @@
 use std::collections::BTreeSet;
 
 use proofline_simulation::{
-    checks::{Judgement, MUTATIONS, Mutated, Predicate, Synthetic, judge, judge_one, mutate_all, second_opinion, synthesise, table},
+    checks::{
+        Judgement, MUTATIONS, MutationResult, Predicate, SyntheticRun, judge, judge_one, mutate_all, second_opinion, synthesise, table,
+    },
     history::{Action, Operation},
 };
 use proptest::prelude::*;
 
 const STEPS: usize = 400;
 
-fn made_up(seed: u64) -> Synthetic {
+fn made_up(seed: u64) -> SyntheticRun {
     synthesise(seed, STEPS).unwrap()
 }
 
@@ -25,8 +27,8 @@ proptest! {
 
     #[test]
     fn no_alteration_goes_unnoticed_whatever_the_seed(seed: u64, place in 0..MUTATIONS.len()) {
-        let Synthetic { case, forgery } = made_up(seed);
-        prop_assert_ne!(MUTATIONS[place].apply(&case, &forgery, seed), Mutated::Missed, "{}", MUTATIONS[place].name);
+        let SyntheticRun { case, forgery } = made_up(seed);
+        prop_assert_ne!(MUTATIONS[place].apply(&case, &forgery, seed), MutationResult::Missed, "{}", MUTATIONS[place].name);
     }
 }
 
@@ -34,12 +36,12 @@ proptest! {
 fn every_alteration_is_noticed_by_the_predicate_that_is_named_for_it() {
     let mut caught = BTreeSet::new();
     for seed in 1..=10 {
-        let Synthetic { case, forgery } = made_up(seed);
+        let SyntheticRun { case, forgery } = made_up(seed);
         let mutated = mutate_all(&case, &forgery, seed);
         println!("{}", table(&mutated));
         for (mutation, became) in &mutated {
-            assert_ne!(*became, Mutated::Missed, "seed {seed}: {}", mutation.name);
-            if matches!(became, Mutated::Caught(_)) {
+            assert_ne!(*became, MutationResult::Missed, "seed {seed}: {}", mutation.name);
+            if matches!(became, MutationResult::Caught(_)) {
                 caught.insert(mutation.name);
             }
         }
@@ -70,7 +72,7 @@ fn every_alteration_stands_in_the_document_of_the_checks() {
 #[test]
 fn a_checker_of_somebody_elses_finds_right_runs_linearizable() {
     for seed in 1..=4 {
-        let Synthetic { case, .. } = made_up(seed);
+        let SyntheticRun { case, .. } = made_up(seed);
         let opinion = second_opinion(&case);
         assert_eq!((opinion.linearizable, opinion.refuted.len()), (3, 0), "seed {seed}: {opinion:?}");
     }
@@ -78,7 +80,7 @@ fn a_checker_of_somebody_elses_finds_right_runs_linearizable() {
 
 #[test]
 fn a_checker_of_somebody_elses_refutes_a_stale_opening_as_ours_does() {
-    let Synthetic { case, forgery } = made_up(3);
+    let SyntheticRun { case, forgery } = made_up(3);
     let stale = MUTATIONS.iter().find(|mutation| mutation.caught_by == Predicate::Linearizable).unwrap();
     let altered = stale.altered(&case, &forgery, 3).unwrap();
     assert!(matches!(judge_one(&altered, Predicate::Linearizable), Judgement::False { .. }));
@@ -88,7 +90,7 @@ fn a_checker_of_somebody_elses_refutes_a_stale_opening_as_ours_does() {
 /// Two batches of one lane, of which the second was answered before anybody had sent the first.
 #[test]
 fn a_checker_of_somebody_elses_refutes_an_answer_against_real_time_as_ours_does() {
-    let Synthetic { mut case, .. } = made_up(4);
+    let SyntheticRun { mut case, .. } = made_up(4);
     let of = |operation: &Operation, wanted: u64| match &operation.action {
         Action::Append { batch, .. } => batch.lane.collector == "collector-1" && batch.epoch == 1 && batch.sequence == wanted,
         _ => false,

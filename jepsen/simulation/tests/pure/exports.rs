@@ -4,13 +4,13 @@ use std::{collections::BTreeMap, path::Path};
 
 use clojure_reader::edn::{self, Edn};
 use proofline_simulation::{
-    checks::{Synthetic, judge, synthesise},
+    checks::{SyntheticRun, judge, synthesise},
     export,
     history::{Action, History, Moment, NodeId, Observation, Observed, Operation, OperationId, Outcome, Process},
 };
 use serde_json::{Value as Json, json};
 
-fn exported(directory: &Path) -> (Synthetic, export::Exported) {
+fn exported(directory: &Path) -> (SyntheticRun, export::ExportCounts) {
     let made_up = synthesise(5, 300).unwrap();
     let exported = export::write_all(&made_up.case, directory).unwrap();
     (made_up, exported)
@@ -81,7 +81,7 @@ fn operations(lines: &[BTreeMap<String, Edn<'static>>]) -> Vec<Operation> {
 #[test]
 fn the_history_comes_back_from_edn_and_is_judged_alike() {
     let directory = tempfile::tempdir().unwrap();
-    let (Synthetic { mut case, .. }, exported) = exported(directory.path());
+    let (SyntheticRun { mut case, .. }, exported) = exported(directory.path());
     let lines = read(&directory.path().join("history.edn"));
     assert_eq!(lines.len(), exported.history);
     let mut expected = case.history.operations.clone();

@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use proofline_simulation::history::{
-    Action, Answer, Evidence, Fault, History, HistoryError, Installed, LaneId, Mark, Moment, NodeId, Nonce, Observed, Outcome, Recorder,
-    RunHeader,
+    Action, Answer, Fault, FaultEvidence, History, HistoryError, Installed, LaneId, Mark, Moment, NodeId, Nonce, Observed, Outcome,
+    Recorder, RunHeader,
 };
 
 fn header() -> RunHeader {
@@ -32,7 +32,7 @@ async fn what_is_read_is_what_was_recorded() {
     let open = actor.begin(NodeId(1), opening()).await;
     open.observe(Observed::Beat { next: 4 }).await;
     open.end(Outcome::Ok { answer: Answer::Commanded { index: 9 } }).await;
-    fault.end(Installed::Installed, Evidence::from([("signals".to_owned(), 1)])).await;
+    fault.end(Installed::Installed, FaultEvidence::from([("signals".to_owned(), 1)])).await;
     recorder.mark(Mark::Healed).await;
     recorder.finish().await.unwrap();
 

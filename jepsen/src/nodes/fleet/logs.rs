@@ -7,7 +7,7 @@ use super::{Fleet, Place};
 impl Fleet {
     /// Returns the last log line of the node in a slot.
     #[must_use]
-    pub fn last_words(&self, slot: Place) -> String {
+    pub fn last_log_line(&self, slot: Place) -> String {
         let log = self.stations.get(slot.0).map(|station| self.log(&station.node));
         let text = log.and_then(|log| fs::read_to_string(log).ok()).unwrap_or_default();
         text.lines().last().unwrap_or_default().to_owned()

@@ -7,7 +7,7 @@ use proofline_cluster::{Binaries, Plan, PlannedNode, Tls};
 use proofline_verifier::Policy;
 use tokio::time::Instant;
 
-use super::{Fleet, Station, planned};
+use super::{Fleet, NodeHost, planned};
 use crate::{
     history::Recorder,
     network::Namespace,
@@ -91,7 +91,7 @@ impl Fleet {
         Ok(fleet)
     }
 
-    fn station(&self, slot: Place, namespace: Namespace, mebibytes: u64, clocks: WallClocks) -> Result<Station> {
+    fn station(&self, slot: Place, namespace: Namespace, mebibytes: u64, clocks: WallClocks) -> Result<NodeHost> {
         let node = self.plan.nodes.get(slot.0).context("a place without a node")?.clone();
         let image = self.directory.join("disks").join(format!("place-{}.img", slot.0));
         let disk = Disk::create(&image, &self.plan.root.join(&node.name), mebibytes)?;
@@ -100,7 +100,7 @@ impl Fleet {
             WallClocks::Own => Some(Clock::right(&self.directory.join("clocks").join(slot.0.to_string()))?),
         };
         let station =
-            Station { place: slot, node, disk, clock, namespace, process: None, expected: Vec::new(), replacing: None, last_code: None };
+            NodeHost { slot, node, disk, clock, namespace, process: None, expected: Vec::new(), replacing: None, last_code: None };
         self.configure(&station.node)?;
         Ok(station)
     }

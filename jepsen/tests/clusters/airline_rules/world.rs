@@ -11,7 +11,7 @@ use crate::gateway::{Gateway, rules, run};
 
 /// An event as it is recorded in the log.
 #[derive(Clone, Debug)]
-pub(crate) struct Recorded {
+pub(crate) struct LoggedEvent {
     pub(crate) index: u64,
     pub(crate) trace: String,
     pub(crate) span: String,
@@ -21,7 +21,7 @@ pub(crate) struct Recorded {
     pub(crate) text: String,
 }
 
-impl Recorded {
+impl LoggedEvent {
     fn of(exact: &[u8]) -> Option<Self> {
         let core = v1::EntryCore::decode(v1::Entry::decode(exact).unwrap().core).unwrap();
         let Some(v1::entry_core::Body::Event(recorded)) = core.body else { return None };
@@ -75,7 +75,7 @@ impl Gateway {
     }
 
     /// Reads every event back.
-    pub(crate) async fn recorded(&self) -> Vec<Recorded> {
+    pub(crate) async fn recorded(&self) -> Vec<LoggedEvent> {
         let client = self.client();
         let size = self.status().await.nodes.iter().map(|node| node.tree_size).max().unwrap();
         // A proof of the newest entry is given once it is published: then the read below covers everything.
@@ -84,7 +84,7 @@ impl Gateway {
         let mut chunks = client.audit_api().read_entries(request).await.unwrap().into_inner();
         let mut recorded = Vec::new();
         while let Some(chunk) = chunks.message().await.unwrap() {
-            recorded.extend(chunk.entries.iter().filter_map(|entry| Recorded::of(entry)));
+            recorded.extend(chunk.entries.iter().filter_map(|entry| LoggedEvent::of(entry)));
         }
         recorded
     }

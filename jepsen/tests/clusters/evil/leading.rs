@@ -1,10 +1,10 @@
 //! Lies of a leader: in what it proposes, and in what it acknowledges.
 
-use super::world::{EVIL, HONEST, World};
+use super::world::{EVIL, EvilCluster, HONEST};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_drops_a_revocation_cannot_prove_it_and_no_follower_passes_its_word_on() {
-    let mut world = World::found("evil-dropped-revoke").await;
+    let mut world = EvilCluster::found("evil-dropped-revoke").await;
     world.lead().await;
     world.append(HONEST, "run-1", &["look"]).expect(0, "ALLOW");
     let dropped = world.suspend(EVIL, "run-3");
@@ -19,7 +19,7 @@ async fn a_leader_that_drops_a_revocation_cannot_prove_it_and_no_follower_passes
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_drops_events_is_found_out_by_the_collector_at_its_next_start() {
-    let mut world = World::found("evil-dropped-batch").await;
+    let mut world = EvilCluster::found("evil-dropped-batch").await;
     world.lead().await;
     // The liar gives receipts; the lane is opened by the ledger, and says where it ends.
     world.append(EVIL, "run-1", &["pay"]).expect(0, "ALLOW");
@@ -33,7 +33,7 @@ async fn a_leader_that_drops_events_is_found_out_by_the_collector_at_its_next_st
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_does_not_apply_a_revocation_is_contradicted_by_every_follower() {
-    let mut world = World::found("evil-unapplied-revoke").await;
+    let mut world = EvilCluster::found("evil-unapplied-revoke").await;
     world.lead().await;
     world.append(EVIL, "run-1", &["look"]).expect(0, "ALLOW");
     world.suspend(EVIL, "run-1").expect(0, "proven in the tree");
@@ -51,7 +51,7 @@ async fn a_leader_that_does_not_apply_a_revocation_is_contradicted_by_every_foll
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_alters_or_reorders_what_was_signed_is_refused_by_every_follower() {
     for behaviour in ["evil-forged-event", "evil-swapped-events"] {
-        let mut world = World::found(behaviour).await;
+        let mut world = EvilCluster::found(behaviour).await;
         world.lead().await;
         // An acknowledgement that no follower passes on: the batch is only in the leader's log.
         world.append(HONEST, "run-1", &["look", "pay"]).expect(5, "acknowledged what is not in this node's log");

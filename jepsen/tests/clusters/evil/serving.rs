@@ -1,10 +1,10 @@
 //! Lies in responses: the node replicates the log correctly, and serves something else.
 
-use super::world::{EVIL, HONEST, Said, World};
+use super::world::{CommandOutput, EVIL, EvilCluster, HONEST};
 
 /// A session with four entries, published, followed by a containment.
-async fn story(behaviour: &str) -> World {
-    let world = World::committing_every(200, behaviour).await;
+async fn story(behaviour: &str) -> EvilCluster {
+    let world = EvilCluster::committing_every(200, behaviour).await;
     world.append(HONEST, "run-1", &["look", "read", "pay"]).expect(0, "");
     world.suspend(HONEST, "run-1").expect(0, "proven in the tree");
     world.settled().await;
@@ -12,13 +12,13 @@ async fn story(behaviour: &str) -> World {
 }
 
 /// Starts the first node again, with another lie, and waits until it has all that the others have.
-async fn become_evil(world: &mut World, behaviour: &str) {
+async fn become_evil(world: &mut EvilCluster, behaviour: &str) {
     world.become_evil(behaviour).await;
     world.settled().await;
 }
 
 /// Everything that a reader asks, of one node: each ends well with an honest one.
-fn questions(world: &World) -> Vec<(&'static str, Vec<String>)> {
+fn questions(world: &EvilCluster) -> Vec<(&'static str, Vec<String>)> {
     let file = |name: &str| world.path(name).display().to_string();
     let of = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect::<Vec<_>>();
     vec![
@@ -32,7 +32,7 @@ fn questions(world: &World) -> Vec<(&'static str, Vec<String>)> {
     ]
 }
 
-fn ask(world: &World, node_index: usize, name: &str) -> Said {
+fn ask(world: &EvilCluster, node_index: usize, name: &str) -> CommandOutput {
     let (_, arguments) = questions(world).into_iter().find(|(known, _)| *known == name).unwrap();
     let _ = std::fs::remove_dir_all(world.path("archive"));
     world.ask(node_index, &arguments.iter().map(String::as_str).collect::<Vec<_>>())

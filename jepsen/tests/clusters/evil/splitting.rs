@@ -4,17 +4,17 @@ use std::{collections::BTreeMap, time::Duration};
 
 use ed25519_dalek::SigningKey;
 use proofline_client::{Client, Comparison, HeldCheckpoints, HeldError, Profile, RetryPolicy};
-use proofline_cluster::witness::{NotCosigned, Witness};
+use proofline_cluster::witness::{CosignError, Witness};
 use proofline_proto::v1;
 use proofline_verifier::Policy;
 
-use super::world::{EVIL, HONEST, World};
+use super::world::{EVIL, EvilCluster, HONEST};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 const TRIES: usize = 3;
 
 /// Collects what a node publishes, by size, until it ends.
-async fn published_by(world: &World, node_index: usize) -> tokio::task::JoinHandle<BTreeMap<u64, Vec<u8>>> {
+async fn published_by(world: &EvilCluster, node_index: usize) -> tokio::task::JoinHandle<BTreeMap<u64, Vec<u8>>> {
     let client = Client::connect(&Profile::load(&world.profile(node_index)).unwrap(), RetryPolicy::default()).unwrap();
     let mut notes = client.audit_api().watch_checkpoints(v1::WatchCheckpointsRequest {}).await.unwrap().into_inner();
     tokio::spawn(async move {
@@ -28,16 +28,16 @@ async fn published_by(world: &World, node_index: usize) -> tokio::task::JoinHand
 }
 
 /// What each half was shown, by size, until it ended.
-struct Halves {
-    world: World,
+struct SplitViews {
+    world: EvilCluster,
     here: BTreeMap<u64, Vec<u8>>,
     there: BTreeMap<u64, Vec<u8>>,
 }
 
 /// Has a leader show two histories until a half finds out. `None` when chance had it that there was less to find: a half found out
 /// before it had published its own history, or the evil node lost the lead, or the halves published no size in common.
-async fn split() -> Option<Halves> {
-    let mut world = World::found("evil-forked-followers").await;
+async fn split() -> Option<SplitViews> {
+    let mut world = EvilCluster::found("evil-forked-followers").await;
     world.lead().await;
     let (shown_here, shown_there) = (published_by(&world, HONEST).await, published_by(&world, 2).await);
     let (mut one, mut other) = (world.cluster.take(HONEST).unwrap(), world.cluster.take(2).unwrap());
@@ -65,7 +65,7 @@ async fn split() -> Option<Halves> {
     let (here, there) = (shown_here.await.unwrap(), shown_there.await.unwrap());
     let contradicts = |(size, note): (&u64, &Vec<u8>)| there.get(size).is_some_and(|other| text(other) != text(note));
     let contradicted = here.iter().any(contradicts);
-    contradicted.then_some(Halves { world, here, there })
+    contradicted.then_some(SplitViews { world, here, there })
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -76,7 +76,7 @@ async fn a_leader_that_shows_two_histories_is_found_out_by_both_halves() {
             halves = split().await;
         }
     }
-    let Halves { world, here, there } = halves.expect("both halves find out");
+    let SplitViews { world, here, there } = halves.expect("both halves find out");
 
     // Each history alone satisfies a policy of two in three; together they are the proof that somebody signed both.
     let policy = Policy::parse(&std::fs::read(world.plan().policy()).unwrap()).unwrap();
@@ -101,7 +101,7 @@ async fn a_leader_that_shows_two_histories_is_found_out_by_both_halves() {
     let request = |old: u64, note: &[u8]| format!("old {old}\n\n{}", std::str::from_utf8(note).unwrap());
     witness.add_checkpoint(request(0, note).as_bytes()).await.unwrap();
     let refused = witness.add_checkpoint(request(*size, &there[size]).as_bytes()).await.unwrap_err();
-    assert!(matches!(refused, NotCosigned::Inconsistent(_)), "{refused:?}");
+    assert!(matches!(refused, CosignError::Inconsistent(_)), "{refused:?}");
 }
 
 /// The text of a checkpoint: size and root, without who signed when.
@@ -111,7 +111,7 @@ fn text(note: &[u8]) -> &str {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn honest_nodes_accuse_nobody_while_they_compare() {
-    let mut world = World::found("none").await;
+    let mut world = EvilCluster::found("none").await;
     world.lead().await;
     for run in 0..5 {
         world.suspend(run % 3, &format!("run-{run}")).expect(0, "proven in the tree");

@@ -21,7 +21,7 @@ pub(crate) const HONEST: usize = 1;
 const PATIENCE: Duration = Duration::from_secs(60);
 const COLLECTOR: &str = "gateway";
 
-pub(crate) struct World {
+pub(crate) struct EvilCluster {
     pub(crate) cluster: Cluster,
     binaries: Binaries,
     root: tempfile::TempDir,
@@ -29,13 +29,13 @@ pub(crate) struct World {
 
 /// A program's exit code and output.
 #[derive(Debug)]
-pub(crate) struct Said {
+pub(crate) struct CommandOutput {
     pub(crate) code: i32,
     pub(crate) out: String,
     pub(crate) error: String,
 }
 
-impl Said {
+impl CommandOutput {
     /// Checks how the program ended and that it said so.
     #[track_caller]
     pub(crate) fn expect(&self, code: i32, text: &str) {
@@ -44,7 +44,7 @@ impl Said {
     }
 }
 
-impl World {
+impl EvilCluster {
     /// Founds a cluster that commits to its state hardly ever; the first node runs the program with the lies, of which
     /// `behaviour` is chosen.
     pub(crate) async fn found(behaviour: &str) -> Self {
@@ -163,17 +163,17 @@ impl World {
     }
 
     /// Runs the command line tool against one node.
-    pub(crate) fn ask(&self, node_index: usize, arguments: &[&str]) -> Said {
+    pub(crate) fn ask(&self, node_index: usize, arguments: &[&str]) -> CommandOutput {
         self.run(&self.profile(node_index), arguments, "")
     }
 
     /// Runs it against all nodes, in their order: the evil one first.
-    pub(crate) fn ask_all(&self, arguments: &[&str]) -> Said {
+    pub(crate) fn ask_all(&self, arguments: &[&str]) -> CommandOutput {
         self.run(&self.plan().profile("admin"), arguments, "")
     }
 
     /// Appends events by the command line tool, through one node.
-    pub(crate) fn append(&self, node_index: usize, session: &str, tools: &[&str]) -> Said {
+    pub(crate) fn append(&self, node_index: usize, session: &str, tools: &[&str]) -> CommandOutput {
         let line = |tool: &&str| {
             let attribution =
                 r#"{"initiator":{"kind":"human","issuer":"https://idp.example","subject":"u1"},"agent":{"agent_id":"billing-01"}}"#;
@@ -189,7 +189,7 @@ impl World {
         self.run(&self.profile(node_index), &[&arguments[..], &own[..]].concat(), &lines)
     }
 
-    fn run(&self, profile: &Path, arguments: &[&str], input: &str) -> Said {
+    fn run(&self, profile: &Path, arguments: &[&str], input: &str) -> CommandOutput {
         let mut command = Command::new(self.binaries.path("proofline"));
         command.arg("--profile").arg(profile).args(["--timeout", "6", "--held"]).arg(self.path("held.json"));
         command.args(arguments).env("PROOFLINE_TENANT", TENANT).env("NO_COLOR", "1");
@@ -197,7 +197,7 @@ impl World {
         child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
         let output = child.wait_with_output().unwrap();
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        Said { code: output.status.code().unwrap_or(-1), out: text(&output.stdout), error: text(&output.stderr) }
+        CommandOutput { code: output.status.code().unwrap_or(-1), out: text(&output.stdout), error: text(&output.stderr) }
     }
 
     fn register(&self) {
@@ -214,7 +214,7 @@ impl World {
     }
 
     /// Suspends a session through one node.
-    pub(crate) fn suspend(&self, node_index: usize, session: &str) -> Said {
+    pub(crate) fn suspend(&self, node_index: usize, session: &str) -> CommandOutput {
         let signer = self.signer("rita");
         self.ask(node_index, &["contain", "suspend", session, "--reason", "drill", "--signer", &signer])
     }

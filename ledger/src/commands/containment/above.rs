@@ -6,13 +6,17 @@ use crate::event::is_identifier;
 use crate::key;
 use crate::limits::{SESSIONS_ABOVE_MAX, SPAWNERS_MAX};
 use crate::row::{Spawner, SpawnsRow};
-use crate::session::{Claim, Sessions};
+use crate::session::{SessionCache, SessionClaim};
 use crate::store::{Store, StoreFault, Table};
-use crate::writes::Writes;
+use crate::writes::WriteSet;
 
 /// Records that a session reported spawning another, for an agent within its collector's scope.
-pub(crate) fn note_spawn<S: Store>(writes: &mut Writes<'_, S>, event: &v1::Event, spawned: &v1::SubAgentSpawned) -> Result<(), StoreFault> {
-    let Some(claim) = Claim::of(event) else { return Ok(()) };
+pub(crate) fn note_spawn<S: Store>(
+    writes: &mut WriteSet<'_, S>,
+    event: &v1::Event,
+    spawned: &v1::SubAgentSpawned,
+) -> Result<(), StoreFault> {
+    let Some(claim) = SessionClaim::of(event) else { return Ok(()) };
     if !is_identifier(&spawned.child_session_id) || spawned.child_session_id == claim.id {
         return Ok(());
     }
@@ -27,7 +31,11 @@ pub(crate) fn note_spawn<S: Store>(writes: &mut Writes<'_, S>, event: &v1::Event
 }
 
 /// Returns a claim's session and its ancestors, nearest first. If there are more than the limit, returns one extra.
-pub(super) fn above<S: Store>(sessions: &mut Sessions, writes: &Writes<'_, S>, claim: Claim<'_>) -> Result<Vec<String>, StoreFault> {
+pub(super) fn with_ancestors<S: Store>(
+    sessions: &mut SessionCache,
+    writes: &WriteSet<'_, S>,
+    claim: SessionClaim<'_>,
+) -> Result<Vec<String>, StoreFault> {
     let mut found = vec![claim.id.to_owned()];
     let mut next = 0;
     while let Some(id) = found.get(next).cloned() {
@@ -46,7 +54,12 @@ pub(super) fn above<S: Store>(sessions: &mut Sessions, writes: &Writes<'_, S>, c
 }
 
 /// Returns a session's direct parents: the declared parent and the sessions that spawned it.
-fn parents<S: Store>(sessions: &mut Sessions, writes: &Writes<'_, S>, claim: Claim<'_>, id: &str) -> Result<Vec<String>, StoreFault> {
+fn parents<S: Store>(
+    sessions: &mut SessionCache,
+    writes: &WriteSet<'_, S>,
+    claim: SessionClaim<'_>,
+    id: &str,
+) -> Result<Vec<String>, StoreFault> {
     let key = key::scoped(claim.tenant, id);
     let (mut parents, agent) = match sessions.find(writes, &key)? {
         Some(session) => (vec![session.parent().to_owned()], Some(session.agent().to_owned())),

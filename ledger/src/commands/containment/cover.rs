@@ -7,19 +7,19 @@ use std::collections::BTreeSet;
 
 use proofline_proto::v1::{self, TargetKind};
 
-use super::above::above;
+use super::above::with_ancestors;
 use crate::key;
 use crate::limits::SESSIONS_ABOVE_MAX;
 use crate::row::TargetRow;
-use crate::session::{Claim, Sessions};
+use crate::session::{SessionCache, SessionClaim};
 use crate::state::Ledger;
 use crate::store::{Store, StoreFault, Table};
 use crate::target::{event_targets, target, target_key};
-use crate::writes::Writes;
+use crate::writes::WriteSet;
 
 /// The containments that cover an event.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Cover {
+pub(crate) struct Coverage {
     /// The one that began first.
     pub(crate) first: Option<u64>,
     /// All of them.
@@ -32,7 +32,7 @@ pub(crate) struct Cover {
     pub(crate) sessions: Vec<String>,
 }
 
-impl Cover {
+impl Coverage {
     /// Whether nothing stops the event.
     pub(crate) fn is_empty(&self) -> bool {
         self.first.is_none() && !self.is_too_wide
@@ -45,19 +45,24 @@ impl Cover {
 }
 
 /// Finds what covers an event, before the event itself changes anything.
-pub(crate) fn cover<S: Store>(ledger: &mut Ledger, writes: &Writes<'_, S>, event: &v1::Event, agent: &str) -> Result<Cover, StoreFault> {
+pub(crate) fn cover<S: Store>(
+    ledger: &mut Ledger,
+    writes: &WriteSet<'_, S>,
+    event: &v1::Event,
+    agent: &str,
+) -> Result<Coverage, StoreFault> {
     if ledger.log.contained == 0 {
-        return Ok(Cover::default());
+        return Ok(Coverage::default());
     }
-    Lookup { sessions: &mut ledger.sessions, generation: ledger.generation, writes }.event(event, agent)
+    CoverageLookup { sessions: &mut ledger.sessions, generation: ledger.generation, writes }.event(event, agent)
 }
 
 /// Finds what would cover an event that names nothing but `subject`. `sessions` must be a cache of this one state.
 pub(crate) fn cover_of_subject<S: Store>(
-    sessions: &mut Sessions,
-    writes: &Writes<'_, S>,
+    sessions: &mut SessionCache,
+    writes: &WriteSet<'_, S>,
     subject: &v1::Target,
-) -> Result<Cover, StoreFault> {
+) -> Result<Coverage, StoreFault> {
     let mut event = v1::Event { tenant_id: subject.tenant_id.clone(), ..Default::default() };
     let mut agent = "";
     match subject.kind() {
@@ -65,40 +70,40 @@ pub(crate) fn cover_of_subject<S: Store>(
         TargetKind::AgentInstance => agent = subject.id.split_once('/').map_or("", |(agent, _)| agent),
         TargetKind::Agent | TargetKind::Credential | TargetKind::Server | TargetKind::Tenant | TargetKind::Unspecified => {}
     }
-    let mut cover = Lookup { sessions, generation: 0, writes }.event(&event, agent)?;
+    let mut cover = CoverageLookup { sessions, generation: 0, writes }.event(&event, agent)?;
     cover.add(cases(writes, subject)?);
     Ok(cover)
 }
 
 /// Returns the containments that name a target itself.
-pub(super) fn cases<S: Store>(writes: &Writes<'_, S>, target: &v1::Target) -> Result<Vec<u64>, StoreFault> {
+pub(super) fn cases<S: Store>(writes: &WriteSet<'_, S>, target: &v1::Target) -> Result<Vec<u64>, StoreFault> {
     Ok(writes.read::<TargetRow>(Table::Contained, &target_key(target))?.map(|row| row.cases).unwrap_or_default())
 }
 
-struct Lookup<'a, 'w, S> {
-    sessions: &'a mut Sessions,
+struct CoverageLookup<'a, 'w, S> {
+    sessions: &'a mut SessionCache,
     /// Results that a session cached under another generation are stale.
     generation: u64,
-    writes: &'a Writes<'w, S>,
+    writes: &'a WriteSet<'w, S>,
 }
 
-impl<S: Store> Lookup<'_, '_, S> {
-    fn event(mut self, event: &v1::Event, agent: &str) -> Result<Cover, StoreFault> {
-        let mut cover = Cover::default();
+impl<S: Store> CoverageLookup<'_, '_, S> {
+    fn event(mut self, event: &v1::Event, agent: &str) -> Result<Coverage, StoreFault> {
+        let mut cover = Coverage::default();
         for target in event_targets(event, agent) {
             cover.add(cases(self.writes, &target)?);
         }
-        let Some(claim) = Claim::of(event) else { return Ok(cover) };
-        let sessions = above(self.sessions, self.writes, claim)?;
+        let Some(claim) = SessionClaim::of(event) else { return Ok(cover) };
+        let sessions = with_ancestors(self.sessions, self.writes, claim)?;
         cover.is_too_wide = sessions.len() > SESSIONS_ABOVE_MAX;
         for id in &sessions {
             self.session(claim.tenant, id, &mut cover)?;
         }
-        Ok(Cover { sessions, ..cover })
+        Ok(Coverage { sessions, ..cover })
     }
 
     /// Adds the containments of one session, its agent, and the credentials and instances that it used.
-    fn session(&mut self, tenant: &str, id: &str, cover: &mut Cover) -> Result<(), StoreFault> {
+    fn session(&mut self, tenant: &str, id: &str, cover: &mut Coverage) -> Result<(), StoreFault> {
         let writes = self.writes;
         let cases_of = |kind, id: &str| if id.is_empty() { Ok(Vec::new()) } else { cases(writes, &target(kind, tenant, id)) };
         let own = cases_of(TargetKind::Session, id)?;

@@ -2,19 +2,19 @@
 
 use proofline_proto::v1;
 
-use super::Above;
-use crate::act::{self, Act};
+use super::Ancestor;
+use crate::act::{self, EventSummary};
 use crate::ids::UnixNanos;
 use crate::key;
 use crate::row::{AgentRow, SessionRow};
 use crate::store::{Store, StoreFault, Table};
-use crate::writes::{Found, Writes};
+use crate::writes::{RowHandle, WriteSet};
 
 /// Compares an event with its declared purpose. A limit that is not declared is never exceeded.
 pub(super) fn purpose<S: Store>(
-    writes: &Writes<'_, S>,
+    writes: &WriteSet<'_, S>,
     event: &v1::Event,
-    act: &Act<'_>,
+    act: &EventSummary<'_>,
     facts: &mut v1::Facts,
     now: UnixNanos,
 ) -> Result<(), StoreFault> {
@@ -47,10 +47,10 @@ fn covers(allowed: &str, uri: &str) -> bool {
 /// Fills in the agent's registration facts and returns its state. Ownership is inherited from the agents of ancestor sessions that spawned
 /// it.
 pub(super) fn agent<S: Store>(
-    writes: &Writes<'_, S>,
+    writes: &WriteSet<'_, S>,
     event: &v1::Event,
-    found: Found,
-    above: &[Above],
+    found: RowHandle,
+    above: &[Ancestor],
     facts: &mut v1::Facts,
 ) -> Result<v1::AgentState, StoreFault> {
     let row = writes.shared::<AgentRow>(found)?;

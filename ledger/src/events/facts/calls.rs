@@ -14,7 +14,7 @@ use crate::key::{self, RowKey};
 use crate::sets;
 use crate::state::Ledger;
 use crate::store::{Store, StoreFault, Table};
-use crate::writes::Writes;
+use crate::writes::WriteSet;
 
 /// Length of the digest of an action's arguments.
 const DIGEST_BYTES: usize = 32;
@@ -24,7 +24,7 @@ const CALLS_MAX: usize = 16;
 /// Maximum reporters kept per call.
 const REPORTERS_MAX: usize = 8;
 /// Reports without a common id are duplicates only if their observed times are within this window.
-const TOGETHER_NS: u64 = 60 * SECOND_NS;
+const DEDUP_WINDOW_NS: u64 = 60 * SECOND_NS;
 /// The telemetry protocol. It reports calls after the fact, so nothing runs on its verdict.
 const TELEMETRY: &str = "otlp";
 
@@ -32,12 +32,12 @@ const TELEMETRY: &str = "otlp";
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct CallsRow {
     #[prost(message, repeated, tag = "1")]
-    calls: Vec<CallSeen>,
+    calls: Vec<CallRecord>,
 }
 
 /// A call and its reporters.
 #[derive(Clone, PartialEq, Message)]
-struct CallSeen {
+struct CallRecord {
     /// The entry of its first report.
     #[prost(uint64, tag = "1")]
     first: u64,
@@ -60,7 +60,7 @@ struct Reporter {
 
 /// The first report of a duplicated call.
 #[derive(Clone, Debug)]
-pub(crate) struct First {
+pub(crate) struct FirstReport {
     pub(crate) index: EntryIndex,
     /// The original decision, if it also applies to this report.
     pub(crate) decision: Option<v1::Decision>,
@@ -68,7 +68,7 @@ pub(crate) struct First {
 
 /// The intent of an outcome, read from its entry.
 #[derive(Clone, Debug)]
-pub(crate) struct Intended {
+pub(crate) struct IntentRecord {
     pub(crate) index: EntryIndex,
     pub(crate) verdict: v1::Verdict,
     /// The entry of the call's first report; 0 if this was the first.
@@ -76,27 +76,27 @@ pub(crate) struct Intended {
     pub(crate) action: v1::ActionIntent,
 }
 
-impl Intended {
+impl IntentRecord {
     /// Returns the intent that an outcome resolves: the call's first report.
     pub(crate) fn resolves(&self) -> EntryIndex {
         if self.same_call_as == 0 { self.index } else { EntryIndex(self.same_call_as) }
     }
 
     /// Returns the first report if the call already has an outcome.
-    pub(crate) fn first<S: Store>(&self, writes: &Writes<'_, S>, event: &v1::Event) -> Result<Option<First>, StoreFault> {
+    pub(crate) fn first<S: Store>(&self, writes: &WriteSet<'_, S>, event: &v1::Event) -> Result<Option<FirstReport>, StoreFault> {
         let first = self.resolves();
         let is_open = || writes.has(Table::Unresolved, &sets::unresolved(&event.tenant_id, first));
-        Ok(if self.same_call_as == 0 || is_open()? { None } else { Some(First { index: first, decision: None }) })
+        Ok(if self.same_call_as == 0 || is_open()? { None } else { Some(FirstReport { index: first, decision: None }) })
     }
 }
 
 /// Finds the first report of an intent's call, and records this report.
 pub(super) fn report<S: Store>(
     ledger: &Ledger,
-    writes: &mut Writes<'_, S>,
+    writes: &mut WriteSet<'_, S>,
     event: &v1::Event,
     session: &str,
-) -> Result<Option<First>, StoreFault> {
+) -> Result<Option<FirstReport>, StoreFault> {
     let Some(Body::ActionIntent(intent)) = &event.body else { return Ok(None) };
     let tool = intent.tool.as_ref();
     let id = tool.map_or("", |tool| tool.call_id.as_str());
@@ -114,9 +114,9 @@ pub(super) fn report<S: Store>(
     let [of_id, of_content] = keys(writes, &key::scoped(&event.tenant_id, session), intent).map(|key| key.map(open).transpose());
     let (of_id, of_content) = (of_id?, of_content?);
     // A reporter that cannot be stored could otherwise match without limit.
-    let is_new_to = |it: &CallSeen| it.reporters.len() < REPORTERS_MAX && !it.reporters.contains(&reporter);
-    let is_alike = |it: &CallSeen| {
-        let is_together = it.observed_unix_ns.abs_diff(event.observed_unix_ns) <= TOGETHER_NS;
+    let is_new_to = |it: &CallRecord| it.reporters.len() < REPORTERS_MAX && !it.reporters.contains(&reporter);
+    let is_alike = |it: &CallRecord| {
+        let is_together = it.observed_unix_ns.abs_diff(event.observed_unix_ns) <= DEDUP_WINDOW_NS;
         // Different ids are different calls, and so are two reports from one vantage.
         (id.is_empty() || !it.has_id) && is_new_to(it) && is_together && it.reporters.iter().all(|by| by.vantage != event.vantage)
     };
@@ -124,10 +124,10 @@ pub(super) fn report<S: Store>(
     let by_id = of_id.as_ref().and_then(|(_, row)| row.calls.iter().rfind(|it| is_new_to(it)));
     let by_content = || of_content.as_ref().and_then(|(_, row)| row.calls.iter().rfind(|it| is_alike(it)));
     let first = match by_id.or_else(by_content) {
-        Some(it) => First::read(ledger, writes, EntryIndex(it.first), event, intent)?,
+        Some(it) => FirstReport::read(ledger, writes, EntryIndex(it.first), event, intent)?,
         None => None,
     };
-    let seen = CallSeen {
+    let seen = CallRecord {
         first: first.as_ref().map_or(ledger.log.next(), |it| it.index).0,
         observed_unix_ns: event.observed_unix_ns,
         reporters: vec![reporter],
@@ -141,7 +141,7 @@ pub(super) fn report<S: Store>(
 }
 
 /// Returns a call's row keys: by id, and by content.
-fn keys<S: Store>(writes: &Writes<'_, S>, scope: &[u8], intent: &v1::ActionIntent) -> [Option<RowKey>; 2] {
+fn keys<S: Store>(writes: &WriteSet<'_, S>, scope: &[u8], intent: &v1::ActionIntent) -> [Option<RowKey>; 2] {
     let (id, name) = intent.tool.as_ref().map_or(("", ""), |tool| (&tool.call_id, &tool.name));
     let key = |kind: &str, name: &str| sets::calls(writes, scope, &sets::joined(kind, name));
     let is_known = intent.action_digest.len() == DIGEST_BYTES;
@@ -154,7 +154,7 @@ impl CallsRow {
         self.calls.iter().map(|it| it.first)
     }
 
-    fn note(&mut self, seen: &CallSeen) {
+    fn note(&mut self, seen: &CallRecord) {
         match self.calls.iter_mut().find(|it| it.first == seen.first) {
             Some(known) => {
                 known.has_id |= seen.has_id;
@@ -170,11 +170,11 @@ impl CallsRow {
     }
 }
 
-impl First {
+impl FirstReport {
     /// Reads the first report; `None` if this one claims more.
     fn read<S: Store>(
         ledger: &Ledger,
-        writes: &Writes<'_, S>,
+        writes: &WriteSet<'_, S>,
         index: EntryIndex,
         event: &v1::Event,
         again: &v1::ActionIntent,

@@ -4,32 +4,32 @@ use proofline_proto::v1;
 use v1::event::Body;
 
 use super::{SECOND_NS, add, touching};
-use crate::act::Act;
+use crate::act::EventSummary;
 use crate::event::is_identifier;
-use crate::fact_rows::{Held, KnownTraits, RefusedTool, SessionCounts, SessionTraits};
+use crate::fact_rows::{CachedTraits, RefusedTool, SessionCounts, SessionTraits, TrackedRow};
 use crate::ids::UnixNanos;
 use crate::key::{self, RowKey};
 use crate::limits::{SESSION_DEPTH_MAX, SESSION_LIST_MAX};
 use crate::row::{SessionRow, SpawnsRow};
-use crate::session::{Claim, Slot};
+use crate::session::{SessionClaim, Slot};
 use crate::sets;
 use crate::state::Ledger;
 use crate::store::{Store, StoreFault, Table};
-use crate::writes::Writes;
+use crate::writes::WriteSet;
 
 /// A session's rows and its ancestors, nearest first.
 #[derive(Debug)]
 pub(super) struct SessionState {
     pub(super) key: RowKey,
-    pub(super) counts: Held<SessionCounts>,
-    pub(super) known: Box<KnownTraits>,
-    pub(super) above: Vec<Above>,
+    pub(super) counts: TrackedRow<SessionCounts>,
+    pub(super) known: Box<CachedTraits>,
+    pub(super) ancestors: Vec<Ancestor>,
     pub(super) now: UnixNanos,
     slot: Slot,
 }
 
 #[derive(Debug)]
-pub(super) struct Above {
+pub(super) struct Ancestor {
     pub(super) id: String,
     pub(super) key: RowKey,
     pub(super) tainted: bool,
@@ -43,41 +43,41 @@ impl SessionState {
     /// Opens the session in a slot for an event of `agent`.
     pub(super) fn open<S: Store>(
         ledger: &mut Ledger,
-        writes: &mut Writes<'_, S>,
+        writes: &mut WriteSet<'_, S>,
         event: &v1::Event,
         agent: &str,
         slot: Option<Slot>,
     ) -> Result<Option<Self>, StoreFault> {
-        let Some((claim, slot)) = Claim::of(event).zip(slot) else { return Ok(None) };
+        let Some((claim, slot)) = SessionClaim::of(event).zip(slot) else { return Ok(None) };
         let key = key::scoped(claim.tenant, claim.id);
         let mut known = ledger.sessions.take_traits(slot);
         known.read(writes, writes.find(Table::SessionTraits, &key)?)?;
         let traits = &mut known.traits;
-        let counts = Held::<SessionCounts>::read(writes, Table::SessionCounts, &key)?;
+        let counts = TrackedRow::<SessionCounts>::read(writes, Table::SessionCounts, &key)?;
         let was_alone = traits.above.is_empty();
         if was_alone {
             // A spawn may be recorded long after the child session started.
             traits.above = above_of(writes, claim, &key, agent)?;
         }
-        let above = sessions_above(writes, claim, agent, &traits.above)?;
+        let above = load_ancestors(writes, claim, agent, &traits.above)?;
         if was_alone && !above.is_empty() {
             touching::reach_from_below(writes, &key, &above)?;
         }
-        Ok(Some(Self { key, counts, known, above, now: ledger.log.now(), slot }))
+        Ok(Some(Self { key, counts, known, ancestors: above, now: ledger.log.now(), slot }))
     }
 
     /// Writes the rows that changed.
-    pub(super) fn write<S: Store>(mut self, ledger: &mut Ledger, writes: &mut Writes<'_, S>) {
+    pub(super) fn write<S: Store>(mut self, ledger: &mut Ledger, writes: &mut WriteSet<'_, S>) {
         self.counts.write(writes);
-        self.known.write(writes, &self.key, &mut ledger.room.row);
+        self.known.write(writes, &self.key, &mut ledger.scratch.row);
         ledger.sessions.keep_traits(self.slot, self.known);
     }
 
     pub(super) fn count<S: Store>(
         &mut self,
-        writes: &mut Writes<'_, S>,
+        writes: &mut WriteSet<'_, S>,
         event: &v1::Event,
-        act: &Act<'_>,
+        act: &EventSummary<'_>,
         facts: &mut v1::Facts,
     ) -> Result<(), StoreFault> {
         self.turn(writes, act, facts)?;
@@ -85,7 +85,7 @@ impl SessionState {
         facts.session_tool_names.clone_from(&self.known.traits.tools);
         facts.session_tags.clone_from(&self.known.traits.tags);
         self.note(writes, event, act, facts)?;
-        if act.is_again {
+        if act.is_duplicate {
             self.tell(facts);
             if act.is_intent {
                 facts.session_amount = self.counts.now.amount.max(self.counts.now.asked);
@@ -112,8 +112,8 @@ impl SessionState {
         counts.spawned = add(counts.spawned, u64::from(matches!(event.body, Some(Body::SubAgentSpawned(_)))));
         if act.has_read() && facts.classification > counts.classification {
             counts.classification = facts.classification;
-            for above in self.above.iter().take_while(|it| it.is_vouched) {
-                let mut row = Held::<SessionCounts>::read(writes, Table::SessionCounts, &above.key)?;
+            for above in self.ancestors.iter().take_while(|it| it.is_vouched) {
+                let mut row = TrackedRow::<SessionCounts>::read(writes, Table::SessionCounts, &above.key)?;
                 row.now.classification = row.now.classification.max(facts.classification);
                 row.write(writes);
             }
@@ -127,7 +127,7 @@ impl SessionState {
     }
 
     /// Computes the turn facts of a write: whether its target was ever read, and whether it was first read in this same turn.
-    fn turn<S: Store>(&self, writes: &Writes<'_, S>, act: &Act<'_>, facts: &mut v1::Facts) -> Result<(), StoreFault> {
+    fn turn<S: Store>(&self, writes: &WriteSet<'_, S>, act: &EventSummary<'_>, facts: &mut v1::Facts) -> Result<(), StoreFault> {
         if act.writes() {
             for uri in &facts.resources {
                 match sets::turn_of_read(writes, &self.key, uri)? {
@@ -156,9 +156,9 @@ impl SessionState {
     /// Updates the session's traits from this event.
     fn note<S: Store>(
         &mut self,
-        writes: &mut Writes<'_, S>,
+        writes: &mut WriteSet<'_, S>,
         event: &v1::Event,
-        act: &Act<'_>,
+        act: &EventSummary<'_>,
         facts: &v1::Facts,
     ) -> Result<(), StoreFault> {
         let traits = &mut self.known.traits;
@@ -187,8 +187,8 @@ impl SessionState {
         }
         if !traits.tainted && (act.has_read_untrusted() || facts.memory_tainted) {
             traits.tainted = true;
-            for above in self.above.iter().take_while(|it| it.is_vouched) {
-                let mut row = Held::<SessionTraits>::read(writes, Table::SessionTraits, &above.key)?;
+            for above in self.ancestors.iter().take_while(|it| it.is_vouched) {
+                let mut row = TrackedRow::<SessionTraits>::read(writes, Table::SessionTraits, &above.key)?;
                 row.now.tainted = true;
                 row.write(writes);
             }
@@ -225,17 +225,17 @@ impl SessionState {
         facts.session_credentials = counts.credentials;
         facts.session_scopes = counts.scopes;
         facts.session_spawned = counts.spawned;
-        facts.session_classification = self.above.iter().map(|it| it.classification).max().unwrap_or(0).max(counts.classification);
+        facts.session_classification = self.ancestors.iter().map(|it| it.classification).max().unwrap_or(0).max(counts.classification);
         facts.session_egress = counts.egress;
         facts.turn_calls = counts.turn_calls;
         facts.turn_writes = counts.turn_writes;
         facts.reach_resources = counts.reach_resources;
         facts.reach_systems = counts.reach_systems;
         facts.overflow = counts.overflow;
-        facts.depth = self.above.len() as u64;
+        facts.depth = self.ancestors.len() as u64;
         let reads_here = traits.reads.iter().filter(|it| facts.systems.contains(&it.system)).map(|it| it.resources).max();
         facts.reads_here = reads_here.unwrap_or_default();
-        facts.tainted = traits.tainted || self.above.iter().any(|it| it.tainted);
+        facts.tainted = traits.tainted || self.ancestors.iter().any(|it| it.tainted);
         facts.session_purpose.clone_from(&traits.purpose);
         facts.purpose_changed = !facts.purpose.is_empty() && *sets::shortened(&facts.purpose) != traits.purpose;
         facts.step_up_acr.clone_from(&traits.step_up_acr);
@@ -263,7 +263,7 @@ impl SessionState {
 }
 
 /// Returns a new session's parent: the declared one, or the session that reported spawning it.
-fn above_of<S: Store>(writes: &Writes<'_, S>, claim: Claim<'_>, key: &[u8], agent: &str) -> Result<String, StoreFault> {
+fn above_of<S: Store>(writes: &WriteSet<'_, S>, claim: SessionClaim<'_>, key: &[u8], agent: &str) -> Result<String, StoreFault> {
     if !claim.parent.is_empty() {
         return Ok(claim.parent.to_owned());
     }
@@ -271,9 +271,14 @@ fn above_of<S: Store>(writes: &Writes<'_, S>, claim: Claim<'_>, key: &[u8], agen
     Ok(spawns.spawners.into_iter().find(|it| it.child_agent == agent).map(|it| it.session_id).unwrap_or_default())
 }
 
-fn sessions_above<S: Store>(writes: &Writes<'_, S>, claim: Claim<'_>, agent: &str, first: &str) -> Result<Vec<Above>, StoreFault> {
+fn load_ancestors<S: Store>(
+    writes: &WriteSet<'_, S>,
+    claim: SessionClaim<'_>,
+    agent: &str,
+    first: &str,
+) -> Result<Vec<Ancestor>, StoreFault> {
     let tenant = claim.tenant;
-    let mut found: Vec<Above> = Vec::new();
+    let mut found: Vec<Ancestor> = Vec::new();
     if first.is_empty() {
         return Ok(found);
     }
@@ -293,14 +298,14 @@ fn sessions_above<S: Store>(writes: &Writes<'_, S>, claim: Claim<'_>, agent: &st
             None => writes.read::<SpawnsRow>(Table::Spawns, &key)?.and_then(|row| row.above(None).next()).unwrap_or_default(),
         };
         (below, agent) = (next.clone(), bound.unwrap_or_default());
-        found.push(Above { id: next, key, tainted: traits.tainted, classification: counts.classification, is_vouched });
+        found.push(Ancestor { id: next, key, tainted: traits.tainted, classification: counts.classification, is_vouched });
         next = above;
     }
     Ok(found)
 }
 
 /// Returns whether a session recorded that it spawned another for its agent.
-fn is_spawned<S: Store>(writes: &Writes<'_, S>, tenant: &str, above: &str, below: &str, agent: &str) -> Result<bool, StoreFault> {
+fn is_spawned<S: Store>(writes: &WriteSet<'_, S>, tenant: &str, above: &str, below: &str, agent: &str) -> Result<bool, StoreFault> {
     let spawns = writes.read::<SpawnsRow>(Table::Spawns, &key::scoped(tenant, below))?.unwrap_or_default();
     Ok(spawns.spawners.iter().any(|it| it.session_id == above && it.child_agent == agent))
 }

@@ -3,23 +3,23 @@
 use proofline_proto::v1;
 use v1::event::Body;
 
-use super::{Above, SECOND_NS, SessionState, add};
-use crate::act::{self, Act};
-use crate::fact_rows::{AgentCounts, CredentialRow, Held, MemoryRow, SessionCounts, ToolRow};
+use super::{Ancestor, SECOND_NS, SessionState, add};
+use crate::act::{self, EventSummary};
+use crate::fact_rows::{AgentCounts, CredentialRow, MemoryRow, SessionCounts, ToolRow, TrackedRow};
 use crate::hash::Member;
 use crate::ids::UnixNanos;
 use crate::key;
 use crate::limits::{COUNT_MAX, SESSION_SET_MAX, STANDING_CREDENTIAL_S};
 use crate::row::ServerRow;
-use crate::sets::{self, Entered, Set, Touched};
+use crate::sets::{self, AccessScope, InsertOutcome, Set};
 use crate::store::{Store, StoreFault, Table};
-use crate::writes::Writes;
+use crate::writes::WriteSet;
 
 /// Tracks the accesses of one event.
-pub(super) struct Touching<'w, 's, 'e, S> {
-    pub(super) writes: &'w mut Writes<'s, S>,
+pub(super) struct AccessTracker<'w, 's, 'e, S> {
+    pub(super) writes: &'w mut WriteSet<'s, S>,
     pub(super) event: &'e v1::Event,
-    pub(super) act: &'e Act<'e>,
+    pub(super) act: &'e EventSummary<'e>,
     pub(super) agent: &'e str,
     /// The agent within its tenant.
     pub(super) scope: &'e [u8],
@@ -27,14 +27,14 @@ pub(super) struct Touching<'w, 's, 'e, S> {
     pub(super) tool: Option<Member>,
     pub(super) now: UnixNanos,
     pub(super) session: Option<&'e mut SessionState>,
-    pub(super) row: Option<&'e mut Held<AgentCounts>>,
+    pub(super) row: Option<&'e mut TrackedRow<AgentCounts>>,
     /// Members to add to the agent's sets if the event is allowed.
     pub(super) learns: Vec<(Set, Member)>,
     /// How many more members the event may insert into session sets.
-    pub(super) room: usize,
+    pub(super) budget: usize,
 }
 
-impl<S: Store> Touching<'_, '_, '_, S> {
+impl<S: Store> AccessTracker<'_, '_, '_, S> {
     /// Inserts resources, systems, tool and server into the sets of the session, its ancestors and the agent.
     pub(super) fn sets(&mut self, facts: &mut v1::Facts) -> Result<(), StoreFault> {
         for uri in &facts.resources {
@@ -68,28 +68,28 @@ impl<S: Store> Touching<'_, '_, '_, S> {
     }
 
     /// Inserts a resource or system into the reach of the session and its ancestors. Once an ancestor has it, all higher ones do.
-    fn reach(&mut self, set: Set, member: Member) -> Result<Entered, StoreFault> {
-        let Some(session) = &mut self.session else { return Ok(Entered::New) };
+    fn reach(&mut self, set: Set, member: Member) -> Result<InsertOutcome, StoreFault> {
+        let Some(session) = &mut self.session else { return Ok(InsertOutcome::New) };
         let before = sets::touched(self.writes, set, &session.key, member)?;
-        if before == Some(Touched::Here) {
-            return Ok(Entered::Known);
+        if before == Some(AccessScope::Here) {
+            return Ok(InsertOutcome::Known);
         }
         let counts = &mut session.counts.now;
         let (own, reach) = counts.of(set);
-        if *reach >= SESSION_SET_MAX || self.room == 0 {
+        if *reach >= SESSION_SET_MAX || self.budget == 0 {
             counts.overflow = true;
-            return Ok(Entered::Full);
+            return Ok(InsertOutcome::Full);
         }
-        self.room -= 1;
+        self.budget -= 1;
         *own = add(*own, 1);
         *reach = add(*reach, u64::from(before.is_none()));
-        sets::touch(self.writes, set, &session.key, member, Touched::Here);
+        sets::touch(self.writes, set, &session.key, member, AccessScope::Here);
         if before.is_none() {
-            let spread = spread(self.writes, set, member, &session.above, self.room)?;
+            let spread = spread(self.writes, set, member, &session.ancestors, self.budget)?;
             session.counts.now.overflow |= spread.is_none();
-            self.room = spread.unwrap_or(0);
+            self.budget = spread.unwrap_or(0);
         }
-        Ok(Entered::New)
+        Ok(InsertOutcome::New)
     }
 
     /// Determines resource owners. They are learned from the results of reads and writes, not from the agent's own claims.
@@ -127,17 +127,17 @@ impl<S: Store> Touching<'_, '_, '_, S> {
         let Some(Body::MemoryAccess(it)) = &self.event.body else { return Ok(()) };
         // A search names no record, so it may return anything that tainted the store.
         let key = sets::named(self.writes, &self.event.tenant_id, &sets::joined(&it.store_id, &it.record_id));
-        let mut row = Held::<MemoryRow>::read(self.writes, Table::MemoryRecords, &key)?;
+        let mut row = TrackedRow::<MemoryRow>::read(self.writes, Table::MemoryRecords, &key)?;
         facts.memory_tainted = row.now.tainted;
         facts.memory_foreign = !row.now.agent.is_empty() && row.now.agent != self.agent;
         if matches!(it.verb(), v1::MemoryVerb::Create | v1::MemoryVerb::Update | v1::MemoryVerb::Upsert) {
-            let above_tainted = |session: &SessionState| session.known.traits.tainted || session.above.iter().any(|it| it.tainted);
+            let above_tainted = |session: &SessionState| session.known.traits.tainted || session.ancestors.iter().any(|it| it.tainted);
             row.now = MemoryRow { agent: self.agent.to_owned(), tainted: self.session.as_deref().is_some_and(above_tainted) };
             // A session's own write to a record does not taint the session.
             facts.memory_tainted = false;
             if row.now.tainted && !it.record_id.is_empty() {
                 let key = sets::named(self.writes, &self.event.tenant_id, &sets::joined(&it.store_id, ""));
-                let mut store = Held::<MemoryRow>::read(self.writes, Table::MemoryRecords, &key)?;
+                let mut store = TrackedRow::<MemoryRow>::read(self.writes, Table::MemoryRecords, &key)?;
                 store.now = row.now.clone();
                 store.write(self.writes);
             }
@@ -217,7 +217,7 @@ impl<S: Store> Touching<'_, '_, '_, S> {
     fn issue(&mut self, id: &str) -> Result<(), StoreFault> {
         let Some(session) = self.event.session.as_ref().filter(|_| !id.is_empty()) else { return Ok(()) };
         let mut row =
-            Held::<CredentialRow>::read(self.writes, Table::CredentialsSeen, &sets::named(self.writes, &self.event.tenant_id, id))?;
+            TrackedRow::<CredentialRow>::read(self.writes, Table::CredentialsSeen, &sets::named(self.writes, &self.event.tenant_id, id))?;
         // The issuer sets a credential's session only once.
         if row.now.first_seen_unix_ns == 0 {
             row.now = CredentialRow { session: session.session_id.clone(), first_seen_unix_ns: self.now.0 };
@@ -232,7 +232,7 @@ impl<S: Store> Touching<'_, '_, '_, S> {
             return Ok(self.now.0);
         }
         let key = sets::named(self.writes, &self.event.tenant_id, &credential.credential_id);
-        let mut row = Held::<CredentialRow>::read(self.writes, Table::CredentialsSeen, &key)?;
+        let mut row = TrackedRow::<CredentialRow>::read(self.writes, Table::CredentialsSeen, &key)?;
         let teaches = self.event.vantage() != v1::Vantage::SelfReported && !facts.session.is_empty();
         if row.now.first_seen_unix_ns == 0 && teaches {
             row.now = CredentialRow { session: facts.session.clone(), first_seen_unix_ns: self.now.0 };
@@ -243,14 +243,14 @@ impl<S: Store> Touching<'_, '_, '_, S> {
         let member = self.writes.member(&credential.credential_id);
         self.is_first(Set::AgentCredentials, member)?;
         if let Some(session) = &mut self.session {
-            let is_above = session.above.iter().any(|it| it.is_vouched && it.id == issued_to);
+            let is_above = session.ancestors.iter().any(|it| it.is_vouched && it.id == issued_to);
             facts.credential_replayed = !issued_to.is_empty() && issued_to != facts.session && !is_above;
             let counts = &mut session.counts.now;
             let entered = sets::enter(self.writes, Set::SessionCredentials, &session.key, member, counts.credentials)?;
-            counts.credentials = add(counts.credentials, u64::from(entered == Entered::New));
+            counts.credentials = add(counts.credentials, u64::from(entered == InsertOutcome::New));
             for scope in &facts.credential_scopes {
                 let entered = sets::enter(self.writes, Set::SessionScopes, &session.key, self.writes.member(scope), counts.scopes)?;
-                counts.scopes = add(counts.scopes, u64::from(entered == Entered::New));
+                counts.scopes = add(counts.scopes, u64::from(entered == InsertOutcome::New));
             }
         }
         Ok(first_seen)
@@ -284,10 +284,10 @@ impl SessionCounts {
 /// Inserts a member into the ancestors' sets along confirmed spawns, up to the first that has it. Returns the remaining budget; `None` if
 /// it ran out.
 fn spread<S: Store>(
-    writes: &mut Writes<'_, S>,
+    writes: &mut WriteSet<'_, S>,
     set: Set,
     member: Member,
-    above: &[Above],
+    above: &[Ancestor],
     mut budget: usize,
 ) -> Result<Option<usize>, StoreFault> {
     for session in above.iter().take_while(|it| it.is_vouched) {
@@ -298,13 +298,13 @@ fn spread<S: Store>(
             return Ok(None);
         }
         budget -= 1;
-        let mut counts = Held::<SessionCounts>::read(writes, Table::SessionCounts, &session.key)?;
+        let mut counts = TrackedRow::<SessionCounts>::read(writes, Table::SessionCounts, &session.key)?;
         let (_, reach) = counts.now.of(set);
         if *reach >= SESSION_SET_MAX {
             counts.now.overflow = true;
         } else {
             *reach = add(*reach, 1);
-            sets::touch(writes, set, &session.key, member, Touched::Below);
+            sets::touch(writes, set, &session.key, member, AccessScope::Below);
         }
         counts.write(writes);
     }
@@ -312,7 +312,7 @@ fn spread<S: Store>(
 }
 
 /// When a session starts after its descendants, propagates their accesses to its ancestors.
-pub(super) fn reach_from_below<S: Store>(writes: &mut Writes<'_, S>, key: &[u8], above: &[Above]) -> Result<(), StoreFault> {
+pub(super) fn reach_from_below<S: Store>(writes: &mut WriteSet<'_, S>, key: &[u8], above: &[Ancestor]) -> Result<(), StoreFault> {
     if above.is_empty() || !writes.has(Table::SessionCounts, key)? {
         return Ok(());
     }

@@ -3,7 +3,7 @@
 use proofline_proto::v1;
 
 use super::{
-    KeyIndex, List,
+    KeyIndex, KeyList,
     reach::{committed, first_at},
 };
 use crate::hash::map_key;
@@ -17,7 +17,7 @@ pub fn count_keys(store: &impl Store, request: &v1::CountKeysRequest) -> Result<
     let size = KeyIndex::open(store)?.size();
     let since = first_at(store, request.since_unix_ns, size)?;
     let count = |key: &v1::Key| {
-        let mut list = List::open(store, map_key(key.dimension(), &key.tenant_id, &key.value))?;
+        let mut list = KeyList::open(store, map_key(key.dimension(), &key.tenant_id, &key.value))?;
         let entries = list.position_of(size.0)?;
         let Some(last) = entries.checked_sub(1) else { return Ok(v1::KeyCount::default()) };
         let last_index = list.index(last)?;

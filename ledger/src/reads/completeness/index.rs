@@ -8,8 +8,8 @@ use prost::Message;
 use super::commitment::CommitmentAt;
 use super::list::{Leaves, ListHead};
 use super::map::{self, Leaf};
-use super::pending::Pending;
-use crate::carried::{RecentKeys, carried};
+use super::pending::PendingRows;
+use crate::carried::{RecentKeys, collect_postings};
 use crate::hash::Hash;
 use crate::ids::{EntryIndex, TreeSize};
 use crate::key;
@@ -35,7 +35,7 @@ pub struct KeyIndex {
     stored: TreeSize,
     keys: u64,
     root: Hash,
-    pending: Pending,
+    pending: PendingRows,
 }
 
 impl KeyIndex {
@@ -45,7 +45,7 @@ impl KeyIndex {
     /// [`StoreFault`] when the store fails or holds damaged rows.
     pub fn open(store: &impl Store) -> Result<Self, StoreFault> {
         let row = stored(store)?;
-        let pending = Pending::default();
+        let pending = PendingRows::default();
         let (size, root) = (TreeSize(row.size).max(crate::reads::listing::head(store)?.size.start()), map::root(&pending, store)?);
         Ok(Self { size, stored: size, keys: row.keys, root, pending })
     }
@@ -98,7 +98,7 @@ impl KeyIndex {
             return Ok(());
         }
         let mut leaves = Vec::new();
-        let (found, to) = carried(store, recent, self.size, to)?;
+        let (found, to) = collect_postings(store, recent, self.size, to)?;
         // An entry has one leaf, however many lists it is in.
         let hashes = Leaves::of(self.size, to);
         for (of, indexes) in found {

@@ -11,10 +11,10 @@ use thiserror::Error;
 use v1::{Dimension, LineageDirection};
 
 use super::commitment::CommitmentAt;
-use super::list::List;
-use super::page::{Draft, Listed};
+use super::list::KeyList;
+use super::page::{ListSummary, PageBuilder};
 use super::reach::resolve;
-use crate::entry_keys::{Carrier, Key, Leads};
+use crate::entry_keys::{EdgeKind, Key, ParsedEntry};
 use crate::hash::Hash;
 use crate::ids::{EntryIndex, TreeSize};
 use crate::limits::LINEAGE_STATES_MAX;
@@ -23,7 +23,7 @@ use crate::reads::listing;
 use crate::store::{Store, StoreFault, Table};
 
 /// List positions scanned between cancellation checks.
-const LOOKED_AT_ONCE: usize = 1_024;
+const CANCEL_CHECK_INTERVAL: usize = 1_024;
 
 /// Why a lineage query failed.
 #[derive(Debug, Error)]
@@ -47,7 +47,7 @@ pub enum LineageFault {
 
 /// The checkpoint and commitment that a result is proven against. The store must not change during the query.
 #[derive(Clone, Debug)]
-pub struct Under {
+pub struct LineageBasis {
     /// The published checkpoint, as a signed note.
     pub note: Vec<u8>,
     /// Entries that it covers.
@@ -60,18 +60,18 @@ pub struct Under {
 
 /// A graph node and the direction to traverse from it.
 #[derive(Clone, Debug)]
-struct State {
+struct TraversalState {
     key: Key,
     direction: LineageDirection,
 }
 
 /// A cursor over one list of a traversal state.
-struct Reading<'a, S> {
-    list: List<'a, S>,
-    listed: Listed,
+struct ListCursor<'a, S> {
+    list: KeyList<'a, S>,
+    listed: ListSummary,
     /// The node whose list it is.
     node: Key,
-    leads: Leads,
+    leads: EdgeKind,
     direction: LineageDirection,
     /// The depth of the nodes that it leads to; `None` if beyond the query's depth.
     next_distance: Option<u32>,
@@ -84,16 +84,16 @@ struct Reading<'a, S> {
 /// A lineage query in progress.
 pub struct Lineage<'a, S> {
     store: &'a S,
-    under: Under,
+    under: LineageBasis,
     question: v1::LineageQuestion,
     /// States still to visit, with their depths.
-    queue: VecDeque<(State, u32)>,
+    queue: VecDeque<(TraversalState, u32)>,
     reached: HashSet<(Hash, LineageDirection)>,
     lists_given: HashSet<Hash>,
     /// A bitmap of the entries already emitted.
     entries_given: HashMap<u64, u64>,
     /// The remaining lists of the current state, including the one being read.
-    lists: VecDeque<Reading<'a, S>>,
+    lists: VecDeque<ListCursor<'a, S>>,
     /// The next index of a query without keys.
     dense: Option<u64>,
     number: u64,
@@ -107,10 +107,10 @@ impl<'a, S: Store> Lineage<'a, S> {
     ///
     /// # Errors
     /// [`LineageFault`] if the query is invalid, or there is nothing to serve it from.
-    pub fn begin(store: &'a S, question: v1::LineageQuestion, basis: Under) -> Result<Self, LineageFault> {
+    pub fn begin(store: &'a S, question: v1::LineageQuestion, basis: LineageBasis) -> Result<Self, LineageFault> {
         check_question(&question)?;
         let by_key = !question.starts.is_empty();
-        let basis = Under { commitment: basis.commitment.filter(|_| by_key), ..basis };
+        let basis = LineageBasis { commitment: basis.commitment.filter(|_| by_key), ..basis };
         let covered = match basis.commitment {
             Some(commitment) => commitment.size,
             None if by_key => return Err(LineageFault::NothingCommitted),
@@ -151,7 +151,7 @@ impl<'a, S: Store> Lineage<'a, S> {
         let starts: Vec<Key> = self.question.starts.iter().map(Key::of).collect();
         for key in starts {
             for direction in directions {
-                self.reach(State { key: key.clone(), direction: *direction }, 0)?;
+                self.reach(TraversalState { key: key.clone(), direction: *direction }, 0)?;
             }
         }
         Ok(())
@@ -167,7 +167,7 @@ impl<'a, S: Store> Lineage<'a, S> {
             return Ok(None);
         }
         self.is_done = true;
-        let mut page = Draft::new(self.under.page_entries);
+        let mut page = PageBuilder::new(self.under.page_entries);
         self.open(&mut page)?;
         let is_last = if self.dense.is_some() { self.fill_densely(&mut page)? } else { self.fill(&mut page, should_continue)? };
         let frame = v1::LineagePage {
@@ -185,7 +185,7 @@ impl<'a, S: Store> Lineage<'a, S> {
     }
 
     /// Adds the content that a page holds regardless of the lists.
-    fn open(&mut self, page: &mut Draft) -> Result<(), LineageFault> {
+    fn open(&mut self, page: &mut PageBuilder) -> Result<(), LineageFault> {
         // After a loss, the last commitment is in the registrars' `EndLog` command, not in an entry.
         if let Some(commitment) = self.under.commitment.filter(|it| self.under.size.contains(it.index)) {
             page.add(commitment.index.0, self.entry(commitment.index.0)?);
@@ -202,7 +202,7 @@ impl<'a, S: Store> Lineage<'a, S> {
     }
 
     /// Fills a page with consecutive entries of the window. Returns whether the query is done.
-    fn fill_densely(&mut self, page: &mut Draft) -> Result<bool, LineageFault> {
+    fn fill_densely(&mut self, page: &mut PageBuilder) -> Result<bool, LineageFault> {
         while let Some(next) = self.dense.filter(|next| *next < self.question.to_index) {
             if page.is_full() {
                 return Ok(false);
@@ -217,11 +217,11 @@ impl<'a, S: Store> Lineage<'a, S> {
     }
 
     /// Fills a page from the lists. Returns whether the query is done.
-    fn fill(&mut self, page: &mut Draft, should_continue: &mut dyn FnMut() -> bool) -> Result<bool, LineageFault> {
+    fn fill(&mut self, page: &mut PageBuilder, should_continue: &mut dyn FnMut() -> bool) -> Result<bool, LineageFault> {
         loop {
             if let Some(mut reading) = self.lists.pop_front() {
                 let read = self.read(&mut reading, page, should_continue)?;
-                if read == Read::PageFull {
+                if read == ReadProgress::PageFull {
                     self.lists.push_front(reading);
                     return Ok(false);
                 }
@@ -234,19 +234,19 @@ impl<'a, S: Store> Lineage<'a, S> {
     }
 
     /// Opens the lists of the next state.
-    fn open_lists(&mut self, state: &State, distance: u32) -> Result<(), LineageFault> {
-        let leads = Leads::of(state.key.dimension, state.direction);
-        let next_distance = (leads != Leads::Nowhere && distance < self.question.depth).then_some(distance + 1);
+    fn open_lists(&mut self, state: &TraversalState, distance: u32) -> Result<(), LineageFault> {
+        let leads = EdgeKind::of(state.key.dimension, state.direction);
+        let next_distance = (leads != EdgeKind::Nowhere && distance < self.question.depth).then_some(distance + 1);
         let with_parents = state.key.dimension == Dimension::Session && state.direction == LineageDirection::Down;
         let dimensions = [Some(state.key.dimension), with_parents.then_some(Dimension::ParentSession)];
         for dimension in dimensions.into_iter().flatten() {
             let key = Key { dimension, ..state.key.clone() };
             let hash = key.hash();
-            let mut list = List::open(self.store, hash)?;
+            let mut list = KeyList::open(self.store, hash)?;
             let next = list.position_of(self.question.from_index)?.saturating_sub(1);
             let end = list.count().min(list.position_of(self.question.to_index)? + 1);
-            self.lists.push_back(Reading {
-                listed: Listed { key, hash, count: list.count(), root: list.root() },
+            self.lists.push_back(ListCursor {
+                listed: ListSummary { key, hash, count: list.count(), root: list.root() },
                 list,
                 node: state.key.clone(),
                 leads,
@@ -263,17 +263,17 @@ impl<'a, S: Store> Lineage<'a, S> {
     /// Continues reading a list until it ends or the page is full.
     fn read(
         &mut self,
-        cursor: &mut Reading<'a, S>,
-        page: &mut Draft,
+        cursor: &mut ListCursor<'a, S>,
+        page: &mut PageBuilder,
         should_continue: &mut dyn FnMut() -> bool,
-    ) -> Result<Read, LineageFault> {
+    ) -> Result<ReadProgress, LineageFault> {
         if cursor.was_given && cursor.next_distance.is_none() {
-            return Ok(Read::Whole);
+            return Ok(ReadProgress::Whole);
         }
         // There is a range even if it lists no index.
         if !cursor.was_given {
             if page.is_full() {
-                return Ok(Read::PageFull);
+                return Ok(ReadProgress::PageFull);
             }
             page.begin_range(self.store, &cursor.listed, cursor.next)?;
         }
@@ -283,7 +283,7 @@ impl<'a, S: Store> Lineage<'a, S> {
             if !cursor.was_given && has_listed && page.is_full() {
                 // The next page continues with a new range.
                 page.end_range(&mut cursor.list)?;
-                return Ok(Read::PageFull);
+                return Ok(ReadProgress::PageFull);
             }
             self.ask(should_continue)?;
             let index = cursor.list.index(cursor.next)?;
@@ -299,16 +299,16 @@ impl<'a, S: Store> Lineage<'a, S> {
         if !cursor.was_given {
             page.end_range(&mut cursor.list)?;
         }
-        Ok(Read::Whole)
+        Ok(ReadProgress::Whole)
     }
 
     fn ask(&mut self, should_continue: &mut dyn FnMut() -> bool) -> Result<(), LineageFault> {
         self.looked += 1;
-        if self.looked.is_multiple_of(LOOKED_AT_ONCE) && !should_continue() { Err(LineageFault::Stopped) } else { Ok(()) }
+        if self.looked.is_multiple_of(CANCEL_CHECK_INTERVAL) && !should_continue() { Err(LineageFault::Stopped) } else { Ok(()) }
     }
 
     /// Emits an entry of the window, and follows its edges.
-    fn visit(&mut self, cursor: &Reading<'a, S>, index: u64, page: &mut Draft) -> Result<(), LineageFault> {
+    fn visit(&mut self, cursor: &ListCursor<'a, S>, index: u64, page: &mut PageBuilder) -> Result<(), LineageFault> {
         let is_new = !cursor.was_given && self.give(index);
         if !is_new && cursor.next_distance.is_none() {
             return Ok(());
@@ -319,15 +319,15 @@ impl<'a, S: Store> Lineage<'a, S> {
             page.count_entry();
         }
         let Some(distance) = cursor.next_distance else { return Ok(()) };
-        let carrier = Carrier::parse(entry).ok_or_else(|| damaged(index))?;
+        let carrier = ParsedEntry::parse(entry).ok_or_else(|| damaged(index))?;
         let next = carrier.event.map(|event| cursor.leads.next(&cursor.node, cursor.listed.key.dimension, &event));
         for key in next.into_iter().flatten() {
-            self.reach(State { key, direction: cursor.direction }, distance)?;
+            self.reach(TraversalState { key, direction: cursor.direction }, distance)?;
         }
         Ok(())
     }
 
-    fn reach(&mut self, state: State, distance: u32) -> Result<(), LineageFault> {
+    fn reach(&mut self, state: TraversalState, distance: u32) -> Result<(), LineageFault> {
         let (dimension, direction) = (state.key.dimension, state.direction);
         let is_wanted = distance == 0 || self.question.kinds.is_empty() || self.question.kinds.contains(&dimension.into());
         if !is_wanted || !self.reached.insert((state.key.hash(), direction)) {
@@ -338,8 +338,8 @@ impl<'a, S: Store> Lineage<'a, S> {
         }
         let is_followed = dimension == Dimension::Session && direction == LineageDirection::Up && distance > 0;
         let also_down = is_followed && self.question.direction() == LineageDirection::Both;
-        let down = also_down.then(|| State { direction: LineageDirection::Down, ..state.clone() });
-        let is_read = distance == 0 || (Leads::of(dimension, direction) != Leads::Nowhere && distance < self.question.depth);
+        let down = also_down.then(|| TraversalState { direction: LineageDirection::Down, ..state.clone() });
+        let is_read = distance == 0 || (EdgeKind::of(dimension, direction) != EdgeKind::Nowhere && distance < self.question.depth);
         if is_read {
             self.queue.push_back((state, distance));
         }
@@ -361,7 +361,7 @@ impl<'a, S: Store> Lineage<'a, S> {
 
 /// How far a list was read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Read {
+enum ReadProgress {
     Whole,
     PageFull,
 }

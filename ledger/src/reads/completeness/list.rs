@@ -5,7 +5,7 @@
 
 use std::collections::HashMap;
 
-use super::pending::Pending;
+use super::pending::PendingRows;
 use crate::frontier::Frontier;
 use crate::hash::{ContentHash, Hash, key_entry};
 use crate::ids::TreeSize;
@@ -29,7 +29,7 @@ pub(crate) struct ListHead {
 
 impl ListHead {
     /// Reads the head of a list; empty for a key that no entry carries.
-    pub(crate) fn read(pending: &Pending, store: &impl Store, hashed_key: &Hash) -> Result<Self, StoreFault> {
+    pub(crate) fn read(pending: &PendingRows, store: &impl Store, hashed_key: &Hash) -> Result<Self, StoreFault> {
         match pending.get(store, Table::KeyHeads, &hashed_key.0)? {
             None => Ok(Self::default()),
             Some(row) => Self::decode(&row).ok_or_else(|| damaged(Table::KeyHeads, &hashed_key.0)),
@@ -61,7 +61,7 @@ impl ListHead {
     }
 
     /// Appends ascending indexes to the list.
-    pub(crate) fn append(&mut self, pending: &mut Pending, hashed_key: &Hash, indexes: &[u64], hashes: &Leaves) {
+    pub(crate) fn append(&mut self, pending: &mut PendingRows, hashed_key: &Hash, indexes: &[u64], hashes: &Leaves) {
         let first_block = self.tree.size() / BLOCK;
         self.tree.extend(hashes.at(indexes), |height, number, root| {
             if let (Ok(level @ 1..), 0) = (u8::try_from(height / BLOCK_HEIGHT), height % BLOCK_HEIGHT) {
@@ -106,20 +106,20 @@ fn damaged(table: Table, key: &[u8]) -> StoreFault {
 }
 
 /// A key's list, with random access and range proofs.
-pub(crate) struct List<'a, S> {
+pub(crate) struct KeyList<'a, S> {
     store: &'a S,
-    of: Hash,
+    key_hash: Hash,
     head: ListHead,
     blocks: HashMap<u64, Vec<u64>>,
 }
 
 /// Blocks cached per list while it is read.
-const BLOCKS_HELD: usize = 256;
+const BLOCKS_CACHED: usize = 256;
 
-impl<'a, S: Store> List<'a, S> {
+impl<'a, S: Store> KeyList<'a, S> {
     pub(crate) fn open(store: &'a S, hashed_key: Hash) -> Result<Self, StoreFault> {
-        let head = ListHead::read(&Pending::default(), store, &hashed_key)?;
-        Ok(Self { store, of: hashed_key, head, blocks: HashMap::new() })
+        let head = ListHead::read(&PendingRows::default(), store, &hashed_key)?;
+        Ok(Self { store, key_hash: hashed_key, head, blocks: HashMap::new() })
     }
 
     pub(crate) fn count(&self) -> u64 {
@@ -132,7 +132,7 @@ impl<'a, S: Store> List<'a, S> {
 
     /// Returns the index at a position below the count.
     pub(crate) fn index(&mut self, position: u64) -> Result<u64, StoreFault> {
-        let (number, of) = (position / BLOCK, self.of);
+        let (number, of) = (position / BLOCK, self.key_hash);
         let within = usize::try_from(position % BLOCK).unwrap_or(usize::MAX);
         let found = self.block(number)?.get(within).copied();
         found.ok_or_else(|| damaged(Table::KeyBlocks, &key::key_block(&of, number)))
@@ -162,11 +162,11 @@ impl<'a, S: Store> List<'a, S> {
         if number == self.count() / BLOCK {
             return Ok(&self.head.tail);
         }
-        if self.blocks.len() >= BLOCKS_HELD {
+        if self.blocks.len() >= BLOCKS_CACHED {
             self.blocks.clear();
         }
         if !self.blocks.contains_key(&number) {
-            let at = key::key_block(&self.of, number);
+            let at = key::key_block(&self.key_hash, number);
             let row = self.store.get(Table::KeyBlocks, &at)?;
             let block = row.as_deref().and_then(numbers).ok_or_else(|| damaged(Table::KeyBlocks, &at))?;
             self.blocks.insert(number, block);
@@ -186,7 +186,7 @@ impl<'a, S: Store> List<'a, S> {
             0 => self.leaves(span)?,
             _ => self.roots(level, span.first >> (u32::from(level) * BLOCK_HEIGHT), 1 << (height % BLOCK_HEIGHT))?,
         };
-        root_over(&hashes).ok_or_else(|| damaged(Table::KeyHashes, &self.of.0))
+        root_over(&hashes).ok_or_else(|| damaged(Table::KeyHashes, &self.key_hash.0))
     }
 
     /// Hashes at most one block of indexes.
@@ -195,7 +195,7 @@ impl<'a, S: Store> List<'a, S> {
     }
 
     fn roots(&self, level: u8, first: u64, count: u64) -> Result<Vec<Hash>, StoreFault> {
-        let (from, to) = (key::key_hash(&self.of, level, first), key::key_hash(&self.of, level, first + count));
+        let (from, to) = (key::key_hash(&self.key_hash, level, first), key::key_hash(&self.key_hash, level, first + count));
         let range = KeyRange { from: &from, to: &to };
         let rows = self.store.scan(Table::KeyHashes, range, Direction::Ascending, usize::MAX)?;
         let roots: Vec<Hash> = rows.iter().filter_map(|row| Hash::from_slice(&row.value)).collect();
@@ -240,7 +240,7 @@ mod tests {
     fn stored(groups: &[Vec<u64>], hashed_key: &Hash) -> MapStore {
         let mut store = MapStore::default();
         for group in groups {
-            let mut pending = Pending::default();
+            let mut pending = PendingRows::default();
             let mut head = ListHead::read(&pending, &store, hashed_key).unwrap();
             let (from, to) = (group.first().unwrap(), group.last().unwrap() + 1);
             head.append(&mut pending, hashed_key, group, &Leaves::of(TreeSize(*from), TreeSize(to)));
@@ -262,7 +262,7 @@ mod tests {
             }
             let all: Vec<u64> = groups.concat();
             let store = stored(&groups, &of);
-            let mut list = List::open(&store, of).unwrap();
+            let mut list = KeyList::open(&store, of).unwrap();
             let leaves: Vec<Hash> = all.iter().map(|index| key_entry(*index)).collect();
             prop_assert_eq!((list.count(), list.root()), (all.len() as u64, naive(&leaves)));
             prop_assert_eq!(list.position_of(sought).unwrap(), all.partition_point(|index| *index < sought) as u64);
@@ -283,7 +283,7 @@ mod tests {
         let of = Hash([9; 32]);
         let all: Vec<u64> = (0..300_000).collect();
         let store = stored(std::slice::from_ref(&all), &of);
-        let mut list = List::open(&store, of).unwrap();
+        let mut list = KeyList::open(&store, of).unwrap();
         for at in [0, 63, 64, 4_095, 4_096, 262_143, 262_144, 299_999] {
             let mut path = list.range_path(at, 1).unwrap().into_iter();
             assert_eq!(set_root(0, 300_000, &[(at, key_entry(at))], &mut path), Some(list.root()), "position {at}");
@@ -298,6 +298,6 @@ mod tests {
         assert!(ListHead::decode(&row[..row.len() - 8]).is_none() && ListHead::decode(&row[..7]).is_none());
         let mut without = MapStore::default();
         without.commit(Changes { rows: vec![crate::Change { table: Table::KeyHeads, key: of.0.to_vec(), value: Some(row) }] });
-        List::open(&without, of).unwrap().index(3).unwrap_err();
+        KeyList::open(&without, of).unwrap().index(3).unwrap_err();
     }
 }

@@ -3,13 +3,13 @@
 //! A page holds four levels as sixteen slots, each empty, a leaf, or the root of a child page. The map depends only on the keys, never on
 //! insertion order.
 
-use super::pending::Pending;
+use super::pending::PendingRows;
 use crate::hash::{Hash, map_leaf, map_node};
 use crate::store::{Store, StoreFault, Table};
 
 /// The number of nibbles in a key's hash, which bounds the page depth.
 const DEPTH_MAX: usize = 64;
-const PLACES: usize = 16;
+const SLOTS: usize = 16;
 
 /// The map's value for one key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,7 +30,7 @@ impl Leaf {
 
 /// One slot of a page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-enum Place {
+enum PageSlot {
     #[default]
     Empty,
     Leaf(Leaf),
@@ -64,13 +64,13 @@ impl Subtree {
 
 /// Sixteen slots, indexed by the next nibble of a key.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
-struct Page([Place; PLACES]);
+struct Page([PageSlot; SLOTS]);
 
 const LEAF: u8 = 1;
 const INNER: u8 = 2;
 
 impl Page {
-    fn read(pending: &Pending, store: &impl Store, at: &[u8]) -> Result<Self, StoreFault> {
+    fn read(pending: &PendingRows, store: &impl Store, at: &[u8]) -> Result<Self, StoreFault> {
         match pending.get(store, Table::KeyMap, at)? {
             None => Ok(Self::default()),
             Some(row) => Self::decode(&row).ok_or_else(|| StoreFault::Damaged { table: Table::KeyMap, key: at.to_vec() }),
@@ -82,11 +82,11 @@ impl Page {
         while let Some(([number, kind], rest)) = row.split_first_chunk::<2>() {
             let (hash, rest) = rest.split_first_chunk::<32>()?;
             let (place, rest) = match *kind {
-                INNER => (Place::Inner(Hash(*hash)), rest),
+                INNER => (PageSlot::Inner(Hash(*hash)), rest),
                 LEAF => {
                     let (count, rest) = rest.split_first_chunk::<8>()?;
                     let (root, rest) = rest.split_first_chunk::<32>()?;
-                    (Place::Leaf(Leaf { key: Hash(*hash), count: u64::from_be_bytes(*count), root: Hash(*root) }), rest)
+                    (PageSlot::Leaf(Leaf { key: Hash(*hash), count: u64::from_be_bytes(*count), root: Hash(*root) }), rest)
                 }
                 _ => return None,
             };
@@ -100,14 +100,14 @@ impl Page {
         let mut row = Vec::new();
         for (number, place) in (0_u8..).zip(&self.0) {
             match place {
-                Place::Empty => (),
-                Place::Leaf(leaf) => {
+                PageSlot::Empty => (),
+                PageSlot::Leaf(leaf) => {
                     row.extend([number, LEAF]);
                     row.extend(leaf.key.0);
                     row.extend(leaf.count.to_be_bytes());
                     row.extend(leaf.root.0);
                 }
-                Place::Inner(hash) => {
+                PageSlot::Inner(hash) => {
                     row.extend([number, INNER]);
                     row.extend(hash.0);
                 }
@@ -116,11 +116,11 @@ impl Page {
         row
     }
 
-    fn subtrees(&self) -> [Subtree; PLACES] {
+    fn subtrees(&self) -> [Subtree; SLOTS] {
         self.0.map(|place| match place {
-            Place::Empty => Subtree::Empty,
-            Place::Leaf(leaf) => Subtree::One(leaf.hash()),
-            Place::Inner(hash) => Subtree::Many(hash),
+            PageSlot::Empty => Subtree::Empty,
+            PageSlot::Leaf(leaf) => Subtree::One(leaf.hash()),
+            PageSlot::Inner(hash) => Subtree::Many(hash),
         })
     }
 
@@ -156,29 +156,35 @@ fn page_key(key: &Hash, depth: usize) -> Vec<u8> {
 }
 
 /// Upserts leaves into the map and returns its root. `leaves` must be sorted by key, without duplicates.
-pub(crate) fn update(pending: &mut Pending, store: &impl Store, leaves: &[Leaf]) -> Result<Hash, StoreFault> {
+pub(crate) fn update(pending: &mut PendingRows, store: &impl Store, leaves: &[Leaf]) -> Result<Hash, StoreFault> {
     let Some(first) = leaves.first() else { return root(pending, store) };
     let page = Page::read(pending, store, &page_key(&first.key, 0))?;
     Ok(update_page(pending, store, page, 0, leaves)?.hash())
 }
 
 /// Returns the current root of the map.
-pub(crate) fn root(pending: &Pending, store: &impl Store) -> Result<Hash, StoreFault> {
+pub(crate) fn root(pending: &PendingRows, store: &impl Store) -> Result<Hash, StoreFault> {
     Ok(Page::read(pending, store, &page_key(&Hash::ZERO, 0))?.root().hash())
 }
 
 /// Updates the page at `depth` that holds all of `leaves`, which must not be empty.
-fn update_page(pending: &mut Pending, store: &impl Store, mut page: Page, depth: usize, leaves: &[Leaf]) -> Result<Subtree, StoreFault> {
+fn update_page(
+    pending: &mut PendingRows,
+    store: &impl Store,
+    mut page: Page,
+    depth: usize,
+    leaves: &[Leaf],
+) -> Result<Subtree, StoreFault> {
     let Some(first) = leaves.first() else { return Ok(page.root()) };
     for of_place in leaves.chunk_by(|one, other| half_byte(&one.key, depth) == half_byte(&other.key, depth)) {
         let Some(leaf) = of_place.first() else { continue };
         let Some(place) = page.0.get_mut(half_byte(&leaf.key, depth)) else { continue };
         *place = match (*place, of_place) {
-            (Place::Empty, [one]) => Place::Leaf(*one),
-            (Place::Leaf(former), [one]) if former.key == one.key => Place::Leaf(*one),
-            (Place::Leaf(former), _) => below(pending, store, Page::default(), depth + 1, &with(former, of_place))?,
-            (Place::Empty, _) => below(pending, store, Page::default(), depth + 1, of_place)?,
-            (Place::Inner(_), _) => {
+            (PageSlot::Empty, [one]) => PageSlot::Leaf(*one),
+            (PageSlot::Leaf(former), [one]) if former.key == one.key => PageSlot::Leaf(*one),
+            (PageSlot::Leaf(former), _) => below(pending, store, Page::default(), depth + 1, &with(former, of_place))?,
+            (PageSlot::Empty, _) => below(pending, store, Page::default(), depth + 1, of_place)?,
+            (PageSlot::Inner(_), _) => {
                 let lower = Page::read(pending, store, &page_key(&leaf.key, depth + 1))?;
                 below(pending, store, lower, depth + 1, of_place)?
             }
@@ -188,10 +194,10 @@ fn update_page(pending: &mut Pending, store: &impl Store, mut page: Page, depth:
     Ok(page.root())
 }
 
-fn below(pending: &mut Pending, store: &impl Store, page: Page, depth: usize, leaves: &[Leaf]) -> Result<Place, StoreFault> {
+fn below(pending: &mut PendingRows, store: &impl Store, page: Page, depth: usize, leaves: &[Leaf]) -> Result<PageSlot, StoreFault> {
     // Keys with equal hashes are the same key, so distinct keys differ by the last nibble at the latest.
     debug_assert!(depth < DEPTH_MAX, "two keys have the same hash");
-    Ok(Place::Inner(update_page(pending, store, page, depth, leaves)?.hash()))
+    Ok(PageSlot::Inner(update_page(pending, store, page, depth, leaves)?.hash()))
 }
 
 /// Returns `leaves` with one more, unless they have its key.
@@ -214,7 +220,7 @@ pub(crate) struct MapProof {
 
 /// Proves a key's presence or absence in the stored map.
 pub(crate) fn prove(store: &impl Store, key: &Hash) -> Result<MapProof, StoreFault> {
-    let (pending, mut path) = (Pending::default(), Vec::new());
+    let (pending, mut path) = (PendingRows::default(), Vec::new());
     for depth in 0..DEPTH_MAX {
         let page = Page::read(&pending, store, &page_key(key, depth))?;
         let subtrees = page.subtrees();
@@ -230,8 +236,8 @@ pub(crate) fn prove(store: &impl Store, key: &Hash) -> Result<MapProof, StoreFau
         if let Subtree::Empty | Subtree::One(_) = fold(subtrees) {
             path.reverse();
             let leaf = places.iter().find_map(|place| match place {
-                Place::Leaf(leaf) => Some(*leaf),
-                Place::Empty | Place::Inner(_) => None,
+                PageSlot::Leaf(leaf) => Some(*leaf),
+                PageSlot::Empty | PageSlot::Inner(_) => None,
             });
             return Ok(MapProof { path, leaf });
         }
@@ -291,7 +297,7 @@ mod tests {
         fn the_map_is_a_function_of_its_leaves_however_they_came(groups in prop::collection::vec(prop::collection::vec((key(), 1..9_u64), 0..12), 1..8), absent in key()) {
             let (mut store, mut model) = (MapStore::default(), BTreeMap::new());
             for (number, group) in groups.into_iter().enumerate() {
-                let mut pending = Pending::default();
+                let mut pending = PendingRows::default();
                 let fresh: BTreeMap<Hash, Leaf> =
                     group.into_iter().map(|(key, count)| (key, Leaf { key, count, root: Hash([number as u8; 32]) })).collect();
                 model.extend(fresh.clone());

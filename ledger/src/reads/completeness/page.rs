@@ -6,7 +6,7 @@ use proofline_proto::v1;
 use prost::bytes::Bytes;
 use v1::entry_core::Body;
 
-use super::list::List;
+use super::list::KeyList;
 use super::map;
 use crate::entry;
 use crate::entry_keys::Key;
@@ -25,7 +25,7 @@ const INDEX_BYTES: usize = 8;
 
 /// A key's list as summarized in the map.
 #[derive(Clone, Debug)]
-pub(super) struct Listed {
+pub(super) struct ListSummary {
     pub(super) key: Key,
     pub(super) hash: Hash,
     pub(super) count: u64,
@@ -33,7 +33,7 @@ pub(super) struct Listed {
 }
 
 /// A page that is being filled.
-pub(super) struct Draft {
+pub(super) struct PageBuilder {
     entries: BTreeMap<u64, Bytes>,
     ranges: Vec<v1::KeyRange>,
     open: Option<v1::KeyRange>,
@@ -42,7 +42,7 @@ pub(super) struct Draft {
     bytes: usize,
 }
 
-impl Draft {
+impl PageBuilder {
     pub(super) fn new(entries: usize) -> Self {
         Self { entries: BTreeMap::new(), ranges: Vec::new(), open: None, counted: 0, counted_max: entries.max(1), bytes: 0 }
     }
@@ -64,7 +64,7 @@ impl Draft {
     }
 
     /// Starts a range of a list at a position, with the map proof for its key.
-    pub(super) fn begin_range(&mut self, store: &impl Store, summary: &Listed, from: u64) -> Result<(), StoreFault> {
+    pub(super) fn begin_range(&mut self, store: &impl Store, summary: &ListSummary, from: u64) -> Result<(), StoreFault> {
         let proof = map::prove(store, &summary.hash)?;
         let other = proof.leaf.filter(|leaf| leaf.key != summary.hash);
         self.bytes += RANGE_FRAME;
@@ -89,7 +89,7 @@ impl Draft {
     }
 
     /// Ends the range, and proves it.
-    pub(super) fn end_range(&mut self, list: &mut List<'_, impl Store>) -> Result<(), StoreFault> {
+    pub(super) fn end_range(&mut self, list: &mut KeyList<'_, impl Store>) -> Result<(), StoreFault> {
         let Some(mut range) = self.open.take() else { return Ok(()) };
         if !range.indexes.is_empty() {
             let path = list.range_path(range.from, range.indexes.len() as u64)?;
@@ -112,7 +112,7 @@ impl Draft {
 
 /// Identifies a batch. Sorted by collector, lane, epoch and sequence.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct BatchPlace {
+struct BatchId {
     collector: String,
     lane: u32,
     epoch: u64,
@@ -121,15 +121,15 @@ struct BatchPlace {
 
 /// Returns the signed batch statements for the events among `entries`, in batch id order.
 fn statements(store: &impl Store, entries: &BTreeMap<u64, Bytes>) -> Result<Vec<v1::StatementPart>, StoreFault> {
-    let mut batches: BTreeMap<BatchPlace, Vec<u64>> = BTreeMap::new();
+    let mut batches: BTreeMap<BatchId, Vec<u64>> = BTreeMap::new();
     for entry in entries.values() {
         let Some(Body::Event(event)) = entry::parse(entry).and_then(|(_, core)| core.body) else { continue };
         let Some(at) = event.at else { continue };
-        let place = BatchPlace { collector: at.collector_id, lane: at.lane, epoch: at.epoch, sequence: at.sequence };
+        let place = BatchId { collector: at.collector_id, lane: at.lane, epoch: at.epoch, sequence: at.sequence };
         batches.entry(place).or_default().push(at.offset.into());
     }
-    let part = |(place, offsets): (BatchPlace, Vec<u64>)| {
-        let BatchPlace { collector: collector_id, lane, epoch, sequence } = place;
+    let part = |(place, offsets): (BatchId, Vec<u64>)| {
+        let BatchId { collector: collector_id, lane, epoch, sequence } = place;
         let batch = SignedBatch::find(store, &v1::BatchPosition { collector_id, lane, epoch, sequence, ..v1::BatchPosition::default() })?;
         let batch_path = batch.set_path(&offsets)?.iter().map(|hash| hash.0.to_vec()).collect();
         Ok(v1::StatementPart { statement: Some(batch.statement), batch_path })

@@ -6,12 +6,12 @@ use crate::store::{Change, Store, StoreFault, Table};
 
 /// New rows, by table and key. None is ever removed.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Pending {
+pub(crate) struct PendingRows {
     tables: BTreeMap<Table, HashMap<Vec<u8>, Vec<u8>>>,
     bytes: usize,
 }
 
-impl Pending {
+impl PendingRows {
     pub(crate) fn put(&mut self, table: Table, key: Vec<u8>, value: Vec<u8>) {
         self.bytes += key.len() + value.len();
         if let Some(former) = self.tables.entry(table).or_default().insert(key, value) {

@@ -11,7 +11,7 @@ use crate::store::{Store, StoreFault};
 
 /// How much of the log a key query can cover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reach {
+pub enum QueryCoverage {
     /// The whole requested window.
     Whole,
     /// Only this many entries, and a later entry carries a key.
@@ -25,16 +25,16 @@ pub enum Reach {
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails, holds damaged rows, or has fewer entries.
-pub fn reach(store: &impl Store, query: &v1::LineageQuestion, size: TreeSize) -> Result<Reach, StoreFault> {
+pub fn reach(store: &impl Store, query: &v1::LineageQuestion, size: TreeSize) -> Result<QueryCoverage, StoreFault> {
     let has_edge_twice = query.from_unix_ns != 0 && query.from_index != 0;
     if query.to_index != 0 || has_edge_twice || check_question(query).is_err() {
-        return Ok(Reach::Whole);
+        return Ok(QueryCoverage::Whole);
     }
-    let Some(commitment) = indexed_commitment(store)? else { return Ok(Reach::Nothing) };
+    let Some(commitment) = indexed_commitment(store)? else { return Ok(QueryCoverage::Nothing) };
     let covered = commitment.size;
     // A window that ends at a time is covered if a covered entry is at least that late.
     let ends_before = query.to_unix_ns != 0 && first_at(store, query.to_unix_ns, covered)? < covered.0;
-    Ok(if ends_before || !carries_keys(store, covered, size)? { Reach::Whole } else { Reach::Short(covered) })
+    Ok(if ends_before || !carries_keys(store, covered, size)? { QueryCoverage::Whole } else { QueryCoverage::Short(covered) })
 }
 
 /// Resolves a query's times to indexes, within the `covered` entries that can be queried.

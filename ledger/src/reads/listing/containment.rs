@@ -6,12 +6,12 @@ use crate::commands::containment::cover_of_subject;
 use crate::entry;
 use crate::ids::{EntryIndex, TreeSize, UnixNanos};
 use crate::key;
-use crate::lists::{self, List, Wanted};
+use crate::lists::{self, ListFilter, ListKind};
 use crate::row::{self, CaseRow, HeadRow};
-use crate::session::Sessions;
+use crate::session::SessionCache;
 use crate::store::{Direction, KeyRange, Store, StoreFault, Table};
 use crate::target::target;
-use crate::writes::{Memory, Writes};
+use crate::writes::{RowCache, WriteSet};
 
 /// Returns the active containments that cover each subject of a tenant, using the same function as verdicts.
 ///
@@ -19,8 +19,8 @@ use crate::writes::{Memory, Writes};
 /// [`StoreFault`] when the store fails.
 pub fn containment_statuses(store: &impl Store, tenant: &str, subjects: &[v1::Target]) -> Result<Vec<v1::ContainmentStatus>, StoreFault> {
     let head: HeadRow = row::read(store, Table::Head, key::SINGLE)?.unwrap_or_default();
-    let (mut memory, mut sessions) = (Memory::default(), Sessions::of_log(TreeSize(head.size).log()));
-    let writes = Writes::new(store, &mut memory);
+    let (mut memory, mut sessions) = (RowCache::default(), SessionCache::of_log(TreeSize(head.size).log()));
+    let writes = WriteSet::new(store, &mut memory);
     let covering = |containment_id| Ok(v1::CoveringContainment { containment_id, action: containment(store, containment_id)?.action });
     let status = |subject: &v1::Target| {
         let cover = cover_of_subject(&mut sessions, &writes, &target(subject.kind(), tenant, &subject.id))?;
@@ -79,13 +79,13 @@ fn containment_change(store: &impl Store, key: Vec<u8>) -> Result<ContainmentEnt
 pub fn containments(
     store: &impl Store,
     tenant: &str,
-    wanted: Wanted,
+    wanted: ListFilter,
     after: u64,
     limit: usize,
 ) -> Result<Vec<v1::ContainmentSummary>, StoreFault> {
     let found = match tenant {
-        "*" => lists::page(store, List::ContainmentsOfAll, &["*"], wanted, after, limit)?,
-        _ => lists::page(store, List::Containments, &["*", tenant], wanted, after, limit)?,
+        "*" => lists::page(store, ListKind::ContainmentsOfAll, &["*"], wanted, after, limit)?,
+        _ => lists::page(store, ListKind::Containments, &["*", tenant], wanted, after, limit)?,
     };
     found.into_iter().map(|(id, _)| containment(store, id)).collect()
 }

@@ -9,7 +9,7 @@ use crate::fact_rows::ToolRow;
 use crate::ids::{EntryIndex, UnixNanos};
 use crate::key::{self, RowKey};
 use crate::limits::TENANTS_SKIPPED_MAX;
-use crate::lists::{self, List, Wanted};
+use crate::lists::{self, ListFilter, ListKind};
 use crate::row::{self, ApprovalRow, HoldRow, IncidentRow, RuleSetRow, ServerRow, decode};
 use crate::sets;
 use crate::store::{Direction, KeyRange, Row, Store, StoreFault, Table};
@@ -28,7 +28,7 @@ pub fn facts(store: &impl Store, index: EntryIndex) -> Result<Option<v1::Facts>,
 /// # Errors
 /// [`StoreFault`] when the store fails.
 pub fn rule_sets(store: &impl Store, limit: usize) -> Result<Vec<(v1::RuleSetSummary, String)>, StoreFault> {
-    let range = KeyRange { from: &[], to: &key::behind(&[]) };
+    let range = KeyRange { from: &[], to: &key::prefix_end(&[]) };
     let rows = store.scan(Table::RuleSets, range, Direction::Descending, limit)?;
     rows.into_iter()
         .map(|row| {
@@ -58,11 +58,11 @@ pub fn rule_sets(store: &impl Store, limit: usize) -> Result<Vec<(v1::RuleSetSum
 pub fn approvals(
     store: &impl Store,
     tenant: &str,
-    wanted: Wanted,
+    wanted: ListFilter,
     after: EntryIndex,
     limit: usize,
 ) -> Result<Vec<v1::Approval>, StoreFault> {
-    let found = lists::page(store, List::Approvals, &[tenant], wanted, after.0, limit)?;
+    let found = lists::page(store, ListKind::Approvals, &[tenant], wanted, after.0, limit)?;
     let approval = |(_, key): (u64, Vec<u8>)| match store.get(Table::Approvals, &key)? {
         Some(row) => {
             let asked = decode::<ApprovalRow>(Table::Approvals, &key, &row)?.summary();
@@ -106,8 +106,8 @@ pub struct UnresolvedPage {
 /// # Errors
 /// [`StoreFault`] when the store fails.
 pub fn unresolved(store: &impl Store, query: &UnresolvedQuery<'_>) -> Result<UnresolvedPage, StoreFault> {
-    let everybody = (RowKey::new(), key::behind(&[]));
-    let (first, end) = query.tenant.map_or(everybody, |tenant| (key::text(tenant), key::behind(&key::text(tenant))));
+    let everybody = (RowKey::new(), key::prefix_end(&[]));
+    let (first, end) = query.tenant.map_or(everybody, |tenant| (key::text(tenant), key::prefix_end(&key::text(tenant))));
     let mut from = query.after.map_or(first, |(tenant, index)| next_key(sets::unresolved(tenant, index)));
     let mut page = UnresolvedPage::default();
     for _ in 0..TENANTS_SKIPPED_MAX {
@@ -126,7 +126,7 @@ pub fn unresolved(store: &impl Store, query: &UnresolvedQuery<'_>) -> Result<Unr
         }
         match young.filter(|_| query.tenant.is_none()) {
             Some(tenant) => {
-                from = key::behind(&key::text(&tenant));
+                from = key::prefix_end(&key::text(&tenant));
                 page.next = Some((tenant, EntryIndex(u64::MAX)));
             }
             None if page.intents.len() < query.limit => return Ok(UnresolvedPage { next: None, ..page }),
@@ -137,7 +137,7 @@ pub fn unresolved(store: &impl Store, query: &UnresolvedQuery<'_>) -> Result<Unr
 }
 
 fn unresolved_row(row: &Row) -> Result<(&str, EntryIndex, UnixNanos), StoreFault> {
-    let place = sets::unresolved_place(&row.key);
+    let place = sets::parse_unresolved(&row.key);
     let committed = row.value.as_slice().try_into().ok().map(u64::from_be_bytes);
     let read = place.zip(committed).map(|((tenant, index), committed)| (tenant, index, UnixNanos(committed)));
     read.ok_or_else(|| StoreFault::Damaged { table: Table::Unresolved, key: row.key.clone() })
@@ -160,7 +160,7 @@ pub(super) fn recorded_at(store: &impl Store, index: EntryIndex) -> Result<(v1::
 /// [`StoreFault`] when the store fails.
 pub fn rejected(store: &impl Store, tenant: &str, session: &str, limit: usize) -> Result<Vec<EntryIndex>, StoreFault> {
     let owner = lists::session(tenant, session);
-    let found = lists::page(store, List::Rejected, &[owner.as_str()], Wanted::Open, 0, limit)?;
+    let found = lists::page(store, ListKind::Rejected, &[owner.as_str()], ListFilter::Open, 0, limit)?;
     Ok(found.into_iter().map(|(index, _)| EntryIndex(index)).collect())
 }
 
@@ -176,7 +176,7 @@ pub fn carried_out(store: &impl Store, outcome: &v1::EntryCore) -> Result<Option
         return Ok(None);
     }
     let session = event.session.as_ref().map_or("", |it| it.session_id.as_str());
-    let key = sets::intent(&event.tenant_id, session, &said.intent_event_id, sets::Granted::No);
+    let key = sets::intent(&event.tenant_id, session, &said.intent_event_id, sets::IntentAllowed::No);
     let Some(index) = store.get(Table::Intents, &key)? else { return Ok(None) };
     let index = index.try_into().map(u64::from_be_bytes);
     let index = index.map_err(|_| StoreFault::Damaged { table: Table::Intents, key: key.to_vec() })?;
@@ -231,7 +231,7 @@ pub fn asked_in(store: &impl Store, index: EntryIndex) -> Result<Option<(String,
 /// # Errors
 /// [`StoreFault`] when the store fails.
 pub fn servers(store: &impl Store, tenant: &str, after: &str, limit: usize) -> Result<Vec<v1::ServerSummary>, StoreFault> {
-    let range = KeyRange { from: &page_start(tenant, after), to: &key::behind(&key::text(tenant)) };
+    let range = KeyRange { from: &page_start(tenant, after), to: &key::prefix_end(&key::text(tenant)) };
     let rows = store.scan(Table::Servers, range, Direction::Ascending, limit)?;
     rows.iter()
         .map(|row| {
@@ -250,7 +250,7 @@ pub fn servers(store: &impl Store, tenant: &str, after: &str, limit: usize) -> R
 /// # Errors
 /// [`StoreFault`] when the store fails.
 pub fn purposes(store: &impl Store, tenant: &str, after: &str, limit: usize) -> Result<Vec<v1::DeclarePurpose>, StoreFault> {
-    let range = KeyRange { from: &page_start(tenant, after), to: &key::behind(&key::text(tenant)) };
+    let range = KeyRange { from: &page_start(tenant, after), to: &key::prefix_end(&key::text(tenant)) };
     let rows = store.scan(Table::Purposes, range, Direction::Ascending, limit)?;
     rows.iter().map(|row| decode(Table::Purposes, &row.key, &row.value)).collect()
 }
@@ -260,7 +260,7 @@ pub fn purposes(store: &impl Store, tenant: &str, after: &str, limit: usize) -> 
 /// # Errors
 /// [`StoreFault`] when the store fails.
 pub fn incidents(store: &impl Store, tenant: &str, after: &str, limit: usize) -> Result<Vec<v1::IncidentSummary>, StoreFault> {
-    let range = KeyRange { from: &page_start(tenant, after), to: &key::behind(&key::text(tenant)) };
+    let range = KeyRange { from: &page_start(tenant, after), to: &key::prefix_end(&key::text(tenant)) };
     let rows = store.scan(Table::Incidents, range, Direction::Ascending, limit)?;
     rows.iter().map(|row| Ok(decode::<IncidentRow>(Table::Incidents, &row.key, &row.value)?.summary(scoped_id(tenant, row)))).collect()
 }
@@ -273,7 +273,7 @@ pub fn incidents(store: &impl Store, tenant: &str, after: &str, limit: usize) ->
 pub fn tools(store: &impl Store, tenant: &str, after: &[u8], limit: usize) -> Result<(Vec<v1::ToolSummary>, Vec<u8>), StoreFault> {
     let prefix = key::text(tenant);
     let from = if after.is_empty() { prefix.clone() } else { next_key(RowKey::from_slice(&[&prefix, after].concat())) };
-    let rows = store.scan(Table::ToolDefinitions, KeyRange { from: &from, to: &key::behind(&prefix) }, Direction::Ascending, limit)?;
+    let rows = store.scan(Table::ToolDefinitions, KeyRange { from: &from, to: &key::prefix_end(&prefix) }, Direction::Ascending, limit)?;
     let last = rows.last().filter(|_| rows.len() == limit);
     let next = last.and_then(|row| row.key.get(prefix.len()..)).unwrap_or_default().to_vec();
     let found = rows.iter().map(|row| Ok(decode::<ToolRow>(Table::ToolDefinitions, &row.key, &row.value)?.summary()));
@@ -284,10 +284,10 @@ pub fn tools(store: &impl Store, tenant: &str, after: &[u8], limit: usize) -> Re
 ///
 /// # Errors
 /// [`StoreFault`] when the store fails.
-pub fn holds(store: &impl Store, tenant: &str, wanted: Wanted, after: u64, limit: usize) -> Result<Vec<v1::HoldSummary>, StoreFault> {
+pub fn holds(store: &impl Store, tenant: &str, wanted: ListFilter, after: u64, limit: usize) -> Result<Vec<v1::HoldSummary>, StoreFault> {
     let tenants = ["*", tenant];
     let tenants = if tenant == "*" { &tenants[..1] } else { &tenants[..] };
-    let found = lists::page(store, List::Holds, tenants, wanted, after, limit)?;
+    let found = lists::page(store, ListKind::Holds, tenants, wanted, after, limit)?;
     let damaged = |id: u64| StoreFault::Damaged { table: Table::Holds, key: id.to_be_bytes().to_vec() };
     found.into_iter().map(|(id, _)| hold(store, id)?.ok_or_else(|| damaged(id))).collect()
 }

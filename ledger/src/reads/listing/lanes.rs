@@ -17,7 +17,7 @@ use crate::store::{Direction, KeyRange, Store, StoreFault, Table};
 pub fn lane_events(store: &impl Store, request: &v1::ListLaneEventsRequest) -> Result<v1::ListLaneEventsResponse, StoreFault> {
     let (collector, lane) = (request.collector_id.as_str(), Lane(request.lane));
     let from = key::statement(collector, lane, Epoch(request.after_epoch), Sequence(request.after_sequence.saturating_add(1)));
-    let range = KeyRange { from: &from, to: &key::behind(&key::lane(collector, lane)) };
+    let range = KeyRange { from: &from, to: &key::prefix_end(&key::lane(collector, lane)) };
     let (mut page, mut entries_read) = (v1::ListLaneEventsResponse::default(), 0);
     for row in store.scan(Table::Statements, range, Direction::Ascending, LOOKED_AT_MAX)? {
         let StatementRow { statement, digest, first_index } = decode(Table::Statements, &row.key, &row.value)?;

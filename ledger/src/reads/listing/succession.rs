@@ -9,7 +9,7 @@ use crate::key;
 use crate::prepare::PreparedBatch;
 use crate::row::{self, HeadRow, StatementRow};
 use crate::store::{Direction, KeyRange, Store, StoreFault, Table};
-use crate::writes::{Memory, Writes};
+use crate::writes::{RowCache, WriteSet};
 
 /// Returns the genesis of the state's own log, or of an earlier one.
 ///
@@ -67,7 +67,7 @@ pub fn first_receipt(store: &impl Store, batch: &PreparedBatch) -> Result<Option
 /// # Errors
 /// [`StoreFault`] when the store fails.
 pub fn command_index(store: &impl Store, command: &v1::SignedCommand) -> Result<Option<EntryIndex>, StoreFault> {
-    let Some(index) = nonces::used_by(&Writes::new(store, &mut Memory::default()), command)? else { return Ok(None) };
+    let Some(index) = nonces::used_by(&WriteSet::new(store, &mut RowCache::default()), command)? else { return Ok(None) };
     Ok(entry::is_command_at(store, index, command)?.then_some(index))
 }
 
@@ -77,7 +77,7 @@ pub fn command_index(store: &impl Store, command: &v1::SignedCommand) -> Result<
 /// [`StoreFault`] when the store fails.
 pub fn grants_of(store: &impl Store, spiffe_id: &str) -> Result<Vec<v1::RoleGrant>, StoreFault> {
     let from = key::text(spiffe_id);
-    let rows = store.scan(Table::Grants, KeyRange { from: &from, to: &key::behind(&from) }, Direction::Ascending, usize::MAX)?;
+    let rows = store.scan(Table::Grants, KeyRange { from: &from, to: &key::prefix_end(&from) }, Direction::Ascending, usize::MAX)?;
     let grants = rows.iter().filter_map(|row| key::parse_grant(&row.key));
     Ok(grants.map(|(spiffe_id, role, tenant_id)| v1::RoleGrant { spiffe_id, role, tenant_id }).collect())
 }

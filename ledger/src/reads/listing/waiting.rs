@@ -10,7 +10,7 @@ use super::deciding::recorded_at;
 use crate::entry;
 use crate::ids::{EntryIndex, Position};
 use crate::limits::APPROVAL_WAITS_NS;
-use crate::lists::{List, Place, State};
+use crate::lists::{ListKind, ListPosition, ListState};
 use crate::reads::session_proof::{session_at, session_entries};
 use crate::store::{Store, StoreFault, Table};
 
@@ -28,7 +28,7 @@ pub fn over_by(store: &impl Store, approval: &v1::Approval) -> Result<Option<Ent
         return Ok(None);
     }
     let (core, event) = recorded_at(store, EntryIndex(approval.intent_index))?;
-    let place = Place { list: List::Over, tenant: &approval.tenant_id, state: State::Closed, number: approval.intent_index };
+    let place = ListPosition { list: ListKind::Over, tenant: &approval.tenant_id, state: ListState::Closed, number: approval.intent_index };
     if let Some(index) = store.get(Table::Listed, &place.key())?.and_then(|value| value.try_into().ok()) {
         return Ok(Some(EntryIndex(u64::from_be_bytes(index))));
     }

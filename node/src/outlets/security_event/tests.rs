@@ -36,8 +36,8 @@ fn change() -> Containment {
     }
 }
 
-fn waiting(signal: Signal) -> Waiting {
-    Waiting {
+fn waiting(signal: Signal) -> QueuedMessage {
+    QueuedMessage {
         jti: "756e69717565206964656e7469666965".to_owned(),
         entry: EntryIndex(918_273),
         ordinal: 0,
@@ -51,7 +51,7 @@ fn waiting(signal: Signal) -> Waiting {
 }
 
 /// A message about a session of a person.
-fn of_session(kind: SignalKind, about: Target) -> Waiting {
+fn of_session(kind: SignalKind, about: Target) -> QueuedMessage {
     waiting(Signal {
         kind: kind.into(),
         target: Some(about),
@@ -64,7 +64,7 @@ fn of_session(kind: SignalKind, about: Target) -> Waiting {
 }
 
 /// A message about a target that belongs to no session.
-fn alone(kind: SignalKind, about: Target, agent: &str) -> Waiting {
+fn alone(kind: SignalKind, about: Target, agent: &str) -> QueuedMessage {
     waiting(Signal { kind: kind.into(), target: Some(about), agent_id: agent.to_owned(), ..Default::default() })
 }
 
@@ -73,14 +73,14 @@ fn in_lines(json: &str) -> String {
     json.replace(",\"", ",\n\"")
 }
 
-fn shown(form: SubjectForm, message: &Waiting) -> String {
+fn shown(form: SubjectForm, message: &QueuedMessage) -> String {
     in_lines(&claims("ledger.example/log", &stream(form), message, &change(), Initiator::Admin).unwrap())
 }
 
 #[test]
 fn a_verification_is_about_the_stream_itself() {
-    let of = Waiting { containment: 0, ..waiting(Signal { kind: SignalKind::Verification.into(), ..Default::default() }) };
-    let said = about_stream(&stream(SubjectForm::Complex), "idp", &of, OfStream::Verification { state: "try-1 \"\u{e9}\"" }).unwrap();
+    let of = QueuedMessage { containment: 0, ..waiting(Signal { kind: SignalKind::Verification.into(), ..Default::default() }) };
+    let said = about_stream(&stream(SubjectForm::Complex), "idp", &of, StreamEvent::Verification { state: "try-1 \"\u{e9}\"" }).unwrap();
     let expected = r#"{"iss":"https://ledger.example.com/",
 "jti":"756e69717565206964656e7469666965",
 "iat":1763690000,
@@ -92,7 +92,7 @@ fn a_verification_is_about_the_stream_itself() {
     let as_change = claims(
         "ledger.example/log",
         &stream(SubjectForm::Simple),
-        &Waiting { signal: Signal { target: Some(target(TargetKind::Session, "s")), ..of.signal.clone() }, ..of },
+        &QueuedMessage { signal: Signal { target: Some(target(TargetKind::Session, "s")), ..of.signal.clone() }, ..of },
         &change(),
         Initiator::Admin,
     );

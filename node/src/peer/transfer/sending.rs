@@ -22,7 +22,7 @@ use tokio::{sync::mpsc, task, time::Instant};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Status, transport::Channel};
 
-use super::{CONTEXT, PIECES_WAITING, TransferError};
+use super::{CHUNK_QUEUE_CAPACITY, CONTEXT, TransferError};
 use crate::{
     peer::{
         convert,
@@ -33,11 +33,11 @@ use crate::{
 };
 
 /// Bytes of a file in one message.
-const PIECE_BYTES: usize = 1 << 20;
+const CHUNK_BYTES: usize = 1 << 20;
 /// Interval between progress checks.
-const LOOKED_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A node of release 0.1.0 does not report progress while it checks a snapshot.
-const SILENT_RECEIVER_WITHIN: Duration = Duration::from_hours(1);
+const LEGACY_RECEIVER_TIMEOUT: Duration = Duration::from_hours(1);
 
 /// Sends `snapshot` to the node that `request` addresses, and waits until it is installed, or has made no progress for `stall_timeout`.
 pub(in crate::peer) async fn send(
@@ -55,9 +55,9 @@ pub(in crate::peer) async fn send(
     let header = convert::snapshot_header(vote, &snapshot.meta, count).map_err(|error| unusable(&error))?;
     let coming = GetArrivalsRequest { coming: files.iter().map(header_of).collect() };
     let (arrived, stall_timeout) =
-        match tokio::time::timeout(stall_timeout, client.get_arrivals(coming)).await.unwrap_or_else(|_| Err(stood_still(stall_timeout))) {
+        match tokio::time::timeout(stall_timeout, client.get_arrivals(coming)).await.unwrap_or_else(|_| Err(stalled(stall_timeout))) {
             Ok(answer) => (answer.into_inner().digests.into_iter().collect(), stall_timeout),
-            Err(status) if status.code() == Code::Unimplemented => (BTreeSet::new(), SILENT_RECEIVER_WITHIN),
+            Err(status) if status.code() == Code::Unimplemented => (BTreeSet::new(), LEGACY_RECEIVER_TIMEOUT),
             Err(status) => return Err(unreachable(&status).into()),
         };
     tracing::info!(
@@ -67,19 +67,19 @@ pub(in crate::peer) async fn send(
         "sending a snapshot"
     );
 
-    let ((to, outgoing), sent, receiver) = (mpsc::channel(PIECES_WAITING), Arc::<AtomicU64>::default(), client.clone());
-    let pieces = Pieces { to, sent: Arc::clone(&sent), arrived };
+    let ((to, outgoing), sent, receiver) = (mpsc::channel(CHUNK_QUEUE_CAPACITY), Arc::<AtomicU64>::default(), client.clone());
+    let pieces = ChunkSender { to, sent: Arc::clone(&sent), arrived };
     let reading = task::spawn_blocking(move || pieces.read_all(header, &files));
     let steps = || {
         let (mut receiver, sent) = (receiver.clone(), sent.load(Ordering::Relaxed));
         async move {
-            let answer = tokio::time::timeout(LOOKED_EVERY, receiver.get_arrivals(GetArrivalsRequest::default())).await;
+            let answer = tokio::time::timeout(POLL_INTERVAL, receiver.get_arrivals(GetArrivalsRequest::default())).await;
             [sent, answer.ok().and_then(Result::ok).map_or(0, |it| it.get_ref().steps)]
         }
     };
     let answer = tokio::select! {
         answer = client.install_snapshot(request(ReceiverStream::new(outgoing))) => answer,
-        why = give_up(stall_timeout, steps, || snapshot.snapshot.is_recalled()) => return Err(unreachable(&why).into()),
+        why = wait_for_stall(stall_timeout, steps, || snapshot.snapshot.is_recalled()) => return Err(unreachable(&why).into()),
     };
     // The reader exits as soon as its channel is closed.
     if let Ok(Err(error)) = reading.await {
@@ -90,14 +90,14 @@ pub(in crate::peer) async fn send(
 }
 
 /// Returns once neither end has made progress for `stall_timeout`, or the snapshot is obsolete.
-pub(super) async fn give_up<F: Future<Output = [u64; 2]>>(
+pub(super) async fn wait_for_stall<F: Future<Output = [u64; 2]>>(
     stall_timeout: Duration,
     steps: impl Fn() -> F,
     is_recalled: impl Fn() -> bool,
 ) -> Status {
     let (mut greatest, mut moved) = ([0; 2], Instant::now());
     while moved.elapsed() < stall_timeout {
-        tokio::time::sleep(LOOKED_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         if is_recalled() {
             return Status::aborted("the log after this snapshot was purged for lack of disk space: retrying with a newer snapshot");
         }
@@ -107,10 +107,10 @@ pub(super) async fn give_up<F: Future<Output = [u64; 2]>>(
             }
         }
     }
-    stood_still(stall_timeout)
+    stalled(stall_timeout)
 }
 
-fn stood_still(stall_timeout: Duration) -> Status {
+fn stalled(stall_timeout: Duration) -> Status {
     Status::deadline_exceeded(format!("no progress for {} s", stall_timeout.as_secs()))
 }
 
@@ -119,14 +119,14 @@ fn header_of(file: &SnapshotFile) -> FileHeader {
 }
 
 /// Reads the snapshot's files and sends them in chunks.
-struct Pieces {
+struct ChunkSender {
     to: mpsc::Sender<SnapshotChunk>,
     sent: Arc<AtomicU64>,
     /// Digests of the files that the receiver has.
     arrived: BTreeSet<Vec<u8>>,
 }
 
-impl Pieces {
+impl ChunkSender {
     /// Returns whether the connection still accepts chunks. If not, the RPC's response has the error.
     fn put(&self, part: Part) -> bool {
         self.sent.fetch_add(1, Ordering::Relaxed);
@@ -145,8 +145,8 @@ impl Pieces {
         let mut goes_on = self.put(Part::File(FileHeader { digest, arrived, ..header_of(file) })) && !arrived;
         let mut source = File::open(&file.path)?;
         while goes_on {
-            let mut piece = Vec::with_capacity(PIECE_BYTES);
-            Read::take(&mut source, PIECE_BYTES as u64).read_to_end(&mut piece)?;
+            let mut piece = Vec::with_capacity(CHUNK_BYTES);
+            Read::take(&mut source, CHUNK_BYTES as u64).read_to_end(&mut piece)?;
             goes_on = !piece.is_empty() && self.put(Part::Bytes(Bytes::from(piece)));
         }
         Ok(())

@@ -7,7 +7,7 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::{
-    data_dir::{DataDir, Identity},
+    data_dir::{DataDir, NodeIdentity},
     store::StateStore,
 };
 
@@ -19,7 +19,7 @@ struct World {
 impl World {
     fn new() -> Self {
         let root = tempfile::tempdir().unwrap();
-        let dir = DataDir::open(root.path(), Identity { origin: "example.org/log".to_owned(), node_id: 1 }).unwrap();
+        let dir = DataDir::open(root.path(), NodeIdentity { origin: "example.org/log".to_owned(), node_id: 1 }).unwrap();
         Self { store: StateStore::open(&dir).unwrap().0, _root: root }
     }
 
@@ -104,13 +104,13 @@ async fn what_arrived_whole_before_a_break_need_not_come_again() {
     world.receive(broken, 2).await.unwrap_err();
     let coming = ["000001.sst", "000002.sst"].map(|name| FileHeader { name: name.to_owned(), size_bytes: 3, ..FileHeader::default() });
     let digest = blake3::derive_key(CONTEXT, b"one").to_vec();
-    assert_eq!(world.store.arrivals().among(&coming), std::slice::from_ref(&digest));
+    assert_eq!(world.store.arrivals().retain_and_list(&coming), std::slice::from_ref(&digest));
 
     let known = || part(Part::File(FileHeader { digest: digest.clone(), arrived: true, ..coming[0].clone() }));
     let files = world.receive(vec![known(), header_of("000002.sst", b"two"), bytes(b"two")], 2).await.unwrap();
     assert_eq!(fs::read(files.path_of("000001.sst").unwrap()).unwrap(), b"one");
     // A newer snapshot no longer has the first file.
-    assert_eq!(world.store.arrivals().among(&coming[1..]).len(), 1);
+    assert_eq!(world.store.arrivals().retain_and_list(&coming[1..]).len(), 1);
     world.receive(vec![known()], 1).await.unwrap_err();
 }
 
@@ -120,7 +120,7 @@ async fn a_transfer_goes_on_for_as_long_as_either_end_makes_progress() {
     let minutes = || began.elapsed().as_secs() / 60;
     // Two hours of sending, one of checking, then nothing.
     let steps = || std::future::ready([minutes().min(120), minutes().saturating_sub(120).min(60)]);
-    assert_eq!(sending::give_up(Duration::from_mins(2), steps, || false).await.code(), tonic::Code::DeadlineExceeded);
+    assert_eq!(sending::wait_for_stall(Duration::from_mins(2), steps, || false).await.code(), tonic::Code::DeadlineExceeded);
     assert_eq!(minutes(), 182);
-    assert_eq!(sending::give_up(Duration::from_mins(2), steps, || true).await.code(), tonic::Code::Aborted);
+    assert_eq!(sending::wait_for_stall(Duration::from_mins(2), steps, || true).await.code(), tonic::Code::Aborted);
 }

@@ -25,7 +25,7 @@ const GROUP_ROWS_MAX: usize = 1_024;
 
 /// What was applied and may not be in the database yet.
 #[derive(Debug, Default)]
-pub(super) struct Gathered {
+pub(super) struct WriteBuffer {
     /// Held only for in-memory access.
     layers: Mutex<Layers>,
     /// Held while layers are written, so that they go in order.
@@ -50,7 +50,7 @@ struct Layer {
 
 #[allow(clippy::indexing_slicing, reason = "there is one place for each table")]
 impl Layer {
-    fn of(&self, table: Table) -> &RowMap {
+    fn table(&self, table: Table) -> &RowMap {
         &self.tables[table as usize]
     }
 
@@ -64,7 +64,7 @@ impl Layer {
 
     fn sorted(&self) -> impl Iterator<Item = ChangeRef<'_>> {
         Table::ALL.into_iter().flat_map(|table| {
-            let mut rows: Vec<_> = self.of(table).iter().map(|(key, value)| (table, key, value)).collect();
+            let mut rows: Vec<_> = self.table(table).iter().map(|(key, value)| (table, key, value)).collect();
             rows.sort_unstable_by_key(|(_, key, _)| *key);
             rows
         })
@@ -74,11 +74,11 @@ impl Layer {
 impl Layers {
     /// Returns the newest form of a row, if any layer has one.
     pub(super) fn row(&self, table: Table, key: &[u8]) -> Option<Option<Vec<u8>>> {
-        self.0.iter().rev().find_map(|layer| layer.of(table).get(key)).map(|value| value.map(<[u8]>::to_vec))
+        self.0.iter().rev().find_map(|layer| layer.table(table).get(key)).map(|value| value.map(<[u8]>::to_vec))
     }
 
     pub(super) fn have_rows_of(&self, table: Table) -> bool {
-        self.0.iter().any(|layer| !layer.of(table).is_empty())
+        self.0.iter().any(|layer| !layer.table(table).is_empty())
     }
 
     /// Scans the layers overlaid on a database. `below` scans the given number of rows from the database.
@@ -87,7 +87,7 @@ impl Layers {
         (table, range, direction, limit): (Table, KeyRange<'_>, Direction, usize),
         below: impl FnOnce(usize) -> Result<Vec<Row>, StoreFault>,
     ) -> Result<Vec<Row>, StoreFault> {
-        let rows = self.0.iter().flat_map(|layer| layer.of(table).iter());
+        let rows = self.0.iter().flat_map(|layer| layer.table(table).iter());
         let above: Vec<_> = rows.filter(|(key, _)| (range.from..range.to).contains(key)).collect();
         // Each removal may hide one of the database's rows.
         let below = below(limit.saturating_add(above.iter().filter(|(_, value)| value.is_none()).count()))?;
@@ -122,8 +122,8 @@ impl Layers {
     }
 }
 
-impl Gathered {
-    pub(super) fn takes<'a>(rows: impl Iterator<Item = ChangeRef<'a>>) -> bool {
+impl WriteBuffer {
+    pub(super) fn accepts<'a>(rows: impl Iterator<Item = ChangeRef<'a>>) -> bool {
         rows.count() < GROUP_ROWS_MAX
     }
 
@@ -131,7 +131,7 @@ impl Gathered {
         self.layers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn room(&self) -> Box<Tables> {
+    fn spare_tables(&self) -> Box<Tables> {
         let spare = self.spare.lock().unwrap_or_else(PoisonError::into_inner).take();
         spare.unwrap_or_else(|| Box::new(std::array::from_fn(|_| RowMap::default())))
     }
@@ -148,23 +148,23 @@ impl Gathered {
 
 impl StateDb {
     /// On return: readers see the rows.
-    pub(super) fn gather<'a>(&self, rows: impl Iterator<Item = ChangeRef<'a>>, applied: &LogId<u64>) -> Result<(), StoreError> {
-        let mut layers = self.gathered.layers();
-        layers.add(rows, *applied, || self.gathered.room());
+    pub(super) fn buffer_rows<'a>(&self, rows: impl Iterator<Item = ChangeRef<'a>>, applied: &LogId<u64>) -> Result<(), StoreError> {
+        let mut layers = self.write_buffer.layers();
+        layers.add(rows, *applied, || self.write_buffer.spare_tables());
         let are_due = layers.are_due();
         drop(layers);
-        if are_due { self.settled().map(drop) } else { Ok(()) }
+        if are_due { self.drain_buffer().map(drop) } else { Ok(()) }
     }
 
     /// Drains the buffer, and returns the database with everything applied so far. A layer stays until it is written, even after a failure.
-    pub(super) fn settled(&self) -> Result<&DB, StoreError> {
-        let _turn = self.gathered.writing.lock().unwrap_or_else(PoisonError::into_inner);
-        let Layers(due) = self.gathered.layers().clone();
+    pub(super) fn drain_buffer(&self) -> Result<&DB, StoreError> {
+        let _turn = self.write_buffer.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let Layers(due) = self.write_buffer.layers().clone();
         for layer in due {
             let mut batch = self.batch(layer.sorted(), layer.bytes)?;
             batch.put_cf(self.family(POSITION)?, APPLIED, encode_applied(&layer.applied));
             self.db.write_opt(batch, &self.unlogged).map_err(|error| StoreError::database("writing", error))?;
-            self.gathered.retire(layer);
+            self.write_buffer.retire(layer);
         }
         Ok(&self.db)
     }
@@ -173,6 +173,6 @@ impl StateDb {
 impl Drop for StateDb {
     /// RocksDB flushes when it closes, which spares the next start from applying the Raft log again.
     fn drop(&mut self) {
-        drop(self.settled());
+        drop(self.drain_buffer());
     }
 }

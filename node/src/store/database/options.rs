@@ -10,7 +10,7 @@ const WRITE_BUFFERS_BYTES: usize = 64 << 20;
 const BLOCK_BYTES: usize = 16 << 10;
 const OPEN_FILES_MAX: i32 = 512;
 /// Size limit of each RocksDB info log file.
-const NOTES_BYTES: usize = 8 << 20;
+const INFO_LOG_BYTES: usize = 8 << 20;
 
 /// Tables that grow with the log, at scattered keys. In levels, each compaction would rewrite their old rows again.
 const TIERED: [Table; 5] = [Table::Statements, Table::SessionLeaves, Table::Intents, Table::KeyBlocks, Table::KeyHashes];
@@ -44,7 +44,7 @@ pub(super) fn of_database() -> Options {
     options.set_max_background_jobs(4);
     sst::limit_open_files(&mut options, OPEN_FILES_MAX);
     options.set_keep_log_file_num(4);
-    options.set_max_log_file_size(NOTES_BYTES);
+    options.set_max_log_file_size(INFO_LOG_BYTES);
     options
 }
 

@@ -59,18 +59,18 @@ fn run(arguments: &Arguments) -> anyhow::Result<Integrity> {
     }
     let entry = arguments.entry.as_deref().map(|path| read(path).with_context(|| path.display().to_string())).transpose()?;
     let mut output = io::BufWriter::new(io::stdout().lock());
-    let reports = print(&mut output, arguments, &policy, &Beside { entry, held }).and_then(|reports| output.flush().map(|()| reports));
+    let reports = print(&mut output, arguments, &policy, &ExtraInputs { entry, held }).and_then(|reports| output.flush().map(|()| reports));
     Ok(reports.context("cannot write")?.integrity())
 }
 
 /// Optional inputs that accompany the evidence files.
-struct Beside {
+struct ExtraInputs {
     entry: Option<Vec<u8>>,
     held: Option<HeldCheckpoint>,
 }
 
 /// Verifies the files in order. Text output streams each report and ends with a summary; JSON output is one document.
-fn print(output: &mut impl io::Write, arguments: &Arguments, policy: &Policy, extra: &Beside) -> io::Result<FileReports> {
+fn print(output: &mut impl io::Write, arguments: &Arguments, policy: &Policy, extra: &ExtraInputs) -> io::Result<FileReports> {
     let held = extra.held.as_ref();
     let mut reports = FileReports::default();
     let mut page = HtmlReport::default();

@@ -46,11 +46,11 @@ pub(crate) enum ArchiveError {
 /// The members of a zip file, by name, still compressed.
 #[derive(Debug)]
 pub(super) struct Archive<'a> {
-    members: BTreeMap<String, Packed<'a>>,
+    members: BTreeMap<String, CompressedMember<'a>>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-struct Header {
+struct MemberHeader {
     flags: u16,
     method: u16,
     crc: u32,
@@ -60,8 +60,8 @@ struct Header {
 }
 
 #[derive(Debug)]
-struct Packed<'a> {
-    header: Header,
+struct CompressedMember<'a> {
+    header: MemberHeader,
     data: &'a [u8],
 }
 
@@ -83,7 +83,7 @@ impl<'a> Archive<'a> {
             if unpacked > UNPACKED_BYTES_MAX || header.bytes > MEMBER_BYTES_MAX || u64::from(header.bytes) > possible {
                 return Err(ArchiveError::TooLarge(name));
             }
-            if members.insert(name.clone(), Packed { header, data }).is_some() {
+            if members.insert(name.clone(), CompressedMember { header, data }).is_some() {
                 return Err(ArchiveError::Twice(name));
             }
         }
@@ -133,7 +133,7 @@ fn directory(file: &[u8]) -> Result<(&[u8], usize, u16), ArchiveError> {
 }
 
 /// Reads one central directory header and the offset of its member.
-fn central(directory: &mut &[u8]) -> Result<(Header, usize), ArchiveError> {
+fn central(directory: &mut &[u8]) -> Result<(MemberHeader, usize), ArchiveError> {
     const DAMAGED: ArchiveError = ArchiveError::Layout("a header of the directory");
     let (mut fixed, rest) = directory.split_at_checked(CENTRAL_BYTES).ok_or(DAMAGED)?;
     let fixed = &mut fixed;
@@ -152,11 +152,11 @@ fn central(directory: &mut &[u8]) -> Result<(Header, usize), ArchiveError> {
     if !is_header || comment_bytes != 0 || disk != Some(0) || !is_known || !is_stored_whole {
         return Err(ArchiveError::Layout("a member is encrypted, streamed, commented on, or packed in another way"));
     }
-    Ok((Header { name: name.to_vec(), ..header }, at))
+    Ok((MemberHeader { name: name.to_vec(), ..header }, at))
 }
 
 /// Reads the local header at an offset, which must match the central one, and the compressed data after it. Advances the offset past both.
-fn local<'a>(file: &'a [u8], at: &mut usize, expected: &Header) -> Result<&'a [u8], ArchiveError> {
+fn local<'a>(file: &'a [u8], at: &mut usize, expected: &MemberHeader) -> Result<&'a [u8], ArchiveError> {
     const DAMAGED: ArchiveError = ArchiveError::Layout("a header before a member");
     let (_, rest) = file.split_at_checked(*at).ok_or(DAMAGED)?;
     let (mut fixed, rest) = rest.split_at_checked(LOCAL_BYTES).ok_or(DAMAGED)?;
@@ -167,7 +167,7 @@ fn local<'a>(file: &'a [u8], at: &mut usize, expected: &Header) -> Result<&'a [u
     let (name, rest) = rest.split_at_checked(name_bytes).ok_or(DAMAGED)?;
     let (_, rest) = rest.split_at_checked(extra_bytes).ok_or(DAMAGED)?;
     let (data, _) = rest.split_at_checked(expected.packed_bytes as usize).ok_or(DAMAGED)?;
-    if !is_header || *expected != (Header { name: name.to_vec(), ..header }) {
+    if !is_header || *expected != (MemberHeader { name: name.to_vec(), ..header }) {
         return Err(ArchiveError::Layout("the headers of a member differ"));
     }
     *at += LOCAL_BYTES + name_bytes + extra_bytes + data.len();
@@ -175,12 +175,12 @@ fn local<'a>(file: &'a [u8], at: &mut usize, expected: &Header) -> Result<&'a [u
 }
 
 /// Reads the fields common to both headers, starting at the flags, and the lengths of the name and the extra fields.
-fn shared(fixed: &mut &[u8]) -> Option<(Header, usize, usize)> {
+fn shared(fixed: &mut &[u8]) -> Option<(MemberHeader, usize, usize)> {
     let (flags, method) = (u16_of(fixed)?, u16_of(fixed)?);
     skip(fixed, 4);
     let (crc, packed_bytes, bytes) = (u32_of(fixed)?, u32_of(fixed)?, u32_of(fixed)?);
     let (name_bytes, extra_bytes) = (u16_of(fixed)?, u16_of(fixed)?);
-    Some((Header { flags, method, crc, packed_bytes, bytes, name: Vec::new() }, name_bytes.into(), extra_bytes.into()))
+    Some((MemberHeader { flags, method, crc, packed_bytes, bytes, name: Vec::new() }, name_bytes.into(), extra_bytes.into()))
 }
 
 fn u16_of(bytes: &mut &[u8]) -> Option<u16> {

@@ -2,7 +2,7 @@
 
 use proofline_proto::{logs, v1};
 
-use super::members::{MemberError, Members, QUESTION};
+use super::members::{BundleMembers, MemberError, QUESTION};
 use crate::checkpoint::Checkpoint;
 use crate::completeness::SpanVerifier;
 use crate::consistency::{ConsistencyError, ConsistencyProof};
@@ -15,7 +15,7 @@ use crate::tree::verify_consistency;
 use crate::trust::VerifiedCheckpoint;
 
 /// One log of a file.
-pub(super) struct Log {
+pub(super) struct BundleLog {
     pub(super) checkpoint: VerifiedCheckpoint,
     pub(super) note: Vec<u8>,
     pub(super) registry: Registry,
@@ -23,9 +23,9 @@ pub(super) struct Log {
     pub(super) commands: Vec<LogEntry>,
 }
 
-impl Log {
+impl BundleLog {
     /// Runs the checkpoint, genesis and command checks for every log of a file, oldest first.
-    pub(super) fn all(report: &mut Report, members: &Members<'_>, newest: &VerifiedCheckpoint, policy: &Policy) -> Option<Vec<Self>> {
+    pub(super) fn all(report: &mut Report, members: &BundleMembers<'_>, newest: &VerifiedCheckpoint, policy: &Policy) -> Option<Vec<Self>> {
         let (unmade, mut all) = (report.checks.clone(), Vec::new());
         for log in members.earlier.iter().copied().map(Some).chain([None]) {
             // Reset the checks, so that one that passed for an earlier log is not reported as passed if this log fails before it.
@@ -35,15 +35,22 @@ impl Log {
             let is_earlier =
                 |log: u32| log < newest.log() && logs::split(checkpoint.origin.as_str()) == (logs::split(newest.origin.as_str()).0, log);
             if let Some(log) = log.filter(|log| !is_earlier(*log)) {
-                return report.settle(CheckName::Origin, |_| String::new(), Err(MemberError::OtherLog { log, origin: checkpoint.origin }));
+                return report.record_check(
+                    CheckName::Origin,
+                    |_| String::new(),
+                    Err(MemberError::OtherLog { log, origin: checkpoint.origin }),
+                );
             }
             let proven = registrations::verify_set(&registrations, &checkpoint);
-            let commands = report.settle(CheckName::RegistrationsInclusion, |it| format!("{} entries", it.len()), proven)?;
+            let commands = report.record_check(CheckName::RegistrationsInclusion, |it| format!("{} entries", it.len()), proven)?;
             let genesis = registrations::genesis(&commands, &checkpoint, policy);
-            let genesis = report.settle(CheckName::Genesis, |_| "names this origin and the policy's log key".to_owned(), genesis)?;
+            let genesis = report.record_check(CheckName::Genesis, |_| "names this origin and the policy's log key".to_owned(), genesis)?;
             let registry = registrations::replay(genesis, &commands);
-            let registry =
-                report.settle(CheckName::CommandSignatures, |_| "operators with the role signed each command".to_owned(), registry)?;
+            let registry = report.record_check(
+                CheckName::CommandSignatures,
+                |_| "operators with the role signed each command".to_owned(),
+                registry,
+            )?;
             all.push(Self { checkpoint, note, registry, commands });
         }
         Some(all)
@@ -62,7 +69,12 @@ impl Log {
 }
 
 /// Returns the verifier for the answer that a file claims to hold.
-pub(super) fn expected(report: &mut Report, members: &Members<'_>, newest: &VerifiedCheckpoint, policy: &Policy) -> Option<SpanVerifier> {
+pub(super) fn expected(
+    report: &mut Report,
+    members: &BundleMembers<'_>,
+    newest: &VerifiedCheckpoint,
+    policy: &Policy,
+) -> Option<SpanVerifier> {
     let read = || members.read(QUESTION)?.map(|bytes| decode_file::<v1::LineageQuestion>("LineageQuestion", &bytes)).transpose();
     let Some(mut question) = readable(report, read())? else { return Some(SpanVerifier::of_one_log(newest.log())) };
     let span = logs::log_of(question.from_index)..=logs::log_of(question.to_index);
@@ -75,12 +87,12 @@ pub(super) fn expected(report: &mut Report, members: &Members<'_>, newest: &Veri
     Some(SpanVerifier::new(policy, newest.origin.as_str(), question, span))
 }
 
-fn read(members: &Members<'_>, log: Option<u32>) -> Result<(Vec<u8>, v1::Registrations), FormatError> {
+fn read(members: &BundleMembers<'_>, log: Option<u32>) -> Result<(Vec<u8>, v1::Registrations), FormatError> {
     let folder = log.map(|log| format!("logs/{log}/")).unwrap_or_default();
     let note = part(members.read(&format!("{folder}checkpoint"))?, "checkpoint")?;
     Ok((note, decode_file("Registrations", &part(members.read(&format!("{folder}registrations.binpb"))?, "registrations")?)?))
 }
 
 fn readable<T>(report: &mut Report, read: Result<T, FormatError>) -> Option<T> {
-    if read.is_ok() { read.ok() } else { report.settle(CheckName::Format, |_| String::new(), read) }
+    if read.is_ok() { read.ok() } else { report.record_check(CheckName::Format, |_| String::new(), read) }
 }

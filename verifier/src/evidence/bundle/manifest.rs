@@ -74,7 +74,7 @@ impl Manifest {
     /// [`ManifestError`].
     pub fn parse(bytes: &[u8]) -> Result<Self, ManifestError> {
         let document: Value = serde_json::from_slice(bytes).map_err(|error| ManifestError::Json(error.to_string()))?;
-        let mut parts = Parts(document.as_object().cloned().ok_or(ManifestError::Part("an object"))?);
+        let mut parts = FieldReader(document.as_object().cloned().ok_or(ManifestError::Part("an object"))?);
         let format = parts.text("format")?;
         if format != EVIDENCE_FORMAT {
             return Err(ManifestError::Version(format));
@@ -115,7 +115,7 @@ impl Manifest {
 fn parse_members(value: &Value) -> Result<Vec<ManifestMember>, ManifestError> {
     let mut members: Vec<ManifestMember> = Vec::new();
     for one in value.as_array().ok_or(ManifestError::Part("members"))? {
-        let mut parts = Parts(one.as_object().cloned().ok_or(ManifestError::Part("a member"))?);
+        let mut parts = FieldReader(one.as_object().cloned().ok_or(ManifestError::Part("a member"))?);
         let member = ManifestMember { name: parts.text("name")?, sha256: parts.text("sha256")?, bytes: parts.number("bytes")? };
         parts.end()?;
         if members.last().is_some_and(|last| last.name >= member.name) {
@@ -127,9 +127,9 @@ fn parse_members(value: &Value) -> Result<Vec<ManifestMember>, ManifestError> {
 }
 
 /// The fields of a JSON object that have not been consumed yet.
-struct Parts(Map<String, Value>);
+struct FieldReader(Map<String, Value>);
 
-impl Parts {
+impl FieldReader {
     fn take(&mut self, name: &'static str) -> Result<Value, ManifestError> {
         self.0.remove(name).ok_or(ManifestError::Part(name))
     }

@@ -45,7 +45,7 @@ impl Refusal for MemberError {
 }
 
 /// A file of evidence, opened.
-pub(super) struct Members<'a> {
+pub(super) struct BundleMembers<'a> {
     archive: Archive<'a>,
     pub(super) manifest: Manifest,
     /// Number of pages.
@@ -58,7 +58,7 @@ pub(super) struct Members<'a> {
     pub(super) earlier: BTreeSet<u32>,
 }
 
-impl<'a> Members<'a> {
+impl<'a> BundleMembers<'a> {
     /// Opens a file: every name is one of the format, and pages have no gap.
     pub(super) fn open(file: &'a [u8]) -> Result<Self, FormatError> {
         let archive = Archive::parse(file)?;
@@ -68,7 +68,7 @@ impl<'a> Members<'a> {
             match (page_number(name), facts_index(name)) {
                 (Some(number), _) if number == pages => pages += 1,
                 (None, Some(index)) => drop(facts.insert(index)),
-                (None, None) if let Some(place) = content_place(name) => drop(contents.insert(place)),
+                (None, None) if let Some(place) = parse_content_name(name) => drop(contents.insert(place)),
                 (None, None) if [MANIFEST, "checkpoint", "registrations.binpb", "consistency-proof", "payloads.binpb"].contains(&name) => {}
                 (None, None) if has_logs && let Some(log) = log_number(name) => drop(earlier.insert(log)),
                 (None, None) if has_logs && (name == QUESTION || name.strip_prefix("prefixes/").and_then(parse_decimal).is_some()) => {}
@@ -125,7 +125,7 @@ fn log_number(name: &str) -> Option<u32> {
     u32::try_from(parse_decimal(log)?).ok().filter(|_| ["checkpoint", "registrations.binpb"].contains(&member))
 }
 
-fn content_place(name: &str) -> Option<(EntryIndex, Vec<u8>)> {
+fn parse_content_name(name: &str) -> Option<(EntryIndex, Vec<u8>)> {
     let (index, digest) = name.strip_prefix("payloads/")?.split_once('-')?;
     let place = (EntryIndex(parse_decimal(index)?), parse_digest(digest)?);
     // Accept only the canonical name.

@@ -8,11 +8,11 @@ use v1::command::Action;
 use v1::entry_core::Body;
 
 use super::archive::ArchiveError;
-use super::logs::Log;
-use super::members::Members;
-use super::payloads::{Disclosed, PayloadError};
+use super::logs::BundleLog;
+use super::members::BundleMembers;
+use super::payloads::{PayloadError, PayloadVerifier};
 use crate::checkpoint::Checkpoint;
-use crate::completeness::{AnswerError, AnswerSummary, LogStretch, SpanVerifier, VerifiedPage, place_of_event, place_of_statement};
+use crate::completeness::{AnswerError, AnswerSummary, LogSegment, SpanVerifier, VerifiedPage, batch_id_of_event, batch_id_of_statement};
 use crate::consistency::ConsistencyError;
 use crate::coordinate::EntryIndex;
 use crate::entry::LogEntry;
@@ -100,18 +100,18 @@ impl Refusal for PageError {
 }
 
 /// Verifies the pages of a file.
-pub(super) struct Pages<'a> {
-    members: &'a Members<'a>,
-    logs: &'a [Log],
+pub(super) struct PageVerifier<'a> {
+    members: &'a BundleMembers<'a>,
+    logs: &'a [BundleLog],
     answer: SpanVerifier,
     unused_facts: BTreeSet<EntryIndex>,
-    payloads: Disclosed,
-    seen: Seen,
+    payloads: PayloadVerifier,
+    seen: PageCounts,
 }
 
 /// Counts collected from the pages.
 #[derive(Debug, Default)]
-struct Seen {
+struct PageCounts {
     checked_facts: u64,
     missing_facts: u64,
     signed_by_nodes: u64,
@@ -120,9 +120,9 @@ struct Seen {
 /// The pages of a file that passed every check.
 pub(super) struct CheckedPages {
     pub(super) summary: AnswerSummary,
-    pub(super) stretches: Vec<LogStretch>,
-    pub(super) payloads: Disclosed,
-    seen: Seen,
+    pub(super) stretches: Vec<LogSegment>,
+    pub(super) payloads: PayloadVerifier,
+    seen: PageCounts,
 }
 
 impl CheckedPages {
@@ -138,9 +138,9 @@ impl CheckedPages {
     }
 }
 
-impl<'a> Pages<'a> {
-    pub(super) fn new(members: &'a Members<'a>, logs: &'a [Log], answer: SpanVerifier, payloads: Disclosed) -> Self {
-        Self { members, logs, answer, unused_facts: members.facts.clone(), payloads, seen: Seen::default() }
+impl<'a> PageVerifier<'a> {
+    pub(super) fn new(members: &'a BundleMembers<'a>, logs: &'a [BundleLog], answer: SpanVerifier, payloads: PayloadVerifier) -> Self {
+        Self { members, logs, answer, unused_facts: members.facts.clone(), payloads, seen: PageCounts::default() }
     }
 
     /// Runs the checks on every page and records their outcomes in the report.
@@ -153,19 +153,19 @@ impl<'a> Pages<'a> {
         if let Err(error) = result {
             let check = error.check();
             for earlier in PAGE_CHECKS.iter().take_while(|name| **name != check && PAGE_CHECKS.contains(&check)) {
-                report.settle(*earlier, |()| "passed on the pages that were read".to_owned(), Ok::<_, PageError>(()));
+                report.record_check(*earlier, |()| "passed on the pages that were read".to_owned(), Ok::<_, PageError>(()));
             }
-            return report.settle(check, |_| String::new(), Err(error));
+            return report.record_check(check, |_| String::new(), Err(error));
         }
         let (seen, payloads) = (self.seen, self.payloads);
         let stretches = self.answer.stretches().to_vec();
         let summary = self.answer.finish()?;
         if stretches.len() > 1 {
             let describe = |(): &()| format!("{} logs without a gap, as far as the pages go", stretches.len());
-            report.settle(CheckName::Logs, describe, Ok::<_, PageError>(()));
+            report.record_check(CheckName::Logs, describe, Ok::<_, PageError>(()));
         }
         for name in PAGE_CHECKS {
-            report.settle(name, |()| describe(name, pages, &summary, &seen, &payloads), Ok::<_, PageError>(()));
+            report.record_check(name, |()| describe(name, pages, &summary, &seen, &payloads), Ok::<_, PageError>(()));
         }
         Some(CheckedPages { summary, stretches, payloads, seen })
     }
@@ -174,10 +174,10 @@ impl<'a> Pages<'a> {
         let page: v1::LineagePage = decode_file("LineagePage", &self.members.page(number)?)?;
         let (verified, registry) = self.push(&page)?;
         let statements: BTreeMap<_, _> =
-            page.statements.iter().filter_map(|part| part.statement.as_ref()).map(|it| (place_of_statement(it), it)).collect();
+            page.statements.iter().filter_map(|part| part.statement.as_ref()).map(|it| (batch_id_of_statement(it), it)).collect();
         for one in verified.found.iter().chain(&verified.beside) {
             if let (Body::Event(recorded), Some(event)) = (&one.entry.body, &one.entry.event) {
-                let place = place_of_event(&recorded.at.clone().unwrap_or_default());
+                let place = batch_id_of_event(&recorded.at.clone().unwrap_or_default());
                 if let Some(statement) = statements.get(&place) {
                     verify_key(one.entry.index, statement, registry).map_err(PageError::Key)?;
                     verify_scope(one.entry.index, event, &statement.collector_id, registry).map_err(PageError::Scope)?;
@@ -251,7 +251,7 @@ impl<'a> Pages<'a> {
     }
 }
 
-fn describe(name: CheckName, pages: u64, summary: &AnswerSummary, seen: &Seen, payloads: &Disclosed) -> String {
+fn describe(name: CheckName, pages: u64, summary: &AnswerSummary, seen: &PageCounts, payloads: &PayloadVerifier) -> String {
     match name {
         CheckName::PageOrder => format!("{pages} pages of one answer"),
         CheckName::EntriesInclusion => format!("{} entries of the answer, and what stands beside them", summary.entries),

@@ -9,7 +9,7 @@ use v1::disclosed_payload::State;
 use v1::entry_core::Body;
 
 use super::archive::ArchiveError;
-use super::members::Members;
+use super::members::BundleMembers;
 use crate::coordinate::EntryIndex;
 use crate::entry::LogEntry;
 use crate::evidence::{FormatError, decode_file};
@@ -65,11 +65,11 @@ impl Refusal for PayloadError {
 }
 
 /// Entry and digest of a commitment.
-type Place = (EntryIndex, Vec<u8>);
+type PayloadId = (EntryIndex, Vec<u8>);
 
 /// Verifies the payloads that a file discloses.
-pub(super) struct Disclosed {
-    said: BTreeMap<Place, State>,
+pub(super) struct PayloadVerifier {
+    listed: BTreeMap<PayloadId, State>,
     erasures: BTreeMap<EntryIndex, DataSubject>,
     named: Vec<Fact>,
     /// Payloads whose content is in the file.
@@ -80,9 +80,9 @@ pub(super) struct Disclosed {
     pub(super) missing: u64,
 }
 
-impl Disclosed {
+impl PayloadVerifier {
     /// Reads the file's payload list, and the erasures among its proven commands.
-    pub(super) fn open<'a>(members: &Members<'_>, commands: impl Iterator<Item = &'a LogEntry>) -> Result<Self, PayloadError> {
+    pub(super) fn open<'a>(members: &BundleMembers<'_>, commands: impl Iterator<Item = &'a LogEntry>) -> Result<Self, PayloadError> {
         let list: v1::PayloadList = match members.read("payloads.binpb")? {
             Some(bytes) => decode_file("PayloadList", &bytes)?,
             None => v1::PayloadList::default(),
@@ -95,22 +95,22 @@ impl Disclosed {
             }
             said.insert(place, state);
         }
-        let is_given = |place: &&Place| matches!(said.get(*place), Some(State::Salt(_)));
+        let is_given = |place: &&PayloadId| matches!(said.get(*place), Some(State::Salt(_)));
         if let Some(stray) = members.contents.iter().find(|place| !is_given(place)) {
             return Err(PayloadError::StrayContent(content_name(stray)));
         }
         let erasures = commands.filter_map(|entry| Some((entry.index, erasure(entry)?))).collect();
-        Ok(Self { said, erasures, named: Vec::new(), given: 0, erased: 0, missing: 0 })
+        Ok(Self { listed: said, erasures, named: Vec::new(), given: 0, erased: 0, missing: 0 })
     }
 
     /// Checks the disclosed payloads of one entry of the answer.
-    pub(super) fn check(&mut self, members: &Members<'_>, entry: &LogEntry) -> Result<(), PayloadError> {
+    pub(super) fn check(&mut self, members: &BundleMembers<'_>, entry: &LogEntry) -> Result<(), PayloadError> {
         let Some(event) = &entry.event else { return Ok(()) };
         let index = entry.index;
         let mut digests = BTreeSet::new();
         for commitment in event.payloads.iter().filter(|it| digests.insert(it.digest.clone())) {
             let place = (index, commitment.digest.clone());
-            let told = match self.said.remove(&place) {
+            let told = match self.listed.remove(&place) {
                 None => {
                     self.missing += 1;
                     continue;
@@ -145,7 +145,7 @@ impl Disclosed {
 
     /// Checks that every listed payload belongs to an entry of the answer.
     pub(super) fn end(&self) -> Result<(), PayloadError> {
-        self.said.first_key_value().map_or(Ok(()), |((index, _), _)| Err(PayloadError::Stray(*index)))
+        self.listed.first_key_value().map_or(Ok(()), |((index, _), _)| Err(PayloadError::Stray(*index)))
     }
 
     /// Returns the report lines for individual payloads.
@@ -167,7 +167,7 @@ fn erasure(entry: &LogEntry) -> Option<DataSubject> {
 }
 
 /// Names the member that holds the content of a payload.
-pub(super) fn content_name((index, digest): &Place) -> String {
+pub(super) fn content_name((index, digest): &PayloadId) -> String {
     let digest: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();
     format!("payloads/{index}-{digest}")
 }

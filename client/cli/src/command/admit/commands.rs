@@ -4,17 +4,17 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, ensure};
 use clap::ValueEnum as _;
-use proofline_client::{CallError, CommandError, Existing, Reason, Signatory, sign_command};
-use proofline_joining::{Request, Wanted};
+use proofline_client::{CallError, CommandError, IfExists, Reason, Signatory, sign_command};
+use proofline_joining::{JoinRequest, RequestedIdentity};
 use proofline_proto::v1::{self, command::Action};
 use proofline_verifier::{command_authority, decode_canonical};
 use prost::Message as _;
 
 use super::{
-    Asked, Outcome, answer, ensure_no_name_twice,
+    AdmissionResult, RequestFile, answer, ensure_no_name_twice,
     founding::{grants, operator},
     policy,
-    replacing::{self, Replacement},
+    replacing::{self, NewNode},
     write_answer,
 };
 use crate::{
@@ -24,14 +24,14 @@ use crate::{
 };
 
 /// Long enough for the second registrar to sign.
-const LIFE: Duration = Duration::from_secs(8 * 3_600);
+const COMMAND_LIFETIME: Duration = Duration::from_secs(8 * 3_600);
 
-pub(super) async fn admit(files: &mut [Asked], arguments: &AdmitArguments, connection: &Connection) -> Result<Vec<Outcome>> {
+pub(super) async fn admit(files: &mut [RequestFile], arguments: &AdmitArguments, connection: &Connection) -> Result<Vec<AdmissionResult>> {
     ensure_no_name_twice(files)?;
     let logs = connection.client.learn_logs().await?;
-    let nodes = files.iter().filter(|it| matches!(it.request.wants, Wanted::Node { .. })).count();
+    let nodes = files.iter().filter(|it| matches!(it.request.wants, RequestedIdentity::Node { .. })).count();
     ensure!(nodes <= 1, "admit one node at a time: each must catch up before the next one joins");
-    let replacement = if nodes == 0 { None } else { Some(Replacement::of(files, arguments, connection).await?) };
+    let replacement = if nodes == 0 { None } else { Some(NewNode::of(files, arguments, connection).await?) };
     let signatories = signatories(&arguments.signers, connection)?;
     let text = policy(&connection.profile.policy)?;
     let endpoints: Vec<String> = connection.profile.endpoints.iter().map(ToString::to_string).collect();
@@ -41,35 +41,35 @@ pub(super) async fn admit(files: &mut [Asked], arguments: &AdmitArguments, conne
         let signed = sign(&it.request, actions, &signatories, logs.newest_origin())?;
         if signed.iter().any(|(command, needed)| command.signatures.len() < *needed) {
             it.request.commands = signed.iter().map(|(command, _)| hex::encode(command.encode_to_vec())).collect();
-            it.request.write(&it.path, Existing::Replaced)?;
-            outcomes.push(Outcome::Waits { whom: "another registrar" });
+            it.request.write(&it.path, IfExists::Replaced)?;
+            outcomes.push(AdmissionResult::Pending { whom: "another registrar" });
             continue;
         }
         for (command, _) in signed {
             submit(command, connection).await.with_context(|| it.path.display().to_string())?;
         }
         let mut answer = answer(it, &connection.profile.origin, &text, &endpoints)?;
-        if let Some(replacement) = replacement.as_ref().filter(|_| matches!(it.request.wants, Wanted::Node { .. })) {
+        if let Some(replacement) = replacement.as_ref().filter(|_| matches!(it.request.wants, RequestedIdentity::Node { .. })) {
             answer.place = Some(replacement.place(it, connection).await?);
         }
         outcomes.push(write_answer(it, &answer)?);
     }
-    if let Some((replacement, Outcome::Admitted { answer, fingerprint })) =
-        replacement.as_ref().zip(outcomes.iter().find(|it| matches!(it, Outcome::Admitted { .. })))
+    if let Some((replacement, AdmissionResult::Admitted { answer, fingerprint })) =
+        replacement.as_ref().zip(outcomes.iter().find(|it| matches!(it, AdmissionResult::Admitted { .. })))
     {
         replacing::wait(replacement, answer, fingerprint, connection).await?;
     }
     Ok(outcomes)
 }
 
-fn actions(file: &Asked, replacement: Option<&Replacement>) -> Vec<Action> {
+fn actions(file: &RequestFile, replacement: Option<&NewNode>) -> Vec<Action> {
     let grant = |grant| Action::GrantRole(v1::GrantRole { grant: Some(grant) });
     match &file.request.wants {
-        Wanted::Person { .. } => {
+        RequestedIdentity::Person { .. } => {
             let operator = operator(file).map(|operator| Action::RegisterOperator(v1::RegisterOperator { operator: Some(operator) }));
             grants(file).into_iter().map(grant).chain(operator).collect()
         }
-        Wanted::Collector { tenant, vantages, agents } => {
+        RequestedIdentity::Collector { tenant, vantages, agents } => {
             let vantage = |name: &String| VantageName::from_str(name, true).ok().map(|it| v1::Vantage::from(it).into());
             let registration = v1::RegisterCollector {
                 collector_id: file.request.name.clone(),
@@ -84,13 +84,13 @@ fn actions(file: &Asked, replacement: Option<&Replacement>) -> Vec<Action> {
             let role = v1::RoleGrant { spiffe_id: file.spiffe_id(), role: v1::Role::Collector.into(), tenant_id: tenant.clone() };
             vec![Action::RegisterCollector(registration), grant(role)]
         }
-        Wanted::Node { .. } => replacement.map(|it| it.actions(file)).unwrap_or_default(),
+        RequestedIdentity::Node { .. } => replacement.map(|it| it.actions(file)).unwrap_or_default(),
     }
 }
 
 /// Signs each action, or the command that another registrar signed for it. Returns each command with the number of signatures that it
 /// needs.
-fn sign(request: &Request, actions: Vec<Action>, by: &[Signatory], origin: &str) -> Result<Vec<(v1::SignedCommand, usize)>> {
+fn sign(request: &JoinRequest, actions: Vec<Action>, by: &[Signatory], origin: &str) -> Result<Vec<(v1::SignedCommand, usize)>> {
     let now = u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_nanos())?;
     let earlier: Vec<v1::SignedCommand> =
         request.commands.iter().map(|text| Ok(decode_canonical("SignedCommand", &hex::decode(text)?)?)).collect::<Result<_>>()?;
@@ -106,7 +106,7 @@ fn sign(request: &Request, actions: Vec<Action>, by: &[Signatory], origin: &str)
                 }
                 command
             }
-            None => sign_command(origin, action, SystemTime::now() + LIFE, by)?,
+            None => sign_command(origin, action, SystemTime::now() + COMMAND_LIFETIME, by)?,
         };
         Ok((command, needed))
     };

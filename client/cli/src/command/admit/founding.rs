@@ -2,15 +2,15 @@
 
 use anyhow::{Context as _, Result, ensure};
 use proofline_client::policy_of;
-use proofline_joining::{Member, Place, Role, Signs, Wanted};
+use proofline_joining::{Member, NodePlacement, RequestedIdentity, Role, SigningRole};
 use proofline_ledger::{check_genesis, limits::APPLY_VERSION_FINAL};
 use proofline_proto::v1;
 use prost::Message as _;
 
-use super::{Asked, Outcome, addresses, answer, ensure_no_name_twice, write_answer};
+use super::{AdmissionResult, RequestFile, addresses, answer, ensure_no_name_twice, write_answer};
 use crate::command::genesis::check_callers;
 
-pub(super) fn found(files: &[Asked], origin: &str) -> Result<Vec<Outcome>> {
+pub(super) fn found(files: &[RequestFile], origin: &str) -> Result<Vec<AdmissionResult>> {
     ensure_no_name_twice(files)?;
     let members = members(files);
     ensure!(!members.is_empty(), "a new log needs nodes: run `proofline join node` on each machine, and add the requests");
@@ -34,10 +34,10 @@ pub(super) fn found(files: &[Asked], origin: &str) -> Result<Vec<Outcome>> {
     let policy = policy_of(&genesis)?.encode();
     let endpoints: Vec<String> = members.iter().map(|it| format!("https://{}", it.client_address)).collect();
     let entry = hex::encode(genesis.encode_to_vec());
-    let give = |it: &Asked| {
+    let give = |it: &RequestFile| {
         let mut answer = answer(it, origin, &policy, &endpoints)?;
         let node_id = members.iter().find(|member| member.name == it.request.name).map(|member| member.node_id);
-        answer.place = node_id.map(|node_id| Place {
+        answer.place = node_id.map(|node_id| NodePlacement {
             node_id,
             founds: true,
             genesis: entry.clone(),
@@ -49,13 +49,14 @@ pub(super) fn found(files: &[Asked], origin: &str) -> Result<Vec<Outcome>> {
     files.iter().map(give).collect()
 }
 
-fn members(files: &[Asked]) -> Vec<Member> {
+fn members(files: &[RequestFile]) -> Vec<Member> {
     let nodes = files.iter().filter_map(|it| Some((it, addresses(&it.request.wants)?)));
-    let member = |((it, (peer_address, client_address)), node_id)| Member { node_id, name: Asked::name(it), peer_address, client_address };
+    let member =
+        |((it, (peer_address, client_address)), node_id)| Member { node_id, name: RequestFile::name(it), peer_address, client_address };
     nodes.zip(1..).map(member).collect()
 }
 
-impl Asked {
+impl RequestFile {
     fn name(&self) -> String {
         self.request.name.clone()
     }
@@ -75,17 +76,17 @@ impl Asked {
     }
 }
 
-fn node_key(file: &Asked, members: &[Member]) -> Option<v1::NodeKey> {
+fn node_key(file: &RequestFile, members: &[Member]) -> Option<v1::NodeKey> {
     let member = members.iter().find(|member| member.name == file.request.name)?;
     Some(v1::NodeKey { node_id: member.node_id, name: file.cosigner_name(), public_key: file.signing_key() })
 }
 
 /// Returns the operator key that a person requests.
-pub(super) fn operator(file: &Asked) -> Option<v1::OperatorKey> {
-    let Wanted::Person { signs, subject, .. } = &file.request.wants else { return None };
-    let role = |it: &Signs| match it {
-        Signs::Registrar => v1::OperatorRole::Registrar.into(),
-        Signs::Responder => v1::OperatorRole::Responder.into(),
+pub(super) fn operator(file: &RequestFile) -> Option<v1::OperatorKey> {
+    let RequestedIdentity::Person { signs, subject, .. } = &file.request.wants else { return None };
+    let role = |it: &SigningRole| match it {
+        SigningRole::Registrar => v1::OperatorRole::Registrar.into(),
+        SigningRole::Responder => v1::OperatorRole::Responder.into(),
     };
     (!signs.is_empty()).then(|| v1::OperatorKey {
         operator_id: file.request.name.clone(),
@@ -96,8 +97,8 @@ pub(super) fn operator(file: &Asked) -> Option<v1::OperatorKey> {
 }
 
 /// Returns the certificate roles that a person requests.
-pub(super) fn grants(file: &Asked) -> Vec<v1::RoleGrant> {
-    let Wanted::Person { roles, tenant, .. } = &file.request.wants else { return Vec::new() };
+pub(super) fn grants(file: &RequestFile) -> Vec<v1::RoleGrant> {
+    let RequestedIdentity::Person { roles, tenant, .. } = &file.request.wants else { return Vec::new() };
     let role = |it: &Role| match it {
         Role::Auditor => v1::Role::Auditor,
         Role::Responder => v1::Role::Responder,

@@ -4,12 +4,12 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, bail};
 use proofline_client::{Backup, policy_of};
-use proofline_joining::{Member, Place};
+use proofline_joining::{Member, NodePlacement};
 use prost::Message as _;
 
-use super::{Asked, Outcome, addresses, answer, write_answer};
+use super::{AdmissionResult, RequestFile, addresses, answer, write_answer};
 
-pub(super) fn admit(asked: &[Asked], directory: &Path, node_id: Option<u64>) -> Result<Outcome> {
+pub(super) fn admit(asked: &[RequestFile], directory: &Path, node_id: Option<u64>) -> Result<AdmissionResult> {
     let [asked] = asked else { bail!("one node restores a backup: admit the others once it runs") };
     let (peer_address, client_address) = addresses(&asked.request.wants).context("the request is not from a node")?;
     let backup = Backup::at(directory);
@@ -18,7 +18,7 @@ pub(super) fn admit(asked: &[Asked], directory: &Path, node_id: Option<u64>) -> 
         found.with_context(|| format!("{} is not a backup, or `proofline backup` never finished there", directory.display()))?;
     let node_id = node_id.unwrap_or(last_id.saturating_add(1));
     let mut answer = answer(asked, &genesis.origin, &policy_of(&genesis)?.encode(), &[format!("https://{client_address}")])?;
-    answer.place = Some(Place {
+    answer.place = Some(NodePlacement {
         node_id,
         founds: false,
         genesis: hex::encode(genesis.encode_to_vec()),

@@ -19,21 +19,21 @@ const PURPOSE: &str = "an action that waits for an approval";
 const NOT_KEPT: &str = "nobody can see what this call does: the collector did not keep its arguments";
 
 /// The call that an approval request is for.
-pub(crate) struct Call {
+pub(crate) struct PendingCall {
     /// The tool, and the server that has it.
     pub(crate) tool: String,
-    pub(crate) arguments: Arguments,
+    pub(crate) arguments: CallArguments,
 }
 
 /// The arguments of a call, if they can be shown.
-pub(crate) enum Arguments {
+pub(crate) enum CallArguments {
     /// They have the digest that the approval binds.
-    Seen(String),
+    Verified(String),
     /// The reason why they are not shown.
-    Unseen(String),
+    Unavailable(String),
 }
 
-impl Call {
+impl PendingCall {
     /// Reads the call with its arguments. The log records the read.
     pub(crate) async fn read(request: &v1::Approval, connection: &Connection) -> Result<Self> {
         let named = Self::named(request)?;
@@ -42,12 +42,12 @@ impl Call {
         let found = connection.client.payload(EntryIndex(request.intent_index), commitment, PURPOSE).await;
         let arguments = match found {
             Ok(PayloadRead::Given { content, .. }) => match is_bound(&content, &intent.action_digest) {
-                true => Arguments::Seen(String::from_utf8_lossy(&content).into_owned()),
-                false => Arguments::Unseen("the kept arguments are not those that the approval would cover".to_owned()),
+                true => CallArguments::Verified(String::from_utf8_lossy(&content).into_owned()),
+                false => CallArguments::Unavailable("the kept arguments are not those that the approval would cover".to_owned()),
             },
-            Ok(PayloadRead::Erased { by }) => Arguments::Unseen(format!("{NOT_KEPT}: entry {} erased them", by.0)),
-            Ok(PayloadRead::NotHeld(_)) => Arguments::Unseen(NOT_KEPT.to_owned()),
-            Err(error) => Arguments::Unseen(format!("its arguments cannot be read: {error}")),
+            Ok(PayloadRead::Erased { by }) => CallArguments::Unavailable(format!("{NOT_KEPT}: entry {} erased them", by.0)),
+            Ok(PayloadRead::NotHeld(_)) => CallArguments::Unavailable(NOT_KEPT.to_owned()),
+            Err(error) => CallArguments::Unavailable(format!("its arguments cannot be read: {error}")),
         };
         Ok(Self { arguments, ..named })
     }
@@ -55,7 +55,7 @@ impl Call {
     /// Builds the call from the list entry alone, without arguments.
     pub(crate) fn named(request: &v1::Approval) -> Result<Self> {
         let Some(intent) = &request.intent else {
-            let arguments = Arguments::Unseen("the node runs an older release, which does not show the call".to_owned());
+            let arguments = CallArguments::Unavailable("the node runs an older release, which does not show the call".to_owned());
             return Ok(Self { tool: "?".to_owned(), arguments });
         };
         let digest = approval_digest(&request.tenant_id, &request.session_id, &request.agent_id, intent);
@@ -65,21 +65,21 @@ impl Call {
         let tool = intent.tool.clone().unwrap_or_default();
         let name = if tool.name.is_empty() { intent.verb().as_str_name().to_ascii_lowercase() } else { tool.name };
         let tool = if tool.server_id.is_empty() { name } else { format!("{name} of {}", tool.server_id) };
-        Ok(Self { tool, arguments: Arguments::Unseen(NOT_KEPT.to_owned()) })
+        Ok(Self { tool, arguments: CallArguments::Unavailable(NOT_KEPT.to_owned()) })
     }
 
     pub(crate) fn json(&self) -> Value {
         match &self.arguments {
-            Arguments::Seen(text) => {
+            CallArguments::Verified(text) => {
                 let arguments = serde_json::from_str(text).unwrap_or_else(|_| Value::from(text.as_str()));
                 json!({ "tool": self.tool, "arguments": arguments })
             }
-            Arguments::Unseen(why) => json!({ "tool": self.tool, "arguments_unseen": why }),
+            CallArguments::Unavailable(why) => json!({ "tool": self.tool, "arguments_unseen": why }),
         }
     }
 
     /// Formats the call in one line of at most `characters`.
-    pub(crate) fn in_short(&self, characters: usize) -> String {
+    pub(crate) fn truncated(&self, characters: usize) -> String {
         let whole = self.to_string();
         match whole.char_indices().nth(characters) {
             Some((end, _)) => format!("{}…", whole.get(..end).unwrap_or_default()),
@@ -88,11 +88,11 @@ impl Call {
     }
 }
 
-impl fmt::Display for Call {
+impl fmt::Display for PendingCall {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.arguments {
-            Arguments::Seen(text) => write!(out, "{} {}", escape(&self.tool), escape(text)),
-            Arguments::Unseen(why) => write!(out, "{} ({why})", escape(&self.tool)),
+            CallArguments::Verified(text) => write!(out, "{} {}", escape(&self.tool), escape(text)),
+            CallArguments::Unavailable(why) => write!(out, "{} ({why})", escape(&self.tool)),
         }
     }
 }
@@ -127,9 +127,9 @@ mod tests {
     #[test]
     fn another_action_than_the_approval_binds_is_not_shown() {
         let mut of = asked("refund");
-        assert!(Call::named(&of).unwrap().to_string().starts_with("refund (nobody can see"));
+        assert!(PendingCall::named(&of).unwrap().to_string().starts_with("refund (nobody can see"));
         of.intent.as_mut().unwrap().amount_minor = 7;
-        assert!(Call::named(&of).is_err());
+        assert!(PendingCall::named(&of).is_err());
     }
 
     #[test]
@@ -143,7 +143,7 @@ mod tests {
 
     #[test]
     fn a_long_call_is_cut_between_characters() {
-        let call = Call { tool: "söng".to_owned(), arguments: Arguments::Seen("{}".to_owned()) };
-        assert_eq!((call.in_short(3), call.in_short(20)), ("sön…".to_owned(), "söng {}".to_owned()));
+        let call = PendingCall { tool: "söng".to_owned(), arguments: CallArguments::Verified("{}".to_owned()) };
+        assert_eq!((call.truncated(3), call.truncated(20)), ("sön…".to_owned(), "söng {}".to_owned()));
     }
 }

@@ -5,10 +5,10 @@ use maud::{Markup, html};
 
 use super::{
     html,
-    query::Query,
-    shell::Line,
+    query::QueryParams,
+    shell::CommandLine,
     trail::{self, KEYS},
-    visit::Visit,
+    visit::RequestContext,
 };
 use crate::{
     arguments::{EvidenceArguments, EvidenceCommand, ProveArguments},
@@ -17,19 +17,19 @@ use crate::{
 };
 
 /// A button that exports the result of a lineage query, or the proof of one entry if the query has the field `index`.
-pub(super) fn button(at: &Visit, query: &Query, label: &str) -> Markup {
+pub(super) fn button(at: &RequestContext, query: &QueryParams, label: &str) -> Markup {
     // Encoded as one field, because browsers change the line breaks in a field.
-    let fields = Query::of("question", query).and("tenant", &at.tenant).and("back", at.part("page", 0));
+    let fields = QueryParams::of("question", query).and("tenant", &at.tenant).and("back", at.part("page", 0));
     html! { form method="post" action="/export" data-key=(query) { (html::hidden(&fields)) button { (label) } } }
 }
 
-pub(super) fn line(at: &Visit, query: &Query) -> Line {
+pub(super) fn line(at: &RequestContext, query: &QueryParams) -> CommandLine {
     trail::line(at.line("evidence export"), query).option("out", "answer.evidence.zip")
 }
 
 /// Returns the name and the content of the file.
-pub(super) async fn file(at: &Visit) -> Result<(String, Vec<u8>)> {
-    let (query, directory) = (Query::parse(at.query.text("question").as_bytes()), private_directory()?);
+pub(super) async fn file(at: &RequestContext) -> Result<(String, Vec<u8>)> {
+    let (query, directory) = (QueryParams::parse(at.query.text("question").as_bytes()), private_directory()?);
     let (path, connection) = (directory.path().join("evidence"), at.connection());
     let (out, force) = (path.clone(), false);
     let (name, answer) = if let Some(index) = query.number("index")? {

@@ -1,7 +1,7 @@
 //! Predicts the messages that each outlet will get for a containment, using the ledger's own routing code.
 
 use maud::{Markup, html};
-use proofline_ledger::{Said, foretell};
+use proofline_ledger::{SignalRoute, foretell};
 use proofline_proto::v1::{self, SignalKind, TargetKind, outlet::Kind};
 
 use super::html::{self, Tone, badge, text, words};
@@ -29,14 +29,14 @@ fn told(outlet: &v1::Outlet, change: &v1::Containment, session: &v1::SessionSumm
         Some(Kind::SharedSignals(stream)) => html! {
             @for message in &messages {
                 @match message {
-                    Said::Here(signal) => (effect(signal, stream.subject_form())),
-                    Said::Elsewhere(signal) => {
+                    SignalRoute::Here(signal) => (effect(signal, stream.subject_form())),
+                    SignalRoute::Elsewhere(signal) => {
                         strong { "The identity provider gets no message about " (text(signal.target.as_ref().map_or("", |it| &it.id))) ": " }
                         "this stream names only people and credentials. "
                     }
                 }
             }
-            @if messages.iter().any(|it| matches!(it, Said::Here(_))) { "It is not told of a release." }
+            @if messages.iter().any(|it| matches!(it, SignalRoute::Here(_))) { "It is not told of a release." }
         },
         _ if is_release => html! { "The webhook gets the release and your reason." },
         _ => html! { "The webhook gets the containment and your reason. It also gets a later release." },

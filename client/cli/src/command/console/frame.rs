@@ -5,10 +5,10 @@ use proofline_verifier::{VerifiedCheckpoint, escape};
 
 use super::{
     html::{self, SECOND_NS, Tone, badge, text},
-    query::Query,
-    said::Problem,
-    shell::Line,
-    visit::Visit,
+    query::QueryParams,
+    said::PageError,
+    shell::CommandLine,
+    visit::RequestContext,
 };
 use crate::{exit::Exit, own};
 
@@ -25,28 +25,28 @@ const MENU: [(&str, &str); 8] = [
 
 /// The rendered content of a screen.
 #[derive(Default)]
-pub(super) struct Page {
+pub(super) struct PageContent {
     pub(super) title: String,
     pub(super) body: Markup,
     /// The CLI commands that give the same result.
-    pub(super) lines: Vec<Line>,
+    pub(super) lines: Vec<CommandLine>,
 }
 
 /// The loading, checkpoint and streaming status of a view.
 #[derive(Clone, Default)]
-pub(super) struct Status {
+pub(super) struct ViewStatus {
     pub(super) is_loaded: bool,
-    pub(super) problem: Option<Problem>,
-    pub(super) checkpoint: Option<Result<VerifiedCheckpoint, Problem>>,
-    pub(super) live: Live,
+    pub(super) problem: Option<PageError>,
+    pub(super) checkpoint: Option<Result<VerifiedCheckpoint, PageError>>,
+    pub(super) live: StreamStatus,
 }
 
 #[derive(Clone, Default)]
-pub(super) enum Live {
+pub(super) enum StreamStatus {
     #[default]
     Off,
     From(String),
-    Broken(Problem),
+    Broken(PageError),
     /// The page does not know at which index its data ends, so it cannot stream from there.
     Never,
 }
@@ -70,7 +70,8 @@ fn document(title: &str, body: Markup) -> Markup {
 
 /// The only page that a browser without a session gets.
 pub(super) fn closed(port: u16) -> Markup {
-    let line = Line::new("console").option("port", if port == proofline_proto::console::PORT { String::new() } else { port.to_string() });
+    let line =
+        CommandLine::new("console").option("port", if port == proofline_proto::console::PORT { String::new() } else { port.to_string() });
     let body = html! {
         body {
             main.closed {
@@ -84,19 +85,19 @@ pub(super) fn closed(port: u16) -> Markup {
     document("Open a session", body)
 }
 
-pub(super) fn failure(at: &Visit, title: &str, problem: Problem) -> Markup {
-    let shown = Page { title: title.to_owned(), body: html::note(Tone::Open, text(&problem.text)), lines: Vec::new() };
-    page(at, &shown, &Status { is_loaded: true, ..Status::default() })
+pub(super) fn failure(at: &RequestContext, title: &str, problem: PageError) -> Markup {
+    let shown = PageContent { title: title.to_owned(), body: html::note(Tone::Open, text(&problem.text)), lines: Vec::new() };
+    page(at, &shown, &ViewStatus { is_loaded: true, ..ViewStatus::default() })
 }
 
-pub(super) fn page(at: &Visit, page: &Page, status: &Status) -> Markup {
+pub(super) fn page(at: &RequestContext, page: &PageContent, status: &ViewStatus) -> Markup {
     let same = at.query.without(&["view"]).and("view", &at.view);
     let body = html! {
         body data-updates=[(!at.view.is_empty()).then(|| at.address("/live", &same))] {
             (top(at, status))
             main id="main" aria-busy=(!status.is_loaded) {
                 h1 { (text(&page.title)) }
-                @if let Some((exit, message)) = &at.slip.message {
+                @if let Some((exit, message)) = &at.flash.message {
                     div role="alert" data-key="message" { (html::note(if *exit == Exit::Done { Tone::Proven } else { Tone::Bad }, text(message))) }
                 }
                 @if !status.is_loaded {
@@ -111,7 +112,7 @@ pub(super) fn page(at: &Visit, page: &Page, status: &Status) -> Markup {
     document(&page.title, body)
 }
 
-fn top(at: &Visit, status: &Status) -> Markup {
+fn top(at: &RequestContext, status: &ViewStatus) -> Markup {
     html! {
         header.top {
             a.skip href="#main" { "Skip to the content" }
@@ -119,11 +120,11 @@ fn top(at: &Visit, status: &Status) -> Markup {
                 span.brand { img src="/static/icon.svg" alt="" width="22" height="22"; "Proofline" }
                 nav aria-label="Screens" {
                     @for (path, name) in MENU {
-                        a href=(at.address(path, &Query::default())) aria-current=[(at.path == path).then_some("page")] { (name) }
+                        a href=(at.address(path, &QueryParams::default())) aria-current=[(at.path == path).then_some("page")] { (name) }
                     }
                 }
                 form role="search" action="/search" {
-                    (html::hidden(&Query::of("tenant", &at.tenant)))
+                    (html::hidden(&QueryParams::of("tenant", &at.tenant)))
                     input type="search" name="q" value=(at.query.text("q")) required aria-label="Id to look up" placeholder="Session, agent, person, any id";
                     button { "Look up" }
                 }
@@ -133,7 +134,7 @@ fn top(at: &Visit, status: &Status) -> Markup {
                 @if at.roles.tenants.iter().any(|it| *it != at.tenant) {
                     details {
                         summary { "Other tenants" }
-                        ul { @for tenant in &at.roles.tenants { li { a href={ "/?" (Query::of("tenant", tenant)) } { (text(tenant)) } } } }
+                        ul { @for tenant in &at.roles.tenants { li { a href={ "/?" (QueryParams::of("tenant", tenant)) } { (text(tenant)) } } } }
                     }
                 }
                 (corner(at, status))
@@ -142,15 +143,15 @@ fn top(at: &Visit, status: &Status) -> Markup {
     }
 }
 
-fn corner(at: &Visit, status: &Status) -> Markup {
+fn corner(at: &RequestContext, status: &ViewStatus) -> Markup {
     html! {
         span.live {
             span.connected {
                 @match &status.live {
-                    Live::From(node) => { "Live from " (html::node(node)) }
-                    Live::Broken(problem) => span title=(escape(&problem.text)) { (badge(Tone::Open, "Not live: reconnecting")) },
-                    Live::Never => (badge(Tone::Open, "Not live")),
-                    Live::Off => { @if !status.is_loaded { "Asking…" } }
+                    StreamStatus::From(node) => { "Live from " (html::node(node)) }
+                    StreamStatus::Broken(problem) => span title=(escape(&problem.text)) { (badge(Tone::Open, "Not live: reconnecting")) },
+                    StreamStatus::Never => (badge(Tone::Open, "Not live")),
+                    StreamStatus::Off => { @if !status.is_loaded { "Asking…" } }
                 }
             }
             span.disconnected { (badge(Tone::Open, "Not live")) }
@@ -172,7 +173,7 @@ fn corner(at: &Visit, status: &Status) -> Markup {
     }
 }
 
-fn foot(at: &Visit, lines: &[Line]) -> Markup {
+fn foot(at: &RequestContext, lines: &[CommandLine]) -> Markup {
     let path = &at.connection().profile.path;
     let profile = std::path::absolute(path).ok().filter(|_| own::profile().as_ref() != Some(path)).unwrap_or_default();
     html! {

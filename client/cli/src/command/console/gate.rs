@@ -16,13 +16,13 @@ use axum::{
 
 use super::{
     frame,
-    launch::Launch,
-    peer::Peer,
-    query::{Query, local},
+    launch::LaunchFile,
+    peer::PeerAccount,
+    query::{QueryParams, local},
     visit::{locked, random_id},
 };
 
-const SESSION_LASTS: Duration = Duration::from_hours(12);
+const SESSION_TTL: Duration = Duration::from_hours(12);
 const WANTED_FOR_S: u64 = 600;
 const HEADERS: [(&str, &str); 7] = [
     (
@@ -40,18 +40,23 @@ const HEADERS: [(&str, &str); 7] = [
 ];
 
 /// Stores secrets as hashes, which compare in constant time.
-pub(super) struct Gate {
-    launch: Launch,
+pub(super) struct AuthGate {
+    launch: LaunchFile,
     token: Mutex<blake3::Hash>,
     sessions: Mutex<Vec<(blake3::Hash, SystemTime)>>,
 }
 
-pub(super) async fn guard(State(gate): State<Arc<Gate>>, ConnectInfo(peer): ConnectInfo<Peer>, request: Request, next: Next) -> Response {
+pub(super) async fn guard(
+    State(gate): State<Arc<AuthGate>>,
+    ConnectInfo(peer): ConnectInfo<PeerAccount>,
+    request: Request,
+    next: Next,
+) -> Response {
     let (refusal, path) = (gate.refusal(peer, &request), request.uri().path().to_owned());
     let mut response = match refusal {
         Some(why) => (StatusCode::FORBIDDEN, why).into_response(),
         None if path == "/open" && request.method() == Method::POST => {
-            let form = Query::parse(&to_bytes(request.into_body(), 1_024).await.unwrap_or_default());
+            let form = QueryParams::parse(&to_bytes(request.into_body(), 1_024).await.unwrap_or_default());
             gate.open(form.text("token")).unwrap_or_else(|error| (StatusCode::INTERNAL_SERVER_ERROR, format!("{error:#}")).into_response())
         }
         None if path.starts_with("/static/") => next.run(request).await,
@@ -69,18 +74,18 @@ fn header<'a>(request: &'a Request, name: &str) -> Option<&'a str> {
     request.headers().get(name).map(|value| value.to_str().unwrap_or_default())
 }
 
-fn new_token(launch: &Launch) -> Result<blake3::Hash> {
+fn new_token(launch: &LaunchFile) -> Result<blake3::Hash> {
     let token = random_id()?;
     launch.offer(&token)?;
     Ok(blake3::hash(token.as_bytes()))
 }
 
-impl Gate {
-    pub(super) fn new(launch: Launch) -> Result<Self> {
+impl AuthGate {
+    pub(super) fn new(launch: LaunchFile) -> Result<Self> {
         Ok(Self { token: Mutex::new(new_token(&launch)?), launch, sessions: Mutex::default() })
     }
 
-    fn refusal(&self, peer: Peer, request: &Request) -> Option<String> {
+    fn refusal(&self, peer: PeerAccount, request: &Request) -> Option<String> {
         let host = format!("127.0.0.1:{}", self.launch.port);
         let is_own_origin = match header(request, "origin") {
             // A file has no origin.
@@ -106,9 +111,9 @@ impl Gate {
         }
         *token = new_token(&self.launch)?;
         let session = random_id()?;
-        locked(&self.sessions).push((blake3::hash(session.as_bytes()), SystemTime::now() + SESSION_LASTS));
+        locked(&self.sessions).push((blake3::hash(session.as_bytes()), SystemTime::now() + SESSION_TTL));
         // The POST from the launch file has no cookies, so the redirect target is read from the next request.
-        Ok(([(SET_COOKIE, self.cookie("session", &session, SESSION_LASTS.as_secs()))], Redirect::to("/opened")).into_response())
+        Ok(([(SET_COOKIE, self.cookie("session", &session, SESSION_TTL.as_secs()))], Redirect::to("/opened")).into_response())
     }
 
     fn has_session(&self, request: &Request) -> bool {

@@ -7,8 +7,8 @@ use maud::{Markup, Render, html};
 use proofline_proto::v1::{self, Dimension, Severity, TargetKind, Verdict};
 use proofline_verifier::{LogEntry, dimension_name, escape};
 
-use super::{query::Query, visit::Visit};
-use crate::{command::approval::now_ns, describe::Described};
+use super::{query::QueryParams, visit::RequestContext};
+use crate::{command::approval::now_ns, describe::DecodedEntry};
 
 const PAGE_ROWS: usize = 100;
 pub(super) const SECOND_NS: u64 = 1_000_000_000;
@@ -138,11 +138,11 @@ pub(super) fn table(headings: &[&str], none: &str, rows: Markup) -> Markup {
     html! { table.wide[headings.len() > 3] { thead { tr { @for heading in headings { th scope="col" { (heading) } } } } tbody { (rows) } } }
 }
 
-pub(super) fn hidden(fields: &Query) -> Markup {
+pub(super) fn hidden(fields: &QueryParams) -> Markup {
     html! { @for (name, value) in &fields.0 { input type="hidden" name=(name) value=(value); } }
 }
 
-impl Visit {
+impl RequestContext {
     pub(super) fn entry(&self, index: u64) -> Markup {
         html! { a.index href=(self.link("/entry", "index", index)) { (index) } }
     }
@@ -151,7 +151,7 @@ impl Visit {
         match dimension {
             Dimension::Session | Dimension::ParentSession => self.link("/session", "id", value),
             Dimension::Agent => self.link("/agent", "id", value),
-            other => self.address("/lineage", &Query::of(dimension_name(other), value).and("depth", 1)),
+            other => self.address("/lineage", &QueryParams::of(dimension_name(other), value).and("depth", 1)),
         }
     }
 
@@ -236,7 +236,7 @@ impl Visit {
 
 /// A short description of an entry.
 pub(super) fn what(entry: &LogEntry) -> Markup {
-    let described = Described::of(entry);
+    let described = DecodedEntry::of(entry);
     text(&if matches!(entry.body, v1::entry_core::Body::Containment(_)) { described.what() } else { described.action() })
 }
 

@@ -15,7 +15,7 @@ use tempfile::NamedTempFile;
 
 use crate::own;
 
-pub(super) struct Launch {
+pub(super) struct LaunchFile {
     pub(super) port: u16,
     pub(super) file: PathBuf,
     /// Locked while the console runs. Holds the path of its profile.
@@ -30,7 +30,7 @@ fn path(directory: &Path, port: u16, ending: &str) -> PathBuf {
     directory.join(format!("console-{port}.{ending}"))
 }
 
-impl Launch {
+impl LaunchFile {
     /// Returns the launch file of a console that already runs on this port.
     pub(super) fn running(directory: &Path, port: u16, profile: Option<&Path>) -> Result<Option<PathBuf>> {
         let lock = path(directory, port, "lock");
@@ -73,7 +73,7 @@ impl Launch {
     }
 }
 
-impl Drop for Launch {
+impl Drop for LaunchFile {
     fn drop(&mut self) {
         // A leftover file is harmless: no console accepts its token.
         drop(fs::remove_file(&self.file));

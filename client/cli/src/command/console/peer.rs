@@ -7,11 +7,11 @@ use axum::{extract::connect_info::Connected, serve::IncomingStream};
 use tokio::net::TcpListener;
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Peer {
+pub(super) struct PeerAccount {
     pub(super) is_own_account: bool,
 }
 
-impl Connected<IncomingStream<'_, TcpListener>> for Peer {
+impl Connected<IncomingStream<'_, TcpListener>> for PeerAccount {
     fn connect_info(stream: IncomingStream<'_, TcpListener>) -> Self {
         let owners = || {
             let (ours, theirs) = (listed(stream.io().local_addr().ok()?)?, listed(*stream.remote_addr())?);

@@ -8,9 +8,9 @@ use jiff::{Timestamp, civil::DateTime, tz::TimeZone};
 
 /// An empty field counts as absent: forms send those too.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub(super) struct Query(pub(super) Vec<(String, String)>);
+pub(super) struct QueryParams(pub(super) Vec<(String, String)>);
 
-impl Query {
+impl QueryParams {
     pub(super) fn parse(encoded: &[u8]) -> Self {
         Self(form_urlencoded::parse(encoded).into_owned().filter(|(_, value)| !value.is_empty()).collect())
     }
@@ -65,7 +65,7 @@ impl Query {
     }
 }
 
-impl fmt::Display for Query {
+impl fmt::Display for QueryParams {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.write_str(&form_urlencoded::Serializer::new(String::new()).extend_pairs(&self.0).finish())
     }

@@ -7,7 +7,7 @@ use proofline_proto::{logs, v1};
 
 use super::{
     html::{self, Tone, sentence, text},
-    visit::Visit,
+    visit::RequestContext,
 };
 use crate::{
     exit::{self, Exit},
@@ -16,19 +16,19 @@ use crate::{
 
 /// An error, as a page shows it.
 #[derive(Clone)]
-pub(super) struct Problem {
+pub(super) struct PageError {
     pub(super) exit: Exit,
     pub(super) text: String,
 }
 
-impl From<anyhow::Error> for Problem {
+impl From<anyhow::Error> for PageError {
     fn from(error: anyhow::Error) -> Self {
         let hint = exit::hint(&error).map(|hint| format!(" {}", sentence(hint))).unwrap_or_default();
         Self { exit: Exit::of(&error), text: sentence(&in_one_line(&error)) + &hint }
     }
 }
 
-impl Render for Problem {
+impl Render for PageError {
     fn render(&self) -> Markup {
         let (tone, lead) = match self.exit {
             Exit::ProvenWrong => (Tone::Bad, "Proven wrong. "),
@@ -41,26 +41,26 @@ impl Render for Problem {
 
 /// The node that reported an unverified response, and its log size at the time.
 #[derive(Clone)]
-pub(super) struct Word {
+pub(super) struct ReportedBy {
     pub(super) node: String,
     pub(super) size: u64,
 }
 
-impl Render for Word {
+impl Render for ReportedBy {
     fn render(&self) -> Markup {
         html! { span.basis { "Word of " (html::node(&self.node)) ", until entry " (self.size.saturating_sub(1)) } }
     }
 }
 
 #[derive(Default)]
-pub(super) enum Said<T> {
+pub(super) enum Unverified<T> {
     #[default]
     Waiting,
-    By(Word, T),
-    Failed(Problem),
+    By(ReportedBy, T),
+    Failed(PageError),
 }
 
-impl<T> Said<T> {
+impl<T> Unverified<T> {
     pub(super) fn get(&self) -> Option<&T> {
         if let Self::By(_, answer) = self { Some(answer) } else { None }
     }
@@ -90,24 +90,24 @@ impl<T> Said<T> {
     }
 }
 
-impl Visit {
-    pub(super) fn word(&self, size: u64) -> Word {
-        Word { node: self.connection().client.link().endpoint().to_owned(), size }
+impl RequestContext {
+    pub(super) fn word(&self, size: u64) -> ReportedBy {
+        ReportedBy { node: self.connection().client.link().endpoint().to_owned(), size }
     }
 
     /// Most list responses carry no log size. They cover at least the checkpoint that the node had before the request.
-    pub(super) async fn ask<T, E: Into<anyhow::Error>>(&self, question: impl Future<Output = Result<T, E>>) -> Said<T> {
+    pub(super) async fn ask<T, E: Into<anyhow::Error>>(&self, question: impl Future<Output = Result<T, E>>) -> Unverified<T> {
         let asked = async {
             let before = self.published().await?;
             let answer = question.await.map_err(Into::<anyhow::Error>::into)?;
             let is_same_node = self.word(0).node == before.node;
-            anyhow::Ok(Said::By(if is_same_node { before } else { self.word(self.published().await?.size.min(before.size)) }, answer))
+            anyhow::Ok(Unverified::By(if is_same_node { before } else { self.word(self.published().await?.size.min(before.size)) }, answer))
         };
-        asked.await.unwrap_or_else(|error| Said::Failed(error.into()))
+        asked.await.unwrap_or_else(|error| Unverified::Failed(error.into()))
     }
 
-    pub(super) async fn published(&self) -> Result<Word> {
-        let note = self.connection().in_short().client.checkpoint().await?;
+    pub(super) async fn published(&self) -> Result<ReportedBy> {
+        let note = self.connection().with_short_timeout().client.checkpoint().await?;
         Ok(self.word(logs::note_size(&note).context("the node's checkpoint cannot be read")?))
     }
 

@@ -14,23 +14,23 @@ mod second_signature;
 mod session;
 mod sessions;
 
-use super::{view::OpenView, visit::Visit};
+use super::{view::ViewHandle, visit::RequestContext};
 
-pub(super) fn at(path: &str) -> Option<fn(Visit) -> OpenView> {
+pub(super) fn at(path: &str) -> Option<fn(RequestContext) -> ViewHandle> {
     Some(match path {
-        "/" => OpenView::of::<now::Now>,
-        "/incident" => OpenView::of::<incident::Incident>,
-        "/sessions" => OpenView::of::<sessions::Sessions>,
-        "/session" => OpenView::of::<session::Session>,
-        "/entry" => OpenView::of::<entry::Entry>,
-        "/lineage" => OpenView::of::<lineage::Lineage>,
-        "/agent" => OpenView::of::<agent::Agent>,
-        "/approvals" => OpenView::of::<approvals::Approvals>,
-        "/rules" => OpenView::of::<rules::Rules>,
-        "/cluster" => OpenView::of::<cluster::Cluster>,
-        "/search" => OpenView::of::<search::Search>,
-        "/decide" => OpenView::of::<decide::Decide>,
-        "/command" => OpenView::of::<second_signature::SecondSignature>,
+        "/" => ViewHandle::of::<now::NowScreen>,
+        "/incident" => ViewHandle::of::<incident::IncidentScreen>,
+        "/sessions" => ViewHandle::of::<sessions::SessionsScreen>,
+        "/session" => ViewHandle::of::<session::SessionScreen>,
+        "/entry" => ViewHandle::of::<entry::EntryScreen>,
+        "/lineage" => ViewHandle::of::<lineage::LineageScreen>,
+        "/agent" => ViewHandle::of::<agent::AgentScreen>,
+        "/approvals" => ViewHandle::of::<approvals::ApprovalsScreen>,
+        "/rules" => ViewHandle::of::<rules::RulesScreen>,
+        "/cluster" => ViewHandle::of::<cluster::ClusterScreen>,
+        "/search" => ViewHandle::of::<search::SearchScreen>,
+        "/decide" => ViewHandle::of::<decide::DecideScreen>,
+        "/command" => ViewHandle::of::<second_signature::CommandFileScreen>,
         _ => return None,
     })
 }

@@ -31,13 +31,13 @@ use tokio::{
 
 use super::{
     export, frame,
-    gate::{self, Gate},
-    peer::Peer,
-    query::{Query, local},
-    said::Problem,
+    gate::{self, AuthGate},
+    peer::PeerAccount,
+    query::{QueryParams, local},
+    said::PageError,
     screens, sign,
-    view::OpenView,
-    visit::{Console, Slip, Visit, locked, random_id},
+    view::ViewHandle,
+    visit::{ConsoleState, Flash, RequestContext, locked, random_id},
 };
 
 /// After this long a page is sent partly loaded. The rest follows as updates, or through a link.
@@ -50,14 +50,14 @@ const ABANDONED_AFTER: Duration = Duration::from_secs(2);
 const FORGOTTEN_AFTER: Duration = Duration::from_hours(1);
 const UPLOAD_BYTES_MAX: u64 = 1 << 20;
 
-struct Site {
-    console: Arc<Console>,
-    views: Mutex<Vec<Arc<OpenView>>>,
+struct ServerState {
+    console: Arc<ConsoleState>,
+    views: Mutex<Vec<Arc<ViewHandle>>>,
 }
 
-type Shared = State<Arc<Site>>;
+type SharedState = State<Arc<ServerState>>;
 
-pub(super) async fn serve(listener: TcpListener, gate: Gate, console: Console) -> Result<()> {
+pub(super) async fn serve(listener: TcpListener, gate: AuthGate, console: ConsoleState) -> Result<()> {
     let fixed = |kind: &'static str, text: &'static str| get(move || async move { ([(CONTENT_TYPE, kind)], text) });
     let routes = Router::new()
         .route("/static/style.css", fixed("text/css; charset=utf-8", include_str!("static/style.css")))
@@ -70,20 +70,20 @@ pub(super) async fn serve(listener: TcpListener, gate: Gate, console: Console) -
         .route("/", get(page))
         .route("/{page}", get(page))
         .layer(middleware::from_fn_with_state(Arc::new(gate), gate::guard))
-        .with_state(Arc::new(Site { console: Arc::new(console), views: Mutex::default() }));
-    Ok(axum::serve(listener, routes.into_make_service_with_connect_info::<Peer>()).await?)
+        .with_state(Arc::new(ServerState { console: Arc::new(console), views: Mutex::default() }));
+    Ok(axum::serve(listener, routes.into_make_service_with_connect_info::<PeerAccount>()).await?)
 }
 
-impl Site {
-    fn visit(&self, uri: &Uri) -> Visit {
-        Visit::new(&self.console, uri.path(), Query::parse(uri.query().unwrap_or_default().as_bytes()))
+impl ServerState {
+    fn visit(&self, uri: &Uri) -> RequestContext {
+        RequestContext::new(&self.console, uri.path(), QueryParams::parse(uri.query().unwrap_or_default().as_bytes()))
     }
 
-    fn view(&self, at: &Visit) -> Option<Arc<OpenView>> {
+    fn view(&self, at: &RequestContext) -> Option<Arc<ViewHandle>> {
         locked(&self.views).iter().find(|view| view.visit.view == at.query.text("view")).cloned()
     }
 
-    fn keep(&self, view: OpenView) -> Arc<OpenView> {
+    fn keep(&self, view: ViewHandle) -> Arc<ViewHandle> {
         let (view, mut views) = (Arc::new(view), locked(&self.views));
         views.retain(|it| it.unwatched_for() < if it.status.borrow().is_loaded { FORGOTTEN_AFTER } else { ABANDONED_AFTER });
         views.sort_by_cached_key(|it| it.unwatched_for());
@@ -93,11 +93,11 @@ impl Site {
     }
 }
 
-fn failed(at: &Visit, status: StatusCode, title: &str, error: anyhow::Error) -> Response {
+fn failed(at: &RequestContext, status: StatusCode, title: &str, error: anyhow::Error) -> Response {
     (status, Html(frame::failure(at, title, error.into()).0)).into_response()
 }
 
-async fn page(State(site): Shared, uri: Uri) -> Response {
+async fn page(State(site): SharedState, uri: Uri) -> Response {
     let (mut at, ours) = (site.visit(&uri), &site.console.connection.profile.origin);
     if let Some(theirs) = at.query.get("ledger").filter(|theirs| theirs != ours) {
         let error = anyhow!(
@@ -124,10 +124,10 @@ async fn page(State(site): Shared, uri: Uri) -> Response {
 }
 
 /// Sends the whole page again whenever it has changed.
-async fn live(State(site): Shared, uri: Uri) -> Response {
+async fn live(State(site): SharedState, uri: Uri) -> Response {
     let asked = site.visit(&uri);
     let Some(view) = site.view(&asked) else { return StatusCode::GONE.into_response() };
-    let (at, mut status) = (Visit { query: asked.query, slip: asked.slip, ..view.visit.clone() }, view.status.clone());
+    let (at, mut status) = (RequestContext { query: asked.query, flash: asked.flash, ..view.visit.clone() }, view.status.clone());
     status.mark_changed();
     let updates = stream::unfold((view.watch(), at, status, String::new()), |(watcher, at, mut status, sent)| async move {
         loop {
@@ -149,35 +149,37 @@ fn attachment(name: &str, bytes: Bytes) -> Response {
         .into_response()
 }
 
-async fn file(State(site): Shared, uri: Uri) -> Response {
+async fn file(State(site): SharedState, uri: Uri) -> Response {
     let at = site.visit(&uri);
-    match at.slip.file.clone() {
+    match at.flash.file.clone() {
         Some(bytes) => attachment(&format!("{}.command", at.query.text("name")), bytes),
         None => failed(&at, StatusCode::GONE, "The file is gone", anyhow!("the console no longer has this file: sign the command again")),
     }
 }
 
 /// Redirects to the result of a form, or back to the form with the error.
-fn onward(at: &Visit, done: Result<(String, Slip)>) -> Response {
+fn onward(at: &RequestContext, done: Result<(String, Flash)>) -> Response {
     let (address, slip) = done.unwrap_or_else(|error| {
-        let problem = Problem::from(error);
-        let typed = Query::of("reason", at.query.text("reason")).and("verdict", at.query.text("verdict"));
-        (local(at.query.text("back")).to_owned(), Slip { message: Some((problem.exit, problem.text)), typed, file: at.slip.file.clone() })
+        let problem = PageError::from(error);
+        let typed = QueryParams::of("reason", at.query.text("reason")).and("verdict", at.query.text("verdict"));
+        (local(at.query.text("back")).to_owned(), Flash { message: Some((problem.exit, problem.text)), typed, file: at.flash.file.clone() })
     });
     let (path, query) = address.split_once('?').unwrap_or((&address, ""));
     match at.console.keep(slip) {
-        Ok(id) => Redirect::to(&format!("{path}?{}", Query::parse(query.as_bytes()).without(&["slip"]).and("slip", id))).into_response(),
+        Ok(id) => {
+            Redirect::to(&format!("{path}?{}", QueryParams::parse(query.as_bytes()).without(&["slip"]).and("slip", id))).into_response()
+        }
         Err(error) => failed(at, StatusCode::INTERNAL_SERVER_ERROR, "The result cannot be shown", error),
     }
 }
 
-async fn signed(State(site): Shared, form: Bytes) -> Response {
-    let at = Visit::new(&site.console, "/", Query::parse(&form));
+async fn signed(State(site): SharedState, form: Bytes) -> Response {
+    let at = RequestContext::new(&site.console, "/", QueryParams::parse(&form));
     onward(&at, sign::submit(&at).await)
 }
 
-async fn exported(State(site): Shared, form: Bytes) -> Response {
-    let at = Visit::new(&site.console, "/", Query::parse(&form));
+async fn exported(State(site): SharedState, form: Bytes) -> Response {
+    let at = RequestContext::new(&site.console, "/", QueryParams::parse(&form));
     match export::file(&at).await {
         Ok((name, bytes)) => attachment(&name, bytes.into()),
         Err(error) => onward(&at, Err(error.context("nothing was exported"))),
@@ -185,14 +187,14 @@ async fn exported(State(site): Shared, form: Bytes) -> Response {
 }
 
 /// Stores an uploaded file for the page that sent it.
-async fn upload(State(site): Shared, request: Request) -> Response {
+async fn upload(State(site): SharedState, request: Request) -> Response {
     let (at, (parts, body)) = (site.visit(request.uri()), request.into_parts());
     let read = async {
         let boundary = multer::parse_boundary(parts.headers.get(CONTENT_TYPE).context("the form has no type")?.to_str()?)?;
         let limit = Constraints::new().size_limit(SizeLimit::new().whole_stream(UPLOAD_BYTES_MAX));
         let mut form = Multipart::with_constraints(body.into_data_stream(), boundary, limit);
         let file = form.next_field().await?.context("the form has no file")?.bytes().await?;
-        anyhow::Ok((local(at.query.text("back")).to_owned(), Slip { file: Some(file), ..Slip::default() }))
+        anyhow::Ok((local(at.query.text("back")).to_owned(), Flash { file: Some(file), ..Flash::default() }))
     };
     onward(&at, read.await.context("the file was not read; it may have at most 1 MiB"))
 }

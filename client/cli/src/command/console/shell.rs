@@ -2,16 +2,16 @@
 
 use std::fmt;
 
-use super::query::Query;
+use super::query::QueryParams;
 
 #[derive(Clone)]
-pub(super) struct Line {
+pub(super) struct CommandLine {
     command: String,
     operand: Option<String>,
     options: String,
 }
 
-impl Line {
+impl CommandLine {
     /// `command` is our own text, and is not quoted.
     pub(super) fn new(command: &'static str) -> Self {
         Self { command: format!("proofline {command}"), operand: None, options: String::new() }
@@ -31,12 +31,12 @@ impl Line {
     }
 
     /// Adds the fields that have the names of options.
-    pub(super) fn options(self, names: &[&'static str], from: &Query) -> Self {
+    pub(super) fn options(self, names: &[&'static str], from: &QueryParams) -> Self {
         names.iter().fold(self, |line, name| from.all(name).into_iter().fold(line, |line, value| line.option(name, value)))
     }
 }
 
-impl fmt::Display for Line {
+impl fmt::Display for CommandLine {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { command, operand, options } = self;
         match operand {
@@ -71,7 +71,7 @@ mod tests {
         let named = ["$(echo a)", "`echo a`", "a'; echo b; '", "=ls", "~", "{a,b}", "!!", "a\\", "\u{202e}é", "\u{1b}[201~\necho a"];
         let mut texts: Vec<String> = named.map(str::to_owned).into();
         texts.extend((1..128_u8).map(char::from).flat_map(|it| [format!("{it}"), format!("{it}a'{it}0")]));
-        let lines: Vec<_> = texts.iter().map(|text| Line::new("show").operand(text).option("tenant", text).to_string()).collect();
+        let lines: Vec<_> = texts.iter().map(|text| CommandLine::new("show").operand(text).option("tenant", text).to_string()).collect();
         assert!(lines.concat().bytes().all(|byte| byte == b' ' || byte.is_ascii_graphic()));
         let arguments = |text: &String| match text.starts_with('-') {
             true => format!("show\0--tenant={text}\0--\0{text}\0"),

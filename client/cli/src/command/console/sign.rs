@@ -16,15 +16,15 @@ use zeroize::Zeroizing;
 
 use super::{
     html::{self, SECOND_NS, Tone, sentence, text},
-    query::Query,
-    shell::Line,
-    visit::{Slip, Visit, locked},
+    query::QueryParams,
+    shell::CommandLine,
+    visit::{Flash, RequestContext, locked},
 };
 use crate::{
     arguments::SignerFile,
     command::{
         approval::now_ns,
-        signing::{LIFE, send},
+        signing::{COMMAND_LIFETIME, send},
     },
     command_file::CommandFile,
 };
@@ -36,16 +36,16 @@ pub(super) const ANSWER_HOLDS_MINUTES: u64 = 30;
 /// Serializes key decryption, which is memory-hard on purpose.
 static OPENING: Mutex<()> = Mutex::new(());
 
-fn signer(at: &Visit) -> Result<&SignerFile> {
+fn signer(at: &RequestContext) -> Result<&SignerFile> {
     let signer = at.console.signer.as_ref().context("the profile names no operator: start the console with --signer OPERATOR=KEYFILE")?;
     let pem = Zeroizing::new(fs::read_to_string(&signer.file).with_context(|| format!("cannot read {}", signer.file.display()))?);
-    let lock = Line::new("keys lock").operand(signer.file.display());
+    let lock = CommandLine::new("keys lock").operand(signer.file.display());
     ensure!(is_locked(&pem), "your key has no passphrase, so every program of your account can sign with it. Give it one with `{lock}`");
     Ok(signer)
 }
 
 /// The form for a new command, or without `action` for the file of this page. It carries the command that the page describes.
-pub(super) fn form(at: &Visit, action: Option<&Action>, beside: Markup, button: &str) -> Markup {
+pub(super) fn form(at: &RequestContext, action: Option<&Action>, beside: Markup, button: &str) -> Markup {
     let signer = match signer(at) {
         Ok(signer) => signer,
         Err(error) => {
@@ -53,8 +53,8 @@ pub(super) fn form(at: &Visit, action: Option<&Action>, beside: Markup, button: 
         }
     };
     let subject = match action {
-        Some(action) => Query::of("command", hex::encode(v1::Command { action: Some(action.clone()) }.encode_to_vec())),
-        None => Query::of("slip", at.query.text("slip")),
+        Some(action) => QueryParams::of("command", hex::encode(v1::Command { action: Some(action.clone()) }.encode_to_vec())),
+        None => QueryParams::of("slip", at.query.text("slip")),
     };
     html! {
         form.sign method="post" action="/sign" {
@@ -62,7 +62,7 @@ pub(super) fn form(at: &Visit, action: Option<&Action>, beside: Markup, button: 
             @if let Some(action) = action {
                 label {
                     @if matches!(action, Action::OpenIncident(_)) { "Title" } @else { "Reason" } ", recorded in the log"
-                    input name="reason" required maxlength="250" autocomplete="off" value=(at.slip.typed.text("reason"));
+                    input name="reason" required maxlength="250" autocomplete="off" value=(at.flash.typed.text("reason"));
                 }
             }
             label { span { "Passphrase of " (text(&signer.operator_id)) "'s key" } input type="password" name="passphrase" required autocomplete="off"; }
@@ -73,10 +73,10 @@ pub(super) fn form(at: &Visit, action: Option<&Action>, beside: Markup, button: 
 }
 
 /// Signs a form's command, and submits it if that was the last signature needed. Returns the page that shows the result.
-pub(super) async fn submit(at: &Visit) -> Result<(String, Slip)> {
+pub(super) async fn submit(at: &RequestContext) -> Result<(String, Flash)> {
     let command = signed(at).await.context("nothing was signed")?;
     if !command.is_signed_by_enough() {
-        return Ok((at.address("/command", &Query::default()), Slip { file: Some(command.bytes()?.into()), ..Slip::default() }));
+        return Ok((at.address("/command", &QueryParams::default()), Flash { file: Some(command.bytes()?.into()), ..Flash::default() }));
     }
     let action = command.action().clone();
     let answer = send(command.into_signed(), at.connection()).await?;
@@ -87,16 +87,16 @@ pub(super) async fn submit(at: &Visit) -> Result<(String, Slip)> {
         Action::Release(it) => at.link("/incident", "containment", it.containment_id),
         Action::OpenIncident(it) => at.link("/incident", "id", it.incident_id),
         Action::SealSession(it) => at.link("/session", "id", it.session_id),
-        Action::ResolveApproval(_) => at.address("/approvals", &Query::default()),
-        _ => at.address("/command", &Query::default()),
+        Action::ResolveApproval(_) => at.address("/approvals", &QueryParams::default()),
+        _ => at.address("/command", &QueryParams::default()),
     };
     let message = answer.text.lines().map(sentence).collect::<Vec<_>>().join(" ");
-    Ok((next, Slip { message: Some((answer.exit, message)), ..Slip::default() }))
+    Ok((next, Flash { message: Some((answer.exit, message)), ..Flash::default() }))
 }
 
-async fn signed(at: &Visit) -> Result<CommandFile> {
+async fn signed(at: &RequestContext) -> Result<CommandFile> {
     if at.query.get("slip").is_some() {
-        let mut command = CommandFile::parse(at.slip.file.as_ref().context("the console no longer has the file: open it again")?)?;
+        let mut command = CommandFile::parse(at.flash.file.as_ref().context("the console no longer has the file: open it again")?)?;
         command.check_ledger(&at.connection().profile.origin)?;
         if !command.is_signed_by_enough() {
             command.sign(&signatory(at).await?)?;
@@ -104,13 +104,13 @@ async fn signed(at: &Visit) -> Result<CommandFile> {
         return Ok(command);
     }
     let (action, by) = (action(&at.query)?, signatory(at).await?);
-    let life = if command_authority(&action).1 > 1 { FILE_LIFE } else { LIFE };
+    let life = if command_authority(&action).1 > 1 { FILE_LIFE } else { COMMAND_LIFETIME };
     let logs = at.connection().client.learn_logs().await?;
     CommandFile::new(sign_command(logs.newest_origin(), action, SystemTime::now() + life, &[by])?)
 }
 
 /// Completes a form's command with the user's input.
-fn action(form: &Query) -> Result<Action> {
+fn action(form: &QueryParams) -> Result<Action> {
     let command: v1::Command = decode_canonical("Command", &hex::decode(form.needed("command")?)?)?;
     let reason = form.text("reason").trim().to_owned();
     ensure!(!reason.is_empty(), "give a reason");
@@ -132,7 +132,7 @@ fn action(form: &Query) -> Result<Action> {
     })
 }
 
-async fn signatory(at: &Visit) -> Result<Signatory> {
+async fn signatory(at: &RequestContext) -> Result<Signatory> {
     let (signer, passphrase) = (signer(at)?.clone(), Zeroizing::new(at.query.needed("passphrase")?.to_owned()));
     let opening = tokio::task::spawn_blocking(move || {
         let _alone = locked(&OPENING);

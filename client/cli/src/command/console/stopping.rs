@@ -9,11 +9,11 @@ use proofline_verifier::LogEntry;
 
 use super::{
     html::{self, Tone, badge, key_of, note, text, words},
-    query::Query,
-    said::Said,
-    trail::{Proof, Run, Trail, action_of, session_of},
+    query::QueryParams,
+    said::Unverified,
+    trail::{LiveLineage, ProofStatus, SessionNode, action_of, session_of},
     view::{Screen, View},
-    visit::Visit,
+    visit::RequestContext,
 };
 use crate::{
     command::{containment::containments, session_state::ContainmentState},
@@ -24,23 +24,23 @@ const SESSIONS_SHOWN: usize = 50;
 
 /// The containments of a tenant, and the state that a node reports for each subject of a page.
 #[derive(Clone, Default)]
-pub(super) struct Stopping {
+pub(super) struct ContainmentIndex {
     pub(super) cases: Vec<v1::ContainmentSummary>,
     sessions: Vec<v1::SessionSummary>,
     states: BTreeMap<(TargetKind, String), ContainmentState>,
 }
 
-impl Stopping {
-    pub(super) async fn ask(at: &Visit, subjects: &[v1::Target], released: bool) -> Result<Self> {
+impl ContainmentIndex {
+    pub(super) async fn ask(at: &RequestContext, subjects: &[v1::Target], released: bool) -> Result<Self> {
         Self { cases: containments(&at.tenant, released, at.connection()).await?, ..Self::default() }.about(at, subjects).await
     }
 
-    pub(super) async fn among(at: &Visit, sessions: Vec<v1::SessionSummary>) -> Result<Self> {
+    pub(super) async fn among(at: &RequestContext, sessions: Vec<v1::SessionSummary>) -> Result<Self> {
         let subjects: Vec<_> = sessions.iter().map(|it| at.target(TargetKind::Session, &it.session_id)).collect();
         Self { cases: containments(&at.tenant, false, at.connection()).await?, sessions, ..Self::default() }.about(at, &subjects).await
     }
 
-    pub(super) async fn about(mut self, at: &Visit, subjects: &[v1::Target]) -> Result<Self> {
+    pub(super) async fn about(mut self, at: &RequestContext, subjects: &[v1::Target]) -> Result<Self> {
         for subject in subjects.iter().filter(|it| it.kind() == TargetKind::Session && !it.id.is_empty()) {
             if self.session(&subject.id).is_some() {
                 continue;
@@ -78,7 +78,7 @@ impl Stopping {
     }
 
     /// Returns the targets to query: the page's subjects, the sessions in its entries, and the identities that contained sessions used.
-    fn subjects(&self, at: &Visit, trail: Option<&Trail>) -> Vec<v1::Target> {
+    fn subjects(&self, at: &RequestContext, trail: Option<&LiveLineage>) -> Vec<v1::Target> {
         if self.in_force().next().is_none() {
             return Vec::new();
         }
@@ -133,14 +133,18 @@ fn key(target: &v1::Target) -> (TargetKind, String) {
 impl<S: Screen> View<S> {
     /// Applies entries from the stream and refetches the state of every subject, which any entry may have changed. `parts` also returns the
     /// lineage, if the page lists its sessions.
-    pub(super) async fn update_stopping(&self, parts: fn(&mut S) -> (&mut Said<Stopping>, Option<&Trail>), entries: &[LogEntry]) {
+    pub(super) async fn update_stopping(
+        &self,
+        parts: fn(&mut S) -> (&mut Unverified<ContainmentIndex>, Option<&LiveLineage>),
+        entries: &[LogEntry],
+    ) {
         let subjects = self.update(|screen| {
             let (stopping, trail) = parts(screen);
             stopping.add(entries);
             stopping.get().map_or_else(Vec::new, |known| known.subjects(self, trail))
         });
         let min_size = entries.last().map_or(0, |entry| entry.index.0 + 1);
-        let states = ContainmentState::of(&subjects, &self.tenant, min_size, &self.connection().in_short()).await;
+        let states = ContainmentState::of(&subjects, &self.tenant, min_size, &self.connection().with_short_timeout()).await;
         self.update(|screen| {
             parts(screen).0.grow(0, |known| match states {
                 Ok(states) => known.states.extend(subjects.iter().map(key).zip(states)),
@@ -152,8 +156,8 @@ impl<S: Screen> View<S> {
 }
 
 /// Returns the entry that contains a subject, and the end of the proof that nothing released it.
-fn proven<'a>(subject: &v1::Target, trail: &'a Trail) -> Option<(u64, &'a v1::Containment, u64)> {
-    let (Proof::Complete(to), (dimension, value)) = (&trail.proof, key_of(subject)?) else { return None };
+fn proven<'a>(subject: &v1::Target, trail: &'a LiveLineage) -> Option<(u64, &'a v1::Containment, u64)> {
+    let (ProofStatus::Complete(to), (dimension, value)) = (&trail.proof, key_of(subject)?) else { return None };
     // Only the entry list of a start key is certain to be read in full.
     trail.starts.iter().find(|it| it.dimension == dimension && it.value == value)?;
     let changes: Vec<_> = trail
@@ -167,13 +171,13 @@ fn proven<'a>(subject: &v1::Target, trail: &'a Trail) -> Option<(u64, &'a v1::Co
     found.map(|(index, change)| (*index, *change, to.saturating_sub(1)))
 }
 
-impl Said<Stopping> {
+impl Unverified<ContainmentIndex> {
     pub(super) fn add(&mut self, entries: &[LogEntry]) {
         entries.iter().for_each(|entry| self.grow(entry.index.0, |it| it.add(entry)));
     }
 
     /// Renders a subject's containment state. `otherwise` is the tone if it is not contained.
-    pub(super) fn state(&self, at: &Visit, subject: &v1::Target, trail: &Trail, otherwise: Tone) -> Markup {
+    pub(super) fn state(&self, at: &RequestContext, subject: &v1::Target, trail: &LiveLineage, otherwise: Tone) -> Markup {
         let case = |id: u64| html! { a href=(at.link("/incident", "containment", id)) { "Containment " (id) } };
         if let Some((index, change, until)) = proven(subject, trail) {
             return note(
@@ -208,7 +212,7 @@ impl Said<Stopping> {
     }
 
     /// Sessions as a tree, each with whether it may still act.
-    pub(super) fn sessions(&self, at: &Visit, trail: &Trail, tree: &[(usize, &str, &Run)], none: &str) -> Markup {
+    pub(super) fn sessions(&self, at: &RequestContext, trail: &LiveLineage, tree: &[(usize, &str, &SessionNode)], none: &str) -> Markup {
         let rows = html! {
             @for (depth, id, run) in tree.iter().take(SESSIONS_SHOWN) {
                 tr data-key=(id) {
@@ -236,8 +240,8 @@ impl Said<Stopping> {
 }
 
 /// A button that leads to the preview of a command.
-pub(super) fn decide(at: &Visit, deed: &str, id: impl std::fmt::Display, label: impl maud::Render) -> Markup {
+pub(super) fn decide(at: &RequestContext, deed: &str, id: impl std::fmt::Display, label: impl maud::Render) -> Markup {
     let incident = if at.path == "/incident" { at.query.text("id") } else { "" };
-    let address = at.address("/decide", &Query::of("do", deed).and("id", id).and("incident", incident));
+    let address = at.address("/decide", &QueryParams::of("do", deed).and("id", id).and("incident", incident));
     html! { a.button.grave[matches!(deed, "revoke" | "agent" | "credential")] data-key=(address) href=(address) { (label) } }
 }

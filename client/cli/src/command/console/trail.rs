@@ -5,18 +5,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Result, ensure};
 use maud::{Markup, html};
 use proofline_proto::v1::{self, Dimension, Verdict, event::Body};
-use proofline_verifier::{DEPTH_MAX, EntryKey, EntryKeys, Extent, LineageEdge, LineageNode, LogEntry, rfc3339_of_nanoseconds};
+use proofline_verifier::{AnswerExtent, DEPTH_MAX, EntryKey, EntryKeys, LineageEdge, LineageNode, LogEntry, rfc3339_of_nanoseconds};
 
 use super::{
     html::{self, Tone, badge, happened, text, words},
-    query::Query,
-    said::Problem,
-    shell::Line,
+    query::QueryParams,
+    said::PageError,
+    shell::CommandLine,
     view::{Screen, View},
-    visit::Visit,
+    visit::RequestContext,
 };
 use crate::{
-    arguments::{DirectionName, KeyArguments, ReachArguments, WindowEnd},
+    arguments::{DirectionName, KeyArguments, ScopeArguments, WindowBound},
     command::{lineage, question},
     exit::Exit,
 };
@@ -29,50 +29,50 @@ pub(super) const PURPOSE: &str = "console";
 const ENTRIES_MAX: usize = 50_000;
 
 /// Parses a lineage query as the command line would.
-pub(super) fn arguments(tenant: &str, query: &Query) -> Result<(KeyArguments, ReachArguments)> {
+pub(super) fn arguments(tenant: &str, query: &QueryParams) -> Result<(KeyArguments, ScopeArguments)> {
     let [session, agent, principal, resource, tool, server, system, credential, collector, rule] = KEYS.map(|name| query.all(name));
     let tenant = Some(tenant.to_owned());
     let depth = query.number("depth")?.unwrap_or(8);
     ensure!(depth <= DEPTH_MAX.into(), "a question follows at most {DEPTH_MAX} steps");
-    let reach = ReachArguments {
+    let reach = ScopeArguments {
         direction: query.choice("direction")?.unwrap_or(DirectionName::Both),
         depth: u32::try_from(depth)?,
         kind: query.choice("kind")?.into_iter().collect(),
-        from: query.time("from")?.map(WindowEnd::UnixNs),
-        to: query.time("to")?.map(WindowEnd::UnixNs),
+        from: query.time("from")?.map(WindowBound::UnixNs),
+        to: query.time("to")?.map(WindowBound::UnixNs),
         purpose: query.get("purpose").unwrap_or(PURPOSE).to_owned(),
     };
     Ok((KeyArguments { session, agent, principal, resource, tool, server, system, credential, collector, rule, tenant }, reach))
 }
 
 /// The query for all descendants of some keys.
-pub(super) fn below(keys: Query) -> Query {
+pub(super) fn below(keys: QueryParams) -> QueryParams {
     keys.and("direction", "down").and("depth", DEPTH_MAX)
 }
 
-pub(super) fn time_option(query: &Query, name: &str) -> String {
+pub(super) fn time_option(query: &QueryParams, name: &str) -> String {
     query.time(name).ok().flatten().map(rfc3339_of_nanoseconds).unwrap_or_default()
 }
 
 /// Adds a lineage query's options to a command.
-pub(super) fn line(command: Line, query: &Query) -> Line {
+pub(super) fn line(command: CommandLine, query: &QueryParams) -> CommandLine {
     let line = command.options(&KEYS, query).options(&["direction", "depth", "kind"], query);
     line.option("from", time_option(query, "from")).option("to", time_option(query, "to"))
 }
 
 #[derive(Default)]
-pub(super) enum Proof {
+pub(super) enum ProofStatus {
     #[default]
     Unfinished,
     /// The result has every matching entry before this index.
     Complete(u64),
     Incomplete(u64, String),
-    Failed(Problem),
+    Failed(PageError),
 }
 
 /// One session, as reconstructed from its entries.
 #[derive(Default)]
-pub(super) struct Run {
+pub(super) struct SessionNode {
     pub(super) agent: String,
     pub(super) initiator: Option<v1::Principal>,
     parent: Option<String>,
@@ -84,7 +84,7 @@ pub(super) struct Run {
     pub(super) has_ended: bool,
 }
 
-impl Run {
+impl SessionNode {
     /// The direct ancestors. As in the ledger, a spawn counts only for the agent that it names.
     pub(super) fn above(&self) -> impl Iterator<Item = &String> {
         let spawners = self.spawners.iter().filter(|(_, agent)| self.last.0 == 0 || *agent == self.agent);
@@ -110,21 +110,21 @@ impl Run {
 
 /// Event counts and the highest classification of a key. Orders by severity.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Touch {
+pub(super) struct KeyUsage {
     pub(super) classification: v1::Classification,
     pub(super) allowed: u64,
     pub(super) refused: u64,
 }
 
 #[derive(Default)]
-pub(super) struct Trail {
-    pub(super) proof: Proof,
+pub(super) struct LiveLineage {
+    pub(super) proof: ProofStatus,
     pub(super) entries: BTreeMap<u64, LogEntry>,
     pub(super) starts: BTreeSet<EntryKey>,
     pub(super) nodes: Vec<LineageNode>,
     pub(super) edges: Vec<LineageEdge>,
-    pub(super) runs: BTreeMap<String, Run>,
-    pub(super) reached: BTreeMap<Dimension, BTreeMap<String, Touch>>,
+    pub(super) runs: BTreeMap<String, SessionNode>,
+    pub(super) reached: BTreeMap<Dimension, BTreeMap<String, KeyUsage>>,
     /// The outcome of each intent, by session and event id.
     outcomes: BTreeMap<(String, Vec<u8>), u64>,
     unproven: BTreeSet<u64>,
@@ -136,26 +136,27 @@ pub(super) struct Trail {
 
 impl<S: Screen> View<S> {
     /// Runs a lineage query, and shows each page once it is verified.
-    pub(super) async fn trace(&self, part: fn(&mut S) -> &mut Trail, query: &Query) -> Result<()> {
+    pub(super) async fn trace(&self, part: fn(&mut S) -> &mut LiveLineage, query: &QueryParams) -> Result<()> {
         let (keys, reach) = arguments(&self.tenant, query)?;
         let question = question::of_keys(&keys, &reach)?;
         let starts = question.starts.iter().filter_map(EntryKey::parse).collect();
-        self.update(|screen| *part(screen) = Trail { starts, question: question.clone(), ..Trail::default() });
+        self.update(|screen| *part(screen) = LiveLineage { starts, question: question.clone(), ..LiveLineage::default() });
         let traced = lineage::trace(question, reach.purpose, self.connection(), |page, _| {
             self.update(|screen| part(screen).add_page(&page.verified))
         })
         .await;
         let proof = match traced {
-            Ok(it) if it.summary.extent == Extent::Complete => Proof::Complete(it.summary.question.to.0),
-            Ok(it) => {
-                Proof::Incomplete(it.summary.question.to.0, [it.extent().1].into_iter().chain(it.losses()).collect::<Vec<_>>().join("; "))
-            }
-            Err(error) => Proof::Failed(error.into()),
+            Ok(it) if it.summary.extent == AnswerExtent::Complete => ProofStatus::Complete(it.summary.question.to.0),
+            Ok(it) => ProofStatus::Incomplete(
+                it.summary.question.to.0,
+                [it.extent().1].into_iter().chain(it.losses()).collect::<Vec<_>>().join("; "),
+            ),
+            Err(error) => ProofStatus::Failed(error.into()),
         };
         // Without a quorum no query is recorded or answered, but a node still lists a session.
-        let listed = if matches!(&proof, Proof::Failed(it) if it.exit == Exit::Unreachable) { keys.session } else { Vec::new() };
+        let listed = if matches!(&proof, ProofStatus::Failed(it) if it.exit == Exit::Unreachable) { keys.session } else { Vec::new() };
         for session in listed {
-            let Ok(found) = self.connection().in_short().client.session(&self.session(&session)).await else { break };
+            let Ok(found) = self.connection().with_short_timeout().client.session(&self.session(&session)).await else { break };
             let entries: Vec<_> = found.members.iter().filter_map(|it| LogEntry::parse(&it.entry).ok()).collect();
             self.update(|screen| part(screen).add(self, &entries));
         }
@@ -196,7 +197,7 @@ pub(super) fn is_refused(entry: &LogEntry) -> bool {
     entry.decision.as_ref().is_some_and(|it| it.verdict() != Verdict::Allow)
 }
 
-impl Trail {
+impl LiveLineage {
     fn add_page(&mut self, page: &proofline_verifier::VerifiedPage) -> Result<()> {
         let more = html::number(ENTRIES_MAX);
         ensure!(
@@ -212,11 +213,11 @@ impl Trail {
     }
 
     /// Adds the streamed entries that belong to the result.
-    pub(super) fn add(&mut self, at: &Visit, entries: &[LogEntry]) {
+    pub(super) fn add(&mut self, at: &RequestContext, entries: &[LogEntry]) {
         let goes_down =
             self.question.depth > 1 && matches!(self.question.direction(), v1::LineageDirection::Down | v1::LineageDirection::Both);
         // Unverified entries are never added to the range that a proof covers.
-        let from = if let Proof::Complete(to) = self.proof { to } else { 0 };
+        let from = if let ProofStatus::Complete(to) = self.proof { to } else { 0 };
         let window = self.question.from_unix_ns..=self.question.to_unix_ns.wrapping_sub(1);
         for entry in entries.iter().filter(|it| it.index.0 >= from && window.contains(&it.committed_unix_ns)) {
             let keys = EntryKeys::of(entry);
@@ -232,7 +233,7 @@ impl Trail {
                 self.followed.extend(sessions.map(|key| key.value.clone()));
             }
             if self.unproven.len() >= ENTRIES_MAX {
-                self.proof = Proof::Failed(anyhow::anyhow!("too many entries came since this page asked: ask again").into());
+                self.proof = ProofStatus::Failed(anyhow::anyhow!("too many entries came since this page asked: ask again").into());
                 return;
             }
             self.node = at.word(0).node;
@@ -287,7 +288,7 @@ impl Trail {
     }
 
     /// Returns the chosen sessions and all below them, each with its depth, parents before their children.
-    pub(super) fn tree(&self, is_top: impl Fn(&str, &Run) -> bool) -> Vec<(usize, &str, &Run)> {
+    pub(super) fn tree(&self, is_top: impl Fn(&str, &SessionNode) -> bool) -> Vec<(usize, &str, &SessionNode)> {
         let mut children = BTreeMap::<&str, Vec<_>>::new();
         for (id, run) in &self.runs {
             run.above().for_each(|above| children.entry(above).or_default().push((id.as_str(), run)));
@@ -306,15 +307,15 @@ impl Trail {
 
     /// Formats a total, marked as partial unless the result is verified complete.
     pub(super) fn total(&self, count: usize, thing: &str) -> String {
-        format!("{}{}", html::count(count, thing), if matches!(self.proof, Proof::Complete(_)) { "" } else { " so far" })
+        format!("{}{}", html::count(count, thing), if matches!(self.proof, ProofStatus::Complete(_)) { "" } else { " so far" })
     }
 
     /// The text of an empty table. Only a complete result shows that there is nothing.
     pub(super) fn none<'a>(&self, proven: &'a str) -> &'a str {
         match self.proof {
-            Proof::Complete(_) => proven,
-            Proof::Unfinished => "Asking…",
-            Proof::Incomplete(..) | Proof::Failed(_) => "Not known.",
+            ProofStatus::Complete(_) => proven,
+            ProofStatus::Unfinished => "Asking…",
+            ProofStatus::Incomplete(..) | ProofStatus::Failed(_) => "Not known.",
         }
     }
 
@@ -322,10 +323,10 @@ impl Trail {
         html! {
             span.basis {
                 @match &self.proof {
-                    Proof::Unfinished => (badge(Tone::Open, format!("Unfinished: {} verified", html::count(self.entries.len(), "entry")))),
-                    Proof::Complete(to) => (badge(Tone::Proven, format!("Proven complete until entry {}", to.saturating_sub(1)))),
-                    Proof::Incomplete(to, _) => (badge(Tone::Open, format!("Verified until entry {}, but incomplete", to.saturating_sub(1)))),
-                    Proof::Failed(_) => (badge(Tone::Bad, "Not proven")),
+                    ProofStatus::Unfinished => (badge(Tone::Open, format!("Unfinished: {} verified", html::count(self.entries.len(), "entry")))),
+                    ProofStatus::Complete(to) => (badge(Tone::Proven, format!("Proven complete until entry {}", to.saturating_sub(1)))),
+                    ProofStatus::Incomplete(to, _) => (badge(Tone::Open, format!("Verified until entry {}, but incomplete", to.saturating_sub(1)))),
+                    ProofStatus::Failed(_) => (badge(Tone::Bad, "Not proven")),
                 }
                 @if let Some(last) = self.unproven.last() { " then word of " (html::node(&self.node)) ", until " (last) }
             }
@@ -336,15 +337,15 @@ impl Trail {
     pub(super) fn trouble(&self) -> Markup {
         html! {
             @match &self.proof {
-                Proof::Incomplete(_, why) => (html::note(Tone::Open, html! { strong { "Incomplete. " } (text(&html::sentence(why))) })),
-                Proof::Failed(problem) => (problem),
-                Proof::Unfinished | Proof::Complete(_) => {}
+                ProofStatus::Incomplete(_, why) => (html::note(Tone::Open, html! { strong { "Incomplete. " } (text(&html::sentence(why))) })),
+                ProofStatus::Failed(problem) => (problem),
+                ProofStatus::Unfinished | ProofStatus::Complete(_) => {}
             }
         }
     }
 
     /// An entry with its verdict, and the outcome beside an intent.
-    pub(super) fn row(&self, at: &Visit, entry: &LogEntry, names_session: bool) -> Markup {
+    pub(super) fn row(&self, at: &RequestContext, entry: &LogEntry, names_session: bool) -> Markup {
         let outcome =
             self.outcome_of(entry).and_then(|it| if let Body::ActionOutcome(said) = body(it)? { Some((it.index.0, said)) } else { None });
         let unproven = |index| html! { @if !self.is_proven(index) { " " small.muted { "unproven" } } };

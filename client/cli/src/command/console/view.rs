@@ -14,13 +14,13 @@ use proofline_verifier::LogEntry;
 use tokio::{sync::watch, task::AbortHandle, time::sleep};
 
 use super::{
-    frame::{self, Live, Page, Status},
-    said::Problem,
-    visit::{Visit, locked},
+    frame::{self, PageContent, StreamStatus, ViewStatus},
+    said::PageError,
+    visit::{RequestContext, locked},
 };
 
-const CHECKPOINT_EVERY: Duration = Duration::from_secs(5);
-const RECONNECT_AFTER: Duration = Duration::from_secs(1);
+const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5);
+const RECONNECT_DELAY: Duration = Duration::from_secs(1);
 
 /// One kind of page, as the data that it has loaded so far.
 pub(super) trait Screen: Default + Send + 'static {
@@ -39,21 +39,21 @@ pub(super) trait Screen: Default + Send + 'static {
         async {}
     }
 
-    fn show(&self, at: &Visit) -> Page;
+    fn show(&self, at: &RequestContext) -> PageContent;
 }
 
 /// The side of a view that loads its data.
 pub(super) struct View<S> {
-    visit: Visit,
+    visit: RequestContext,
     screen: Arc<Mutex<S>>,
-    status: watch::Sender<Status>,
+    status: watch::Sender<ViewStatus>,
     watchers: watch::Receiver<usize>,
 }
 
 impl<S> Deref for View<S> {
-    type Target = Visit;
+    type Target = RequestContext;
 
-    fn deref(&self) -> &Visit {
+    fn deref(&self) -> &RequestContext {
         &self.visit
     }
 }
@@ -77,16 +77,16 @@ impl<S: Screen> View<S> {
 
     async fn run(self) {
         // An alert may arrive before this node has published its entry. If this fails, each response still says where it ends.
-        drop(self.connection().in_short().client.all_published().await);
+        drop(self.connection().with_short_timeout().client.all_published().await);
         // Taken before the query, so that no entry falls between the result and the stream.
         let from = self.check_checkpoint().await;
-        let problem = S::load(&self).await.err().map(Problem::from);
+        let problem = S::load(&self).await.err().map(PageError::from);
         let from = from.filter(|_| S::IS_LIVE && problem.is_none());
-        let live = if S::IS_LIVE && from.is_none() { Live::Never } else { Live::Off };
+        let live = if S::IS_LIVE && from.is_none() { StreamStatus::Never } else { StreamStatus::Off };
         self.status.send_modify(|it| (it.is_loaded, it.problem, it.live) = (true, problem, live));
         let checking = async {
             loop {
-                sleep(CHECKPOINT_EVERY).await;
+                sleep(CHECKPOINT_INTERVAL).await;
                 self.watched(true).await;
                 self.check_checkpoint().await;
                 S::tick(&self).await;
@@ -96,7 +96,7 @@ impl<S: Screen> View<S> {
     }
 
     async fn check_checkpoint(&self) -> Option<u64> {
-        let checked = self.connection().in_short().checked_checkpoint().await.map(|it| it.checkpoint).map_err(Problem::from);
+        let checked = self.connection().with_short_timeout().checked_checkpoint().await.map(|it| it.checkpoint).map_err(PageError::from);
         let size = checked.as_ref().ok().map(|it| it.size.0);
         self.status.send_modify(|it| it.checkpoint = Some(checked));
         size
@@ -113,24 +113,24 @@ impl<S: Screen> View<S> {
         loop {
             self.watched(true).await;
             let live = tokio::select! {
-                () = self.watched(false) => Live::Off,
-                ended = self.stream(&mut next) => ended.map_or_else(|error| Live::Broken(error.into()), |()| Live::Off),
+                () = self.watched(false) => StreamStatus::Off,
+                ended = self.stream(&mut next) => ended.map_or_else(|error| StreamStatus::Broken(error.into()), |()| StreamStatus::Off),
             };
-            let pause = if matches!(live, Live::Broken(_)) { RECONNECT_AFTER } else { Duration::ZERO };
+            let pause = if matches!(live, StreamStatus::Broken(_)) { RECONNECT_DELAY } else { Duration::ZERO };
             self.status.send_modify(|it| it.live = live);
             sleep(pause).await;
         }
     }
 
     async fn stream(&self, next: &mut u64) -> Result<()> {
-        let (client, log, from_index) = (self.connection().in_short().client, logs::log_of(*next), *next);
+        let (client, log, from_index) = (self.connection().with_short_timeout().client, logs::log_of(*next), *next);
         let call = |link: Link| {
             let request = v1::FollowTenantRequest { tenant_id: self.tenant.clone(), from_index };
             async move { link.browse_api().follow_tenant(request).await }
         };
         let of_log = client.of_log(log);
         let mut stream = of_log.call(call).await?;
-        self.status.send_modify(|it| it.live = Live::From(of_log.link().endpoint().to_owned()));
+        self.status.send_modify(|it| it.live = StreamStatus::From(of_log.link().endpoint().to_owned()));
         while let Some(message) = stream.message().await.map_err(|status| anyhow::anyhow!("{}", status.message()))? {
             let entries = message.entries.iter().map(|exact| LogEntry::parse(exact)).collect::<Result<Vec<_>, _>>()?;
             if !entries.is_empty() {
@@ -147,34 +147,34 @@ impl<S: Screen> View<S> {
 }
 
 /// The side of a view that the server holds. Dropping it cancels the loading task.
-pub(super) struct OpenView {
-    pub(super) visit: Visit,
-    pub(super) status: watch::Receiver<Status>,
-    show: Box<dyn Fn(&Visit) -> Page + Send + Sync>,
+pub(super) struct ViewHandle {
+    pub(super) visit: RequestContext,
+    pub(super) status: watch::Receiver<ViewStatus>,
+    show: Box<dyn Fn(&RequestContext) -> PageContent + Send + Sync>,
     watchers: watch::Sender<usize>,
     left: Mutex<Instant>,
     task: AbortHandle,
 }
 
 /// A browser that shows a view.
-pub(super) struct Watcher(pub(super) Arc<OpenView>);
+pub(super) struct ViewSubscriber(pub(super) Arc<ViewHandle>);
 
-impl OpenView {
-    pub(super) fn of<S: Screen>(visit: Visit) -> Self {
-        let (screen, status, watchers) = (Arc::<Mutex<S>>::default(), watch::channel(Status::default()), watch::channel(0));
+impl ViewHandle {
+    pub(super) fn of<S: Screen>(visit: RequestContext) -> Self {
+        let (screen, status, watchers) = (Arc::<Mutex<S>>::default(), watch::channel(ViewStatus::default()), watch::channel(0));
         let view = View { visit: visit.clone(), screen: Arc::clone(&screen), status: status.0, watchers: watchers.1 };
-        let (task, show) = (tokio::spawn(view.run()).abort_handle(), Box::new(move |at: &Visit| locked(&screen).show(at)));
+        let (task, show) = (tokio::spawn(view.run()).abort_handle(), Box::new(move |at: &RequestContext| locked(&screen).show(at)));
         Self { visit, status: status.1, show, watchers: watchers.0, left: Mutex::new(Instant::now()), task }
     }
 
-    pub(super) fn render(&self, at: &Visit) -> Markup {
+    pub(super) fn render(&self, at: &RequestContext) -> Markup {
         let status = self.status.borrow().clone();
         frame::page(at, &(self.show)(at), &status)
     }
 
-    pub(super) fn watch(self: &Arc<Self>) -> Watcher {
+    pub(super) fn watch(self: &Arc<Self>) -> ViewSubscriber {
         self.watchers.send_modify(|count| *count += 1);
-        Watcher(Arc::clone(self))
+        ViewSubscriber(Arc::clone(self))
     }
 
     pub(super) fn unwatched_for(&self) -> Duration {
@@ -182,13 +182,13 @@ impl OpenView {
     }
 }
 
-impl Drop for OpenView {
+impl Drop for ViewHandle {
     fn drop(&mut self) {
         self.task.abort();
     }
 }
 
-impl Drop for Watcher {
+impl Drop for ViewSubscriber {
     fn drop(&mut self) {
         *locked(&self.0.left) = Instant::now();
         self.0.watchers.send_modify(|count| *count -= 1);

@@ -13,34 +13,34 @@ use proofline_client::{Link, ProvenEntry, SessionName};
 use proofline_proto::v1;
 use proofline_tools::Pseudonyms;
 
-use super::{query::Query, shell::Line};
+use super::{query::QueryParams, shell::CommandLine};
 use crate::{arguments::SignerFile, command::collector::collectors, connection::Connection, exit::Exit};
 
-const ROLES_KEPT_FOR: Duration = Duration::from_mins(1);
-const SLIPS_MAX: usize = 32;
+const ROLES_CACHE_TTL: Duration = Duration::from_mins(1);
+const FLASHES_MAX: usize = 32;
 
-pub(super) struct Console {
+pub(super) struct ConsoleState {
     pub(super) connection: Connection,
     pub(super) signer: Option<SignerFile>,
     pub(super) pseudonyms: Vec<Pseudonyms>,
     tenant: Option<String>,
-    roles: Mutex<Option<(Instant, Roles)>>,
-    slips: Mutex<VecDeque<(String, Slip)>>,
+    roles: Mutex<Option<(Instant, ProfileRoles)>>,
+    flashes: Mutex<VecDeque<(String, Flash)>>,
 }
 
 /// The profile's roles, as the nodes report them.
 #[derive(Clone, Default)]
-pub(super) struct Roles {
+pub(super) struct ProfileRoles {
     pub(super) tenants: BTreeSet<String>,
     pub(super) apply_version: u32,
 }
 
 /// Data that a form passes to the next page. The URL carries only its id, so a link cannot inject a message.
 #[derive(Clone, Default)]
-pub(super) struct Slip {
+pub(super) struct Flash {
     pub(super) message: Option<(Exit, String)>,
     /// The user's input, to refill the form for a retry.
-    pub(super) typed: Query,
+    pub(super) typed: QueryParams,
     pub(super) file: Option<Bytes>,
 }
 
@@ -54,15 +54,15 @@ pub(super) fn random_id() -> Result<String> {
     Ok(hex::encode(bytes))
 }
 
-impl Console {
+impl ConsoleState {
     pub(super) fn new(connection: Connection, tenant: Option<String>, signer: Option<SignerFile>, pseudonyms: Vec<Pseudonyms>) -> Self {
-        Self { connection, signer, pseudonyms, tenant, roles: Mutex::default(), slips: Mutex::default() }
+        Self { connection, signer, pseudonyms, tenant, roles: Mutex::default(), flashes: Mutex::default() }
     }
 
-    async fn roles(&self) -> Result<Roles> {
+    async fn roles(&self) -> Result<ProfileRoles> {
         let known = locked(&self.roles).clone();
         let roles = match known {
-            Some((asked, roles)) if asked.elapsed() < ROLES_KEPT_FOR && !roles.tenants.is_empty() => return Ok(roles),
+            Some((asked, roles)) if asked.elapsed() < ROLES_CACHE_TTL && !roles.tenants.is_empty() => return Ok(roles),
             Some((_, roles)) => self.ask_roles().await.unwrap_or(roles),
             None => self.ask_roles().await?,
         };
@@ -70,8 +70,8 @@ impl Console {
         Ok(roles)
     }
 
-    async fn ask_roles(&self) -> Result<Roles> {
-        let connection = self.connection.in_short();
+    async fn ask_roles(&self) -> Result<ProfileRoles> {
+        let connection = self.connection.with_short_timeout();
         let own =
             connection.client.call(|link: Link| async move { link.browse_api().get_own_roles(v1::GetOwnRolesRequest {}).await }).await?;
         let mut tenants: BTreeSet<_> =
@@ -79,37 +79,46 @@ impl Console {
         if tenants.remove("*") {
             tenants.extend(collectors("", &connection).await?.into_iter().filter_map(|it| Some(it.registration?.tenant_id)));
         }
-        Ok(Roles { tenants, apply_version: own.apply_version })
+        Ok(ProfileRoles { tenants, apply_version: own.apply_version })
     }
 
     /// Stores a flash, and returns its id.
-    pub(super) fn keep(&self, slip: Slip) -> Result<String> {
-        let (id, mut slips) = (random_id()?, locked(&self.slips));
+    pub(super) fn keep(&self, slip: Flash) -> Result<String> {
+        let (id, mut slips) = (random_id()?, locked(&self.flashes));
         slips.push_front((id.clone(), slip));
-        slips.truncate(SLIPS_MAX);
+        slips.truncate(FLASHES_MAX);
         Ok(id)
     }
 }
 
 /// The context of one page request.
 #[derive(Clone)]
-pub(super) struct Visit {
-    pub(super) console: Arc<Console>,
+pub(super) struct RequestContext {
+    pub(super) console: Arc<ConsoleState>,
     pub(super) path: String,
-    pub(super) query: Query,
+    pub(super) query: QueryParams,
     pub(super) tenant: String,
-    pub(super) roles: Roles,
-    pub(super) slip: Slip,
+    pub(super) roles: ProfileRoles,
+    pub(super) flash: Flash,
     /// The id of the view that holds the page's data.
     pub(super) view: String,
 }
 
-impl Visit {
-    pub(super) fn new(console: &Arc<Console>, path: &str, query: Query) -> Self {
-        let slip = locked(&console.slips).iter().find(|(id, _)| id == query.text("slip")).map(|(_, slip)| slip.clone()).unwrap_or_default();
+impl RequestContext {
+    pub(super) fn new(console: &Arc<ConsoleState>, path: &str, query: QueryParams) -> Self {
+        let slip =
+            locked(&console.flashes).iter().find(|(id, _)| id == query.text("slip")).map(|(_, slip)| slip.clone()).unwrap_or_default();
         // The link about a kill switch for all tenants names "*".
         let tenant = query.get("tenant").into_iter().chain(console.tenant.as_deref()).find(|it| *it != "*").unwrap_or_default().to_owned();
-        Self { console: Arc::clone(console), path: path.to_owned(), query, tenant, roles: Roles::default(), slip, view: String::new() }
+        Self {
+            console: Arc::clone(console),
+            path: path.to_owned(),
+            query,
+            tenant,
+            roles: ProfileRoles::default(),
+            flash: slip,
+            view: String::new(),
+        }
     }
 
     /// Loads the roles, and selects their first tenant unless one is named.
@@ -144,19 +153,19 @@ impl Visit {
     }
 
     /// Returns the address of a page of this tenant.
-    pub(super) fn address(&self, path: &str, query: &Query) -> String {
+    pub(super) fn address(&self, path: &str, query: &QueryParams) -> String {
         format!("{path}?{}", query.without(&["tenant"]).and("tenant", &self.tenant))
     }
 
     pub(super) fn link(&self, path: &str, name: &str, value: impl fmt::Display) -> String {
-        self.address(path, &Query::of(name, value))
+        self.address(path, &QueryParams::of(name, value))
     }
 
     /// Returns the address that reloads this page's data.
     pub(super) fn again(&self) -> String {
         self.address(
             &self.path,
-            &self.query.without(if self.slip.file.is_some() { &["view", "page", "keys"] } else { &["view", "page", "keys", "slip"] }),
+            &self.query.without(if self.flash.file.is_some() { &["view", "page", "keys"] } else { &["view", "page", "keys", "slip"] }),
         )
     }
 
@@ -166,7 +175,7 @@ impl Visit {
     }
 
     /// Starts a command line for this tenant.
-    pub(super) fn line(&self, command: &'static str) -> Line {
-        Line::new(command).option("tenant", &self.tenant)
+    pub(super) fn line(&self, command: &'static str) -> CommandLine {
+        CommandLine::new(command).option("tenant", &self.tenant)
     }
 }

@@ -6,38 +6,42 @@ use anyhow::Result;
 use proofline_traces::Pseudonyms;
 
 use super::{
-    reader::{Reader, Whose},
-    report::Report,
+    reader::{EventOwner, ImportReader},
+    report::ImportReport,
 };
 use crate::{
-    arguments::{ImportArguments, Subjects},
+    arguments::{ImportArguments, SubjectMode},
     connection::Connection,
     form,
-    otlp::content::{known_pseudonyms, passing_pseudonyms},
-    output::{Answer, print_text},
+    otlp::content::{ephemeral_pseudonyms, known_pseudonyms},
+    output::{CommandOutput, print_text},
     progress,
 };
 
 /// Writes nothing, not even a key. Without a pseudonym key, the pseudonyms of this run are throwaway.
-pub(super) async fn run<R: Reader>(input: &R::Arguments, arguments: &ImportArguments, connection: Option<&Connection>) -> Result<Answer> {
+pub(super) async fn run<R: ImportReader>(
+    input: &R::Arguments,
+    arguments: &ImportArguments,
+    connection: Option<&Connection>,
+) -> Result<CommandOutput> {
     let since = Instant::now();
     let pseudonyms = match arguments.subjects {
-        Subjects::AsGiven => Pseudonyms::AsGiven,
-        Subjects::Pseudonym => match known(arguments, connection)? {
+        SubjectMode::AsGiven => Pseudonyms::AsGiven,
+        SubjectMode::Pseudonym => match known(arguments, connection)? {
             Some(known) => known,
             None => {
                 anstream::eprintln!("note: there is no key of the pseudonyms yet, so the import will give the users other names");
-                passing_pseudonyms()?
+                ephemeral_pseudonyms()?
             }
         },
     };
     let progress = progress::counter("events");
-    let mut report = Report::default();
-    let mut reader = R::open(input, Whose::of(arguments, pseudonyms), &progress).await?;
+    let mut report = ImportReport::default();
+    let mut reader = R::open(input, EventOwner::of(arguments, pseudonyms), &progress).await?;
     let mut shown = std::collections::HashSet::new();
     loop {
         let items = reader.next().await;
-        report.tell(reader.take_problems(), &progress);
+        report.add_problems(reader.take_problems(), &progress);
         let Some(items) = items else { break };
         let mut lines = String::new();
         for mut item in items.into_iter().filter(|it| shown.insert(it.key)) {
@@ -55,7 +59,7 @@ pub(super) async fn run<R: Reader>(input: &R::Arguments, arguments: &ImportArgum
     (report.read, report.shown) = (reader.tally(0), Some(shown.len() as u64));
     progress.finish_and_clear();
     anstream::eprint!("{}", report.table(since));
-    Ok(report.judge(Answer::printed().beside(report.notes())))
+    Ok(report.judge(CommandOutput::printed().with_note(report.notes())))
 }
 
 fn known(arguments: &ImportArguments, connection: Option<&Connection>) -> Result<Option<Pseudonyms>> {

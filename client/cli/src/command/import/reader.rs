@@ -4,20 +4,20 @@ use anyhow::Result;
 use indicatif::ProgressBar;
 use proofline_client::SourceKey;
 use proofline_proto::v1;
-use proofline_traces::{Content, Pseudonyms};
+use proofline_traces::{EventContent, Pseudonyms};
 use serde_json::Value;
 
 use crate::{
     arguments::{ImportArguments, LaneArguments},
     connection::Connection,
-    input::Problem,
+    input::InputProblem,
 };
 
 /// Turns files into events.
-pub(super) trait Reader: Sized {
+pub(super) trait ImportReader: Sized {
     type Arguments;
 
-    async fn open(arguments: &Self::Arguments, whose: Whose, progress: &ProgressBar) -> Result<Self>;
+    async fn open(arguments: &Self::Arguments, whose: EventOwner, progress: &ProgressBar) -> Result<Self>;
 
     /// Fails if the ledger would reject every event of this collector.
     async fn check(&self, _connection: &Connection, _lane: &LaneArguments) -> Result<()> {
@@ -25,22 +25,22 @@ pub(super) trait Reader: Sized {
     }
 
     /// Returns the events of the next trace or record, or `None` at the end. Cancel-safe.
-    async fn next(&mut self) -> Option<Vec<Item>>;
+    async fn next(&mut self) -> Option<Vec<ImportItem>>;
 
-    fn take_problems(&mut self) -> Vec<Problem>;
+    fn take_problems(&mut self) -> Vec<InputProblem>;
 
     /// Sums up what was read. `known` of its events were in the log before.
-    fn tally(&self, known: u64) -> Tally;
+    fn tally(&self, known: u64) -> ReadSummary;
 }
 
 /// Tenant and identity provider of the imported events.
-pub(super) struct Whose {
+pub(super) struct EventOwner {
     pub(super) tenant_id: String,
     pub(super) issuer: String,
     pub(super) pseudonyms: Pseudonyms,
 }
 
-impl Whose {
+impl EventOwner {
     pub(super) fn of(arguments: &ImportArguments, pseudonyms: Pseudonyms) -> Self {
         // Only a dry run has no tenant. It takes the placeholder out again, and `proofline append` puts the tenant in.
         let tenant_id = arguments.tenant.clone().unwrap_or_else(|| "tenant".to_owned());
@@ -48,10 +48,10 @@ impl Whose {
     }
 }
 
-pub(super) struct Item {
+pub(super) struct ImportItem {
     pub(super) key: SourceKey,
     pub(super) event: v1::Event,
-    pub(super) content: Vec<Content>,
+    pub(super) content: Vec<EventContent>,
     pub(super) first_release: Option<FirstRelease>,
 }
 
@@ -64,7 +64,7 @@ pub(super) struct FirstRelease {
 
 /// A format's part of the report.
 #[derive(Default)]
-pub(super) struct Tally {
+pub(super) struct ReadSummary {
     pub(super) is_empty: bool,
     pub(super) rows: Vec<[String; 2]>,
     pub(super) json: Value,

@@ -7,29 +7,29 @@ use indicatif::ProgressBar;
 use proofline_verifier::escape;
 use serde_json::json;
 
-use super::reader::Tally;
+use super::reader::ReadSummary;
 use crate::{
-    command::summary::{Summary, row},
+    command::summary::{AppendSummary, row},
     exit::Exit,
-    input::Problem,
-    output::{Answer, merged, table},
+    input::InputProblem,
+    output::{CommandOutput, merged, table},
 };
 
 /// Problems that are shown one by one.
 const SHOWN_MAX: usize = 20;
 #[derive(Default)]
-pub(super) struct Report {
-    pub(super) read: Tally,
-    pub(super) appended: Summary,
+pub(super) struct ImportReport {
+    pub(super) read: ReadSummary,
+    pub(super) appended: AppendSummary,
     pub(super) committed: u64,
     /// Events that a dry run printed.
     pub(super) shown: Option<u64>,
-    problems: Vec<Problem>,
+    problems: Vec<InputProblem>,
 }
 
-impl Report {
+impl ImportReport {
     /// Records problems, and prints the first ones.
-    pub(super) fn tell(&mut self, problems: Vec<Problem>, progress: &ProgressBar) {
+    pub(super) fn add_problems(&mut self, problems: Vec<InputProblem>, progress: &ProgressBar) {
         for problem in problems {
             if self.problems.len() < SHOWN_MAX {
                 progress.suspend(|| anstream::eprintln!("warning: {}", escape(&problem.to_string())));
@@ -56,8 +56,8 @@ impl Report {
         table(["WHAT", "COUNT"], rows)
     }
 
-    pub(super) fn answer(&self, since: Instant) -> Answer {
-        let problem = |it: &Problem| json!({ "file": it.file, "line": it.line.to_string(), "span": it.span, "reason": it.reason });
+    pub(super) fn answer(&self, since: Instant) -> CommandOutput {
+        let problem = |it: &InputProblem| json!({ "file": it.file, "line": it.line.to_string(), "span": it.span, "reason": it.reason });
         let json = json!({
             "committed_payloads": self.committed.to_string(),
             "summary": self.appended.json(),
@@ -65,7 +65,9 @@ impl Report {
             "milliseconds": since.elapsed().as_millis().to_string(),
         });
         let exit = if self.appended.rejected() > 0 { Exit::Failed } else { Exit::Done };
-        Answer::new("proofline.import/v1", merged(self.read.json.clone(), json), self.table(since)).beside(self.notes()).ending(exit)
+        CommandOutput::new("proofline.import/v1", merged(self.read.json.clone(), json), self.table(since))
+            .with_note(self.notes())
+            .with_exit(exit)
     }
 
     /// Returns the notes for the user.
@@ -74,11 +76,11 @@ impl Report {
     }
 
     /// Ends with an error when a part of the input could not be read.
-    pub(super) fn judge(&self, answer: Answer) -> Answer {
+    pub(super) fn judge(&self, answer: CommandOutput) -> CommandOutput {
         match self.problems.len() {
             0 => answer,
-            count if self.read.is_empty => answer.failing(anyhow!("nothing was read; problems named above: {count}")),
-            count => answer.failing(anyhow!("everything was read but for the problems named above: {count}")),
+            count if self.read.is_empty => answer.with_error(anyhow!("nothing was read; problems named above: {count}")),
+            count => answer.with_error(anyhow!("everything was read but for the problems named above: {count}")),
         }
     }
 }

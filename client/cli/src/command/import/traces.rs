@@ -3,47 +3,51 @@
 use anyhow::Result;
 use indicatif::ProgressBar;
 use proofline_client::SourceKey;
-use proofline_traces::{Mapped, Own, Source, Summary};
+use proofline_traces::{KnownIdentity, MappedEvent, MappingSummary, TraceSource};
 use proofline_verifier::escape;
 use serde_json::json;
 
-use super::reader::{FirstRelease, Item, Reader, Tally, Whose};
-use crate::{arguments::OtlpArguments, command::summary::row, input::Problem, otlp::incoming::Incoming};
+use super::reader::{EventOwner, FirstRelease, ImportItem, ImportReader, ReadSummary};
+use crate::{arguments::OtlpArguments, command::summary::row, input::InputProblem, otlp::incoming::TraceStream};
 
 /// Limit of skipped span kinds that are named.
 const KINDS_MAX: usize = 8;
 
-pub(super) struct Traces {
-    incoming: Incoming,
-    source: Source,
+pub(super) struct OtlpReader {
+    incoming: TraceStream,
+    source: TraceSource,
     has_tool_map: bool,
-    mapped: Summary,
+    mapped: MappingSummary,
 }
 
-impl Reader for Traces {
+impl ImportReader for OtlpReader {
     type Arguments = OtlpArguments;
 
-    async fn open(arguments: &OtlpArguments, Whose { tenant_id, issuer, pseudonyms }: Whose, progress: &ProgressBar) -> Result<Self> {
+    async fn open(
+        arguments: &OtlpArguments,
+        EventOwner { tenant_id, issuer, pseudonyms }: EventOwner,
+        progress: &ProgressBar,
+    ) -> Result<Self> {
         Ok(Self {
-            source: Source {
+            source: TraceSource {
                 tenant_id,
                 issuer,
                 pseudonyms,
                 vantage: arguments.vantage.into(),
                 tools: arguments.map.load()?,
-                own: Own::default(),
+                own: KnownIdentity::default(),
             },
-            incoming: Incoming::open(&arguments.files, progress).await?,
+            incoming: TraceStream::open(&arguments.files, progress).await?,
             has_tool_map: !arguments.map.tools.is_empty(),
-            mapped: Summary::default(),
+            mapped: MappingSummary::default(),
         })
     }
 
-    async fn next(&mut self) -> Option<Vec<Item>> {
+    async fn next(&mut self) -> Option<Vec<ImportItem>> {
         let mapped = self.source.map(self.incoming.next().await?);
         self.mapped += mapped.summary;
         self.incoming.report(mapped.troubles);
-        let item = |it: Mapped| Item {
+        let item = |it: MappedEvent| ImportItem {
             key: key(&it),
             first_release: Some(FirstRelease { key: first_key(&it), made_event: it.is_of_first_release }),
             event: it.event,
@@ -52,11 +56,11 @@ impl Reader for Traces {
         Some(mapped.events.into_iter().map(item).collect())
     }
 
-    fn take_problems(&mut self) -> Vec<Problem> {
+    fn take_problems(&mut self) -> Vec<InputProblem> {
         std::mem::take(&mut self.incoming.problems)
     }
 
-    fn tally(&self, known: u64) -> Tally {
+    fn tally(&self, known: u64) -> ReadSummary {
         let rows = vec![
             row("traces", self.mapped.traces),
             row("spans", self.mapped.spans),
@@ -73,11 +77,11 @@ impl Reader for Traces {
             "orphaned_spans": self.mapped.orphans.to_string(),
             "events_without_agent": self.mapped.without_agent.to_string(),
         });
-        Tally { is_empty: self.mapped.traces == 0, rows, json, notes: self.notes(known) }
+        ReadSummary { is_empty: self.mapped.traces == 0, rows, json, notes: self.notes(known) }
     }
 }
 
-impl Traces {
+impl OtlpReader {
     fn notes(&self, known: u64) -> Vec<String> {
         let mut notes = Vec::new();
         let mapped = &self.mapped;
@@ -107,11 +111,11 @@ impl Traces {
 }
 
 /// Returns the deduplication key of an event's source.
-fn key(mapped: &Mapped) -> SourceKey {
+fn key(mapped: &MappedEvent) -> SourceKey {
     SourceKey::of("trace", &[&mapped.trace.0, &mapped.span.0, mapped.moment.name()])
 }
 
 /// Returns the key that the first release used. It mapped traces differently, and its events must not be duplicated.
-fn first_key(mapped: &Mapped) -> SourceKey {
+fn first_key(mapped: &MappedEvent) -> SourceKey {
     SourceKey::of("otel", &[&mapped.trace.0, &mapped.span.0, mapped.moment.name()])
 }

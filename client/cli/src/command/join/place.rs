@@ -9,11 +9,11 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 use proofline_client::read_key;
-use proofline_joining::{Answer as Given, NewKeys, Wanted, write_private};
+use proofline_joining::{JoinResponse as Given, KeyFiles, RequestedIdentity, write_private};
 use serde::Serialize;
 use serde_json::json;
 
-use crate::output::{Answer, facts};
+use crate::output::{CommandOutput, facts};
 
 const PROGRAM: &str = "proofline-node";
 /// The configuration directory in the packages.
@@ -21,7 +21,7 @@ const ETC: &str = "/etc/proofline";
 
 /// The part of the node's configuration that joining determines.
 #[derive(Serialize)]
-struct Configuration<'a> {
+struct NodeConfig<'a> {
     node_id: u64,
     data_dir: String,
     genesis: String,
@@ -30,27 +30,27 @@ struct Configuration<'a> {
     peer_listen: String,
     client_listen: String,
     tiles_listen: &'a str,
-    peer_tls: Tls,
-    client_tls: Tls,
-    outlets: Outlets,
+    peer_tls: TlsConfig,
+    client_tls: TlsConfig,
+    outlets: OutletsConfig,
     members: &'a [proofline_joining::Member],
 }
 
 #[derive(Serialize)]
-struct Tls {
+struct TlsConfig {
     certificate: String,
     key: String,
     roots: String,
 }
 
 #[derive(Serialize)]
-struct Outlets {
+struct OutletsConfig {
     keys: String,
 }
 
-pub(super) fn take(answer: &Given, keys: &NewKeys<'_>, no_init: bool) -> Result<Answer> {
+pub(super) fn take(answer: &Given, keys: &KeyFiles<'_>, no_init: bool) -> Result<CommandOutput> {
     let place = answer.place.as_ref().context("the answer has no entry for this node")?;
-    let Wanted::Node { peer_port, client_port, tiles_listen, .. } = &answer.wants else {
+    let RequestedIdentity::Node { peer_port, client_port, tiles_listen, .. } = &answer.wants else {
         anyhow::bail!("the answer is not for a node");
     };
     let peer = answer.certificates.peer.as_ref().zip(answer.certificates.peers_root.as_ref());
@@ -71,7 +71,7 @@ pub(super) fn take(answer: &Given, keys: &NewKeys<'_>, no_init: bool) -> Result<
     let is_packaged = keys.directory == Path::new(super::NODE);
     let placed = |name: &str| if is_packaged { file(name).display().to_string() } else { name.to_owned() };
     let name = |path: std::path::PathBuf| placed(&path.file_name().unwrap_or_default().to_string_lossy());
-    let configuration = Configuration {
+    let configuration = NodeConfig {
         node_id: place.node_id,
         data_dir: placed("data"),
         genesis: placed("genesis.bin"),
@@ -80,9 +80,9 @@ pub(super) fn take(answer: &Given, keys: &NewKeys<'_>, no_init: bool) -> Result<
         peer_listen: format!("0.0.0.0:{peer_port}"),
         client_listen: format!("0.0.0.0:{client_port}"),
         tiles_listen,
-        peer_tls: Tls { certificate: placed(&peer_tls), key: name(keys.peer_tls()), roots: placed("peers-root.pem") },
-        client_tls: Tls { certificate: placed(&tls), key: name(keys.tls()), roots: placed("clients-root.pem") },
-        outlets: Outlets { keys: placed("outlets") },
+        peer_tls: TlsConfig { certificate: placed(&peer_tls), key: name(keys.peer_tls()), roots: placed("peers-root.pem") },
+        client_tls: TlsConfig { certificate: placed(&tls), key: name(keys.tls()), roots: placed("clients-root.pem") },
+        outlets: OutletsConfig { keys: placed("outlets") },
         members: &place.members,
     };
     let path = if is_packaged { Path::new(ETC).join("node.toml") } else { file("node.toml") };
@@ -90,12 +90,12 @@ pub(super) fn take(answer: &Given, keys: &NewKeys<'_>, no_init: bool) -> Result<
     // A node that neither founds nor joins a cluster restores a backup, which creates its data directory.
     let restores = !place.founds && place.members.len() == 1;
     let said = if no_init || restores { String::new() } else { initialise(&path, place.founds)? };
-    give_to_owner_of(keys.directory, &[keys.directory, &path])?;
+    chown_to_owner_of(keys.directory, &[keys.directory, &path])?;
     let step = if restores { "recover plan --backup DIR --reason TEXT --out plan" } else { "run" };
     let run = format!("{PROGRAM} {step} --config {}", path.display());
     let text =
         format!("{}{said}\nnext: {run}\n", facts([("ledger", answer.origin.clone()), ("configuration", path.display().to_string())]));
-    Ok(Answer::new("proofline.joined/v1", json!({ "origin": answer.origin, "configuration": path.display().to_string() }), text))
+    Ok(CommandOutput::new("proofline.joined/v1", json!({ "origin": answer.origin, "configuration": path.display().to_string() }), text))
 }
 
 /// Each joining node generated a log key, but the ledger has only one. Deletes any other; the node fetches the right one from a member at
@@ -108,7 +108,7 @@ fn drop_other_log_key(path: &Path, public_key: &str) -> Result<()> {
 }
 
 /// Changes the owner of files that root wrote to the owner of the directory, which the packages create for the node.
-fn give_to_owner_of(directory: &Path, paths: &[&Path]) -> Result<()> {
+fn chown_to_owner_of(directory: &Path, paths: &[&Path]) -> Result<()> {
     let owner = fs::metadata(directory)?;
     if owner.uid() == 0 {
         return Ok(());

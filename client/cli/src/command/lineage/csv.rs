@@ -1,8 +1,8 @@
 //! Entries as CSV. Cells that a spreadsheet would run as a formula get a leading apostrophe.
 
-use proofline_verifier::{FoundEntry, escape};
+use proofline_verifier::{AnswerEntry, escape};
 
-use crate::describe::Described;
+use crate::describe::DecodedEntry;
 
 const COLUMNS: [&str; 8] = ["index", "committed", "kind", "session", "what", "actor", "decision", "leaf"];
 
@@ -10,7 +10,7 @@ pub(super) fn heading() -> String {
     format!("{}\r\n", COLUMNS.join(","))
 }
 
-pub(super) fn line(found: &FoundEntry, described: &Described) -> String {
+pub(super) fn line(found: &AnswerEntry, described: &DecodedEntry) -> String {
     let [index, time, kind, what, actor, decision] = described.row();
     let session = described.session_id().unwrap_or_default().to_owned();
     let cells = [index, time, kind, session, what, actor, decision, found.leaf.to_string()];

@@ -13,15 +13,15 @@ use serde_json::json;
 
 use super::verifier_key;
 use crate::{
-    arguments::Signing,
+    arguments::SigningArguments,
     command::signing::{signatories, submit_for},
     connection::Connection,
-    exit::{Exit, WrongArguments},
-    output::{Answer, facts, table},
+    exit::{Exit, UsageError},
+    output::{CommandOutput, facts, table},
     progress,
 };
 
-const LOOK_AGAIN: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Polls until the successor is ready, or no node is still working. Hashing a large state is slow.
 pub(super) async fn prepare(key: Option<[u8; 32]>, connection: &Connection) -> Result<v1::PrepareSuccessorResponse> {
@@ -39,11 +39,11 @@ pub(super) async fn prepare(key: Option<[u8; 32]>, connection: &Connection) -> R
         progress.set_position(everybody().filter(|it| it.problem.is_empty()).count() as u64);
         progress.set_message(escape(&format!("{}: {}", working.name, working.problem)));
         key = answer.log_public_key;
-        tokio::time::sleep(LOOK_AGAIN).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-pub(super) fn readiness(response: &v1::PrepareSuccessorResponse) -> Result<Answer> {
+pub(super) fn readiness(response: &v1::PrepareSuccessorResponse) -> Result<CommandOutput> {
     let (key, for_policies) = (hex::encode(&response.log_public_key), verifier_key(&response.successor_origin, &response.log_public_key)?);
     let head = facts([("successor", response.successor_origin.clone()), ("log key", key.clone()), ("verifier key", for_policies.clone())]);
     let everybody = response.voters.iter().map(|it| ("voter", it)).chain(response.witnesses.iter().map(|it| ("witness", it)));
@@ -66,13 +66,18 @@ pub(super) fn readiness(response: &v1::PrepareSuccessorResponse) -> Result<Answe
         "witnesses": each(&response.witnesses),
     });
     let text = format!("{head}\n{}\nnext: {next}\n", table(["NAME", "KIND", "STATE"], rows));
-    Ok(Answer::new("proofline.successor/v1", json, text).ending(if response.ready { Exit::Done } else { Exit::Degraded }))
+    Ok(CommandOutput::new("proofline.successor/v1", json, text).with_exit(if response.ready { Exit::Done } else { Exit::Degraded }))
 }
 
-pub(super) async fn end(reason: String, key: Option<[u8; 32]>, signing: &Signing, connection: &Connection) -> Result<Answer> {
+pub(super) async fn end(
+    reason: String,
+    key: Option<[u8; 32]>,
+    signing: &SigningArguments,
+    connection: &Connection,
+) -> Result<CommandOutput> {
     let by = signatories(&signing.signers, connection)?;
     if by.len() < 2 && signing.sign_to.is_none() {
-        return Err(WrongArguments("two registrars end a log: give --signer twice, or --sign-to FILE for the second one").into());
+        return Err(UsageError("two registrars end a log: give --signer twice, or --sign-to FILE for the second one").into());
     }
     let known = connection.client.learn_logs().await?;
     if let Some(log) = known.summaries().iter().find(|log| key.is_some_and(|key| log.log_public_key == key)) {
@@ -80,7 +85,7 @@ pub(super) async fn end(reason: String, key: Option<[u8; 32]>, signing: &Signing
     }
     let prepared = prepare(key, connection).await?;
     if !prepared.ready {
-        return Ok(readiness(&prepared)?.failing(anyhow!("the log was not ended: its successor is not ready")));
+        return Ok(readiness(&prepared)?.with_error(anyhow!("the log was not ended: its successor is not ready")));
     }
     let successor_origin = logs::successor(known.newest_origin(), &prepared.log_public_key);
     let order = v1::EndLog { successor_origin, log_public_key: prepared.log_public_key, reason, loss: None };
@@ -89,7 +94,7 @@ pub(super) async fn end(reason: String, key: Option<[u8; 32]>, signing: &Signing
 }
 
 /// Waits for the successor that a committed order names, and adds it to the output.
-pub(in crate::command) async fn await_successor(order: &v1::EndLog, mut answer: Answer, connection: &Connection) -> Answer {
+pub(in crate::command) async fn await_successor(order: &v1::EndLog, mut answer: CommandOutput, connection: &Connection) -> CommandOutput {
     let (origin, until) = (&order.successor_origin, Instant::now() + connection.client.retry().within);
     let progress = progress::counter("attempts");
     progress.set_message("waiting for the successor");
@@ -97,10 +102,10 @@ pub(in crate::command) async fn await_successor(order: &v1::EndLog, mut answer: 
         if Instant::now() > until {
             let late =
                 anyhow!("the log has ended, but {origin} has not begun yet. It needs a majority of the nodes: see `proofline status`");
-            return answer.failing(late).ending(Exit::Unreachable);
+            return answer.with_error(late).with_exit(Exit::Unreachable);
         }
         progress.inc(1);
-        tokio::time::sleep(LOOK_AGAIN).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     if let Some(members) = answer.json.as_object_mut() {
         members.insert("successor".to_owned(), origin.as_str().into());

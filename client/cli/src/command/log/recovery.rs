@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, fs, path::Path};
 
 use anyhow::{Context as _, Result, ensure};
-use proofline_client::{Existing, write_file};
+use proofline_client::{IfExists, write_file};
 use proofline_proto::{
     logs,
     v1::{self, command::Action},
@@ -13,8 +13,8 @@ use prost::Message as _;
 
 use super::{is_unconfirmed, lost_entries, verifier_key};
 use crate::{
-    arguments::{SignerFile, Signing},
-    asking::agrees,
+    arguments::{SignerFile, SigningArguments},
+    asking,
     command::{
         agent, collector, containment, incident, operator, role,
         signing::{signatories, submit_for},
@@ -22,10 +22,10 @@ use crate::{
     command_file::{CommandFile, SCHEMA},
     connection::Connection,
     describe,
-    output::{Answer, facts},
+    output::{CommandOutput, facts},
 };
 
-pub(super) fn sign(file: &Path, signers: &[SignerFile], yes: bool) -> Result<Answer> {
+pub(super) fn sign(file: &Path, signers: &[SignerFile], yes: bool) -> Result<CommandOutput> {
     let no_order = || format!("{} is not an order of `proofline-node recover plan`", file.display());
     let bytes = fs::read(file).with_context(|| file.display().to_string())?;
     let mut command = CommandFile::new(decode_canonical("SignedCommand", &bytes).with_context(no_order)?).with_context(no_order)?;
@@ -33,7 +33,7 @@ pub(super) fn sign(file: &Path, signers: &[SignerFile], yes: bool) -> Result<Ans
     let by = signers.iter().map(SignerFile::load).collect::<Result<Vec<_>>>()?;
     if !yes && !by.is_empty() {
         anstream::eprintln!("{shown}");
-        ensure!(agrees("End this log for good?", "check the order above, then give --yes")?, "not signed");
+        ensure!(asking::confirm("End this log for good?", "check the order above, then give --yes")?, "not signed");
     }
     by.iter().try_for_each(|signatory| command.sign(signatory))?;
     let next = if command.is_signed_by_enough() {
@@ -41,9 +41,9 @@ pub(super) fn sign(file: &Path, signers: &[SignerFile], yes: bool) -> Result<Ans
     } else {
         format!("two registrars must sign: proofline log sign {} --signer OPERATOR=KEYFILE", file.display())
     };
-    let answer = Answer::new(SCHEMA, command.json(), format!("{}\nnext: {next}\n", in_words(&command)?));
+    let answer = CommandOutput::new(SCHEMA, command.json(), format!("{}\nnext: {next}\n", in_words(&command)?));
     if !by.is_empty() {
-        write_file(file, &command.into_signed().encode_to_vec(), Existing::Replaced).with_context(|| file.display().to_string())?;
+        write_file(file, &command.into_signed().encode_to_vec(), IfExists::Replaced).with_context(|| file.display().to_string())?;
     }
     Ok(answer)
 }
@@ -67,7 +67,7 @@ fn in_words(command: &CommandFile) -> Result<String> {
     Ok(facts(lines))
 }
 
-pub(super) async fn confirm(reason: String, yes: bool, signing: &Signing, connection: &Connection) -> Result<Answer> {
+pub(super) async fn confirm(reason: String, yes: bool, signing: &SigningArguments, connection: &Connection) -> Result<CommandOutput> {
     let known = connection.client.learn_logs().await?;
     ensure!(known.newest() > 0 && is_unconfirmed(connection).await?, "no recovery waits for a confirmation");
     let by = signatories(&signing.signers, connection)?;
@@ -79,13 +79,13 @@ pub(super) async fn confirm(reason: String, yes: bool, signing: &Signing, connec
     show_in_force(connection).await;
     anstream::eprintln!("erasures are not listed: repeat each recent one with `proofline payload erase`\n");
     let question = "Is every revocation, containment, hold and erasure in force that should be?";
-    ensure!(yes || agrees(question, "check the lists above, then give --yes")?, "not confirmed");
+    ensure!(yes || asking::confirm(question, "check the lists above, then give --yes")?, "not confirmed");
     submit_for(known.newest_origin(), Action::ConfirmRecovery(v1::ConfirmRecovery { reason }), &by, signing, connection).await
 }
 
 /// A list that the caller may not read is reported as missing: the holder of a responder key may lack the certificate role operator.
 async fn show_in_force(connection: &Connection) {
-    let show = |title: &str, list: Result<Answer>| match list {
+    let show = |title: &str, list: Result<CommandOutput>| match list {
         Ok(list) if list.text.is_empty() => anstream::eprintln!("{}: none\n", escape(title)),
         Ok(list) => anstream::eprintln!("{}:\n{}", escape(title), list.text),
         Err(error) => anstream::eprintln!("{}\n", escape(&format!("{title}: NOT SHOWN: {error}"))),

@@ -8,14 +8,14 @@ use serde_json::json;
 use super::{json_of, row};
 use crate::{
     command::findings::BUILT_IN,
-    exit::NothingThere,
-    output::{Answer, facts},
+    exit::NotFoundError,
+    output::{CommandOutput, facts},
 };
 
 const SCHEMA: &str = "proofline.rule/v1";
 
 /// Shows one rule of a set. Built-in findings, and shipped rules that are not in force, have a description too.
-pub(super) fn show(id: &str, set: Option<&RuleSet>) -> Result<Answer> {
+pub(super) fn show(id: &str, set: Option<&RuleSet>) -> Result<CommandOutput> {
     if let Some((set, rule)) = set.and_then(|set| Some((set, set.rules().find(|rule| rule.id == id)?))) {
         let source = set.source(id).unwrap_or_default();
         let [_, matches, errs, severity, asi] = row(rule);
@@ -33,16 +33,16 @@ pub(super) fn show(id: &str, set: Option<&RuleSet>) -> Result<Answer> {
         if let Some(object) = json.as_object_mut() {
             object.insert("source".to_owned(), json!(source));
         }
-        return Ok(Answer::new(SCHEMA, json, text));
+        return Ok(CommandOutput::new(SCHEMA, json, text));
     }
     let Some(description) = rule_description(id) else {
         let hint = "`proofline rules show` lists the rules; --activated INDEX shows an earlier set".to_owned();
-        return Err(NothingThere { what: format!("no rule {id:?} is in this set"), hint }.into());
+        return Err(NotFoundError { what: format!("no rule {id:?} is in this set"), hint }.into());
     };
     let is_built_in = id.starts_with(BUILT_IN);
     let found_by = if is_built_in { "the ledger itself, with any rules" } else { "a shipped rule that is not in this set" };
     let text = facts([("finding", id.to_owned()), ("means", description.to_owned()), ("found by", found_by.to_owned())]);
-    Ok(Answer::new(SCHEMA, json!({ "id": id, "description": description, "source": null }), text))
+    Ok(CommandOutput::new(SCHEMA, json!({ "id": id, "description": description, "source": null }), text))
 }
 
 #[cfg(test)]

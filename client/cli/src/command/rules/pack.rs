@@ -31,7 +31,7 @@ pub(super) fn read(given: &Path) -> Result<String> {
 /// Combines all given rules into one set. The error lists every problem with its position.
 pub(super) fn load(given: &[PathBuf]) -> Result<RuleSet> {
     let texts = given.iter().map(|it| read(it)).collect::<Result<Vec<_>>>()?;
-    let parse = |name: &Path, text: &str| RuleSet::parse(text).map_err(|problems| anyhow::anyhow!("{}", said(name, &problems)));
+    let parse = |name: &Path, text: &str| RuleSet::parse(text).map_err(|problems| anyhow::anyhow!("{}", format_problems(name, &problems)));
     match (given, texts.as_slice()) {
         ([file], [text]) => parse(file, text),
         _ => {
@@ -44,7 +44,7 @@ pub(super) fn load(given: &[PathBuf]) -> Result<RuleSet> {
     }
 }
 
-pub(crate) fn said(file: &Path, problems: &[RuleProblem]) -> String {
+pub(crate) fn format_problems(file: &Path, problems: &[RuleProblem]) -> String {
     let mut said = String::new();
     for problem in problems {
         // Writing to a string does not fail.

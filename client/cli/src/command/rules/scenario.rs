@@ -10,7 +10,7 @@ use proofline_verifier::escape;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use crate::{describe, exit::Exit, form, output::Answer};
+use crate::{describe, exit::Exit, form, output::CommandOutput};
 
 /// Default start time of a scenario: a Monday, at noon.
 const NOON: &str = "2026-03-02T12:00:00Z";
@@ -22,12 +22,12 @@ struct Scenario {
     at: Option<String>,
     #[serde(default)]
     defaults: Map<String, Value>,
-    steps: Vec<Step>,
+    steps: Vec<ScenarioStep>,
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Step {
+struct ScenarioStep {
     wait_s: Option<u64>,
     command: Option<Value>,
     event: Option<Map<String, Value>>,
@@ -42,36 +42,36 @@ struct Step {
 
 #[derive(Debug, Deserialize)]
 #[serde(untagged)]
-enum File {
+enum ScenarioFile {
     Many(Vec<Scenario>),
     One(Scenario),
 }
 
 /// The result of one scenario.
-struct Played {
+struct ScenarioResult {
     name: String,
     mistakes: Vec<String>,
 }
 
-pub(super) fn run(rules: &str, files: &[PathBuf]) -> Result<Answer> {
+pub(super) fn run(rules: &str, files: &[PathBuf]) -> Result<CommandOutput> {
     let mut played = Vec::new();
     for path in files {
         let text = fs::read_to_string(path).with_context(|| path.display().to_string())?;
-        let file: File = serde_json::from_str(&text).with_context(|| format!("{} has no scenarios", path.display()))?;
+        let file: ScenarioFile = serde_json::from_str(&text).with_context(|| format!("{} has no scenarios", path.display()))?;
         let scenarios = match file {
-            File::Many(scenarios) => scenarios,
-            File::One(scenario) => vec![scenario],
+            ScenarioFile::Many(scenarios) => scenarios,
+            ScenarioFile::One(scenario) => vec![scenario],
         };
         for scenario in scenarios {
             let name = format!("{}: {}", path.display(), scenario.scenario);
             let mistakes = scenario.play(rules).with_context(|| name.clone())?;
-            played.push(Played { name, mistakes });
+            played.push(ScenarioResult { name, mistakes });
         }
     }
     Ok(answer(&played))
 }
 
-fn answer(played: &[Played]) -> Answer {
+fn answer(played: &[ScenarioResult]) -> CommandOutput {
     let failed = played.iter().filter(|it| !it.mistakes.is_empty()).count();
     let mut text = String::new();
     for it in played {
@@ -82,7 +82,7 @@ fn answer(played: &[Played]) -> Answer {
     text.push_str(&format!("{} scenarios, {failed} failed\n", played.len()));
     let json = played.iter().map(|it| json!({ "scenario": it.name, "mistakes": it.mistakes })).collect::<Vec<_>>();
     let exit = if failed == 0 { Exit::Done } else { Exit::ProvenWrong };
-    Answer::new("proofline.rule-test/v1", json!({ "scenarios": json, "failed": failed }), text).ending(exit)
+    CommandOutput::new("proofline.rule-test/v1", json!({ "scenarios": json, "failed": failed }), text).with_exit(exit)
 }
 
 impl Scenario {
@@ -99,7 +99,7 @@ impl Scenario {
     }
 }
 
-impl Step {
+impl ScenarioStep {
     fn play(self, ledger: &mut Rehearsal, defaults: &Map<String, Value>, number: usize) -> Result<Vec<String>> {
         if let Some(seconds) = self.wait_s {
             ledger.wait(seconds.saturating_mul(1_000_000_000));

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fs, path::Path};
 
 use anyhow::{Context as _, Result, bail};
-use proofline_client::{EntryReader, Existing, Reading, write_file};
+use proofline_client::{EntryReader, IfExists, ReadMode, write_file};
 use proofline_ledger::{RuleDifference, RuleSet, Simulation};
 use proofline_verifier::EntryIndex;
 use serde::{Deserialize, Serialize};
@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::{SimulateArguments, pack};
 use crate::{
     connection::Connection,
-    output::{Answer, table},
+    output::{CommandOutput, table},
     progress,
 };
 
@@ -21,7 +21,7 @@ const SCHEMA: &str = "proofline.rule-simulation/v1";
 /// The report file of a simulation.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Form {
+pub(crate) struct SimulationReport {
     schema: String,
     pub(crate) origin: String,
     rule_set_digest: String,
@@ -30,12 +30,12 @@ pub(crate) struct Form {
     checkpoint_size: String,
     checkpoint_root: String,
     pub(crate) events: String,
-    pub(crate) rules: BTreeMap<String, RuleForm>,
+    pub(crate) rules: BTreeMap<String, RuleReport>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct RuleForm {
+pub(crate) struct RuleReport {
     pub(crate) kept: String,
     pub(crate) added: String,
     pub(crate) removed: String,
@@ -43,9 +43,10 @@ pub(crate) struct RuleForm {
 }
 
 /// Returns the digest of a report that an activation of these rules may name: BLAKE3 of the file.
-pub(super) fn reported(file: &Path, rules: &RuleSet, connection: &Connection) -> Result<blake3::Hash> {
+pub(super) fn report_digest(file: &Path, rules: &RuleSet, connection: &Connection) -> Result<blake3::Hash> {
     let bytes = fs::read(file).with_context(|| file.display().to_string())?;
-    let form: Form = serde_json::from_slice(&bytes).with_context(|| format!("{} is not a simulation report", file.display()))?;
+    let form: SimulationReport =
+        serde_json::from_slice(&bytes).with_context(|| format!("{} is not a simulation report", file.display()))?;
     if form.schema != SCHEMA {
         bail!("{} is not a simulation report: its schema is {:?}", file.display(), form.schema);
     }
@@ -58,19 +59,19 @@ pub(super) fn reported(file: &Path, rules: &RuleSet, connection: &Connection) ->
     Ok(blake3::hash(&bytes))
 }
 
-pub(super) async fn run(arguments: &SimulateArguments, connection: &Connection) -> Result<Answer> {
+pub(super) async fn run(arguments: &SimulateArguments, connection: &Connection) -> Result<CommandOutput> {
     let found = simulate(&pack::load(&arguments.rules)?, arguments.from, arguments.to, connection).await?;
     let mut text = found.text(arguments.out.as_deref())?;
     if arguments.out.is_none() {
         text.push_str("the report was not kept: give --out FILE to use it for an activation\n");
     }
-    Ok(Answer::new(SCHEMA, found.json(), text))
+    Ok(CommandOutput::new(SCHEMA, found.json(), text))
 }
 
 /// The result of a simulation.
 #[derive(Debug)]
-pub(crate) struct Found {
-    pub(crate) form: Form,
+pub(crate) struct SimulationResult {
+    pub(crate) form: SimulationReport,
     rules: BTreeMap<String, RuleDifference>,
     /// The text of the report file, and its digest.
     report: String,
@@ -78,7 +79,7 @@ pub(crate) struct Found {
 }
 
 /// Evaluates the events of a window, or all acknowledged events, with candidate rules.
-pub(crate) async fn simulate(candidate: &RuleSet, from: u64, to: Option<u64>, connection: &Connection) -> Result<Found> {
+pub(crate) async fn simulate(candidate: &RuleSet, from: u64, to: Option<u64>, connection: &Connection) -> Result<SimulationResult> {
     connection.catch_up().await;
     let checkpoint = connection.checked_checkpoint().await?.checkpoint;
     let to = to.unwrap_or(checkpoint.size.0);
@@ -89,7 +90,7 @@ pub(crate) async fn simulate(candidate: &RuleSet, from: u64, to: Option<u64>, co
     // A batch that begins in the window may end after it, so read up to the checkpoint, which never splits a batch.
     let earlier: u64 = connection.ended_logs()?.iter().map(|ended| ended.last().size.within_log().0).sum();
     let bar = progress::bar(earlier + checkpoint.size.within_log().0, "entries");
-    let mut entries = EntryReader::new(connection.client.clone(), EntryIndex(0), Reading::Until(EntryIndex(checkpoint.size.0)));
+    let mut entries = EntryReader::new(connection.client.clone(), EntryIndex(0), ReadMode::Until(EntryIndex(checkpoint.size.0)));
     while let Some(run) = entries.next().await? {
         bar.inc(run.entries.len() as u64);
         for entry in run.entries {
@@ -99,7 +100,7 @@ pub(crate) async fn simulate(candidate: &RuleSet, from: u64, to: Option<u64>, co
     bar.finish_and_clear();
     connection.losses()?.iter().for_each(|lost| anstream::eprintln!("{lost}, and are not judged"));
     let (events, rules) = simulation.finish();
-    let form = Form {
+    let form = SimulationReport {
         schema: SCHEMA.to_owned(),
         origin: connection.profile.origin.clone(),
         rule_set_digest: hex::encode(candidate.digest().0),
@@ -108,20 +109,20 @@ pub(crate) async fn simulate(candidate: &RuleSet, from: u64, to: Option<u64>, co
         checkpoint_size: checkpoint.size.to_string(),
         checkpoint_root: checkpoint.root.to_string(),
         events: events.to_string(),
-        rules: rules.iter().map(|(rule, it)| (rule.clone(), RuleForm::of(it))).collect(),
+        rules: rules.iter().map(|(rule, it)| (rule.clone(), RuleReport::of(it))).collect(),
     };
     let report = format!("{}\n", serde_json::to_string_pretty(&form)?);
-    Ok(Found { digest: blake3::hash(report.as_bytes()), form, rules, report })
+    Ok(SimulationResult { digest: blake3::hash(report.as_bytes()), form, rules, report })
 }
 
-impl RuleForm {
+impl RuleReport {
     fn of(difference: &RuleDifference) -> Self {
         let examples = difference.examples.iter().map(ToString::to_string).collect();
         Self { kept: difference.kept.to_string(), added: difference.added.to_string(), removed: difference.removed.to_string(), examples }
     }
 }
 
-impl Found {
+impl SimulationResult {
     /// Formats the result, and writes the report if a file is given.
     pub(super) fn text(&self, out: Option<&Path>) -> Result<String> {
         let rows = self.rules.iter().map(|(rule, it)| {
@@ -134,7 +135,7 @@ impl Found {
             events => format!("{events} events judged, each by itself\n"),
         });
         if let Some(file) = out {
-            write_file(file, self.report.as_bytes(), Existing::Replaced).with_context(|| file.display().to_string())?;
+            write_file(file, self.report.as_bytes(), IfExists::Replaced).with_context(|| file.display().to_string())?;
             text.push_str(&format!("report {}, digest {}\n", file.display(), self.digest));
         }
         Ok(text)

@@ -11,7 +11,7 @@ use proofline_verifier::TreeSize;
 use crate::arguments::{FILTERS, VerdictName, unix_ns};
 
 #[derive(Debug, Args)]
-pub(crate) struct Selection {
+pub(crate) struct SessionFilterArguments {
     /// List the newest first; every filter does so too [default: by id]
     #[arg(long)]
     newest: bool,
@@ -38,7 +38,7 @@ pub(crate) struct Selection {
     happened_to: Option<u64>,
 }
 
-impl Selection {
+impl SessionFilterArguments {
     /// Returns `None` if the list by id is wanted.
     pub(crate) fn filter(self) -> Option<v1::SessionFilter> {
         let filter = v1::SessionFilter {
@@ -56,9 +56,9 @@ impl Selection {
 
 /// A pagination cursor. Like an entry index, it encodes a log and a position in it.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Cursor(pub(crate) u64);
+pub(crate) struct SessionCursor(pub(crate) u64);
 
-impl Cursor {
+impl SessionCursor {
     pub(crate) async fn start(client: &Client) -> Result<Self> {
         Ok(Self(logs::first(client.selected_log().unwrap_or(client.learn_logs().await?.newest()))))
     }
@@ -93,7 +93,7 @@ pub(crate) async fn first(
     client: &Client,
 ) -> Result<(Vec<v1::SessionSummary>, TreeSize)> {
     let (mut found, mut places) = (Vec::<v1::SessionSummary>::new(), BTreeMap::new());
-    let (mut cursor, mut size) = (Some(Cursor::start(client).await?), None);
+    let (mut cursor, mut size) = (Some(SessionCursor::start(client).await?), None);
     while let Some(at) = cursor.filter(|_| found.len() < limit) {
         let (page, next) = at.page(tenant, filter, limit - found.len(), client).await?;
         (cursor, size) = (next, size.or(Some(page.size)));

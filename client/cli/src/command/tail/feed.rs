@@ -12,85 +12,90 @@ use proofline_proto::logs;
 use proofline_verifier::{Checkpoint, EntryIndex, LogEntry, LogHash, TreeHash as _, TrustError, escape, escape_json};
 use serde_json::json;
 
-use super::files::{Files, Rotation};
+use super::files::{RotatingFiles, Rotation};
 use crate::{
     arguments::{FileFormat, OutputFormat, TailArguments},
     connection::Connection,
-    describe::{Described, ENTRY_SCHEMA},
-    exit::{self, Exit, WrongArguments},
-    ocsf::export::Exported,
-    output::{Answer, facts, in_one_line, merged},
+    describe::{DecodedEntry, ENTRY_SCHEMA},
+    exit::{self, Exit, UsageError},
+    ocsf::export::OcsfEntry,
+    output::{CommandOutput, facts, in_one_line, merged},
     progress,
 };
 
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// A partitioned node has no new entries and reports no error, so poll the others too.
-const ASK_ALL_EVERY: Duration = Duration::from_secs(5);
-const WARN_EVERY: Duration = Duration::from_mins(1);
+const POLL_ALL_INTERVAL: Duration = Duration::from_secs(5);
+const WARNING_INTERVAL: Duration = Duration::from_mins(1);
 const ELSEWHERE: &str = "check --from, and that the files are from this ledger";
 
-struct Feed<'a> {
+struct FileExporter<'a> {
     connection: &'a Connection,
     directory: &'a Path,
-    files: Files,
+    files: RotatingFiles,
     next: u64,
     progress: ProgressBar,
 }
 
-pub(super) async fn run(directory: &Path, arguments: &TailArguments, connection: &Connection, output: OutputFormat) -> Result<Answer> {
+pub(super) async fn run(
+    directory: &Path,
+    arguments: &TailArguments,
+    connection: &Connection,
+    output: OutputFormat,
+) -> Result<CommandOutput> {
     let wanted = &arguments.files;
     let format = wanted.format.unwrap_or(if output == OutputFormat::Json { FileFormat::Json } else { FileFormat::Ocsf });
     let rotation = Rotation { bytes: wanted.file_size, keep: wanted.keep.map_or(usize::MAX, |files| files as usize) };
-    let files = Files::open(directory, format, rotation).with_context(|| directory.display().to_string())?;
+    let files = RotatingFiles::open(directory, format, rotation).with_context(|| directory.display().to_string())?;
     if wanted.format.is_some_and(|it| it != files.format) {
-        return Err(WrongArguments("the directory has files in the other format: leave out --format, or use another directory").into());
+        return Err(UsageError("the directory has files in the other format: leave out --format, or use another directory").into());
     }
     let next = files.resumes_at().or(arguments.from).unwrap_or(0);
     anstream::eprintln!("{}", escape(&format!("writing into {}, from entry {next}", directory.display())));
-    let mut feed = Feed { connection, directory, files, next, progress: progress::counter("entries") };
-    feed.ask_all().await?;
+    let mut feed = FileExporter { connection, directory, files, next, progress: progress::counter("entries") };
+    feed.select_newest_node().await?;
     let ended = if arguments.once { feed.advance().await } else { feed.follow().await };
     let (written, next) = (feed.progress.position().to_string(), feed.next.to_string());
     feed.progress.finish_and_clear();
     ended?;
     let json = json!({ "written": written, "next_index": next });
-    Ok(Answer::new("proofline.tail-files/v1", json, facts([("entries written", written), ("next entry", next)])))
+    Ok(CommandOutput::new("proofline.tail-files/v1", json, facts([("entries written", written), ("next entry", next)])))
 }
 
-impl Feed<'_> {
+impl FileExporter<'_> {
     async fn follow(&mut self) -> Result<()> {
         let (mut asked_all, mut warned) = (Instant::now(), None::<(Instant, &str)>);
         loop {
             let before = self.next;
             match self.advance().await {
                 Ok(()) => (),
-                Err(error) if !may_pass(&error) => return Err(error),
+                Err(error) if !is_transient(&error) => return Err(error),
                 Err(error) => {
                     let kind = Exit::of(&error).name();
-                    if warned.is_none_or(|(at, of)| of != kind || at.elapsed() > WARN_EVERY) {
+                    if warned.is_none_or(|(at, of)| of != kind || at.elapsed() > WARNING_INTERVAL) {
                         warned = Some((Instant::now(), kind));
                         let hint = exit::hint(&error).map(|hint| format!(" ({hint})")).unwrap_or_default();
-                        self.say(&format!("waiting at entry {}: {}{hint}", self.next, in_one_line(&error)));
+                        self.print(&format!("waiting at entry {}: {}{hint}", self.next, in_one_line(&error)));
                     }
                 }
             }
             if self.next != before {
                 asked_all = Instant::now();
-            } else if asked_all.elapsed() > ASK_ALL_EVERY {
-                self.ask_all().await?;
+            } else if asked_all.elapsed() > POLL_ALL_INTERVAL {
+                self.select_newest_node().await?;
                 asked_all = Instant::now();
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    fn say(&self, text: &str) {
+    fn print(&self, text: &str) {
         self.progress.suspend(|| anstream::eprintln!("{}", escape(text)));
     }
 
     /// Switches to the node with the newest trusted checkpoint.
-    async fn ask_all(&self) -> Result<()> {
-        let short = self.connection.in_short();
+    async fn select_newest_node(&self) -> Result<()> {
+        let short = self.connection.with_short_timeout();
         let retry = proofline_client::RetryPolicy { within: Duration::from_secs(1), attempt: Duration::from_secs(1) };
         let nodes = (0..short.client.links().len()).filter_map(|place| short.client.pinned(place));
         let ask = async |node: proofline_client::Client| Some((node.with_retry(retry).checkpoint().await.ok()?, node));
@@ -101,7 +106,7 @@ impl Feed<'_> {
             match short.compare(&note).await {
                 // Clones of a client share the choice of a node.
                 Ok(()) => drop(short.client.clone().asking_first(node.link().endpoint())),
-                Err(error) if may_pass(&error) => (),
+                Err(error) if is_transient(&error) => (),
                 Err(error) => return Err(error),
             }
         }
@@ -123,7 +128,7 @@ impl Feed<'_> {
                 self.next
             );
             self.write_until(ended.last()).await?;
-            ended.end().lost_in_words().iter().for_each(|lost| self.say(lost));
+            ended.end().lost_in_words().iter().for_each(|lost| self.print(lost));
             self.next = logs::first(log + 1);
         }
         self.write_until(&newest.to_checkpoint()).await
@@ -138,11 +143,11 @@ impl Feed<'_> {
             for exact in &run.entries {
                 let entry = LogEntry::parse_at(exact, EntryIndex(self.next));
                 let entry = entry.with_context(|| format!("this release cannot read entry {}: upgrade it", self.next))?;
-                let exported = Exported { entry: &entry, leaf: LogHash::leaf(exact), origin: trusted.origin.as_str() };
+                let exported = OcsfEntry { entry: &entry, leaf: LogHash::leaf(exact), origin: trusted.origin.as_str() };
                 let documents = match self.files.format {
                     FileFormat::Ocsf => exported.events(),
                     FileFormat::Json => {
-                        vec![merged(merged(json!({ "schema": ENTRY_SCHEMA }), exported.stamp(0)), Described::new(exact)?.json()?)]
+                        vec![merged(merged(json!({ "schema": ENTRY_SCHEMA }), exported.stamp(0)), DecodedEntry::new(exact)?.json()?)]
                     }
                 };
                 let lines: Vec<_> = documents.iter().map(|it| format!("{}\n", escape_json(&it.to_string()))).collect();
@@ -157,7 +162,7 @@ impl Feed<'_> {
 }
 
 /// Errors worth a retry: nodes return or catch up, witnesses cosign later, trust policies get updated. Proven misbehaviour is permanent.
-fn may_pass(error: &anyhow::Error) -> bool {
+fn is_transient(error: &anyhow::Error) -> bool {
     matches!(Exit::of(error), Exit::Unreachable | Exit::Undecided)
         || exit::call_error(error)
             .is_some_and(|it| it.is_retryable() || it.refusal().is_some_and(|it| it.reason == Reason::BeyondCheckpoint))

@@ -25,7 +25,7 @@ pub(super) struct Rotation {
     pub(super) keep: usize,
 }
 
-pub(super) struct Files {
+pub(super) struct RotatingFiles {
     directory: PathBuf,
     /// The directory, locked.
     handle: File,
@@ -37,25 +37,25 @@ pub(super) struct Files {
     /// Size of the newest file, up to its last complete line.
     bytes: u64,
     /// The entry that an earlier run wrote last, until it is compared with the log.
-    last: Option<Last>,
+    last: Option<LastEntry>,
     /// What an earlier run wrote after its last whole line.
     fragment: Vec<u8>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-struct Last {
+struct LastEntry {
     index: u64,
     leaf: String,
     lines: usize,
 }
 
 #[derive(Deserialize)]
-struct Line {
-    unmapped: Mark,
+struct OutputLine {
+    unmapped: EntryMark,
 }
 
 #[derive(Deserialize)]
-struct Mark {
+struct EntryMark {
     entry_index: String,
     leaf: String,
 }
@@ -67,7 +67,7 @@ fn suffix(format: FileFormat) -> &'static str {
     }
 }
 
-impl Files {
+impl RotatingFiles {
     /// Opens a directory, or makes it. Files that are there decide the format.
     pub(super) fn open(directory: &Path, format: FileFormat, rotation: Rotation) -> Result<Self> {
         fs::create_dir_all(directory)?;
@@ -106,10 +106,10 @@ impl Files {
                 break;
             }
             let damaged = || format!("line {number} is damaged. Delete it and all lines after it: the next run writes them again");
-            let Line { unmapped: Mark { entry_index, leaf } } = serde_json::from_slice(&self.fragment).with_context(damaged)?;
+            let OutputLine { unmapped: EntryMark { entry_index, leaf } } = serde_json::from_slice(&self.fragment).with_context(damaged)?;
             let index = entry_index.parse().with_context(damaged)?;
             let before = self.last.as_ref().filter(|last| last.index == index).map_or(0, |last| last.lines);
-            self.last = Some(Last { index, leaf, lines: before + 1 });
+            self.last = Some(LastEntry { index, leaf, lines: before + 1 });
             self.bytes += self.fragment.len() as u64;
         }
         self.newest = Some(BufWriter::new(file.into_inner()));
@@ -188,7 +188,7 @@ mod tests {
 
     /// Writes up to entry 4, with one to three lines for each.
     fn run(directory: &Path, leaf: &str, rotation: Rotation) -> Result<()> {
-        let mut files = Files::open(directory, FileFormat::Ocsf, rotation)?;
+        let mut files = RotatingFiles::open(directory, FileFormat::Ocsf, rotation)?;
         for index in files.resumes_at().unwrap_or(0)..5 {
             let line = |n| format!("{{\"é\":{n},\"unmapped\":{{\"entry_index\":\"{index}\",\"leaf\":\"{leaf}\"}}}}\n");
             files.write(index, leaf, &(0..=index % 3).map(line).collect::<Vec<_>>())?;

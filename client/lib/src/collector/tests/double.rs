@@ -24,7 +24,7 @@ pub(super) const ORIGIN: &str = "ledger.example/agents";
 
 /// A fault to inject into a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Mishap {
+pub(super) enum InjectedFault {
     /// There is no leader; the call has no effect.
     NoLeader,
     /// The call takes effect, and the response is lost.
@@ -46,7 +46,7 @@ struct State {
     nonces: HashMap<Vec<u8>, v1::OpenLaneResponse>,
     held: HashMap<(u64, u64), (BatchDigest, v1::AppendResponse)>,
     entries: Vec<Vec<u8>>,
-    mishaps: VecDeque<Option<Mishap>>,
+    mishaps: VecDeque<Option<InjectedFault>>,
     /// The one key that may sign, when only one may.
     key: Option<Vec<u8>>,
     calls: usize,
@@ -57,9 +57,9 @@ struct State {
 }
 
 #[derive(Clone, Default)]
-pub(super) struct Double(Arc<Mutex<State>>);
+pub(super) struct FakeLedger(Arc<Mutex<State>>);
 
-impl Double {
+impl FakeLedger {
     /// Serves the lane on a free port.
     pub(super) async fn serve(&self) -> SocketAddr {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -70,7 +70,7 @@ impl Double {
     }
 
     /// Sets the faults for the next batches and openings; `None` is a successful call.
-    pub(super) fn plan(&self, mishaps: impl IntoIterator<Item = Option<Mishap>>) {
+    pub(super) fn plan(&self, mishaps: impl IntoIterator<Item = Option<InjectedFault>>) {
         self.0.lock().unwrap().mishaps.extend(mishaps);
     }
 
@@ -131,15 +131,15 @@ impl Double {
         let mut state = self.0.lock().unwrap();
         state.calls += 1;
         match state.mishaps.pop_front().flatten() {
-            Some(Mishap::NoLeader) => Err(refusal(Code::Unavailable, "NO_LEADER")),
-            Some(Mishap::AnswerLost) => carry_out(&mut state).and(Err(refusal(Code::DeadlineExceeded, "FATE_UNKNOWN"))),
-            Some(Mishap::Refused) => Err(refusal(Code::InvalidArgument, "NOT_A_PROPOSAL")),
-            Some(Mishap::Silent) | None => carry_out(&mut state),
+            Some(InjectedFault::NoLeader) => Err(refusal(Code::Unavailable, "NO_LEADER")),
+            Some(InjectedFault::AnswerLost) => carry_out(&mut state).and(Err(refusal(Code::DeadlineExceeded, "FATE_UNKNOWN"))),
+            Some(InjectedFault::Refused) => Err(refusal(Code::InvalidArgument, "NOT_A_PROPOSAL")),
+            Some(InjectedFault::Silent) | None => carry_out(&mut state),
         }
     }
 
     async fn answered<T>(&self, carry_out: impl FnOnce(&mut State) -> Result<T, Status>) -> Result<T, Status> {
-        let is_silent = self.0.lock().unwrap().mishaps.front() == Some(&Some(Mishap::Silent));
+        let is_silent = self.0.lock().unwrap().mishaps.front() == Some(&Some(InjectedFault::Silent));
         let answer = self.call(carry_out);
         if is_silent { std::future::pending().await } else { answer }
     }
@@ -221,7 +221,7 @@ impl State {
 }
 
 #[tonic::async_trait]
-impl Ingest for Double {
+impl Ingest for FakeLedger {
     type AppendStreamStream = Pin<Box<dyn Stream<Item = Result<v1::AppendResponse, Status>> + Send>>;
 
     async fn open_lane(&self, request: Request<v1::OpenLaneRequest>) -> Result<Response<v1::OpenLaneResponse>, Status> {

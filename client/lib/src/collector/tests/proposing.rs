@@ -3,7 +3,7 @@
 use v1::{ActionOutcome, ApprovalState, OutcomeStatus, Verdict, event::Body};
 
 use super::*;
-use crate::{Permit, Proposal, ProposeError, Proposed, Proposer};
+use crate::{Permit, Proposal, ProposalResult, ProposeError, Proposer};
 
 fn proposal() -> Proposal {
     let intent = v1::ActionIntent { tool: Some(v1::Tool { name: "refund".to_owned(), ..Default::default() }), ..Default::default() };
@@ -41,9 +41,9 @@ impl World {
     }
 }
 
-fn allowed<P: std::fmt::Debug>(proposed: Result<Proposed<P>, ProposeError>) -> P {
+fn allowed<P: std::fmt::Debug>(proposed: Result<ProposalResult<P>, ProposeError>) -> P {
     match proposed {
-        Ok(Proposed::Allowed(permit)) => permit,
+        Ok(ProposalResult::Allowed(permit)) => permit,
         other => panic!("{other:?}"),
     }
 }
@@ -53,10 +53,10 @@ async fn only_what_is_allowed_can_have_an_outcome() {
     let world = World::new().await;
     world.ledger.decide([Verdict::Deny, Verdict::StepUp, Verdict::RequireApproval, Verdict::Unspecified, Verdict::Allow]);
     let mut collector = world.collector();
-    assert!(matches!(collector.propose(&proposal()).await, Ok(Proposed::Denied(it)) if it.index == 0));
-    assert!(matches!(collector.propose(&proposal()).await, Ok(Proposed::StepUpNeeded(_))));
-    assert!(matches!(collector.propose(&proposal()).await, Ok(Proposed::ApprovalNeeded(it)) if it.receipt.action_digest.len() == 32));
-    assert!(matches!(collector.propose(&proposal()).await, Ok(Proposed::Rejected(_))), "neither yes nor no is no yes");
+    assert!(matches!(collector.propose(&proposal()).await, Ok(ProposalResult::Denied(it)) if it.index == 0));
+    assert!(matches!(collector.propose(&proposal()).await, Ok(ProposalResult::StepUpNeeded(_))));
+    assert!(matches!(collector.propose(&proposal()).await, Ok(ProposalResult::ApprovalNeeded(it)) if it.receipt.action_digest.len() == 32));
+    assert!(matches!(collector.propose(&proposal()).await, Ok(ProposalResult::Rejected(_))), "neither yes nor no is no yes");
     let permit = allowed(collector.propose(&proposal()).await);
     collector.report(permit, outcome(OutcomeStatus::Succeeded)).await.unwrap();
     collector.close().await.unwrap();
@@ -69,7 +69,7 @@ async fn only_what_is_allowed_can_have_an_outcome() {
 async fn what_was_allowed_too_late_is_cancelled_by_this_process_or_the_next() {
     for ends in [false, true] {
         let world = World::new().await;
-        world.ledger.plan([None, Some(Mishap::Silent)]);
+        world.ledger.plan([None, Some(InjectedFault::Silent)]);
         let mut collector = world.collector();
         let late = collector.propose(&proposal().within(Duration::from_millis(300))).await.unwrap_err();
         assert!(late.is_retryable(), "{late:?}");
@@ -85,7 +85,7 @@ async fn what_was_allowed_too_late_is_cancelled_by_this_process_or_the_next() {
 #[tokio::test]
 async fn what_the_ledger_did_not_take_in_time_is_never_asked() {
     let world = World::new().await;
-    world.ledger.plan([None].into_iter().chain([Some(Mishap::NoLeader); 12]));
+    world.ledger.plan([None].into_iter().chain([Some(InjectedFault::NoLeader); 12]));
     let mut collector = world.collector();
     collector.propose(&proposal().within(Duration::from_millis(100))).await.unwrap_err();
     collector.flush().await.unwrap();
@@ -97,7 +97,7 @@ async fn what_the_ledger_did_not_take_in_time_is_never_asked() {
 async fn what_was_refused_for_good_blocks_nothing() {
     for ends in [false, true] {
         let world = World::new().await;
-        world.ledger.plan([None, Some(Mishap::Refused)]);
+        world.ledger.plan([None, Some(InjectedFault::Refused)]);
         let mut collector = world.collector();
         let refused = collector.propose(&proposal()).await.unwrap_err();
         assert!(!refused.is_retryable(), "{refused:?}");
@@ -128,7 +128,7 @@ async fn an_outcome_is_on_the_disk_while_no_node_answers() {
     let world = World::new().await;
     let mut collector = world.hasty_collector();
     let permit = allowed(collector.propose(&proposal()).await);
-    world.ledger.plan([Some(Mishap::NoLeader)]);
+    world.ledger.plan([Some(InjectedFault::NoLeader)]);
     collector.report(permit, outcome(OutcomeStatus::Succeeded)).await.unwrap_err();
     drop(collector);
     world.collector().recover().await.unwrap();
@@ -138,7 +138,7 @@ async fn an_outcome_is_on_the_disk_while_no_node_answers() {
 #[tokio::test]
 async fn a_node_that_hangs_costs_a_second() {
     let world = World::new().await;
-    world.ledger.plan([None, Some(Mishap::Silent)]);
+    world.ledger.plan([None, Some(InjectedFault::Silent)]);
     let mut collector = world.collector();
     let permit = allowed(collector.propose(&proposal()).await);
     collector.report(permit, outcome(OutcomeStatus::Succeeded)).await.unwrap();
@@ -153,7 +153,7 @@ async fn a_permit_that_is_dropped_leaves_no_intent_without_an_outcome() {
     world.reached(2).await;
     assert_eq!(world.outcomes(), [OutcomeStatus::Unknown]);
     // The caller cancels before the response.
-    world.ledger.plan([Some(Mishap::AnswerLost)]);
+    world.ledger.plan([Some(InjectedFault::AnswerLost)]);
     let asked = tokio::time::timeout(Duration::from_micros(1), proposer.propose(&proposal())).await;
     assert!(asked.is_err());
     world.reached(4).await;

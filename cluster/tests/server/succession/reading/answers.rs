@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use proofline_client::{EvidenceOrder, Existing, PayloadsWanted, SourceEvent, TracedPage};
+use proofline_client::{EvidenceRequest, IfExists, IncludePayloads, SourceEvent, TracedPage};
 use proofline_cluster::{ORIGIN, TENANT, Tls};
 use proofline_proto::{
     logs,
     v1::{self, Dimension, LineageDirection as Way, event::Body},
 };
 use proofline_verifier::{
-    AnswerFault, AnswerSummary, EntryKey, Extent, HtmlReport, LineageNode, Policy, SpanVerifier, rfc3339_of_nanoseconds,
+    AnswerExtent, AnswerFault, AnswerSummary, EntryKey, HtmlReport, LineageNode, Policy, SpanVerifier, rfc3339_of_nanoseconds,
 };
 use prost::Message as _;
 
@@ -65,7 +65,7 @@ async fn ask(world: &World, identity: &str, question: &v1::LineageQuestion) -> V
     while let Some(page) = answer.next().await.unwrap() {
         pages.push(page);
     }
-    assert_eq!(answer.finish().unwrap().extent, Extent::Complete);
+    assert_eq!(answer.finish().unwrap().extent, AnswerExtent::Complete);
     pages
 }
 
@@ -159,22 +159,22 @@ async fn no_log_and_no_continuation_can_be_left_out() {
     gateway.append(vec![drawn(2 * PER_LOG + 1)]).await.unwrap();
     let pages = ask(&world, "auditor", &asked).await;
     let policy = client(&world, "auditor").policy_for(&policy(&world), &too_early[0].page.checkpoint).await;
-    assert_eq!(check(&policy, &asked, &pages).map(|it| (it.entries, it.extent)), Ok((3, Extent::Complete)));
+    assert_eq!(check(&policy, &asked, &pages).map(|it| (it.entries, it.extent)), Ok((3, AnswerExtent::Complete)));
     for left_out in 0..pages.len() - 1 {
         let others = [&pages[..left_out], &pages[left_out + 1..]].concat();
         assert!(check(&policy, &asked, &others).is_err(), "without page {left_out}");
-        assert_ne!(check(&policy, &asked, &pages[..=left_out]).unwrap().extent, Extent::Complete, "up to page {left_out}");
+        assert_ne!(check(&policy, &asked, &pages[..=left_out]).unwrap().extent, AnswerExtent::Complete, "up to page {left_out}");
     }
     assert_eq!(check(&policy, &asked, &too_early), Err(AnswerFault::LogCut(0)), "true in its time, but it hides the way to the others");
 
-    let order = EvidenceOrder {
+    let order = EvidenceRequest {
         request: v1::TraceLineageRequest { question: Some(asked), kind: v1::AccessKind::EvidenceExport.into(), ..Default::default() },
         asked: "while the log grows".to_owned(),
         exported_unix_ns: 0,
         consistent_with: None,
         out: world.plan().root.join("growing.zip"),
-        existing: Existing::Kept,
-        payloads: PayloadsWanted::No,
+        existing: IfExists::Kept,
+        payloads: IncludePayloads::No,
     };
     // Each question is recorded, and `tail` waits for a checkpoint over that: so each part of the newest log has another one.
     client(&world, "auditor").export_evidence(policy, &order, |_| drop(audit(&world, "tail --once", DONE, ""))).await.unwrap();

@@ -4,19 +4,19 @@ use proofline_proto::v1;
 use prost::{Message as _, bytes::Bytes};
 
 use crate::{
-    checks::{Body, Case, Entry, Forgery},
+    checks::{CheckpointForger, Entry, EntryBody, RecordedRun},
     history::{Action, Answer, Operation, Outcome},
     random::Random,
 };
 
 /// A run that is being mutated.
-pub(super) struct Alteration<'a> {
-    pub(super) case: &'a mut Case,
-    pub(super) forgery: &'a Forgery,
-    pub(super) lot: Random,
+pub(super) struct MutationContext<'a> {
+    pub(super) case: &'a mut RecordedRun,
+    pub(super) forgery: &'a CheckpointForger,
+    pub(super) rng: Random,
 }
 
-impl Alteration<'_> {
+impl MutationContext<'_> {
     /// Returns the longest log.
     pub(super) fn log(&self) -> &[Bytes] {
         self.case.finals.nodes.iter().map(|node| node.log.as_slice()).max_by_key(|log| log.len()).unwrap_or_default()
@@ -30,12 +30,12 @@ impl Alteration<'_> {
     pub(super) fn an_entry(&mut self, suits: impl Fn(&Entry) -> bool) -> Option<usize> {
         let places: Vec<usize> =
             self.entries().iter().enumerate().filter(|(_, entry)| suits(entry)).map(|(position, _)| position).collect();
-        self.lot.one_of(&places).copied()
+        self.rng.one_of(&places).copied()
     }
 
     /// Picks a random acknowledged event.
     pub(super) fn an_event(&mut self) -> Option<usize> {
-        self.an_entry(|entry| matches!(entry.body, Body::Event { .. }))
+        self.an_entry(|entry| matches!(entry.body, EntryBody::Event { .. }))
     }
 
     /// Writes an entry anew, the same on every node that has it.
@@ -58,7 +58,7 @@ impl Alteration<'_> {
     pub(super) fn an_operation(&mut self, suits: impl Fn(&Operation) -> bool) -> Option<usize> {
         let operations = self.case.history.operations.iter().enumerate();
         let places: Vec<usize> = operations.filter(|(_, operation)| suits(operation)).map(|(position, _)| position).collect();
-        self.lot.one_of(&places).copied()
+        self.rng.one_of(&places).copied()
     }
 
     /// Picks a random acknowledged append that has events.

@@ -2,25 +2,25 @@
 
 use proofline_proto::v1::{self, entry_core::Body as Recorded};
 
-use super::altering::Alteration;
+use super::altering::MutationContext;
 use crate::{
-    checks::Body,
+    checks::EntryBody,
     history::{Answer, Moment, Outcome, Ruling},
 };
 
-fn decide(context: &mut Alteration<'_>, position: usize, verdict: v1::Verdict) -> Option<()> {
+fn decide(context: &mut MutationContext<'_>, position: usize, verdict: v1::Verdict) -> Option<()> {
     context.rewrite(position, |_, core| {
         core.decision.as_mut()?.verdict = verdict.into();
         Some(())
     })
 }
 
-fn is_ruled(body: &Body, wanted: Ruling) -> bool {
-    matches!(body, Body::Event { ruling, .. } if *ruling == wanted)
+fn is_ruled(body: &EntryBody, wanted: Ruling) -> bool {
+    matches!(body, EntryBody::Event { ruling, .. } if *ruling == wanted)
 }
 
 /// Makes every answer about an entry say something else.
-fn answer(context: &mut Alteration<'_>, position: usize, ruling: Ruling) {
+fn answer(context: &mut MutationContext<'_>, position: usize, ruling: Ruling) {
     for operation in &mut context.case.history.operations {
         let Outcome::Ok { answer: Answer::Appended { first_index, events } } = &mut operation.outcome else { continue };
         let offset = usize::try_from(*first_index).ok().and_then(|first| position.checked_sub(first));
@@ -30,28 +30,28 @@ fn answer(context: &mut Alteration<'_>, position: usize, ruling: Ruling) {
     }
 }
 
-pub(super) fn allow_after_revoke(context: &mut Alteration<'_>) -> Option<()> {
+pub(super) fn allow_after_revoke(context: &mut MutationContext<'_>) -> Option<()> {
     let position = context.an_entry(|entry| is_ruled(&entry.body, Ruling::Deny))?;
     decide(context, position, v1::Verdict::Allow)?;
     answer(context, position, Ruling::Allow);
     Some(())
 }
 
-pub(super) fn answer_allows(context: &mut Alteration<'_>) -> Option<()> {
+pub(super) fn answer_allows(context: &mut MutationContext<'_>) -> Option<()> {
     let position = context.an_entry(|entry| is_ruled(&entry.body, Ruling::Deny))?;
     answer(context, position, Ruling::Allow);
     Some(())
 }
 
-pub(super) fn deny_without_cause(context: &mut Alteration<'_>) -> Option<()> {
+pub(super) fn deny_without_cause(context: &mut MutationContext<'_>) -> Option<()> {
     let position = context.an_entry(|entry| is_ruled(&entry.body, Ruling::Allow))?;
     decide(context, position, v1::Verdict::Deny)?;
     answer(context, position, Ruling::Deny);
     Some(())
 }
 
-pub(super) fn drop_revoke(context: &mut Alteration<'_>) -> Option<()> {
-    let position = context.an_entry(|entry| matches!(entry.body, Body::Containment { change: v1::ContainmentChange::Began, .. }))?;
+pub(super) fn drop_revoke(context: &mut MutationContext<'_>) -> Option<()> {
+    let position = context.an_entry(|entry| matches!(entry.body, EntryBody::Containment { change: v1::ContainmentChange::Began, .. }))?;
     context.rewrite(position, |_, core| {
         let Some(Recorded::Containment(containment)) = &mut core.body else { return None };
         containment.targets.clear();
@@ -60,10 +60,10 @@ pub(super) fn drop_revoke(context: &mut Alteration<'_>) -> Option<()> {
 }
 
 /// Dates the acknowledgement of a revocation before an event below it was sent that was allowed before the revocation.
-pub(super) fn late_event_allowed(context: &mut Alteration<'_>) -> Option<()> {
+pub(super) fn late_event_allowed(context: &mut MutationContext<'_>) -> Option<()> {
     let entries = context.entries();
-    let revoked = |body: &Body| match body {
-        Body::Revoke { session, .. } => Some(session.clone()),
+    let revoked = |body: &EntryBody| match body {
+        EntryBody::Revoke { session, .. } => Some(session.clone()),
         _ => None,
     };
     let (index, session) = entries.iter().find_map(|entry| {
@@ -87,8 +87,9 @@ pub(super) fn late_event_allowed(context: &mut Alteration<'_>) -> Option<()> {
     (!session.is_empty()).then_some(())
 }
 
-pub(super) fn release_unasked(context: &mut Alteration<'_>) -> Option<()> {
-    let position = context.an_entry(|entry| matches!(entry.body, Body::Containment { change: v1::ContainmentChange::Released, .. }))?;
+pub(super) fn release_unasked(context: &mut MutationContext<'_>) -> Option<()> {
+    let position =
+        context.an_entry(|entry| matches!(entry.body, EntryBody::Containment { change: v1::ContainmentChange::Released, .. }))?;
     context.rewrite(position, |_, core| {
         let Some(Recorded::Containment(containment)) = &mut core.body else { return None };
         containment.cause_index = containment.cause_index.checked_sub(1)?;

@@ -2,15 +2,15 @@
 
 use proofline_proto::v1::entry_core::Body as Recorded;
 
-use super::altering::{Alteration, alter_event, rewritten};
+use super::altering::{MutationContext, alter_event, rewritten};
 use crate::{
-    checks::{Body, Reading},
-    history::{Action, Answer, Evidence, Fault, FaultId, FaultRecord, Installed, Moment},
+    checks::{EntryBody, RunIndex},
+    history::{Action, Answer, Fault, FaultEvidence, FaultId, FaultRecord, Installed, Moment},
 };
 
 const SECOND_NS: u64 = 1_000_000_000;
 
-pub(super) fn fork(context: &mut Alteration<'_>) -> Option<()> {
+pub(super) fn fork(context: &mut MutationContext<'_>) -> Option<()> {
     let node = context.case.finals.nodes.get_mut(1)?;
     let place = node.log.len().checked_sub(1)?;
     let entry = node.log.get_mut(place)?;
@@ -21,18 +21,18 @@ pub(super) fn fork(context: &mut Alteration<'_>) -> Option<()> {
     Some(())
 }
 
-pub(super) fn shorten(context: &mut Alteration<'_>) -> Option<()> {
+pub(super) fn shorten(context: &mut MutationContext<'_>) -> Option<()> {
     let node = context.case.finals.nodes.get_mut(2)?;
     node.log.truncate(node.log.len().checked_sub(3)?);
     Some(())
 }
 
-pub(super) fn other_state(context: &mut Alteration<'_>) -> Option<()> {
+pub(super) fn other_state(context: &mut MutationContext<'_>) -> Option<()> {
     context.case.finals.nodes.get_mut(0)?.state_digest.0[0] ^= 1;
     Some(())
 }
 
-pub(super) fn other_time(context: &mut Alteration<'_>) -> Option<()> {
+pub(super) fn other_time(context: &mut MutationContext<'_>) -> Option<()> {
     let place = context.an_event()?;
     context.rewrite(place, |_, core| {
         core.committed_unix_ns += SECOND_NS;
@@ -40,7 +40,7 @@ pub(super) fn other_time(context: &mut Alteration<'_>) -> Option<()> {
     })
 }
 
-pub(super) fn time_goes_back(context: &mut Alteration<'_>) -> Option<()> {
+pub(super) fn time_goes_back(context: &mut MutationContext<'_>) -> Option<()> {
     let place = context.an_entry(|entry| entry.index > 5)?;
     context.rewrite(place, |_, core| {
         core.committed_unix_ns -= 600 * SECOND_NS;
@@ -48,7 +48,7 @@ pub(super) fn time_goes_back(context: &mut Alteration<'_>) -> Option<()> {
     })
 }
 
-pub(super) fn drop_entry(context: &mut Alteration<'_>) -> Option<()> {
+pub(super) fn drop_entry(context: &mut MutationContext<'_>) -> Option<()> {
     let place = context.an_acknowledgement()?;
     let Answer::Appended { first_index, .. } = context.answer(place)? else { return None };
     let index = usize::try_from(*first_index).ok()?;
@@ -56,18 +56,18 @@ pub(super) fn drop_entry(context: &mut Alteration<'_>) -> Option<()> {
     Some(())
 }
 
-pub(super) fn drop_equivocation(context: &mut Alteration<'_>) -> Option<()> {
-    let place = context.an_entry(|entry| matches!(entry.body, Body::Equivocation { .. }))?;
+pub(super) fn drop_equivocation(context: &mut MutationContext<'_>) -> Option<()> {
+    let place = context.an_entry(|entry| matches!(entry.body, EntryBody::Equivocation { .. }))?;
     context.each_log(|log| drop(log.remove(place)));
     Some(())
 }
 
-pub(super) fn flip_payload(context: &mut Alteration<'_>) -> Option<()> {
+pub(super) fn flip_payload(context: &mut MutationContext<'_>) -> Option<()> {
     let place = context.an_event()?;
     context.rewrite(place, |_, core| alter_event(core, |event| event.observed_unix_ns ^= 1))
 }
 
-pub(super) fn double_entry(context: &mut Alteration<'_>) -> Option<()> {
+pub(super) fn double_entry(context: &mut MutationContext<'_>) -> Option<()> {
     let place = context.an_event()?;
     let index = context.log().len() as u64;
     let copy = rewritten(context.log().get(place)?, |_, core| {
@@ -78,21 +78,21 @@ pub(super) fn double_entry(context: &mut Alteration<'_>) -> Option<()> {
     Some(())
 }
 
-pub(super) fn double_id(context: &mut Alteration<'_>) -> Option<()> {
+pub(super) fn double_id(context: &mut MutationContext<'_>) -> Option<()> {
     let first = context.an_event()?;
-    let other = context.an_entry(|entry| entry.index != first as u64 && matches!(entry.body, Body::Event { .. }))?;
-    let Some(Body::Event { id, .. }) = context.entries().get(first).map(|entry| entry.body.clone()) else { return None };
+    let other = context.an_entry(|entry| entry.index != first as u64 && matches!(entry.body, EntryBody::Event { .. }))?;
+    let Some(EntryBody::Event { id, .. }) = context.entries().get(first).map(|entry| entry.body.clone()) else { return None };
     context.rewrite(other, |_, core| alter_event(core, |event| event.event_id = id.0.to_vec()))
 }
 
 /// Swaps two batches of one event, and their acknowledgements with them: only real time tells.
-pub(super) fn swap_in_time(context: &mut Alteration<'_>) -> Option<()> {
+pub(super) fn swap_in_time(context: &mut MutationContext<'_>) -> Option<()> {
     let single = |operation: &crate::history::Operation| match (&operation.action, operation.answer()) {
         (Action::Append { events, .. }, Some(Answer::Appended { first_index, .. })) if events.len() == 1 => Some(*first_index),
         _ => None,
     };
     let (first, one) = {
-        let reading = Reading::of(context.case);
+        let reading = RunIndex::of(context.case);
         let found = reading.operations().iter().find_map(|operation| Some((single(operation)?, operation.returned)));
         found?
     };
@@ -123,7 +123,7 @@ pub(super) fn swap_in_time(context: &mut Alteration<'_>) -> Option<()> {
     Some(())
 }
 
-pub(super) fn skip_position(context: &mut Alteration<'_>) -> Option<()> {
+pub(super) fn skip_position(context: &mut MutationContext<'_>) -> Option<()> {
     let place = context.an_entry(|entry| entry.session.is_some())?;
     context.rewrite(place, |_, core| {
         core.session.as_mut()?.position += 1;
@@ -131,7 +131,7 @@ pub(super) fn skip_position(context: &mut Alteration<'_>) -> Option<()> {
     })
 }
 
-pub(super) fn skip_sequence(context: &mut Alteration<'_>) -> Option<()> {
+pub(super) fn skip_sequence(context: &mut MutationContext<'_>) -> Option<()> {
     let place = context.an_event()?;
     context.rewrite(place, |_, core| {
         let Some(Recorded::Event(recorded)) = &mut core.body else { return None };
@@ -140,7 +140,7 @@ pub(super) fn skip_sequence(context: &mut Alteration<'_>) -> Option<()> {
     })
 }
 
-pub(super) fn other_session_root(context: &mut Alteration<'_>) -> Option<()> {
+pub(super) fn other_session_root(context: &mut MutationContext<'_>) -> Option<()> {
     let place = context.an_entry(|entry| entry.session.is_some())?;
     context.rewrite(place, |entry, _| {
         *entry.session_root.first_mut()? ^= 1;
@@ -149,7 +149,7 @@ pub(super) fn other_session_root(context: &mut Alteration<'_>) -> Option<()> {
 }
 
 /// Writes down a fault that was there and showed.
-pub(super) fn fault<'a>(context: &'a mut Alteration<'_>, what: Fault) -> Option<&'a mut FaultRecord> {
+pub(super) fn fault<'a>(context: &'a mut MutationContext<'_>, what: Fault) -> Option<&'a mut FaultRecord> {
     let targets = vec![context.case.finals.nodes.first()?.node];
     context.case.history.faults.push(FaultRecord {
         id: FaultId(0),
@@ -159,28 +159,28 @@ pub(super) fn fault<'a>(context: &'a mut Alteration<'_>, what: Fault) -> Option<
         began: Moment(1),
         ended: Moment(2),
         installed: Installed::Installed,
-        evidence: Evidence::from([("seen".to_owned(), 1)]),
+        evidence: FaultEvidence::from([("seen".to_owned(), 1)]),
     });
     context.case.history.faults.last_mut()
 }
 
-pub(super) fn lose_power(context: &mut Alteration<'_>) -> Option<()> {
+pub(super) fn lose_power(context: &mut MutationContext<'_>) -> Option<()> {
     fault(context, Fault::PowerLoss)?;
     drop_entry(context)
 }
 
-pub(super) fn serve_damage(context: &mut Alteration<'_>) -> Option<()> {
+pub(super) fn serve_damage(context: &mut MutationContext<'_>) -> Option<()> {
     fault(context, Fault::BitFlip)?;
     flip_payload(context)
 }
 
-pub(super) fn sign_other_tree(context: &mut Alteration<'_>) -> Option<()> {
+pub(super) fn sign_other_tree(context: &mut MutationContext<'_>) -> Option<()> {
     let (_, root) = context.case.finals.nodes.first_mut()?.signed.as_mut()?;
     root.0[3] ^= 2;
     Some(())
 }
 
-pub(super) fn forget_signature(context: &mut Alteration<'_>) -> Option<()> {
+pub(super) fn forget_signature(context: &mut MutationContext<'_>) -> Option<()> {
     for node in &mut context.case.finals.nodes {
         let served = node.checkpoint.as_ref()?.size;
         node.signed = node.signed.map(|(_, root)| (served.saturating_sub(1), root));

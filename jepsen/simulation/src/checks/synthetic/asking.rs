@@ -3,9 +3,9 @@
 use proofline_ledger::{EntryIndex, LogTree, TreeSize};
 use proofline_verifier::TreeHash as _;
 
-use super::World;
+use super::RunGenerator;
 use crate::{
-    checks::{Body, Entry},
+    checks::{Entry, EntryBody},
     history::{Action, Answer, CheckpointSeen, Digest, Moment, NodeId, Observed, Outcome, Run},
 };
 
@@ -13,7 +13,7 @@ use crate::{
 const ENTRIES: usize = 0;
 const CHANGES: usize = 1;
 
-impl World {
+impl RunGenerator {
     /// Signs the tree as it is, and tells everybody who follows.
     pub(super) fn publish(&mut self) -> Option<()> {
         let root = Digest(*self.tree.root().as_bytes());
@@ -32,11 +32,11 @@ impl World {
         });
         for index in watched..self.log.len() as u64 {
             let entry = self.log.get(usize::try_from(index).ok()?).and_then(Entry::parse)?;
-            if let Body::Containment { id, .. } = entry.body {
+            if let EntryBody::Containment { id, .. } = entry.body {
                 self.observe(CHANGES, Observed::Change { index, next: index + 1, containment: id });
             }
         }
-        if self.lot.below(3) == 0 {
+        if self.rng.below(3) == 0 {
             self.observe(CHANGES, Observed::Beat { next: self.log.len() as u64 });
         }
         Some(())
@@ -68,14 +68,14 @@ impl World {
     }
 
     pub(super) fn read(&mut self) {
-        let (from, limit) = (self.lot.below(self.log.len() as u64), self.lot.between(1, 50));
+        let (from, limit) = (self.rng.below(self.log.len() as u64), self.rng.between(1, 50));
         let (invoked, _) = self.span();
         let run = self.run(from, limit);
         self.answered(Action::Read { from, limit }, (invoked, Moment(self.now)), Answer::Entries(run));
     }
 
     pub(super) fn read_session(&mut self) {
-        let session = format!("f{}", self.revoked.saturating_sub(self.lot.below(2)));
+        let session = format!("f{}", self.revoked.saturating_sub(self.rng.below(2)));
         let published = self.published.as_ref().map_or(0, |published| published.size);
         let all = self.sessions.get(&session).map_or(&[][..], Vec::as_slice);
         let indexes: Vec<u64> = all.iter().copied().take_while(|index| *index < published).collect();
@@ -91,7 +91,7 @@ impl World {
 
     pub(super) fn prove(&mut self) -> Option<()> {
         let checkpoint = self.published.clone()?;
-        let index = self.lot.below(checkpoint.size);
+        let index = self.rng.below(checkpoint.size);
         let mut tree = LogTree::new(&self.store, TreeSize(checkpoint.size));
         let path = tree.inclusion_path(EntryIndex(index)).ok()??.iter().map(|hash| Digest(hash.0)).collect();
         let leaf = Digest(tree.leaf(EntryIndex(index)).ok()??.0);
@@ -102,7 +102,7 @@ impl World {
 
     /// Lets one witness look, ask for the proof that what it sees continues what it held, and compare with another.
     pub(super) fn look(&mut self) -> Option<()> {
-        let place = self.lot.place(3);
+        let place = self.rng.index_below(3);
         let node = NodeId(place as u64 + 1);
         let seen = self.published.clone()?;
         let at = (Moment(self.now - 1), Moment(self.now));

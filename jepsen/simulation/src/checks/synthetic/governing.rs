@@ -6,10 +6,10 @@ use proofline_ledger::{EntryIndex, Outcome as Applied, listing};
 use proofline_proto::{peer::item::Item, v1, v1::command::Action as Command};
 use prost::Message as _;
 
-use super::{EPOCH_NS, NODES, ORIGIN, TENANT, World, writing::Lane};
+use super::{EPOCH_NS, NODES, ORIGIN, RunGenerator, TENANT, writing::SyntheticLane};
 use crate::history::{Action, Answer, Nonce};
 
-impl World {
+impl RunGenerator {
     pub(super) fn found(&mut self, log: SigningKey, nodes: &[(String, SigningKey)]) -> Option<()> {
         let public = |key: &SigningKey| key.verifying_key().to_bytes().to_vec();
         let role = |name: &str| if matches!(name, "alice" | "bob") { v1::OperatorRole::Registrar } else { v1::OperatorRole::Responder };
@@ -46,7 +46,7 @@ impl World {
         });
         let what = format!("register {collector}");
         self.command(&["alice"], registration, |nonce| Action::Govern { what, nonce })?;
-        self.lanes.push(Lane::new(collector, key));
+        self.lanes.push(SyntheticLane::new(collector, key));
         self.open(self.lanes.len() - 1)
     }
 
@@ -71,7 +71,7 @@ impl World {
 
     /// Revokes the root of the newest family, or its child, and moves to the next family.
     pub(super) fn revoke(&mut self) -> Option<()> {
-        let below = if self.lot.below(3) == 0 { ".0" } else { "" };
+        let below = if self.rng.below(3) == 0 { ".0" } else { "" };
         let session = format!("f{}{below}", self.revoked);
         self.revoked += 1;
         let target = v1::Target { kind: v1::TargetKind::Session.into(), tenant_id: TENANT.to_owned(), id: session.clone() };

@@ -9,11 +9,11 @@ use proofline_proto::{peer::item::Item, v1};
 use proofline_verifier::open_lane_signed_bytes;
 use prost::{Message as _, bytes::Bytes};
 
-use super::{ORIGIN, TENANT, World, verdict};
+use super::{ORIGIN, RunGenerator, TENANT, verdict};
 use crate::history::{Action, Answer, BatchId, Digest, EventId, EventSent, LaneHead, LaneId, Moment, Nonce, Outcome, Way};
 
 /// A collector with one lane.
-pub(super) struct Lane {
+pub(super) struct SyntheticLane {
     pub(super) id: LaneId,
     pub(super) key: Arc<SigningKey>,
     pub(super) open: Option<VolatileLane>,
@@ -25,26 +25,26 @@ pub(super) struct Lane {
     sent: Vec<(ChainPosition, v1::Batch, Action)>,
 }
 
-impl Lane {
+impl SyntheticLane {
     pub(super) fn new(collector: &str, key: SigningKey) -> Self {
         let id = LaneId { collector: collector.to_owned(), lane: 0 };
         Self { id, key: Arc::new(key), open: None, free: Moment(0), epoch: 0, last: LaneHead::default(), sent: Vec::new() }
     }
 }
 
-impl Lane {
+impl SyntheticLane {
     fn signer(&self) -> LaneSigner {
         let name = LaneName { origin: ORIGIN.to_owned(), collector_id: self.id.collector.clone(), lane: 0 };
         LaneSigner::new(name, Arc::clone(&self.key))
     }
 }
 
-impl World {
+impl RunGenerator {
     pub(super) fn append(&mut self) -> Option<()> {
-        let place = self.lot.place(self.lanes.len());
+        let place = self.rng.index_below(self.lanes.len());
         let free = self.lanes.get(place)?.free;
         self.now = self.now.max(free.0 + 1);
-        let count = self.lot.between(1, 4);
+        let count = self.rng.between(1, 4);
         let events: Vec<(EventSent, Bytes)> = (0..count).map(|_| self.event()).collect();
         let lane = self.lanes.get_mut(place)?;
         let at = lane.open.as_ref()?.next().clone();
@@ -58,7 +58,7 @@ impl World {
         let Applied::Appended(answer) = self.apply(Item::Batch(batch))? else { return None };
         let outcome = Outcome::Ok { answer: appended(&answer) };
         // Some attempts lose their response, and some find no leader at first.
-        match self.lot.below(10) {
+        match self.rng.below(10) {
             0 => {
                 let node = self.node();
                 self.record(node, action.clone(), (invoked, Moment::NEVER), Outcome::Info { reason: "no answer in time".to_owned() });
@@ -78,10 +78,10 @@ impl World {
     fn event(&mut self) -> (EventSent, Bytes) {
         let mut id = [0; 16];
         let (left, right) = id.split_at_mut(8);
-        left.copy_from_slice(&self.lot.below(u64::MAX).to_be_bytes());
+        left.copy_from_slice(&self.rng.below(u64::MAX).to_be_bytes());
         right.copy_from_slice(&self.next_operation.to_be_bytes());
-        let family = self.revoked.saturating_sub(self.lot.below(3));
-        let depth = self.lot.below(4);
+        let family = self.revoked.saturating_sub(self.rng.below(3));
+        let depth = self.rng.below(4);
         let named = |depth: u64| (0..depth).fold(format!("f{family}"), |id, _| format!("{id}.0"));
         let parent = if depth == 0 { String::new() } else { named(depth - 1) };
         let event = v1::Event {
@@ -104,9 +104,9 @@ impl World {
 
     /// Sends a batch again that was acknowledged before.
     pub(super) fn send_again(&mut self) -> Option<()> {
-        let place = self.lot.place(self.lanes.len());
+        let place = self.rng.index_below(self.lanes.len());
         let sent = self.lanes.get(place)?.sent.len();
-        let again = self.lot.place(sent);
+        let again = self.rng.index_below(sent);
         let Some((_, batch, action)) = self.lanes.get(place)?.sent.get(again).cloned() else { return Some(()) };
         let span = self.span();
         let span = (span.0.max(self.lanes.get(place)?.free), span.1);
@@ -120,10 +120,10 @@ impl World {
 
     /// Signs another batch for a position that is already used.
     pub(super) fn equivocate(&mut self) -> Option<()> {
-        let place = self.lot.place(self.lanes.len());
+        let place = self.rng.index_below(self.lanes.len());
         let lane = self.lanes.get(place)?;
         let (signer, sent) = (lane.signer(), lane.sent.len());
-        let (free, again) = (lane.free, self.lot.place(sent));
+        let (free, again) = (lane.free, self.rng.index_below(sent));
         let Some((at, first, _)) = self.lanes.get(place)?.sent.get(again).cloned() else { return Some(()) };
         let span = self.span();
         let span = (span.0.max(free), span.1);
@@ -141,7 +141,7 @@ impl World {
     }
 
     pub(super) fn open_lane(&mut self) -> Option<()> {
-        let place = self.lot.place(self.lanes.len());
+        let place = self.rng.index_below(self.lanes.len());
         self.open(place)
     }
 
@@ -172,13 +172,13 @@ impl World {
     pub(super) fn nonce(&mut self) -> Nonce {
         let mut bytes = [0; 16];
         let (left, right) = bytes.split_at_mut(8);
-        left.copy_from_slice(&self.lot.below(u64::MAX).to_be_bytes());
-        right.copy_from_slice(&self.lot.below(u64::MAX).to_be_bytes());
+        left.copy_from_slice(&self.rng.below(u64::MAX).to_be_bytes());
+        right.copy_from_slice(&self.rng.below(u64::MAX).to_be_bytes());
         Nonce(bytes)
     }
 
     pub(super) fn read_head(&mut self) {
-        let place = self.lot.place(self.lanes.len());
+        let place = self.rng.index_below(self.lanes.len());
         let span = self.span();
         let Some(lane) = self.lanes.get(place).filter(|lane| lane.free < span.0) else { return };
         let (action, answer) = (Action::Head { lane: lane.id.clone() }, Answer::Head { epoch: lane.epoch, last: lane.last });

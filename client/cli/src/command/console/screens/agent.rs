@@ -9,34 +9,34 @@ use proofline_proto::v1::{self, Dimension, TargetKind};
 use proofline_verifier::LogEntry;
 
 use crate::command::console::{
-    frame::Page,
+    frame::PageContent,
     html::{self, Tone, badge, panel, table, text, text_or, time, words},
-    query::Query,
-    said::Said,
-    stopping::{Stopping, decide},
-    trail::{self, Trail},
+    query::QueryParams,
+    said::Unverified,
+    stopping::{ContainmentIndex, decide},
+    trail::{self, LiveLineage},
     view::{Screen, View},
-    visit::Visit,
+    visit::RequestContext,
 };
 use crate::command::{agent::agents, purpose::declared};
 
 #[derive(Default)]
-pub(super) struct Agent {
-    agents: Said<Vec<v1::AgentSummary>>,
-    purposes: Said<Vec<v1::DeclarePurpose>>,
-    stopping: Said<Stopping>,
-    trail: Trail,
+pub(super) struct AgentScreen {
+    agents: Unverified<Vec<v1::AgentSummary>>,
+    purposes: Unverified<Vec<v1::DeclarePurpose>>,
+    stopping: Unverified<ContainmentIndex>,
+    trail: LiveLineage,
 }
 
-impl Screen for Agent {
+impl Screen for AgentScreen {
     async fn load(view: &View<Self>) -> Result<()> {
         view.fill(|it| &mut it.agents, view.ask(agents(&view.tenant, v1::AgentState::Unspecified, view.connection()))).await;
         let Some(id) = view.query.get("id") else { return Ok(()) };
-        view.fill(|it| &mut it.stopping, view.ask(Stopping::ask(view, &[view.target(TargetKind::Agent, id)], false))).await;
+        view.fill(|it| &mut it.stopping, view.ask(ContainmentIndex::ask(view, &[view.target(TargetKind::Agent, id)], false))).await;
         view.fill(|it| &mut it.purposes, view.ask(declared(&view.tenant, view.connection()))).await;
         view.trace(
             |it| &mut it.trail,
-            &Query::of("agent", id).and("direction", "none").and("depth", 0).and("from", view.query.text("from")),
+            &QueryParams::of("agent", id).and("direction", "none").and("depth", 0).and("from", view.query.text("from")),
         )
         .await
     }
@@ -47,9 +47,9 @@ impl Screen for Agent {
         Ok(())
     }
 
-    fn show(&self, at: &Visit) -> Page {
+    fn show(&self, at: &RequestContext) -> PageContent {
         let Some(id) = at.query.get("id") else {
-            return Page {
+            return PageContent {
                 title: "Agents".to_owned(),
                 body: self.agents.panel("Registered or seen", |all| list(at, all)),
                 lines: vec![at.line("agent list")],
@@ -57,7 +57,7 @@ impl Screen for Agent {
         };
         let review = html! {
             form.fields action="/agent" {
-                (html::hidden(&Query::of("id", id).and("tenant", &at.tenant))) (at.field("Recorded from (UTC)", "from", "datetime-local", "")) button { "Review" }
+                (html::hidden(&QueryParams::of("id", id).and("tenant", &at.tenant))) (at.field("Recorded from (UTC)", "from", "datetime-local", "")) button { "Review" }
             }
             (self.trail.trouble())
             (self.purposes.show(|declared| self.review(at, &review_access(self.trail.entries.values(), declared))))
@@ -73,7 +73,7 @@ impl Screen for Agent {
             (panel("Review: used against granted", self.trail.basis(), review))
         };
         let lines = vec![at.line("agent list"), at.line("review access").operand(id).option("from", trail::time_option(&at.query, "from"))];
-        Page { title: format!("Agent {id}"), body, lines }
+        PageContent { title: format!("Agent {id}"), body, lines }
     }
 }
 
@@ -84,7 +84,7 @@ fn stage(agent: &v1::AgentSummary) -> Markup {
     )
 }
 
-fn first_seen(at: &Visit, agent: &v1::AgentSummary) -> Markup {
+fn first_seen(at: &RequestContext, agent: &v1::AgentSummary) -> Markup {
     if agent.first_seen_unix_ns == 0 {
         text_or("", "never")
     } else {
@@ -92,7 +92,7 @@ fn first_seen(at: &Visit, agent: &v1::AgentSummary) -> Markup {
     }
 }
 
-fn list(at: &Visit, agents: &[v1::AgentSummary]) -> Markup {
+fn list(at: &RequestContext, agents: &[v1::AgentSummary]) -> Markup {
     let (shown, links) = at.pages("page", agents.len());
     let rows = html! {
         @for it in agents.get(shown).unwrap_or_default() {
@@ -105,7 +105,7 @@ fn list(at: &Visit, agents: &[v1::AgentSummary]) -> Markup {
     html! { (links) (table(&["Agent", "Stage", "Business owner", "Technical owner", "First seen"], "The node lists no agent for this tenant.", rows)) }
 }
 
-fn registration(at: &Visit, agent: Option<&v1::AgentSummary>) -> Markup {
+fn registration(at: &RequestContext, agent: Option<&v1::AgentSummary>) -> Markup {
     let Some(it) = agent else { return html::empty("The node lists no such agent. Check the spelling and the tenant.") };
     html! {
         dl {
@@ -119,8 +119,8 @@ fn registration(at: &Visit, agent: Option<&v1::AgentSummary>) -> Markup {
     }
 }
 
-impl Agent {
-    fn review(&self, at: &Visit, review: &AccessReview) -> Markup {
+impl AgentScreen {
+    fn review(&self, at: &RequestContext, review: &AccessReview) -> Markup {
         let mut all = Vec::new();
         let kinds = [
             ("tool", &review.tools, &review.tools_not_granted, &review.tools_not_used),
@@ -146,8 +146,8 @@ impl Agent {
                 }
             }
         };
-        let purpose = |(id, it): (&String, &proofline_client::Declared)| {
-            format!("{id}{}", if *it == proofline_client::Declared::No { " (declared by nobody)" } else { "" })
+        let purpose = |(id, it): (&String, &proofline_client::PurposeDeclared)| {
+            format!("{id}{}", if *it == proofline_client::PurposeDeclared::No { " (declared by nobody)" } else { "" })
         };
         html! {
             p {

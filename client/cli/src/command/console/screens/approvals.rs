@@ -8,52 +8,52 @@ use proofline_proto::v1::{self, Dimension, TargetKind, Verdict, command::Action}
 use proofline_verifier::{LogEntry, escape_json};
 
 use crate::command::console::{
-    frame::Page,
+    frame::PageContent,
     html::{self, Tone, badge, note, panel, table, text, time},
-    query::Query,
-    said::Said,
+    query::QueryParams,
+    said::Unverified,
     sign,
-    stopping::Stopping,
-    trail::{self, Trail, action_of, is_refused, session_of},
+    stopping::ContainmentIndex,
+    trail::{self, LiveLineage, action_of, is_refused, session_of},
     view::{Screen, View},
-    visit::Visit,
+    visit::RequestContext,
 };
 use crate::command::{
     approval::{
         self,
-        call::{Arguments, Call},
-        waits,
+        call::{CallArguments, PendingCall},
+        is_pending,
     },
-    findings::RuleWords,
+    findings::RuleDescriptions,
 };
 
 const EARLIER_SHOWN: usize = 10;
 
 /// Approval requests by intent index. A request that is resolved while the page is open keeps its row.
 #[derive(Default)]
-pub(super) struct Waiting(BTreeMap<u64, v1::Approval>);
+pub(super) struct PendingApprovals(BTreeMap<u64, v1::Approval>);
 
-impl Waiting {
-    pub(super) async fn ask(at: &Visit) -> Result<Self> {
+impl PendingApprovals {
+    pub(super) async fn ask(at: &RequestContext) -> Result<Self> {
         Ok(Self(
             approval::approvals(&at.tenant, false, at.connection())
                 .await?
                 .into_iter()
-                .filter(waits)
+                .filter(is_pending)
                 .map(|it| (it.intent_index, it))
                 .collect(),
         ))
     }
 
     /// Refetches the requests that new entries open or may resolve. Only the ledger knows whether an intent repeats an earlier request.
-    pub(super) async fn add<S: Screen>(view: &View<S>, part: fn(&mut S) -> &mut Said<Self>, entries: &[LogEntry]) -> Result<()> {
+    pub(super) async fn add<S: Screen>(view: &View<S>, part: fn(&mut S) -> &mut Unverified<Self>, entries: &[LogEntry]) -> Result<()> {
         let touched = view.update(|screen| part(screen).get().map(|it| it.touched(entries))).unwrap_or_default();
         let mut found = Vec::new();
         for intent in touched {
-            found.extend(approval::asked_in(intent, &view.tenant, true, view.connection()).await?);
+            found.extend(approval::request_at(intent, &view.tenant, true, view.connection()).await?);
         }
         let add = |known: &mut Self| {
-            found.retain(|it| waits(it) || known.0.contains_key(&it.intent_index));
+            found.retain(|it| is_pending(it) || known.0.contains_key(&it.intent_index));
             known.0.extend(found.into_iter().map(|it| (it.intent_index, it)));
         };
         view.update(|screen| part(screen).grow(entries.last().map_or(0, |it| it.index.0), add));
@@ -67,21 +67,21 @@ impl Waiting {
             _ => entry.decision.as_ref().filter(|it| it.verdict() == Verdict::RequireApproval).map(|_| entry.index.0),
         };
         let sessions: BTreeSet<_> = entries.iter().map(session_of).collect();
-        let open = self.0.values().filter(|it| waits(it) && sessions.contains(it.session_id.as_str())).map(|it| it.intent_index);
+        let open = self.0.values().filter(|it| is_pending(it) && sessions.contains(it.session_id.as_str())).map(|it| it.intent_index);
         entries.iter().filter_map(named).chain(open).collect()
     }
 
-    pub(super) fn in_short(&self, at: &Visit) -> Markup {
+    pub(super) fn in_short(&self, at: &RequestContext) -> Markup {
         let (shown, links) = at.pages("keys", self.0.len());
         let rows = html! {
             @for (index, it) in self.0.iter().skip(shown.start).take(shown.len()) {
                 tr data-key=(index) {
                     td {
-                        a href=(at.link("/approvals", "entry", index)) { (text(&Call::named(it).map_or_else(|_| "?".to_owned(), |call| call.tool))) }
+                        a href=(at.link("/approvals", "entry", index)) { (text(&PendingCall::named(it).map_or_else(|_| "?".to_owned(), |call| call.tool))) }
                         @if let Some(on) = it.intent.as_ref().and_then(|intent| intent.resources.first()) { " " small { (text(&on.uri)) } }
                     }
                     td { (at.name(Dimension::Agent, &it.agent_id)) " for " (at.person(it.requester.as_ref())) }
-                    td { @if waits(it) { (time(it.asked_unix_ns)) } @else { span.muted { "no longer waits" } } }
+                    td { @if is_pending(it) { (time(it.asked_unix_ns)) } @else { span.muted { "no longer waits" } } }
                 }
             }
         };
@@ -90,52 +90,52 @@ impl Waiting {
 }
 
 #[derive(Default)]
-pub(super) struct Approvals {
-    waiting: Said<Waiting>,
+pub(super) struct ApprovalsScreen {
+    waiting: Unverified<PendingApprovals>,
     /// The request as it was when its call was checked against its digest. This is what the form signs.
-    chosen: Option<(v1::Approval, Call)>,
-    words: RuleWords,
-    stopping: Said<Stopping>,
-    trail: Trail,
+    chosen: Option<(v1::Approval, PendingCall)>,
+    words: RuleDescriptions,
+    stopping: Unverified<ContainmentIndex>,
+    trail: LiveLineage,
 }
 
-impl Screen for Approvals {
+impl Screen for ApprovalsScreen {
     async fn load(view: &View<Self>) -> Result<()> {
         let Some(intent) = view.query.number("entry")? else {
-            view.fill(|it| &mut it.waiting, view.ask(Waiting::ask(view))).await;
+            view.fill(|it| &mut it.waiting, view.ask(PendingApprovals::ask(view))).await;
             return Ok(());
         };
         let one = async {
-            let request = approval::asked_in(intent, &view.tenant, true, view.connection()).await?;
+            let request = approval::request_at(intent, &view.tenant, true, view.connection()).await?;
             request
-                .map(|it| Waiting([(intent, it)].into()))
+                .map(|it| PendingApprovals([(intent, it)].into()))
                 .with_context(|| format!("the node lists no request for entry {intent} of this tenant"))
         };
         view.fill(|it| &mut it.waiting, view.ask(one)).await;
         let Some(request) = view.read(|it| it.waiting.get()?.0.get(&intent).cloned()) else { return Ok(()) };
-        let (call, words) = (Call::read(&request, view.connection()).await?, RuleWords::in_force(view.connection()).await);
+        let (call, words) = (PendingCall::read(&request, view.connection()).await?, RuleDescriptions::in_force(view.connection()).await);
         let session = request.session_id.clone();
         view.update(|it| (it.chosen, it.words) = (Some((request, call)), words));
-        view.fill(|it| &mut it.stopping, view.ask(Stopping::ask(view, &[view.target(TargetKind::Session, &session)], false))).await;
+        view.fill(|it| &mut it.stopping, view.ask(ContainmentIndex::ask(view, &[view.target(TargetKind::Session, &session)], false))).await;
         if session.is_empty() {
             return Ok(());
         }
-        view.trace(|it| &mut it.trail, &Query::of("session", session).and("direction", "none").and("depth", 0)).await
+        view.trace(|it| &mut it.trail, &QueryParams::of("session", session).and("direction", "none").and("depth", 0)).await
     }
 
     async fn add(view: &View<Self>, entries: &[LogEntry]) -> Result<()> {
         view.update(|it| it.trail.add(view, entries));
         view.update_stopping(|it| (&mut it.stopping, None), entries).await;
-        Waiting::add(view, |it| &mut it.waiting, entries).await
+        PendingApprovals::add(view, |it| &mut it.waiting, entries).await
     }
 
-    fn show(&self, at: &Visit) -> Page {
+    fn show(&self, at: &RequestContext) -> PageContent {
         let Some((request, call)) = &self.chosen else {
             let body = self.waiting.panel("Calls that wait", |it| it.in_short(at));
-            return Page { title: "Approvals".to_owned(), body, lines: vec![at.line("approval list")] };
+            return PageContent { title: "Approvals".to_owned(), body, lines: vec![at.line("approval list")] };
         };
         let now = self.waiting.get().and_then(|it| it.0.get(&request.intent_index)).unwrap_or(request);
-        let answer = if waits(now) {
+        let answer = if is_pending(now) {
             form(at, request, call)
         } else {
             note(Tone::Plain, format!("This call no longer waits: {}.", approval::state(now)))
@@ -151,18 +151,18 @@ impl Screen for Approvals {
             line("approval grant").option("reason", "REASON"),
             line("approval deny").option("reason", "REASON"),
         ];
-        Page { title: format!("Approval of entry {}", request.intent_index), body, lines }
+        PageContent { title: format!("Approval of entry {}", request.intent_index), body, lines }
     }
 }
 
-impl Approvals {
-    fn call(&self, at: &Visit, request: &v1::Approval, call: &Call) -> Markup {
+impl ApprovalsScreen {
+    fn call(&self, at: &RequestContext, request: &v1::Approval, call: &PendingCall) -> Markup {
         let intent = request.intent.clone().unwrap_or_default();
         html! {
             dl {
                 dt { "Tool" } dd { (text(&call.tool)) " " span.muted { "(" (html::words(intent.verb())) ")" } }
                 dt { "Arguments" }
-                dd { @if let Arguments::Seen(exact) = &call.arguments { pre { (escape_json(&laid_out(exact))) } } @else { (badge(Tone::Bad, "not shown")) } }
+                dd { @if let CallArguments::Verified(exact) = &call.arguments { pre { (escape_json(&laid_out(exact))) } } @else { (badge(Tone::Bad, "not shown")) } }
                 @for resource in &intent.resources {
                     dt { "Resource" }
                     dd { (at.name(Dimension::Resource, &resource.uri)) @if resource.classification != 0 { " (" (html::words(resource.classification())) ")" } }
@@ -186,7 +186,7 @@ impl Approvals {
         }
     }
 
-    fn session(&self, at: &Visit, id: &str) -> Markup {
+    fn session(&self, at: &RequestContext, id: &str) -> Markup {
         let actions = || self.trail.entries.values().rev().filter(|it| trail::is_action(it));
         let rows = html! { @for entry in actions().take(EARLIER_SHOWN) { (self.trail.row(at, entry, false)) } };
         let known = html! {
@@ -205,17 +205,17 @@ fn laid_out(exact: &str) -> String {
     json.map_or_else(|| exact.to_owned(), |json| format!("{json:#}"))
 }
 
-fn form(at: &Visit, request: &v1::Approval, call: &Call) -> Markup {
+fn form(at: &RequestContext, request: &v1::Approval, call: &PendingCall) -> Markup {
     let v1::Approval { tenant_id, session_id, intent_index, action_digest, .. } = request.clone();
     let action = Action::ResolveApproval(v1::ResolveApproval { tenant_id, session_id, intent_index, action_digest, ..Default::default() });
     let beside = html! {
         fieldset {
             legend { "The answer holds for " (sign::ANSWER_HOLDS_MINUTES) " minutes. No outlet gets a message." }
             @for (value, label) in [("approve", "Approve this call, once"), ("deny", "Deny this call")] {
-                label { input type="radio" name="verdict" value=(value) required checked[at.slip.typed.text("verdict") == value]; (label) }
+                label { input type="radio" name="verdict" value=(value) required checked[at.flash.typed.text("verdict") == value]; (label) }
             }
         }
-        @if let Arguments::Unseen(why) = &call.arguments { (note(Tone::Bad, html! { strong { (text(&html::sentence(why))) } })) }
+        @if let CallArguments::Unavailable(why) = &call.arguments { (note(Tone::Bad, html! { strong { (text(&html::sentence(why))) } })) }
     };
     sign::form(at, Some(&action), beside, "Sign the answer")
 }

@@ -11,31 +11,31 @@ use proofline_verifier::{LogEntry, VerifiedCheckpoint};
 
 use crate::command::console::{
     forecast,
-    frame::Page,
+    frame::PageContent,
     html::{self, HOUR_NS, SECOND_NS, Tone, badge, note, panel, table, text, text_or, time},
-    said::{Problem, Said},
-    shell::Line,
+    said::{PageError, Unverified},
+    shell::CommandLine,
     trail::action_of,
     view::{Screen, View},
-    visit::Visit,
+    visit::RequestContext,
 };
 use crate::command::{approval::now_ns, collector::collectors, outlet, status};
 
 /// A collector, with its entry count in the current quota hour.
-pub(super) struct Heard {
+pub(super) struct CollectorActivity {
     pub(super) registration: v1::RegisterCollector,
     pub(super) count: v1::KeyCount,
 }
 
-pub(super) async fn heard(at: &Visit) -> Result<Vec<Heard>> {
+pub(super) async fn collector_activity(at: &RequestContext) -> Result<Vec<CollectorActivity>> {
     let listed = collectors(&at.tenant, at.connection()).await?;
     let active: Vec<_> = listed.into_iter().filter(|it| it.revoked_at_index == 0).filter_map(|it| it.registration).collect();
     let keys: Vec<_> = active.iter().map(|it| at.key(Dimension::Collector, &it.collector_id)).collect();
     let counts = at.count(&keys, now_ns() / HOUR_NS * HOUR_NS).await?;
-    Ok(active.into_iter().zip(counts).map(|(registration, count)| Heard { registration, count }).collect())
+    Ok(active.into_iter().zip(counts).map(|(registration, count)| CollectorActivity { registration, count }).collect())
 }
 
-impl Heard {
+impl CollectorActivity {
     pub(super) fn add(all: &mut Vec<Self>, entry: &LogEntry) {
         if let Some(v1::command::Action::RegisterCollector(registration)) = action_of(entry)
             && all.iter().all(|it| it.registration.collector_id != registration.collector_id)
@@ -54,20 +54,20 @@ impl Heard {
 }
 
 #[derive(Default)]
-pub(super) struct Cluster {
+pub(super) struct ClusterScreen {
     asked_unix_s: u64,
-    status: Said<v1::ClusterStatusResponse>,
-    checkpoints: BTreeMap<String, Result<VerifiedCheckpoint, Problem>>,
+    status: Unverified<v1::ClusterStatusResponse>,
+    checkpoints: BTreeMap<String, Result<VerifiedCheckpoint, PageError>>,
     cosigners: Vec<String>,
-    outlets: Said<Vec<v1::OutletStatus>>,
-    collectors: Said<Vec<Heard>>,
+    outlets: Unverified<Vec<v1::OutletStatus>>,
+    collectors: Unverified<Vec<CollectorActivity>>,
 }
 
-impl Screen for Cluster {
+impl Screen for ClusterScreen {
     const IS_LIVE: bool = false;
 
     async fn load(view: &View<Self>) -> Result<()> {
-        let (connection, policy) = (&view.connection().in_short(), &view.connection().policy()?);
+        let (connection, policy) = (&view.connection().with_short_timeout(), &view.connection().policy()?);
         view.update(|it| {
             (it.asked_unix_s, it.cosigners) = (now_ns() / SECOND_NS, policy.witnesses().map(|(name, _)| name.to_owned()).collect())
         });
@@ -78,7 +78,7 @@ impl Screen for Cluster {
                 connection.compare(&note).await?;
                 anyhow::Ok(node.trusted(policy, &note).await?)
             };
-            let checked = checked.await.map_err(Problem::from);
+            let checked = checked.await.map_err(PageError::from);
             view.update(|it| it.checkpoints.insert(node.link().endpoint().to_owned(), checked));
         });
         let status = |link: Link| async move { link.control_api().cluster_status(v1::ClusterStatusRequest {}).await };
@@ -86,12 +86,12 @@ impl Screen for Cluster {
             futures::future::join_all(checkpoints),
             view.fill(|it| &mut it.status, view.ask(connection.client.call(status))),
             view.fill(|it| &mut it.outlets, view.ask(outlet::outlets(&view.tenant, connection))),
-            view.fill(|it| &mut it.collectors, view.ask(heard(view))),
+            view.fill(|it| &mut it.collectors, view.ask(collector_activity(view))),
         );
         Ok(())
     }
 
-    fn show(&self, at: &Visit) -> Page {
+    fn show(&self, at: &RequestContext) -> PageContent {
         let verified = html! { span.basis { "Verified against your policy at " (time(self.asked_unix_s * SECOND_NS)) } };
         let body = html! {
             div.columns { (panel("Checkpoint at each node", verified.clone(), self.checkpoints())) (panel("Cosigners and witnesses", verified, self.witnesses())) }
@@ -99,12 +99,12 @@ impl Screen for Cluster {
             (self.outlets.panel("Outlets", |it| outlets(it)))
             (self.collectors.panel("Collectors and quotas", |it| quotas(at, it)))
         };
-        let lines = vec![Line::new("checkpoint"), Line::new("status"), at.line("outlet list"), at.line("collector list")];
-        Page { title: "Cluster".to_owned(), body, lines }
+        let lines = vec![CommandLine::new("checkpoint"), CommandLine::new("status"), at.line("outlet list"), at.line("collector list")];
+        PageContent { title: "Cluster".to_owned(), body, lines }
     }
 }
 
-impl Cluster {
+impl ClusterScreen {
     fn age(&self, unix_s: u64) -> String {
         html::duration(self.asked_unix_s.saturating_sub(unix_s) * SECOND_NS)
     }
@@ -150,7 +150,7 @@ impl Cluster {
 fn nodes(cluster: &v1::ClusterStatusResponse, now_s: u64) -> Markup {
     let rows = html! { @for node in &cluster.nodes { tr { @for cell in status::row(node) { td { (text(&cell)) } } } } };
     html! {
-        @for trouble in status::troubles(cluster, now_s) { (note(Tone::Bad, text(&trouble))) }
+        @for trouble in status::problems(cluster, now_s) { (note(Tone::Bad, text(&trouble))) }
         p { (cluster.failure_tolerance) " of " (html::count(cluster.nodes.len(), "node")) " may still fail. Term " (cluster.term) ", apply version " (text(&status::version(cluster))) "." }
         (table(&["Node", "Role", "Address", "Entries", "Checkpoint", "Raft log", "Clock", "Version", "Error"], "", rows))
     }
@@ -172,7 +172,7 @@ fn outlets(all: &[v1::OutletStatus]) -> Markup {
     table(&["Outlet", "Kind", "Endpoint", "Waiting", "Last delivery", "State"], "The node lists no outlet for this tenant.", rows)
 }
 
-fn quotas(at: &Visit, collectors: &[Heard]) -> Markup {
+fn quotas(at: &RequestContext, collectors: &[CollectorActivity]) -> Markup {
     let rows = html! {
         @for it in collectors {
             @let quota = Some(it.registration.events_per_hour).filter(|own| *own > 0).unwrap_or(EVENTS_PER_HOUR_DEFAULT);

@@ -7,45 +7,45 @@ use proofline_verifier::{LogEntry, dimension_name};
 
 use crate::command::console::{
     forecast,
-    frame::Page,
+    frame::PageContent,
     html::{self, Tone, key_of, note, panel, text},
-    query::Query,
-    said::Said,
+    query::QueryParams,
+    said::Unverified,
     sign,
-    stopping::Stopping,
-    trail::{self, Trail},
+    stopping::ContainmentIndex,
+    trail::{self, LiveLineage},
     view::{Screen, View},
-    visit::Visit,
+    visit::RequestContext,
 };
 use crate::command::{outlet::outlets, sealed};
 
 #[derive(Default)]
-pub(super) struct Decide {
+pub(super) struct DecideScreen {
     action: Option<Action>,
-    preview: Preview,
+    preview: CommandPreview,
 }
 
 /// The effect that a command would have on the current ledger state.
 #[derive(Default)]
-pub(super) struct Preview {
-    stopping: Said<Stopping>,
-    outlets: Said<Vec<v1::OutletStatus>>,
-    trail: Trail,
+pub(super) struct CommandPreview {
+    stopping: Unverified<ContainmentIndex>,
+    outlets: Unverified<Vec<v1::OutletStatus>>,
+    trail: LiveLineage,
     warning: Option<String>,
 }
 
 /// A screen with a preview.
-pub(super) trait Previewing: Screen {
-    fn preview(&mut self) -> &mut Preview;
+pub(super) trait PreviewScreen: Screen {
+    fn preview(&mut self) -> &mut CommandPreview;
 }
 
-impl Previewing for Decide {
-    fn preview(&mut self) -> &mut Preview {
+impl PreviewScreen for DecideScreen {
+    fn preview(&mut self) -> &mut CommandPreview {
         &mut self.preview
     }
 }
 
-fn action(at: &Visit) -> Result<Action> {
+fn action(at: &RequestContext) -> Result<Action> {
     use v1::ContainmentAction as Do;
     let (id, incident_id, tenant_id) = (at.query.needed("id")?, at.query.text("incident").to_owned(), at.tenant.clone());
     let contain = |kind, action: Do| {
@@ -78,21 +78,21 @@ fn action(at: &Visit) -> Result<Action> {
     })
 }
 
-impl Screen for Decide {
+impl Screen for DecideScreen {
     async fn load(view: &View<Self>) -> Result<()> {
         let action = action(view)?;
         view.update(|it| it.action = Some(action.clone()));
-        Preview::load(view, &action).await
+        CommandPreview::load(view, &action).await
     }
 
     async fn add(view: &View<Self>, entries: &[LogEntry]) -> Result<()> {
         view.update(|it| it.preview.trail.add(view, entries));
-        view.update_stopping(Preview::parts, entries).await;
+        view.update_stopping(CommandPreview::parts, entries).await;
         Ok(())
     }
 
-    fn show(&self, at: &Visit) -> Page {
-        let Some(action) = &self.action else { return Page { title: "Sign a command".to_owned(), ..Page::default() } };
+    fn show(&self, at: &RequestContext) -> PageContent {
+        let Some(action) = &self.action else { return PageContent { title: "Sign a command".to_owned(), ..PageContent::default() } };
         let (deed, id) = (at.query.text("do"), at.query.text("id"));
         let line = |command| at.line(command).operand(id).options(&["incident"], &at.query).option("reason", "REASON");
         let (title, button, line) = match (deed, action) {
@@ -120,41 +120,47 @@ impl Screen for Decide {
         };
         let form = self.preview.blocks(action).unwrap_or_else(|| sign::form(at, Some(action), beside, button));
         let body = html! { div.columns.signing { div { (self.preview.show(at, action)) } (panel("Your signature", html! {}, form)) } };
-        Page { title: format!("{title} {id}"), body, lines: vec![line] }
+        PageContent { title: format!("{title} {id}"), body, lines: vec![line] }
     }
 }
 
-impl Preview {
-    pub(super) async fn load<S: Previewing>(view: &View<S>, action: &Action) -> Result<()> {
+impl CommandPreview {
+    pub(super) async fn load<S: PreviewScreen>(view: &View<S>, action: &Action) -> Result<()> {
         let subjects = match action {
             Action::Contain(it) => Vec::from_iter(it.target.clone()),
             Action::Release(_) => Vec::new(),
             Action::SealSession(it) => {
-                view.fill(|it| &mut it.preview().warning, sealed::doubt(&view.session(&it.session_id), &view.connection().in_short()))
-                    .await;
+                view.fill(
+                    |it| &mut it.preview().warning,
+                    sealed::seal_warning(&view.session(&it.session_id), &view.connection().with_short_timeout()),
+                )
+                .await;
                 return Ok(());
             }
             _ => return Ok(()),
         };
-        view.fill(|it| &mut it.preview().stopping, view.ask(Stopping::ask(view, &subjects, true))).await;
+        view.fill(|it| &mut it.preview().stopping, view.ask(ContainmentIndex::ask(view, &subjects, true))).await;
         let target = view.update(|it| it.preview().change(view, action)?.targets.into_iter().next());
         let traced = async {
             let Some((dimension, value)) = target.as_ref().and_then(traced_key) else { return Ok(()) };
-            view.trace(|it| &mut it.preview().trail, &trail::below(Query::of(dimension_name(dimension), value)).and("kind", "session"))
-                .await
+            view.trace(
+                |it| &mut it.preview().trail,
+                &trail::below(QueryParams::of(dimension_name(dimension), value)).and("kind", "session"),
+            )
+            .await
         };
         tokio::join!(traced, view.fill(|it| &mut it.preview().outlets, view.ask(outlets(&view.tenant, view.connection())))).0?;
         view.update_stopping(Self::parts, &[]).await;
         Ok(())
     }
 
-    fn parts<S: Previewing>(screen: &mut S) -> (&mut Said<Stopping>, Option<&Trail>) {
+    fn parts<S: PreviewScreen>(screen: &mut S) -> (&mut Unverified<ContainmentIndex>, Option<&LiveLineage>) {
         let preview = screen.preview();
         (&mut preview.stopping, Some(&preview.trail))
     }
 
     /// The change that the ledger would record.
-    fn change(&self, at: &Visit, action: &Action) -> Option<v1::Containment> {
+    fn change(&self, at: &RequestContext, action: &Action) -> Option<v1::Containment> {
         let (change, action, targets) = match action {
             Action::Contain(it) => {
                 let main = it.target.clone()?;
@@ -178,7 +184,7 @@ impl Preview {
     /// Returns the reason why the form cannot be shown, yet or at all. Loading a long list of sessions never delays a containment.
     pub(super) fn blocks(&self, action: &Action) -> Option<Markup> {
         match action {
-            Action::Contain(_) | Action::Release(_) if matches!(self.outlets, Said::Waiting) => {
+            Action::Contain(_) | Action::Release(_) if matches!(self.outlets, Unverified::Waiting) => {
                 Some(html::empty("Asking what this would do…"))
             }
             Action::Release(it) => match self.stopping.get().and_then(|known| known.case(it.containment_id)) {
@@ -194,7 +200,7 @@ impl Preview {
         }
     }
 
-    pub(super) fn show(&self, at: &Visit, action: &Action) -> Markup {
+    pub(super) fn show(&self, at: &RequestContext, action: &Action) -> Markup {
         let change = self.change(at, action).unwrap_or_default();
         let Some(target) = change.targets.first() else { return self.in_words(action) };
         let tree = self.trail.tree(|id, run| match target.kind() {
@@ -220,7 +226,7 @@ impl Preview {
         }
     }
 
-    fn containing(&self, at: &Visit, command: &v1::Contain, target: &v1::Target) -> Markup {
+    fn containing(&self, at: &RequestContext, command: &v1::Contain, target: &v1::Target) -> Markup {
         html! {
             p { "The ledger will deny every event of " (at.named_target(target)) ", and of every session below it. " strong { "What begins below it later is hit too." } }
             @if takes_identities(at, command) {
@@ -254,6 +260,6 @@ fn traced_key(target: &v1::Target) -> Option<(Dimension, &str)> {
     key_of(target).filter(|_| matches!(target.kind(), TargetKind::Session | TargetKind::Agent | TargetKind::Credential))
 }
 
-fn takes_identities(at: &Visit, command: &v1::Contain) -> bool {
+fn takes_identities(at: &RequestContext, command: &v1::Contain) -> bool {
     command.target.as_ref().is_some_and(|it| it.kind() == TargetKind::Session) && (command.with_identities || at.roles.apply_version < 2)
 }

@@ -8,46 +8,46 @@ use proofline_verifier::{EntryIndex, LogHash, escape_json};
 
 use crate::command::console::{
     export,
-    frame::Page,
+    frame::PageContent,
     html::{self, Tone, badge, happened, panel, table, text, text_or, time},
-    query::Query,
-    shell::Line,
-    trail::{Trail, session_of},
+    query::QueryParams,
+    shell::CommandLine,
+    trail::{LiveLineage, session_of},
     view::{Screen, View},
-    visit::Visit,
+    visit::RequestContext,
 };
 use crate::{
     command::{
         entry::{cosigners, entries_in_words},
-        findings::RuleWords,
+        findings::RuleDescriptions,
         review::label,
     },
-    describe::Described,
+    describe::DecodedEntry,
 };
 
 #[derive(Default)]
-pub(super) struct Entry {
+pub(super) struct EntryScreen {
     proven: Option<ProvenEntry>,
     fields: Vec<(String, String)>,
-    words: RuleWords,
+    words: RuleDescriptions,
     is_action: bool,
     chain: Option<proofline_client::Explanation>,
-    trail: Trail,
+    trail: LiveLineage,
 }
 
-impl Screen for Entry {
+impl Screen for EntryScreen {
     const IS_LIVE: bool = false;
 
     async fn load(view: &View<Self>) -> Result<()> {
         let index = view.query.number("index")?.context("the address names no entry")?;
-        let (proven, words) = (view.proven(index).await?, RuleWords::in_force(view.connection()).await);
-        let (mut fields, json) = (Vec::new(), Described::new(&proven.exact)?.json()?);
+        let (proven, words) = (view.proven(index).await?, RuleDescriptions::in_force(view.connection()).await);
+        let (mut fields, json) = (Vec::new(), DecodedEntry::new(&proven.exact)?.json()?);
         flatten("", &json, &mut fields);
         let is_action = explain(std::slice::from_ref(&proven.entry), EntryIndex(index)).is_ok();
         let session = proven.entry.session.clone().filter(|it| is_action && it.tenant_id == view.tenant);
         view.update(|it| *it = Self { proven: Some(proven), fields, words, is_action: session.is_some(), ..Self::default() });
         let Some(session) = session else { return Ok(()) };
-        view.trace(|it| &mut it.trail, &Query::of("session", &session.session_id).and("direction", "none").and("depth", 0)).await?;
+        view.trace(|it| &mut it.trail, &QueryParams::of("session", &session.session_id).and("direction", "none").and("depth", 0)).await?;
         view.update(|it| {
             let own: Vec<_> = it.trail.entries.values().filter(|entry| session_of(entry) == session.session_id).cloned().collect();
             it.chain = explain(&own, EntryIndex(index)).ok();
@@ -55,11 +55,11 @@ impl Screen for Entry {
         Ok(())
     }
 
-    fn show(&self, at: &Visit) -> Page {
+    fn show(&self, at: &RequestContext) -> PageContent {
         let index = at.query.text("index");
-        let (title, mut lines) = (format!("Entry {index}"), vec![Line::new("entry").operand(index)]);
-        lines.extend(self.is_action.then(|| Line::new("review action").operand(index)));
-        let Some(proven) = &self.proven else { return Page { title, body: html::empty("Asking…"), lines } };
+        let (title, mut lines) = (format!("Entry {index}"), vec![CommandLine::new("entry").operand(index)]);
+        lines.extend(self.is_action.then(|| CommandLine::new("review action").operand(index)));
+        let Some(proven) = &self.proven else { return PageContent { title, body: html::empty("Asking…"), lines } };
         let entry = &proven.entry;
         let basis = badge(Tone::Proven, format!("Proven in the log until entry {}", proven.checkpoint.size.0.saturating_sub(1)));
         let other = entry.event.as_ref().map(|it| &it.tenant_id).filter(|it| **it != at.tenant);
@@ -69,8 +69,8 @@ impl Screen for Entry {
                 p { (html::severity(it.severity())) " " strong { (text(&it.rule_id)) } " " (text(self.words.of(&it.rule_id))) }
             }
             div.actions {
-                (export::button(at, &Query::of("index", index), "Export the proof"))
-                @if let Some(tenant) = other { a.button href={ "/entry?" (Query::of("index", index).and("tenant", tenant)) } { "Open in the tenant " (text(tenant)) } }
+                (export::button(at, &QueryParams::of("index", index), "Export the proof"))
+                @if let Some(tenant) = other { a.button href={ "/entry?" (QueryParams::of("index", index).and("tenant", tenant)) } { "Open in the tenant " (text(tenant)) } }
                 @else if entry.session.is_some() {
                     a.button href=(at.link("/session", "id", session_of(entry))) { "Its session" }
                     @if entry.event.is_some() { a.button href=(at.link("/incident", "entry", index)) { "Respond" } }
@@ -82,12 +82,12 @@ impl Screen for Entry {
                 (panel("Proof", basis, proof(proven)))
             }
         };
-        Page { title, body, lines }
+        PageContent { title, body, lines }
     }
 }
 
-impl Entry {
-    fn links(&self, at: &Visit) -> Markup {
+impl EntryScreen {
+    fn links(&self, at: &RequestContext) -> Markup {
         let rows = html! {
             @for (name, found) in self.chain.iter().flat_map(|it| &it.links) {
                 tr {

@@ -15,44 +15,44 @@ use proofline_verifier::{LogEntry, dimension_name};
 use self::effect::Effect;
 use crate::command::console::{
     export,
-    frame::Page,
+    frame::PageContent,
     html::{self, HOUR_NS, Tone, happened, key_of, panel, table, text, time, words},
-    query::Query,
-    said::Said,
-    stopping::{Stopping, decide},
-    trail::{self, Trail, action_of, is_refused, session_of},
+    query::QueryParams,
+    said::Unverified,
+    stopping::{ContainmentIndex, decide},
+    trail::{self, LiveLineage, action_of, is_refused, session_of},
     view::{Screen, View},
-    visit::Visit,
+    visit::RequestContext,
 };
-use crate::command::{findings::RuleWords, incident::incidents, outlet::outlets};
+use crate::command::{findings::RuleDescriptions, incident::incidents, outlet::outlets};
 
 const ACTIONS_SHOWN: usize = 20;
 /// Containments whose effects the page shows. Each of the others has a page of its own.
 const EFFECTS_MAX: usize = 3;
 
 #[derive(Default)]
-pub(super) struct Incident {
+pub(super) struct IncidentScreen {
     /// The subjects of the page: the session of an event, or the targets of containments.
     subjects: Vec<v1::Target>,
     /// The verified entry that the link names, or that caused the containment.
     cause: Option<LogEntry>,
-    incidents: Said<Vec<v1::IncidentSummary>>,
-    stopping: Said<Stopping>,
-    outlets: Said<Vec<v1::OutletStatus>>,
-    effects: BTreeMap<u64, Said<Effect>>,
-    words: RuleWords,
-    trail: Trail,
+    incidents: Unverified<Vec<v1::IncidentSummary>>,
+    stopping: Unverified<ContainmentIndex>,
+    outlets: Unverified<Vec<v1::OutletStatus>>,
+    effects: BTreeMap<u64, Unverified<Effect>>,
+    words: RuleDescriptions,
+    trail: LiveLineage,
 }
 
-impl Screen for Incident {
+impl Screen for IncidentScreen {
     async fn load(view: &View<Self>) -> Result<()> {
         let connection = view.connection();
         tokio::join!(
             view.fill(|it| &mut it.incidents, view.ask(incidents(&view.tenant, true, connection))),
-            view.fill(|it| &mut it.words, RuleWords::in_force(connection)),
+            view.fill(|it| &mut it.words, RuleDescriptions::in_force(connection)),
         );
         let found = async {
-            let known = Stopping::ask(view, &[], true).await?;
+            let known = ContainmentIndex::ask(view, &[], true).await?;
             let (subjects, cause) = subjects(view, &known).await?;
             view.update(|it| (it.subjects, it.cause) = (subjects.clone(), cause));
             known.about(view, &subjects).await
@@ -79,7 +79,7 @@ impl Screen for Incident {
         Ok(())
     }
 
-    fn show(&self, at: &Visit) -> Page {
+    fn show(&self, at: &RequestContext) -> PageContent {
         let (incident, question) = (self.incident(at), self.question());
         let title = match (incident, self.subjects.first()) {
             (Some(it), _) => format!("Incident: {}", it.title),
@@ -112,7 +112,7 @@ impl Screen for Incident {
         lines.extend(incident.map(|_| at.line("incident list --closed")));
         lines.extend(self.effects.keys().map(|id| at.line("containment effect").operand(id)));
         lines.extend(question.iter().flat_map(|it| [trail::line(at.line("lineage"), it), export::line(at, it)]));
-        Page { title, body, lines }
+        PageContent { title, body, lines }
     }
 }
 
@@ -122,7 +122,7 @@ pub(super) fn changes_incident(entry: &LogEntry) -> bool {
 }
 
 /// Resolves the page's URL to its subjects and causing entry.
-async fn subjects(view: &View<Incident>, known: &Stopping) -> Result<(Vec<v1::Target>, Option<LogEntry>)> {
+async fn subjects(view: &View<IncidentScreen>, known: &ContainmentIndex) -> Result<(Vec<v1::Target>, Option<LogEntry>)> {
     let cases: Vec<&v1::ContainmentSummary> = if let Some(index) = view.query.number("entry")? {
         let entry = match view.proven(index).await {
             Ok(proven) => proven.entry,
@@ -164,7 +164,7 @@ async fn subjects(view: &View<Incident>, known: &Stopping) -> Result<(Vec<v1::Ta
     Ok((subjects, cause))
 }
 
-fn actor(at: &Visit, entry: &LogEntry) -> Result<v1::Target> {
+fn actor(at: &RequestContext, entry: &LogEntry) -> Result<v1::Target> {
     let event =
         entry.event.as_ref().filter(|it| it.tenant_id == at.tenant).context("the entry is no event or containment of this tenant")?;
     let agent = || Some(at.target(TargetKind::Agent, &event.attribution.as_ref()?.agent.as_ref()?.agent_id));
@@ -177,7 +177,7 @@ fn actor(at: &Visit, entry: &LogEntry) -> Result<v1::Target> {
 }
 
 /// Fetches the new entries that followed each containment.
-async fn effects(view: &View<Incident>) {
+async fn effects(view: &View<IncidentScreen>) {
     let ids: Vec<u64> = view.read(|it| it.cases().iter().rev().take(EFFECTS_MAX).map(|case| case.containment_id).collect());
     for id in ids {
         let known = view.update(|it| it.effects.entry(id).or_default().get().cloned()).unwrap_or_default();
@@ -186,10 +186,10 @@ async fn effects(view: &View<Incident>) {
     }
 }
 
-impl Incident {
-    fn question(&self) -> Option<Query> {
+impl IncidentScreen {
+    fn question(&self) -> Option<QueryParams> {
         let keys: BTreeSet<_> = self.subjects.iter().filter_map(key_of).collect();
-        let asked = keys.iter().fold(Query::default(), |asked, (dimension, value)| asked.and(dimension_name(*dimension), value));
+        let asked = keys.iter().fold(QueryParams::default(), |asked, (dimension, value)| asked.and(dimension_name(*dimension), value));
         // A server has no descendants: the sessions that used it are found upwards.
         (!keys.is_empty()).then(|| if asked.get("server").is_some() { asked } else { trail::below(asked) })
     }
@@ -205,7 +205,7 @@ impl Incident {
         known.cases.iter().filter(matters).collect()
     }
 
-    fn incident(&self, at: &Visit) -> Option<&v1::IncidentSummary> {
+    fn incident(&self, at: &RequestContext) -> Option<&v1::IncidentSummary> {
         let cases = self.cases();
         self.incidents.get()?.iter().filter(|it| !it.steps.is_empty()).find(|it| match at.query.get("id") {
             Some(id) => it.incident_id == id,
@@ -227,7 +227,7 @@ impl Incident {
             .or_else(|| telling.min_by_key(|it| Reverse(finding(it).map(|found| found.severity))))
     }
 
-    fn sentence(&self, at: &Visit) -> Markup {
+    fn sentence(&self, at: &RequestContext) -> Markup {
         let Some(alarm) = self.alarm() else {
             return match self.subjects.first() {
                 Some(subject) => html! { "This is about " (at.named_target(subject)) "." },
@@ -246,7 +246,7 @@ impl Incident {
         }
     }
 
-    fn clock(&self, at: &Visit) -> Markup {
+    fn clock(&self, at: &RequestContext) -> Markup {
         let incident = self.incident(at);
         let opened = incident.and_then(|it| it.steps.first()).map(|it| it.at_unix_ns);
         let Some(start) = opened.or_else(|| Some(self.alarm().or(self.cause.as_ref())?.committed_unix_ns)) else { return html! {} };
@@ -269,7 +269,7 @@ impl Incident {
     }
 
     /// Lists the credentials and instances that a contained session used and that still work in other sessions.
-    fn left_out(&self, at: &Visit) -> Markup {
+    fn left_out(&self, at: &RequestContext) -> Markup {
         let is_free = |target: &v1::Target| self.stopping.get().is_some_and(|known| known.state_of(target).main().is_none());
         html! {
             @for case in self.cases().into_iter().filter(|it| it.released_by_index == 0) {
@@ -286,7 +286,7 @@ impl Incident {
     }
 
     /// Offers to contain the session, the agent and the credential of the event, unless they are contained.
-    fn buttons(&self, at: &Visit) -> Markup {
+    fn buttons(&self, at: &RequestContext) -> Markup {
         let by = self.alarm().and_then(|it| it.event.as_ref()?.attribution.clone()).unwrap_or_default();
         let named = |kind, otherwise: String| {
             self.subjects.iter().find(|it| it.kind() == kind).cloned().unwrap_or_else(|| at.target(kind, &otherwise))
@@ -316,7 +316,7 @@ impl Incident {
         }
     }
 
-    fn below(&self, at: &Visit) -> Markup {
+    fn below(&self, at: &RequestContext) -> Markup {
         let trail = &self.trail;
         let tree = trail.tree(|id, run| self.subjects.iter().any(|it| it.id == id) || !run.above().any(|it| trail.runs.contains_key(it)));
         let rows = html! { @for entry in trail.entries.values().rev().filter(|it| trail::is_action(it)).take(ACTIONS_SHOWN) { (trail.row(at, entry, true)) } };

@@ -8,29 +8,29 @@ use proofline_verifier::{EntryKey, LogEntry, dimension_name};
 
 use crate::command::console::{
     export,
-    frame::Page,
+    frame::PageContent,
     html::{self, panel, table},
-    query::Query,
-    trail::{self, KEYS, Trail},
+    query::QueryParams,
+    trail::{self, KEYS, LiveLineage},
     view::{Screen, View},
-    visit::Visit,
+    visit::RequestContext,
 };
 
 const DIRECTIONS: [(&str, &str); 4] =
     [("both", "both ways"), ("up", "up: on whose authority"), ("down", "down: what it touched"), ("none", "only its own entries")];
 
 #[derive(Default)]
-pub(super) struct Lineage {
-    trail: Trail,
+pub(super) struct LineageScreen {
+    trail: LiveLineage,
 }
 
 /// The form sends a new key as the fields `of` and `id`.
-fn question(at: &Visit) -> Option<Query> {
+fn question(at: &RequestContext) -> Option<QueryParams> {
     let asked = at.query.without(&["of", "id", "view", "page", "keys", "slip", "tenant"]).and(at.query.text("of"), at.query.text("id"));
     KEYS.iter().any(|name| asked.get(name).is_some()).then_some(asked)
 }
 
-impl Screen for Lineage {
+impl Screen for LineageScreen {
     async fn load(view: &View<Self>) -> Result<()> {
         let Some(asked) = question(view) else { return Ok(()) };
         view.trace(|it| &mut it.trail, &asked).await
@@ -41,7 +41,7 @@ impl Screen for Lineage {
         Ok(())
     }
 
-    fn show(&self, at: &Visit) -> Page {
+    fn show(&self, at: &RequestContext) -> PageContent {
         let (asked, trail) = (question(at), &self.trail);
         let starts: Vec<_> = asked.iter().flat_map(|it| &it.0).filter(|(name, _)| KEYS.contains(&name.as_str())).cloned().collect();
         let title = match starts.as_slice() {
@@ -51,7 +51,7 @@ impl Screen for Lineage {
         };
         let body = html! {
             form.fields action="/lineage" {
-                (html::hidden(&Query(starts).and("tenant", &at.tenant)))
+                (html::hidden(&QueryParams(starts).and("tenant", &at.tenant)))
                 @if asked.is_none() { (at.select("Start from", "of", &KEYS.map(|name| (name, name)))) label.long { "Id" input name="id" required; } }
                 (at.select("Direction", "direction", &DIRECTIONS)) (at.field("Steps", "depth", "number", "8"))
                 (at.field("Recorded from (UTC)", "from", "datetime-local", "")) (at.field("As of (UTC)", "to", "datetime-local", ""))
@@ -71,12 +71,12 @@ impl Screen for Lineage {
         };
         let lines = asked
             .map_or_else(|| vec![at.line("lineage --session ID")], |it| vec![trail::line(at.line("lineage"), &it), export::line(at, &it)]);
-        Page { title, body, lines }
+        PageContent { title, body, lines }
     }
 }
 
-impl Lineage {
-    fn steps(&self, at: &Visit) -> Markup {
+impl LineageScreen {
+    fn steps(&self, at: &RequestContext) -> Markup {
         let (shown, links) = at.pages("keys", self.trail.edges.len());
         let key = |it: &EntryKey| html! { td { span.muted { (dimension_name(it.dimension)) } " " (at.name(it.dimension, &it.value)) } };
         let rows = html! { @for it in self.trail.edges.get(shown).unwrap_or_default() { tr { (key(&it.from)) (key(&it.to)) td { (at.entry(it.by.0)) } } } };
@@ -88,7 +88,7 @@ impl Lineage {
         }
     }
 
-    fn entries(&self, at: &Visit) -> Markup {
+    fn entries(&self, at: &RequestContext) -> Markup {
         let (shown, links) = at.pages("page", self.trail.entries.len());
         let rows =
             html! { @for entry in self.trail.entries.values().skip(shown.start).take(shown.len()) { (self.trail.row(at, entry, true)) } };

@@ -8,20 +8,20 @@ use proofline_client::{Link, SILENCE_MAX_NS};
 use proofline_proto::v1::{self, Dimension};
 use proofline_verifier::LogEntry;
 
-use self::unasked::Lately;
+use self::unasked::RecentUnasked;
 use super::{
-    approvals::Waiting,
-    cluster::{Heard, heard},
+    approvals::PendingApprovals,
+    cluster::{CollectorActivity, collector_activity},
     incident::changes_incident,
-    rules::InForce,
+    rules::ActiveRules,
 };
 use crate::command::console::{
-    frame::Page,
+    frame::PageContent,
     html::{self, SECOND_NS, Tone, badge, table, text, time, words},
-    said::Said,
-    stopping::Stopping,
+    said::Unverified,
+    stopping::ContainmentIndex,
     view::{Screen, View},
-    visit::Visit,
+    visit::RequestContext,
 };
 use crate::command::{approval::now_ns, incident::incidents};
 
@@ -30,26 +30,26 @@ const UNRESOLVED_AFTER_S: u64 = 60;
 const ROWS_MAX: u32 = 100;
 
 #[derive(Default)]
-pub(super) struct Now {
-    incidents: Said<Vec<v1::IncidentSummary>>,
-    stopping: Said<Stopping>,
-    waiting: Said<Waiting>,
-    rules: Said<InForce>,
-    unresolved: Said<v1::ListUnresolvedResponse>,
-    collectors: Said<Vec<Heard>>,
-    unasked: Said<Lately>,
+pub(super) struct NowScreen {
+    incidents: Unverified<Vec<v1::IncidentSummary>>,
+    stopping: Unverified<ContainmentIndex>,
+    waiting: Unverified<PendingApprovals>,
+    rules: Unverified<ActiveRules>,
+    unresolved: Unverified<v1::ListUnresolvedResponse>,
+    collectors: Unverified<Vec<CollectorActivity>>,
+    unasked: Unverified<RecentUnasked>,
 }
 
-impl Screen for Now {
+impl Screen for NowScreen {
     async fn load(view: &View<Self>) -> Result<()> {
         tokio::join!(
             view.fill(|it| &mut it.incidents, view.ask(incidents(&view.tenant, false, view.connection()))),
-            view.fill(|it| &mut it.stopping, view.ask(Stopping::ask(view, &[], false))),
-            view.fill(|it| &mut it.waiting, view.ask(Waiting::ask(view))),
-            view.fill(|it| &mut it.rules, view.ask(InForce::ask(view))),
+            view.fill(|it| &mut it.stopping, view.ask(ContainmentIndex::ask(view, &[], false))),
+            view.fill(|it| &mut it.waiting, view.ask(PendingApprovals::ask(view))),
+            view.fill(|it| &mut it.rules, view.ask(ActiveRules::ask(view))),
             Self::tick(view),
-            view.fill(|it| &mut it.collectors, view.ask(heard(view))),
-            view.fill(|it| &mut it.unasked, view.ask(Box::pin(Lately::ask(view)))),
+            view.fill(|it| &mut it.collectors, view.ask(collector_activity(view))),
+            view.fill(|it| &mut it.unasked, view.ask(Box::pin(RecentUnasked::ask(view)))),
         );
         Ok(())
     }
@@ -71,13 +71,13 @@ impl Screen for Now {
         view.update(|it| {
             it.stopping.add(entries);
             entries.iter().for_each(|entry| it.unasked.grow(entry.index.0, |lately| lately.add(entry)));
-            entries.iter().for_each(|entry| it.collectors.grow(entry.index.0, |all| Heard::add(all, entry)));
+            entries.iter().for_each(|entry| it.collectors.grow(entry.index.0, |all| CollectorActivity::add(all, entry)));
         });
-        InForce::follow(view, |it| &mut it.rules, entries).await;
-        Waiting::add(view, |it| &mut it.waiting, entries).await
+        ActiveRules::follow(view, |it| &mut it.rules, entries).await;
+        PendingApprovals::add(view, |it| &mut it.waiting, entries).await
     }
 
-    fn show(&self, at: &Visit) -> Page {
+    fn show(&self, at: &RequestContext) -> PageContent {
         let body = html! {
             div.columns.fixed {
                 (self.incidents.panel("Open incidents", |it| open_incidents(at, it)))
@@ -93,11 +93,11 @@ impl Screen for Now {
         lines.push(at.line("unresolved").option("older-than", UNRESOLVED_AFTER_S));
         lines.extend(self.rules.get().and_then(|it| it.line(at)));
         lines.extend(self.unasked.get().and_then(|it| it.line(at)));
-        Page { title: "Now".to_owned(), body, lines }
+        PageContent { title: "Now".to_owned(), body, lines }
     }
 }
 
-fn open_incidents(at: &Visit, incidents: &[v1::IncidentSummary]) -> Markup {
+fn open_incidents(at: &RequestContext, incidents: &[v1::IncidentSummary]) -> Markup {
     let mut oldest_first: Vec<_> = incidents.iter().filter(|it| !it.steps.is_empty()).collect();
     oldest_first.sort_by_key(|it| it.steps.first().map(|step| step.index));
     let rows = html! {
@@ -112,7 +112,7 @@ fn open_incidents(at: &Visit, incidents: &[v1::IncidentSummary]) -> Markup {
     table(&["Incident", "Severity", "Next stage"], "The node lists no open incident.", rows)
 }
 
-fn containments(at: &Visit, index: &Stopping) -> Markup {
+fn containments(at: &RequestContext, index: &ContainmentIndex) -> Markup {
     let (shown, links) = at.pages("page", index.cases.len());
     let rows = html! {
         @for it in index.cases.get(shown).unwrap_or_default() {
@@ -126,7 +126,7 @@ fn containments(at: &Visit, index: &Stopping) -> Markup {
     html! { (links) (table(&["Containment", "Holds", "Reason"], "The node lists no containment in force.", rows)) }
 }
 
-fn unresolved(at: &Visit, list: &v1::ListUnresolvedResponse) -> Markup {
+fn unresolved(at: &RequestContext, list: &v1::ListUnresolvedResponse) -> Markup {
     let rows = html! {
         @for it in &list.intents {
             tr data-key=(it.index) {
@@ -142,7 +142,7 @@ fn unresolved(at: &Visit, list: &v1::ListUnresolvedResponse) -> Markup {
     }
 }
 
-fn silent(at: &Visit, collectors: &[Heard]) -> Markup {
+fn silent(at: &RequestContext, collectors: &[CollectorActivity]) -> Markup {
     let rows = html! {
         @for it in collectors.iter().filter(|it| now_ns().saturating_sub(it.count.last_unix_ns) > SILENCE_MAX_NS) {
             tr data-key=(it.registration.collector_id) { td { (at.name(Dimension::Collector, &it.registration.collector_id)) } td { (it.last()) } }

@@ -10,23 +10,23 @@ use proofline_proto::v1::{self, Dimension};
 use proofline_verifier::{LogEntry, escape_json};
 
 use crate::command::console::{
-    frame::Page,
+    frame::PageContent,
     html::{self, HOUR_NS, panel, table, text, text_or, time},
-    said::Said,
-    shell::Line,
+    said::Unverified,
+    shell::CommandLine,
     view::{Screen, View},
-    visit::Visit,
+    visit::RequestContext,
 };
 use crate::command::{
     approval::now_ns,
     rules::{
         pack,
-        simulate::{Form, simulate},
+        simulate::{SimulationReport, simulate},
     },
 };
 
 /// The active rules, each with its finding count in this tenant.
-pub(super) struct InForce {
+pub(super) struct ActiveRules {
     set: Option<v1::RuleSetSummary>,
     text: String,
     rules: Vec<(Rule, v1::KeyCount)>,
@@ -35,8 +35,8 @@ pub(super) struct InForce {
     since_unix_ns: u64,
 }
 
-impl InForce {
-    pub(super) async fn ask(at: &Visit) -> Result<Self> {
+impl ActiveRules {
+    pub(super) async fn ask(at: &RequestContext) -> Result<Self> {
         let found = at
             .connection()
             .client
@@ -55,7 +55,7 @@ impl InForce {
     }
 
     /// Counts new findings. An activation belongs to no tenant, so it is detected by the first decision under another rule set.
-    pub(super) async fn follow<S: Screen>(view: &View<S>, part: fn(&mut S) -> &mut Said<Self>, entries: &[LogEntry]) {
+    pub(super) async fn follow<S: Screen>(view: &View<S>, part: fn(&mut S) -> &mut Unverified<Self>, entries: &[LogEntry]) {
         let known = view.update(|screen| part(screen).get()?.set.clone()).unwrap_or_default();
         let decided = || entries.iter().filter(|it| it.decision.is_some() && it.index.0 > known.activated_index);
         if decided().flat_map(|it| &it.decision).any(|it| !it.rule_set_digest.is_empty() && it.rule_set_digest != known.digest) {
@@ -83,7 +83,7 @@ impl InForce {
         }
     }
 
-    pub(super) fn lately(&self, at: &Visit) -> Markup {
+    pub(super) fn lately(&self, at: &RequestContext) -> Markup {
         let rows = html! {
             @for (rule, count) in self.lately.iter().filter_map(|place| self.rules.get(*place)) {
                 tr data-key=(rule.id) { td { (html::severity(rule.severity)) " " (at.name(Dimension::Rule, &rule.id)) } (counted(at, count)) }
@@ -98,14 +98,14 @@ impl InForce {
     }
 
     /// The command that lists those findings.
-    pub(super) fn line(&self, at: &Visit) -> Option<Line> {
+    pub(super) fn line(&self, at: &RequestContext) -> Option<CommandLine> {
         let line = at.line("lineage --depth 0").option("from", crate::describe::time(self.since_unix_ns));
         let rules = self.lately.iter().filter_map(|place| self.rules.get(*place));
         (!self.lately.is_empty()).then(|| rules.fold(line, |line, (rule, _)| line.option("rule", &rule.id)))
     }
 }
 
-fn counted(at: &Visit, count: &v1::KeyCount) -> Markup {
+fn counted(at: &RequestContext, count: &v1::KeyCount) -> Markup {
     html! {
         td { (html::number(count.recent)) }
         td { @if count.entries > 0 { a href=(at.link("/incident", "entry", count.last_index)) { (time(count.last_unix_ns)) } } @else { span.muted { "never" } } }
@@ -113,35 +113,35 @@ fn counted(at: &Visit, count: &v1::KeyCount) -> Markup {
 }
 
 #[derive(Default)]
-pub(super) struct Rules {
-    in_force: Said<InForce>,
-    simulation: Said<Form>,
+pub(super) struct RulesScreen {
+    in_force: Unverified<ActiveRules>,
+    simulation: Unverified<SimulationReport>,
 }
 
-impl Screen for Rules {
+impl Screen for RulesScreen {
     async fn load(view: &View<Self>) -> Result<()> {
-        view.fill(|it| &mut it.in_force, view.ask(InForce::ask(view))).await;
-        if let Some(file) = &view.slip.file {
+        view.fill(|it| &mut it.in_force, view.ask(ActiveRules::ask(view))).await;
+        if let Some(file) = &view.flash.file {
             view.fill(|it| &mut it.simulation, view.ask(simulation(view, file))).await;
         }
         Ok(())
     }
 
     async fn add(view: &View<Self>, entries: &[LogEntry]) -> Result<()> {
-        InForce::follow(view, |it| &mut it.in_force, entries).await;
+        ActiveRules::follow(view, |it| &mut it.in_force, entries).await;
         Ok(())
     }
 
-    fn show(&self, at: &Visit) -> Page {
+    fn show(&self, at: &RequestContext) -> PageContent {
         let form = at.upload("A simulation report, or a Cedar file to simulate (needs a role for all tenants)", "Show the result");
         let body = html! {
-            @if let Some(file) = &at.slip.file { (self.result(at, file)) }
+            @if let Some(file) = &at.flash.file { (self.result(at, file)) }
             (self.in_force.panel("In force", |it| in_force(at, it)))
             (panel("Simulation", html! {}, form))
         };
-        let mut lines = vec![Line::new("rules show"), Line::new("rules simulate rules.cedar --out simulation.json")];
+        let mut lines = vec![CommandLine::new("rules show"), CommandLine::new("rules simulate rules.cedar --out simulation.json")];
         lines.extend(self.in_force.get().and_then(|it| it.line(at)));
-        Page { title: "Rules".to_owned(), body, lines }
+        PageContent { title: "Rules".to_owned(), body, lines }
     }
 }
 
@@ -153,17 +153,17 @@ fn is_report(file: &[u8]) -> bool {
     as_text(file).is_ok_and(|text| text.trim_start().starts_with('{'))
 }
 
-async fn simulation(at: &Visit, file: &[u8]) -> Result<Form> {
+async fn simulation(at: &RequestContext, file: &[u8]) -> Result<SimulationReport> {
     if is_report(file) {
-        let report: Form = serde_json::from_str(as_text(file)?).context("the file is not a simulation report")?;
+        let report: SimulationReport = serde_json::from_str(as_text(file)?).context("the file is not a simulation report")?;
         ensure!(report.origin == at.connection().profile.origin, "the report is about another ledger, {}", report.origin);
         return Ok(report);
     }
-    let set = RuleSet::parse(as_text(file)?).map_err(|problems| anyhow!(pack::said("the file".as_ref(), &problems)))?;
+    let set = RuleSet::parse(as_text(file)?).map_err(|problems| anyhow!(pack::format_problems("the file".as_ref(), &problems)))?;
     Ok(simulate(&set, 0, None, at.connection()).await?.form)
 }
 
-fn in_force(at: &Visit, active: &InForce) -> Markup {
+fn in_force(at: &RequestContext, active: &ActiveRules) -> Markup {
     let rows = html! {
         @for (rule, count) in &active.rules {
             tr data-key=(rule.id) {
@@ -187,8 +187,8 @@ fn in_force(at: &Visit, active: &InForce) -> Markup {
     }
 }
 
-impl Rules {
-    fn result(&self, at: &Visit, file: &[u8]) -> Markup {
+impl RulesScreen {
+    fn result(&self, at: &RequestContext, file: &[u8]) -> Markup {
         let is_signed_for =
             self.in_force.get().and_then(|it| it.set.as_ref()).is_some_and(|it| it.simulation_digest == blake3::hash(file).as_bytes());
         let body = self.simulation.show(|found| {

@@ -8,13 +8,13 @@ use proofline_proto::v1::{self, Dimension};
 use proofline_verifier::dimension_name;
 
 use crate::command::console::{
-    frame::Page,
+    frame::PageContent,
     html::{self, Tone, note, table, text, time, words},
-    query::Query,
-    said::Said,
+    query::QueryParams,
+    said::Unverified,
     trail,
     view::{Screen, View},
-    visit::Visit,
+    visit::RequestContext,
 };
 use crate::command::{collector::collectors, containment::containments, incident::incidents, session::newest};
 
@@ -35,7 +35,7 @@ const NEWEST_SAMPLED: usize = 20;
 const ISSUERS_MAX: usize = 8;
 
 /// Returns the issuers and subjects under which a person may appear: as typed, and as the pseudonym of each known import.
-pub(super) async fn principals(at: &Visit, typed: &str) -> Result<BTreeSet<(String, String)>> {
+pub(super) async fn principals(at: &RequestContext, typed: &str) -> Result<BTreeSet<(String, String)>> {
     let client = &at.connection().client;
     let (listed, newest) = (
         client.sessions(&at.tenant, SESSIONS_SAMPLED).await?,
@@ -53,17 +53,17 @@ pub(super) async fn principals(at: &Visit, typed: &str) -> Result<BTreeSet<(Stri
 }
 
 #[derive(Default)]
-pub(super) struct Search {
-    found: Said<Found>,
+pub(super) struct SearchScreen {
+    found: Unverified<SearchResult>,
 }
 
-struct Found {
+struct SearchResult {
     tried: Vec<(v1::Key, v1::KeyCount)>,
     /// Entries, containments and incidents, by kind and address.
     others: Vec<(&'static str, String)>,
 }
 
-async fn find(at: &Visit) -> Result<Found> {
+async fn find(at: &RequestContext) -> Result<SearchResult> {
     let (exact, connection) = (at.query.text("q"), at.connection());
     let typed = exact.trim();
     ensure!((1..=4_096).contains(&typed.len()), "the console cannot look that up: an id has 1 to 4,096 bytes");
@@ -85,10 +85,10 @@ async fn find(at: &Visit) -> Result<Found> {
         }
     }
     let counts = at.count(&keys, 0).await?;
-    Ok(Found { tried: keys.into_iter().zip(counts).collect(), others })
+    Ok(SearchResult { tried: keys.into_iter().zip(counts).collect(), others })
 }
 
-impl Screen for Search {
+impl Screen for SearchScreen {
     const IS_LIVE: bool = false;
 
     async fn load(view: &View<Self>) -> Result<()> {
@@ -96,26 +96,32 @@ impl Screen for Search {
         Ok(())
     }
 
-    fn show(&self, at: &Visit) -> Page {
+    fn show(&self, at: &RequestContext) -> PageContent {
         let lines = self.found.get().map(|it| trail::line(at.line("lineage"), &it.question())).into_iter().collect();
-        Page { title: format!("Look up {}", at.query.text("q")), body: self.found.panel("What the id names", |it| it.show(at)), lines }
+        PageContent {
+            title: format!("Look up {}", at.query.text("q")),
+            body: self.found.panel("What the id names", |it| it.show(at)),
+            lines,
+        }
     }
 }
 
-impl Found {
+impl SearchResult {
     fn hits(&self) -> impl Iterator<Item = &(v1::Key, v1::KeyCount)> {
         self.tried.iter().filter(|(_, count)| count.entries > 0)
     }
 
     /// The lineage query for the keys that have entries, or for all keys if none has.
-    fn question(&self) -> Query {
+    fn question(&self) -> QueryParams {
         let keys: Vec<_> = self.tried.iter().filter(|(key, _)| key.dimension() != Dimension::ParentSession).collect();
         let is_missed = keys.iter().all(|(_, count)| count.entries == 0);
         let asked = keys.into_iter().filter(|(_, count)| is_missed || count.entries > 0);
-        asked.fold(Query::of("direction", "none").and("depth", 0), |all, (key, _)| all.and(dimension_name(key.dimension()), &key.value))
+        asked.fold(QueryParams::of("direction", "none").and("depth", 0), |all, (key, _)| {
+            all.and(dimension_name(key.dimension()), &key.value)
+        })
     }
 
-    fn show(&self, at: &Visit) -> Markup {
+    fn show(&self, at: &RequestContext) -> Markup {
         let rows = html! {
             @for (key, count) in self.hits() {
                 tr {

@@ -6,43 +6,43 @@ use proofline_ledger::{Owner, owner_of};
 use proofline_proto::v1::{self, command::Action};
 use proofline_verifier::{command_authority, escape_json};
 
-use super::decide::{Preview, Previewing};
+use super::decide::{CommandPreview, PreviewScreen};
 use crate::command::console::{
-    frame::Page,
+    frame::PageContent,
     html::{self, Tone, note, panel, text, time, words},
-    query::Query,
-    said::Problem,
-    shell::Line,
+    query::QueryParams,
+    said::PageError,
+    shell::CommandLine,
     sign,
     view::{Screen, View},
-    visit::Visit,
+    visit::RequestContext,
 };
 use crate::{command::approval::now_ns, command_file::CommandFile, describe::action_detail};
 
 #[derive(Default)]
-pub(super) struct SecondSignature {
-    file: Option<Result<CommandFile, Problem>>,
-    preview: Preview,
+pub(super) struct CommandFileScreen {
+    file: Option<Result<CommandFile, PageError>>,
+    preview: CommandPreview,
 }
 
-impl Previewing for SecondSignature {
-    fn preview(&mut self) -> &mut Preview {
+impl PreviewScreen for CommandFileScreen {
+    fn preview(&mut self) -> &mut CommandPreview {
         &mut self.preview
     }
 }
 
-impl Screen for SecondSignature {
+impl Screen for CommandFileScreen {
     const IS_LIVE: bool = false;
 
     async fn load(view: &View<Self>) -> Result<()> {
-        let Some(bytes) = &view.slip.file else { return Ok(()) };
+        let Some(bytes) = &view.flash.file else { return Ok(()) };
         let file = CommandFile::parse(bytes).and_then(|file| file.check_ledger(&view.connection().profile.origin).map(|()| file));
         let action = file.as_ref().ok().map(|it| it.action().clone()).filter(|it| is_of_tenant(view, it));
-        view.update(|it| it.file = Some(file.map_err(Problem::from)));
-        if let Some(action) = action { Preview::load(view, &action).await } else { Ok(()) }
+        view.update(|it| it.file = Some(file.map_err(PageError::from)));
+        if let Some(action) = action { CommandPreview::load(view, &action).await } else { Ok(()) }
     }
 
-    fn show(&self, at: &Visit) -> Page {
+    fn show(&self, at: &RequestContext) -> PageContent {
         let choose = html! {
             p { "Some commands take two people, such as a release. Open the file that the first person gave you. You read it before you sign." }
             (at.upload("Command file", "Read the file"))
@@ -58,13 +58,14 @@ impl Screen for SecondSignature {
                 (panel("Open a file", html! {}, choose))
             }
         };
-        let lines = ["command show FILE", "command sign FILE --signer OPERATOR=KEYFILE", "command submit FILE"].map(Line::new).into();
-        Page { title: "A command for two people".to_owned(), body, lines }
+        let lines =
+            ["command show FILE", "command sign FILE --signer OPERATOR=KEYFILE", "command submit FILE"].map(CommandLine::new).into();
+        PageContent { title: "A command for two people".to_owned(), body, lines }
     }
 }
 
 /// A preview covers the page's tenant, so it is not shown for another tenant's command.
-fn is_of_tenant(at: &Visit, action: &v1::command::Action) -> bool {
+fn is_of_tenant(at: &RequestContext, action: &v1::command::Action) -> bool {
     !matches!(owner_of(action), Owner::Tenant(tenant) if tenant != at.tenant)
 }
 
@@ -83,9 +84,9 @@ fn content(file: &CommandFile) -> Markup {
     panel("What the bytes say", html! { span.basis { "Decoded by this console" } }, body)
 }
 
-impl SecondSignature {
-    fn next_step(&self, at: &Visit, file: &CommandFile) -> Markup {
-        let slip = Query::of("slip", at.query.text("slip"));
+impl CommandFileScreen {
+    fn next_step(&self, at: &RequestContext, file: &CommandFile) -> Markup {
+        let slip = QueryParams::of("slip", at.query.text("slip"));
         let name = if let Action::Release(it) = file.action() { format!("release-{}", it.containment_id) } else { "signed".to_owned() };
         html! {
             @if file.expires_unix_ns() < now_ns() { (note(Tone::Bad, "This command has expired. The first person must sign it again.")) }

@@ -7,37 +7,37 @@ use maud::{Markup, html};
 use proofline_client::Link;
 use proofline_proto::logs;
 use proofline_proto::v1::{self, Dimension, TargetKind};
-use proofline_verifier::{LogEntry, Watched};
+use proofline_verifier::{LogEntry, WatchCoverage};
 
 use crate::command::console::{
     export,
-    frame::Page,
+    frame::PageContent,
     html::{self, Tone, happened, panel, table, text, time},
-    query::Query,
-    said::Said,
-    stopping::{Stopping, decide},
-    trail::{self, Proof, Trail, is_refused, session_of},
+    query::QueryParams,
+    said::Unverified,
+    stopping::{ContainmentIndex, decide},
+    trail::{self, LiveLineage, ProofStatus, is_refused, session_of},
     view::{Screen, View},
-    visit::Visit,
+    visit::RequestContext,
 };
 use crate::command::{approval::now_ns, sealed};
 
 #[derive(Default)]
-pub(super) struct Session {
-    stopping: Said<Stopping>,
+pub(super) struct SessionScreen {
+    stopping: Unverified<ContainmentIndex>,
     /// The events that were rejected after the seal.
     rejected: Option<String>,
-    trail: Trail,
+    trail: LiveLineage,
 }
 
-fn question(at: &Visit) -> Query {
-    trail::below(Query::of("session", at.query.text("id"))).and("kind", "session")
+fn question(at: &RequestContext) -> QueryParams {
+    trail::below(QueryParams::of("session", at.query.text("id"))).and("kind", "session")
 }
 
-impl Screen for Session {
+impl Screen for SessionScreen {
     async fn load(view: &View<Self>) -> Result<()> {
         let id = view.query.needed("id")?;
-        view.fill(|it| &mut it.stopping, view.ask(Stopping::ask(view, &[view.target(TargetKind::Session, id)], false))).await;
+        view.fill(|it| &mut it.stopping, view.ask(ContainmentIndex::ask(view, &[view.target(TargetKind::Session, id)], false))).await;
         if let Some(last) = view.read(|it| it.stopping.get()?.session(id).filter(|found| found.sealed).map(|found| found.last_index)) {
             let call = |link: Link| {
                 let request =
@@ -58,7 +58,7 @@ impl Screen for Session {
         Ok(())
     }
 
-    fn show(&self, at: &Visit) -> Page {
+    fn show(&self, at: &RequestContext) -> PageContent {
         let (id, trail) = (at.query.text("id"), &self.trail);
         let below = self.stopping.sessions(at, trail, &trail.tree(|of, _| of == id), "No session is in the log under this id.");
         let body = html! {
@@ -78,12 +78,12 @@ impl Screen for Session {
         };
         let lines =
             vec![at.line("session show").operand(id), trail::line(at.line("lineage"), &question(at)), export::line(at, &question(at))];
-        Page { title: format!("Session {id}"), body, lines }
+        PageContent { title: format!("Session {id}"), body, lines }
     }
 }
 
-impl Session {
-    fn summary(&self, at: &Visit, session: Option<&v1::SessionSummary>) -> Markup {
+impl SessionScreen {
+    fn summary(&self, at: &RequestContext, session: Option<&v1::SessionSummary>) -> Markup {
         let Some(it) = session else { return html::empty("The node listed no such session. Check the spelling and the tenant.") };
         html! {
             dl {
@@ -97,16 +97,16 @@ impl Session {
         }
     }
 
-    fn timeline(&self, at: &Visit, id: &str) -> Markup {
+    fn timeline(&self, at: &RequestContext, id: &str) -> Markup {
         let own: Vec<_> = self.trail.entries.values().filter(|it| session_of(it) == id).collect();
         let beside: BTreeSet<_> = own.iter().filter_map(|it| Some(self.trail.outcome_of(it)?.index)).collect();
         // An outcome is shown in the row of its intent. It also gets its own row if a rule found something in it.
         let has_rule = |entry: &LogEntry| entry.decision.iter().flat_map(|it| &it.findings).any(|it| it.kind() != v1::FindingKind::BuiltIn);
         let entries: Vec<_> = own.iter().copied().filter(|it| !beside.contains(&it.index) || has_rule(it)).collect();
-        let mut watched = Watched::default();
+        let mut watched = WatchCoverage::default();
         own.iter().for_each(|entry| watched.add(entry));
         // Until the last page is read, an apparent silence of a connector is not a gap.
-        if matches!(self.trail.proof, Proof::Complete(_)) {
+        if matches!(self.trail.proof, ProofStatus::Complete(_)) {
             watched.read_at(now_ns());
         }
         let after = |unix_ns| entries.iter().rposition(|it| happened(it) <= unix_ns).unwrap_or(0);

@@ -10,18 +10,18 @@ use proofline_verifier::LogEntry;
 use super::search::principals;
 use crate::command::console::{
     export,
-    frame::Page,
+    frame::PageContent,
     html::{self, Tone, badge, table, text_or, time, words},
-    query::Query,
-    said::Said,
-    stopping::Stopping,
+    query::QueryParams,
+    said::Unverified,
+    stopping::ContainmentIndex,
     trail::{self, session_of},
     view::{Screen, View},
-    visit::Visit,
+    visit::RequestContext,
 };
 use crate::{
     arguments::VerdictName,
-    command::{session::newest::Cursor, session_state::ContainmentState},
+    command::{session::newest::SessionCursor, session_state::ContainmentState},
 };
 
 /// Below the limit on a query's start keys, so that a page can be exported.
@@ -35,17 +35,17 @@ const VERDICTS: [(&str, &str); 5] = [
 ];
 
 #[derive(Default)]
-pub(super) struct Sessions {
+pub(super) struct SessionsScreen {
     subjects: Vec<String>,
-    found: Said<Vec<v1::SessionOverview>>,
-    next: Option<Cursor>,
+    found: Unverified<Vec<v1::SessionOverview>>,
+    next: Option<SessionCursor>,
     is_finished: bool,
-    stopping: Said<Stopping>,
+    stopping: Unverified<ContainmentIndex>,
     /// The number of events since the list was loaded, and the newest of them.
     news: Option<(u64, LogEntry)>,
 }
 
-impl Screen for Sessions {
+impl Screen for SessionsScreen {
     async fn load(view: &View<Self>) -> Result<()> {
         let (asked, client) = (&view.query, &view.connection().client);
         let people = if let Some(typed) = asked.get("person") { principals(view, typed.trim()).await? } else { BTreeSet::new() };
@@ -59,23 +59,23 @@ impl Screen for Sessions {
             to_unix_ns: asked.time("to")?.unwrap_or_default(),
         };
         view.update(|it| it.subjects.clone_from(&filter.subjects));
-        let mut cursor = Some(asked.number("before")?.map_or(Cursor::start(client).await?, Cursor));
+        let mut cursor = Some(asked.number("before")?.map_or(SessionCursor::start(client).await?, SessionCursor));
         let (mut found, mut size) = (Vec::new(), None);
         while let Some(from) = cursor.filter(|_| found.len() < ROWS) {
             let (page, next) = from.page(&view.tenant, &filter, ROWS - found.len(), client).await?;
             page.sessions.into_iter().for_each(|part| join(&mut found, part));
             cursor = next;
-            view.update(|it| it.found = Said::By(view.word(*size.get_or_insert(page.size)), found.clone()));
+            view.update(|it| it.found = Unverified::By(view.word(*size.get_or_insert(page.size)), found.clone()));
         }
         view.update(|it| (it.next, it.is_finished) = (cursor, true));
         let listed: Vec<_> = found.into_iter().filter_map(|it| it.session).collect();
-        view.fill(|it| &mut it.stopping, view.ask(Stopping::among(view, listed))).await;
+        view.fill(|it| &mut it.stopping, view.ask(ContainmentIndex::among(view, listed))).await;
         Ok(())
     }
 
     async fn add(view: &View<Self>, entries: &[LogEntry]) -> Result<()> {
         view.update(|it| {
-            let from = if let Said::By(word, _) = &it.found { word.size } else { 0 };
+            let from = if let Unverified::By(word, _) = &it.found { word.size } else { 0 };
             let events = || entries.iter().filter(|entry| entry.index.0 >= from && entry.event.is_some() && entry.session.is_some());
             if let Some(newest) = events().next_back() {
                 it.news = Some((it.news.as_ref().map_or(0, |(count, _)| *count) + events().count() as u64, newest.clone()));
@@ -85,10 +85,10 @@ impl Screen for Sessions {
         Ok(())
     }
 
-    fn show(&self, at: &Visit) -> Page {
+    fn show(&self, at: &RequestContext) -> PageContent {
         let body = html! {
             form.fields action="/sessions" {
-                (html::hidden(&Query::of("tenant", &at.tenant)))
+                (html::hidden(&QueryParams::of("tenant", &at.tenant)))
                 (at.field("Agent", "agent", "text", "")) (at.field("Person", "person", "text", ""))
                 (at.field("Tool", "tool", "text", "server/name")) (at.field("Resource", "resource", "text", ""))
                 (at.select("Verdict", "verdict", &VERDICTS))
@@ -107,7 +107,7 @@ impl Screen for Sessions {
         let line = self.subjects.iter().fold(line, |line, subject| line.option("person", subject));
         let line =
             line.option("happened-from", trail::time_option(&at.query, "from")).option("happened-to", trail::time_option(&at.query, "to"));
-        Page { title: "Sessions".to_owned(), body, lines: vec![line] }
+        PageContent { title: "Sessions".to_owned(), body, lines: vec![line] }
     }
 }
 
@@ -119,10 +119,10 @@ fn join(found: &mut Vec<v1::SessionOverview>, part: v1::SessionOverview) {
     (later.first_unix_ns, later.refused, later.partial) = (part.first_unix_ns, later.refused + part.refused, true);
 }
 
-impl Sessions {
-    fn list(&self, at: &Visit, found: &[v1::SessionOverview]) -> Markup {
+impl SessionsScreen {
+    fn list(&self, at: &RequestContext, found: &[v1::SessionOverview]) -> Markup {
         let ids: BTreeSet<_> = found.iter().filter_map(|it| Some(&it.session.as_ref()?.session_id)).collect();
-        let question = ids.iter().fold(Query::of("direction", "none").and("depth", 0), |asked, id| asked.and("session", id));
+        let question = ids.iter().fold(QueryParams::of("direction", "none").and("depth", 0), |asked, id| asked.and("session", id));
         let rows = html! { @for it in found { @if let Some(session) = &it.session { (self.row(at, it, session)) } } };
         let none = if self.is_finished { "The node lists no session that matches. That is no proof: the lineage of an id is." } else { "" };
         html! {
@@ -138,7 +138,7 @@ impl Sessions {
         }
     }
 
-    fn row(&self, at: &Visit, overview: &v1::SessionOverview, session: &v1::SessionSummary) -> Markup {
+    fn row(&self, at: &RequestContext, overview: &v1::SessionOverview, session: &v1::SessionSummary) -> Markup {
         let state = self.stopping.get().map(|known| known.state_of(&at.target(TargetKind::Session, &session.session_id)));
         let some = if overview.partial { "at least " } else { "" };
         html! {

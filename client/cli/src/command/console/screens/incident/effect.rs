@@ -12,9 +12,9 @@ use proofline_verifier::LogEntry;
 use crate::command::console::{
     forecast,
     html::{self, Tone, badge, note, table, text, words},
-    said::Said,
+    said::Unverified,
     trail::is_refused,
-    visit::Visit,
+    visit::RequestContext,
 };
 use crate::describe::delay;
 
@@ -34,7 +34,7 @@ pub(super) struct Effect {
 }
 
 impl Effect {
-    pub(super) async fn continued(mut self, at: &Visit, containment_id: u64) -> Result<Self> {
+    pub(super) async fn continued(mut self, at: &RequestContext, containment_id: u64) -> Result<Self> {
         loop {
             let after_index = self.after_index;
             let call = |link: Link| {
@@ -69,10 +69,10 @@ impl Effect {
 
     pub(super) fn show(
         &self,
-        at: &Visit,
+        at: &RequestContext,
         case: &v1::ContainmentSummary,
         session: Option<&v1::SessionSummary>,
-        outlets: &Said<Vec<v1::OutletStatus>>,
+        outlets: &Unverified<Vec<v1::OutletStatus>>,
     ) -> Markup {
         html! {
             @if case.released_by_index != 0 { (note(Tone::Open, format!("Entry {} released this containment.", case.released_by_index))) }
@@ -93,7 +93,11 @@ impl Effect {
         };
         let changes: Vec<_> = [v1::ContainmentChange::Began].into_iter().chain(release).map(change).collect();
         let due = |outlet| {
-            changes.iter().flat_map(|it| foretell(outlet, it, session)).filter(|it| matches!(it, proofline_ledger::Said::Here(_))).count()
+            changes
+                .iter()
+                .flat_map(|it| foretell(outlet, it, session))
+                .filter(|it| matches!(it, proofline_ledger::SignalRoute::Here(_)))
+                .count()
         };
         // An outlet may have been removed since. Under a kill switch for all tenants, an unlisted one is another tenant's.
         let is_own = case.targets.iter().all(|it| it.tenant_id != "*");
@@ -120,7 +124,7 @@ impl Effect {
         table(&["Outlet", "Answer"], "No outlet is registered, so no other system has heard of it.", rows)
     }
 
-    fn went_on(&self, at: &Visit) -> Markup {
+    fn went_on(&self, at: &RequestContext) -> Markup {
         html! {
             @if self.allowed > 0 { (note(Tone::Bad, format!("The ledger allowed {} under this containment.", html::count(self.allowed, "event")))) }
             @if self.carried_out.is_empty() { p { "No collector has reported a denied action as carried out." } } @else {

@@ -9,23 +9,23 @@ use proofline_verifier::dimension_name;
 
 use crate::command::console::{
     html::{self, Tone, badge, table, words},
-    query::Query,
-    trail::{self, Trail},
-    visit::Visit,
+    query::QueryParams,
+    trail::{self, LiveLineage},
+    visit::RequestContext,
 };
 
 const NAMES_SHOWN: usize = 25;
 const KINDS: [Dimension; 6] =
     [Dimension::Resource, Dimension::Credential, Dimension::Agent, Dimension::System, Dimension::Server, Dimension::Tool];
 
-pub(super) fn reach(at: &Visit, trail: &Trail) -> Markup {
+pub(super) fn reach(at: &RequestContext, trail: &LiveLineage) -> Markup {
     if trail.reached.is_empty() {
         return html::empty(trail.none("No event is in the log for it."));
     }
     html! { @for kind in KINDS { @if let Some(reached) = trail.reached.get(&kind) { (of_kind(at, trail, kind, reached)) } } }
 }
 
-fn of_kind(at: &Visit, trail: &Trail, kind: Dimension, reached: &BTreeMap<String, trail::Touch>) -> Markup {
+fn of_kind(at: &RequestContext, trail: &LiveLineage, kind: Dimension, reached: &BTreeMap<String, trail::KeyUsage>) -> Markup {
     let mut worst_first: Vec<_> = reached.iter().collect();
     // Not by count: rows would reorder as events arrive.
     worst_first.sort_by_key(|(_, it)| Reverse((it.classification, it.allowed > 0)));
@@ -48,7 +48,7 @@ fn of_kind(at: &Visit, trail: &Trail, kind: Dimension, reached: &BTreeMap<String
             }
             (table(&["Name", "Allowed events", "Other events"], "", rows))
             @if reached.len() > NAMES_SHOWN {
-                @let starts = trail.starts.iter().fold(Query::default(), |asked, key| asked.and(dimension_name(key.dimension), &key.value));
+                @let starts = trail.starts.iter().fold(QueryParams::default(), |asked, key| asked.and(dimension_name(key.dimension), &key.value));
                 p { a href=(at.address("/lineage", &trail::below(starts))) { "See all in the lineage" } }
             }
         }

@@ -6,7 +6,7 @@ use maud::{Markup, html};
 use proofline_proto::v1::Dimension;
 use proofline_verifier::{EntryKey, dimension_name, escape};
 
-use crate::command::console::{html, trail::Trail, visit::Visit};
+use crate::command::console::{html, trail::LiveLineage, visit::RequestContext};
 
 const FOLDED_ABOVE: usize = 200;
 /// Keys of each kind that a folded graph still names.
@@ -33,7 +33,7 @@ fn column(dimension: Dimension) -> usize {
 }
 
 /// Keys keep the order in which the query reached them, so the start keys come first.
-fn lay_out(trail: &Trail) -> Vec<Shape<'_>> {
+fn lay_out(trail: &LiveLineage) -> Vec<Shape<'_>> {
     let (mut kinds, mut seen) = (BTreeMap::<_, Vec<_>>::new(), BTreeSet::new());
     for key in trail.nodes.iter().map(|it| &it.key).filter(|key| seen.insert(*key)) {
         kinds.entry(key.dimension).or_default().push(key);
@@ -49,7 +49,7 @@ fn lay_out(trail: &Trail) -> Vec<Shape<'_>> {
     placed.flatten().collect()
 }
 
-pub(super) fn draw(at: &Visit, trail: &Trail) -> Markup {
+pub(super) fn draw(at: &RequestContext, trail: &LiveLineage) -> Markup {
     let shapes = lay_out(trail);
     let places: BTreeMap<_, _> =
         shapes.iter().flat_map(|shape| shape.keys.iter().map(|key| (*key, (shape.x, shape.y + HEIGHT / 2)))).collect();
@@ -70,7 +70,7 @@ pub(super) fn draw(at: &Visit, trail: &Trail) -> Markup {
     }
 }
 
-fn shape(at: &Visit, shape: &Shape<'_>, first: &EntryKey, is_start: bool) -> Markup {
+fn shape(at: &RequestContext, shape: &Shape<'_>, first: &EntryKey, is_start: bool) -> Markup {
     let kind = dimension_name(first.dimension);
     let (address, name) = match shape.keys.len() {
         1 => (at.address_of(first.dimension, &first.value), escape(&first.value)),

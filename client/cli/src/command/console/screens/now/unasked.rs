@@ -9,15 +9,15 @@ use proofline_verifier::LogEntry;
 
 use crate::command::console::{
     html::{self, SECOND_NS, Tone, badge, number, table, text, time},
-    shell::Line,
-    visit::Visit,
+    shell::CommandLine,
+    visit::RequestContext,
 };
 use crate::command::{
     approval::now_ns,
-    unasked::{Actor, Reporters, Unasked},
+    unasked::{ActorKind, TenantCollectors, UnexplainedAccesses},
 };
 use crate::{
-    arguments::{EXPLAINS_FOR_S, WindowArguments, WindowEnd},
+    arguments::{INTENT_WINDOW_S, WindowArguments, WindowBound},
     describe,
 };
 
@@ -25,69 +25,72 @@ use crate::{
 const WINDOWS_S: [u64; 3] = [86_400, 3_600, 300];
 const ENTRIES_MAX: u64 = 20_000;
 /// The query's timeout. The page starts streaming only after every panel has loaded.
-const WITHIN: std::time::Duration = std::time::Duration::from_secs(10);
+const QUERY_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
 const ROWS_MAX: usize = 10;
 
-enum Count {
+enum UnaskedCount {
     NoTargets,
     NoReports,
     TooMany,
-    Of(Unasked),
+    Of(UnexplainedAccesses),
 }
 
-pub(super) struct Lately {
-    count: Count,
+pub(super) struct RecentUnasked {
+    count: UnaskedCount,
     window_ns: u64,
     asked_ns: u64,
     /// Accesses that were reported after the query.
     later: usize,
 }
 
-impl Lately {
-    pub(super) async fn ask(at: &Visit) -> Result<Self> {
-        let reporters = Reporters::of(&at.tenant, at.connection()).await?;
+impl RecentUnasked {
+    pub(super) async fn ask(at: &RequestContext) -> Result<Self> {
+        let reporters = TenantCollectors::of(&at.tenant, at.connection()).await?;
         let asked_ns = now_ns() / SECOND_NS * SECOND_NS;
         let over = |window_s: u64, count| Self { count, window_ns: window_s * SECOND_NS, asked_ns, later: 0 };
         if reporters.targets.is_empty() {
-            return Ok(over(0, Count::NoTargets));
+            return Ok(over(0, UnaskedCount::NoTargets));
         }
         for window_s in WINDOWS_S {
             let since = asked_ns - window_s * SECOND_NS;
             match at.count(&reporters.targets, since).await?.iter().map(|it| it.recent).sum() {
-                0 if window_s == WINDOWS_S[0] => return Ok(over(window_s, Count::NoReports)),
+                0 if window_s == WINDOWS_S[0] => return Ok(over(window_s, UnaskedCount::NoReports)),
                 1..=ENTRIES_MAX => {
-                    let window =
-                        WindowArguments { from: Some(WindowEnd::UnixNs(since)), to: None, purpose: "console: unasked accesses".to_owned() };
-                    let found = Unasked::find(&at.tenant, &reporters, EXPLAINS_FOR_S, window, at.connection(), || ());
-                    let Ok(found) = tokio::time::timeout(WITHIN, found).await else { break };
-                    return Ok(over(window_s, Count::Of(found?)));
+                    let window = WindowArguments {
+                        from: Some(WindowBound::UnixNs(since)),
+                        to: None,
+                        purpose: "console: unasked accesses".to_owned(),
+                    };
+                    let found = UnexplainedAccesses::find(&at.tenant, &reporters, INTENT_WINDOW_S, window, at.connection(), || ());
+                    let Ok(found) = tokio::time::timeout(QUERY_TIMEOUT, found).await else { break };
+                    return Ok(over(window_s, UnaskedCount::Of(found?)));
                 }
                 _ => (),
             }
         }
-        Ok(over(WINDOWS_S[0], Count::TooMany))
+        Ok(over(WINDOWS_S[0], UnaskedCount::TooMany))
     }
 
     pub(super) fn add(&mut self, entry: &LogEntry) {
-        if !matches!(&self.count, Count::Of(found) if entry.index.0 < found.end()) {
+        if !matches!(&self.count, UnaskedCount::Of(found) if entry.index.0 < found.end()) {
             let mut reported = ReportedAccesses::new(0);
             reported.add(entry);
             self.later += reported.all().len();
         }
     }
 
-    pub(super) fn line(&self, at: &Visit) -> Option<Line> {
+    pub(super) fn line(&self, at: &RequestContext) -> Option<CommandLine> {
         (self.window_ns > 0).then(|| at.line("review unasked").option("from", describe::time(self.asked_ns - self.window_ns)))
     }
 
-    pub(super) fn show(&self, at: &Visit) -> Markup {
+    pub(super) fn show(&self, at: &RequestContext) -> Markup {
         let window = html::duration(self.window_ns);
         html! {
             @match &self.count {
-                Count::NoTargets => (html::empty("No collector reports for a target, so an agent that does not ask stays unseen.")),
-                Count::NoReports => (html::empty(&format!("The node has no report of a target from the last {window}."))),
-                Count::TooMany => (html::note(Tone::Open, "Not counted: there are too many entries for this page. The command below counts them.")),
-                Count::Of(found) => {
+                UnaskedCount::NoTargets => (html::empty("No collector reports for a target, so an agent that does not ask stays unseen.")),
+                UnaskedCount::NoReports => (html::empty(&format!("The node has no report of a target from the last {window}."))),
+                UnaskedCount::TooMany => (html::note(Tone::Open, "Not counted: there are too many entries for this page. The command below counts them.")),
+                UnaskedCount::Of(found) => {
                     p {
                         strong { (number(found.accesses.len())) " unasked" } " of " (number(found.reported)) " that targets reported in the last "
                         (window) "; " (number(found.of_unregistered())) " by unregistered agents. "
@@ -102,14 +105,14 @@ impl Lately {
     }
 }
 
-fn rows(at: &Visit, found: &Unasked) -> Markup {
+fn rows(at: &RequestContext, found: &UnexplainedAccesses) -> Markup {
     let rows = html! {
         @for (actor, it) in found.accesses.iter().take(ROWS_MAX) {
             tr {
                 td.tight { (at.entry(it.index.0)) }
                 td {
-                    @if *actor == Actor::Unnamed { "not named" } @else { (at.name(Dimension::Agent, &it.agent)) }
-                    @if *actor == Actor::Unregistered { " " (badge(Tone::Bad, "unregistered")) }
+                    @if *actor == ActorKind::Unnamed { "not named" } @else { (at.name(Dimension::Agent, &it.agent)) }
+                    @if *actor == ActorKind::Unregistered { " " (badge(Tone::Bad, "unregistered")) }
                 }
                 td { (text(&it.resource)) }
                 td { (time(it.unix_ns)) }
