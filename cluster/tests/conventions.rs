@@ -421,7 +421,7 @@ fn the_page_on_errors_lists_every_reason_and_no_other() {
 #[test]
 fn the_page_for_collectors_names_every_value_of_a_refusal() {
     let page = fs::read_to_string(root().join("docs/COLLECTORS.md")).unwrap();
-    let source = fs::read_to_string(root().join("node/src/rpc/status.rs")).unwrap();
+    let source = fs::read_to_string(root().join("node/src/api/grpc/status.rs")).unwrap();
     let names: BTreeSet<&str> = source.split(".with(\"").skip(1).map(|rest| rest.split('"').next().unwrap()).collect();
     let missing: Vec<_> = names.iter().filter(|name| !page.contains(&format!("`{name}`"))).collect();
     assert!(missing.is_empty() && names.len() > 10, "values that COLLECTORS.md does not name: {missing:?} of {names:?}");

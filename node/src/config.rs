@@ -18,13 +18,13 @@ use prost::Message as _;
 use serde::Deserialize;
 use thiserror::Error;
 
-use crate::log_keys::LogKeyFiles;
+use crate::storage::log_keys::LogKeyFiles;
 use crate::{
+    checkpoint::witnesses::{Witness, WitnessEntry, WitnessError},
+    net::tls::TlsFiles,
     outlets::{OutletSettings, PlaintextPolicy},
     payloads::DiskReserve,
-    replica::{ElectionSlice, SnapshotEntries},
-    tls::TlsFiles,
-    witnesses::{Witness, WitnessEntry, WitnessError},
+    raft::replica::{ElectionSlice, SnapshotEntries},
 };
 
 /// Where the configuration comes from.

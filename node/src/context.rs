@@ -1,8 +1,7 @@
 //! The state that all parts of a node share. It depends on none of its users: `rpc` implements the client and peer services on it.
 
-mod ahead;
-mod answering;
-mod forwarding;
+mod forward_limiter;
+mod query_limiter;
 mod readers;
 mod waiters;
 
@@ -13,29 +12,29 @@ use proofline_ledger::TreeSize;
 use proofline_proto::v1;
 use tokio::sync::watch;
 
-pub(crate) use self::answering::{QueryLimitError, QueryPermit};
-pub use self::{
-    ahead::PendingCheckpoints, answering::QueryLimiter, forwarding::ForwardLimiter, readers::RecentReaderCache, waiters::ApplyWaiters,
-};
+pub(crate) use self::query_limiter::{QueryLimitError, QueryPermit};
+pub use self::{forward_limiter::ForwardLimiter, query_limiter::QueryLimiter, readers::RecentReaderCache, waiters::ApplyWaiters};
+use crate::checkpoint::{gossip::CheckpointGossip, pending::PendingCheckpoints};
 use crate::{
-    certificates::Certificates,
-    clock::{ClockStatus, ClockVerdict},
-    completeness::{CommitmentChecker, ConfirmedCommitment},
-    cosigner::CosignerHandle,
-    directories::DirectoryIds,
+    checkpoint::cosigner::CosignerHandle,
     failure::FailureReporter,
-    inbox::Inbox,
-    leadership::Leadership,
+    index::{CommitmentChecker, ConfirmedCommitment},
     metrics::Metrics,
-    neighbours::ProbeRound,
+    net::certificates::Certificates,
     outlets::OutletSettings,
     payloads::Payloads,
-    peers::Peers,
-    published::LatestCheckpoint,
-    replica::{Progress, Raft, StateHistory},
-    store::StateStore,
+    raft::{
+        clock_guard::{ClockStatus, ClockVerdict},
+        inbox::Inbox,
+        leadership::Leadership,
+        peer_client::Peers,
+        peer_monitor::ProbeRound,
+        published::LatestCheckpoint,
+        replica::{Progress, Raft, StateHistory},
+    },
+    storage::{directories::DirectoryIds, state::StateStore},
 };
-use crate::{log_keys::LogKeys, witnesses::Witnesses};
+use crate::{checkpoint::witnesses::Witnesses, storage::log_keys::LogKeys};
 
 /// The handles that the parts of a node share; clones are cheap.
 #[derive(Clone)]
@@ -122,6 +121,16 @@ pub struct SuccessorPreparation {
 }
 
 impl NodeContext {
+    pub(crate) fn gossip(&self) -> CheckpointGossip {
+        CheckpointGossip {
+            state: self.state.clone(),
+            published: self.published.clone(),
+            peers: self.peers.clone(),
+            pending: self.pending_checkpoints.clone(),
+            failures: self.failures.clone(),
+        }
+    }
+
     /// Returns the origin of the newest log.
     pub(crate) fn newest_origin(&self) -> Arc<str> {
         self.state.view().origin(&self.origin)

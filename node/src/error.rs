@@ -5,17 +5,16 @@ use std::io;
 use thiserror::Error;
 
 use crate::{
-    data_dir::DataDirError,
     exit::ExitCode,
     failure::Failure,
     genesis::GenesisError,
-    journal::RaftLogError,
+    net::tls::{CredentialsError, ListenError},
     payloads::VaultError,
-    replica::{ApplyError, RecoveryError},
-    shared_keys::SharedKeysError,
-    signed_tree::SignedTreeError,
-    store::StoreError,
-    tls::{CredentialsError, ListenError},
+    raft::{
+        log::RaftLogError,
+        replica::{ApplyError, RecoveryError},
+    },
+    storage::{data_dir::DataDirError, shared_keys::SharedKeysError, signed_tree::SignedTreeError, state::StoreError},
 };
 
 /// Why a node could not start, or ended by itself.

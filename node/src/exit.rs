@@ -5,7 +5,11 @@
 
 use std::process;
 
-use crate::{data_dir::DataDirError, failure::Failure, journal::RaftLogError, store::StoreError};
+use crate::{
+    failure::Failure,
+    raft::log::RaftLogError,
+    storage::{data_dir::DataDirError, state::StoreError},
+};
 
 /// Why the process ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,12 +3,14 @@
 //! The first failure wins; later ones are consequences and are dropped. Reporting never blocks and never fails, so that
 //! it can be called from any thread at the worst moment.
 
+pub(crate) mod damage;
+
 use std::sync::{Arc, OnceLock};
 
 use thiserror::Error;
 use tokio::sync::Notify;
 
-use crate::damage::REPLACE;
+use crate::failure::damage::REPLACE;
 
 /// A fatal condition, after which this process must neither serve nor vote.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]

@@ -17,8 +17,10 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     context::NodeContext,
     failure::{Failure, FailureReporter},
-    inbox::{Inbox, Submission},
-    leadership::Leadership,
+    raft::{
+        inbox::{Inbox, Submission},
+        leadership::Leadership,
+    },
 };
 
 /// Delay before a proposal that got no response is retried.

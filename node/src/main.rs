@@ -10,10 +10,12 @@ use std::{
 
 use clap::{CommandFactory as _, FromArgMatches as _};
 use proofline_node::{
-    command_line::{Cli, Command, RecoverCommand},
+    cli::{
+        arguments::{Cli, Command, RecoverCommand},
+        recover, serve_log,
+    },
     config::{Config, ConfigError},
     exit::ExitCode,
-    recover, serve_log,
     server::{self, InitMode, NodeError},
 };
 use tokio::signal::unix::{SignalKind, signal};

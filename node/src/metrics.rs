@@ -18,7 +18,7 @@ use proofline_proto::{
 };
 use tonic::{Code, Status};
 
-use crate::moment::unix_ns;
+use crate::time::unix_ns;
 
 /// The prefix of every metric name.
 pub(crate) const PREFIX: &str = "proofline";

@@ -28,7 +28,11 @@ pub use self::{
     settings::{OutletSettings, PlaintextPolicy},
     transmitter::{key_set, transmitter},
 };
-use crate::{inbox::Inbox, leadership::Leadership, metrics::Metrics, replica::Progress, store::StateStore};
+use crate::{
+    metrics::Metrics,
+    raft::{inbox::Inbox, leadership::Leadership, replica::Progress},
+    storage::state::StateStore,
+};
 
 /// Delay before a failed read of the state is retried.
 const RETRY_DELAY: Duration = Duration::from_secs(5);

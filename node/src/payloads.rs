@@ -8,15 +8,15 @@
 //! carry out an erasure on its own, and an old snapshot restores nothing. `proofline-ledger` decides what is erased, expired or on hold;
 //! this module applies those decisions to one disk.
 
-mod chores;
 mod entries;
-mod forgetting;
-mod keeper;
+mod erasure;
 mod keys;
+mod maintenance;
 mod repair;
 mod reserve;
 mod rows;
 mod vault;
+mod writer;
 
 use std::{io, path::PathBuf};
 
@@ -25,12 +25,12 @@ use thiserror::Error;
 
 pub(crate) use self::repair::{fetch, fetch_entry, with_peer_timeout};
 pub use self::{
-    chores::{MaintenanceStep, PayloadMaintenance},
-    forgetting::{ErasureStatus, SweepResult},
-    keeper::{PayloadWriter, Payloads},
+    erasure::{ErasureStatus, SweepResult},
+    maintenance::{MaintenanceStep, PayloadMaintenance},
     repair::PayloadRepair,
     reserve::DiskReserve,
     vault::{DecryptedPayload, PayloadTotals, PutOutcome, Vault},
+    writer::{PayloadWriter, Payloads},
 };
 use crate::failure::Failure;
 

@@ -3,11 +3,11 @@
 //! Shutdown order: client listeners stop, the inbox responds to what is queued, Raft stops, then the peer listener. The databases close
 //! last, when nothing can reach them.
 
-mod founding;
-mod joining;
+mod init;
+mod join;
+mod node_tls;
 mod parts;
-mod secure;
-mod watching;
+mod watchdog;
 
 use std::sync::Arc;
 
@@ -15,43 +15,52 @@ use proofline_proto::v1::Predecessor;
 use tokio::{net::TcpListener, sync::watch, task::JoinHandle};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-pub use self::founding::{InitMode, initialise};
-use self::secure::NodeTls;
+pub use self::init::{InitMode, initialise};
+use self::node_tls::NodeTls;
 use self::{
-    founding::{SIGNED_TREE, bootstrap_cluster, identity},
+    init::{SIGNED_TREE, bootstrap_cluster, identity},
     parts::{cosigner, indexing, publishing},
 };
 pub use crate::error::NodeError;
 use crate::{
-    certificates::Certificates,
-    clock::{self, ClockStatus, WallClock},
-    comparing,
-    completeness::{CommitmentChecker, ConfirmedCommitment, Indexer},
+    api::listeners,
+    checkpoint::pending::PendingCheckpoints,
+    checkpoint::{divergence_record, gossip, witnesses::Witnesses},
     config::Config,
-    context::{ApplyWaiters, ForwardLimiter, NodeContext, PendingCheckpoints, QueryLimiter, RecentReaderCache},
-    contradiction,
-    data_dir::{DataDir, DataDirError},
-    directories::DirectoryIds,
-    elections::{self, LeaderLiveness, LeaderSilence},
+    context::{ApplyWaiters, ForwardLimiter, NodeContext, QueryLimiter, RecentReaderCache},
     failure::{self, FailureReporter, FailureWatch},
-    genesis, inbox,
-    journal::{RaftEntryReader, RaftLog, RaftLogError, RaftLogPresence},
-    leadership::{self, Leadership},
-    listeners,
+    genesis,
+    index::{CommitmentChecker, ConfirmedCommitment, Indexer},
     metrics::Metrics,
-    neighbours::{self, ProbeRound},
+    net::certificates::Certificates,
     outlets::OutletDispatcher,
     payloads::{PayloadRepair, PayloadWriter, Payloads, Vault, VaultError},
-    peer::{GatedNetwork, PeerNetwork},
-    peers::Peers,
-    proposer::{self, ProposalGates},
-    published::{LatestCheckpoint, watch_published},
-    replica::{ApplyFeed, Raft, StateMachine, compact_log, raft_config, recover},
-    signed_tree::SignedTreeFile,
-    store::StateStore,
-    witnesses::Witnesses,
+    raft::{
+        clock_guard::{self, ClockStatus, WallClock},
+        elections::{self, LeaderLiveness, LeaderSilence},
+        inbox,
+        leadership::{self, Leadership},
+        log::{RaftEntryReader, RaftLog, RaftLogError, RaftLogPresence},
+        peer_client::Peers,
+        peer_monitor::{self, ProbeRound},
+        proposer::{self, ProposalGates},
+        published::{LatestCheckpoint, watch_published},
+        replica::{ApplyFeed, Raft, StateMachine, compact_log, raft_config, recover},
+        transport::{GatedNetwork, PeerNetwork},
+    },
+    storage::{
+        data_dir::{DataDir, DataDirError},
+        directories::DirectoryIds,
+        signed_tree::SignedTreeFile,
+        state::StateStore,
+    },
 };
-use crate::{log_keys::LogKeys, member::Member, replica::TallyHandle, succession, superseded};
+use crate::{
+    member::Member,
+    raft::replica::TallyHandle,
+    storage::log_keys::LogKeys,
+    succession::{planned, superseded},
+};
 
 /// Serves until `shutdown`, or until a fatal failure. `commit` is the git commit of this build.
 ///
@@ -62,7 +71,7 @@ pub async fn run(config: Config, commit: &'static str, shutdown: CancellationTok
         return Err(NodeError::NotInitialised(config.data_dir.display().to_string()));
     }
     let secure = NodeTls::of(&config.security)?;
-    let Some(log_keys) = joining::log_key(&config, &secure, &shutdown).await? else { return Ok(()) };
+    let Some(log_keys) = join::log_key(&config, &secure, &shutdown).await? else { return Ok(()) };
     let metrics = Arc::new(Metrics::default());
     let witnesses = Witnesses::new(config.witnesses.clone(), Arc::clone(&metrics)).map_err(NodeError::Witnesses)?;
     // Before this node listens: nodes that start together must not wait for each other's responses.
@@ -90,7 +99,7 @@ struct Storage {
 impl Storage {
     async fn open(config: &Config, failures: FailureReporter) -> Result<Self, NodeError> {
         let dir = DataDir::open(&config.data_dir, identity(config))?;
-        contradiction::check(dir.root())?;
+        divergence_record::check(dir.root())?;
         let directories = open_directories(&dir)?;
         let signed = SignedTreeFile::open(&dir.root().join(SIGNED_TREE))?;
         if RaftLog::trace(&dir)? == RaftLogPresence::None {
@@ -137,7 +146,7 @@ impl Storage {
         let later = membership.nodes().filter(|(id, _)| **id != config.node_id && config.members.iter().all(|it| it.node_id != **id));
         losses.extend(secure.losses(later.map(|(_, member)| member.clone()).collect()).await);
         let Err(failure) = superseded::check(&*self.state.view(), &losses) else { return Ok(self) };
-        contradiction::record(config.data_dir.clone(), failure.clone()).await;
+        divergence_record::record(config.data_dir.clone(), failure.clone()).await;
         drop((self.journal, self.machine, self.payloads));
         join(self.threads).await;
         Err(failure.into())
@@ -189,7 +198,7 @@ struct RunningRaft {
     directories: DirectoryIds,
     state: StateStore,
     log: RaftEntryReader,
-    progress: watch::Receiver<crate::replica::Progress>,
+    progress: watch::Receiver<crate::raft::replica::Progress>,
     applies: ApplyFeed,
     tallying: TallyHandle,
     signed: SignedTreeFile,
@@ -297,20 +306,20 @@ impl Node {
         tasks.spawn(OutletDispatcher::of(&config, &context).run(core.clone()));
         tasks.spawn(genesis::begin(config.genesis.clone(), context.clone(), failures.clone(), core.clone()));
         tasks.spawn(watch_published(context.state.clone(), context.progress.clone(), published, failures.clone(), core.clone()));
-        tasks.spawn(comparing::run(context.clone(), core.clone()));
+        tasks.spawn(gossip::run(context.gossip(), core.clone()));
         tasks.spawn(context.certificates.clone().keep(core.clone()));
         let vault = Arc::clone(context.payloads.vault());
         let has_room = move || vault.available_bytes().is_ok_and(|bytes| bytes > 0);
         let tidying = compact_log(context.raft.clone(), log, context.state.clone(), config.snapshot_entries, has_room);
         tasks.spawn(core.clone().run_until_cancelled_owned(tidying));
-        tasks.spawn(core.clone().run_until_cancelled_owned(succession::keep_tally(context.clone(), tallying)));
-        tasks.spawn(core.clone().run_until_cancelled_owned(succession::maintain_ended_logs(context.clone())));
-        tasks.spawn(core.clone().run_until_cancelled_owned(succession::sweep(context.clone())));
+        tasks.spawn(core.clone().run_until_cancelled_owned(planned::keep_tally(context.clone(), tallying)));
+        tasks.spawn(core.clone().run_until_cancelled_owned(planned::maintain_ended_logs(context.clone())));
+        tasks.spawn(core.clone().run_until_cancelled_owned(planned::sweep(context.clone())));
         if let Some(transport) = secure.as_client() {
             tasks.spawn(core.clone().run_until_cancelled_owned(superseded::watch(context.clone(), transport)));
         }
-        tasks.spawn(watching::raft(context.raft.clone(), failures.clone(), core.clone()));
-        tasks.spawn(watching::damage(context.state.damage(), failures.clone(), core.clone()));
+        tasks.spawn(watchdog::raft(context.raft.clone(), failures.clone(), core.clone()));
+        tasks.spawn(watchdog::damage(context.state.damage(), failures.clone(), core.clone()));
         tasks.spawn(context.payloads.clone().follow(context.progress.clone(), core.clone()));
         let (payloads, peers, state) = (context.payloads.clone(), context.peers.clone(), context.state.clone());
         tasks.spawn(PayloadRepair { payloads, peers, state, failures: failures.clone() }.run(core.clone()));
@@ -322,7 +331,7 @@ impl Node {
                 config.client_connections,
                 clients.clone(),
             )?),
-            tokio::spawn(listeners::serve_tiles(sockets.tiles, secure.tiles, crate::tiles::routes(context.clone()), clients.clone())?),
+            tokio::spawn(listeners::serve_tiles(sockets.tiles, secure.tiles, crate::api::http::routes(context.clone()), clients.clone())?),
         ];
         let between = tokio::spawn(listeners::serve_peers(sockets.peers, secure.peers, &context, core.clone())?);
         tracing::info!(node = config.node_id, origin = %context.origin, clients = %config.client_listen, "serving");
@@ -333,7 +342,8 @@ impl Node {
         };
         clients.cancel();
         if let Some(failure) = &ended {
-            tokio::join!(contradiction::record(config.data_dir.clone(), failure.clone()), context.gossip_before_exit(failure));
+            let gossip = context.gossip();
+            tokio::join!(divergence_record::record(config.data_dir.clone(), failure.clone()), gossip.send_before_exit(failure));
         }
         stop(ShutdownHandles { clients, core, listening, proposing, between, tasks, context, threads }).await;
         ended.map_or(Ok(()), |failure| Err(failure.into()))
@@ -354,10 +364,10 @@ impl LeadershipChannels {
         let Self { leadership, reading, rounds, silence } = self;
         tasks.spawn(leadership::follow(context.raft.clone(), config.node_id, silence.clone(), leadership, core.clone()));
         let (progress, history) = (context.progress.clone(), context.history.clone());
-        tasks.spawn(neighbours::probe_peers(context.peers.clone(), context.directories.clone(), progress, history, rounds, core.clone()));
-        tasks.spawn(clock::guard(context.peers.clone(), context.neighbours.clone(), reading, core.clone()));
+        tasks.spawn(peer_monitor::probe_peers(context.peers.clone(), context.directories.clone(), progress, history, rounds, core.clone()));
+        tasks.spawn(clock_guard::guard(context.peers.clone(), context.neighbours.clone(), reading, core.clone()));
         let (aside, stands_aside) = watch::channel(false);
-        tasks.spawn(clock::step_down_on_skew(context.raft.clone(), aside, context.clock.clone(), core.clone()));
+        tasks.spawn(clock_guard::step_down_on_skew(context.raft.clone(), aside, context.clock.clone(), core.clone()));
         tasks.spawn(raft_leads.poll_raft(context.raft.clone(), config.node_id, stands_aside.clone(), core.clone()));
         let (slice, electors) = (config.election_slice(), context.peers.clone());
         tasks.spawn(elections::run_election_timer(

@@ -11,8 +11,8 @@ use std::{
 use proofline_client::{Client, Profile, RetryPolicy};
 use proofline_cluster::{PlannedNode, Port, TENANT, Tls, authority::Validity, spiffe};
 use proofline_node::{
-    replica::Member,
-    tls::{Credentials, TlsFiles, Transport},
+    net::tls::{Credentials, TlsFiles, Transport},
+    raft::replica::Member,
 };
 use proofline_proto::{
     peer::{

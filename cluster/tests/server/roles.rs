@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proofline_cluster::{TENANT, Tls, spiffe};
-use proofline_node::access::Rpc;
+use proofline_node::api::access::Rpc;
 use proofline_proto::v1::browse_client::BrowseClient;
 use proofline_proto::v1::{self, Role, command::Action};
 use prost::Message as _;

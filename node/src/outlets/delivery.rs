@@ -10,7 +10,7 @@ use proofline_proto::{
 };
 
 use super::OutletDispatcher;
-use crate::inbox::{AdmissionError, AppliedSubmission, Submission, SubmissionError};
+use crate::raft::inbox::{AdmissionError, AppliedSubmission, Submission, SubmissionError};
 
 /// Delay before a rejected result is proposed again.
 const RETRY_DELAY: Duration = Duration::from_millis(200);

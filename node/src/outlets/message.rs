@@ -12,7 +12,7 @@ use super::{
     security_event::{self, Initiator, StreamEvent},
     webhook,
 };
-use crate::post::HttpRequest;
+use crate::net::http_client::HttpRequest;
 
 /// Why a message cannot be sent from this node.
 #[derive(Debug, Error)]

@@ -5,7 +5,7 @@ use std::time::Duration;
 use proofline_proto::v1::{Outlet, outlet::Kind};
 use serde::Deserialize;
 
-use crate::post::{HttpError, HttpResponse};
+use crate::net::http_client::{HttpError, HttpResponse};
 
 /// The retry delays of Standard Webhooks after the first attempt, in seconds, when the first delay is 5 s.
 const WEBHOOK_BACKOFF_S: [u64; 9] = [5, 300, 1_800, 7_200, 18_000, 36_000, 50_400, 72_000, 86_400];

@@ -4,7 +4,7 @@ use proofline_ledger::{Endpoint, Scheme};
 use proofline_proto::v1::{Outlet, outlet::Kind};
 
 use super::keys::KeyDirectory;
-use crate::post::HttpClient;
+use crate::net::http_client::HttpClient;
 
 /// Whether an endpoint on this machine may be reached without TLS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -16,8 +16,8 @@ use super::{
     schedule::{self, AttemptOutcome, OutletProtocol, RetryPolicy, RetryState, classify},
 };
 use crate::{
-    clock::unix_ns,
-    post::{HttpClient, HttpError, HttpRequest, HttpResponse},
+    net::http_client::{HttpClient, HttpError, HttpRequest, HttpResponse},
+    raft::clock_guard::unix_ns,
 };
 
 /// Messages read from each end of a longer outbox.

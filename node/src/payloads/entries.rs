@@ -11,7 +11,7 @@ use prost::Message as _;
 use rocksdb::WriteBatch;
 
 use super::{Vault, VaultError, rows::PLACES};
-use crate::store::StateStore;
+use crate::storage::state::StateStore;
 
 /// The prefix by itself is the key of the sequence number up to which all payloads have a copy.
 const PREFIX: [u8; 2] = [u8::MAX; 2];

@@ -17,7 +17,7 @@ use ring::{
 use zeroize::Zeroizing;
 
 use super::VaultError;
-use crate::durable;
+use crate::storage::durable;
 
 const KEY_BYTES: usize = 32;
 const MARK_BYTES: usize = 16;

@@ -12,8 +12,8 @@ use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status};
 
-use super::{Payloads, PutOutcome, VaultError, keeper::RepairCursor};
-use crate::{failure::FailureReporter, peers::Peers, store::StateStore};
+use super::{Payloads, PutOutcome, VaultError, writer::RepairCursor};
+use crate::{failure::FailureReporter, raft::peer_client::Peers, storage::state::StateStore};
 
 /// Interval between polls of the other nodes.
 const REPAIR_INTERVAL: Duration = Duration::from_secs(3);

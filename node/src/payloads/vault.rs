@@ -23,7 +23,7 @@ use super::{
         payload_key, seal_context, subject_id, tenant_prefix,
     },
 };
-use crate::sst::{self, Filter};
+use crate::storage::sst::{self, Filter};
 
 /// The database's directory.
 const DATABASE: &str = "db";

@@ -5,16 +5,14 @@ use std::{sync::Arc, time::Duration};
 use tokio::sync::{mpsc, watch};
 
 use crate::{
-    completeness::{CommitmentCheckRequest, ConfirmedCommitment, Indexer},
+    checkpoint::{cosigner::Cosigner, publisher::Publisher},
     config::Config,
     context::NodeContext,
-    cosigner::Cosigner,
     failure::FailureReporter,
+    index::{CommitmentCheckRequest, ConfirmedCommitment, Indexer},
     outlets::OutletDispatcher,
-    publisher::Publisher,
-    replica::{ApplyFeed, Progress},
-    signed_tree::SignedTreeFile,
-    store::StateStore,
+    raft::replica::{ApplyFeed, Progress},
+    storage::{signed_tree::SignedTreeFile, state::StateStore},
 };
 
 pub(super) fn cosigner(

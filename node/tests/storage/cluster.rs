@@ -16,16 +16,16 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use openraft::{RaftNetwork as _, RaftNetworkFactory as _, ServerState, Snapshot, Vote, network::RPCOption, storage::RaftLogStorage as _};
 use proofline_ledger::RecentKeys;
 use proofline_node::{
-    data_dir::DataDir,
-    directories::DirectoryIds,
-    elections::{self, LeaderLiveness, LeaderSilence},
     failure,
-    journal::RaftLog,
-    peer::{self, MESSAGE_BYTES_MAX, PeerNetwork},
-    peers::Peers,
-    replica::{self, ApplyFeed, ElectionSlice, Group, Member, Progress, Raft, SnapshotEntries, StateAt, StateMachine, raft_config},
-    store::StateStore,
-    tls::{ConnectionLimiter, Security, Transport, incoming},
+    net::tls::{ConnectionLimiter, Security, Transport, incoming},
+    raft::{
+        elections::{self, LeaderLiveness, LeaderSilence},
+        log::RaftLog,
+        peer_client::Peers,
+        replica::{self, ApplyFeed, ElectionSlice, Group, Member, Progress, Raft, SnapshotEntries, StateAt, StateMachine, raft_config},
+        transport::{self, MESSAGE_BYTES_MAX, PeerNetwork},
+    },
+    storage::{data_dir::DataDir, directories::DirectoryIds, state::StateStore},
 };
 use proofline_proto::peer::peer_server::{Peer, PeerServer};
 use proofline_proto::{peer as message, v1};
@@ -99,7 +99,7 @@ enum SnapshotHandling {
     Held,
 }
 
-fn status(error: peer::PeerError) -> Status {
+fn status(error: transport::PeerError) -> Status {
     Status::internal(error.to_string())
 }
 
@@ -110,7 +110,7 @@ impl Peer for TestPeerService {
         request: Request<message::AppendEntriesRequest>,
     ) -> Result<Response<message::AppendEntriesResponse>, Status> {
         self.appends.calls.fetch_add(1, Ordering::SeqCst);
-        let answer = peer::append_entries(&self.raft, &self.origin, request.into_inner()).await;
+        let answer = transport::append_entries(&self.raft, &self.origin, request.into_inner()).await;
         answer.map(Response::new).map_err(status)
     }
 
@@ -127,13 +127,13 @@ impl Peer for TestPeerService {
         let (raft, origin) = (self.raft.clone(), Arc::clone(&self.origin));
         let answers = request.into_inner().take_until(replica::stopped(&raft)).then(move |request| {
             let (raft, origin) = (raft.clone(), Arc::clone(&origin));
-            async move { peer::append_entries(&raft, &origin, request?).await.map_err(status) }
+            async move { transport::append_entries(&raft, &origin, request?).await.map_err(status) }
         });
         Ok(Response::new(answers.boxed()))
     }
 
     async fn request_vote(&self, request: Request<message::VoteRequest>) -> Result<Response<message::VoteResponse>, Status> {
-        peer::request_vote(&self.raft, request.into_inner()).await.map(Response::new).map_err(status)
+        transport::request_vote(&self.raft, request.into_inner()).await.map(Response::new).map_err(status)
     }
 
     async fn install_snapshot(
@@ -143,7 +143,7 @@ impl Peer for TestPeerService {
         if self.snapshots == SnapshotHandling::Held {
             std::future::pending::<()>().await;
         }
-        peer::install_snapshot(&self.raft, request.into_inner()).await.map(Response::new).map_err(status)
+        transport::install_snapshot(&self.raft, request.into_inner()).await.map(Response::new).map_err(status)
     }
 
     async fn propose(&self, _: Request<message::ProposeRequest>) -> Result<Response<message::ProposeResponse>, Status> {
@@ -251,7 +251,7 @@ impl Node {
         let raft = Raft::new(
             id,
             Arc::new(config),
-            proofline_node::peer::GatedNetwork {
+            proofline_node::raft::transport::GatedNetwork {
                 network: PeerNetwork::new(Transport::Plaintext, leads.clone(), DirectoryIds::default()),
                 unsynced: journal.unsynced(),
                 vote: journal.vote(),
@@ -536,5 +536,5 @@ async fn a_state_that_the_log_has_left_behind_is_refused_at_the_start() {
     let (mut journal, _) = RaftLog::open(&dir, Box::new(|_| Ok(())), failures).unwrap();
     journal.purge(crate::world::log_id(1, 10)).await.unwrap();
     let error = replica::recover(&mut journal, &machine).await.unwrap_err();
-    assert!(matches!(error, replica::RecoveryError::Journal(proofline_node::journal::RaftLogError::StateBehind { .. })), "{error}");
+    assert!(matches!(error, replica::RecoveryError::Journal(proofline_node::raft::log::RaftLogError::StateBehind { .. })), "{error}");
 }

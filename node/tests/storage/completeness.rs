@@ -11,16 +11,20 @@ use proofline_ledger::{
     CommitmentAt, Hash, KeyIndex, LogTree, Store as _, Table, TreeSize, indexed_commitment, listing, newest_commitment, signed,
 };
 use proofline_node::{
-    completeness::{CommitmentChecker, ConfirmedCommitment, Indexer, Voters},
-    cosigner::{CosignError, Cosigner, CosignerHandle},
+    checkpoint::{
+        cosigner::{CosignError, Cosigner, CosignerHandle},
+        publisher::LatestCheckpoint,
+    },
     exit::ExitCode,
     failure::{self, Failure, FailureWatch},
-    inbox::{Inbox, InboxReceiver, inbox},
-    leadership::Leadership,
+    index::{CommitmentChecker, ConfirmedCommitment, Indexer, Voters},
     metrics::Metrics,
-    publisher::LatestCheckpoint,
-    replica::Group,
-    signed_tree::{SignedTree, SignedTreeFile},
+    raft::{
+        inbox::{Inbox, InboxReceiver, inbox},
+        leadership::Leadership,
+        replica::Group,
+    },
+    storage::signed_tree::{SignedTree, SignedTreeFile},
 };
 use proofline_proto::{
     peer::{self, Opinion, item::Item},

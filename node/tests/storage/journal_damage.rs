@@ -7,9 +7,9 @@ use std::{
 
 use openraft::{Vote, storage::RaftLogStorage as _};
 use proofline_node::{
-    data_dir::{DataDir, DataDirError, NodeIdentity},
     exit::ExitCode,
-    journal::RaftLogError,
+    raft::log::RaftLogError,
+    storage::data_dir::{DataDir, DataDirError, NodeIdentity},
 };
 
 use crate::{

@@ -1,7 +1,7 @@
 //! Random histories of a Raft log, with a crash after every step: what is recovered is what was acknowledged.
 
 use openraft::{LogId, Vote, storage::RaftLogStorage as _};
-use proofline_node::journal::RaftLog;
+use proofline_node::raft::log::RaftLog;
 use proptest::{collection::vec, prelude::*};
 
 use crate::{

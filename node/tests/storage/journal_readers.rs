@@ -9,7 +9,7 @@ use openraft::{
     RaftLogReader as _,
     storage::{RaftLogStorage as _, RaftLogStorageExt as _},
 };
-use proofline_node::journal::RaftEntryReader;
+use proofline_node::raft::log::RaftEntryReader;
 
 use crate::world::{World, entry, indexes, log_id};
 

@@ -8,7 +8,7 @@ use std::{
 use proofline_ledger::{Store as _, Table};
 use proofline_node::{
     payloads::{DiskReserve, Vault},
-    store::StateStore,
+    storage::state::StateStore,
 };
 use rocksdb::{BlockBasedOptions, DB, Options, PerfContext, PerfMetric, PerfStatsLevel, SstFileWriter, perf::set_perf_stats};
 

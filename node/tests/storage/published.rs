@@ -5,9 +5,9 @@ use std::time::Duration;
 use ed25519_dalek::{Signer as _, SigningKey};
 use proofline_ledger::{Change, Changes, LogTree, Table, TreeSize, UnixNanos};
 use proofline_node::{
-    publisher::{DivergenceError, follow_published},
-    replica::{LogIndex, Progress},
-    store::{StateStore, StateWriter},
+    checkpoint::publisher::{DivergenceError, follow_published},
+    raft::replica::{LogIndex, Progress},
+    storage::state::{StateStore, StateWriter},
 };
 use proofline_verifier::{Checkpoint, KeyName, LogHash, NoteSignature, SignatureType, SignedNote, TreeHash as _, VerifierKey};
 use tokio::sync::watch;

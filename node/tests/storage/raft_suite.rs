@@ -13,9 +13,11 @@ use openraft::{
 };
 use proofline_node::{
     failure,
-    journal::{RaftEntryReader, RaftLog},
-    replica::{StateMachine, TypeConfig},
-    store::StateStore,
+    raft::{
+        log::{RaftEntryReader, RaftLog},
+        replica::{StateMachine, TypeConfig},
+    },
+    storage::state::StateStore,
 };
 use tempfile::TempDir;
 

@@ -5,13 +5,17 @@ use std::sync::Arc;
 use ed25519_dalek::{Signer as _, SigningKey};
 use proofline_ledger::{Change, Changes, Ledger, LogTree, PreparedGroup, Store as _, Table, TreeSize, UnixNanos};
 use proofline_node::{
-    completeness::ConfirmedCommitment,
-    cosigner::{CosignError, Cosigner},
+    checkpoint::{
+        cosigner::{CosignError, Cosigner},
+        recheck::RecheckError,
+    },
     failure,
-    recheck::RecheckError,
-    replica::{LogIndex, Progress},
-    signed_tree::{SignedTree, SignedTreeFile},
-    store::{StateStore, StateWriter},
+    index::ConfirmedCommitment,
+    raft::replica::{LogIndex, Progress},
+    storage::{
+        signed_tree::{SignedTree, SignedTreeFile},
+        state::{StateStore, StateWriter},
+    },
 };
 use proofline_proto::{
     peer,

@@ -7,8 +7,8 @@ use proofline_ledger::{Change, Changes, Direction, KeyRange, MapStore, Row, Stor
 use proofline_node::{
     exit::ExitCode,
     failure,
-    replica::{StateMachine, TypeConfig},
-    store::{StateStore, StateWriter, StoreError},
+    raft::replica::{StateMachine, TypeConfig},
+    storage::state::{StateStore, StateWriter, StoreError},
 };
 use proptest::prelude::*;
 

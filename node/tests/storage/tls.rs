@@ -4,8 +4,8 @@ use std::{fs, path::PathBuf, sync::Arc, time::Duration};
 
 use futures::StreamExt as _;
 use proofline_node::{
-    replica::Member,
-    tls::{Caller, ConnectionLimiter, Credentials, ListenError, Security, TlsFiles, Transport, incoming},
+    net::tls::{Caller, ConnectionLimiter, Credentials, ListenError, Security, TlsFiles, Transport, incoming},
+    raft::replica::Member,
 };
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair, KeyUsagePurpose, SanType,
@@ -274,7 +274,7 @@ fn a_whole_trust_domain_and_a_signing_certificate_name_nobody() {
         let mut params = leaf(id, VALID);
         params.key_usages = vec![DigitalSignature, usage];
         let certificate = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
-        proofline_node::tls::SpiffeId::of_certificate(certificate.der()).map_or_else(|error| error.to_string(), |id| id.to_string())
+        proofline_node::net::tls::SpiffeId::of_certificate(certificate.der()).map_or_else(|error| error.to_string(), |id| id.to_string())
     };
     assert_eq!(named(&node("alpha"), DigitalSignature), node("alpha"));
     assert!(named("spiffe://example.org", DigitalSignature).contains("needs a path"));

@@ -12,10 +12,12 @@ use openraft::{
     storage::{RaftLogStorage as _, RaftLogStorageExt as _},
 };
 use proofline_node::{
-    data_dir::{DataDir, NodeIdentity},
     failure,
-    journal::{RaftLog, RaftLogError},
-    replica::{Group, TypeConfig},
+    raft::{
+        log::{RaftLog, RaftLogError},
+        replica::{Group, TypeConfig},
+    },
+    storage::data_dir::{DataDir, NodeIdentity},
 };
 use tempfile::TempDir;
 

@@ -26,11 +26,13 @@ use prost::Message as _;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    clock::unix_ns,
     context::NodeContext,
-    published::LatestCheckpoint,
-    replica::{Group, TypeConfig},
-    store::StateDb,
+    raft::{
+        clock_guard::unix_ns,
+        published::LatestCheckpoint,
+        replica::{Group, TypeConfig},
+    },
+    storage::state::StateDb,
 };
 
 /// The follower that is shown another history.

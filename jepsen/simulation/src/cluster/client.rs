@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use proofline_ledger::{EntryIndex, Outcome as Applied, Refusal, listing};
-use proofline_node::inbox::SubmissionError;
+use proofline_node::raft::inbox::SubmissionError;
 use proofline_proto::{Reason, peer::item::Item, v1};
 use proofline_verifier::{LogHash, TreeHash as _};
 use tokio::sync::oneshot;

@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, path::PathBuf};
 
 use openraft::{Entry, EntryPayload, LogId, SnapshotMeta, StoredMembership, Vote};
 use proofline_ledger::{Ledger, MapStore};
-use proofline_node::replica::{Group, Member, TypeConfig};
+use proofline_node::raft::replica::{Group, Member, TypeConfig};
 
 use crate::random::Random;
 

@@ -12,7 +12,7 @@ use openraft::{
     AnyError, Entry, LogId, LogState, OptionalSend, RaftLogReader, StorageError, StorageIOError, Vote,
     storage::{LogFlushed, RaftLogStorage},
 };
-use proofline_node::{journal::UnsyncedIndex, replica::TypeConfig};
+use proofline_node::raft::{log::UnsyncedIndex, replica::TypeConfig};
 use tokio::sync::watch;
 
 use super::{

@@ -11,8 +11,8 @@ use openraft::{
 };
 use proofline_ledger::{Change, Changes, Direction, KeyRange, Ledger, MapStore, Outcome, Store as _, StoreFault, Table};
 use proofline_node::{
-    replica::{Member, Outcomes, TypeConfig},
-    store::SnapshotFiles,
+    raft::replica::{Member, Outcomes, TypeConfig},
+    storage::state::SnapshotFiles,
 };
 use tokio::sync::watch;
 

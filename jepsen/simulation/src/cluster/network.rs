@@ -12,11 +12,13 @@ use openraft::{
     raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse},
 };
 use proofline_node::{
-    elections::{LeaderLiveness, PreVoteClient},
-    inbox::{SubmissionError, SubmissionResult},
-    peer::{self, PeerError, convert},
-    replica::{Member, Raft, TypeConfig},
-    store::SnapshotFiles,
+    raft::{
+        elections::{LeaderLiveness, PreVoteClient},
+        inbox::{SubmissionError, SubmissionResult},
+        replica::{Member, Raft, TypeConfig},
+        transport::{self, PeerError, convert},
+    },
+    storage::state::SnapshotFiles,
 };
 use proofline_proto::peer as messages;
 use prost::Message as _;
@@ -165,7 +167,7 @@ async fn carry_out(world: &Arc<SimulationWorld>, node: &RunningNode, message: Rp
             let request = messages::AppendEntriesRequest::decode(bytes.as_slice()).map_err(|error| error.to_string())?;
             let response = match world.planted {
                 Some(SimulatedBug::DeposedLeaderSends | SimulatedBug::ReceiverUnchecked) => append_unchecked(&node.raft, request).await,
-                _ => peer::append_entries(&node.raft, &Arc::from(ORIGIN), request).await,
+                _ => transport::append_entries(&node.raft, &Arc::from(ORIGIN), request).await,
             };
             if matches!(response, Err(PeerError::InvalidLog(_))) {
                 world.shared().counts.rejected_appends += 1;
@@ -174,7 +176,7 @@ async fn carry_out(world: &Arc<SimulationWorld>, node: &RunningNode, message: Rp
         }
         RpcRequest::Vote(bytes) => {
             let request = messages::VoteRequest::decode(bytes.as_slice()).map_err(|error| error.to_string())?;
-            Ok(RpcResponse::Vote(peer::request_vote(&node.raft, request).await.map_err(said)?.encode_to_vec()))
+            Ok(RpcResponse::Vote(transport::request_vote(&node.raft, request).await.map_err(said)?.encode_to_vec()))
         }
         RpcRequest::Snapshot(vote, meta, state) => install(world, &node.raft, vote, meta, state).await,
         RpcRequest::Propose(item) => Ok(RpcResponse::Proposed(match admit(node, *item) {
@@ -188,7 +190,7 @@ async fn append_unchecked(raft: &Raft, request: messages::AppendEntriesRequest) 
     convert::append_response(raft.append_entries(convert::parse_append_request(request)?).await?)
 }
 
-/// As `peer::install_snapshot` does it with files.
+/// As `transport::install_snapshot` does it with files.
 async fn install(
     world: &SimulationWorld,
     raft: &Raft,
@@ -224,7 +226,7 @@ impl SimulatedLink {
         if self.world.planted == Some(SimulatedBug::SilentWhileSending) {
             std::future::pending::<()>().await;
         }
-        peer::send_heartbeats(self.clone(), vote, &self.leads).await
+        transport::send_heartbeats(self.clone(), vote, &self.leads).await
     }
 }
 

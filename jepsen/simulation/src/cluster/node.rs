@@ -4,14 +4,14 @@ use std::{collections::BTreeMap, num::NonZeroU64, sync::Arc, time::Duration};
 
 use openraft::{Config, SnapshotPolicy};
 use proofline_ledger::PreparedItem;
-use proofline_node::{
-    clock::{ClockStatus, ClockVerdict},
+use proofline_node::raft::{
+    clock_guard::{ClockStatus, ClockVerdict},
     elections::{self, LeaderLiveness, LeaderSilence},
     inbox::{AdmissionError, Submission, SubmissionError, SubmissionResult, SubmissionTicket, inbox},
     leadership::{self, Leadership},
-    peer::GatedNetwork,
     proposer::{ProposalGates, propose},
     replica::{ElectionSlice, Member, Raft, SnapshotEntries, raft_config},
+    transport::GatedNetwork,
 };
 use proofline_proto::peer::{Item, item};
 use tokio::sync::watch;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use openraft::{Entry, EntryPayload, LogId, Vote};
-use proofline_node::replica::TypeConfig;
+use proofline_node::raft::replica::TypeConfig;
 
 /// Findings that are kept; one is enough to fail a run.
 const FINDINGS_MAX: usize = 20;

@@ -11,7 +11,7 @@ use std::{
 
 use ed25519_dalek::SigningKey;
 use proofline_ledger::UnixNanos;
-use proofline_node::{clock::WallClock, inbox::Inbox, leadership::Leadership, replica::Raft};
+use proofline_node::raft::{clock_guard::WallClock, inbox::Inbox, leadership::Leadership, replica::Raft};
 use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
 

@@ -1,0 +1,419 @@
+//! Authorization: the roles that each RPC requires, and the checks that a caller holds one.
+//!
+//! Roles live in the ledger, so that granting one is an operator-signed entry. A collector's role is its registration.
+
+use std::{fmt, sync::Arc};
+
+use proofline_ledger::{
+    StoreFault,
+    listing::{self, RoleHeld},
+};
+use proofline_proto::v1::{CollectorSummary, Role};
+use thiserror::Error;
+
+use crate::{net::tls, storage::state::StateDb};
+
+/// Every public procedure.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Rpc {
+    /// `Ingest.OpenLane`
+    OpenLane,
+    /// `Ingest.Append`
+    Append,
+    /// `Ingest.Propose`
+    Propose,
+    /// `Ingest.AwaitApprovals`
+    AwaitApprovals,
+    /// `Ingest.AppendStream`
+    AppendStream,
+    /// `Ingest.GetCollectorHead`
+    GetCollectorHead,
+    /// `Audit.GetCheckpoint`
+    GetCheckpoint,
+    /// `Audit.WatchCheckpoints`
+    WatchCheckpoints,
+    /// `Audit.GetEntry`
+    GetEntry,
+    /// `Audit.ReadEntries`
+    ReadEntries,
+    /// `Audit.ListSessions`
+    ListSessions,
+    /// `Audit.ListSession`
+    ListSession,
+    /// `Audit.GetInclusionProof`
+    GetInclusionProof,
+    /// `Audit.GetReceipt`
+    GetReceipt,
+    /// `Audit.GetConsistencyProof`
+    GetConsistencyProof,
+    /// `Audit.GetSessionProof`
+    GetSessionProof,
+    /// `Audit.GetFacts`
+    GetFacts,
+    /// `Audit.GetRegistrations`
+    GetRegistrations,
+    /// `Audit.TraceLineage`
+    TraceLineage,
+    /// `Logs.ListLogs`
+    ListLogs,
+    /// `Logs.PrepareSuccessor`
+    PrepareSuccessor,
+    /// `Logs.AdmitReader`
+    AdmitReader,
+    /// `Logs.ProveRows`
+    ProveRows,
+    /// `Logs.BeginBackup`
+    BeginBackup,
+    /// `Logs.ReadSignatures`
+    ReadSignatures,
+    /// `Control.SubmitCommand`
+    SubmitCommand,
+    /// `Control.ListAgents`
+    ListAgents,
+    /// `Control.ListCollectors`
+    ListCollectors,
+    /// `Control.ClusterStatus`
+    ClusterStatus,
+    /// `Control.GetRules`
+    GetRules,
+    /// `Control.ListApprovals`
+    ListApprovals,
+    /// `Control.ListUnresolved`
+    ListUnresolved,
+    /// `Control.ListServers`
+    ListServers,
+    /// `Control.ListTools`
+    ListTools,
+    /// `Control.ListPurposes`
+    ListPurposes,
+    /// `Control.ListIncidents`
+    ListIncidents,
+    /// `Control.ListHolds`
+    ListHolds,
+    /// `Control.ListOperators`
+    ListOperators,
+    /// `Control.ListGrants`
+    ListGrants,
+    /// `Control.ListContainments`
+    ListContainments,
+    /// `Control.GetContainmentStatus`
+    GetContainmentStatus,
+    /// `Control.WatchContainment`
+    WatchContainment,
+    /// `Control.ListOutlets`
+    ListOutlets,
+    /// `Control.ListDeliveries`
+    ListDeliveries,
+    /// `Control.AfterContainment`
+    AfterContainment,
+    /// `Control.ChangeMembership`
+    ChangeMembership,
+    /// `Control.PutCertificates`
+    PutCertificates,
+    /// `Control.GetCertificates`
+    GetCertificates,
+    /// `Browse.GetOwnRoles`
+    GetOwnRoles,
+    /// `Browse.FindSessions`
+    FindSessions,
+    /// `Browse.CountKeys`
+    CountKeys,
+    /// `Browse.FollowTenant`
+    FollowTenant,
+    /// `Browse.ListLaneEvents`
+    ListLaneEvents,
+    /// `Payloads.PutPayload`
+    PutPayload,
+    /// `Payloads.GetPayload`
+    GetPayload,
+    /// `Payloads.GetErasure`
+    GetErasure,
+    /// `Payloads.GetRetention`
+    GetRetention,
+    /// An entry bundle over HTTP.
+    EntryBundle,
+}
+
+/// What an RPC requires of its caller.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AccessRequirement {
+    /// A valid client certificate: the response holds only hashes or certificates, which are public.
+    Certificate,
+    /// The collector that the request names, by the identity in its registration.
+    ThatCollector,
+    /// One of these roles, for the tenant in question.
+    AnyOf(&'static [Role]),
+}
+
+impl Rpc {
+    /// Every procedure, in the order of the contract.
+    pub const ALL: [Self; 58] = [
+        Self::OpenLane,
+        Self::Append,
+        Self::Propose,
+        Self::AwaitApprovals,
+        Self::AppendStream,
+        Self::GetCollectorHead,
+        Self::GetCheckpoint,
+        Self::WatchCheckpoints,
+        Self::GetEntry,
+        Self::ReadEntries,
+        Self::ListSessions,
+        Self::ListSession,
+        Self::GetInclusionProof,
+        Self::GetReceipt,
+        Self::GetConsistencyProof,
+        Self::GetSessionProof,
+        Self::GetFacts,
+        Self::GetRegistrations,
+        Self::TraceLineage,
+        Self::ListLogs,
+        Self::PrepareSuccessor,
+        Self::AdmitReader,
+        Self::ProveRows,
+        Self::BeginBackup,
+        Self::ReadSignatures,
+        Self::SubmitCommand,
+        Self::ListAgents,
+        Self::ListCollectors,
+        Self::ClusterStatus,
+        Self::GetRules,
+        Self::ListApprovals,
+        Self::ListUnresolved,
+        Self::ListServers,
+        Self::ListTools,
+        Self::ListPurposes,
+        Self::ListIncidents,
+        Self::ListHolds,
+        Self::ListOperators,
+        Self::ListGrants,
+        Self::ListContainments,
+        Self::GetContainmentStatus,
+        Self::WatchContainment,
+        Self::ListOutlets,
+        Self::ListDeliveries,
+        Self::AfterContainment,
+        Self::ChangeMembership,
+        Self::PutCertificates,
+        Self::GetCertificates,
+        Self::GetOwnRoles,
+        Self::FindSessions,
+        Self::CountKeys,
+        Self::FollowTenant,
+        Self::ListLaneEvents,
+        Self::PutPayload,
+        Self::GetPayload,
+        Self::GetErasure,
+        Self::GetRetention,
+        Self::EntryBundle,
+    ];
+
+    /// Returns what the RPC requires of its caller.
+    #[must_use]
+    pub const fn needs(self) -> AccessRequirement {
+        match self {
+            Self::OpenLane
+            | Self::Append
+            | Self::Propose
+            | Self::AwaitApprovals
+            | Self::AppendStream
+            | Self::GetCollectorHead
+            | Self::ListLaneEvents
+            | Self::PutPayload => AccessRequirement::ThatCollector,
+            Self::GetCheckpoint
+            | Self::WatchCheckpoints
+            | Self::GetInclusionProof
+            | Self::GetReceipt
+            | Self::GetConsistencyProof
+            | Self::ListLogs
+            | Self::GetOwnRoles
+            | Self::GetCertificates => AccessRequirement::Certificate,
+            Self::GetEntry
+            | Self::ReadEntries
+            | Self::ListSessions
+            | Self::ListSession
+            | Self::GetSessionProof
+            | Self::TraceLineage
+            | Self::GetFacts
+            | Self::FindSessions
+            | Self::CountKeys
+            | Self::FollowTenant
+            | Self::AfterContainment => AccessRequirement::AnyOf(&[Role::Auditor, Role::Responder]),
+            Self::GetRegistrations
+            | Self::EntryBundle
+            | Self::GetPayload
+            | Self::AdmitReader
+            | Self::ProveRows
+            | Self::BeginBackup
+            | Self::ReadSignatures => AccessRequirement::AnyOf(&[Role::Auditor]),
+            Self::SubmitCommand | Self::PutCertificates => AccessRequirement::AnyOf(&[Role::Operator, Role::Responder]),
+            Self::GetContainmentStatus | Self::WatchContainment => {
+                AccessRequirement::AnyOf(&[Role::Collector, Role::Auditor, Role::Responder, Role::Operator])
+            }
+            Self::ListAgents
+            | Self::ListCollectors
+            | Self::ClusterStatus
+            | Self::ListContainments
+            | Self::ListOutlets
+            | Self::ListDeliveries
+            | Self::GetRules
+            | Self::ListApprovals
+            | Self::ListUnresolved
+            | Self::ListServers
+            | Self::ListTools
+            | Self::ListPurposes
+            | Self::ListIncidents
+            | Self::ListHolds
+            | Self::ListOperators
+            | Self::ListGrants
+            | Self::GetErasure
+            | Self::GetRetention => AccessRequirement::AnyOf(&[Role::Auditor, Role::Responder, Role::Operator]),
+            Self::ChangeMembership | Self::PrepareSuccessor => AccessRequirement::AnyOf(&[Role::Operator]),
+        }
+    }
+}
+
+/// The authenticated caller.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Caller {
+    /// A local caller, on a listener that was started without TLS. Holds every role.
+    Loopback,
+    /// The holder of a client certificate, by its SPIFFE id.
+    Certified(Arc<str>),
+}
+
+impl Caller {
+    /// Converts the listener's connection info. Returns `None` for a TLS caller whose certificate has no SPIFFE id.
+    #[must_use]
+    pub fn of(connected: &tls::Caller) -> Option<Self> {
+        match (connected.channel, &connected.identity) {
+            (tls::Channel::Plaintext, _) => Some(Self::Loopback),
+            (tls::Channel::Tls, Some(spiffe_id)) => Some(Self::Certified(spiffe_id.as_str().into())),
+            (tls::Channel::Tls, None) => None,
+        }
+    }
+}
+
+impl fmt::Display for Caller {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Loopback => out.write_str("loopback"),
+            Self::Certified(spiffe_id) => out.write_str(spiffe_id),
+        }
+    }
+}
+
+/// The tenant that a call is about.
+#[derive(Clone, Copy, Debug)]
+pub enum TenantScope<'a> {
+    /// One tenant, which the request names.
+    Tenant(&'a str),
+    /// The tenant that owns the object named by number or id: an entry, a containment, a hold, a collector. `None` (no owner, or not known
+    /// here) requires all tenants. The error does not reveal the owner to a caller who lacks the role.
+    OwnerTenant(Option<&'a str>),
+    /// Any of them will do.
+    AnyTenant,
+    /// All of them, or what belongs to none.
+    Everything,
+}
+
+impl TenantScope<'_> {
+    fn held(self, state: &StateDb, spiffe_id: &str, role: Role) -> Result<RoleHeld, StoreFault> {
+        let tenant = match self {
+            Self::Tenant(tenant) | Self::OwnerTenant(Some(tenant)) => tenant,
+            Self::Everything | Self::OwnerTenant(None) => "*",
+            Self::AnyTenant => return listing::holds_role_anywhere(state, spiffe_id, role),
+        };
+        listing::holds_role(state, spiffe_id, role, tenant)
+    }
+
+    fn named(self) -> String {
+        match self {
+            Self::Tenant(tenant) => format!("tenant {tenant:?}"),
+            Self::OwnerTenant(_) => "the tenant that this belongs to".to_owned(),
+            Self::AnyTenant => "any tenant".to_owned(),
+            Self::Everything => "all tenants (\"*\")".to_owned(),
+        }
+    }
+}
+
+/// Why a call is not authorized.
+#[derive(Debug, Error)]
+pub enum AccessError {
+    /// The caller lacks the role.
+    #[error("{caller} may not call {rpc:?}: it needs the role {} for {scope}", format_roles(.roles))]
+    LacksRole {
+        /// The caller.
+        caller: Caller,
+        /// The RPC.
+        rpc: Rpc,
+        /// The tenant scope, as text.
+        scope: String,
+        /// Any of these roles would suffice.
+        roles: &'static [Role],
+    },
+    /// The caller is not the collector that the request names.
+    #[error("collector {collector:?} is registered with another certificate than that of {caller}")]
+    OtherCollector {
+        /// The caller.
+        caller: Caller,
+        /// The collector that the request names.
+        collector: String,
+    },
+    /// No collector is registered under that name.
+    #[error("collector {0:?} is not registered")]
+    UnknownCollector(String),
+    /// The state could not be read.
+    #[error(transparent)]
+    Store(#[from] StoreFault),
+}
+
+/// Formats alternative roles with their API names.
+fn format_roles(roles: &[Role]) -> String {
+    let names: Vec<_> = roles.iter().map(|role| role.as_str_name().trim_start_matches("ROLE_")).collect();
+    names.join(" or ")
+}
+
+/// Checks that `caller` may call `rpc` about `scope`.
+///
+/// # Errors
+/// [`AccessError`] when it may not.
+pub fn check_role(state: &StateDb, caller: &Caller, rpc: Rpc, scope: TenantScope<'_>) -> Result<(), AccessError> {
+    let (Caller::Certified(spiffe_id), AccessRequirement::AnyOf(roles)) = (caller, rpc.needs()) else { return Ok(()) };
+    for role in roles {
+        if scope.held(state, spiffe_id, *role)? == RoleHeld::Yes {
+            return Ok(());
+        }
+    }
+    Err(AccessError::LacksRole { caller: caller.clone(), rpc, scope: scope.named(), roles })
+}
+
+/// Like [`check_role`], but against the caller's grants as the newest log listed them.
+pub(crate) fn check_grants(
+    grants: &[proofline_proto::v1::RoleGrant],
+    caller: &Caller,
+    rpc: Rpc,
+    scope: TenantScope<'_>,
+) -> Result<(), AccessError> {
+    let (Caller::Certified(_), AccessRequirement::AnyOf(roles)) = (caller, rpc.needs()) else { return Ok(()) };
+    let covers = |granted: &str| match scope {
+        TenantScope::Tenant(tenant) | TenantScope::OwnerTenant(Some(tenant)) => granted == tenant || granted == "*",
+        TenantScope::Everything | TenantScope::OwnerTenant(None) => granted == "*",
+        TenantScope::AnyTenant => true,
+    };
+    let is_held = grants.iter().any(|grant| roles.contains(&grant.role()) && covers(&grant.tenant_id));
+    if is_held { Ok(()) } else { Err(AccessError::LacksRole { caller: caller.clone(), rpc, scope: scope.named(), roles }) }
+}
+
+/// Checks that `caller` is the collector `id`, and returns its registration.
+///
+/// # Errors
+/// [`AccessError`] when the caller is not that collector, or the collector is not registered.
+pub fn check_collector(state: &StateDb, caller: &Caller, id: &str) -> Result<CollectorSummary, AccessError> {
+    let found = listing::collector(state, id)?.ok_or_else(|| AccessError::UnknownCollector(id.to_owned()))?;
+    let is_caller = match caller {
+        Caller::Loopback => true,
+        Caller::Certified(spiffe_id) => found.registration.as_ref().is_some_and(|it| *it.spiffe_id == **spiffe_id),
+    };
+    if is_caller { Ok(found) } else { Err(AccessError::OtherCollector { caller: caller.clone(), collector: id.to_owned() }) }
+}

@@ -1,0 +1,119 @@
+//! The gauges that are computed at scrape time.
+
+use std::time::Duration;
+
+use prometheus_client::{
+    metrics::{
+        family::Family,
+        gauge::{ConstGauge, Gauge},
+    },
+    registry::Registry,
+};
+use proofline_ledger::{EntryIndex, TreeSize, cosigners, entry, listing, outlets};
+
+use crate::{context::NodeContext, metrics, raft::leadership::Leadership};
+
+type GaugeFamily<const N: usize> = Family<[(&'static str, &'static str); N], Gauge>;
+
+/// Returns all metrics of a node as OpenMetrics text.
+pub(crate) fn scrape(node: &NodeContext) -> String {
+    let mut gauges = Registry::with_prefix(metrics::PREFIX);
+    add_log_gauges(node, &mut gauges);
+    add_cluster_gauges(node, &mut gauges);
+    add_machine_gauges(node, &mut gauges);
+    for cosigner in cosigners(&*node.state.view()).unwrap_or_default() {
+        node.metrics.nodes.expect(&cosigner.name);
+    }
+    node.metrics.text(&gauges)
+}
+
+fn add<const N: usize>(gauges: &mut Registry, rows: [(&str, &str, u64); N]) {
+    for (name, help, value) in rows {
+        gauges.register(name, help, ConstGauge::new(value));
+    }
+}
+
+fn add_log_gauges(node: &NodeContext, gauges: &mut Registry) {
+    let progress = *node.progress.borrow();
+    let published = node.published.borrow().as_ref().map_or(0, |published| published.size.leaves());
+    let confirmed = node.confirmed.borrow().size.max(progress.tree_size.start());
+    add(
+        gauges,
+        [
+            ("tree_size_entries", "Entries in the log", progress.tree_size.leaves()),
+            ("checkpoint_size_entries", "Entries that the newest published checkpoint covers", published),
+            (
+                "commitment_lag_entries",
+                "Entries after the newest confirmed state commitment",
+                progress.tree_size.0.saturating_sub(confirmed.0),
+            ),
+            ("raft_applied_log_index", "Last applied Raft entry", progress.applied.map_or(0, |at| at.0)),
+            ("apply_version", "Apply version in force", progress.apply_version.into()),
+            ("inbox_depth_submissions", "Submissions queued for the next group", node.inbox.depth() as u64),
+        ],
+    );
+    // An unreadable outbox is not an empty one: leave the gauge out.
+    if let Ok(all) = outlets::all(&*node.state.view()) {
+        add(gauges, [("outlet_pending_messages", "Messages queued for delivery", all.iter().map(|it| it.pending).sum())]);
+    }
+    let help = "Time between the newest entry and the newest one that the state commitment covers";
+    gauges.register("commitment_lag_seconds", help, ConstGauge::new(seconds_behind(node, confirmed)));
+}
+
+fn add_cluster_gauges(node: &NodeContext, gauges: &mut Registry) {
+    let (own, voters) = (node.peers.node_id(), node.peers.voters());
+    let leadership = *node.leadership.borrow();
+    let leader = match leadership {
+        Leadership::Here | Leadership::Elected | Leadership::NoQuorum => Some(own),
+        Leadership::Other(other) => Some(other),
+        Leadership::NoLeader => None,
+    };
+    let round = node.neighbours.borrow().clone();
+    let reached = voters.iter().filter(|voter| **voter == own || round.responses.contains_key(voter)).count();
+    let term = node.raft.metrics().borrow().current_term;
+    add(
+        gauges,
+        [
+            ("ready", "1 while this node accepts writes", node.readiness().is_ok().into()),
+            ("raft_term", "Raft term", term),
+            ("raft_has_leader", "1 while a leader is known", leader.is_some().into()),
+            ("raft_is_leader", "1 while this node leads and a majority answers it", (leadership == Leadership::Here).into()),
+            ("raft_leader_id", "Node id of the leader, or 0", leader.unwrap_or(0)),
+            ("raft_voters", "Members that vote", voters.len() as u64),
+            ("raft_voters_reached", "Voters that answer this node, itself included", reached as u64),
+            ("members_unreached", "Members that this node cannot call", round.unreached.len() as u64),
+            ("members_diverged", "Members whose state differs from this node's at the same Raft index", round.diverged.len() as u64),
+        ],
+    );
+    let offset = node.clock.borrow().offset_s().unwrap_or(f64::NAN);
+    gauges.register("clock_offset_seconds", "This node's clock minus the median of the voters' clocks", ConstGauge::new(offset));
+}
+
+fn add_machine_gauges(node: &NodeContext, gauges: &mut Registry) {
+    if let Ok(free) = node.payloads.vault().available_bytes() {
+        add(gauges, [("payload_room_bytes", "Bytes that the disk has left for payloads, without the reserve", free)]);
+    }
+    if let Ok(disk) = rustix::fs::statvfs(&*node.data_dir) {
+        add(
+            gauges,
+            [
+                ("disk_free_bytes", "Free bytes on the file system of the data directory", disk.f_bavail.saturating_mul(disk.f_frsize)),
+                ("disk_size_bytes", "Size of the file system of the data directory", disk.f_blocks.saturating_mul(disk.f_frsize)),
+            ],
+        );
+    }
+    let ends: GaugeFamily<1> = metrics::new(gauges, "certificate_ends_seconds", "Time until a certificate of this node expires");
+    for (name, seconds) in node.certificates.own_expiry() {
+        ends.get_or_create(&[("certificate", name)]).set(seconds);
+    }
+    let build: GaugeFamily<2> = metrics::new(gauges, "build_info", "Always 1; the labels name this program's version and commit");
+    build.get_or_create(&[("version", env!("CARGO_PKG_VERSION")), ("commit", node.commit)]).set(1);
+}
+
+/// Returns the time between the last entry below `size` and the newest entry.
+fn seconds_behind(node: &NodeContext, size: TreeSize) -> f64 {
+    let newest = node.progress.borrow().last_committed.0;
+    let covered = size.0.checked_sub(1).and_then(|last| listing::entry(&*node.state.view(), EntryIndex(last)).ok().flatten());
+    let covered = covered.as_deref().and_then(entry::parse).map_or(newest, |(_, core)| core.committed_unix_ns);
+    Duration::from_nanos(newest.saturating_sub(covered)).as_secs_f64()
+}

@@ -1,0 +1,197 @@
+//! Reads under the newest published checkpoint, off the async threads.
+
+use std::sync::Arc;
+
+use proofline_ledger::{EntryIndex, LogTree, Store, StoreFault, TreeSize, entry, listing};
+use proofline_proto::{Reason, v1};
+use tonic::Status;
+
+use super::{
+    Api, LogRouter,
+    status::{beyond, fault_status, log_ended, malformed, retryable_status},
+    submitter::named_tenant,
+};
+use crate::{
+    api::access::{Caller, Rpc, TenantScope, check_grants},
+    raft::published::LatestCheckpoint,
+    storage::state::{EndedLog, StateDb},
+};
+
+/// A consistent view of the log: a state, and the checkpoint under which it is read.
+#[derive(Clone)]
+pub(super) struct CheckpointView {
+    pub(super) state: Arc<StateDb>,
+    pub(super) published: LatestCheckpoint,
+    /// The statements of collectors have no signatures.
+    pub(super) is_unsigned: bool,
+}
+
+/// One log, open for one call.
+#[derive(Clone)]
+pub(crate) struct OpenLog {
+    pub(super) router: LogRouter,
+    /// Its number.
+    pub(crate) log: u32,
+    pub(super) ended: Option<Arc<EndedLog>>,
+    /// The caller's roles, on a server that does not have the newest state.
+    pub(super) grants: Vec<v1::RoleGrant>,
+}
+
+/// Does work off the async threads.
+pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T, Status> + Send + 'static) -> Result<T, Status> {
+    tokio::task::spawn_blocking(work).await.map_err(|_| Status::internal("a read was interrupted"))?
+}
+
+impl OpenLog {
+    /// Returns the node, if the log was still growing when the call came.
+    pub(super) fn live(&self) -> Option<&Api> {
+        self.router.node().ok().filter(|_| self.ended.is_none())
+    }
+
+    /// Checks the caller's role. The roles of the newest log apply to every log.
+    pub(crate) fn check_role(&self, caller: &Caller, rpc: Rpc, scope: TenantScope<'_>) -> Result<(), Status> {
+        match &self.router {
+            LogRouter::Node(api) => api.check_role(caller, rpc, scope),
+            LogRouter::Archive(_) => Ok(check_grants(&self.grants, caller, rpc, scope)?),
+        }
+    }
+
+    /// Returns the newest state that is here: a collector stays with its tenant in all logs.
+    pub(super) fn registry(&self) -> Arc<StateDb> {
+        match &self.router {
+            LogRouter::Node(api) => api.state.view(),
+            LogRouter::Archive(shelf) => Arc::clone(&shelf.log.state),
+        }
+    }
+
+    /// Returns a view under the newest checkpoint; `None` while there is none. Fails if the log has ended since the request arrived.
+    pub(super) fn try_view(&self) -> Result<Option<CheckpointView>, Status> {
+        if let Some(ended) = &self.ended {
+            let published = LatestCheckpoint { note: ended.note.clone(), size: ended.size };
+            return Ok(Some(CheckpointView { state: Arc::clone(&ended.state), published, is_unsigned: ended.is_unsigned }));
+        }
+        let api = self.router.node()?;
+        let published = api.published.borrow().clone().filter(|published| published.size.log() == self.log);
+        let state = api.state.view();
+        if state.log() != self.log {
+            return Err(log_ended(&api.newest_origin()));
+        }
+        Ok(published.map(|published| CheckpointView { state, published, is_unsigned: false }))
+    }
+
+    pub(super) fn view(&self) -> Result<CheckpointView, Status> {
+        self.try_view()?.ok_or_else(|| retryable_status(Reason::NotPublished, "no checkpoint is published yet"))
+    }
+
+    /// Returns the newest checkpoint.
+    pub(crate) fn note(&self) -> Result<Option<Vec<u8>>, Status> {
+        Ok(self.try_view()?.map(|view| view.published.note))
+    }
+
+    /// Runs `read` on a blocking thread, under the newest published checkpoint.
+    pub(super) async fn read<T, F>(&self, read: F) -> Result<T, Status>
+    where
+        T: Send + 'static,
+        F: FnOnce(&CheckpointView) -> Result<T, Status> + Send + 'static,
+    {
+        let view = self.view()?;
+        blocking(move || read(&view)).await
+    }
+
+    /// Runs `read` on a blocking thread over what is published; `None` while nothing is.
+    ///
+    /// # Errors
+    /// A status when the local store failed.
+    pub(crate) async fn read_published<T, F>(&self, read: F) -> Result<Option<T>, Status>
+    where
+        T: Send + 'static,
+        F: FnOnce(&StateDb, TreeSize) -> Result<Option<T>, StoreFault> + Send + 'static,
+    {
+        if self.try_view()?.is_none() {
+            return Ok(None);
+        }
+        self.read(move |view| read(&view.state, view.size()).map_err(fault)).await
+    }
+}
+
+impl Api {
+    /// Runs `read` on a blocking thread over what is applied: for listings, which may walk far.
+    pub(super) async fn read_applied<T, F>(&self, read: F) -> Result<T, Status>
+    where
+        T: Send + 'static,
+        F: FnOnce(&StateDb) -> Result<T, StoreFault> + Send + 'static,
+    {
+        let state = self.state.view();
+        blocking(move || read(&state).map_err(fault)).await
+    }
+}
+
+impl CheckpointView {
+    pub(super) fn size(&self) -> TreeSize {
+        self.published.size
+    }
+
+    pub(super) fn check_covers(&self, index: EntryIndex) -> Result<(), Status> {
+        if index.0 < self.size().start().0 {
+            let log = proofline_proto::logs::log_of(index.0);
+            return Err(malformed(Reason::Malformed, format!("entry {index} is in log {log}: send the metadata `proofline-log: {log}`")));
+        }
+        if index.0 < self.size().0 { Ok(()) } else { Err(beyond(self.size().0)) }
+    }
+
+    /// Returns an entry that the checkpoint covers.
+    pub(super) fn entry(&self, index: EntryIndex) -> Result<Vec<u8>, Status> {
+        self.check_covers(index)?;
+        listing::entry(&*self.state, index).map_err(fault)?.ok_or_else(|| Status::data_loss(format!("entry {index} is missing")))
+    }
+
+    /// Returns an entry with its path to the checkpoint's root.
+    pub(super) fn proven(&self, tree: &mut LogTree<'_, StateDb>, index: EntryIndex) -> Result<v1::ProvenEntry, Status> {
+        let entry = self.entry(index)?;
+        let path = tree.inclusion_path(index).map_err(fault)?.ok_or_else(|| beyond(self.size().0))?;
+        Ok(v1::ProvenEntry { index: index.0, entry, log_path: path.iter().map(|hash| hash.0.to_vec()).collect() })
+    }
+
+    pub(super) fn tree(&self) -> LogTree<'_, StateDb> {
+        LogTree::new(&*self.state, self.size())
+    }
+}
+
+pub(super) fn fault(fault: StoreFault) -> Status {
+    fault_status(&fault)
+}
+
+/// Returns the tenant of an entry: that of its session or event, or the one that its command or rejection names. `None` if it has no
+/// tenant.
+pub(super) fn tenant(entry: &[u8]) -> Option<String> {
+    let (_, core) = entry::parse(entry)?;
+    if let Some(session) = core.session {
+        return Some(session.tenant_id);
+    }
+    match core.body? {
+        v1::entry_core::Body::Event(recorded) => {
+            let event: v1::Event = prost::Message::decode(recorded.event).ok()?;
+            Some(event.tenant_id)
+        }
+        v1::entry_core::Body::Command(signed) => named_tenant(&signed),
+        v1::entry_core::Body::ErasureDeferred(it) => named_tenant(&it.command?),
+        v1::entry_core::Body::InheritedCollector(it) => Some(it.tenant_id),
+        v1::entry_core::Body::Rejection(it) => Some(it.tenant_id).filter(|tenant| !tenant.is_empty()),
+        v1::entry_core::Body::Containment(change) => change.targets.into_iter().next().map(|target| target.tenant_id),
+        _ => None,
+    }
+}
+
+/// Returns whether rejection entries name the sealed session that the event was for.
+pub(super) fn names_rejected(store: &impl Store) -> Result<bool, StoreFault> {
+    Ok(listing::apply_version(store)? >= 2)
+}
+
+/// Validates a requested page size; 0 means the default.
+pub(super) fn page(page_size: u32) -> Result<usize, Status> {
+    match page_size {
+        0 => Ok(100),
+        1..=1_000 => Ok(page_size as usize),
+        _ => Err(Status::invalid_argument("page_size must be at most 1000")),
+    }
+}

@@ -1,0 +1,11 @@
+//! Checkpoints: the leader's `publisher` collects signatures from each node's `cosigner` and from `witnesses`, and `gossip` compares the
+//! published results between nodes.
+
+pub mod cosigner;
+pub(crate) mod divergence_record;
+pub mod gossip;
+pub(crate) mod pending;
+pub mod publisher;
+pub mod recheck;
+pub mod snapshot_check;
+pub mod witnesses;

@@ -1,0 +1,336 @@
+//! Publishes the log: while this node leads, it asks the voters to cosign what is applied and replicates the signed note.
+//!
+//! Publishing adds no entry. What is published is the newest note that was replicated, the same on every node.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::{Duration, Instant},
+};
+
+use ed25519_dalek::{Signer, SigningKey};
+use futures::{StreamExt as _, stream::FuturesUnordered};
+use proofline_ledger::{LogTree, Outcome, PreparedItem, StoreFault, TreeSize, cosigners, listing, note_size, signed};
+use proofline_proto::{
+    peer::{CosignRequest, Item, item},
+    v1::NodeKey,
+};
+use proofline_verifier::{
+    Checkpoint, KeyError, KeyName, LogHash, NoteError, NoteSignature, SignatureType, SignedNote, TreeHash as _, VerifierKey,
+};
+use thiserror::Error;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+pub use crate::raft::published::{DivergenceError, LatestCheckpoint, follow_published};
+use crate::storage::log_keys::LogKeys;
+use crate::{
+    checkpoint::{
+        cosigner::{Cosignature, CosignerHandle},
+        witnesses::Witnesses,
+    },
+    metrics::Metrics,
+    raft::{
+        inbox::{AppliedSubmission, Inbox, Submission},
+        leadership::Leadership,
+        peer_client::Peers,
+        replica::Progress,
+    },
+    storage::{signed_tree::SignedTree, state::StateStore},
+};
+
+/// Interval between checkpoints while the log grows.
+const PERIOD: Duration = Duration::from_millis(200);
+/// Timeout for a voter's cosignature.
+const COSIGN_TIMEOUT: Duration = Duration::from_secs(2);
+/// Grace period for the remaining nodes once a majority has cosigned. Without a limit, a hung node would delay every checkpoint.
+const GRACE: Duration = Duration::from_millis(500);
+/// How often the remaining nodes get the full [`COSIGN_TIMEOUT`] anyway, so that a slow node also cosigns.
+const FULL_WAIT_INTERVAL: Duration = Duration::from_secs(10);
+/// Minimum interval between log lines about one node's failure to cosign.
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Why nothing was published this time.
+#[derive(Debug, Error)]
+enum PublishError {
+    #[error("this node does not have the key of this log yet")]
+    NoKey,
+    #[error("only {cosigned} of {total} {who} cosigned size {size}; a majority is needed")]
+    NoMajority { cosigned: usize, total: usize, who: &'static str, size: TreeSize },
+    #[error(transparent)]
+    Store(#[from] StoreFault),
+    #[error(transparent)]
+    Key(#[from] KeyError),
+    #[error(transparent)]
+    Note(#[from] NoteError),
+}
+
+/// The task that publishes checkpoints.
+pub struct Publisher {
+    /// The keys of the logs: every voter holds them.
+    pub log_keys: LogKeys,
+    /// The replicated state.
+    pub state: StateStore,
+    /// How far it was applied.
+    pub progress: watch::Receiver<Progress>,
+    /// Whether this node leads.
+    pub leadership: watch::Receiver<Leadership>,
+    /// The other nodes.
+    pub peers: Peers,
+    /// This node's own cosigner.
+    pub cosigner: CosignerHandle,
+    /// External witnesses, which are asked to cosign too.
+    pub witnesses: std::sync::Arc<Witnesses>,
+    /// The queue through which the note is replicated.
+    pub inbox: Inbox,
+    /// Counts who cosigns.
+    pub metrics: std::sync::Arc<Metrics>,
+}
+
+impl Publisher {
+    /// Publishes every 200 ms if there are new entries, until shutdown.
+    pub async fn run(mut self, shutdown: CancellationToken) {
+        let mut ticks = tokio::time::interval(PERIOD);
+        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut history = CosignHistory::default();
+        loop {
+            tokio::select! {
+                () = shutdown.cancelled() => return,
+                _ = ticks.tick() => (),
+            }
+            if *self.leadership.borrow_and_update() != Leadership::Here {
+                continue;
+            }
+            if let Err(error) = self.publish(&mut history).await {
+                tracing::warn!(%error, "no checkpoint published");
+            }
+        }
+    }
+
+    async fn publish(&self, history: &mut CosignHistory) -> Result<(), PublishError> {
+        let size = self.progress.borrow().tree_size;
+        let state = self.state.view();
+        let published = listing::checkpoint(&*state)?.as_deref().and_then(note_size).unwrap_or(0);
+        if size.0 <= published || size.log() != state.log() {
+            return Ok(());
+        }
+        let tree = SignedTree { size, root: LogTree::new(&*state, size).root()? };
+        let nodes = cosigners(&*state)?;
+        let key = self.log_keys.of(&state).ok_or(PublishError::NoKey)?;
+        let note = self.cosigned_note(listing_origin(&state)?, &key, tree, &nodes, history).await?;
+        let witnessed = self.witnesses.cosign(&state, tree, &note).await;
+        let signatures = note.signatures().iter().cloned().chain(witnessed).collect();
+        let note = SignedNote::new(note.text().to_owned(), signatures)?.encode().into_bytes();
+        let item = Item { item: Some(item::Item::Checkpoint(note.clone())) };
+        if let Ok(ticket) = self.inbox.admit_command(Submission::new(item, PreparedItem::Checkpoint(note.into()))) {
+            // Refused if a newer one was published, lost if leadership was. Either way the next round retries.
+            if let Ok(AppliedSubmission { outcome: Outcome::Refused(refusal), .. }) = ticket.result().await {
+                tracing::warn!(%refusal, "the checkpoint was not accepted");
+            }
+        }
+        Ok(())
+    }
+
+    async fn cosigned_note(
+        &self,
+        origin: KeyName,
+        key: &SigningKey,
+        tree: SignedTree,
+        nodes: &[NodeKey],
+        before: &mut CosignHistory,
+    ) -> Result<SignedNote, PublishError> {
+        let checkpoint =
+            Checkpoint { origin: origin.clone(), size: proofline_verifier::TreeSize(tree.size.0), root: LogHash::from_bytes(tree.root.0) };
+        let text = checkpoint.note_text();
+        let log_key = VerifierKey::new(origin, SignatureType::Ed25519, key.verifying_key().as_bytes())?;
+        let mut signatures = vec![NoteSignature::of_log(&log_key, &key.sign(text.as_bytes()).to_bytes())];
+        let registered: BTreeSet<u64> = nodes.iter().map(|node| node.node_id).collect();
+        let voters = self.peers.voters().into_iter().filter(|voter| registered.contains(voter)).collect();
+        let check = |cosigned: &BTreeSet<u64>| {
+            check_majority("registered nodes", &registered, cosigned, tree.size)?;
+            check_majority("registered voters", &voters, cosigned, tree.size)
+        };
+        let asked = nodes.iter().map(|node| async { (node.node_id, self.request_cosignature(node, tree, &text).await) });
+        let grace = before.grace(Instant::now());
+        let answered = gather(asked, grace, |given| check(&cosigners_of(given)).is_ok()).await;
+        for node in nodes {
+            self.metrics.nodes.count(&node.name, answered.get(&node.node_id).is_some_and(Result::is_ok));
+            match answered.get(&node.node_id) {
+                Some(Ok(signature)) => signatures.push(signature.clone()),
+                Some(Err(reason)) => before.log_failure(node, reason, Instant::now()),
+                None => {
+                    before.missed = Some(Instant::now());
+                    before.log_failure(node, &format!("no answer {} ms after a majority had cosigned", grace.as_millis()), Instant::now());
+                }
+            }
+        }
+        check(&cosigners_of(&answered))?;
+        Ok(SignedNote::new(text, signatures)?)
+    }
+
+    /// Asks a node to cosign, and returns its signature line, or why there is none.
+    async fn request_cosignature(&self, node: &NodeKey, tree: SignedTree, text: &str) -> Result<NoteSignature, String> {
+        let asked = async {
+            if node.node_id == self.peers.node_id() {
+                return self.cosigner.cosign(tree).await.map_err(|error| error.to_string());
+            }
+            let request = CosignRequest { size: tree.size.0, root: tree.root.0.to_vec() };
+            let answer = self.peers.cosign(node.node_id, request).await.map_err(|status| status.message().to_owned())?;
+            let signature = answer.signature.as_slice().try_into().map_err(|_| "the signature is not 64 bytes".to_owned())?;
+            Ok(Cosignature { unix_s: answer.unix_s, signature })
+        };
+        let cosignature =
+            tokio::time::timeout(COSIGN_TIMEOUT, asked).await.map_err(|_| format!("no answer within {} s", COSIGN_TIMEOUT.as_secs()))??;
+        if !is_by(node, &cosignature, text) {
+            tracing::error!(voter = node.name, "a cosignature does not verify under the registered key of its node; it is ignored");
+            return Err("its cosignature does not verify".to_owned());
+        }
+        let key = KeyName::parse(&node.name).and_then(|name| VerifierKey::new(name, SignatureType::CosignatureV1, &node.public_key));
+        let key = key.map_err(|error| error.to_string())?;
+        Ok(NoteSignature::of_cosigner(&key, cosignature.unix_s, &cosignature.signature))
+    }
+}
+
+/// The responses so far, by node id.
+type CosignResponses<T> = BTreeMap<u64, Result<T, String>>;
+
+/// Collects responses until all have arrived, or until `grace` has passed since there were enough.
+async fn gather<T>(
+    requests: impl Iterator<Item = impl Future<Output = (u64, Result<T, String>)>>,
+    grace: Duration,
+    is_enough: impl Fn(&CosignResponses<T>) -> bool,
+) -> CosignResponses<T> {
+    let mut coming: FuturesUnordered<_> = requests.collect();
+    let mut given = CosignResponses::new();
+    while !is_enough(&given) {
+        match coming.next().await {
+            Some((node, answer)) => drop(given.insert(node, answer)),
+            None => return given,
+        }
+    }
+    let rest = async {
+        while let Some((node, answer)) = coming.next().await {
+            given.insert(node, answer);
+        }
+    };
+    // Late nodes are left out of this note; the next round asks them about a larger tree.
+    let _ = tokio::time::timeout(grace, rest).await;
+    given
+}
+
+fn cosigners_of<T>(answers: &CosignResponses<T>) -> BTreeSet<u64> {
+    answers.iter().filter(|(_, answer)| answer.is_ok()).map(|(node, _)| *node).collect()
+}
+
+/// State kept across publishing rounds.
+#[derive(Debug, Default)]
+struct CosignHistory {
+    /// When each node's failure to cosign was last logged. Nodes are asked several times a second.
+    logged: BTreeMap<u64, Instant>,
+    /// When a node last missed the grace period.
+    missed: Option<Instant>,
+    /// When all nodes last got the full timeout.
+    last_full_wait: Option<Instant>,
+}
+
+impl CosignHistory {
+    /// Returns how long this round waits for the remaining nodes once a majority has cosigned.
+    fn grace(&mut self, now: Instant) -> Duration {
+        let is_recent = |at: Instant| now.duration_since(at) < FULL_WAIT_INTERVAL;
+        // If checkpoints are rare, a hung node would otherwise delay every one of them.
+        if !self.missed.is_some_and(is_recent) || self.last_full_wait.is_some_and(is_recent) {
+            return GRACE;
+        }
+        self.last_full_wait = Some(now);
+        COSIGN_TIMEOUT
+    }
+
+    fn log_failure(&mut self, node: &NodeKey, reason: &str, now: Instant) {
+        if self.is_due(node.node_id, now) {
+            tracing::warn!(node = node.node_id, name = node.name, reason, "a node did not cosign; logged once a minute");
+        }
+    }
+
+    fn is_due(&mut self, node: u64, now: Instant) -> bool {
+        let is_due = self.logged.get(&node).is_none_or(|told| now.duration_since(*told) >= LOG_INTERVAL);
+        if is_due {
+            self.logged.insert(node, now);
+        }
+        is_due
+    }
+}
+
+/// Checks for a majority of `nodes`. Verifiers require a majority of the registered nodes. A majority of the voters is required too, so
+/// that nodes that left the cluster without being retired cannot decide what it publishes.
+fn check_majority(who: &'static str, nodes: &BTreeSet<u64>, cosigned: &BTreeSet<u64>, size: TreeSize) -> Result<(), PublishError> {
+    let cosigned = cosigned.intersection(nodes).count();
+    if cosigned > nodes.len() / 2 { Ok(()) } else { Err(PublishError::NoMajority { cosigned, total: nodes.len(), who, size }) }
+}
+
+/// Checks a cosignature: one bad line would make the whole note proven wrong.
+fn is_by(voter: &NodeKey, cosignature: &Cosignature, text: &str) -> bool {
+    let message = proofline_verifier::cosignature_signed_bytes(cosignature.unix_s, text);
+    signed::check(&voter.public_key, &message, &cosignature.signature) == signed::SignatureCheck::Authentic
+}
+
+fn listing_origin(state: &crate::storage::state::StateDb) -> Result<KeyName, PublishError> {
+    Ok(KeyName::parse(&listing::origin(state)?)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn why_a_node_does_not_cosign_is_said_once_a_minute() {
+        let (mut asked, began) = (CosignHistory::default(), Instant::now());
+        let due: Vec<bool> = [0, 1, 59, 60, 61].iter().map(|second| asked.is_due(3, began + Duration::from_secs(*second))).collect();
+        assert_eq!(due, [true, false, false, true, false]);
+        assert!(asked.is_due(4, began), "another node is another matter");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_node_that_hangs_is_waited_for_a_moment_and_only_once_a_majority_answered() {
+        let began = tokio::time::Instant::now();
+        let after = |node: u64, ms: u64| async move {
+            tokio::time::sleep(Duration::from_millis(ms)).await;
+            (node, if node == 9 { Err("it refuses".to_owned()) } else { Ok(()) })
+        };
+        let is_enough = |given: &CosignResponses<()>| cosigners_of(given).len() >= 2;
+        let gathered = async |asked: [(u64, u64); 3]| {
+            let given = gather(asked.into_iter().map(|(node, ms)| after(node, ms)), GRACE, is_enough).await;
+            (given.into_keys().collect::<Vec<_>>(), tokio::time::Instant::now())
+        };
+        let (nodes, at) = gathered([(1, 0), (2, 40), (3, 60_000)]).await;
+        assert_eq!((nodes, at - began), (vec![1, 2], Duration::from_millis(40) + GRACE), "the third hangs");
+        let (nodes, then) = gathered([(1, 0), (2, 40), (3, 300)]).await;
+        assert_eq!((nodes, then - at), (vec![1, 2, 3], Duration::from_millis(300)), "the third is slow: no longer than it takes");
+        let (nodes, last) = gathered([(1, 0), (9, 40), (3, 1_900)]).await;
+        assert_eq!((nodes, last - then), (vec![1, 3, 9], Duration::from_millis(1_900)), "a refusal is no part of a majority");
+    }
+
+    #[test]
+    fn a_slow_node_has_its_whole_time_now_and_then() {
+        let (mut asked, began) = (CosignHistory::default(), Instant::now());
+        let mut graces = |seconds: [u64; 5]| {
+            seconds.map(|second| {
+                let now = began + Duration::from_secs(second);
+                let grace = asked.grace(now);
+                asked.missed = Some(now);
+                grace
+            })
+        };
+        assert_eq!(graces([0, 1, 2, 10, 11]), [GRACE, COSIGN_TIMEOUT, GRACE, GRACE, COSIGN_TIMEOUT], "much is published");
+        assert_eq!(graces([30, 50, 70, 90, 110]), [GRACE; 5], "little is published: nobody waits long for a node that hangs");
+    }
+
+    #[test]
+    fn a_majority_is_more_than_half_of_those_who_count() {
+        let set = |of: &[u64]| of.iter().copied().collect::<BTreeSet<u64>>();
+        let check = |of: &[u64], cosigned: &[u64]| check_majority("voters", &set(of), &set(cosigned), TreeSize(1)).is_ok();
+        assert!(check(&[1], &[1]) && check(&[1, 2, 3], &[1, 3]) && check(&[1, 2, 3, 4], &[1, 2, 3]));
+        assert!(!check(&[1, 2, 3, 4], &[1, 2]), "half is no majority");
+        // Registered nodes that left the cluster are no voters, however many of them cosign.
+        assert!(!check(&[1, 2, 3], &[1, 4, 5]));
+        assert!(!check(&[], &[4, 5]));
+    }
+}

@@ -1,0 +1,228 @@
+//! Verifies in the background that the entries received in a snapshot were signed by their claimed authors. The result holds only for the
+//! state that was scanned, including the rows beside the entries, so verification restarts with each snapshot and each start, after the
+//! last tree that this node signed.
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use proofline_ledger::{LogTree, StoreFault, TreeSize};
+use proofline_proto::v1::Genesis;
+use proofline_verifier::{LogHash, TreeError, TreeHash as _, TreeHead, verify_consistency};
+use tokio::sync::watch;
+
+use crate::{
+    checkpoint::recheck::{RecheckError, SnapshotRecheck},
+    failure::{Failure, FailureReporter},
+    raft::replica::Progress,
+    storage::{
+        signed_tree::SignedTree,
+        state::{StateDb, StateStore},
+    },
+};
+
+/// How often progress is published to other tasks.
+const STEP: Duration = Duration::from_secs(1);
+/// How often progress is logged.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
+const ACTION: &str = "verifying the signatures in a snapshot";
+/// Entries between two deadline checks.
+const ENTRIES: u64 = 256;
+
+/// The verification status of entries that this node did not apply itself.
+#[derive(Clone, Debug)]
+pub(crate) struct SnapshotAuthenticity {
+    /// Entries up to here were verified here, or are in a tree that this node signed.
+    pub(crate) checked: SignedTree,
+    /// The snapshot that this status applies to.
+    snapshot: Option<UnverifiedSnapshot>,
+    /// Why the entries after `checked` failed verification.
+    refuted: Option<Arc<RecheckError>>,
+}
+
+/// Identifies an installed snapshot and the number of entries accepted from it unverified.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct UnverifiedSnapshot {
+    taken: TreeSize,
+    installed: u64,
+}
+
+impl UnverifiedSnapshot {
+    pub(crate) fn in_state(at: &Progress) -> Self {
+        Self { taken: at.taken, installed: at.installed }
+    }
+}
+
+impl SnapshotAuthenticity {
+    /// Returns the initial status: only the tree that this node signed is verified.
+    pub(crate) fn of(signed: SignedTree) -> Self {
+        Self { checked: signed, snapshot: None, refuted: None }
+    }
+
+    /// Returns the verified tree, which must cover all entries of the snapshot.
+    ///
+    /// # Errors
+    /// The size verified so far, and the verification error if there is one.
+    pub(crate) fn verified_tree(
+        &self,
+        snapshot: UnverifiedSnapshot,
+        signed: SignedTree,
+    ) -> Result<SignedTree, (TreeSize, Option<Arc<RecheckError>>)> {
+        let current = self.snapshot == Some(snapshot);
+        let checked = if current && self.checked.size > signed.size { self.checked } else { signed };
+        if snapshot.taken <= checked.size {
+            return Ok(checked);
+        }
+        Err((checked.size, self.refuted.clone().filter(|_| current)))
+    }
+}
+
+/// Verifies the entries received in a snapshot.
+pub(crate) struct SnapshotAuthenticator {
+    pub(crate) genesis: Genesis,
+    pub(crate) state: StateStore,
+    pub(crate) progress: watch::Receiver<Progress>,
+    /// The tree that this node signed: entries in it are skipped.
+    pub(crate) signed: watch::Receiver<SignedTree>,
+    pub(crate) found: watch::Sender<SnapshotAuthenticity>,
+    pub(crate) failures: FailureReporter,
+}
+
+impl SnapshotAuthenticator {
+    /// Runs until the node shuts down.
+    pub(crate) async fn run(mut self) {
+        loop {
+            let snapshot = UnverifiedSnapshot::in_state(&self.progress.borrow_and_update());
+            // `u64::MAX` means that a snapshot is being installed.
+            if snapshot.taken != TreeSize(u64::MAX)
+                && let Err(failure) = self.verify_snapshot(snapshot).await
+            {
+                self.failures.report(failure);
+                return;
+            }
+            if self.progress.wait_for(|seen| UnverifiedSnapshot::in_state(seen) != snapshot).await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Scans until everything is verified, an entry fails, or another snapshot arrives.
+    ///
+    /// # Errors
+    /// A fatal failure: the state cannot be read.
+    async fn verify_snapshot(&mut self, snapshot: UnverifiedSnapshot) -> Result<(), Failure> {
+        let from = *self.signed.borrow();
+        self.found.send_replace(SnapshotAuthenticity { checked: from, snapshot: Some(snapshot), refuted: None });
+        let (mut walk, mut logged_at) = (None, Instant::now());
+        while self.found.borrow().checked.size < snapshot.taken {
+            let (state, genesis) = (self.state.view(), self.genesis.clone());
+            let step = tokio::task::spawn_blocking(move || verify_slice(&state, walk.take(), genesis, from, snapshot.taken)).await;
+            if self.is_superseded(snapshot) {
+                return Ok(());
+            }
+            match step {
+                Ok(Ok((further, checked))) => {
+                    self.found.send_modify(|found| found.checked = checked);
+                    walk = Some(further);
+                }
+                Ok(Err(RecheckError::Store(fault))) => return Err(unreadable(&fault)),
+                Ok(Err(why)) => {
+                    self.found.send_modify(|found| found.refuted = Some(Arc::new(why)));
+                    return Ok(());
+                }
+                Err(interrupted) => return Err(Failure::DiskFailed { action: ACTION, reason: interrupted.to_string() }),
+            }
+            if logged_at.elapsed() >= LOG_INTERVAL {
+                tracing::info!(checked = %self.found.borrow().checked.size, snapshot = %snapshot.taken, "{ACTION}");
+                logged_at = Instant::now();
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether that snapshot was superseded, or the node shuts down.
+    fn is_superseded(&self, snapshot: UnverifiedSnapshot) -> bool {
+        self.progress.has_changed().is_err() || UnverifiedSnapshot::in_state(&self.progress.borrow()) != snapshot
+    }
+}
+
+/// Scans for one time slice. Returns the scan, and the largest tree whose entries are all verified and whose batches are all complete.
+fn verify_slice(
+    state: &StateDb,
+    walk: Option<SnapshotRecheck>,
+    genesis: Genesis,
+    from: SignedTree,
+    taken: TreeSize,
+) -> Result<(SnapshotRecheck, SignedTree), RecheckError> {
+    let until = Instant::now() + STEP;
+    let mut walk = match walk {
+        Some(walk) => walk,
+        None => {
+            let target = tree(state, taken)?;
+            extends(state, from, target).map_err(|error| other_log(from.size, error))?;
+            SnapshotRecheck::begin(state, genesis, from.size, target)?
+        }
+    };
+    while !walk.is_done() && Instant::now() < until {
+        walk.advance(state, ENTRIES)?;
+    }
+    let checked = tree(state, walk.settled())?;
+    // The verified entries are included in the target, so the tree over them must be too.
+    extends(state, checked, walk.target()).map_err(|error| other_log(checked.size, error))?;
+    Ok((walk, checked))
+}
+
+fn unreadable(fault: &StoreFault) -> Failure {
+    let reason = fault.to_string();
+    match fault {
+        StoreFault::Damaged { .. } | StoreFault::Corrupted { .. } => Failure::StorageDamaged { reason },
+        StoreFault::Unreadable { .. } => Failure::DiskFailed { action: ACTION, reason },
+    }
+}
+
+fn other_log(size: TreeSize, error: ConsistencyCheckError) -> RecheckError {
+    match error {
+        ConsistencyCheckError::Tree(source) => RecheckError::OtherLog { size, source },
+        ConsistencyCheckError::Store(fault) => RecheckError::Store(fault),
+    }
+}
+
+fn tree(state: &StateDb, size: TreeSize) -> Result<SignedTree, StoreFault> {
+    Ok(SignedTree { size, root: LogTree::new(state, size).root()? })
+}
+
+/// Why one tree is not known to extend another.
+#[derive(Debug, thiserror::Error)]
+pub enum ConsistencyCheckError {
+    /// The verifier rejects the consistency proof: the proof builder and the verifier disagree.
+    #[error(transparent)]
+    Tree(#[from] TreeError),
+    /// The state could not be read.
+    #[error(transparent)]
+    Store(#[from] StoreFault),
+}
+
+/// Checks with the verifier that one tree is a prefix of the other.
+pub(crate) fn extends(state: &StateDb, older: SignedTree, newer: SignedTree) -> Result<(), ConsistencyCheckError> {
+    if older.size.log() < newer.size.log() {
+        return ends_after(state, older);
+    }
+    let path = LogTree::new(state, newer.size).consistency_path(older.size)?.unwrap_or_default();
+    let path: Vec<LogHash> = path.iter().map(|hash| LogHash::from_bytes(hash.0)).collect();
+    Ok(verify_consistency(head(older), head(newer), &path)?)
+}
+
+/// The tree of an ended log is not in the state. Only its final head, which the next genesis names, can be compared.
+fn ends_after(state: &StateDb, older: SignedTree) -> Result<(), ConsistencyCheckError> {
+    let end = proofline_ledger::listing::genesis(state, older.size.log() + 1)?.and_then(|it| it.predecessor).unwrap_or_default();
+    if older.size.0 < end.size {
+        return Ok(());
+    }
+    let end = SignedTree { size: TreeSize(end.size), root: proofline_ledger::Hash::from_slice(&end.root).unwrap_or_default() };
+    Ok(verify_consistency(head(older), head(end), &[])?)
+}
+
+fn head(tree: SignedTree) -> TreeHead<LogHash> {
+    TreeHead { size: proofline_verifier::TreeSize(tree.size.leaves()), root: LogHash::from_bytes(tree.root.0) }
+}

@@ -1,0 +1,209 @@
+//! The directory of a stopped node, and a copy of its state to which its Raft log is applied.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    path::PathBuf,
+    sync::Arc,
+    thread::JoinHandle,
+};
+
+use bytes::Bytes;
+use openraft::{
+    CommittedLeaderId, Entry, EntryPayload, LogId, LogIdOptionExt as _, Membership, RaftLogReader as _, StorageError, Vote,
+    storage::RaftLogStorage as _,
+};
+use proofline_ledger::{EntryIndex, Hash, KeyIndex, LogEnd, TreeSize, listing};
+
+use super::refuse;
+use crate::{
+    checkpoint::divergence_record,
+    config::Config,
+    error::NodeError,
+    failure, genesis,
+    member::Member,
+    payloads::Vault,
+    raft::{
+        log::RaftLog,
+        replica::{ApplyError, RecoveryError, StateMachine},
+    },
+    storage::{
+        data_dir::{DataDir, NodeIdentity},
+        state::{StateDb, StateStore, StateWriter},
+    },
+};
+
+/// Waits for a thread when it is dropped: a database must not be in use when the process ends. Declare it after what the thread serves.
+struct JoinOnDrop(Option<JoinHandle<()>>);
+
+impl Drop for JoinOnDrop {
+    fn drop(&mut self) {
+        drop(self.0.take().map(JoinHandle::join));
+    }
+}
+
+/// A directory that is removed when this is dropped.
+struct ScratchDir(PathBuf);
+
+impl Drop for ScratchDir {
+    fn drop(&mut self) {
+        drop(fs::remove_dir_all(&self.0));
+    }
+}
+
+pub(super) struct Survivor {
+    raft_log: RaftLog,
+    _writing: JoinOnDrop,
+    last: LogId<u64>,
+    store: StateStore,
+    writer: StateWriter,
+    dir: DataDir,
+}
+
+/// The state after applying a prefix of the Raft log.
+pub(super) struct RebuiltState {
+    machine: StateMachine,
+    _applying: JoinOnDrop,
+    store: StateStore,
+    /// How far the log is known to be committed.
+    pub(super) committed: TreeSize,
+    /// From there on: the size of the log before each Raft entry.
+    sizes: Vec<(u64, TreeSize)>,
+    _scratch: ScratchDir,
+}
+
+fn read_error(error: StorageError<u64>) -> NodeError {
+    RecoveryError::Read(Box::new(error)).into()
+}
+
+impl Survivor {
+    pub(super) async fn of(config: &Config) -> Result<Self, NodeError> {
+        if !DataDir::is_initialised(&config.data_dir)? {
+            return refuse(format!("{} is not the data directory of a node", config.data_dir.display()));
+        }
+        let identity = NodeIdentity { origin: config.genesis.origin.clone(), node_id: config.node_id };
+        let survivor = Self::open(DataDir::open(&config.data_dir, identity)?).await?;
+        genesis::check(&*survivor.store.view(), &config.genesis)?;
+        Ok(survivor)
+    }
+
+    pub(super) async fn open(dir: DataDir) -> Result<Self, NodeError> {
+        divergence_record::check(dir.root())?;
+        let (store, writer) = StateStore::open(&dir)?;
+        // Nothing is applied to this state, so all of it is on the disk.
+        let (journal, writing) = RaftLog::open(&dir, Box::new(|_| Ok(())), failure::channel().0)?;
+        let mut it = Self { raft_log: journal, _writing: JoinOnDrop(Some(writing)), last: LogId::default(), store, writer, dir };
+        it.raft_log.follow_state(it.store.view().position()?.applied).await?;
+        it.last = it.raft_log.get_log_state().await.map_err(read_error)?.last_log_id.unwrap_or_default();
+        Ok(it)
+    }
+
+    /// Returns term and index of the last record.
+    pub(super) fn raft_log_end(&self) -> (u64, u64) {
+        (self.last.leader_id.term, self.last.index)
+    }
+
+    pub(super) fn origin(&self) -> Result<String, NodeError> {
+        Ok(listing::origin(&*self.store.view())?)
+    }
+
+    /// Applies the Raft entries before `end` to a copy of the state, committed or not.
+    pub(super) async fn rebuild(&mut self, end: u64) -> Result<RebuiltState, NodeError> {
+        // Below the state, where the next start removes what a crash leaves.
+        let scratch = ScratchDir(self.dir.state().join("recovery"));
+        let dir = DataDir::open(&scratch.0, self.dir.identity().clone())?;
+        self.store.copy_to(&dir)?;
+        let (store, writer) = StateStore::open(&dir)?;
+        let mut next = store.view().position()?.applied.next_index();
+        let (machine, applying) = StateMachine::start(store.clone(), writer, &dir.identity().origin, failure::channel().0)?;
+        let size = machine.progress().borrow().tree_size;
+        let mut it = RebuiltState {
+            machine,
+            _applying: JoinOnDrop(Some(applying)),
+            store,
+            committed: size,
+            sizes: vec![(next, size)],
+            _scratch: scratch,
+        };
+        let end = end.min(self.raft_log.get_log_state().await.map_err(read_error)?.last_log_id.next_index());
+        tracing::info!(records = end.saturating_sub(next), "applying the journal");
+        while next < end {
+            let entries = self.raft_log.limited_get_log_entries(next, end).await.map_err(read_error)?;
+            if entries.is_empty() {
+                return refuse(format!("the journal lacks record {next}"));
+            }
+            for entry in entries {
+                it.machine.apply_entries(vec![entry]).await?;
+                let size = it.machine.progress().borrow().tree_size;
+                next += 1;
+                // A majority cosigned everything before a successor, and the successor's first entries follow from that.
+                if next <= self.raft_log.committed().next_index() || size.log() > it.committed.log() {
+                    it.committed = size;
+                    it.sizes.clear();
+                }
+                it.sizes.push((next, size));
+            }
+        }
+        if it.committed == TreeSize(0) { refuse("this node has no committed entry: there is no log to continue") } else { Ok(it) }
+    }
+
+    /// As [`Self::rebuild`], in the directory of an earlier copy.
+    pub(super) async fn rebuild_instead(&mut self, earlier: RebuiltState, end: u64) -> Result<RebuiltState, NodeError> {
+        drop(earlier);
+        self.rebuild(end).await
+    }
+
+    /// Begins the successor in the copy, with this node as its only member, and installs it.
+    pub(super) async fn continue_with(&mut self, kept: RebuiltState, ending: LogEnd, config: &Config) -> Result<(), NodeError> {
+        let own = config.node_id;
+        let configured = config.members.iter().find(|member| member.node_id == own).map(Member::from);
+        let member = configured.or(kept.state().position()?.membership.membership().get_node(&own).cloned());
+        let Some(member) = member else { return refuse(format!("node {own} is not among the members of its configuration")) };
+        let vault = Vault::open(&self.dir.payloads(), config.payload_reserve)?;
+        while !vault.has_all_entries() {
+            vault.copy_entries(&kept.store)?;
+        }
+        kept.machine.succeed(ending).await.map_err(|error| match error {
+            ApplyError::NoSuccessor(refusal) => NodeError::Refused(format!("the order is refused: {refusal}")),
+            other => other.into(),
+        })?;
+
+        let term =
+            self.raft_log.read_vote().await.map_err(read_error)?.map_or(0, |vote| vote.leader_id.term).max(self.last.leader_id.term) + 1;
+        let alone = Membership::new(vec![BTreeSet::from([own])], BTreeMap::from([(own, member)]));
+        let log_id = LogId::new(CommittedLeaderId::new(term, own), self.last.index + 1);
+        kept.machine.apply_entries(vec![Entry { log_id, payload: EntryPayload::Membership(alone) }]).await?;
+        let snapshot = kept.store.build_snapshot()?;
+
+        self.store.ended().take_from(kept.store.ended(), kept.state().log())?;
+        self.raft_log.save_vote(&Vote::new(term, own)).await.map_err(read_error)?;
+        self.writer.install(&snapshot.meta, &snapshot.files)?;
+        Ok(self.raft_log.follow_state(Some(log_id)).await?)
+    }
+}
+
+impl RebuiltState {
+    pub(super) fn state(&self) -> Arc<StateDb> {
+        self.store.view()
+    }
+
+    /// Returns the first Raft entry that leads beyond `size`, and the size before it.
+    pub(super) fn end_within(&self, size: TreeSize) -> (u64, TreeSize) {
+        self.sizes.iter().copied().rfind(|(_, before)| *before <= size.max(self.committed)).unwrap_or_default()
+    }
+
+    pub(super) fn entries_from(&self, size: TreeSize) -> Result<Vec<Bytes>, NodeError> {
+        Ok(listing::entries(&*self.state(), EntryIndex(size.0), EntryIndex(u64::MAX), usize::MAX)?.into_iter().map(Bytes::from).collect())
+    }
+
+    /// Computes the root of the map over all entries.
+    pub(super) fn map_root(&self) -> Result<Hash, NodeError> {
+        let state = self.state();
+        let (size, mut keys) = (listing::head(&*state)?.size, KeyIndex::open(&*state)?);
+        while keys.size() < size {
+            keys.advance(&*state, size)?;
+            state.write_own(keys.take_changes(None))?;
+        }
+        Ok(keys.root())
+    }
+}

@@ -1,0 +1,137 @@
+//! `proofline-node serve-log`: one ended log, read-only and without Raft.
+
+use std::{
+    net::SocketAddr,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
+
+use proofline_ledger::{Divergence, Replay};
+use proofline_proto::{logs, v1};
+use serde::Deserialize;
+use tokio::net::TcpListener;
+use tokio_util::sync::CancellationToken;
+
+use crate::{
+    api::{
+        grpc::{ArchivedLogServer, LiveClusterClient, LogRouter},
+        http, listeners,
+    },
+    config::{CLIENT_CONNECTIONS, TlsPaths},
+    error::NodeError,
+    member::Member,
+    net::tls::{Credentials, Security, Transport},
+    storage::{
+        archive::{TileArchiveReader, read},
+        state::{EndedLog, StateDb},
+    },
+};
+
+const RETRY_DELAY: Duration = Duration::from_secs(2);
+const LOG_EVERY_ENTRIES: u64 = 1_000_000;
+
+/// The configuration file. Paths are relative to it.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ServeLogConfig {
+    log: u32,
+    /// A copy of `logs/N`, or of a whole data directory.
+    directory: PathBuf,
+    /// Tiles from which `directory` is made if it does not exist.
+    archive: Option<PathBuf>,
+    client_listen: SocketAddr,
+    tiles_listen: Option<SocketAddr>,
+    client_tls: Option<TlsPaths>,
+    nodes: Vec<NodeAddress>,
+}
+
+/// A node of the newest log.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct NodeAddress {
+    name: String,
+    client_address: String,
+}
+
+/// Serves until `shutdown`.
+///
+/// # Errors
+/// [`NodeError`] when the configuration cannot be used, or the copy is not the log that it names.
+pub async fn run(config: &Path, insecure_loopback: bool, shutdown: CancellationToken) -> Result<(), NodeError> {
+    let wrong = |problem: &dyn std::fmt::Display| NodeError::Refused(format!("{}: {problem}", config.display()));
+    let file: ServeLogConfig = toml::from_str(&String::from_utf8_lossy(&read(config)?)).map_err(|error| wrong(&error))?;
+    let base = config.parent().unwrap_or(Path::new("."));
+    let (transport, clients, anybody) = match (insecure_loopback, file.client_tls) {
+        (true, _) => (Transport::Plaintext, Security::Plaintext, Security::Plaintext),
+        (false, None) => return Err(wrong(&"client_tls is missing: add it, or start with --insecure-loopback for development")),
+        (false, Some(paths)) => {
+            let own = Arc::new(Credentials::open(paths.below(base))?);
+            (Transport::mutual(Arc::clone(&own))?, Security::Mutual(Arc::clone(&own)), Security::Optional(own))
+        }
+    };
+    let connect = |NodeAddress { name, client_address }| {
+        let member = Member { name, client_address, ..Member::default() };
+        transport.channel_for_clients(&member).map(|channel| (member.name, channel)).map_err(|error| wrong(&error))
+    };
+    let newest = LiveClusterClient::new(file.nodes.into_iter().map(connect).collect::<Result<_, _>>()?);
+    let directory = state_in(&base.join(file.directory), file.log)?;
+    let Some(ends) = shutdown.run_until_cancelled(ends(&newest, file.log)).await else { return Ok(()) };
+    let end =
+        ends.iter().find(|end| logs::log_of(end.size) == file.log).ok_or_else(|| wrong(&format!("log {} has not ended", file.log)))?;
+    if !directory.exists() {
+        let archive = file.archive.ok_or_else(|| wrong(&format!("{} does not exist, and no archive is named", directory.display())))?;
+        EndedLog::rebuild(&directory, end, |empty| replay(&base.join(archive), &ends, empty, &shutdown))?;
+    }
+    let desk = LogRouter::Archive(Arc::new(ArchivedLogServer::new(EndedLog::open(&directory, end)?, newest)));
+    let bind = async |address| TcpListener::bind(address).await.map_err(|source| NodeError::Bind { address, source });
+    if let Some(address) = file.tiles_listen {
+        tokio::spawn(listeners::serve_tiles(bind(address).await?, anybody, http::routes_of(desk.clone()), shutdown.clone())?);
+    }
+    let (socket, connections) = (bind(file.client_listen).await?, usize::try_from(CLIENT_CONNECTIONS).unwrap_or(usize::MAX));
+    let address = socket.local_addr()?;
+    let serving = listeners::serve_public(socket, clients, desk.services(), connections, shutdown.clone())?;
+    tracing::info!(origin = end.origin, entries = logs::within(end.size), clients = %address, "serving");
+    shutdown.run_until_cancelled(serving).await;
+    Ok(())
+}
+
+/// Finds the log's state in a copy.
+fn state_in(copy: &Path, log: u32) -> Result<PathBuf, NodeError> {
+    let payloads = copy.join("payloads");
+    if payloads.exists() {
+        let path = payloads.display();
+        return Err(NodeError::Refused(format!("{path} exists, and no erasure would reach it here: serve a copy of `logs/{log}` alone")));
+    }
+    Ok(if copy.join("logs").exists() { copy.join(format!("logs/{log}")) } else { copy.to_owned() })
+}
+
+/// Waits until a node says how the logs up to `log` ended.
+async fn ends(newest: &LiveClusterClient, log: u32) -> Vec<v1::Predecessor> {
+    loop {
+        match newest.logs().await {
+            Ok(listed) => return (0..=log).zip(listed.logs).filter_map(|(_, log)| log.end).collect(),
+            Err(status) => tracing::warn!("waiting: {}", status.message()),
+        }
+        tokio::time::sleep(RETRY_DELAY).await;
+    }
+}
+
+/// Derives the state from the first entry of the first log on: a log begins with what the one before it left.
+fn replay(archive: &Path, ends: &[v1::Predecessor], empty: StateDb, shutdown: &CancellationToken) -> Result<StateDb, NodeError> {
+    let diverged = |divergence: Divergence| NodeError::Refused(format!("{}: {divergence}", archive.display()));
+    let mut replay = Replay::over(empty).map_err(diverged)?;
+    for end in ends {
+        let (log, entries) = (logs::log_of(end.size), logs::within(end.size));
+        TileArchiveReader::open(archive, log)?.each(logs::first(log)..end.size, |index, entry| {
+            if index.is_multiple_of(LOG_EVERY_ENTRIES) {
+                tracing::info!(log, done = logs::within(index), of = entries, "rebuilding from tiles");
+            }
+            if shutdown.is_cancelled() {
+                return Err(NodeError::Refused("stopped while rebuilding from tiles: the next start begins again".to_owned()));
+            }
+            replay.push(entry).map_err(diverged)
+        })?;
+    }
+    Ok(replay.finish().map_err(diverged)?.1)
+}

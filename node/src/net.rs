@@ -1,0 +1,7 @@
+//! TLS, certificates and outgoing HTTP. The listeners are in `api::listeners`.
+
+pub mod certificates;
+pub(crate) mod http_client;
+pub(crate) mod open_files;
+pub(crate) mod status;
+pub mod tls;

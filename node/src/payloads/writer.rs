@@ -1,0 +1,303 @@
+//! The payload store's writer thread. It serializes puts with erasure and sweep steps, so nothing is stored under a key that is being
+//! destroyed.
+
+use std::{
+    collections::BTreeMap,
+    io,
+    sync::{
+        Arc,
+        mpsc::{SyncSender, sync_channel},
+    },
+    thread::{self, JoinHandle},
+    time::Duration,
+};
+
+use arc_swap::ArcSwap;
+use proofline_ledger::CommittedPayload;
+use proofline_proto::v1;
+use ring::rand::{SecureRandom as _, SystemRandom};
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore, mpsc, mpsc::error::TryRecvError, oneshot, watch},
+    time::{Instant, MissedTickBehavior},
+};
+use tokio_util::sync::CancellationToken;
+
+use super::{MaintenanceStep, PayloadMaintenance, PutOutcome, VaultError, vault::Vault};
+use crate::{
+    failure::FailureReporter,
+    raft::{clock_guard::unix_ns, replica::Progress},
+    storage::state::StateStore,
+};
+
+/// Concurrency limit for client payloads: each holds its content in memory.
+const CLIENTS_MAX: usize = 16;
+/// The same for other nodes.
+const NODES_MAX: usize = 16;
+/// Capacity of the writer's request queue.
+const QUEUE_CAPACITY: usize = 64;
+/// Interval between sweeps for expired payloads.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
+
+enum WriterRequest {
+    Put { payload: Box<CommittedPayload>, salt: Vec<u8>, content: Vec<u8>, done: oneshot::Sender<Result<PutOutcome, VaultError>> },
+    CatchUp,
+    Sweep,
+}
+
+/// A shared handle to the payload store.
+#[derive(Clone, Debug)]
+pub struct Payloads {
+    vault: Arc<Vault>,
+    requests: mpsc::Sender<WriterRequest>,
+    clients: Arc<Semaphore>,
+    nodes: Arc<Semaphore>,
+    held: Arc<ArcSwap<BTreeMap<String, u64>>>,
+    incarnation: [u8; 16],
+    repair_cursors: Arc<ArcSwap<BTreeMap<u64, RepairCursor>>>,
+}
+
+/// How far this node has scanned another node's payload list.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct RepairCursor {
+    /// The incarnation that the other node's sequence numbers belong to.
+    pub(super) incarnation: Vec<u8>,
+    /// Payloads up to this number are stored here, or are not wanted.
+    pub(super) number: u64,
+}
+
+/// The store's single writer, before its thread starts.
+pub struct PayloadWriter {
+    vault: Arc<Vault>,
+    state: StateStore,
+    requests: mpsc::Receiver<WriterRequest>,
+    failures: FailureReporter,
+    chores: PayloadMaintenance,
+    held: Arc<ArcSwap<BTreeMap<String, u64>>>,
+}
+
+impl PayloadWriter {
+    /// Applies all pending erasures, and takes ownership of the store.
+    ///
+    /// On return: no key remains of a subject that the state lists as erased.
+    ///
+    /// # Errors
+    /// [`VaultError`] when the disk fails.
+    pub fn open(vault: Vault, state: StateStore, failures: FailureReporter) -> Result<(Self, Payloads), VaultError> {
+        loop {
+            let erased = vault.destroy_keys(&*state.view(), unix_ns())?;
+            if erased == 0 {
+                break;
+            }
+            tracing::info!(erased, "erasures were carried out before serving");
+        }
+        let (vault, held) = (Arc::new(vault), Arc::<ArcSwap<_>>::default());
+        let (sender, requests) = mpsc::channel(QUEUE_CAPACITY);
+        let payloads = Payloads {
+            vault: Arc::clone(&vault),
+            requests: sender,
+            clients: Arc::new(Semaphore::new(CLIENTS_MAX)),
+            nodes: Arc::new(Semaphore::new(NODES_MAX)),
+            held: Arc::clone(&held),
+            incarnation: incarnation()?,
+            repair_cursors: Arc::default(),
+        };
+        Ok((Self { vault, state, requests, failures, chores: PayloadMaintenance::default(), held }, payloads))
+    }
+
+    /// Starts the writer and rewriter threads. They exit when the last [`Payloads`] is dropped, or on the first error.
+    ///
+    /// # Errors
+    /// When a thread cannot be spawned.
+    pub fn start(self) -> io::Result<JoinHandle<()>> {
+        let rewriter = Rewriter::start(Arc::clone(&self.vault), self.failures.clone())?;
+        thread::Builder::new().name("payloads".to_owned()).spawn(move || self.serve(rewriter))
+    }
+
+    fn serve(mut self, rewriter: Rewriter) {
+        let worked = self.work(&rewriter);
+        rewriter.stop(&self.vault);
+        if let Err(error) = worked {
+            tracing::error!(%error, "the payload store stopped");
+            self.failures.report((&error).into());
+        }
+    }
+
+    /// Puts have priority. One maintenance step runs between two puts, and steps continue while the queue is empty.
+    fn work(&mut self, rewriter: &Rewriter) -> Result<(), VaultError> {
+        // What was removed before this process began may still be in files.
+        rewriter.wake();
+        let mut step = MaintenanceStep::Done;
+        loop {
+            let request = match self.requests.try_recv() {
+                Err(TryRecvError::Empty) if step == MaintenanceStep::Nothing => {
+                    self.requests.blocking_recv().ok_or(TryRecvError::Disconnected)
+                }
+                other => other,
+            };
+            match request {
+                Ok(WriterRequest::Sweep) => {
+                    self.chores.sweep(&*self.state.view())?;
+                    rewriter.wake();
+                }
+                Ok(WriterRequest::CatchUp) => self.chores.erase(),
+                Ok(WriterRequest::Put { payload: of, salt, content, done }) => {
+                    let content = zeroize::Zeroizing::new(content);
+                    let put = self.vault.put(&*self.state.view(), &of, &salt, &content)?;
+                    // The caller may be gone.
+                    drop(done.send(Ok(put)));
+                }
+                Err(TryRecvError::Empty) => (),
+                Err(TryRecvError::Disconnected) => return Ok(()),
+            }
+            let before = step;
+            step = self.chores.step(&self.vault, &*self.state.view(), unix_ns())?;
+            if before == MaintenanceStep::RowsGone && step != MaintenanceStep::RowsGone {
+                rewriter.wake();
+            }
+            if step == MaintenanceStep::Nothing && !self.vault.has_all_entries() {
+                self.vault.copy_entries(&self.state)?;
+                step = MaintenanceStep::Done;
+            }
+            if step == MaintenanceStep::Counted {
+                self.held.store(Arc::new(self.chores.held().clone()));
+            }
+        }
+    }
+}
+
+/// The background thread that compacts files after erasures.
+struct Rewriter {
+    wake: SyncSender<()>,
+    stopping: CancellationToken,
+    thread: JoinHandle<()>,
+}
+
+impl Rewriter {
+    fn start(vault: Arc<Vault>, failures: FailureReporter) -> io::Result<Self> {
+        let (wake, woken) = sync_channel(1);
+        let stopping = CancellationToken::new();
+        let is_stopping = stopping.clone();
+        let work = move || {
+            while woken.recv().is_ok() {
+                match vault.rewrite() {
+                    Ok(true) => (),
+                    Ok(false) => tracing::info!("files from before an erasure still exist: they will be rewritten later"),
+                    Err(_) if is_stopping.is_cancelled() => return,
+                    Err(error) => {
+                        tracing::error!(%error, "cannot rewrite files of the payload store");
+                        return failures.report((&error).into());
+                    }
+                }
+            }
+        };
+        let thread = thread::Builder::new().name("payload-files".to_owned()).spawn(work)?;
+        Ok(Self { wake, stopping, thread })
+    }
+
+    /// Wakes the thread, or schedules another pass if it is busy.
+    fn wake(&self) {
+        // Full: a pass is already scheduled. Closed: its error was reported.
+        let _ = self.wake.try_send(());
+    }
+
+    fn stop(self, vault: &Vault) {
+        self.stopping.cancel();
+        drop(self.wake);
+        vault.stop_rewriting();
+        drop(self.thread.join());
+    }
+}
+
+fn incarnation() -> Result<[u8; 16], VaultError> {
+    let mut drawn = [0; 16];
+    SystemRandom::new().fill(&mut drawn).map_err(|_| VaultError::Randomness)?;
+    Ok(drawn)
+}
+
+impl Payloads {
+    /// Returns the store, for reading.
+    #[must_use]
+    pub fn vault(&self) -> &Arc<Vault> {
+        &self.vault
+    }
+
+    /// Returns the id that distinguishes this process's sequence numbers from those of other processes.
+    #[must_use]
+    pub fn incarnation(&self) -> [u8; 16] {
+        self.incarnation
+    }
+
+    /// Publishes how far this node has scanned the other nodes' payload lists.
+    pub(super) fn set_repair_cursors(&self, reached: &BTreeMap<u64, RepairCursor>) {
+        self.repair_cursors.store(Arc::new(reached.clone()));
+    }
+
+    /// Returns this node's last sequence number, and its repair cursor for each other node.
+    #[must_use]
+    pub fn progress(&self) -> v1::PayloadProgress {
+        let of = |(node_id, reached): (&u64, &RepairCursor)| v1::PayloadReached {
+            node_id: *node_id,
+            incarnation: reached.incarnation.clone(),
+            number: reached.number,
+        };
+        let reached = self.repair_cursors.load().iter().map(of).collect();
+        v1::PayloadProgress { incarnation: self.incarnation.to_vec(), last: self.vault.last_number(), reached }
+    }
+
+    /// Acquires a permit for a client's payload; `None` at the concurrency limit.
+    #[must_use]
+    pub fn admit_client(&self) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.clients).try_acquire_owned().ok()
+    }
+
+    /// Acquires a permit for another node's payload.
+    #[must_use]
+    pub fn admit_node(&self) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.nodes).try_acquire_owned().ok()
+    }
+
+    /// Stores a payload that was checked against its commitment.
+    ///
+    /// # Errors
+    /// [`VaultError::Stopped`] when the thread has ended: the node does, too.
+    pub async fn put(&self, committed: CommittedPayload, salt: Vec<u8>, content: Vec<u8>) -> Result<PutOutcome, VaultError> {
+        let (done, answer) = oneshot::channel();
+        let request = WriterRequest::Put { payload: Box::new(committed), salt, content, done };
+        self.requests.send(request).await.map_err(|_| VaultError::Stopped)?;
+        answer.await.map_err(|_| VaultError::Stopped)?
+    }
+
+    /// Returns the number of a tenant's expired payloads kept by holds, as of the last complete sweep.
+    #[must_use]
+    pub fn held(&self, tenant: &str) -> u64 {
+        self.held.load().get(tenant).copied().unwrap_or(0)
+    }
+
+    /// Triggers erasures as they are applied, and periodic sweeps, until shutdown.
+    pub async fn follow(self, mut progress: watch::Receiver<Progress>, shutdown: CancellationToken) {
+        let mut sweeps = tokio::time::interval_at(Instant::now() + SWEEP_INTERVAL, SWEEP_INTERVAL);
+        sweeps.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut known = None;
+        loop {
+            let now = *progress.borrow_and_update();
+            let seen = (now.erasures, now.taken);
+            if known != Some(seen) {
+                known = Some(seen);
+                if self.requests.send(WriterRequest::CatchUp).await.is_err() {
+                    return;
+                }
+            }
+            let request = tokio::select! {
+                () = shutdown.cancelled() => return,
+                changed = progress.wait_for(|now| (now.erasures, now.taken) != seen) => match changed {
+                    Ok(_) => continue,
+                    Err(_) => return,
+                },
+                _ = sweeps.tick() => WriterRequest::Sweep,
+            };
+            if self.requests.send(request).await.is_err() {
+                return;
+            }
+        }
+    }
+}

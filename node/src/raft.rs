@@ -1,0 +1,17 @@
+//! Consensus: the Raft log, elections, the transport between nodes, and the write path.
+//!
+//! A submission waits in the `inbox`, the `proposer` batches it into a Raft entry, `log` syncs it, `transport` replicates it, and `replica`
+//! applies it.
+
+pub mod clock_guard;
+pub mod elections;
+pub mod inbox;
+pub mod leadership;
+pub mod log;
+pub mod peer_client;
+pub mod peer_monitor;
+pub mod proposer;
+pub(crate) mod published;
+pub mod replica;
+pub mod transport;
+pub(crate) mod types;

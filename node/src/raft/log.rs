@@ -1,0 +1,381 @@
+//! The Raft log of this node.
+//!
+//! Holds the entries, the vote and the commit position, in a database and a high-water file of its own. A node acknowledges entries based
+//! on this log, hence the invariants: an entry is on disk before it is acknowledged; a log that changed, or lost what its mark covers, is
+//! refused at the next start; after a failed write nothing more is written.
+//!
+//! It does not parse groups, and it never repairs. A node whose Raft log is refused rejoins the cluster as a new one.
+
+mod cache;
+mod error;
+mod extent;
+mod handle;
+mod layout;
+mod mark;
+mod open;
+mod record;
+mod records;
+mod unsynced;
+mod writer;
+
+use std::{fmt::Debug, ops::RangeBounds, sync::Arc, thread::JoinHandle};
+
+use arc_swap::ArcSwap;
+use openraft::{
+    AnyError, Entry, LogId, LogState, OptionalSend, RaftLogReader, StorageError, StorageIOError, Vote,
+    storage::{LogFlushed, RaftLogStorage},
+};
+use tokio::sync::watch;
+
+use self::{
+    cache::{EntryCache, EntryCacheWriter, payload_bytes},
+    handle::{RaftLogCommand, WriterHandle},
+    mark::HighWaterFile,
+    records::RecordDb,
+    writer::{LogBounds, RaftLogWriter},
+};
+pub use self::{error::RaftLogError, extent::LogExtent, record::RecordDamage, unsynced::UnsyncedIndex, writer::FlushState};
+use crate::{failure::FailureReporter, raft::types::TypeConfig, storage::data_dir::DataDir};
+
+/// Payload bytes that one append to a follower carries at most, unless a single entry is larger.
+const APPEND_BYTES_MAX: usize = 4 << 20;
+
+/// The Raft log, as Raft writes it. Its thread ends when this is dropped.
+#[derive(Debug)]
+pub struct RaftLog {
+    reader: RaftEntryReader,
+    writer: WriterHandle,
+    recent: EntryCacheWriter,
+    // Keeps the directory locked as long as this writes to it.
+    dir: DataDir,
+    committed: Option<LogId<u64>>,
+    unsynced: UnsyncedIndex,
+    vote: watch::Sender<Option<Vote<u64>>>,
+}
+
+/// What a directory contains of a Raft log, before it is opened.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RaftLogPresence {
+    /// Nothing: it was never created, or everything is gone.
+    None,
+    /// It was created, and nothing was ever acknowledged from it.
+    Unused,
+    /// There are records, or a mark that requires some.
+    Used,
+}
+
+/// The Raft log, as replication and apply read it. Clones are cheap.
+#[derive(Clone)]
+pub struct RaftEntryReader {
+    records: Arc<RecordDb>,
+    recent: EntryCache,
+    bounds: Arc<ArcSwap<LogBounds>>,
+}
+
+impl RaftLog {
+    /// Inspects the directory without opening the database.
+    ///
+    /// # Errors
+    /// [`RaftLogError`] when there is a high-water file that cannot be read.
+    pub fn trace(dir: &DataDir) -> Result<RaftLogPresence, RaftLogError> {
+        open::trace(&dir.raft_log(), &dir.high_water())
+    }
+
+    /// Creates the high-water file of a new Raft log.
+    ///
+    /// On return: it is durable. A crash inside leaves nothing.
+    ///
+    /// # Errors
+    /// [`RaftLogError`] when the disk failed.
+    pub fn create(dir: &DataDir) -> Result<(), RaftLogError> {
+        HighWaterFile::create(&dir.high_water())
+    }
+
+    /// Opens the Raft log of `dir` and verifies all of it, or creates an empty one. `flush_state` is called on the writer thread before
+    /// records are purged; the thread ends when the log is dropped.
+    ///
+    /// # Errors
+    /// [`RaftLogError`] when the log is damaged, shorter than what was acknowledged, or not accessible.
+    pub fn open(dir: &DataDir, flush_state: FlushState, failures: FailureReporter) -> Result<(Self, JoinHandle<()>), RaftLogError> {
+        let recent = EntryCache::new();
+        let opened = open::open(&dir.raft_log(), &dir.high_water())?;
+        let committed = opened.committed;
+        let (thread, writer) = RaftLogWriter::new(opened, flush_state, failures);
+        let reader = RaftEntryReader { records: Arc::clone(&thread.records), recent: recent.clone(), bounds: Arc::clone(&thread.bounds) };
+        let (recent, unsynced) = (EntryCacheWriter::new(recent), writer.unsynced());
+        let vote = watch::Sender::new(reader.bounds().vote);
+        Ok((Self { reader, writer, recent, dir: dir.clone(), committed, unsynced, vote }, thread.start()?))
+    }
+
+    /// Returns the sync barrier that a commit must pass before it is sent to another node.
+    pub fn unsynced(&self) -> UnsyncedIndex {
+        self.unsynced.clone()
+    }
+
+    /// Returns the newest vote. It changes before any entry does that was written under an older one.
+    pub fn vote(&self) -> watch::Receiver<Option<Vote<u64>>> {
+        self.vote.subscribe()
+    }
+
+    /// Returns a reader.
+    #[must_use]
+    pub fn reader(&self) -> RaftEntryReader {
+        self.reader.clone()
+    }
+
+    /// Returns how far the log is known to be committed.
+    #[must_use]
+    pub fn committed(&self) -> Option<LogId<u64>> {
+        self.committed
+    }
+
+    /// Reconciles the log with a state that ends at `applied`: a crash between the installation of a snapshot and the purge after it leaves
+    /// a log that ends before the state, or contradicts it. Raft itself misses the case of a contradicting log whose last term is higher.
+    ///
+    /// On return: the log holds `applied`, or begins right after it.
+    ///
+    /// # Errors
+    /// [`RaftLogError::StateBehind`] when the state ends before the log begins.
+    pub async fn follow_state(&mut self, applied: Option<LogId<u64>>) -> Result<(), RaftLogError> {
+        let bounds = self.reader.bounds();
+        if let Some(purged) = bounds.purged.filter(|purged| applied.is_none_or(|applied| applied.index < purged.index)) {
+            return Err(RaftLogError::StateBehind { applied, purged });
+        }
+        match applied {
+            Some(applied) if !self.reader.holds(&applied)? => self.purge_through(applied).await,
+            _ => Ok(()),
+        }
+    }
+
+    async fn add(&mut self, entries: Vec<Entry<TypeConfig>>) -> Result<(), RaftLogError> {
+        self.writer.synced().await?;
+        let bounds = self.reader.bounds();
+        let may_go_ahead = UnsyncedIndex::is_allowed(&entries, bounds.vote, self.dir.identity().node_id);
+        match entries.first().filter(|entry| may_go_ahead && entry.log_id.index == bounds.next()) {
+            Some(entry) => self.writer.append_ahead(entry.clone())?,
+            None => self.writer.run(RaftLogCommand::Append(entries.clone())).await?,
+        }
+        // The cache always keeps its newest entry, so no reader queries the database for one that is not synced yet.
+        entries.into_iter().for_each(|entry| self.recent.push(entry));
+        Ok(())
+    }
+
+    async fn truncate_since(&mut self, since: LogId<u64>) -> Result<(), RaftLogError> {
+        self.writer.synced().await?;
+        self.recent.truncate(since.index);
+        self.writer.run(RaftLogCommand::Truncate(since)).await
+    }
+
+    async fn purge_through(&mut self, upto: LogId<u64>) -> Result<(), RaftLogError> {
+        self.writer.synced().await?;
+        // A purge may contradict the log, and remove its end too. Purges are rare.
+        self.recent.clear();
+        self.writer.run(RaftLogCommand::Purge(upto)).await
+    }
+}
+
+impl RaftEntryReader {
+    fn bounds(&self) -> LogBounds {
+        **self.bounds.load()
+    }
+
+    /// Returns how large the log is now.
+    #[must_use]
+    pub fn extent(&self) -> LogExtent {
+        self.bounds().extent
+    }
+
+    /// Returns whether the log holds `log_id`, or ended with it when it was purged.
+    fn holds(&self, log_id: &LogId<u64>) -> Result<bool, RaftLogError> {
+        if self.bounds().purged == Some(*log_id) {
+            return Ok(true);
+        }
+        Ok(self.entry(log_id.index)?.is_some_and(|entry| entry.log_id == *log_id))
+    }
+
+    /// Returns the entries in `from..to`, up to `bytes_max`, but at least one if there is one.
+    async fn read(&self, from: u64, to: u64, bytes_max: usize) -> Result<Vec<Entry<TypeConfig>>, RaftLogError> {
+        let bounds = self.bounds();
+        let from = from.max(bounds.purged.map_or(0, |at| at.index.saturating_add(1)));
+        // A leader's newest entry may be only in the cache.
+        let to = to.min(bounds.next().saturating_add(self.recent.entry(bounds.next()).is_some().into()));
+        let mut batch = EntryBatch { entries: Vec::new(), bytes: 0, bytes_max };
+        let missing = (from..to).find(|index| match self.recent.entry(*index) {
+            Some(entry) => !batch.take(Entry::clone(&entry)),
+            None => true,
+        });
+        let Some(from) = missing.filter(|_| !batch.is_full()) else { return Ok(batch.entries) };
+        let reader = self.clone();
+        let removals = bounds.removals;
+        tokio::task::spawn_blocking(move || reader.read_on(batch, from, to, removals)).await.map_err(|_| RaftLogError::Stopped)?
+    }
+
+    fn read_on(&self, mut batch: EntryBatch, from: u64, to: u64, removals: u64) -> Result<Vec<Entry<TypeConfig>>, RaftLogError> {
+        for index in from..to {
+            let taken = match self.entry(index)? {
+                Some(entry) => batch.take(entry),
+                // A record that is missing although nothing was removed since this read began.
+                None if self.bounds().removals == removals => return Err(RaftLogError::Hole { missing: index }),
+                None => false,
+            };
+            if !taken {
+                break;
+            }
+        }
+        Ok(batch.entries)
+    }
+
+    fn entry(&self, index: u64) -> Result<Option<Entry<TypeConfig>>, RaftLogError> {
+        if let Some(entry) = self.recent.entry(index) {
+            return Ok(Some(Entry::clone(&entry)));
+        }
+        let Some(bytes) = self.records.record(index)? else { return Ok(None) };
+        record::decode(index, bytes).map(Some).map_err(|damage| RaftLogError::RecordDamaged { index, damage })
+    }
+}
+
+/// A size-limited batch of entries being read.
+struct EntryBatch {
+    entries: Vec<Entry<TypeConfig>>,
+    bytes: usize,
+    bytes_max: usize,
+}
+
+impl EntryBatch {
+    /// Adds `entry` unless the limit is reached; returns whether it did.
+    fn take(&mut self, entry: Entry<TypeConfig>) -> bool {
+        if self.is_full() {
+            return false;
+        }
+        self.bytes = self.bytes.saturating_add(payload_bytes(&entry));
+        self.entries.push(entry);
+        true
+    }
+
+    fn is_full(&self) -> bool {
+        !self.entries.is_empty() && self.bytes >= self.bytes_max
+    }
+}
+
+impl RaftLogReader<TypeConfig> for RaftEntryReader {
+    async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
+        &mut self,
+        range: RB,
+    ) -> Result<Vec<Entry<TypeConfig>>, StorageError<u64>> {
+        let (from, to) = half_open(&range);
+        self.read(from, to, usize::MAX).await.map_err(|error| read_error(&error))
+    }
+
+    /// Returns nothing when the entry `start` was purged: a replication task may still request it, after losing leadership or during the
+    /// purge, and entries after a gap must not be sent.
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry<TypeConfig>>, StorageError<u64>> {
+        let entries = self.read(start, end, APPEND_BYTES_MAX).await.map_err(|error| read_error(&error))?;
+        let is_whole = entries.first().is_some_and(|first| first.log_id.index == start);
+        Ok(if is_whole { entries } else { Vec::new() })
+    }
+}
+
+impl RaftLogReader<TypeConfig> for RaftLog {
+    async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
+        &mut self,
+        range: RB,
+    ) -> Result<Vec<Entry<TypeConfig>>, StorageError<u64>> {
+        self.reader.try_get_log_entries(range).await
+    }
+
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry<TypeConfig>>, StorageError<u64>> {
+        self.reader.limited_get_log_entries(start, end).await
+    }
+}
+
+impl RaftLogStorage<TypeConfig> for RaftLog {
+    type LogReader = RaftEntryReader;
+
+    async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, StorageError<u64>> {
+        self.writer.synced().await.map_err(|error| read_error(&error))?;
+        let LogBounds { purged, last, .. } = self.reader.bounds();
+        Ok(LogState { last_purged_log_id: purged, last_log_id: last })
+    }
+
+    async fn get_log_reader(&mut self) -> RaftEntryReader {
+        self.reader()
+    }
+
+    async fn save_vote(&mut self, vote: &Vote<u64>) -> Result<(), StorageError<u64>> {
+        self.vote.send_replace(Some(*vote));
+        let saved = self.writer.run(RaftLogCommand::SaveVote(*vote)).await;
+        saved.map_err(|error| StorageIOError::write_vote(AnyError::new(&error)).into())
+    }
+
+    /// Returns the saved vote; this node's own committed vote is downgraded to a candidacy.
+    ///
+    /// Raft calls this once, at startup. With the committed vote it would continue as leader of the same term without an election, and
+    /// serve linearizable reads from a state that has not caught up with what was acknowledged before the restart. As a candidate it must
+    /// first win a new term and commit an entry in it. That also keeps it from reusing the id of an entry that it replicated before syncing
+    /// and then lost.
+    async fn read_vote(&mut self) -> Result<Option<Vote<u64>>, StorageError<u64>> {
+        let vote = self.reader.bounds().vote;
+        Ok(vote.map(|vote| match vote.leader_id.node_id == self.dir.identity().node_id {
+            true => Vote::new(vote.leader_id.term, vote.leader_id.node_id),
+            false => vote,
+        }))
+    }
+
+    async fn save_committed(&mut self, committed: Option<LogId<u64>>) -> Result<(), StorageError<u64>> {
+        self.unsynced.wait_for(committed).await.map_err(|error| write_error(&error))?;
+        self.committed = committed;
+        let Some(committed) = committed else { return Ok(()) };
+        self.writer.queue_committed(committed).map_err(|error| write_error(&error))
+    }
+
+    async fn read_committed(&mut self) -> Result<Option<LogId<u64>>, StorageError<u64>> {
+        Ok(self.committed)
+    }
+
+    async fn append<I>(&mut self, entries: I, callback: LogFlushed<TypeConfig>) -> Result<(), StorageError<u64>>
+    where
+        I: IntoIterator<Item = Entry<TypeConfig>> + OptionalSend,
+        I::IntoIter: OptionalSend,
+    {
+        self.add(entries.into_iter().collect()).await.map_err(|error| write_error(&error))?;
+        callback.log_io_completed(Ok(()));
+        Ok(())
+    }
+
+    async fn truncate(&mut self, since: LogId<u64>) -> Result<(), StorageError<u64>> {
+        self.truncate_since(since).await.map_err(|error| write_error(&error))
+    }
+
+    async fn purge(&mut self, upto: LogId<u64>) -> Result<(), StorageError<u64>> {
+        self.purge_through(upto).await.map_err(|error| write_error(&error))
+    }
+}
+
+fn half_open(range: &impl RangeBounds<u64>) -> (u64, u64) {
+    use std::ops::Bound::{Excluded, Included, Unbounded};
+    let from = match range.start_bound() {
+        Included(from) => *from,
+        Excluded(before) => before.saturating_add(1),
+        Unbounded => 0,
+    };
+    let to = match range.end_bound() {
+        Included(last) => last.saturating_add(1),
+        Excluded(to) => *to,
+        Unbounded => u64::MAX,
+    };
+    (from, to)
+}
+
+fn read_error(error: &RaftLogError) -> StorageError<u64> {
+    StorageIOError::read_logs(AnyError::new(error)).into()
+}
+
+fn write_error(error: &RaftLogError) -> StorageError<u64> {
+    StorageIOError::write_logs(AnyError::new(error)).into()
+}
+
+impl Debug for RaftEntryReader {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        out.debug_struct("JournalReader").field("bounds", &self.bounds()).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,379 @@
+//! The Raft log's writer thread: the only writer of the database and the high-water file.
+//!
+//! It runs one command at a time, in order of arrival. A command completes only after the database's fsync, and then the write of the mark.
+//! (A mark written in parallel could outlive a lost tail and stop a healthy node.) After the first failed write nothing more is written,
+//! because the disk's content is then unknown: the thread reports the failure and ends, and `main` exits the process.
+//!
+//! Two writes are deferred briefly, to batch them over many appends: the sync of the mark after an append, and the commit position. A
+//! leader does not wait for its own append to complete: see `unsynced`.
+
+use std::{
+    sync::{Arc, mpsc::RecvTimeoutError},
+    thread::{self, JoinHandle},
+    time::{Duration, Instant},
+};
+
+use arc_swap::ArcSwap;
+use openraft::{Entry, LogId, Vote};
+
+use super::{
+    RaftLogError,
+    extent::{LogExtent, RecordSizes},
+    handle::{self, RaftLogCommand, RaftLogQueue, RaftLogRequest, WriterHandle},
+    mark::{HighWaterFile, HighWaterMark, LogTip},
+    open::{VerifiedRaftLog, tip_before},
+    record,
+    records::{PurgePoint, RecordDb},
+};
+use crate::{
+    failure::{Failure, FailureReporter},
+    raft::types::TypeConfig,
+};
+
+/// How long the mark stays unsynced, and the commit position unwritten. A command in progress finishes first.
+const DEFERRED_WRITE_DELAY: Duration = Duration::from_millis(10);
+
+/// Waits until the state holds everything up to an index, and makes it durable, so that the log up to there can be purged.
+pub type FlushState = Box<dyn Fn(u64) -> Result<(), String> + Send>;
+
+/// The extent of the Raft log, as readers see it.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct LogBounds {
+    pub(super) vote: Option<Vote<u64>>,
+    pub(super) purged: Option<LogId<u64>>,
+    pub(super) last: Option<LogId<u64>>,
+    pub(super) extent: LogExtent,
+    /// How often records were removed.
+    pub(super) removals: u64,
+}
+
+impl LogBounds {
+    /// Returns the index after the last entry on the disk.
+    pub(super) fn next(&self) -> u64 {
+        self.last.map_or(0, |at| at.index.saturating_add(1))
+    }
+}
+
+pub(super) struct RaftLogWriter {
+    pub(super) records: Arc<RecordDb>,
+    pub(super) bounds: Arc<ArcSwap<LogBounds>>,
+    high_water: HighWaterFile,
+    flush_state: FlushState,
+    failures: FailureReporter,
+    requests: RaftLogQueue,
+    /// When the deferred writes are due.
+    settles_at: Option<Instant>,
+    state: WriterState,
+}
+
+struct WriterState {
+    vote: Option<Vote<u64>>,
+    purged: Option<PurgePoint>,
+    tip: LogTip,
+    sizes: RecordSizes,
+    removals: u64,
+}
+
+impl WriterState {
+    fn bounds(&self) -> LogBounds {
+        let Self { vote, purged, tip, sizes, removals } = self;
+        let purged = purged.map(|at| at.log_id);
+        LogBounds { vote: *vote, purged, last: tip.log_id, extent: sizes.extent(), removals: *removals }
+    }
+
+    fn mark(&self) -> HighWaterMark {
+        HighWaterMark { vote: self.vote, tip: self.tip }
+    }
+}
+
+impl RaftLogWriter {
+    /// Takes over an opened Raft log.
+    pub(super) fn new(opened: VerifiedRaftLog, flush_state: FlushState, failures: FailureReporter) -> (Self, WriterHandle) {
+        let VerifiedRaftLog { records, high_water, vote, purged, tip, sizes, committed: _ } = opened;
+        let state = WriterState { vote, purged, tip, sizes, removals: 0 };
+        let bounds = Arc::new(ArcSwap::from_pointee(state.bounds()));
+        let (handle, requests) = handle::channel();
+        (Self { records: Arc::new(records), bounds, high_water, flush_state, failures, requests, settles_at: None, state }, handle)
+    }
+
+    /// Starts the thread.
+    pub(super) fn start(mut self) -> Result<JoinHandle<()>, RaftLogError> {
+        let serve = move || while self.serve() {};
+        thread::Builder::new().name("journal".to_owned()).spawn(serve).map_err(|source| RaftLogError::Thread { source })
+    }
+
+    /// Runs the next command, or the deferred writes if they are due first. Returns whether the thread continues.
+    fn serve(&mut self) -> bool {
+        let next = match self.settles_at.map(|at| at.saturating_duration_since(Instant::now())) {
+            None => self.requests.next.recv().map_err(RecvTimeoutError::from),
+            Some(Duration::ZERO) => Err(RecvTimeoutError::Timeout),
+            Some(left) => self.requests.next.recv_timeout(left),
+        };
+        let is_dropped = matches!(next, Err(RecvTimeoutError::Disconnected));
+        let (result, done) = match next {
+            Ok(RaftLogRequest { command, done }) => (self.execute(command), done),
+            Err(_) => (self.settle(), None),
+        };
+        self.publish_bounds();
+        let failure = result.as_ref().err().and_then(failure);
+        let ends = is_dropped || failure.is_some() || (result.is_err() && done.is_none());
+        if let Some(failure) = failure {
+            self.failures.report(failure);
+        }
+        if let Some(done) = done {
+            // There is no receiver if the Raft task was dropped; the write stays in effect.
+            drop(done.send(result));
+        }
+        !ends
+    }
+
+    fn publish_bounds(&self) {
+        self.bounds.store(Arc::new(self.state.bounds()));
+    }
+
+    /// Notifies readers before records are removed, so that one that misses a record can tell why.
+    fn publish_removal(&mut self) {
+        self.state.removals += 1;
+        self.publish_bounds();
+    }
+
+    fn execute(&mut self, command: RaftLogCommand) -> Result<(), RaftLogError> {
+        match command {
+            RaftLogCommand::Append(entries) => self.append(&entries),
+            RaftLogCommand::SaveVote(vote) => self.save_vote(vote),
+            RaftLogCommand::Truncate(since) => self.truncate(&since),
+            RaftLogCommand::Purge(upto) => self.settle().and_then(|()| self.purge(&upto)),
+            RaftLogCommand::Settle => {
+                self.settle_soon();
+                Ok(())
+            }
+        }
+    }
+
+    fn settle_soon(&mut self) {
+        self.settles_at.get_or_insert_with(|| Instant::now() + DEFERRED_WRITE_DELAY);
+    }
+
+    /// On return: the mark is durable, and the commit position is written.
+    fn settle(&mut self) -> Result<(), RaftLogError> {
+        self.settles_at = None;
+        self.requests.committed.swap(None).map_or(Ok(()), |committed| self.records.save_committed(&committed))?;
+        self.high_water.sync()
+    }
+
+    /// On return: the entries are on the disk, and the mark over them is written. A crash before the mark is synced may leave it
+    /// lower than the log, which is the harmless order.
+    fn append(&mut self, entries: &[Entry<TypeConfig>]) -> Result<(), RaftLogError> {
+        let mut tip = self.state.tip;
+        let mut encoded = Vec::with_capacity(entries.len());
+        for entry in entries {
+            let (expected, got) = (tip.next_index(), entry.log_id.index);
+            if got != expected {
+                return Err(RaftLogError::OutOfOrder { expected, got });
+            }
+            let (bytes, chain) = record::encode(entry, tip.chain)?;
+            tip = LogTip { log_id: Some(entry.log_id), chain };
+            encoded.push((got, bytes));
+        }
+        let sizes: Vec<usize> = encoded.iter().map(|(_, bytes)| bytes.len()).collect();
+        self.records.append(encoded.into_iter())?;
+        self.state.tip = tip;
+        sizes.into_iter().for_each(|bytes| self.state.sizes.push(bytes));
+        self.high_water.raise(&self.state.mark())?;
+        self.settle_soon();
+        // Publish before the next unsynced append: readers expect at most one entry beyond the bounds.
+        self.publish_bounds();
+        self.requests.unsynced.send_if_modified(|index| index.take().is_some());
+        Ok(())
+    }
+
+    /// On return: the vote is on the disk, twice.
+    fn save_vote(&mut self, vote: Vote<u64>) -> Result<(), RaftLogError> {
+        self.records.save_vote(&vote)?;
+        self.state.vote = Some(vote);
+        self.raise_mark()
+    }
+
+    /// On return: `since` and what followed is gone. A crash inside leaves the lowered mark and the longer log, which opens.
+    fn truncate(&mut self, since: &LogId<u64>) -> Result<(), RaftLogError> {
+        if since.index >= self.state.tip.next_index() {
+            return Ok(());
+        }
+        if self.state.purged.is_some_and(|at| at.log_id.index >= since.index) {
+            return Err(RaftLogError::NotInLog(*since));
+        }
+        let cut = self.state.tip.next_index().saturating_sub(since.index);
+        self.state.tip = tip_before(&self.records, self.state.purged, since.index)?;
+        self.state.sizes.drop_back(cut);
+        self.publish_removal();
+        self.raise_mark()?;
+        self.records.truncate(since.index)
+    }
+
+    /// On return: `upto` and what came before is gone, and the state that covers it is durable. A crash inside leaves a
+    /// longer log.
+    ///
+    /// A snapshot can cover more than the log holds, or contradict its end: a committed log id at an index that holds another record means
+    /// that this record and all after it were never committed.
+    fn purge(&mut self, upto: &LogId<u64>) -> Result<(), RaftLogError> {
+        if self.state.purged.is_some_and(|at| at.log_id.index >= upto.index) {
+            return Ok(());
+        }
+        (self.flush_state)(upto.index).map_err(|reason| RaftLogError::StateNotFlushed { reason })?;
+        let purged = self.purge_point(upto)?;
+        let after = upto.index.saturating_add(1);
+        let first = self.state.purged.map_or(0, |at| at.log_id.index.saturating_add(1));
+        let takes_all = self.state.tip.next_index() <= after;
+        self.state.sizes.drop_front(after.saturating_sub(first));
+        self.state.purged = Some(purged);
+        if takes_all {
+            self.state.tip = LogTip { log_id: Some(purged.log_id), chain: purged.chain };
+        }
+        self.publish_removal();
+        self.records.purge(&purged)?;
+        if takes_all { self.raise_mark() } else { Ok(()) }
+    }
+
+    fn purge_point(&mut self, upto: &LogId<u64>) -> Result<PurgePoint, RaftLogError> {
+        let after = upto.index.saturating_add(1);
+        if self.state.tip.next_index() < after {
+            return Ok(PurgePoint::anchored(*upto));
+        }
+        let tip = tip_before(&self.records, self.state.purged, after)?;
+        if tip.log_id == Some(*upto) {
+            return Ok(PurgePoint { log_id: *upto, chain: tip.chain });
+        }
+        self.truncate(upto)?;
+        Ok(PurgePoint::anchored(*upto))
+    }
+
+    fn raise_mark(&mut self) -> Result<(), RaftLogError> {
+        self.high_water.write(&self.state.mark())
+    }
+}
+
+/// Returns the fatal failure for a command's error, or `None` when the command itself was invalid.
+fn failure(error: &RaftLogError) -> Option<Failure> {
+    let reason = || error.to_string();
+    match error {
+        RaftLogError::File { .. } | RaftLogError::Database { .. } | RaftLogError::StateNotFlushed { .. } => {
+            Some(Failure::DiskFailed { action: "writing the Raft log", reason: reason() })
+        }
+        RaftLogError::Corrupted { .. }
+        | RaftLogError::RecordDamaged { .. }
+        | RaftLogError::ChainBroken { .. }
+        | RaftLogError::Hole { .. }
+        | RaftLogError::MarkMissing { .. }
+        | RaftLogError::Gone { .. }
+        | RaftLogError::MarkDamaged { .. }
+        | RaftLogError::MarkContradicted { .. }
+        | RaftLogError::Regressed { .. }
+        | RaftLogError::VoteRegressed { .. }
+        | RaftLogError::StateBehind { .. } => Some(Failure::StorageDamaged { reason: reason() }),
+        RaftLogError::OutOfOrder { .. }
+        | RaftLogError::NotInLog(_)
+        | RaftLogError::Payload { .. }
+        | RaftLogError::Thread { .. }
+        | RaftLogError::Stopped => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use openraft::{CommittedLeaderId, EntryPayload};
+
+    use super::*;
+    use crate::{
+        exit::ExitCode,
+        failure::{self, FailureWatch},
+        raft::log::open,
+        storage::data_dir::{DataDir, NodeIdentity},
+    };
+
+    fn start(root: &std::path::Path, adjust: impl FnOnce(&mut RaftLogWriter)) -> (WriterHandle, FailureWatch) {
+        let dir = DataDir::open(root, NodeIdentity { origin: "example.org/log".to_owned(), node_id: 1 }).unwrap();
+        let (reporter, failures) = failure::channel();
+        let opened = open::open(&dir.raft_log(), &dir.high_water()).unwrap();
+        let (mut writer, handle) = RaftLogWriter::new(opened, Box::new(|_| Ok(())), reporter);
+        adjust(&mut writer);
+        writer.start().unwrap();
+        (handle, failures)
+    }
+
+    fn append(index: u64) -> RaftLogCommand {
+        let log_id = LogId::new(CommittedLeaderId::new(1, 1), index);
+        RaftLogCommand::Append(vec![Entry { log_id, payload: EntryPayload::Blank }])
+    }
+
+    #[tokio::test]
+    async fn a_failed_write_ends_the_journal_and_is_reported_for_exit_code_13() {
+        let root = tempfile::tempdir().unwrap();
+        let (writer, failures) = start(root.path(), |writer| writer.high_water.break_disk());
+        let error = writer.run(append(0)).await.unwrap_err();
+        assert!(matches!(error, RaftLogError::File { .. }), "{error}");
+        assert_eq!(ExitCode::from(&failures.failed().await), ExitCode::DiskFailed);
+        let after = writer.run(append(0)).await.unwrap_err();
+        assert!(matches!(after, RaftLogError::Stopped), "{after}");
+    }
+
+    #[tokio::test]
+    async fn a_commit_of_what_was_sent_ahead_passes_only_if_the_write_succeeds() {
+        for is_broken in [false, true] {
+            let root = tempfile::tempdir().unwrap();
+            let (writer, _) = start(root.path(), |writer| {
+                if is_broken {
+                    writer.high_water.break_disk();
+                }
+            });
+            let log_id = LogId::new(CommittedLeaderId::new(1, 1), 0);
+            writer.append_ahead(Entry { log_id, payload: EntryPayload::Blank }).unwrap();
+            let mut gate = writer.unsynced();
+            assert_eq!(gate.wait_for(Some(log_id)).await.is_err(), is_broken);
+            gate.wait_for(None).await.unwrap();
+        }
+    }
+
+    #[tokio::test]
+    async fn the_mark_covers_an_append_when_it_is_answered() {
+        let root = tempfile::tempdir().unwrap();
+        let (writer, _) = start(root.path(), |_| ());
+        for index in 0..20 {
+            writer.run(append(index)).await.unwrap();
+            let (_, mark) = HighWaterFile::open(&root.path().join("high-water")).unwrap();
+            assert_eq!(mark.tip.next_index(), index + 1);
+        }
+    }
+
+    #[test]
+    fn the_newest_commit_position_is_written_without_another_command() {
+        let root = tempfile::tempdir().unwrap();
+        let opened = open::open(&root.path().join("journal"), &root.path().join("high-water")).unwrap();
+        let (mut writer, handle) = RaftLogWriter::new(opened, Box::new(|_| Ok(())), failure::channel().0);
+        for newest in [3, 9] {
+            let log_id = |index| LogId::new(CommittedLeaderId::new(1, 1), index);
+            (newest - 2..=newest).for_each(|index| handle.queue_committed(log_id(index)).unwrap());
+            // One iteration for the command that wakes it, and one for the deferred writes.
+            assert!(writer.serve() && writer.settles_at.is_some() && writer.serve());
+            assert_eq!(writer.records.committed().unwrap(), Some(log_id(newest)));
+        }
+    }
+
+    #[tokio::test]
+    async fn nothing_is_purged_when_the_state_cannot_be_flushed() {
+        let root = tempfile::tempdir().unwrap();
+        let (writer, failures) = start(root.path(), |writer| writer.flush_state = Box::new(|_| Err("no space left".to_owned())));
+        writer.run(append(0)).await.unwrap();
+        let error = writer.run(RaftLogCommand::Purge(LogId::new(CommittedLeaderId::new(1, 1), 0))).await.unwrap_err();
+        assert!(matches!(error, RaftLogError::StateNotFlushed { .. }), "{error}");
+        assert_eq!(ExitCode::from(&failures.failed().await), ExitCode::DiskFailed);
+    }
+
+    #[tokio::test]
+    async fn an_entry_out_of_order_is_refused_and_the_journal_goes_on() {
+        let root = tempfile::tempdir().unwrap();
+        let (writer, _) = start(root.path(), |_| ());
+        let error = writer.run(append(5)).await.unwrap_err();
+        assert!(matches!(error, RaftLogError::OutOfOrder { expected: 0, got: 5 }), "{error}");
+        writer.run(append(0)).await.unwrap();
+    }
+}

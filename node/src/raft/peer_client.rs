@@ -1,0 +1,267 @@
+//! The client for non-Raft calls to other nodes: forwarded submissions, cosignatures, clocks and status.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use arc_swap::ArcSwap;
+use openraft::raft::VoteRequest;
+use proofline_proto::peer::{
+    CheckCommitmentRequest, CosignRequest, CosignResponse, GetStatusRequest, GetStatusResponse, HeldPayload, ListPayloadsRequest,
+    ListPayloadsResponse, Opinion, OutletProblem, PayloadPlace, ProposeRequest, ProposeResponse, PublishedCheckpoint, StorePayloadResponse,
+    peer_client::PeerClient,
+};
+use proofline_proto::{
+    Reason, peer,
+    v1::{GetErasureRequest, NodeErasure, StateCommitment},
+};
+use tonic::{Status, Streaming, transport::Channel};
+
+use crate::{
+    net::{
+        status::retryable_status,
+        tls::{self, Transport},
+    },
+    raft::{
+        elections::{LeaderSilence, PreVoteClient},
+        replica::{Member, Raft},
+        transport::{MESSAGE_BYTES_MAX, convert},
+    },
+    storage::directories::DirectoryIds,
+};
+
+/// A cached connection and its member.
+#[derive(Clone, Debug)]
+struct CachedChannel {
+    member: Member,
+    channel: Channel,
+}
+
+/// A caller's membership status, according to this node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PeerMembership {
+    /// It is a member.
+    Member,
+    /// This node knows no membership yet: it is waiting to be added.
+    MembershipUnknown,
+    /// It is not a member, and a member is the leader.
+    NonMemberWithLeader,
+    /// It is not a member, and this node knows no leader, so its membership may be stale.
+    NonMember,
+}
+
+/// Calls the members of the cluster. Clones are cheap; connections are opened lazily and cached.
+#[derive(Clone)]
+pub struct Peers {
+    node_id: u64,
+    raft: Raft,
+    transport: Transport,
+    directories: DirectoryIds,
+    silence: LeaderSilence,
+    channels: Arc<ArcSwap<BTreeMap<u64, CachedChannel>>>,
+}
+
+impl Peers {
+    /// Creates the client for the node `node_id`. Membership comes from `raft`; `silence` tells whether the leader is silent.
+    #[must_use]
+    pub fn new(node_id: u64, raft: Raft, transport: Transport, directories: DirectoryIds, silence: LeaderSilence) -> Self {
+        Self { node_id, raft, transport, directories, silence, channels: Arc::default() }
+    }
+
+    /// Returns the id of this node.
+    #[must_use]
+    pub fn node_id(&self) -> u64 {
+        self.node_id
+    }
+
+    /// Returns the ids of the voters, as this node knows the membership.
+    #[must_use]
+    pub fn voters(&self) -> Vec<u64> {
+        self.raft.metrics().borrow().membership_config.membership().voter_ids().collect()
+    }
+
+    /// Returns every member with its address, as this node knows the membership.
+    #[must_use]
+    pub fn members(&self) -> BTreeMap<u64, Member> {
+        self.raft.metrics().borrow().membership_config.nodes().map(|(id, member)| (*id, member.clone())).collect()
+    }
+
+    /// Forwards a submission to the leader.
+    ///
+    /// # Errors
+    /// The leader's refusal, or `UNAVAILABLE` when it cannot be reached.
+    pub async fn propose(&self, leader: u64, request: ProposeRequest) -> Result<ProposeResponse, Status> {
+        Ok(self.client(leader)?.propose(request).await?.into_inner())
+    }
+
+    /// Forwards a collector's stream to the leader.
+    ///
+    /// # Errors
+    /// As [`Self::propose`].
+    pub async fn propose_stream(
+        &self,
+        leader: u64,
+        requests: impl futures::Stream<Item = ProposeRequest> + Send + 'static,
+    ) -> Result<Streaming<ProposeResponse>, Status> {
+        Ok(self.client(leader)?.propose_stream(requests).await?.into_inner())
+    }
+
+    /// Asks a voter to cosign.
+    ///
+    /// # Errors
+    /// The voter's refusal, or `UNAVAILABLE` when it cannot be reached.
+    pub async fn cosign(&self, voter: u64, request: CosignRequest) -> Result<CosignResponse, Status> {
+        Ok(self.client(voter)?.cosign(request).await?.into_inner())
+    }
+
+    /// Asks a voter to verify a state commitment.
+    ///
+    /// # Errors
+    /// `UNAVAILABLE` when it cannot be reached, or has no opinion.
+    pub async fn check_commitment(&self, voter: u64, commitment: StateCommitment) -> Result<Opinion, Status> {
+        let request = CheckCommitmentRequest { commitment: Some(commitment) };
+        Ok(self.client(voter)?.check_commitment(request).await?.into_inner().opinion())
+    }
+
+    /// Fetches a node's status.
+    ///
+    /// # Errors
+    /// `UNAVAILABLE` when it cannot be reached.
+    pub async fn status(&self, node: u64) -> Result<GetStatusResponse, Status> {
+        Ok(self.client(node)?.get_status(GetStatusRequest { outlets: false }).await?.into_inner())
+    }
+
+    /// Sends this node's published checkpoint to another node, and returns that node's.
+    ///
+    /// # Errors
+    /// `UNAVAILABLE` when it cannot be reached.
+    pub async fn exchange(&self, node: u64, own: PublishedCheckpoint) -> Result<PublishedCheckpoint, Status> {
+        Ok(self.client(node)?.exchange_checkpoint(own).await?.into_inner())
+    }
+
+    /// Asks a node which outlets it could not send to.
+    ///
+    /// # Errors
+    /// `UNAVAILABLE` when it cannot be reached.
+    pub async fn outlet_problems(&self, node: u64) -> Result<Vec<OutletProblem>, Status> {
+        Ok(self.client(node)?.get_status(GetStatusRequest { outlets: true }).await?.into_inner().outlets)
+    }
+
+    /// Replicates a payload to a node. On return: it is on that node's disk.
+    ///
+    /// # Errors
+    /// The node's refusal, or `UNAVAILABLE` when it cannot be reached.
+    pub async fn store_payload(&self, node: u64, payload: HeldPayload) -> Result<StorePayloadResponse, Status> {
+        Ok(self.client(node)?.store_payload(payload).await?.into_inner())
+    }
+
+    /// Fetches a payload from a node.
+    ///
+    /// # Errors
+    /// `NOT_FOUND` when it has none, or `UNAVAILABLE` when it cannot be reached.
+    pub async fn fetch_payload(&self, node: u64, location: PayloadPlace) -> Result<HeldPayload, Status> {
+        Ok(self.client(node)?.fetch_payload(location).await?.into_inner())
+    }
+
+    /// Lists the payloads that a node has stored.
+    ///
+    /// # Errors
+    /// `UNAVAILABLE` when it cannot be reached.
+    pub async fn list_payloads(&self, node: u64, request: ListPayloadsRequest) -> Result<ListPayloadsResponse, Status> {
+        Ok(self.client(node)?.list_payloads(request).await?.into_inner())
+    }
+
+    /// Fetches a node's progress on an erasure.
+    ///
+    /// # Errors
+    /// `UNAVAILABLE` when it cannot be reached.
+    pub async fn node_erasure(&self, node: u64, request: GetErasureRequest) -> Result<NodeErasure, Status> {
+        Ok(self.client(node)?.get_node_erasure(request).await?.into_inner())
+    }
+
+    /// Returns the digests of the root certificates for peers.
+    pub(crate) fn root_digests(&self) -> Result<Vec<Vec<u8>>, tls::CredentialsError> {
+        let Transport::Mutual { credentials, .. } = &self.transport else { return Ok(Vec::new()) };
+        credentials.files().root_digests()
+    }
+
+    /// Returns a number that rises while a member writes or checks a snapshot.
+    pub(crate) async fn snapshot_steps(&self, node: u64) -> Result<u64, Status> {
+        Ok(self.client(node)?.get_arrivals(peer::GetArrivalsRequest::default()).await?.into_inner().steps)
+    }
+
+    /// Asks a member to prepare for the next log.
+    pub(crate) async fn prepare_log(&self, node: u64, log_public_key: Vec<u8>) -> Result<proofline_proto::v1::Readiness, Status> {
+        Ok(self.client(node)?.prepare_log(peer::PrepareLogRequest { log_public_key }).await?.into_inner())
+    }
+
+    /// Asks a member for the keys that every node has.
+    pub(crate) async fn shared_keys(&self, node: u64, request: peer::GetSharedKeysRequest) -> Result<peer::GetSharedKeysResponse, Status> {
+        Ok(self.client(node)?.get_shared_keys(request).await?.into_inner())
+    }
+
+    /// Fetches the status of a node that is not a member yet.
+    ///
+    /// # Errors
+    /// `UNAVAILABLE` when it cannot be reached, or is not the node that its certificate must name.
+    pub async fn probe(&self, member: &Member) -> Result<GetStatusResponse, Status> {
+        let channel = self.transport.channel(member).map_err(|error| retryable_status(Reason::MemberUnreachable, error.to_string()))?;
+        Ok(PeerClient::new(channel).get_status(GetStatusRequest { outlets: false }).await?.into_inner())
+    }
+
+    /// Tells whether a caller's certificate names a node of this node's trust domain, or there are no certificates.
+    #[must_use]
+    pub fn is_node_of_domain(&self, caller: &tls::Caller) -> bool {
+        match (&self.transport, &caller.identity) {
+            (Transport::Plaintext, _) => true,
+            (Transport::Mutual { identity: own, .. }, Some(identity)) => {
+                identity.node_name().is_some() && identity.trust_domain() == own.trust_domain()
+            }
+            (Transport::Mutual { .. }, None) => false,
+        }
+    }
+
+    /// Returns the membership status of the node with this name.
+    #[must_use]
+    pub fn membership_of(&self, name: &str) -> PeerMembership {
+        let metrics = self.raft.metrics();
+        let seen = metrics.borrow();
+        let members = seen.membership_config.membership();
+        if members.nodes().next().is_none() {
+            return PeerMembership::MembershipUnknown;
+        }
+        if members.nodes().any(|(_, member)| member.name == name) {
+            return PeerMembership::Member;
+        }
+        let is_led =
+            !*self.silence.watch().borrow() && seen.current_leader.is_some_and(|leader| members.nodes().any(|(id, _)| *id == leader));
+        if is_led { PeerMembership::NonMemberWithLeader } else { PeerMembership::NonMember }
+    }
+
+    fn client(&self, node: u64) -> Result<PeerClient<Channel>, Status> {
+        let members = self.members();
+        let member = members.get(&node).ok_or_else(|| retryable_status(Reason::NotAMember, format!("node {node} is not a member")))?;
+        let channel = match self.channels.load().get(&node).filter(|line| line.member == *member) {
+            Some(line) => line.channel.clone(),
+            None => self.connect(node, member)?,
+        };
+        Ok(PeerClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX).max_encoding_message_size(MESSAGE_BYTES_MAX))
+    }
+
+    fn connect(&self, node: u64, member: &Member) -> Result<Channel, Status> {
+        let channel = self.transport.channel(member).map_err(|error| retryable_status(Reason::MemberUnreachable, error.to_string()))?;
+        let line = CachedChannel { member: member.clone(), channel: channel.clone() };
+        self.channels.rcu(|lines| {
+            let mut lines = BTreeMap::clone(lines);
+            lines.insert(node, line.clone());
+            lines
+        });
+        Ok(channel)
+    }
+}
+
+impl PreVoteClient for Peers {
+    async fn would_vote(&self, voter: u64, request: VoteRequest<u64>) -> bool {
+        let asked = peer::VoteRequest { only_asks: true, ..convert::vote_request(&request) };
+        let Ok(mut client) = self.client(voter) else { return false };
+        client.request_vote(self.directories.request(voter, asked)).await.is_ok_and(|answer| answer.get_ref().granted)
+    }
+}

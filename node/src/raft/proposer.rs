@@ -1,0 +1,117 @@
+//! Group commit: everything that queued up while the last group was in flight becomes the next Raft entry.
+
+use std::sync::Arc;
+
+use openraft::{error::ClientWriteError, raft::ClientWriteResponse};
+use proofline_ledger::PreparedGroup;
+use proofline_proto::peer::Group as GroupMessage;
+use prost::Message as _;
+use tokio::sync::{Semaphore, oneshot, watch};
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
+
+use crate::raft::{
+    clock_guard::{ClockStatus, ClockVerdict, WallClock},
+    inbox::{AppliedSubmission, InboxReceiver, SubmissionError, SubmissionGroup, SubmissionReply},
+    leadership::Leadership,
+    replica::{Group, LogIndex, Member, Raft, TypeConfig},
+};
+
+/// Receives the result of a Raft write.
+type WriteReceiver = oneshot::Receiver<Result<ClientWriteResponse<TypeConfig>, ClientWriteError<u64, Member>>>;
+
+/// The conditions that the proposer checks before it proposes.
+#[derive(Clone, Debug)]
+pub struct ProposalGates {
+    /// Whether this node serves as the leader.
+    pub leadership: watch::Receiver<Leadership>,
+    /// Whether this node's clock agrees with its peers'.
+    pub clock: watch::Receiver<ClockStatus>,
+    /// The clock that timestamps groups.
+    pub wall: WallClock,
+}
+
+impl ProposalGates {
+    /// Returns why nothing may be proposed now, if so.
+    fn closed(&self) -> Option<SubmissionError> {
+        match (*self.leadership.borrow(), self.clock.borrow().now()) {
+            (Leadership::Here, ClockVerdict::Agrees) => None,
+            (Leadership::Here, ClockVerdict::Disagrees | ClockVerdict::Unknown) => Some(SubmissionError::ClockNotTrusted),
+            (Leadership::NoLeader | Leadership::Other(_) | Leadership::Elected | Leadership::NoQuorum, _) => {
+                Some(SubmissionError::NotLeader)
+            }
+        }
+    }
+}
+
+/// Groups in flight: while one is applied, the next is written and replicated.
+const IN_FLIGHT_MAX: usize = 2;
+
+/// Proposes groups until shutdown, in the order in which they were gathered.
+pub async fn propose(raft: Raft, mut outbox: InboxReceiver, gates: ProposalGates, shutdown: CancellationToken) {
+    let permits = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
+    let answering = TaskTracker::new();
+    loop {
+        let next = async {
+            let permit = Arc::clone(&permits).acquire_owned().await.ok()?;
+            Some((permit, outbox.group().await?))
+        };
+        let next = tokio::select! {
+            () = shutdown.cancelled() => break,
+            next = next => next,
+        };
+        let Some((permit, gathered)) = next else { break };
+        if let Some(lost) = gates.closed() {
+            resolve_all(gathered.replies, lost);
+            continue;
+        }
+        let (group, replies) = timestamped_group(gathered, &gates.wall);
+        match raft.client_write_ff(group).await {
+            Ok(written) => {
+                let leadership = gates.leadership.clone();
+                answering.spawn(async move {
+                    respond(written, replies, leadership).await;
+                    drop(permit);
+                });
+            }
+            Err(_) => resolve_all(replies, SubmissionError::FateUnknown),
+        }
+    }
+    outbox.close();
+    answering.close();
+    answering.wait().await;
+}
+
+/// Builds a group from the queued submissions, with the current time.
+fn timestamped_group(gathered: SubmissionGroup, wall: &WallClock) -> (Group, Vec<SubmissionReply>) {
+    let SubmissionGroup { items, prepared, replies, .. } = gathered;
+    let proposed = wall.now();
+    let bytes = GroupMessage { proposed_unix_ns: proposed.0, items }.encode_to_vec().into();
+    (Group::with_prepared(bytes, Arc::new(PreparedGroup { proposed, items: prepared })), replies)
+}
+
+/// Responds to a group's submissions. Raft drops the response to an entry that a snapshot overtook, so the wait ends when this node loses
+/// leadership.
+async fn respond(written: WriteReceiver, replies: Vec<SubmissionReply>, mut leadership: watch::Receiver<Leadership>) {
+    let written = tokio::select! {
+        written = written => written,
+        _ = leadership.wait_for(|seen| *seen != Leadership::Here) => return resolve_all(replies, SubmissionError::FateUnknown),
+    };
+    match written {
+        Ok(Ok(written)) => {
+            let log_index = LogIndex(written.log_id.index);
+            for (reply, outcome) in replies.into_iter().zip(written.data.into_vec()) {
+                reply.resolve(Ok(AppliedSubmission { log_index, outcome }));
+            }
+        }
+        // Raft returns this before it appends, but also when it loses leadership with the entry in flight.
+        Ok(Err(ClientWriteError::ForwardToLeader(_) | ClientWriteError::ChangeMembershipError(_))) | Err(_) => {
+            resolve_all(replies, SubmissionError::FateUnknown);
+        }
+    }
+}
+
+fn resolve_all(replies: Vec<SubmissionReply>, lost: SubmissionError) {
+    for reply in replies {
+        reply.resolve(Err(lost));
+    }
+}

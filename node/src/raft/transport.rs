@@ -1,0 +1,62 @@
+//! Raft between the nodes, over the `Peer` gRPC service.
+//!
+//! Contains both ends: the client that Raft uses to call other nodes, and the handlers for their calls. The wire messages are the project's
+//! own; only `convert` knows both them and Raft's types.
+//!
+//! It serves no port. The node's `Peer` service handles more than Raft, and calls these handlers for the Raft RPCs.
+
+mod append_stream;
+pub mod convert;
+mod gate;
+mod inbound;
+mod network;
+mod reachability;
+mod transfer;
+mod validation;
+
+use openraft::error::{Fatal, RaftError};
+use thiserror::Error;
+
+pub(crate) use self::reachability::root_cause;
+pub use self::{
+    gate::GatedNetwork,
+    inbound::{append_entries, arrivals, install_snapshot, request_vote},
+    network::{MESSAGE_BYTES_MAX, PeerConnection, PeerNetwork, send_heartbeats},
+    transfer::TransferError,
+    validation::InvalidLog,
+};
+
+/// An error handling a peer's request.
+#[derive(Debug, Error)]
+pub enum PeerError {
+    /// The message is malformed.
+    #[error("malformed: {0}")]
+    Malformed(&'static str),
+    /// The membership in the message cannot be read.
+    #[error("malformed membership: {0}")]
+    MalformedMembership(#[from] serde_json::Error),
+    /// The message has entries that its sender did not have as the leader.
+    #[error("{0}; a deposed leader of release 0.2.0 or older sends this: upgrade that node")]
+    InvalidLog(#[from] InvalidLog),
+    /// Raft has stopped on this node.
+    #[error("Raft has stopped: {0}")]
+    Stopped(Box<Fatal<u64>>),
+    /// A snapshot transfer failed.
+    #[error(transparent)]
+    Transfer(#[from] TransferError),
+}
+
+impl From<Fatal<u64>> for PeerError {
+    fn from(fatal: Fatal<u64>) -> Self {
+        Self::Stopped(Box::new(fatal))
+    }
+}
+
+impl From<RaftError<u64>> for PeerError {
+    fn from(error: RaftError<u64>) -> Self {
+        match error {
+            RaftError::Fatal(fatal) => fatal.into(),
+            RaftError::APIError(never) => match never {},
+        }
+    }
+}

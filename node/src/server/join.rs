@@ -1,0 +1,108 @@
+//! Startup of a node without the log key: it fetches the shared keys from another member, then starts as usual.
+
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+    time::{Duration, Instant},
+};
+
+use ed25519_dalek::SigningKey;
+use proofline_proto::peer::{GetSharedKeysResponse, peer_client::PeerClient};
+use tokio::net::TcpListener;
+use tokio_util::sync::CancellationToken;
+
+use super::{NodeError, NodeTls, join_or_abort};
+use crate::storage::log_keys::LogKeys;
+use crate::{
+    api::listeners,
+    config::{Config, LogKey, MemberEntry},
+    raft::{
+        clock_guard::unix_ns,
+        replica::Member,
+        transport::{MESSAGE_BYTES_MAX, root_cause},
+    },
+    storage::shared_keys::{self, KeyPaths, SharedKeysError},
+};
+
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+/// Minimum interval between log lines with the same error.
+const LOG_INTERVAL: Duration = Duration::from_mins(1);
+
+/// Returns the log key, from its file or from another member, in which case the files are written. `None` on shutdown.
+pub(super) async fn log_key(config: &Config, secure: &NodeTls, shutdown: &CancellationToken) -> Result<Option<LogKeys>, NodeError> {
+    let keys = |first| LogKeys::new(first, &config.data_dir);
+    let path = match &config.log_key {
+        LogKey::Here(key) => return Ok(Some(keys(Some(SigningKey::clone(key))))),
+        LogKey::Ended => return Ok(Some(keys(None))),
+        LogKey::Awaited(path) => path,
+    };
+    // Meanwhile, callers get an error that says what this node is waiting for.
+    let address = config.peer_listen;
+    let socket = TcpListener::bind(address).await.map_err(|source| NodeError::Bind { address, source })?;
+    let answering = CancellationToken::new();
+    let answers = tokio::spawn(listeners::serve_waiting(socket, secure.peers.clone(), answering.clone())?);
+    let fetched = tokio::select! {
+        () = shutdown.cancelled() => None,
+        fetched = fetch(config, secure, path) => Some(fetched.map(keys)),
+    };
+    answering.cancel();
+    join_or_abort(answers).await;
+    fetched.transpose().map_err(NodeError::SharedKeys)
+}
+
+/// Tries the members in turn, retrying until one returns the keys.
+async fn fetch(config: &Config, secure: &NodeTls, path: &Path) -> Result<Option<SigningKey>, SharedKeysError> {
+    let others: Vec<&MemberEntry> = config.other_members().collect();
+    let names: Vec<&str> = others.iter().map(|member| member.name.as_str()).collect();
+    tracing::warn!(
+        file = %path.display(),
+        members = names.join(", "),
+        "this node has no log key yet: waiting for one of these members to give it"
+    );
+    let mut logged = BTreeMap::new();
+    loop {
+        for member in &others {
+            let reason = match request_keys(config, secure, member).await {
+                Ok(given) => match keep(config, path.to_owned(), given).await {
+                    Ok(key) => {
+                        tracing::info!(from = member.name, file = %path.display(), "received the log key and the outlet keys");
+                        return Ok(key);
+                    }
+                    // A local error: trying the next member would not fix it.
+                    Err(error @ SharedKeysError::File { .. }) => return Err(error),
+                    Err(error) => error.to_string(),
+                },
+                Err(reason) => reason,
+            };
+            log_throttled(&mut logged, &member.name, reason);
+        }
+        tokio::time::sleep(RETRY_DELAY).await;
+    }
+}
+
+async fn request_keys(config: &Config, secure: &NodeTls, member: &MemberEntry) -> Result<GetSharedKeysResponse, String> {
+    let request = shared_keys::request(&config.node_key, &config.genesis.origin, config.node_id, unix_ns());
+    let channel = secure.transport.channel(&Member::from(member)).map_err(|error| error.to_string())?;
+    let mut client = PeerClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
+    match tokio::time::timeout(REQUEST_TIMEOUT, client.get_shared_keys(request)).await {
+        Ok(answer) => answer.map(tonic::Response::into_inner).map_err(|status| root_cause(&status)),
+        Err(_) => Err(format!("no answer within {} s", REQUEST_TIMEOUT.as_secs())),
+    }
+}
+
+async fn keep(config: &Config, log_key: PathBuf, given: GetSharedKeysResponse) -> Result<Option<SigningKey>, SharedKeysError> {
+    let (public, outlets, path) = (config.genesis.log_public_key.clone(), config.outlets.keys.clone(), log_key.clone());
+    let places = move || shared_keys::keep(given, &public, KeyPaths { log_key: &log_key, outlet_keys: outlets.as_deref() });
+    let kept = tokio::task::spawn_blocking(places).await;
+    kept.unwrap_or_else(|error| Err(SharedKeysError::File { path, source: error.into() }))
+}
+
+/// Logs a member's error, unless the same one was logged recently.
+fn log_throttled(logged: &mut BTreeMap<String, (String, Instant)>, member: &str, reason: String) {
+    let is_told = logged.get(member).is_some_and(|(before, at)| *before == reason && at.elapsed() < LOG_INTERVAL);
+    if !is_told {
+        tracing::warn!(member, reason, "still waiting for the log key");
+        logged.insert(member.to_owned(), (reason, Instant::now()));
+    }
+}

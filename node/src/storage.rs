@@ -1,0 +1,11 @@
+//! Files and databases in the data directory: the replicated state, its snapshots, and the keys. The Raft log is in `raft::log`.
+
+pub(crate) mod archive;
+pub mod data_dir;
+pub mod directories;
+pub(crate) mod durable;
+pub mod log_keys;
+pub mod shared_keys;
+pub mod signed_tree;
+pub(crate) mod sst;
+pub mod state;

@@ -1,0 +1,166 @@
+//! Ended logs: the final state of each, in a read-only directory.
+//!
+//! ```text
+//! logs/N.closing   as the apply thread left it: its last entries are not indexed by key yet
+//! logs/N           finished. An operator may copy it, or move it away, at any time
+//! ```
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs, io,
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex, PoisonError},
+};
+
+use proofline_ledger::{ChunkHasher, Inheritance, StoreFault, TreeSize, close_log, listing};
+use proofline_proto::v1;
+
+use super::{
+    StoreError,
+    database::{Caches, StateDb},
+    directory::Directory,
+};
+use crate::storage::durable;
+
+const CLOSING: &str = "closing";
+/// A file that marks a state which was rebuilt from tiles.
+const UNSIGNED: &str = "unsigned";
+
+/// An ended log, open for reading.
+#[derive(Debug)]
+pub struct EndedLog {
+    /// Its last state.
+    pub state: Arc<StateDb>,
+    /// Its last checkpoint.
+    pub note: Vec<u8>,
+    /// Where it ends.
+    pub size: TreeSize,
+    /// Whether it lacks the signatures of collectors.
+    pub is_unsigned: bool,
+    inheritance: Mutex<Option<Arc<Inheritance>>>,
+}
+
+impl EndedLog {
+    /// Opens a finished directory, and checks that it is the log which ended as `end` says.
+    pub(crate) fn open(path: &Path, end: &v1::Predecessor) -> Result<Self, StoreError> {
+        Self::open_with(path, end, &Caches::new())
+    }
+
+    fn open_with(path: &Path, end: &v1::Predecessor, caches: &Caches) -> Result<Self, StoreError> {
+        let state = StateDb::open_to_read(Arc::new(Directory::persistent(path.to_owned())), caches)?;
+        let size = check_end(&state, path, end)?;
+        let is_unsigned = path.join(UNSIGNED).exists();
+        Ok(Self { state: Arc::new(state), note: end.checkpoint.clone(), size, is_unsigned, inheritance: Mutex::default() })
+    }
+
+    /// Makes the finished directory `path` out of what `fill` writes into an empty database. A crash inside leaves no `path`.
+    pub(crate) fn rebuild<E: From<StoreError>>(
+        path: &Path,
+        end: &v1::Predecessor,
+        fill: impl FnOnce(StateDb) -> Result<StateDb, E>,
+    ) -> Result<(), E> {
+        let closing = path.with_extension(CLOSING);
+        let emptied = remove(&closing).and_then(|()| fs::create_dir_all(&closing));
+        emptied.and_then(|()| durable::replace(&closing.join(UNSIGNED), b"rebuilt from tiles\n")).map_err(failed(path))?;
+        let state = fill(StateDb::open(Arc::new(Directory::persistent(closing)), &Caches::new())?)?;
+        Ok(finish(state, path, end)?)
+    }
+
+    /// Returns the rows that the log left to its successor. The first call reads all of them.
+    pub(crate) fn inheritance(&self) -> Result<Arc<Inheritance>, StoreFault> {
+        let mut known = self.inheritance.lock().unwrap_or_else(PoisonError::into_inner);
+        match &*known {
+            Some(known) => Ok(Arc::clone(known)),
+            None => Ok(Arc::clone(known.insert(Arc::new(Inheritance::of(&*self.state, ChunkHasher::default())?)))),
+        }
+    }
+}
+
+fn check_end(state: &StateDb, path: &Path, end: &v1::Predecessor) -> Result<TreeSize, StoreError> {
+    let head = listing::head(state)?;
+    if (head.size.0, &head.root.0[..]) == (end.size, &end.root[..]) {
+        return Ok(head.size);
+    }
+    let (found, named) = (head.size, &end.origin);
+    let reason = format!("it is not the log {named}, which ends at {}: it ends at {found}, with another root", end.size);
+    Err(StoreError::File { action: "opening", path: path.to_owned(), source: io::Error::other(reason) })
+}
+
+fn finish(mut state: StateDb, path: &Path, end: &v1::Predecessor) -> Result<(), StoreError> {
+    check_end(&state, path, end)?;
+    close_log(&mut state, end.checkpoint.clone(), end.loss().is_some())?;
+    state.flush_durably()?;
+    drop(state);
+    durable::rename(&path.with_extension(CLOSING), path).map_err(failed(path))
+}
+
+/// The ended logs of a data directory. Clones share them.
+#[derive(Clone, Debug)]
+pub struct EndedLogs {
+    root: PathBuf,
+    caches: Caches,
+    open: Arc<Mutex<BTreeMap<u32, Arc<EndedLog>>>>,
+}
+
+impl EndedLogs {
+    pub(super) fn new(root: PathBuf, caches: Caches) -> Self {
+        Self { root, caches, open: Arc::default() }
+    }
+
+    fn path(&self, log: u32) -> PathBuf {
+        self.root.join(log.to_string())
+    }
+
+    /// Returns the numbers of the logs before `newest` that are on the disk.
+    #[must_use]
+    pub fn before(&self, newest: u32) -> BTreeSet<u32> {
+        (0..newest).filter(|log| self.path(*log).with_extension(CLOSING).exists() || self.path(*log).exists()).collect()
+    }
+
+    /// Moves the final state of a log here, replacing what an interrupted attempt left.
+    pub(super) fn take(&self, log: u32, from: &Path) -> Result<(), StoreError> {
+        let (path, closing) = (self.path(log), self.path(log).with_extension(CLOSING));
+        let emptied = durable::create_directory(&self.root).and_then(|()| remove(&path)).and_then(|()| remove(&closing));
+        emptied.and_then(|()| durable::rename(from, &closing)).map_err(failed(&path))
+    }
+
+    /// Moves the logs before `newest` here that ended in another data directory.
+    pub(crate) fn take_from(&self, other: &Self, newest: u32) -> Result<(), StoreError> {
+        let found = |log| Some(other.path(log)).filter(|path| path.exists()).unwrap_or_else(|| other.path(log).with_extension(CLOSING));
+        other.before(newest).into_iter().try_for_each(|log| self.take(log, &found(log)))
+    }
+
+    /// Opens a log before that of `newest`, or closes it if it was moved away. Blocks while it is being finished.
+    ///
+    /// # Errors
+    /// [`StoreError`] when its directory cannot be read, or holds another log.
+    pub fn get(&self, newest: &StateDb, log: u32) -> Result<Option<Arc<EndedLog>>, StoreError> {
+        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let (path, closing) = (self.path(log), self.path(log).with_extension(CLOSING));
+        if log >= newest.log() {
+            return Ok(None);
+        }
+        if let Some(known) = open.get(&log).filter(|_| path.exists()) {
+            return Ok(Some(Arc::clone(known)));
+        }
+        open.remove(&log);
+        let Some(end) = listing::genesis(newest, log + 1)?.and_then(|it| it.predecessor) else { return Ok(None) };
+        if !path.exists() {
+            if !closing.exists() {
+                return Ok(None);
+            }
+            finish(StateDb::open(Arc::new(Directory::persistent(closing)), &self.caches)?, &path, &end)?;
+        }
+        let opened = Arc::new(EndedLog::open_with(&path, &end, &self.caches)?);
+        open.insert(log, Arc::clone(&opened));
+        Ok(Some(opened))
+    }
+}
+
+fn remove(directory: &Path) -> io::Result<()> {
+    if directory.exists() { fs::remove_dir_all(directory) } else { Ok(()) }
+}
+
+fn failed(path: &Path) -> impl FnOnce(io::Error) -> StoreError {
+    move |source| StoreError::File { action: "keeping an ended log in", path: path.to_owned(), source }
+}
